@@ -79,7 +79,7 @@ func (l *Log) stageAll(n int, stage func(i int) error) error {
 		err = l.w.flush()
 	}
 	if err != nil {
-		return l.discard(fmt.Errorf("append to %s: %w", l.opt.Dir, err))
+		return l.discard(fmt.Errorf("cannot append to %s: %w", l.opt.Dir, err))
 	}
 	return nil
 }
@@ -224,8 +224,8 @@ func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
 }
 
-// timedFilesMax bounds how many files may be sealed because of their time span between two checkpoints. All of these
-// files stay open until the checkpoint, which syncs each one.
+// timedFilesMax bounds how many files are rolled by time (Options.FileMS) between two checkpoints. A bound is needed
+// because each rolled file stays open until the next checkpoint syncs it.
 const timedFilesMax = 32
 
 // exceedsTimeSpan reports whether the entry would make the file span more than fileMS. The span is limited because
@@ -370,7 +370,7 @@ func cutFile(disk vfs.FS, name string, size int64) (err error) {
 	}
 	if have < size {
 		return &CorruptError{File: name, Pos: have,
-			What: fmt.Sprintf("file ends before byte %d, which a checkpoint covers", size)}
+			What: fmt.Sprintf("file is shorter than the %d bytes that its checkpoint records", size)}
 	}
 	f, err := disk.Open(name)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 
 // Cache bounds the number of open files of all logs that share it. Each slot holds a data file and its index file. For
 // a sealed file, the slot also holds the spans (the summaries of its index frames). The least recently used slot is
-// closed first. Files in use are never closed, so concurrent readers can exceed the bound, which CacheStats.OverMax
-// counts. A Cache is safe for concurrent use and is empty again once all its logs are closed.
+// closed first. Files in use are never closed, so concurrent readers can exceed the bound. CacheStats.OverMax counts
+// how often that happens. A Cache is safe for concurrent use and is empty again once all its logs are closed.
 type Cache struct {
 	mu    sync.Mutex
 	max   int

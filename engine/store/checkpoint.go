@@ -7,9 +7,9 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Checkpoint makes all staged entries durable and visible. It stores a copy of the caller's opaque state with them,
-// which the State method returns later. Checkpoint syncs each modified file, syncs the directory if files were created,
-// and then writes and syncs the checkpoint record.
+// Checkpoint makes all staged entries durable and visible. It also stores a copy of the caller's opaque state, which
+// the State method returns later. Checkpoint syncs each modified file, syncs the directory if files were created, and
+// then writes and syncs the checkpoint record.
 //
 // If a write fails, for example on a full disk, the staged entries are discarded as in Append. If a sync fails, the log
 // fails permanently, and only Open can determine what is durable. Errors: ErrFailed, ErrClosed, and disk errors.
@@ -43,11 +43,11 @@ func (l *Log) commit(files []*file, state []byte) error {
 		err = w.writeCheckpoint(files, state)
 	}
 	if err != nil && !w.syncFailed {
-		return l.discard(fmt.Errorf("checkpoint of %s: %w", l.opt.Dir, err))
+		return l.discard(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
 	}
 	l.w = nil
 	if err = firstError(err, w.close()); err != nil {
-		return l.fail(fmt.Errorf("checkpoint of %s: %w", l.opt.Dir, err))
+		return l.fail(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
 	}
 	f := w.f
 	l.view.Store(&view{files: append(files, &f)})
@@ -56,8 +56,8 @@ func (l *Log) commit(files []*file, state []byte) error {
 	return nil
 }
 
-// syncAll makes durable everything that the checkpoint record will cover. It skips the current index file, which is
-// synced after the checkpoint record has been appended to it.
+// syncAll syncs all data that the checkpoint record will cover. It skips the current index file, which is synced after
+// the checkpoint record has been appended to it.
 func (l *Log) syncAll() error {
 	w := l.w
 	if err := w.flush(); err != nil {

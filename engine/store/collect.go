@@ -11,22 +11,22 @@ import (
 	"dyno/wal"
 )
 
-// Dead space is space in a shared segment that no log refers to. It is not freed immediately, for two reasons. A
-// segment with holes cannot be reused without zero-filling, and if all topics have the same retention, a partly dead
-// segment soon becomes entirely dead. These constants bound the dead space.
+// Dead space is the space of deleted batches in a shared segment. It is not freed immediately, for two reasons. First,
+// a segment with holes cannot be reused without zero-filling. Second, if all topics have the same retention, the
+// segment's remaining batches soon expire too. These constants bound the dead space.
 const (
-	// deadMaxPunching is the number of dead bytes tolerated per live byte if the file system can punch holes. Otherwise
-	// deadMaxPacking applies. It is higher, because packing a segment copies its live bytes.
+	// deadMaxPunching is the tolerated ratio of deleted bytes to live bytes if the file system can punch holes.
+	// Otherwise deadMaxPacking applies, which is higher because packing a segment copies its live bytes.
 	deadMaxPunching = 0.2
 	deadMaxPacking  = 0.9
-	// deadShareMin is the fraction of a segment that must be dead before a thorough Collect trims the segment. The same
-	// minimum applies to packing a segment after the removal of a log.
+	// deadShareMin is the fraction of a segment that deleted batches must occupy before a thorough Collect trims the
+	// segment. The same minimum applies to packing a segment after the removal of a log.
 	deadShareMin = 0.125
 	// trimsMax bounds how many segments one Collect trims, so that Collect does not delay the caller's other work for
 	// long.
 	trimsMax = 16
-	// settleTimesMax bounds how long trimming is postponed for a segment that keeps losing live bytes, as a multiple of
-	// Shared.SettleTime.
+	// settleTimesMax times Shared.SettleTime is the longest time that trimming is postponed for a segment whose live
+	// bytes keep decreasing.
 	settleTimesMax = 20
 )
 
@@ -58,7 +58,7 @@ func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool 
 	return now.Sub(d.first) < settleTimesMax*settle
 }
 
-// partlyDead is a segment that has left the WAL, but that logs still refer to.
+// partlyDead is a shared segment that the WAL has released and that still holds live batches.
 type partlyDead struct {
 	wal.SharedSegment
 	live int64
@@ -67,18 +67,19 @@ type partlyDead struct {
 func (p partlyDead) dead() int64        { return max(0, p.Space-p.live) }
 func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max(1, p.Space)) }
 
-// Collect frees space in the shared segments that have left the WAL:
+// Collect frees space in the shared segments that the WAL has released:
 //
-//   - A segment that no log refers to is discarded. Its file is kept for reuse if the bound on dead space allows.
+//   - A segment that no log refers to is discarded. Its file is kept for reuse unless that would exceed the bound on
+//     dead space (space that holds only deleted batches).
 //   - If the dead space exceeds its bound, the emptiest segments are trimmed by punching holes. If the file system
 //     cannot punch holes or the batches are too small, the segments are packed instead. A segment whose live bytes are
 //     still decreasing is skipped; see SettleTime.
 //   - The segments of a removed log are trimmed regardless of the bound.
 //
-// A thorough Collect also frees the dead space that the bound tolerates. Use it when the disk is nearly full. The
-// result more is true if work remains for another call. After an error in one segment, Collect continues with the next
-// segment, and returns the first error at the end. Collect must not be called concurrently. Unless it is thorough, it
-// returns immediately if no log has changed.
+// If the argument thorough is true, Collect frees dead space even below the bound. Set it when the disk is nearly full.
+// The result more is true if work remains for another call. After an error in one segment, Collect continues with the
+// next segment, and returns the first error at the end. Collect must not be called concurrently. If thorough is false,
+// Collect returns immediately if no log has changed.
 func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	s.mu.Lock()
 	changed, stats := s.changed, s.stats
@@ -88,7 +89,7 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	if !changed && !thorough {
 		return false, nil
 	}
-	// List the segments before the references. A segment gets all its references before it leaves the WAL, so this
+	// List the segments before the references. A segment gets all its references before the WAL releases it, so this
 	// order cannot miss a reference.
 	segments := s.log.Shared()
 	c := collection{Shared: s, refs: s.references(), thorough: thorough}
@@ -108,7 +109,7 @@ type collection struct {
 
 	stats        SharedStats
 	partly       []partlyDead
-	dead         int64 // dead bytes of the segments in the partly list
+	dead         int64 // bytes of deleted batches in the segments of c.partly
 	afterRemoval bool  // segments of a removed log were discarded
 	more         bool  // more segments are waiting to be trimmed
 	again        bool  // the next Collect must run even if no log changes
@@ -153,7 +154,7 @@ func (c *collection) updateTrim(seq uint64, change func(*trimState)) {
 	c.trims[seq] = t
 }
 
-// deadMax returns the tolerated amount of dead space.
+// deadMax returns the tolerated number of bytes of deleted batches in shared segments.
 func (c *collection) deadMax() int64 {
 	if forced().has(mutNoBound) {
 		return c.stats.SpaceBytes
@@ -165,7 +166,7 @@ func (c *collection) deadMax() int64 {
 }
 
 // settled returns the segments that may be trimmed now, because their live bytes have stopped decreasing or trimming
-// them is urgent. It also returns the total dead bytes of the other segments, which must wait.
+// them is urgent. The result waiting is the size of the deleted batches in all other segments.
 func (c *collection) settled() (list []partlyDead, waiting int64) {
 	now := c.now()
 	for _, p := range c.partly {
@@ -180,9 +181,9 @@ func (c *collection) settled() (list []partlyDead, waiting int64) {
 	return list, waiting
 }
 
-// choose picks the segments to trim, emptiest first, until the dead space is within its bound. The dead bytes of
-// segments that must wait (see settled) normally do not count against the bound. They count only in the decision to
-// trim a segment that is mostly dead.
+// choose picks the segments to trim, emptiest first, until the space of deleted batches is within its bound. Segments
+// whose live bytes are still decreasing (see the settled method) normally do not count against the bound. They count
+// only when deciding whether to trim a segment that consists mostly of deleted batches.
 func (c *collection) choose() (chosen []partlyDead) {
 	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
 	settled, waiting := c.settled()
@@ -256,7 +257,8 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 		return nil
 	case err != nil:
 		c.updateTrim(p.Seq, func(t *trimState) { t.failed = true })
-		return fmt.Errorf("free %d dead bytes, which needs room for %d live bytes if holes cannot be punched: %w",
+		return fmt.Errorf(
+			"cannot free %d bytes of deleted records (without hole punching, this needs room for %d live bytes): %w",
 			p.dead(), p.live, err)
 	}
 	*count++
@@ -267,7 +269,7 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 	return nil
 }
 
-// freeReusable deletes as many discarded segments as needed to keep the dead space within its bound.
+// freeReusable deletes as many discarded segments as needed to keep the unused disk space within its bound.
 func (c *collection) freeReusable() error {
 	if c.thorough || c.afterRemoval {
 		return c.log.FreeReusable(0)
@@ -292,6 +294,6 @@ func (c *collection) reportMissing(segments []wal.SharedSegment) error {
 		return nil
 	}
 	slices.Sort(missing)
-	return fmt.Errorf("%w: %d shared segments are missing from the WAL directory, the first is %016x.shared; %s",
+	return fmt.Errorf("%w: %d shared segments are missing from the WAL directory (the first is %016x.shared); %s",
 		ErrCorrupt, len(missing), missing[0], repairHint)
 }

@@ -1,6 +1,7 @@
 // Package store is the cold tier. It holds the committed entries of one partition after they have been moved out of the
 // WAL, in files that belong to that partition. Lagging consumers and replicas read these files, and retention deletes
-// them one at a time. Large batches are not copied: the partition's index refers to them in shared segments of the WAL.
+// them one at a time. Large batches are not copied. They stay in their WAL segment, which becomes a "shared segment",
+// and the partition's index refers to them.
 //
 // The package knows nothing about Raft. It knows only three fields of a Kafka record batch: the length, the offsets and
 // the checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
@@ -9,7 +10,7 @@
 //
 //  1. Call Open with AtLeast set to the last entry that the log must contain.
 //  2. Call Append or Refer for each committed entry, once and in order. Then call Checkpoint with the matching state.
-//     Only then may the source delete the entries.
+//     Only then may the caller delete the entries from the WAL.
 //  3. Call TruncateBefore when the log start advances, and call Shared.Collect regularly.
 //  4. After ErrFailed, reopen the log. After ErrCorrupt, the replica is damaged.
 //
@@ -65,38 +66,39 @@
 //	Truncate*   write a K with the new first index, as above; then delete the
 //	            files below it and sync the directory
 //
-// If a scan reaches a valid K, everything that K covers is durable. Steps 1 and 2 finished before K was written, and
-// the preceding frames in its file have their own checksums: if one of them is torn, the scan stops before K.
+// If a scan reaches a valid checkpoint frame K, everything that K covers is durable. Steps 1 and 2 finished before K
+// was written, and the preceding frames in its file have their own checksums: if one of them is torn, the scan stops
+// before K.
 //
-// A process that is killed between writing K and syncing it leaves K in the page cache, where the next process can read
-// it. Open syncs an index file before trusting it, because the WAL is truncated based on what Open reports
-// (TestKilledCheckpoint). After a failed sync, Linux keeps the unwritten data as clean pages, which no later sync
-// writes. Open therefore reads that file with direct I/O (TestLostCheckpoint).
+// A process that is killed between writing a checkpoint frame K and syncing it leaves K in the page cache, where the
+// next process can read it. Open syncs an index file before trusting it, because the WAL is truncated based on what
+// Open reports (TestKilledCheckpoint). After a failed sync, Linux keeps the unwritten data as clean pages, which no
+// later sync writes. Open therefore reads the index file with direct I/O (TestLostCheckpoint).
 //
-// An interrupted checkpoint leaves bytes and files after the last K. Open truncates the files to that K and syncs the
-// truncation before it returns. Without that sync, a second power cut could bring back the interrupted K after the same
-// entries were appended again. That K would be valid, because the frames before it would be identical to the original
-// frames. But the batches that it covers would have been truncated and rewritten without a sync (TestStaleCheckpoint).
-// Open also removes newer files, which have no valid K. Their content no longer changes, so if such a file reappears,
-// the next Open removes it again.
+// An interrupted checkpoint leaves bytes and files after the last valid checkpoint frame (K). Open truncates the files
+// to that frame and syncs the truncation before it returns. Without that sync, a second power cut could bring back the
+// interrupted K after the same entries were appended again. That K would be valid, because the frames before it would
+// be identical to the original frames. But the batches that it covers would have been truncated and rewritten without a
+// sync (TestStaleCheckpoint). Open also removes newer files, which have no valid K. Their content no longer changes, so
+// if such a file reappears, the next Open removes it again.
 //
-// Any files below K's first index are left over from an unfinished Truncate. The remaining files must form a chain: the
-// head of each file records where the previous file must end.
+// Any files below the first index that the checkpoint records are left over from an unfinished Truncate. The remaining
+// files must form a chain: the head of each file records where the previous file must end.
 //
 // Corruption is distinguished from torn writes as in package wal. If a later frame has a durable watermark beyond an
 // invalid frame, the invalid frame was once durable, so it is corrupt. Otherwise it is a torn write. No watermark
-// covers the last checkpoint of a file, so a corrupt last K looks like a torn one. Options.AtLeast resolves this case:
-// the entries that the caller no longer has elsewhere must be in this log. Open makes all its checks, including
-// AtLeast, before it modifies anything.
+// covers the last checkpoint of a file, so a corrupt last checkpoint looks like a torn write. Options.AtLeast resolves
+// this case: the entries that the caller no longer has elsewhere must be in this log. Open makes all its checks,
+// including AtLeast, before it modifies anything.
 //
 // # Why shared segments keep all live batches
 //
-// Like a copied batch, a reference becomes durable with its K; the referenced bytes are already durable in the WAL. The
-// indexes are the only record of which bytes are live: Collect adds up the references in the views of all logs and
-// frees everything else. This is safe for the following reasons:
+// Like a copied batch, a reference becomes durable with its checkpoint frame (K). The referenced bytes are already
+// durable in the WAL. The indexes are the only record of which bytes are live: Collect adds up the references in the
+// views of all logs and frees everything else. This is safe for the following reasons:
 //
-//  1. Collect touches only segments that have left the WAL. A segment leaves the WAL only after all checkpoints that
-//     refer to it are complete, so it gets no new references afterwards.
+//  1. Collect touches only segments that the WAL has released. The WAL releases a segment only after all checkpoints
+//     that refer to it are complete, so it gets no new references afterwards.
 //  2. A file is removed from a view only after the K that drops it is durable, and Open syncs a K before trusting it. A
 //     power cut therefore cannot bring back a reference that is missing from a view.
 //  3. If a log's view may be missing references, the log pins all segments that it could refer to. A log that was not
@@ -106,9 +108,9 @@
 //  4. A segment is trimmed only if the extents read from the indexes add up to the byte count in the views.
 //  5. After each read, a reader checks that its file is still in the view (readShared).
 //
-// Dead space stays below 0.2 times the live bytes, or below 0.9 times the live bytes if the file system cannot punch
-// holes (collect.go). This bound excludes segments whose live bytes are still decreasing. Each file uses 16 bytes of
-// memory for each segment that it refers to.
+// The bytes of deleted batches stay below 0.2 times the live bytes, or below 0.9 times the live bytes if the file
+// system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still decreasing. Each file
+// uses 16 bytes of memory for each segment that it refers to.
 //
 // # Invariants
 //

@@ -42,15 +42,15 @@ func checkBatch(b []byte, base ids.Offset, term ids.Term) string {
 	case len(b) < batchHeaderBytes:
 		return fmt.Sprintf("batch of %d bytes is shorter than its header", len(b))
 	case ids.Offset(binary.BigEndian.Uint64(b)) != base:
-		return fmt.Sprintf("batch with base offset %d instead of %d", int64(binary.BigEndian.Uint64(b)), base)
+		return fmt.Sprintf("batch has base offset %d, expected %d", int64(binary.BigEndian.Uint64(b)), base)
 	case int64(binary.BigEndian.Uint32(b[posLength:]))+posEpoch != int64(len(b)):
-		return "batch length field does not match its size"
+		return "batch length field does not match the size of the batch"
 	case uint64(binary.BigEndian.Uint32(b[posEpoch:])) != uint64(term):
 		return "leader epoch of the batch does not match the entry's term"
 	case b[posMagic] != 2:
 		return "batch magic is not 2"
 	case binary.BigEndian.Uint32(b[posLastDelta:]) > math.MaxInt32:
-		return "negative last offset delta"
+		return "batch has a negative last offset delta"
 	case crc32.Checksum(b[posCovered:], castagnoli) != binary.BigEndian.Uint32(b[posCRC:]):
 		return "batch checksum mismatch"
 	}

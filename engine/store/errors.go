@@ -12,18 +12,18 @@ var (
 	// the location.
 	ErrCorrupt = errors.New("store: corrupt")
 	// ErrCompacted means that the requested entry is below the first index.
-	ErrCompacted = errors.New("store: entries below the first index")
+	ErrCompacted = errors.New("store: requested entries are below the first index")
 	// ErrUnavailable means that the requested entry is beyond the last index.
-	ErrUnavailable = errors.New("store: entries beyond the last index")
+	ErrUnavailable = errors.New("store: requested entries are beyond the last index")
 	// ErrGap means an appended entry does not follow the last one.
 	ErrGap = errors.New("store: entry out of order")
 	// ErrBadBatch means that an appended batch has a bad checksum or is malformed.
 	ErrBadBatch = errors.New("store: bad record batch")
 	// ErrFailed wraps the first error that left the files in an unknown state. All later writes return it; reopen the
 	// log to recover.
-	ErrFailed = errors.New("store: failed")
+	ErrFailed = errors.New("store: log has failed")
 	// ErrClosed is returned after Close and Remove.
-	ErrClosed = errors.New("store: closed")
+	ErrClosed = errors.New("store: log is closed")
 	// ErrOptions means that the Options are invalid.
 	ErrOptions = errors.New("store: bad options")
 )

@@ -30,7 +30,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type frame struct {
 	kind    byte
 	pos     int64
-	durable int64 // durable watermark: this much of the file was synced before the frame was written
+	durable int64 // durable watermark: bytes of the file that were synced before the frame was written
 	body    []byte
 }
 

@@ -100,8 +100,8 @@ func (v *view) bounds() (before, last Boundary) {
 	return Boundary{id.first - 1, id.prevTerm, id.base}, Boundary{s.last, s.lastTerm, s.end}
 }
 
-// Bounds returns two boundaries: the one just before the first entry, and the one at the last entry. The log holds the
-// entries (before.Index, last.Index]. The first boundary stays available after its entry has been truncated.
+// Bounds returns two boundaries: the position just before the first entry, and the position of the last entry. The log
+// holds the entries (before.Index, last.Index]. The first boundary stays available after its entry has been truncated.
 func (l *Log) Bounds() (before, last Boundary) { return l.view.Load().bounds() }
 
 // First returns the index of the first entry, or Last+1 if the log is empty.

@@ -11,9 +11,9 @@ const (
 	mutTrimIncomplete                    // a segment is trimmed although an index could not be read
 	mutForgetFailed                      // the references of a checkpoint whose sync failed are ignored
 	mutForgetClosed                      // the references of a closed log are ignored
-	mutCollectInLog                      // Collect does not wait until a segment has left the WAL
+	mutCollectInLog                      // Collect does not wait until the WAL has released a segment
 	mutEarlyView                         // a view loses its files before the checkpoint that drops them is durable
-	mutNoBound                           // dead space is freed only by a thorough Collect
+	mutNoBound                           // deleted batches are freed only by a thorough Collect
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

@@ -18,8 +18,9 @@ type Options struct {
 	// FileMS newer than the file's first batch. 0 means no limit. At most 32 files are rolled for this reason between
 	// two checkpoints.
 	FileMS int64
-	// AtLeast is the index that the log must reach, or 0. The caller sets it to the last entry that it no longer stores
-	// elsewhere. If the files end earlier, Open fails with ErrCorrupt and modifies nothing.
+	// AtLeast is the minimum last index that the log must have, or 0 for no minimum. The caller sets it to the last
+	// entry that it no longer stores elsewhere. If the files end earlier, Open fails with ErrCorrupt and modifies
+	// nothing.
 	AtLeast ids.LogIndex
 	// Cache holds the open files of several logs. If it is nil, the log gets its own cache.
 	Cache *Cache
@@ -41,7 +42,7 @@ func (o *Options) setDefaults() {
 
 func (o *Options) validate() error {
 	if o.Dir == "" || o.FileBytes < 0 || o.FileMS < 0 {
-		return fmt.Errorf("%w: Dir %q must be set, FileBytes %d and FileMS %d must not be negative",
+		return fmt.Errorf("%w: Dir (%q) must be set, and FileBytes (%d) and FileMS (%d) must not be negative",
 			ErrOptions, o.Dir, o.FileBytes, o.FileMS)
 	}
 	return nil

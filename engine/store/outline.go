@@ -61,10 +61,10 @@ func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err erro
 	return o, nil
 }
 
-// Follow rebuilds the log from an outline and its batches. It appends the outline's entries that follow the log's last
-// entry, until the batches run out, and makes them durable. The batches must start at the end of the log. If o.After is
-// beyond the end of the log, the batches must start at o.After instead, and all existing entries are deleted. A batch
-// that does not match the outline is rejected. Follow returns the errors of Append and Checkpoint.
+// Follow rebuilds the log from an outline and its batches. It durably appends the outline's entries that come after the
+// log's last entry, and stops when the given batches are used up. The batches must start at the end of the log. If
+// o.After is beyond the end of the log, the batches must start at o.After instead, and all existing entries are
+// deleted. A batch that does not match the outline is rejected. Follow returns the errors of Append and Checkpoint.
 func (l *Log) Follow(o *Outline, batches []byte) error {
 	_, at := l.Bounds()
 	if at.Index < o.After.Index {

@@ -18,7 +18,7 @@ func readError(name string, pos int64, what string, err error) error {
 	if errors.Is(err, errFrame) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return &CorruptError{File: name, Pos: pos, What: what + ": bytes are missing or fail their checksum"}
 	}
-	return fmt.Errorf("read %s of %s at byte %d: %w", what, name, pos, err)
+	return fmt.Errorf("cannot read %s of %s at byte %d: %w", what, name, pos, err)
 }
 
 // item is an entry decoded from the index, with its log index and base offset.
@@ -92,7 +92,7 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 	}
 	if end != size || s.cur.last != f.sum.last || s.cur.end != f.sum.end || s.cur.logBytes != f.sum.logBytes ||
 		!slices.Equal(s.cur.shared, f.sum.shared) {
-		return nil, &CorruptError{File: name, Pos: end, What: "index does not match its seal"}
+		return nil, &CorruptError{File: name, Pos: end, What: "index file does not match the summary in its seal frame"}
 	}
 	return s.spans, nil
 }
@@ -126,7 +126,8 @@ func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
 	}
 	ms, ok := decodeMetas(sp, fr.body)
 	if !ok {
-		return nil, &CorruptError{File: name, Pos: sp.pos, What: "entries do not match the totals of their frame"}
+		return nil, &CorruptError{File: name, Pos: sp.pos,
+			What: "entries do not add up to the totals that their frame records"}
 	}
 	items := make([]item, len(ms))
 	base := sp.base
@@ -257,9 +258,9 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 }
 
 // ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes or at the
-// end of a file. If the flag one is set, it returns the first batch even if that batch exceeds maxBytes. At the end of
-// the log it returns no batches and no error. It reads the disk and is safe for concurrent use. The caller owns the
-// returned batches. Errors: ErrCompacted if the offset is below the first file, and ErrCorrupt.
+// end of a file. If the last argument is true, it returns the first batch even if that batch exceeds maxBytes. At the
+// end of the log it returns no batches and no error. It reads the disk and is safe for concurrent use. The caller owns
+// the returned batches. Errors: ErrCompacted if the offset is below the first file, and ErrCorrupt.
 func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error) {
 	v := l.view.Load()
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })

@@ -32,7 +32,7 @@ func Open(o Options) (*Log, error) {
 		if o.AtLeast > 0 {
 			o.Shared.openFailed(o.Dir)
 		}
-		return nil, fmt.Errorf("open %s: %w", o.Dir, err)
+		return nil, fmt.Errorf("cannot open %s: %w", o.Dir, err)
 	}
 	l.view.Store(v)
 	o.Shared.opened(l)
@@ -147,7 +147,7 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 	if end < size {
 		if damage, err := durableBeyond(disk, end, size); err != nil || damage {
 			return nil, checkpoint{}, firstError(err, &CorruptError{File: f.key.path + idxSuffix, Pos: end,
-				What: "bad frame below the durable watermark of a later frame"})
+				What: "frame is invalid, but a later frame shows that it was durable"})
 		}
 	}
 	if s.found == nil {
@@ -260,7 +260,7 @@ func (l *Log) chain(old []fileID, tail *file, first ids.LogIndex) (*view, error)
 	for _, f := range v.files {
 		if f.id != want {
 			return nil, &CorruptError{File: f.key.path + idxSuffix, What: fmt.Sprintf(
-				"begins at index %d, term %d, offset %d; expected %d, %d, %d: a file is missing or damaged",
+				"a file is missing or damaged: found start (index %d, term %d, offset %d), expected (%d, %d, %d)",
 				f.id.first, f.id.prevTerm, f.id.base, want.first, want.prevTerm, want.base)}
 		}
 		want = fileID{first: f.sum.last + 1, prevTerm: f.sum.lastTerm, base: f.sum.end}
@@ -299,7 +299,7 @@ func (l *Log) readSealed(name fileID) (*file, error) {
 	}
 	if logSize != f.sum.logBytes {
 		return nil, &CorruptError{File: f.key.path + logSuffix, Pos: logSize,
-			What: fmt.Sprintf("file has %d bytes, but its seal records %d", logSize, f.sum.logBytes)}
+			What: fmt.Sprintf("file has %d bytes, but its seal frame says %d bytes", logSize, f.sum.logBytes)}
 	}
 	return f, nil
 }

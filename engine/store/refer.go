@@ -41,7 +41,7 @@ func (l *Log) stageRef(r *Ref) error {
 	_, _, end := l.w.position()
 	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 ||
 		m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
-		return fmt.Errorf("%w: invalid reference %+v, next offset is %d", ErrBadBatch, *r, end)
+		return fmt.Errorf("%w: reference %+v is invalid (the next offset of the log is %d)", ErrBadBatch, *r, end)
 	}
 	if !slices.Contains(l.staged(), r.Segment) {
 		l.stagedSegments = new(append(l.staged(), r.Segment))
@@ -77,8 +77,8 @@ func (s *summary) appendShared(b []byte) []byte {
 // readShared reads and validates batches that are all in one shared segment.
 //
 // Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may then belong to
-// another partition. But the segment is freed only after f has left the view. If the view still contains f after the
-// read, the bytes that were read belonged to f.
+// another partition. But the segment is freed only after f has been removed from the view. If the view still contains f
+// after the read, the bytes that were read belonged to f.
 func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 	if l.opt.Shared == nil {
 		return nil, errNotShared

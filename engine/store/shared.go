@@ -47,7 +47,7 @@ type hold struct {
 	segments []uint64 // pins these specific segments
 }
 
-// SharedStats describes the shared segments that have left the WAL, as of the last Collect.
+// SharedStats describes the shared segments that the WAL has released, as of the last Collect.
 type SharedStats struct {
 	Segments   int64
 	SpaceBytes int64 // disk space, excluding segments that are waiting to be reused
@@ -63,7 +63,7 @@ type SharedStats struct {
 func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 	names, err := disk.List(root)
 	if err != nil {
-		return nil, fmt.Errorf("list the partitions in %s: %w", root, err)
+		return nil, fmt.Errorf("cannot list the partitions in %s: %w", root, err)
 	}
 	s := &Shared{
 		log: log, fs: disk, now: time.Now, changed: true,
@@ -145,7 +145,7 @@ func (s *Shared) closed(l *Log) {
 }
 
 // Changed makes the next Collect examine all segments. A Log calls it automatically. The caller must also call it after
-// sharing a segment, because no log may ever refer to that segment.
+// sharing a segment, because the segment might never get a reference and must then be discarded.
 func (s *Shared) Changed() { s.update(func() {}) }
 
 // Remove deletes a log that is not open, like the package-level function Remove. It also lets Collect free the log's

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrStaged is returned for a truncation while there are entries that are not checkpointed.
-var ErrStaged = errors.New("store: entries are staged: checkpoint first")
+var ErrStaged = errors.New("store: cannot truncate while entries are waiting for a checkpoint")
 
 // TruncateBefore deletes the data files that end at or below the offset. Bounds still reports the boundary before the
 // first remaining entry. If all files are deleted, an empty file is created at the end of the log. TruncateBefore
@@ -60,7 +60,7 @@ func (l *Log) TruncateAll(at Boundary, state []byte) error {
 	}
 	_, last := l.view.Load().bounds()
 	if at.Index < last.Index || at.Term < last.Term || at.End < last.End || at.Index == last.Index && at != last {
-		return fmt.Errorf("%w: cannot restart at %+v, the log ends at %+v", ErrGap, at, last)
+		return fmt.Errorf("%w: cannot restart the log at %+v, which is before its end at %+v", ErrGap, at, last)
 	}
 	return l.restart(fileID{first: at.Index + 1, prevTerm: at.Term, base: at.End}, state)
 }
@@ -88,7 +88,7 @@ func (l *Log) remove(files []*file) error {
 	for _, f := range files {
 		l.opt.Cache.drop(f.key)
 		if err := removePair(l.fs, f.key.path); err != nil {
-			return fmt.Errorf("remove %s: %w", f.key.path, err)
+			return fmt.Errorf("cannot remove %s: %w", f.key.path, err)
 		}
 	}
 	if len(files) == 0 {
