@@ -11,8 +11,8 @@ import (
 // second group holds the result when Reply is called. Append embeds replica.Proposal, so a batch needs only one object
 // on the whole produce path.
 //
-// Waiter must point to the Append itself, even with WaitNone, because Partition.Stamp uses Waiter to get from the
-// proposal to the Append. Bind sets Waiter.
+// Waiter must point to the Append itself, even with WaitNone, because Partition.Stamp uses Waiter to find the Append
+// that contains a Raft proposal. Bind sets Waiter.
 type Append struct {
 	replica.Proposal           // Data is exactly one v2 record batch, checked by ParseBatch
 	Batch            BatchInfo // the header that ParseBatch returned for Data
@@ -22,7 +22,7 @@ type Append struct {
 	Base         ids.Offset // offset of the batch's first record
 	LogStart     ids.Offset
 	AppendTimeMS int64 // -1 unless the topic uses LogAppendTime
-	Err          error // nil if the guarantee that Wait requested was met
+	Err          error // nil if the batch was stored as the Wait field requested
 
 	next *Append // links the duplicates that wait for one batch; owned by the partition's worker
 }
@@ -48,7 +48,7 @@ type BatchInfo struct {
 type ReadArgs struct {
 	Offset   ids.Offset
 	MaxBytes int // soft limit
-	// One makes the read return the first batch even if that batch exceeds MaxBytes.
+	// If the One field is true, the read returns the first batch even if that batch exceeds MaxBytes.
 	One bool
 	// Committed limits the read to the last stable offset (read_committed) instead of the high watermark.
 	Committed bool
@@ -62,7 +62,7 @@ type ReadResult struct {
 	Offsets
 }
 
-// Offsets are the bounds of a partition. All but LogStart are exclusive.
+// Offsets are the bounds of a partition. LogStart is inclusive, and the other offsets are exclusive.
 type Offsets struct {
 	LogStart, LastStable, HighWatermark, LogEnd ids.Offset
 }
@@ -104,7 +104,7 @@ var (
 	// ErrCorruptBatch means that a batch has a bad checksum or is malformed.
 	ErrCorruptBatch = errors.New("corrupt record batch")
 	// ErrOldMagic is returned for a message set with magic 0 or 1.
-	ErrOldMagic = errors.New("record format before v2")
+	ErrOldMagic = errors.New("record formats older than v2 are not supported")
 	// ErrInvalidBatch is returned for a well-formed batch that a producer may not send.
 	ErrInvalidBatch = errors.New("invalid record batch")
 	// ErrTimestamp means that a record's timestamp is further in the future than message.timestamp.after.max.ms, or
@@ -124,7 +124,7 @@ var (
 	// the group must stop.
 	ErrDamaged = errors.New("partition damaged")
 	// ErrCheckpoint means that the state blob of a checkpoint cannot be decoded.
-	ErrCheckpoint = errors.New("partition checkpoint unreadable")
+	ErrCheckpoint = errors.New("partition checkpoint is unreadable")
 	// ErrRestoring means that the topic accepts only restored batches and serves no clients until the restore ends.
 	ErrRestoring = errors.New("the topic is being restored")
 	// ErrNotEnoughReplicas means that there are fewer in-sync replicas than min.insync.replicas, or that they span

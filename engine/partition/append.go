@@ -2,7 +2,7 @@ package partition
 
 import "dyno/engine/replica"
 
-// Bind sets a.Waiter to the Append itself, as Partition.Stamp requires, and returns the proposal to pass to the
+// Bind sets a.Waiter to the Append itself, as Partition.Stamp requires, and returns the Raft proposal to pass to the
 // replica. It does not block or allocate.
 func (a *Append) Bind() *replica.Proposal {
 	a.Waiter = a

@@ -41,10 +41,9 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ParseBatch checks that b is exactly one v2 record batch that a producer may send, verifies its CRC32C, and returns
-// its header. It walks every record, so that no batch enters the log that a consumer cannot read. If the largest
-// timestamp in the header differs from that of the records (some clients send -1), ParseBatch corrects the header and
-// the checksum in b. Compressed records are checked by Recompress instead. ParseBatch does not block or retain b, and
-// never panics.
+// its header. It validates every record, so that consumers can read every batch in the log. If the largest timestamp in
+// the header differs from that of the records (some clients send -1), ParseBatch corrects the header and the checksum
+// in b. Compressed records are checked by Recompress instead. ParseBatch does not block or retain b, and never panics.
 //
 // It returns ErrOldMagic for a format before v2, and ErrCorruptBatch if bytes are missing or the checksum does not
 // match. It returns ErrInvalidBatch if b holds more than one batch, or if the batch has a base offset other than 0,
@@ -86,24 +85,24 @@ func (in *BatchInfo) setLatest(b []byte, delta int64) {
 // checkFrame checks length, magic and checksum.
 func checkFrame(b []byte) error {
 	if len(b) == 0 {
-		return fmt.Errorf("%w: no batch", ErrInvalidBatch)
+		return fmt.Errorf("%w: the record data is empty", ErrInvalidBatch)
 	}
 	if len(b) <= posMagic {
-		return fmt.Errorf("%w: %d bytes are too short for a batch header", ErrCorruptBatch, len(b))
+		return fmt.Errorf("%w: data of %d bytes is shorter than a batch header", ErrCorruptBatch, len(b))
 	}
 	switch magic := b[posMagic]; magic {
 	case 0, 1:
-		return fmt.Errorf("%w: magic %d", ErrOldMagic, magic)
+		return fmt.Errorf("%w: the batch has magic byte %d", ErrOldMagic, magic)
 	case 2:
 	default:
-		return fmt.Errorf("%w: magic %d", ErrCorruptBatch, magic)
+		return fmt.Errorf("%w: unknown magic byte %d", ErrCorruptBatch, magic)
 	}
 	n := int64(int32(binary.BigEndian.Uint32(b[posLength:]))) + lengthOverhead
 	switch {
 	case n < headerBytes || n > int64(len(b)):
 		return fmt.Errorf("%w: invalid batch length %d, received %d bytes", ErrCorruptBatch, n, len(b))
 	case n < int64(len(b)):
-		return fmt.Errorf("%w: %d bytes after the first batch", ErrInvalidBatch, int64(len(b))-n)
+		return fmt.Errorf("%w: %d unexpected bytes follow the first batch", ErrInvalidBatch, int64(len(b))-n)
 	}
 	want := binary.BigEndian.Uint32(b[posCRC:])
 	if got := crc32.Checksum(b[posAttrs:], castagnoli); got != want {
@@ -119,19 +118,19 @@ func checkInfo(b []byte, in BatchInfo) error {
 	case binary.BigEndian.Uint64(b[posBase:]) != 0:
 		what = "base offset is not 0"
 	case in.Records <= 0 || int64(in.Records) != int64(in.LastOffsetDelta)+1:
-		what = "record count and last offset delta disagree"
+		what = "record count does not match the last offset delta"
 	case in.Attributes&attrControl != 0:
-		what = "control batch from a producer"
+		what = "producers must not send control batches"
 	case in.Attributes&attrTransactional != 0:
 		what = "transactional batches are not supported"
 	case in.Attributes&attrAppendTime != 0:
-		what = "log append time set by a producer"
+		what = "producers must not set the LogAppendTime flag"
 	case Codec(in.Attributes&attrCodec) > CodecZstd:
 		what = "unknown compression codec"
 	case in.ProducerID < ids.NoProducer:
 		what = "negative producer id"
 	case in.ProducerID >= 0 && (in.ProducerEpoch < 0 || in.BaseSequence < 0):
-		what = "producer id without epoch or sequence"
+		what = "batch has a producer id but lacks the epoch or the sequence"
 	default:
 		return nil
 	}

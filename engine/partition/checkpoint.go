@@ -93,7 +93,8 @@ func (p *Partition) restore(b []byte) error {
 	for n := d.count(epochBytes); n > 0; n-- {
 		e := epochStart{ids.LeaderEpoch(d.u32()), ids.Offset(d.u64())}
 		if e.epoch <= last || e.start < 0 {
-			return fmt.Errorf("%w: invalid epoch %d at offset %d after epoch %d", ErrCheckpoint, e.epoch, e.start, last)
+			return fmt.Errorf("%w: invalid leader epoch %d with start offset %d (the previous epoch is %d)",
+				ErrCheckpoint, e.epoch, e.start, last)
 		}
 		last = e.epoch
 		p.epochs = append(p.epochs, e)
@@ -102,14 +103,15 @@ func (p *Partition) restore(b []byte) error {
 		p.producers.decode(d)
 	}
 	if d.short || len(d.b) > 0 || p.start < 0 || d.bad {
-		return fmt.Errorf("%w: a field is out of range, or the length is wrong", ErrCheckpoint)
+		return fmt.Errorf("%w: the state has an out-of-range field or a wrong length", ErrCheckpoint)
 	}
 	return nil
 }
 
 func openState(b []byte) (*decoder, error) {
 	if len(b) < stateHeader+12 || b[0] != stateVersion {
-		return nil, fmt.Errorf("%w: too short or unknown version (%d bytes, version %d)", ErrCheckpoint, len(b), b[0])
+		return nil, fmt.Errorf("%w: the state is too short (%d bytes) or has an unknown version (%d)",
+			ErrCheckpoint, len(b), b[0])
 	}
 	body := b[:len(b)-4]
 	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[len(body):]) {

@@ -39,7 +39,8 @@ func CodecOf(compressionType string) (c Codec, ok bool) {
 	return 0, false
 }
 
-// compress compresses src with the codec and appends the result to dst. The rank function explains the level.
+// compress compresses src with the codec and appends the result to dst. See the rank function for the meaning of the
+// compression level.
 func compress(dst []byte, codec Codec, level int, src []byte) ([]byte, error) {
 	switch codec {
 	case CodecNone:
@@ -68,10 +69,10 @@ func encodeStream(dst []byte, w streamWriter, src []byte) ([]byte, error) {
 	buf := bytes.NewBuffer(dst)
 	w.Reset(buf)
 	if _, err := w.Write(src); err != nil {
-		return nil, fmt.Errorf("compress: %w", err)
+		return nil, fmt.Errorf("compression failed: %w", err)
 	}
 	if err := w.Close(); err != nil {
-		return nil, fmt.Errorf("compress: %w", err)
+		return nil, fmt.Errorf("compression failed: %w", err)
 	}
 	return buf.Bytes(), nil
 }

@@ -58,10 +58,10 @@ func parseCommand(data []byte) (command, error) {
 	}
 	c := command{kind: data[0] &^ commandBit, value: int64(binary.BigEndian.Uint64(data[2:]))}
 	if c.kind != kindLogStart && c.kind != kindClock || data[1] != commandVersion {
-		return command{}, fmt.Errorf("%w: unknown command %d version %d", ErrInvalidBatch, c.kind, data[1])
+		return command{}, fmt.Errorf("%w: unknown command kind %d or version %d", ErrInvalidBatch, c.kind, data[1])
 	}
 	if c.value < 0 {
-		return command{}, fmt.Errorf("%w: command %d has negative value %d", ErrInvalidBatch, c.kind, c.value)
+		return command{}, fmt.Errorf("%w: command of kind %d has negative value %d", ErrInvalidBatch, c.kind, c.value)
 	}
 	return c, nil
 }

@@ -13,7 +13,7 @@
 //     Append with Data, Wait and Reply, and propose the result of Bind. The Append is its own Waiter even with acks=0,
 //     so that Stamp can find the Append as p.Waiter.(*Append), without an allocation or a lookup table. Call Refused
 //     for every rejected batch, no matter which component rejected it.
-//  3. To change the log start or the clock, propose the encoded command with any Waiter.
+//  3. To advance the log start or the replicated clock, propose the encoded command with any Waiter.
 //  4. To move entries to the cold tier, write them there, call State, checkpoint the entries with that state, and call
 //     Moved. Only then may the log drop the entries.
 //  5. Every few minutes on the leader, call Housekeep and propose the commands it returns.
@@ -35,8 +35,8 @@
 //	gzip              310   14,000
 //
 // Memory use depends on the actual data, not on the sizes that headers claim. A decoder initially gets 1 MiB (for lz4,
-// one block of up to 4 MiB). It gets more only as records are decoded, up to a window of 128 MiB and 256 MiB of records
-// in total.
+// one block of up to 4 MiB). It gets more only as records are decoded, up to two limits: 128 MiB for the decompression
+// window, and 256 MiB for all decompressed records.
 //
 // # Invariants
 //
@@ -45,9 +45,10 @@
 //   - Offsets always returns LogStart <= LastStable <= HighWatermark <= LogEnd.
 //   - The state that Apply builds (producers, epochs, log start, index) depends only on the entries, so it is the same
 //     on every replica. A leader also tracks the batches that are stamped (given offsets) but not yet applied, and it
-//     can drop all of that state at any time.
-//   - Batches below the first offset of the hot index are read from the cold tier; later batches are read from the log
-//     by index. Moved advances this boundary, and a read that races with Moved repeats its lookup.
+//     can discard this leader-only state at any time.
+//   - The hot index is the in-memory index of the batches that are not in the cold tier. Batches below its first offset
+//     are read from the cold tier, and later batches are read from the log. Moved advances this boundary, and a read
+//     that races with Moved repeats its lookup.
 //
 // Read next: machine.go (the life of a batch), pending.go (why a rollback restores the exact previous state),
 // checkpoint.go (why the replay after a restart is correct).

@@ -14,7 +14,7 @@ import (
 // setting).
 var writers [CodecZstd + 1][rankMax + 1]sync.Pool
 
-// rankMax is the largest rank of any codec.
+// rankMax is the largest encoder setting (see the rank function) of any codec.
 const rankMax = 9
 
 // rank maps a value of Kafka's compression.*.level to the number of an encoder setting. Rank 0 is the codec's default,

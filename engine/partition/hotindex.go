@@ -88,8 +88,8 @@ func (c *hotChunk) find(rel uint32) int {
 	return sort.Search(len(c.batches), func(i int) bool { return c.batches[i].offset > rel }) - 1
 }
 
-// within finds the longest range of batches that starts at position at, stays below the offset limit and totals at most
-// maxBytes. It returns the last batch of that range. ok is false if even the first batch does not fit.
+// within finds the longest range of batches that starts at the given position, stays below the offset limit and totals
+// at most maxBytes. It returns the last batch of that range. ok is false if even the first batch does not fit.
 func (x *hotIndex) within(at hotPos, limit ids.Offset, maxBytes int64) (last hotPos, ok bool) {
 	top := x.start(at) + maxBytes
 	for last = at; ; {
@@ -105,7 +105,7 @@ func (x *hotIndex) within(at hotPos, limit ids.Offset, maxBytes int64) (last hot
 	}
 }
 
-// back returns the batch before p. It returns false if p is the position at, where the search began.
+// back returns the batch before p. It returns false if p is the position where the search began (the argument at).
 func (x *hotIndex) back(p, at hotPos) (hotPos, bool) {
 	if p == at {
 		return at, false
@@ -141,7 +141,7 @@ func (x *hotIndex) offset(p hotPos) ids.Offset {
 	return c.offset + ids.Offset(c.batches[p.batch].offset)
 }
 
-// byTime returns the first batch whose largest timestamp is at least ms. The search begins at position at.
+// byTime returns the first batch whose largest timestamp is at least ms. The search begins at the given position.
 func (x *hotIndex) byTime(at hotPos, ms int64) (hotPos, bool) {
 	for ; at.chunk < len(x.chunks); at = (hotPos{at.chunk + 1, 0}) {
 		c := x.chunks[at.chunk]
@@ -157,7 +157,7 @@ func (x *hotIndex) byTime(at hotPos, ms int64) (hotPos, bool) {
 	return hotPos{}, false
 }
 
-// largest returns the largest timestamp of the batches from position at to the end of the index.
+// largest returns the largest timestamp of the batches from the given position to the end of the index.
 func (x *hotIndex) largest(at hotPos) int64 {
 	best := int64(math.MinInt64)
 	for ; at.chunk < len(x.chunks); at = (hotPos{at.chunk + 1, 0}) {

@@ -100,7 +100,7 @@ func (s *inflated) run(use func(io.Reader) error) error {
 	case errors.Is(s.err, ErrBatchTooLarge):
 		return fmt.Errorf("%w: decompressed records exceed the size limit", ErrBatchTooLarge)
 	}
-	return fmt.Errorf("%w: decompress records: %w", ErrInvalidBatch, s.err)
+	return fmt.Errorf("%w: cannot decompress records: %w", ErrInvalidBatch, s.err)
 }
 
 // inflateZstd starts with a small window, regardless of the frame header. The highest compression levels declare a
@@ -150,8 +150,8 @@ func newZstdReader(window uint64) *zstd.Decoder {
 }
 
 // narrowZstd rewrites the first frame header of src so that it declares at most the given window size, which must be a
-// power of two. The rewritten input is the concatenation of the results head and rest. The result claimed is the window
-// size that the original frame declares. Source: RFC 8878, 3.1.1.1.
+// power of two. It returns the rewritten input in two parts (head, rest), and the window size (claimed) that the
+// original frame declares. Source: RFC 8878, 3.1.1.1.
 func narrowZstd(src []byte, window uint64) (head, rest []byte, claimed uint64) {
 	const single = 1 << 5 // Single_Segment_flag: the window is the content size, which follows the dictionary ID
 	var h [17]byte

@@ -11,23 +11,23 @@ import (
 
 // Stamp implements replica.StateMachine. It writes the next offset into the batch in pr.Data, and writes the term as
 // the batch's leader epoch. For a batch, pr.Waiter must be the *Append, regardless of pr.Wait. A command may have any
-// Waiter. For a duplicate of an applied batch, Stamp returns replica.ErrAgain. For a duplicate of a stamped batch, it
-// returns replica.ErrParked, and the duplicate completes together with the original. Other errors:
-// replica.ErrNotLeader, replica.ErrOverloaded, ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch,
+// Waiter. For a duplicate of an applied batch, Stamp returns replica.ErrAgain. For a duplicate of a batch that is
+// stamped but not yet applied, it returns replica.ErrParked, and the duplicate completes together with the original.
+// Other errors: replica.ErrNotLeader, replica.ErrOverloaded, ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch,
 // ErrOffsetOutOfRange. A successful Stamp allocates only when the queue of pending proposals has to grow.
 func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) error {
 	if !p.leading || term != p.term {
 		return replica.ErrNotLeader
 	}
 	if len(pr.Data) == 0 {
-		return fmt.Errorf("%w: empty proposal", ErrInvalidBatch)
+		return fmt.Errorf("%w: Raft proposal is empty", ErrInvalidBatch)
 	}
 	if isCommand(pr.Data) {
 		return p.stampCommand(pr)
 	}
 	a, ok := pr.Waiter.(*Append)
 	if !ok || len(pr.Data) < headerBytes {
-		return fmt.Errorf("%w: proposal of %d bytes with waiter %T is not a batch",
+		return fmt.Errorf("%w: Raft proposal (%d bytes, waiter type %T) is not a record batch",
 			ErrInvalidBatch, len(pr.Data), pr.Waiter)
 	}
 	if a.OnlyTerm != 0 && a.OnlyTerm != term {
@@ -59,7 +59,7 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 		case check == duplicateApplied:
 			return p.answerDuplicate(a, memo)
 		case check == duplicatePending && (a.Copies > 1 || a.Shown):
-			return fmt.Errorf("%w: duplicate of a batch that is still waiting for more replicas or another site",
+			return fmt.Errorf("%w: batch is a duplicate, and the original is still waiting for more replicas or sites",
 				replica.ErrOverloaded)
 		case check == duplicatePending:
 			return p.park(a, original)
@@ -82,10 +82,11 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	return nil
 }
 
-// checkGap validates a batch that does not follow the known state of its producer. err is the sequence error if the
-// producer has state, and nil otherwise. A producer without state may start at any sequence, because its state may have
-// expired. There are two exceptions. The producer may not skip a batch of its own that was refused. In a partition that
-// never held a record, no state can have expired, so the producer must start at 0. Source: KAFKA-15591.
+// checkGap validates a batch whose sequence number is unexpected, or whose producer has no state. err is the sequence
+// error if the producer has state, and nil otherwise. A producer without state may start at any sequence, because its
+// state may have expired. There are two exceptions. First, the producer must not skip one of its batches that was
+// refused. Second, the producer must start at 0 in a partition that never held a record, because no state can have
+// expired there. Source: KAFKA-15591.
 func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
 	if why := p.refused.checkPredecessor(in, nowMS); why != nil {
 		return why
@@ -97,7 +98,7 @@ func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
 	return err
 }
 
-// answerDuplicate answers a duplicate of an applied batch with the original's offset. Source:
+// answerDuplicate completes a duplicate of an applied batch, giving it the offset of the original batch. Source:
 // Kafka's UnifiedLog.append, the duplicate branch.
 func (p *Partition) answerDuplicate(a *Append, m *batchMemo) error {
 	a.Base, a.LogStart = m.base, p.start
@@ -130,7 +131,8 @@ func (p *Partition) stampCommand(pr *replica.Proposal) error {
 	return nil
 }
 
-// Unstamp implements replica.StateMachine. Duplicates that wait for a withdrawn proposal fail with replica.ErrDropped.
+// Unstamp implements replica.StateMachine. If a duplicate batch is waiting for one of the dropped Raft proposals, the
+// duplicate fails with replica.ErrDropped.
 func (p *Partition) Unstamp(n int) {
 	for ; n > 0; n-- {
 		s := p.pending.popBack()
@@ -155,7 +157,7 @@ func (p *Partition) Follow() {
 	p.watch.wake()
 }
 
-// rollback drops all proposals that are stamped but not applied.
+// rollback drops all Raft proposals that have been assigned offsets but are not yet applied.
 func (p *Partition) rollback() {
 	if forced().has(mutKeepProducers) {
 		kept := maps.Clone(p.pending.last)
@@ -184,7 +186,7 @@ func (p *Partition) Restore(state []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if fresh.applied < p.applied || fresh.index.end < p.index.end {
-		return fmt.Errorf("%w: snapshot at index %d, offset %d is older than applied index %d, offset %d",
+		return fmt.Errorf("%w: snapshot (index %d, offset %d) is older than the applied state (index %d, offset %d)",
 			ErrDamaged, fresh.applied, fresh.index.end, p.applied, p.index.end)
 	}
 	p.producers, p.index, p.epochs = fresh.producers, fresh.index, fresh.epochs
@@ -198,10 +200,11 @@ func (p *Partition) Restore(state []byte) error {
 // Applied implements replica.StateMachine. Only the worker may call it.
 func (p *Partition) Applied() ids.LogIndex { return p.applied }
 
-// HeadBytes is how many leading bytes of an entry's data Apply reads. The caller may omit the rest of the data.
+// HeadBytes is the length of the prefix that Apply reads from an entry's data. The caller may omit the rest of the
+// data.
 const HeadBytes = headerBytes
 
-// applyChunk is the largest number of entries that Apply publishes while it holds p.mu once.
+// applyChunk is the maximum number of entries that Apply publishes per acquisition of p.mu.
 const applyChunk = 256
 
 // Apply implements replica.StateMachine. It advances the high watermark past the batches in entries, updates the
@@ -261,8 +264,8 @@ func (p *Partition) applySome(entries []replica.Entry) error {
 	return nil
 }
 
-// checkEntry validates one entry and applies it to the state that p.mu does not guard. The entry must begin at the
-// offset end. checkEntry returns the offset after the entry.
+// checkEntry validates one entry and applies it to the state that p.mu does not guard. The argument end is the offset
+// at which the entry must begin. checkEntry returns the offset after the entry.
 func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, error) {
 	if len(e.Data) == 0 {
 		return end, nil
@@ -288,7 +291,7 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 	}
 	in := readInfo(e.Data)
 	if in.LastOffsetDelta < 0 {
-		return end, fmt.Errorf("%w: entry %d has last offset delta %d", ErrDamaged, e.Index, in.LastOffsetDelta)
+		return end, fmt.Errorf("%w: entry %d has invalid last offset delta %d", ErrDamaged, e.Index, in.LastOffsetDelta)
 	}
 	if in.ProducerID >= 0 && e.Index > p.seen {
 		p.producers.apply(&in, end)
@@ -300,11 +303,11 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 // release removes an entry from the queue of pending proposals. The entry must belong to this leader's own term.
 func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 	if p.pending.len() == 0 {
-		return fmt.Errorf("%w: entry %d of term %d was not stamped by this leader", ErrDamaged, e.Index, e.Term)
+		return fmt.Errorf("%w: entry %d of term %d was not proposed by this leader", ErrDamaged, e.Index, e.Term)
 	}
 	s := p.pending.popFront()
 	if s.base != end || (s.delta < 0) != isCommand(e.Data) {
-		return fmt.Errorf("%w: entry %d was stamped at offset %d but is applied at offset %d",
+		return fmt.Errorf("%w: entry %d was assigned offset %d by the leader but is applied at offset %d",
 			ErrDamaged, e.Index, s.base, end)
 	}
 	if s.parked != nil {

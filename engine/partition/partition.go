@@ -12,9 +12,9 @@ import (
 // Hot reads the log entries that are not in the cold tier.
 type Hot interface {
 	// Read returns consecutive entries from [lo, hi), starting at lo. It returns at most maxBytes of data, but always
-	// at least one entry. All requested entries have been applied, although the worker may not have finished the
-	// iteration in which it applied them. Read may read the disk. It returns replica.ErrCompacted if lo was truncated
-	// from the log. It is safe for concurrent use.
+	// at least one entry. All requested entries have been applied, but the Raft worker may still be in the loop
+	// iteration that applied them. Read may read the disk. It returns replica.ErrCompacted if lo was truncated from the
+	// log. It is safe for concurrent use.
 	Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error)
 }
 
@@ -26,8 +26,9 @@ type Cold interface {
 	End() (ids.LogIndex, ids.Offset)
 	// Start returns the base offset of the first batch, or the end offset if there is none.
 	Start() ids.Offset
-	// ReadOffset returns up to maxBytes of whole batches, starting with the batch that contains the offset. If the flag
-	// one is set, it returns the first batch even if that batch exceeds maxBytes. An empty result is not an error.
+	// ReadOffset returns up to maxBytes of whole batches, starting with the batch that contains the offset. If the last
+	// argument is true, it returns the first batch even if that batch exceeds maxBytes. An empty result is not an
+	// error.
 	ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error)
 	// ByTime returns the first batch that ends after the offset from and has a largest timestamp of at least ms. It
 	// returns nil if there is no such batch.
@@ -73,7 +74,7 @@ func (c *Config) setDefaults() {
 
 func (c *Config) validate() error {
 	if c.ProducersMax < 0 || c.ProducerExpiryMS < 0 || c.ParkedMax < 0 {
-		return fmt.Errorf("partition: negative limit in %+v", *c)
+		return fmt.Errorf("partition: limits must not be negative in config %+v", *c)
 	}
 	return nil
 }
@@ -93,7 +94,7 @@ type Partition struct {
 	term    ids.Term
 	next    ids.Offset // the offset that Stamp assigns next
 	pending pending
-	freed   []stamped // applied proposals whose waiting duplicates Apply has yet to complete
+	freed   []stamped // applied Raft proposals; Apply must still reply to their waiting duplicates
 
 	// logEnd is a copy of the next field, for readers on other goroutines.
 	logEnd atomic.Int64
@@ -159,8 +160,8 @@ func (p *Partition) Settings() *Settings { return p.settings.Load() }
 func (p *Partition) SetSettings(s Settings)  { p.settings.Store(&s) }
 func (p *Partition) setNext(next ids.Offset) { p.next = next; p.logEnd.Store(int64(next)) }
 
-// Offsets returns the current bounds. On a leader, LogEnd includes batches that are stamped but not yet committed. On a
-// follower it is the end of the applied batches. Offsets is safe for concurrent use.
+// Offsets returns the current bounds. On a leader, LogEnd includes batches that have been assigned offsets but are not
+// yet committed. On a follower it is the end of the applied batches. Offsets is safe for concurrent use.
 func (p *Partition) Offsets() Offsets {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,22 +8,22 @@ import (
 	"dyno/engine/replica"
 )
 
-// stamped is a proposal that has been assigned its position in the log but is not yet applied.
+// stamped is a Raft proposal that has been assigned its position in the log but is not yet applied.
 type stamped struct {
 	base     ids.Offset // the log end before this proposal
 	producer ids.ProducerID
-	prev     uint64 // number of the producer's previous item, which is gone if prev < pending.head
+	prev     uint64 // number of the producer's previous queue item; dequeued if prev < pending.head
 	parked   *Append
 	firstSeq int32
 	delta    int32 // last offset delta; -1 for a command, which takes no offsets
 	epoch    int16
 }
 
-// pending is a leader's queue of the proposals that are stamped but not yet applied, in log order. It extends the
-// applied state without changing it. The items have increasing numbers, and the items [head, tail) are live. Besides
-// the applied producer table, Stamp needs only a producer's last live item. The prev field links the items of one
-// producer. A rollback therefore has nothing to copy or undo: dropping the newest item restores the previous state
-// exactly, and dropping all items restores the applied state.
+// pending is a leader's queue of the Raft proposals that are stamped (assigned offsets) but not yet applied, in log
+// order. It extends the applied state without changing it. The items have increasing numbers, and the items [head,
+// tail) are live. Besides the applied producer table, Stamp needs only a producer's last live item. The prev field
+// links the items of one producer. A rollback therefore has nothing to copy or undo: dropping the newest item restores
+// the previous state exactly, and dropping all items restores the applied state.
 //
 // The replica's limit on uncommitted bytes bounds the number of items. pending is owned by the group's worker.
 type pending struct {
@@ -111,7 +111,7 @@ func (q *pending) duplicate(in *BatchInfo) *stamped {
 	return nil
 }
 
-// park makes the duplicate batch a wait for its original s, so that both complete together.
+// park registers the Append a as a duplicate of the pending batch s, so that both complete together.
 func (q *pending) park(s *stamped, a *Append) {
 	a.next, s.parked = s.parked, a
 	q.parked++
@@ -142,8 +142,8 @@ const (
 
 // checkSequence checks a batch of an idempotent producer, first against the stamped batches and then against the
 // applied batches. For a duplicate, it also returns the original, as a stamped item or as a batchMemo. A batch with the
-// expected next sequence cannot be a duplicate of one of the five remembered batches, because those six batches would
-// have to span all 2^31 sequence numbers.
+// expected next sequence cannot be a duplicate, because the sequence numbers would have to wrap around (2^31) within
+// the five remembered batches and the new batch.
 //
 // A new epoch of a known producer must start at sequence 0. checkGap decides where a producer without state may start.
 // Errors: ErrProducerFenced, ErrOutOfOrderSequence. Source: Kafka 4.0 ProducerAppendInfo.checkProducerEpoch and

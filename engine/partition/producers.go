@@ -41,7 +41,7 @@ const none = int32(-1)
 // If the table holds more than max producers, the producer that wrote least recently is evicted. A producer is also
 // evicted when a clock command, which carries the leader's time, shows that it has been idle for expiryMS.
 //
-// Differs from Kafka, where each broker compares its own clock with the timestamp of the last batch
+// This expiry differs from Kafka, where each broker compares its own clock with the timestamp of the last batch
 // (ProducerStateManager.isProducerExpired). With that rule replicas would disagree, and one wrong client timestamp
 // could expire active producers and let duplicates in.
 type producers struct {

@@ -58,18 +58,18 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 	return res, nil
 }
 
-// readFailed handles an error from reading the offset at. If some batches were already read, it returns them without an
-// error, and the next read runs into the error again. If the log start has advanced past that offset, readFailed
-// returns ErrOffsetOutOfRange.
+// readFailed handles an error from a read at the given offset. If some batches were already read, it returns them
+// without an error, and the next read runs into the error again. If the log start has advanced past that offset,
+// readFailed returns ErrOffsetOutOfRange.
 func (p *Partition) readFailed(res ReadResult, at ids.Offset, err error) (ReadResult, error) {
 	if len(res.Batches) > 0 {
 		return res, nil
 	}
 	if now := p.Offsets(); at < now.LogStart {
 		res.Offsets = now
-		return res, fmt.Errorf("%w: %d, the log starts at %d", ErrOffsetOutOfRange, at, now.LogStart)
+		return res, fmt.Errorf("%w: offset %d is below the log start %d", ErrOffsetOutOfRange, at, now.LogStart)
 	}
-	return res, fmt.Errorf("read offset %d: %w", at, err)
+	return res, fmt.Errorf("cannot read offset %d: %w", at, err)
 }
 
 // span is the plan for one read. The read goes either to the cold tier or to the log entries [lo, hi).
@@ -115,7 +115,7 @@ func (p *Partition) movedSince(sp *span) bool {
 // commandSlackBytes is added to the size limit of a hot read, to allow for commands between the batches.
 const commandSlackBytes = 4096
 
-var errNoCold = errors.New("offset is below the log and there is no cold tier")
+var errNoCold = errors.New("offset is no longer in the WAL, and the partition has no cold tier")
 
 // fetch performs a planned read without holding a lock.
 func (p *Partition) fetch(sp *span) ([][]byte, error) {
@@ -145,7 +145,7 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 func checkRead(sp *span, entries []replica.Entry, batches [][]byte) error {
 	if len(batches) == 0 || entries[0].Index != sp.lo || len(batches[0]) < headerBytes ||
 		baseOffset(batches[0]) != sp.base {
-		return fmt.Errorf("%w: log index %d does not hold offset %d", ErrDamaged, sp.lo, sp.base)
+		return fmt.Errorf("%w: log entry %d does not contain offset %d", ErrDamaged, sp.lo, sp.base)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ var (
 	errRecord    = errors.New("record fields do not match the record length")
 )
 
-// walk is the progress of validating a batch's records.
+// The walk type tracks the progress of validating a batch's records.
 type walk struct {
 	at     int   // position of the next record
 	i      int32 // number of the next record
@@ -53,7 +53,7 @@ func walkRecords(b []byte, n int32) (w walk, err error) {
 		w.add(time, offset)
 	}
 	if w.at != len(b) {
-		return w, fmt.Errorf("%w: %d bytes after the last record", ErrInvalidBatch, len(b)-w.at)
+		return w, fmt.Errorf("%w: %d unexpected bytes follow the last record", ErrInvalidBatch, len(b)-w.at)
 	}
 	return w, nil
 }
@@ -105,8 +105,8 @@ func (w *walk) fastRecords(b []byte, n int32) {
 
 // These masks apply to the first 8 bytes of a "plain" record, which has no key, no headers, and a value of 64 to 8,191
 // bytes. The 8 bytes hold the size (2), the attributes, the two deltas (1 each), the null key and the value length (2).
-// If a record equals the previous plain record in the bits of plainAlike, both records have the same length, and the
-// record is valid if it also ends without headers. The next record can then be found without decoding the size, so
+// If a record and the previous plain record are equal under the mask plainAlike, both records have the same length, and
+// the record is valid if it also ends without headers. The next record can then be found without decoding the size, so
 // validation is as cheap as a loop that reads only the sizes.
 const (
 	plainMask  = 0x80_80_ff_80_80_00_80_80
@@ -170,8 +170,8 @@ func parseRecord(b []byte, at int) (next int, time, offset int64, err error) {
 	return next, time, offset, err
 }
 
-// fields reads the fields of one record from the slice b, or from the reader r if the record is too large for one
-// buffer. After an error, its methods return zeros.
+// The fields type reads the fields of one record from the slice b, or from the reader r if the record is too large for
+// one buffer. After an error, its methods return zeros.
 type fields struct {
 	b    []byte
 	r    *bufio.Reader // nil if b holds the whole record

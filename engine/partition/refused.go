@@ -14,8 +14,8 @@ const (
 	// refusedMax bounds the number of producers whose refused batches a partition tracks. At the limit, each new
 	// producer evicts an arbitrary other producer.
 	refusedMax = 4096
-	// refusedHoldMS is how long a producer's later batches are rejected after a refused batch. If the client is going
-	// to resend the refused batch, it will have done so within this time.
+	// refusedHoldMS is how long a producer's later batches are rejected after a refused batch. A client that resends
+	// the refused batch is expected to do so within this time.
 	refusedHoldMS = 60_000
 )
 
@@ -40,7 +40,7 @@ type refusal struct {
 	epoch  int16
 }
 
-// Refused records that batch b was refused with err, either before it was proposed or in its reply. b need not be
+// Refused records that batch b was refused with err, either before or after it was proposed to Raft. b need not be
 // valid. Later batches from the same idempotent producer are rejected until b is resent; see the refusals type. Refused
 // reports whether it had to evict another producer's refusal. It must be called before the producer's next batch is
 // proposed. It does not block or retain b, and is safe for concurrent use.

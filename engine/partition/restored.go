@@ -54,8 +54,8 @@ func Restore(b []byte) {
 	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
 }
 
-// Gap returns a batch without records that spans the offsets [from, end). end equals the argument to, unless the range
-// is too large for one batch. Gap is safe for concurrent use.
+// Gap returns a batch without records that spans the offsets [from, end). The result end is the requested end offset,
+// or lower if the range is too large for one batch. Gap is safe for concurrent use.
 func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	end = min(to, from+math.MaxInt32)
 	b = make([]byte, headerBytes)
@@ -87,13 +87,13 @@ func ParseRestored(b []byte) (BatchInfo, error) {
 		what = "base offset is out of range"
 	case in.LastOffsetDelta < 0 || in.Records < 0 || in.Records > 0 && int64(in.Records) != int64(in.LastOffsetDelta)+1,
 		in.Records == 0 && len(b) > headerBytes:
-		what = "record count and last offset delta disagree"
+		what = "record count does not match the last offset delta"
 	case in.Attributes&(attrControl|attrTransactional) != 0:
 		what = "transactions are not supported"
 	case Codec(in.Attributes&attrCodec) > CodecZstd:
 		what = "unknown compression codec"
 	case in.ProducerID != ids.NoProducer:
-		what = "producer id is set"
+		what = "producer id must not be set"
 	case in.Attributes&attrCodec == 0:
 		_, err := walkRecords(b[headerBytes:], in.Records)
 		return in, err

@@ -51,15 +51,15 @@ func Retain(s *Settings, start ids.Offset, files []LogFile, nowMS int64) ids.Off
 	return start
 }
 
-// hotFileBytesMin is the minimum size of a hot file (see LogFile). The last file and files that are split by time may
-// be smaller.
+// hotFileBytesMin is the minimum size of a hot file, a range of batches outside the cold tier that retention treats as
+// a file. The last file and files that are split by time may be smaller.
 const hotFileBytesMin = 1 << 20
 
-// fileMSMin is the minimum time span of a file. It equals the interval at which retention runs, because shorter files
-// would not be deleted any sooner.
+// fileMSMin is the lower bound on a file's time limit (Settings.FileMS). It equals the interval at which retention
+// runs, because shorter files would not be deleted any sooner.
 const fileMSMin = 30_000
 
-// FileMS returns the maximum time span of a cold file or a hot range, or 0 for no limit.
+// FileMS returns the maximum time span of a LogFile, or 0 for no limit.
 func (s *Settings) FileMS() int64 {
 	if s.SegmentMS <= 0 {
 		return 0
@@ -185,8 +185,8 @@ const observationsPerRetention = 16
 
 // dateUntimed gives a timestamp to each file that has none: the time at which this replica first saw the whole file.
 //
-// Differs from Kafka, which uses the file's modification time, because each replica has a different modification time.
-// The observed times are kept only in memory, so the retention period starts over after a restart or a leader change.
+// Kafka uses the file's modification time instead, but that time differs between replicas. The observed times are kept
+// only in memory, so the retention period starts over after a restart or a leader change.
 func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) (dated bool) {
 	keepMS := p.Settings().RetentionMS
 	untimed := func(f LogFile) bool { return f.MaxTimestampMS < 0 && f.Bytes > 0 }
@@ -215,9 +215,9 @@ const clockTicksPerExpiry = 24
 
 // Housekeep returns the commands that a leader should propose now. Usually there are none. It returns a log start
 // command if retention requires one, and a clock command if the partition has producers that may expire. The argument
-// cold lists the files of the cold tier in order. nowMS must be a time that has certainly passed. If no such time is
-// known, pass 0, and only size-based retention applies. Call Housekeep at least every few minutes. It may read the disk
-// and is safe for concurrent use.
+// cold lists the files of the cold tier in order. nowMS must not be ahead of the true time. If the caller cannot
+// guarantee that, pass 0, and only size-based retention applies. Call Housekeep at least every few minutes. It may read
+// the disk and is safe for concurrent use.
 func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	var out [][]byte
 	o := p.Offsets()

@@ -150,7 +150,7 @@ func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	}
 	cold, err := p.cold.MaxTime(from)
 	if err != nil {
-		return nil, fmt.Errorf("find largest timestamp: %w", err)
+		return nil, fmt.Errorf("cannot find the largest timestamp: %w", err)
 	}
 	if cold != nil && (hot == nil || latestKnown(cold) >= latestKnown(hot)) {
 		return cold, nil
@@ -205,7 +205,7 @@ func (p *Partition) fetchOne(sp span) ([]byte, error) {
 	sp.cold = false
 	batches, err := p.fetch(&sp)
 	if err != nil {
-		return nil, fmt.Errorf("read log index %d: %w", sp.lo, err)
+		return nil, fmt.Errorf("cannot read log entry %d: %w", sp.lo, err)
 	}
 	return batches[0], nil
 }

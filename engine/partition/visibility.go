@@ -70,8 +70,8 @@ func (p *Partition) highWatermark() ids.Offset {
 	return p.visibility.end
 }
 
-// ShowsAllBefore reports whether all records that the previous leader may have made visible are visible on this
-// replica. It is safe for concurrent use.
+// ShowsAllBefore reports whether this replica's high watermark has reached every record that consumers may have seen on
+// the previous leader. It is safe for concurrent use.
 func (p *Partition) ShowsAllBefore() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
