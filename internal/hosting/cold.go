@@ -11,8 +11,8 @@ import (
 	"dyno/wal"
 )
 
-// ColdLog presents a partition's files to its Raft group as the part of the Raft log that precedes
-// the entries in the WAL.
+// ColdLog lets a Raft group read its oldest log entries, which precede the entries in the WAL, from the partition's
+// files.
 type ColdLog struct {
 	Files *store.Log
 	Group ids.GroupID
@@ -58,7 +58,7 @@ func compacted(err error) error {
 	return err
 }
 
-// LogFiles lists the replica's files, as retention needs them.
+// LogFiles lists the replica's files, in the form that partition.Retain takes.
 func (r *Replica) LogFiles() []partition.LogFile {
 	files := r.Files.Files()
 	out := make([]partition.LogFile, len(files))

@@ -14,7 +14,7 @@ type damagedReplica struct {
 	number ids.Partition
 }
 
-// MarkDamaged records that the replica that s describes could not be opened because its data is damaged. If the replica
+// MarkDamaged records that the replica described by s could not be opened because its data is damaged. If the replica
 // is already marked, MarkDamaged updates the replica id.
 func (m *Manager) MarkDamaged(s Spec) {
 	m.damaged[s.Placement.Group] = damagedReplica{s.Placement.On(m.cfg.Node), s.Topic, s.Number}
@@ -27,8 +27,8 @@ func (m *Manager) DamagedID(g ids.GroupID) ids.ReplicaID { return m.damaged[g].i
 // DamagedCount returns the number of replicas that are marked as damaged. Any goroutine may call it.
 func (m *Manager) DamagedCount() int64 { return m.damagedCount.Load() }
 
-// RemoveDamaged deletes the data of each damaged replica that the wanted map does not list. It reports each
-// unsuccessful deletion to the failed callback.
+// RemoveDamaged deletes the data of each damaged replica that is not in the map argument. If a deletion fails,
+// RemoveDamaged passes the error to the callback.
 func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed func(ids.TopicID, error)) {
 	for g, d := range m.damaged {
 		if wanted[g] == d.id {
@@ -39,7 +39,7 @@ func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed fun
 			err = m.cfg.Storage.RemoveFiles(d.topic, d.number)
 		}
 		if err != nil {
-			failed(d.topic, fmt.Errorf("remove a damaged replica: %w", err))
+			failed(d.topic, fmt.Errorf("cannot remove a damaged replica: %w", err))
 			continue
 		}
 		delete(m.damaged, g)
@@ -47,8 +47,8 @@ func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed fun
 	m.damagedCount.Store(int64(len(m.damaged)))
 }
 
-// Unreadable returns the replicas in which a consumer's read has found damaged data, but whose Raft groups have not
-// been stopped yet.
+// Unreadable returns the replicas in which a fetch has found damaged data, but whose Raft groups have not been stopped
+// yet.
 func (m *Manager) Unreadable() (list []*Replica) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -3,9 +3,9 @@
 // partition files (package store). The Kafka server appends to it and reads from it. The Manager
 // opens, finds and removes replicas, and Storage locates their data.
 //
-// The package does not decide which replicas belong on the node: the caller follows the metadata and calls Manager.Open
-// and Manager.Remove. These types are used by a broker, by the deterministic simulation (package enginetest), and by
-// the benchmark that replays a workload to count operations. The package starts no goroutine.
+// The package does not decide which replicas belong on the node: the caller watches the cluster metadata and calls
+// Manager.Open and Manager.Remove. These types are used by a broker, by the deterministic simulation (package
+// enginetest), and by the benchmark that replays a workload to count operations. The package starts no goroutine.
 //
 // # Invariants
 //
@@ -14,8 +14,8 @@
 //     of the deletion reports an unknown topic, never damage.
 //   - The Manager keeps a removed replica until all of its data is deleted, so a removal that
 //     failed can be retried.
-//   - When a replica opens, its WAL stream continues directly after its files. If entries are missing between the files
-//     and the stream, the files count as damaged, and the replica does not open.
+//   - When a replica opens, the entries in its WAL stream must directly follow the entries in its files. If entries are
+//     missing between the files and the stream, the files count as damaged, and the replica does not open.
 //   - Storage.OpenFiles is the only place that opens partition files.
 //   - Only the holder of Replica.FileLock writes to the files of an open replica.
 //   - If too few replicas or sites are in sync for an append, the append is refused before it is proposed to Raft.

@@ -130,8 +130,8 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	return nil
 }
 
-// recoverFiles returns the membership and the partition state of the files' last checkpoint, and
-// makes the group's WAL stream continue after the files.
+// recoverFiles returns the Raft membership and the partition state from the last checkpoint of the partition files. It
+// also aligns the group's WAL stream with the last entry in those files.
 func (m *Manager) recoverFiles(files *store.Log, g ids.GroupID) (*replica.Members, []byte, error) {
 	state, err := files.State()
 	if err != nil {
@@ -169,25 +169,25 @@ func (r *Replica) AwaitReplay(ctx context.Context) error {
 		return nil
 	}
 	if _, err := r.Group.ReadIndex(ctx); err != nil {
-		return fmt.Errorf("replay %s-%d: %w", r.Name, r.Number, err)
+		return fmt.Errorf("cannot replay the log of %s-%d: %w", r.Name, r.Number, err)
 	}
 	r.replayed = true
 	return nil
 }
 
-// Remove stops a replica and deletes its data. The replica leaves the Directory at once. If a step
-// fails, Get and All still return the replica, and another call of Remove resumes at that step.
+// Remove stops a replica and deletes its data. It first removes the replica from Manager.Directory. If a step fails,
+// Get and All still return the replica, and another call of Remove resumes at that step.
 func (m *Manager) Remove(r *Replica) error {
 	r.removed.Store(true)
 	m.Directory.Remove(r.Topic, r.Number)
 	if !r.groupRemoved {
 		if err := m.cfg.Raft.Remove(context.Background(), r.Group.ID()); err != nil {
-			return fmt.Errorf("remove %s-%d: %w", r.Name, r.Number, err)
+			return fmt.Errorf("cannot remove replica %s-%d: %w", r.Name, r.Number, err)
 		}
 		r.groupRemoved = true
 	}
 	if err := r.Files.Remove(); err != nil {
-		return fmt.Errorf("remove files of %s-%d: %w", r.Name, r.Number, err)
+		return fmt.Errorf("cannot remove the files of %s-%d: %w", r.Name, r.Number, err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -234,6 +234,6 @@ func (m *Manager) Len() int {
 	return len(m.byGroup)
 }
 
-// ParkedFull returns how many duplicate batches were refused because too many duplicates of their
-// partition were waiting for their originals.
+// ParkedFull returns how many duplicate batches were refused because their partition already had too many duplicates
+// waiting for the original batches to commit.
 func (m *Manager) ParkedFull() uint64 { return m.parkedFull.Load() }

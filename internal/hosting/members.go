@@ -36,8 +36,9 @@ func ReplicaIDs(list []metadata.Replica) (out []ids.ReplicaID) {
 	return out
 }
 
-// ConfSince returns the stored membership conf if it is still valid. It returns nil if a forced recovery has restarted
-// the group after conf was stored. The argument since is the first replica id of the restarted group.
+// ConfSince returns its argument conf, a stored Raft membership, if that membership is still valid. It returns nil if a
+// forced recovery has restarted the group after conf was stored. The argument since is the first replica id of the
+// restarted group.
 func ConfSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
 	if conf == nil || !conf.From(since) {
 		return nil
@@ -107,15 +108,15 @@ func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
 	return slices.Collect(maps.Values(r.Nodes()))
 }
 
-// Leadership counts how many periodic in-sync checks (rounds) a replica has made as the leader of one term. It uses the
-// count to limit how often the replica tries to transfer its leadership.
+// Leadership counts a leader's periodic checks of the in-sync replicas (rounds) within one term. It uses the count to
+// limit how often the replica tries to transfer its leadership.
 type Leadership struct {
 	term     ids.Term
 	rounds   int
 	transfer int // the round in which the last transfer began; 0 if none has
 }
 
-// transferRetryRounds is the number of rounds after which a failed leadership transfer is retried. Proposals are
+// transferRetryRounds is the number of rounds after which a failed leadership transfer is retried. Raft proposals are
 // blocked during a transfer, so a transfer must not be retried immediately.
 const transferRetryRounds = 30
 

@@ -58,7 +58,7 @@ func KeepsGroups(topic string) bool { return topic == coordinator.Topic }
 // replica may fail.
 func (r *Replica) Removed() bool { return r.removed.Load() }
 
-// Damage returns the corruption error that a consumer's read has hit, or nil.
+// Damage returns the corruption error that a fetch has encountered, or nil.
 func (r *Replica) Damage() error {
 	if err := r.damage.Load(); err != nil {
 		return *err
@@ -78,7 +78,7 @@ func (r *Replica) Append(a *partition.Append) error {
 	if a.Wait == replica.WaitCommit {
 		least := r.Settings().MinInsyncReplicas
 		if least > r.inSyncCount() && r.leads() { // a follower returns a not-leader error instead
-			return fmt.Errorf("%w: %d in sync, min.insync.replicas is %d",
+			return fmt.Errorf("%w: %d replicas are in sync, but min.insync.replicas is %d",
 				partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
 		}
 		if voters := len(r.Group.Members().Voters); least > ids.Majority(voters) {
@@ -100,9 +100,9 @@ func (r *Replica) Append(a *partition.Append) error {
 
 func (r *Replica) leads() bool { return r.Group.Status().State == replica.Leader }
 
-// CheckpointState returns the state to store with a checkpoint of the files. It consists of the partition's state and,
-// if it has ever changed, the membership of the Raft group. The membership may come from a later log entry than the
-// partition's state. That is safe, because both entries are committed.
+// CheckpointState returns the state to store with a checkpoint of the files. It consists of the partition's state and
+// the Raft group's membership. The membership is omitted if it has never changed. The membership may come from a later
+// log entry than the partition's state. That is safe, because both entries are committed.
 func (r *Replica) CheckpointState() []byte {
 	state := r.State()
 	return r.Group.Members().Pack(state)
@@ -184,7 +184,7 @@ func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Off
 		offset = o.HighWatermark
 	}
 	if offset < 0 || offset > o.HighWatermark {
-		return 0, fmt.Errorf("%w: delete records before offset %d: the high watermark is %d",
+		return 0, fmt.Errorf("%w: cannot delete records before offset %d: the high watermark is %d",
 			partition.ErrOffsetOutOfRange, offset, o.HighWatermark)
 	}
 	if err := r.Command(ctx, partition.LogStartCommand(offset)); err != nil {
@@ -209,7 +209,7 @@ func (r *Replica) Command(ctx context.Context, data []byte) error {
 	}
 }
 
-// command is a proposal with a waiter.
+// command is the Raft proposal of a partition command, with a channel for its result.
 type command struct {
 	replica.Proposal
 	done chan error // capacity 1

@@ -17,7 +17,7 @@ import (
 // records regardless of acks, because records that cannot become visible would only pile up.
 
 // heldBytesMax limits how many bytes of a partition may wait for replication to other sites. The limit is needed
-// because these bytes cannot leave the WAL.
+// because these bytes cannot be moved from the WAL to partition files.
 const heldBytesMax = 64 << 20
 
 // visibleTimeout is how long a new leader waits for enough sites to confirm the records that the previous leader had
@@ -74,7 +74,7 @@ func (r *Replica) checkSites() error {
 		}
 	}
 	if len(in) < s.Min {
-		return fmt.Errorf("%w: replicas of %d sites are in sync, %s is %d",
+		return fmt.Errorf("%w: %d sites have an in-sync replica, but %s is %d",
 			partition.ErrNotEnoughReplicas, len(in), metadata.MinSitesKey, s.Min)
 	}
 	return nil

@@ -59,7 +59,7 @@ func (s *Storage) Realign(g ids.GroupID, at ids.LogIndex, term ids.Term) error {
 	}
 	s.Logger.Info("the log continues after a snapshot", "group", g, "index", at)
 	if err := s.appendDurably(records...); err != nil {
-		return fmt.Errorf("cut the log of group %d after its snapshot: %w", g, err)
+		return fmt.Errorf("cannot truncate the log of group %d after its snapshot: %w", g, err)
 	}
 	return nil
 }
@@ -87,14 +87,14 @@ func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
 	}
 	names, err := s.FS.List(s.Dir)
 	if err != nil {
-		return fmt.Errorf("list partitions: %w", err)
+		return fmt.Errorf("cannot list partition directories: %w", err)
 	}
 	for _, name := range names {
 		if dirs[name] {
 			continue
 		}
 		if err := s.Shared.Remove(s.FS, path.Join(s.Dir, name)); err != nil {
-			return fmt.Errorf("remove files of a deleted partition: %w", err)
+			return fmt.Errorf("cannot remove the files of a deleted partition: %w", err)
 		}
 	}
 	return nil
@@ -103,7 +103,7 @@ func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
 // RemoveStream durably deletes the WAL stream of a group that is not open.
 func (s *Storage) RemoveStream(g ids.GroupID) error {
 	if err := s.appendDurably(wal.Record{Stream: uint64(g), Kind: wal.KindRemove}); err != nil {
-		return fmt.Errorf("remove stream %d: %w", g, err)
+		return fmt.Errorf("cannot remove WAL stream %d: %w", g, err)
 	}
 	return nil
 }
