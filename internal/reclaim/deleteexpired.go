@@ -88,8 +88,8 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	return err
 }
 
-// pastMS returns a time that has certainly passed, in milliseconds. If the nodes' clocks do not agree well enough to
-// give such a time, pastMS returns 0, and no record expires by time.
+// pastMS returns a lower bound on the current time, in milliseconds. If the nodes' clocks differ too much to give a
+// bound, pastMS returns 0, and no record expires by time.
 func pastMS(clock Clock) int64 {
 	if c := clock.Clock(); c.Sure {
 		return c.Past

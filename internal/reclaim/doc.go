@@ -12,8 +12,8 @@
 //   - An entry is truncated from the WAL only after a checkpoint has made it durable in its partition's files.
 //   - A segment is shared before any reference to it is staged, and is released only after all
 //     staged references have been checkpointed or discarded.
-//   - Only entries that are applied and visible to consumers go to partition files, because a
-//     replica that opens makes everything in its files visible.
+//   - Only entries that are applied and visible to consumers go to partition files, because a restarted replica lets
+//     consumers read everything in its files.
 //   - A copy that fails before its checkpoint leaves nothing behind in the partition's files.
 //   - No stream keeps an old segment from being released. Entries that cannot go to partition files are rewritten to
 //     the end of the WAL.

@@ -41,8 +41,8 @@ type Loop struct {
 	cancel    context.CancelFunc
 	done      chan struct{} // closed when the run method returns
 
-	// failedWithRoom counts the rounds in which partition files still returned store.ErrFailed although the disk had
-	// free space again. Only the goroutine of the run method uses it.
+	// failedWithRoom counts the rounds that failed with store.ErrFailed although the disk was no longer full. Only the
+	// loop's goroutine uses it.
 	failedWithRoom int
 }
 
@@ -117,9 +117,9 @@ func (l *Loop) needsRestart(err error) bool {
 	return l.failedWithRoom > failedWithRoomMax
 }
 
-// pause returns the delay before the next round. The delay is short enough that the WAL cannot reach the offload
-// threshold in the meantime, but it is never shorter than cfg.Every. An idle node checks once a second. A node with a
-// full disk always has work, so it uses the shortest delay.
+// pause returns the delay before the next round. The delay is short enough that the WAL cannot reach the size at which
+// offloading starts in the meantime, but it is never shorter than cfg.Every. An idle node checks once a second. A node
+// with a full disk always has work, so it uses the shortest delay.
 func (l *Loop) pause() time.Duration {
 	if l.offloader.cfg.WAL.Full() {
 		return l.cfg.Every

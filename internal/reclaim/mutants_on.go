@@ -10,7 +10,7 @@ import (
 	"dyno/wal"
 )
 
-// linked is the mutant that is active from the start of a program. The linker sets it:
+// linked is the mutant that is active from process start. The linker sets it:
 //
 //	go build -tags mutants -ldflags "-X dyno/internal/reclaim.linked=three-reads"
 var linked string

@@ -28,7 +28,7 @@ type Replicas interface {
 // Config configures an Offloader.
 type Config struct {
 	WAL          *wal.Log
-	SegmentBytes int64 // the segment size of WAL
+	SegmentBytes int64 // the size of a WAL segment
 	BudgetBytes  int64 // the size that the WAL should not exceed; if 0, Round empties every sealed segment
 	Replicas     Replicas
 	// CompactMetadata writes a snapshot of the metadata, and then truncates the entries that the snapshot covers from
@@ -37,19 +37,20 @@ type Config struct {
 
 	// Shared tracks the shared segments that the replicas' files refer to. If it is nil, every entry is copied.
 	Shared *store.Shared
-	// MayShare reports whether the cluster level (feature version) allows shared segments. If nil, they are allowed.
+	// MayShare reports whether the cluster feature level allows shared segments. If MayShare is nil, shared segments
+	// are allowed.
 	MayShare func() bool
 	// A partition's batches stay in a shared segment only if their mean size is at least SharedBatchBytes. Smaller
 	// batches are copied. The default is DefaultSharedBatchBytes.
 	SharedBatchBytes int64
-	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and all dead space
-	// is freed. It may be nil.
+	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and the space of all
+	// deleted records is freed. LowOnSpace may be nil.
 	LowOnSpace func() bool
 
 	// Workers is how many partitions are written and synced at a time. If it is 0 or 1, no goroutine is started.
 	Workers int
-	// StagedMax is how many partitions may keep their files open for a whole pass over several segments. All other
-	// partitions are checkpointed after each segment, which closes their files. The default is 64.
+	// StagedMax is how many partitions may keep their files open while the Offloader empties a series of segments (a
+	// pass). All other partitions are checkpointed after each segment, which closes their files. The default is 64.
 	StagedMax int
 }
 
@@ -58,9 +59,9 @@ type Config struct {
 // each batch.
 const DefaultSharedBatchBytes = 12 << 10
 
-// Offloader keeps the WAL within its budget, and frees the dead space of shared segments. It begins to empty segments
-// when the WAL has reached three quarters of the budget, because the WAL throttles producers once it exceeds the
-// budget. The pass type describes how segments are emptied.
+// Offloader keeps the WAL within its budget, and frees the space of deleted records in shared segments. It begins to
+// empty segments when the WAL has reached three quarters of the budget, because the WAL throttles producers once it
+// exceeds the budget. The pass type describes how segments are emptied.
 //
 // Any goroutine may call Stats. Only one goroutine at a time may call the other methods.
 type Offloader struct {
@@ -71,7 +72,8 @@ type Offloader struct {
 	image     *wal.Image
 	imageUsed time.Time // when a segment was last loaded into the image; zero if the image holds no memory
 
-	// Pinned bytes cannot leave the WAL, because they belong to damaged replicas or are not visible to consumers yet.
+	// Pinned bytes cannot be moved to partition files, because they belong to damaged replicas or are not visible to
+	// consumers yet.
 	roundPinned  int64     // pinned bytes found so far in this round
 	pinned       int64     // pinned bytes of the last complete pass; they do not count against the budget
 	pinnedAt     time.Time // when the pinned field was last set
@@ -81,7 +83,7 @@ type Offloader struct {
 	liveSince time.Time // when that segment was first found to be still live
 
 	failed     bool      // the last pass failed, so the next pass handles only one segment
-	thoroughAt time.Time // when all dead space was last freed, including small amounts
+	thoroughAt time.Time // time of the last thorough store.Shared.Collect
 }
 
 // Stats counts the work of an Offloader since it was created.
@@ -96,9 +98,9 @@ type Stats struct {
 
 const (
 	pinnedRecheck = 5 * time.Minute  // the time after which pinned bytes are measured again
-	liveMax       = time.Second      // how long an emptied segment may keep live entries without an error
-	imageKeep     = 10 * time.Second // how long the image keeps its memory after its last use
-	thoroughEvery = 10 * time.Minute // the longest time that small amounts of dead space stay on disk
+	liveMax       = time.Second      // how long an emptied segment may keep live entries before Round fails
+	imageKeep     = 10 * time.Second // how long the segment cache (wal.Image) is kept after its last use
+	thoroughEvery = 10 * time.Minute // the longest interval between two thorough store.Shared.Collect calls
 
 	// A pass costs a few syncs, plus one or two syncs for each partition. To amortize the syncs, a pass takes more
 	// segments until it covers at least passSegmentsMin segments and at least passStreamBytes per stream, as far as the
@@ -135,7 +137,7 @@ func (o *Offloader) useImage(seq uint64) {
 	}
 }
 
-// freeImage frees the memory of the image if no segment has been loaded for imageKeep.
+// freeImage frees the segment cache (wal.Image) if no segment was loaded within the last imageKeep.
 func (o *Offloader) freeImage(now time.Time) {
 	if !o.imageUsed.IsZero() && now.Sub(o.imageUsed) >= imageKeep {
 		o.image.Free()
@@ -154,10 +156,10 @@ func (o *Offloader) headroom() int64 {
 	return o.cfg.BudgetBytes / 4 / o.cfg.SegmentBytes * o.cfg.SegmentBytes
 }
 
-// Round frees the dead space of shared segments, and empties segments until the WAL is well within its budget and the
-// disk is not full. It empties each existing segment at most once. Otherwise it might never return, because pinned
-// entries only move to the end of the WAL. If ctx is cancelled, Round finishes the current segment and returns
-// replica.ErrStopped.
+// Round frees the space of deleted records in shared segments, and empties segments until the WAL is well within its
+// budget and the disk is not full. It empties each existing segment at most once. Otherwise it might never return,
+// because entries that cannot go to partition files are only rewritten to the end of the WAL. If ctx is cancelled,
+// Round finishes the current segment and returns replica.ErrStopped.
 func (o *Offloader) Round(ctx context.Context) error {
 	log := o.cfg.WAL
 	o.roundPinned = 0
@@ -230,9 +232,9 @@ func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err erro
 	return err == nil, err
 }
 
-// collect frees dead space in shared segments. If the WAL exceeds its budget and the disk is not full, collect stops
-// early, so that offloading can continue. It does not wrap errors, so that callers do not mistake a corrupt shared
-// segment for a corrupt WAL.
+// collect frees the space of deleted records in shared segments. If the WAL exceeds its budget and the disk is not
+// full, collect stops early, so that offloading can continue. It does not wrap errors, so that callers do not mistake a
+// corrupt shared segment for a corrupt WAL.
 func (o *Offloader) collect(ctx context.Context) error {
 	shared := o.cfg.Shared
 	if shared == nil {
@@ -248,7 +250,7 @@ func (o *Offloader) collect(ctx context.Context) error {
 	for {
 		more, err := shared.Collect(thorough)
 		if err != nil {
-			return fmt.Errorf("free space in shared segments: %v", err)
+			return fmt.Errorf("cannot free space in shared segments: %v", err)
 		}
 		overBudget := o.cfg.BudgetBytes > 0 && o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes
 		if !more || ctx.Err() != nil || overBudget && !o.cfg.WAL.Full() {
@@ -275,7 +277,7 @@ func (o *Offloader) stillLive(seq uint64, err error) error {
 	if age < liveMax {
 		return nil
 	}
-	return fmt.Errorf("release log segment %d, still live %s after it was emptied: %w",
+	return fmt.Errorf("cannot release WAL segment %d, which still has live entries %s after it was offloaded: %w",
 		seq, age.Round(time.Second), err)
 }
 

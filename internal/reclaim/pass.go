@@ -13,7 +13,7 @@ import (
 	"dyno/wal"
 )
 
-// pass empties some of the oldest segments of the WAL:
+// A pass empties some of the oldest segments of the WAL:
 //
 //  1. Share the segments that consist mostly of large batches.
 //  2. Segment by segment, stage the entries in their partitions' files. A batch that stays in a shared segment is
@@ -51,8 +51,8 @@ type part struct {
 const singleReadCost = 32 << 10
 
 // newPass returns a pass over the given segments. The pass ends with the first segment that has pinned entries, which
-// cannot go to partition files. Such entries are rewritten before any segment is released, and the WAL's reserve has
-// room for only one segment of rewritten entries.
+// cannot go to partition files. Such entries are rewritten before any segment is released, and on a full disk the WAL
+// has room for only one segment of rewritten entries.
 func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 	p := &pass{Offloader: o, segments: segments, byStream: map[uint64]*job{}}
 	for i, seg := range segments {
@@ -127,8 +127,8 @@ func (p *pass) syncWorkers() int {
 	return p.cfg.Workers * syncsPerWorker
 }
 
-// plan splits each segment into parts, one per replica. It shares a segment if the large batches that may stay in it
-// fill at least half of it. A segment with less live data is cheaper to copy than to keep.
+// plan splits each segment into parts, one per replica. It shares a segment if at least half of the segment consists of
+// large batches that need not be copied (see mayStay). A segment with less live data is cheaper to copy than to keep.
 func (p *pass) plan() ([][]part, error) {
 	plan := make([][]part, len(p.segments))
 	var shared []uint64
@@ -164,9 +164,9 @@ func (p *pass) plan() ([][]part, error) {
 	return plan, err
 }
 
-// alongsideDivisor lowers the size threshold in a segment that is shared anyway: batches stay in such a segment if they
-// reach SharedBatchBytes/alongsideDivisor. Copying a batch out of the segment would cost a read, a write and a punched
-// hole, and one workload often has batch sizes on both sides of SharedBatchBytes.
+// alongsideDivisor lowers the minimum batch size in a segment that is already being shared. In such a segment, batches
+// of at least SharedBatchBytes/alongsideDivisor are referenced instead of copied. Copying them would cost a read, a
+// write and a punched hole. Batches just below SharedBatchBytes often occur in the same workload as larger batches.
 const alongsideDivisor = 3
 
 // mayStay reports whether the batches of a part can stay in a shared segment. Their mean size must be at least
@@ -269,7 +269,7 @@ func (p *pass) cut() error {
 		}
 	}
 	if first != nil {
-		return fmt.Errorf("empty log segments %d to %d: %w", p.segments[0].Seq, p.lastSeq(), first)
+		return fmt.Errorf("cannot offload WAL segments %d to %d: %w", p.segments[0].Seq, p.lastSeq(), first)
 	}
 	return nil
 }

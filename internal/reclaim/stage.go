@@ -27,7 +27,7 @@ func withFiles(r *hosting.Replica, step func() error) error {
 }
 
 // offloadable returns the last entry that may be written to the files. The entry must be applied and visible, because a
-// replica makes everything in its files visible when it opens.
+// restarted replica lets consumers read everything in its files.
 func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.Group.Status().Applied, r.Shown()) }
 
 // stage stages the applied and visible entries of r, up to the index last. The argument shared is the sequence number
@@ -35,7 +35,7 @@ func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.Group.Status().
 // number is 0, all entries are copied.
 func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) error {
 	if err := o.skipExpired(r); err != nil {
-		return fmt.Errorf("skip expired entries: %w", err)
+		return fmt.Errorf("cannot skip expired entries: %w", err)
 	}
 	next := r.Files.Staged().Index + 1
 	last = min(last, offloadable(r))
@@ -74,7 +74,7 @@ func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, sha
 	}
 	places, err := o.cfg.WAL.Places(uint64(r.Group.ID()), uint64(first), uint64(last)+1)
 	if err != nil {
-		return nil, fmt.Errorf("locate entries from %d: %w", first, err)
+		return nil, fmt.Errorf("cannot locate WAL entries from index %d: %w", first, err)
 	}
 	var refs []store.Ref
 	for _, b := range r.HotBatches(first, first+ids.LogIndex(len(places))-1) {
@@ -91,7 +91,7 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) er
 	for first <= last {
 		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
 		if err != nil {
-			return fmt.Errorf("read entries from %d: %w", first, err)
+			return fmt.Errorf("cannot read WAL entries from index %d: %w", first, err)
 		}
 		out := make([]store.Entry, len(list))
 		var bytes int64
