@@ -2,7 +2,7 @@ package replica
 
 import "dyno/engine/ids"
 
-// awaitingLeader holds rejected proposals until the error can name the new leader.
+// awaitingLeader holds rejected proposals until their ErrNotLeader error can name the new leader.
 //
 // A leader that steps down usually learns who succeeds it within milliseconds. After a transfer, for example, the new
 // leader's first message identifies the new leader. Until then the replica holds its unanswered proposals and any new
@@ -22,8 +22,8 @@ type awaitingLeader struct {
 
 const (
 	awaitLeaderTicks = 5
-	// awaitLeaderMax limits the number of proposals that are held after the leader has stepped down. The proposals from
-	// before that moment are already bounded by the leader's own limits.
+	// awaitLeaderMax limits the number of proposals that are held after the leader has stepped down. Proposals that
+	// arrived before the step-down are already bounded by QueueBytesMax and UncommittedBytesMax.
 	awaitLeaderMax = 1024
 )
 
@@ -34,7 +34,7 @@ func (r *Replica) awaitLeader(l *waitQueue) {
 	}
 }
 
-// mayAwaitLeader reports whether a new proposal may wait until the new leader is known.
+// mayAwaitLeader reports whether a new proposal is allowed to wait until the new leader is known.
 func (r *Replica) mayAwaitLeader() bool {
 	return r.role.Leader == 0 && r.lastContact.now < r.awaitingLeader.until && r.awaitingLeader.len() < awaitLeaderMax
 }

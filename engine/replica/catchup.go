@@ -10,9 +10,10 @@ import (
 // Limiter limits the rate at which a leader sends entries and snapshots to lagging replicas. Its methods must not
 // block.
 type Limiter interface {
-	// Allow reports whether anything may be sent now.
+	// Allow reports whether the rate limit permits sending now.
 	Allow() bool
-	// Clip shortens the range of entries [lo, hi) to the part that may be read in one call, and returns the new hi.
+	// Clip shortens the range of entries [lo, hi) to the part that one read is allowed to cover, and returns the new
+	// hi.
 	Clip(lo, hi ids.LogIndex) ids.LogIndex
 	// Sent records that this many bytes were sent.
 	Sent(bytes int64)
@@ -36,14 +37,14 @@ func (r *Replica) Heartbeat() {
 	}
 }
 
-// If a peer needs entries that are no longer in memory, it catches up at the rate that Config.CatchUp allows. Raft
-// reads the entries that it sends while it handles a message, so the limit is enforced on that read. When the limit is
-// reached, storage.Entries returns no entries, which violates the contract of raft.Storage. Raft v3.6.0 then sends an
-// empty append or nothing, does not advance the peer's progress, and retries on the peer's next heartbeat response.
+// If a peer needs entries that are no longer in memory, it catches up at the rate that Config.CatchUp allows. The limit
+// is enforced when Raft reads these entries from storage in order to send them. When the limit is reached,
+// storage.Entries returns no entries, which violates the contract of raft.Storage. Raft v3.6.0 then sends an empty
+// append or nothing, does not advance the peer's progress, and retries on the peer's next heartbeat response.
 // TestCatchUpPaused in multiraft checks this behaviour.
 //
-// All other storage reads must succeed. A leader reads entries either to send them or to apply them. The two cases can
-// be told apart because the reads for applying happen only inside RawNode.Ready.
+// Reads of entries that are to be applied must never be throttled. They can be told apart from reads of entries that
+// are to be sent, because only the reads for applying happen inside RawNode.Ready.
 
 // catchUpPaused reports whether a leader must wait before it sends the entries starting at lo.
 func (s *storage) catchUpPaused(lo ids.LogIndex) bool {

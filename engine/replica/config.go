@@ -19,7 +19,8 @@ type Config struct {
 	Voters   []ids.ReplicaID
 	Learners []ids.ReplicaID
 	// Members, if set, overrides Voters and Learners. It is the membership that was stored with the state machine's
-	// state. The membership may be newer than that state, so changes up to the index Members.At are not applied again.
+	// state. The membership can be newer than that state. Membership changes up to the index Members.At are therefore
+	// not applied again.
 	Members *Members
 	// Since is the first replica id that was assigned at the group's last forced recovery (see renew.go). Lower ids
 	// belong to former members. Since is 0 if recovery was never forced.
@@ -35,15 +36,15 @@ type Config struct {
 	// PeerDown.
 	QuietTicks int
 
-	MessageBytesMax     int64 // limit on the entries in one message to a peer; default 256 KiB
+	MessageBytesMax     int64 // maximum total size of the entries in one message; default 256 KiB
 	InflightMessagesMax int   // limit on unacknowledged appends to one peer; default 256
 	InflightBytesMax    int64 // limit on unacknowledged bytes to one peer; default 8 MiB
 	// UncommittedBytesMax limits the bytes that a leader has proposed but not yet applied. Further proposals wait in
 	// the queue. A single entry may exceed the limit. The default is 32 MiB.
 	UncommittedBytesMax int64
-	ApplyBytesMax       int64 // limit on the entries passed to one Apply call; default 4 MiB
-	// QueueBytesMax limits the proposals that wait for space in the uncommitted log or for an election to end. Further
-	// proposals fail with ErrOverloaded. The default is 32 MiB.
+	ApplyBytesMax       int64 // maximum total size of the entries in one Apply call; default 4 MiB
+	// QueueBytesMax limits the total size of the queued proposals, which wait until UncommittedBytesMax admits them or
+	// an election ends. Further proposals fail with ErrOverloaded. The default is 32 MiB.
 	QueueBytesMax int64
 	ReadsMax      int // limit on pending ReadIndex calls; default 10,000
 	// ProposeSeparately uses one MsgProp per entry instead of one for all queued entries. It exists for an experiment.
@@ -58,8 +59,8 @@ type Config struct {
 	Sites Sites
 
 	// Take returns a snapshot of the state machine. The snapshot's index must be at least Log.First()-1. Take runs on
-	// the owner's goroutine and must not do I/O. If Take is nil, a replica never catches up once the entries that it
-	// needs have been deleted everywhere.
+	// the goroutine that owns the replica and must not do I/O. If Take is nil, a follower can never catch up once the
+	// entries that it needs have been deleted.
 	Take func() (Snapshot, error)
 	// SnapshotTicks is the interval at which a leader retries snapshots that peers have not acknowledged. The default
 	// is 100.
@@ -69,9 +70,9 @@ type Config struct {
 	// no limit.
 	CatchUp Limiter
 
-	// VotePromise is how long a voter refuses to vote after it has responded to a leader's heartbeat round. The promise
-	// gives the leader a lease for local reads; see lease.go. All voters of a group must always use the same value.
-	// Zero disables leases.
+	// VotePromise is how long a voter refuses to vote after it has responded to a leader's ReadIndex heartbeat. This
+	// promise gives the leader a lease, under which it serves reads without contacting a majority; see lease.go. All
+	// voters of a group must always use the same value. Zero disables leases.
 	VotePromise time.Duration
 	// Clock is a monotonic clock that keeps running while the machine is suspended. It is required if VotePromise is
 	// set, and is called on the owner's goroutine.
@@ -107,17 +108,19 @@ func (c *Config) validate() error {
 	case c.ID == 0:
 		return fmt.Errorf("group %d: replica id 0 is invalid", c.Group)
 	case len(c.Voters) == 0 && c.Members == nil:
-		return fmt.Errorf("group %d: no voters", c.Group)
+		return fmt.Errorf("group %d: the configuration lists no voters", c.Group)
 	case slices.Contains(c.Voters, 0) || slices.Contains(c.Learners, 0):
 		return fmt.Errorf("group %d: members include the invalid replica id 0", c.Group)
 	case c.HeartbeatTicks < 1 || c.ElectionTicks <= c.HeartbeatTicks:
 		return fmt.Errorf("group %d: ElectionTicks (%d) must exceed HeartbeatTicks (%d), and both must be positive",
 			c.Group, c.ElectionTicks, c.HeartbeatTicks)
 	case c.MessageBytesMax < 1 || c.InflightBytesMax < c.MessageBytesMax || c.InflightMessagesMax < 1:
-		return fmt.Errorf("group %d: in-flight limits (%d messages, %d bytes) must allow one message of %d bytes",
+		return fmt.Errorf(
+			"group %d: in-flight limits (%d messages, %d bytes) are too low for one full message of %d bytes",
 			c.Group, c.InflightMessagesMax, c.InflightBytesMax, c.MessageBytesMax)
 	case c.VotePromise < 0 || c.VotePromise > 0 && c.Clock == nil:
-		return fmt.Errorf("group %d: invalid VotePromise %v: it must be 0, or positive with a Clock", c.Group,
+		return fmt.Errorf(
+			"group %d: invalid VotePromise %v: it must not be negative, and a positive value requires a Clock", c.Group,
 			c.VotePromise)
 	case c.UncommittedBytesMax < 1 || c.ApplyBytesMax < 1 || c.QueueBytesMax < 1 || c.ReadsMax < 1:
 		return fmt.Errorf("group %d: UncommittedBytesMax, ApplyBytesMax, QueueBytesMax and ReadsMax must be positive",

@@ -29,8 +29,9 @@ type Proposal struct {
 	Data   []byte
 	Wait   Wait
 	Waiter Waiter // nil with WaitNone
-	// Reserve allows the entry to use the reserved space of a full log. It is for deletions, retention and the entries
-	// that a node needs in order to start. Such entries must be few and small, or the reserved space runs out as well.
+	// Reserve allows the entry to use the log's reserved space when the disk is full. The flag is for deletions, for
+	// retention, and for entries that a node must commit during startup. Such entries must be few and small, so that
+	// they do not exhaust the reserved space.
 	Reserve bool
 	// Copies is the number of voters that must have stored the entry durably before a WaitCommit waiter is notified. It
 	// matters only if it exceeds a majority; see copies.go.
@@ -51,13 +52,13 @@ type Waiter interface{ Proposed(p *Proposal, err error) }
 // StateMachine is the state that a group replicates. All methods run on the group's worker goroutine and must not block
 // or do I/O.
 type StateMachine interface {
-	// Stamp prepares p for the log while this replica is the leader in the given term. It validates p, taking into
-	// account all proposals that are stamped but not yet applied, and fills in the base offset and leader epoch in
-	// p.Data. nowMS is the wall-clock time in milliseconds. An error rejects p and is passed to its waiter, with these
-	// exceptions:
+	// Stamp validates p and fills in the base offset and leader epoch in p.Data, before p is appended to the log. It is
+	// called only while this replica is the leader in the given term. The validation must take into account all
+	// proposals that are stamped but not yet applied. nowMS is the wall-clock time in milliseconds. An error rejects p
+	// and is passed to its waiter, with these exceptions:
 	//   - ErrParked means that the state machine keeps p and notifies the waiter itself.
 	//   - ErrAgain means that p duplicates an applied entry. The waiter succeeds once p.Copies voters have the entry.
-	//   - An error wrapped by Unconfirmed is reported only after a majority has confirmed this leader.
+	//   - An error wrapped by Unconfirmed is reported only after a majority has confirmed that this replica leads.
 	Stamp(term ids.Term, nowMS int64, p *Proposal) error
 	// Unstamp rolls back the last n stamped proposals because the log rejected them.
 	Unstamp(n int)
@@ -77,9 +78,9 @@ type StateMachine interface {
 	Restore(state []byte) error
 }
 
-// Snapshot is the state that a leader sends when a replica needs entries that were deleted everywhere. Restoring the
-// snapshot and then applying the entries after Index gives the same result as applying the whole log. State may already
-// reflect entries after Index, provided that applying these entries again has no effect.
+// Snapshot is the state that a leader sends when a follower needs entries that the leader has deleted. Restoring the
+// snapshot and then applying the entries after Index gives the same result as applying the whole log. State is allowed
+// to reflect entries after Index, provided that applying these entries again has no effect.
 type Snapshot struct {
 	Index ids.LogIndex // inclusive
 	Term  ids.Term     // term of the entry at Index

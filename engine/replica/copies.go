@@ -9,11 +9,11 @@ import (
 	"dyno/engine/ids"
 )
 
-// A proposal may require more copies than the majority that commits it. This happens if min.insync.replicas is above
-// the majority. Such an entry is committed, applied and visible to consumers like any other entry. Only its waiter is
-// delayed, until enough voters have stored the entry durably. If the leadership ends first, the waiter fails like all
-// other waiters, and the proposer does not learn that the entry is committed. The delayed proposals wait in the queue
-// awaitingCopies, along with proposals that wait for their entry to become visible (visibility.go).
+// If min.insync.replicas is above the majority, a proposal requires more copies than Raft needs to commit it. Such an
+// entry is committed, applied and visible to consumers like any other entry. Only the notification of its waiter is
+// delayed, until enough voters have stored the entry durably. If this replica loses leadership first, the waiter fails
+// with ErrNotLeader, and the proposer does not learn that the entry is committed. The delayed proposals wait in the
+// queue awaitingCopies, along with proposals that wait for their entry to become visible (visibility.go).
 
 // answerCommitted notifies the waiters of the committed entries up to the given index. A proposal whose entry needs
 // more copies is queued instead.

@@ -12,7 +12,7 @@
 //  2. Call Process, which fills an Output.
 //  3. Send Output.Messages to the peers immediately. They need not wait for the local sync.
 //  4. Write Output.Records to the log in one append. Once these records and all earlier ones are durable, pass each
-//     element of Output.Stored to Replica.Stored. The elements carry the votes and acknowledgements that must not be
+//     element of Output.Stored to Replica.Stored. These elements carry the votes and acknowledgements that must not be
 //     sent before the sync. The owner must pass back every element, in order, unless the group stops.
 //
 // # Life of a proposal
@@ -22,8 +22,8 @@
 //	   WaitDurable answered  <-  Stored  <----+
 //	   WaitCommit answered   <-  Process: commit -> Apply
 //
-// All proposals for one group that the owner takes from its mailbox at once become one MsgProp. So a batch consists of
-// the proposals that arrived while the owner was busy. There is no batching timer.
+// The owner takes all queued proposals of a group at once, and they become one MsgProp. So a batch consists of the
+// proposals that arrived while the owner was busy. There is no batching timer.
 //
 // A leader that is the only member of its group follows the same steps but bypasses Raft, which would allocate 4 to 5
 // objects for each batch.
@@ -32,16 +32,16 @@
 //
 //   - applied <= commit <= last. An entry is applied only after it is also durable locally (AsyncStorageWrites).
 //
-//   - A waiter is notified exactly once. It is bound to its entry's index and term as soon as Raft assigns them. All
-//     waiters fail when the leadership in that term ends.
+//   - Each proposal's waiter is notified exactly once. The waiter is bound to its entry's index and term as soon as
+//     Raft assigns them. All pending waiters fail when the replica stops being the leader of that term.
 //
 //   - StateMachine.Stamp runs only between the calls of Lead and Follow, that is, after the leader has applied the
 //     first entry of its own term. Earlier proposals wait in a bounded queue, so clients see no error if the replica
 //     wins the election.
 //
-//   - The term and vote are written in the first append that depends on them. If only the commit index changes, it is
-//     written with the next append instead of causing an append. This is safe because Raft recovers the commit index: a
-//     restarted replica learns it from its leader, or commits its whole log as the leader. See Flush.
+//   - The term and vote are written in the first append that depends on them. A change of the commit index alone causes
+//     no append, and is written with the next append. This is safe because Raft recovers the commit index: a restarted
+//     replica learns it from its leader, or commits its whole log as the leader. See Flush.
 //
 //   - A leader serves reads locally only while a majority has promised not to vote for another candidate. See lease.go.
 //
@@ -50,9 +50,10 @@
 //
 // # Leases are off by default
 //
-// Leases depend on vote promises and clocks. They are unsafe if a virtual machine is frozen together with its clock.
-// Raft's built-in lease is not used because it counts ticks, which arrive in bursts and stop in an idle group. Each
-// voter must keep its promise across restarts, so leases are enabled or disabled when the cluster is formatted.
+// A leader lease relies on the voters' promise not to vote for a fixed time, and therefore on their clocks. Leases are
+// unsafe if a virtual machine is frozen together with its clock. Raft's built-in lease is not used because it counts
+// ticks, which arrive in bursts and stop in an idle group. Each voter must keep its promise across restarts, so leases
+// are enabled or disabled when the cluster is formatted.
 //
 // # Why v3.6.0, and its pitfalls
 //
@@ -64,8 +65,8 @@
 //     results in a stale read. Each attempt therefore has a unique context. TestReusedReadContextIsStale demonstrates
 //     the problem.
 //   - A sole voter answers ReadIndex from its commit index even before it has committed an entry in its term. After a
-//     restart that index may be behind the acknowledged writes. So local reads wait until StateMachine.Lead has been
-//     called, and read requests from learners are dropped until then.
+//     restart that index may be behind the acknowledged writes. So until StateMachine.Lead has been called, the replica
+//     delays its own reads and drops read requests from learners.
 //   - With AsyncStorageWrites a candidate requests votes before its own vote is durable, and two other voters can elect
 //     it. The candidate may then lose power, forget the term, and win the same term again with a different log. So
 //     MsgVote is held back until the candidate's vote is durable; see process.go.

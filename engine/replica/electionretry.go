@@ -40,7 +40,7 @@ func (r *Replica) tickElectionRetry() {
 		return
 	}
 	if r.votePromised() {
-		return // the other voters made the same promise, so they cannot vote yet either
+		return // the other voters have also promised not to vote, so a campaign would fail
 	}
 	if r.electionRetry.in--; r.electionRetry.in == 0 {
 		r.electionRetry.in, r.electionRetry.left = electionRetryTicks, r.electionRetry.left-1

@@ -47,9 +47,9 @@ import (
 //     proposes a change only after it has applied the previous change.
 //
 // The leader checks the clock after a read request has arrived, and returns the data that was committed at that moment.
-// So the process may be paused for any time between checking the clock and responding. The response still includes
-// every write that was acknowledged before the request arrived. A clock value from before the request arrived would not
-// guarantee this.
+// A pause of any length between checking the clock and responding is therefore harmless: the response still includes
+// every write that was acknowledged before the request arrived. That guarantee would not hold if the leader used a
+// clock reading from before the request arrived.
 //
 // Leases are unsafe if a clock's rate is off by more than LeaseDriftMax, or if the clock stops while the machine is
 // suspended and then resumes from the same value.
@@ -93,8 +93,8 @@ func (r *Replica) votePromised() bool {
 	return r.lease.promised != 0
 }
 
-// onHeartbeatRound makes a promise not to vote if m is a ReadIndex heartbeat from the current leader. It is called just
-// after Raft has responded to m. The response carries the context of the ReadIndex round.
+// onHeartbeatRound makes this replica promise not to vote, provided that m is a ReadIndex heartbeat from the current
+// leader. It is called just after Raft has responded to m. The response carries the context of the ReadIndex round.
 func (r *Replica) onHeartbeatRound(m *raftpb.Message) {
 	if !r.leases() || len(m.Context) == 0 || r.err != nil {
 		return
@@ -112,8 +112,8 @@ func (r *Replica) refusesVote(m *raftpb.Message) bool {
 // campaignTransfer is the context of the vote requests that the target of a leadership transfer sends. Raft sets it.
 const campaignTransfer = "CampaignTransfer"
 
-// mayTick reports whether a tick may be passed to Raft. Raft campaigns no earlier than ElectionTicks after it last
-// heard from the leader. Ticks that could trigger a campaign are withheld until the promise not to vote has expired.
+// mayTick reports whether it is safe to pass a tick to Raft. Raft campaigns no earlier than ElectionTicks after it last
+// heard from the leader. While this replica has promised not to vote, ticks that could start a campaign are withheld.
 func (r *Replica) mayTick() bool {
 	if !r.votePromised() || r.raftLeads() {
 		return true
@@ -139,7 +139,7 @@ func (r *Replica) noteTransfer(m *raftpb.Message) {
 	}
 }
 
-// mayLease reports whether this replica may hold a lease.
+// mayLease reports whether this replica is allowed to hold a lease.
 func (r *Replica) mayLease() bool {
 	transferring := r.transferring && !activeMutant().has(mutLeaseKept)
 	return r.leases() && r.leading() && !transferring && r.lease.transferTerm != r.role.Term

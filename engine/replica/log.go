@@ -21,10 +21,10 @@ type HardState struct {
 	Commit ids.LogIndex
 }
 
-// Log is a replica's view of its durable log. The replica writes through Output.Records, and Append only tells the view
-// which entries are being written. The range from First to Last includes entries that are not yet durable. Such entries
-// need not be readable, because Raft keeps them in memory until they are durable. The methods are called only on the
-// owner's goroutine. Every implementation must pass replicatest.RunLog.
+// Log is a replica's view of its durable log. The replica writes to disk through Output.Records; the Append method only
+// tells the view which entries are being written. The range from First to Last includes entries that are not yet
+// durable. Such entries need not be readable, because Raft keeps them in memory until they are durable. The methods are
+// called only on the goroutine that owns the replica. Every implementation must pass replicatest.RunLog.
 type Log interface {
 	// State returns the hard state that was found when the log was opened.
 	State() HardState
@@ -124,11 +124,11 @@ func (s *storage) load(applied ids.LogIndex) error {
 			ErrDamaged, applied, first, last)
 	}
 	if hard.Commit > last {
-		return fmt.Errorf("%w: commit index %d is beyond the end of the log %d", ErrDamaged, hard.Commit, last)
+		return fmt.Errorf("%w: commit index %d is beyond the log's last index %d", ErrDamaged, hard.Commit, last)
 	}
 	lastTerm, err := s.log.Term(last)
 	if err != nil {
-		return fmt.Errorf("read term of the last index %d: %w", last, err)
+		return fmt.Errorf("cannot read the term of the last log entry (index %d): %w", last, err)
 	}
 	// The commit index is written lazily, but every applied entry was committed. If the stored term is lower than the
 	// last entry's term, the hard state at the end of the last append was lost. That append was never acknowledged, so

@@ -80,7 +80,7 @@ func UnpackMembers(b []byte) (*Members, []byte, error) {
 		return nil, nil, nil
 	}
 	if len(b) < 4 || uint64(binary.LittleEndian.Uint32(b)) > uint64(len(b)-4) {
-		return nil, nil, fmt.Errorf("decode membership: input of %d bytes is truncated", len(b))
+		return nil, nil, fmt.Errorf("cannot decode the membership: the input is truncated after %d bytes", len(b))
 	}
 	n := binary.LittleEndian.Uint32(b)
 	conf, state := b[4:4+n], b[4+n:]
@@ -89,15 +89,15 @@ func UnpackMembers(b []byte) (*Members, []byte, error) {
 	}
 	m := new(Members)
 	if err := json.Unmarshal(conf, m); err != nil {
-		return nil, nil, fmt.Errorf("decode membership: %w", err)
+		return nil, nil, fmt.Errorf("cannot decode the membership: %w", err)
 	}
 	return m, state, nil
 }
 
 // ChangeMembers proposes a membership change. The change has taken effect once Members returns the new membership. Only
-// the leader accepts changes, one at a time: Raft turns a second change into an empty entry. If this replica is the
-// group's only member, it must first win a new election. ChangeMembers returns ErrNotLeader until then, so the caller
-// must retry. See section 4.3 of the Raft thesis (joint consensus).
+// the leader accepts changes, one at a time: Raft replaces a second, concurrent change with an empty entry. If this
+// replica is the group's only member, the call first triggers a new election. ChangeMembers returns ErrNotLeader until
+// the replica has won it, so the caller must retry. See section 4.3 of the Raft thesis (joint consensus).
 func (r *Replica) ChangeMembers(cc raftpb.ConfChangeV2) error {
 	if r.err != nil {
 		return r.err
@@ -115,7 +115,7 @@ func (r *Replica) ChangeMembers(cc raftpb.ConfChangeV2) error {
 	var refused error
 	r.fail(r.guard(func() error { refused = r.node.ProposeConfChange(cc); return nil }))
 	if err := cmp.Or(r.err, refused); err != nil {
-		return fmt.Errorf("group %d: propose a membership change: %w", r.cfg.Group, err)
+		return fmt.Errorf("group %d: cannot propose the membership change: %w", r.cfg.Group, err)
 	}
 	return nil
 }
@@ -131,8 +131,8 @@ func (r *Replica) applyConf(e *raftpb.Entry) error {
 		cc = one.AsV2()
 	}
 	if err != nil {
-		return fmt.Errorf("%w: group %d: decode membership change at index %d: %w", ErrDamaged, r.cfg.Group, e.Index,
-			err)
+		return fmt.Errorf("%w: group %d: cannot decode the membership change at index %d: %w", ErrDamaged, r.cfg.Group,
+			e.Index, err)
 	}
 	if idxOf(e) <= r.store.confAt {
 		return nil // the membership already includes this change; see snapshotsend.go

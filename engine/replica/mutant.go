@@ -24,7 +24,7 @@ const (
 
 	// These mutants only waste resources. The performance gate must detect them with its exact counters.
 	mutOneByOne  // each proposal gets its own message
-	mutMoreState // the hard state is written repeatedly, adding 3% to each entry
+	mutMoreState // redundant hard state records add 3% to the bytes written per entry
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

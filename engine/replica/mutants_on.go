@@ -32,7 +32,7 @@ var mutantNames = map[string]mutant{
 	"more-state": mutMoreState,
 }
 
-// linked names the mutant that is active from the start of the program. The linker sets it:
+// linked names the mutant that is active at process start. The linker sets this variable:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/replica.linked=one-by-one"
 var linked string

@@ -17,8 +17,8 @@ type Output struct {
 	// The owner sets Full when the log has no space. Queued proposals then fail with ErrDiskFull unless
 	// Proposal.Reserve is set. Raft's own records are still produced.
 	Full bool
-	// ProposeMax is the owner's limit on the proposed bytes, or 0 for no limit. Once the Proposed count reaches the
-	// limit, further proposals stay queued and the replica sets the Later flag. The owner resets Proposed and Later.
+	// ProposeMax limits the bytes that the replicas propose; 0 means no limit. Once the field Proposed reaches the
+	// limit, further proposals stay queued and the field Later is set. The caller resets Proposed and Later.
 	ProposeMax, Proposed int64 // bytes
 	Later                bool
 	// Messages must be sent immediately. The To field of each message names another replica of the same group.
@@ -128,8 +128,8 @@ func (r *Replica) handleReady(out *Output) error {
 					return err
 				}
 				if r.store.confAt != before {
-					// A restarted replica recovers membership changes only up to the stored commit index. Store that
-					// index now, because the next append may not come soon.
+					// A restarted replica recovers membership changes only up to the stored commit index. Store the
+					// commit index now, because the next append might be far in the future.
 					r.Flush(out)
 				}
 			default:
@@ -145,9 +145,10 @@ func (r *Replica) handleReady(out *Output) error {
 	})
 }
 
-// append converts a MsgStorageAppend into records. The hard state is written after the entries that it may refer to. So
-// if a crash preserves only a prefix of the append, the commit index is not beyond the preserved entries. Such a prefix
-// also never contains a membership change without the commit index that was sent with the change; see flushBefore.
+// append converts a MsgStorageAppend into records. The hard state is written after the entries, because its commit
+// index can refer to them. So if a crash preserves only a prefix of the append, the commit index is not beyond the
+// preserved entries. If such a prefix contains a membership change, it also contains the commit index that the leader
+// sent with the change; see flushBefore.
 func (r *Replica) append(m *raftpb.Message, out *Output) {
 	if m.Term != 0 {
 		r.newest = raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
@@ -204,10 +205,10 @@ func (r *Replica) flush(out *Output) {
 }
 
 // flushBefore writes the commit index to the log before the membership change at the given index. A leader proposes a
-// change only after it has applied the previous change, and sends that commit index along. A replica must not store the
-// second change without knowing that the first is committed. Otherwise it would restart with the membership from before
-// both changes. A majority of that old membership need not intersect a majority of the newest membership, and could
-// elect the replica.
+// change only after it has applied the previous change, and sends a commit index that covers the previous change. A
+// replica must not store the new change without recording that the previous change is committed. Otherwise it would
+// restart with the membership from before both changes. A majority of that old membership could then elect the replica
+// without intersecting a majority of the newest membership.
 func (r *Replica) flushBefore(index uint64, out *Output) {
 	state := r.newest
 	state.Commit = min(state.Commit, index-1)
@@ -231,8 +232,8 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 	})
 }
 
-// saveAgain repeats the hard state record (56 bytes in the log) until the copies add up to 3% of an entry's size. Only
-// the mutant mutMoreState uses it.
+// saveAgain writes redundant copies of the hard state record (56 bytes in the log) until they add up to 3% of an
+// entry's size. It is a deliberate inefficiency that only the mutant mutMoreState uses.
 func (r *Replica) saveAgain(bytes int, out *Output) {
 	for left := bytes * 3 / 100; left > 0 && r.saved.Term != 0; left -= 56 {
 		out.Records = append(out.Records, wal.Record{
@@ -277,7 +278,7 @@ func (r *Replica) apply(m *raftpb.Message) error {
 	}
 	for i := range m.Responses {
 		if err := r.node.Step(m.Responses[i]); err != nil {
-			panic(fmt.Sprintf("BUG: raft refused %s: %v", m.Responses[i].Type, err))
+			panic(fmt.Sprintf("BUG: raft rejected a %s message: %v", m.Responses[i].Type, err))
 		}
 	}
 	return nil
@@ -301,7 +302,7 @@ func (r *Replica) applyEntries(list []raftpb.Entry) error {
 		r.entries = append(r.entries, Entry{Index: idxOf(e), Term: termOf(e), Data: data})
 	}
 	if err := r.sm.Apply(r.entries); err != nil {
-		return fmt.Errorf("%w: group %d: apply [%d, %d]: %w", ErrDamaged, r.cfg.Group,
+		return fmt.Errorf("%w: group %d: cannot apply entries %d to %d: %w", ErrDamaged, r.cfg.Group,
 			r.entries[0].Index, r.entries[len(r.entries)-1].Index, err)
 	}
 	r.applied = r.entries[len(r.entries)-1].Index

@@ -9,10 +9,10 @@ import (
 // errFull is the error for a proposal that Raft dropped even though hasRoom allowed it.
 var errFull = fmt.Errorf("%w: %w", ErrOverloaded, ErrDropped)
 
-// Propose queues the proposals that the owner took from its mailbox in one pass. The next Process call stamps as many
-// proposals as fit into the uncommitted log and passes them to Raft as one message. The rest wait, in order, until
-// there is space or until StateMachine.Lead has been called. Propose does not retain the slice, but it retains each
-// proposal until its waiter is notified.
+// Propose queues a batch of proposals. The next Process call takes as many proposals as UncommittedBytesMax allows,
+// runs StateMachine.Stamp on each, and passes them to Raft as one message. The remaining proposals wait, in order,
+// until there is space or until StateMachine.Lead has been called. Propose does not retain the slice, but it retains
+// each proposal until its waiter is notified.
 func (r *Replica) Propose(drain []*Proposal) {
 	if r.err != nil {
 		for _, p := range drain {
@@ -22,7 +22,7 @@ func (r *Replica) Propose(drain []*Proposal) {
 	}
 	r.Wake()
 	r.observe()
-	// After a rejection, afterRefused stays set for the rest of this call and for the next call, but no longer.
+	// After a rejection, afterRefused stays set until the end of the next Propose call.
 	carried, refused := r.afterRefused, false
 	for _, p := range drain {
 		if r.enqueue(p) {
@@ -32,11 +32,11 @@ func (r *Replica) Propose(drain []*Proposal) {
 	r.afterRefused = refused && !carried
 }
 
-// enqueue queues or rejects p, and reports whether it rejected p with ErrOverloaded. If one proposal does not fit, the
-// remaining proposals of that Propose call and all proposals of the next call are rejected too. They were sent before
-// the proposer could learn of the rejection. If they were accepted, a small batch could overtake a rejected large batch
-// and become the first known batch of a new idempotent producer. The large batch would then be permanently out of
-// order.
+// enqueue queues or rejects p, and reports whether it rejected p with ErrOverloaded. If one proposal does not fit into
+// the queue, the remaining proposals of that Propose call and all proposals of the next call are rejected too. These
+// later proposals were sent before the proposer could learn of the rejection. If they were accepted, a small batch
+// could overtake a rejected large batch and become the first known batch of a new idempotent producer. The large batch
+// would then be permanently out of order.
 func (r *Replica) enqueue(p *Proposal) (refused bool) {
 	size := int64(len(p.Data))
 	switch {
@@ -75,7 +75,7 @@ func (r *Replica) proposeQueued(nowMS int64, out *Output) {
 	}
 }
 
-// failUnreserved fails the queued proposals that may not use the reserved space of a full log.
+// failUnreserved fails the queued proposals that are not allowed to use the reserved space of a full log.
 func (r *Replica) failUnreserved() {
 	for n := r.queue.len(); n > 0; n-- {
 		p := r.queue.pop()
@@ -120,9 +120,9 @@ func (r *Replica) stamp(nowMS int64, out *Output) {
 	}
 }
 
-// hasRoom reports whether a proposal of the given size fits into the uncommitted log. It mirrors Raft's limit: any
-// entry fits if nothing is uncommitted, and otherwise the total size must stay within the limit. Checking here avoids
-// stamping a proposal that Raft would drop.
+// hasRoom reports whether a proposal of the given size fits within Raft's limit on uncommitted bytes. As in Raft, any
+// entry fits if nothing is uncommitted. The check avoids calling StateMachine.Stamp for a proposal that Raft would
+// drop.
 func (r *Replica) hasRoom(taken, size int64) bool {
 	used := r.uncommitted + taken
 	return used == 0 || size == 0 || used+size <= r.cfg.UncommittedBytesMax

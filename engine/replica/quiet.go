@@ -20,9 +20,9 @@ import (
 //	                                         response wakes the leader
 //
 // A member wakes up when it gets a proposal, a read, a message from a peer or a hint that a node is down. A quiet
-// follower remembers its leader and its election timer stands still, so it rejects vote requests as if it had just
-// heard from the leader. This is correct as long as the leader's node is up. The owner monitors nodes for all groups at
-// once (see package multiraft) and calls PeerDown when a node fails.
+// follower remembers its leader and its election timer is stopped, so it rejects vote requests as if it had just heard
+// from the leader. This is correct as long as the leader's node is up. Package multiraft monitors the nodes for all
+// groups at once and calls PeerDown when a node fails.
 //
 // A read on a quiet leader wakes the group only for the duration of the read. The leader confirms the read with a
 // majority as usual, and then tells all members to go quiet again:
@@ -33,24 +33,24 @@ import (
 //	sends a quiet heartbeat               -> goes quiet
 //	goes quiet
 //
-// A member that does not respond to such a read does not keep the group awake, because the owner's node monitor wakes
-// quiet groups when necessary. If such a member did keep the group awake, reading the end offsets of thousands of
-// partitions would make all their groups send heartbeats until they were idle again. That traffic would delay the
-// heartbeats of other groups.
+// After such a read, the group goes quiet even if a member has not responded. This is safe because the node monitor in
+// package multiraft wakes quiet groups when a node fails. If an unresponsive member kept the group awake, reading the
+// end offsets of thousands of partitions would make all their groups send heartbeats until they were idle again. That
+// traffic would delay the heartbeats of other groups.
 //
 // Raft's safety does not depend on the quiet state. To Raft, a quiet member is a member whose clock has stopped.
 
-// quietContext is the context of a heartbeat that tells members to go quiet. It cannot collide with a ReadIndex
-// context, which has 24 bytes.
+// quietContext is the context of a heartbeat that tells the members of an idle group to stop their ticks (go quiet). It
+// cannot collide with a ReadIndex context, which has 24 bytes.
 var quietContext = []byte("quiet")
 
-// Quiet reports whether the replica has gone quiet.
+// Quiet reports whether the replica has stopped its ticks and heartbeats because the group is idle.
 func (r *Replica) Quiet() bool { return r.quiet }
 
 // Wake takes the replica out of the quiet state, so that it needs ticks again.
 func (r *Replica) Wake() { r.quiet, r.readWake, r.idle = false, false, 0 }
 
-// wakeToRead is like Wake, but a quiet leader goes quiet again as soon as the read completes.
+// wakeToRead is like Wake, but a leader that was idle stops its heartbeats again as soon as the read completes.
 func (r *Replica) wakeToRead() {
 	woke := (r.quiet || r.readWake) && r.role.State == Leader
 	r.Wake()
@@ -62,8 +62,8 @@ func (r *Replica) readDone() bool {
 	return r.readWake && r.Pending() == 0 && len(r.reads.attempts) == 0
 }
 
-// tickQuiet counts a leader's idle ticks and decides whether the group may go quiet. If so, the next Process call
-// notifies the members.
+// tickQuiet counts a leader's idle ticks and decides whether the group can stop its heartbeats (go quiet). If so, the
+// next Process call notifies the members.
 func (r *Replica) tickQuiet() {
 	if r.cfg.QuietTicks == 0 || r.onlyMember() || r.role.State != Leader {
 		return
@@ -74,8 +74,8 @@ func (r *Replica) tickQuiet() {
 	r.goingQuiet = r.mayQuiet()
 }
 
-// mayQuiet reports whether the group may go quiet. That is the case when no member, including this leader, has work
-// left.
+// mayQuiet reports whether the group can stop its heartbeats (go quiet). That is the case when no member, including
+// this leader, has work left.
 func (r *Replica) mayQuiet() bool {
 	last := r.store.log.Last()
 	if !r.leading() || r.transferring || r.commit != last || r.applied != last || r.visibleIndex < last ||
@@ -97,7 +97,8 @@ func (r *Replica) mayQuiet() bool {
 	return same
 }
 
-// sendQuiet tells the members to go quiet, and then goes quiet itself. It is called when Raft has no messages to send.
+// sendQuiet tells the members to stop their ticks (go quiet) and makes this leader quiet. It is called when Raft has no
+// messages to send.
 func (r *Replica) sendQuiet(out *Output) {
 	if !r.goingQuiet && !r.readDone() {
 		return
@@ -131,6 +132,7 @@ func (r *Replica) onQuiet(m *raftpb.Message) bool {
 	return r.quiet
 }
 
-// isQuiet reports whether m is a heartbeat that tells a member to go quiet, or the response to such a heartbeat. The
-// response matches because Raft echoes a heartbeat's context. Raft treats the context as belonging to an unknown read.
+// isQuiet reports whether m is a heartbeat that tells a member to stop its ticks (go quiet), or the response to such a
+// heartbeat. Both carry quietContext, because Raft echoes a heartbeat's context. The leader's Raft ignores the echoed
+// context, because it matches no pending read.
 func isQuiet(m *raftpb.Message) bool { return bytes.Equal(m.Context, quietContext) }

@@ -7,9 +7,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// ReadWaiter receives the outcome of ReadIndex. ReadReady is called once, on the owner's goroutine, and must not block.
-// If err is nil, this replica has applied the given index. That index covers every write that any replica acknowledged
-// before the ReadIndex call.
+// ReadWaiter receives the outcome of ReadIndex. ReadReady is called once, on the goroutine that owns the replica, and
+// must not block. If err is nil, this replica has applied the given index. Every write that was acknowledged before the
+// ReadIndex call is at or below that index.
 type ReadWaiter interface {
 	ReadReady(index ids.LogIndex, err error)
 }
@@ -138,7 +138,7 @@ func (rd *reads) len() int {
 	return n
 }
 
-// requeue moves the reads of all attempts back to the waiting list. It is called when the leader has changed.
+// requeue moves the reads of all ReadIndex attempts back to the waiting list. It is called when the leader has changed.
 func (rd *reads) requeue() {
 	for i := range rd.attempts {
 		rd.waiting = append(rd.waiting, rd.attempts[i].waiters...)
@@ -146,7 +146,7 @@ func (rd *reads) requeue() {
 	rd.attempts = nil
 }
 
-// tick requeues the reads of attempts that got no response within the given number of ticks.
+// tick requeues the reads of ReadIndex attempts that got no response within the given number of ticks.
 func (rd *reads) tick(timeout int) {
 	keep := rd.attempts[:0]
 	for _, a := range rd.attempts {

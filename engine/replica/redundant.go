@@ -6,7 +6,7 @@ import "go.etcd.io/raft/v3/raftpb"
 // appends and their acknowledgements are half of all messages. A replica therefore drops messages that carry no new
 // information. To Raft this looks like message loss, so safety does not depend on this file.
 
-// superseded reports whether a later message gives m's receiver all the information in m. An acknowledgement covers all
+// superseded reports whether a later message to the same receiver makes m redundant. An acknowledgement covers all
 // entries up to its index, and every append carries the commit index.
 func superseded(m *raftpb.Message, later []raftpb.Message) bool {
 	if !isAck(m) && !isEmptyAppend(m) {

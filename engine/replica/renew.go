@@ -19,16 +19,16 @@ import (
 // The survivors keep their logs and state. Package multiraft drops messages to their old ids, so members that were
 // wrongly declared lost cannot reach them. Membership changes in the log that refer to old ids are ignored.
 //
-// A committed entry is on a majority of the old members. If any of those replicas survives, it is one of the new
-// members. The new group starts with at most two voters. Every election then needs all of their votes, so the replica
-// with the most up-to-date log wins.
+// Every committed entry is stored on a majority of the old members. If any replica of that majority survives, it is one
+// of the new members. The new group starts with at most two voters. Every election then needs the votes of all voters,
+// so the replica with the most up-to-date log wins.
 
 // RenewedMax is the maximum number of members with which a group restarts after a forced recovery.
 const RenewedMax = 2
 
-// Renew restarts the replica under a new id, as a member of a renewed group with the given voters. The since argument
-// separates the ids: every new id is greater than or equal to it, and every old id is lower. The term argument is a
-// term that the group is known to have reached.
+// Renew restarts the replica under a new id and with the given voters, after a forced recovery of its group. The
+// argument named since is the first new replica id; all ids from before the recovery are lower. The argument named term
+// is a term that the group is known to have reached.
 func (r *Replica) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.Term) error {
 	if r.err != nil {
 		return r.err
@@ -68,8 +68,8 @@ func (s *storage) advanceTerm(term ids.Term) {
 	}
 }
 
-// dropOutdatedChanges removes from cc the changes that refer to members from before the group was renewed. It reports
-// whether cc must be skipped because nothing is left to apply.
+// dropOutdatedChanges removes from cc the changes that refer to members from before the group's last forced recovery.
+// It reports whether cc must be skipped because nothing is left to apply.
 func (r *Replica) dropOutdatedChanges(cc *raftpb.ConfChangeV2) bool {
 	if r.cfg.Since == 0 {
 		return false
@@ -80,8 +80,8 @@ func (r *Replica) dropOutdatedChanges(cc *raftpb.ConfChangeV2) bool {
 	return len(cc.Changes) == 0 && len(r.conf.VotersOutgoing) == 0
 }
 
-// From reports whether every voter's id is greater than or equal to the since argument. If so, the membership does not
-// predate the group's last forced recovery. The result is always true for an argument of 0.
+// From reports whether every voter's id is at least the given id. Called with Config.Since, it tells whether the
+// membership dates from after the group's last forced recovery. The result is always true for the id 0.
 func (m *Members) From(since ids.ReplicaID) bool {
 	return !slices.ContainsFunc(m.Voters, func(id ids.ReplicaID) bool { return id < since })
 }

@@ -43,8 +43,8 @@ type Stats struct {
 	Snapshots  uint64 // snapshots installed on this replica
 }
 
-// Replica is one member of one group. See the package comment for the duties of
-// its owner, which is the only goroutine that may call its methods.
+// Replica is one member of one Raft group. Only one goroutine, called its owner, is allowed to call its methods. The
+// package comment lists the owner's duties.
 type Replica struct {
 	cfg         Config
 	node        *raft.RawNode
@@ -68,8 +68,8 @@ type Replica struct {
 	props          []raftpb.Entry // scratch buffer with one entry for each proposal in r.stamped
 	lastContact    lastContact    // when each peer last responded
 	lastAck        lastAck
-	quiet          bool                    // the replica needs no ticks until it is woken
-	goingQuiet     bool                    // the next Process tells the members to go quiet
+	quiet          bool                    // the group is idle, so the replica needs no ticks
+	goingQuiet     bool                    // the next Process tells the members to stop their ticks
 	readWake       bool                    // the leader woke up only to serve reads
 	idle           int                     // ticks since this leader was last woken
 	electionRetry  electionRetry           // schedules campaigns after PeerDown
@@ -83,7 +83,7 @@ type Replica struct {
 	reads          reads
 	lease          lease
 	sites          Sites
-	visibleIndex   ids.LogIndex // last index that the state machine's readers may see
+	visibleIndex   ids.LogIndex // last index that is visible to the state machine's readers
 
 	newest raftpb.HardState // latest hard state from Raft
 	saved  raftpb.HardState // latest hard state added to Output.Records
@@ -128,7 +128,7 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	r.reads.seed, r.reads.replica = cfg.ReadSeed, uint64(cfg.ID)
 	r.observe()
 	if cfg.Sites.Min > 1 {
-		r.setVisibleIndex(max(r.applied, r.commit)) // the stored commit index was visible; see visibility.go
+		r.setVisibleIndex(max(r.applied, r.commit)) // entries up to the stored commit index were visible before
 	}
 	r.SetSites(cfg.Sites)
 	r.promiseVote()
@@ -186,8 +186,9 @@ func (r *Replica) Pending() int {
 		r.reads.len()
 }
 
-// NeedsTick reports whether the owner must call Tick. A quiet (idle) replica needs no ticks. A leader that is its
-// group's only member needs ticks only to retry a read attempt that is still waiting for removed members.
+// NeedsTick reports whether the caller must keep calling Tick. A quiet (idle) replica needs no ticks. A leader that is
+// its group's only member needs ticks only to retry a ReadIndex request that it sent to members that have since been
+// removed.
 func (r *Replica) NeedsTick() bool {
 	idle := r.quiet || r.onlyMember() && r.role.State == Leader && len(r.reads.attempts) == 0
 	return r.err == nil && r.incoming == nil && !idle
@@ -215,8 +216,8 @@ func (r *Replica) Tick() (due bool) {
 }
 
 // Step handles a message from a peer. Messages that Raft rejects are ignored. All messages are ignored while a snapshot
-// is being installed, and the peer resends them later. They are also ignored while the fast path for a single voter is
-// active.
+// is being installed, and the peer resends them later. All messages are also ignored while a single-member group
+// bypasses Raft (singlevoter.go).
 func (r *Replica) Step(m *raftpb.Message) {
 	if r.err != nil || r.singleVoter.on || r.incoming != nil || raft.IsLocalMsg(m.Type) {
 		return
@@ -231,7 +232,7 @@ func (r *Replica) Step(m *raftpb.Message) {
 			return
 		}
 	case m.Type == raftpb.MsgHeartbeatResp && !isQuiet(m):
-		// The response may have been sent before this leader went quiet, so it does not wake the leader.
+		// The response may have been sent before this leader stopped its heartbeats, so it does not wake the leader.
 	default:
 		r.Wake()
 	}
@@ -353,7 +354,7 @@ func (r *Replica) guard(f func() error) (err error) {
 	defer func() {
 		if r.store.err != nil {
 			_ = recover()
-			err = fmt.Errorf("%w: group %d: read log: %w", ErrDamaged, r.cfg.Group, r.store.err)
+			err = fmt.Errorf("%w: group %d: cannot read the log: %w", ErrDamaged, r.cfg.Group, r.store.err)
 		}
 	}()
 	return f()
@@ -418,12 +419,11 @@ func (r *Replica) stepDown() {
 
 func (r *Replica) notLeader() error { return &NotLeaderError{Leader: r.role.Leader} }
 
-// mayLead reports whether proposals may be queued on this replica. That is the case if the replica is the leader, even
-// before StateMachine.Lead has been called. It is also the case if the replica is the only voter and therefore about to
-// become the leader.
+// mayLead reports whether this replica is allowed to queue proposals. A leader is allowed to, even before
+// StateMachine.Lead has been called. So is the only voter of a group, because it is about to become the leader.
 func (r *Replica) mayLead() bool { return r.sole || r.role.State == Leader }
 
-// leading reports whether this replica is the leader and may call StateMachine.Stamp.
+// leading reports whether this replica is the leader and is ready to call StateMachine.Stamp.
 func (r *Replica) leading() bool {
 	return r.leadTerm != 0 && r.leadTerm == r.role.Term && r.role.State == Leader
 }

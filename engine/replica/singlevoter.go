@@ -14,12 +14,11 @@ import (
 //	stamped -> gets an index and term, and is added to Output.Records in log order
 //	Stored  -> committed up to that index -> applied by the next Process
 //
-// The RawNode is unused while the fast path is active. It was the leader when the replica entered the fast path, and it
-// knows no later entries. When the replica leaves the fast path, the RawNode is recreated from the log and campaigns.
+// The RawNode is unused while the fast path is active. It stays in the leader state and does not learn of new entries.
+// When the replica leaves the fast path, the RawNode is recreated from the log and campaigns.
 //
-// The fast path exists because Raft allocates one Ready for an append and another for the commit. Without the fast
-// path, a single broker would allocate 6 objects per produced batch, and 4 to 5 of them would be due to these two Ready
-// values.
+// The fast path exists because Raft allocates one Ready for an append and a second Ready for the commit. Without the
+// fast path, a single broker would allocate 6 objects per produced batch, of which the two Ready values cause 4 to 5.
 type singleVoter struct {
 	on    bool
 	never bool // a membership change was proposed, so the fast path stays disabled

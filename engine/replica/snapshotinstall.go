@@ -10,7 +10,7 @@ import (
 	"dyno/wal"
 )
 
-// This file is the follower's side of a snapshot. snapshotsend.go describes the whole sequence.
+// This file installs a snapshot on a follower. snapshotsend.go describes the whole snapshot protocol.
 
 // Incoming is a snapshot to install.
 type Incoming struct{ Snapshot }
@@ -28,7 +28,8 @@ type pendingSnapshot struct {
 func (r *Replica) receiveSnapshot(m *raftpb.Message, out *Output) error {
 	data := m.Snapshot.Data
 	if len(data) < confAtBytes {
-		return fmt.Errorf("%w: group %d: decode snapshot: %d bytes is too short", ErrDamaged, r.cfg.Group, len(data))
+		return fmt.Errorf("%w: group %d: cannot decode the snapshot: its data is too short (%d bytes)", ErrDamaged,
+			r.cfg.Group, len(data))
 	}
 	meta := &m.Snapshot.Metadata
 	in := &pendingSnapshot{m: *m, conf: meta.ConfState, at: ids.LogIndex(binary.LittleEndian.Uint64(data))}
@@ -52,11 +53,11 @@ func (r *Replica) Installed(err error, out *Output) {
 		err = r.sm.Restore(in.snap.State)
 	}
 	if err == nil && r.sm.Applied() < in.snap.Index {
-		err = fmt.Errorf("restored state only reaches index %d", r.sm.Applied())
+		err = fmt.Errorf("the restored state ends at index %d, before the snapshot's index", r.sm.Applied())
 	}
 	if err != nil {
-		r.fail(fmt.Errorf("%w: group %d: install snapshot at index %d: %w", ErrDamaged, r.cfg.Group, in.snap.Index,
-			err))
+		r.fail(fmt.Errorf("%w: group %d: cannot install the snapshot at index %d: %w", ErrDamaged, r.cfg.Group,
+			in.snap.Index, err))
 		return
 	}
 	stream, last := uint64(r.cfg.Group), r.store.log.Last()

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// A leader sends a snapshot when a follower needs entries that were deleted everywhere:
+// A leader sends a snapshot when a follower needs entries that the leader has deleted:
 //
 //  1. On the leader, Raft calls storage.Snapshot, which encodes the result of Config.Take. Raft puts it into a MsgSnap,
 //     which the owner sends in a separate traffic class (transport.Lane).

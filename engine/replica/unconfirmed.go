@@ -6,13 +6,13 @@ import (
 	"dyno/engine/ids"
 )
 
-// A leader may have been deposed without noticing it yet. Such a leader lacks its successor's entries, so it may reject
-// a valid proposal, and the producer would give up for no reason. A rejection that depends on the contents of the log
-// is therefore delayed, like a linearizable read, until a majority has confirmed this leader. If the leadership ends
-// first, the proposal fails with ErrNotLeader.
+// A leader may have been deposed without noticing it yet. Such a leader lacks its successor's entries, so it could
+// wrongly reject a valid proposal, and the producer would not retry. A rejection that depends on the contents of the
+// log is therefore delayed, like a linearizable read, until a majority has confirmed that this replica still leads. If
+// the replica loses leadership first, the proposal fails with ErrNotLeader.
 
 // Unconfirmed wraps an error for StateMachine.Stamp to return. The proposal's waiter receives err only after a majority
-// has confirmed this leader.
+// has confirmed that this replica is still the leader.
 func Unconfirmed(err error) error { return unconfirmedError{err} }
 
 type unconfirmedError struct{ error }

@@ -15,8 +15,8 @@ import (
 // Raft is unaware of this requirement: it elects and commits as usual, and members apply all committed entries. Only
 // the visible index is held back. It is the index of the last entry that the state machine exposes to readers:
 //
-//   - The leader advances the visible index to the newest committed entry that voters on enough sites have stored. It
-//     sends the index to followers in RejectHint, a field that Raft does not use in a leader's messages.
+//   - The leader advances the visible index to the newest committed entry that is durable in the required number of
+//     sites. It sends the index to followers in RejectHint, a field that Raft does not use in a leader's messages.
 //   - A follower uses the visible index that the leader sends.
 //   - A restarted member takes the visible index from the commit index in its hard state. The stored commit index is
 //     never higher than the visible index, unless a membership change forces it higher.
@@ -27,7 +27,7 @@ import (
 // Sites maps the members of a group to their sites, and sets how many sites must store an entry before it becomes
 // visible. The zero value imposes no requirement.
 type Sites struct {
-	Min int // required number of sites; a commit alone guarantees 1
+	Min int // required number of sites; every committed entry is in at least one site
 	Of  map[ids.ReplicaID]string
 }
 
@@ -81,7 +81,7 @@ func (r *Replica) advanceVisibleIndex() {
 	case r.sites.Min <= 1 || activeMutant().has(mutOneSite):
 		r.setVisibleIndex(ShowAll)
 	default:
-		if r.visibleIndex == ShowAll { // a previous leader did not know the topic's site requirement
+		if r.visibleIndex == ShowAll { // a previous leader did not know of the topic's min.insync.sites
 			r.setVisibleIndex(r.applied)
 		}
 		if r.visibleIndex < r.commit {
@@ -90,10 +90,11 @@ func (r *Replica) advanceVisibleIndex() {
 	}
 }
 
-// siteReplicatedIndex returns the index of the newest entry that voters on enough sites have stored durably.
+// siteReplicatedIndex returns the index of the newest entry that is durable in the required number of sites. Only the
+// copies on voters count.
 func (r *Replica) siteReplicatedIndex() ids.LogIndex {
 	if r.singleVoter.on {
-		return 0 // there is one site, but more are required
+		return 0 // all replicas are in one site, but several sites are required
 	}
 	best := map[string]ids.LogIndex{}
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
@@ -119,7 +120,7 @@ func (r *Replica) attachVisibleIndex(m *raftpb.Message) {
 	}
 }
 
-// adoptVisibleIndex adopts the visible index in m if m is from a leader whose term is not stale.
+// adoptVisibleIndex adopts the visible index in m if m comes from a leader, unless m's term is stale.
 func (r *Replica) adoptVisibleIndex(m *raftpb.Message) {
 	switch {
 	case !fromLeader(m) || ids.Term(m.Term) < r.role.Term:

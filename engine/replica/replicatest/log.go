@@ -73,7 +73,7 @@ func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 	}
 	for lo := first; lo <= last; lo++ {
 		if term, err := l.log.Term(lo); err != nil || term != terms[lo-first] {
-			l.t.Fatalf("term of %d: %d %v, want %d", lo, term, err, terms[lo-first])
+			l.t.Fatalf("Term(%d) returned term %d and error %v, want term %d", lo, term, err, terms[lo-first])
 		}
 		for hi := lo + 1; hi <= last+1; hi++ {
 			for at := lo; at < hi; {
@@ -100,11 +100,11 @@ func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 		l.t.Fatalf("wrong errors for reads outside the log: %v, %v, %v", below, beyond, termBeyond)
 	}
 	if _, err := l.log.Term(first - 1); err != nil {
-		l.t.Fatalf("term of the entry before the first: %v", err)
+		l.t.Fatalf("cannot read the term of the entry before the log's first entry: %v", err)
 	}
 	if first > 1 {
 		if _, err := l.log.Term(first - 2); !errors.Is(err, replica.ErrCompacted) {
-			l.t.Fatalf("term of %d: %v", first-2, err)
+			l.t.Fatalf("Term(%d) returned error %v, want ErrCompacted", first-2, err)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 func (l *logTest) empty() {
 	l.expect(1)
 	if term, err := l.log.Term(0); term != 0 || err != nil {
-		l.t.Fatalf("term of 0: %d %v", term, err)
+		l.t.Fatalf("Term(0) returned term %d and error %v, want term 0", term, err)
 	}
 	if s := l.log.State(); s != (replica.HardState{}) {
 		l.t.Fatalf("state %+v", s)
@@ -132,7 +132,8 @@ func (l *logTest) limits() {
 	for _, max := range []int64{0, 1, 3, 5, 6, 7} {
 		got, err := l.log.Entries(1, 10, max)
 		if err != nil || len(got) < 1 || len(got) > max1(int(max/3)) {
-			l.t.Fatalf("limit of %d bytes: %d entries of 3 bytes, %v", max, len(got), err)
+			l.t.Fatalf("wrong result from Entries with a limit of %d bytes: got %d entries of 3 bytes each, error %v",
+				max, len(got), err)
 		}
 	}
 }
@@ -173,7 +174,7 @@ func (l *logTest) cuts() {
 	l.disk.Cut(7) // removes all entries
 	l.expect(7)
 	if term, err := l.log.Term(6); term != 2 || err != nil {
-		l.t.Fatalf("term of the last entry cut: %d %v", term, err)
+		l.t.Fatalf("wrong term for the last truncated entry: got term %d, error %v", term, err)
 	}
 	l.add(7, 8, 3, true)
 	l.expect(7, 3, 3)
@@ -185,7 +186,7 @@ func (l *logTest) reopens() {
 	l.add(1, 6, 1, true)
 	l.add(5, 7, 2, false)
 	if l.log.Last() != 7 {
-		l.t.Fatalf("the view ends at %d, want 7", l.log.Last())
+		l.t.Fatalf("the log's last index is %d, want 7", l.log.Last())
 	}
 	l.log = l.disk.Open()
 	l.expect(1, 1, 1, 1, 1, 1, 1)

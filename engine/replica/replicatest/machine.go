@@ -14,8 +14,8 @@ import (
 // Machine is a state machine that records the data it applies. It panics if its caller violates the contract of
 // replica.StateMachine. It is safe for concurrent use.
 type Machine struct {
-	// Stamp calls the Refuse function, if set, which may reject the proposal. Apply returns the Broken error, if set.
-	// Set both fields before the machine is used, or inside Do.
+	// If the field Refuse is set, Stamp calls it and rejects the proposal if it returns an error. If the field Broken
+	// is set, Apply returns that error. Set both fields before the machine is used, or inside Do.
 	Refuse func(p *replica.Proposal) error
 	Broken error
 	// The Seen function, if set, is called for every applied entry.
@@ -51,7 +51,7 @@ func (s *Machine) Calls() (list []string) {
 	return list
 }
 
-// Stamped returns the number of proposals that are stamped but not applied.
+// Stamped returns the number of proposals that Stamp has accepted and that are not yet applied.
 func (s *Machine) Stamped() (n int) {
 	s.Do(func() { n = len(s.stamped) })
 	return n
