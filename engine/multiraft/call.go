@@ -20,7 +20,8 @@ func (g *Group) Call(ctx context.Context, f func()) error {
 	case <-ran:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: call on group %d: %w", replica.ErrTimeout, g.spec.Group, context.Cause(ctx))
+		return fmt.Errorf("%w: the worker of group %d did not complete the call: %w", replica.ErrTimeout, g.spec.Group,
+			context.Cause(ctx))
 	}
 }
 
@@ -60,7 +61,7 @@ func (m *Manager) Led(ctx context.Context, f func(*Group, Lead)) error {
 		select {
 		case <-finished:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: list the groups led by node %d: %w", replica.ErrTimeout, m.cfg.Node,
+			return fmt.Errorf("%w: cannot list the groups that node %d leads: %w", replica.ErrTimeout, m.cfg.Node,
 				context.Cause(ctx))
 		}
 	}

@@ -20,20 +20,21 @@ import (
 //
 // Consensus does not use wall clocks. It only counts ticks.
 
-// ClockSlack is how far this node's clock may be outside the median range of all clocks and still be used unchanged.
-// Synchronized clocks agree far more closely than this, but the estimate of another node's clock is as old as that
-// node's last heartbeat.
+// ClockSlack is the largest difference from the cluster's median time at which this node still trusts its own clock.
+// Synchronized clocks differ by far less, but the estimate of another node's clock is only as recent as that node's
+// last heartbeat.
 const ClockSlack = 10 * time.Second
 
 // Clock is the cluster time returned by Manager.Clock. Times are in milliseconds since the Unix epoch.
 type Clock struct {
-	// Now is this node's wall clock. If that clock is more than ClockSlack outside the median range of all clocks, Now
-	// is the nearest end of the range.
+	// Now is this node's wall-clock time. If that time is more than ClockSlack outside the median range (the middle one
+	// or two of all nodes' clocks), Now is the nearest end of that range.
 	Now int64
-	// Past is a time that has certainly passed, provided that a majority of the clocks is correct. It is the earlier of
-	// Now and the lower end of the median range.
+	// Past is a time that has certainly passed, provided that a majority of the clocks is correct. It is the minimum of
+	// the field Now and the lower median of all nodes' clocks.
 	Past int64
-	// Off is how far this node's clock is ahead of the median range. It is negative if the clock is behind.
+	// Off is how far this node's clock is ahead of the median of all nodes' clocks. It is negative if the clock is
+	// behind.
 	Off time.Duration
 	// Sure is true if this node knows recent clock values from a majority of the nodes, so that Past is reliable. It is
 	// always true in a single-node cluster.

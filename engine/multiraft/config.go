@@ -49,8 +49,8 @@ type Config struct {
 	Transport transport.Transport
 	Listener  events.Listener // default events.Discard
 
-	// Workers is the number of worker goroutines. The default is half of GOMAXPROCS, at least 1 and at most 16. Each
-	// additional worker costs one more wake-up per sync, and workers are not a broker's bottleneck.
+	// Workers is the number of worker goroutines. The default is half of GOMAXPROCS, clamped to the range 1 to 16. The
+	// default is low because each worker costs one wake-up per sync, and the workers are not a broker's bottleneck.
 	Workers int
 	Tick    time.Duration // default 20 ms
 	// Poll, if set, makes workers poll their mailboxes at this interval instead of being woken. It exists for an
@@ -58,15 +58,15 @@ type Config struct {
 	Poll time.Duration
 	// Replica is the template for the limits and tick counts of every group's replica.
 	Replica replica.Config
-	// TailBytes limits the entries cached in memory for all groups together. The default is 64 MiB.
+	// TailBytes limits the total size of all groups' entries that are cached in memory. The default is 64 MiB.
 	TailBytes int64
 	// MailboxBytesMax limits the bytes that are queued for one worker. It applies separately to proposals and to peer
 	// messages. Beyond the limit, proposals fail with ErrOverloaded and messages are dropped. The default is 64 MiB.
 	MailboxBytesMax int64
-	// DrainBytesMax limits the bytes that the workers add to the log in one pass over their mailboxes (a drain). Each
-	// worker gets an equal share, which it may exceed by one proposal or message. The limit applies separately to
-	// proposals and to entries from peers. A worker checks for a full log only at the start of a pass, so this amount
-	// plus the log's own queue must fit into the log's reserved space. Zero means no limit.
+	// DrainBytesMax limits the bytes that the workers add to the log in one pass over their mailboxes. Each worker gets
+	// an equal share and can exceed it by at most one proposal or message. The limit applies separately to proposals
+	// and to entries from peers. DrainBytesMax plus the log's own queue must fit into the log's reserved space, because
+	// a worker checks for a full disk only at the start of a pass. Zero means no limit.
 	DrainBytesMax int64
 	// EntryBytesMax limits the data of one proposal. It must be below the log's maximum record size. The default is 32
 	// MiB.
@@ -121,11 +121,11 @@ func (c *Config) validate() error {
 	case c.Node <= 0:
 		return fmt.Errorf("node id %d is invalid", c.Node)
 	case c.Log == nil:
-		return errors.New("a log is required")
+		return errors.New("Config.Log is required")
 	case c.Workers < 1 || c.Workers > 1024:
 		return fmt.Errorf("worker count %d is outside [1, 1024]", c.Workers)
 	case c.Tick < time.Millisecond:
-		return fmt.Errorf("tick %v is below a millisecond", c.Tick)
+		return fmt.Errorf("tick interval %v is below the minimum of 1ms", c.Tick)
 	case c.Poll < 0:
 		return fmt.Errorf("poll interval %v is negative", c.Poll)
 	case c.TailBytes < 0 || c.MailboxBytesMax < 1 || c.DrainBytesMax < 0 || c.EntryBytesMax < 1 ||

@@ -14,8 +14,8 @@ import (
 // rare, so they take a mutex and copy the data.
 //
 // The index by id and the index by name point to the same topic object, whose slice of partitions is replaced as a
-// whole. The comment on the table type shows why the indexes are safe to read without a lock. The following argument
-// covers the partition slice and the removal of a topic:
+// whole. The comment on the table type shows why the indexes are safe to read without a lock. The diagram below shows
+// why a lookup is also safe while the topic is being removed:
 //
 //	Remove of the last partition (under mu)   lookup
 //	1  parts = empty                          a  t = table.Load()

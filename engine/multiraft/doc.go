@@ -19,11 +19,11 @@
 //   - One goroutine for each snapshot that is being installed, at most one per group.
 //   - At most one goroutine per worker that reads the disk for peers that are catching up (readahead.go).
 //
-// When an append completes, the log's flusher goroutine does nothing but post the append to the worker's mailbox.
+// When an append completes, the log's flusher goroutine does nothing but post the completion to the worker's mailbox.
 //
 // There is no batching timer. Proposals that arrive while a worker or the disk is busy form the next batch, so batches
-// grow with the load and a single record never waits. A timer helps only if one partition has more writers than the
-// batch size at which the timer flushes early (see results/20261128.02-batching-part).
+// grow with the load and a single record never waits. A design that flushes on a timer or at N entries is better only
+// if one partition has more than N concurrent writers (see results/20261128.02-batching-part).
 //
 // # Invariants
 //
@@ -44,14 +44,14 @@
 //
 // When Log.Full reports that no further segment can be created, new and queued proposals fail with ErrDiskFull. Entries
 // from peers are dropped as if the network had lost them. There are two exceptions: the node accepts all entries of the
-// metadata group, and a small initial amount of other entries. Without these exceptions a node with a full disk could
-// not start in a cluster, and no topic could be deleted to free space.
+// metadata group, and a small allowance of entries from other groups. Without these exceptions a node with a full disk
+// could not start in a cluster, and no topic could be deleted to free space.
 //
-// All appends may use the log's reserved space. So there is still space for entries that Raft has already accepted, for
-// votes, for a new leader's first entry and for deletions. Reads keep working. If the reserved space runs out, the log
-// fails. To prevent that, a worker checks Log.Full at the start of each pass and then accepts at most DrainBytesMax,
-// leaving the rest for later passes. When the disk becomes full, the data in flight is at most DrainBytesMax plus the
-// log's own queue.
+// Every append is allowed to use the log's reserved space. So there is still space for entries that Raft has already
+// accepted, for votes, for a new leader's first entry and for deletions. Reads keep working. If the reserved space runs
+// out, the log fails. To prevent that, a worker checks Log.Full at the start of each pass over its mailbox and accepts
+// at most DrainBytesMax in that pass. When the disk becomes full, the data in flight is therefore at most DrainBytesMax
+// plus the log's own queue.
 //
 // Read next: worker.go for the worker's loop, group.go for the API, grouplog.go for reading entries, directory.go for
 // the lookup on the produce path, and snapshotinstall.go for snapshots.

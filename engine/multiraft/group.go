@@ -65,16 +65,18 @@ func (g *Group) admit(p *replica.Proposal) error {
 	case g.m.stopping.Load():
 		return replica.ErrStopped
 	case len(p.Data) > g.m.cfg.EntryBytesMax:
-		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, len(p.Data), g.m.cfg.EntryBytesMax)
+		return fmt.Errorf("%w: the proposal has %d bytes, but the limit is %d bytes", ErrTooLarge, len(p.Data),
+			g.m.cfg.EntryBytesMax)
 	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // a worker saw a full log, and it is still full
 		return replica.ErrDiskFull
 	}
 	return nil
 }
 
-// ProposeAll queues a list of proposals so that the worker receives them together. They become one Raft proposal as far
-// as the size limits allow. If a proposal is rejected, its waiter gets the error. The proposals do not count towards
-// the mailbox limit, so ProposeAll is meant for infrequent, large lists. The caller may reuse the slice after the call.
+// ProposeAll queues a list of proposals so that the worker receives them together. They become one Raft proposal,
+// unless a size limit splits them. If a proposal is rejected, its waiter gets the error. ProposeAll is meant for
+// infrequent, large lists, and its proposals do not count towards MailboxBytesMax. The caller may reuse the slice after
+// the call.
 func (g *Group) ProposeAll(list []*replica.Proposal) {
 	taken := make([]*replica.Proposal, 0, len(list))
 	for _, p := range list {
@@ -134,7 +136,8 @@ func (g *Group) ReadIndex(ctx context.Context) (ids.LogIndex, error) {
 		return a.index, a.err
 	case <-ctx.Done():
 		g.w.box.call(func() { g.rep.CancelRead(r) })
-		return 0, fmt.Errorf("%w: read index of group %d: %w", replica.ErrTimeout, g.spec.Group, context.Cause(ctx))
+		return 0, fmt.Errorf("%w: the ReadIndex request for group %d did not complete: %w", replica.ErrTimeout,
+			g.spec.Group, context.Cause(ctx))
 	}
 }
 
@@ -148,9 +151,9 @@ type readAnswer struct {
 // ReadReady implements replica.ReadWaiter.
 func (r *readCall) ReadReady(index ids.LogIndex, err error) { r.answer <- readAnswer{index, err} }
 
-// Compact removes the entries below the index first from the shared log and waits until the removal is durable. These
-// entries must be applied. They stay readable only if they are in the Cold store. Compact blocks, so it must not be
-// called on the worker goroutine.
+// Compact removes all entries before the given index from the shared log and waits until the removal is durable. These
+// entries must already be applied. They stay readable only if they are in the Cold store. Compact blocks, so it must
+// not be called on the worker goroutine.
 func (g *Group) Compact(first ids.LogIndex) error { return g.BeginCompact(first)() }
 
 // BeginCompact starts the same removal as Compact and returns a function that waits for the result. The function must
@@ -174,19 +177,19 @@ func (g *Group) BeginCompact(first ids.LogIndex) (wait func() error) {
 // compact does the work of BeginCompact. It runs on the worker.
 func (g *Group) compact(first ids.LogIndex) error {
 	switch err := g.rep.Err(); {
-	case g.w.groups[g.spec.Group] != g: // the group was removed; a record would recreate its stream
+	case g.w.groups[g.spec.Group] != g: // the group was removed, and a new record would recreate its log stream
 		return replica.ErrStopped
-	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged replica must compact too, or it pins the log
+	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged replica must still compact, to free segments
 		return err
 	case first > g.rep.Applied()+1:
-		return fmt.Errorf("compact group %d to index %d: applied index is only %d", g.spec.Group, first,
+		return fmt.Errorf("cannot compact group %d up to index %d: its applied index is only %d", g.spec.Group, first,
 			g.rep.Applied())
 	case first <= g.log.first:
 		return nil
 	}
 	prev, err := g.log.Term(first - 1)
 	if err != nil {
-		return fmt.Errorf("compact: %w", err)
+		return fmt.Errorf("log compaction failed: %w", err)
 	}
 	g.w.out.Records = append(g.w.out.Records, wal.Record{
 		Stream: uint64(g.spec.Group), Kind: wal.KindTruncateBefore, Index: uint64(first), Term: uint64(prev),
@@ -242,7 +245,7 @@ func (g *Group) RequestTransfer(to ids.ReplicaID) error {
 }
 
 // Status is the state of a group. Its fields are not read in one atomic step, so they may come from slightly different
-// times. Each field only moves forward in time.
+// times. A later Status never has an older value in any field.
 type Status struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID
@@ -284,7 +287,7 @@ func (g *Group) publish(err error) {
 	if now == was {
 		return
 	}
-	role := now // taking the address of the variable now would allocate on every call
+	role := now // copy, because &now would allocate on every call
 	g.role.Store(&role)
 	g.reportRole(was, now)
 }
@@ -335,9 +338,9 @@ func nodeIn(list []Member, r ids.ReplicaID) ids.NodeID {
 // learnedAddressesMax limits the number of non-member replicas whose nodes a group remembers.
 const learnedAddressesMax = 8
 
-// learnAddress records the node of a sender that is not a known member. A node that was down learns about new members
-// of the metadata group only from that group's log. The node must therefore be able to respond to a leader that it does
-// not know yet. learnAddress is safe for concurrent use.
+// learnAddress records which node hosts a sender that is not a known member, so that this replica can respond to it.
+// This is needed because a node that was down learns about new members of the metadata group only from that group's
+// log, and one of these new members may be the leader. learnAddress is safe for concurrent use.
 func (g *Group) learnAddress(r ids.ReplicaID, node ids.NodeID) {
 	for r != 0 && g.nodeOf(uint64(r)) == 0 {
 		old := g.learnedAddresses.Load()

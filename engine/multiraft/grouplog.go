@@ -13,7 +13,7 @@ import (
 	"dyno/wal"
 )
 
-// groupLog is the view of one group's log. The newest entries are cached in memory, in runs that each hold one append.
+// groupLog is the view of one group's log. The newest entries are cached in memory, as one slice (a run) per append.
 // Older entries are read from the shared log, and the oldest entries from the Cold store.
 //
 //	Cold.First      first             front of runs        last
@@ -108,7 +108,7 @@ func (l *groupLog) Term(i ids.LogIndex) (ids.Term, error) {
 		return 0, replica.ErrCompacted
 	case i < l.first:
 		term, err := l.cold.Term(i)
-		return term, l.wrap("read offloaded term", i, err)
+		return term, l.wrap("read the offloaded term", i, err)
 	}
 	if k := l.find(i); k >= 0 {
 		r := &l.runs[k]
@@ -132,7 +132,7 @@ func (l *groupLog) Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 	if lo > l.last || hi > l.last+1 {
 		return nil, replica.ErrUnavailable
 	}
-	if lo < l.First() { // a cached run may start below l.First()
+	if lo < l.First() { // the cache can still hold entries below l.First()
 		return nil, replica.ErrCompacted
 	}
 	if k := l.find(lo); k >= 0 {
@@ -187,8 +187,8 @@ func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.E
 	return replica.Limit(out, bytesMax)
 }
 
-// readStored reads the records [lo, hi) from the shared log or from the Cold store. It stops before the index front,
-// where the cached entries begin.
+// readStored reads the records [lo, hi) from the shared log or from the Cold store. It stops at the first cached entry,
+// whose index is the argument named front.
 func (l *groupLog) readStored(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
 	hi = min(hi, front)
 	if lo >= first {
@@ -209,7 +209,7 @@ func (l *groupLog) wrap(op string, i ids.LogIndex, err error) error {
 	case errors.Is(err, wal.ErrCompacted), errors.Is(err, replica.ErrCompacted):
 		return replica.ErrCompacted
 	}
-	return fmt.Errorf("%s of group %d at index %d: %w", op, l.stream, i, err)
+	return fmt.Errorf("cannot %s of group %d at index %d: %w", op, l.stream, i, err)
 }
 
 // Append implements replica.Log. The entries extend the log or replace its tail.
@@ -251,7 +251,7 @@ func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	}
 }
 
-// evict drops the run with the sequence number seq from memory, if that run is still the oldest.
+// evict drops the cached entries of the append with the sequence number seq, if they are still the oldest in the cache.
 func (l *groupLog) evict(seq uint64) {
 	l.mu.Lock()
 	if len(l.runs) > 0 && l.runs[0].seq == seq {
@@ -260,8 +260,8 @@ func (l *groupLog) evict(seq uint64) {
 	l.mu.Unlock()
 }
 
-// dropRuns removes the n oldest runs. It only reslices l.runs. A later append copies the remaining runs when the
-// capacity runs out.
+// dropRuns removes the cached entries of the n oldest appends. It only reslices l.runs, and copies nothing. The
+// remaining elements are copied when l.runs next outgrows its capacity.
 func (l *groupLog) dropRuns(n int) {
 	clear(l.runs[:n])
 	l.runs = l.runs[n:]
@@ -270,7 +270,8 @@ func (l *groupLog) dropRuns(n int) {
 	}
 }
 
-// cut records that the shared log now starts at the index first. The argument prev is the term of the preceding entry.
+// cut records that the shared log was truncated at the front. The arguments are the index of the new first entry and
+// the term of the entry before it.
 func (l *groupLog) cut(first ids.LogIndex, prev ids.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// catchUpLimiter limits the snapshots and uncached entries that this node sends to replicas that are catching up,
-// across all groups and peers. This leaves disk and network bandwidth for the replicas that are up to date. The limiter
-// is a token bucket of bytes. The rate field is its fill rate, and the burst field is its capacity. A read or a
-// snapshot is charged in full and may leave the bucket in debt. The next read waits until that debt is paid; see
-// readahead.go.
+// catchUpLimiter limits the rate at which this node sends snapshots and uncached entries to replicas that are catching
+// up, across all groups and peers. This leaves disk and network bandwidth for the replicas that are up to date. The
+// limiter is a token bucket of bytes. The rate field is its refill rate, and the burst field is its capacity. A read or
+// a snapshot is charged in full, so the token count can become negative. The next read waits until the count is
+// positive again; see readahead.go.
 type catchUpLimiter struct {
 	clock func() time.Duration
 	rate  float64 // bytes per second
@@ -30,11 +30,10 @@ const (
 	// syncs on the sending and the receiving node. But without bursts, a transfer could not make up the time that it
 	// lost to a slow read.
 	burstSeconds = 0.05
-	// snapshotDebtSeconds is how many seconds' worth of tokens the bucket may owe while snapshots are still sent. Reads
-	// keep the bucket permanently in debt, so without this allowance they would starve snapshots.
+	// snapshotDebtSeconds is how far below zero the token count may be, in seconds of refill, when a snapshot is sent.
+	// Entry reads keep the count permanently negative, so without this allowance they would starve snapshots.
 	snapshotDebtSeconds = 0.25
-	// pauseMax is the longest time that a read waits for tokens at once. After each pause the worker decides again what
-	// to read.
+	// pauseMax limits each wait of a read for tokens. After each wait, the worker decides again which entries to read.
 	pauseMax = time.Second
 )
 

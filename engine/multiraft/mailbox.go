@@ -40,12 +40,12 @@ func (in *inbox) reset() {
 
 // mailbox passes work from other goroutines to a worker. The worker takes the whole contents at once. A sender wakes
 // the worker only if the mailbox was empty, so sending to a busy worker costs only one short lock. While the worker has
-// an append in flight, proposals wake it only if they add up to gatherBytes. Smaller amounts wait until the completed
-// append wakes the worker, and then go into the next append.
+// an append in flight, queued proposals wake it only if their total size reaches gatherBytes. Otherwise they wait until
+// that append completes, and then go into the next append.
 type mailbox struct {
 	wake chan struct{} // capacity 1; signalled by senders; never closed
-	// appendDone is nil unless the worker polls. It is signalled, in addition to the wake channel, when one of the
-	// worker's appends completes. All other work waits for the next poll.
+	// The channel appendDone is signalled, in addition to the wake channel, when one of the worker's appends completes.
+	// It is nil unless the worker polls (Config.Poll). A polling worker handles all other work at its next poll.
 	appendDone chan struct{} // capacity 1; never closed
 
 	mu        sync.Mutex // guards the fields below
@@ -146,8 +146,8 @@ func (b *mailbox) message(g *Group, m *raftpb.Message) {
 	b.unlockAndWake()
 }
 
-// take swaps the filled inbox for an empty inbox. The worker sets the leave flag if it has not yet processed all
-// earlier peer messages. New peer messages then stay in the mailbox, and the worker is woken again to take them.
+// take returns the mailbox's contents and replaces them with the given empty inbox. The worker passes leave=true if it
+// still has unprocessed peer messages. New peer messages then stay in the mailbox, and the worker is woken again later.
 func (b *mailbox) take(empty inbox, leave bool) inbox {
 	b.mu.Lock()
 	full := b.in

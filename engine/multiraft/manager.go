@@ -89,7 +89,7 @@ func (m *Manager) Open(spec Spec, sm replica.StateMachine) (*Group, error) {
 	}
 	defer close(g.opened)
 	if err := g.open(sm); err != nil {
-		g.openErr = fmt.Errorf("open group %d: %w", spec.Group, err)
+		g.openErr = fmt.Errorf("cannot open group %d: %w", spec.Group, err)
 		m.forget(g)
 		return nil, g.openErr
 	}
@@ -117,9 +117,9 @@ func (m *Manager) register(g *Group) (*Group, error) {
 	case old.openErr != nil:
 		return nil, old.openErr
 	case removed:
-		return nil, fmt.Errorf("open group %d: it is being removed: %w", g.spec.Group, replica.ErrStopped)
+		return nil, fmt.Errorf("cannot open group %d while it is being removed: %w", g.spec.Group, replica.ErrStopped)
 	case old.Replica() != g.spec.Replica:
-		return nil, fmt.Errorf("open group %d as replica %d: %w %d", g.spec.Group, g.spec.Replica, ErrExists,
+		return nil, fmt.Errorf("cannot open group %d as replica %d: %w %d", g.spec.Group, g.spec.Replica, ErrExists,
 			old.Replica())
 	}
 	return old, nil
@@ -222,13 +222,13 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	g := m.open[id]
 	if g == nil || g.removed {
 		m.mu.Unlock()
-		return fmt.Errorf("remove group %d: %w", id, ErrNoGroup)
+		return fmt.Errorf("cannot remove group %d: %w", id, ErrNoGroup)
 	}
 	g.removed = true
 	m.mu.Unlock()
 	<-g.opened // this wait is brief, because Open does not wait for other work
 	if g.openErr != nil {
-		return fmt.Errorf("remove group %d: %w", id, ErrNoGroup)
+		return fmt.Errorf("cannot remove group %d: %w", id, ErrNoGroup)
 	}
 	done := make(chan error, 1)
 	if !g.w.box.call(func() { g.remove(done) }) {
@@ -238,7 +238,7 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("remove group %d: still in progress: %w", id, context.Cause(ctx))
+		return fmt.Errorf("the removal of group %d is still in progress: %w", id, context.Cause(ctx))
 	}
 }
 
@@ -388,9 +388,9 @@ func (h handler) Receive(from ids.NodeID, batch []transport.Envelope) {
 // Down implements transport.Observer.
 func (h handler) Down(node ids.NodeID) { h.m.NodeDown(node) }
 
-// NodeDown passes on a hint that another node is down. Replicas whose leader is on that node forget the leader and
-// campaign soon. If the hint is wrong, the voters that still hear from the leader reject the vote requests, and the
-// replicas recognize the leader again at its next message. NodeDown does not block.
+// NodeDown tells all groups that the given node appears to be down. Replicas whose leader is on that node forget the
+// leader and campaign soon. If the node is in fact up, the voters that still hear from the leader reject the vote
+// requests, and the replicas recognize the leader again at its next message. NodeDown does not block.
 func (m *Manager) NodeDown(node ids.NodeID) {
 	for _, w := range m.workers {
 		w.box.call(func() { w.nodeDown(node) })

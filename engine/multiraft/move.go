@@ -17,8 +17,8 @@ import (
 //  4. Commit a no-op entry, called a barrier, after that change.
 //
 // No voter is removed until a majority of the target voters is responsive and caught up. A leader never proposes its
-// own removal. Instead it transfers leadership to a voter that stays. If there is no such voter yet, the joining
-// replicas are promoted first. So a move never leaves the group without a leader.
+// own removal. Instead it transfers leadership to a voter that stays in the group. If there is no such voter yet, the
+// joining replicas are promoted first. So a reassignment never leaves the group without a leader.
 type Move struct {
 	Self     ids.ReplicaID      // the leader
 	Have     *replica.Members   // the leader's applied membership
@@ -26,8 +26,8 @@ type Move struct {
 	Observe  []ids.ReplicaID    // the replicas that are to remain learners permanently
 	Progress []replica.Progress // progress of each member
 	Commit   ids.LogIndex
-	Lag      ids.LogIndex    // how many entries a caught-up member may be behind
-	Silence  int             // maximum ticks since a caught-up member's last response
+	Lag      ids.LogIndex    // maximum lag, in entries, of a member that counts as caught up
+	Silence  int             // maximum ticks without a response for a member that counts as caught up
 	Barred   []ids.ReplicaID // replicas that should not lead because their nodes accept no new work
 }
 
@@ -40,9 +40,9 @@ type Step struct {
 	// membership, so the replica of a removed member can be deleted safely. Applying the entry also makes Raft leave a
 	// joint configuration.
 	Barrier bool
-	// Done asks for a no-op entry as Barrier does. If the membership is unchanged once that entry is committed, the
-	// move is complete. The check is needed because a new leader's log may contain an unapplied change from its
-	// predecessor.
+	// Done also tells the leader to propose a no-op entry. If the membership is unchanged once that entry is committed,
+	// the reassignment is complete. This final check is needed because a new leader's log may contain an unapplied
+	// membership change from its predecessor.
 	Done bool
 }
 
@@ -92,7 +92,7 @@ func (m *Move) Next() Step {
 			return Step{Transfer: to}
 		}
 		if len(c.Vote) == 0 {
-			return Step{} // no remaining voter is ready to take over
+			return Step{} // no voter that stays in the group is ready to become the leader
 		}
 		c.Remove, c.Learn = nil, nil
 	}

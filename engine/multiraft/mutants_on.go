@@ -17,7 +17,7 @@ var (
 
 var mutantNames = map[string]mutant{"early-promote": mutEarlyPromote, "linger": mutLinger}
 
-// linked names the mutant that is active from the start of the program. The linker sets it:
+// linked names the mutant that is active at process start. The linker sets this variable:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/multiraft.linked=linger:200000"
 var linked string
@@ -41,7 +41,8 @@ func SetMutant(name string) error {
 	}
 	size, err := strconv.ParseInt(text, 10, 64)
 	if m == mutLinger && (err != nil || size <= 0) {
-		return fmt.Errorf("multiraft: mutant linger needs a time in ns, as in linger:200000, not %q", text)
+		return fmt.Errorf("multiraft: invalid delay %q for the mutant linger: want nanoseconds, as in linger:200000",
+			text)
 	}
 	forcedLinger.Store(size)
 	forcedMutant.Store(uint32(m))

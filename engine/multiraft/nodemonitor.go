@@ -40,9 +40,9 @@ type neighbor struct {
 const downTicks = 30 // ticks of silence after which a node counts as down; equals a group's election timeout
 
 // heartbeatTicks returns the number of ticks between node-level heartbeats. The interval is long because heartbeats are
-// almost the only thing that wakes an idle node. A node counts as down after three missed heartbeats. If this node's
-// tick is longer than the default, the result is lower, because other nodes may use the default tick. A tick that is
-// longer than the whole interval means that a simulation drives the clock; see Manager.Tick.
+// almost the only thing that wakes an idle node. A node counts as down after three missed heartbeats. If Config.Tick is
+// longer than the default, the tick count is reduced to keep the interval that other nodes expect. If one tick exceeds
+// that interval, a simulation drives the clock (see Manager.Tick), and the count is not reduced.
 func (c *Config) heartbeatTicks() int {
 	const usual = 10
 	if n := int(usual * TickDefault / c.Tick); n > 0 {
@@ -51,8 +51,8 @@ func (c *Config) heartbeatTicks() int {
 	return usual
 }
 
-// stopHeartbeatsAfter is how long a write or sync may take before the node stops sending heartbeats. The groups that a
-// stalled node leads cannot commit, but they would not elect a new leader while the node's heartbeats kept arriving.
+// stopHeartbeatsAfter is how long a write or sync may take before the node stops sending heartbeats. Stopping them lets
+// the other nodes elect new leaders for the stalled node's groups, which cannot commit.
 const stopHeartbeatsAfter = 2 * time.Second
 
 // checkDisk stops the heartbeats if the log has failed or is stalled.
@@ -83,8 +83,8 @@ func (a *nodeMonitor) addNodes(members []Member) {
 	}
 }
 
-// KeepNodes stops monitoring every node that hosts none of the given members. The clocks and failures of nodes that
-// have left the cluster are then ignored. KeepNodes is safe for concurrent use.
+// KeepNodes limits monitoring to the nodes that host at least one of the given members. The clocks and failures of
+// nodes that have left the cluster are then ignored. KeepNodes is safe for concurrent use.
 func (m *Manager) KeepNodes(members []Member) {
 	a := &m.monitor
 	a.mu.Lock()

@@ -20,25 +20,26 @@ import (
 //  3. The worker adds the entries to the window, and sends a heartbeat if Raft is waiting for them.
 //  4. The peer responds to the heartbeat, and Raft asks again.
 //
-// A worker has one read in flight at a time, and its windows take turns. The entries therefore reach the disks and the
-// network as a steady stream of small pieces, interleaved with the producers' writes. The worker owns all state in this
-// file.
+// A worker has one disk read in flight at a time, and serves its read-ahead buffers round-robin. The entries therefore
+// reach the disks and the network as a steady stream of small pieces, interleaved with the producers' writes. The
+// worker owns all state in this file.
 
 const (
-	// windowsMax is how many peers of a group can catch up at different positions without displacing each other.
+	// windowsMax limits the read-ahead buffers of one group. Peers that catch up at different indexes each need a
+	// buffer.
 	windowsMax = 16
-	// windowReadsMax is how many reads a window may be ahead of its peer. A window starts with one read, because Raft
-	// may only be probing. The number doubles as long as the peer consumes the entries. A distant peer needs many reads
-	// to fill its connection.
+	// windowReadsMax limits how many disk reads a read-ahead buffer holds for its peer. A buffer starts with one read,
+	// because Raft may only be probing the peer. The number doubles as long as the peer consumes the entries. A distant
+	// peer needs many reads in flight to saturate its connection.
 	windowReadsMax = 32
-	// aheadBytesMax limits the total size of the entries in all windows of a worker. Above this limit, the worker reads
-	// only for windows that Raft is waiting for.
+	// aheadBytesMax limits the total size of a worker's read-ahead buffers. Above this limit, the worker reads only
+	// entries that Raft is already waiting for.
 	aheadBytesMax = 32 << 20
-	// windowIdleTicks is the number of ticks after which an unused window is dropped.
+	// windowIdleTicks is the number of ticks after which an unused read-ahead buffer is dropped.
 	windowIdleTicks = 50
-	// sendsMax is how many times a window may return the same entries. A peer that still has not accepted them, for
-	// example because its disk is full, gets nothing until the window expires. The entries are then read again, subject
-	// to the rate limit.
+	// sendsMax is how many times a read-ahead buffer returns the same entries. If the peer still has not accepted them,
+	// for example because its disk is full, the peer gets nothing until the buffer expires. The entries are then read
+	// again, subject to the rate limit.
 	sendsMax = 3
 	// scatteredMax limits the number of entries in one read from the shared log. The entries may be far apart on the
 	// disk, so each may cost a separate disk read.
@@ -52,9 +53,9 @@ type window struct {
 	next    ids.LogIndex   // index of the entry that Raft last asked for
 	entries []raftpb.Entry // buffered entries, starting at the index next
 	err     error          // error from reading the entries after the buffered ones
-	limit   ids.LogIndex   // Raft has asked for entries below this index
+	limit   ids.LogIndex   // upper bound (exclusive) of the indexes that Raft has asked for
 	chunk   int64          // size of one read in bytes
-	depth   int64          // how many reads the window may be ahead
+	depth   int64          // how many disk reads the window currently buffers at most
 	bytes   int64          // total size of the buffered entries
 	sends   int            // how many times the first buffered entry was returned to Raft
 
@@ -66,7 +67,7 @@ type window struct {
 
 func (win *window) end() ids.LogIndex { return win.next + ids.LogIndex(len(win.entries)) }
 
-// readAhead is the state of a worker's windows.
+// readAhead is the state of a worker's read-ahead buffers (windows).
 type readAhead struct {
 	windows []*window // windows of all groups
 	queue   []*window // at most one element for each window
@@ -93,9 +94,10 @@ func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
 // Sent implements replica.Limiter, for snapshots.
 func (c *catchUp) Sent(bytes int64) { c.m.catchUpLimiter.Sent(bytes) }
 
-// Prefetched implements replica.Prefetcher. Entries stay in their window until Raft asks for later entries, because
-// Raft resends the same entries on each heartbeat while it probes a peer. Every completed read triggers a heartbeat to
-// all peers. If each resend needed a new read, two probed peers would therefore trigger each other's reads endlessly.
+// Prefetched implements replica.Prefetcher. Entries stay in their read-ahead buffer until Raft asks for later entries,
+// because Raft resends the same entries on each heartbeat while it probes a peer. If each resend needed a new disk
+// read, two probed peers would trigger each other's reads endlessly, because every completed read sends a heartbeat to
+// all peers.
 func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
 	w := c.w
 	win := w.windowAt((*Group)(c), lo)
@@ -109,8 +111,8 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		return nil, nil
 	}
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
-	// The rate limiter has counted these entries only for their first send, so charge it for each resend. If the
-	// limiter never allows the resend, the window expires.
+	// The rate limiter has counted only the first send of these entries, so charge each resend separately. If the
+	// limiter never allows the resend, the read-ahead buffer expires.
 	if win.sends > 0 {
 		bytes := dataBytes(out)
 		if c.m.catchUpLimiter.Reserve(bytes) > 0 {
@@ -131,8 +133,8 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 	return slices.Clip(slices.Clone(out)), nil // copy, because the window clears its own slice later
 }
 
-// windowAt returns the group's window that contains entry lo or will read it next. It creates a window if there is
-// none.
+// windowAt returns the group's read-ahead buffer that contains entry lo or will read it next. It creates a buffer if
+// there is none.
 func (w *worker) windowAt(g *Group, lo ids.LogIndex) *window {
 	for _, win := range g.windows {
 		if win.gen == g.log.gen && win.next <= lo && lo <= win.end() {
@@ -147,7 +149,7 @@ func (w *worker) windowAt(g *Group, lo ids.LogIndex) *window {
 	return win
 }
 
-// consume removes the first n entries of a window.
+// consume removes the first n entries of a read-ahead buffer.
 func (w *worker) consume(win *window, n int) {
 	bytes := dataBytes(win.entries[:n])
 	win.bytes, w.ahead.bytes = win.bytes-bytes, w.ahead.bytes-bytes
@@ -168,14 +170,14 @@ func (w *worker) dropWindow(win *window) {
 	win.group.windows = slices.DeleteFunc(win.group.windows, func(other *window) bool { return other == win })
 }
 
-// dropWindows drops all windows of a group. It is called when the group no longer gets ticks.
+// dropWindows drops all read-ahead buffers of a group. It is called when the group no longer gets ticks.
 func (w *worker) dropWindows(g *Group) {
 	for len(g.windows) > 0 {
 		w.dropWindow(g.windows[0])
 	}
 }
 
-// expireWindows is called at each tick, and drops the windows that Raft has stopped using.
+// expireWindows is called at each tick, and drops the read-ahead buffers that Raft has stopped using.
 func (w *worker) expireWindows() {
 	w.ahead.windows = slices.DeleteFunc(w.ahead.windows, func(win *window) bool {
 		if win.idle++; win.idle > windowIdleTicks && !win.dropped {
@@ -185,7 +187,7 @@ func (w *worker) expireWindows() {
 	})
 }
 
-// shouldRead reports whether more entries should be read into a window.
+// shouldRead reports whether more entries should be read into a read-ahead buffer.
 func (w *worker) shouldRead(win *window) bool {
 	g := win.group
 	if win.dropped || win.err != nil || win.sends == sendsMax || win.gen != g.log.gen || g.rep.Err() != nil ||
@@ -195,7 +197,7 @@ func (w *worker) shouldRead(win *window) bool {
 	return win.waiting || win.bytes < win.depth*win.chunk && w.ahead.bytes < aheadBytesMax
 }
 
-// request queues a window if it needs more entries.
+// request queues a disk read for a read-ahead buffer that needs more entries.
 func (w *worker) request(win *window) {
 	if !win.queued && w.shouldRead(win) {
 		win.queued, w.ahead.queue = true, append(w.ahead.queue, win)

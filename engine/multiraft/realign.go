@@ -24,7 +24,7 @@ func Realign(log Log, g ids.GroupID, at ids.LogIndex, term ids.Term) ([]wal.Reco
 		}
 		have, err := log.Term(uint64(g), uint64(at))
 		if err != nil {
-			return nil, fmt.Errorf("read term of entry %d of group %d: %w", at, g, err)
+			return nil, fmt.Errorf("cannot read the term of entry %d of group %d: %w", at, g, err)
 		}
 		if ids.Term(have) == term {
 			return nil, nil

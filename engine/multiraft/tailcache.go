@@ -9,8 +9,8 @@ type tailCache struct {
 	head       int // fifo[:head] was evicted
 }
 
-// tailRun identifies one run of a groupLog, that is, the cached entries of one append. If a truncation has already
-// removed the run, evicting it does nothing.
+// tailRun identifies the cached entries of one append to a groupLog. If a truncation has already removed these entries,
+// evicting the tailRun does nothing.
 type tailRun struct {
 	log   *groupLog
 	seq   uint64

@@ -52,7 +52,7 @@ type worker struct {
 	counts     counters
 
 	// These fields hold work that is deferred to the next pass over the mailbox; see Config.DrainBytesMax.
-	deferred  []*Group  // groups that have more to propose
+	deferred  []*Group  // groups that still have queued proposals
 	unstepped []message // unprocessed peer messages, which are older than the messages in the mailbox
 
 	ahead readAhead
@@ -207,11 +207,11 @@ func (w *worker) step(list []message) int {
 	return len(list)
 }
 
-// usesReserve reports whether a leader's entries of the given size may use the reserved space of a full disk. The
-// metadata group's entries may always use it, because a starting node waits for them and because deleting a topic frees
-// space. A new leader's empty first entry may use it too, because the group cannot serve reads without that entry. All
-// other entries share an allowance of the worker's byte limit per pass, which is granted each time the disk becomes
-// full. The allowance lets commands that delete records commit even if all disks are full.
+// usesReserve reports whether a leader's entries of the given size are allowed into the log's reserved space when the
+// disk is full. The metadata group's entries are always allowed, because a starting node waits for them and because
+// deleting a topic frees space. A new leader's empty first entry is always allowed, because the group cannot serve
+// reads without it. All other entries share an allowance, which equals the worker's share of DrainBytesMax and is
+// renewed each time the disk becomes full. This allowance lets record deletions commit even if all disks are full.
 func (w *worker) usesReserve(g *Group, size int64) bool {
 	if g.spec.Group == ids.MetadataGroup || size == 0 {
 		return true
