@@ -55,7 +55,7 @@ const NoProducer ProducerID = -1
 // because reaching such a term would take 68 years at one election per second.
 func (t Term) Epoch() LeaderEpoch {
 	if t > 1<<31-1 {
-		panic(fmt.Sprintf("BUG: term %d does not fit a leader epoch", t))
+		panic(fmt.Sprintf("BUG: term %d is too large for a 32-bit leader epoch", t))
 	}
 	return LeaderEpoch(t)
 }
@@ -97,6 +97,6 @@ func Site(rack string) string {
 	return site
 }
 
-// Majority returns the smallest number that is more than half of the given number of voters. It is the only definition
-// of a majority outside the Raft library.
+// Majority returns the smallest number that is more than half of the given number of voters. All code outside the Raft
+// library uses this function to compute a majority.
 func Majority(voters int) int { return voters/2 + 1 }
