@@ -55,7 +55,7 @@ const (
 	SyncEach  Sync = "each" // one sync per entry
 )
 
-// These parameters match the earlier broker whose design the variants reproduce.
+// These parameters match an earlier Kafka-compatible broker, whose design the variants reproduce.
 const (
 	WriterEvery  = 10 * time.Millisecond
 	PollEvery    = 10 * time.Millisecond

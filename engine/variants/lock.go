@@ -50,7 +50,7 @@ func (l *readLock) enter(*Interceptor)    { l.mu.RLock() }
 func (l *readLock) proposed(*Interceptor) { l.mu.RUnlock() }
 
 // readWriterLock is a readLock with a writer goroutine that periodically replaces the protected value. It models a lock
-// around an optional server component that is set at run time.
+// that guards an optional server component, which can be replaced at run time.
 type readWriterLock struct {
 	readLock
 	value  uint64 // the value that mu protects

@@ -33,8 +33,8 @@ type Produce struct {
 	cancel       context.CancelFunc // cancels the nested commits that are in flight at Close
 }
 
-// New returns the variant that cfg selects, or nil if cfg does not change the path from the Kafka front end to a group.
-// The commit function must commit one entry in the metadata group. It must return once the entry is committed or its
+// New returns the variant that cfg selects, or nil if cfg does not change the path from the Kafka front end to a Raft
+// group. The commit callback must commit one entry in the metadata group, and return once the entry is committed or the
 // context has ended. The caller must Close the result.
 func New(cfg Config, commit func(context.Context) error) *Produce {
 	gathers := cfg.Batch == BatchTimer || cfg.Batch == BatchWindow
@@ -156,7 +156,7 @@ func (r *replyWrapper) finish(a *partition.Append) {
 // Stats holds the counters of a variant.
 type Stats struct {
 	Requests uint64 // batches that passed through the variant
-	Nested   uint64 // nested commits completed in the metadata group
+	Nested   uint64 // extra commits completed in the metadata group (Config.Nested)
 	Writes   uint64 // write-lock acquisitions
 	ByTime   uint64 // buffered batches flushed by the timer
 	ByNumber uint64 // buffered batches flushed because they were full
