@@ -27,8 +27,8 @@ import (
 //   - If acks is not -1, 0 or 1, every partition gets INVALID_REQUIRED_ACKS (ReplicaManager.appendRecords).
 //   - With acks=0 there is no response, and an error closes the connection (KafkaApis.handleProduceRequest). As with
 //     acks=1, the request counts against the byte limits until the local log has stored it, so TCP backpressure slows a
-//     client that never waits. All acks=0 requests also share the limit Acks0BytesMax, which keeps them from
-//     overloading the log. The client could not retry a batch that the log rejects.
+//     client that never waits. All acks=0 requests also share the limit Acks0BytesMax. That limit keeps them from
+//     overloading the log, because an acks=0 client cannot retry a rejected batch.
 //   - The client sets the timeout. A partition whose append has not completed by then gets REQUEST_TIMED_OUT, and its
 //     batch may still be committed.
 //   - The connection's reader goroutine validates compressed records and applies the topic's compression.type and
@@ -89,7 +89,7 @@ type producePart struct {
 	topic  []byte // topic name, which aliases the read buffer; nil if the request uses topic ids
 	id     ids.TopicID
 	index  ids.Partition
-	first  int32 // the topic's partition count in the request; set only on the topic's first partition
+	first  int32 // number of the topic's partitions in the request; set only in the first of them
 	code   code  // error code; owned first by the reader goroutine, then by the writer goroutine
 	reason error // the error that caused the error code, or nil
 
@@ -188,7 +188,7 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	if in.parts != 1 {
 		p.parts = make([]producePart, in.parts)
 	}
-	if in.trailing > 0 { // Copy the body, or the log would keep the trailing bytes in memory without counting them.
+	if in.trailing > 0 { // Copy the body, or the log would retain the trailing bytes outside any memory budget.
 		body = slices.Clone(body[:len(body)-in.trailing])
 	}
 	walkProduce(h, body, p.parts)
@@ -300,8 +300,8 @@ const (
 	zstdMinVersion = 7
 )
 
-// checkVersion rejects batches that this request version may not carry. It covers only the cases in which ParseBatch
-// would differ from Kafka, by accepting the batch or by returning another error.
+// checkVersion rejects batches that are not allowed in this request version. It covers only the cases in which
+// ParseBatch would accept a batch that Kafka rejects, or would return a different error than Kafka.
 func checkVersion(b []byte, version int16) code {
 	switch {
 	case len(b) <= posMagic:

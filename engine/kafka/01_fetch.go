@@ -46,7 +46,7 @@ type fetch struct {
 	session, sepoch int32
 	noBudget        bool   // the broker's fetch budget is exhausted, so nothing is read
 	full            bool   // more data is available than the size limits allow
-	anyReplica      bool   // the request comes from a consumer that may read from followers
+	anyReplica      bool   // the request comes from a consumer that can read from followers
 	rack            []byte // the consumer's rack, or empty
 
 	topics []fetchTopic
@@ -69,7 +69,7 @@ type fetchPart struct {
 
 	part       Partition  // nil if the lookup failed
 	follower   bool       // this node serves the partition as a follower
-	delayError bool       // the error code is temporary, so it is returned only after the wait
+	delayError bool       // the error is temporary, so it is returned only after MaxWait
 	preferred  ids.NodeID // the replica that the consumer should read from instead, or -1
 	code       code
 	res        partition.ReadResult
@@ -220,9 +220,9 @@ func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	return codeNone
 }
 
-// read reads all partitions, replacing earlier results. The failed result reports whether the response must be sent
-// immediately, because a partition has an error, a diverging epoch or a redirect. A temporary error does not count,
-// because it may clear during the wait.
+// read reads all partitions, replacing earlier results. The result named failed is true if the response must be sent
+// immediately, because a partition has an error, a diverging epoch or a redirect. A temporary error does not set
+// failed, because the error may clear while the Fetch waits.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
 	for i := range f.parts {
@@ -256,8 +256,8 @@ func (p *fetchPart) more(committed bool) bool {
 	return p.code == codeNone && p.diverged.Epoch < 0 && p.preferred < 0 && next < end
 }
 
-// read reads from one partition, up to the number of bytes that are left in the response. If the first flag is set, the
-// response has no batch yet, so the first batch is read whole regardless of the limit.
+// read reads from one partition, up to the number of bytes that are left in the response. The argument named first is
+// true if the response has no batch yet. In that case the first batch is read whole, regardless of the limit.
 func (p *fetchPart) read(f *fetch, left int, first bool) {
 	p.diverged = partition.EpochEnd{Epoch: -1, End: -1}
 	if p.preferred >= 0 {
@@ -350,7 +350,7 @@ func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 			return true
 		case <-over:
 			return true
-		case <-c.ring.pushed: // taking this signal is safe, because the writer checks the ring before it sleeps
+		case <-c.ring.pushed: // consuming this signal is safe, because the writer checks the queue before it sleeps
 		case <-c.eof:
 			return false
 		case <-c.dead:
@@ -385,7 +385,7 @@ func (f *fetch) encode(h header, o *out, b Backend, top code) {
 	o.i32(0) // throttle time
 	if v >= 7 {
 		o.i16(int16(top))
-		o.i32(0) // no session
+		o.i32(0) // session id 0: no fetch session
 	}
 	o.count(flex, len(f.topics))
 	var lead leaders

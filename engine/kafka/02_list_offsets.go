@@ -176,8 +176,8 @@ func (c *conn) leaderPartition(topic string, p int32, epoch int32) (Partition, c
 	return part, checkLeader(part, c.srv.self, ids.LeaderEpoch(epoch))
 }
 
-// seen records the partitions or other items that a request has already listed. Duplicates are answered only once,
-// because an item is larger in the response than in the request.
+// seen records the partitions or other items that a request has already listed. Duplicates are answered only once, to
+// prevent amplification: an item is larger in the response than in the request.
 type seen map[seenKey]struct{}
 
 type seenKey struct {

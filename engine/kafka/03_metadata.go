@@ -19,8 +19,8 @@ import (
 //     (from version 12) is UNKNOWN_TOPIC_ID. A request of version 10 or 11 that uses topic ids gets INVALID_REQUEST.
 //   - A duplicate topic is answered once.
 //   - A partition without a leader has LEADER_NOT_AVAILABLE and leader -1.
-//   - Fenced brokers are omitted unless all brokers are fenced, as happens when the cluster stops or starts. librdkafka
-//     forgets unlisted brokers, and would then have no broker to contact for minutes.
+//   - Fenced brokers are omitted unless all brokers are fenced, as happens when the cluster stops or starts. An empty
+//     broker list would make librdkafka forget all brokers and leave it with no broker to contact for minutes.
 //   - A request for authorized operations (from version 8) gets all operations, because there is no authorizer.
 //
 // Differs from Kafka: a topic that this request creates is returned with its partitions, not with a retriable error.

@@ -8,8 +8,8 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // topic does not exist. A null topic list (from version 2) requests all offsets of the group. From version 8 a request
 // may list several groups.
 //
-// Differs from Kafka: the coordinator confirms its leadership before it answers, so a read never returns an older
-// commit than an earlier read did.
+// Differs from Kafka: the coordinator confirms its leadership before it responds, so an OffsetFetch never returns an
+// older committed offset than an earlier OffsetFetch did.
 var shapeOffsetFetch = []field{
 	is(kindString).until(8),
 	array(is(kindString), list(kindI32)).until(2),

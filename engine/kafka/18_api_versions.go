@@ -7,10 +7,10 @@ import (
 // ApiVersions (18): versions 0-4.
 //
 // Behaviour follows RequestContext.parseRequest and KafkaApis.handleApiVersionsRequest of Kafka 4.0. A request of an
-// unknown version gets a version 0 response with UNSUPPORTED_VERSION, and its body is ignored. Kafka lists only this
-// API's version range in that response; dyno lists all APIs, which clients also accept. From version 3 the client's
-// software name and version must be non-empty and consist of [a-zA-Z0-9.-], or the error is INVALID_REQUEST. The
-// response uses the non-flexible header in every version.
+// unknown version gets a version 0 response with UNSUPPORTED_VERSION, and its body is ignored. In that response Kafka
+// lists only the version range of ApiVersions. dyno lists all APIs, which clients also accept. From version 3 the
+// client's software name and version must be non-empty and consist of [a-zA-Z0-9.-], or the error is INVALID_REQUEST.
+// The response uses the non-flexible header in every version.
 //
 // Differs from Kafka: no features are listed, because there are none to negotiate.
 var shapeApiVersions = []field{is(kindString).from(3), is(kindString).from(3)}

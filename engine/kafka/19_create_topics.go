@@ -23,7 +23,7 @@ import (
 //   - A bad config is INVALID_CONFIG, and a duplicate name is INVALID_REQUEST.
 //
 // From version 5 the response includes the partition count, replication factor and configs. With validate_only nothing
-// is created. Any broker accepts the request and forwards it to the metadata leader.
+// is created. Any broker accepts the request and forwards it to the controller.
 var shapeCreateTopics = []field{
 	array(is(kindString), is(kindI32), is(kindI16),
 		array(is(kindI32), list(kindI32)),
@@ -75,8 +75,8 @@ func distinct[T any, K comparable](list []T, key func(T) K) (first []T, repeated
 	}), repeated
 }
 
-// checkNameAndConfigs validates only a topic's name and configs. Kafka reports errors in these before any error in the
-// topic's partitions or replicas.
+// checkNameAndConfigs validates only a topic's name and configs. Kafka reports an invalid name or config before any
+// error in the topic's partitions or replicas.
 func (c *conn) checkNameAndConfigs(ctx context.Context, t NewTopic) error {
 	plain := NewTopic{Name: t.Name, Configs: t.Configs, Partitions: 1, RF: 1}
 	err := c.srv.cfg.Backend.CreateTopics(ctx, []NewTopic{plain}, true)[0].Err

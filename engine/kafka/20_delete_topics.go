@@ -10,9 +10,9 @@ import (
 
 // DeleteTopics (20): versions 1-6.
 //
-// Behaviour follows ControllerApis.deleteTopics of Kafka 4.0. Topics are identified by name. From version 6, they may
+// Behaviour follows ControllerApis.deleteTopics of Kafka 4.0. Topics are identified by name. From version 6, they can
 // be identified by id instead. An unknown topic is UNKNOWN_TOPIC_OR_PARTITION or UNKNOWN_TOPIC_ID. A topic gets
-// INVALID_REQUEST if it is listed twice, or unless it has exactly one of a name and an id. The response waits until the
+// INVALID_REQUEST if it is listed twice, has both a name and an id, or has neither. The response waits until the
 // deletion is committed.
 var shapeDeleteTopics = []field{
 	array(is(kindNullString), is(kindUUID)).from(6),

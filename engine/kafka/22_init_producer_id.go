@@ -37,8 +37,8 @@ func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// retriable maps the errors caused by a missing metadata leader to COORDINATOR_LOAD_IN_PROGRESS, which Kafka returns
-// while it cannot allocate a producer id. Clients would treat the original codes as fatal for InitProducerId.
+// retriable maps the errors caused by a missing controller to COORDINATOR_LOAD_IN_PROGRESS, which Kafka returns while
+// it cannot allocate a producer id. Clients would treat the original codes as fatal for InitProducerId.
 func retriable(e code) code {
 	switch e {
 	case codeNotLeader, codeRequestTimedOut, codeNotEnoughReplicas:

@@ -18,8 +18,8 @@ import (
 // values are null.
 //
 // An unknown topic is UNKNOWN_TOPIC_OR_PARTITION, and an invalid topic name is INVALID_TOPIC_EXCEPTION. The error is
-// INVALID_REQUEST for any other resource type, for a broker other than this one, and for a broker name that is not a
-// number.
+// INVALID_REQUEST for an unsupported resource type, for the id of a different broker, and for a broker name that is not
+// a number.
 //
 // Differs from Kafka: if a request lists a resource more than once, only the first occurrence is answered.
 var shapeDescribeConfigs = []field{
@@ -87,7 +87,7 @@ func parseBrokerName(s string) (ids.NodeID, error) {
 	}
 	n, err := strconv.ParseInt(s, 10, 32)
 	if err != nil || n <= 0 {
-		return 0, fmt.Errorf("%w: broker %q is not a node id", ErrInvalidRequest, s)
+		return 0, fmt.Errorf("%w: broker name %q is not a valid broker id", ErrInvalidRequest, s)
 	}
 	return ids.NodeID(n), nil
 }

@@ -15,7 +15,7 @@ import (
 //
 // An unknown key or an out-of-range value is INVALID_CONFIG for a topic and INVALID_REQUEST for a broker.
 // INVALID_REQUEST is also returned for a duplicate key or resource, an unknown operation, a SET without a value, an
-// empty topic name, a broker other than this one, and an unsupported resource type.
+// empty topic name, the id of a different broker, and an unsupported resource type.
 var shapeIncrementalAlterConfigs = []field{
 	array(is(kindI8), is(kindString), array(is(kindString), is(kindI8), is(kindNullString))),
 	is(kindI8),
@@ -62,9 +62,9 @@ func (r resource) alter(ctx context.Context, b Backend, ops []ConfigOp, times in
 		names[op.Name] = struct{}{}
 		switch {
 		case op.Op < opSet || op.Op > opSubtract:
-			return fmt.Errorf("%w: unknown operation %d on %q", ErrInvalidRequest, op.Op, op.Name)
+			return fmt.Errorf("%w: unknown operation %d on config key %q", ErrInvalidRequest, op.Op, op.Name)
 		case op.Op != opDelete && op.Value == nil:
-			return fmt.Errorf("%w: no value for %q", ErrInvalidRequest, op.Name)
+			return fmt.Errorf("%w: config key %q has no value", ErrInvalidRequest, op.Name)
 		}
 	}
 	if len(names) < len(ops) {

@@ -34,7 +34,7 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	keep := req.Version >= 1 && !req.AllowReplicationFactorChange
 	var errs []error
 	var ask []Reassignment
-	var slot []int // for each reassignment in the ask slice, the index of its error in errs
+	var slot []int // maps each element of the slice named ask to its position in errs
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		for j := range t.Partitions {
@@ -83,8 +83,8 @@ func reassignment(b Backend, known []Broker, topic string, p *kmsg.AlterPartitio
 		return r, ErrUnknownPartition
 	case keep && targetReplicaCount(&t.Partitions[p.Partition]) != len(p.Replicas):
 		have := targetReplicaCount(&t.Partitions[p.Partition])
-		return r, fmt.Errorf("%w: the request does not allow changing from %d to %d replicas", ErrInvalidRF, have,
-			len(p.Replicas))
+		return r, fmt.Errorf("%w: the request forbids changing the replica count, but would change it from %d to %d",
+			ErrInvalidRF, have, len(p.Replicas))
 	}
 	return r, invalid
 }

@@ -61,8 +61,9 @@ func checkTimestamps(d *producePart, set *partition.Settings, now int64) error {
 	defer release(d.req.c.srv.produceDecoders)
 	bad, err := partition.TimestampsOutside(d.Data, from, to, recordErrorsMax)
 	if len(bad) > 0 {
-		err = &recordErrors{bad, fmt.Errorf("%w: record %d of the batch is the first outside the range %d to %d ms",
-			partition.ErrTimestamp, bad[0], from, to)}
+		err = &recordErrors{bad,
+			fmt.Errorf("%w: the timestamp of record %d in the batch is outside the allowed range of %d to %d ms",
+				partition.ErrTimestamp, bad[0], from, to)}
 	}
 	return err
 }
@@ -95,9 +96,9 @@ func (o *out) recordErrors(flexible bool, reason error) {
 	}
 }
 
-// inFuture reports whether the timestamp ms is in the future. Reading the clock costs more than the rest of the check,
-// so inFuture first compares ms with the previous clock reading. That comparison suffices for nearly every batch. If
-// the clock was ahead and is then set back, the check stays too lenient by that amount until a restart.
+// inFuture reports whether the timestamp ms is in the future. To avoid the cost of reading the clock, inFuture first
+// compares ms with the previous clock reading. That comparison suffices for nearly every batch. If the clock is set
+// back, the previous reading is too high, and the check stays too lenient by that amount until a restart.
 func (s *Server) inFuture(ms int64) bool {
 	if ms <= s.lastNowMS.Load() {
 		return false
@@ -107,7 +108,8 @@ func (s *Server) inFuture(ms int64) bool {
 	return ms > now
 }
 
-// recompress waits for a decoder slot, validates b's records and compresses them with the given codec.
+// recompress waits until the limit on concurrent decompressions admits it, validates b's records and compresses them
+// with the given codec.
 func (c *conn) recompress(b []byte, to partition.Codec, level int) ([]byte, partition.BatchInfo, error) {
 	if err := c.acquire(c.ctx, c.srv.produceDecoders); err != nil {
 		return nil, partition.BatchInfo{}, err
@@ -121,7 +123,7 @@ func (c *conn) recompress(b []byte, to partition.Codec, level int) ([]byte, part
 // timestamp use separate semaphores, because a search also waits for the disk.
 type semaphore chan struct{}
 
-// acquire waits until this connection may decompress a batch.
+// acquire waits until this connection is allowed to decompress a batch.
 func (c *conn) acquire(ctx context.Context, t semaphore) error {
 	select {
 	case t <- struct{}{}:

@@ -72,10 +72,10 @@ type Partition interface {
 	// Append submits a validated batch to the log. If it returns an error, the batch was rejected and Reply is never
 	// called.
 	Append(a *partition.Append) error
-	// Refused records that a batch was rejected. It must be called for every rejected batch, before the client's next
-	// batch is submitted. This applies whether the batch was rejected by this package, by Append or later by the log. b
-	// may be malformed and is not retained. Refused reports whether the partition had to forget an earlier rejection to
-	// make room for the new one.
+	// Refused records that the batch b was rejected, whether by this package, by Append or later by the log. It must be
+	// called for every rejected batch, before the client's next batch is submitted. The batch may be malformed and is
+	// not retained. Refused reports whether the partition had to evict its record of an earlier rejection to store the
+	// new record.
 	Refused(b []byte, err error) (forgot bool)
 	// Settings returns the topic's effective configs.
 	Settings() *partition.Settings
@@ -195,7 +195,7 @@ const (
 const (
 	opSet      = 0
 	opDelete   = 1
-	opSubtract = 3 // 2 is append
+	opSubtract = 3 // Kafka's value 2 (APPEND) needs no constant
 )
 
 // ConfigOp is one change to a config key, as in IncrementalAlterConfigs.

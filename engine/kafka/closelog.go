@@ -52,7 +52,7 @@ func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request 
 	log.Warn("closed a client's connection", attrs...)
 }
 
-// due reports whether a line may be logged now, and returns how many lines were skipped since the last one.
+// due reports whether a line is allowed now, and returns how many lines were suppressed since the last logged line.
 func (l *closeLog) due(why reason) (skipped int, due bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -30,8 +30,8 @@ type Config struct {
 	// FetchBytesMax limits the size of one Fetch response (fetch.max.bytes, 55 MiB).
 	FetchBytesMax int
 	// FetchBrokerBytesMax limits the total size of Fetch responses across all connections (1 GiB). At this limit, a
-	// Fetch waits for room for as long as it would wait for data. If no room becomes free, it returns no records. A
-	// single response may exceed the limit.
+	// Fetch waits up to its MaxWait for other responses to be sent. If the wait times out, the Fetch returns no
+	// records. A single response may exceed the limit.
 	FetchBrokerBytesMax int64
 
 	// InflightMax and InflightBytesMax limit the unanswered requests of one connection (256 requests, 64 MiB).
@@ -44,13 +44,13 @@ type Config struct {
 	InflightMax                      int
 	InflightBytesMax, BrokerBytesMax int64
 	// PartialBytesMax limits the total size of large frames that have been only partly received (by default, half of
-	// BrokerBytesMax). A frame is large if it exceeds half of SlabBytes. A client that announces a frame and does not
-	// send it can thus delay only other large frames, and for at most FrameTimeout.
+	// BrokerBytesMax). A frame is large if it exceeds half of SlabBytes. If a client sends a frame's length but not its
+	// body, it delays only other large frames, and for at most FrameTimeout.
 	PartialBytesMax int64
 	// Acks0BytesMax limits the total size of acks=0 requests whose appends have not completed (16 MiB). A single
-	// request may exceed the limit. A client with acks=0 never sees an error, so TCP backpressure must slow it down
-	// well before a partition's queue (32 MiB) is full and rejects batches. This must hold even if all such clients
-	// write to one partition.
+	// request may exceed the limit. The limit must be well below the size of one partition's queue (32 MiB), because
+	// all acks=0 clients might write to the same partition. TCP backpressure then slows these clients down before the
+	// queue rejects their batches, which they would never learn of.
 	Acks0BytesMax  int64
 	ConnectionsMax int // maximum number of open connections; any more are closed immediately (10,000)
 
@@ -114,7 +114,7 @@ func (c *Config) validate() error {
 		return fmt.Errorf("%w: PlainFrameBytesMax %d is not between 1 KiB and FrameBytesMax", ErrConfig,
 			c.PlainFrameBytesMax)
 	case c.SlabBytes < slabBytesMin:
-		return fmt.Errorf("%w: SlabBytes %d is below %d", ErrConfig, c.SlabBytes, slabBytesMin)
+		return fmt.Errorf("%w: SlabBytes %d is below the minimum of %d", ErrConfig, c.SlabBytes, slabBytesMin)
 	case c.FetchBytesMax < 1 || c.FetchBytesMax > 1<<30:
 		return fmt.Errorf("%w: FetchBytesMax %d is not between 1 byte and 1 GiB", ErrConfig, c.FetchBytesMax)
 	case c.RequestPartitionsMax < 1 || c.InflightMax < 1 || c.InflightBytesMax < 1 ||

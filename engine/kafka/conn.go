@@ -17,13 +17,13 @@ import (
 //	reader: socket → slab → frames → Produce to the log, calls to the ring
 //	writer: head of the ring → wait for its outcome or run it → reply → socket
 //
-// The reader never waits for a response, and the writer waits only for the next request in order. The protocol requires
-// responses in request order, so a slow request delays the later responses. It does not delay the later appends. The
-// reader pauses at the limits in Config, and TCP backpressure then slows the client.
+// The reader never waits for a response, and the writer waits only for the oldest pending request. The protocol
+// requires responses in request order, so a slow request delays the later responses. It does not delay the appends of
+// later Produce requests. The reader pauses at the limits in Config, and TCP backpressure then slows the client.
 //
 // A connection ends in one of two ways. If the client disconnects, the server shuts down or a frame is invalid, the
-// reader closes the ring. The writer then answers the queued requests and closes the socket. Alternatively, the writer
-// or Server.Close calls the kill method, which stops both goroutines immediately.
+// reader closes the request queue (the ring). The writer then answers the queued requests and closes the socket.
+// Alternatively, the writer or Server.Close calls the kill method, which stops both goroutines immediately.
 type conn struct {
 	srv *Server
 	nc  net.Conn
@@ -273,8 +273,8 @@ func (c *conn) readFailed(err error) bool {
 }
 
 // setReadDeadline sets the socket's read deadline: FrameTimeout if a frame has begun, and IdleTimeout otherwise.
-// Setting a deadline costs a timer update, so the current deadline is kept unless it is too late, or too early by more
-// than an eighth of the timeout.
+// Setting a deadline costs a timer update. The current deadline is therefore kept if it is at most an eighth of the
+// timeout earlier than the wanted deadline, and not later.
 func (c *conn) setReadDeadline() {
 	d := c.srv.cfg.IdleTimeout
 	want := c.srv.now() + d
@@ -314,8 +314,8 @@ func (c *conn) admit(n int) bool {
 }
 
 // reservePartial reserves n bytes in the budget for incomplete frames, waiting if necessary. This separate budget
-// prevents clients from filling the broker's main budget with frames that they announce but never send. reservePartial
-// returns false if the connection closes first.
+// prevents clients from exhausting the broker's main memory budget by sending frame lengths without the bodies.
+// reservePartial returns false if the connection closes first.
 func (c *conn) reservePartial(n int) bool {
 	if !c.srv.partial.try(int64(n)) {
 		c.srv.count.waitedPartialBytes.Add(1)

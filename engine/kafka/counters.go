@@ -64,7 +64,7 @@ type Stats struct {
 	Closed   map[string]int64 // connections, by reason
 
 	BytesIn, BytesOut       int64
-	Reads, Writes           int64 // system calls on sockets; with TLS these counts are not system calls
+	Reads, Writes           int64 // read and write calls on connections; without TLS, each is one system call
 	BytesMoved              int64 // bytes copied because a frame began near the end of a read buffer
 	Batches                 int64 // record batches handed to the log
 	ProduceTimeouts         int64 // partitions answered with REQUEST_TIMED_OUT
@@ -79,7 +79,7 @@ type Stats struct {
 	FetchBytesInFlight      int64 // bytes counted against FetchBrokerBytesMax
 	FetchBytesLimitWaits    int64 // times a Fetch waited at FetchBrokerBytesMax
 	RecompressWaits         int64 // times a batch waited at the limit on concurrent decompressions
-	RefusalsForgotten       int64 // times a partition forgot a rejected batch because it tracked too many
+	RefusalsForgotten       int64 // times a partition evicted its record of a rejected batch, for lack of room
 	ConnectionsLimitRefused int64
 }
 

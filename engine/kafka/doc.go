@@ -5,9 +5,9 @@
 // interfaces (backend.go). Consumer group requests are passed whole to package coordinator. Transactions are not
 // supported.
 //
-// The package does use two concrete types of the engine. partition.Append is a batch that is being appended, and
-// replica.Wait is the condition for acknowledging that batch. A single object can thus carry a batch from the socket to
-// the response.
+// The package uses two concrete types of the engine. partition.Append is a batch that is being appended, and
+// replica.Wait is the condition for acknowledging that batch. Sharing these types lets one object carry a batch from
+// the socket to the response.
 //
 // # The caller's duties, in order
 //

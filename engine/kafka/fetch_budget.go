@@ -3,9 +3,9 @@ package kafka
 import "time"
 
 // Config.FetchBrokerBytesMax limits the total size of the broker's Fetch responses. Before reading, a Fetch reserves
-// its maximum response size. It then shrinks the reservation to the bytes that it read, and releases the rest after the
-// response is written. A Fetch holds no reservation while it waits for the budget. To ensure this, earlier responses
-// are flushed first, and a long poll drops its batches before it reads again.
+// its maximum response size. It then shrinks the reservation to the bytes that it read, and releases those bytes after
+// the response is written. A connection holds no Fetch reservation while it waits for the budget. To ensure this, the
+// connection first flushes its earlier responses, and a long poll drops its batches before it reads again.
 
 // maxReplyBytes returns the largest response size that f's limits allow. If the first batch exceeds these limits, the
 // excess is charged to the budget after the batch has been read.

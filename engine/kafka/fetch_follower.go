@@ -33,8 +33,8 @@ import (
 //     between leader and follower.
 //   - Reading by rack is always enabled, whereas Kafka needs replica.selector.class to be set.
 
-// preferReplicas looks, for each partition that this node leads, for a replica that is nearer to the consumer than this
-// node. It allocates memory, so it runs only if the request names a rack.
+// preferReplicas picks a replica that is nearer to the consumer than this node, for each partition that this node
+// leads. It allocates memory, so it runs only if the request names a rack.
 func (f *fetch) preferReplicas(b Backend) {
 	near := nearBrokers(b.Cluster(), f.rack)
 	if len(near[0])+len(near[1]) == 0 {
@@ -117,7 +117,7 @@ func (p *fetchPart) check(f *fetch, self ids.NodeID) {
 }
 
 // offsetMissing reports whether p's offset is above a high watermark that may be stale. The high watermark may be stale
-// on a follower, and on a leader whose epoch table does not contain its own epoch yet.
+// on a follower, and on a new leader that has not yet applied an entry of its own term.
 func (p *fetchPart) offsetMissing() bool {
 	return p.offset > p.part.Offsets().HighWatermark && p.mayLackCommitted()
 }

@@ -23,7 +23,7 @@ func (m mutant) has(x mutant) bool { return m&x != 0 }
 
 var mutantNames = map[string]mutant{"spin-batch": mutSpinBatch, "spin-record": mutSpinRecord, "delay": mutDelay}
 
-// linked names the artificial slowdown that is active at program start. The linker sets this variable:
+// linked names the artificial slowdown that is active at process start. The linker sets this variable:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/kafka.linked=spin-record:250"
 var linked string
@@ -59,7 +59,8 @@ func SetMutant(name string) error {
 	}
 	size, err := strconv.ParseInt(text, 10, 64)
 	if ok && (err != nil || size <= 0) {
-		return fmt.Errorf("kafka: mutant %s needs a size in ns, as in %s:1000, not %q", name, name, text)
+		return fmt.Errorf("kafka: the mutant %s requires a duration in nanoseconds, as in %s:1000, but got %q", name,
+			name, text)
 	}
 	injected.mutant.Store(0)
 	if m.has(mutSpinBatch | mutSpinRecord) {

@@ -15,7 +15,7 @@ import (
 // uses this type.
 type out struct {
 	bufs  net.Buffers // the finished pieces, in order
-	chunk []byte      // the current chunk; chunk[cut:] is the unfinished piece
+	chunk []byte      // the current buffer for small fields; chunk[cut:] is not in bufs yet
 	cut   int
 	total int    // bytes in bufs
 	refs  int    // how many of the bytes in bufs were added by reference
@@ -24,17 +24,17 @@ type out struct {
 	// sizeAt is the position of the length field, within the chunk in which the frame began.
 	sizeAt int
 
-	spare []byte // the chunk that is kept for reuse after a flush
+	spare []byte // the buffer for small fields that is reused after a flush
 }
 
-// chunkBytes is the initial size of a chunk, and chunkBytesKept is the size of the largest chunk that is kept for
-// reuse.
+// chunkBytes is the initial size of the buffer for a response's small fields. A buffer that has grown beyond
+// chunkBytesKept is not reused.
 const (
 	chunkBytes     = 4 << 10
 	chunkBytesKept = 64 << 10
 )
 
-// grow makes room for n more bytes in the chunk.
+// grow makes room for n more bytes in the current buffer (o.chunk).
 func (o *out) grow(n int) {
 	if cap(o.chunk)-len(o.chunk) >= n {
 		return
@@ -47,7 +47,7 @@ func (o *out) grow(n int) {
 	}
 }
 
-// close finishes the current piece and adds it to bufs.
+// close moves the bytes written since the last call from o.chunk to o.bufs.
 func (o *out) close() {
 	if o.cut == len(o.chunk) {
 		return
@@ -72,7 +72,7 @@ func (o *out) ref(b []byte) {
 // waiting returns the number of buffered bytes.
 func (o *out) waiting() int { return o.total + len(o.chunk) - o.cut }
 
-// reset discards all pieces and keeps one chunk for reuse.
+// reset discards all buffered output and keeps one buffer for reuse.
 func (o *out) reset(backing net.Buffers) {
 	clear(backing)
 	*o = out{bufs: backing[:0], chunk: o.spare[:0], spare: o.spare}
@@ -98,8 +98,8 @@ func (o *out) end() {
 	o.size = nil
 }
 
-// appender lets the append-style encoder f write into the chunk. It must be called directly after the begin method. f
-// may reallocate the chunk, so the frame's length field must be in that same chunk.
+// appender lets the append-style encoder f write into o.chunk. It must be called directly after the begin method, so
+// that the frame's length field is still in o.chunk and can be found again if f reallocates that buffer.
 func (o *out) appender(f func([]byte) []byte) {
 	o.chunk = f(o.chunk)
 	o.size = o.chunk[o.sizeAt:]

@@ -37,9 +37,9 @@ func clientOf(f []byte) string {
 }
 
 // shrinkReservation reduces the memory reservation of a decoded JoinGroup or SyncGroup request to the request's
-// estimated real size, and returns the new reservation. n is the frame size, and taken is the current reservation.
-// Group members may wait minutes for each other, so a large group could otherwise exhaust the budget. Other requests
-// keep their reservation.
+// estimated real size, and returns the new reservation. n is the frame size, and the argument named taken is the
+// current reservation. Without this reduction a large group could exhaust the memory budget, because its members can
+// wait minutes for each other. Other requests keep their reservation.
 func (c *conn) shrinkReservation(req kmsg.Request, n, taken int) int {
 	const element = 100
 	switch req := req.(type) {
@@ -77,7 +77,8 @@ const (
 // partition's batch, which may be empty.
 const producePartBytes = int(unsafe.Sizeof(producePart{}))
 
-// weight returns how much a frame of n bytes counts against the byte limits. head is the start of the frame.
+// weight returns the number of bytes that a frame of size n is charged against the byte limits. head is the start of
+// the frame.
 func weight(head []byte, n int) int {
 	switch int16(binary.BigEndian.Uint16(head)) {
 	case keyProduce:

@@ -7,7 +7,7 @@ import "sync"
 type entry struct {
 	prod  *produce
 	call  *call
-	bytes int // what the request counts against the byte limits, including additional Produce partitions
+	bytes int // bytes charged against the byte limits, including the overhead per Produce partition
 }
 
 // ring queues a connection's requests in order until they are answered. Only the reader pushes, and only the writer
@@ -66,7 +66,7 @@ func (r *ring) push(e entry) (head bool) {
 // widen doubles the length of q, up to the limit. mu must be held.
 func (r *ring) widen() {
 	if r.n == cap(r.q) {
-		panic("BUG: push into a full ring")
+		panic("BUG: a request was pushed onto a full connection queue")
 	}
 	q := make([]entry, min(2*len(r.q), cap(r.q)), cap(r.q))
 	k := copy(q, r.q[r.head:])

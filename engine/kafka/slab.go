@@ -13,23 +13,23 @@ import (
 //	space  → returns the buffer for the next read(2), which may receive several frames
 //	frame  → returns the next complete frame, if there is one
 //
-// A frame is copied between slabs only if it is larger than the recent frames. To avoid other copies, the reader
-// predicts the next frame's size. If a frame of that size would not fit into the slab, the read stops at the end of the
-// current frame, and the next frame starts a new slab.
+// A frame is copied to a new buffer only if it is larger than the recent frames. To avoid other copies, the reader
+// predicts the next frame's size. If a frame of that size would not fit into the buffer, the socket read stops at the
+// end of the current frame, and the next frame starts a new buffer.
 //
-// A frame larger than half a slab gets a dedicated slab of exactly its size. While such frames are common, the first
-// few bytes of each frame are read separately, to learn its size. A frame may exceed both ownBytes and four times the
-// largest frame that the connection has sent. The slab of such a frame starts smaller, and grows by a factor of eight
-// whenever it is full. A client therefore cannot make the broker allocate much memory just by announcing a length.
+// A frame larger than half of Config.SlabBytes gets a dedicated buffer of exactly its size. While such frames are
+// common, the first few bytes of each frame are read separately, to learn its size. If a frame exceeds both ownBytes
+// and four times the connection's largest frame so far, its buffer starts smaller and grows eightfold whenever it is
+// full. A client therefore cannot make the broker allocate much memory just by sending a large length prefix.
 //
 // TestSlabCopies checks that only two kinds of copies remain. The first bytes of a frame are copied when it gets a
-// dedicated slab, and fewer than 1% of randomly sized frames are copied.
+// dedicated buffer, and fewer than 1% of randomly sized frames are copied.
 type slab struct {
 	buf     []byte
 	r, w    int   // buf[r:w] has been read from the socket and not yet returned as frames
 	kept    bool  // frames from buf may still be in use, so buf must not be reused
-	size    int   // size of the next slab that holds several frames
-	max     int   // maximum size of such a slab (Config.SlabBytes)
+	size    int   // size of the next buffer that holds several frames
+	max     int   // upper limit for the size field (Config.SlabBytes)
 	moved   int64 // bytes copied so far
 	own     bool  // buf is dedicated to one large frame
 	largest int   // size of the largest frame so far
@@ -42,7 +42,7 @@ const (
 	slabBytesMin = 16 << 10
 	readBytesMax = 64 << 10 // limit for a read(2) that may extend beyond the current frame
 	ownBytes     = 2 << 20
-	// readBytesMin is the least free space in a slab for which another read(2) is worthwhile.
+	// readBytesMin is the minimum free space in the read buffer that justifies one more read(2).
 	readBytesMin = 4 << 10
 	prefixBytes  = 4
 	// headBytes is how much of a frame is needed to determine its size limit: the length prefix, API key and version.
@@ -104,16 +104,16 @@ func (s *slab) space() []byte {
 		end = max(s.r+need, min(s.w+readBytesMax, len(s.buf)-s.expected))
 	}
 	if s.w >= end {
-		panic("BUG: no room to read into")
+		panic("BUG: the read buffer has no free space")
 	}
 	return s.buf[s.w:end]
 }
 
-// big reports whether the next frame is expected to need a dedicated slab.
+// big reports whether the next frame is expected to need a dedicated read buffer.
 func (s *slab) big() bool { return s.expected > s.max/2 }
 
-// room reports whether the current slab has room for the incomplete frame. If no frame has begun, it reports whether
-// the slab has room for a frame of the expected size.
+// room reports whether the current read buffer has room for the incomplete frame. If no frame has begun, it reports
+// whether the buffer has room for a frame of the expected size.
 func (s *slab) room(need int) bool {
 	switch {
 	case s.own:
@@ -124,8 +124,8 @@ func (s *slab) room(need int) bool {
 	return len(s.buf)-s.w >= max(s.expected, readBytesMin)
 }
 
-// claim returns the size of the incomplete frame if the frame needs a dedicated slab, and 0 otherwise. The space method
-// allocates that many bytes, either at once or in steps.
+// claim returns the size of the incomplete frame if the frame needs a dedicated read buffer, and 0 otherwise. The
+// method slab.space later allocates that buffer, either at once or in steps.
 func (s *slab) claim() int {
 	if n := s.need(); n > s.max/2 {
 		return n - prefixBytes
@@ -133,7 +133,7 @@ func (s *slab) claim() int {
 	return 0
 }
 
-// need returns the size of the incomplete frame, or headBytes if its head has not arrived yet.
+// need returns the size of the incomplete frame, or headBytes if its first bytes have not arrived yet.
 func (s *slab) need() int {
 	if s.w-s.r < headBytes {
 		return headBytes
@@ -141,8 +141,8 @@ func (s *slab) need() int {
 	return prefixBytes + int(binary.BigEndian.Uint32(s.buf[s.r:]))
 }
 
-// move copies the incomplete frame to the start of a slab that has room for more of the frame. need is the frame's full
-// size.
+// move copies the incomplete frame to the start of a read buffer that has room for more of the frame. The argument is
+// the frame's full size.
 func (s *slab) move(need int) {
 	have := s.buf[s.r:s.w]
 	own := need > s.max/2
@@ -151,7 +151,7 @@ func (s *slab) move(need int) {
 	case own:
 		size = min(need, max(ownBytes, 8*len(have), 4*s.largest)+headBytes)
 	case s.big():
-		size = max(slabBytesMin, need) // only for the head of a frame that will get a dedicated slab
+		size = max(slabBytesMin, need) // holds only the first bytes of a frame that will get its own buffer
 	default:
 		for size < min(s.max, max(need, s.expected)) {
 			size = min(2*size, s.max)

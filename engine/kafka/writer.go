@@ -85,7 +85,7 @@ func (c *conn) offendingRequest() []byte {
 // A Produce request does not wake an idle writer if the writer's timeout alarm is already set to fire before the
 // request's deadline. The completed append wakes the writer instead, so the writer wakes once per request and not
 // twice. No wake-up is lost: the reader pushes the request and then reads wakeBy, while the writer clears wakeBy and
-// then reads the ring. awaitProduce explains the use of c.awaited.
+// then reads the request queue. awaitProduce explains the use of c.awaited.
 func (c *conn) enqueue(e entry) {
 	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
 		c.awaited.Store(p)
@@ -182,8 +182,8 @@ func (c *conn) flush() bool {
 	return true
 }
 
-// Every stepBytes bytes of output must be sent within WriteTimeout, or we assume that the client has stopped reading. A
-// timeout per step lets a client on a slow link receive a large response. The whole response must be sent within
+// Each chunk of stepBytes bytes must be sent within WriteTimeout, or we assume that the client has stopped reading. A
+// timeout per chunk lets a client on a slow link receive a large response. The whole response must be sent within
 // sendTimeouts * WriteTimeout, because it occupies memory until then, and because clients do not wait for minutes
 // anyway.
 const (
