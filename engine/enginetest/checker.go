@@ -36,7 +36,7 @@ type partLog struct {
 	latest  ids.Offset // largest result of a linearizable read
 }
 
-// leadership identifies the leader of a term by node and incarnation.
+// leadership identifies the leader of a term by its node and by that node's incarnation (one run from start to stop).
 type leadership struct {
 	node        ids.NodeID
 	incarnation int
@@ -104,7 +104,7 @@ func (c *Cluster) checkLeader(n ids.NodeID, p int, term ids.Term) {
 	case ok && was.node != n:
 		c.violation("p%d term %d has two leaders: nodes %d and %d", p, term, was.node, n)
 	case ok && was != now:
-		c.violation("p%d: node %d leads term %d in two incarnations", p, n, term)
+		c.violation("p%d: node %d leads term %d both before and after a restart", p, n, term)
 	}
 	l.leaders[term] = now
 }
@@ -124,13 +124,15 @@ func (c *Cluster) checkApply(m *machine, entries []replica.Entry) {
 			continue
 		}
 		if int(e.Index) > len(l.entries) {
-			c.violation("node %d applied p%d %d/%d, but only %d entries are committed", m.n.id, m.p, e.Index, e.Term,
-				len(l.entries))
+			c.violation("node %d applied an entry of p%d at index %d, term %d, but only %d entries are committed",
+				m.n.id, m.p, e.Index, e.Term, len(l.entries))
 			return
 		}
 		if was := &l.entries[e.Index-1]; was.Term != e.Term || !bytes.Equal(was.Data, e.Data) ||
 			l.sums[e.Index-1] != m.sum {
-			c.violation("node %d applied p%d %d/%d %q, but %d/%d %q was committed at that index", m.n.id, m.p,
+			c.violation(
+				"node %d applied an entry of p%d (index %d, term %d, %q) that differs from the committed entry "+
+					"(index %d, term %d, %q)", m.n.id, m.p,
 				e.Index, e.Term, text(e.Data), was.Index, was.Term, text(was.Data))
 		}
 		c.trace.add(fmt.Sprintf("apply %d: p%d %d/%d", m.n.id, m.p, e.Index, e.Term))
@@ -154,8 +156,8 @@ func (c *Cluster) checkInitialState(m *machine) {
 		m.sum, end = l.sums[at-1], l.ends[at-1]
 	}
 	if hw != end || hw < m.hw {
-		c.violation("node %d p%d starts at applied index %d with high watermark %d (previous %d, committed end %d)",
-			m.n.id, m.p, at, hw, m.hw, end)
+		c.violation("node %d p%d starts at applied index %d with the wrong high watermark %d "+
+			"(it was %d before, and the committed records end at offset %d)", m.n.id, m.p, at, hw, m.hw, end)
 	}
 	m.hw = hw
 }
@@ -167,7 +169,8 @@ func (c *Cluster) checkHighWatermark(m *machine, index ids.LogIndex) {
 	defer c.mu.Unlock()
 	end := c.logs[m.p].ends[index-1]
 	if hw != end && (c.cfg.MinSites <= 1 || hw > end) || hw < m.hw {
-		c.violation("node %d p%d: wrong high watermark %d (previous %d, committed end %d)", m.n.id, m.p, hw, m.hw, end)
+		c.violation("node %d p%d: wrong high watermark %d (it was %d before, and the committed records end at "+
+			"offset %d)", m.n.id, m.p, hw, m.hw, end)
 	}
 	m.hw = hw
 	c.checkSites(m, hw)
@@ -185,7 +188,8 @@ func (c *Cluster) checkSites(m *machine, hw ids.Offset) {
 			}
 		}
 		if len(sites) < c.cfg.MinSites {
-			c.violation("node %d p%d exposes offset %d, but only %d sites store it", m.n.id, m.p, l.seen, len(sites))
+			c.violation("node %d p%d exposes offset %d, but only %d sites store that record, which is fewer than "+
+				"MinSites", m.n.id, m.p, l.seen, len(sites))
 		}
 		l.seen = place.end
 	}
@@ -278,7 +282,9 @@ func (c *Cluster) checkAck(u *Put) {
 	}
 	if in, ok := c.durableEnough(p, u, e); !ok {
 		holders := slices.DeleteFunc(in.all(), func(id ids.ReplicaID) bool { return !c.holder(p, e)(id) })
-		c.violation("node %d acknowledged %s at offset %d of p%d (%d copies required), but only nodes %s store it; %s",
+		c.violation(
+			"node %d acknowledged %s at offset %d of p%d (%d copies required), but only nodes %s store the batch; "+
+				"the membership is %s",
 			u.n.id, text(a.Data), a.Base, p, a.Copies, c.nodeText(p, holders), c.memberText(p, in))
 	}
 	l.acked = max(l.acked, place.end)

@@ -96,7 +96,8 @@ func (n *Node) Read(p int, from ids.Offset, maxBytes int) (next, hw ids.Offset, 
 		res.HighWatermark, err))
 	if err != nil {
 		if !errors.Is(err, partition.ErrOffsetOutOfRange) || from >= res.LogStart && from <= res.HighWatermark {
-			n.c.violation("node %d p%d: read from %d, high watermark %d: %v", n.id, p, from, res.HighWatermark, err)
+			n.c.violation("node %d p%d: the read from offset %d failed (high watermark %d): %v", n.id, p, from,
+				res.HighWatermark, err)
 		}
 		return from, res.HighWatermark, err
 	}
@@ -105,15 +106,16 @@ func (n *Node) Read(p int, from ids.Offset, maxBytes int) (next, hw ids.Offset, 
 		place, e, ok := n.c.logs[p].at(next)
 		if !ok || !bytes.Equal(e.Data, b) || place.end > res.HighWatermark {
 			n.c.violation(
-				"node %d p%d: read %q at offset %d with high watermark %d, but that batch is not committed there",
+				"node %d p%d: read %q at offset %d with high watermark %d, but that batch is not committed at that "+
+					"offset",
 				n.id, p, text(b), next, res.HighWatermark)
 			return next, res.HighWatermark, nil
 		}
 		next = place.end
 	}
 	if len(res.Batches) == 0 && from < res.HighWatermark {
-		n.c.violation("node %d p%d: read from %d returned no batches, high watermark %d", n.id, p, from,
-			res.HighWatermark)
+		n.c.violation("node %d p%d: the read from offset %d returned no batches, although the high watermark is %d",
+			n.id, p, from, res.HighWatermark)
 	}
 	return next, res.HighWatermark, nil
 }

@@ -32,16 +32,16 @@ type Config struct {
 	// FileBytes is the size of each file. The default is 1 KiB.
 	Files     bool
 	FileBytes int64
-	// NoHoles gives the logs a file system that cannot punch holes. The dead space in a shared segment is then freed by
-	// repacking the segment.
+	// NoHoles gives the logs a file system that cannot punch holes. The bytes of deleted records in a shared segment
+	// are then freed by repacking the segment.
 	NoHoles bool
-	// Lag is how many entries a learner may be behind when it is promoted to voter. The default is 16.
+	// Lag is the maximum number of entries that a learner is behind when it is promoted to voter. The default is 16.
 	Lag ids.LogIndex
 	// MinInsync is how many voters must store a batch before it is acknowledged with acks=all. A majority is always
 	// required, even if MinInsync is lower or 0.
 	MinInsync int
-	// MinSites is how many sites must store an entry before it becomes visible; see replica.Sites. Node 2 is in one
-	// site and all other nodes are in another.
+	// MinSites is how many sites must store an entry before it becomes visible; see replica.Sites. The cluster has two
+	// sites: node 2 is in the first, and all other nodes are in the second.
 	MinSites int
 	// VotePromise is the replica.Config.VotePromise of every voter. Zero disables leases. The nodes' clocks run at
 	// different rates, so that the leases are tested under clock drift.
@@ -87,11 +87,11 @@ type Cluster struct {
 
 	meta        *metadata.State              // the placement of replicas
 	replicaNode map[ids.ReplicaID]ids.NodeID // node of every replica that ever existed
-	moved       int                          // number of completed moves
+	moved       int                          // number of completed replica reassignments
 
 	sharing atomic.Bool // see ShareSegments
 
-	leaseReads uint64 // reads that were served from a lease, summed over all node incarnations that have ended
+	leaseReads uint64 // reads served from a leader lease, counted when a node stops
 
 	defaultLink transport.Link         // behaviour of every link that is not cut
 	cuts        map[[2]ids.NodeID]bool // links that are cut, keyed by sender and receiver
@@ -150,7 +150,7 @@ func (c *Cluster) Replicas(p int) (list []*Node) {
 	return list
 }
 
-// holders returns the nodes that host partition p or are assigned to it, sorted by id.
+// holders returns the nodes that have a replica of partition p or are assigned one, sorted by id.
 func (c *Cluster) holders(p int) (list []*Node) {
 	placed := c.Placed(p)
 	for _, n := range c.nodes {
@@ -172,8 +172,8 @@ func (c *Cluster) Leader(p int) (leader *Node) {
 	return leader
 }
 
-// settle waits until the cluster is idle, writes the appends unless the test holds them back, and collects completed
-// reads.
+// settle waits until the cluster is idle, writes the pending log appends unless the test holds them back, and collects
+// the completed reads.
 func (c *Cluster) settle() {
 	for {
 		c.waitIdle()
@@ -244,7 +244,7 @@ func (c *Cluster) Stabilize() {
 	}
 }
 
-// SetLinks gives the behaviour l to every link that is not cut.
+// SetLinks applies the network behaviour l to every link that is not cut.
 func (c *Cluster) SetLinks(l transport.Link) {
 	c.defaultLink = l
 	c.applyLinks()
@@ -275,10 +275,10 @@ func (c *Cluster) applyLinks() {
 	}
 }
 
-// Rest repairs all links, nodes and disks, and then ticks the cluster until it has converged: all moves are complete,
-// every partition has a leader, and all replicas have applied the same entries. The callback named also is an extra
-// condition: Rest calls it in each round and continues until it returns true. Rest returns an error if the given number
-// of rounds is not enough.
+// Rest repairs all links, nodes and disks, and then ticks the cluster until it has converged: all reassignments are
+// complete, every partition has a leader, and all replicas have applied the same entries. The callback is an extra
+// condition: Rest calls it in each round and continues until it returns true. Rest returns an error if the cluster has
+// not converged after the given number of rounds.
 func (c *Cluster) Rest(rounds int, also func() bool) error {
 	c.Heal()
 	c.SetLinks(transport.Link{})
@@ -289,7 +289,7 @@ func (c *Cluster) Rest(rounds int, also func() bool) error {
 			n.Start()
 		}
 	}
-	c.Advance(2 * time.Second) // lets a full log find the free space
+	c.Advance(2 * time.Second) // gives a full log time to notice the free disk space
 	for range rounds {
 		for _, n := range c.nodes {
 			n.Tick()
@@ -310,8 +310,8 @@ func (c *Cluster) Rest(rounds int, also func() bool) error {
 	return fmt.Errorf("cluster did not converge after %d rounds:\n%s", rounds, c.StatusText())
 }
 
-// converged reports whether no move is in progress, every partition has a leader, and all replicas have applied and
-// exposed all committed entries.
+// converged reports whether no reassignment is in progress, every partition has a leader, and all replicas have applied
+// and exposed all committed entries.
 func (c *Cluster) converged() bool {
 	for p := range c.cfg.Partitions {
 		leader, end := false, c.committed(p)

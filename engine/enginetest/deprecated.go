@@ -33,8 +33,8 @@ func (c Cold) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error)
 	return c.cold().Entries(lo, hi, maxBytes)
 }
 
-// Move atomically copies a partition's state, and its entries up to the index last, to the partition's files. The read
-// callback must return one or more entries that start at the index next.
+// Move atomically copies a partition's state and entries to the partition's files. The argument named last is the index
+// of the last entry to copy. The read callback must return one or more entries that start at the requested index.
 //
 // Deprecated: Use Node.ToFiles, which runs the offloader of a broker.
 func Move(p *partition.Partition, g *multiraft.Group, files *store.Log, last ids.LogIndex,
@@ -47,7 +47,7 @@ func Move(p *partition.Partition, g *multiraft.Group, files *store.Log, last ids
 	for next := files.Last() + 1; next <= last; {
 		list, err := read(uint64(next))
 		if err != nil {
-			return fmt.Errorf("read from %d: %w", next, err)
+			return fmt.Errorf("cannot read entries from index %d: %w", next, err)
 		}
 		out := make([]store.Entry, len(list))
 		for i, r := range list {

@@ -16,20 +16,20 @@
 //
 //  1. Call testing/cryptotest.SetGlobalRandom, because Raft draws its election jitter from crypto/rand. Then start a
 //     testing/synctest bubble and stay on its root goroutine.
-//  2. Call New, then trigger one event (a stimulus) at a time. Each call returns when the cluster is idle again.
+//  2. Call New, then trigger one event at a time. Each call returns when the cluster is idle again.
 //  3. Check Violations. The invariants are checked continuously.
 //  4. Call Close, which lets every goroutine exit.
 //
 // # Why a seed determines a run
 //
-// A node has one worker. A stimulus affects one node: it delivers one batch of messages, ticks the node, writes one
-// append to disk, or makes one proposal. After a stimulus, synctest.Wait returns once every goroutine is blocked on
-// something that only the test can provide. Only then is the next stimulus chosen. So goroutines of different nodes
-// never race, and the shared random sources (the network's and crypto/rand) are used in a fixed order. If a stimulus
-// adds several items to a worker's mailbox, the worker is paused meanwhile (Node.atOnce). Otherwise the scheduler would
+// A node has one worker. Each test event affects one node: it delivers one batch of messages, ticks the node, writes
+// one append to disk, or makes one Raft proposal. After an event, synctest.Wait returns once every goroutine is blocked
+// on something that only the test can provide. Only then is the next event chosen. So goroutines of different nodes
+// never race, and the shared random sources (the network's and crypto/rand) are used in a fixed order. If an event adds
+// several items to a worker's mailbox, the worker is paused meanwhile (Node.atOnce). Otherwise the scheduler would
 // decide how many of the items the worker takes at once.
 //
-// A heldLog between the manager and the log holds back every append until the test lets it through. So the test can
+// A wrapper around each node's log (heldLog) holds back every append until the test lets it through. So the test can
 // simulate a slow disk, a crash before the sync, or a power cut in the middle of a write (Node.Tear).
 //
 // # Invariants that are checked continuously

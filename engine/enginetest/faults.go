@@ -92,8 +92,8 @@ func (s *Sim) victim() *Node {
 	return s.c.nodes[s.rng.IntN(s.cfg.Nodes)]
 }
 
-// faultDuration picks the duration of a fault in steps. A fault is very brief, too short for an election, or long
-// enough for an election.
+// faultDuration picks the duration of a fault in simulation steps. It chooses among three lengths: very brief, too
+// short for an election, and long enough for an election.
 func (s *Sim) faultDuration() int {
 	switch s.rng.IntN(6) {
 	case 0:
@@ -101,7 +101,7 @@ func (s *Sim) faultDuration() int {
 	case 1, 2:
 		return 1 + s.rng.IntN(100)
 	case 3:
-		if s.cfg.Files { // make the fault so long that the entries a node misses get deleted
+		if s.cfg.Files { // make the fault last until the entries that the node missed are deleted
 			return 1000 + s.rng.IntN(3000)
 		}
 	}
@@ -170,7 +170,7 @@ func (s *Sim) cleanRestart() bool {
 		return false
 	}
 	if err := n.Stop(); err != nil {
-		s.c.Violation("stop node %d: %v", n.id, err)
+		s.c.Violation("node %d failed to stop: %v", n.id, err)
 	}
 	s.startLater(n)
 	return true

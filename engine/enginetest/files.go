@@ -21,9 +21,9 @@ import (
 )
 
 // With Config.Files, a node runs the offloader and the retention code of package reclaim. ToFiles and Reclaim copy
-// applied entries to partition files. DeleteRecords and Retain drop the oldest records, and a replica that lacks
-// dropped entries gets a snapshot. Each goroutine that writes files waits at the node's gate before each piece of work,
-// so the test decides when the work happens.
+// applied entries to partition files. DeleteRecords and Retain delete the oldest records, and a replica that still
+// needs those records gets a snapshot. Each goroutine that writes files blocks before each task until the test calls
+// Node.Grant, so the test decides when the task runs.
 
 // gate blocks a node's file-writing goroutines until the test lets them continue, one at a time.
 type gate struct {
@@ -76,8 +76,8 @@ func (g *gate) close(err error) {
 	g.waiting = nil
 }
 
-// offloaderTurn stands in for a partition number when the offloader waits at the gate. It is higher than any partition
-// number, so snapshots and replica removals go first.
+// offloaderTurn is the pseudo partition number under which the offloader waits for Node.Grant. It is higher than any
+// real partition number, so snapshots and replica removals are released first.
 const offloaderTurn = math.MaxInt32
 
 // Grant lets one goroutine that writes files continue, and reports whether one was waiting.
@@ -104,7 +104,7 @@ func (n *Node) grant() bool {
 	return true
 }
 
-// gatedReplicas makes the offloader wait at the gate each time it looks up a replica. Each pass of an offloader round
+// gatedReplicas blocks the offloader until Node.Grant each time it looks up a replica. Each pass of the offloader
 // begins with such lookups, so the test controls when the pass starts.
 type gatedReplicas struct {
 	*hosting.Manager
@@ -119,12 +119,12 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 	return g.Manager.Get(id)
 }
 
-// sharedBatchBytes is a little below the mean batch size in a simulation. With this threshold, most partitions leave
-// their batches in a shared segment and refer to them, while some partitions copy their batches.
+// sharedBatchBytes is a little below the mean batch size in a simulation. With this threshold, most partitions keep
+// their batches in a shared WAL segment, while some partitions copy their batches to their own files.
 const sharedBatchBytes = 400
 
-// ShareSegments lets all nodes keep batches in shared segments from now on, as a real cluster does after its feature
-// level is raised. Before this call, the offloaders copy every entry.
+// ShareSegments lets all nodes keep batches in shared WAL segments from now on, as a real cluster does after the
+// cluster feature level is raised. Before this call, the offloaders copy every entry to the partition files.
 func (c *Cluster) ShareSegments() {
 	c.note("share segments")
 	c.sharing.Store(true)
@@ -136,7 +136,7 @@ type reclaimed struct {
 	discarded, trimmed    int64 // numbers of shared segments
 }
 
-// addReclaimed multiplies the counters of the node's current incarnation by sign and adds them to r.
+// addReclaimed adds the node's offloader counters since its last start to r, or subtracts them if sign is -1.
 func (n *Node) addReclaimed(r *reclaimed, sign int64) {
 	offloader, shared := n.offloader.Stats(), n.storage.Shared.Stats()
 	n.c.mu.Lock()
@@ -147,8 +147,8 @@ func (n *Node) addReclaimed(r *reclaimed, sign int64) {
 	r.trimmed += sign * (shared.Punched + shared.Packed)
 }
 
-// startReclaim creates the offloader and the retention enforcer of an incarnation. The WAL's size budget is zero, so an
-// offloader round empties every sealed segment, and the WAL never slows appends down.
+// startReclaim creates the offloader and the retention enforcer when the node starts. The WAL's size budget is zero, so
+// an offloader round empties every sealed segment, and the WAL never slows appends down.
 func (n *Node) startReclaim() {
 	n.offloading = false
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
@@ -189,7 +189,7 @@ func (n *Node) offload(what string, work func() error) bool {
 }
 
 // ToFiles starts copying the applied entries of a partition to its files, and reports whether the copy was started. The
-// copy waits for Grant, and the truncation of the log waits for an append.
+// copy waits for Grant. The subsequent truncation of the log waits until the test lets its append through.
 func (n *Node) ToFiles(p int) bool {
 	m := n.parts[p]
 	return m != nil && n.offload(fmt.Sprintf("p%d to files", p), func() error {
@@ -205,7 +205,8 @@ func (n *Node) ToFiles(p int) bool {
 }
 
 // Reclaim starts a round of the offloader, and reports whether the round was started. The round empties and releases
-// the log's sealed segments and frees the dead space in shared segments. Each step waits for Grant or for an append.
+// the log's sealed segments, and frees the bytes of deleted records in shared segments. Each step waits until the test
+// calls Grant or lets an append through.
 func (n *Node) Reclaim() bool {
 	return n.offload("reclaim", func() error {
 		n.addReclaimed(&n.c.reclaimed, -1)
@@ -217,9 +218,9 @@ func (n *Node) Reclaim() bool {
 	})
 }
 
-// isRetried reports whether a simulated fault explains the error of an offloader round. Either a slow disk delays the
-// removal of a replica, or the disk is full. An error from freeing space in a shared segment does not wrap its cause,
-// so isRetried matches that error by its text.
+// isRetried reports whether a simulated fault explains the error of an offloader round. Two faults do: a slow disk that
+// delays the removal of a replica, and a full disk. An error from freeing space in a shared segment does not wrap its
+// cause, so isRetried matches that error by its text.
 func isRetried(err error) bool {
 	return errors.Is(err, wal.ErrLive) || errors.Is(err, wal.ErrDiskFull) ||
 		strings.Contains(err.Error(), syscall.ENOSPC.Error())
@@ -253,7 +254,7 @@ func (n *Node) DeleteRecords(p int, offset ids.Offset) error {
 	return err
 }
 
-// gatedSnapshots makes the installation of a snapshot wait at the gate.
+// gatedSnapshots makes the installation of a snapshot wait for Node.Grant.
 type gatedSnapshots struct {
 	multiraft.Snapshots
 	m *machine

@@ -16,8 +16,8 @@ import (
 // errDown is returned by a node that has lost power or was killed.
 var errDown = errors.New("the node is down")
 
-// power simulates the power supply of the disks in one incarnation of a node. After the cut method is called, every
-// modification fails. Syncs block from a call of the hold method until a call of the release method.
+// power simulates the power supply of a node's disks until the node next stops. After power.cut, every modification
+// fails. Syncs block between power.hold and power.release.
 type power struct {
 	noHoles bool // see Config.NoHoles
 
@@ -99,7 +99,7 @@ func (r *recycling) finish() {
 }
 
 // HeldLog wraps a manager's log and holds back its appends until Pass submits them, one at a time and in order. As in
-// production, the messages that a worker sends along with an append then arrive before the append is synced, and new
+// production, a worker's messages then reach the peers before the corresponding append is synced, and new Raft
 // proposals accumulate meanwhile. The contents of each sync do not depend on the scheduler. All methods other than
 // Submit go directly to the log.
 type HeldLog struct {

@@ -136,7 +136,7 @@ func (c *Cluster) recordChanges(records []wal.Record) {
 		p := partitionOf(ids.GroupID(r.Stream))
 		c.mu.Lock()
 		if err != nil {
-			c.violation("p%d %d/%d is a membership change that cannot be decoded: %v", p, r.Index, r.Term, err)
+			c.violation("p%d: cannot decode the membership change at index %d, term %d: %v", p, r.Index, r.Term, err)
 		} else if ok {
 			c.logs[p].changes[entryID{ids.LogIndex(r.Index), ids.Term(r.Term)}] = change
 		}
@@ -183,7 +183,8 @@ func (c *Cluster) checkMembers(m *machine) {
 	defer c.mu.Unlock()
 	l := &c.logs[m.p]
 	if in := l.inForce(conf.At); in.at != conf.At || !in.same(conf) {
-		c.violation("node %d p%d has membership %+v, but entry %d produced %+v", m.n.id, m.p, *conf, in.at, *in)
+		c.violation("node %d p%d has membership %+v, but the committed entry at index %d defines the membership %+v",
+			m.n.id, m.p, *conf, in.at, *in)
 	}
 }
 
@@ -215,13 +216,14 @@ func (c *Cluster) checkQuiet(n *Node, p int) {
 	holds := c.holder(p, &l.entries[at-1])
 	for _, id := range l.inForce(at).all() {
 		if !holds(id) {
-			c.violation("node %d tells p%d to go quiet, but node %d lacks entry %d", n.id, p, c.replicaNode[id], at)
+			c.violation("node %d stops the heartbeats of p%d, but node %d lacks entry %d", n.id, p, c.replicaNode[id],
+				at)
 		}
 	}
 }
 
-// pastLog describes the durable log of a replica that no longer exists. The replica had all entries below the index
-// first. The terms field lists the terms of its entries from that index on.
+// pastLog describes the durable log of a replica that no longer exists. The replica had all entries before the index
+// pastLog.first. pastLog.terms lists the terms of its entries from that index on.
 type pastLog struct {
 	first ids.LogIndex
 	terms []ids.Term
@@ -235,7 +237,7 @@ func (c *Cluster) savePastLog(n *Node, p int) {
 		for i := past.first; i <= ids.LogIndex(info.Last); i++ {
 			term, err := n.store.Term(uint64(group(p)), uint64(i))
 			if err != nil {
-				c.Violation("node %d p%d: term of entry %d: %v", n.id, p, i, err)
+				c.Violation("node %d p%d: cannot read the term of entry %d: %v", n.id, p, i, err)
 				break
 			}
 			past.terms = append(past.terms, ids.Term(term))

@@ -172,8 +172,8 @@ func (n *Node) See() (did bool) {
 	return did
 }
 
-// removeReplica stops a replica and deletes its data. The deletion runs on a goroutine that waits for an append, and
-// then waits at the gate before it deletes the files.
+// removeReplica stops a replica and deletes its data on a separate goroutine. That goroutine waits until the deletion
+// is durable in the log, and then waits for Node.Grant before it deletes the files.
 func (n *Node) removeReplica(m *machine) {
 	n.c.note("end  %d: p%d", n.id, m.p)
 	n.c.savePastLog(n, m.p)
@@ -192,7 +192,7 @@ func (n *Node) removeReplica(m *machine) {
 	})
 }
 
-// barrier is a no-op entry whose commit a move waits for.
+// barrier is a no-op entry that must be committed before a replica reassignment continues.
 type barrier struct {
 	replica.Proposal
 	c    *Cluster
@@ -210,9 +210,9 @@ func (b *barrier) Proposed(_ *replica.Proposal, err error) {
 	b.done, b.err = true, err
 }
 
-// Step executes the next step of a move of partition p if this node is the leader. Like a broker, it reads the target
-// placement from the latest metadata rather than from the version that the node has seen. Step reports whether it did
-// anything. It does nothing while the move has to wait for other events.
+// Step executes the next step of the reassignment of partition p if this node is the leader. Like a broker, it reads
+// the target placement from the latest metadata rather than from the version that the node has seen. Step reports
+// whether it did anything. It does nothing while the reassignment has to wait for other events.
 func (n *Node) Step(p int) bool {
 	m := n.parts[p]
 	if !n.up || m == nil {
@@ -241,7 +241,7 @@ func (n *Node) Step(p int) bool {
 	return n.executeStep(m, part, move.Next(), st.Commit)
 }
 
-// executeStep performs the action that the given step of a move describes.
+// executeStep performs the action that the given step of a replica reassignment describes.
 func (n *Node) executeStep(m *machine, part *metadata.Partition, step multiraft.Step, commit ids.LogIndex) bool {
 	var err error
 	switch {
@@ -282,8 +282,8 @@ func (n *Node) note(m *machine, format string, args ...any) {
 	n.c.note("step %d: p%d %s", n.id, m.p, fmt.Sprintf(format, args...))
 }
 
-// finishBarrier handles the outcome of a move's barrier entry once that outcome is known. The last barrier completes
-// the move.
+// finishBarrier handles the outcome of the no-op entry (the barrier) that a reassignment waits for, once that outcome
+// is known. The last barrier completes the reassignment.
 func (n *Node) finishBarrier(m *machine) bool {
 	b := m.barrier
 	n.c.mu.Lock()
@@ -327,7 +327,8 @@ func (c *Cluster) checkPromotion(m *machine, id ids.ReplicaID, commit ids.LogInd
 		return // nothing to check, or the replica was lost and the leader does not know yet
 	}
 	if !c.holder(m.p, &l.entries[commit-c.cfg.Lag-1])(id) {
-		c.violation("node %d promotes the replica on node %d in p%d, but it is more than %d entries behind commit "+
-			"index %d", m.n.id, c.replicaNode[id], m.p, c.cfg.Lag, commit)
+		c.violation(
+			"node %d promotes the replica on node %d in p%d, but that replica is more than %d entries behind commit "+
+				"index %d", m.n.id, c.replicaNode[id], m.p, c.cfg.Lag, commit)
 	}
 }

@@ -21,8 +21,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Node is one node of a Cluster. Each Start begins a new incarnation from the contents of the disks. Stop, Crash and
-// PowerCut end the incarnation.
+// Node is one node of a Cluster. The time from Start until Stop, Crash or PowerCut is called an incarnation of the
+// node. Each incarnation begins with the contents of the node's disks.
 type Node struct {
 	c           *Cluster
 	id          ids.NodeID
@@ -37,9 +37,9 @@ type Node struct {
 	rate float64 // clock rate relative to true time; see drift
 
 	wiped int                   // number of times that the disks were erased
-	has   map[int]ids.ReplicaID // replica whose log is on the disk, by partition
+	has   map[int]ids.ReplicaID // by partition, the replica whose log is on the disk
 
-	// These fields belong to the current incarnation. The store field stays readable after the incarnation ends.
+	// These fields are replaced at each Start. The store field stays readable after the node has stopped.
 	power    *power
 	store    *heldLog
 	wire     *wire
@@ -51,7 +51,7 @@ type Node struct {
 	image    *metadata.Image  // latest metadata that the node has seen
 	leaving  map[int]*machine // replicas that are being removed, by partition
 
-	// These fields also belong to the current incarnation; see files.go.
+	// These fields are also replaced at each Start; see files.go.
 	gate       *gate
 	offloader  *reclaim.Offloader
 	retention  *reclaim.Retention
@@ -91,7 +91,7 @@ const filesDir = "partitions"
 func (n *Node) newDisks(seed uint64) {
 	n.mem, n.disk = vfs.NewMem(seed), vfs.NewMem(^seed)
 	if err := errors.Join(n.disk.MkdirAll(filesDir), n.disk.SyncDir(".")); err != nil {
-		panic(fmt.Sprintf("BUG: format a disk in memory: %v", err))
+		panic(fmt.Sprintf("BUG: cannot format an in-memory disk: %v", err))
 	}
 }
 
@@ -101,8 +101,8 @@ func (n *Node) ID() ids.NodeID { return n.id }
 // Up reports whether the node is running.
 func (n *Node) Up() bool { return n.up }
 
-// Start begins a new incarnation from the contents of the disks. A failure to start is a violation, and the node then
-// stays down.
+// Start starts the node from the contents of its disks. A failure to start is recorded as an invariant violation, and
+// the node then stays down.
 func (n *Node) Start() {
 	n.incarnation++
 	n.slow = false
@@ -110,7 +110,7 @@ func (n *Node) Start() {
 	n.c.sleep(time.Microsecond) // each start needs a distinct timestamp
 	n.c.note("start %d", n.id)
 	if err := n.start(); err != nil {
-		n.c.Violation("start node %d: %v", n.id, err)
+		n.c.Violation("node %d failed to start: %v", n.id, err)
 	}
 	n.c.settle()
 }
@@ -162,14 +162,14 @@ func (n *Node) start() error {
 	return nil
 }
 
-// Crash ends the incarnation like kill -9. Data that was already written survives.
+// Crash stops the node like kill -9. Data that was already written survives.
 func (n *Node) Crash() {
 	n.c.note("crash %d", n.id)
 	n.power.cut()
 	n.end()
 }
 
-// PowerCut ends the incarnation and discards unsynced data from the disks. The seed determines which part of that data
+// PowerCut stops the node and discards unsynced data from the disks. The seed determines which part of that data
 // is lost.
 func (n *Node) PowerCut(seed uint64) {
 	n.c.note("power cut %d", n.id)
@@ -193,7 +193,7 @@ func (n *Node) Tear(seed uint64) bool {
 	return true
 }
 
-// end shuts down an incarnation whose disks have failed. Appends must complete in submission order, so an append that
+// end shuts down a node whose disks have failed. Appends must complete in submission order, so an append that
 // is blocked in a sync is released first.
 func (n *Node) end() {
 	n.recycling.on.Store(false)
@@ -214,7 +214,7 @@ func (n *Node) end() {
 	n.c.settle()
 }
 
-// Stop ends the incarnation cleanly. All submitted appends become durable, and the log is closed normally.
+// Stop stops the node cleanly. All submitted appends become durable, and the log is closed normally.
 func (n *Node) Stop() error {
 	n.c.note("stop %d", n.id)
 	for n.Release(); n.Grant(); n.Release() {
@@ -347,7 +347,7 @@ func (n *Node) atOnce(f func()) {
 	close(free)
 }
 
-// wire is a node's transport. It turns each incoming batch of messages into a stimulus.
+// wire is a node's transport. It delivers each incoming batch of messages as one test event.
 type wire struct {
 	transport.Transport
 	n *Node

@@ -20,7 +20,7 @@ type producer struct {
 	epoch  int16
 	next   int32        // sequence number of the next record
 	open   []*sentBatch // unacknowledged batches, in order
-	known  bool         // the log has a batch of this epoch, so several batches may be in flight
+	known  bool         // a batch of this epoch is in the log, so pipelining is allowed
 	all    []*sentBatch // batches acknowledged with acks=all
 	lost   []*sentBatch // unacknowledged batches of earlier epochs
 	target *Node        // presumed leader
@@ -198,8 +198,8 @@ func (p *producer) failed(x *sentBatch, err error) {
 		// This rejection is correct, because the preceding batch was rejected too.
 	case errors.Is(err, partition.ErrOutOfOrderSequence), errors.Is(err, partition.ErrProducerFenced):
 		if p.wait == replica.WaitCommit {
-			p.s.c.Violation("p%d: batch #%d of producer %d, sent in order with acks=all: %v", p.part, x.number, p.id,
-				err)
+			p.s.c.Violation("p%d: batch #%d of producer %d was rejected although it was sent in order with "+
+				"acks=all: %v", p.part, x.number, p.id, err)
 			return
 		}
 		// A batch that was acknowledged with acks=1 was lost in a leader change, so start a new epoch.
@@ -291,7 +291,7 @@ func (p *producer) verify() {
 	for _, x := range append(p.all, p.lost...) {
 		for _, u := range x.old {
 			if _, done := u.Answered(); !done {
-				p.s.c.Violation("p%d: an attempt for batch #%d was never answered", p.part, x.number)
+				p.s.c.Violation("p%d: a produce request for batch #%d never got a response", p.part, x.number)
 			}
 		}
 	}

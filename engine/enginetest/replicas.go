@@ -15,7 +15,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// startHosting creates the storage and the replica manager of an incarnation.
+// startHosting creates the storage and the replica manager when the node starts.
 func (n *Node) startHosting() error {
 	disk := vfs.NewFaulty(n.disk, n.power.plan)
 	shared, err := store.NewShared(n.store.Log, disk, filesDir)
@@ -49,8 +49,8 @@ func (n *Node) open(p int) error {
 	return err
 }
 
-// checkedGroups sits between the hosting.Manager and the multiraft.Manager of one incarnation. It connects each replica
-// to the checker and to the gate.
+// checkedGroups sits between a node's hosting.Manager and its multiraft.Manager. It connects each replica to the
+// invariant checker, and makes the replica's file writes wait for Node.Grant.
 type checkedGroups struct {
 	n   *Node
 	mgr *multiraft.Manager
@@ -69,8 +69,8 @@ func (g checkedGroups) Open(spec multiraft.Spec, sm replica.StateMachine) (*mult
 	return group, err
 }
 
-// Remove implements hosting.Groups. It waits at the gate after it has removed the group, so the node can go down
-// between the removal of a group and the removal of its files.
+// Remove implements hosting.Groups. It waits for Node.Grant after it has removed the group, so the test can stop the
+// node between the removal of a group and the removal of its files.
 func (g checkedGroups) Remove(ctx context.Context, id ids.GroupID) error {
 	if err := g.mgr.Remove(ctx, id); err != nil || !g.n.c.cfg.Files {
 		return err
@@ -78,7 +78,7 @@ func (g checkedGroups) Remove(ctx context.Context, id ids.GroupID) error {
 	return g.n.gate.await(partitionOf(id))
 }
 
-// machine wraps a partition's state machine in one incarnation and passes its applied entries to the checker.
+// machine wraps a partition's state machine and passes its applied entries to the invariant checker.
 type machine struct {
 	hosting.StateMachine
 	n   *Node
@@ -88,7 +88,7 @@ type machine struct {
 	sum uint32 // checksum of all applied entries
 
 	conf    *replica.Members // membership that the checker last verified
-	barrier *barrier         // barrier that a move is waiting for
+	barrier *barrier         // no-op entry that a reassignment is waiting for
 }
 
 var _ replica.StateMachine = (*machine)(nil)

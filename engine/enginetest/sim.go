@@ -15,7 +15,7 @@ import (
 // SimConfig configures one simulation run. A zero value selects the default given in the field's comment.
 type SimConfig struct {
 	Seed       uint64
-	Nodes      int // default 3, or 3 to 5 with moves
+	Nodes      int // default 3, or 3 to 5 with replica moves
 	Partitions int // default 4
 	Replicas   int // default 3, or Nodes if that is lower
 	// Operations and Faults are the minimum numbers of client operations and faults. The defaults are 2,000 and 20.
@@ -62,12 +62,12 @@ type SimResult struct {
 	Unknown     int // batches whose outcome their client never learned
 	NoRoom      int // attempts rejected because of a full disk
 	Entries     int // committed entries in all partitions
-	Quiets      int // delivered heartbeats that tell a member to go quiet
+	Quiets      int // delivered heartbeats that tell a member to stop its ticks
 	LeaseReads  int // linearizable reads served from a lease
 	Filed       int // offloads to files that were started
 	Released    int // log segments that were emptied and released
 	SharedBytes int // bytes of batches that stayed in shared segments
-	Discarded   int // shared segments discarded because no live data was left
+	Discarded   int // shared segments discarded because all their records were deleted
 	Trimmed     int // shared segments that were hole-punched or repacked
 	Snapshots   int // snapshots installed
 	MovesBegun  int // replica moves started
@@ -81,7 +81,7 @@ type SimResult struct {
 }
 
 // Event is one operation as seen by its client. Start and End are simulation steps. End is 0 if the client never
-// learned the outcome. A field comment that names an EventKind describes the field for that kind.
+// learned the outcome. In the field comments, a prefix such as "Produced:" names the EventKind that uses the field.
 type Event struct {
 	Partition  int
 	Client     int
@@ -180,8 +180,8 @@ func Simulate(cfg SimConfig) *SimResult {
 	return &s.res
 }
 
-// leasePromise is long enough for several elections. If voters ignored their promise, a new leader could therefore be
-// elected during a lease.
+// leasePromise is how long a voter promises not to vote. It is long enough for several elections, so if voters ignored
+// their promise, a new leader could be elected during a lease.
 const leasePromise = 80 * time.Millisecond
 
 func (c *SimConfig) promise() time.Duration {
@@ -218,8 +218,8 @@ func (s *Sim) createClients() {
 func (s *Sim) play() {
 	for s.res.Operations < s.cfg.Operations || s.faults() < s.cfg.Faults {
 		if s.step++; s.step > stepsMax {
-			s.c.Violation("no progress: %d operations and %d faults after %d steps", s.res.Operations, s.faults(),
-				s.step)
+			s.c.Violation("the simulation is stuck: only %d operations and %d faults after %d steps", s.res.Operations,
+				s.faults(), s.step)
 		}
 		s.repair()
 		s.stimulate()
@@ -236,7 +236,7 @@ func (s *Sim) faults() (n int) {
 	return n
 }
 
-// stimulate applies one random stimulus.
+// stimulate triggers one random event, such as a tick, a message delivery or a disk write.
 func (s *Sim) stimulate() {
 	n := s.c.nodes[s.rng.IntN(s.cfg.Nodes)]
 	if s.cfg.Files && s.rng.IntN(12) == 0 {
@@ -272,7 +272,8 @@ func (s *Sim) reclaimStep(n *Node) {
 		s.c.ShareSegments()
 	}
 	p, r := s.rng.IntN(s.cfg.Partitions), s.rng.IntN(20)
-	// A segment is shared only if at least half of its data is live. So skip most steps that copy or delete records.
+	// A segment is shared only if its partitions still need at least half of its bytes. So skip most steps that copy or
+	// delete records.
 	if copiesOrDeletes := r >= 10 && r < 13 || r >= 18; due && copiesOrDeletes && s.rng.IntN(16) != 0 {
 		return
 	}
@@ -438,7 +439,7 @@ func (s *Sim) startRead() {
 	s.step++
 	r, err := n.Latest(p)
 	if err != nil {
-		s.c.Violation("start a linearizable read on node %d: %v", n.id, err)
+		s.c.Violation("cannot start a linearizable read on node %d: %v", n.id, err)
 		return
 	}
 	s.res.Operations++
@@ -446,7 +447,7 @@ func (s *Sim) startRead() {
 }
 
 // oldestLeader returns the node that considers itself the leader of p in the lowest term. If there is no such node, it
-// returns the fallback node other.
+// returns the node that was passed as the fallback.
 func (s *Sim) oldestLeader(p int, other *Node) *Node {
 	lowest := ids.Term(math.MaxUint64)
 	for _, n := range s.c.nodes {
@@ -507,7 +508,8 @@ func (s *Sim) readAll(n *Node, p int) {
 	for o := n.parts[p].Offsets().LogStart; o < end; {
 		next, _, err := n.Read(p, o, 1+s.rng.IntN(64<<10))
 		if err != nil || next == o {
-			s.c.Violation("node %d p%d: read at offset %d, log ends at %d: %v", n.id, p, o, end, err)
+			s.c.Violation("node %d p%d: the read at offset %d failed (the log ends at offset %d): %v", n.id, p, o, end,
+				err)
 			return
 		}
 		o = next
@@ -531,7 +533,8 @@ func (s *Sim) checkSequences(p int) {
 			begins = !known || in.ProducerEpoch > was.epoch // the first batches of the epoch may have been lost
 		}
 		if !follows && !begins {
-			s.c.Violation("p%d offset %d: producer %d epoch %d sequence %d, want epoch %d sequence %d",
+			s.c.Violation(
+				"p%d offset %d: the batch of producer %d has epoch %d and sequence %d, want epoch %d and sequence %d",
 				p, place.base, in.ProducerID, in.ProducerEpoch, in.BaseSequence, was.epoch, was.next)
 		}
 		of[in.ProducerID] = seen{in.ProducerEpoch, in.BaseSequence + in.Records}

@@ -8,9 +8,9 @@ import (
 	"dyno/engine/metadata"
 )
 
-// moveReplicas performs one part of a move: it changes the target in the metadata, lets a node see the metadata, or
-// lets the leader take a step. Each part may happen late or while nodes are down, and a former leader may still attempt
-// a step.
+// moveReplicas performs one action of a replica reassignment: it changes the target in the metadata, lets a node see
+// the metadata, or lets the leader take a step. Each action can happen late or while nodes are down, and a former
+// leader can still attempt a step.
 func (s *Sim) moveReplicas(n *Node) {
 	p := s.rng.IntN(s.cfg.Partitions)
 	switch r := s.rng.IntN(20); {
@@ -29,7 +29,7 @@ func (s *Sim) moveReplicas(n *Node) {
 	}
 }
 
-// planMove starts a move, or changes or cancels the move in progress.
+// planMove starts a replica reassignment, or changes or cancels the reassignment in progress.
 func (s *Sim) planMove(p int) {
 	under := s.c.Placed(p).Target != nil
 	if under && s.rng.IntN(3) != 0 {
@@ -41,7 +41,7 @@ func (s *Sim) planMove(p int) {
 	}
 	was := s.c.Placed(p).Move
 	if err := s.c.Reassign(p, nodes); err != nil {
-		s.c.Violation("reassign p%d to nodes %v: %v", p, nodes, err)
+		s.c.Violation("cannot reassign p%d to nodes %v: %v", p, nodes, err)
 		return
 	}
 	if now := s.c.Placed(p); now.Target != nil && now.Move != was {

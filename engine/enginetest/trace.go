@@ -23,14 +23,14 @@ type trace struct {
 	only     *regexp.Regexp // if set, only matching lines are kept
 	messages bool           // whether messages appear in lines; they are always hashed
 	buf      []byte
-	quiets   int // number of heartbeats that told a member to go quiet
+	quiets   int // number of heartbeats that told a member to stop its ticks
 }
 
 func (t *trace) init() { t.hash = fnv.New64a() }
 
 func (t *trace) add(line string) {
-	// After a power cut, a log's goroutines race to report the failure. The winner affects only the cause in the error
-	// text, so that part of the line is not hashed.
+	// After a power cut, a log's goroutines race to report the failure. The race affects only the cause at the end of
+	// the error text, so that part of the line is not hashed.
 	hashed, _, _ := strings.Cut(line, wal.ErrFailed.Error())
 	t.hash.Write([]byte(hashed))
 	t.hash.Write([]byte{'\n'})
@@ -100,8 +100,8 @@ func (c *Cluster) traceMessage(from, to ids.NodeID, e *transport.Envelope) {
 	t.keep(line)
 }
 
-// isQuietHeartbeat reports whether e is a heartbeat that tells its receiver to go quiet. The response to such a
-// heartbeat has the same context but does not count, because the responding member stays awake.
+// isQuietHeartbeat reports whether e is a heartbeat that tells its receiver to stop its ticks because the group is
+// idle. The response to such a heartbeat has the same context but does not count, because its sender keeps ticking.
 func isQuietHeartbeat(e *transport.Envelope) bool {
 	return e.Message.Type.String() == "MsgHeartbeat" && string(e.Message.Context) == "quiet"
 }
