@@ -11,7 +11,7 @@ type ClusterStatus struct {
 	Seen       ids.NodeID        `json:"seen_by"`
 	Controller ids.NodeID        `json:"controller"` // 0 if unknown
 	Level      int               `json:"level"`
-	Upgrade    string            `json:"upgrade,omitempty"` // how the level can be raised
+	Upgrade    string            `json:"upgrade,omitempty"` // how to raise the cluster feature level
 	Brokers    []BrokerStatus    `json:"brokers"`
 	Partitions []PartitionLayout `json:"partitions"`
 	// Gossip is the member list that this node has learned by probing the other nodes. It may differ from Brokers,
@@ -33,8 +33,8 @@ type BrokerStatus struct {
 	Raft  string     `json:"raft"`
 	Admin string     `json:"admin"`
 	Rack  string     `json:"rack,omitempty"`
-	Leads int        `json:"leads"` // the number of partitions that it leads
-	Holds int        `json:"holds"` // the number of its replicas
+	Leads int        `json:"leads"` // the number of partitions that the node leads
+	Holds int        `json:"holds"` // the number of replicas on the node
 }
 
 // PartitionLayout lists the nodes of one partition. Replicas has the preferred leader first. Offline lists the replicas

@@ -7,8 +7,8 @@
 //
 // # Invariants
 //
-//   - Only the POST routes below /cluster change the cluster.
-//   - Until Attach is called, a route that needs the parts answers 503 with the progress of the start.
+//   - Only the POST routes under /cluster change the cluster.
+//   - Until Attach is called, a route that needs the node's other parts returns 503 with the startup progress.
 //   - A forced recovery does not need Attach, because a node without a majority never finishes its start.
 //
 // # Goroutines

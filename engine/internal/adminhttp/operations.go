@@ -15,7 +15,7 @@ import (
 	"dyno/engine/kafka"
 )
 
-// operationTimeout bounds each POST below /cluster.
+// operationTimeout is the timeout of each POST request to a path under /cluster.
 const operationTimeout = 30 * time.Second
 
 func withTimeout(h http.HandlerFunc) http.HandlerFunc {
@@ -26,7 +26,7 @@ func withTimeout(h http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// onPartition runs an operation on the partition that the query names with topic=T&partition=N.
+// onPartition runs an operation on the partition given by the URL query topic=T&partition=N.
 func onPartition(operation func(n *Parts, r *http.Request, topic string, p ids.Partition) error) handler {
 	return func(n *Parts, w http.ResponseWriter, r *http.Request) {
 		p, err := strconv.ParseInt(r.FormValue("partition"), 10, 32)
@@ -53,7 +53,7 @@ func (n *Parts) transfer(r *http.Request, topic string, p ids.Partition) error {
 	return n.Backend.ElectLeader(r.Context(), topic, p)
 }
 
-// onNode runs an operation on the node that the query names with node=N.
+// onNode runs an operation on the node given by the URL query node=N.
 func onNode(operation func(context.Context, ids.NodeID) error) handler {
 	return func(_ *Parts, w http.ResponseWriter, r *http.Request) {
 		id, err := strconv.ParseInt(r.FormValue("node"), 10, 32)
@@ -93,7 +93,7 @@ func (n *Parts) rebalance(w http.ResponseWriter, r *http.Request) {
 	req.Join, joinErr = parseNodes(r.FormValue("join"))
 	err := cmp.Or(emptyErr, joinErr)
 	if err == nil && len(req.Join) > 0 && !req.DryRun {
-		err = errors.New("join needs dry=true")
+		err = errors.New("the join parameter requires dry=true")
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)

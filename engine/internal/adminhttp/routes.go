@@ -60,7 +60,7 @@ func (s *Server) started(h handler) http.HandlerFunc {
 	}
 }
 
-// The responses of /healthz and /readyz name the answering node in these headers.
+// The responses of /healthz and /readyz identify the responding node in these headers.
 const (
 	HeaderNode    = "Dyno-Node"
 	HeaderCluster = "Dyno-Cluster"

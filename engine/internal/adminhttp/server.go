@@ -39,7 +39,7 @@ type Config struct {
 	Events     *events.Queue
 }
 
-// Parts holds everything that the pages show. It is complete only at the end of the node's start.
+// Parts holds everything that the HTTP pages report on. It is complete only once the node has started.
 type Parts struct {
 	Config
 	KafkaAddr, AdminAddr string

@@ -51,8 +51,8 @@ func CompareReplicas(ctx context.Context, client *http.Client, admin, topic stri
 	return out, ctx.Err()
 }
 
-// comparePartition asks each replica of p for its checksum. The map at holds the admin address of each node. If a node
-// cannot be reached, its address is cleared, so that the node is not asked again.
+// comparePartition asks each replica of p for its checksum. The map argument holds the admin address of each node. If a
+// node cannot be reached, its address is cleared, so that the node is not asked again.
 func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout) Compared {
 	out := Compared{Topic: p.Topic, Partition: p.Partition}
 	query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
@@ -105,11 +105,11 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 func getJSON(ctx context.Context, client *http.Client, admin, page string, query url.Values, into any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+page+"?"+query.Encode(), nil)
 	if err != nil {
-		return fmt.Errorf("request %s: %w", admin, err)
+		return fmt.Errorf("request to %s failed: %w", admin, err)
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("request %s: %w", admin, err)
+		return fmt.Errorf("request to %s failed: %w", admin, err)
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
@@ -120,7 +120,7 @@ func getJSON(ctx context.Context, client *http.Client, admin, page string, query
 		err = json.Unmarshal(b, into)
 	}
 	if err != nil {
-		return fmt.Errorf("request %s%s: %w", admin, page, err)
+		return fmt.Errorf("request to %s%s failed: %w", admin, page, err)
 	}
 	return nil
 }
