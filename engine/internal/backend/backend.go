@@ -104,7 +104,7 @@ func (b *Backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, i
 	return p.Leader, p.Term.Epoch()
 }
 
-// View returns a topic as a Metadata response shows it. A replica is offline, and is not named as leader, if its node
+// View returns a topic as a Metadata response shows it. A replica counts as offline, and never as leader, if its node
 // is fenced or not registered. If forClients is true and a partition is in its first election, the preferred replica is
 // shown as the leader, because it is about to win. Kafka never shows a new partition without a leader, and some clients
 // fail if they see such a partition.
@@ -181,15 +181,15 @@ func (b *Backend) DiskSize() int64 {
 	return -1
 }
 
-// NewProducerID implements kafka.Backend. The node allocates ids from the metadata in blocks. The rest of a block is
-// lost when the process ends, so no id is ever reused.
+// NewProducerID implements kafka.Backend. The node allocates ids from the metadata in blocks. A block's unused ids are
+// discarded when the process ends, so no id is ever reused.
 func (b *Backend) NewProducerID(ctx context.Context) (ids.ProducerID, error) {
 	p := &b.producers
 	select {
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 	case <-ctx.Done():
-		return 0, fmt.Errorf("%w: allocate producer id: %w", replica.ErrTimeout, context.Cause(ctx))
+		return 0, fmt.Errorf("%w: producer id allocation failed: %w", replica.ErrTimeout, context.Cause(ctx))
 	}
 	if p.next == p.end {
 		res, err := b.change(ctx, &metadata.AllocateProducerIDs{Node: b.Meta.Node, Count: producerBlock})

@@ -103,7 +103,8 @@ func (b *Backend) AlterBrokerConfigs(ctx context.Context, node ids.NodeID, ops [
 	return b.Reconciler.Await(ctx, b.Meta.Applied(), ids.TopicID{})
 }
 
-// resolveOps returns the keys that ops set and the keys that ops delete. The map now holds the current values.
+// resolveOps returns the keys that ops set and the keys that ops delete. The map argument holds the current config
+// values.
 func (b *Backend) resolveOps(table []metadata.Key, now map[string]string, ops []kafka.ConfigOp) (set map[string]string,
 	del []string, err error) {
 	list := make([]metadata.Op, len(ops))
@@ -148,12 +149,12 @@ func (b *Backend) AlterGroupConfigs(ctx context.Context, group string, ops []kaf
 	return explainRemoteRefusal(err)
 }
 
-// explainRemoteRefusal adds advice to err if the metadata leader has refused configs that are valid on this node. That
-// happens if the leader knows a different set of config keys. An older dyno reports this case as plain text, without an
-// error code.
+// explainRemoteRefusal adds advice to err if the controller has refused configs that are valid on this node. That
+// happens if the controller knows a different set of config keys. An older dyno reports this case as plain text,
+// without an error code.
 func explainRemoteRefusal(err error) error {
 	if remote, ok := errors.AsType[*admin.Error](err); ok && remote.Kind == admin.Failed {
-		return fmt.Errorf("%w: the leader of the metadata refused the change; if it runs an older dyno, upgrade it "+
+		return fmt.Errorf("%w: the controller refused the change; if it runs an older dyno, upgrade it "+
 			"first: %w", kafka.ErrInvalidConfig, err)
 	}
 	return err

@@ -93,7 +93,7 @@ func (g *Groups) led() map[ids.Partition]*hosting.Replica {
 	return led
 }
 
-// sync opens a shard for each partition in the map led, and closes all other shards.
+// sync opens a shard for each partition in the given map, and closes all other shards.
 func (g *Groups) sync(led map[ids.Partition]*hosting.Replica) {
 	var ended []shard
 	closedTerm := map[ids.Partition]ids.Term{}
@@ -242,7 +242,7 @@ func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Dur
 	if _, ok := b.Topic(coordinator.Topic); !ok {
 		created := b.CreateTopics(ctx, []kafka.NewTopic{{Name: coordinator.Topic}}, false)[0]
 		if created.Err != nil && !errors.Is(created.Err, kafka.ErrTopicExists) {
-			return kafka.Broker{}, fmt.Errorf("create the topic of consumer groups: %w", created.Err)
+			return kafka.Broker{}, fmt.Errorf("could not create the consumer offsets topic: %w", created.Err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -265,7 +265,7 @@ func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Dur
 func (b *Backend) coordinator(group string) (kafka.Broker, error) {
 	t, ok := b.Topic(coordinator.Topic)
 	if !ok {
-		return kafka.Broker{}, errors.New("the topic of consumer groups is being created")
+		return kafka.Broker{}, errors.New("the consumer offsets topic is being created")
 	}
 	p := coordinator.PartitionOf(group, len(t.Partitions))
 	leader := t.Partitions[p].Leader
@@ -277,7 +277,7 @@ func (b *Backend) coordinator(group string) (kafka.Broker, error) {
 	return kafka.Broker{}, fmt.Errorf("partition %d of %s, which stores the group, has no leader", p, coordinator.Topic)
 }
 
-// groupsTopic returns the record that creates the topic of consumer groups. The topic's layout comes from this node's
+// groupsTopic returns the record that creates the topic of consumer groups. The topic's settings come from this node's
 // configuration, not from the client's request. Fenced nodes get replicas too, because the topic is often created while
 // the cluster starts. If the cluster has too few nodes now, the balancer adds replicas after the cluster has grown.
 func (b *Backend) groupsTopic() (*metadata.CreateTopic, error) {
@@ -294,7 +294,8 @@ func (b *Backend) groupsTopic() (*metadata.CreateTopic, error) {
 	}
 	rf := min(hosting.GroupsReplicas, nodes)
 	if len(view.Nodes) < rf {
-		return nil, fmt.Errorf("%w: %d of %d nodes have started so far", kafka.ErrInvalidRF, len(view.Nodes), nodes)
+		return nil, fmt.Errorf("%w: only %d of %d nodes have started so far", kafka.ErrInvalidRF, len(view.Nodes),
+			nodes)
 	}
 	count := int(b.Meta.Configs().Broker("offsets.topic.num.partitions").Int())
 	parts, err := placement.Assign(view, placement.Request{Partitions: count, RF: rf})

@@ -51,7 +51,7 @@ const (
 	firstElectionPoll    = 2 * time.Millisecond
 )
 
-// awaitLeaders waits until a topic's new partitions have elected leaders, or until ctx ends. The argument from is the
+// awaitLeaders waits until a topic's new partitions have elected leaders, or until ctx ends. The last argument is the
 // number of the first new partition. After the wait, a client's first request to a new partition needs no retry.
 func (b *Backend) awaitLeaders(ctx context.Context, topic ids.TopicID, from int) {
 	for {
@@ -171,7 +171,7 @@ func (b *Backend) checkNodes(assignment [][]ids.NodeID) error {
 // place assigns count new partitions to the live brokers.
 func (b *Backend) place(count, rf int32) ([][]ids.NodeID, error) {
 	if count < 1 || count > metadata.PartitionsMax {
-		return nil, fmt.Errorf("%w: %d, want 1 to %d", kafka.ErrInvalidCount, count, metadata.PartitionsMax)
+		return nil, fmt.Errorf("%w: got %d, want 1 to %d", kafka.ErrInvalidCount, count, metadata.PartitionsMax)
 	}
 	parts, err := placement.Assign(b.placementView(), placement.Request{Partitions: int(count), RF: int(rf)})
 	if err != nil {
@@ -202,7 +202,7 @@ func (b *Backend) DeleteTopic(ctx context.Context, name string, id ids.TopicID) 
 // CreatePartitions implements kafka.Backend. count is the new total.
 func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID,
 	validate bool) error {
-	if hosting.KeepsGroups(topic) { // groups are assigned to partitions by the partition count
+	if hosting.KeepsGroups(topic) { // the partition of each consumer group depends on the partition count
 		return fmt.Errorf("%w: the number of partitions of %s cannot be changed", kafka.ErrInvalidCount, topic)
 	}
 	t, ok := b.Meta.Image().Topic(topic)
@@ -215,7 +215,8 @@ func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int3
 			have, count)
 	}
 	if count > metadata.PartitionsMax {
-		return fmt.Errorf("%w: %d, the limit is %d", kafka.ErrInvalidCount, count, metadata.PartitionsMax)
+		return fmt.Errorf("%w: %d were requested, but the limit is %d", kafka.ErrInvalidCount, count,
+			metadata.PartitionsMax)
 	}
 	rec := &metadata.AddPartitions{ID: t.ID, From: ids.Partition(have), Partitions: assignment}
 	err := b.placeAdded(rec, t, int(count-have))
@@ -237,7 +238,7 @@ func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int3
 	return nil
 }
 
-// placeAdded assigns nodes to the count new partitions of t. If rec already has an assignment, it only checks it.
+// placeAdded assigns nodes to the new partitions of t. If rec already has an assignment, placeAdded only validates it.
 func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, count int) (err error) {
 	want := min(t.RF(), len(b.Meta.Image().Brokers())) // nodes may have been permanently lost
 	if rec.Partitions == nil {
@@ -245,11 +246,12 @@ func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, cou
 		return err
 	}
 	if len(rec.Partitions) != count {
-		return fmt.Errorf("%w: %d partitions are added, but the assignment has %d", kafka.ErrInvalidReplicas, count,
+		return fmt.Errorf("%w: %d partitions are to be added, but the assignment lists %d", kafka.ErrInvalidReplicas,
+			count,
 			len(rec.Partitions))
 	}
 	if rf := len(rec.Partitions[0]); rf != want {
-		return fmt.Errorf("%w: the assignment has %d replicas, but the topic has %d for each partition",
+		return fmt.Errorf("%w: the assignment has %d replicas per partition, but the topic requires %d",
 			kafka.ErrInvalidReplicas, rf, want)
 	}
 	if err := b.checkNodes(rec.Partitions); err != nil {
