@@ -38,7 +38,7 @@ type balancer struct {
 
 const (
 	balanceInterval = 5 * time.Second
-	balanceTimeout  = 30 * time.Second // bounds one round
+	balanceTimeout  = 30 * time.Second // timeout of one round of the balancer
 )
 
 // StartBalancer starts the goroutine that rebalances the cluster automatically.
@@ -91,7 +91,7 @@ func (b *balancer) round(closing context.Context) {
 }
 
 // changedNodes returns the nodes to evacuate and the nodes that have joined. A node is evacuated if it has been fenced
-// for at least the duration limit, and it still holds replicas or votes in the metadata group.
+// for at least the given duration, and it still holds replicas or votes in the metadata group.
 func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.Duration) (gone, joined []ids.NodeID) {
 	eligible := countEligible(img)
 	for _, br := range img.Brokers() {
@@ -113,8 +113,8 @@ func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.D
 	return gone, joined
 }
 
-// groupsTopicShort is like metadata.Image.Short for the topic of consumer groups, which may have been created when the
-// cluster had fewer nodes.
+// groupsTopicShort is like metadata.Image.Short, for the consumer offsets topic. That topic may lack replicas if it
+// was created when the cluster had fewer nodes.
 func groupsTopicShort(img *metadata.Image) int {
 	t, ok := img.Topic(coordinator.Topic)
 	short := func(p metadata.Partition) bool { return p.Target == nil && len(p.Replicas) < hosting.GroupsReplicas }

@@ -12,7 +12,8 @@
 // # Invariants
 //
 //   - Fencing has its own goroutine and its own timeout, so no other work of the node delays it.
-//   - A FenceBroker record names the silent incarnation, so it cannot affect a node that has since registered again.
+//   - A FenceBroker record names the incarnation that timed out, so it cannot affect a node that has since registered
+//     again.
 //   - At most one plan is computed at a time, and none while replicas are moving.
 //   - A plan is recorded only in the term in which it was computed.
 //

@@ -19,7 +19,7 @@ const (
 	// Leaders remove a silent node from their in-sync sets one second later.
 	fenceSilence  = 9 * time.Second
 	fenceInterval = time.Second
-	fenceTimeout  = 5 * time.Second // bounds one round
+	fenceTimeout  = 5 * time.Second // timeout of one round of fencing
 )
 
 // StartFencing starts the goroutine that fences silent nodes. tick is Raft's unit of time.
@@ -30,7 +30,7 @@ func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *
 		}
 		ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 		defer cancel()
-		img := meta.Image() // read first, so that the fence is refused if the node registers again meanwhile
+		img := meta.Image() // read first, so that fencing fails if the silent node registers again meanwhile
 		lead, err := meta.Group.Lead(ctx)
 		if err != nil {
 			return // the node is closing or busy

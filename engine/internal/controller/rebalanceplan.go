@@ -14,7 +14,7 @@ import (
 	"dyno/internal/hosting"
 )
 
-// freeSpaceDivisor makes a plan leave a tenth of each node's free disk space unused.
+// freeSpaceDivisor makes a rebalance plan leave a tenth of each node's free disk space unused.
 const freeSpaceDivisor = 10
 
 // layout describes a cluster with the types of package placement. Its methods do no I/O.
@@ -30,7 +30,7 @@ type partitionName struct {
 	partition ids.Partition
 }
 
-// newLayout reads the layout from a metadata image. The argument empty lists the nodes that must give up their
+// newLayout reads the layout from a metadata image. The second argument lists the nodes that must give up their
 // replicas.
 func newLayout(v metadata.View, empty []ids.NodeID) *layout {
 	l := &layout{configs: v}
@@ -129,8 +129,8 @@ func (l *layout) plan(req admin.Rebalance, s sizes, bestEffort bool, rate int64)
 
 // balance computes the moves. A missing replica is presented to package placement as a replica on a placeholder node
 // that is leaving, so it moves to a real node if one is available. The same mechanism grows the topic of consumer
-// groups once the cluster has enough nodes. That topic never grows to just two replicas, because both would then have
-// to be up.
+// groups once the cluster has enough nodes. That topic never grows to exactly two replicas, because both would then
+// have to be up.
 func (l *layout) balance() []placement.Move {
 	view, parts := placement.View{Nodes: slices.Clone(l.view.Nodes)}, slices.Clone(l.parts)
 	placeholders, staying := 0, 0 // placeholders have the ids -1, -2 and so on

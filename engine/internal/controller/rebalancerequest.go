@@ -18,8 +18,8 @@ import (
 	"dyno/internal/hosting"
 )
 
-// ErrRebalance means that a plan was refused. If the controller loses its leadership while it records a large plan, a
-// part of the plan may still be carried out.
+// ErrRebalance means that a rebalance was refused. If the controller loses its leadership while it records a large
+// plan, a part of the plan may still be carried out.
 var ErrRebalance = errors.New("rebalance refused")
 
 var rebalanceRefused = metastore.ErrorKind{Err: ErrRebalance, Kind: admin.NoPlan}
@@ -39,7 +39,7 @@ type Config struct {
 	Log                   *slog.Logger
 }
 
-// Rebalancer computes, records and cancels plans. It is safe for concurrent use.
+// Rebalancer computes, records and cancels rebalance plans. It is safe for concurrent use.
 type Rebalancer struct {
 	Config
 	planning atomic.Bool
@@ -48,15 +48,15 @@ type Rebalancer struct {
 // NewRebalancer returns a Rebalancer. It does no I/O.
 func NewRebalancer(cfg Config) *Rebalancer { return &Rebalancer{Config: cfg} }
 
-// Rebalance evens out the cluster or empties nodes, and returns when the plan is recorded. It can be called on any
-// node. Errors: ErrRebalance, and the errors of a metadata change.
+// Rebalance spreads replicas evenly or moves them off given nodes, and returns when the plan is recorded. It can be
+// called on any node. Errors: ErrRebalance, and the errors of a metadata change.
 func (r *Rebalancer) Rebalance(ctx context.Context, req admin.Rebalance) (admin.Plan, error) {
 	leader := r.Meta.Controller()
 	switch {
 	case r.Client == nil || leader == r.Meta.Node:
 		return r.rebalance(ctx, req, false)
 	case leader == 0:
-		return admin.Plan{}, fmt.Errorf("%w: the metadata has no leader at the moment; try again", ErrRebalance)
+		return admin.Plan{}, fmt.Errorf("%w: the cluster has no controller at the moment; try again", ErrRebalance)
 	}
 	plan, err := r.Client.Rebalance(ctx, leader, req)
 	return plan, metastore.DecodeError(err, rebalanceRefused)
@@ -72,7 +72,7 @@ func (r *Rebalancer) ServeRebalance(ctx context.Context, req admin.Rebalance) (a
 }
 
 func (r *Rebalancer) deposedError() error {
-	return fmt.Errorf("%w: node %d no longer leads the metadata; try again", ErrRebalance, r.Meta.Node)
+	return fmt.Errorf("%w: node %d is no longer the controller; try again", ErrRebalance, r.Meta.Node)
 }
 
 // rebalance computes and records a plan. It runs on the controller. If bestEffort is true, a replica without a valid
@@ -106,13 +106,13 @@ func (r *Rebalancer) rebalance(ctx context.Context, req admin.Rebalance, bestEff
 		err = r.record(ctx, status.Term, l, moves)
 	}
 	if errors.Is(err, metastore.ErrDeposed) {
-		err = fmt.Errorf("record the plan: %w", r.deposedError())
+		err = fmt.Errorf("could not record the rebalance plan: %w", r.deposedError())
 	}
 	return plan, err
 }
 
-// prepare checks that a plan is possible. If a node in req.Empty is down, prepare first cancels the moves to that node,
-// because they would never finish.
+// prepare checks that a rebalance is possible. If a node in req.Empty is down, prepare first cancels the moves to that
+// node, because they would never finish.
 func (r *Rebalancer) prepare(ctx context.Context, req admin.Rebalance) error {
 	img := r.Meta.Image()
 	for _, id := range req.Join {
@@ -144,7 +144,7 @@ func (r *Rebalancer) record(ctx context.Context, term ids.Term, l *layout, moves
 			continue
 		}
 		if err := r.Meta.ChangeInTerm(ctx, term, &metadata.Reassign{Partitions: list}); err != nil {
-			return fmt.Errorf("record the plan: %w", err)
+			return fmt.Errorf("could not record the rebalance plan: %w", err)
 		}
 	}
 	return nil
@@ -180,7 +180,7 @@ func (r *Rebalancer) cancel(ctx context.Context, selected func(*metadata.Partiti
 			if p := &t.Partitions[i]; p.Base == nil || !selected(p) {
 				continue
 			}
-			// Each partition gets its own record, because a shared record would fail if any of its moves had just
+			// Each partition gets its own metadata record, because a combined record would fail if any move had just
 			// finished.
 			_, err := r.Meta.Change(ctx, &metadata.Reassign{
 				Partitions: []metadata.PartitionNodes{{Topic: t.ID, Partition: ids.Partition(i)}},
