@@ -21,13 +21,13 @@ import (
 	"dyno/wal/vfs"
 )
 
-// These are the format versions of a data directory. Each later version locks out an older dyno that would misuse the
-// directory.
+// These are the format versions of a data directory. Each new version makes older dyno binaries refuse a directory that
+// they would misuse.
 const (
 	FormatFirst = 1
 	// FormatRejoined marks a node that has rejoined without its WAL. An older dyno would open the damaged WAL.
 	FormatRejoined = 2
-	// FormatLeases marks a cluster with leases. An older dyno would break the promise not to vote during a lease.
+	// FormatLeases marks a cluster with leases. An older dyno would vote while a leader holds a lease.
 	FormatLeases = 3
 	// FormatRecovered marks a forced recovery of the metadata group. An older dyno would contact the old members.
 	FormatRecovered = 4
@@ -55,8 +55,8 @@ type Meta struct {
 	Format    int        `json:"format"`
 	ClusterID string     `json:"cluster_id"`
 	NodeID    ids.NodeID `json:"node_id"`
-	// Directory is the random id of this data directory. If a node returns with a different id, it has lost its votes
-	// and its records.
+	// Directory is the random id of this data directory. If a node returns with a different id, it has lost its Raft
+	// votes and its records.
 	Directory string `json:"directory"`
 	// Rejoin means that the cluster knows the node, but the node has no WAL. The node must be readmitted before it
 	// takes part in any group. The field is cleared when the node has registered.
@@ -222,7 +222,7 @@ func Format(disk vfs.FS, dir string, m Meta) error {
 	}
 	defer lock.Close()
 	if old, err := ReadMeta(disk, dir); err == nil {
-		return fmt.Errorf("%w: %s is node %d of cluster %q; choose an empty directory, or delete this one first",
+		return fmt.Errorf("%w: %s is node %d of cluster %q; choose an empty directory, or delete it first",
 			ErrFormatted, dir, old.NodeID, old.ClusterID)
 	} else if !errors.Is(err, ErrUnformatted) {
 		return err
@@ -287,7 +287,7 @@ func ReadMeta(disk vfs.FS, dir string) (Meta, error) {
 			ErrNewer, dir, m.Format, FormatRecovered)
 	}
 	if m.Format < FormatFirst || m.ClusterID == "" || m.NodeID <= 0 || m.Directory == "" || m.Life < 0 {
-		return m, fmt.Errorf("%w: %s in %s names no cluster and node", ErrForeign, MetaFile, dir)
+		return m, fmt.Errorf("%w: %s in %s lacks the cluster id or the node id", ErrForeign, MetaFile, dir)
 	}
 	return m, nil
 }
