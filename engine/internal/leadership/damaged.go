@@ -10,7 +10,7 @@ import (
 	"dyno/internal/hosting"
 )
 
-// DamageHandler takes a replica out of service after a consumer's read has found the replica's files damaged. It does
+// DamageHandler takes a replica out of service after a fetch has found that its files are damaged. It does
 // so only if the other replicas that have the records still form a majority.
 type DamageHandler struct {
 	// Transferring holds the damaged leaders whose leadership transfer has started. The caller of Loop.Round owns it.
@@ -68,5 +68,5 @@ func (d *DamageHandler) stopFollowers() {
 }
 
 func stopDamaged(r *hosting.Replica) {
-	r.Group.Stop(fmt.Errorf("%w: read for a consumer: %w", replica.ErrDamaged, r.Damage()))
+	r.Group.Stop(fmt.Errorf("%w: fetch failed: %w", replica.ErrDamaged, r.Damage()))
 }

@@ -27,11 +27,11 @@ type DiskWatcher struct {
 
 	cfg          *Config
 	registration Registration
-	// markedAt is the result of Registrations when the node was marked as draining. A later registration clears the
+	// markedAt is the node's registration count at the time it was marked as draining. A later registration clears the
 	// mark.
 	markedAt uint64
 	marked   bool
-	rounds   int // consecutive rounds with disk space
+	rounds   int // consecutive rounds in which the disk was not full
 }
 
 const roomRounds = 5

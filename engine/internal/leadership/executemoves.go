@@ -31,8 +31,8 @@ const (
 	// movesMax limits the partitions that one leader moves at a time. Each move needs disk space for the old and the
 	// new replicas, and all moves share the node's catch-up rate. A large plan is therefore carried out in parts.
 	movesMax = 100
-	// stepTimeout bounds one step of a move. A step that is stuck without a majority thus leaves the round enough time
-	// to record the moves that have finished.
+	// stepTimeout is the timeout of one step of a move. If a step hangs for lack of a majority, the round still has
+	// time to record the moves that have finished.
 	stepTimeout = roundTimeout / 2
 )
 
@@ -109,8 +109,8 @@ func (m reassigner) advancePartitions(ctx context.Context, list []ledReplica) er
 	return cmp.Or(m.recordFinished(ctx, finished), cmp.Or(errs...))
 }
 
-// recordFinished writes finished moves to the metadata. It combines them into one record if the cluster level allows
-// that, because each record causes every node to check all of its partitions.
+// recordFinished writes finished moves to the metadata. It combines them into one record if the feature level allows
+// it, because each record causes every node to check all of its partitions.
 func (m reassigner) recordFinished(ctx context.Context, list []metadata.Reassigned) error {
 	if len(list) > 1 && m.Meta.Image().Level() >= metadata.LevelSites {
 		_, err := m.Meta.Change(ctx, &metadata.ReassignedMany{Partitions: list})
@@ -167,7 +167,7 @@ func (v *groupView) newMove(g *multiraft.Group) multiraft.Move {
 	}
 }
 
-// barredFromLeading returns the replicas whose nodes accept no leadership.
+// barredFromLeading returns the replicas on nodes that must not become leaders.
 func barredFromLeading(img *metadata.Image, list []metadata.Replica) (out []ids.ReplicaID) {
 	for _, r := range list {
 		if !acceptsLeaders(img, r.Node) {
@@ -189,7 +189,7 @@ func applyStep(g *multiraft.Group, next multiraft.Step) error {
 // whether more steps are needed.
 func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving bool, err error) {
 	if m.Meta.Recovering() {
-		return false, nil // the image still names the lost members
+		return false, nil // the metadata image still lists the members that were lost
 	}
 	newMove := func(img *metadata.Image) multiraft.Move {
 		move := v.newMove(m.Meta.Group)

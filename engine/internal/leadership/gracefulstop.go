@@ -99,9 +99,9 @@ func (d drainer) waitUntilSafeToStop(ctx context.Context) {
 	}
 }
 
-// countDependent returns the number of partitions that would lose their in-sync majority if the node self stopped. It
-// ignores partitions with one or two replicas, which need every replica anyway. It returns 0 if another node is
-// draining too, because the whole cluster may be stopping.
+// countDependent returns the number of partitions that would lose their in-sync majority if this node (self) stopped.
+// It ignores partitions with one or two replicas, which need every replica anyway. It returns 0 if another node is
+// draining, because the whole cluster may be stopping.
 func countDependent(img *metadata.Image, self ids.NodeID) (count int) {
 	if slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool {
 		return b.Draining && !b.Fenced && b.Node != self

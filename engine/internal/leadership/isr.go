@@ -60,7 +60,7 @@ func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []me
 	return changes
 }
 
-// inSync returns the in-sync nodes in ascending order, using the empty slice in as its buffer. The argument before is
+// inSync returns the in-sync nodes in ascending order, using the given empty slice as its buffer. The "before" slice is
 // the previous in-sync set, and silence is isrSilence in ticks. A fenced node is never in sync, because it is either
 // down or has just returned and must catch up.
 func (v *groupView) inSync(

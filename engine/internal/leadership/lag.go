@@ -75,7 +75,7 @@ func (l *Lags) begin(img *metadata.Image) {
 	}
 }
 
-// record adds one partition to the round's report. The arguments before and now are the partition's previous and
+// record adds one partition to the round's report. The two node lists are the partition's previous and
 // current in-sync sets, and silence is isrSilence in ticks.
 func (l *Lags) record(r ledReplica, before, now []ids.NodeID, silence int) {
 	l.recordSites(r)

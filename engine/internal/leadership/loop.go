@@ -18,7 +18,7 @@ import (
 
 const (
 	roundInterval  = time.Second
-	wakeDelay      = 20 * time.Millisecond  // delay after a wake-up, because more new leaderships may follow
+	wakeDelay      = 20 * time.Millisecond  // delay after a wake-up, so one round covers several won elections
 	movingInterval = 100 * time.Millisecond // time between rounds while replicas are moving
 	roundTimeout   = 5 * time.Second
 )
@@ -144,7 +144,7 @@ type ledReplica struct {
 	view *groupView
 }
 
-// findReplicas pairs each view with its local replica. It reuses the slice earlier, which a previous call returned.
+// findReplicas pairs each view with its local replica. It reuses the memory of the slice that a previous call returned.
 func findReplicas(replicas *hosting.Manager, views []groupView, earlier []ledReplica) []ledReplica {
 	clear(earlier)
 	list := earlier[:0]

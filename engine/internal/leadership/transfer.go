@@ -36,8 +36,8 @@ func acceptsLeaders(img *metadata.Image, node ids.NodeID) bool {
 	return ok && b.MayLead()
 }
 
-// transferTarget returns the most up-to-date follower that may lead and that the eligible callback accepts. It returns
-// 0 if there is none. The result wait is true if eligible followers exist, but all of them must catch up first.
+// transferTarget returns the most up-to-date follower that passes both mayLead and the eligible callback. It returns
+// 0 if there is none. The boolean result is true if eligible followers exist, but all of them must catch up first.
 func transferTarget(
 	self ids.ReplicaID, lead multiraft.Lead, eligible func(ids.ReplicaID) bool,
 ) (to ids.ReplicaID, wait bool) {
