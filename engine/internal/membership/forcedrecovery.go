@@ -47,7 +47,7 @@ func refuse(node ids.NodeID, why string) error {
 // It can be called on any node. Errors: ErrRecovery, and the errors of a metadata change.
 func (m *Manager) ForceRecover(ctx context.Context, r admin.Lost) (admin.Loss, error) {
 	if len(r.Nodes) == 0 || m.Peers == nil {
-		return admin.Loss{}, fmt.Errorf("%w: name the nodes that are lost", ErrRecovery)
+		return admin.Loss{}, fmt.Errorf("%w: the request must name the nodes that are lost", ErrRecovery)
 	}
 	if !m.recovering.CompareAndSwap(false, true) {
 		return admin.Loss{}, refuse(m.Dir.Node, "is already running a recovery")
@@ -121,8 +121,8 @@ func (m *Manager) nodesToAsk(lost []ids.NodeID) (nodes []ids.NodeID, err error) 
 	return nodes, nil
 }
 
-// chooseRecoveryNode picks the node that carries out a recovery. It prefers a node that can reach a metadata leader,
-// and picks the node self if that node qualifies. If no node reaches a leader, it picks the node with the newest
+// chooseRecoveryNode picks the node that carries out a recovery. It prefers a node that can reach a controller,
+// and among such nodes it prefers the local node (self). If no node reaches a leader, it picks the node with the newest
 // metadata log.
 func chooseRecoveryNode(
 	img *metadata.Image, self ids.NodeID, lost []ids.NodeID, answers []answer,
@@ -135,7 +135,7 @@ func chooseRecoveryNode(
 				return 0, false, refuse(a.node, "answers, so it is not lost")
 			}
 		case a.err != nil:
-			return 0, false, refuse(a.node, "does not answer: start it, or name it too if it is lost")
+			return 0, false, refuse(a.node, "does not answer: start it, or list it as lost")
 		case a.Level < metadata.LevelSites:
 			return 0, false, refuse(a.node, "runs an older dyno: restart it with this version")
 		case a.State != admin.Unsure && a.State != admin.Empty:
@@ -144,7 +144,7 @@ func chooseRecoveryNode(
 			}
 		case a.Last == 0:
 			return 0, false, refuse(a.node, "has no metadata: if it is starting, try again; "+
-				"if it has lost its log, stop it and name it too")
+				"if it has lost its log, stop it and list it as lost")
 		case img.IsLeaving(a.node): // the node would not be a member of the restarted group
 		case newest.node == 0 || cmp.Or(cmp.Compare(a.Term, newest.Term), cmp.Compare(a.Last, newest.Last)) > 0:
 			newest = a
@@ -187,7 +187,7 @@ func (m *Manager) ForceSingleVoter() error {
 	return m.Meta.Restart(&datadir.Membership{Replica: id, Members: self, Initial: self, Since: id})
 }
 
-// leaderCheck finds out why a node knows no leader of the metadata. A forced recovery may have restarted the group, or
+// leaderCheck finds out why a node knows no controller. A forced recovery may have restarted the group, or
 // the cluster may have removed or replaced the node.
 type leaderCheck struct {
 	*Manager
@@ -272,7 +272,7 @@ func estimateLoss(v metadata.View, nodes []ids.NodeID) admin.Loss {
 			case len(lostSites) == 0:
 			case left == 0:
 				out.Gone.Add(name)
-			case lost.Decides(v.Image, p), // a majority survives
+			case lost.Decides(v.Image, p), // a majority of the replicas survives
 				left <= replica.RenewedMax && len(lostSites) < minSites: // each record is also on a surviving site
 				out.Whole++
 			default:

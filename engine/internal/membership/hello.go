@@ -23,7 +23,7 @@ const (
 // errWrongAddress means that the address of one node leads to another node.
 var errWrongAddress = errors.New("wrong peer address")
 
-// Hello asks a node what the cluster knows about this node. The request may be addressed to this node itself.
+// Hello asks the given node what the cluster knows about the local node. A node can also ask itself.
 func (m *Manager) Hello(ctx context.Context, to ids.NodeID) (admin.Welcome, error) {
 	h := admin.Hello{Cluster: m.Dir.ClusterName(), Node: m.Dir.Node, Directory: m.Dir.Meta().Directory}
 	if to == m.Dir.Node {
@@ -59,7 +59,7 @@ func (m *Manager) helloAll(ctx context.Context, nodes []ids.NodeID) []answer {
 	return out
 }
 
-// ServeHello tells a node what the cluster knows about it.
+// ServeHello tells the calling node what the cluster knows about that node.
 func (m *Manager) ServeHello(ctx context.Context, h admin.Hello) (admin.Welcome, error) {
 	if err := m.checkCluster(h.Cluster, h.Node); err != nil {
 		return admin.Welcome{}, err
@@ -99,8 +99,9 @@ func (m *Manager) checkCluster(cluster string, node ids.NodeID) error {
 	if cluster == m.Dir.ClusterName() {
 		return nil
 	}
-	return &admin.Error{Kind: admin.Foreign, Text: fmt.Sprintf("node %d belongs to cluster %q, and node %d to %q",
-		m.Dir.Node, m.Dir.ClusterName(), node, cluster)}
+	return &admin.Error{Kind: admin.Foreign,
+		Text: fmt.Sprintf("node %d belongs to cluster %q, but node %d belongs to %q",
+			m.Dir.Node, m.Dir.ClusterName(), node, cluster)}
 }
 
 // lastEntry returns the term and the index of the newest metadata entry on this node.

@@ -26,7 +26,7 @@ var errAdded = errors.New("the node was added")
 //   - A majority of the nodes, including this node, have empty logs, and none of the nodes that answer belongs to a
 //     cluster. No record can have been acknowledged then, unless one node is down and another node has lost its WAL.
 //
-// If the result added is true, an operator has added the node, and the caller must call Rejoin next.
+// If the boolean result is true, an operator has added the node, and the caller must call Rejoin next.
 func (m *Manager) AwaitAdmission() (added bool, err error) {
 	if m.Peers == nil || !m.Meta.LogEmpty() || m.Dir.Meta().Rejoin { // a rejoining node has just been readmitted
 		return false, nil
@@ -64,7 +64,7 @@ func (m *Manager) configuredNodes() (nodes []ids.NodeID) {
 
 // admitted decides from the answers of the other nodes whether this node may proceed. If err is set, ignore ok.
 func (m *Manager) admitted(answers []answer) (ok bool, err error) {
-	confirmed, unsure, empty := false, false, 1 // the count of empty nodes includes this node
+	confirmed, unsure, empty := false, false, 1 // the count of nodes with empty logs includes this node
 	for _, a := range answers {
 		switch foreign := foreignError(a.err); {
 		case foreign != nil:

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	checkInterval = time.Second     // between two runs of each check
+	checkInterval = time.Second     // interval of the leader check and of the registration check
 	checkTimeout  = 5 * time.Second // bounds one run of CheckRegistration
 )
 
@@ -26,7 +26,7 @@ func (m *Manager) Register(kafkaAddr string) error {
 	ctx, cancel := context.WithTimeout(m.Life.Context(), lifecycle.StartTimeout)
 	defer cancel()
 	// Do not wait for the record to be applied locally. That would never happen if the cluster has replaced this data
-	// directory with another.
+	// directory with a different one.
 	if _, err := m.Meta.ChangeNoWait(ctx, m.Meta.CreateCluster(levelsFormat)); err != nil {
 		return fmt.Errorf("join cluster %q: %w", m.Dir.ClusterID, err)
 	}

@@ -27,16 +27,16 @@ import (
 //  5. Each leader adds the new replica as a learner, waits until it has caught up, and replaces the lost replica in a
 //     joint change (package leadership).
 //
-// If the node crashes before it has registered and its WAL is still empty, it starts again at step 1 with another
-// directory id and other replicas. The damaged files stay in place for inspection.
+// If the node crashes before it has registered and its WAL is still empty, it starts again at step 1 with a new
+// directory id and new replicas. The damaged files stay in place for inspection.
 
 const (
-	rejoinInterval = 500 * time.Millisecond // the pause after every other node has failed to readmit this node
-	rejoinTimeout  = 5 * time.Second        // bounds one request
+	rejoinInterval = 500 * time.Millisecond // pause before asking all nodes again for readmission
+	rejoinTimeout  = 5 * time.Second        // timeout of one readmission request
 )
 
 // Rejoin asks the cluster to admit this node if the node has lost its WAL or was added. Otherwise it does nothing. The
-// caller passes either the open WAL, or the error that kept the WAL from opening (damage). If the result reopen is
+// caller passes either the open WAL, or the error that kept the WAL from opening (damage). If the boolean result is
 // true, Dir.Home holds a new empty WAL, which the caller must open.
 func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
 	empty := damage == nil && len(log.Streams()) == 0
@@ -52,7 +52,7 @@ func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
 	directory := datadir.NewID()
 	membership, err := m.awaitReadmission(directory)
 	if err != nil && damage != nil {
-		err = fmt.Errorf("%w; open the WAL: %w", err, damage)
+		err = fmt.Errorf("%w; the WAL could not be opened: %w", err, damage)
 	}
 	if err == nil {
 		err = m.Dir.Update(func(meta *datadir.Meta) {
@@ -162,11 +162,11 @@ func (m *Manager) ServeRejoin(ctx context.Context, r admin.Rejoin) (admin.Rejoin
 		return admin.Rejoined{}, m.Meta.StartingError()
 	}
 	if level := m.Meta.Image().Level(); level > max(r.Level, metadata.LevelFirst) {
-		return admin.Rejoined{}, fmt.Errorf("the cluster has level %d, which this dyno cannot read: "+
+		return admin.Rejoined{}, fmt.Errorf("the cluster has feature level %d, which the joining node cannot read: "+
 			"start node %d with the same version as the other nodes", level, r.Node)
 	}
 	res, err := m.Meta.Change(ctx, &metadata.Readmit{Node: r.Node, Directory: r.Directory, Old: r.Old})
-	if errors.Is(err, metadata.ErrMoving) { // moves to the node would never finish: cancel them before it retries
+	if errors.Is(err, metadata.ErrMoving) { // moves to the node would never finish: cancel them before the node retries
 		err = errors.Join(err, m.CancelMovesTo(ctx, r.Node))
 	}
 	if err != nil {

@@ -12,21 +12,22 @@ import (
 	"dyno/engine/metadata"
 )
 
-// The cluster level (metadata/level.go) keeps nodes from writing data that an older dyno cannot read. An operator
-// raises the level. In a new cluster, the last node to start raises it.
+// The cluster feature level (metadata/level.go) keeps nodes from writing data that an older dyno cannot read. An
+// operator raises the level. In a new cluster, the last node to start raises it.
 
 const (
-	// levelsFormat is the value of metadata.ClusterCreated.Format for a cluster that starts at the newest level. A new
-	// cluster can start there because it has no older version to roll back to. The dyno of commit c5677a4 writes format
-	// 1 and reads any format.
+	// levelsFormat is the value of metadata.ClusterCreated.Format for a cluster that starts at the newest feature
+	// level. A new cluster can do so because it has no older version to roll back to. The binary of commit c5677a4
+	// writes format 1 and reads any format.
 	levelsFormat = 2
-	// levelTimeout bounds the wait for a node to report its level. A node that has just started may need a moment.
+	// levelTimeout bounds the wait for a node to report its feature level. A node that has just started may need a
+	// moment.
 	levelTimeout = 5 * time.Second
 	upgradeRetry = 250 * time.Millisecond
 )
 
-// Upgrade raises the cluster level to the newest level that this node knows, and returns the level. All nodes must be
-// running and able to read that level. A node that restarts meanwhile is asked again. Errors: metadata.ErrRaise,
+// Upgrade raises the cluster feature level to the newest that this node supports, and returns it. All nodes must be
+// running and support that level. A node that restarts meanwhile is asked again. Errors: metadata.ErrRaise,
 // metadata.ErrStaleBroker, and the errors of a metadata change.
 func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
 	for {
@@ -60,7 +61,7 @@ func (m *Manager) upgradeOnce(ctx context.Context) (level int, err error) {
 	return raise.Level, err
 }
 
-// levelOf asks a node for the highest level that it can read. A dyno that predates levels reports 0.
+// levelOf asks a node for the highest feature level that it supports. A dyno that predates levels reports 0.
 func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 	if node == m.Dir.Node {
 		return metadata.LevelNewest, nil
@@ -78,8 +79,8 @@ func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 	}
 }
 
-// upgradeNewCluster tries to raise the level of a new cluster during a node's first start. Only the last node to start
-// can succeed. If that node fails too, the cluster status tells the operator what to do.
+// upgradeNewCluster tries to raise the feature level of a new cluster during a node's first start. Only the last node
+// to start can succeed. If its attempt fails, the cluster status tells the operator what to do.
 func (m *Manager) upgradeNewCluster(ctx context.Context) {
 	img := m.Meta.Image()
 	down := slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool { return b.Fenced })
