@@ -20,21 +20,21 @@ const (
 	retryMax = 250 * time.Millisecond
 	// forwardTimeout bounds one attempt to forward a change, because a machine that is switched off never answers.
 	forwardTimeout = 2 * time.Second
-	// After attemptsBeforeSearch failures, which take about two seconds, every second attempt goes to one of the other
-	// nodes in turn. This is needed because a removed replica does not learn of a new leader.
+	// After attemptsBeforeSearch failures, which take about two seconds, every other attempt is sent to one of the
+	// remaining nodes in turn. This is needed because a removed replica does not learn of a new leader.
 	attemptsBeforeSearch = 12
 )
 
-// ErrDeposed means that a change was restricted to one term, and this node no longer leads the metadata in that term.
-var ErrDeposed = errors.New("this node no longer leads the metadata")
+// ErrDeposed means that a change was restricted to one term, and this node is no longer the controller in that term.
+var ErrDeposed = errors.New("this node is no longer the controller")
 
-// Change submits a record to the leader of the metadata and waits until this node has applied it. It retries until ctx
+// Change submits a record to the controller and waits until this node has applied it. It retries until ctx
 // ends.
 func (s *Store) Change(ctx context.Context, r metadata.Record) (metadata.Result, error) {
 	return s.submit(ctx, r, s.sendToLeader, s.Await)
 }
 
-// ChangeNoWait is like Change, but returns as soon as the leader has applied the record.
+// ChangeNoWait is like Change, but returns as soon as the controller has applied the record.
 func (s *Store) ChangeNoWait(ctx context.Context, r metadata.Record) (metadata.Result, error) {
 	return s.submit(ctx, r, s.sendToLeader, func(context.Context, ids.LogIndex) error { return nil })
 }
@@ -82,7 +82,7 @@ func (s *Store) submit(
 			return res, replica.ErrStopped
 		case <-ctx.Done():
 			// err is not wrapped, because it describes one attempt and not the outcome.
-			return res, fmt.Errorf("%w: change the metadata: %v", replica.ErrTimeout, err)
+			return res, fmt.Errorf("%w: metadata change failed: %v", replica.ErrTimeout, err)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func usesReserve(r metadata.Record) bool {
 	return false
 }
 
-// sendToLeader makes one attempt to submit a change to the node that is believed to be the leader.
+// sendToLeader makes one attempt to submit a change to the node that is believed to be the controller.
 func (s *Store) sendToLeader(ctx context.Context, c admin.Change, attempt int) (metadata.Result, error) {
 	leader := s.Controller()
 	if leader == s.Node || s.cfg.Forwarder == nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // errPeerStopped means that the node that received a request is stopping.
-var errPeerStopped = errors.New("the leader of the metadata is stopping")
+var errPeerStopped = errors.New("the controller is stopping")
 
 // ErrorKind pairs an error with the admin.Kind that represents the error in a response to another node.
 type ErrorKind struct {
@@ -20,7 +20,7 @@ type ErrorKind struct {
 	Kind admin.Kind
 }
 
-// proposalErrors maps the errors of a proposal to their kinds. Encoding and decoding both use the first match.
+// proposalErrors maps the errors of a Raft proposal to their kinds. Encoding and decoding both use the first match.
 var proposalErrors = []ErrorKind{
 	{replica.ErrNotLeader, admin.NotLeader},
 	{replica.ErrOverloaded, admin.Overloaded},
@@ -31,13 +31,13 @@ var proposalErrors = []ErrorKind{
 	{multiraft.ErrTooLarge, admin.TooLarge},
 }
 
-// StartingError returns the answer to a request that arrives too early in the node's start. The sender retries.
+// StartingError returns the error for a request that arrives while the node is still starting. The sender retries.
 func (s *Store) StartingError() error {
 	return &admin.Error{Kind: admin.NotLeader, Text: fmt.Sprintf("node %d is starting", s.Node)}
 }
 
-// EncodeError converts err, which may be nil, to an answer for another node. It recognizes the errors of the metadata,
-// the errors of a proposal, and any additional errors that the caller passes.
+// EncodeError converts err, which may be nil, to a response for another node. It recognizes the errors of the metadata,
+// the errors of a Raft proposal, and any additional errors that the caller passes.
 func (s *Store) EncodeError(err error, more ...ErrorKind) error {
 	if err == nil {
 		return nil
@@ -57,7 +57,7 @@ func (s *Store) EncodeError(err error, more ...ErrorKind) error {
 	return err
 }
 
-// DecodeError reverses EncodeError, so that errors.Is works on the answer of another node.
+// DecodeError reverses EncodeError, so that errors.Is works on the response of another node.
 func DecodeError(err error, more ...ErrorKind) error {
 	remote, ok := errors.AsType[*admin.Error](err)
 	switch {

@@ -50,14 +50,14 @@ func MinSites(v metadata.View, t *metadata.Topic) int {
 }
 
 // CheckSites refuses to place a partition on fewer than minSites sites, because the partition would accept no records.
-// The argument before holds the partition's current nodes, or nil for a new partition. A placement that spans at least
-// as many sites as the current nodes is always allowed.
+// The "before" argument holds the partition's current nodes, or nil for a new partition. A placement that spans at
+// least as many sites as the current nodes is always allowed.
 func CheckSites(img *metadata.Image, topic string, minSites int, nodes, before []ids.NodeID) error {
 	if minSites <= 1 {
 		return nil
 	}
 	if sites := countSites(img, nodes); sites < minSites && (before == nil || sites < countSites(img, before)) {
-		return fmt.Errorf("nodes %v are on %d sites, but %s of topic %s is %d",
+		return fmt.Errorf("nodes %v span only %d sites, but %s of topic %s requires at least %d",
 			nodes, sites, metadata.MinSitesKey, topic, minSites)
 	}
 	return nil

@@ -37,7 +37,7 @@ type snapshotFile struct {
 	index ids.LogIndex // the last entry that the file covers; 0 if there is no file
 
 	loaded storedSnapshot // the snapshot that Load read, without its image
-	level  int            // the cluster level in the file; only Load and SaveLevel use it
+	level  int            // the feature level in the file; only Load and SaveLevel use it
 }
 
 func (s *Store) snapshotDir() string { return path.Join(s.cfg.Dir.Home(), datadir.MetadataDir) }
@@ -75,10 +75,10 @@ func (s *Store) SaveSnapshot(ctx context.Context) (ids.LogIndex, error) {
 	var snap replica.Snapshot
 	var err error
 	if callErr := s.Group.Call(ctx, func() { snap, err = snapshots{s}.Take() }); callErr != nil {
-		return 0, fmt.Errorf("snapshot the metadata: %w", callErr)
+		return 0, fmt.Errorf("metadata snapshot failed: %w", callErr)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("snapshot the metadata: %w", err)
+		return 0, fmt.Errorf("metadata snapshot failed: %w", err)
 	}
 	snap.Members = *s.Group.Members() // the members may be newer than the snapshot; see replica/snapshotsend.go
 	return snap.Index, s.writeSnapshot(snap)
@@ -93,8 +93,8 @@ func (s *Store) Compact() error {
 	return s.Group.Compact(last + 1)
 }
 
-// SaveLevel writes a snapshot if the cluster level has risen. An older dyno that reads the snapshot then stops before
-// it takes part in any group. Only one goroutine may call SaveLevel.
+// SaveLevel writes a snapshot if the cluster feature level has risen. An older dyno that reads the snapshot then stops
+// before it takes part in any group. Only one goroutine may call SaveLevel.
 func (s *Store) SaveLevel() error {
 	level := s.Image().Level()
 	if level <= max(s.snapshot.level, metadata.LevelFirst) {
@@ -103,7 +103,7 @@ func (s *Store) SaveLevel() error {
 	ctx, cancel := context.WithTimeout(context.Background(), saveLevelTimeout)
 	defer cancel()
 	if _, err := s.SaveSnapshot(ctx); err != nil {
-		return fmt.Errorf("store the cluster level: %w", err)
+		return fmt.Errorf("could not store the cluster feature level: %w", err)
 	}
 	s.snapshot.level = level
 	return nil

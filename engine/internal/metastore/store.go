@@ -25,7 +25,7 @@ type Forwarder interface {
 // Config configures a Store.
 type Config struct {
 	Dir        *datadir.Dir
-	State      *metadata.State   // empty; the Store fills it
+	State      *metadata.State   // must be empty; the Store loads the metadata into it
 	Configured []ids.NodeID      // the nodes in the configuration, including this node; empty for a single node
 	Forwarder  Forwarder         // nil for a single node
 	Static     map[string]string // broker configs that cannot change at run time
@@ -59,7 +59,7 @@ func (s *Store) Load(log *wal.Log, batchBytesMax int64) error {
 		return err
 	}
 	if members := s.members(); len(s.cfg.Configured) == 0 && len(members) > 1 {
-		return fmt.Errorf("%w: node %d belongs to a cluster of %d nodes: name them with --peers",
+		return fmt.Errorf("%w: node %d belongs to a cluster of %d nodes: list them with --peers",
 			lifecycle.ErrConfig, s.Node, len(members))
 	}
 	s.loaded.Store(true)
@@ -87,7 +87,8 @@ func (s *Store) Open(raft *multiraft.Manager, storage *hosting.Storage) error {
 	}
 	spec.Conf = hosting.ConfSince(s.snapshot.loaded.Members, spec.Since)
 	if spec.Replica == 0 {
-		return fmt.Errorf("%w: node %d is not among the nodes %v", lifecycle.ErrConfig, s.Node, s.cfg.Configured)
+		return fmt.Errorf("%w: node %d is not among the configured nodes %v", lifecycle.ErrConfig, s.Node,
+			s.cfg.Configured)
 	}
 	g, err := raft.Open(spec, s.State)
 	if err != nil {
@@ -115,7 +116,7 @@ func (s *Store) LogEmpty() bool {
 	return !ok || info.Last == 0 && info.State.Term == 0
 }
 
-// IsNew reports whether Load has been called and has found no trace of a cluster.
+// IsNew reports whether Load has been called and has found no stored cluster metadata.
 func (s *Store) IsNew() bool { return s.loaded.Load() && s.Image().Index == 0 && s.LogEmpty() }
 
 // CatchUp waits until the image includes every change that was committed before the call. It needs a majority.
