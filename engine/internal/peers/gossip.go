@@ -19,7 +19,7 @@ func (p *Peers) startGossip() (err error) {
 	return err
 }
 
-// Announce publishes the two facts that can change during a start: the directory id and the Kafka address.
+// Announce publishes the two values that can change during startup: the directory id and the Kafka address.
 func (p *Peers) Announce(kafkaAddr string) error {
 	return p.Gossip.Announce(gossip.Info{
 		Directory: p.cfg.Dir.Meta().Directory, Kafka: kafkaAddr, Admin: p.cfg.Self.Admin, Rack: p.cfg.Self.Rack,
