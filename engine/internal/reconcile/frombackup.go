@@ -28,7 +28,7 @@ import (
 //  3. This node writes the files as the offloader would have written them.
 //  4. The replica is opened, and its leader sends the newer records.
 //
-// The newest batch that both the backup and the other replica have must be identical. All earlier batches are then
+// The backup and the other replica must agree on the newest batch that they both hold. All earlier batches are then
 // identical too, even if the cluster has lost records and reused their offsets. Any failure ends the copy. The files
 // written so far are complete, and the leader sends the rest.
 
@@ -67,7 +67,7 @@ type copyJob struct {
 	done    chan struct{} // closed when the copy has ended
 }
 
-// delays reports whether the replica with the given id must stay closed until it has been copied from the backup. It
+// delays reports whether opening the given replica must wait until the replica has been copied from the backup. It
 // queues that copy if necessary. An initial member is never delayed, because the group may need its vote to elect a
 // leader.
 func (c *copier) delays(s hosting.Spec, id ids.ReplicaID) bool {
@@ -245,7 +245,7 @@ func (c *copier) outline(ctx context.Context, job *copyJob) (o store.Outline, er
 		return o, err
 	}
 	if !bytes.HasPrefix(batches, r.Sample) {
-		return o, fmt.Errorf("the backup has a different batch at offset %d", at)
+		return o, fmt.Errorf("the backup and the other replica have different batches at offset %d", at)
 	}
 	o = store.Outline{After: store.Boundary(r.After), Last: store.Boundary(r.Last), State: r.State}
 	for _, e := range r.Others {
@@ -264,7 +264,8 @@ func ServeOutline(
 		return out, &admin.Error{Kind: admin.Unknown, Text: text}
 	}
 	if start := r.Offsets().LogStart; req.From > start {
-		return out, fmt.Errorf("the partition begins at offset %d, but the backup begins at %d", start, req.From)
+		return out, fmt.Errorf("the partition begins at offset %d, but the backup begins later, at offset %d", start,
+			req.From)
 	}
 	o, err := r.Files.Outline(ctx, req.From)
 	if err != nil {

@@ -155,7 +155,7 @@ func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.To
 		select {
 		case <-round:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: open partitions: %w", replica.ErrTimeout, context.Cause(ctx))
+			return fmt.Errorf("%w: waiting for the partitions to open: %w", replica.ErrTimeout, context.Cause(ctx))
 		case <-c.stop:
 			return replica.ErrStopped
 		}
@@ -248,8 +248,8 @@ func (c *Reconciler) reconcileReplica(s hosting.Spec) error {
 	return c.open(s)
 }
 
-// recovered reports whether a forced recovery has restarted p's group and has changed the local replica's id from the
-// argument old to the argument id.
+// recovered reports whether a forced recovery has restarted p's group and has thereby given the local replica a new id.
+// The arguments old and id are the previous and the current replica id.
 func recovered(old ids.ReplicaID, p *metadata.Partition, id ids.ReplicaID) bool {
 	return old < p.Since && isInitialMember(p, id)
 }
@@ -318,7 +318,7 @@ func (f failures) join() error {
 	return errors.Join(all...)
 }
 
-// awaitSingleVoters waits until every replica without peers has replayed its log.
+// awaitSingleVoters waits until every single-replica partition has replayed its log.
 func (c *Reconciler) awaitSingleVoters(errs failures) {
 	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
 	defer cancel()
