@@ -21,8 +21,8 @@ type cluster struct {
 	created time.Time
 	tasks   sync.WaitGroup // goroutines that start or stop nodes, or run delayed actions
 	seed    uint64         // incremented to seed each power cut and each new disk
-	// founders are the cluster's initial members. The nodes field has one more node, which joins and leaves during the
-	// run.
+	// founders are the cluster's initial members. The nodes field holds one additional node, which joins and leaves
+	// during the run.
 	founders []*node
 	timeouts engine.Timeouts
 }

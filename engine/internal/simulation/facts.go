@@ -75,7 +75,7 @@ func (f *facts) ack(p position, value string) {
 	defer f.mu.Unlock()
 	f.counts.Acked++
 	if was, ok := f.acked[p]; ok {
-		f.t.violation("%v was acknowledged for %q and for %q", p, was, value)
+		f.t.violation("position %v was acknowledged for two records, %q and %q", p, was, value)
 	}
 	f.acked[p] = value
 }
@@ -87,7 +87,7 @@ func (f *facts) compare(p part, there map[int64]string, below int64) {
 	defer f.mu.Unlock()
 	for at, value := range f.acked {
 		if at.part == p && at.offset < below && there[at.offset] != value {
-			f.t.violation("%v was acknowledged for %.20q and holds %.20q", at, value, there[at.offset])
+			f.t.violation("position %v was acknowledged for record %.20q, but holds %.20q", at, value, there[at.offset])
 		}
 	}
 }

@@ -147,7 +147,7 @@ func (h *host) kill() {
 	n.sweep()
 }
 
-// cut stops delivery from one host to another if the off argument is true, and otherwise resumes delivery.
+// cut stops delivery from one host to another if its boolean argument is true, and otherwise resumes delivery.
 func (n *network) cut(from, to int, off bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -104,8 +104,8 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 }
 
 // changeMembership retries a request until the change is applied or rejected, and reports whether it was applied. A
-// response may be lost. An error that contains the string in the done argument therefore also counts as success,
-// because it means that an earlier attempt applied the change.
+// response can be lost, so an error that contains the text given as "done" counts as success:
+// such an error means that an earlier attempt applied the change.
 func (r *run) changeMembership(path, done string) bool {
 	ctx := r.timeout()
 	for number := 0; ; number++ {

@@ -153,7 +153,7 @@ func (r *run) restore() error {
 	r.c = c
 	defer c.close()
 	if err := c.serve(r.timeout(), c.founders); err != nil {
-		return fmt.Errorf("first start: %w", err)
+		return fmt.Errorf("first start of the cluster failed: %w", err)
 	}
 	r.upgrade(r.timeout(), 1)
 	cl, err := r.newClient(r.newHost(), kgo.ConsumeTopics("a", "b"), kgo.UnknownTopicRetries(-1))
@@ -249,11 +249,12 @@ func (r *run) verifyRestore() error {
 		return err
 	}
 	if err := eventually(ctx, func() error { return r.checkSettled(ctx) }); err != nil {
-		return fmt.Errorf("wait for the cluster to settle: %w", err)
+		return fmt.Errorf("the cluster did not settle: %w", err)
 	}
 	for at := range r.lastBackup.acked {
 		if at.offset >= r.lastBackup.end(at.part) {
-			return fmt.Errorf("%v was acknowledged before the backup began, but the backup ends at %d", at,
+			return fmt.Errorf("record %v was acknowledged before the backup began, but the backup ends at offset %d",
+				at,
 				r.lastBackup.end(at.part))
 		}
 	}
@@ -275,7 +276,8 @@ func (r *run) verifyRestore() error {
 		}
 		for p, o := range want {
 			if at, _ := got.Lookup(p.topic, p.partition); at.At < o || at.At > r.lastBackup.end(p) {
-				return fmt.Errorf("group %s has offset %d on %v, want between %d (before the backup) and %d (the end)",
+				return fmt.Errorf(
+					"group %s has offset %d on %v, want %d (committed before the backup) to %d (end of the backup)",
 					g, at.At, p, o, r.lastBackup.end(p))
 			}
 		}

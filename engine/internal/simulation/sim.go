@@ -96,7 +96,7 @@ func (r *run) play() error {
 		first = first[:3] // the fourth node starts later; until then the feature level cannot be raised
 	}
 	if err := c.serve(r.timeout(), first); err != nil {
-		return fmt.Errorf("first start: %w", err)
+		return fmt.Errorf("first start of the cluster failed: %w", err)
 	}
 	cl, err := r.newClient(r.newHost())
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 func (r *run) verify() error {
 	ctx := r.timeout()
 	if err := eventually(ctx, func() error { return r.checkSettled(ctx) }); err != nil {
-		return fmt.Errorf("wait for the cluster to settle: %w", err)
+		return fmt.Errorf("the cluster did not settle: %w", err)
 	}
 	if err := r.verifyRebalance(ctx); err != nil {
 		return fmt.Errorf("rebalance the cluster: %w", err)
@@ -70,7 +70,7 @@ func (r *run) checkSettled(ctx context.Context) error {
 			err = json.Unmarshal(text, &status)
 		}
 		if want := r.level.Load(); err != nil || int64(status.Level) < want {
-			return fmt.Errorf("node %d reports level %d, want at least %d: %v", n.id, status.Level, want, err)
+			return fmt.Errorf("node %d reports feature level %d, want at least %d: %v", n.id, status.Level, want, err)
 		}
 	}
 	moves, err := r.admin.ListPartitionReassignments(ctx, nil)
@@ -161,7 +161,7 @@ func (r *run) readRecords(ctx context.Context, p part, end int64) (map[int64]str
 	for next := int64(0); next < end; {
 		fetched := cl.PollFetches(ctx)
 		if err := fetched.Err(); err != nil {
-			return nil, fmt.Errorf("read %v at %d of %d: %w", p, next, end, err)
+			return nil, fmt.Errorf("read of partition %v failed at offset %d (end offset %d): %w", p, next, end, err)
 		}
 		fetched.EachRecord(func(rec *kgo.Record) {
 			if rec.Offset != next {
