@@ -1,7 +1,7 @@
 // Package transport defines how Raft messages travel between nodes: the Transport interface, the Envelope, and an
 // in-memory network for tests. Package transporttest tests the contract, and every implementation passes those tests.
 //
-// A transport does not interpret messages. It guarantees only the little that Raft needs:
+// A transport does not interpret messages. It gives only the few guarantees that Raft needs:
 //
 //   - A message arrives intact and at most once, or not at all.
 //   - On one lane (a class of traffic), the messages from one node to another arrive in the order in which they were
@@ -86,7 +86,7 @@ func LaneOf(m *raftpb.Message) Lane {
 	case m.Type == raftpb.MsgSnap:
 		return Snapshot
 	case m.Type == raftpb.MsgApp && (len(m.Entries) > 0 || m.Index != m.Commit):
-		// On the control lane, such an append could overtake the entries that precede it.
+		// On the control lane, an empty MsgApp could overtake the entries that precede it.
 		return Bulk
 	}
 	return Control

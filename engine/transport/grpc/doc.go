@@ -39,8 +39,8 @@
 //     inbound.
 //   - Per peer and lane, the sender holds at most QueueBytesMax plus one frame, and the receiver at most WindowBytes
 //     plus one message.
-//   - Every envelope passed to Send is either handed to gRPC or reported through Unreachable, unless Close comes first.
-//     Data that gRPC holds when a stream ends may be lost without a report.
+//   - Every envelope passed to Send is either handed to gRPC or reported as dropped through Unreachable, unless Close
+//     comes first. Data that gRPC holds when a stream ends may be lost without a report.
 //   - Each side has verified the other's cluster, node id and protocol version before the first envelope is sent.
 //
 // # Goroutines

@@ -47,7 +47,7 @@ func (h hello) metadata() metadata.MD {
 // because another version may use other keys.
 func readHello(md metadata.MD) (h hello, err error) {
 	if v := first(md, keyVersion); v != strconv.Itoa(version) {
-		return h, fmt.Errorf("%w: this node has %q, the peer has %q", ErrVersion, strconv.Itoa(version), v)
+		return h, fmt.Errorf("%w: this node has version %q, but the peer has %q", ErrVersion, strconv.Itoa(version), v)
 	}
 	number := func(key string, bits int) int64 {
 		n, e := strconv.ParseInt(first(md, key), 10, bits)
@@ -60,7 +60,7 @@ func readHello(md metadata.MD) (h hello, err error) {
 	h.from, h.to = ids.NodeID(number(keyFrom, 32)), ids.NodeID(number(keyTo, 32))
 	h.lane = transport.Lane(number(keyLane, 8))
 	if err == nil && (h.from < 1 || h.to < 1 || h.lane >= transport.Lanes) {
-		err = fmt.Errorf("%w: invalid hello from node %d to node %d on %v", ErrVersion, h.from, h.to, h.lane)
+		err = fmt.Errorf("%w: invalid hello from node %d to node %d on lane %v", ErrVersion, h.from, h.to, h.lane)
 	}
 	return h, err
 }
@@ -75,7 +75,7 @@ func first(md metadata.MD, key string) string {
 // accept checks a client's hello. It fails with ErrForeignCluster or ErrWrongNode.
 func (h hello) accept(cluster string, node ids.NodeID) error {
 	if h.cluster != cluster {
-		return fmt.Errorf("%w: this node has %q, the peer has %q", ErrForeignCluster, cluster, h.cluster)
+		return fmt.Errorf("%w: this node has cluster id %q, but the peer has %q", ErrForeignCluster, cluster, h.cluster)
 	}
 	if h.to != node {
 		return fmt.Errorf("%w: this is node %d, but the caller wants node %d", ErrWrongNode, node, h.to)
@@ -86,10 +86,12 @@ func (h hello) accept(cluster string, node ids.NodeID) error {
 // checkAnswer checks the server's answer to h. It fails with ErrForeignCluster or ErrWrongNode.
 func (h hello) checkAnswer(got hello) error {
 	if got.cluster != h.cluster {
-		return fmt.Errorf("%w: this node has %q, the peer has %q", ErrForeignCluster, h.cluster, got.cluster)
+		return fmt.Errorf("%w: this node has cluster id %q, but the peer has %q", ErrForeignCluster, h.cluster,
+			got.cluster)
 	}
 	if got.from != h.to || got.to != h.from || got.lane != h.lane {
-		return fmt.Errorf("%w: called node %d on %v, but node %d on %v answered", ErrWrongNode, h.to, h.lane, got.from,
+		return fmt.Errorf("%w: called node %d on lane %v, but node %d answered on lane %v", ErrWrongNode, h.to, h.lane,
+			got.from,
 			got.lane)
 	}
 	return nil

@@ -26,7 +26,7 @@ var streamDesc = grpc.StreamDesc{
 	Handler: func(srv any, stream grpc.ServerStream) error { return srv.(*Transport).serve(stream) },
 }
 
-// loggedRefusalsMax bounds the number of nodes whose last refusal is remembered to avoid logging it repeatedly.
+// loggedRefusalsMax bounds the number of nodes whose last refusal is stored to suppress repeated log lines.
 const loggedRefusalsMax = 1024
 
 // slot serializes the inbound streams of one node and lane (traffic class), so that only one stream is read at a time.
@@ -107,7 +107,7 @@ func (t *Transport) install(h hello) (*inbound, error) {
 	p := t.slots[key]
 	if p == nil {
 		if len(t.slots) >= t.cfg.StreamsMax {
-			return nil, fmt.Errorf("%w: limit is %d", ErrStreamLimit, t.cfg.StreamsMax)
+			return nil, fmt.Errorf("%w: the limit is %d streams", ErrStreamLimit, t.cfg.StreamsMax)
 		}
 		p = &slot{token: make(chan struct{}, 1)}
 		t.slots[key] = p
@@ -229,7 +229,7 @@ func (t *Transport) recvError(in *inbound, malformed, err error) error {
 	return err
 }
 
-// reportDown calls Observer.Down when a stream of the control lane ends. A live peer ends that stream only if this node
+// reportDown calls Observer.Down when a peer's stream for control traffic ends. A live peer ends it only if this node
 // answered too late. The peer's next control stream must wait for this stream's token, so Down is never reported after
 // a message from the restarted peer.
 func (t *Transport) reportDown(in *inbound, malformed error) {

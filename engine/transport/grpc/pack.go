@@ -106,8 +106,8 @@ func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	return out
 }
 
-// interleave appends the short and the long blobs to the slice out in wire order. It takes ownership of the buffer
-// small, which holds the short blobs. Each appended slice of that buffer holds its own reference.
+// interleave appends the short and the long blobs to the output slice in wire order. It takes ownership of the buffer
+// that holds the short blobs. Each appended slice of that buffer holds its own reference.
 func (p *packer) interleave(out mem.BufferSlice, small mem.Buffer) mem.BufferSlice {
 	at := 0
 	for _, part := range p.parts {

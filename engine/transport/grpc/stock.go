@@ -81,7 +81,7 @@ func unmarshalStock(batch []transport.Envelope, data mem.BufferSlice) ([]transpo
 		e.Group = ids.GroupID(inner.uvarint())
 		message := inner.field(tagMessage)
 		if r.bad || inner.bad || message.bad || len(inner.b) > 0 {
-			return batch, fmt.Errorf("%w: envelope %d", ErrMalformed, len(batch)-1)
+			return batch, fmt.Errorf("%w: envelope %d cannot be decoded", ErrMalformed, len(batch)-1)
 		}
 		err := e.Message.Unmarshal(message.b)
 		if err == nil {

@@ -29,12 +29,12 @@ func (u *unpacker) unpack(data mem.BufferSlice) error {
 	src := source{bufs: data, left: data.Len()}
 	var length [headBytes]byte
 	if src.left < headBytes {
-		return fmt.Errorf("%w: only %d bytes", ErrMalformed, src.left)
+		return fmt.Errorf("%w: message of %d bytes is too short", ErrMalformed, src.left)
 	}
 	src.read(length[:])
 	n := int(binary.LittleEndian.Uint32(length[:]))
 	if n < 0 || n > src.left {
-		return fmt.Errorf("%w: header of %d bytes, but only %d remain", ErrMalformed, n, src.left)
+		return fmt.Errorf("%w: the header needs %d bytes, but only %d remain", ErrMalformed, n, src.left)
 	}
 	r := reader{b: u.header(&src, n)}
 	for len(r.b) > 0 {
@@ -47,7 +47,7 @@ func (u *unpacker) unpack(data mem.BufferSlice) error {
 		}
 	}
 	if src.left > 0 {
-		return fmt.Errorf("%w: %d bytes after the last blob", ErrMalformed, src.left)
+		return fmt.Errorf("%w: %d unexpected bytes after the last blob", ErrMalformed, src.left)
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func (u *unpacker) blobs(m *raftpb.Message, flags byte, src *source) error {
 		// The total cannot overflow: each length is at most src.left, and the loop ends once the sum exceeds src.left.
 		total += max(n, 0)
 		if total > src.left {
-			return fmt.Errorf("%w: blobs of %d bytes, but only %d remain", ErrMalformed, total, src.left)
+			return fmt.Errorf("%w: the blobs need %d bytes, but only %d remain", ErrMalformed, total, src.left)
 		}
 	}
 	all := make([]byte, total)

@@ -35,7 +35,8 @@ func (d *decoder) decode(f []byte) error {
 	r := fields{b: f[headerBytes:]}
 	if messages == 0 || messages > frameMessagesMax ||
 		int64(messages)*messageBytesMin+int64(entries)*entryBytesMin > int64(len(r.b)) {
-		return fmt.Errorf("%w: %d messages and %d entries in %d bytes", ErrMalformed, messages, entries, len(r.b))
+		return fmt.Errorf("%w: the header claims %d messages and %d entries, impossible in %d bytes", ErrMalformed,
+			messages, entries, len(r.b))
 	}
 	d.release()
 	var free []raftpb.Entry
@@ -45,7 +46,7 @@ func (d *decoder) decode(f []byte) error {
 	for range messages {
 		d.batch = append(d.batch, transport.Envelope{})
 		if free = d.message(&r, &d.batch[len(d.batch)-1], free); r.bad {
-			return fmt.Errorf("%w: message %d of %d", ErrMalformed, len(d.batch), messages)
+			return fmt.Errorf("%w: message %d of %d cannot be decoded", ErrMalformed, len(d.batch), messages)
 		}
 	}
 	if len(r.b) > 0 || len(free) > 0 {
@@ -67,8 +68,8 @@ func (d *decoder) release() {
 	}
 }
 
-// message decodes one message. It stores the message's entries at the front of the preallocated slice free, and returns
-// the unused rest of that slice.
+// message decodes one message. It stores the message's entries at the front of the given preallocated slice, and
+// returns the unused rest of that slice.
 func (d *decoder) message(r *fields, env *transport.Envelope, free []raftpb.Entry) []raftpb.Entry {
 	head := r.bytes(2)
 	if r.bad || head[1]&^flagsAll != 0 {

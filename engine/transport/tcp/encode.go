@@ -34,7 +34,7 @@ type encoder struct {
 	pieces  [][]byte // the buffers that the seal method returns
 }
 
-// cut is a slice of the caller's data that is sent right after head[:at].
+// cut is a slice of the caller's data that is sent without copying, right after encoder.head[:at].
 type cut struct {
 	at   int
 	data []byte
@@ -94,7 +94,7 @@ func (e *encoder) frame(items []item, i int) int {
 		} else {
 			size = math.MaxInt // do not encode it: its lengths might overflow their fields
 		}
-		if size > e.frameMax { // so large a message is alone in its frame, so the rollback drops no other message
+		if size > e.frameMax { // a message this large is alone in its frame, so the rollback drops nothing else
 			e.refused = append(e.refused, i)
 			e.rollback(f)
 			return i + 1

@@ -92,7 +92,7 @@ func readHello(r io.Reader) (hello, error) {
 	case v != version:
 		return hello{}, skip(r, n, fmt.Errorf("%w: got version %d, want %d", ErrVersion, v, version))
 	case n < helloBytesMin || n > helloBytesMax:
-		return hello{}, skip(r, n, fmt.Errorf("%w: hello of %d bytes", ErrProtocol, n))
+		return hello{}, skip(r, n, fmt.Errorf("%w: hello has an invalid length of %d bytes", ErrProtocol, n))
 	}
 	whole := b[:helloPrefix+n]
 	if _, err := io.ReadFull(r, whole[helloPrefix:]); err != nil {
@@ -137,7 +137,7 @@ func (c *Config) check(h hello) error {
 	case h.cluster != c.ClusterID:
 		return fmt.Errorf("%w: %q", ErrForeignCluster, h.cluster)
 	case h.to != c.Node:
-		return fmt.Errorf("%w: peer wants node %d, this is node %d", ErrWrongNode, h.to, c.Node)
+		return fmt.Errorf("%w: peer wants node %d, but this is node %d", ErrWrongNode, h.to, c.Node)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func readAnswer(r io.Reader) (answer, error) {
 	}
 	const end = answerBytes - 4
 	if string(b[:len(Magic)]) != Magic || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
-		return answer{}, fmt.Errorf("%w: invalid answer %x", ErrProtocol, b)
+		return answer{}, fmt.Errorf("%w: invalid handshake response %x", ErrProtocol, b)
 	}
 	return answer{
 		version:  binary.LittleEndian.Uint16(b[4:]),
@@ -185,13 +185,13 @@ func handshake(nc net.Conn, h hello) (frameMax int, err error) {
 	}
 	a, err := readAnswer(nc)
 	if err != nil {
-		return 0, fmt.Errorf("read answer: %w", err)
+		return 0, fmt.Errorf("read the handshake response: %w", err)
 	}
 	switch refusal := refusals[a.code]; {
 	case refusal != nil:
-		return 0, fmt.Errorf("%w: refused by node %d with protocol version %d", refusal, a.node, a.version)
+		return 0, fmt.Errorf("%w: refused by node %d, which uses protocol version %d", refusal, a.node, a.version)
 	case a.code != codeOK || a.version != version || a.frameMax < frameBytesMaxMin || a.frameMax > frameBytesMaxMax:
-		return 0, fmt.Errorf("%w: invalid answer %+v", ErrProtocol, a)
+		return 0, fmt.Errorf("%w: invalid handshake response %+v", ErrProtocol, a)
 	case a.node != h.to:
 		return 0, fmt.Errorf("%w: node %d answered, want node %d", ErrWrongNode, a.node, h.to)
 	}

@@ -119,8 +119,8 @@ func (l *lane) failed(err error) {
 }
 
 // lost schedules the next attempt after a connection broke. A connection that lasted at least ReconnectMax is replaced
-// immediately. A shorter connection counts as a failed attempt, and contact from the peer does not shorten the backoff
-// that follows.
+// immediately. A shorter-lived connection counts as a failed attempt, and contact from the peer does not shorten the
+// backoff that follows.
 func (l *lane) lost(c *outbound, err error) {
 	if l.t.ctx.Err() != nil {
 		return
@@ -245,7 +245,7 @@ func sizeOf(items []item) (n int64) {
 // backoff is an exponential backoff between min and max.
 type backoff struct{ min, max, last time.Duration }
 
-// next doubles the backoff and returns between half and all of it, depending on jitter in [0, 1). The jitter keeps
+// next doubles the backoff and returns 50 to 100% of the result, depending on jitter in [0, 1). The jitter keeps
 // nodes that lost the same peer from reconnecting in lockstep.
 func (b *backoff) next(jitter float64) time.Duration {
 	b.last = min(max(b.min, 2*b.last), b.max)

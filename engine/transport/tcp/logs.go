@@ -24,7 +24,7 @@ const logEvery = time.Minute
 
 func newLogs(log *slog.Logger) logs { return logs{log: log, last: map[logged]time.Time{}} }
 
-// warn logs err as a warning. The message in the argument what must be a constant. args are slog keys and values.
+// warn logs err as a warning. The log message (the first argument) must be a constant. args are slog keys and values.
 func (l *logs) warn(what string, err error, args ...any) {
 	key, now := logged{what, reasonOf(err)}, time.Now()
 	l.mu.Lock()

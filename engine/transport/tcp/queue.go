@@ -16,8 +16,8 @@ type item struct {
 // queue holds the pending messages of one lane to one peer. It also holds the state that Send and the writer share:
 // whether a writer is running, and when it may connect.
 //
-// While a message is queued, a writer goroutine exists. The put method has a writer started if the running flag is
-// false, and the writer clears that flag only after it has seen an empty queue under the lock.
+// While a message is queued, a writer goroutine exists. The put method tells its caller to start a writer if the
+// running flag is false, and the writer clears that flag only after it has seen an empty queue under the lock.
 type queue struct {
 	max  int64
 	wake chan struct{} // capacity 1; queue.signal sends on it; never closed
@@ -27,11 +27,11 @@ type queue struct {
 	bytes   int64 // size of the waiting items, plus the items that the writer has taken but not written
 	running bool  // a writer is running
 	closed  bool
-	// notBefore is the earliest time of the next connection attempt. The backoff only exists to spare the peer, so a
-	// sign of life from the peer (a kick) may end it early.
+	// notBefore is the earliest time of the next connection attempt. The backoff only limits the load on the peer, so a
+	// sign of life from the peer (a kick) can end it early.
 	notBefore time.Time
-	kickable  bool // a kick ends the current backoff
-	kicked    bool // there was a kick since the last attempt began
+	kickable  bool // a sign of life from the peer (a kick) ends the current backoff
+	kicked    bool // the peer has shown a sign of life since the last attempt began
 }
 
 // itemsKeepMax is the capacity above which a slice of items is freed if most of it is unused.
@@ -39,7 +39,7 @@ const itemsKeepMax = 1024
 
 // put queues the longest prefix of batch that fits, and returns the length of that prefix. It stops at the first
 // message that does not fit, because Raft has little use for messages after a gap. An empty queue accepts one message
-// of any size. If the result start is true, the caller must start a writer.
+// of any size. If the boolean result is true, the caller must start a writer.
 func (q *queue) put(batch []transport.Envelope) (n int, start bool) {
 	q.mu.Lock()
 	if q.closed {

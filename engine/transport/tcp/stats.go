@@ -27,7 +27,7 @@ type Stats struct {
 	ConnectsFailed    uint64 // failed connection attempts, including RefusedByPeers
 	Accepted          uint64 // successful inbound handshakes
 	Lost              uint64 // outbound connections that broke
-	Stalled           uint64 // the subset of Lost that hit WriteTimeout
+	Stalled           uint64 // connections counted in Lost that broke because of WriteTimeout
 	Replaced          uint64 // inbound connections that a newer connection replaced
 
 	Refused        Refusals // inbound connections that this node refused
