@@ -89,7 +89,7 @@ func (w *wire) answerHello(c net.Conn) (kind byte, err error) {
 	kind = head[len(Magic)]
 	cluster := b[len(head) : len(head)+int(head[len(Magic)+1])]
 	if string(head[:len(Magic)]) != Magic || kind != packetConn && kind != streamConn {
-		return 0, fmt.Errorf("%w: hello %x", ErrMalformed, head)
+		return 0, fmt.Errorf("%w: invalid hello %x", ErrMalformed, head)
 	}
 	if _, err := io.ReadFull(c, cluster); err != nil {
 		return 0, err

@@ -26,7 +26,8 @@ func (d delegate) NodeMeta(int) []byte {
 	return d.g.self.appendMeta(nil)
 }
 
-// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes of other clusters, and members beyond MembersMax.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes of other clusters, and new members once MembersMax
+// is reached.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	err := d.check(n)
 	if err == nil {

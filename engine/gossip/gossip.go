@@ -87,7 +87,7 @@ func (c *Config) validate() error {
 		return fmt.Errorf("%w: Listener, Dial and Seeds are required", ErrConfig)
 	}
 	if min(c.ProbeInterval, c.NewsInterval) < 0 || min(c.MembersMax, c.ConnectionsMax) < 0 {
-		return fmt.Errorf("%w: negative interval or limit", ErrConfig)
+		return fmt.Errorf("%w: a negative interval or limit is not allowed", ErrConfig)
 	}
 	return c.Self.check()
 }

@@ -29,8 +29,8 @@ func (g *Gossip) join() {
 	}
 }
 
-// dialSeeds dials every seed if the argument all is true. Otherwise it dials only the seeds that are not live members.
-// It does not report a seed that is down, because the members that know the seed gossip its state.
+// dialSeeds dials every seed if its boolean argument is true. Otherwise it dials only the seeds that are not live
+// members. It does not report a seed that is down, because the members that know the seed gossip its state.
 func (g *Gossip) dialSeeds(all bool) {
 	for _, s := range g.cfg.Seeds() {
 		_, here := g.Lookup(s.Node)

@@ -29,7 +29,7 @@ const logEvery = time.Minute
 
 func newLogs(log *slog.Logger) *logs { return &logs{log: log, last: map[logged]time.Time{}} }
 
-// warn logs err as a warning. The message in the argument what must be a constant. args are slog keys and values.
+// warn logs err as a warning. The log message (the first argument) must be a constant. args are slog keys and values.
 func (l *logs) warn(what string, err error, args ...any) {
 	key := logged{what: what}
 	for _, why := range []error{ErrForeignCluster, ErrMalformed, ErrLimit} {
@@ -61,8 +61,8 @@ func (l *logs) logger() *log.Logger { return log.New(l, "", 0) }
 func (l *logs) close() { l.closed.Store(true) }
 
 // Write implements io.Writer. It receives one log line of memberlist, such as "[WARN] memberlist: Refuting a suspect
-// message (from: …)". The level is lowered by one, because gossip is only a hint to this node. Above debug level, each
-// kind of line is logged at most once a minute.
+// message (from: …)". The log level is lowered by one, because gossip is only a hint to this node. Above debug level,
+// each kind of line is logged at most once a minute.
 func (l *logs) Write(line []byte) (int, error) {
 	level, text := parse(strings.TrimSpace(string(line)))
 	if !l.closed.Load() && l.log.Enabled(context.Background(), level) &&

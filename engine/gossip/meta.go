@@ -54,12 +54,12 @@ func parseName(name string) (node ids.NodeID, addr string, inc uint64, err error
 	id, rest, ok := strings.Cut(name, "@")
 	n, err := strconv.ParseInt(id, 10, 32)
 	if !ok || err != nil || n <= 0 {
-		return 0, "", 0, fmt.Errorf("%w: member name %.80q", ErrMalformed, name)
+		return 0, "", 0, fmt.Errorf("%w: invalid member name %.80q", ErrMalformed, name)
 	}
 	addr, life, ok := strings.Cut(rest, "#")
 	if ok {
 		if inc, err = strconv.ParseUint(life, 16, 64); err != nil || inc == 0 {
-			return 0, "", 0, fmt.Errorf("%w: member name %.80q", ErrMalformed, name)
+			return 0, "", 0, fmt.Errorf("%w: invalid member name %.80q", ErrMalformed, name)
 		}
 	}
 	if err := checkAddr(addr); err != nil {
@@ -73,7 +73,7 @@ func parseName(name string) (node ids.NodeID, addr string, inc uint64, err error
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host == "" || port == "" || strings.ContainsAny(addr, "/#@") || !printable(addr) {
-		return fmt.Errorf("%w: address %.80q", ErrMalformed, addr)
+		return fmt.Errorf("%w: invalid address %.80q", ErrMalformed, addr)
 	}
 	return nil
 }
@@ -115,7 +115,8 @@ func decode(name string, meta []byte) (Info, error) {
 		return Info{}, err
 	}
 	if i.Incarnation == 0 || i.name() != name || len(meta) == 0 || meta[0] == 0 {
-		return Info{}, fmt.Errorf("%w: member %.80q with meta %.80x", ErrMalformed, name, meta)
+		return Info{},
+			fmt.Errorf("%w: member %.80q has an invalid name or invalid metadata %.80x", ErrMalformed, name, meta)
 	}
 	i.Version = meta[0]
 	r := reader{left: meta[1:]}
@@ -126,7 +127,7 @@ func decode(name string, meta []byte) (Info, error) {
 		*n = r.number()
 	}
 	if r.bad || i.Cluster == "" {
-		return Info{}, fmt.Errorf("%w: meta %.80x", ErrMalformed, meta)
+		return Info{}, fmt.Errorf("%w: invalid member metadata %.80x", ErrMalformed, meta)
 	}
 	return i, nil
 }

@@ -89,7 +89,7 @@ func (g *Gossip) refresh(table map[ids.NodeID]Member) {
 }
 
 // pruneAdmitted removes the members that memberlist has forgotten from g.admitted. It keeps members that were admitted
-// during the current refresh, because the list in the argument nodes may not include them yet.
+// during the current refresh, because the given node list might not include them yet.
 func (g *Gossip) pruneAdmitted(nodes []pushNode) {
 	here := make(map[string]bool, len(nodes))
 	for i := range nodes {
@@ -193,7 +193,8 @@ func (w *wire) pullLocalState() ([]pushNode, error) {
 func readNodes(r io.Reader) ([]pushNode, error) {
 	in := bufio.NewReader(r)
 	if kind, err := in.ReadByte(); err != nil || kind != pushPull {
-		return nil, fmt.Errorf("%w: push/pull response of type %d: %w", ErrMalformed, kind, cmp.Or(err, ErrMalformed))
+		return nil, fmt.Errorf("%w: cannot read push/pull response of type %d: %w", ErrMalformed, kind,
+			cmp.Or(err, ErrMalformed))
 	}
 	dec := codec.NewDecoder(in, &codec.MsgpackHandle{})
 	var h pushHeader

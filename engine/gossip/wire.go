@@ -116,7 +116,7 @@ func (w *wire) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 		return time.Time{}, err
 	}
 	if len(b) > packetBytesMax {
-		return time.Time{}, fmt.Errorf("%w: packet of %d bytes", ErrLimit, len(b))
+		return time.Time{}, fmt.Errorf("%w: packet of %d bytes is too large", ErrLimit, len(b))
 	}
 	frame := binary.BigEndian.AppendUint16(make([]byte, 0, 2+len(b)), uint16(len(b)))
 	frame = append(frame, b...)
@@ -299,7 +299,7 @@ func (w *wire) hello(c net.Conn, kind byte) error {
 	case answerForeign:
 		return ErrForeignCluster
 	}
-	return fmt.Errorf("%w: handshake answer %d", ErrMalformed, answer[0])
+	return fmt.Errorf("%w: unknown handshake response %d", ErrMalformed, answer[0])
 }
 
 // logDialError logs a failed handshake. It ignores the errors that only mean that the node is down.
