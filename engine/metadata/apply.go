@@ -30,7 +30,7 @@ const (
 	ISRSet                      // Topic: the leaders or ISRs of its partitions changed
 	ReplicasSet                 // Topic: a reassignment of its partitions started or finished
 	MetaReplicasSet             // Node: the node that caused a change in the metadata group's members or voters
-	LevelRaised                 // the cluster's level was raised
+	LevelRaised                 // the cluster feature level was raised
 	GroupConfigsSet             // the configs of a consumer group changed
 )
 
@@ -332,7 +332,7 @@ func (c *PartitionISR) applyTo(old *Partition, leader ids.NodeID) (Partition, bo
 	return next, !same || old.Leader != leader || old.Term != c.Term
 }
 
-// mergeConfigs returns a copy of the map old, with the entries of set added and the keys of del removed. An empty
+// mergeConfigs returns a copy of the old configs, with the given entries set and the given keys deleted. An empty
 // result is nil, so that it equals the map that decoding a snapshot produces.
 func mergeConfigs(old, set map[string]string, del []string) map[string]string {
 	next := make(map[string]string, len(old)+len(set))

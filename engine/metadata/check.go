@@ -23,7 +23,8 @@ func CheckTopicName(name string) error {
 	case name == "." || name == "..":
 		return fmt.Errorf("%w: %q is a reserved directory name", ErrInvalidTopic, name)
 	case len(name) > topicNameMax:
-		return fmt.Errorf("%w: %d characters, the limit is %d", ErrInvalidTopic, len(name), topicNameMax)
+		return fmt.Errorf("%w: the name has %d characters, but the limit is %d", ErrInvalidTopic, len(name),
+			topicNameMax)
 	}
 	for i := 0; i < len(name); i++ {
 		c := name[i]
@@ -76,15 +77,16 @@ func checkNode(n ids.NodeID) error {
 // checkAssignment requires at least one partition, and the same number of distinct nodes in every partition.
 func checkAssignment(parts [][]ids.NodeID) error {
 	if len(parts) < 1 || len(parts) > PartitionsMax {
-		return fmt.Errorf("%w: %d, want 1 to %d", ErrInvalidCount, len(parts), PartitionsMax)
+		return fmt.Errorf("%w: got %d, want 1 to %d", ErrInvalidCount, len(parts), PartitionsMax)
 	}
 	rf := len(parts[0])
 	if rf < 1 || rf > ReplicasMax {
-		return fmt.Errorf("%w: %d replicas, want 1 to %d", ErrInvalidReplicas, rf, ReplicasMax)
+		return fmt.Errorf("%w: partition 0 has %d replicas, want 1 to %d", ErrInvalidReplicas, rf, ReplicasMax)
 	}
 	for p, nodes := range parts {
 		if len(nodes) != rf {
-			return fmt.Errorf("%w: partition %d has %d replicas, partition 0 has %d", ErrInvalidReplicas, p, len(nodes),
+			return fmt.Errorf("%w: partition %d has %d replicas, but partition 0 has %d", ErrInvalidReplicas, p,
+				len(nodes),
 				rf)
 		}
 		for i, n := range nodes {
@@ -122,11 +124,12 @@ func (r *ClusterCreated) check() error {
 		return err
 	}
 	if r.Format < 1 || len(r.Replicas) < 1 || len(r.Replicas) > ReplicasMax {
-		return fmt.Errorf("%w: format %d with %d replicas", ErrInvalidRecord, r.Format, len(r.Replicas))
+		return fmt.Errorf("%w: cluster format %d or replica count %d is out of range", ErrInvalidRecord, r.Format,
+			len(r.Replicas))
 	}
 	for i, a := range r.Replicas {
 		if a.Node <= 0 || a.ID == 0 || a.ID > firstReplicaMax {
-			return fmt.Errorf("%w: replica %d on node %d", ErrInvalidRecord, a.ID, a.Node)
+			return fmt.Errorf("%w: replica id %d or node id %d is out of range", ErrInvalidRecord, a.ID, a.Node)
 		}
 		for _, b := range r.Replicas[:i] {
 			if a.Node == b.Node || a.ID == b.ID {
@@ -174,7 +177,8 @@ func (r *AddPartitions) check() error {
 		return err
 	}
 	if r.From < 1 || int(r.From)+len(r.Partitions) > PartitionsMax {
-		return fmt.Errorf("%w: %d existing plus %d new, the limit is %d", ErrInvalidCount, r.From, len(r.Partitions),
+		return fmt.Errorf("%w: cannot extend %d partitions by %d: want 1 to %d in total", ErrInvalidCount, r.From,
+			len(r.Partitions),
 			PartitionsMax)
 	}
 	return nil
@@ -208,7 +212,8 @@ func (r *AllocateProducerIDs) check() error {
 		return err
 	}
 	if r.Count < 1 || r.Count > ProducerBlockMax {
-		return fmt.Errorf("%w: block of %d producer ids, want 1 to %d", ErrInvalidRecord, r.Count, ProducerBlockMax)
+		return fmt.Errorf("%w: %d producer ids were requested, want 1 to %d", ErrInvalidRecord, r.Count,
+			ProducerBlockMax)
 	}
 	return nil
 }
@@ -224,7 +229,7 @@ func (r *SetISR) check() error {
 		p := &r.Partitions[i]
 		if p.Partition < 0 || p.Term == 0 || !slices.Contains(p.ISR, r.Node) || !slices.IsSorted(p.ISR) ||
 			len(slices.Compact(slices.Clone(p.ISR))) != len(p.ISR) {
-			return fmt.Errorf("%w: in-sync replicas %v of partition %d in term %d", ErrInvalidRecord, p.ISR,
+			return fmt.Errorf("%w: invalid ISR update: ISR %v, partition %d, term %d", ErrInvalidRecord, p.ISR,
 				p.Partition, p.Term)
 		}
 	}

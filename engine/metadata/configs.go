@@ -119,7 +119,7 @@ type Op struct {
 }
 
 // ResolveOps converts incremental config changes into the keys that a record sets and deletes. table lists the valid
-// keys, and the map now holds the current values. Deleting a key that is unknown and not set succeeds and records
+// keys, and the map argument holds the current values. Deleting a key that is unknown and not set succeeds and records
 // nothing, because tools clean up keys that they never set. If two appends to the same list race, one may be lost.
 //
 // It fails with ErrInvalidOps for a duplicate key, a missing value or an unknown operation, and with ErrInvalidConfig
@@ -176,8 +176,8 @@ func checkLags(set, next map[string]string) error {
 	return nil
 }
 
-// editList adds elements to a comma-separated list, or removes them if add is false. The argument old is the list, and
-// change holds the elements. The order of the list is preserved.
+// editList adds elements to a comma-separated list, or removes them if add is false. The first argument is the list,
+// and the second holds the elements. The order of the list is preserved.
 func editList(old, change string, add bool) string {
 	parts := splitList(old)
 	for _, c := range splitList(change) {

@@ -3,8 +3,8 @@
 //
 // The package does not place replicas; package placement does that. It does not open or remove replicas; package engine
 // does that when Config.OnChange notifies it. It does not elect leaders either. It uses no clock and no random numbers:
-// the proposer puts ids and times into the records, and everything else follows from earlier records. It knows no Kafka
-// error codes, so package engine maps the sentinel errors to these codes.
+// the proposer puts ids and times into the records, and everything else is derived from earlier records. It knows no
+// Kafka error codes, so package engine maps the sentinel errors to these codes.
 //
 // The caller takes these steps, in order:
 //

@@ -24,7 +24,7 @@ var (
 	ErrMoving          = errors.New("replicas are being moved: wait for the move to finish, or cancel it")
 )
 
-// Stamp returns these errors for a record that some node could not read.
+// Stamp returns these errors for a record that some node of the cluster might be unable to read.
 var (
 	ErrLevel = errors.New("the cluster's level is too low for this feature")
 	ErrRaise = errors.New("the cluster's level cannot be raised")

@@ -38,13 +38,13 @@ type Cluster struct {
 	Replicas  []Replica `json:"replicas"` // target membership of the metadata group
 	// Initial is the membership that the group started with. It is set once the membership has changed.
 	Initial []Replica `json:"initial,omitempty"`
-	Level   int       `json:"level,omitempty"` // 0 if it was never raised; see Image.Level
+	Level   int       `json:"level,omitempty"` // feature level; 0 if never raised; see Image.Level
 	// Leaving lists the replicas of nodes that are being removed. These replicas may vote until the group has committed
 	// their removal. See RemoveNode.
 	Leaving []Replica `json:"leaving,omitempty"`
 	// Voters are the nodes whose metadata replica votes. Nil means all nodes.
 	Voters []ids.NodeID `json:"voters,omitempty"`
-	// Since is the first replica id of the group after it lost its majority and was recreated; see NodesLost.
+	// Since is the first replica id that the group used after a forced recovery; see NodesLost.
 	Since ids.ReplicaID `json:"since,omitempty"`
 }
 
@@ -131,7 +131,7 @@ type Partition struct {
 	Term     ids.Term     `json:"term,omitempty"`
 	ISR      []ids.NodeID `json:"isr,omitempty"` // ascending
 	ISREpoch int32        `json:"isr_epoch,omitempty"`
-	// Since is the first replica id of the group after it lost its majority and was recreated. Wanted is the number of
+	// Since is the first replica id that the group used after a forced recovery. Wanted is the number of
 	// replicas that the partition had before nodes were lost. Wanted is cleared when the partition has that many
 	// replicas again. See NodesLost.
 	Since  ids.ReplicaID `json:"since,omitempty"`
@@ -210,8 +210,8 @@ func (m *Image) CheckNewTopic(name string) error {
 }
 
 // snapshot is the serialized form of an Image and the remembered requests. Every list is sorted, so that equal states
-// encode to equal bytes. V is the cluster's level. A field that was introduced with a later level is omitted until the
-// cluster reaches that level.
+// encode to equal bytes. V is the cluster feature level. A field that was introduced with a later level is omitted
+// until the cluster reaches that level.
 type snapshot struct {
 	V            int              `json:"v"`
 	Index        ids.LogIndex     `json:"index"`
@@ -259,7 +259,8 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
 	}
 	if v.V > LevelNewest {
-		return nil, nil, fmt.Errorf("%w: snapshot version %d, this dyno supports up to %d", ErrNewer, v.V, LevelNewest)
+		return nil, nil,
+			fmt.Errorf("%w: snapshot has version %d, but this dyno supports at most %d", ErrNewer, v.V, LevelNewest)
 	}
 	var s snapshot
 	if err := decodeStrict(b, &s); err != nil {
@@ -270,12 +271,12 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 	m.nextGroup, m.nextReplica, m.nextProducer = s.NextGroup, s.NextReplica, s.NextProducer
 	if s.V != m.Level() || m.nextGroup <= ids.MetadataGroup || m.nextReplica == 0 || m.nextProducer < 0 ||
 		len(s.Remembered) > RememberedMax {
-		return nil, nil, fmt.Errorf("%w: snapshot: version or counters out of range", ErrCorrupt)
+		return nil, nil, fmt.Errorf("%w: the snapshot's version or counters are out of range", ErrCorrupt)
 	}
 	m.brokers = make(map[ids.NodeID]*Broker, len(s.Brokers))
 	for _, br := range s.Brokers {
 		if br == nil || m.brokers[br.Node] != nil {
-			return nil, nil, fmt.Errorf("%w: snapshot: empty or duplicate broker", ErrCorrupt)
+			return nil, nil, fmt.Errorf("%w: the snapshot has an empty or duplicate broker", ErrCorrupt)
 		}
 		m.brokers[br.Node] = br
 	}
@@ -290,7 +291,7 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 	m.topics, m.names = make(map[ids.TopicID]*Topic, len(s.Topics)), make(map[string]*Topic, len(s.Topics))
 	for _, t := range s.Topics {
 		if t == nil || len(t.Partitions) == 0 || m.topics[t.ID] != nil || m.names[collisionKey(t.Name)] != nil {
-			return nil, nil, fmt.Errorf("%w: snapshot: empty or duplicate topic", ErrCorrupt)
+			return nil, nil, fmt.Errorf("%w: the snapshot has an empty or duplicate topic", ErrCorrupt)
 		}
 		m.topics[t.ID], m.names[collisionKey(t.Name)] = t, t
 		m.partitions += len(t.Partitions)

@@ -7,14 +7,14 @@ import (
 	"dyno/engine/ids"
 )
 
-// A cluster's level identifies the formats that all of its nodes can read. A record, partition entry or peer message
-// that an older dyno cannot read is written only after Image.Level has reached the level that introduced it. Levels
-// only increase; see RaiseLevel.
+// The cluster feature level identifies the formats that all of its nodes can read. A record, partition entry or peer
+// message that an older dyno cannot read is written only after Image.Level has reached the level that introduced it.
+// Levels only increase; see RaiseLevel.
 //
-// Records and snapshots carry the level that they require as their version, so an older dyno rejects them with
+// Records and snapshots use their required feature level as their version, so an older dyno rejects them with
 // ErrNewer. To add a level, name it here, make it LevelNewest, and give the new records a level method.
 const (
-	LevelFirst  = 1 // the level of a cluster that was never upgraded
+	LevelFirst  = 1 // the feature level of a cluster that was never upgraded
 	LevelGroups = 2 // adds SetGroupConfigs
 	LevelNodes  = 3 // adds AddNode, RemoveNode, NodeRemoved and Rebalanced
 	// LevelSites adds Empty, NodesLost, ReassignedMany, MinSitesKey and RestoreKey. It also changes how some older
@@ -26,10 +26,10 @@ const (
 	levelCommand = "dyno cluster upgrade"
 )
 
-// leveled is implemented by records that may require a level above LevelFirst.
+// leveled is implemented by records that may require a feature level above LevelFirst.
 type leveled interface{ level() int }
 
-// levelOf returns the level that r requires, which is also the version of its envelope.
+// levelOf returns the feature level that r requires. The record's envelope stores it as the version.
 func levelOf(r Record) int {
 	if l, ok := r.(leveled); ok {
 		return l.level()
@@ -37,7 +37,7 @@ func levelOf(r Record) int {
 	return LevelFirst
 }
 
-// levelOfConfigs returns the level that the configs in set require.
+// levelOfConfigs returns the feature level that the given configs require.
 func levelOfConfigs(set map[string]string) int {
 	for _, key := range []string{MinSitesKey, RestoreKey} {
 		if _, ok := set[key]; ok {
@@ -51,10 +51,10 @@ func (r *CreateTopic) level() int      { return levelOfConfigs(r.Configs) }
 func (r *SetTopicConfigs) level() int  { return levelOfConfigs(r.Set) }
 func (r *SetBrokerConfigs) level() int { return levelOfConfigs(r.Set) }
 
-// Level returns the cluster's level. Every node can read that level, now and for the lifetime of the cluster.
+// Level returns the cluster feature level. Every current and future node supports that level.
 func (m *Image) Level() int { return max(m.Cluster.Level, LevelFirst) }
 
-// Upgrade returns instructions for raising the level, or "" if this dyno knows no higher level.
+// Upgrade returns instructions for raising the cluster feature level, or "" if this dyno knows no higher one.
 func (m *Image) Upgrade() string {
 	if m.Level() >= LevelNewest {
 		return ""
@@ -80,8 +80,8 @@ func (m *Image) Allows(r Record) error {
 	return nil
 }
 
-// RaiseLevel raises the cluster's level permanently. Nodes lists every node of the cluster with the highest level that
-// it can read.
+// RaiseLevel raises the cluster feature level permanently. Nodes lists every node of the cluster with the highest level
+// that the node supports.
 //
 // Check validates the record before it enters the log. Once the record is in the log, it takes effect unconditionally.
 // A node that is later started with an older dyno stops with ErrNewer, at this record or at a later snapshot.
@@ -90,7 +90,7 @@ type RaiseLevel struct {
 	Nodes []NodeLevel `json:"nodes"`
 }
 
-// NodeLevel is the highest level that one registered incarnation of a node can read.
+// NodeLevel is the highest feature level that one registered incarnation of a node supports.
 type NodeLevel struct {
 	Node        ids.NodeID `json:"node"`
 	Incarnation uint64     `json:"incarnation"`
@@ -102,13 +102,14 @@ func (r *RaiseLevel) level() int { return r.Level }
 
 func (r *RaiseLevel) check() error {
 	if r.Level <= LevelFirst || r.Level > LevelNewest || len(r.Nodes) > BrokersMax {
-		return fmt.Errorf("%w: level %d with %d nodes", ErrInvalidRecord, r.Level, len(r.Nodes))
+		return fmt.Errorf("%w: feature level %d or node count %d is out of range", ErrInvalidRecord, r.Level,
+			len(r.Nodes))
 	}
 	return nil
 }
 
-// Check verifies that every node of the cluster can read the new level. It fails with ErrRaise, or with ErrStaleBroker
-// if a node has restarted since it reported its level. The error names the node and the remedy.
+// Check verifies that every node of the cluster supports the new feature level. It fails with ErrRaise, or with
+// ErrStaleBroker if a node has restarted since it reported its level. The error names the node and the remedy.
 func (r *RaiseLevel) Check(m *Image) error {
 	for _, c := range m.Cluster.Replicas {
 		if m.brokers[c.Node] == nil {

@@ -5,7 +5,7 @@ package metadata
 type mutant uint32
 
 const (
-	mutForgetLevel mutant = 1 << iota // snapshots lack the cluster's level
+	mutForgetLevel mutant = 1 << iota // snapshots lack the cluster feature level
 	mutRemoveFull                     // a node is removed although it holds replicas
 	mutFirstMove                      // only the first move of a Reassign record is applied
 	mutRestoreOpen                    // a topic that is being restored serves all clients

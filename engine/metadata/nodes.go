@@ -71,7 +71,7 @@ func (r *Rebalanced) check() error { return checkNodes(r.Nodes) }
 
 func checkNodes(list []ids.NodeID) error {
 	if len(list) > BrokersMax {
-		return fmt.Errorf("%w: %d nodes, the limit is %d", ErrInvalidRecord, len(list), BrokersMax)
+		return fmt.Errorf("%w: the record lists %d nodes, but the limit is %d", ErrInvalidRecord, len(list), BrokersMax)
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (r *RemoveNode) apply(d *draft, _ int64) outcome {
 		}
 	}
 	if up < ids.Majority(len(voters)) {
-		return refuse(ErrLastCopy, "%d of the %d other voters are up", up, len(voters))
+		return refuse(ErrLastCopy, "only %d of the %d other voters are up", up, len(voters))
 	}
 	if !d.MetadataOn(r.Node) { // the node was added but never started
 		d.deleteNode(r.Node)

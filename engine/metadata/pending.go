@@ -91,6 +91,6 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 	case <-p.done:
 		return p.result, p.err
 	case <-ctx.Done():
-		return Result{}, fmt.Errorf("wait for metadata request %s: %w", p.id, context.Cause(ctx))
+		return Result{}, fmt.Errorf("stopped waiting for metadata request %s: %w", p.id, context.Cause(ctx))
 	}
 }

@@ -17,7 +17,7 @@ import (
 // replicas, no other node is known to have all acknowledged records. Readmit is also refused while a replica of the
 // node is part of a move, because the set of voters is unknown until the move finishes or is cancelled.
 //
-// Old is the node's previous directory id, which proves that the request comes from the same node. If Old is missing,
+// Old is the node's previous directory id, which proves that the request comes from the same node. If Old is empty,
 // the node must be fenced, because otherwise two nodes with the same id could be up at once.
 type Readmit struct {
 	Node      ids.NodeID `json:"node"`
@@ -120,8 +120,8 @@ func (l *nameList) add(name string) {
 	}
 }
 
-// neededForMajority reports whether node n is a voter in list and the other voters are not a majority. The argument
-// lost lists the replicas whose replacement has not joined yet. Their nodes do not count towards the majority.
+// neededForMajority reports whether node n is a voter in list and the other voters are not a majority. The last
+// argument lists the replicas whose replacement has not joined yet. Their nodes do not count towards the majority.
 func neededForMajority(list []Replica, n ids.NodeID, lost []Replica) bool {
 	voters, others, votes := 0, 0, false
 	for _, r := range list {

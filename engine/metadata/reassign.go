@@ -159,7 +159,8 @@ func (*ReassignedMany) level() int   { return LevelSites }
 
 func (r *ReassignedMany) check() error {
 	if n := len(r.Partitions); n < 1 || n > PartitionsMax {
-		return fmt.Errorf("%w: completed moves of %d partitions, want 1 to %d", ErrInvalidRecord, n, PartitionsMax)
+		return fmt.Errorf("%w: the record completes the moves of %d partitions, want 1 to %d", ErrInvalidRecord, n,
+			PartitionsMax)
 	}
 	for i := range r.Partitions {
 		if err := r.Partitions[i].check(); err != nil {

@@ -87,7 +87,7 @@ type RegisterBroker struct {
 	Rack        string     `json:"rack,omitempty"`
 	Incarnation uint64     `json:"incarnation"`
 	// Directory is the id generated when the node's data directory was formatted. A node that registers with a
-	// different id than before has lost its votes and its log.
+	// different id than before has lost its Raft votes and its log.
 	Directory string `json:"directory,omitempty"`
 }
 
@@ -269,7 +269,8 @@ func Encode(id RequestID, atMS int64, r Record) ([]byte, error) {
 		return nil, fmt.Errorf("encode %s: %w", r.kind(), err)
 	}
 	if len(b) > RecordBytesMax {
-		return nil, fmt.Errorf("%w: %s has %d bytes, the limit is %d", ErrTooLarge, r.kind(), len(b), RecordBytesMax)
+		return nil, fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrTooLarge, r.kind(), len(b),
+			RecordBytesMax)
 	}
 	return b, nil
 }
@@ -279,7 +280,7 @@ func Encode(id RequestID, atMS int64, r Record) ([]byte, error) {
 func Decode(b []byte) (id RequestID, atMS int64, r Record, err error) {
 	var e envelope
 	if len(b) > RecordBytesMax {
-		return id, 0, nil, fmt.Errorf("%w: %d bytes", ErrTooLarge, len(b))
+		return id, 0, nil, fmt.Errorf("%w: the record has %d bytes", ErrTooLarge, len(b))
 	}
 	// Decode only the version first, because a newer envelope may have other fields.
 	var v struct {
@@ -289,7 +290,8 @@ func Decode(b []byte) (id RequestID, atMS int64, r Record, err error) {
 		return id, 0, nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if v.V > LevelNewest {
-		return id, 0, nil, fmt.Errorf("%w: record version %d, this dyno supports up to %d", ErrNewer, v.V, LevelNewest)
+		return id, 0, nil,
+			fmt.Errorf("%w: record has version %d, but this dyno supports at most %d", ErrNewer, v.V, LevelNewest)
 	}
 	if err := decodeStrict(b, &e); err != nil {
 		return id, 0, nil, fmt.Errorf("%w: %w", ErrCorrupt, err)

@@ -34,7 +34,8 @@ func (*NodesLost) level() int   { return LevelSites }
 func (r *NodesLost) check() error {
 	if len(r.Nodes) == 0 ||
 		r.Leads != nil && (r.Leads.Node <= 0 || r.Leads.ID == 0 || slices.Contains(r.Nodes, r.Leads.Node)) {
-		return fmt.Errorf("%w: lost nodes %v with surviving leader %v", ErrInvalidRecord, r.Nodes, r.Leads)
+		return fmt.Errorf("%w: the list of lost nodes %v is empty, or the surviving leader %v is invalid",
+			ErrInvalidRecord, r.Nodes, r.Leads)
 	}
 	return checkNodes(r.Nodes)
 }
@@ -46,7 +47,7 @@ func (r *NodesLost) apply(d *draft, _ int64) outcome {
 	if len(left) == 0 {
 		return refuse(ErrLastCopy, "no node would be left")
 	}
-	if d.Cluster.Level < LevelSites { // the proposer has checked that the survivors can read this level
+	if d.Cluster.Level < LevelSites { // the proposer has checked that the survivors support this feature level
 		d.Cluster.Level = LevelSites
 		d.emit(Change{Kind: LevelRaised})
 	}

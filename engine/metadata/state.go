@@ -105,16 +105,16 @@ func (s *State) Await(ctx context.Context, index ids.LogIndex) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.waiters = slices.DeleteFunc(s.waiters, func(o waiter) bool { return o.done == w.done })
-		return fmt.Errorf("wait for metadata entry %d: %w", index, context.Cause(ctx))
+		return fmt.Errorf("stopped waiting for metadata entry %d: %w", index, context.Cause(ctx))
 	}
 }
 
 // Counts returns the counters. Only the group's worker may call it.
 func (s *State) Counts() Counts { return s.counts }
 
-// Stamp rejects a proposal if its record is invalid, if some node of the cluster would be unable to read the record, or
-// if the proposal is restricted to another term. Stamp does not modify p. It leaves all checks that depend on other
-// state to Apply, so it does not have to keep track of the proposals that it has accepted.
+// Stamp rejects a Raft proposal if its record is invalid, if some node of the cluster would be unable to read the
+// record, or if the proposal is restricted to another term. Stamp does not modify p. It leaves all checks that depend
+// on other state to Apply, so it does not have to keep track of the proposals that it has accepted.
 func (s *State) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
 	if w, ok := p.Waiter.(*Pending); ok && w.OnlyTerm != 0 && w.OnlyTerm != term {
 		return replica.ErrNotLeader

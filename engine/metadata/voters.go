@@ -36,9 +36,9 @@ func (m *Image) Votes(n ids.NodeID) bool {
 	return m.Cluster.Voters == nil || slices.Contains(m.Cluster.Voters, n)
 }
 
-// mayChooseVoters reports whether the voters may be chosen again when a node returns. A new choice can spread the
-// voters better, because the node's site may have lost its voters while the node was down. The voters are not changed
-// while any voter is down, as is the case after a restart of the whole cluster.
+// mayChooseVoters reports whether the voters should be chosen anew when a node comes back up. A new choice can spread
+// the voters better, because the node's site may have lost its voters while the node was down. The voters are not
+// changed while any voter is down, as is the case after a restart of the whole cluster.
 func (m *Image) mayChooseVoters() bool {
 	return m.Level() >= LevelSites && m.Cluster.Voters != nil && len(m.Cluster.Leaving) == 0 && !m.voterDown()
 }
