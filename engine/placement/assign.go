@@ -38,7 +38,8 @@ var (
 // O(partitions × RF × nodes). It fails with ErrTooFewNodes or ErrRequest.
 func Assign(v View, r Request) ([][]ids.NodeID, error) {
 	if r.Partitions < 1 || r.RF < 1 {
-		return nil, fmt.Errorf("%w: %d partitions, replication factor %d", ErrRequest, r.Partitions, r.RF)
+		return nil, fmt.Errorf("%w: partition count %d and replication factor %d must be at least 1", ErrRequest,
+			r.Partitions, r.RF)
 	}
 	nodes := make([]Node, 0, len(v.Nodes))
 	for _, n := range v.Nodes {
@@ -47,7 +48,7 @@ func Assign(v View, r Request) ([][]ids.NodeID, error) {
 		}
 	}
 	if len(nodes) < r.RF {
-		return nil, fmt.Errorf("%w: %d available, %d needed", ErrTooFewNodes, len(nodes), r.RF)
+		return nil, fmt.Errorf("%w: %d brokers are available, but %d are needed", ErrTooFewNodes, len(nodes), r.RF)
 	}
 	out := make([][]ids.NodeID, r.Partitions)
 	taken := make([]int, 0, r.RF) // the current partition's nodes, as indexes into nodes
@@ -66,7 +67,7 @@ func Assign(v View, r Request) ([][]ids.NodeID, error) {
 	return out, nil
 }
 
-// pick returns the index of the best node that the list taken does not contain yet. It prefers a node in an unused
+// pick returns the index of the best node that has not been taken yet. It prefers a node in an unused
 // site, then a node in an unused rack. The less function breaks ties.
 func pick(nodes []Node, taken []int, less func(a, b *Node) bool) int {
 	best, bestNew := -1, 0

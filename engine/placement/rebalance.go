@@ -51,17 +51,17 @@ func Balance(v View, parts []Partition) []Move {
 // balancer holds the plan while it is computed. Nodes and partitions are identified by their index.
 type balancer struct {
 	nodes     []Node
-	racks     []int  // by node: its rack; a node without a rack counts as its own rack
-	sites     []int  // by node: its site, numbered in the same way as the racks
+	racks     []int  // rack of each node; a node without a rack counts as its own rack
+	sites     []int  // site of each node, numbered in the same way as the racks
 	eligible  []int  // the nodes that may receive replicas
 	maxSpan   [2]int // number of distinct racks and sites among the eligible nodes
 	parts     []Partition
-	planned   [][]int // by partition: its nodes in the plan so far
-	original  [][]int // by partition: its nodes before the rebalance
-	held      [][]int // by node: its partitions, in the order in which they were added
-	bytes     []int64 // by node: total size of its replicas
-	sendBytes []int64 // by node: bytes that it must send as the original leader of moved partitions
-	received  []int   // by node: number of replicas ever added, used as a version counter
+	planned   [][]int // nodes of each partition in the plan so far
+	original  [][]int // nodes of each partition before the rebalance
+	held      [][]int // partitions of each node, in the order in which they were added
+	bytes     []int64 // total size of each node's replicas
+	sendBytes []int64 // bytes that each node must send as the original leader of moved partitions
+	received  []int   // number of replicas ever added to each node; serves as a version counter
 	// stuck caches failed searches, indexed by source node and target rack. A search fails if every move to that rack
 	// would reduce a partition's spread. The entry holds received[source] at that time, so it expires when the source
 	// gains a replica.
@@ -234,7 +234,7 @@ func (b *balancer) evacuate() {
 		slices.SortStableFunc(list, func(p, q int) int { return cmp.Compare(b.parts[q].Bytes, b.parts[p].Bytes) })
 		for _, p := range list {
 			to := b.lightest(func(to int) bool { return b.canMove(p, n, to) })
-			if to < 0 { // no target preserves the spread, so accept fewer racks
+			if to < 0 { // no target node preserves the rack spread, so let the partition span fewer racks
 				to = b.lightest(func(to int) bool { return !b.parts[p].Busy && !slices.Contains(b.planned[p], to) })
 			}
 			if to >= 0 {
@@ -275,7 +275,7 @@ func (b *balancer) spreadRacks() {
 // replicas that share a rack or site, it picks the replica on the node with the most replicas.
 func (b *balancer) spreadOne(p int) bool {
 	best, target := -1, -1
-	for _, from := range slices.Backward(b.planned[p]) { // the preferred leader last
+	for _, from := range slices.Backward(b.planned[p]) { // try the preferred leader last
 		if from < 0 || b.nodes[from].Fenced || best >= 0 && b.nodes[from].Replicas <= b.nodes[best].Replicas {
 			continue
 		}
@@ -462,7 +462,7 @@ func (b *balancer) swap(heavy, light int, gap int64) bool {
 
 // balanceLeaders balances the preferred leaders. It only reorders replicas, so no data moves.
 func (b *balancer) balanceLeaders() {
-	led := make([][]int, len(b.nodes)) // by node: partitions that it leads
+	led := make([][]int, len(b.nodes)) // the partitions that each node leads
 	for p := range b.parts {
 		if len(b.planned[p]) > 0 && b.planned[p][0] >= 0 && !b.parts[p].Busy {
 			led[b.planned[p][0]] = append(led[b.planned[p][0]], p)

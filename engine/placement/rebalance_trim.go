@@ -2,7 +2,7 @@ package placement
 
 import "slices"
 
-// Replicas are placed one at a time, so a plan may contain a copy that a different earlier choice would have avoided.
+// Replicas are placed one at a time, so a plan may contain a data copy that a better earlier choice would have avoided.
 // As in any minimum-cost flow, such a copy exists if and only if there is a negative cycle. Here that is a cycle of
 // nodes in which each node can pass a replica to the next, with the result that the plan needs fewer copies.
 
@@ -74,7 +74,7 @@ func negativeCycle(edges [][]edge) (cycle []int) {
 	if last < 0 {
 		return nil
 	}
-	for range edges { // the node last is reachable from the cycle, so walking back from it ends on the cycle
+	for range edges { // following predecessors from the last updated node leads onto the cycle
 		last = before[last]
 	}
 	for n := last; len(cycle) == 0 || n != last; n = before[n] {
