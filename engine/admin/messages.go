@@ -15,7 +15,7 @@ type Welcome struct {
 	State State      `json:"state"`
 	// Directory is the id of the caller's data directory according to the metadata. It is set if State is Met.
 	Directory string `json:"directory,omitempty"`
-	// Level is the highest cluster level that the responder can read. The value 0 stands for level 1.
+	// Level is the highest cluster feature level that the responder supports. The value 0 stands for level 1.
 	Level int `json:"level,omitempty"`
 	// Term and Last identify the responder's newest metadata entry. They are set if State is Unsure.
 	Term ids.Term     `json:"term,omitempty"`
@@ -43,7 +43,7 @@ type Rejoin struct {
 	Node      ids.NodeID `json:"node"`
 	Directory string     `json:"directory"`       // id of the node's new data directory
 	Old       string     `json:"old,omitempty"`   // id of its previous data directory, if known
-	Level     int        `json:"level,omitempty"` // highest cluster level the node can read; 0 means level 1
+	Level     int        `json:"level,omitempty"` // highest feature level that the node supports; 0 means level 1
 }
 
 // Rejoined is the response to a Rejoin. Members is the target membership of the metadata group, including the node's
@@ -63,7 +63,7 @@ type Member struct {
 	Replica ids.ReplicaID `json:"replica"`
 }
 
-// Change asks the leader of the metadata group to append a record.
+// Change asks the controller to append a record.
 type Change struct {
 	Record []byte `json:"record"` // the encoded record, which includes its request id
 	// Reserve allows the record to use the log's reserved space when the disk is full.
