@@ -243,7 +243,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 }
 
 // subscribed returns the topics that the members subscribe to. If a subscription is unknown or cannot be decoded, the
-// result named all is true, and the caller must assume that every topic is in use.
+// boolean result is true, and the caller must assume that every topic is in use.
 func (g *group) subscribed() (topics map[string]bool, all bool) {
 	if len(g.consumers) > 0 && g.topics == nil { // a new coordinator has not resolved the subscriptions yet
 		return nil, true

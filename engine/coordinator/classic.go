@@ -21,7 +21,7 @@ import (
 // The behaviour follows the classic groups of Kafka 4.0's GroupMetadataManager. This includes the order of the checks,
 // which determines the error that a client gets.
 
-// Join answers a JoinGroup request. It blocks until the next generation begins or the channel named gone is closed. The
+// Join answers a JoinGroup request. It blocks until the next generation begins or the "gone" channel is closed. The
 // caller closes that channel when the client disconnects or the node stops.
 func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client) *kmsg.JoinGroupResponse {
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
@@ -186,7 +186,7 @@ func (s *Shard) replace(g *group, old, m *member, answer chan joinResult, now ti
 	switch {
 	case led && skips:
 		a.skip = true
-	case led: // An older client would reassign the partitions, so hide that it is the leader (KIP-814).
+	case led: // An older client would reassign the partitions, so do not tell it that it leads (KIP-814).
 		a.leader, a.members = old.id, nil
 	}
 	if err := s.store(g, func(err error) { a.code = CodeOf(err); answer <- a }); err != nil {
@@ -297,7 +297,7 @@ func (s *Shard) store(g *group, done func(err error)) error {
 	return s.append(w, func(_ ids.Offset, err error) { done(err) })
 }
 
-// Sync answers a SyncGroup request. It blocks until the leader's assignment is committed or the channel named gone is
+// Sync answers a SyncGroup request. It blocks until the leader's assignment is committed or the "gone" channel is
 // closed.
 func (s *Shard) Sync(gone <-chan struct{}, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)

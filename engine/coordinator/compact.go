@@ -124,7 +124,7 @@ func (r *rewriter) flush() {
 	r.w = newBatch(r.w.nowMS)
 }
 
-// end is called once for each completed batch, and once more after the rewrite method has added all records. The last
+// end is called once for each completed batch, and once more after Shard.rewrite has added all records. The last
 // call sends the first error, or nil, to r.written.
 func (r *rewriter) end(err error) {
 	if r.err == nil {

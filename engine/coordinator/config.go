@@ -32,7 +32,7 @@ type Config struct {
 	// Version returns a number that changes whenever the results of Topics or Names change.
 	Version func() uint64
 	// NowMS returns the wall clock time for stored timestamps. Timeouts use the monotonic clock instead. PastMS returns
-	// a time that has certainly passed, or false if no such time is known. The shard uses PastMS to expire offsets.
+	// a lower bound on the current time, or false if no bound is known. The shard uses PastMS to expire offsets.
 	NowMS  func() int64
 	PastMS func() (int64, bool)
 	// Barrier delays loading until the pending appends of an earlier shard in the same leadership term have completed.

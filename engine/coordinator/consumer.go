@@ -43,7 +43,7 @@ type consumer struct {
 	away            bool // a static member has left temporarily, and may return until its session expires
 	held, revoking  partitionSet
 	target          partitionSet
-	heldSent        bool // whether this coordinator has sent the held set to the client
+	heldSent        bool // whether this coordinator has sent the member's current partitions to the client
 
 	lastSeen time.Time
 	// deadline is when the member must have released its revoked partitions or, if it is a classic member, sent its
@@ -171,7 +171,7 @@ func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 	}
 	if g := s.groups[b.Group]; b.MemberEpoch != epochJoin && (g == nil || !g.usesConsumerProtocol()) {
 		code := int16(codeGroupNotFound)
-		if b.MemberEpoch > epochJoin { // The member was evicted. This code makes its client rejoin, not fail.
+		if b.MemberEpoch > epochJoin { // The member was evicted. This error code makes its client rejoin.
 			code = codeUnknownMember
 		}
 		b.refuse(code, "group "+b.Group+" does not exist or does not use the consumer protocol")

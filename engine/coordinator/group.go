@@ -30,7 +30,7 @@ func (p phase) String() string {
 type group struct {
 	name     string
 	offsets  map[topicPartition]*offsetState
-	retained bool // As in Kafka, the group exists even without a record, until it is deleted or expires.
+	retained bool // As in Kafka, a group without a log record lives until it is deleted or expires.
 
 	phase      phase
 	kind       string // protocol type, such as "consumer" or "connect"; empty if the group only has offsets

@@ -27,8 +27,8 @@ const (
 	lingerDelay = 10 * time.Millisecond
 	// lingerThreshold is the number of outstanding writes above which writes are delayed.
 	lingerThreshold = 32
-	// lingerHold is how long writes are still delayed after the outstanding writes have dropped to lingerThreshold. The
-	// clients that were just answered will soon write again.
+	// lingerHold is how long batching stays on after the number of outstanding writes has dropped to lingerThreshold.
+	// The clients that were just answered will soon write again.
 	lingerHold = 5 * lingerDelay
 )
 

@@ -69,13 +69,13 @@ func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 		return errors.New("the group has classic members, and cannot mix protocols until you run dyno cluster upgrade")
 	}
 	if g.kind != kindConsumer {
-		return fmt.Errorf("upgrade group to the consumer protocol: its members use protocol type %q", g.kind)
+		return fmt.Errorf("cannot upgrade the group to the consumer protocol: its members use protocol type %q", g.kind)
 	}
 	consumers := map[string]*consumer{}
 	for id, m := range g.members {
 		c, err := s.asConsumer(g, m)
 		if err != nil {
-			return fmt.Errorf("upgrade member %s to the consumer protocol: %w", id, err)
+			return fmt.Errorf("cannot upgrade member %s to the consumer protocol: %w", id, err)
 		}
 		consumers[id] = c
 	}

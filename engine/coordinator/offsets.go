@@ -13,8 +13,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// offsetState holds a group's offset for one partition. Reads return the committed value. Compaction must write the
-// pending value, because the pending record comes earlier in the log and an older value would overwrite it.
+// offsetState holds a group's offset for one partition. Fetches return the committed value. Compaction must write the
+// pending value, because the rewritten record follows the pending record in the log and would supersede it.
 type offsetState struct {
 	committed *offset // nil before the first commit
 	pending   *offset // nil if no append is pending
@@ -177,8 +177,8 @@ func (s *Shard) validOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCom
 // consumerCommitVersion is the first version of OffsetCommit that supports the consumer protocol.
 const consumerCommitVersion = 9
 
-// committer checks that an OffsetCommit request may write to its group, and returns the group. A member may commit. A
-// client that assigns its own partitions may commit only while the group has no members.
+// committer checks that an OffsetCommit request may write to its group, and returns the group. Group members are
+// allowed to commit. A client that assigns its own partitions may commit only while the group has no members.
 func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	switch {
 	case len(req.Group) > groupBytesMax: // An empty name is valid, because old standalone clients commit with it.
@@ -293,7 +293,7 @@ func (g *group) hasPendingOffsets() bool {
 	return false
 }
 
-// offsetAt returns a committed offset, or nil if there is none or its topic was deleted. The argument named current
+// offsetAt returns a committed offset, or nil if there is none or its topic was deleted. The boolean argument
 // says whether this node's metadata is up to date (see knowsTopics). With stale metadata, an unknown topic may be new
 // rather than deleted.
 func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
@@ -307,7 +307,7 @@ func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 	return o
 }
 
-// isOfOtherTopic reports whether the offset was committed for another topic than info, which had the same name.
+// isOfOtherTopic reports whether the offset was committed for a different topic with the same name as the given topic.
 func (o *offset) isOfOtherTopic(info TopicInfo) bool {
 	var none ids.TopicID
 	return info.ID != none && o.topic != none && o.topic != info.ID

@@ -95,7 +95,7 @@ func (m *consumer) reconcile(owned partitionSet, g *group) {
 	}
 }
 
-// taken returns the partitions in m's target assignment that other members still hold or are still releasing.
+// taken returns the partitions of m's target assignment that other members have not released yet.
 func (g *group) taken(m *consumer) partitionSet {
 	out := partitionSet{}
 	for _, o := range g.consumers {

@@ -157,7 +157,7 @@ func (s *Shard) read() error {
 			return err
 		}
 		if len(batches) == 0 {
-			return fmt.Errorf("load groups: no batch at offset %d, log ends at %d", at, end)
+			return fmt.Errorf("cannot load groups: no batch at offset %d, although the log ends at %d", at, end)
 		}
 		if at, err = s.loadAll(batches, at); err != nil {
 			return err
