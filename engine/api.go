@@ -63,7 +63,7 @@ type (
 const (
 	// StateServing and StateEmptied are the values of BrokerStatus.State for a node that serves clients.
 	StateServing, StateEmptied = adminhttp.StateServing, adminhttp.StateEmptied
-	// HeaderNode and HeaderCluster name the answering node in the responses of /healthz and /readyz.
+	// HeaderNode and HeaderCluster are HTTP headers that identify the node in /healthz and /readyz responses.
 	HeaderNode, HeaderCluster = adminhttp.HeaderNode, adminhttp.HeaderCluster
 	// CatchingUp appears in the response of /readyz while a serving node's replicas are behind their leaders.
 	CatchingUp = leadership.CatchingUp
@@ -72,12 +72,12 @@ const (
 // FormatOption is an option of Format.
 type FormatOption func(*Meta)
 
-// Rejoin is the option for a node that has lost its data directory. When the node starts, it asks its cluster to
+// Rejoin is the Format option for a node that has lost its data directory. When the node starts, it asks its cluster to
 // readmit it.
 func Rejoin(m *Meta) { m.Rejoin = true }
 
-// Leases is the option that lets a partition's leader serve reads without a quorum while it holds a lease. All nodes of
-// a cluster must agree on this option, because a node with leases and a node without leases refuse to connect.
+// Leases is the Format option that lets a partition's leader serve reads without a quorum while it holds a lease. All
+// nodes of a cluster must agree on this option, because a node with leases and a node without leases refuse to connect.
 func Leases(m *Meta) { m.Leases = true }
 
 // Format makes dir the data directory of one node of a cluster. If it is interrupted, it can be repeated. Errors:

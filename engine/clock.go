@@ -16,14 +16,14 @@ import (
 //   - Elections, heartbeats, CheckQuorum, fencing and the in-sync set count ticks of the monotonic clock.
 //   - Leader leases and the catch-up rate use the boot-time clock.
 //   - The partition's leader decides on time-based retention and on the expiry of idle producers. It uses the time that
-//     has passed according to a majority of the nodes' wall clocks. It waits while it cannot reach a majority.
+//     a majority of the nodes' wall clocks have reached. It waits while it cannot reach a majority.
 //   - LogAppendTime is the leader's wall clock. If that clock is more than 10 s away from the median of all nodes'
 //     clocks, the median is used instead.
 //   - CreateTime is the producer's clock. A timestamp that is too far in the future is refused.
 //
 // A jump of one node's clock therefore neither deletes records early nor expires a producer, as long as the other nodes
 // are correct and reachable. If only two of three nodes are up, neither can tell which clock is wrong, and the earlier
-// time is used. A record with an old CreateTime counts as old.
+// time is used. Retention treats a record with an old CreateTime as old.
 
 // bootTime reads a monotonic clock that, unlike the clock of package time, keeps running while the machine is
 // suspended. A lease must not outlast a suspend.
@@ -50,7 +50,7 @@ type clockWatch struct {
 
 const (
 	clockInterval = time.Second
-	clockJumpMin  = time.Second // smaller jumps come from clock adjustment or a busy machine
+	clockJumpMin  = time.Second // smaller jumps are caused by clock adjustment or load, and are ignored
 )
 
 func newClockWatch(now func() time.Time, raft *multiraft.Manager, log *slog.Logger) *clockWatch {

@@ -37,8 +37,8 @@ type Config struct {
 	// AdvertisedKafka is the address that clients are told to connect to. The default is the bound KafkaAddr.
 	AdvertisedKafka string
 	Rack            string
-	// PeerTransport carries Raft's messages. The default is TransportTCP. Nodes with different transports refuse each
-	// other.
+	// PeerTransport carries Raft's messages. The default is TransportTCP. Nodes with different transports cannot
+	// connect to each other.
 	PeerTransport PeerTransport
 	// PeerTLS enables TLS between nodes. It is used for both ends of a connection; see MutualTLS.
 	PeerTLS *tls.Config
@@ -88,7 +88,7 @@ func (t PeerTransport) Check() error {
 	case "", TransportTCP, TransportGRPC, TransportGRPCStock:
 		return nil
 	}
-	return fmt.Errorf("%w: transport %q: want %s, %s or %s", ErrConfig, t, TransportTCP, TransportGRPC,
+	return fmt.Errorf("%w: unknown transport %q: want %s, %s or %s", ErrConfig, t, TransportTCP, TransportGRPC,
 		TransportGRPCStock)
 }
 
@@ -107,7 +107,7 @@ func (t Timeouts) Check() error {
 	if t == "" || t == TimeoutsLAN || t == TimeoutsWAN {
 		return nil
 	}
-	return fmt.Errorf("%w: timeouts %q: want %s or %s", ErrConfig, t, TimeoutsLAN, TimeoutsWAN)
+	return fmt.Errorf("%w: unknown timeouts %q: want %s or %s", ErrConfig, t, TimeoutsLAN, TimeoutsWAN)
 }
 
 // scale returns the factor by which the timeouts exceed the timeouts of a LAN.
@@ -124,7 +124,7 @@ func (t Timeouts) tick() time.Duration { return time.Duration(t.scale()) * multi
 // WALConfig sizes the shared WAL.
 type WALConfig struct {
 	SegmentBytes int64 // default 64 MiB
-	// BudgetBytes is the intended size of the WAL; the default is 4 GiB. When the WAL reaches three quarters of the
+	// BudgetBytes is the target size of the WAL; the default is 4 GiB. When the WAL reaches three quarters of the
 	// budget, the offloader starts to move the oldest segments' data to the partitions. Above the budget, clients are
 	// slowed down, so the WAL does not grow much beyond twice the budget.
 	BudgetBytes int64
@@ -139,8 +139,8 @@ type WALConfig struct {
 	MoveEvery time.Duration
 	// TailBytes is the size of the in-memory cache of the newest entries; the default is 128 MiB.
 	TailBytes int64
-	// SharedBatchBytes decides whether the offloader copies a partition's batches to the partition's files. If their
-	// mean size is at least this value, the batches stay in their WAL segment instead. The default is 12 KiB.
+	// SharedBatchBytes is the mean batch size from which a partition's batches stay in their shared WAL segment.
+	// The offloader copies smaller batches to the partition's files. The default is 12 KiB.
 	SharedBatchBytes int64
 }
 
@@ -245,10 +245,10 @@ func (c *Config) validate() error {
 		}
 	}
 	if n := c.Limits.RequestBytesMax; n < 1<<10 || n > 1<<30 {
-		return fmt.Errorf("%w: request bytes %d: want 1 KiB to 1 GiB", ErrConfig, n)
+		return fmt.Errorf("%w: request bytes %d is out of range: want 1 KiB to 1 GiB", ErrConfig, n)
 	}
 	if c.WAL.BudgetBytes < 2*c.WAL.SegmentBytes {
-		return fmt.Errorf("%w: WAL budget %d is below two segments of %d bytes", ErrConfig, c.WAL.BudgetBytes,
+		return fmt.Errorf("%w: WAL budget %d is below two segments of %d bytes each", ErrConfig, c.WAL.BudgetBytes,
 			c.WAL.SegmentBytes)
 	}
 	if err := metadata.CheckStatic(c.Broker); err != nil {
@@ -256,7 +256,7 @@ func (c *Config) validate() error {
 	}
 	for _, k := range []string{"broker.id", "broker.rack"} {
 		if _, ok := c.Broker[k]; ok {
-			return fmt.Errorf("%w: %s cannot be set as a broker config: it follows from the node's id and rack",
+			return fmt.Errorf("%w: %s cannot be set as a broker config: it is derived from the node's id or rack",
 				ErrConfig, k)
 		}
 	}

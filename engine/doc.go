@@ -5,7 +5,7 @@
 //	internal/datadir      the data directory and meta.json
 //	internal/peers        the connections to the other nodes
 //	internal/metastore    the local replica of the metadata, and changes to the metadata
-//	internal/membership   joining, rejoining, forced recovery, and upgrades of the cluster level
+//	internal/membership   joining, rejoining, forced recovery, and upgrades of the feature level
 //	internal/controller   fencing and rebalancing
 //	internal/leadership   in-sync replicas, leadership transfers, reassignments, and the graceful stop
 //	internal/reconcile    opens and deletes the replicas that the metadata places on the node
@@ -20,10 +20,10 @@
 //
 // # Invariants
 //
-//   - A node serves clients only after each of its partitions without other replicas has reapplied all acknowledged
+//   - A node serves clients only after each of its single-replica partitions has reapplied all acknowledged
 //     records.
-//   - Data leaves the WAL only after it is durable elsewhere: in partition files up to a checkpoint, or in the metadata
-//     snapshot.
+//   - Data is deleted from the WAL only after it is durable elsewhere: in partition files up to a checkpoint, or in the
+//     metadata snapshot.
 //   - Each part is closed before the parts that it uses. The WAL is closed last, and is marked as cleanly shut down.
 //
 // # Goroutines
@@ -41,7 +41,8 @@
 // them, in segments that the partitions share.
 //
 // A batch stays in one buffer from the socket to the disk, and becomes one Raft entry. Joining small batches into
-// larger entries would need a copy and a second index. Small batches already share a proposal, an append and a sync.
+// larger entries would need a copy and a second index. Small batches already share a Raft proposal, an append and a
+// sync.
 //
 // Short measurements on two shared cores showed no gain from any of these changes: a client linger of up to 1 ms,
 // GOMAXPROCS above the number of cores, shorter scheduler slices, delaying a commit index until the next message to the

@@ -12,7 +12,7 @@ import (
 	"dyno/wal"
 )
 
-// wakeups holds the signals with which events wake the control loops. They exist before the loops start.
+// wakeups holds the signals that wake the control loops after an event. The signals are created before the loops start.
 type wakeups struct{ reconciler, leadership, groups, offloader lifecycle.Signal }
 
 func newWakeups() wakeups {
@@ -45,7 +45,7 @@ func (l eventLog) Event(e events.Event) {
 	case events.ReplicaDamaged:
 		l.log.Error("replica damaged", "group", e.Group, "replica", e.Replica, "err", e.Err)
 		if e.Group == ids.MetadataGroup && errors.Is(e.Err, metadata.ErrNewer) {
-			l.life.Fail(e.Err) // the cluster level is above the level that this dyno can read
+			l.life.Fail(e.Err) // this binary does not support the cluster's feature level
 		}
 	case events.BecameLeader:
 		l.wake.leadership.Notify()

@@ -11,12 +11,12 @@ import (
 )
 
 // memoryTrimmer returns memory to the system when a node becomes idle. After a busy period, the heap is several times
-// larger than an idle node needs, and the Go runtime would keep that memory. After trimRounds idle rounds, the Raft
-// workers and the transport trim their buffers, and the next round runs one garbage collection. The trimmer then does
+// larger than an idle node needs, and the Go runtime would keep that memory. After trimRounds idle checks, the Raft
+// workers and the transport trim their buffers, and the next check runs one garbage collection. The trimmer then does
 // nothing until the node has been busy again.
 type memoryTrimmer struct {
-	appends   uint64 // total WAL appends of the Raft workers, as of the last round
-	quiet     int    // rounds without a new append
+	appends   uint64 // total WAL appends of the Raft workers, as of the last check
+	quiet     int    // consecutive checks without a new WAL append
 	done      bool
 	trimLists func() // trims the buffers asynchronously
 	free      func() // runs the garbage collection
@@ -37,7 +37,7 @@ func startMemoryTrimmer(raft *multiraft.Manager, t transport.Transport) *lifecyc
 	return lifecycle.Every(trimInterval, func(context.Context) { r.check(raft.Stats().Appends) })
 }
 
-// check runs one round. appends is the total number of appends that the workers have submitted.
+// check tests whether the node is idle, given the total number of WAL appends that the workers have submitted.
 func (r *memoryTrimmer) check(appends uint64) {
 	switch {
 	case appends != r.appends:

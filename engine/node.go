@@ -135,8 +135,8 @@ func (n *Node) RemoveNode(ctx context.Context, id ids.NodeID) error {
 	return n.members.RemoveNode(ctx, id)
 }
 
-// Rebalance evens out the cluster or empties nodes, and returns when the plan is recorded. It can be called on any
-// node. Errors: ErrRebalance, and the errors of a metadata change.
+// Rebalance spreads replicas evenly or moves them off given nodes, and returns when the plan is recorded. It can be
+// called on any node. Errors: ErrRebalance, and the errors of a metadata change.
 func (n *Node) Rebalance(ctx context.Context, r admin.Rebalance) (admin.Plan, error) {
 	return n.rebalancer.Rebalance(ctx, r)
 }
@@ -146,8 +146,8 @@ func (n *Node) CancelMoves(ctx context.Context) (count int, err error) {
 	return n.rebalancer.CancelMoves(ctx)
 }
 
-// Upgrade raises the cluster level to the newest level that this node knows, and returns the level. All nodes must be
-// running and able to read that level. Errors: metadata.ErrRaise, metadata.ErrStaleBroker, and the errors of a metadata
+// Upgrade raises the cluster feature level to the newest that this node supports, and returns it. All nodes must be
+// running and support that level. Errors: metadata.ErrRaise, metadata.ErrStaleBroker, and the errors of a metadata
 // change.
 func (n *Node) Upgrade(ctx context.Context) (level int, err error) { return n.members.Upgrade(ctx) }
 

@@ -81,7 +81,7 @@ func (r reclaimNode) hasRoom(dir string, segments int64) bool {
 	return err == nil && free >= segments*r.segmentBytes
 }
 
-// CanRejoin implements reclaim.Node. All other nodes must be up, according to both Raft and the metadata.
+// CanRejoin implements reclaim.Node. It requires that all other nodes are up, according to Raft and the metadata.
 func (r reclaimNode) CanRejoin() bool {
 	silent := func(o multiraft.Neighbor) bool { return o.Silent }
 	return r.hasPeers && !slices.ContainsFunc(r.raft.Neighbors(), silent) && r.meta.Image().CanSpare(r.dir.Node)

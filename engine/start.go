@@ -48,7 +48,7 @@ const (
 	entryBytesMax = 32 << 20
 	// requestHeadBytes is the room in a Produce request for everything except its batch.
 	requestHeadBytes = 1 << 10
-	// leasePromise is how long a follower promises not to vote for a new leader. It equals the shortest election
+	// leasePromise is how long a follower refuses to vote after it has granted a lease. It equals the shortest election
 	// timeout (replica.Config.ElectionTicks), because a failed leader is not detected sooner than that anyway. The
 	// metadata group is seldom read and uses no lease.
 	leasePromise = 30 * multiraft.TickDefault
@@ -203,7 +203,7 @@ func (n *Node) startPeers() error {
 	return nil
 }
 
-// rejoin asks the cluster to readmit this node if the node has lost its WAL, and then opens the new WAL.
+// rejoin handles a lost WAL: it asks the cluster to readmit this node, and then opens the new WAL.
 func (n *Node) rejoin() error {
 	old := n.dir.Meta().Directory
 	reopen, err := n.members.Rejoin(n.log, n.logDamage)
@@ -243,7 +243,7 @@ func (n *Node) openRaft() (err error) {
 		cfg.Transport = n.peers.Transport
 	}
 	if n.raft, err = multiraft.New(cfg); err != nil {
-		return fmt.Errorf("start consensus: %w", err)
+		return fmt.Errorf("start the Raft workers: %w", err)
 	}
 	n.onClose(n.raft.Close)
 	n.variant = variants.New(experiment, nestedCommit(n.meta))
@@ -251,7 +251,7 @@ func (n *Node) openRaft() (err error) {
 	n.onClose(n.meta.Close)
 	life, log, raft := n.life, n.log, n.raft
 	n.onClose(lifecycle.Go(func(ctx context.Context) {
-		select { // after either failure, the node could not make any further record durable
+		select { // if the WAL or Raft fails, the node cannot make any further record durable
 		case <-log.Failed():
 			life.Fail(log.Err())
 		case <-raft.Failed():
@@ -362,7 +362,7 @@ func (n *Node) serve() (err error) {
 	})
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)
-	n.onClose(n.admin.Close) // registered a second time, so that it closes before the parts that it reports on
+	n.onClose(n.admin.Close) // registered again, so the admin server closes before the parts that it queries
 	raft := n.raft
 	n.front, err = kafka.Serve(kafka.Config{
 		Listener: n.listener, Backend: n.backend, Groups: n.groups, Log: n.logger,
