@@ -16,9 +16,9 @@
 //	the functions that caused a FAIL     internal/compare/attribute.go, attribute
 //	the commit that caused a FAIL        bisect
 //
-// In the micro benchmark, each commit supplies its own driver. In the other benchmarks, the dyno that the user invoked
-// measures both commits. Each run checks which executable its processes really ran, so a mix-up of base and head is
-// reported as an error.
+// In the micro benchmark, each commit supplies its own driver. In the other benchmarks, both commits are measured by
+// the dyno binary that the user started. Each run checks which executable its processes really ran, so a mix-up of base
+// and head is reported as an error.
 //
 // Other topics:
 //

@@ -36,8 +36,8 @@ type (
 	Experiment = lab.Experiment
 	// ExperimentConfig holds the options for running an experiment.
 	ExperimentConfig = lab.ExperimentConfig
-	// Fault is the error of a comparison that failed because of the compared programs or the harness. It wraps
-	// paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence.
+	// Fault is the error of a comparison that failed because of a fault in the compared commits or in the harness. It
+	// wraps paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence.
 	Fault = compare.Fault
 	// Interrupted is the error of an experiment or comparison that ended early.
 	Interrupted = lab.Interrupted
@@ -68,8 +68,9 @@ const (
 	AttributeNever = compare.AttributeNever
 	// TrialBegun is recorded as the verdict of a trial that is still running or never finished.
 	TrialBegun = history.TrialBegun
-	// TrialError is recorded as the verdict of a trial that ended in an error, because base violated a guarantee or the
-	// comparison violated its own rules. Such a trial counts as an alarm, although the gate does not report a FAIL.
+	// TrialError is recorded as the verdict of a trial that ended in an error, because the base commit failed a
+	// correctness check or the harness detected an internal error. Such a trial counts as an alarm, although the gate
+	// does not report a FAIL.
 	TrialError = history.TrialError
 	// TrialsFile is the file in the root of the recorded results that lists every trial of the gate, oldest first.
 	TrialsFile = history.TrialsFile
@@ -107,16 +108,16 @@ func Bisect(ctx context.Context, opt Options, cfg BisectConfig) (*BisectResult, 
 	return bisect.Run(ctx, opt, cfg)
 }
 
-// BisectStep judges only head, for use with `git bisect run`. The answer is Bad if the counters or the timings
-// regressed, and Good if both passed. Any other answer gives the reason why head could not be judged. A step that
-// measures time takes minutes. Errors: ErrUsage, and the errors of bench/build and Compare.
+// BisectStep judges only the head commit, for use with `git bisect run`. The verdict is Bad if the counters or the
+// timings regressed, and Good if both passed. Any other verdict gives the reason why the commit could not be judged. A
+// step that measures time takes minutes. Errors: ErrUsage, and the errors of bench/build and Compare.
 func BisectStep(ctx context.Context, opt Options, cfg BisectConfig) (Judged, error) {
 	return bisect.Step(ctx, opt, cfg)
 }
 
 // Compare builds two commits and runs them against each other, in blocks of four runs, until the decision rule reaches
-// a verdict. It writes the result and prints it. The calling program does the measuring for both commits; the two
-// builds supply only the code under test.
+// a verdict. It writes the result and prints it. The measurement code runs in the calling process. The two builds
+// supply only the code under test.
 //
 // Compare takes minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
 // Finished blocks are saved in a ledger file, so an identical call resumes an interrupted comparison. Errors: ErrUsage,
@@ -143,7 +144,7 @@ func ForgetVerdict(opt Options) error {
 	return compare.ForgetVerdict(opt)
 }
 
-// Gate returns the standard comparison, which decides whether a commit may pass.
+// Gate returns the standard comparison, which checks a commit for performance regressions.
 func Gate(base string, head string) CompareConfig {
 	return CompareConfig{Base: base, Head: head}
 }
@@ -183,7 +184,7 @@ func RecordHistory(ctx context.Context, opt Options, cfg CompareConfig, root str
 }
 
 // ResampleTrials simulates count comparisons by resampling the recorded blocks of a benchmark, and prints the
-// distribution of their verdicts. It first simulates identical programs. It then simulates a regression of each metric,
+// distribution of their verdicts. It first simulates identical binaries. It then simulates a regression of each metric,
 // whose relative size is given by worse. Each comparison takes about 50 ms. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64,
 	count int) error {

@@ -14,7 +14,7 @@ type (
 	// one run. Otherwise AtMost is an upper bound on a measurement.
 	Goal = conclusion.Goal
 	// HistoryLine is the comparison of one commit with the reference commit. Both are measured together on the same
-	// machine, so a slower machine does not distort the series.
+	// machine, so the history does not depend on the machine's speed.
 	HistoryLine = history.Line
 	// MetricResult holds the medians of one metric for base and head. It covers all valid runs, except for those in
 	// blocks that compare base with itself.
