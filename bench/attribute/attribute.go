@@ -12,8 +12,8 @@
 //  3. An increase that is offset by a decrease in a caller, in a callee or in a removed function is a cost shift
 //     (shifts.go). The remaining increases are reported, and no cost is reported twice.
 //
-// The caller must randomize the run order of each block independently, and both sides of every block must do the same
-// work.
+// The caller must randomize the run order of each block independently, and base and head must do the same work in every
+// block.
 //
 // Invariants: if base and head are the same program, at most 5 of 100 attributions report a function. Renaming a
 // function, or moving code between a caller and a callee, is not reported as a regression.
@@ -82,8 +82,8 @@ type Change struct {
 type Function struct {
 	Name string `json:"name"`
 	Was  string `json:"was,omitempty"` // the function's name in base, if it was renamed
-	// Deep is true if the cumulative cost rose but no single callee accounts for the increase. The field Own then says
-	// little about the regression.
+	// Deep is true if the cumulative cost rose but no single callee accounts for the increase. In that case, the flat
+	// cost (Own) does not explain the regression.
 	Deep bool    `json:"deep"`
 	Own  Change  `json:"own"`          // flat cost: excludes callees within the project
 	Cum  Change  `json:"cumulative"`   // cumulative cost: includes all callees
@@ -133,7 +133,7 @@ type attributor struct {
 // arguments. Errors: ErrBlocks, ErrProfile.
 func Attribute(blocks []Block, own string, seed uint64) (*Attribution, error) {
 	if least := stats.LeastP(max(1, len(blocks))); least > FalseDiscoveries/10 || len(blocks) > stats.FlipsMax {
-		return nil, fmt.Errorf("%w: got %d, want 8 to %d", ErrBlocks, len(blocks), stats.FlipsMax)
+		return nil, fmt.Errorf("%w: got %d blocks of runs, want 8 to %d", ErrBlocks, len(blocks), stats.FlipsMax)
 	}
 	t, err := readProfiles(blocks, own)
 	if err != nil {
@@ -172,9 +172,9 @@ func (a *attributor) selectFunctions() []*function {
 	return list[:n]
 }
 
-// test returns two lists, each with the largest increase first. The list alone has the functions whose flat cost rose
-// significantly, and the list deep has those whose cumulative cost did. q maps function ids to adjusted p-values: q[0]
-// for flat costs and q[1] for cumulative costs.
+// test returns two lists, each with the largest increase first. The first has the functions whose flat cost rose
+// significantly. The second has the functions whose cumulative cost rose significantly. q maps function ids to adjusted
+// p-values: q[0] for flat costs and q[1] for cumulative costs.
 func (a *attributor) test() (alone, deep []*function, q [2]map[int]float64) {
 	list := a.selectFunctions()
 	var p []float64
@@ -206,7 +206,7 @@ func sortDescending(list []*function, of func(*function) float64) []*function {
 	return list
 }
 
-// reportFlat reports the functions whose flat cost rose by more than the cost that shifted to them.
+// reportFlat reports the functions whose flat cost rose by more than the cost that they took over from other functions.
 func (a *attributor) reportFlat(rising []*function, q [2]map[int]float64) {
 	for _, c := range a.shifts(rising) {
 		rose := a.change(c.rose.flat, c.diff)

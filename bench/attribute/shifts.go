@@ -42,7 +42,7 @@ func (a *attributor) shifts(rising []*function) []*cluster {
 				c.others = append(c.others, g)
 				c.diff.add(g.flat.rise())
 				in[g.id] = c
-			case other != c && stats.HodgesLehmann(other.diff) < 0: // that cluster has a net decrease left
+			case other != c && stats.HodgesLehmann(other.diff) < 0: // the other cluster still has a net decrease
 				other.others = append(other.others, c.others...)
 				other.also = append(append(other.also, c.rose), c.also...)
 				other.diff.add(c.diff)
@@ -70,8 +70,8 @@ func (a *attributor) cheaperNeighbours(f *function) (list []*function) {
 	return sortDescending(list, func(g *function) float64 { return -g.flat.rise().mean() })
 }
 
-// replaced reports whether f may be function g under a new name. For that, g must appear only in base and f only in
-// head. They must also share a caller or have the same unqualified name.
+// replaced reports whether function f could be a renamed function g. This requires that g exists only in the base
+// commit and f only in the head commit. The two functions must also share a caller or have the same unqualified name.
 func (a *attributor) replaced(g, f *function) bool {
 	if g.cum[1].mean() > 0 || f.cum[0].mean() > 0 {
 		return false

@@ -9,9 +9,9 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// Side holds the measurements of one program in one block.
+// Side holds the measurements of one commit (base or head) in one block of runs.
 type Side struct {
-	// Profiles are the CPU profiles of all brokers in all runs of this side.
+	// Profiles are the CPU profiles of all brokers in all runs of this commit.
 	Profiles []*profile.Profile
 	// CPU is the total CPU use of the brokers in those runs, in CPU-seconds per million records. The profiles are
 	// scaled to this total, so they need not cover a whole run.
@@ -91,7 +91,7 @@ func readProfiles(blocks []Block, own string) (*table, error) {
 
 func (t *table) addSide(block, side int, s *Side) error {
 	if !(s.CPU > 0) || math.IsInf(s.CPU, 1) {
-		return fmt.Errorf("%w: invalid total of %v CPU-seconds per million records", ErrProfile, s.CPU)
+		return fmt.Errorf("%w: total CPU cost (%v CPU-seconds per million records) is invalid", ErrProfile, s.CPU)
 	}
 	total := 0.0
 	for _, p := range s.Profiles {
@@ -124,7 +124,7 @@ func cpuIndex(p *profile.Profile) (int, error) {
 			return i, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: no sample type is named cpu", ErrProfile)
+	return 0, fmt.Errorf("%w: the profile has no cpu sample type", ErrProfile)
 }
 
 // stack returns the table entry for the sample's call stack, creating it if necessary. Go profiles record inlined calls
