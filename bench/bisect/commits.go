@@ -50,8 +50,8 @@ type Judged struct {
 	Loss   float64 // the regression as a fraction, if the benchmark found the commit bad
 }
 
-// commitJudge compares a commit with the base, using 2^effort times the initial number of benchmark blocks. If the
-// metric name is empty, it judges all metrics.
+// commitJudge compares a commit with the base commit, using 2^effort times the initial number of benchmark blocks. If
+// the metric name is empty, it judges all metrics.
 type commitJudge func(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error)
 
 // ErrNotWorse means that no check found head to be worse than base.
@@ -82,12 +82,13 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	opt.SetDefaults()
 	switch {
 	case cfg.Base == "":
-		return nil, fmt.Errorf("%w: name a commit that was good: --base REV", process.ErrUsage)
+		return nil, fmt.Errorf("%w: no base commit: name a commit that was good with --base REV", process.ErrUsage)
 	case cfg.Lane != "" && cfg.Lane != byCounters && cfg.Lane != byTime:
 		return nil, fmt.Errorf("%w: unknown check %q: want %s (counters) or %s (time)", process.ErrUsage, cfg.Lane,
 			byCounters, byTime)
 	case cfg.Blocks<<effortMax > stats.FlipsMax || cfg.Blocks < 0:
-		return nil, fmt.Errorf("%w: invalid block count %d: it may be doubled %d times, so the maximum is %d",
+		return nil, fmt.Errorf(
+			"%w: %d blocks is out of range: bisect can double the count %d times, so the maximum is %d",
 			process.ErrUsage, cfg.Blocks, effortMax, stats.FlipsMax>>effortMax)
 	}
 	if cfg.Lane == "" && (cfg.Metric != "" || cfg.Config != "") {
@@ -108,9 +109,10 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	return b, err
 }
 
-// judge judges a commit with one check. As long as the answer is Unclear, it retries with twice as many blocks, up to
-// effortMax times. It passes every answer to the report callback. It skips a commit that does not build, does not start
-// or is too old for the check. It returns an error if base has one of these problems or if the disk is full.
+// judge judges a commit with one check. As long as the verdict is Unclear, it retries with twice as many blocks of
+// runs, up to effortMax times. It passes every verdict to the report callback. It skips a commit that does not build,
+// does not start or is too old for the check. It returns an error if the base commit cannot be measured or if the disk
+// is full.
 func (b *bisection) judge(ctx context.Context, check string, c build.Commit, metric string,
 	report func(Judged)) (j Judged, err error) {
 	for effort := 0; effort <= effortMax; effort++ {
@@ -130,9 +132,9 @@ func (b *bisection) judge(ctx context.Context, check string, c build.Commit, met
 	return j, nil
 }
 
-// Step judges only head, for use with `git bisect run`. The answer is Bad if any check finds head bad, and Good if all
-// checks find it good. Otherwise it is the first Unclear or Skip answer. Step blocks for minutes if it runs the
-// benchmark. Errors: ErrUsage, and the errors of bench/build and compare.Run.
+// Step judges only the head commit, for use with `git bisect run`. The verdict is Bad if any check finds a regression,
+// and Good if all checks pass. Otherwise Step returns the first Unclear or Skip verdict. Step blocks for minutes if it
+// runs the benchmark. Errors: ErrUsage, and the errors of bench/build and compare.Run.
 func Step(ctx context.Context, opt lab.Options, cfg Config) (Judged, error) {
 	b, err := newBisection(ctx, &opt, &cfg)
 	if err != nil {
@@ -191,7 +193,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 }
 
 // findRegression returns the check and the metric by which head is worse than base. If no check finds head worse, it
-// returns ErrNotWorse, and j holds the first answer other than Good, if any.
+// returns ErrNotWorse, and j holds the first verdict other than Good, if any.
 func (b *bisection) findRegression(ctx context.Context) (_ string, j Judged, _ error) {
 	checks := []string{byCounters, byTime}
 	if b.cfg.Lane != "" {

@@ -33,10 +33,10 @@ func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric strin
 //
 // A PASS alone does not make the commit Good, because the regression that we are looking for may be smaller than the
 // metric's bound. The commit's change must also be less than half of head's regression and less than half of the
-// metric's Effect. At the last effort level, Effect is ignored, because no more data will come.
+// metric's Effect. In the final retry, Effect is ignored, because no more runs will follow.
 //
-// Once head's regression is known, a commit that fails because of invalid runs is skipped, since invalid runs are a
-// different problem.
+// If the head commit has a measured regression, a commit that fails because of invalid runs is skipped. Its failure is
+// not the regression that we are looking for.
 func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) Judged {
 	j := Judged{Answer: Unclear, Metric: metric, Text: v.Text}
 	switch {
@@ -62,8 +62,9 @@ func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) 
 }
 
 // hasRegression reports whether the metric is worse by more than half of a limit. The limit is normally the smaller of
-// head's regression (loss) and the metric's Effect. At the last effort level, the limit is head's regression alone. If
-// that regression is not known, the limit is Effect. The result is false if the metric name is empty.
+// head's regression (loss) and the metric's Effect. In the final retry, the limit is the head commit's regression. If
+// the size of the regression is not known, the limit is the metric's Effect. The result is false if the metric name is
+// empty.
 func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bool {
 	for i, f := range d.Findings {
 		if f.Metric == metric {

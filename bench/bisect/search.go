@@ -3,10 +3,10 @@
 //
 // Run builds commits and compares them with a good commit, using either the exact counters of a replay or the
 // benchmark. Search is the underlying binary search, and is independent of git and of measurements. The package does
-// not use git bisect, which modifies the checkout and cannot retry a commit with more effort.
+// not use git bisect, which modifies the checkout and cannot retry a commit with more benchmark runs.
 //
-// Invariants: the search uses only answers that the judge returned. A commit that could not be judged is never assumed
-// to be good or bad, and is listed as a candidate if it could be the first bad commit.
+// Invariants: the search uses only verdicts that the judge callback returned. A commit that could not be judged is
+// never assumed to be good or bad, and is listed as a candidate if it could be the first bad commit.
 package bisect
 
 import "fmt"
@@ -32,7 +32,7 @@ func Search(n int, judge func(n int) (Answer, error)) (candidates []int, err err
 	for next := nearest(good, bad, skipped); next >= 0; next = nearest(good, bad, skipped) {
 		a, err := judge(next)
 		if err != nil {
-			return nil, fmt.Errorf("judge commit %d: %w", next+1, err)
+			return nil, fmt.Errorf("could not judge commit %d: %w", next+1, err)
 		}
 		switch a {
 		case Good:
