@@ -1,5 +1,6 @@
 // Package build builds binaries from two commits of a repository so that only the source code differs. Both builds use
-// the same toolchain, the same flags and paths of the same length. Each link can use a new random function layout.
+// the same toolchain, the same flags and paths of the same length. Each binary can be linked with its functions in a
+// new random order.
 //
 // The package does not run brokers or measure anything; package bench does.
 //

@@ -273,7 +273,7 @@ func TestWhatACloneLacks(t *testing.T) {
 		}
 	}
 	if _, err := r.clone().open().Resolve(t.Context(), "side"); !errors.Is(err, ErrNoRevision) ||
-		!strings.Contains(err.Error(), "as origin/side") {
+		!strings.Contains(err.Error(), "remote branch origin/side") {
 		t.Errorf("a branch that only the remote has: %v", err)
 	}
 }

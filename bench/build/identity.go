@@ -18,8 +18,8 @@ var ignoredSections = []string{".gopclntab", ".go.module", ".go.buildinfo", ".go
 	".note.gnu.build-id",
 	".symtab", ".strtab", ".shstrtab"}
 
-// Difference describes the first difference between two binaries that were linked with the same layout. It returns ""
-// if their text, data and symbols are equal, so that they execute the same instructions on the same data.
+// Difference describes the first difference between two binaries that were linked with the same function order. It
+// returns "" if their text, data and symbols are equal, so that they execute the same instructions on the same data.
 //
 // Line tables are ignored, so a change that touches only comments is normally not a difference. However, a line table
 // can grow enough to move later sections to another page. The binaries are then wrongly reported as different, which

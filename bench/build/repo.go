@@ -111,7 +111,7 @@ func (r *Repo) missingRevisionError(ctx context.Context, rev string) error {
 		return strings.TrimSpace(out)
 	}
 	if known := ask("for-each-ref", "--count=1", "--format=%(refname:short)", "refs/remotes/*/"+rev); known != "" {
-		return fmt.Errorf("%w: this clone has %s as %s: use that name", ErrNoRevision, rev, known)
+		return fmt.Errorf("%w: %s exists only as the remote branch %s: use that name", ErrNoRevision, rev, known)
 	}
 	said, hint := "this repository does not contain "+rev, "see `git log`"
 	shallow := ask("rev-parse", "--is-shallow-repository") == "true"

@@ -38,7 +38,7 @@ func NewBuilder(ctx context.Context, repo *Repo, dir, pkg string) (*Builder, err
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTool, err)
 	}
-	// Build both sides with the toolchain that the checkout's go.mod selects. Otherwise a commit that names another
+	// Build both commits with the toolchain that the checkout's go.mod selects. Otherwise a commit that names another
 	// toolchain would be measured with a different compiler.
 	version, err := runTool(ctx, repo.root, environ("GOWORK=off"), "go", "env", "GOVERSION")
 	if err != nil {
