@@ -27,7 +27,7 @@ type Log interface {
 // System opens one kind of log and reads it back.
 type System struct {
 	// Open creates a log with the given number of streams in an empty directory. If the system supports it, Open
-	// prepares disk space for the given number of payload bytes, so that no space is prepared during the measurement.
+	// prepares disk space for the given number of payload bytes, so that preallocation does not affect the measurement.
 	Open func(ctx context.Context, dir string, streams int, bytes int64) (Log, error)
 	// ReadBack reopens the closed log and yields the records of each stream in order. A record is valid only until the
 	// yield callback returns.
@@ -70,7 +70,7 @@ func Appending(systems map[string]System) Work {
 		}
 		res, err := spec.run(ctx, sys, s)
 		if err != nil {
-			return nil, fmt.Errorf("appenders on %s, %s: %w", spec.System, spec.Mode, err)
+			return nil, fmt.Errorf("append workload failed on %s in mode %s: %w", spec.System, spec.Mode, err)
 		}
 		return res, nil
 	}
@@ -79,10 +79,11 @@ func Appending(systems map[string]System) Work {
 func (spec *AppendSpec) check() error {
 	switch {
 	case spec.Appenders < 1 || spec.Streams < 1 || spec.RecordBytes < stampBytes:
-		return fmt.Errorf("invalid spec: %d appenders, %d streams, %d bytes per record", spec.Appenders, spec.Streams,
+		return fmt.Errorf("invalid spec: too few appenders (%d), streams (%d) or bytes per record (%d)", spec.Appenders,
+			spec.Streams,
 			spec.RecordBytes)
 	case spec.Records < int64(spec.Appenders):
-		return fmt.Errorf("%d records are too few for %d appenders", spec.Records, spec.Appenders)
+		return fmt.Errorf("fewer records (%d) than appenders (%d)", spec.Records, spec.Appenders)
 	case spec.Mode != Usual && spec.Mode != Batched:
 		return fmt.Errorf("unknown mode %q", spec.Mode)
 	case spec.Mode == Batched && spec.Streams != 1:
@@ -210,7 +211,8 @@ func (spec *AppendSpec) verify(sys System, res *Result) error {
 		case int(n%uint64(spec.Streams)) != stream:
 			return fmt.Errorf("record %d was read back from the wrong stream %d", n, stream)
 		case last[key] > n:
-			return fmt.Errorf("record %d was read back after record %d of the same appender", n, last[key]-1)
+			return fmt.Errorf("out of order: record %d was read back after record %d of the same appender", n,
+				last[key]-1)
 		}
 		seen[n], last[key] = true, n+1
 		res.Verified++

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Files is the alternative to a shared log: one file per partition, each with its own group commit. Records that arrive
-// during a sync are written with the next sync. The files are filled with data before the measurement, which is the
-// best case for this design.
+// Files is a System that stores each partition in its own file instead of in a shared log. Each file has its own group
+// commit. Records that arrive during a sync are written with the next sync. The files are filled with data before the
+// measurement, which is the best case for this design.
 //
 // A file is a sequence of records, each consisting of its length as a little-endian uint32 and its bytes. Close
 // truncates the file after the last record.

@@ -11,7 +11,7 @@ import (
 	"dyno/loadgen"
 )
 
-// LoadTopic is the default topic of a load, for clusters that have no other topics.
+// LoadTopic is the topic that the load generator writes to by default.
 const LoadTopic = "bench"
 
 // LoadSpec describes a load on one cluster. The load generator runs in its own child process, so that its CPU time and
@@ -25,8 +25,8 @@ type LoadSpec struct {
 	RF         int      `json:"rf"`
 	Acks       string   `json:"acks"`
 	SizeBytes  int      `json:"size_bytes"`
-	// Rate is the scheduled rate in records/s. Alternatively, ClosedLoop is a number of clients that each keep one
-	// record in flight. If both are 0, the load saturates the cluster.
+	// Rate is the scheduled rate in records/s. ClosedLoop is an alternative to Rate: it is the number of clients, each
+	// with one record in flight. If both fields are 0, the load saturates the cluster.
 	Rate       float64 `json:"rate"`
 	ClosedLoop int     `json:"closed_loop"`
 	Records    int64   `json:"records"` // if set, the timed window ends after this many records
@@ -49,7 +49,7 @@ type LoadSpec struct {
 	SASL loadgen.SASLConfig `json:"sasl"` // refers to a file and contains no secret
 }
 
-// LoadResult is the result that the child sends after the load has been drained and verified.
+// LoadResult is the result that the child sends after all responses have arrived and the records have been verified.
 type LoadResult struct {
 	Report    loadgen.Report `json:"report"`
 	Detail    loadgen.Detail `json:"detail"`

@@ -61,7 +61,7 @@ const (
 // requestMax is the maximum length of a request line, in bytes.
 const requestMax = 1 << 20
 
-// Session is the child's side of one request.
+// Session is a child process's connection to its parent during one request.
 type Session struct {
 	out *json.Encoder
 	run <-chan struct{} // capacity 1; the listen goroutine sends on it for each GoLine
@@ -157,7 +157,7 @@ func readRequest(lines *bufio.Reader) (Request, error) {
 
 func runRequest(ctx context.Context, req Request, works map[string]Work, s *Session, enc *json.Encoder) error {
 	work, ok := works[req.Work]
-	err := fmt.Errorf("unknown work %q", req.Work)
+	err := fmt.Errorf("unknown work type %q", req.Work)
 	var result any
 	if ok {
 		result, err = work(ctx, req.Spec, s)

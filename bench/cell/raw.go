@@ -40,15 +40,15 @@ type RawSpec struct {
 func Raw(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 	var spec RawSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
-		return nil, fmt.Errorf("raw loop: %w", err)
+		return nil, fmt.Errorf("write-and-sync loop: %w", err)
 	}
 	if spec.WriteBytes < patternPage || spec.WriteBytes%patternPage != 0 || spec.TotalBytes < int64(spec.WriteBytes) {
-		return nil, fmt.Errorf("raw loop: write size %d must be a multiple of 4 KiB and at most the total size %d",
+		return nil, fmt.Errorf("write size %d must be a multiple of 4 KiB and at most the total size %d",
 			spec.WriteBytes, spec.TotalBytes)
 	}
 	f, err := spec.prepare()
 	if err != nil {
-		return nil, fmt.Errorf("raw loop: prepare %s space: %w", spec.Mode, err)
+		return nil, fmt.Errorf("could not prepare disk space in mode %s: %w", spec.Mode, err)
 	}
 	defer f.Close()
 	if err := s.Await(ctx); err != nil {
@@ -56,10 +56,10 @@ func Raw(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 	}
 	res, err := spec.loop(ctx, f)
 	if err != nil {
-		return nil, fmt.Errorf("raw loop: %w", err)
+		return nil, fmt.Errorf("write-and-sync loop: %w", err)
 	}
 	if err := spec.verify(ctx, res); err != nil {
-		return nil, fmt.Errorf("raw loop: %w: %w", ErrVerify, err)
+		return nil, fmt.Errorf("write-and-sync loop: %w: %w", ErrVerify, err)
 	}
 	return res, nil
 }
@@ -188,10 +188,10 @@ func (spec *RawSpec) verify(ctx context.Context, res *Result) error {
 			return ctx.Err()
 		}
 		if _, err := io.ReadFull(f, buf); err != nil {
-			return fmt.Errorf("read back write %d: %w", i, err)
+			return fmt.Errorf("could not read back block %d: %w", i, err)
 		}
 		if n, err := p.number(buf); err != nil || n != uint64(i) {
-			return errors.Join(fmt.Errorf("write %d was read back with number %d", i, n), err)
+			return errors.Join(fmt.Errorf("block %d contains the data of block %d", i, n), err)
 		}
 		res.Verified++
 	}

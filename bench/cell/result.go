@@ -60,11 +60,11 @@ func cpuSeconds() float64 {
 func dropCache(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("drop cache: %w", err)
+		return fmt.Errorf("page cache eviction failed: %w", err)
 	}
 	defer f.Close()
 	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
-		return fmt.Errorf("drop cache of %s: %w", f.Name(), err)
+		return fmt.Errorf("could not evict %s from the page cache: %w", f.Name(), err)
 	}
 	return nil
 }

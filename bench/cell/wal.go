@@ -11,8 +11,8 @@ import (
 	"dyno/wal"
 )
 
-// WAL is dyno's log, with all the disk space for the measurement filled beforehand. The data fits into one segment,
-// just as the data of the RawSpec baseline fits into one prepared file.
+// WAL is dyno's log, with all disk space zero-filled before the measurement. The data fits into one segment, which
+// matches the single preallocated file of the RawSpec baseline.
 var WAL = System{
 	Open: func(ctx context.Context, dir string, streams int, bytes int64) (Log, error) {
 		// An extra 25 % covers the framing and padding of records of 1 KiB or more.
@@ -115,7 +115,7 @@ func (l *walLog) warmUp(ctx context.Context, spares int64) error {
 		case <-tick.C:
 		}
 	}
-	return fmt.Errorf("prepare WAL space: only %d segments are ready, and zero-filling made no progress for %v",
+	return fmt.Errorf("WAL preallocation stalled with %d segments ready: it made no progress for %v",
 		l.log.Stats().SegmentsMade, still*look)
 }
 
