@@ -167,7 +167,8 @@ func Read(r io.Reader) (*Set, error) {
 		return nil, fmt.Errorf("%w: %v", ErrSet, err)
 	}
 	if s.Schema != Schema || len(s.Counters) == 0 {
-		return nil, fmt.Errorf("%w: schema %q with %d counters, want %q", ErrSet, s.Schema, len(s.Counters), Schema)
+		return nil, fmt.Errorf("%w: got schema %q and %d counters, want schema %q and at least one counter", ErrSet,
+			s.Schema, len(s.Counters), Schema)
 	}
 	seen := map[string]bool{}
 	for i := range s.Counters {
@@ -188,8 +189,8 @@ const (
 	AllocShare      = 0.01
 	AllocFloor      = 0.005 // allocations per record
 	AllocFloorBytes = 2.0   // bytes per record
-	// KeptFloor is the tolerance for retained memory, in total bytes. It is larger than one of a connection's 256 KiB
-	// read buffers, because a log entry may happen to keep such a buffer alive.
+	// KeptFloor is the tolerance for retained memory, in total bytes. It exceeds the 256 KiB of a connection's read
+	// buffer, because a log entry can keep one such buffer from being garbage collected.
 	KeptFloor = 384 << 10
 )
 
