@@ -21,7 +21,7 @@ func (c *cluster) produceAll(steps []step, m *meter) error {
 	return nil
 }
 
-// produce runs one step and counts the work that it causes. The responses are checked after the meter has stopped.
+// produce runs one step and counts the work that it causes. The responses are checked after counting has stopped.
 func (c *cluster) produce(s *step, m *meter) error {
 	m.start()
 	for i := range s.bursts {
@@ -54,11 +54,12 @@ func (c *conn) checkResponses(judge func(kmsg.Request, kmsg.Response) error) err
 	for _, b := range given {
 		for k, req := range b.requests {
 			if len(out) < head {
-				return fmt.Errorf("%w: only %d bytes left for the header of response %d", errProtocol, len(out), k+1)
+				return fmt.Errorf("%w: the remaining %d bytes are too few for the header of response %d", errProtocol,
+					len(out), k+1)
 			}
 			n, got := int(binary.BigEndian.Uint32(out))+4, int(binary.BigEndian.Uint32(out[4:]))
 			if got != k+1 || n > len(out) {
-				return fmt.Errorf("%w: got response %d of %d bytes with %d bytes available, want response %d",
+				return fmt.Errorf("%w: got correlation id %d (length %d, %d bytes available), want correlation id %d",
 					errProtocol, got, n, len(out), k+1)
 			}
 			resp := req.ResponseKind()
@@ -86,7 +87,7 @@ func checkProduceResponse(req kmsg.Request, resp kmsg.Response) error {
 	}
 	for i := range got[0].Partitions {
 		if p := &got[0].Partitions[i]; p.ErrorCode != 0 {
-			return fmt.Errorf("%w: partition %d: error %d", errProtocol, p.Partition, p.ErrorCode)
+			return fmt.Errorf("%w: partition %d: error code %d", errProtocol, p.Partition, p.ErrorCode)
 		}
 	}
 	return nil
@@ -130,7 +131,8 @@ func (n *node) fetchToEnd(next map[int]int64, sums, sent map[int]uint32, m *mete
 func verifyFetched(next map[int]int64, sums, sent map[int]uint32, end func(p int) int64) error {
 	for p, at := range next {
 		if sums[p] != sent[p] || at != end(p) {
-			return fmt.Errorf("fetch: partition %d does not match the produced data (read up to offset %d of %d)", p,
+			return fmt.Errorf("partition %d: fetched data differs from produced data (read to offset %d, log end %d)",
+				p,
 				at, end(p))
 		}
 	}
@@ -168,13 +170,14 @@ func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bo
 
 func consumeFetchResponse(resp *kmsg.FetchResponse, next map[int]int64, sums map[int]uint32) (more bool, err error) {
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 {
-		return false, fmt.Errorf("%w: error %d, %d topics", errProtocol, resp.ErrorCode, len(resp.Topics))
+		return false, fmt.Errorf("%w: got error code %d and %d topics, want no error and 1 topic", errProtocol,
+			resp.ErrorCode, len(resp.Topics))
 	}
 	for i := range resp.Topics[0].Partitions {
 		part := &resp.Topics[0].Partitions[i]
 		p := int(part.Partition)
 		if part.ErrorCode != 0 {
-			return false, fmt.Errorf("%w: partition %d: error %d", errProtocol, p, part.ErrorCode)
+			return false, fmt.Errorf("%w: partition %d: error code %d", errProtocol, p, part.ErrorCode)
 		}
 		for b := part.RecordBatches; len(b) > 0; {
 			var batch kmsg.RecordBatch

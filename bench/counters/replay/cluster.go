@@ -46,8 +46,8 @@ func openCluster(s shape) (*cluster, error) {
 func (c *cluster) leader(p int) *node { return c.nodes[p%len(c.nodes)] }
 
 // run repeats rounds until no message or append is pending. A round delivers the pending messages between all nodes,
-// and then lets each node's oldest append become durable. Messages therefore leave before the local sync, as in a real
-// cluster, and a round corresponds to one network round trip.
+// and then lets each node's oldest append become durable. Messages are therefore sent before the sender's fsync, as in
+// a real cluster, and a round corresponds to one network round trip.
 func (c *cluster) run() error {
 	for {
 		synctest.Wait()
@@ -79,7 +79,7 @@ func (c *cluster) deliverAll() (moved bool, err error) {
 				moved = true
 				to.withWorkerPaused(func() { err = to.end.receive(from.id, l) })
 				if err != nil {
-					return moved, fmt.Errorf("from node %d to %d: %w", from.id, to.id, err)
+					return moved, fmt.Errorf("deliver messages from node %d to node %d: %w", from.id, to.id, err)
 				}
 			}
 		}
@@ -110,7 +110,7 @@ func (c *cluster) advanceTicks(ticks int) error {
 	return nil
 }
 
-// settleTicks is how many ticks the followers are given, after the workload ends, to learn of the last commit.
+// settleTicks is how many ticks the followers are given, after the workload ends, to learn the final commit index.
 const settleTicks = 12
 
 // settle advances time and then verifies that every replica has the same high watermark as its leader.

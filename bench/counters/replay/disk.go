@@ -267,8 +267,8 @@ func (f *file) Size() (int64, error) {
 
 var _ vfs.Sparse = (*file)(nil)
 
-// Punch implements vfs.Sparse. It counts as a write of no bytes. The WAL never writes to a file with
-// holes, so a hole is never filled again.
+// Punch implements vfs.Sparse. It is counted as a write of zero length. The WAL never writes to a file with holes, so a
+// hole is never filled again.
 func (f *file) Punch(off, n int64) error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()

@@ -20,8 +20,8 @@
 //
 // These parts are omitted and therefore not counted: sockets and their goroutines, the control loops of package engine
 // (in-sync replicas, and the scheduling of the offloader and of retention), the metadata group, gossip, and the real
-// disk (disk.go is in memory). engine.Open would start all of them, and the work of their timers would hide one
-// additional allocation per record.
+// disk (disk.go is in memory). The replay does not use engine.Open, which starts all of these parts. Their timers would
+// add enough noise to hide a regression of one allocation per record.
 //
 // The replay fails unless every record is acknowledged and read back unchanged.
 //
@@ -31,8 +31,8 @@
 // affects one node. An input is a burst of requests, the messages of a frame, or a tick. The replay puts the input into
 // the worker's mailbox while the worker is paused (node.withWorkerPaused). Appends reach the log one at a time, when
 // the replay releases them (enginetest.HeldLog). Messages are queued until the replay delivers them (endpoint). After
-// each of these steps, synctest.Wait blocks until every goroutine is idle. The scheduler therefore cannot affect which
-// work shares a pass over the mailbox, a sync or a frame. The bubble's fake clock advances only when the replay sleeps.
+// each of these steps, synctest.Wait blocks until every goroutine is idle. The scheduler therefore cannot affect how
+// work is batched into mailbox passes, syncs and frames. The bubble's fake clock advances only when the replay sleeps.
 //
 // Allocations are counted for the whole process between two idle points, with one processor and the garbage collector
 // disabled. The replay itself allocates little: the disk and the network use preallocated memory, and pausing a worker

@@ -7,8 +7,8 @@ import (
 )
 
 // phase is a bit set of the activities of a cluster. A metric is counted only during the activities that can change it.
-// The metric front-writes is not counted while producing, because it then depends on the scheduler: a connection's
-// writer may run after any of the pipelined Produce requests.
+// The metric front-writes is not counted while producing, because its value would depend on the scheduler: a
+// connection's writer can run after any of the pipelined Produce requests.
 type phase int
 
 const (

@@ -44,14 +44,14 @@ type node struct {
 	holder          chan struct{} // closed when the pauseLoop goroutine has exited
 }
 
-// The sizes are small so that a short replay exercises the same paths as a long run: segments fill up and are emptied,
-// and some of the fetched data is no longer in memory.
+// The sizes are small so that a short replay exercises the same paths as a long run: WAL segments fill up and are
+// reclaimed, and some of the fetched data is no longer in memory.
 const (
 	segmentBytes = 1 << 20
 	tailBytes    = 768 << 10
 	// quietTicks is the value of replica.Config.QuietTicks that the engine also uses.
 	quietTicks = 25
-	// neverTick is longer than any replay, so that the manager's own ticker never fires.
+	// neverTick is a tick interval that is longer than any replay, so that the manager's own ticker never fires.
 	neverTick = 10 * 365 * 24 * time.Hour
 )
 

@@ -24,11 +24,11 @@ func Play() (*counters.Set, error) {
 		Arch: runtime.GOARCH}
 	for _, x := range []shape{threeNodes, oneNode} {
 		if err := play(s, x, w); err != nil {
-			return nil, fmt.Errorf("replay on %s: %w", x.name, err)
+			return nil, fmt.Errorf("replay failed on cluster %s: %w", x.name, err)
 		}
 	}
 	if err := soak(s); err != nil {
-		return nil, fmt.Errorf("soak: %w", err)
+		return nil, fmt.Errorf("soak workload: %w", err)
 	}
 	for _, l := range steadyLoads {
 		if err := l.play(s); err != nil {
@@ -72,8 +72,8 @@ func play(s *counters.Set, on shape, w *workload) error {
 }
 
 // The soak workload sends a million small records through three nodes to measure the memory retained per record. The
-// main workload is too short for that measurement. There, a leak of a few bytes per record would add up to less than
-// one of a connection's read buffers, and a log entry may happen to keep such a buffer alive.
+// main workload is too short to reveal a leak of a few bytes per record. The leaked total would be smaller than the
+// noise, which is one connection read buffer that a log entry can keep alive.
 const (
 	soakWarm    = 100  // warm-up batches, which fill all bounded buffers
 	soakRecords = 1000 // records per batch

@@ -16,8 +16,8 @@ import (
 	"dyno/internal/hosting"
 )
 
-// steadyLoad is a workload that keeps one node in the steady state. Each of its cycles writes a few
-// WAL segments, empties them, reads the new records back and enforces retention.
+// steadyLoad is a workload that keeps one node in the steady state. Each of its cycles writes a few WAL segments,
+// offloads them, reads the new records back and enforces retention.
 type steadyLoad struct {
 	shape
 	batchRecords int // records per batch
@@ -27,7 +27,7 @@ type steadyLoad struct {
 
 // steadyLoads are the two extremes for the offloader: large batches on few partitions, and small batches on many
 // partitions. Large batches stay in shared segments. The workload with large batches retains the data of many cycles,
-// because the node keeps dead segments for reuse only up to a fraction of its live data.
+// so that segments are recycled. The node limits its pool of recycled segments to a fraction of its retained data.
 var steadyLoads = []steadyLoad{
 	{
 		shape:        shape{name: "large", nodes: 1, partitions: 2, fileBytes: 512 << 10, retentionBytes: 12 << 20},
@@ -136,7 +136,7 @@ func oneRequest(batches ...[]byte) burst {
 	return burst{frames: kmsg.NewRequestFormatter().AppendRequest(nil, req, 1), requests: []kmsg.Request{req}}
 }
 
-// fetch reads the records of this cycle back. Most of them have left the WAL by now.
+// fetch reads the records of this cycle back. Most of the records have already been offloaded from the WAL.
 func (r *steadyRun) fetch(m *meter) error { return r.c.nodes[0].fetchToEnd(r.next, r.read, r.sent, m) }
 
 // offload runs one round of each node's offloader, which empties all sealed segments of the WAL.
@@ -146,7 +146,7 @@ func (c *cluster) offload(m *meter) error {
 			return err
 		}
 		if seg, ok := n.log.Oldest(); ok {
-			return fmt.Errorf("the offloader left segment %d in the log", seg.Seq)
+			return fmt.Errorf("WAL segment %d was not offloaded", seg.Seq)
 		}
 		return nil
 	})
