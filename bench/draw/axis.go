@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// Axis maps values to positions along one side of a chart.
+// Axis maps values to positions along one dimension of a chart.
 type Axis struct {
 	Label    string
 	From, To float64 // From < To; both are positive if Log is set

@@ -176,7 +176,7 @@ func (s *sheet) yAxis(a Axis) {
 	s.text(s.margin, s.top-9, "start", "label", a.Label)
 }
 
-// hues is the number of distinct colours, dash patterns and shapes. Further series reuse them.
+// hues is the number of distinct colours, dash patterns and shapes. The styles repeat if a chart has more series.
 const hues = 7
 
 // shapes holds the outline of each kind of mark, as clockwise points at radius 1. The first shape is a circle.

@@ -78,8 +78,8 @@ func (p *Strip) Figure() Figure {
 	return f
 }
 
-// rules draws the reference lines. So that a line crosses no text, it is drawn as short segments: one next to its
-// label, and one at the marks of each row.
+// rules draws the reference lines. Each line is drawn as short segments, so that it does not cross any text. There is
+// one segment next to the label and one in each row.
 func (s *sheet) rules(rules []Rule, a Axis, rows int) {
 	for i, r := range rules {
 		x, ok := s.x(a, r.At)
