@@ -88,8 +88,8 @@ func newGraph() *graph {
 	return &graph{root: &node{name: "all", children: map[string]*node{}}, functions: map[string]*function{}}
 }
 
-// add adds the stacks of a profile to the given side (base or head). It scales the stacks so that they sum to the given
-// cost.
+// add adds the stacks of a profile to the costs of the given commit (base or head). It scales the stacks so that they
+// sum to the given cost.
 func (g *graph) add(p *profile.Profile, side int, cost float64) error {
 	whole := total(p)
 	if whole <= 0 {
