@@ -8,7 +8,7 @@ import (
 	"dyno/bench/counters"
 )
 
-// bytesTolerance is the fraction by which a byte counter may exceed its value in base.
+// bytesTolerance is the fraction by which a byte counter is allowed to exceed its baseline value.
 const bytesTolerance = 0.001
 
 // writeBaselineCommand is the command that updates the baseline.
@@ -75,9 +75,9 @@ func Moved(was, now *counters.Set) (lines []string) {
 	return lines
 }
 
-// Baseline returns the baseline to store, given the old baseline (was) and the current counters (now). The result has
-// the current counts, except that a counter that rose within its tolerance keeps its old count. Otherwise a counter
-// could rise by its tolerance with every update of the baseline.
+// Baseline returns the baseline to store, given the old baseline and the current counters. The result has the current
+// counts, except that a counter that rose within its tolerance keeps its old count. Otherwise a counter could rise by
+// its tolerance with every update of the baseline.
 func Baseline(was, now *counters.Set) *counters.Set {
 	out := *now
 	out.Counters = slices.Clone(now.Counters)

@@ -206,7 +206,7 @@ func TestReadWaivers(t *testing.T) {
 		}
 	}
 	for _, x := range []struct{ old, new, want string }{
-		{"2027-01-31", "2026-12-01", "expired on 2026-12-01"}, {"2027-01-31", "2027-06-01", "90 days at most"},
+		{"2027-01-31", "2026-12-01", "expired on 2026-12-01"}, {"2027-01-31", "2027-06-01", "within 90 days"},
 		{"2027-01-31", "soon", "want a date"}, {"2027-01-31", "", "want a date"},
 		{"three/produce/fsyncs", "three/produce/fsync", `"three/produce/fsync": no such metric`},
 		{"one/fetch/allocs", "three/produce/fsyncs", "waived twice"}, {"reason: it must", "reason: ''", "no reason"},

@@ -21,12 +21,12 @@ import (
 //	  had more invalid runs in at most one more attempt than base         PASS
 //	no analysis was conclusive                                            INCONCLUSIVE
 //
-// An invalid run yields no measurement, so its block is retried. If head caused the invalid runs, discarding them hides
-// head's worst results. That is why a PASS also requires that head has few invalid runs.
+// An invalid run yields no measurement, so its block is retried. A PASS requires that the head commit has few invalid
+// runs, because discarding those runs could hide its worst results.
 //
-// FAIL is tested before PASS, so a significant regression of 3 % fails although it is below the bound of 5 %. If the
-// confirmation blocks do not reproduce a suspected regression, the comparison ends as INCONCLUSIVE. The alarm then came
-// from the machine or from chance, and neither cause justifies a PASS.
+// FAIL is tested before PASS, so a statistically significant regression of 3 % fails even if the bound for a PASS is 5
+// %. If the confirmation blocks do not reproduce a suspected regression, the comparison ends as INCONCLUSIVE. The
+// suspected regression was then caused by the machine or by chance, which does not justify a PASS.
 //
 // Errors: ErrRule, ErrEvidence.
 func Judge(r Rule, e *Evidence) (*Decision, error) {
@@ -63,10 +63,10 @@ type Decision struct {
 	Reason  string  `json:"reason"` // one sentence
 	Need    Need    `json:"need,omitzero"`
 	Look    int     `json:"look,omitempty"` // number of base/head blocks that Findings are based on
-	// FalsePass is an upper limit on the probability of a PASS although a metric has regressed by its Metric.Bound.
+	// FalsePass is an upper limit on the probability that a regression as large as Metric.Bound gets a PASS.
 	FalsePass float64 `json:"false_pass"`
-	// Redone is the number of rejected attempts at main and confirmation blocks. It excludes interrupted attempts, and
-	// attempts in which head had more invalid runs than base.
+	// Redone is the number of rejected attempts at main and confirmation blocks. It excludes interrupted attempts. It
+	// also excludes attempts in which the head commit had more invalid runs than the base commit.
 	Redone   int       `json:"redone"`
 	Findings []Finding `json:"findings"`
 	Rule     Rule      `json:"rule"`
@@ -110,8 +110,8 @@ type Finding struct {
 	ConfirmChange float64 `json:"confirm_change,omitempty"`
 	// Nulls are the log ratios of the A/A blocks.
 	Nulls []float64 `json:"nulls,omitempty"`
-	// NullRange exists only for scripts that read the field. The range is unlimited, because the A/A values in Nulls do
-	// not affect the verdict.
+	// NullRange is kept only for compatibility with scripts that read the JSON. The range is unlimited, because the A/A
+	// values in Nulls do not affect the verdict.
 	NullRange *[2]float64 `json:"null_range,omitempty"`
 }
 

@@ -9,8 +9,8 @@
 // # Terms
 //
 // A run measures one commit in fresh processes with fresh data. A block is four runs, two of base (A) and two of head
-// (B), in the order ABBA or BAAB. Both binaries are relinked for each block with a new random function layout. An A/A
-// block compares base with itself. A run is invalid if it produced no usable measurement, for example because the load
+// (B), in the order ABBA or BAAB. Both binaries are relinked for each block with a new random link order. An A/A block
+// compares base with itself. A run is invalid if it produced no usable measurement, for example because the load
 // generator fell behind its schedule.
 //
 // A block may take several attempts. An attempt is accepted if it is used in the analysis, and rejected otherwise. A
@@ -41,9 +41,9 @@
 // Noise never causes a PASS. A metric that is too noisy to be bounded is not ignored: it makes the verdict
 // INCONCLUSIVE.
 //
-// An invalid run is counted against its commit, and the block is retried. Without that count, head could pass because
-// its worst runs were invalid. If head has more invalid runs than base, the gate does not blame the machine. Blaming
-// the machine would make a CI job retry and a bisection skip the bad commit.
+// An invalid run is counted against its commit, and the block is retried. Otherwise the head commit could pass because
+// its worst runs were discarded as invalid. If head has more invalid runs than base, the gate does not blame the
+// machine. If it did, CI would only retry the job, and bisection would skip the bad commit.
 //
 // The runs that decide the verdict are never profiled, because profiling changes the measurement. The functions
 // responsible for a FAIL are found with additional blocks (bench/attribute).

@@ -17,7 +17,7 @@ type Run struct {
 	// Commit is the commit of the binary that actually ran, which may differ from the planned commit.
 	Commit string
 	// Program is the hash of the binary that ran. Base and head are relinked for each block, so a hash is shared only
-	// by the two runs of one side in one block.
+	// by the two runs of one commit in one block of runs.
 	Program string
 	// Dir is the run's private data directory, or "" if it is not known.
 	Dir string
@@ -91,13 +91,13 @@ type stageAttempts struct {
 	begun              int // number of blocks with at least one attempt
 }
 
-// stuckAfter is the number of blocks from which an order that never changes is assumed not to be random. By chance,
-// this many blocks have the same order once in half a million comparisons.
+// If at least stuckAfter blocks all have the same run order, the order is assumed not to be random. The probability
+// that this happens by chance is one in half a million.
 const stuckAfter = 20
 
 // validateEvidence checks the evidence against the rule and the random order. It verifies that:
-//   - each run used the binary of its side, at the position that the seed assigns, in its own directory;
-//   - each side has two runs in each block;
+//   - each run used the binary of its commit, at the position that the seed assigns, in its own directory;
+//   - base and head each have two runs in each block;
 //   - the binaries were relinked for each block;
 //   - no block was measured again after it was accepted.
 //
@@ -107,7 +107,7 @@ func validateEvidence(r Rule, e *Evidence) (*attempts, error) {
 		return nil, fmt.Errorf("%w: missing commit: base %q, head %q", ErrEvidence, e.Base, e.Head)
 	}
 	if len(e.Confirm) > 0 && e.ConfirmSeed == e.Seed {
-		return nil, fmt.Errorf("%w: the confirmation uses the same seed as the main blocks", ErrEvidence)
+		return nil, fmt.Errorf("%w: the confirmation blocks must not use the same seed as the main blocks", ErrEvidence)
 	}
 	c := checker{rule: r, evidence: e, programs: map[string]programOwner{}, dirs: map[string]bool{}}
 	t := &attempts{}
@@ -122,7 +122,7 @@ func validateEvidence(r Rule, e *Evidence) (*attempts, error) {
 	}
 	all := slices.Concat(t.main.accepted, t.confirmation.accepted)
 	if len(all) >= stuckAfter && !slices.ContainsFunc(all, func(b *Block) bool { return b.Order != all[0].Order }) {
-		return nil, fmt.Errorf("%w: all %d blocks have the same order, so the order is not random", ErrEvidence,
+		return nil, fmt.Errorf("%w: the run order is not random: all %d blocks have the same order", ErrEvidence,
 			len(all))
 	}
 	return t, nil
@@ -136,8 +136,8 @@ type checker struct {
 	dirs     map[string]bool
 }
 
-// programOwner identifies the runs that may share a binary: the runs of one side of one block. The binaries are
-// relinked after a discarded attempt, so the number of discarded attempts is part of the identity.
+// programOwner identifies the runs that are allowed to share a binary: the two runs of one commit in one block. The
+// binaries are relinked after a discarded attempt, so the number of discarded attempts is part of the identity.
 type programOwner struct {
 	stage                   string
 	number, discarded, side int
@@ -158,7 +158,7 @@ func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
 			err = fmt.Errorf("out of sequence, expected block %d: a block is retried until it is accepted, and never "+
 				"after that", next+1)
 		case b.Order != want.Order || b.AA != want.AA:
-			err = fmt.Errorf("got order %s and A/A %v, but the seed gives order %s and A/A %v", b.Order, b.AA,
+			err = fmt.Errorf("the block has run order %s (A/A=%v), but the seed requires %s (A/A=%v)", b.Order, b.AA,
 				want.Order, want.AA)
 		default:
 			err = c.checkRuns(b, programOwner{stage: name, number: next, discarded: discarded})
@@ -197,9 +197,10 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 		case b.Redo == "" && r.At <= began:
 			return fmt.Errorf("run %d did not start after the previous run", i+1)
 		case known && owner != of:
-			return fmt.Errorf("run %d reuses binary %s: each side of each block must be relinked", i+1, r.Program)
+			return fmt.Errorf("run %d reuses binary %s: base and head must be relinked for each block", i+1, r.Program)
 		case i >= 2 && r.Program != b.Runs[3-i].Program: // both orders are palindromes
-			return fmt.Errorf("run %d used binary %s, but the other run of its side used %s", i+1, r.Program,
+			return fmt.Errorf("run %d used binary %s, but the same commit's other run in the block used %s", i+1,
+				r.Program,
 				b.Runs[3-i].Program)
 		case r.Dir != "" && c.dirs[r.Dir]:
 			return fmt.Errorf("run %d reuses directory %q", i+1, r.Dir)
@@ -208,12 +209,13 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 		c.programs[r.Program], c.dirs[r.Dir] = of, true
 		for _, m := range c.rule.Metrics {
 			if v, ok := r.Values[m.Name]; r.Invalid == "" && (!ok || !positive(v)) {
-				return fmt.Errorf("run %d has invalid value %v for %s (present: %v)", i+1, v, m.Name, ok)
+				return fmt.Errorf("run %d: value %v of metric %s is missing or not positive (present=%v)", i+1, v,
+					m.Name, ok)
 			}
 		}
 	}
 	if b.Redo == "" && (invalid || b.Discarded || b.Cut) || b.Discarded && !invalid {
-		return fmt.Errorf("rejection reason %q contradicts the attempt's state (has an invalid run: %v)", b.Redo,
+		return fmt.Errorf("rejection reason %q is inconsistent with the attempt (has an invalid run: %v)", b.Redo,
 			invalid)
 	}
 	return nil
@@ -241,7 +243,7 @@ func newSample(r Rule, e *Evidence) (*sample, error) {
 			}
 		}
 		if slices.ContainsFunc(seen, func(v []float64) bool { return slices.Equal(v, values) }) {
-			return nil, fmt.Errorf("%w: main or confirmation block %d duplicates all values of an earlier block",
+			return nil, fmt.Errorf("%w: block %d has exactly the same measurements as an earlier block",
 				ErrEvidence, b.Number+1)
 		}
 		seen = append(seen, values)

@@ -37,24 +37,24 @@ var faults = []struct {
 		b := nth(e, true, 0)
 		b.Runs[strings.IndexByte(string(b.Order), 'B')].Commit = "head"
 	}, "requires"},
-	{"an A/A block filed as a comparison", func(e *Evidence) { nth(e, true, 0).AA = false }, "but the seed gives"},
+	{"an A/A block filed as a comparison", func(e *Evidence) { nth(e, true, 0).AA = false }, "but the seed requires"},
 	{"another order than chance gave, with labels to match", func(e *Evidence) {
 		b := nth(e, false, 5)
 		b.Order = otherOrder[b.Order]
 		r := b.Runs
 		r[0].Commit, r[1].Commit, r[2].Commit, r[3].Commit = r[1].Commit, r[0].Commit, r[3].Commit, r[2].Commit
-	}, "but the seed gives"},
+	}, "but the seed requires"},
 	{"a disturbed block repeated in the other order", func(e *Evidence) {
 		disturbed := Block{AA: e.Blocks[0].AA, Order: otherOrder[e.Blocks[0].Order], Redo: "steal"}
 		e.Blocks = slices.Insert(e.Blocks, 0, disturbed)
-	}, "but the seed gives"},
+	}, "but the seed requires"},
 	{"a discarded block repeated in the order it had", func(e *Evidence) {
 		i := slices.IndexFunc(e.Blocks, func(b Block) bool { return RandomOrder(e.Seed, b.Number, 1) != b.Order })
 		discarded := e.Blocks[i]
 		discarded.Redo, discarded.Discarded, discarded.Runs = "late", true, slices.Clone(discarded.Runs)
 		discarded.Runs[0].Invalid = "late"
 		e.Blocks = slices.Insert(e.Blocks, i, discarded)
-	}, "but the seed gives"},
+	}, "but the seed requires"},
 	{"filed by label, whatever the order was", func(e *Evidence) {
 		r := e.Blocks[5].Runs
 		r[0].At, r[1].At = r[1].At, r[0].At
@@ -64,7 +64,7 @@ var faults = []struct {
 		for i := range e.Blocks[7].Runs {
 			e.Blocks[7].Runs[i].Values = e.Blocks[6].Runs[i].Values
 		}
-	}, "duplicates all values"},
+	}, "the same measurements"},
 	{"a block left out", func(e *Evidence) { e.Blocks = slices.Delete(e.Blocks, 4, 5) }, "expected block 5"},
 	{"a block redone after its result was known", func(e *Evidence) {
 		e.Blocks = slices.Insert(e.Blocks, 4, e.Blocks[3])
@@ -84,7 +84,7 @@ var faults = []struct {
 	}, "reuses binary"},
 	{"relinked within a block", func(e *Evidence) {
 		e.Blocks[5].Runs[3].Program = "another"
-	}, "the other run of its side used"},
+	}, "other run in the block used"},
 	{"a directory used twice", func(e *Evidence) {
 		e.Blocks[2].Runs[3].Dir, e.Blocks[4].Runs[0].Dir = "x", "x"
 	}, "reuses directory"},
@@ -144,7 +144,7 @@ func TestStuckOrderIsNoticed(t *testing.T) {
 		e.Blocks = append(e.Blocks, s.block(n, 0, s.rule.Slot(e.Seed, n, 0)))
 	}
 	if _, err := Judge(s.rule, e); !errors.Is(err, ErrEvidence) ||
-		!strings.Contains(err.Error(), "the order is not random") {
+		!strings.Contains(err.Error(), "run order is not random") {
 		t.Errorf("%d blocks of one order: %v", stuckAfter, err)
 	}
 }

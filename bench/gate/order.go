@@ -39,7 +39,7 @@ func RandomOrder(seed uint64, number, discarded int) Order {
 	return BAAB
 }
 
-// Slot holds what the seed assigns to a block: whether it is an A/A block, and its run order.
+// Slot holds the randomly chosen properties of a block of runs: whether it is an A/A block, and its run order.
 type Slot struct {
 	AA    bool
 	Order Order

@@ -170,7 +170,7 @@ func (s *junitSuite) add(c junitCase, v Verdict, why string) {
 	s.Cases = append(s.Cases, c)
 }
 
-// String returns the side's name, commit and Go version.
+// String returns the name, commit hash and Go version of base or head.
 func (s Side) String() string {
 	commit := s.Commit
 	if len(commit) > shortHash {

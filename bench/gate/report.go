@@ -8,7 +8,7 @@ type Verdict string
 const (
 	Pass         Verdict = "PASS"         // every metric is within its bound
 	Fail         Verdict = "FAIL"         // a metric is worse, and the confirmation agrees
-	Inconclusive Verdict = "INCONCLUSIVE" // the rule's blocks were not enough for PASS or FAIL
+	Inconclusive Verdict = "INCONCLUSIVE" // the maximum number of runs was reached without PASS or FAIL
 	Unmeasurable Verdict = "UNMEASURABLE" // the measurements are not usable
 	Continue     Verdict = "CONTINUE"     // no verdict yet, see Decision.Need
 
@@ -63,7 +63,7 @@ func CheckName(lane string) string {
 	return lane
 }
 
-// Side describes base or head.
+// Side describes one of the two compared commits, base or head.
 type Side struct {
 	Name   string `json:"name"`   // a file, a revision or "this program"
 	Commit string `json:"commit"` // "unknown" if the commit is not known

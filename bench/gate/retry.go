@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Redo checks whether the rejected attempts end the comparison, regardless of the accepted blocks. It returns one of
-// two reasons, or neither while retries are still allowed. The reason behind is set if head had invalid runs much more
-// often than base. The reason unfit is set if too many attempts were rejected to reach any conclusion. Error:
-// ErrEvidence.
+// Redo checks whether so many attempts were rejected that the comparison must end. Both returned strings are empty
+// while retries are still allowed. The string named behind is set if the head commit had invalid runs much more often
+// than the base commit. The string named unfit is set if too many attempts were rejected to reach any conclusion.
+// Error: ErrEvidence.
 func Redo(r Rule, e *Evidence) (behind, unfit string, err error) {
 	t, err := validateEvidence(r, e)
 	if err != nil {
@@ -37,7 +37,7 @@ func (t *attempts) rejected() []*Block {
 }
 
 // invalidSurplus returns how many more invalid runs head had than base in this attempt. It returns 0 for an attempt
-// that was not discarded, and for an A/A block, in which both sides are base.
+// that was not discarded, and for an A/A block, which runs only the base commit.
 func (b *Block) invalidSurplus() (n int) {
 	for i, r := range b.Runs {
 		if b.Discarded && !b.AA && r.Invalid != "" {
@@ -48,7 +48,7 @@ func (b *Block) invalidSurplus() (n int) {
 }
 
 // countInvalid returns the number of attempts in which base had more invalid runs than head, and the number in which
-// head had more than base. It ignores blocks whose number is not below the limit slots.
+// head had more than base. It ignores blocks whose number is >= slots.
 func countInvalid(rejected []*Block, slots int) (base, head int) {
 	for _, b := range rejected {
 		switch more := b.invalidSurplus(); {
@@ -62,10 +62,11 @@ func countInvalid(rejected []*Block, slots int) (base, head int) {
 	return base, head
 }
 
-// behindThreshold returns the limit at which head fails because of its invalid runs. The limit counts the attempts in
-// which head had more invalid runs than base. The argument counts the attempts in which base had more. Each discarded
-// attempt has an independent random order, so if the commits are equal, an invalid run is equally likely to hit either
-// side. One of two equal commits then reaches the limit in 0.9 % of comparisons, no matter how common invalid runs are.
+// behindThreshold returns the number of attempts with excess invalid runs at which the head commit fails. An attempt
+// counts if head had more invalid runs than base. The argument is the number of attempts in which base had more invalid
+// runs than head. Each discarded attempt has an independent random order, so if the commits are equal, an invalid run
+// is equally likely to hit either commit. One of two equal commits then reaches the limit in 0.9 % of comparisons, no
+// matter how common invalid runs are.
 func behindThreshold(base int) int { return 7 + 5*base }
 
 // interruptedMax is the maximum number of interrupted attempts in a comparison.

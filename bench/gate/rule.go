@@ -10,7 +10,7 @@ import (
 
 // ErrRule means that a rule cannot reach a verdict, because it has too few blocks for its error rates or has
 // inconsistent limits.
-var ErrRule = errors.New("rule cannot decide")
+var ErrRule = errors.New("the decision rule cannot reach a verdict")
 
 // Metric is a quantity that the timing gate judges. A change is the fraction by which head is worse. For a time, 0.05
 // means 5 % more. For a throughput, the change is base/head - 1.
@@ -27,8 +27,8 @@ type Rule struct {
 	Metrics []Metric `json:"metrics"`
 	// Looks lists the numbers of base/head blocks after which an interim analysis is made.
 	Looks []int `json:"looks"`
-	// If ByNoise is true, the noise of the first blocks decides which analyses are made. The first analysis in Looks is
-	// always made, and at most one other. See samplesize.go.
+	// If ByNoise is true, the sample size depends on the noise in the first blocks of runs. The first analysis in Looks
+	// is always made, followed by at most one of the later analyses. See samplesize.go.
 	ByNoise bool `json:"by_noise,omitempty"`
 	// Alpha is the probability of a false alarm: that some unchanged metric becomes a candidate for FAIL at some
 	// analysis. Alpha is divided equally among the analyses.
@@ -42,7 +42,8 @@ type Rule struct {
 	// Nulls is the number of A/A blocks, which compare base with itself. They show the machine's noise and do not
 	// affect the verdict.
 	Nulls int `json:"nulls"`
-	// NullChance exists only for scripts that read the field. It is 1, because every value is within Finding.NullRange.
+	// NullChance is kept only for compatibility with scripts that read the JSON. It is 1, because every value is within
+	// Finding.NullRange.
 	NullChance float64 `json:"null_chance"`
 	// RedoShare is the maximum number of rejected attempts, as a fraction of the blocks of an analysis. With more
 	// rejected attempts the verdict is UNMEASURABLE.
@@ -79,8 +80,8 @@ func Sustained() Metric {
 // LookAlpha returns the significance level of each interim analysis.
 func (r Rule) LookAlpha() float64 { return r.Alpha / float64(len(r.Looks)) }
 
-// FalsePass returns an upper limit on the probability of a PASS although a metric has regressed by its Metric.Bound.
-// Each analysis of the rule contributes 1-PassConfidence, even an analysis that ByNoise may skip. The limit needs no
+// FalsePass returns an upper limit on the probability that a regression as large as Metric.Bound gets a PASS. Each
+// analysis of the rule contributes 1-PassConfidence, even an analysis that ByNoise can skip. The limit needs no
 // adjustment for multiple metrics, because every metric must pass.
 func (r Rule) FalsePass() float64 {
 	return min(1, float64(len(r.Looks))*(1-r.PassConfidence))
@@ -94,8 +95,8 @@ func (r Rule) IntervalConfidence() float64 {
 }
 
 // Reachable returns ErrRule unless the rule can reach every verdict. With n blocks, the sign-flip test has 2^n sign
-// vectors. Each of m metrics may have its maximum at a different vector, so the test can only resolve p-values of m/2^n
-// or more. For example, a rule with four metrics, an Alpha of 1 % and three analyses needs 11 blocks.
+// vectors. Each of m metrics can reach its maximum statistic at a different vector, so the smallest guaranteed p-value
+// is m/2^n. For example, a rule with four metrics, an Alpha of 1 % and three analyses needs 11 blocks.
 func (r Rule) Reachable() error {
 	if err := r.validate(); err != nil {
 		return err
@@ -140,7 +141,8 @@ func (r Rule) validate() error {
 	}
 	for i, n := range r.Looks {
 		if n < 2 || i > 0 && n <= r.Looks[i-1] {
-			return fmt.Errorf("%w: looks %v must be increasing and at least 2", ErrRule, r.Looks)
+			return fmt.Errorf("%w: the block counts for interim analyses (%v) must increase and be at least 2", ErrRule,
+				r.Looks)
 		}
 	}
 	for name, v := range map[string]float64{
@@ -152,11 +154,11 @@ func (r Rule) validate() error {
 		}
 	}
 	if last := r.Looks[len(r.Looks)-1]; max(last, r.Confirm) > stats.FlipsMax {
-		return fmt.Errorf("%w: %d main blocks and %d confirmation blocks: the test supports at most %d of each",
+		return fmt.Errorf("%w: too many blocks (%d main, %d confirmation): the maximum is %d of each",
 			ErrRule, last, r.Confirm, stats.FlipsMax)
 	}
 	if r.Confirm < 2 || r.Nulls < 0 {
-		return fmt.Errorf("%w: confirmation blocks must be at least 2 (got %d), and A/A blocks at least 0 (got %d)",
+		return fmt.Errorf("%w: want at least 2 confirmation blocks (got %d) and at least 0 A/A blocks (got %d)",
 			ErrRule, r.Confirm, r.Nulls)
 	}
 	return nil

@@ -8,20 +8,21 @@ import (
 
 // The maximum number of blocks in a comparison is chosen from the noise of the first blocks, before any test is made.
 //
-// The noise is estimated from the absolute values of the blocks' log ratios, ignoring their signs. If the two programs
-// are equal, the random order of a block determines the sign of its log ratio and has no effect on the absolute value.
-// The absolute values therefore do not reveal which side is better, and the signs stay random whatever sample size is
-// chosen. So the sign-flip test remains exact. All metrics of a block share its order, so their signs are flipped
-// together.
+// The noise is estimated from the absolute values of the blocks' log ratios, ignoring their signs. If the two commits
+// perform equally, the random order of a block determines the sign of its log ratio and has no effect on the absolute
+// value. The absolute values therefore do not reveal which commit is better, and the signs stay random whatever sample
+// size is chosen. So the sign-flip test remains exact. All metrics of a block share its order, so their signs are
+// flipped together.
 //
-// If the programs differ, the absolute values depend slightly on the order. So if one metric did change, another metric
-// may raise a false alarm with a probability of up to twice Alpha. That total consists of Alpha at the first analysis,
-// and half of Alpha at each of the two later analyses. For the same reason, the probability of a false PASS must
-// include every analysis of the rule, even the skipped analyses.
+// If the commits differ, the absolute values depend slightly on the run order. So if one metric did change, an
+// unchanged metric can raise a false alarm with a probability of up to twice Alpha. That total consists of Alpha at the
+// first analysis, and half of Alpha at each of the two later analyses. For the same reason, the probability of a false
+// PASS must include every analysis of the rule, even the skipped analyses.
 
-// sizedForNoise returns the rule with only the analyses that the noise of the first blocks requires. It keeps the first
-// analysis. It also keeps the earliest analysis that can detect a change as large as each metric's bound, or the last
-// analysis if none can. Until there are enough blocks for the first analysis, the result has only that analysis.
+// sizedForNoise returns the rule with only the interim analyses that are needed, given the noise in the first blocks of
+// runs. It keeps the first analysis. It also keeps the earliest analysis that can detect a change as large as each
+// metric's bound, or the last analysis if none can. Until there are enough blocks for the first analysis, the result
+// has only that analysis.
 func (r Rule) sizedForNoise(compared [][]float64) Rule {
 	if !r.ByNoise {
 		return r
@@ -52,10 +53,10 @@ func (r Rule) withLastLook(last int) Rule {
 
 // estimateNoise estimates the standard deviation of y from its absolute values. It computes two estimates. The first is
 // the root mean square, which is the standard deviation if base and head are equal. The second is the spread of the
-// absolute values. It measures only the noise if base and head differ by much more than the noise, because the
-// difference then shifts all absolute values equally. The spread is divided by sqrt(1-2/pi), which is its expected
-// ratio to the standard deviation for normal values with mean 0. In both cases the smaller estimate is more accurate,
-// so estimateNoise returns the smaller estimate.
+// absolute values. The spread applies if base and head differ by much more than the noise. Such a difference shifts all
+// absolute values equally, so it does not affect their spread. The spread is divided by sqrt(1-2/pi), which is its
+// expected ratio to the standard deviation for normal values with mean 0. In both cases the smaller estimate is more
+// accurate, so estimateNoise returns the smaller estimate.
 func estimateNoise(y []float64) float64 {
 	sizes, squares := make([]float64, len(y)), 0.0
 	for i, v := range y {

@@ -109,7 +109,7 @@ func (w *Waiver) parseExpiry(text string, now time.Time) (err error) {
 		return fmt.Errorf("the waiver expired on %s: remove it, and either fix the regression or write a new baseline",
 			text)
 	case w.Expires.Sub(now) > waiverDaysMax*24*time.Hour:
-		return fmt.Errorf("expires: %s: a waiver may last %d days at most", text, waiverDaysMax)
+		return fmt.Errorf("expires: %s: a waiver must expire within %d days", text, waiverDaysMax)
 	}
 	return nil
 }
