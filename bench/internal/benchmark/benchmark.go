@@ -26,13 +26,13 @@ type Benchmark interface {
 	Metrics() []gate.Metric       // metrics that decide the verdict
 	Columns() []conclusion.Column // table columns: the deciding metrics, then informational values
 	Units() []record.Unit         // units of all measured values
-	// Check returns an ErrUsage error if the program does not support the benchmark.
+	// Check returns an ErrUsage error if the binary does not support the benchmark.
 	Check(ctx context.Context, p *Program, dir string) error
-	// Probe measures the base program to determine the load for all runs of the comparison.
+	// Probe measures the base commit to determine the load for all runs of the comparison.
 	Probe(ctx context.Context, p *Program, dir string, seed uint64) (map[string]float64, error)
 	// Concurrent returns the number of runs of a block that are active at the same time.
 	Concurrent() int
-	// Run performs the runs and returns an outcome for each. The programOf callback returns the hash of the program
+	// Run performs the runs and returns an outcome for each. The programOf callback returns the hash of the executable
 	// that a process is actually running.
 	Run(ctx context.Context, runs []Run, programOf func(pid int) (string, error)) ([]paired.Outcome, error)
 	// Phase describes the workload that a profiled run uses for the metric.
@@ -52,7 +52,7 @@ type Run struct {
 // RunsPerBlock is the number of runs in a block.
 const RunsPerBlock = 4
 
-// Program is the most recently linked binary of one side of a comparison, which is either base or head.
+// Program is the most recently linked binary of one of the two compared commits, base or head.
 type Program struct {
 	Side paired.Side
 	Tree *build.Tree

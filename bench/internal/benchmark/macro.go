@@ -29,9 +29,9 @@ import (
 //  2. It consumes the topic repeatedly.
 //  3. It produces a fixed number of records as fast as the cluster accepts them.
 //
-// One run of base and one run of head are active together. Their fixed-rate phases run at the same time, because sync
-// latency varies from minute to minute. Sync latency determines how many records share a sync, and thus the cost per
-// record. In the other phases the two clusters take turns.
+// The clusters of the base commit and the head commit run concurrently. Their fixed-rate phases run at the same time,
+// because sync latency varies from minute to minute. Sync latency determines how many records share a sync, and thus
+// the cost per record. In the other phases the two clusters take turns.
 type Macro struct {
 	// PastBudget adds a last phase to each run, which measures gate.Sustained: see pastbudget.go.
 	PastBudget bool
@@ -50,11 +50,11 @@ func NewMacro(l *lab.Lab, warmup, window time.Duration, settings string) *Macro 
 const (
 	macroRecordBytes = 1024
 	MacroSaturated   = 2 * time.Second // approximate duration of base's saturated phase
-	saturateTurns    = 4               // the sides alternate, so that a slow disk affects both
+	saturateTurns    = 4               // base and head alternate, so that a slow disk affects both
 	MacroProbe       = 4 * time.Second
-	// MacroLoad is the fixed rate of each run, as a fraction of base's maximum throughput. Two clusters are under load
-	// at once. When their fractions added up to one half, the load generators fell behind, because they share the cores
-	// with the brokers.
+	// MacroLoad is the fixed rate of each run, as a fraction of base's maximum throughput. It is low because two
+	// clusters and their load generators share the same cores. At a combined load of half the maximum, the generators
+	// fell behind their schedule.
 	MacroLoad = 0.15
 
 	// MacroBlock is the duration of a block of four runs on two shared cores. A fast disk makes it shorter. A
@@ -161,7 +161,7 @@ func (m *Macro) Check(ctx context.Context, p *Program, _ string) error {
 		return ctx.Err()
 	}
 	if err != nil {
-		return fmt.Errorf("%w: the program does not support `dyno up` (%v): choose a later commit", process.ErrUsage,
+		return fmt.Errorf("%w: this commit does not support `dyno up` (%v): choose a later commit", process.ErrUsage,
 			err)
 	}
 	need := UpFlags
@@ -177,8 +177,8 @@ func (m *Macro) Check(ctx context.Context, p *Program, _ string) error {
 	return nil
 }
 
-// Probe saturates the base program once. All runs of both sides then produce at the fraction MacroLoad of the measured
-// throughput.
+// Probe measures the maximum throughput of the base commit once. All runs of both commits then produce at the fraction
+// MacroLoad of the measured throughput.
 func (m *Macro) Probe(ctx context.Context, p *Program, dir string, seed uint64) (map[string]float64, error) {
 	t, err := m.Trial(p, dir, "probe", lab.LoadSpec{Warmup: m.warmup, Window: MacroProbe, Seed: seed%math.MaxInt32 + 1})
 	if err != nil {
@@ -258,7 +258,8 @@ func (m *Macro) startNested(ctx context.Context, runs []Run, programOf func(int)
 		}
 		u.alive, nested = alive, true
 		u.records = int64(runs[0].Turn.Load[LoadRecords])
-		// Pass ctx instead of the alive context, so that a crash of this cluster does not cancel the other runs.
+		// Pass ctx instead of this cluster's own context, so that a crash of this cluster does not cancel the other
+		// runs.
 		err := m.startNested(ctx, runs[1:], programOf, append(up, u), outs[1:])
 		return errors.Join(err, u.err)
 	})
@@ -355,14 +356,14 @@ func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (str
 	return out, err
 }
 
-// BadHead is an error that is caused by head alone: head does not build, does not support the benchmark, or its brokers
-// do not start.
+// BadHead is an error that is specific to the head commit: it does not build, does not support the benchmark, or its
+// brokers do not start.
 type BadHead struct{ Err error }
 
 func (e *BadHead) Error() string { return e.Err.Error() }
 func (e *BadHead) Unwrap() error { return e.Err }
 
-// oneProgram returns the hash of the program that all brokers run, or "several" if they differ.
+// oneProgram returns the hash of the executable that all brokers run, or "several" if they differ.
 func oneProgram(c *process.Cluster, programOf func(int) (string, error)) (one string, err error) {
 	for i, n := range c.Nodes {
 		hash, err := programOf(n.PID)
@@ -394,8 +395,8 @@ func (m *Macro) produce(ctx context.Context, u *underTest) error {
 	return nil
 }
 
-// saturate produces a fixed number of records as fast as the cluster accepts them. It measures the time until the end
-// offsets include the records, summed over all turns.
+// saturate produces a fixed number of records as fast as the cluster accepts them. It measures how long the partitions'
+// end offsets take to include the records. The records are sent in several rounds, whose times are added.
 func (m *Macro) saturate(ctx context.Context, u *underTest, records int64) error {
 	full := *u.trial
 	full.Spec.Rate, full.Spec.Warmup, full.Spec.Window, full.Spec.Records = 0, 0, 0, records

@@ -23,8 +23,8 @@ import (
 // Micro runs package bench/micro in a child process, which is started from the binary of the commit under test. Micro
 // measures internal components of the broker, so the driver must come from the same commit as those components.
 //
-// The four runs of a block are active at the same time. They take short turns, round-robin in the order of the block.
-// So any disturbance of the machine that lasts a second or more affects both sides equally.
+// The four runs of a block are active at the same time. They execute in short time slices, round-robin. So any
+// disturbance of the machine that lasts a second or more affects both commits equally.
 type Micro struct {
 	Lab   *lab.Lab
 	Scale int    // see micro.Spec; 0 except in tests
@@ -79,7 +79,7 @@ func (m *Micro) Check(ctx context.Context, p *Program, dir string) error {
 	outs, did, died, err := short.runChildren(ctx, []Run{{Program: p, Dir: dir}}, noProgram)
 	err = errors.Join(err, died)
 	if err != nil && strings.Contains(err.Error(), fmt.Sprintf("unknown work %q", lab.WorkMicro)) {
-		return fmt.Errorf("%w: the program is too old for --micro: choose a later commit, or omit --micro",
+		return fmt.Errorf("%w: the commit is too old for --micro: choose a later commit, or omit --micro",
 			process.ErrUsage)
 	}
 	if err == nil && outs[0].Status != paired.OK {
@@ -125,9 +125,9 @@ func partOf(metric string) microPart {
 
 func (m *Micro) Phase(metric string) string { return partOf(metric).label }
 
-// runChildren runs the workload in one child process per run, using that run's program. It returns the children's
-// description of the workload in did, and the errors of children that crashed or hung in died. Such an error counts
-// against the child's commit, and the other children continue.
+// runChildren runs the workload in one child process per run, using that run's binary. It returns a description of the
+// workload (did) and the error of each child that crashed or hung (died). Such an error counts against the child's
+// commit, and the other children continue.
 func (m *Micro) runChildren(ctx context.Context, runs []Run,
 	programOf func(int) (string, error)) (outs []paired.Outcome, did string, died, err error) {
 	outs = make([]paired.Outcome, len(runs))
@@ -159,7 +159,7 @@ func (m *Micro) runChildren(ctx context.Context, runs []Run,
 		res := results[i]
 		if p := r.Profile; p != nil {
 			if _, err := os.Stat(p.File(r.Dir, 1)); errors.Is(err, fs.ErrNotExist) {
-				return nil, "", nil, fmt.Errorf("%s is too old to take a profile with --micro", r.Turn.Side)
+				return nil, "", nil, fmt.Errorf("the %s commit is too old to be profiled with --micro", r.Turn.Side)
 			}
 			res.Values = map[string]float64{ValueProfiled: res.Values[partOf(p.Metric).name+"_cpu"]}
 		}

@@ -30,12 +30,12 @@ const (
 	PastBudgetBlock = 35 * time.Second
 )
 
-// exitUnavailable is the exit code of a dyno that lacks a resource, such as a free port. It does not indicate that the
-// program rejected the settings.
+// exitUnavailable is the exit code of a dyno process that lacks a resource, such as a free port. It does not indicate
+// that the program rejected the settings.
 const exitUnavailable = 69
 
-// ErrNoPastBudget means that a program lacks the settings or the metrics that are needed to measure it past its WAL
-// budget.
+// ErrNoPastBudget means that a commit lacks the settings or metrics for measuring throughput after the WAL has reached
+// its size budget.
 var ErrNoPastBudget = errors.New("cannot be measured past its WAL budget")
 
 func pastBudgetStorage() lab.Storage {
@@ -84,12 +84,13 @@ func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) err
 	if errors.Is(err, process.ErrStart) && errors.As(err, &exit) && exit.ExitCode() != exitUnavailable {
 		// The brokers' stderr may contain local paths, so it is printed but not stored in the result.
 		fmt.Fprintln(m.lab.Opt.Err, "caution:", err)
-		return fmt.Errorf("%w: its brokers do not start with a small WAL budget and retention limit", ErrNoPastBudget)
+		return fmt.Errorf("%w: the brokers fail to start with a small WAL budget and retention limit", ErrNoPastBudget)
 	}
 	return err
 }
 
-// runPastBudget runs the past-budget phase and adds its values to the outcome. The run's other phases must be valid.
+// runPastBudget runs the past-budget phase and adds its values to the outcome. The caller must have checked that the
+// run's other phases are valid.
 func (m *Macro) runPastBudget(ctx context.Context, r Run, programOf func(int) (string, error),
 	out *paired.Outcome) error {
 	r.pastBudget = true

@@ -49,7 +49,7 @@ func (c *SuiteConfig) expectation() string {
 
 // SuiteConfig configures a run of the produce suite. A zero field selects the default.
 type SuiteConfig struct {
-	Dyno        []string      // program and leading arguments of dyno; required
+	Dyno        []string      // dyno executable and leading arguments; required
 	Nodes       int           // number of brokers; default 3
 	Partitions  int           // default 8
 	RecordBytes int           // default 1024
@@ -113,16 +113,17 @@ func (c *SuiteConfig) validate() error {
 	case c.Partitions < 1:
 		return fmt.Errorf("%w: %d partitions: want at least 1", process.ErrUsage, c.Partitions)
 	case min(c.Window, c.HalfWindow) < lab.WindowMin:
-		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage,
+		return fmt.Errorf("%w: timed window %v is too short: want at least %v", process.ErrUsage,
 			min(c.Window, c.HalfWindow), lab.WindowMin)
 	case c.Burst && (c.FullSize || c.WALBudget != 0 || c.HalfWindow != c.Window):
 		return fmt.Errorf("%w: --burst cannot be combined with --full-size, --wal-budget or --half-window",
 			process.ErrUsage)
 	case !c.Burst && (c.WALBudget < walBudgetMin || c.WALBudget > walBudgetMax):
-		return fmt.Errorf("%w: a WAL budget of %d MiB: want %d to %d", process.ErrUsage,
+		return fmt.Errorf("%w: a WAL budget of %d MiB: want %d to %d MiB", process.ErrUsage,
 			c.WALBudget>>20, walBudgetMin>>20, walBudgetMax>>20)
 	case c.RecordBytes < 64 || c.RecordBytes > 1<<20:
-		return fmt.Errorf("%w: records of %d bytes: want 64 to 1048576", process.ErrUsage, c.RecordBytes)
+		return fmt.Errorf("%w: record size %d is out of range: want 64 to 1048576 bytes", process.ErrUsage,
+			c.RecordBytes)
 	}
 	return process.CheckDyno(c.Dyno)
 }
@@ -187,8 +188,8 @@ type suite struct {
 	cfg      *SuiteConfig
 	capacity float64 // maximum rate of the generator, from its last probe
 
-	// In a steady-state run, each half load runs inside the repetition of its full load, so the Execution does not
-	// record it. These fields collect the half loads; see measureSteady.
+	// These fields collect the measurements at half load in a steady-state run. The Execution does not record them,
+	// because they are taken within the full-load repetitions; see measureSteady.
 	halves     []record.Repetition
 	halfPhases []string
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // trial returns the load of a repetition. Unless the suite measures a burst, the brokers get the suite's storage
-// settings and are filled past their WAL budget and retention limit first.
+// settings and are first preloaded until they exceed their WAL budget and retention limit.
 func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
 	if s.cfg.Burst {
 		return b.Trial(s.cfg.Nodes, spec), nil
@@ -35,8 +35,8 @@ func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
 }
 
 // measureSteady runs one repetition of the full load and one of the half load. Both use the same brokers, because
-// filling the brokers takes as long as a timed window. The half load offers half of the rate that the full load has
-// just reached.
+// preloading the brokers with records takes as long as a timed window. The half load offers half of the rate that the
+// full load has just reached.
 func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	t, err := s.trial(b, s.cfg.spec())
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	})
 	s.halves = append(s.halves, half)
 	if errors.Is(err, process.ErrStart) {
-		return fmt.Errorf("%w (if this dyno does not support the steady-state settings, use --burst)", err)
+		return fmt.Errorf("%w (use --burst if the dyno binary does not support the steady-state settings)", err)
 	}
 	return err
 }
@@ -93,7 +93,8 @@ func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, 
 	return m.Watch.Phase(), err
 }
 
-// addHalves adds the half loads to the result. Each ran right after the full load with the same repetition number.
+// addHalves adds the half-load repetitions to the result. Each of them ran directly after the full-load repetition that
+// has the same number.
 func (s *suite) addHalves(run *record.Run) {
 	for i := range s.halves {
 		run.Arms[0].Repetitions[i].Order, s.halves[i].Order = 2*i+1, 2*i+2
