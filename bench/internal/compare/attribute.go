@@ -40,10 +40,10 @@ type attributionResult struct {
 	blocks []attribute.Block
 }
 
-// attribute finds the functions that got slower, if the configuration and the verdict call for it. It runs additional
-// blocks with profiling, because the blocks that decided the verdict were not profiled. A failure does not affect the
-// verdict and only adds a caution. An error is returned only if ctx ends, and the next invocation then resumes the
-// profiled blocks.
+// attribute finds the functions that got slower, if Request.Attribute requires profiling for this verdict. It runs
+// additional blocks with profiling, because the blocks that decided the verdict were not profiled. A failure does not
+// affect the verdict and only adds a caution. An error is returned only if ctx ends, and the next invocation then
+// resumes the profiled blocks.
 func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paired.End) (*attributionResult, error) {
 	if end.Behind != "" && c.cfg.Attribute != AttributeNever {
 		c.lab.Caution("slower functions were not identified: profiling needs the same load on both sides, and head " +
@@ -142,7 +142,7 @@ func blocksOf(p *benchmark.Profiling, led *paired.Ledger) ([]attribute.Block, er
 	cpu := map[*attribute.Side][]float64{}
 	for _, r := range led.Stored() {
 		if r.Status != paired.OK {
-			continue // the run belongs to a block that was repeated
+			continue // the run belongs to a rejected attempt
 		}
 		side := &blocks[r.Number].Base
 		if r.Side == paired.Head {

@@ -39,7 +39,7 @@ type Request struct {
 	Seed   uint64        // seed of the run order; default random
 	Limits paired.Limits // limits on machine interference during a block
 	Force  bool          // resume an interrupted comparison even if its ledger is from another machine
-	Anyway bool          // run even if both commits build the same program
+	Anyway bool          // run even if both commits build the same binary
 	Metric string        // if set, only this metric decides the verdict; by default all metrics do
 	Mutant string        // "name:size" of a mutant to build into head; see Mutants
 	// Attribute selects when to run additional blocks with CPU profiles to find the functions that got slower. The
@@ -66,10 +66,10 @@ type Comparison struct {
 	settings    string  // contents of the Config file
 	headMutant  *Mutant // mutant built into head, or nil
 	plan        paired.Plan
-	belowBudget bool // base cannot be measured past its WAL budget
+	belowBudget bool // the base commit does not support the phase that exceeds the WAL budget
 }
 
-// Fault is the error of a comparison that failed because of the compared programs or the harness. It wraps
+// Fault is the error of a comparison that failed because of a fault in the compared commits or in the harness. It wraps
 // paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence. The measured blocks stay in the ledger.
 type Fault struct {
 	Verdict *conclusion.Verdict // identifies the comparison and its progress, but has no outcome
@@ -97,12 +97,14 @@ func (c *Comparison) prepare() (err error) {
 	case c.Base == "":
 		return fmt.Errorf("%w: no base commit: specify it with --base REV", process.ErrUsage)
 	case len(c.Looks) > 0 && slices.Max(c.Looks) > stats.FlipsMax || c.Nulls > paired.BlocksMax-stats.FlipsMax:
-		return fmt.Errorf("%w: %v blocks: want at most %d", process.ErrUsage, c.Looks, stats.FlipsMax)
+		return fmt.Errorf("%w: too many blocks of runs (%v): want at most %d", process.ErrUsage, c.Looks,
+			stats.FlipsMax)
 	case c.Attribute != AttributeFail && c.Attribute != AttributeAlways && c.Attribute != AttributeNever:
 		return fmt.Errorf("%w: --attribute %s: want %s, %s or %s", process.ErrUsage, c.Attribute, AttributeFail,
 			AttributeAlways, AttributeNever)
 	case c.Window < lab.WindowMin:
-		return fmt.Errorf("%w: a window of %v: want at least %v", process.ErrUsage, c.Window, lab.WindowMin)
+		return fmt.Errorf("%w: timed window %v is too short: want at least %v", process.ErrUsage, c.Window,
+			lab.WindowMin)
 	case c.Config != "" && c.Micro:
 		return fmt.Errorf("%w: --config configures brokers, but --micro starts none: omit --micro", process.ErrUsage)
 	case c.Config != "":
@@ -171,8 +173,8 @@ func (c Comparison) Rule() (gate.Rule, string, error) {
 }
 
 // Run builds two commits and runs them against each other, in blocks of four runs, until the decision rule reaches a
-// verdict. It writes the result and prints it. The calling program does the measuring for both commits; the two builds
-// supply only the code under test.
+// verdict. It writes the result and prints it. The measurement code runs in the calling process. The two builds supply
+// only the code under test.
 //
 // Run takes minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
 // Finished blocks are saved in a ledger file, so an identical call resumes an interrupted comparison. Errors: ErrUsage,
@@ -207,7 +209,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	case err != nil:
 		return nil, err
 	case same && cfg.Mutant != "":
-		return nil, fmt.Errorf("%w: head does not contain the mutant %s: choose a later commit", process.ErrUsage,
+		return nil, fmt.Errorf("%w: the head commit does not contain mutant %s: choose a later commit",
+			process.ErrUsage,
 			cfg.Mutant)
 	case same && !cfg.Anyway:
 		return c.identical()
@@ -255,7 +258,7 @@ func (c *Comparison) pastBudget() bool {
 	return !c.belowBudget && !slices.ContainsFunc(gate.Default().Metrics, decides)
 }
 
-// diskNeed returns the peak disk usage of the concurrent runs and their programs.
+// diskNeed returns the peak disk usage of the concurrent runs and their binaries.
 func (c *Comparison) diskNeed() int64 {
 	const programs, microRun = 512 << 20, 384 << 20
 	if c.Micro {
@@ -266,7 +269,7 @@ func (c *Comparison) diskNeed() int64 {
 	return programs + lab.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
 }
 
-// identical writes a PASS for two identical programs without running them.
+// identical writes a PASS for two identical binaries without running them.
 func (c *execution) identical() (*conclusion.Verdict, error) {
 	v := c.verdict()
 	v.Verdict, v.Identical = gate.Pass, true
@@ -309,7 +312,7 @@ func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err err
 	}
 	run := &paired.Comparison{Plan: c.cfg.plan, Limits: c.cfg.Limits, Ledger: led, Environment: c, Judge: c.cfg.Judge}
 	end, err := run.Run(ctx)
-	c.close() // Wait for any background link, because attribution links its programs to the same paths.
+	c.close() // Wait for any background link, because attribution writes its binaries to the same paths.
 	v := c.verdict()
 	v.Seed, v.Blocks, v.Redone = led.Header.Seed, led.Kept(), led.Redone()
 	if errors.Is(err, paired.ErrViolation) || errors.Is(err, paired.ErrHarness) || errors.Is(err, gate.ErrEvidence) {

@@ -22,7 +22,7 @@ import (
 	"dyno/bench/paired"
 )
 
-// execution is a comparison in progress. It implements paired.Environment for this machine by linking programs with
+// execution is a comparison in progress. It implements paired.Environment for this machine by linking binaries with
 // bench/build and running them with a benchmark. It is not safe for concurrent use.
 type execution struct {
 	cfg        *Comparison
@@ -31,7 +31,7 @@ type execution struct {
 	base, head build.Commit
 	toolchain  string // Go toolchain that builds both commits
 	programs   map[paired.Side]*benchmark.Program
-	next       *pendingLink         // background link of the next block's programs; initially empty
+	next       *pendingLink         // background link of the next block's binaries; initially empty
 	profile    *benchmark.Profiling // profiling settings for every run, or nil
 }
 
@@ -39,7 +39,7 @@ var _ paired.Environment = (*execution)(nil)
 
 var sides = []paired.Side{paired.Base, paired.Head}
 
-// pendingLink is a linker run in the background, which produces the programs for one block.
+// pendingLink is a linker run in the background, which produces the binaries for one block of runs.
 type pendingLink struct {
 	sync.WaitGroup
 	slot     paired.Slot
@@ -48,7 +48,7 @@ type pendingLink struct {
 	errs     [2]error
 }
 
-// build builds both programs with the linker's default function layout, and reports whether they are identical.
+// build builds both binaries with the default link order, and reports whether they are identical.
 func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err error) {
 	builder, err := build.NewBuilder(ctx, repo, c.lab.Work.Path, c.cfg.Package)
 	if err != nil {
@@ -73,7 +73,7 @@ func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err
 	return why == "" && err == nil, err
 }
 
-// blame wraps err in BadHead if side is head and errors.Is(err, kind) holds.
+// blame wraps err in BadHead if the error concerns the head commit and errors.Is(err, kind) is true.
 func (c *execution) blame(side paired.Side, kind, err error) error {
 	if side == paired.Head && errors.Is(err, kind) {
 		return &benchmark.BadHead{Err: err}
@@ -81,7 +81,7 @@ func (c *execution) blame(side paired.Side, kind, err error) error {
 	return err
 }
 
-// check verifies that a side's program supports the benchmark.
+// check verifies that the binary of base or head supports the benchmark.
 func (c *execution) check(ctx context.Context, side paired.Side) error {
 	p := c.programs[side]
 	c.lab.Progress.Say(string(side), "check", "")
@@ -150,7 +150,7 @@ func (c *execution) openLedger(root, kind string, config map[string]any, seed ui
 	return led, nil
 }
 
-// Probe runs the base program once to determine the load. Profiled blocks skip the probe, and reuse the load of the
+// Probe runs the base commit once to determine the load. Profiled blocks skip the probe, and reuse the load of the
 // blocks that decided the verdict.
 func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64, error) {
 	if c.profile != nil {
@@ -167,7 +167,7 @@ func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64,
 	return load, c.lab.Work.Settle(dir)
 }
 
-// Link links both programs of a block in parallel, since each link uses only one CPU.
+// Link links both binaries for a block of runs in parallel, since each link uses only one CPU.
 func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignment) (map[paired.Side]string, error) {
 	c.lab.Progress.Say(slot.String(), "link", "")
 	l := c.next
@@ -187,9 +187,9 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	return hashes, nil
 }
 
-// Ahead starts linking the next block's programs in the background, but only if all runs of a block are interleaved.
-// Interleaved runs mostly wait for the disk, and the linker slows all of them equally. If the runs were sequential, the
-// linker would slow only some of them.
+// Ahead starts linking the binaries for the next block of runs in the background, but only if all runs of a block are
+// interleaved. Interleaved runs mostly wait for the disk, and the linker slows all of them equally. If the runs were
+// sequential, the linker would slow only some of them.
 func (c *execution) Ahead(ctx context.Context, slot paired.Slot, t paired.Assignment) {
 	c.close()
 	if c.benchmark.Concurrent() == benchmark.RunsPerBlock {
@@ -203,7 +203,7 @@ func (c *execution) close() {
 	c.next = &pendingLink{}
 }
 
-// link starts linking the programs of a block. It does not overwrite the programs of the previous block.
+// link starts linking the binaries for a block of runs. It does not overwrite the binaries of the previous block.
 func (c *execution) link(ctx context.Context, slot paired.Slot, t paired.Assignment) *pendingLink {
 	l := &pendingLink{slot: slot, layouts: t.Layouts, programs: map[paired.Side]*benchmark.Program{}}
 	for i, side := range sides {
@@ -219,14 +219,14 @@ func (c *execution) link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	return l
 }
 
-// otherPath returns the path for a side's next program. Two paths alternate, because the next program is linked while
-// the current program runs.
+// otherPath returns the path for the next binary of base or head. Two paths alternate, because the next binary is
+// linked while the current binary runs.
 func otherPath(path string) string {
 	name, last := path[:len(path)-1], path[len(path)-1]
 	return name + string('0'+'1'-rune(last))
 }
 
-// Rest syncs the file system, so that write-back of the linked programs does not disturb the runs.
+// Rest syncs the file system, so that write-back of the linked binaries does not disturb the runs.
 func (c *execution) Rest(context.Context, paired.Slot) error {
 	return machine.SyncFS(c.lab.Work.Path)
 }
@@ -294,12 +294,12 @@ func (c *execution) Look() paired.Reading {
 	return paired.Look()
 }
 
-// programOf returns the hash of the program that a process runs. It identifies the executable by its inode, not by its
-// name.
+// programOf returns the hash of the executable that a process runs. It identifies the executable by its inode, not by
+// its name.
 func (c *execution) programOf(pid int) (string, error) {
 	running, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
 	if err != nil {
-		return "", fmt.Errorf("identify the program of process %d: %w", pid, err)
+		return "", fmt.Errorf("could not identify the executable of process %d: %w", pid, err)
 	}
 	for _, p := range c.programs {
 		if info, err := os.Stat(p.Path); err == nil && os.SameFile(info, running) {

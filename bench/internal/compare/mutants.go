@@ -9,7 +9,7 @@ import (
 	"dyno/bench/paired"
 )
 
-// Mutant is a deliberate performance regression, used to prove that the gate detects it. Mutants exist only in programs
+// Mutant is a deliberate performance regression, used to prove that the gate detects it. Mutants exist only in binaries
 // built with the mutants tag. A linker flag selects the mutant, because an environment variable would also affect other
 // brokers.
 type Mutant struct {

@@ -52,7 +52,7 @@ func (c *execution) described() map[string]any {
 	return d
 }
 
-// foreignCautionShare is the share of CPU time that other processes may use before the result gets a caution.
+// foreignCautionShare is the share of CPU time used by other processes above which a warning is added to the result.
 const foreignCautionShare = 0.10
 
 // publish writes the result directory with all measurements and a copy of the ledger, removes the original ledger, and
@@ -129,8 +129,8 @@ func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *con
 	return err
 }
 
-// record converts the ledger to a record.Run. It groups the runs into one record.Arm for each combination of side and
-// kind of block. Failed and invalid runs are included.
+// record converts the ledger to a record.Run. It groups the runs into one record.Arm for each combination of commit
+// (base or head) and block type. Failed and invalid runs are included.
 func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
 	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.benchmark.Units(),
 		Config:      c.described(),
