@@ -12,7 +12,7 @@ import (
 // Answer is the summary at the top of a report.
 type Answer struct {
 	Title   string // names the measurement
-	Text    string // the answer in one sentence; empty if Figures alone are the answer
+	Text    string // the conclusion in one sentence; empty if Figures are sufficient
 	Detail  string // further explanation, shown below the figures
 	Result  string // the status of Text: record.OK, Failed, Unclear or Invalid
 	Figures []Headline
@@ -234,8 +234,8 @@ func UncheckedText(unchecked, acked float64) string {
 // faults names the counters of records that failed verification.
 var faults = []string{"lost", "duplicated", "reordered", "corrupted"}
 
-// disturbed is the largest share of the CPU time that other work may use during a repetition. Above it, the figures of
-// the repetition are too distorted to compare. The lab uses the same threshold to call a machine busy.
+// A repetition is too distorted to compare if other processes used more than the fraction disturbed of the CPU time.
+// The lab uses the same threshold to call a machine busy.
 const disturbed = 0.15
 
 // These values are shares of the machine's CPU time during the timed window of a repetition.
@@ -275,12 +275,13 @@ func speedOf(run *record.Run) Judgement {
 const comparable = ", so compare it with other runs with the same settings on this machine. " +
 	"A difference within the range of the repetitions is noise"
 
-// At most 1/hitShare of the repetitions may be disturbed by other work. The median tolerates that many outliers.
+// The speed counts as comparable if other processes disturbed at most 1/hitShare of the repetitions. The median
+// tolerates that many outliers.
 const hitShare = 40
 
 // disturbances counts the repetitions during which other work took too much CPU time. It also returns the largest share
-// that other work took. If a result did not record these shares, disturbances counts its notes about repetitions that
-// started on a busy machine instead.
+// that other work took. If a result did not record these shares, disturbances instead counts the result's warnings that
+// a repetition started on a busy machine.
 func disturbances(run *record.Run) (hit, windows int, most float64) {
 	told := false
 	for _, arm := range run.Arms {

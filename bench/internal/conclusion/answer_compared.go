@@ -121,7 +121,7 @@ func experimentAnswer(run *record.Run) Answer {
 		a.Figures = append(a.Figures, targetHeadline(run, &targets[i]))
 	}
 	said := run.Verdict.Text
-	if at := targetTally.FindStringIndex(said); at != nil { // The tally is followed only by invalid repetitions.
+	if at := targetTally.FindStringIndex(said); at != nil { // The rest only lists invalid repetitions.
 		said = strings.TrimSuffix(said[:at[0]], "; ")
 	}
 	if len(targets) > 0 {
@@ -152,7 +152,7 @@ func experimentAnswer(run *record.Run) Answer {
 // targetTally matches the part of a verdict's text that counts the targets met.
 var targetTally = regexp.MustCompile(`\d+ of \d+ targets met|no target`)
 
-// sentenceMax is the maximum length of a verdict text that is used as the one-sentence answer.
+// sentenceMax is the maximum length of a verdict text that is used as the one-sentence summary.
 const sentenceMax = 160
 
 // urgency orders target results from most to least urgent.

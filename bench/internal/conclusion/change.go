@@ -28,7 +28,8 @@ func (c change) describe(then string) string {
 	return fmt.Sprintf("%+.1f %% vs. %s: %s", 100*(c.ratio-1), then, c.word)
 }
 
-// changesOf compares the medians of the key quantities for each arm that has the same parameters in both runs.
+// changesOf compares the medians of the key quantities for each configuration that has the same parameters in both
+// runs.
 func changesOf(now, then *record.Run) (list []change) {
 	comparable := len(incomparable(now, then)) == 0
 	for i := range now.Arms {
@@ -145,8 +146,8 @@ func Comparable(a, b *record.Run) bool {
 }
 
 // changeWord describes how the samples in a differ from the samples in b. It reports a change only if their ranges do
-// not overlap, because two single runs cannot prove any smaller difference. It adds "better" or "worse" if the quantity
-// has a preferred direction.
+// not overlap, because a smaller difference between two runs could be noise. It adds "better" or "worse" if the
+// quantity has a preferred direction.
 func changeWord(a, b []float64, unit record.Unit) string {
 	up, down := slices.Min(a) > slices.Max(b), slices.Max(a) < slices.Min(b)
 	switch {

@@ -27,7 +27,7 @@ const (
 	Mib = 1 << 20
 )
 
-// SizeName formats a size for use in the name of an arm, such as "4KiB".
+// SizeName formats a size for use in the name of a configuration, such as "4KiB".
 func SizeName(n int) string {
 	if n >= Mib {
 		return strconv.Itoa(n/Mib) + "MiB"
@@ -101,7 +101,7 @@ func formatAmount(v float64, unit string) string {
 	return fmt.Sprintf(PlainForm(v)+" %s", v, unit)
 }
 
-// RepetitionsWord formats the number of valid repetitions of an arm, as "valid/total" if some are not valid.
+// RepetitionsWord formats the number of valid repetitions of a configuration, as "valid/total" if some are not valid.
 func RepetitionsWord(arm *record.Arm) string {
 	n, of := countValid(arm), len(arm.Repetitions)
 	if n == of {

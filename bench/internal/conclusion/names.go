@@ -29,7 +29,7 @@ const (
 	ArmHalf     = "half"     // an open-loop load at half of the rate that ArmSaturate reached
 )
 
-// These values describe a load past the WAL budget.
+// These values are measured after the WAL has reached its size budget.
 const (
 	ValueDiskWrite   = "disk_write_rate" // raw sequential rate of the disk, measured just before the load
 	ValueDiskRead    = "disk_read_rate"
@@ -47,7 +47,7 @@ const PlainReps = 3
 // SuiteProducers is the default number of producers in a suite.
 const SuiteProducers = 2
 
-// RepDir returns the directory below root for the files of one repetition of an arm.
+// RepDir returns the directory below root for the files of one repetition of a configuration.
 func RepDir(root, arm string, number int) string {
 	return filepath.Join(root, fmt.Sprintf("%s-%d", arm, number))
 }

@@ -7,8 +7,8 @@ import (
 	"dyno/bench/record"
 )
 
-// quantity defines a measured value. Results store its unit and its preferred direction, which is the field better. If
-// the quantity has a table column, label is the heading, scale multiplies the value, and form is the printf format.
+// quantity defines a measured value. Results store its unit and whether higher or lower values are better. If the
+// quantity has a table column, label is the heading, scale multiplies the value, and form is the printf format.
 type quantity struct {
 	name, unit, better string
 	label              string
@@ -43,7 +43,7 @@ var quantities = []quantity{
 	{"broker_cpu_2", "cpu-s/Mrecord", "lower", "node 2", 1, "%.1f"},
 	{"broker_cpu_3", "cpu-s/Mrecord", "lower", "node 3", 1, "%.1f"},
 
-	// A load past the WAL budget also measures the following quantities.
+	// The following quantities are measured after the WAL has reached its size budget.
 	{ValueDiskTraffic, "B/replica-B", "lower", "disk B/replica B", 1, "%.2f"},
 	{ValueDiskWrite, "MB/s", "", "raw write MB/s", 1, "%.0f"},
 	{ValueDiskRead, "MB/s", "", "raw read MB/s", 1, "%.0f"},

@@ -12,7 +12,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// Parameters of arms that were measured with several numbers of producers.
+// Parameters of configurations that were measured with several numbers of producers.
 const (
 	ParamPath      = "path"      // the produce path; a plot has one line per path
 	ParamProducers = "producers" // closed-loop clients
@@ -39,8 +39,8 @@ type scalingCell struct {
 
 func (c scalingCell) Throughput() float64 { return stats.Median(c.Each) }
 
-// Scalings groups the arms that have a path and a number of producers into one Scaling per load. Loads and paths are in
-// order of appearance.
+// Scalings returns one Scaling per workload, from the configurations that specify a produce path and a number of
+// producers. Loads and paths are in order of appearance.
 func Scalings(run *record.Run) []Scaling {
 	var out []Scaling
 	for i := range run.Arms {

@@ -12,7 +12,7 @@ import (
 // steady state, and absent if the suite measures a burst on empty brokers.
 const ConfigWALBudget = "wal_budget_bytes"
 
-// BurstNote is the note of a suite that was asked to measure a burst.
+// BurstNote is added to the result of a suite that measured a burst instead of the steady state.
 const BurstNote = "a burst on empty brokers: a cluster past its WAL budget may be slower"
 
 // AimsAtSteadyState reports whether a suite was configured to measure the steady state.
@@ -71,7 +71,7 @@ func steadyStateOf(run *record.Run) Judgement {
 	return j
 }
 
-// addSteadyState adds the disk traffic and the judgement of the steady state to the answer of a suite.
+// addSteadyState adds the disk traffic and the judgement of the steady state to the summary of a suite.
 func addSteadyState(a *Answer, run, last *record.Run) {
 	j := steadyStateOf(run)
 	a.Judgements = append(a.Judgements, j)

@@ -12,7 +12,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// Column defines how a quantity is printed in a table. A table with few arms prints the quantity as a row instead.
+// Column defines how a quantity is printed in a table. A table with few configurations prints the quantity as a row
+// instead.
 type Column struct {
 	Name  string // the name of the record.Unit
 	Label string
@@ -42,8 +43,8 @@ func rowsOf(names ...string) (list []Column) {
 var Counts = map[string]bool{"lost": true, "duplicated": true, "reordered": true, "corrupted": true, "acked": true,
 	"errors": true, "kills": true, ValueUnchecked: true}
 
-// Middle formats the median over an arm's valid repetitions. For a quantity in Counts, it formats the sum over all
-// repetitions. It returns "-" if the quantity was not measured.
+// Middle formats the median over a configuration's valid repetitions. For a quantity in Counts, it formats the sum over
+// all repetitions. It returns "-" if the quantity was not measured.
 func (c Column) Middle(arm *record.Arm) string {
 	if Counts[c.Name] {
 		sum, seen := 0.0, false
@@ -100,8 +101,8 @@ func WriteTable(w io.Writer, run *record.Run) error {
 	return nil
 }
 
-// SideBySide returns a table with one column per arm and one row per quantity. The first row has the arms' titles. For
-// a suite, a last row shows the kind of disk space that the WAL wrote to.
+// SideBySide returns a table with one column per configuration and one row per quantity. The first row has the
+// configurations' titles. For a suite, a last row shows the kind of disk space that the WAL wrote to.
 func SideBySide[Q any](run *record.Run, of []Q, label func(Q) string, cell func(Q, *record.Arm) string) [][]string {
 	var rows [][]string
 	add := func(label string, text func(*record.Arm) string) {
@@ -137,7 +138,7 @@ func writeRows(w io.Writer, padding int, flags uint, rows [][]string) error {
 	return t.Flush()
 }
 
-// ArmTitle returns the display name of an arm.
+// ArmTitle returns the display name of a configuration.
 func ArmTitle(name string) string {
 	switch name {
 	case ArmSaturate:
@@ -158,7 +159,7 @@ func VerdictLine(run *record.Run) string {
 const ObservedPhase = "wal-phase"
 
 // WriteExperiment prints an experiment's question, expectation, measurements and verdict. It omits columns that have no
-// value in any arm.
+// value in any configuration.
 func WriteExperiment(w io.Writer, run *record.Run, columns []Column) error {
 	fmt.Fprintf(w, "\n%s\nquestion: %s\nexpected: %s\n\n", run.ID, run.Question, run.Expectation)
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c Column) bool {

@@ -13,7 +13,8 @@ import (
 // configurations of one run. Otherwise AtMost is an upper bound on a measurement of one configuration.
 //
 // If Worst is set, the bound applies to the worst repetition instead of the median. Use Worst if the measure is itself
-// a worst case, or if every repetition must stay within the bound. A failed repetition then misses the target.
+// a worst case, or if every repetition must stay within the bound. With Worst set, a failed repetition counts as
+// missing the target.
 type Goal = record.Target
 
 // Confidence is the required coverage of the confidence interval of a ratio or a median. The coverage depends on the
@@ -90,8 +91,8 @@ func worstCaseSamples(arm *record.Arm, measure string) (found []float64, broken 
 	return found, broken
 }
 
-// Pairs returns the values of a measure from the repetitions that are valid in both arms, paired by repetition number.
-// Repetitions with the same number ran close together in time.
+// Pairs returns the values of a measure from the repetitions that are valid in both configurations, paired by
+// repetition number. Repetitions with the same number ran close together in time.
 func Pairs(a, b *record.Arm, measure string) (as, bs []float64) {
 	if a == nil || b == nil {
 		return nil, nil
@@ -148,7 +149,7 @@ func Conclude(run *record.Run, goals []Goal) record.Verdict {
 	return v
 }
 
-// countValid returns the number of repetitions of an arm whose status is OK.
+// countValid returns the number of repetitions of a configuration whose status is OK.
 func countValid(arm *record.Arm) (n int) {
 	for _, rep := range arm.Repetitions {
 		if rep.Status == record.OK {
@@ -158,7 +159,7 @@ func countValid(arm *record.Arm) (n int) {
 	return n
 }
 
-// MostlyGood reports whether more than half of an arm's repetitions have the status OK.
+// MostlyGood reports whether more than half of a configuration's repetitions have the status OK.
 func MostlyGood(arm *record.Arm) bool { return 2*countValid(arm) > len(arm.Repetitions) }
 
 // Has reports whether values contains name.
@@ -188,7 +189,7 @@ func Product(steps []record.Factor) float64 {
 // their logarithms.
 func Share(f, claimed float64) float64 { return 100 * math.Log(f) / math.Log(claimed) }
 
-// Median returns the median of a measure over an arm's valid repetitions, or 0 if there are no values.
+// Median returns the median of a measure over a configuration's valid repetitions, or 0 if there are no values.
 func Median(run *record.Run, arm, measure string) float64 {
 	a := run.Arm(arm)
 	if a == nil {
