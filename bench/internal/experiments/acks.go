@@ -37,8 +37,8 @@ const (
 
 var acksModes = []string{"0", "1", "all"}
 
-// acksLosses lists the injected failures. Each failure is a family of configurations. The field quick lists the acks
-// modes that a quick run tests with the failure; together these cover each failure and each mode once or twice.
+// acksLosses lists the injected failures. Each failure is a family of configurations. In a quick run, a failure is
+// tested only with the acks modes in its quick field. These lists cover each failure and each mode once or twice.
 var acksLosses = []struct {
 	name  string
 	quick []string

@@ -48,7 +48,7 @@ var batchingConfigs = []scenario.SlowConfig{
 	{Name: "F-natural", Config: variants.Config{}},
 }
 
-// batchingReversed takes the first two steps in the opposite order: it removes polling and keeps the lock.
+// batchingReversed is the alternative first step, which removes polling but keeps the lock.
 var batchingReversed = scenario.SlowConfig{Name: "A2-locked-events",
 	Config: variants.Config{Lock: variants.LockPartition, Batch: variants.BatchSingle, Sync: variants.SyncEach,
 		Nested: true}}

@@ -187,7 +187,7 @@ func TestExperimentRefusesNonsense(t *testing.T) {
 		{"fsync", "peers", process.ErrStart, lab.ExperimentConfig{Peers: says("no")}},
 		{"kafka", "cannot find kafka", process.ErrUsage, lab.ExperimentConfig{Peers: says("{}")}},
 		{"replication", "make build-peers", process.ErrUsage, lab.ExperimentConfig{Dyno: dyno, Peers: missing}},
-		{"replication", "no dyno program", process.ErrUsage, lab.ExperimentConfig{Peers: peers}},
+		{"replication", "no dyno executable", process.ErrUsage, lab.ExperimentConfig{Peers: peers}},
 		{"replication", "make build", process.ErrUsage, lab.ExperimentConfig{Dyno: []string{missing}, Peers: peers}},
 	} {
 		if _, err := Run(t.Context(), c.name, opt, c.cfg); !errors.Is(err, c.want) ||

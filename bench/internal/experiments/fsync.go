@@ -56,9 +56,9 @@ func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// total returns the number of bytes that a configuration writes for a given write size. The amount takes at least a
-// quarter of a second to write, even at 1.5 GB/s. It is also small enough for the experiment to finish in about 20
-// minutes, including preparing the space and reading every byte back.
+// total returns the number of bytes that a configuration writes for a given write size. The number is large enough that
+// writing takes at least 250 ms, even at 1.5 GB/s. It is small enough for the experiment to finish in about 20 minutes,
+// including preparing the space and reading every byte back.
 func (p *fsyncPlan) total(size int) int64 {
 	t := int64(384 * conclusion.Mib)
 	switch {
@@ -128,8 +128,8 @@ const recordsPerSyncMax = 1.02
 // invalid. The configuration wal-2 has no target; its two appenders share most syncs. The configuration raw-direct
 // bypasses the page cache, as dyno's log does.
 //
-// The two loops that overwrite previously written space are also compared with the loop on fallocated space. If both
-// the log and these loops miss the expected gain, the disk is the cause.
+// The two loops that overwrite previously written space are also compared with the loop on fallocated space. If neither
+// dyno's log nor these loops gain the expected speed from overwriting, the cause is the disk and not the log.
 func (p *fsyncPlan) commit() {
 	reps := p.Cfg.Headline(fsyncReps)
 	gains := map[int]float64{4 * conclusion.Kib: 1.5, 64 * conclusion.Kib: 2, 256 * conclusion.Kib: 2,
@@ -180,7 +180,7 @@ func (p *fsyncPlan) partitions() {
 }
 
 // peers adds the configurations that compare dyno's log with the logs of etcd and HashiCorp. In the mode cell.Usual,
-// those two logs sync once per append, so they are given fewer records.
+// the etcd and HashiCorp logs sync once per append, so they are given fewer records.
 func (p *fsyncPlan) peers() {
 	for _, mode := range []string{cell.Usual, cell.Batched} {
 		for _, system := range []string{sysShipped, sysDyno, sysEtcd, sysRaftWAL} {

@@ -68,7 +68,7 @@ func buildIdle(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// idleCells adds each configuration to the plan. It also arranges for the memory per replica to be computed for
+// idleCells adds each configuration to the plan. It also registers the computation of memory per replica for
 // configurations with many partitions. The first configuration must have no partitions.
 func idleCells(p *scenario.Plan, configs []idleConfig) (window, quiet time.Duration, reps int) {
 	window, quiet, reps = scenario.IdleWindow, scenario.IdleQuiet, p.Cfg.Once(conclusion.PlainReps)

@@ -34,8 +34,8 @@ var latencyThroughput = definition{
 
 const (
 	latencyP99 = 10 * time.Millisecond
-	// kneeP99 is the SLO of the rate search. On a shared machine, three nodes that sync can have a p99 of 10 ms at only
-	// a few hundred records/s. A search with an SLO of 10 ms would therefore measure only the disk.
+	// kneeP99 is the SLO of the rate search. On a shared machine, the fsyncs of three nodes can cause a p99 of 10 ms
+	// even at a few hundred records/s. A search with an SLO of 10 ms would therefore measure only the disk.
 	kneeP99    = 50 * time.Millisecond
 	kneeWidth  = 0.05
 	kneeBad    = 0.1

@@ -33,8 +33,8 @@ const (
 	gb  = 1_000_000_000
 
 	defaultBudget = 4 * gib // dyno's default WAL budget
-	// A throughput target is met regardless of Kafka's rate if dyno's payload rate reaches the fraction rawShare of the
-	// disk's raw write rate.
+	// rawShare is a fraction of the disk's raw write rate. If dyno's payload rate reaches this fraction, the throughput
+	// target is met regardless of Kafka's rate.
 	rawShare = 0.85
 
 	longRow, shortRow = 10 * time.Minute, 3 * time.Minute
@@ -44,7 +44,7 @@ const (
 var usualClient = scenario.Client{Producers: 2, Buffered: 4096}
 
 // clients lists the producer settings that are tried on each system. Larger buffers and a linger time produce larger
-// batches, which Kafka needs more than dyno does. The settings that suit Kafka come last, when its JVM is warmest.
+// batches, which help Kafka more than dyno. The settings that suit Kafka come last, when its JVM is warmest.
 var clients = []scenario.Client{
 	usualClient,
 	{Producers: 1, Buffered: 65_536, Linger: 50 * time.Millisecond},
@@ -152,8 +152,8 @@ func (p *sustainedPlan) scaled(full int64) int64 {
 // with retention.
 func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes int64,
 	measure func(context.Context, *lab.CellEnv) error) *lab.Cell {
-	// A node needs room for the retained records and for one more file per partition. It also needs room for the part
-	// of its WAL whose records have all expired or been copied.
+	// A node needs room for the retained records and for one more file per partition. It also needs room for WAL
+	// segments that hold only expired or already copied records.
 	node := int64(s.Partitions)*(s.RetentionBytes()+s.SegmentBytes) + s.BudgetBytes/2
 	params := map[string]string{conclusion.ParamSystem: "dyno", "nodes": strconv.Itoa(s.Nodes),
 		"rf": strconv.Itoa(s.Nodes), "partitions": strconv.Itoa(s.Partitions), "size": strconv.Itoa(s.RecordBytes),

@@ -110,7 +110,7 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 		cfg        lab.ExperimentConfig
 	}{
 		{"rows", "another machine", lab.ExperimentConfig{With: []string{foreign.Path()}, Only: []string{"b"}}},
-		{"rows", "do not mix", lab.ExperimentConfig{With: []string{a}, Quick: true}},
+		{"rows", "cannot be combined", lab.ExperimentConfig{With: []string{a}, Quick: true}},
 		{"rows", "not a result directory", lab.ExperimentConfig{With: []string{t.TempDir()}}},
 		{"rows", "no such configuration", lab.ExperimentConfig{With: []string{a}, Only: []string{"c"}}},
 		{"rows", "at least 10s", lab.ExperimentConfig{Duration: time.Second}},
