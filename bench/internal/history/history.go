@@ -27,8 +27,8 @@ const (
 
 const schema = "dyno.history/1"
 
-// Line is the comparison of one commit with the reference. Both are measured at the same time on the same machine, so a
-// slower machine does not distort the series.
+// Line is the comparison of one commit with the reference. Both are measured at the same time on the same machine, so
+// the history does not depend on the machine's speed.
 type Line struct {
 	Schema      string    `json:"schema"`
 	At          time.Time `json:"at"`
@@ -117,7 +117,8 @@ func (l *Line) commitTime() time.Time {
 	return l.Committed
 }
 
-// Behind returns a message for each commit that could not run its reference's workload and therefore has no ratios.
+// Behind returns a message for each commit that has no measurements because it could not keep up with the reference
+// commit's workload.
 func Behind(lines []Line) (said []string) {
 	for _, l := range slices.SortedStableFunc(slices.Values(lines), byCommit) {
 		if l.Behind {

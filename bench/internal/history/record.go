@@ -68,7 +68,8 @@ func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root s
 			line.Ratios[m.Name] = 1
 		}
 	case v.Decision == nil || v.Decision.Look == 0: // nothing was judged
-		return nil, fmt.Errorf("%w: the comparison produced no ratios to record: %s: %s", ErrHistory, v.Verdict, v.Text)
+		return nil, fmt.Errorf("%w: nothing to record, because the comparison analyzed no runs: %s: %s", ErrHistory,
+			v.Verdict, v.Text)
 	default:
 		for _, f := range v.Decision.Findings {
 			line.Ratios[f.Metric] = 1 + f.Change

@@ -38,7 +38,7 @@ type trialBlock struct {
 	Steal       float64 `json:"steal"`   // share of the CPU time that the hypervisor took
 	Foreign     float64 `json:"foreign"` // share of the CPU time that other work used
 	// Runs contains the deciding metrics of the block's four runs, in chronological order. The first and the last run
-	// use one binary. The two middle runs use the same commit with a different link layout.
+	// use one binary. The two middle runs use the same commit with a different link order.
 	Runs []map[string]float64 `json:"runs"`
 }
 
@@ -76,13 +76,13 @@ func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: store the blocks of result %s: %w", ErrTrials, v.Result, err)
+		return fmt.Errorf("%w: could not save the measurements of result %s: %w", ErrTrials, v.Result, err)
 	}
 	return nil
 }
 
-// readBlocks reads the recorded blocks of a benchmark. It keeps a block only if the hypervisor and other work together
-// used at least a minimum share of the CPU time. The argument taken is that minimum. Error: ErrTrials.
+// readBlocks reads the recorded blocks of a benchmark. It keeps a block only if the share of CPU time lost to the
+// hypervisor and to other processes is >= taken. Error: ErrTrials.
 func readBlocks(root, check string, taken float64) ([]trialBlock, error) {
 	all, err := record.ReadLines(filepath.Join(root, blocksFile), func(b *trialBlock) error {
 		return record.WantSchema(b.Schema, blocksSchema)
@@ -100,7 +100,7 @@ func readBlocks(root, check string, taken float64) ([]trialBlock, error) {
 func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, seed uint64) (*gate.Decision, error) {
 	need := rule.Slots(rule.Looks[len(rule.Looks)-1])
 	if len(blocks) < need+rule.Confirm {
-		return nil, fmt.Errorf("%w: only %d matching blocks are recorded, but a comparison may need %d; "+
+		return nil, fmt.Errorf("%w: only %d matching blocks are recorded, but resampling requires at least %d; "+
 			"run `dyno trials --count 1` to record more",
 			ErrTrials, len(blocks), need+rule.Confirm)
 	}
@@ -131,7 +131,7 @@ func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, see
 }
 
 // ResampleTrials simulates count comparisons from the recorded blocks of a benchmark, and prints how often each verdict
-// occurred. It first simulates identical programs. It then simulates a regression of each metric, whose relative size
+// occurred. It first simulates identical binaries. It then simulates a regression of each metric, whose relative size
 // is given by worse. Each comparison takes about 50 ms. The argument taken is passed to readBlocks. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken, worse float64, count int) error {
 	rule, check, err := compare.Comparison{Request: compare.Request{Base: "base", Micro: micro}}.Rule()

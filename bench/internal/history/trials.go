@@ -29,8 +29,9 @@ const TrialsFile = "trials.jsonl"
 
 const trialsSchema = "dyno.trial/1"
 
-// TrialLine records a trial, which compares a commit with itself and relinks the binaries for each block. Without a
-// mutant, every FAIL is a false alarm. With a mutant in head, every PASS is a missed regression.
+// TrialLine records a trial, which compares a commit with itself and relinks the binaries for each block. Without an
+// injected regression (a mutant), every FAIL is a false alarm. With a mutant in the head binary, every PASS is a missed
+// regression.
 //
 // Each trial appends two lines. The first has the verdict TrialBegun, so that an aborted trial stays visible. The
 // second has the final verdict, which is TrialError if the trial ended with a fault. Lines are never removed.
@@ -54,8 +55,8 @@ type TrialLine struct {
 	Changes map[string]float64 `json:"changes,omitempty"`
 }
 
-// TrialError is the verdict of a trial that ended because base failed a correctness check or the comparison violated
-// its own rules. Such a trial counts as a false alarm, although the gate does not report a FAIL.
+// TrialError is the verdict of a trial that ended because the base commit failed a correctness check or the harness
+// detected an internal error. Such a trial counts as a false alarm, although the gate does not report a FAIL.
 const TrialError gate.Verdict = "ERROR"
 
 // TrialBegun is the verdict of a trial that is still running or was aborted.
