@@ -17,13 +17,13 @@ import (
 	"dyno/bench/record"
 )
 
-// CellEnv is the environment for one repetition of a Cell. It provides a fresh directory and the programs to start.
+// CellEnv is the environment for one repetition of a Cell. It provides a fresh directory and the executables to start.
 // Cell.Measure starts its own processes and must stop all of them before it returns.
 type CellEnv struct {
 	Lab    *Lab
 	Http   *http.Client
-	Dyno   []string // program and leading arguments
-	Peers  string   // the dyno-peers program
+	Dyno   []string // executable and leading arguments
+	Peers  string   // the dyno-peers executable
 	Client []string // command of the load generator; nil selects Lab.Child
 	Name   string   // name of the repetition in progress output
 	Dir    string   // empty directory, which the lab removes afterwards
@@ -75,7 +75,7 @@ func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...stri
 	if err != nil {
 		return err
 	}
-	if err := t.Judge(b.Rep, b.Loaded); err != nil { // Judge fails on an empty window, so Phase below is safe.
+	if err := t.Judge(b.Rep, b.Loaded); err != nil { // Phase below needs samples, which Judge checks.
 		return err
 	}
 	b.Phase = b.Loaded.Watch.Phase()
@@ -164,7 +164,8 @@ func cellValues(results []cell.Result, written int64) (map[string]float64, float
 	for _, res := range results {
 		if res.Verified != res.Ops || res.Ops == 0 || res.Seconds <= 0 {
 			return nil, 0,
-				fmt.Errorf("invalid cell result: %d of %d records verified in %v s", res.Verified, res.Ops, res.Seconds)
+				fmt.Errorf("invalid measurement: %d of %d records verified, duration %v s", res.Verified, res.Ops,
+					res.Seconds)
 		}
 		ops, bytes = ops+float64(res.Ops), bytes+float64(res.Bytes)
 		syncs, cpu = syncs+float64(res.Syncs), cpu+res.CPUSeconds

@@ -44,7 +44,7 @@ type ReadResult struct {
 func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec ReadSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
-		return nil, fmt.Errorf("read: %w", err)
+		return nil, fmt.Errorf("read the topic: %w", err)
 	}
 	cfg, err := spec.Load.Config()
 	if err != nil {
@@ -54,7 +54,7 @@ func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, er
 	for turn := range 1 + spec.Turns {
 		n, err := loadgen.Reread(ctx, cfg, 1, func() error { return s.Await(ctx) })
 		if err != nil {
-			return nil, fmt.Errorf("read: %w", err)
+			return nil, fmt.Errorf("read the topic: %w", err)
 		}
 		if turn > 0 {
 			res.Records += n
@@ -76,7 +76,7 @@ const (
 	// SteadyRetry is the client's interval for retries and metadata refreshes. It is short, so that a measured outage
 	// reflects the cluster and not the client's backoff.
 	SteadyRetry = 50 * time.Millisecond
-	// SteadyBuffer is the size of the client's buffer for records that become due while no broker responds.
+	// SteadyBuffer is the size of the client's buffer for records that are scheduled while no broker responds.
 	SteadyBuffer = 128 << 20
 )
 
@@ -120,7 +120,8 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 		select {
 		case acks <- Ack{partition, now - int64(service), now}:
 		default:
-			stop(fmt.Errorf("acknowledgement buffer is full: the lab has not read %d acks", steadyPendingMax))
+			stop(fmt.Errorf("acknowledgement buffer is full: %d acks are waiting for the parent process",
+				steadyPendingMax))
 		}
 	}
 	var reporter, stopper sync.WaitGroup

@@ -80,7 +80,7 @@ func NewWorkDir(root string) (*workDir, error) {
 		err = nil
 	}
 	marked := slices.ContainsFunc(names, func(e fs.DirEntry) bool { return e.Name() == workMark })
-	if len(names) > 0 && !marked { // an empty directory may be from a lab that died before writing the marker
+	if len(names) > 0 && !marked { // an empty directory can remain if a lab died before writing the marker
 		return nil, fmt.Errorf("%w: %s was not created by a dyno benchmark: move it, or choose another directory "+
 			"with --data", process.ErrUsage, w.Path)
 	}

@@ -19,8 +19,8 @@ type Execution struct {
 	*Experiment
 	Lab           *Lab
 	Ledger        *Ledger
-	Peers         string       // the dyno-peers program
-	Dyno          []string     // program and leading arguments
+	Peers         string       // the dyno-peers executable
+	Dyno          []string     // executable and leading arguments
 	Http          *http.Client // client for the brokers' admin addresses
 	cautionsSaved int          // number of the lab's cautions that are already in the ledger
 }
@@ -46,7 +46,7 @@ func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg Experim
 	return x, nil
 }
 
-// resume opens the ledger and restores the cautions that are stored in it.
+// resume opens the ledger and restores the warnings that are stored in it.
 func (x *Execution) resume(turns int) (err error) {
 	if x.Ledger, err = openLedger(x.Lab.Opt.Results, x.Experiment, &x.Lab.Env, x.Lab.Opt.Source, turns); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	return nil
 }
 
-// turn runs one repetition and adds its result to the ledger, together with any cautions that are not yet saved.
+// turn runs one repetition and adds its result to the ledger, together with any warnings that are not yet saved.
 func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
 	if err := x.Lab.WaitQuiet(ctx, t.Name); err != nil {
 		return err

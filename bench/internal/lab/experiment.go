@@ -42,8 +42,8 @@ type Experiment struct {
 	// repetition (long.go). Only such an experiment accepts ExperimentConfig.Duration and can include configurations
 	// from earlier results (reuse.go).
 	Long bool
-	// Alternatives maps the name of a target to another goal. Meeting that goal also meets the target. Only an
-	// experiment with Long set has alternatives.
+	// Alternatives maps the name of a target to an alternative goal. The target counts as met if its alternative is
+	// met. Only an experiment with Long set has alternatives.
 	Alternatives map[string]conclusion.Goal
 
 	reusedSource record.Commit // commit of the last reused result that measured dyno
@@ -64,7 +64,7 @@ type Cell struct {
 	Measure func(ctx context.Context, b *CellEnv) error
 	// First makes this cell's repetitions run before the other cells, because those cells depend on its results.
 	First bool
-	// NeedsDyno and NeedsPeers declare which programs Measure starts.
+	// NeedsDyno and NeedsPeers declare which executables Measure starts.
 	NeedsDyno, NeedsPeers bool
 	// DiskNeed is the cell's peak disk usage in bytes, if it exceeds the experiment's DiskNeed.
 	DiskNeed int64
@@ -95,7 +95,7 @@ type ExperimentConfig struct {
 	Only        []string // families or full names of configurations; empty means all
 	Repetitions int      // repetitions of configurations with a target; 0 selects the experiment's default
 	Peers       string   // path of dyno-peers; required if a configuration uses another system
-	Dyno        []string // program and leading arguments of dyno; required if a configuration starts a cluster
+	Dyno        []string // dyno binary and leading arguments; required if a configuration starts a cluster
 	Seed        uint64   // seed for the run order and the payloads; default 1
 
 	// Duration overrides the length of each load in an experiment that has Long set. If it is 0, the experiment's own
@@ -180,16 +180,17 @@ func (e *Experiment) NeedsDyno() bool {
 	return slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.NeedsDyno })
 }
 
-// Mixed handles a --dyno flag that names a program other than the running one. Some families of configurations ignore
-// the flag and measure the running program. Mixed returns a caution that lists these families, or "" if there are none.
-// It returns ErrUsage if no configuration would start the named program.
+// Mixed handles a --dyno flag that names a binary other than the running executable. Some families of configurations
+// ignore the flag and measure the running executable. Mixed returns a warning that lists these families, or "" if there
+// are none. It returns ErrUsage if no configuration would start the named binary.
 func (e *Experiment) Mixed(dyno, child []string) (string, error) {
 	if len(dyno) == 0 || len(child) == 0 || samePath(dyno[0], child[0]) {
 		return "", nil
 	}
 	if !e.NeedsDyno() {
-		return "", fmt.Errorf("%w: --dyno has no effect, because this experiment starts no dyno process: omit it and "+
-			"run `experiment` with that binary instead", process.ErrUsage)
+		return "", fmt.Errorf(
+			"%w: --dyno has no effect, because this experiment starts no dyno process: omit the flag and "+
+				"run `experiment` with that binary instead", process.ErrUsage)
 	}
 	var own []string
 	for _, c := range e.Cells {
@@ -253,8 +254,9 @@ type Turn struct {
 }
 
 // Order returns all repetitions in execution order. Cells with First set run first. The other cells run in rounds, with
-// one repetition of each cell per round. Each round shuffles the blocks, and the cells within each block. The cells of
-// a block are compared with each other, so they stay adjacent and machine drift affects them equally.
+// one repetition of each cell per round. A block is a group of cells that are compared with each other. Each round
+// shuffles the blocks, and the cells within each block. The cells of a block stay adjacent, so that machine drift
+// affects them equally.
 func (e *Experiment) Order(seed uint64) (turns []Turn) {
 	r := rand.New(rand.NewPCG(seed, 0x64796e6f))
 	var blocks [][]int

@@ -28,7 +28,7 @@ type Options struct {
 	Results  string    // root of the result directories; default results/local, or results with Record
 	Profiles string    // root of the profiles; default profiles/local, or profiles with Record
 	Data     string    // directory for temporary broker and log data; default Results
-	Record   bool      // the result is meant to be committed
+	Record   bool      // the result will be committed to git
 	Child    []string  // command that starts a child process for measurements; required
 	Out      io.Writer // receives the human-readable report; required
 	Err      io.Writer // receives progress output; required
@@ -60,7 +60,7 @@ func (o *Options) SetDefaults() {
 }
 
 // Lab is a reservation of the machine for one run. It holds the lock, a work directory, the environment at the start of
-// the run, and the cautions for the result. Close releases the machine.
+// the run, and the warnings for the result. Close releases the machine.
 type Lab struct {
 	Opt         *Options
 	lock        io.Closer
@@ -81,7 +81,7 @@ type Lab struct {
 func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err error) {
 	opt.SetDefaults()
 	if opt.Record && !opt.Source.Exact() {
-		return nil, fmt.Errorf("%w: a recorded run needs a program built from a clean commit, but this one was built "+
+		return nil, fmt.Errorf("%w: a recorded run needs a clean commit, but this executable was built "+
 			"from %s: commit and run `make build` in a checkout of dyno, or omit --record",
 			process.ErrUsage, describeSource(opt.Source))
 	}
@@ -138,7 +138,8 @@ func (l *Lab) Close() error {
 	return errors.Join(err, l.lock.Close())
 }
 
-// WaitQuiet waits for the machine to become idle before the named repetition, and adds a caution if it stays busy.
+// WaitQuiet waits for the machine to become idle before the named repetition, and adds a warning to the result if the
+// machine stays busy.
 func (l *Lab) WaitQuiet(ctx context.Context, name string) error {
 	l.Progress.Say(name, "wait for quiet", "")
 	share, err := machine.WaitQuiet(ctx, l.Opt.Quiet.Between())
@@ -152,7 +153,7 @@ func (l *Lab) WaitQuiet(ctx context.Context, name string) error {
 	return nil
 }
 
-// cautionsMax limits the number of cautions in a result, not counting those added by CautionLast.
+// cautionsMax limits the number of warnings in a result, not counting those added by CautionLast.
 const cautionsMax = 20
 
 // Caution adds a warning for readers of the result. A repetition should add only a few.
@@ -216,18 +217,18 @@ func (l *Lab) Seal(run *record.Run, name string,
 	return dir, page, err
 }
 
-// stealMax is the share of stolen CPU time above which a result gets a caution. The gate reruns a block at the same
-// threshold.
+// stealMax is the share of stolen CPU time above which a warning is added to the result. The gate uses the same
+// threshold to retry a block of runs.
 const stealMax = 0.01
 
 // requireQuiet waits for the machine to become idle. If the machine stays busy, it returns ErrBusy for a recorded run,
-// and a caution for any other run.
+// and a warning for any other run.
 func requireQuiet(ctx context.Context, rule machine.QuietRule, record bool) (caution string, err error) {
 	share, err := machine.WaitQuiet(ctx, rule)
 	if err != nil || share <= rule.Share {
 		return "", err
 	}
-	// Package conclusion parses this caution up to the word "before". Recorded results contain it too, so that part
+	// Package conclusion parses this warning up to the word "before". Recorded results contain it too, so that part
 	// must not change.
 	text := fmt.Sprintf("other work uses %.0f %% of the CPU", 100*share)
 	if record {

@@ -9,10 +9,10 @@ import (
 	"dyno/bench/record"
 )
 
-// concludeLong judges the targets of an experiment that has Long set. Other experiments need repetitions to average out
-// noise, but a load of several minutes does that by itself. So the median decides even if there is only one repetition.
-// A missed target is replaced by its alternative if the alternative is met. In a quick run, no target is met or missed.
-// A configuration whose rate was unstable cannot meet a target.
+// concludeLong judges the targets of an experiment that has Long set. A single repetition is enough to decide a target,
+// because a load of several minutes averages out the noise. A missed target is replaced by its alternative if the
+// alternative is met. In a quick run, no target is met or missed. A configuration whose rate was unstable cannot meet a
+// target.
 func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
 	v := conclusion.Conclude(run, nil) // The verdict names any failed or invalid repetitions.
 	if len(e.Targets) == 0 {
@@ -72,8 +72,8 @@ func notLevel(run *record.Run, name string) bool {
 	return arm != nil && slices.Contains(arm.Values(conclusion.ValueSteady), 0)
 }
 
-// targetOrAlternative returns the target, or its alternative if only the alternative is met. The name of the returned
-// goal includes the measured value of the other goal, so that a result always shows both values.
+// targetOrAlternative returns the target, or its alternative if only the alternative is met. The returned name includes
+// the measured value of the goal that was not chosen, so that a result always shows both values.
 func targetOrAlternative(run *record.Run, target, alternative record.Target) record.Target {
 	figure := func(t *record.Target) string {
 		text := conclusion.TextOf(run, t)

@@ -53,7 +53,8 @@ func (e *Experiment) Select(cfg ExperimentConfig) error {
 		}
 	}
 	if len(keep) == 0 {
-		return fmt.Errorf("%w: --with: the results hold no valid configuration", process.ErrUsage)
+		return fmt.Errorf("%w: --with: the given results contain no configuration with valid measurements",
+			process.ErrUsage)
 	}
 	err := e.Restrict(keep)
 	if len(e.Cells) == all {
@@ -69,7 +70,7 @@ func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 		return fmt.Errorf("%s is not a result of experiment %s", run.ID, e.Name)
 	}
 	if run.Config["quick"] != cfg.Quick {
-		return fmt.Errorf("%s cannot be included: quick runs and full runs do not mix", run.ID)
+		return fmt.Errorf("%s cannot be included: quick runs and full runs cannot be combined", run.ID)
 	}
 	valid := func(rep record.Repetition) bool { return rep.Status != record.Invalid }
 	for i := range e.Cells {
@@ -98,15 +99,15 @@ func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) error {
 	return func(_ context.Context, b *CellEnv) error {
 		if then, now := run.Environment.Fingerprint, b.Lab.Env.Fingerprint; then != now {
-			return fmt.Errorf("%w: --with: %s was measured on another machine or file system (fingerprint %s, here %s)",
+			return fmt.Errorf("%w: --with: %s was measured on another machine or file system (fingerprint %s, want %s)",
 				process.ErrUsage, run.ID, then, now)
 		}
 		if b.Lab.Opt.Record && !run.Commit.Exact() {
-			return fmt.Errorf("%w: --with: %s was not built from a commit, so it cannot be part of a recorded result",
+			return fmt.Errorf("%w: --with: cannot record %s: its binary was not built from a clean commit",
 				process.ErrUsage, run.ID)
 		}
 		*b.Rep, b.Observed = arm.Repetitions[b.Rep.Number-1], maps.Clone(arm.Observed)
-		if b.Observed[ObservedResult] == "" { // If the key is set, the earlier run was itself a copy.
+		if b.Observed[ObservedResult] == "" { // If the key is set, the earlier run had also reused it.
 			b.Observe(ObservedResult, fmt.Sprintf("%s, of commit %.10s", run.ID, run.Commit.Hash))
 		}
 		return nil

@@ -23,8 +23,8 @@ const (
 	// DefaultWALBudget is the WAL budget of a node with default settings.
 	DefaultWALBudget = 4 << 30
 	// retainedBudgets is the amount of data that each node retains, as a multiple of its WAL budget. With a smaller
-	// multiple, records would expire while they are still in the WAL, and WAL reclaim would find no live records to
-	// keep.
+	// multiple, records would expire while they are still in the WAL, so WAL reclaim would never have to preserve any
+	// records.
 	retainedBudgets = 3
 	// retentionEvery is short so that a node overshoots its retention limit by only one second of load.
 	retentionEvery = time.Second

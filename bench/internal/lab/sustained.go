@@ -51,8 +51,8 @@ func (t *Trial) measureDisk(ctx context.Context) (err error) {
 }
 
 // fill writes t.Fill records as fast as the cluster accepts them. It returns nil if t.Fill is 0. It also probes the
-// generator's capacity for the load that follows. A separate probe between the fill and the load would compete with WAL
-// reclaim, and would give reclaim time to catch up.
+// generator's capacity for the load that follows. A separate probe between preloading and the measured load would
+// compete with WAL reclaim, and would give reclaim time to catch up.
 func (t *Trial) fill(ctx context.Context, c *process.Cluster, series *series) (*LoadResult, error) {
 	if t.Fill == 0 {
 		return nil, nil
@@ -69,7 +69,7 @@ func (t *Trial) fill(ctx context.Context, c *process.Cluster, series *series) (*
 		t.Lab.Live(t.Name)(p)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("fill the brokers: %w", err)
+		return nil, fmt.Errorf("could not preload the brokers with records: %w", err)
 	}
 	series.restart()
 	return &res, nil

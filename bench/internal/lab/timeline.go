@@ -36,7 +36,8 @@ func (t *Timeline) Hear(raw json.RawMessage) (SteadyReport, error) {
 	for _, a := range report.Acks {
 		if int(a.Partition) >= len(t.parts) || a.Partition < 0 {
 			return report,
-				fmt.Errorf("invalid load report: partition %d, but the topic has %d", a.Partition, len(t.parts))
+				fmt.Errorf("invalid load report: partition %d is out of range for a topic with %d partitions",
+					a.Partition, len(t.parts))
 		}
 		t.parts[a.Partition] = append(t.parts[a.Partition], a)
 	}

@@ -23,7 +23,7 @@ import (
 type Trial struct {
 	Lab    *Lab
 	Http   *http.Client
-	Dyno   []string // program and leading arguments
+	Dyno   []string // executable and leading arguments
 	Client []string // command of the load generator; nil selects Lab.Child
 	Name   string   // name of the repetition in progress output
 	Nodes  int
@@ -32,8 +32,8 @@ type Trial struct {
 	Spec   LoadSpec // the load; the trial fills in the broker addresses
 	// Compare checks that all replicas have the same contents after the load is verified.
 	Compare bool
-	// Overload keeps the result valid if some records could not be sent in time. For each such record, the distribution
-	// of response times gets a lower bound instead of a measured time.
+	// Overload keeps the result valid if some records could not be sent in time. The response time of an unsent record
+	// is recorded as a lower bound.
 	Overload bool
 	// Sustained adds the throughput of each second and the values of SustainedUnits to the repetition.
 	Sustained bool
@@ -54,11 +54,11 @@ type Trial struct {
 type TrialResult struct {
 	Load        *LoadResult
 	Watch       *WindowSampler
-	fill        *LoadResult // nil if the trial has no fill
+	fill        *LoadResult // result of preloading; nil if Trial.Fill is 0
 	replicaDiff string      // describes how the replicas differ; "" if they match or were not compared
 }
 
-// Kept returns an ErrViolation error if the verification of the fill or the load failed.
+// Kept returns an ErrViolation error if the preloaded or the measured records failed verification.
 func (m *TrialResult) Kept() error {
 	for _, res := range []*LoadResult{m.fill, m.Load} {
 		if res != nil && res.Violation != "" {
@@ -121,7 +121,7 @@ func (t *Trial) Load(ctx context.Context, c *process.Cluster) (m TrialResult, er
 		var besideErr error
 		w.measuring = func() { begin.Do(func() { beside.Go(func() { besideErr = t.During(ctx, c) }) }) }
 		defer func() {
-			begin.Do(func() { besideErr = fmt.Errorf("the load ended before its timed window") })
+			begin.Do(func() { besideErr = fmt.Errorf("the load ended before the measurement began") })
 			beside.Wait()
 			if err == nil {
 				err = besideErr
@@ -173,10 +173,10 @@ func (t *Trial) compareReplicas(ctx context.Context, c *process.Cluster) (string
 	defer cancel()
 	list, err := engine.CompareReplicas(ctx, t.Http, c.Nodes[0].Admin, process.LoadTopic, nil)
 	if err != nil {
-		return "", fmt.Errorf("compare the replicas: %w", err)
+		return "", fmt.Errorf("replica comparison failed: %w", err)
 	}
 	if len(list) != t.Spec.Partitions {
-		return "", fmt.Errorf("compare the replicas: got results for %d of %d partitions", len(list), t.Spec.Partitions)
+		return "", fmt.Errorf("replica comparison covered only %d of %d partitions", len(list), t.Spec.Partitions)
 	}
 	for _, p := range list {
 		if !p.Same || len(p.Replicas) != t.Spec.RF {
@@ -231,7 +231,7 @@ func (t *Trial) MarkInvalid(rep *record.Repetition, m TrialResult) {
 	case by == loadgen.BottleneckGenerator:
 		status, problem = record.Invalid, "the generator was the bottleneck: "+res.Detail.Why
 	case t.Spec.Rate > 0 && by != loadgen.BottleneckNone:
-		// The result is bad but valid, because response times are measured from the scheduled send time.
+		// The result stays valid, because response times are measured from the scheduled send time.
 		t.Lab.Caution(fmt.Sprintf(
 			"%s: the %s fell behind the schedule, so response times grow with the length of the window: %s",
 			t.Name, by, res.Detail.Why))
@@ -304,7 +304,7 @@ func ReportValues(values map[string]float64, r *loadgen.Report) {
 const throughputMax = 900 << 20
 
 // DiskNeed returns an upper bound on the disk usage of a load of the given duration. Every replica writes its data to
-// the WAL, and may copy the data once to its partition files. It also keeps spare segments. The bound does not depend
+// the WAL, and can copy the data once to its partition files. It also keeps spare segments. The bound does not depend
 // on the number of brokers, because they share the cores and the disk of one machine.
 func DiskNeed(long time.Duration) int64 {
 	const (

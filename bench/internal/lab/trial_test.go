@@ -50,7 +50,7 @@ func TestJudgeNamesWhatIsWrong(t *testing.T) {
 		}, record.OK, ""},
 		"silent": {Trial{}, func(m *TrialResult) {
 			m.Watch = &WindowSampler{First: &WindowPoint{}, Last: &WindowPoint{}}
-		}, record.Invalid, "0 records were acknowledged"},
+		}, record.Invalid, "0 acknowledged records"},
 	} {
 		m, rep := TrialResult{Load: &LoadResult{}, Watch: w}, &record.Repetition{Status: record.OK}
 		m.Load.Report.Lost, m.Load.Report.Saturated = new(int64), loadgen.BottleneckNone

@@ -97,7 +97,7 @@ func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read usage of the load generator: %w", err)
+		return fmt.Errorf("read resource usage of the load generator: %w", err)
 	}
 	at.Brokers, err = w.cluster.Sample(w.ctx, w.trial.Http)
 	if errors.Is(err, context.DeadlineExceeded) && w.First != nil && !w.closed && w.ctx.Err() == nil {
@@ -149,12 +149,13 @@ func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
 		return nil, w.err
 	}
 	if w.First == nil || w.First == w.Last {
-		return nil, errors.New("the timed window was too short to observe: it needs at least two progress reports")
+		return nil, errors.New("the timed window was too short: it must span at least two progress reports")
 	}
 	records := float64(w.Last.Acked - w.First.Acked)
 	seconds := w.Last.Brokers.At.Sub(w.First.Brokers.At).Seconds()
 	if records <= 0 || seconds <= 0 {
-		return nil, fmt.Errorf("%w: %.0f records were acknowledged in %.1f s of the timed window", process.ErrInvalid,
+		return nil, fmt.Errorf("%w: cannot compute throughput from %.0f acknowledged records in %.1f s",
+			process.ErrInvalid,
 			records, seconds)
 	}
 	payload := records * float64(recordBytes)
