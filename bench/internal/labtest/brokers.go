@@ -34,8 +34,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The test binary acts as a fake dyno. With the argument "up" it runs a cluster of fake brokers in one process. With
-// the argument "child" it runs one measurement. If it is invoked as dyno-peers, it fakes that program.
+// The test binary acts as a fake dyno binary. With the argument "up" it runs a cluster of fake brokers in one process.
+// With the argument "child" it runs one measurement. If it is invoked as dyno-peers, it fakes that program.
 const (
 	FakeEnv = "DYNO_BENCH_FAKE" // selects the behavior of the fake broker
 	markEnv = "DYNO_BENCH_MARK" // identifies the test that started a process
@@ -84,7 +84,7 @@ func PlayDyno(serve func(context.Context, io.Writer) error) {
 	}
 }
 
-// RemoveDyno deletes the programs that were built for the tests, and exits with the given code.
+// RemoveDyno deletes the binaries that were built for the tests, and exits with the given code.
 func RemoveDyno(code int) {
 	for _, dir := range scratch {
 		_ = os.RemoveAll(dir) // leftovers in the temporary directory are harmless
@@ -104,7 +104,7 @@ func Long(t *testing.T) {
 	}
 }
 
-// RealDyno builds the real dyno program once, for tests that need to kill individual nodes.
+// RealDyno builds the real dyno binary once, for tests that need to kill individual nodes.
 var RealDyno = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "dyno-bench-test-")
 	if err != nil {
@@ -118,9 +118,9 @@ var RealDyno = sync.OnceValues(func() (string, error) {
 	return bin, nil
 })
 
-var scratch []string // directories of programs that tests share
+var scratch []string // directories of binaries that tests share
 
-// BuildDyno returns the path of the real dyno program.
+// BuildDyno returns the path of the real dyno binary.
 func BuildDyno(t *testing.T) string {
 	t.Helper()
 	bin, err := RealDyno()
@@ -239,7 +239,7 @@ const (
 func checkSettings(settings, transport, had string) error {
 	text, err := os.ReadFile(settings)
 	if err == nil && string(text) != FakeArm && (transport != "grpc" || !strings.Contains(string(text), "peer_tls")) {
-		err = fmt.Errorf("settings %q with transport %q", text, transport)
+		err = fmt.Errorf("unsupported settings %q for transport %q", text, transport)
 	}
 	return errors.Join(err, os.WriteFile(had, nil, 0o600))
 }
@@ -352,7 +352,7 @@ func FakeLab(t *testing.T, way string) lab.Options {
 	opt.Lock, opt.Quiet = fmt.Sprintf("@dyno-lab-test-%s-%d", t.Name(), os.Getpid()), machine.AnyLoad
 	t.Cleanup(func() {
 		if pids := alive(mark); len(pids) > 0 {
-			t.Errorf("processes left: %v", pids)
+			t.Errorf("processes still running after the test: %v", pids)
 		}
 	})
 	return opt
@@ -377,7 +377,7 @@ func EmptyOrGone(t *testing.T, dir string) {
 	t.Helper()
 	left, err := os.ReadDir(dir)
 	if err == nil && len(left) > 0 {
-		t.Errorf("left behind in %s: %v", filepath.Base(dir), left)
+		t.Errorf("directory %s is not empty: %v", filepath.Base(dir), left)
 	}
 }
 

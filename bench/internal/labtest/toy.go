@@ -79,8 +79,8 @@ kept='%[2]s'/$({ echo "$4 $5"; cat toy/*.go; } | cksum | tr ' ' -)
 `, tool, dir), 0o755)
 })
 
-// ToyBenchmark runs the toy program and reports the printed cost plus a little noise. Its profiles attribute all cost
-// above 90 to one function.
+// ToyBenchmark runs the toy program and reports the printed cost plus a little noise. Its profiles attribute the part
+// of the cost that exceeds 90 to one function.
 type ToyBenchmark struct {
 	Runs    []paired.Turn
 	Beside  int  // number of concurrent runs; 0 means 1
@@ -130,7 +130,7 @@ func (l *ToyBenchmark) once(ctx context.Context, r benchmark.Run,
 	programOf func(int) (string, error)) (out paired.Outcome, err error) {
 	l.Runs = append(l.Runs, r.Turn)
 	if err := os.Remove(r.Dir); err != nil || r.Turn.Load["rate"] != 7 { // only an empty directory can be removed
-		return out, fmt.Errorf("run directory is not empty, or load %v is wrong: %w", r.Turn.Load, err)
+		return out, fmt.Errorf("the run got an unexpected load (%v) or a non-empty directory: %w", r.Turn.Load, err)
 	}
 	if r.Turn.Place != 2 || !l.Swapped {
 		l.last = r.Program
@@ -184,7 +184,7 @@ func ToyCompare(t *testing.T, repo *gittest.Repo, head string) (lab.Options, com
 	opt := FakeLab(t, FakeGood)
 	t.Cleanup(func() {
 		if _, err := os.Stat(filepath.Join(opt.Results, lab.WorkName)); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("work directory left: %v", err)
+			t.Errorf("work directory was not removed: %v", err)
 		}
 	})
 	l := &ToyBenchmark{t: t, noise: rand.New(rand.NewPCG(1, 2))}
