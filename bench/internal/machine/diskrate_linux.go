@@ -37,7 +37,7 @@ func DiskRates(ctx context.Context, dir string, size int64) (_ Rates, err error)
 		err = errors.ErrUnsupported
 	}
 	if err != nil {
-		return Rates{}, fmt.Errorf("measure the disk's raw rate: %w", err)
+		return Rates{}, fmt.Errorf("disk throughput measurement failed: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(path)) }()
 	block := vfs.Aligned(2 * diskRateBlock)[:diskRateBlock] // 2 MiB gets a huge page, as the WAL's buffers do.
@@ -58,7 +58,7 @@ func DiskRates(ctx context.Context, dir string, size int64) (_ Rates, err error)
 			err = errors.Join(err, ctx.Err())
 		}
 		if err = errors.Join(err, datasync(f)); err != nil {
-			return Rates{}, fmt.Errorf("measure the disk's raw rate: %w", err)
+			return Rates{}, fmt.Errorf("disk throughput measurement failed: %w", err)
 		}
 		rates[i] = float64(done) / 1e6 / time.Since(start).Seconds()
 	}

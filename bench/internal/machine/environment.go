@@ -84,7 +84,7 @@ func Capture(dir string) (Environment, error) {
 	var env Environment
 	fs, err := filesystemOf(dir)
 	if err != nil {
-		return env, fmt.Errorf("capture environment: %w", err)
+		return env, fmt.Errorf("could not describe the machine: %w", err)
 	}
 	env.Facts = Facts{
 		Kernel: readLine("/proc/sys/kernel/osrelease"), Arch: runtime.GOARCH,

@@ -16,8 +16,8 @@ import (
 // in two runs. They are not benchmark results.
 type Probes struct {
 	SyncGrowNs      float64 `json:"sync_grow_ns"`      // pwrite of 4 KiB plus fdatasync, extending the file
-	SyncFallocateNs float64 `json:"sync_fallocate_ns"` // the same write and sync, into fallocated space
-	SyncWrittenNs   float64 `json:"sync_written_ns"`   // the same write and sync, over previously written space
+	SyncFallocateNs float64 `json:"sync_fallocate_ns"` // pwrite and fdatasync, into fallocated space
+	SyncWrittenNs   float64 `json:"sync_written_ns"`   // pwrite and fdatasync, over previously written space
 	LoopbackNs      float64 `json:"loopback_ns"`       // TCP round trip of one byte
 	CPULoopNs       float64 `json:"cpu_loop_ns"`       // CRC32C over 1 MiB
 }
@@ -47,7 +47,7 @@ func Probe(dir string) (Probes, error) {
 	p.LoopbackNs, errs[3] = probeLoopback()
 	p.CPULoopNs, errs[4] = probeCPU()
 	if err := errors.Join(errs[:]...); err != nil {
-		return p, fmt.Errorf("probe the machine: %w", err)
+		return p, fmt.Errorf("machine speed probe failed: %w", err)
 	}
 	return p, nil
 }

@@ -40,9 +40,9 @@ var (
 	AnyLoad = QuietRule{Share: 1, Window: time.Millisecond, WaitMax: time.Millisecond}
 )
 
-// Between returns the rule to apply between two repetitions. That rule samples and waits for less time than r does. One
-// short sample is enough on a machine that was idle before the run. If the machine is busy, the result only gets a
-// caution.
+// Between returns the rule to apply between two repetitions. The returned rule has a shorter sampling window and a
+// shorter timeout than r. One short sample is enough on a machine that was idle before the run. If the machine is busy,
+// the run continues with a warning.
 func (r QuietRule) Between() QuietRule {
 	r.Window, r.WaitMax = min(r.Window, 150*time.Millisecond), min(r.WaitMax, time.Second)
 	return r
