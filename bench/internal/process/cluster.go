@@ -27,7 +27,7 @@ type Cluster struct {
 	Bootstrap string `json:"bootstrap"`
 	Nodes     []Node `json:"nodes"`
 
-	dyno []string // program and leading arguments
+	dyno []string // executable and leading arguments
 	Up   *Process `json:"-"`
 	// Restarted holds, by node index, the processes that the lab started directly. The entry is nil for a node that is
 	// a child of `dyno up`.
@@ -168,7 +168,8 @@ func (c *Cluster) Stop() error {
 	err := errors.Join(endings...)
 	for _, n := range c.Nodes {
 		if n.running() && n.PID != c.Up.Cmd.Process.Pid {
-			err = errors.Join(err, fmt.Errorf("node %d (pid %d) outlived the cluster and was killed", n.ID, n.PID),
+			err = errors.Join(err,
+				fmt.Errorf("node %d (pid %d) did not exit with the cluster and was killed", n.ID, n.PID),
 				syscall.Kill(n.PID, syscall.SIGKILL))
 		}
 	}
@@ -232,7 +233,7 @@ func (c *Cluster) WhileUp(ctx context.Context, work func(context.Context) error)
 		return nil
 	}
 	if death := c.Died(); death != nil && ctx.Err() == nil {
-		// err is not wrapped, so a cancellation caused by the exit is not mistaken for a user interrupt.
+		// Do not wrap err. Otherwise a cancellation caused by the brokers' exit would be mistaken for a user interrupt.
 		return fmt.Errorf("%w (%v)", death, err)
 	}
 	return err
@@ -252,7 +253,7 @@ func (c *Cluster) Used() (Total, error) {
 	for _, n := range c.Nodes {
 		u, err := ReadUsage(n.PID)
 		if err != nil {
-			return t, errors.Join(fmt.Errorf("read usage of node %d: %w", n.ID, err), c.Died())
+			return t, errors.Join(fmt.Errorf("read resource usage of node %d: %w", n.ID, err), c.Died())
 		}
 		t.Each = append(t.Each, u)
 		t.Use.Cpu += u.Cpu
@@ -279,7 +280,7 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 	t.Seen = Counters{}
 	for _, n := range c.Nodes {
 		if n.Admin == "" {
-			continue // a broker of another system, which has no metrics endpoint
+			continue // a broker other than dyno, which has no metrics endpoint
 		}
 		page, err := FetchPage(ctx, client, n.Admin, "/metrics")
 		if err == nil {
@@ -335,7 +336,7 @@ const LoadTopic = cell.LoadTopic
 // CheckDyno returns an ErrUsage error unless dyno[0] is an executable file.
 func CheckDyno(dyno []string) error {
 	if len(dyno) == 0 {
-		return fmt.Errorf("%w: no dyno program to measure", ErrUsage)
+		return fmt.Errorf("%w: no dyno executable was specified", ErrUsage)
 	}
 	if info, err := os.Stat(dyno[0]); err != nil || info.Mode()&0o111 == 0 {
 		return fmt.Errorf("%w: %s is missing or not executable: pass another path with --dyno, or run `make build` "+

@@ -254,7 +254,7 @@ func (j *Job) exchange(pid int, in io.Writer, out io.ReadCloser, await func() er
 		}
 	}
 	if silent.Load() {
-		return nil, fmt.Errorf("%w: the child produced no output for %v", ErrInvalid, j.Silence)
+		return nil, fmt.Errorf("%w: the child process produced no output for %v", ErrInvalid, j.Silence)
 	}
 	return result, errors.Join(failed, lines.Err())
 }

@@ -34,7 +34,7 @@ func (c *Cluster) End(i int, sig syscall.Signal) (at int64, err error) {
 		return fail(err)
 	}
 	defer unix.Close(fd)
-	// The pidfd refers to one fixed process. Check that this process is the node and the pid was not reused.
+	// The pidfd refers to one fixed process. Check that the pid still belonged to the node when the pidfd was opened.
 	if !n.running() {
 		return fail(errors.New("the process has already exited"))
 	}

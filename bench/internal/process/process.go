@@ -25,7 +25,7 @@ var (
 	ErrStart = errors.New("could not start")
 	// ErrViolation means that the system under test violated a guarantee: a record was lost, duplicated, reordered or
 	// corrupted.
-	ErrViolation = errors.New("a promise was broken")
+	ErrViolation = errors.New("a correctness guarantee was violated")
 	// ErrInvalid means that the run finished but its measurements are unusable: the load generator or the machine was
 	// the bottleneck, or the system stopped responding.
 	ErrInvalid = errors.New("the run is not valid")
