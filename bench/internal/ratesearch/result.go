@@ -22,7 +22,7 @@ const maxrateSchema = "dyno.maxrate/1"
 type maxrateReport struct {
 	Schema    string         `json:"schema"`
 	SLO       string         `json:"slo"`
-	Low       float64        `json:"rate_low"`  // highest rate that held, or 0 if none did
+	Low       float64        `json:"rate_low"`  // highest rate that met the SLO, or 0 if none did
 	High      float64        `json:"rate_high"` // lowest rate that failed, or 0 if none did
 	Confirmed bool           `json:"confirmed"` // the confirmation trial at rate_low passed
 	Verdict   string         `json:"verdict"`   // ok, failed or invalid
@@ -139,7 +139,7 @@ func (s *search) report(run *record.Run, dir string) *maxrateReport {
 	return r
 }
 
-// table prints the trials in order, followed by the answer.
+// table prints the trials in order, followed by the resulting rate interval.
 func (s *search) table(w io.Writer, run *record.Run) error {
 	fmt.Fprintf(w, "\n%s\nSLO %s, seed %d, trials of %v\n\n", run.ID, SloText(s.Slo), s.cfg.Search.Seed, s.cfg.Trial)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)

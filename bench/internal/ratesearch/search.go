@@ -33,10 +33,10 @@ type Config struct {
 	Search maxrate.Config
 
 	// Brokers are the addresses of an existing cluster. If there are none, each trial starts a fresh cluster with the
-	// program in Dyno. Nodes is the size of that cluster, and defaults to 3.
+	// binary that the field Dyno names. Nodes is the size of that cluster, and defaults to 3.
 	Brokers []string
 	Nodes   int
-	Dyno    []string // program and leading arguments
+	Dyno    []string // executable and leading arguments
 
 	Topic       string // only for an existing cluster; default dyno-maxrate
 	Create      bool   // only for an existing cluster: create the topic if it is missing
@@ -102,7 +102,7 @@ func (c *Config) validate() error {
 
 // described returns the effective configuration that is stored in the result. Results are public, so the addresses and
 // the topic of an existing cluster are stored only as checksums. The partition and replica counts of such a topic are
-// omitted unless the search may create it.
+// omitted unless Config.Create is set.
 func (c *Config) described() map[string]any {
 	m := map[string]any{
 		"slo": SloText(c.SLO), "bad": c.Search.Bad, "width": c.Search.Width, "start": c.Search.Start,
@@ -138,8 +138,8 @@ func (c *Config) spec() lab.LoadSpec {
 	}
 }
 
-// externalLedgerAge limits how long an interrupted search on an existing cluster can be resumed. After that time the
-// cluster may have changed.
+// externalLedgerAge is the age after which an interrupted search on an existing cluster is no longer resumed, because
+// the cluster might have changed.
 const externalLedgerAge = 10 * time.Minute
 
 // Run searches for the highest rate that meets the SLO, prints every trial and the resulting interval, and writes a
@@ -227,7 +227,7 @@ func (s *search) turns(yield func(lab.Turn) bool) {
 	}
 }
 
-// measure runs a trial. If the rate did not hold, the reason is stored in b.Phase.
+// measure runs a trial. If the rate missed the SLO, the reason is stored in b.Phase.
 func (s *search) measure(ctx context.Context, b *lab.CellEnv, t maxrate.Trial) error {
 	switch {
 	case s.cfg.load != nil:

@@ -37,14 +37,14 @@ type loader func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.Load
 // trial is a finished trial with its outcome.
 type trial struct {
 	maxrate.Trial
-	why       string // reason why the rate did not hold, or "" if it held
+	why       string // reason why the rate missed the SLO, or "" if it met the SLO
 	generator bool   // the generator was the bottleneck
 	Rep       record.Repetition
 }
 
 func (t *trial) held() bool { return t.why == "" && t.Rep.Status == record.OK }
 
-// nameOf returns the arm name for trials of the same phase and rate.
+// nameOf returns the configuration name for trials of the same phase and rate.
 func nameOf(t maxrate.Trial) string { return fmt.Sprintf("%s/%s", t.Phase, formatRate(t.Rate)) }
 
 // formatRate formats a rate without an exponent.
@@ -80,7 +80,7 @@ func (s *Trials) Try(ctx context.Context, t maxrate.Trial) (trial, error) {
 	out := trial{Trial: t, Rep: record.Repetition{Status: record.OK}}
 	res, values, err := s.Load(ctx, fmt.Sprintf("%s %s records/s", t.Phase, formatRate(t.Rate)), spec)
 	if err != nil {
-		return out, fmt.Errorf("at %s records/s: %w", formatRate(t.Rate), err)
+		return out, fmt.Errorf("trial at %s records/s: %w", formatRate(t.Rate), err)
 	}
 	if values == nil {
 		values = map[string]float64{}
@@ -189,8 +189,8 @@ func SloText(slo []Bound) string {
 	return strings.Join(words, ",")
 }
 
-// backlogShareMax is the share of a window's records that may be unacknowledged when the window ends. A larger share
-// means that the backlog is growing. A single slow response is not enough to reach this share.
+// backlogShareMax is the maximum share of a window's records that are allowed to be unacknowledged when the window
+// ends. A larger share means that the backlog is growing. A single slow response is not enough to reach this share.
 const backlogShareMax = 0.05
 
 // expectedInFlight returns the number of records that would be in flight at any time if all had the median response
