@@ -18,7 +18,7 @@ type Config struct {
 	Lowest    float64 // lowest rate to try; default 10
 	Highest   float64 // highest rate to try; default 1e8
 	Width     float64 // width of the interval as a fraction of its upper end; default 0.03
-	Bad       float64 // share of trials at a rate that may fail; default 0.05; a negative value means 0
+	Bad       float64 // tolerated share of failed trials per rate; default 0.05; a negative value means 0
 	TrialsMax int     // maximum number of trials in the whole search; default 300
 	Seed      uint64  // seed for the order of the rates in a round; default 1
 }
@@ -42,12 +42,13 @@ func (c *Config) setDefaults() {
 func (c *Config) validate() error {
 	switch {
 	case !(c.Lowest > 0) || !(c.Lowest <= c.Start) || !(c.Start <= c.Highest) || math.IsInf(c.Highest, 0):
-		return fmt.Errorf("%w: rates %v, %v, %v: want lowest <= start <= highest, above 0", ErrConfig, c.Lowest,
+		return fmt.Errorf("%w: want 0 < lowest rate (%v) <= start rate (%v) <= highest rate (%v)", ErrConfig, c.Lowest,
 			c.Start, c.Highest)
 	case !(c.Width >= widthMin && c.Width <= widthMax):
-		return fmt.Errorf("%w: width %v: want %v to %v", ErrConfig, c.Width, widthMin, widthMax)
+		return fmt.Errorf("%w: invalid interval width %v: want %v to %v", ErrConfig, c.Width, widthMin, widthMax)
 	case c.Bad != 0 && !(c.Bad >= badMin && c.Bad <= badMax):
-		return fmt.Errorf("%w: share of bad trials %v: want 0, or %v to %v", ErrConfig, c.Bad, badMin, badMax)
+		return fmt.Errorf("%w: invalid tolerated share of bad trials %v: want 0, or %v to %v", ErrConfig, c.Bad, badMin,
+			badMax)
 	case c.TrialsMax < 1:
 		return fmt.Errorf("%w: %d trials: want at least 1", ErrConfig, c.TrialsMax)
 	}
@@ -71,7 +72,7 @@ type Trial struct {
 
 // Answer is the current result of a search.
 type Answer struct {
-	Low       float64 // highest rate that held, or 0 if none did
+	Low       float64 // highest rate that passed, or 0 if none did
 	High      float64 // lowest rate that failed, or 0 if none did
 	Confirmed bool    // the confirmation trial at the rate Low passed
 	Why       string  // reason why the interval does not have the requested width, or "" if it does
@@ -213,7 +214,7 @@ func (r tallies) at(rate float64) *tally {
 }
 
 // border returns the ends of the interval. The upper end is the lowest rate that failed. The lower end is the highest
-// rate that held below the upper end. An end is 0 if there is no such rate.
+// passing rate below the upper end. An end is 0 if there is no such rate.
 func (r tallies) border(judge func(*tally) verdict) (low, high float64) {
 	for rate, t := range r {
 		if judge(t) == failed && (high == 0 || rate < high) {

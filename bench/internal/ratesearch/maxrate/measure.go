@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	measureMin = 5    // minimum number of trials for a rate to hold
+	measureMin = 5    // minimum number of trials for a rate to pass
 	failChance = 0.01 // significance level at which a rate counts as failed
 	failTrials = 3    // approximate number of trials to reject a rate that always fails
-	refutedMax = 2    // narrowing stops once more rates than this have failed their confirmation
+	refutedMax = 2    // maximum number of failed confirmation trials before narrowing stops
 	lowPart    = 2.0 / 3
 	highPart   = 1.0 / 6
 )
 
-// trials returns the number of trials that a rate needs in order to hold. The number is large enough that a single
+// trials returns the number of trials that a rate needs in order to pass. The number is large enough that a single
 // failed trial is within the tolerated share.
 func (c *Config) trials() int {
 	if c.Bad == 0 {
@@ -63,13 +63,13 @@ func (m *measureState) begin(cfg *Config, lo, hi float64) {
 	m.cfg, m.rates, m.down, m.up = cfg, tallies{}, lowPart, highPart
 	if lo > 0 {
 		m.lowEnd = lo
-		if hi > 0 { // otherwise cfg.Highest held, and that rate itself is tested
+		if hi > 0 { // otherwise even cfg.Highest passed, so test cfg.Highest
 			m.lowEnd = max(rounded(lo*(1-lowPart*cfg.Width)), cfg.Lowest)
 		}
 	}
 	if hi > 0 {
 		m.highEnd = hi
-		if lo > 0 { // otherwise cfg.Lowest failed, and that rate itself is tested
+		if lo > 0 { // otherwise even cfg.Lowest failed, so test cfg.Lowest
 			m.highEnd = min(rounded(hi*(1+highPart*cfg.Width)), cfg.Highest)
 		}
 	}

@@ -9,12 +9,12 @@ const (
 	votesExpected = 2.2
 )
 
-// searchState is the state of the search phase, which locates the boundary between rates that hold and rates that fail.
+// searchState is the state of the search phase, which locates the boundary between rates that pass and rates that fail.
 type searchState struct {
 	cfg   *Config
 	rates tallies
 	batch []float64 // rates under test, ascending
-	lo    float64   // highest rate that held among the rates below hi, or 0
+	lo    float64   // highest passing rate below hi, or 0
 	hi    float64   // lowest rate that failed, or 0
 	over  bool
 }
