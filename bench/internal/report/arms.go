@@ -18,7 +18,7 @@ type block struct {
 	Arms         []*record.Arm
 }
 
-// blocksOf groups the arms of a run by a parameter, in order of appearance.
+// blocksOf groups the configurations of a run by a parameter, in order of appearance.
 func blocksOf(run *record.Run, param string) []block {
 	var out []block
 	for i := range run.Arms {
@@ -50,8 +50,8 @@ func (b *block) shortName(arm *record.Arm) string {
 	return conclusion.ArmTitle(strings.TrimPrefix(arm.Name, b.family+"/"))
 }
 
-// arms plots every repetition of every arm, with one axis per block. Comparisons of commits are plotted by
-// page.comparison instead.
+// arms plots every repetition of every configuration, with one axis per group of compared configurations. Comparisons
+// of commits are plotted by page.comparison instead.
 func (p *page) arms() (section, error) {
 	s := section{ID: "arms", Title: "Every repetition",
 		Words: []string{"Each ring is one repetition, and the diamond is the median. The bar is the confidence " +
@@ -111,8 +111,8 @@ func (p *page) strip(b *block, u record.Unit) draw.Figure {
 	return st.Figure()
 }
 
-// armHue returns the colour of an arm. A produce path has the same colour in every chart. Other arms are coloured by
-// their position in the block.
+// armHue returns the colour of a configuration. A produce path has the same colour in every chart. Other configurations
+// are coloured by their position in their group.
 func (p *page) armHue(arm *record.Arm, place int) int {
 	if path := arm.Params[conclusion.ParamPath]; path != "" {
 		return p.hue(path)
@@ -141,7 +141,8 @@ func repsText(r draw.Row) string {
 	return conclusion.Estimate(1, r.Mid, &[2]float64{r.Low, r.High})
 }
 
-// measured tabulates every quantity of every arm. Arms that were compared with each other share a table.
+// measured tabulates every quantity of every configuration. Configurations that were compared with each other share a
+// table.
 func (p *page) measured() (section, error) {
 	s := section{ID: "measured", Title: "Measurements",
 		Words: []string{"Median and range of the valid repetitions. Counts are summed over all repetitions."}}
@@ -187,7 +188,8 @@ func aboutAll(units []record.Unit) map[string]string {
 	return about
 }
 
-// columnsMax is the maximum number of arms that are shown as columns. With more arms, each arm is a row.
+// columnsMax is the maximum number of configurations that are shown as columns. If there are more, each configuration
+// is a row.
 const columnsMax = 3
 
 // shownUnits returns the quantities that appear in the report.
@@ -197,7 +199,7 @@ func shownUnits(run *record.Run) []record.Unit {
 	})
 }
 
-// cellOf formats one quantity of one arm. Times are in ms.
+// cellOf formats one quantity of one configuration. Times are in ms.
 func cellOf(u record.Unit, arm *record.Arm) string {
 	vs := arm.Values(u.Name)
 	if u.Unit == "B" && len(vs) > 0 { // sizes are abbreviated, as in 1.06G

@@ -145,7 +145,7 @@ func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
 }
 
 // blockChanges returns the percentage by which head was worse in each block. Repetitions 4k+1 to 4k+4, counted across
-// both sides, belong to block k. Repetitions whose status is not OK are skipped.
+// both commits, belong to block k. Repetitions whose status is not OK are skipped.
 func blockChanges(run *record.Run, prefix string, unit record.Unit) []float64 {
 	var logs [2]map[int][]float64
 	for side, name := range []string{"base", "head"} {

@@ -12,8 +12,8 @@ import (
 	"dyno/bench/record"
 )
 
-// rates plots each response time quantile against the offered rate, with one line per system. It uses the arms that
-// were offered a share of their system's maximum rate.
+// rates plots each response time quantile against the offered rate, with one line per system. It uses the
+// configurations whose rate is a percentage of their system's maximum rate.
 func (p *page) rates() (section, error) {
 	s := section{ID: "rates", Title: "Response time by offered rate",
 		Words: []string{"Medians of the valid repetitions. Each system is offered fractions of its own maximum " +
@@ -159,8 +159,8 @@ func fitTable(where string, fits []record.Fit) draw.Table {
 	return t
 }
 
-// latencyByThroughput plots p99 against throughput. If the arms vary the number of producers, it draws one line per
-// path. Otherwise it plots the repetitions of each block.
+// latencyByThroughput plots p99 against throughput. If the configurations differ in the number of producers, it draws
+// one line per path. Otherwise it plots the repetitions of each block.
 func (p *page) latencyByThroughput() (section, error) {
 	s := section{ID: "price", Title: "p99 vs. throughput"}
 	for _, sc := range conclusion.Scalings(p.Run) {

@@ -91,8 +91,8 @@ type second struct {
 func (s *second) middle() float64   { return float64(s.StartNs+s.EndNs) / 2e9 }
 func (s *second) duration() float64 { return float64(s.EndNs-s.StartNs) / 1e9 }
 
-// measuredFrom returns the start of the timed window, in seconds since the start of the load. The latency log begins
-// with the window. It cannot supply this value, because it records the start of the load only in whole seconds.
+// measuredFrom returns the start of the timed window, in seconds since the start of the load. The value cannot be taken
+// from the latency log, because that log records the start of the load only in whole seconds.
 func measuredFrom(seconds []second) float64 {
 	for i := range seconds {
 		if seconds[i].Response != nil {

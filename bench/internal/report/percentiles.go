@@ -93,8 +93,8 @@ const (
 )
 
 // pooled plots the response time percentiles of each load of a suite, with all valid repetitions combined. The
-// confidence band comes from resampling whole repetitions, so it shows how much the tail varies between runs. The
-// method adds nothing for other kinds of results, or for a load with fewer than PooledLeast repetitions.
+// confidence band comes from resampling whole repetitions, so it shows how much the tail varies between runs. Nothing
+// is plotted for other kinds of results, or for a load with fewer than PooledLeast repetitions.
 func (s *section) pooled(run *record.Run, dir string) error {
 	plot := draw.Plot{Title: "Response time by percentile, all repetitions combined",
 		Text: "The band is the 95 % bootstrap interval over whole repetitions. With few repetitions it is too narrow.",
@@ -130,8 +130,8 @@ type pool struct {
 // The slice ends at the repetition's last bucket, so it may be shorter than pool.bounds.
 type ranks []int64
 
-// readPool reads the response times of an arm's valid repetitions. The pool is empty if the arm is nil or its logs are
-// missing.
+// readPool reads the response times of a configuration's valid repetitions. The pool is empty if the configuration is
+// nil or its logs are missing.
 func readPool(dir string, arm *record.Arm) (*pool, error) {
 	p := new(pool)
 	if arm == nil {
@@ -227,7 +227,7 @@ func readLog(path string) (*latencies, error) {
 			l.Total[tag] = hdr.New(h.LowestTrackableValue(), h.HighestTrackableValue(), int(h.SignificantFigures()))
 		}
 		if dropped := l.Total[tag].Merge(h); dropped > 0 {
-			return nil, fmt.Errorf("read latency log: %d values of %s are outside the range of the first interval",
+			return nil, fmt.Errorf("read latency log: %d values of series %s are outside the histogram's range",
 				dropped, tag)
 		}
 		l.Over[tag] = append(l.Over[tag], logInterval{

@@ -37,7 +37,7 @@ func (p *page) profile() (section, error) {
 	return s, err
 }
 
-// difference adds a differential flame graph if both sides have a profile.
+// difference adds a differential flame graph if both base and head have a profile.
 func (s *section) difference(title string, base, head flame.Side) error {
 	if base.Profile == nil || head.Profile == nil {
 		return nil
@@ -91,7 +91,7 @@ func (p *page) against() (section, error) {
 	}
 	then, err := record.Open(p.other)
 	if err != nil {
-		return section{}, fmt.Errorf("open the result to compare with: %w", err)
+		return section{}, fmt.Errorf("could not open the baseline result: %w", err)
 	}
 	s := section{ID: "against", Title: "Compared with " + then.ID, Words: []string{
 		fmt.Sprintf("The other result is from commit %.12s, and this result is from commit %.12s. Even two results "+

@@ -18,7 +18,7 @@ import (
 // ErrNoChart means that a result does not contain the requested chart.
 var ErrNoChart = errors.New("no such chart")
 
-// chart is the throughput over time of one block of configurations.
+// chart is the throughput over time of one group of compared configurations.
 type chart struct {
 	name string
 	plot draw.Plot
@@ -66,7 +66,7 @@ func WriteChart(dir, name, path string) error {
 		return fmt.Errorf("%w: %s did not record throughput over time; `dyno bench` and `dyno experiment sustained` do",
 			ErrNoChart, run.ID)
 	}
-	return fmt.Errorf("%w: %q; %s has %s", ErrNoChart, name, run.ID, strings.Join(names, ", "))
+	return fmt.Errorf("%w: %q; the charts of result %s are %s", ErrNoChart, name, run.ID, strings.Join(names, ", "))
 }
 
 // throughputCharts makes a chart for each group of configurations that recorded throughput over time. For an
