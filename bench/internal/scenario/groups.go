@@ -67,7 +67,7 @@ func (m *member) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 }
 
 // awaitCoordinator waits until a group's coordinator serves requests for the group, and returns its address. The
-// coordinator is looked up again on each attempt, because a new partition may still change its leader.
+// coordinator is looked up again on each attempt, because the leader of a newly created partition can still change.
 func awaitCoordinator(ctx context.Context, bootstrap, group string) (string, error) {
 	for {
 		at, err := findCoordinator(ctx, bootstrap, group)
@@ -192,7 +192,7 @@ func Join(ctx context.Context, b *lab.CellEnv, members int, consumerProtocol boo
 		}
 		work.Wait()
 		if all.at.IsZero() {
-			return fmt.Errorf("join %d members to group %s: %w", members, groupName, context.Cause(ctx))
+			return fmt.Errorf("%d members failed to join group %s: %w", members, groupName, context.Cause(ctx))
 		}
 		b.Rep.Values["join"] = float64(all.at.Sub(begun))
 		return nil
@@ -407,8 +407,9 @@ func commitLoop(ctx context.Context, bootstrap, group string, done *atomic.Int64
 	return nil
 }
 
-// ReadShared fills a topic and measures pairs of complete reads. In each pair, the consumers read once as members of a
-// group and once with manually assigned partitions. The seed determines which read comes first.
+// ReadShared writes a topic and measures how fast consumers read all of it. The reads are made in pairs. In each pair,
+// the consumers read once as members of a group and once with manually assigned partitions. The seed determines which
+// read comes first.
 func ReadShared(ctx context.Context, b *lab.CellEnv, records int64, pairs int) error {
 	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
 		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: groupsReaders,

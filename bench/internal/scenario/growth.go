@@ -23,9 +23,9 @@ const (
 func Grows(quiet time.Duration, more ...string) Events {
 	return func(ctx context.Context, o *Outage) error {
 		o.phase.Store("wait for WAL reclaim") // The WALs still contain the records written before the load.
-		// Verifying the initial records has loaded them into the page cache, but replicas that move are usually cold.
-		// Evict the records early, because a virtual machine may stall while it returns gigabytes of free memory to its
-		// host. That stall must end before the baseline is measured.
+		// Evict the initial records from the page cache, because a real rebalance usually copies uncached data. Do so
+		// well before the baseline is measured, because a virtual machine can stall while it returns gigabytes of free
+		// memory to its host.
 		if err := evictFromPageCache(o.B.Dir); err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (o *Outage) p99(ctx context.Context, from, to int64) (float64, error) {
 	}
 	waits := o.Line.Waits(from, to)
 	if len(waits) == 0 {
-		return 0, fmt.Errorf("measure p99: the load generator sent no record in %v", time.Duration(to-from))
+		return 0, fmt.Errorf("cannot measure p99: the load generator sent no record in %v", time.Duration(to-from))
 	}
 	return stats.Quantile(waits, 0.99), nil
 }

@@ -104,7 +104,7 @@ func RunLookups(ctx context.Context, raw json.RawMessage, s *cell.Session) (any,
 			return spec.measure(m.make())
 		}
 	}
-	return nil, fmt.Errorf("measure lookups: unknown map %q", spec.Map)
+	return nil, fmt.Errorf("lookup benchmark: unknown map implementation %q", spec.Map)
 }
 
 // measure looks up keys in random order from spec.Goroutines goroutines, while another goroutine writes. It returns

@@ -92,9 +92,9 @@ func Write(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec) error {
 	}
 	switch status, problem := lab.JudgeLoad(&res); status {
 	case record.Failed:
-		return fmt.Errorf("%w: fill the cluster: %s", process.ErrViolation, problem)
+		return fmt.Errorf("%w: preloading the cluster failed: %s", process.ErrViolation, problem)
 	case record.Invalid:
-		return fmt.Errorf("fill the cluster: %s", problem)
+		return fmt.Errorf("preloading the cluster failed: %s", problem)
 	}
 	return nil
 }
@@ -196,7 +196,7 @@ func Kills(n int) Events {
 		killed := map[int]bool{}
 		for i := range n {
 			o.phase.Store(fmt.Sprintf("kill %d of %d", i+1, n))
-			// A random delay keeps the kills out of phase with the cluster's heartbeats and periodic checks.
+			// A random delay keeps the kills from synchronizing with the cluster's heartbeats and periodic checks.
 			if err := pause(ctx, time.Duration(200+o.rng.IntN(1000))*time.Millisecond); err != nil {
 				return err
 			}
@@ -211,7 +211,7 @@ func Kills(n int) Events {
 			killed[victim] = true
 			away, err := o.Away(ctx, led, at)
 			if err != nil {
-				return fmt.Errorf("kill %d: %w", i+1, err)
+				return fmt.Errorf("leader kill number %d: %w", i+1, err)
 			}
 			resumed = append(resumed, away...)
 			begun := process.Monotonic()
@@ -263,7 +263,8 @@ func Rolls(ctx context.Context, o *Outage) error {
 		}
 	}
 	to := process.Monotonic()
-	// Wait for acknowledgements from after the restart. Once they arrive, the generator has reported all earlier ones.
+	// Wait for a record that is acknowledged after the restart. By then, the generator has reported all earlier
+	// acknowledgements.
 	if _, err := o.awaitAcks(ctx, to, resumeTimeout); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ const WorkPower = "power"
 const (
 	powerDir     = "d/n"
 	powerCluster = "power"
-	powerAfter   = 1.0 // the power is cut once this many seconds of load have been acknowledged
+	powerAfter   = 1.0 // the power is cut once this many seconds' worth of records are acknowledged
 )
 
 // PowerSpec is the request of a WorkPower job.
@@ -88,7 +88,7 @@ func RunPower(ctx context.Context, raw json.RawMessage, s *cell.Session) (_ any,
 	}()
 	res, err := c.load(ctx, &spec)
 	if err != nil {
-		return nil, fmt.Errorf("run the load with a power cut: %w", err)
+		return nil, fmt.Errorf("power cut test failed: %w", err)
 	}
 	return lab.LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
 }

@@ -56,9 +56,9 @@ func (s samples) rates() []float64 {
 // counters, so the result is valid only for computing record rates.
 func (s samples) fromStart() samples { return append(samples{{}}, s...) }
 
-// traffic returns the bytes that the device wrote and read between the first sample and the last, per payload byte and
-// replica. storedBytes is the size of a record times the number of replicas. ok is false if the device has no counters
-// or no record was acknowledged.
+// traffic returns the write and read amplification between the first sample and the last, in device bytes per payload
+// byte and replica. storedBytes is the size of a record times the number of replicas. ok is false if the device has no
+// counters or no record was acknowledged.
 func (s samples) traffic(storedBytes int) (written, read float64, ok bool) {
 	first, last := s[0], s.last()
 	payload := float64(last.ackedByAll-first.ackedByAll) * float64(storedBytes)

@@ -14,8 +14,8 @@ import (
 	"dyno/engine/variants"
 )
 
-// This file contains the code that the rwlock and batching experiments share. Both briefly measure many configurations
-// of deliberately slow produce paths (engine/variants), and report the ratios between the paths.
+// This file contains the code that the rwlock and batching experiments share. Both experiments run short measurements
+// on many configurations of deliberately slow produce paths (engine/variants), and report the ratios between the paths.
 
 // SlowConfig is one produce path.
 type SlowConfig struct {
@@ -30,7 +30,7 @@ const (
 	SlowWarmup = 500 * time.Millisecond
 	// slowProbe is the duration of the generator's capacity probe in each configuration.
 	slowProbe = 300 * time.Millisecond
-	// FamilyHeadline is the family of the configurations from which the experiment's answer is computed.
+	// FamilyHeadline is the family of the configurations from which the experiment's conclusion is computed.
 	FamilyHeadline = "headline"
 )
 

@@ -22,8 +22,8 @@ import (
 const emptyShare = 0.6
 
 // Latency compares the p99 before and after WAL reclaim and retention begin. Both are measured at half of the sustained
-// rate. That rate is known only after a cluster has been filled, so the "before" value is measured on a second, empty
-// cluster.
+// rate. That rate is known only after a cluster has been loaded to its steady state, so the "before" value is measured
+// on a second, empty cluster.
 func (s Sustained) Latency(ctx context.Context, b *lab.CellEnv) error {
 	v := b.Rep.Values
 	err := s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
@@ -98,7 +98,7 @@ func (s Sustained) fill(ctx context.Context, t *testbed, topic string, bytes int
 	spec.Load.Records = bytes / int64(s.RecordBytes)
 	res, err := t.run(ctx, "fill", spec)
 	if err == nil && res.Report.Acked != spec.Load.Records {
-		err = fmt.Errorf("%w: fill topic %s: %d of %d records were acknowledged",
+		err = fmt.Errorf("%w: preloading topic %s failed: only %d of %d records were acknowledged",
 			process.ErrInvalid, topic, res.Report.Acked, spec.Load.Records)
 	}
 	return err
@@ -116,7 +116,7 @@ func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) err
 		if err := s.fill(ctx, t, topic, bytes); err != nil {
 			return err
 		}
-		if err := s.findHalfRate(ctx, t); err != nil { // This also pushes the backlog out of the WAL.
+		if err := s.findHalfRate(ctx, t); err != nil { // This load also makes the WAL offload the backlog.
 			return err
 		}
 		if err := evictFromPageCache(t.dir); err != nil {
@@ -133,7 +133,7 @@ func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) err
 	})
 }
 
-// drain reads a whole topic that the fill method wrote, and checks every record. Error: ErrViolation.
+// drain reads a whole topic that was preloaded with records, and checks every record. Error: ErrViolation.
 func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes int64) error {
 	spec := t.spec(topic, Client{}, 0)
 	spec.Readers = readers
@@ -146,14 +146,15 @@ func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes in
 		return err
 	}
 	if got, want := res.Detail.Verification.Read, bytes/int64(s.RecordBytes); got != want {
-		return fmt.Errorf("%w: the backlog has %d records, but %d were acknowledged", process.ErrViolation, got, want)
+		return fmt.Errorf("%w: read %d records from the backlog, but %d were acknowledged", process.ErrViolation, got,
+			want)
 	}
 	v := t.env.Rep.Values
 	v["drain_rate"] = res.Report.BytesPerS / 1e6
 	if raw := v[conclusion.ValueDiskRead]; raw > 0 {
 		v["drain_of_raw"] = v["drain_rate"] / raw
 	}
-	if after, ok := machine.DiskRead(t.dir); ok { // A figure below 1 shows that the backlog was not cold.
+	if after, ok := machine.DiskRead(t.dir); ok { // A figure below 1 shows that some of the backlog was cached.
 		v["drain_reads"] = float64(after-before) / float64(bytes)
 	}
 	return nil
@@ -264,7 +265,7 @@ func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) err
 func (t *testbed) memory(ctx context.Context) (heap, resident float64, err error) {
 	for _, node := range t.cluster.Nodes {
 		if _, err := process.FetchPage(ctx, t.env.Http, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {
-			return 0, 0, fmt.Errorf("run a garbage collection on node %d: %w", node.ID, err)
+			return 0, 0, fmt.Errorf("could not trigger garbage collection on node %d: %w", node.ID, err)
 		}
 	}
 	total, err := t.cluster.Sample(ctx, t.env.Http)

@@ -15,8 +15,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// Sustained is a load on a cluster that is past its WAL budget and whose retention is active. Its methods measure
-// one repetition each.
+// Sustained is a load on a cluster whose WAL has reached its size budget and whose retention is deleting records. Its
+// methods measure one repetition each.
 type Sustained struct {
 	Setup
 	Timing
@@ -54,7 +54,7 @@ const (
 )
 
 const (
-	// overtime is how long a load may exceed its duration while it waits for retention or for a reader.
+	// overtime is the maximum time by which a load is extended while it waits for retention or for a reader.
 	overtime = 10 * time.Minute
 	// trialBudgetMax is dyno's WAL budget while the client settings are tried. It is small, so that WAL reclaim is
 	// active for every setting.
@@ -94,7 +94,7 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 			if client, err = s.chooseClient(ctx, t, s.WarmupKafka); err != nil {
 				return err
 			}
-			if err := t.truncate(ctx); err != nil && ctx.Err() == nil { // The steady state is valid anyway.
+			if err := t.truncate(ctx); err != nil && ctx.Err() == nil { // A failure does not invalidate the run.
 				b.Lab.Caution(fmt.Sprintf("%s: the topic was not empty at the start: %v", b.Name, err))
 			}
 		}
@@ -153,7 +153,7 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 	}
 	trial := strings.Join(found, "; ")
 	if bestRate < 0 {
-		return best, fmt.Errorf("%w: choose client settings: %s", process.ErrInvalid, trial)
+		return best, fmt.Errorf("%w: could not choose client settings: %s", process.ErrInvalid, trial)
 	}
 	t.env.Observe(ObservedClient, fmt.Sprintf("%v (records/s in the trial: %s)", best, trial))
 	return best, nil

@@ -167,7 +167,7 @@ func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
 	}
 	free, err := machine.FreeBytes(t.dir)
 	if err == nil && free < freeBytesMin {
-		err = fmt.Errorf("%w: the load was cancelled with %d MB left on the disk", process.ErrNoSpace, free/1e6)
+		err = fmt.Errorf("%w: the load was cancelled because only %d MB are free", process.ErrNoSpace, free/1e6)
 	}
 	t.freeLeast.Store(min(t.freeLeast.Load(), free))
 	return s, err
@@ -203,7 +203,7 @@ func (t *testbed) liveBytes(ctx context.Context, topics ...string) (int64, error
 }
 
 // awaitRetention waits until retention has deleted records from more than half of the partitions, and returns the
-// samples up to that moment. It does not wait for all partitions, because keys fill them unevenly.
+// samples up to that moment. It does not wait for all partitions, because keyed records are distributed unevenly.
 func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, error) {
 	var before kadm.ListedOffsets
 	var listErr error
@@ -241,7 +241,7 @@ func (t *testbed) truncate(ctx context.Context) error {
 		err = deleted.Error()
 	}
 	if err != nil {
-		return fmt.Errorf("delete the records of the client trial: %w", err)
+		return fmt.Errorf("could not empty the topic after tuning the client: %w", err)
 	}
 	if err := pause(ctx, 2*RetentionEvery); err != nil {
 		return err
