@@ -52,8 +52,8 @@ type node struct {
 	wire   *wire
 	hangUp func() bool
 	frames [][]byte // encoded Produce requests, used in rotation
-	from   int64    // first offset that the latest produce wrote
-	next   int64    // first offset that the next produce writes
+	from   int64    // first offset that the latest call of produce wrote
+	next   int64    // first offset that the next call of produce writes
 }
 
 // openNode starts the node and waits until it is ready. Cancelling ctx makes the node's methods fail.
@@ -152,7 +152,7 @@ func spaceReady(ctx context.Context, admin string) (bool, error) {
 			return n >= segmentsReady, err
 		}
 	}
-	return false, errors.New("the node's metrics lack dyno_wal_segments_made_total")
+	return false, errors.New("the node does not export the metric dyno_wal_segments_made_total")
 }
 
 // requests encodes a produce request for each batch.

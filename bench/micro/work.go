@@ -152,7 +152,7 @@ func (r *run) measured(ctx context.Context, s *cell.Session, parts []part) error
 func (r *run) withProfile(parts []part, do func([]part) error) (err error) {
 	at := slices.IndexFunc(parts, func(p part) bool { return p.name == r.spec.Part })
 	if at < 0 {
-		return fmt.Errorf("unknown part %q", r.spec.Part)
+		return fmt.Errorf("unknown benchmark part %q", r.spec.Part)
 	}
 	f, err := os.Create(r.spec.Profile)
 	if err != nil {
