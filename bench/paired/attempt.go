@@ -95,7 +95,7 @@ func (l *Ledger) Stored() (runs []*Run) {
 }
 
 // audit converts the ledger into evidence for the judge, including rejected attempts, and validates the evidence.
-// Package gate checks it against the plan and the random order. In addition, audit checks the function layouts and the
+// Package gate checks it against the plan and the random order. In addition, audit checks the link orders and the
 // machine's disturbance signals, which only the ledger contains. If the rejected attempts end the comparison, the
 // returned End has the reason. The first violation is returned as ErrHarness.
 func (l *Ledger) audit(p *Plan, limits *Limits) (e *gate.Evidence, end End, err error) {
@@ -137,18 +137,18 @@ func stageBlocks(e *gate.Evidence, stage Stage) *[]gate.Block {
 func (t *attempt) check(assigned Assignment, number int, limits *Limits) error {
 	switch {
 	case t.linked == nil || t.number != number:
-		return fmt.Errorf("attempt %d has no link record or is out of sequence", t.number)
+		return fmt.Errorf("attempt %d is out of sequence, or the ledger does not list its binaries", t.number)
 	case !maps.Equal(t.linked.Layouts, assigned.Layouts):
-		return errors.New("the function layouts do not match the seed")
+		return errors.New("the recorded link orders differ from those derived from the seed")
 	case t.closed == nil:
 		return nil
 	}
 	signals := t.closed.Signals
 	rejected, disturbed := len(t.closed.Redo) > 0, len(limits.exceeded(signals)) > 0
-	// Another version of dyno may have written the ledger, and may have rejected an attempt because the clock jumped
-	// forward. Accept such a rejection.
+	// Other versions of dyno reject an attempt if the clock jumps forward. Accept such a rejection, because one of
+	// those versions might have written the ledger.
 	if forward := signals.Step > limits.Step; rejected != disturbed && !(rejected && forward) {
-		return fmt.Errorf("the ledger records rejected=%v, but the attempt's signals require rejected=%v", rejected,
+		return fmt.Errorf("the ledger has rejected=%v, but the measured machine noise implies rejected=%v", rejected,
 			disturbed)
 	}
 	return nil

@@ -46,18 +46,18 @@ func TestFaultsOfTheLedgerAreNoticed(t *testing.T) {
 			"for cpu"},
 		"runs from nowhere": {func(l *Ledger, _, _ *attempt) {
 			l.Lines = slices.Delete(l.Lines, 1, 2)
-		}, "has no link record"},
+		}, "does not list its binaries"},
 		"linked twice": {func(l *Ledger, _, _ *attempt) {
 			l.Lines = slices.Insert(l.Lines, 1, l.Lines[1])
 		}, "is out of sequence"},
 		"layouts of choice": {func(_ *Ledger, first, _ *attempt) {
 			first.linked.Layouts = map[Side]uint32{Base: 1, Head: 2}
-		}, "do not match the seed"},
+		}, "link orders differ"},
 		"a good block set aside": {func(_ *Ledger, first, _ *attempt) {
 			first.closed.Redo = []string{"it looked odd"}
-		}, "signals require"},
+		}, "noise implies"},
 		"a disturbed block that counts": {func(_ *Ledger, _, disturbed *attempt) { disturbed.closed.Redo = nil },
-			"signals require"},
+			"noise implies"},
 	} {
 		copied, err := ReadLedger(raw)
 		if err != nil {

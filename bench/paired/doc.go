@@ -10,14 +10,14 @@
 //  1. OpenLedger resumes the ledger of the same comparison or creates a new one. The ledger's header stores the seed
 //     for all random choices.
 //  2. Comparison.Run runs the next block of the Plan for as long as the Judge asks for more. For each block, both
-//     programs are relinked with new function layouts. The four runs then execute in random order, sequentially or
+//     programs are relinked with a new random link order. The four runs then execute in random order, sequentially or
 //     interleaved, each in a fresh directory.
 //  3. After each block, the machine's Signals are compared with the Limits. If the clock was set back or a limit was
 //     exceeded, the block is retried in the same order. An interrupted block is also retried, up to four times per
 //     comparison. An attempt with an invalid run is discarded, and its retry gets a new random order. Too many rejected
 //     attempts make the comparison unmeasurable. However, a discarded attempt in which head had more invalid runs than
-//     base counts against head instead of the machine. Many such attempts make head fail, and even a few can prevent a
-//     PASS.
+//     base counts against head instead of the machine. The head commit fails if there are many such attempts. Even a
+//     few of them can prevent a PASS.
 //  4. Before each call of the judge, Ledger.audit validates the ledger against the plan.
 //
 // Invariants: a block is accepted completely or not at all. A valid run is never excluded because of its measured

@@ -33,7 +33,7 @@ type Header struct {
 	Base        string          `json:"base"`      // commit hash
 	Head        string          `json:"head"`      // commit hash
 	Lab         string          `json:"lab"`       // hash of the binary that runs the comparison
-	Toolchain   string          `json:"toolchain"` // Go version that built both sides
+	Toolchain   string          `json:"toolchain"` // Go version that built both commits
 	Config      json.RawMessage `json:"config"`    // plan, limits and load, encoded by the caller
 	Fingerprint string          `json:"fingerprint"`
 	Seed        uint64          `json:"seed"` // seed for all random orders
@@ -83,7 +83,7 @@ type Line struct {
 	Note   string             `json:"note,omitempty"`
 }
 
-// Linked records the start of an attempt at a block, after its programs were linked. The attempt's runs follow.
+// Linked records the start of an attempt at a block, after its binaries were linked. The attempt's runs follow.
 type Linked struct {
 	Slot
 	Try      int             `json:"try"` // attempt number, from 1
@@ -226,8 +226,7 @@ func (l *Ledger) Announce() error {
 // Path returns the path of the ledger file.
 func (l *Ledger) Path() string { return l.file.Name() }
 
-// Close closes the ledger file. It removes the file if the ledger has no lines, because an unused seed is not worth
-// keeping.
+// Close closes the ledger file. It removes the file if the ledger has no lines, because there is nothing to resume.
 func (l *Ledger) Close() error { return l.file.End(len(l.Lines) > 0) }
 
 // Done closes and removes the ledger. Call it after the ledger's contents have been stored in a result.
@@ -246,7 +245,7 @@ func (l *Ledger) Load() map[string]float64 {
 	return nil
 }
 
-// InvalidRuns returns the number of invalid runs of each side, excluding A/A blocks.
+// InvalidRuns returns the number of invalid runs of each commit (base and head), excluding A/A blocks.
 func (l *Ledger) InvalidRuns(p *Plan) (base, head int) {
 	for _, line := range l.Lines {
 		switch r := line.Run; {

@@ -8,10 +8,11 @@ import (
 	"dyno/bench/gate"
 )
 
-// Side is one of the two programs of a block.
+// Side identifies one of the two binaries in a block of runs: base or head.
 type Side string
 
-// These are the two sides of a block. In an A/A block, which measures only noise, both are built from the base commit.
+// These are the two binaries of a block of runs. In an A/A block, which measures only noise, both are built from the
+// base commit.
 const (
 	Base Side = "base"
 	Head Side = "head"
@@ -27,7 +28,7 @@ const (
 	Confirm Stage = "confirm"
 )
 
-// runsPerBlock is the number of runs in a block: two of each side.
+// runsPerBlock is the number of runs in a block: two of base and two of head.
 const runsPerBlock = 4
 
 // Plan defines the blocks that a comparison may run.
@@ -52,7 +53,7 @@ func (s Slot) String() string {
 type Assignment struct {
 	Null    bool // true for an A/A block, which compares two binaries of base
 	Order   gate.Order
-	Layouts map[Side]uint32 // function layout seeds for the linker; nonzero and unique to this block
+	Layouts map[Side]uint32 // link order seeds; nonzero and unique to this block
 }
 
 // Assign returns the random choices for a block. They depend only on the seed, the slot and the number of discarded
@@ -72,7 +73,7 @@ func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 	}
 	r := newRand(seed, purpose)
 	for i, side := range []Side{Base, Head} {
-		// The low bits make the layout unique to this block and side. The high bits are random.
+		// The low bits make the link order unique to this block of runs and this binary. The high bits are random.
 		own := uint32(2*s.Number + i)
 		if s.Stage == Confirm {
 			own += confirmLayouts
@@ -85,8 +86,8 @@ func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 // Null reports whether a block compares base with itself.
 func (p *Plan) Null(seed uint64, s Slot) bool { return p.Assign(seed, s, 0).Null }
 
-// A function layout seed has a random number in its high bits. Its low bits, of which there are layoutBits, hold the
-// stage, the block number and the side. BlocksMax ensures that the block number fits.
+// A link order seed has a random number in its high bits. Its lowest layoutBits bits hold the stage, the block number
+// and the Side (base or head). BlocksMax ensures that the block number fits.
 const (
 	layoutBits     = 11
 	layoutDraws    = 1 << 19
@@ -107,7 +108,7 @@ func newRand(seed uint64, purpose string) *rand.Rand {
 	return rand.New(rand.NewChaCha8(sha256.Sum256(fmt.Appendf(nil, "dyno paired %d %s", seed, purpose))))
 }
 
-// side returns the side that runs at the given position of the order, counted from 0.
+// side returns the binary (base or head) that runs at the given position of the run order, counted from 0.
 func (a Assignment) side(place int) Side {
 	if a.Order[place] == 'A' {
 		return Base

@@ -10,23 +10,23 @@ import (
 	"dyno/bench/gate"
 )
 
-// ErrViolation means that base violated a correctness guarantee, so it cannot serve as the reference.
-var ErrViolation = errors.New("base violated a guarantee")
+// ErrViolation means that the base commit violated a correctness guarantee, so it cannot serve as the reference.
+var ErrViolation = errors.New("the base commit violated a guarantee")
 
-// Environment builds and runs the two programs of a block. Its methods are called from a single goroutine.
+// Environment builds and runs the two binaries for each block of runs. Its methods are called from a single goroutine.
 type Environment interface {
 	// Probe determines the load for all runs. The result is stored in the ledger and used for the whole comparison,
 	// even after an interruption.
 	Probe(ctx context.Context, seed uint64) (map[string]float64, error)
-	// Link links the programs of a block and returns their hashes. In an A/A block, both are built from the base
-	// commit.
+	// Link links the binaries for a block of runs and returns their hashes. In an A/A block, both are built from the
+	// base commit.
 	Link(ctx context.Context, s Slot, a Assignment) (map[Side]string, error)
-	// Ahead announces the block that will follow the upcoming block, so that its programs can be linked in the
-	// background. Link is still called for the announced block if that block runs.
+	// Ahead announces the block of runs after the next one, so that its binaries can be linked in the background. Link
+	// is still called for the announced block if that block runs.
 	Ahead(ctx context.Context, s Slot, a Assignment)
 	// Rest waits until the machine has settled after linking.
 	Rest(ctx context.Context, s Slot) error
-	// Run executes the given runs with the programs of the most recently linked block, either sequentially or
+	// Run executes the given runs with the binaries of the most recently linked block, either sequentially or
 	// interleaved in rounds. Each run uses fresh processes and a fresh directory, which are all gone once the last
 	// outcome has been yielded. The outcomes are yielded in the order of the input, and an error ends the sequence.
 	Run(ctx context.Context, turns []Turn) iter.Seq2[Outcome, error]
@@ -72,7 +72,7 @@ type End struct {
 func (c *Comparison) Run(ctx context.Context) (End, error) {
 	c.Limits.SetDefaults()
 	if rule := &c.Plan.Rule; len(rule.Looks) == 0 || len(rule.Metrics) == 0 {
-		return End{}, fmt.Errorf("%w: the plan has no looks or no metrics", gate.ErrRule)
+		return End{}, fmt.Errorf("%w: the plan needs at least one interim analysis and one metric", gate.ErrRule)
 	}
 	for {
 		e, end, err := c.Ledger.audit(&c.Plan, &c.Limits)
@@ -108,7 +108,7 @@ func (c *Comparison) neededBlocks(e *gate.Evidence, need gate.Need) (slots []Slo
 	}{{Main, gate.Counted(e.Blocks), need.Blocks, rule.Slots(rule.Looks[len(rule.Looks)-1])},
 		{Confirm, gate.Counted(e.Confirm), need.Confirm, rule.Confirm}} {
 		if s.kept+s.more > s.most {
-			return nil, fmt.Errorf("%w: the judge needs %d more %s blocks after %d, but the rule allows only %d",
+			return nil, fmt.Errorf("%w: %d more %s blocks were requested with %d done, but the limit is %d in total",
 				ErrHarness, s.more, s.stage, s.kept, s.most)
 		}
 		for n := range s.more {
@@ -116,7 +116,7 @@ func (c *Comparison) neededBlocks(e *gate.Evidence, need gate.Need) (slots []Slo
 		}
 	}
 	if len(slots) == 0 {
-		return nil, fmt.Errorf("%w: the judge returned CONTINUE but needs no blocks", ErrHarness)
+		return nil, fmt.Errorf("%w: the verdict is CONTINUE, but no further runs were requested", ErrHarness)
 	}
 	return slots, nil
 }

@@ -222,8 +222,8 @@ var ends = map[string]struct {
 	"disturbed below the limit": {Limits{Steal: 0.03}, 0.02, when(OK, ofBase), "", 0},
 	"disturbed, and no limit":   {Limits{}, 0.6, when(OK, ofBase), "", 0}, // without a limit, steal is only noise
 	"head broke":                {strict, 0, when(Failed, ofHead), "broken: block 1, run ", 0},
-	"base broke":                {strict, 0, when(Failed, ofBase), "error: base violated a guarantee", 0},
-	"base broke in null blocks": {strict, 0, when(Failed, ofNull), "error: base violated a guarantee", 0},
+	"base broke":                {strict, 0, when(Failed, ofBase), "error: the base commit violated", 0},
+	"base broke in null blocks": {strict, 0, when(Failed, ofNull), "error: the base commit violated", 0},
 	"base invalid once": {strict, 0, when(Invalid, func(link int, t Turn) bool {
 		return ofBase(0, t) && t.Place < 3 && link == 4
 	}), "", 1},

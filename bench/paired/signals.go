@@ -13,7 +13,7 @@ import (
 
 // Reading is a snapshot of the machine's clocks and load counters. The counters are cumulative since boot. The programs
 // under test affect the disturbance signals only indirectly: through kernel work done on their behalf, memory pressure,
-// or a hypervisor that throttles busy guests. The more of these effects a program causes, the more often its blocks are
+// or a hypervisor that throttles busy guests. A program that causes more of these effects has more of its runs
 // rejected. If the two programs are equal, rejections are random.
 type Reading struct {
 	Wall, Mono, Boot time.Duration // CLOCK_REALTIME, CLOCK_MONOTONIC, CLOCK_BOOTTIME
@@ -85,8 +85,8 @@ func Between(a, b Reading) Signals {
 }
 
 // Limits are the levels of disturbance above which a block is retried. A zero field selects the default. The default
-// for the fractions is 1, which disables those limits. They are not needed, because the runs are in random order, so
-// other load on the machine only adds noise and widens the confidence interval.
+// for the fractions is 1, which disables those limits. The limits are optional because the runs are in random order.
+// Other load on the machine therefore only adds noise and widens the confidence interval.
 //
 // A block is always retried if the machine was suspended, because the measured times are then meaningless. The wall
 // clock is used only to order the runs. A forward step of that clock, as after a pause of a virtual machine, is
