@@ -41,7 +41,7 @@ func runKafka(ctx context.Context, args []string, out, diagnostics io.Writer) in
 		cfg.Settings += line + "\n"
 		return nil
 	})
-	err := fmt.Errorf("%w: the only command is up; try --help", loadgen.ErrUsage)
+	err := fmt.Errorf("%w: the only subcommand is `up`; try --help", loadgen.ErrUsage)
 	if len(args) > 0 && args[0] == "--help" {
 		err = flag.ErrHelp
 	} else if len(args) > 0 && args[0] == "up" {
