@@ -268,14 +268,14 @@ func (s *sender) Close() {
 }
 
 // errNoAnswer is the error for a record that is still unacknowledged when the generator stops waiting after the load.
-var errNoAnswer = errors.New("no acknowledgement before the end of the drain")
+var errNoAnswer = errors.New("timed out waiting for an acknowledgement after the load ended")
 
 // refusal wraps an error response, which means that the server did not store the message.
 type refusal struct{ error }
 
 func (refusal) Is(target error) bool { return target == loadgen.ErrRefused }
 
-// unanswered reports whether err leaves it unknown if the server stored the message.
+// unanswered reports whether err is ambiguous, so that the message might or might not have been stored.
 func unanswered(err error) bool {
 	return errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrConnectionClosed) ||
 		errors.Is(err, nats.ErrTimeout) || errors.Is(err, jetstream.ErrAsyncPublishTimeout) ||

@@ -48,8 +48,8 @@ type Config struct {
 	Progress func(loadgen.Progress) `json:"-"`
 }
 
-// By default each stream may have shareBytes of unacknowledged messages. The resulting message count is clamped to the
-// range from shareMin to shareMax.
+// By default, unacknowledged messages are limited to shareBytes bytes per stream. The resulting message count is
+// clamped to the range from shareMin to shareMax.
 const (
 	shareBytes = 2 << 20
 	shareMin   = 32
@@ -62,7 +62,7 @@ const (
 //
 // The limit was explored in single unrecorded runs on two busy cores, with 1 KiB messages and eight streams. Limits of
 // 256, 1024, 4096 and 8192 pending messages per publisher reached 25.7 k, 42.6 k, 50.6 k and 36.1 k messages/s. The
-// response time grew with each step. Later runs with less CPU available showed no consistent ranking between 1024 and
+// response time grew with the limit. Later runs with less CPU available showed no consistent ranking between 1024 and
 // 4096.
 func defaultPending(sizeBytes, streams, publishers int) int {
 	share := min(max(shareBytes/max(sizeBytes, 1), shareMin), shareMax)

@@ -19,7 +19,7 @@ type Result struct {
 	ClientVersion string        `json:"client_version"`
 	Window        time.Duration `json:"window_ns"` // from the start of the timed window to the last ack
 	Why           string        `json:"saturated_why"`
-	Backpressure  int64         `json:"backpressure"` // times that a due message found the pending limit reached
+	Backpressure  int64         `json:"backpressure"` // how often the pending limit delayed a message
 	Unsent        int64         `json:"unsent"`       // messages that were scheduled but never sent
 	Late          int64         `json:"late"`         // messages sent more than 10 ms after their scheduled time
 	// unacknowledged messages, whose response times are lower bounds

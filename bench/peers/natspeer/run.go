@@ -145,7 +145,7 @@ func readUse(up []process.Node) (all []ServerUse, err error) {
 	for i, n := range up {
 		now, err := process.ReadUsage(n.PID)
 		if err != nil {
-			return nil, fmt.Errorf("read usage of server %s: %w", nodeName(i), err)
+			return nil, fmt.Errorf("read resource usage of server %s: %w", nodeName(i), err)
 		}
 		u := ServerUse{Name: nodeName(i), PID: n.PID, CPUSeconds: now.Cpu, RSSBytes: now.RssBytes, DiskBytes: -1}
 		if proc, err := procfs.NewProc(n.PID); err == nil {

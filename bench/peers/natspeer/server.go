@@ -80,8 +80,8 @@ func (s *servers) options() *server.Options {
 // ServeNode is the main function of a server process. It reads its configuration from the given reader and serves until
 // ctx ends. The process must exit when ServeNode returns. The server logs to stderr.
 //
-// Unless Config.Keep is set, the parent stops its servers with SIGKILL. In that mode, a server shuts down cleanly only
-// if the parent has died, so the server removes the data itself.
+// Unless Config.Keep is set, the parent stops its servers with SIGKILL. A clean shutdown without Keep therefore means
+// that the parent has died, so the server removes the data itself.
 func ServeNode(ctx context.Context, in io.Reader) error {
 	var s servers
 	if err := json.NewDecoder(in).Decode(&s); err != nil || s.Config == nil {

@@ -32,7 +32,7 @@ const (
 func streamName(i int) string { return fmt.Sprintf("dyno-%d", i) }
 
 // makeStreams creates the streams with three file-backed replicas and otherwise default settings. It waits until every
-// replica is current, and returns the index of the leading server of each stream. It retries, because a newly formed
+// replica has caught up, and returns the index of the leading server of each stream. It retries, because a newly formed
 // cluster may reject requests for a while. Error: process.ErrStart.
 func makeStreams(ctx context.Context, js jetstream.JetStream, streams int) (leaders []int, err error) {
 	// Requests get no response until the metadata group has a leader.
@@ -75,7 +75,8 @@ func retry(ctx context.Context, each time.Duration, what string, try func(contex
 	return err
 }
 
-// streamLeader returns the index of the server that leads stream i. It returns an error until all replicas are current.
+// streamLeader returns the index of the server that leads stream i. It returns an error until all replicas have caught
+// up.
 func streamLeader(ctx context.Context, js jetstream.JetStream, i int) (int, error) {
 	info, err := streamInfo(ctx, js, i)
 	if err != nil {
@@ -83,11 +84,11 @@ func streamLeader(ctx context.Context, js jetstream.JetStream, i int) (int, erro
 	}
 	c := info.Cluster
 	if c == nil || c.Leader == "" || len(c.Replicas) != serverCount-1 {
-		return 0, fmt.Errorf("the stream has no leader with %d followers yet", serverCount-1)
+		return 0, fmt.Errorf("the stream does not yet have a leader and %d followers", serverCount-1)
 	}
 	for _, r := range c.Replicas {
 		if !r.Current || r.Offline {
-			return 0, fmt.Errorf("replica %s is not current yet", r.Name)
+			return 0, fmt.Errorf("replica %s has not caught up yet", r.Name)
 		}
 	}
 	var leader int
