@@ -1,12 +1,12 @@
-// Package raftcell measures go.etcd.io/raft in isolation: the leader's cost per proposal and a follower's cost per
+// Package raftcell measures go.etcd.io/raft in isolation: the leader's cost per Raft proposal and a follower's cost per
 // entry. Three members run in one goroutine, with in-memory logs and messages passed by reference.
 //
-// The package names none of the library's wire types, and accesses their fields whether a version declares them as
-// values or as pointers. The same source therefore measures several versions of the library. It is built into dyno with
-// dyno's version, and into dyno-peers with the version of that module.
+// The package never refers to the library's wire types by name, and supports their fields both as values and as
+// pointers. The same source therefore measures several versions of the library. The dyno and dyno-peers binaries each
+// measure the version that their go.mod requires.
 //
-// Disk, network and encoding costs are not included; other benchmarks measure a whole broker. Each member verifies
-// every entry against the proposal.
+// Disk, network and encoding costs are not included; other benchmarks measure a whole broker. Each member verifies that
+// every entry equals the proposed data.
 package raftcell
 
 import (
@@ -84,7 +84,7 @@ type member struct {
 // group is a Raft group of three members. It is not safe for concurrent use.
 type group struct {
 	list     []*member
-	payloads [][]byte // the proposals of a round; reused in every round
+	payloads [][]byte // the data proposed in a round; reused in every round
 	sent     int64
 	propose  time.Duration
 	follow   time.Duration
@@ -159,7 +159,7 @@ func get(field any) uint64 {
 	panic(fmt.Sprintf("BUG: unsupported field type %T", field))
 }
 
-// measure runs rounds of proposals for the given duration.
+// measure runs rounds of Raft proposals for the given duration.
 func (g *group) measure(ctx context.Context, run time.Duration) (*Result, error) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -229,7 +229,7 @@ func (g *group) runUntilIdle() error {
 }
 
 // handleReady processes one Ready of member i. It appends the entries to the log, delivers the messages, and verifies
-// the committed entries against the proposals.
+// the committed entries against the proposed data.
 func (g *group) handleReady(i int) error {
 	m := g.list[i]
 	begun := time.Now()
@@ -257,7 +257,8 @@ func (g *group) handleReady(i int) error {
 		}
 		if want := g.payloads[m.seen%int64(len(g.payloads))]; binary.LittleEndian.Uint64(e.Data) != uint64(m.seen) ||
 			!bytes.Equal(e.Data, want) {
-			return fmt.Errorf("%w: entry %d of member %d differs from the proposal", cell.ErrVerify, m.seen, i+1)
+			return fmt.Errorf("%w: entry %d on Raft member %d differs from the proposed data", cell.ErrVerify, m.seen,
+				i+1)
 		}
 		m.seen++
 	}
