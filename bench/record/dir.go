@@ -44,8 +44,8 @@ func CompareIDs(a, b string) int {
 
 // Create creates the directory root/YYYYMMDD.NN-name, in which NN is the first free number of that day (UTC). The
 // number has two digits up to 99, and three digits up to numbersMax. A number is not reused while an entry with that
-// number exists in root or in one of the additional directories (beside). Concurrent writers are serialized by mkdir.
-// Error: ErrFull.
+// number exists in root or in any of the additional directories that the caller passes. Concurrent writers are
+// serialized by mkdir. Error: ErrFull.
 func Create(root, name string, now time.Time, beside ...string) (*Dir, error) {
 	if !nameForm.MatchString(name) {
 		return nil, fmt.Errorf("create result: name %q must be lower-case letters, digits and dashes", name)
@@ -130,7 +130,7 @@ func (d *Dir) Seal(run *Run) error {
 		err = WriteWhole(filepath.Join(d.path, RunFile), whole.Bytes())
 	}
 	if err != nil {
-		return fmt.Errorf("seal %s: %w", d.id, err)
+		return fmt.Errorf("could not finalize result %s: %w", d.id, err)
 	}
 	d.sealed = true
 	return nil

@@ -123,7 +123,7 @@ func WriteIndex(root string) error {
 func Sweep(root string) error {
 	dirs, err := filepath.Glob(filepath.Join(root, "[0-9]*.[0-9][0-9]*-*"))
 	if err != nil {
-		return fmt.Errorf("sweep results: %w", err)
+		return fmt.Errorf("could not remove unfinished results: %w", err)
 	}
 	var errs []error
 	for _, dir := range dirs {

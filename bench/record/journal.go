@@ -91,7 +91,7 @@ func ReadJournal[H, L any](text []byte, check func(*H) error) (head H, lines []L
 	end, whole := bytes.IndexByte(text, '\n')+1, bytes.LastIndexByte(text, '\n')+1
 	heads, err := decodeLines(text[:end], "the ledger", 1, check)
 	if err == nil && len(heads) == 0 {
-		err = errors.New("the ledger has no complete line")
+		err = errors.New("the ledger file is empty or its first line is truncated")
 	}
 	if err != nil {
 		return head, nil, err

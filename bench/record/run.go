@@ -14,16 +14,16 @@ import (
 const Schema = "dyno.run/1"
 
 var (
-	// ErrSchema means run.json was written by another version of the schema.
-	ErrSchema = errors.New("record: result of another schema version")
+	// ErrSchema means that run.json has an unsupported schema version.
+	ErrSchema = errors.New("record: the result has an unsupported schema version")
 	// ErrInvalid means run.json does not obey the schema.
 	ErrInvalid = errors.New("record: invalid result")
 	// ErrNotResult means the directory holds no run.json.
 	ErrNotResult = errors.New("record: not a result directory")
 	// ErrSealed means the directory already contains its run.json.
-	ErrSealed = errors.New("record: result is sealed")
+	ErrSealed = errors.New("record: the result is sealed and cannot be modified")
 	// ErrFull means that all result numbers for the day are in use.
-	ErrFull = errors.New("record: no result number left today")
+	ErrFull = errors.New("record: the daily limit on results has been reached")
 )
 
 // Run is one result. It contains everything that is needed to repeat and to judge the measurement.
@@ -53,7 +53,7 @@ const (
 	KindComparison = "comparison" // two commits, compared in paired blocks
 )
 
-// Commit is the source the measured program was built from.
+// Commit identifies the git commit that the measured binary was built from.
 type Commit struct {
 	Hash  string `json:"hash"`
 	Dirty bool   `json:"dirty"` // built from a tree with uncommitted changes
@@ -131,7 +131,7 @@ type Residual struct {
 	Value     float64 `json:"value"`
 }
 
-// Factor is the measured ratio between two arms. Unlike a Target, it is informational and cannot fail.
+// Factor is the measured ratio between two configurations (arms). Unlike a Target, it is informational and cannot fail.
 type Factor struct {
 	Name        string  `json:"name"`
 	Measure     string  `json:"measure"` // a Unit.Name
@@ -154,8 +154,8 @@ type Target struct {
 	Against string  `json:"against,omitempty"`
 	AtLeast float64 `json:"at_least,omitempty"` // the minimum of a ratio
 	AtMost  float64 `json:"at_most,omitempty"`  // the bound, in the measure's unit; 0 if absent
-	// If Worst is true, the bound applies to the worst repetition instead of the median. Failed repetitions then count
-	// too.
+	// If Worst is true, the bound applies to the worst repetition instead of the median. A failed repetition then
+	// counts as missing the target.
 	Worst bool    `json:"worst,omitempty"`
 	Ratio float64 `json:"ratio,omitempty"` // median of the per-repetition ratios
 	Value float64 `json:"value,omitempty"` // for a bound: the median or the worst repetition
@@ -213,7 +213,8 @@ func Decode(r io.Reader) (*Run, error) {
 		return nil, fmt.Errorf("%w: %v", ErrInvalid, err)
 	}
 	if head.Schema != Schema {
-		return nil, fmt.Errorf("%w: the file has schema %q, but this dyno reads %q; use the dyno that wrote it",
+		return nil, fmt.Errorf(
+			"%w: the file has schema %q, but this binary reads %q; use the dyno version that wrote the file",
 			ErrSchema, head.Schema, Schema)
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))

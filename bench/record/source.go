@@ -26,8 +26,8 @@ const Unknown = "unknown"
 // Exact reports whether the commit fully identifies the source: the hash is known and the tree was clean.
 func (c Commit) Exact() bool { return c.Hash != "" && c.Hash != Unknown && !c.Dirty }
 
-// stampFlag is the linker flag with which `make build` records the commit when Go finds no commit or the wrong commit.
-// The variable that the flag names does not exist, but the flag itself appears in the build information.
+// stampFlag is the linker flag with which `make build` records the commit in case Go's own VCS stamp is missing or
+// wrong. The variable that the flag names does not exist, but the flag itself appears in the build information.
 const stampFlag = "-X dyno/bench/record.commit="
 
 // commitOf extracts the commit from build information, which may be nil.
