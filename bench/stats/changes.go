@@ -8,7 +8,7 @@ import (
 
 const (
 	changeDraws = 1_999
-	// changeP is the largest p-value that counts as a change. changeSize is the smallest ratio worth acting on.
+	// changeP is the largest p-value that counts as a change. changeSize is the smallest change that is reported.
 	changeP    = 0.001
 	changeSize = 1.02
 	// changeSide is the minimum number of points on each side of a change.
@@ -46,8 +46,8 @@ func (c Change) Size() float64 { return c.After/c.Before - 1 }
 // first. Shuffling assumes that the points within a level are independent. The running time is quadratic in the length
 // of the history, and each change takes about 2,000 shuffles.
 //
-// The alternative, grouping by description length, assumes normal noise and yields no p-value. E-divisive also has the
-// advantage that its distances weigh an outlier linearly instead of quadratically.
+// An alternative method, minimum description length, assumes normal noise and yields no p-value. E-divisive also has
+// the advantage that its distances weigh an outlier linearly instead of quadratically.
 //
 // Source: Matteson and James, A Nonparametric Approach for Multiple Change Point Analysis, 2014, with alpha = 1.
 func Changes(ratios []float64, seed uint64) []Change {

@@ -13,9 +13,9 @@ import (
 // SignFlip returns the one-sided p-value of paired differences whose signs were randomised. The test tries the ways of
 // flipping their signs, called sign vectors. The p-value is the share of vectors, including the observed vector, whose
 // studentised mean is at least the observed studentised mean. Large positive values are evidence against the null
-// hypothesis. The test does not assume normality, independence or stationarity, but every sign must really have been
-// random. The smallest possible result is 2^-len(y). For more than 16 values, the vectors are sampled with the seed
-// instead of enumerated, and the smallest result is 1e-5.
+// hypothesis. The test does not assume normality, independence or stationarity, but requires that every sign was
+// assigned at random. The smallest possible result is 2^-len(y). For more than 16 values, the vectors are sampled with
+// the seed instead of enumerated, and the smallest result is 1e-5.
 //
 // Let S be the sum of the n values and Q the sum of their squares. Flipping signs does not change Q. The studentised
 // mean is t = u*sqrt(n-1)/sqrt(1-u^2), with u = S/sqrt(nQ). Since t grows with S, comparing sums is equivalent to
@@ -38,9 +38,9 @@ func LeastP(n int) float64 { return pValue(0, n) }
 //
 // The method is the step-down maxT of Westfall and Young, Resampling-Based Multiple Testing, 1993, algorithm 4.1. Under
 // each sign vector, the largest observed statistic is compared with the maximum over all metrics, the second largest
-// with the maximum over the remaining metrics, and so on. A p-value is never less than the p-value of a larger
-// statistic. The statistic is u = sum/sqrt(n Q), which orders metrics like the studentised mean; see SignFlip. A metric
-// that is zero in every block has p = 1.
+// with the maximum over the remaining metrics, and so on. The adjusted p-values are monotone: a smaller statistic never
+// gets a smaller p-value. The statistic is u = sum/sqrt(n Q), which orders metrics like the studentised mean; see
+// SignFlip. A metric that is zero in every block has p = 1.
 func MaxT(metrics [][]float64, seed uint64) []float64 {
 	if len(metrics) == 0 {
 		return nil

@@ -40,7 +40,7 @@ func (u USL) At(n float64) float64 {
 
 const (
 	uslDraws = 999
-	// uslSpare is how many more runs than distinct loads are needed to estimate the noise for a confidence interval.
+	// A confidence interval requires that the number of runs exceeds the number of distinct loads by at least uslSpare.
 	uslSpare = 4
 )
 
@@ -60,12 +60,12 @@ func FitUSL(points []USLPoint, confidence float64, seed uint64) (USL, error) {
 	levels := make(map[float64][]int)
 	for i, p := range points {
 		if !(p.N >= 1 && p.X > 0) || math.IsInf(p.N, 0) || math.IsInf(p.X, 0) {
-			return USL{}, fmt.Errorf("%w: invalid point: throughput %v under load %v", ErrUSL, p.X, p.N)
+			return USL{}, fmt.Errorf("%w: invalid data point: throughput %v at concurrency %v", ErrUSL, p.X, p.N)
 		}
 		levels[p.N] = append(levels[p.N], i)
 	}
 	if len(levels) < 3 {
-		return USL{}, fmt.Errorf("%w: %d distinct loads, need at least 3", ErrUSL, len(levels))
+		return USL{}, fmt.Errorf("%w: got %d distinct concurrency levels, need at least 3", ErrUSL, len(levels))
 	}
 	u := solveUSL(points)
 	for _, p := range points {
