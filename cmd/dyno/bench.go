@@ -45,7 +45,7 @@ func newBenchCommand() *cobra.Command {
 	var budgetMiB int32
 	cmd := &cobra.Command{
 		Use:       "bench [suite]",
-		Short:     "Measure this dyno: start it, load it, verify every record, report",
+		Short:     "Benchmark dyno: start brokers, apply load, verify every record, and write a report",
 		Long:      benchLong,
 		Example:   benchExamples,
 		ValidArgs: []string{"produce", "peers"},
@@ -99,7 +99,7 @@ func newBenchCommand() *cobra.Command {
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the first repetition")
 	f.BoolVar(&cfg.Profile, "profile", false, "add a profiled repetition; its measurements are discarded")
 	cfg.Dyno = make([]string, 1)
-	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program to measure (default the running program)")
+	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary to measure (default the running binary)")
 	addLabFlags(cmd, &opt)
 	cmd.AddCommand(newBenchChildCommand())
 	return cmd
@@ -131,11 +131,11 @@ func addLabFlags(cmd *cobra.Command, opt *bench.Options) {
 		"directory for the temporary data of brokers and logs (default the results root)")
 }
 
-// labOptions sets the options that depend on this process: its executable and its output streams.
+// labOptions sets the options that depend on this process: the path of its executable, and its output streams.
 func labOptions(cmd *cobra.Command, opt *bench.Options) error {
 	exe, err := os.Executable()
 	if err != nil {
-		return exitcode.Errorf(exitcode.Unavailable, "find the dyno binary: %w", err)
+		return exitcode.Errorf(exitcode.Unavailable, "failed to find the dyno binary: %w", err)
 	}
 	opt.Child = []string{exe, "bench", "child"}
 	opt.Out, opt.Err = cmd.OutOrStdout(), cmd.ErrOrStderr()
@@ -143,7 +143,7 @@ func labOptions(cmd *cobra.Command, opt *bench.Options) error {
 	return nil
 }
 
-// peersProgram returns the path at which `make build-peers` puts dyno-peers, next to dyno.
+// peersProgram returns the path of the dyno-peers binary, which `make build-peers` puts next to the dyno binary.
 func peersProgram(opt *bench.Options) string {
 	return filepath.Join(filepath.Dir(opt.Child[0]), "dyno-peers")
 }

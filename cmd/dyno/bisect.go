@@ -73,8 +73,8 @@ func newBisectCommand() *cobra.Command {
 	f.StringVar(&cfg.Base, "base", "", "a good commit; required")
 	f.StringVar(&cfg.Head, "head", "", "a later, bad commit (default HEAD)")
 	addCheckFlag(cmd, &cfg.Lane, "check to run (default counters, then time)", "counters", "time")
-	f.StringVar(&cfg.Metric, "metric", "", "counter or metric to track (default the first in which head is worse)")
-	f.IntVar(&cfg.Blocks, "blocks", 0, "initial number of four-run blocks per commit (default 12)")
+	f.StringVar(&cfg.Metric, "metric", "", "counter or metric to track (default the first that is worse in --head)")
+	f.IntVar(&cfg.Blocks, "blocks", 0, "initial number of blocks of four runs per commit (default 12)")
 	f.BoolVar(&cfg.Micro, "micro", false, "compare the CPU time of microbenchmarks, without brokers")
 	addConfigFlag(cmd, &cfg.Config)
 	f.BoolVar(&step, "step", false, "test only --head, with the exit codes of git bisect run")
@@ -97,8 +97,8 @@ func bisectError(res *bench.BisectResult, err error) error {
 	return nil
 }
 
-// bisectStep tests one commit for `git bisect run`. The argument err is the result of validating the flags. If it is
-// not nil, bisectStep aborts the bisection instead.
+// bisectStep tests one commit for `git bisect run`. If err, the result of validating the flags, is not nil, bisectStep
+// aborts the bisection without testing the commit.
 func bisectStep(cmd *cobra.Command, opt bench.Options, cfg bench.BisectConfig, err error) error {
 	var j bench.Judged
 	if err == nil {

@@ -9,17 +9,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// These constants identify the gate's checks. Their values are the names that result files store.
+// These constants identify the checks of `dyno gate`. Their values are the names used in result files.
 const (
 	checkCounters = "x"
 	checkTime     = "t"
 	checkAll      = "all"
 )
 
-// checkNames maps each value of --check to the name that result files store.
+// checkNames maps each value of --check to the name of that check in result files.
 var checkNames = map[string]string{"counters": checkCounters, "time": checkTime, "all": checkAll}
 
-// checkFlag is the flag value of --check. It also accepts the short names that result files store, such as "x".
+// checkFlag implements the --check flag. The flag also accepts the short names used in result files, such as "x".
 type checkFlag struct {
 	to    *string
 	names []string

@@ -115,7 +115,7 @@ func newClusterRebalance(c *clusterctl.Client) *cobra.Command {
 	var r clusterctl.Rebalance
 	cmd := &cobra.Command{
 		Use:   "rebalance [--empty 4] [--dry-run] | --cancel",
-		Short: "Spread replicas, leaders and bytes evenly over the nodes, or empty nodes",
+		Short: "Spread replicas, leaders and bytes evenly over the nodes, or move all replicas off some nodes",
 		Long: `Spread replicas, leaders and bytes evenly over the nodes and over all racks, copying as few replicas as
 possible. The command prints the plan and returns once the plan is recorded; dyno cluster status shows the moves in
 progress. Clients are not interrupted. A node that is down keeps its replicas. Only one plan runs at a time.`,
@@ -139,7 +139,7 @@ progress. Clients are not interrupted. A node that is down keeps its replicas. O
 	return cmd
 }
 
-const fewerRacksHelp = "allow emptying the last node of a rack or site, which leaves partitions on fewer racks or sites"
+const fewerRacksHelp = "allow emptying the last node of a rack or site, although partitions then span fewer of them"
 
 func newClusterUpgrade(c *clusterctl.Client) *cobra.Command {
 	return &cobra.Command{

@@ -75,7 +75,7 @@ If the command is interrupted, run it again to resume.`,
 	}, func(ctx context.Context, node int32, dryRun bool) error {
 		switch {
 		case with <= 0 || with == node:
-			return usageError("want --with M, the ID of the new node")
+			return usageError("the ID of the new node is missing or invalid: want --with ID")
 		case dryRun:
 			return c.Rebalance(ctx, clusterctl.Rebalance{Empty: []string{fmt.Sprint(node)}, Join: with, DryRun: true})
 		}

@@ -4,7 +4,7 @@ package main
 
 import "github.com/spf13/cobra"
 
-// subcommands lists the constructors of the commands, in the order in which the help shows them.
+// subcommands lists the constructors of the subcommands, in the order of the help text.
 var subcommands = []func() *cobra.Command{
 	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newTrialsCommand,
 	newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,

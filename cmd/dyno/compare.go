@@ -96,9 +96,9 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 		"when to profile to find the functions that became slower: fail, always or never")
 	f.Lookup("attribute").NoOptDefVal = bench.AttributeAlways
 	f.StringVar(&fl.cfg.Mutant, "mutant", "",
-		"inject a fault into head to test that it is detected, NAME or NAME:SIZE (see docs/gate.md)")
+		"inject a fault into the head commit to test its detection, NAME or NAME:SIZE (see docs/gate.md)")
 	f.BoolVar(&fl.cfg.Force, "force", false, "resume a comparison that was started on another machine")
-	f.BoolVar(&fl.cfg.Anyway, "anyway", false, "measure even if both commits build the same program")
+	f.BoolVar(&fl.cfg.Anyway, "anyway", false, "measure even if both commits build the same executable")
 	addLabFlags(cmd, &fl.opt)
 }
 
@@ -108,7 +108,7 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 }
 
 // checkSettings validates the --config file before anything is built. The file must be a valid node configuration for
-// this version of dyno, and its settings must be suitable for publishing in a result.
+// this version of dyno, and its settings must be safe to publish in a result file.
 func checkSettings(file string) error {
 	if file == "" {
 		return nil
@@ -128,11 +128,12 @@ func checkSettings(file string) error {
 func addLimitFlags(cmd *cobra.Command, limits *paired.Limits) {
 	f := cmd.Flags()
 	f.Float64Var(&limits.Steal, "steal-max", 0,
-		"repeat a block if the hypervisor took more than this share of the CPU time, such as 0.05 (default no limit)")
+		"repeat a block of runs if the hypervisor took more than this share of the CPU time, such as 0.05 "+
+			"(default no limit)")
 	f.Float64Var(&limits.Foreign, "foreign-max", 0,
-		"repeat a block if other programs took more than this share of the CPU time (default no limit)")
+		"repeat a block of runs if other processes took more than this share of the CPU time (default no limit)")
 	f.Float64Var(&limits.Memory, "memory-max", 0,
-		"repeat a block if programs waited for memory for more than this share of the time (default no limit)")
+		"repeat a block of runs if memory stalls exceeded this share of the time (default no limit)")
 }
 
 // checkLimits rejects a limit outside (0, 1].
@@ -146,7 +147,7 @@ func checkLimits(cmd *cobra.Command) error {
 	return nil
 }
 
-// compareCommits runs a comparison. It returns a verdict other than PASS as an error with the verdict's exit code.
+// compareCommits runs a comparison. If the verdict is not PASS, it returns an error with the verdict's exit code.
 func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
 	if err := cmp.Or(noZeros(cmd, "window", "warmup", "seed"), checkLimits(cmd)); err != nil {
 		return err

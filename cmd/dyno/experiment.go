@@ -91,7 +91,7 @@ func newExperimentCommand() *cobra.Command {
 	f.StringSliceVar(&cfg.With, "with", nil,
 		"for sustained: directories of earlier results to include; only the rows in --only are then measured")
 	cfg.Dyno = make([]string, 1)
-	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program to measure (default the running program)")
+	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary to measure (default the running binary)")
 	f.StringVar(&cfg.Peers, "peers", "", "path of dyno-peers, which runs the other systems (default next to dyno)")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the order of the runs and for the payloads")
 	addLabFlags(cmd, &opt)

@@ -73,7 +73,7 @@ func (fl *formatFlags) check() error {
 	case strings.ContainsAny(fl.cluster, " \t\n/"):
 		return usageError("cluster ID %q must not contain spaces or slashes", fl.cluster)
 	case fl.node <= 0:
-		return usageError("format needs --node-id, a number from 1 that no other node of the cluster has")
+		return usageError("format needs --node-id, a positive number that is unique in the cluster")
 	}
 	return nil
 }

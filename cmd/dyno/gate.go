@@ -110,7 +110,8 @@ func (f *gateFlags) validate(cmd *cobra.Command) error {
 		return usageError("--base is empty: name a commit. " +
 			"If `git merge-base` found none in a shallow clone, fetch the full history with `git fetch --unshallow`")
 	case f.counters.Repeats < 2:
-		return usageError("--repeats %d: want 2 or more, to show that the replays agree", f.counters.Repeats)
+		return usageError("--repeats %d: want at least 2 replays, so that their counters can be compared",
+			f.counters.Repeats)
 	case f.check != checkCounters && !base:
 		return usageError("--check %s: name the commit to compare with: --base REV", checkName(f.check))
 	case f.check == checkCounters && f.time.cfg.Micro:
@@ -120,7 +121,7 @@ func (f *gateFlags) validate(cmd *cobra.Command) error {
 	case f.time.cfg.Config != "" && f.time.cfg.Micro:
 		return usageError("--config configures brokers, but --micro starts none: omit --micro")
 	case f.check != checkTime && head:
-		return usageError("the counter check measures this program, not --head: add --check time, or omit --head")
+		return usageError("the counter check measures the running binary, not --head: add --check time, or omit --head")
 	}
 	return checkSettings(f.time.cfg.Config)
 }

@@ -122,7 +122,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.BoolVar(&fl.json, "json", false, "print one JSON object (dyno.load/1) on standard output")
 }
 
-// apply parses the flags into cfg. A workload file supplies the values whose flags were not given.
+// apply parses the flags into cfg. Settings that no flag specifies are taken from the workload file, if there is one.
 func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) {
 	if cfg.Acks, err = loadgen.ParseAcks(fl.acks); err != nil {
 		return err

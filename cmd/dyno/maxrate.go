@@ -73,7 +73,7 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 	f.SortFlags = false
 	f.StringArrayVar(&fl.slo, "slo", nil,
 		"response time limit for p50, p90, p99, p999 or max, such as p99=10ms; repeatable")
-	f.StringVar(&fl.bad, "bad", "5%", "share of a rate's trials that may miss the SLO if the rate is to pass")
+	f.StringVar(&fl.bad, "bad", "5%", "share of the trials at one rate that are allowed to miss the SLO")
 	f.StringVar(&fl.width, "width", "3%", "width of the interval, as a share of its upper end")
 	f.StringSliceVar(&cfg.Brokers, "brokers", nil,
 		"bootstrap brokers of a running cluster, host:port,… (default: fresh brokers for each trial)")
@@ -97,7 +97,7 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 	fl.cluster.add(cmd)
 	f.BoolVar(&cfg.JSON, "json", false, "print one JSON object (dyno.maxrate/1) on standard output")
 	cfg.Dyno = make([]string, 1)
-	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno program that runs the fresh brokers (default the running program)")
+	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary that runs the fresh brokers (default the running binary)")
 }
 
 // apply parses the flags into cfg.
@@ -110,7 +110,7 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 		return err
 	}
 	if len(cfg.Brokers) > 0 && (cmd.Flags().Changed("nodes") || cmd.Flags().Changed("dyno")) {
-		return usageError("--brokers names a running cluster: omit --nodes and --dyno")
+		return usageError("--nodes and --dyno cannot be used with --brokers, which names a running cluster")
 	}
 	for _, name := range append([]string{"topic", "create"}, loginFlags...) {
 		if len(cfg.Brokers) == 0 && cmd.Flags().Changed(name) {
@@ -128,7 +128,7 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 		return usageError("--bad: %v", err)
 	}
 	if cfg.Search.Bad == 0 {
-		cfg.Search.Bad = -1 // tolerate no bad trial; 0 would select the default
+		cfg.Search.Bad = -1 // tolerate no trial that misses the SLO; 0 would select the default
 	}
 	if cfg.Search.Width, err = bench.ParseShare(fl.width); err != nil {
 		return usageError("--width: %v", err)

@@ -12,8 +12,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// nodeError attaches an exit code to an error of the engine, and adds advice that the engine cannot give. An error that
-// already has a code is returned unchanged.
+// nodeError attaches an exit code to an error from the engine, and appends advice for the user of the command. An error
+// that already has an exit code is returned unchanged.
 func nodeError(err error) error {
 	switch {
 	case exitcode.Of(err) != 0:
@@ -23,7 +23,7 @@ func nodeError(err error) error {
 	case errors.Is(err, syscall.EADDRINUSE):
 		err = fmt.Errorf("%w; stop the process that uses the port, or choose another port", err)
 	case errors.Is(err, vfs.ErrLocked):
-		err = fmt.Errorf("%w; stop the dyno that uses this directory first", err)
+		err = fmt.Errorf("%w; stop the dyno process that uses this directory first", err)
 	}
 	return exitcode.Wrap(exitcode.Unavailable, err)
 }

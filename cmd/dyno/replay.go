@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newReplayCommand returns the hidden command that replays the gate's fixed workload once. The gate's counter check
-// runs this command several times.
+// newReplayCommand returns the hidden command that replays the fixed workload of `dyno gate` once. The counter check of
+// `dyno gate` runs this command several times.
 func newReplayCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "replay",

@@ -52,8 +52,8 @@ also written to results/local/index.html, with links, and results/INDEX.jsonl is
 	return cmd
 }
 
-// printPath prints the path of a generated file. The argument err is the error from generating the file. If it is not
-// nil, printPath returns it and prints nothing.
+// printPath prints the path of a generated file. If generating the file failed with the error err, printPath returns
+// that error and prints nothing.
 func printPath(cmd *cobra.Command, path string, err error) error {
 	if errors.Is(err, record.ErrNotResult) {
 		err = fmt.Errorf("%w: `dyno report` lists the results", err)

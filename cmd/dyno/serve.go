@@ -137,7 +137,7 @@ func (fl *serveFlags) merge(changed func(string) bool) (nodeconfig.File, error) 
 	case f.Data == "":
 		return f, usageError("serve needs --data, or --config with a data key; create the directory with: dyno format")
 	case f.NodeID < 0:
-		return f, usageError("node ID %d: want a number from 1", f.NodeID)
+		return f, usageError("invalid node ID %d: want 1 or higher", f.NodeID)
 	}
 	if fl.peers == "" {
 		return f, nil
@@ -150,8 +150,8 @@ func (fl *serveFlags) merge(changed func(string) bool) (nodeconfig.File, error) 
 // drainTimeout bounds how long a stopping node tries to transfer its leaderships.
 const drainTimeout = 20 * time.Second
 
-// openGrace is how long shutdown waits for engine.Open to return. A node begins to serve clients just before Open
-// returns, so a node that is about to finish starting needs a graceful stop.
+// openGrace is how long shutdown waits for engine.Open to return. The wait is needed because a node starts serving
+// clients just before Open returns, and must be stopped gracefully from then on.
 const openGrace = time.Second
 
 // runServe runs one node until ctx is done or the node fails. Startup can block while the node waits for other nodes.

@@ -27,7 +27,7 @@ func newShareCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := writeShare(cmd.Root(), args[0]); err != nil {
-				return exitcode.Errorf(exitcode.Unavailable, "write man pages and completions: %w", err)
+				return exitcode.Errorf(exitcode.Unavailable, "failed to write man pages and completions: %w", err)
 			}
 			return nil
 		},

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// removeStaleOutputFirst makes cmd call the remove callback first, even if the command then fails on an invalid flag. A
-// CI job that reads the output directory afterwards therefore never finds the files of an earlier run.
+// removeStaleOutputFirst makes cmd call the remove callback before anything else, even if a flag is invalid. A CI job
+// that reads the output directory afterwards therefore never finds the files of an earlier run.
 func removeStaleOutputFirst(cmd *cobra.Command, remove func() error) {
 	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		setRemainingFlags(c, os.Args)
@@ -18,7 +18,7 @@ func removeStaleOutputFirst(cmd *cobra.Command, remove func() error) {
 	args := cmd.Args
 	cmd.Args = func(c *cobra.Command, given []string) error {
 		if err := remove(); err != nil {
-			return usageError("remove the output of an earlier run: %w", err)
+			return usageError("failed to remove the output of an earlier run: %w", err)
 		}
 		return args(c, given)
 	}

@@ -78,9 +78,10 @@ func newTrialsCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.IntVar(&count, "count", 0, "number of trials to run")
-	f.IntVar(&resample, "resample", 0, "number of comparisons to sample from recorded blocks; nothing is measured")
+	f.IntVar(&resample, "resample", 0,
+		"number of comparisons to sample from recorded blocks of runs; nothing is measured")
 	f.Float64Var(&taken, "taken", 0,
-		"with --resample: use only blocks in which other load took at least this share of the CPU time")
+		"with --resample: use only blocks of runs in which other processes took at least this share of the CPU")
 	f.Float64Var(&worse, "worse", 0.05, "with --resample: fraction by which a metric is degraded")
 	f.StringVar(&fl.cfg.Head, "head", "", "commit to test (default HEAD, which needs a clean working tree)")
 	f.BoolVar(&fl.cfg.Micro, "micro", false, "measure the CPU time of microbenchmarks, without brokers")

@@ -28,7 +28,7 @@ func newVersionCommand() *cobra.Command {
 	}
 }
 
-// versionText returns the version line of this program.
+// versionText returns the version line of the running binary.
 func versionText() string {
 	version := ""
 	if info, ok := debug.ReadBuildInfo(); ok {

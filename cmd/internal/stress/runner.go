@@ -19,7 +19,7 @@ import (
 
 const (
 	progressInterval = 30 * time.Second
-	// noTest replaces the test name if a run fails outside any test, as with a crash, a timeout or a leaked goroutine.
+	// noTest is reported as the test name for a failure outside any test, such as a crash, timeout or goroutine leak.
 	noTest = "(outside a test)"
 )
 
@@ -82,7 +82,7 @@ func (r *runner) list(ctx context.Context) error {
 	const format = "{{if or .TestGoFiles .XTestGoFiles}}test {{.ImportPath}} {{.Dir}}{{end}}"
 	out, err := r.execute(ctx, "", "go", append([]string{"list", "-f", format}, r.patterns...)...)
 	if err != nil {
-		return fmt.Errorf("list packages: %w\n%s", err, out)
+		return fmt.Errorf("failed to list packages: %w\n%s", err, out)
 	}
 	for line := range strings.SplitSeq(string(out), "\n") {
 		if f := strings.SplitN(line, " ", 3); len(f) == 3 && f[0] == "test" {
@@ -98,13 +98,13 @@ func (r *runner) runOnce(ctx context.Context, p *pkg) error {
 	if p.binary == "" {
 		p.binary = filepath.Join(r.work, name+".test")
 		if out, err := r.execute(ctx, "", "go", "test", "-c", "-vet=off", "-o", p.binary, p.path); err != nil {
-			return fmt.Errorf("compile the tests of %s: %w\n%s", p.path, err, out)
+			return fmt.Errorf("failed to compile the tests of %s: %w\n%s", p.path, err, out)
 		}
 	}
 	out, err := r.execute(ctx, p.dir, p.binary,
 		"-test.paniconexit0", "-test.timeout=10m", "-test.parallel=4", "-test.run="+r.run)
 	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && (!exited || ctx.Err() != nil) {
-		return fmt.Errorf("run the tests of %s: %w", p.path, err)
+		return fmt.Errorf("failed to run the tests of %s: %w", p.path, err)
 	}
 	if p.unmatched = err == nil && bytes.Contains(out, []byte("testing: warning: no tests to run")); p.unmatched {
 		return nil
