@@ -60,7 +60,7 @@ func (a *auditor) records(records []*kgo.Record) {
 	}
 }
 
-// see notes that an intact record of this run was read.
+// see registers that an intact record of this run was read.
 func (a *auditor) see(o Offence) {
 	v := &a.v
 	v.Read++
@@ -76,11 +76,11 @@ func (a *auditor) see(o Offence) {
 	}
 }
 
-// compare checks the first occurrence of a record against the response that its producer received.
+// compare checks the first copy of a record that was read back against the produce response for that record.
 func (a *auditor) compare(o Offence) {
 	v, p := &a.v, &a.load.producers[o.Producer].ledger.Parts[o.Partition]
 	switch fate := p.FateOf(o.Seq); {
-	case o.Seq >= p.Sent(): // the producer never sent it, so its header is wrong
+	case o.Seq >= p.Sent(): // the producer never sent this sequence number, so the header is corrupt
 		v.Read--
 		v.found(&v.Corrupted, "corrupted", o)
 	case fate == proof.Failed:
@@ -101,7 +101,7 @@ func (a *auditor) skip(partition int32, offsets int64) {
 	}
 }
 
-// truncated notes that a partition was truncated at the given offset, which dropped records that were already read.
+// truncated registers that a partition was truncated at the given offset, and lost records that were already read.
 func (a *auditor) truncated(partition int32, offset, records int64) {
 	a.v.found(&a.v.Truncated, "truncated", Offence{Partition: partition, Offset: offset})
 	a.v.Truncated += records - 1
@@ -118,10 +118,10 @@ func (a *auditor) finish() *Verification {
 	return &a.v
 }
 
-// finishPartition decides whether each missing record is lost or only unchecked. A record is unchecked if it may have
-// been at an offset that retention deleted before it was read. Each deleted offset accounts for at most one record. An
-// idempotent producer's records keep their order, so only certain records can have been at those offsets. Without
-// idempotence, a retry can put any record there.
+// finishPartition decides whether each missing record is lost or only unchecked. A record counts as unchecked if
+// retention could have deleted it before the consumer reached it. Each deleted offset accounts for at most one record.
+// An idempotent producer's records keep their order, so their sequence numbers limit which records can have been at the
+// deleted offsets. Without idempotence, a retry can put any record at a deleted offset.
 func (a *auditor) finishPartition(partition int32, p *partitionAudit) {
 	v, cfg, room := &a.v, a.load.cfg, p.skipped
 	for id := range p.seen {

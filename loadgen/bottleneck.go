@@ -20,9 +20,9 @@ const (
 )
 
 const (
-	// capacityShareMax is the largest share of the generator's capacity that a run may use. Above that share, the
-	// results reflect the generator as well as the cluster. The capacity is measured against a null sink, a fake broker
-	// that stores nothing. The benchmark lab allows one half.
+	// capacityShareMax is the largest share of the generator's capacity that a run is allowed to use. Above that share,
+	// the results partly measure the generator instead of the cluster. The capacity is measured against a null sink, a
+	// fake broker that stores nothing. The benchmark lab uses the same limit of one half.
 	capacityShareMax = 0.5
 	// closedShareMax replaces capacityShareMax in a closed loop. There, the generator's capacity depends on the
 	// round-trip time to the null sink, which includes the client's CPU time. If the generator shares its cores with
@@ -37,8 +37,8 @@ const (
 	lateShareMax = 0.05
 	// finalLagMax is how late, in ns, the generator may send its last record.
 	finalLagMax = 100_000_000
-	// An open loop has missed its rate if it takes longer than scheduled by more than missedShareMin of the timed
-	// window, and also by more than finalLagMax.
+	// An open loop has missed its target rate if it overruns its schedule by more than both finalLagMax and the
+	// fraction missedShareMin of the timed window.
 	missedShareMin = 0.01
 	// The disk counts as the bottleneck if tasks on this machine wait for I/O for at least diskShareMin of the timed
 	// window.
@@ -54,7 +54,7 @@ type evidence struct {
 	throttled     time.Duration // time within the window during which the cluster throttled the load
 	capacity      float64       // generator capacity in records/s; 0 if not probed
 	sent          int64
-	lag           lag // lag of all senders: the maximum for the field final, and the sum for the others
+	lag           lag // lag of all senders; the field final holds the maximum, and other fields hold sums
 	storageErrors bool
 	ioShare       float64       // share of the window spent waiting for I/O; -1 if unknown or brokers are remote
 	senders       time.Duration // total running time of all senders; set only if Config.System is set
@@ -67,9 +67,9 @@ type evidence struct {
 //  2. An open loop is behind if some records were never sent, more than 5 % were sent over 10 ms late, or the last
 //     record was over 100 ms late. The cluster is then the bottleneck if the senders, while late, were mostly waiting
 //     for responses to free a record buffer. Otherwise the generator is the bottleneck.
-//  3. An open loop that sent on time can still miss its rate. It has done so if the acknowledgements took both 100 ms
-//     and 1 % longer than the schedule, not counting the usual response time. The backlog is then in the client's
-//     buffer or in the cluster, and the cluster is the bottleneck.
+//  3. An open loop that sent on time can still miss its rate. The rate is missed if the acknowledgements overran the
+//     schedule by both 100 ms and 1 %, not counting the usual response time. The backlog is then in the client's buffer
+//     or in the cluster, and the cluster is the bottleneck.
 //  4. A saturating run always has a bottleneck, which is the cluster unless rule 1 applies. If the generator's capacity
 //     was not measured, the generator is the bottleneck unless the senders waited for responses at least half of the
 //     time. In a closed loop, the cluster is the bottleneck if a quota throttles the load.
@@ -186,7 +186,7 @@ func (s *session) setBottleneck(r *Result, lag lag) {
 func (s *session) scheduledRate(unsent int64) float64 {
 	sum, l := &s.load.tally.sum, s.load
 	due := sum.timed + sum.censored
-	if s.cfg.Acks == AcksNone { // at acks 0, the censored count does not include unsent records
+	if s.cfg.Acks == AcksNone { // at acks 0, unsent records are not included in Detail.Censored
 		due = sum.timed + unsent
 	}
 	if long := l.until - l.win.warmEnd; s.cfg.Rate > 0 && long > 0 && due > 0 {
@@ -195,9 +195,9 @@ func (s *session) scheduledRate(unsent int64) float64 {
 	return s.cfg.Rate
 }
 
-// backlogDelay returns how much longer than scheduled the cluster took to accept the confirmed records. It subtracts
-// the usual response time. That time is taken as the 10th percentile, because the fastest responses are not yet
-// affected by a backlog.
+// backlogDelay returns how much longer than scheduled the cluster took to accept the confirmed records, minus the usual
+// response time. The usual response time is estimated as the 10th percentile, because a backlog does not affect the
+// fastest responses.
 func (s *session) backlogDelay(r *Result) time.Duration {
 	asked := s.scheduledRate(r.Detail.Unsent)
 	if asked == 0 {

@@ -97,15 +97,15 @@ type Config struct {
 	Verify bool
 	// VerifyLive verifies the records during the run, with consumers that follow the producers. Verification then works
 	// even while retention deletes records. VerifyLive implies Verify. If the field Consumers is set, those consumers
-	// do the verifying. Otherwise one extra consumer does it. That consumer measures no latency, and uses large fetches
-	// to save CPU.
+	// verify the records. Otherwise the run starts one consumer for verification, which measures no latency and uses
+	// large fetches to save CPU.
 	VerifyLive bool
 
-	// UntilSteady ends the timed window as soon as throughput and latency have been level for SteadyFor. Duration is
+	// UntilSteady ends the timed window as soon as throughput and latency have been steady for SteadyFor. Duration is
 	// then the maximum length of the window, and defaults to 10 min.
 	UntilSteady bool
-	// SteadyFor is how long the load must be level before UntilSteady ends the window. The minimum is 15 s. The default
-	// is 60 s, or half of Duration if that is less.
+	// SteadyFor is how long the load must be steady before UntilSteady ends the window. The minimum is 15 s. The
+	// default is 60 s, or half of Duration if that is less.
 	SteadyFor time.Duration
 
 	// System, if set, receives the load instead of a Kafka cluster. The field Brokers then only indicates where the
@@ -119,8 +119,8 @@ type Config struct {
 	// because a larger buffer only adds queueing time. The default is reduced if all producers together would exceed 1
 	// GiB.
 	BufferedBytesMax int
-	// DeliveryTimeout limits how long the client tries to deliver a record; default 60 s. It does not abort an
-	// idempotent record that is in flight.
+	// DeliveryTimeout limits how long the client tries to deliver a record; default 60 s. The timeout does not abort a
+	// record that an idempotent producer has in flight.
 	DeliveryTimeout time.Duration
 	// DrainTimeout limits the wait for responses and for live consumers after the window; default 30 s.
 	DrainTimeout time.Duration
@@ -155,8 +155,8 @@ type System interface {
 	// Ends returns the exclusive end offset of each partition. It is called before the first record and after the last
 	// response.
 	Ends(ctx context.Context) ([]int64, error)
-	// Read calls the take callback for every record below the given end offsets. It must call it from one goroutine at
-	// a time, and in order within a partition.
+	// Read calls the take callback for every record below the given end offsets. The calls must not be concurrent, and
+	// must follow the offset order within each partition.
 	Read(ctx context.Context, ends []int64, take func(*kgo.Record)) error
 	// Violation describes which of the system's guarantees were violated during the run. It returns "" if none were.
 	Violation(r *Result) string
@@ -251,25 +251,26 @@ func (c *Config) validate() error {
 	case c.ClosedLoop < 0 || c.ClosedLoop > closedLoopMax:
 		return usage("closed-loop %d: want 1 to %d clients", c.ClosedLoop, closedLoopMax)
 	case c.Rate > 0 && c.ClosedLoop > 0:
-		return usage("rate and closed-loop exclude each other")
+		return usage("the settings rate and closed-loop exclude each other")
 	case c.ClosedLoop == 0 && (c.Producers < 1 || c.Producers > producersMax):
 		return usage("producers %d: want 1 to %d", c.Producers, producersMax)
 	case c.Consumers < 0 || c.Consumers > producersMax:
 		return usage("consumers %d: want 0 to %d", c.Consumers, producersMax)
 	case c.VerifyLive && c.System != nil:
-		return usage("live verification needs the Kafka protocol: use Verify with another system")
+		return usage("live verification needs the Kafka protocol: use Verify for a non-Kafka system")
 	case c.Partitions < 1 || c.RF < 1:
-		return usage("partitions %d, rf %d: both must be at least 1", c.Partitions, c.RF)
+		return usage("the number of partitions (%d) and the replication factor (%d) must both be at least 1",
+			c.Partitions, c.RF)
 	case c.Delete && !c.Create:
-		return usage("delete applies only to a topic that the run creates: add create")
+		return usage("--delete applies only to a topic that the run creates: add --create")
 	case c.Pending < 0 || c.Pending > slotsMax:
 		return usage("pending %d: want 1 to %d records", c.Pending, slotsMax)
 	case c.Records < 0:
 		return usage("records %d: want a positive number", c.Records)
 	case c.Records > 0 && c.Duration != 0:
-		return usage("duration and records exclude each other")
+		return usage("the settings duration and records exclude each other")
 	case c.Spread < 1:
-		return usage("spread %d: want at least one byte", c.Spread)
+		return usage("invalid spread %d: want at least 1 byte per partition", c.Spread)
 	case c.RetryEvery != 0 && (c.RetryEvery < retryEveryMin || c.RetryEvery > time.Minute):
 		return usage("retry interval %v: want %v to 1m", c.RetryEvery, retryEveryMin)
 	case c.Duration < 0 || c.Warmup < 0 || c.Linger < 0 || c.ConnectTimeout < 0:
@@ -302,9 +303,9 @@ func (c *Config) validateParts() error {
 	case c.BufferedBytesMax < size.max():
 		return usage("a buffer of %d bytes cannot hold one record of %d bytes", c.BufferedBytesMax, size.max())
 	case arrivals != Uniform && c.Rate == 0:
-		return usage("arrivals %s need a rate: without one there is no schedule", arrivals)
+		return usage("the arrival pattern %s requires a rate", arrivals)
 	case arrivals == Step && c.Records > 0:
-		return usage("arrivals step needs a duration to ramp up over: give --duration instead of --records")
+		return usage("the arrival pattern step requires a duration: give --duration instead of --records")
 	case total > bufferedMax:
 		return usage("%d producers x %d records of %d bytes would buffer %d MiB, more than the limit of %d MiB: use "+
 			"fewer producers or smaller records",
@@ -316,7 +317,7 @@ func (c *Config) validateParts() error {
 func (c *Config) validateUntilSteady() error {
 	switch {
 	case !c.UntilSteady && c.SteadyFor != 0:
-		return usage("steady-for does nothing without until-steady")
+		return usage("--steady-for has no effect without --until-steady")
 	case !c.UntilSteady:
 		return nil
 	case c.Records > 0:
@@ -325,10 +326,10 @@ func (c *Config) validateUntilSteady() error {
 		return usage("steady-for %v is too short to judge steadiness: want at least %v", c.SteadyFor,
 			timeseries.SteadyMin)
 	case c.Duration < c.SteadyFor+2*collectEvery:
-		return usage("duration %v is too short to stay level for %v: want at least %v",
+		return usage("duration %v is too short for a steady period of %v: want a duration of at least %v",
 			c.Duration, c.SteadyFor, c.SteadyFor+2*collectEvery)
 	case !c.levelSchedule():
-		return usage("until-steady needs the same rate in every second, but arrivals %s varies the rate",
+		return usage("until-steady needs the same rate in every second, but the arrival pattern %s varies the rate",
 			c.Profile.Arrivals)
 	}
 	return nil

@@ -158,7 +158,7 @@ func (c *consumer) measure(records []*kgo.Record, now int64) {
 
 // handleError handles a partition's fetch error other than OFFSET_OUT_OF_RANGE.
 func (c *consumer) handleError(p kgo.FetchTopicPartition) {
-	c.errs.Note(fmt.Errorf("consume partition %d: %w", p.Partition, p.Err))
+	c.errs.Note(fmt.Errorf("failed to consume partition %d: %w", p.Partition, p.Err))
 	if loss, ok := errors.AsType[*kgo.ErrDataLoss](p.Err); ok { // the client has already moved to ResetTo
 		c.moveTo(p.Partition, loss.ResetTo)
 	}
@@ -186,8 +186,8 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 			c.moveTo(p, at[p].Offset)
 		}
 	}
-	if len(at) == 0 || c.audit == nil { // an auditor reports the offsets that were skipped
-		c.errs.Note(errors.Join(fmt.Errorf("consume: %w", kerr.OffsetOutOfRange), beginsErr, endsErr))
+	if len(at) == 0 || c.audit == nil { // with an auditor, skipped offsets are reported there instead
+		c.errs.Note(errors.Join(fmt.Errorf("fetch failed: %w", kerr.OffsetOutOfRange), beginsErr, endsErr))
 	}
 	if len(at) == 0 {
 		client.Sleep(ctx, refetchPause)
@@ -196,8 +196,8 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 	c.cl.SetOffsets(map[string]map[int32]kgo.EpochOffset{c.load.cfg.Topic: at})
 }
 
-// moveTo records that the consumer continues at a different offset. The offset is higher if retention overtook the
-// consumer, and lower if the log was truncated.
+// moveTo records that the consumer continues at a different offset. The new offset is higher if retention deleted
+// unread records, and lower if the log was truncated.
 func (c *consumer) moveTo(partition int32, to int64) {
 	from := c.next[partition].Load()
 	switch {
@@ -237,7 +237,8 @@ func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
 	left, since := c.behind(ends), time.Now()
 	for left > 0 {
 		if time.Since(since) > cfg.DrainTimeout {
-			return fmt.Errorf("live consumers stopped %d offsets before the end: %w", left, context.DeadlineExceeded)
+			return fmt.Errorf("live consumers stopped %d records short of the end offsets: %w", left,
+				context.DeadlineExceeded)
 		}
 		client.Sleep(context.Background(), 5*time.Millisecond)
 		before := left

@@ -31,9 +31,9 @@
 // are sent together, and their wait counts as delay.
 //
 // A late record keeps its intended time, because the schedule is never shifted. A closed-loop or saturating run has no
-// schedule. There, the intended time equals the sent time, so the response time equals the service time and delay is
-// not measured. The histograms contain only records whose intended time is in the timed window, which follows the
-// warm-up.
+// schedule. In such a run, the intended time equals the sent time, so the response time equals the service time and
+// delay is not measured. The histograms contain only records whose intended time is in the timed window, which follows
+// the warm-up.
 //
 // A record of the window that was never acknowledged (unsent, unknown or failed) still enters the response histogram.
 // Its value is a lower bound: the time from its intended time to the end of the window, or to its failure if that is

@@ -64,7 +64,7 @@ func (r *Result) WriteCSV(w io.Writer) error {
 // necessary and overwrites existing files.
 func (r *Result) WriteDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("write results: %w", err)
+		return fmt.Errorf("failed to write results: %w", err)
 	}
 	files := map[string]func(io.Writer) error{
 		"load.json": func(w io.Writer) error { return json.NewEncoder(w).Encode(&r.Report) },
@@ -84,11 +84,11 @@ func (r *Result) WriteDir(dir string) error {
 	}
 	for name, write := range files {
 		if err := writeFile(filepath.Join(dir, name), write); err != nil {
-			return fmt.Errorf("write results: %s: %w", name, err)
+			return fmt.Errorf("failed to write results: %s: %w", name, err)
 		}
 	}
 	if err := r.WritePrometheus(filepath.Join(dir, "load.prom")); err != nil {
-		return fmt.Errorf("write results: load.prom: %w", err)
+		return fmt.Errorf("failed to write results: load.prom: %w", err)
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func (r *Result) WriteLog(w io.Writer) error {
 			}
 			h, err := hdr.Decode(enc)
 			if err != nil {
-				return fmt.Errorf("decode the %s histogram of an interval: %w", seriesNames[s], err)
+				return fmt.Errorf("failed to decode the %s histogram of an interval: %w", seriesNames[s], err)
 			}
 			h.SetTag(seriesNames[s])
 			h.SetStartTimeMs(begun + iv.StartNs/1e6)
@@ -185,7 +185,7 @@ func (r *Result) WritePrometheus(path string) error {
 	gauge("client_cpu_seconds",
 		"Processor time of the load generator over the timed window.").WithLabelValues().Set(r.ClientCPUS)
 	if r.Steady != nil {
-		steady := gauge("steady", "1 if throughput and latency were level in the window, else 0.").WithLabelValues()
+		steady := gauge("steady", "1 if throughput and latency were steady in the window, else 0.").WithLabelValues()
 		if *r.Steady {
 			steady.Set(1)
 		}

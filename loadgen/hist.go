@@ -30,7 +30,7 @@ var seriesNames = [seriesCount]string{"response", "service", "delay", "e2e"}
 
 func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 
-// epoch holds the measurements that a recorder takes between two collections, which are normally one second apart.
+// epoch holds the measurements that a recorder takes between two swaps of its histograms, normally one second apart.
 type epoch struct {
 	hist     [seriesCount]*hdr.Histogram // nil for a series this recorder does not measure
 	overflow int64                       // values above histHigh, which are recorded as histHigh
@@ -79,10 +79,10 @@ func (e *epoch) censor(atLeast int64) {
 // Once a second, the collector goroutine swaps the epochs under mu and then reads the idle epoch without the lock. The
 // lock is therefore never held while histograms are merged.
 //
-// The usual alternative to the mutex is HdrHistogram's atomic phaser, but both cost about the same. On one machine, the
-// phaser's two sequentially consistent stores took 9.6 ns, and an uncontended Lock and Unlock took 9.8 ns. A mutex also
-// allows several writers. Closed-loop clients need that, because each client runs its produce callbacks on its own
-// goroutine.
+// The usual alternative to the mutex is HdrHistogram's lock-free WriterReaderPhaser, but both cost about the same. On
+// one machine, the phaser's two sequentially consistent stores took 9.6 ns, and an uncontended Lock and Unlock took 9.8
+// ns. A mutex also allows several writers. Closed-loop clients need several writers, because each client runs its
+// produce callbacks on its own goroutine.
 type recorder struct {
 	mu     sync.Mutex
 	active *epoch // guarded by mu
@@ -192,7 +192,7 @@ func (t *tally) collect(start, end int64, warmup bool) (*interval, error) {
 		t.total[s].Merge(h)
 		var err error
 		if iv.encoded[s], err = h.EncodeV2(); err != nil {
-			return nil, fmt.Errorf("encode %s of interval %d: %w", seriesNames[s], len(t.intervals), err)
+			return nil, fmt.Errorf("failed to encode %s of interval %d: %w", seriesNames[s], len(t.intervals), err)
 		}
 	}
 	t.intervals = append(t.intervals, iv)

@@ -18,9 +18,9 @@ import (
 	"dyno/loadgen/internal/nullsink"
 )
 
-// load is a running generator. It owns the goroutines of the producers, of the collector that gathers their
-// measurements, and of any live consumers. The drive method waits for the senders and the collector, and the close
-// method waits for the clients. The capacity probe and the real run both use this type.
+// load is a running load generator. It owns the producer goroutines, the collector goroutine that gathers their
+// measurements, and any live consumers. The drive method waits for the senders and the collector, and the close method
+// waits for the clients. The capacity probe and the real run both use this type.
 type load struct {
 	cfg        *Config
 	clk        *clock
@@ -45,7 +45,7 @@ type load struct {
 	stop      context.CancelFunc // stops the senders
 	begun     time.Time
 	until     int64 // when the window ended or the run was interrupted; 0 if Config.Records ends the run
-	sentUntil int64 // like the field until, but the time of the last send if Config.Records ends the run
+	sentUntil int64 // equals the field until, or the time of the last send if Config.Records ends the run
 
 	deadline      *time.Timer // cancels senders still waiting after the window; nil with Config.Records
 	reachedSteady atomic.Bool // Config.UntilSteady has ended the window
@@ -75,7 +75,7 @@ func newLoad(cfg *Config, shared []kgo.Opt, heard *client.Witness, partitions in
 	return l
 }
 
-// close closes all clients. It does no harm that the drive method may already have closed the producers' clients.
+// close closes all clients. It is safe to call after the drive method has closed the producers' clients.
 func (l *load) close() {
 	for _, p := range l.producers {
 		if p.cl != nil {
@@ -88,7 +88,7 @@ func (l *load) close() {
 }
 
 // connect opens every producer's connections and loads its metadata, so that the first record does not wait for them.
-// The slice lead holds the leader of each partition. Only those brokers must be reachable.
+// The argument named lead lists the leader of each partition. Other brokers need not be reachable.
 func (l *load) connect(ctx context.Context, lead []int32) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -113,8 +113,8 @@ const (
 )
 
 // connect prepares one producer. It produces a record to partition -1, which makes the client load the topic's metadata
-// and then fail the record without sending it. A closed loop may have thousands of clients, so in that mode connect
-// then closes the connections that were used only for this setup. A client reconnects on demand.
+// and then fail the record without sending it. In a closed loop, which can have thousands of clients, the method
+// finally closes the connections that only this setup needed. A client reconnects on demand.
 func (p *producer) connect(ctx context.Context, lead []int32) error {
 	cfg := p.load.cfg
 	if cfg.System != nil {
@@ -131,7 +131,7 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 	p.cl = cl
 	if cfg.Acks == AcksAll {
 		if _, _, err := cl.ProducerID(ctx); err != nil {
-			return fmt.Errorf("producer id: %w", err)
+			return fmt.Errorf("failed to obtain a producer id: %w", err)
 		}
 	}
 	answer := make(chan error, 1)
@@ -146,7 +146,7 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		lead = lead[p.part : p.part+1]
 	}
 	if err := cl.EnsureProduceConnectionIsOpen(ctx, distinct(lead)...); err != nil {
-		return fmt.Errorf("connect to a broker at the address that the cluster advertises: %w", err)
+		return fmt.Errorf("failed to connect to a broker at the address that the cluster advertises: %w", err)
 	}
 	if cfg.ClosedLoop > 0 {
 		for _, c := range spare {
@@ -187,8 +187,8 @@ func (l *load) drive(ctx context.Context) error {
 	if err := l.initWindow(); err != nil {
 		return err
 	}
-	// Only l.stop cancels sendCtx, and it sets l.stopped first. If a sender saw the cancellation without that flag, it
-	// would count the rest of the window as unsent.
+	// Only l.stop cancels sendCtx, and l.stop sets l.stopped first. A sender that saw the cancellation before l.stopped
+	// was set would count the rest of the window as unsent.
 	sendCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	l.stop = func() { l.stopped.Store(true); stop() }
@@ -261,8 +261,8 @@ func (l *load) initWindow() (err error) {
 	return err
 }
 
-// sendTimeLeft returns how much longer a sender may wait for a free record buffer. It may wait until the end of the
-// window, and in an open loop also for the grace period after it.
+// sendTimeLeft returns how much longer a sender is allowed to wait for a free record buffer. The limit is the end of
+// the timed window, plus a grace period in an open loop.
 func (l *load) sendTimeLeft() time.Duration {
 	last := l.win.end.Load()
 	if l.cfg.Rate > 0 {
@@ -271,7 +271,7 @@ func (l *load) sendTimeLeft() time.Duration {
 	return time.Duration(last - l.clk.now())
 }
 
-// endIfSteady ends the window now if the load has been level for Config.SteadyFor. The collector calls it.
+// endIfSteady ends the window if the load has been steady for Config.SteadyFor. The collector goroutine calls it.
 func (l *load) endIfSteady() {
 	end := l.win.end.Load()
 	if l.stopped.Load() || l.clk.now() >= end || !l.tally.timed(l.win.warmEnd, end).levelFor(l.cfg.SteadyFor) {
@@ -306,9 +306,9 @@ func (l *load) send(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// waitClosed waits for the closed-loop clients to stop. A client stops at its first response after the window, which
-// never comes if the cluster is unresponsive. The wait therefore ends with the window, and the finish method deals with
-// the remaining records.
+// waitClosed waits for the closed-loop clients to stop. A client stops at its first response after the timed window,
+// but an unresponsive cluster never sends that response. The wait therefore ends with the window, and the finish method
+// handles the records that are still in flight.
 func (l *load) waitClosed(ctx context.Context) {
 	for _, p := range l.producers {
 		select {
@@ -331,8 +331,8 @@ func (l *load) finish(drain context.Context) error {
 	return errors.Join(errs...)
 }
 
-// catchUp waits up to Config.DrainTimeout for the live consumers to read all records. If they do not, catchUp records
-// the error, and the run still has a result.
+// catchUp waits up to Config.DrainTimeout for the live consumers to read all records. A timeout is recorded as an error
+// in the result, but does not fail the run.
 func (l *load) catchUp(ctx context.Context) {
 	listing, cancel := context.WithTimeout(context.Background(), l.cfg.DrainTimeout)
 	defer cancel()
@@ -437,8 +437,8 @@ func (l *load) progress(iv *interval, now, sent int64) Progress {
 	return p
 }
 
-// nullSinkBuffer is the size of the null sink's read buffer for each connection. A closed loop uses a smaller buffer
-// than this, because it may have thousands of clients with one record in flight each.
+// nullSinkBuffer is the size of the null sink's read buffer for each connection. A closed loop uses a smaller buffer,
+// because it can have thousands of clients with one record in flight each.
 const nullSinkBuffer = 256 << 10
 
 // probeCapacity runs the generator against a null sink and returns the generator's capacity in records/s. For an open
@@ -470,13 +470,13 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 	l := newLoad(&c, shared, heard, partitions)
 	defer l.close()
 	if err := l.connect(ctx, make([]int32, partitions)); err != nil {
-		return 0, fmt.Errorf("null sink: %w", err)
+		return 0, fmt.Errorf("failed to measure the generator's capacity: %w", err)
 	}
 	// Count every acknowledgement from the start of the window to the last response, and divide by that whole time.
 	var from, before, last int64
 	l.markWarm = func() { from, before = l.clk.now(), l.acked() }
 	if err := l.drive(ctx); err != nil {
-		return 0, fmt.Errorf("null sink: %w", err)
+		return 0, fmt.Errorf("failed to measure the generator's capacity: %w", err)
 	}
 	for _, p := range l.producers {
 		last = max(last, p.last)

@@ -34,8 +34,8 @@ func (c *clock) now() int64 {
 	return int64(time.Since(c.base))
 }
 
-// adjust detects steps of the wall clock, so that record timestamps follow them. The client computes a record's age
-// from its timestamp, and would time out records with stale timestamps.
+// adjust detects jumps of the wall clock, so that record timestamps keep matching the wall clock. The client computes a
+// record's age from its timestamp, and would time out records with stale timestamps.
 func (c *clock) adjust(ns int64) {
 	if c.manual == nil {
 		c.ahead.Store(int64(time.Now().Round(0).Sub(c.wallAt(ns))))
@@ -64,7 +64,7 @@ func cpuSeconds() float64 {
 func openFilesMax() (uint64, error) {
 	var l unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l); err != nil {
-		return 0, fmt.Errorf("getrlimit: %w", err)
+		return 0, fmt.Errorf("failed to read the open file limit: %w", err)
 	}
 	return l.Cur, nil
 }

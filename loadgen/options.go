@@ -89,7 +89,7 @@ func LoginOpts(ctx context.Context, t TLSConfig, s SASLConfig) (opts []kgo.Opt, 
 // checkLogin returns an error for the first invalid TLS or SASL setting, without reading any file.
 func checkLogin(t *TLSConfig, s *SASLConfig) error {
 	if (t.Cert == "") != (t.Key == "") {
-		return usage("a TLS client certificate and its key go together: give both --tls-cert and --tls-key")
+		return usage("a TLS client certificate and its key are required together: give both --tls-cert and --tls-key")
 	}
 	if err := s.Validate(t.On()); err != nil {
 		return usage("%w", err)
@@ -152,9 +152,9 @@ var codecs = map[string]kgo.CompressionCodec{
 // At every acks level, the client keeps Config.Inflight requests in flight. An idempotent client always keeps 5,
 // whereas franz-go's default without idempotence is 1.
 //
-// The client may buffer more records than the producer has record buffers (slots), so that backpressure comes only from
-// running out of slots. The headroom is needed because the client decrements its count of buffered records only after
-// the callback that frees the slot has returned.
+// The client's limit on buffered records is higher than the producer's number of record buffers (slots), so that
+// backpressure comes only from running out of slots. The headroom is needed because the client frees a slot in the
+// produce callback, but decrements its count of buffered records only after that callback has returned.
 func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	opts := append(slices.Clip(shared),
 		kgo.ClientID(client.ID),

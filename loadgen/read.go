@@ -33,7 +33,7 @@ const modeRead = "read"
 // arrives for cfg.DrainTimeout or 10 s, whichever is longer. It may also fail with ErrUsage or ErrUnreachable.
 func Read(ctx context.Context, cfg Config) (*Result, error) {
 	if cfg.Create || cfg.Delete {
-		return nil, usage("read cannot be combined with create or delete")
+		return nil, usage("--read cannot be combined with --create or --delete")
 	}
 	cfg.Consumers = cmp.Or(cfg.Consumers, 1)
 	s := &session{cfg: cfg}
@@ -206,7 +206,7 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 	return records, nil
 }
 
-// readStallMin is the lower limit for the timeout that fails a read when no record arrives.
+// readStallMin is the shortest timeout after which a read that receives no records fails.
 const readStallMin = 10 * time.Second
 
 // read uses a new client to read the partitions i, i+n, i+2n and so on, from s.first up to but excluding s.final. It
@@ -250,7 +250,7 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record),
 		return usage("reader: %w", err)
 	}
 	defer cl.Close()
-	ended := func(p int32) { // stop fetching, because other clients may keep appending
+	ended := func(p int32) { // stop fetching the partition, because other clients might keep appending
 		delete(next, p)
 		cl.PauseFetchPartitions(map[string][]int32{s.cfg.Topic: {p}})
 	}
@@ -291,7 +291,7 @@ func (s *session) read(ctx context.Context, i, n int, take func([]*kgo.Record),
 // positions in the unfinished partitions.
 func unfinishedError(cause error, next map[int32]int64, final []int64) error {
 	p := slices.Min(slices.Collect(maps.Keys(next)))
-	return fmt.Errorf("%w: %w; %d partitions are unfinished, such as partition %d at offset %d of %d",
+	return fmt.Errorf("%w: %w; %d partitions were not fully read; partition %d stopped at offset %d (end offset %d)",
 		ErrIncomplete, cause, len(next), p, next[p], final[p])
 }
 

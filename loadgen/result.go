@@ -49,7 +49,7 @@ type Report struct {
 	// nil if the window is too short to judge, or if the schedule itself changes the rate.
 	Steady     *bool       `json:"steady"`
 	Steadiness *Steadiness `json:"phases"`
-	// SteadyReached reports whether the load became level for Config.SteadyFor. It is nil without Config.UntilSteady.
+	// SteadyReached reports whether the load stayed steady for Config.SteadyFor. It is nil without Config.UntilSteady.
 	SteadyReached *bool `json:"steady_reached"`
 }
 
@@ -73,10 +73,10 @@ type Detail struct {
 	Mode   string        `json:"mode"`   // open, closed, saturating, read
 	Config any           `json:"config"` // the effective configuration, without secrets
 	Window time.Duration `json:"window_ns"`
-	// Confirmed counts this run's acknowledged records in the timed window that the end offsets confirm.
+	// Confirmed counts the acknowledged records of the timed window that the partitions' end offsets also account for.
 	Confirmed  int64 `json:"confirmed"`
 	Partitions int   `json:"partitions"`
-	// Backpressure counts how often a sender was ready to send a record but had no free slot.
+	// Backpressure counts how often a sender was ready to send a record but had no free record buffer.
 	Backpressure int64 `json:"backpressure"`
 	Unsent       int64 `json:"unsent"` // scheduled in the window and never sent
 	// After counts the records of the timed window that were acknowledged only after the window ended. They are the
@@ -102,7 +102,7 @@ type Detail struct {
 func (r *Result) JSON() ([]byte, error) {
 	raw, err := json.Marshal(&r.Report)
 	if err != nil {
-		return nil, fmt.Errorf("encode the report: %w", err)
+		return nil, fmt.Errorf("failed to encode the report: %w", err)
 	}
 	return append(raw, '\n'), nil
 }
@@ -288,7 +288,7 @@ func (r *Result) writeLimits(w io.Writer) {
 		fmt.Fprintf(w, "generator\t%.0f msg/s against a null sink\n", d.Capacity)
 	}
 	if d.Backpressure > 0 {
-		fmt.Fprintf(w, "backpressure\t%d times no buffer was free\n", d.Backpressure)
+		fmt.Fprintf(w, "backpressure\ta sender found no free record buffer %d times\n", d.Backpressure)
 	}
 	if d.Censored > 0 {
 		fmt.Fprintf(w, "censored\t%d records were due but never acknowledged; their response times are lower bounds\n",

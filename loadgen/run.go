@@ -32,8 +32,8 @@ type session struct {
 	ended     time.Time     // when the last record of the window was confirmed
 	cpu       float64       // CPU seconds used in the timed window
 	throttled time.Duration // time for which quotas throttled the clients in the timed window
-	// endErr is set if the final end offsets could not be listed. The field final then holds the end offsets according
-	// to the acknowledgements.
+	// endErr is set if the final end offsets could not be listed. The field final then holds end offsets that are
+	// derived from the acknowledged offsets.
 	endErr error
 	io     float64 // share of the window in which tasks waited for I/O; -1 if unknown
 }
@@ -147,9 +147,8 @@ func (s *session) open(ctx context.Context) (err error) {
 	s.lead = s.topic.Leaders
 	switch n, rf := len(s.lead), s.topic.Replicas; {
 	case cfg.Create && (n != cfg.Partitions || rf != cfg.RF):
-		return usage(
-			"topic %s exists with %d partitions, rf %d, not %d and %d: choose another topic, or leave out --create",
-			cfg.Topic, n, rf, cfg.Partitions, cfg.RF)
+		return usage("topic %s exists with %d partitions and rf %d, want %d partitions and rf %d: "+
+			"choose another topic, or leave out --create", cfg.Topic, n, rf, cfg.Partitions, cfg.RF)
 	case cfg.Verify && s.topic.Compacts(ctx):
 		return usage("topic %s is compacted, so records may be removed: choose another topic, or leave out --verify",
 			cfg.Topic)
@@ -161,8 +160,9 @@ func (s *session) open(ctx context.Context) (err error) {
 const filesSpare = 256
 
 // checkFiles checks that the open file limit allows the run's connections. The limit is effectively the hard limit,
-// because Go raises the soft limit at startup. A closed-loop client needs two descriptors. It opens a second connection
-// when its leader moves, and during the capacity probe both ends of its connection are in this process.
+// because Go raises the soft limit at startup. A closed-loop client needs two descriptors for two reasons: it opens a
+// second connection when its partition's leader changes, and during the capacity probe this process holds both ends of
+// its connection.
 func (s *session) checkFiles(context.Context) error {
 	each := 2
 	if s.cfg.ClosedLoop < len(s.lead) {
@@ -234,8 +234,8 @@ func (s *session) takeMark() (m mark) {
 	m.io, _ = ioStalled()
 	clk := s.load.clk
 	m.throttled = s.witness.Throttled()
-	// Read this count before the offsets, so that a record that the offsets do not include counts as acknowledged
-	// within the window.
+	// Read the acknowledged count before listing the offsets, so that any record beyond those offsets counts as
+	// acknowledged within the window.
 	m.acked = s.load.acked()
 	asked := clk.now()
 	m.ends, m.at = s.first, clk.wallAt(asked)
@@ -274,7 +274,7 @@ func (s *session) settle() error {
 		s.io = float64(io-s.warm.io) / 1e6 / s.ended.Sub(s.warm.at).Seconds()
 	}
 	if err := s.awaitVisible(); err != nil {
-		s.endErr = fmt.Errorf("%w: after the run: %w", ErrUnreachable, err)
+		s.endErr = fmt.Errorf("%w: failed to list the end offsets after the run: %w", ErrUnreachable, err)
 		s.final = s.ackedEnds()
 		if s.warm.ends == nil || span(s.warm.ends, s.final) <= 0 {
 			return s.endErr
@@ -286,13 +286,14 @@ func (s *session) settle() error {
 		if _, refused := s.witness.Refused.Snapshot(); refused != "" {
 			msg = refused
 		}
-		return fmt.Errorf("%w: %d sent; first error: %s", ErrNothingAcked, sent, msg)
+		return fmt.Errorf("%w: %d records were sent; first error: %s", ErrNothingAcked, sent, msg)
 	}
 	if s.warm.ends == nil && s.warm.err == nil { // stopped during the warm-up
 		s.warm.ends, s.warm.acked, s.warm.at = s.final, sum.acked, s.ended
 	}
 	if s.warm.err != nil {
-		return fmt.Errorf("%w: at the start of the window: %w", ErrUnreachable, s.warm.err)
+		return fmt.Errorf("%w: failed to list the offsets at the start of the timed window: %w", ErrUnreachable,
+			s.warm.err)
 	}
 	return nil
 }
@@ -388,7 +389,7 @@ func (s *session) result(v *Verification) *Result {
 	}
 	r.Response, r.Service = QuantilesOf(r.hists[seriesResponse]), QuantilesOf(r.hists[seriesService])
 	r.Delay = QuantilesOf(r.hists[seriesDelay])
-	if cfg.Consumers > 0 && sum.consumed >= sum.acked { // unconsumed records would make the latency look too low
+	if cfg.Consumers > 0 && sum.consumed >= sum.acked { // missing records would make the latency look too low
 		r.E2E = QuantilesOf(r.hists[seriesE2E])
 	}
 	if v != nil {
@@ -424,9 +425,9 @@ func (s *session) errors() map[string]int64 {
 	return all
 }
 
-// confirmed returns how many records of this run the end offsets confirm for the timed window. The end offsets also
-// include other writers' records. The count is therefore capped at this run's acknowledged records, minus the records
-// that were both acknowledged and visible before the window began.
+// confirmed returns how many records this run appended in the timed window, according to the end offsets. The end
+// offsets also include other writers' records. The count is therefore capped at this run's acknowledged records, minus
+// the records that were both acknowledged and visible before the window began.
 func (s *session) confirmed() int64 {
 	before := s.warm.acked
 	if s.cfg.System == nil {

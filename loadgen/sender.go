@@ -59,9 +59,9 @@ type window struct {
 // grace returns how long a late sender may continue after the end of the window, in ns.
 func (w *window) grace() int64 { return max(overrunMin, (w.end.Load()-w.warmEnd)/10) }
 
-// horizon returns the time that stands in for the completion of an unacknowledged record, and so gives the lower bound
-// on its response time. It is the current time or the end of the window, whichever is later. If the run was
-// interrupted, it is the current time.
+// horizon returns the assumed completion time of an unacknowledged record, from which a lower bound on its response
+// time is computed. The result is the current time or the end of the window, whichever is later. If the run was
+// interrupted, the result is the current time.
 func (l *load) horizon(now int64) int64 {
 	if l.stopped.Load() && !l.silent.Load() {
 		return now
@@ -84,7 +84,7 @@ type producer struct {
 
 	part   int32 // partition of records without a key
 	pinned bool
-	step   int32 // how far the partition number advances on a switch
+	step   int32 // amount added to the partition number when the producer switches partitions
 	room   int   // bytes left before the producer switches partitions
 	woke   int64 // when the sender last woke up
 	every  int64 // minimum ns between two wake-ups
@@ -229,8 +229,8 @@ func (p *producer) settle(s *slot, err error) int64 {
 			e.record(seriesResponse, now-s.intended)
 			e.record(seriesDelay, s.sent-s.intended)
 			e.record(seriesService, now-s.sent)
-			// Without a schedule, also record a warm-up record that completes within the timed window, because a stall
-			// that began in the warm-up blocks the client during the window too.
+			// Without a schedule, a warm-up record that completes within the timed window is measured too. Otherwise a
+			// stall that began in the warm-up and extended into the window would not show in the latencies.
 		} else if p.load.cfg.Rate == 0 && now > p.load.win.warmEnd {
 			e.record(seriesResponse, now-s.intended)
 		}
@@ -373,7 +373,7 @@ func (p *producer) followSchedule(ctx context.Context) (err error) {
 
 // countUnsent accounts for the rest of the schedule when a sender stops early. Every record that is due before
 // l.horizon counts as unsent. For each unsent record in the timed window, a lower bound is recorded as its response
-// time. If Config.Records limits the run, the parameter quota limits the number of records.
+// time. If Config.Records limits the run, the argument named quota caps the number of unsent records.
 func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	l := p.load
 	end := l.horizon(l.clk.now())
@@ -446,11 +446,11 @@ func (p *producer) finish(drain context.Context) error {
 	home, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := p.free.wait(home, len(p.slots)); err != nil {
-		return fmt.Errorf("producer %d: the client did not settle %d records after it was closed", p.id,
+		return fmt.Errorf("producer %d: the client was closed, but reported no outcome for %d records", p.id,
 			len(p.slots)-p.free.len())
 	}
 	if flushErr != nil {
-		p.load.errs.Note(fmt.Errorf("drain: %w", flushErr))
+		p.load.errs.Note(fmt.Errorf("failed to flush the producer after the timed window: %w", flushErr))
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func newSleeper(clk *clock) (*sleeper, error) {
 	}
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("timerfd: %w", err)
+		return nil, fmt.Errorf("failed to create a timerfd: %w", err)
 	}
 	return &sleeper{clk: clk, fd: fd, f: os.NewFile(uintptr(fd), "timerfd")}, nil
 }
@@ -40,10 +40,10 @@ func (s *sleeper) until(ns int64) error {
 	}
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(d)}
 	if err := unix.TimerfdSettime(s.fd, 0, &spec, nil); err != nil {
-		return fmt.Errorf("timerfd: %w", err)
+		return fmt.Errorf("failed to set the timerfd: %w", err)
 	}
 	if _, err := s.f.Read(s.buf[:]); err != nil {
-		return fmt.Errorf("timerfd: %w", err)
+		return fmt.Errorf("failed to read the timerfd: %w", err)
 	}
 	return nil
 }

@@ -32,9 +32,9 @@ type slot struct {
 // Each index has one writer. The writer accesses the slot first and then updates the index with a sequentially
 // consistent store, so the other goroutine sees all writes to the slot.
 //
-// Before it sleeps, the popper stores r.need and then loads r.tail. The pusher stores r.tail and then loads r.need. In
-// any interleaving, at least one of them sees the other's store, so no wake-up is missed. The CompareAndSwap on r.need
-// ensures that exactly one of them acts on the wake-up.
+// Before it sleeps, the popping goroutine stores r.need and then loads r.tail. The pushing goroutine stores r.tail and
+// then loads r.need. In any interleaving, at least one of the two sees the other's store, so no wake-up is missed. The
+// CompareAndSwap on r.need ensures that exactly one of the two acts on the wake-up.
 type ring struct {
 	buf  []*slot
 	mask uint64
@@ -42,8 +42,8 @@ type ring struct {
 	head atomic.Uint64 // next index to pop; written by the sender
 	_    [64]byte
 	tail atomic.Uint64 // next index to push; written by the produce callbacks
-	need atomic.Uint64 // number of free slots that the sleeping popper waits for; 0 if it is awake
-	wake chan struct{} // capacity 1; the pusher that resets r.need sends on it; never closed
+	need atomic.Uint64 // number of free slots that the sleeping sender waits for; 0 if it is awake
+	wake chan struct{} // capacity 1; signalled by the push that resets r.need; never closed
 }
 
 // newRing returns a ring with room for at least n slots.
@@ -90,7 +90,7 @@ func (r *ring) wait(ctx context.Context, n int) error {
 		return nil
 	case <-ctx.Done():
 		if !r.need.CompareAndSwap(uint64(n), 0) {
-			<-r.wake // the pusher won the race; consume its signal before the next wait
+			<-r.wake // a concurrent push reset r.need first; consume its signal before the next wait
 		}
 		return ctx.Err()
 	}

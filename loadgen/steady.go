@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// steadyForDefault is how long a load must be level before Config.UntilSteady ends it. It is this long because
-	// caches and write buffers can sustain a temporarily high throughput for tens of seconds.
+	// steadyForDefault is how long a load must be steady before Config.UntilSteady ends it. A shorter time would not
+	// do, because caches and write buffers can sustain a temporarily high throughput for tens of seconds.
 	steadyForDefault = time.Minute
 	// untilSteadyDefault is the default Duration of a run with UntilSteady.
 	untilSteadyDefault = 10 * time.Minute
@@ -33,22 +33,22 @@ type Steadiness struct {
 	Throughput []Phase `json:"throughput"`
 	P50        []Phase `json:"response_p50"`
 	P99        []Phase `json:"response_p99"`
-	// Stable is the last stretch of at least 10 s in which throughput, P50 and P99 are all level. It is nil if there is
-	// no such stretch.
+	// Stable is the last period of at least 10 s in which throughput, P50 and P99 all neither shift nor drift. It is
+	// nil if there is no such period.
 	Stable *StablePhase `json:"last_stable"`
 }
 
-// Phase is a stretch of the timed window in which a series is level or drifts in one direction.
+// Phase is a part of the timed window in which a series is either flat or drifts in one direction.
 type Phase struct {
 	From   time.Duration `json:"from_ns"`
 	To     time.Duration `json:"to_ns"`
 	Drifts bool          `json:"drifts"`
-	// Start and End are the values at the two ends of the phase. They are equal if the phase is level.
+	// Start and End are the values at the two ends of the phase. They are equal if the phase is flat.
 	Start float64 `json:"start"`
 	End   float64 `json:"end"`
 }
 
-// StablePhase is the performance in a stretch of the timed window in which throughput and latency are level.
+// StablePhase is the performance during a part of the timed window in which throughput and latency are steady.
 type StablePhase struct {
 	From time.Duration `json:"from_ns"`
 	To   time.Duration `json:"to_ns"`
@@ -90,8 +90,8 @@ func (s seconds) rates() []float64 {
 
 // latencies returns one value for each interval: the given quantile of its response times, plus latencyFloor. It
 // returns nil if no response was measured. An interval without responses takes the value of the next interval that has
-// responses, because those records were waiting during the empty interval. If no later interval has responses, the last
-// known value is used.
+// responses, because the records of that later interval were already waiting. If no later interval has responses, the
+// last known value is used.
 func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 	var values []float64
 	for i := range s {
@@ -121,8 +121,8 @@ func (v verdicts) steady() bool {
 	return !slices.ContainsFunc(v[:], func(s timeseries.Steadiness) bool { return s.Known() && !s.Steady() })
 }
 
-// lastStable returns the last range of intervals in which every series is level and that is at least stableMin long. n
-// is the total number of intervals. The result is 0, 0 if there is no such range.
+// lastStable returns the last range of at least stableMin intervals in which every series is flat. The argument n is
+// the total number of intervals. The result is 0, 0 if there is no such range.
 func (v verdicts) lastStable(n int) (from, to int) {
 	for to = n; to > 0 && v[0].Known(); to = from {
 		level := true
@@ -141,7 +141,7 @@ func (v verdicts) lastStable(n int) (from, to int) {
 	return 0, 0
 }
 
-// levelFor reports whether every series has been level for at least the duration d, up to now. It returns false while
+// levelFor reports whether every series has been flat for at least the duration d, up to now. It returns false while
 // the rate is in a dip, because the test cannot yet tell a short dip from the start of a permanent drop.
 func (s seconds) levelFor(d time.Duration) bool {
 	if len(s) < int(d/collectEvery) {
@@ -155,8 +155,8 @@ func (s seconds) levelFor(d time.Duration) bool {
 	return rates[len(rates)-1] > dipBelow*timeseries.Median(rates)
 }
 
-// steadiness tests whether the timed window, which began at the time origin, was steady. It returns nil, nil if there
-// are too few intervals.
+// steadiness tests whether throughput and latency were steady in the timed window. The argument named origin is the
+// start time of the window. The result is nil, nil if there are too few intervals.
 func (s seconds) steadiness(origin int64, recordBytes float64) (*bool, *Steadiness) {
 	v := s.test()
 	if !v[0].Known() {
@@ -194,7 +194,7 @@ func (s seconds) response() *Quantiles {
 		if encoded := s[i].encoded[seriesResponse]; encoded != nil {
 			h, err := hdr.Decode(encoded)
 			if err != nil {
-				panic("BUG: a histogram that this run encoded does not decode: " + err.Error())
+				panic("BUG: failed to decode a histogram that this run encoded: " + err.Error())
 			}
 			all.Merge(h)
 		}

@@ -126,12 +126,12 @@ func TestUntilSteady(t *testing.T) {
 func TestUntilSteadyRefusesWhatCannotWork(t *testing.T) {
 	step := loadgen.Profile{Arrivals: loadgen.Step}
 	for want, cfg := range map[string]loadgen.Config{
-		"without until-steady":  {SteadyFor: time.Minute},
-		"exclude each other":    {UntilSteady: true, Records: 10},
-		"want at least 15s":     {UntilSteady: true, SteadyFor: 5 * time.Second},
-		"want at least 17s":     {UntilSteady: true, Duration: 10 * time.Second},
-		"arrivals step":         {UntilSteady: true, Rate: 10, Profile: step},
-		"needs the Kafka proto": {VerifyLive: true, System: &memory{}},
+		"without --until-steady": {SteadyFor: time.Minute},
+		"exclude each other":     {UntilSteady: true, Records: 10},
+		"want at least 15s":      {UntilSteady: true, SteadyFor: 5 * time.Second},
+		"want at least 17s":      {UntilSteady: true, Duration: 10 * time.Second},
+		"arrival pattern step":   {UntilSteady: true, Rate: 10, Profile: step},
+		"needs the Kafka proto":  {VerifyLive: true, System: &memory{}},
 	} {
 		cfg.Brokers = []string{loadtest.Refusing(t)}
 		if err := cfg.Validate(); !errors.Is(err, loadgen.ErrUsage) || !strings.Contains(err.Error(), want) {

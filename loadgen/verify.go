@@ -59,7 +59,7 @@ func (v *Verification) clean() bool {
 	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted == 0
 }
 
-// found counts an offence, and stores it if it is among the first of its kind.
+// found counts an offence. It also stores the details of the first offencesMax offences of each kind.
 func (v *Verification) found(count *int64, kind string, o Offence) {
 	*count++
 	o.Kind = kind
@@ -82,7 +82,7 @@ func (v *Verification) undecodable(partition int32, offset int64) {
 	v.found(&v.Corrupted, "corrupted", Offence{Partition: partition, Offset: offset})
 }
 
-// add adds the findings of another auditor.
+// add adds the findings of o to v.
 func (v *Verification) add(o *Verification) {
 	v.Read += o.Read
 	v.Lost += o.Lost
@@ -126,7 +126,7 @@ func (s *session) finishLive(ctx context.Context) (*Verification, error) {
 	v, named := &Verification{}, s.ackedEnds()
 	ends, err := s.endsAfterReading(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("%w: list the end offsets: %w", ErrIncomplete, err)
+		return nil, fmt.Errorf("%w: failed to list the end offsets: %w", ErrIncomplete, err)
 	}
 	for _, c := range l.cons.list {
 		c.checkEnds(ends, named)

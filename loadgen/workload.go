@@ -27,8 +27,8 @@ type Size struct {
 	Fixed int     // default 1024; must be 0 if Mean is set
 	Mean  int     // if set, sizes are log-normal with this mean
 	Sigma float64 // standard deviation of the underlying normal distribution; default 0.5
-	// Max caps log-normal sizes. The default is 16 times Mean, but no more than fits into one batch and no less than
-	// Mean.
+	// Max caps log-normal sizes. The default is 16 times Mean, capped at the largest value that fits into one batch,
+	// and never below Mean.
 	Max int
 }
 
@@ -67,7 +67,7 @@ func (w *Workload) validate() error {
 	s, k := &w.Size, &w.Keys
 	switch {
 	case s.Fixed != 0 && s.Mean != 0:
-		return usage("size: fixed and log-normal exclude each other")
+		return usage("a record size cannot be both fixed and log-normal")
 	case s.fixed() && s.Fixed < proof.HeaderBytes || s.max() > recordBytesMax:
 		return usage("size %s: want %d bytes (the size of the verification header) to %d bytes", s, proof.HeaderBytes,
 			recordBytesMax)
@@ -80,7 +80,7 @@ func (w *Workload) validate() error {
 	case k.Count < 1 || k.Count > keyCountMax:
 		return usage("keys: %d distinct keys, want 1 to %d", k.Count, keyCountMax)
 	case k.Kind == "zipf" && !(k.Skew > 1 && k.Skew <= 10):
-		return usage("keys: zipf skew %v, want above 1 and at most 10", k.Skew)
+		return usage("keys: the zipf skew is %v, but must be above 1 and at most 10", k.Skew)
 	case k.Kind == "hot" && (k.Hot < 1 || k.Hot > k.Count || !(k.Share >= 0 && k.Share <= 1)):
 		return usage("keys: %d hot keys of %d with share %v: want 1 to COUNT hot keys and a share of 0 to 1", k.Hot,
 			k.Count, k.Share)

@@ -9,7 +9,7 @@ import (
 	"dyno/internal/textfile"
 )
 
-// workloadFile is the YAML form of a workload. A key with the name of a flag has the same meaning as the flag. All keys
+// workloadFile is the YAML form of a workload. Each key means the same as the flag of the same name. All keys
 // are optional, except that either the file or a flag must set the pace: rate, closed-loop or saturate. To saturate the
 // cluster, the file must say `saturate: true`. A rate of 0 is rejected.
 type workloadFile struct {
@@ -192,7 +192,7 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 	switch {
 	case w.overridden("rate"):
 	case w.file.Saturate && paced:
-		return w.keyError("saturate", "saturate excludes rate and closed-loop")
+		return w.keyError("saturate", "saturate cannot be combined with rate or closed-loop")
 	case paced || w.file.Saturate:
 	case len(w.keys) == 0:
 		return w.keyError("", "the file is empty: %s", ways)
@@ -202,7 +202,7 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 		}
 		for _, key := range paces {
 			if w.has(key) {
-				return w.keyError(key, "%s has no value above 0: %s", key, ways)
+				return w.keyError(key, "%s is empty or not positive: %s", key, ways)
 			}
 		}
 		return w.keyError("", "the file sets no pace: %s", ways)
@@ -218,7 +218,7 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 	return nil
 }
 
-// checkUnused rejects keys that have no effect, unless a flag overrode the setting that they depend on.
+// checkUnused rejects keys that have no effect. It tolerates such a key if a flag overrode the setting that it needs.
 func (w *workloadReader) checkUnused(cfg *Config) error {
 	for key, of := range map[string]Arrivals{"burst": Burst, "steps": Step} {
 		if w.has(key) && !w.doc.Empty(key) && !w.overridden("arrivals") && cfg.Profile.Arrivals != of {

@@ -25,8 +25,8 @@ const ID = "dyno-load"
 const (
 	// pollInterval is the pause between two requests for leaders or offsets.
 	pollInterval = 50 * time.Millisecond
-	// permanentErrorsMax is how many consecutive permanent failures end the wait for leaders. It counts failures that
-	// are not transient and have no Kafka error code, such as a certificate mismatch or missing authentication.
+	// permanentErrorsMax is the number of consecutive permanent failures after which the wait for partition leaders is
+	// abandoned. Only failures without a Kafka error code count, such as a certificate mismatch or missing credentials.
 	permanentErrorsMax = 3
 	// topicRequestMax is the broker-side timeout for creating or deleting a topic.
 	topicRequestMax = 15 * time.Second
@@ -76,7 +76,7 @@ type Topic struct {
 	cl          *kgo.Client
 	adm         *kadm.Client
 	witness     *Witness
-	unconfirmed bool // the create request had no definite outcome, so Made is only an assumption
+	unconfirmed bool // the outcome of CreateTopics is unknown, so Made is only an assumption
 }
 
 // NewTopic returns a Topic with its own client. The options must install the given Witness as a hook. The topic need
@@ -101,9 +101,9 @@ func NewTopic(name string, opts []kgo.Opt, witness *Witness) (*Topic, error) {
 // Close closes the client.
 func (t *Topic) Close() { t.cl.Close() }
 
-// Create creates the topic if it is missing, and then sets t.Made. A request without a definite outcome may still take
-// effect, now or later. After such a request, Create sets both t.Made and t.unconfirmed if the topic did not exist
-// before.
+// Create creates the topic if it is missing, and then sets t.Made. A request whose outcome is unknown might have taken
+// effect, or might take effect later. After such a request, Create sets both t.Made and t.unconfirmed if the topic did
+// not exist before.
 func (t *Topic) Create(ctx context.Context, partitions, rf int) error {
 	what := fmt.Sprintf("create topic %s (%d partitions, rf %d)", t.name, partitions, rf)
 	reached := false
@@ -233,8 +233,8 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Await waits until every partition has a leader. A missing topic is an error, unless the parameter coming says that
-// the topic is being created.
+// Await waits until every partition has a leader. If the argument named coming is true, the topic is still being
+// created, and Await waits for it to appear. Otherwise a missing topic is an error.
 func (t *Topic) Await(ctx context.Context, coming bool) error {
 	absent := func(err error) bool { return !coming && errors.Is(err, kerr.UnknownTopicOrPartition) }
 	err := t.await(ctx, absent)
@@ -244,8 +244,8 @@ func (t *Topic) Await(ctx context.Context, coming bool) error {
 	return err
 }
 
-// await polls the topic's metadata until every partition has a leader. If the enough callback returns true for an
-// error, await stops and returns that error unchanged. Permanent errors also end the wait early.
+// await polls the topic's metadata until every partition has a leader. It passes each error to the callback, and
+// returns the error unchanged if the callback returns true. Permanent errors also end the wait early.
 func (t *Topic) await(ctx context.Context, enough func(error) bool) error {
 	var last error // the most informative error so far; a timeout does not replace it
 	for failures := 0; ; {
@@ -261,7 +261,7 @@ func (t *Topic) await(ctx context.Context, enough func(error) bool) error {
 		case isTransient(err):
 			failures = 0
 		case errors.As(err, &answered), failures == permanentErrorsMax-1:
-			if err == io.EOF { // the client's other errors explain themselves
+			if err == io.EOF { // io.EOF is the only client error that needs an explanation
 				err = errors.New("a broker closed the connection during authentication: are the user, the password " +
 					"and the TLS settings right?")
 			}
@@ -352,7 +352,7 @@ func (t *Topic) offsets(ctx context.Context, which int64) ([]int64, error) {
 		case ctx.Err() != nil && last != nil: // the earlier error is more informative than the timeout
 			return nil, last
 		}
-		last = fmt.Errorf("list offsets of %s: %d of %d partitions failed, starting with partition %d: %w",
+		last = fmt.Errorf("failed to list offsets of %s: %d of %d partitions failed, starting with partition %d: %w",
 			t.name, len(ask), len(list), ask[0], err)
 		var answered *kerr.Error
 		if errors.As(err, &answered) && !answered.Retriable || !Sleep(ctx, pollInterval) {
@@ -361,8 +361,8 @@ func (t *Topic) offsets(ctx context.Context, which int64) ([]int64, error) {
 	}
 }
 
-// listOffsets sends one ListOffsets request for the given partitions, and stores the offsets that it receives in the
-// slice list. It always returns an error, which is meaningful only if offsets are missing and then explains why.
+// listOffsets sends one ListOffsets request for the given partitions, and stores the received offsets in the slice
+// named list. The returned error is never nil. It explains why offsets are missing, and must be ignored if none are.
 func (t *Topic) listOffsets(ctx context.Context, which int64, list []int64, ask []int32) error {
 	topic, req := kmsg.NewListOffsetsRequestTopic(), kmsg.NewPtrListOffsetsRequest()
 	topic.Topic = t.name

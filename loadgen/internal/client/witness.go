@@ -26,8 +26,8 @@ var ErrUnreachable = errors.New("cannot reach the cluster")
 // retried batches and quota throttling.
 //
 // The error of a retried batch appears only in the client's debug log, and debug logging costs CPU for every response.
-// The Witness therefore enables it only until the first batch is accepted, and for a short time (listenFor) after a
-// retry.
+// The Witness therefore enables debug logging only until the first batch is accepted, and for a short time (listenFor)
+// after a retry.
 type Witness struct {
 	Refused Errors // errors of retried batches and failed connections
 

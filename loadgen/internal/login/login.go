@@ -77,7 +77,7 @@ func (s *SASL) check() error {
 				"sasl: want oauthbearer::tokenfile, or oauthbearer:client-id:secretfile with a token endpoint")
 		}
 	default:
-		// The error omits the mechanism, because the user may have put a password there.
+		// The error does not quote the mechanism, because the user might have typed a password in its place.
 		return errors.New("sasl mechanism: want PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM")
 	}
 	return nil

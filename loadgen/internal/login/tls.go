@@ -26,14 +26,14 @@ func (t *TLS) Load() (*tls.Config, error) {
 	if t.CA != "" {
 		pool, err := textfile.Certificates(t.CA)
 		if err != nil {
-			return nil, fmt.Errorf("TLS CA: %w", err)
+			return nil, fmt.Errorf("failed to load the TLS CA: %w", err)
 		}
 		cfg.RootCAs = pool
 	}
 	if t.Cert != "" {
 		pair, err := textfile.KeyPair(t.Cert, t.Key)
 		if err != nil {
-			return nil, fmt.Errorf("TLS client certificate: %w", err)
+			return nil, fmt.Errorf("failed to load the TLS client certificate: %w", err)
 		}
 		cfg.Certificates = []tls.Certificate{pair}
 	}

@@ -47,8 +47,8 @@ func (s *SASL) extensions() (map[string]string, error) {
 	return m, nil
 }
 
-// bearer returns the OAUTHBEARER mechanism. If a token endpoint is configured, the mechanism gets its tokens there.
-// Otherwise it rereads the user's token for each login.
+// bearer returns the OAUTHBEARER mechanism. The mechanism fetches its tokens from the token endpoint, if one is
+// configured. Otherwise it rereads the user's token for each login.
 func (s *SASL) bearer(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	more, err := s.extensions()
 	if err != nil {
@@ -91,7 +91,7 @@ func checkEndpoint(text string) error {
 		return nil
 	}
 	return errors.New(
-		"token endpoint: want https, because the secret is sent to it; http is allowed only for loopback addresses")
+		"token endpoint: want https to protect the client secret; http is allowed only for loopback addresses")
 }
 
 func local(host string) bool {
@@ -117,7 +117,7 @@ func newTokenSource(s *SASL, secret string, t *TLS) (*tokenSource, error) {
 	}
 	if t.CA != "" {
 		if err := textfile.AddCertificates(roots, t.CA); err != nil {
-			return nil, fmt.Errorf("TLS CA: %w", err)
+			return nil, fmt.Errorf("failed to load the TLS CA: %w", err)
 		}
 	}
 	at, err := url.Parse(s.TokenURL)
@@ -171,7 +171,7 @@ func (t *tokenSource) token(ctx context.Context) (string, error) {
 	}
 	next, err := t.from.Token(context.WithValue(ctx, oauth2.HTTPClient, t.client))
 	if err != nil {
-		return "", fmt.Errorf("%w: fetch a token from %s: %w", ErrToken, t.name, endpointError(err))
+		return "", fmt.Errorf("%w: failed to fetch a token from %s: %w", ErrToken, t.name, endpointError(err))
 	}
 	if next.Expiry.IsZero() {
 		next.Expiry = time.Now().Add(unknownLife)

@@ -36,7 +36,7 @@ type Server struct {
 func Start(topic string, partitions, buffer int) (*Server, error) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, fmt.Errorf("null sink: %w", err)
+		return nil, fmt.Errorf("failed to start the null sink: %w", err)
 	}
 	s := &Server{lis: lis, topic: topic, partitions: partitions, buffer: buffer}
 	s.wg.Go(func() {

@@ -25,8 +25,8 @@ const (
 type fateBits [chunkWords]uint64
 
 type chunk struct {
-	bits    *fateBits // nil while all settled records have the same fate, which is then in the field uniform
-	settled uint16    // number of records with a fate other than Sent
+	bits    *fateBits // nil if all settled records share one fate, which the field uniform then holds
+	settled uint16    // number of records whose outcome is known (a fate other than Sent)
 	uniform Fate
 }
 
@@ -101,14 +101,14 @@ func (l *Ledger) Place(partition int32, seq uint64, offset int64, sample bool) {
 	p.placed[i] = offset + 1
 }
 
-// Misplaced reports whether a record was read at a different offset than was acknowledged. It returns false if the
-// acknowledged offset was not stored.
+// Misplaced reports whether the offset at which a record was read differs from its acknowledged offset. It returns
+// false if the acknowledged offset was not stored.
 func (p *Partition) Misplaced(seq uint64, offset int64) bool {
 	i := int(seq / offsetSampleEvery)
 	return seq%offsetSampleEvery == 0 && i < len(p.placed) && p.placed[i] != 0 && p.placed[i] != offset+1
 }
 
-// unfold allocates a chunk's bitmap and fills in the settled records.
+// unfold allocates a chunk's bitmap, and writes the fates of the chunk's settled records into it.
 func (l *Ledger) unfold(c *chunk) {
 	if n := len(l.free); n > 0 {
 		c.bits, l.free = l.free[n-1], l.free[:n-1]

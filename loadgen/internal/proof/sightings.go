@@ -19,10 +19,10 @@ const (
 // per 1,024 records, and the worst case adds one bit per record.
 type Sightings struct {
 	seen    []*seenBits // nil: no record of the chunk was seen
-	spare   *seenBits   // a zeroed bitmap for reuse, left by the last chunk that became full
+	spare   *seenBits   // a zeroed bitmap for reuse, released by the last chunk that became full
 	next    uint64      // 1 + the highest sequence seen
 	offsets []int64     // 1 + the offset of each sampled record; 0 if not seen
-	skips   []skip      // in order
+	skips   []skip      // in ascending order
 	skipped bool        // true while the last skipped range has no end yet
 }
 
@@ -31,8 +31,8 @@ type seenBits [chunkRecords / 64]uint64
 // seenFull marks a chunk whose records have all been seen.
 var seenFull seenBits
 
-// skip is a range of sequence numbers, [from, to), that may have been at offsets that the reader skipped. It lies
-// between the last record seen before the gap and the first record seen after it.
+// skip is a range of sequence numbers, [from, to), whose records retention might have deleted before they were read.
+// The range lies between the last record seen before the deleted offsets and the first record seen after them.
 type skip struct{ from, to uint64 }
 
 // See marks a record as read. Calls must follow the partition's offset order. The caller must bound seq, because memory
@@ -103,8 +103,8 @@ func (s *Sightings) Skip() {
 	}
 }
 
-// Missing passes to the callback, in order, every acknowledged record of p that was not seen. The callback's second
-// argument is true if the record lies between the records that were seen before and after a call of Skip.
+// Missing calls the callback, in order, for every acknowledged record of p that was not seen. The callback's second
+// argument is true if the record might have been at one of the deleted offsets that were reported with Skip.
 func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) {
 	skips := s.skips
 	for ci := range p.chunks {
@@ -124,8 +124,8 @@ func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) 
 	}
 }
 
-// Suspects passes to the callback every seen record that may contradict the ledger p. These are the records that p does
-// not list as acknowledged, and the records whose offset was sampled. The offset is -1 if it was not sampled.
+// Suspects calls the callback for every seen record that must be compared with the ledger p: each record that p does
+// not list as acknowledged, and each record whose offset was sampled. The offset is -1 if it was not sampled.
 func (s *Sightings) Suspects(p *Partition, found func(seq uint64, offset int64)) {
 	for ci := range s.seen {
 		step := uint64(1)
