@@ -109,19 +109,19 @@ func indexObjects(list map[string]int64) map[string][]Object {
 	return there
 }
 
-// checkPrevious checks that the newest existing backup is older than this backup and comes from the same cluster.
+// checkPrevious checks that the newest existing backup is older than the new backup and comes from the same cluster.
 func (b *backupJob) checkPrevious(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
 	name := names[len(names)-1]
 	if b.m.Name <= name {
-		return fmt.Errorf("existing backup %s is not older than the current time: check the clock here and on the "+
-			"machine that made it", name)
+		return fmt.Errorf("existing backup %s is not dated in the past: check the clocks of this machine and of the "+
+			"machine that made that backup", name)
 	}
 	last, err := loadManifest(ctx, b.to, name)
 	if err != nil {
-		return fmt.Errorf("%w: choose another location, or delete that file", err)
+		return fmt.Errorf("%w: choose another location, or delete the manifest file", err)
 	}
 	if last.Cluster != b.m.Cluster {
 		return usage("the location has backups of cluster %s, but this is cluster %s: choose another location",
@@ -258,7 +258,7 @@ func (b *backupJob) copy(ctx context.Context, p partRef) error {
 		return nil
 	}
 	if err != nil {
-		err = fmt.Errorf("copy %s from offset %d: %w", p, p.partition().End, err)
+		err = fmt.Errorf("failed to copy %s from offset %d: %w", p, p.partition().End, err)
 	}
 	return err
 }
@@ -318,7 +318,7 @@ func (b *backupJob) add(ctx context.Context, p partRef) error {
 		}
 		name := objectsDir(p.topic, p.index) + o.String()
 		if err := b.to.Put(ctx, name, data); err != nil {
-			return fmt.Errorf("store %s: %w", name, err)
+			return fmt.Errorf("failed to store %s: %w", name, err)
 		}
 		b.done.records.Add(o.End - into.End)
 		b.done.bytes.Add(o.Bytes)
@@ -375,7 +375,7 @@ func (b *backupJob) read(ctx context.Context, p partRef) (data []byte, o Object,
 				continue
 			}
 			what := s.unsupportedFeature()
-			// Only the log start may be inside a batch. Any other gap or overlap means that the log was compacted.
+			// A batch can straddle the log start. Any other gap or overlap means that the log was compacted.
 			if s.base > o.End || s.base < o.End && o.End > into.Start {
 				what = "compaction"
 			}
@@ -399,7 +399,7 @@ func (b *backupJob) read(ctx context.Context, p partRef) (data []byte, o Object,
 const fetchBytes = 8 << 20
 
 // fetch reads batches, starting with the batch that contains the given offset. The argument named most limits the size
-// of the result in bytes, but a single batch may exceed that limit.
+// of the result in bytes, but a single batch can exceed that limit.
 func (b *backupJob) fetch(ctx context.Context, p partRef, at int64, most int32) (got []byte, err error) {
 	err = b.requestLeader(ctx, p.topic.Name, int32(p.index), func(kadm.TopicID) kmsg.Request {
 		id := b.all[p.topic.Name].ID // use the original id, so that a recreated topic is not read

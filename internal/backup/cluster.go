@@ -160,7 +160,7 @@ func (c *cluster) offset(ctx context.Context, topic string, part int32, which in
 		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 	})
 	if err != nil {
-		err = fmt.Errorf("list the offsets of %s-%d: %w", topic, part, err)
+		err = fmt.Errorf("failed to list the offsets of %s-%d: %w", topic, part, err)
 	}
 	return at, err
 }
@@ -171,21 +171,21 @@ type config struct {
 	explicit bool // the value was set on the topic and is not secret; see cluster.describe
 }
 
-// describe returns the configs of topics, by topic and key. A retention config counts as set on the topic even if it
-// was set for the whole cluster. Otherwise the restored topic would use the new cluster's retention, which might delete
-// the records.
+// describe returns the configs of topics, by topic and key. A cluster-wide retention config is treated as if it were
+// set on the topic. Otherwise the restored topic would use the new cluster's retention, which might delete the restored
+// records.
 func (c *cluster) describe(ctx context.Context, topics ...string) (map[string]map[string]config, error) {
 	if len(topics) == 0 {
 		return nil, nil
 	}
 	all, err := c.adm.DescribeTopicConfigs(ctx, topics...)
 	if err != nil {
-		return nil, fmt.Errorf("describe topic configs: %w", err)
+		return nil, fmt.Errorf("failed to describe topic configs: %w", err)
 	}
 	out := map[string]map[string]config{}
 	for _, t := range all {
 		if t.Err != nil {
-			return nil, fmt.Errorf("describe the configs of topic %s: %w", t.Name, t.Err)
+			return nil, fmt.Errorf("failed to describe the configs of topic %s: %w", t.Name, t.Err)
 		}
 		out[t.Name] = map[string]config{}
 		for _, c := range t.Configs {

@@ -39,7 +39,7 @@ func (b *backupJob) fetchGroups(ctx context.Context, all kadm.Metadata, topics [
 		return err
 	})
 	if err != nil {
-		err = fmt.Errorf("list consumer groups: %w", err)
+		err = fmt.Errorf("failed to list consumer groups: %w", err)
 	}
 	return err
 }
@@ -115,8 +115,8 @@ func (g *Group) toCommit() kadm.Offsets {
 	return offsets
 }
 
-// checkGroups fails if a group still needs its offsets restored but has active members, because the broker would reject
-// the commit. It runs before the restore changes anything.
+// checkGroups fails if a group whose offsets must be restored has active members, because the broker would reject the
+// offset commit. It runs before the restore changes anything.
 func (r *restoreJob) checkGroups(ctx context.Context) error {
 	if len(r.m.Groups) == 0 {
 		return nil
@@ -127,7 +127,7 @@ func (r *restoreJob) checkGroups(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("list consumer groups: %w", err)
+		return fmt.Errorf("failed to list consumer groups: %w", err)
 	}
 	var active []string
 	for _, g := range r.m.Groups {
@@ -150,7 +150,8 @@ func (r *restoreJob) commitGroups(ctx context.Context) error {
 		// The commit is retried because a broker may not know the new topics yet.
 		commit := func() error { return r.adm.CommitAllOffsets(ctx, g.Name, offsets) }
 		if err := r.retry(ctx, commit); err != nil && !r.hasOffsets(ctx, g.Name, offsets) {
-			return fmt.Errorf("set the offsets of consumer group %s, which must have no members: %w", g.Name, err)
+			return fmt.Errorf("failed to set the offsets of consumer group %s, which must have no members: %w", g.Name,
+				err)
 		}
 		r.groups++
 	}
@@ -158,7 +159,7 @@ func (r *restoreJob) commitGroups(ctx context.Context) error {
 }
 
 // hasOffsets reports whether a group already has the wanted offsets. A resumed restore accepts such a group even if it
-// has members, because they may just be waiting for the topics to open.
+// has members, because the members might just be waiting for the restored topics to become available.
 func (r *restoreJob) hasOffsets(ctx context.Context, group string, want kadm.Offsets) bool {
 	have, err := r.adm.FetchOffsets(ctx, group)
 	same := err == nil

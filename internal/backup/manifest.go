@@ -129,7 +129,7 @@ func (m *Manifest) store(ctx context.Context, to Place) error {
 		err = to.Put(ctx, manifestName(m.Name), outer)
 	}
 	if err != nil {
-		return fmt.Errorf("store %s: %w", manifestName(m.Name), err)
+		return fmt.Errorf("failed to store %s: %w", manifestName(m.Name), err)
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, er
 	name := manifestName(backup)
 	b, err := from.Get(ctx, name, listBytesMax)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return nil, fmt.Errorf("failed to read %s: %w", name, err)
 	}
 	bad := func(err error) error {
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, name, err)
@@ -149,7 +149,7 @@ func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, er
 		return nil, bad(err)
 	}
 	if e.Format != format {
-		return nil, fmt.Errorf("%s has format %d, but this dyno reads format %d: a newer version wrote it", name,
+		return nil, fmt.Errorf("%s has format %d, but this binary reads format %d: a newer version wrote it", name,
 			e.Format, format)
 	}
 	if hashOf(e.Backup) != e.SHA256 {
@@ -185,13 +185,13 @@ func (t *Topic) check() error {
 		for j := range p.Objects {
 			o := &p.Objects[j]
 			if o.Base > at || o.End <= at || j > 0 && (o.Base < at || o.After != p.Objects[j-1].Last) {
-				return fmt.Errorf("topic %s, partition %d: object %d does not continue the partition at offset %d",
+				return fmt.Errorf("topic %s, partition %d: object %d is not contiguous with the log before offset %d",
 					t.Name, i, j, at)
 			}
 			at = o.End
 		}
 		if p.Start < 0 || p.End != at || p.End > math.MaxInt64/2 {
-			return fmt.Errorf("topic %s, partition %d: its objects end at %d, not at %d", t.Name, i, at, p.End)
+			return fmt.Errorf("topic %s, partition %d: the objects end at offset %d, want %d", t.Name, i, at, p.End)
 		}
 	}
 	return nil

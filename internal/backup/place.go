@@ -42,7 +42,7 @@ func listObjects(ctx context.Context, at Place) (map[string]int64, error) {
 	for _, prefix := range []string{backupsDir, recordsDir} {
 		some, err := at.List(ctx, prefix)
 		if err != nil {
-			return nil, fmt.Errorf("list the backup location: %w", err)
+			return nil, fmt.Errorf("failed to list the backup location: %w", err)
 		}
 		maps.Copy(all, some)
 	}

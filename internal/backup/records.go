@@ -20,7 +20,7 @@ type Records struct {
 func OpenRecords(ctx context.Context, from Place) (*Records, error) {
 	list, err := from.List(ctx, backupsDir)
 	if err != nil {
-		return nil, fmt.Errorf("list the backups: %w", err)
+		return nil, fmt.Errorf("failed to list the backups: %w", err)
 	}
 	names := backupNames(list)
 	if len(names) == 0 {
@@ -76,5 +76,5 @@ func (r *Records) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, 
 		}
 		data, err = rest, bad
 	}
-	return nil, fmt.Errorf("read %s from offset %d: %w", ref, at, err)
+	return nil, fmt.Errorf("failed to read %s from offset %d: %w", ref, at, err)
 }

@@ -131,7 +131,7 @@ func (r *restoreJob) selectBackup(ctx context.Context) error {
 				if size, ok := list[name]; !ok {
 					return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
 				} else if size != o.Bytes {
-					return fmt.Errorf("%w: %s has %d bytes, not %d", ErrDamaged, name, size, o.Bytes)
+					return fmt.Errorf("%w: %s has %d bytes, but the manifest lists %d", ErrDamaged, name, size, o.Bytes)
 				}
 			}
 		}
@@ -153,7 +153,7 @@ func (r *restoreJob) otherBackup(ctx context.Context, backups []string) string {
 	return ""
 }
 
-// noteOthers adds a note about topics that have objects in the Place but are not in this backup.
+// noteOthers adds a note about topics that have objects in the backup location but are not in the selected backup.
 func (r *restoreJob) noteOthers(list map[string]int64, topics []string) {
 	others := map[string]bool{}
 	for name := range list {
@@ -184,8 +184,8 @@ type restoreJob struct {
 	notes   []string
 }
 
-// findUnfinished finds the topics that an interrupted restore of this backup left closed to clients. If any other topic
-// of the backup exists in the cluster, that is a conflict, unless the interrupted restore had already opened the topic.
+// findUnfinished finds the topics that an interrupted restore of this backup left closed to clients. Any other topic of
+// the backup that exists in the cluster is a conflict, unless the interrupted restore had already completed it.
 func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) error {
 	r.created = map[string]bool{}
 	var there, whole []string
@@ -224,7 +224,7 @@ func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) erro
 	return nil
 }
 
-// wereOpened reports whether these topics could have been completed and opened to clients by an interrupted restore. A
+// wereOpened reports whether an interrupted restore could have completed the given topics and opened them to clients. A
 // restore opens topics in manifest order, and only after all topics are complete.
 func (r *restoreJob) wereOpened(ctx context.Context, topics []string) (bool, error) {
 	if len(topics) > 0 && (len(r.created) == 0 || len(r.created)+len(topics) < len(r.m.Topics)) {
@@ -244,8 +244,8 @@ func (r *restoreJob) wereOpened(ctx context.Context, topics []string) (bool, err
 	return true, nil
 }
 
-// create first has the cluster validate all missing topics, and then creates them. By default a topic keeps its
-// replication factor, capped at the number of nodes.
+// create creates the missing topics, after a validate-only request has succeeded for all of them. By default a topic
+// keeps its replication factor, capped at the number of nodes.
 func (r *restoreJob) create(ctx context.Context, all kadm.Metadata) error {
 	replicas := func(t *Topic) int { return cmp.Or(r.to.Replicas, min(t.Replicas, len(all.Brokers))) }
 	for i := range r.m.Topics {
@@ -269,7 +269,7 @@ func (r *restoreJob) create(ctx context.Context, all kadm.Metadata) error {
 			r.created[t.Name] = true
 		}
 		if err := r.retry(ctx, func() error { return r.refresh(ctx, t.Name) }); err != nil {
-			return fmt.Errorf("find topic %s: %w", t.Name, err)
+			return fmt.Errorf("failed to find topic %s: %w", t.Name, err)
 		}
 	}
 	return nil
@@ -285,7 +285,7 @@ func (r *restoreJob) createTopic(ctx context.Context,
 		err = fmt.Errorf("%w %s", one.Err, one.ErrMessage)
 	}
 	if err != nil {
-		err = fmt.Errorf("create topic %s: %w", t.Name, err)
+		err = fmt.Errorf("failed to create topic %s: %w", t.Name, err)
 	}
 	if errors.Is(err, kerr.InvalidConfig) {
 		err = fmt.Errorf("%w; --config KEY=VALUE replaces a config, and --config KEY= removes it", err)
@@ -330,7 +330,7 @@ func (r *restoreJob) updateConfigs(ctx context.Context, topic string, replicas i
 		return nil
 	}
 	if err := r.retry(ctx, func() error { return r.alter(ctx, topic, ops) }); err != nil {
-		return fmt.Errorf("set the configs of topic %s: %w", topic, err)
+		return fmt.Errorf("failed to set the configs of topic %s: %w", topic, err)
 	}
 	return nil
 }
@@ -345,7 +345,7 @@ func (r *restoreJob) open(ctx context.Context) error {
 		}
 		ops = append(ops, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: metadata.RestoreKey})
 		if err := r.retry(ctx, func() error { return r.alter(ctx, t.Name, ops) }); err != nil {
-			return fmt.Errorf("open topic %s: %w", t.Name, err)
+			return fmt.Errorf("failed to open topic %s: %w", t.Name, err)
 		}
 	}
 	return nil

@@ -66,7 +66,7 @@ func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 		err = usage("there is no bucket %s at %s: create it first", name, at.Host)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open s3://%s at %s: %w", name, at.Host, err)
+		return nil, fmt.Errorf("failed to open s3://%s at %s: %w", name, at.Host, err)
 	}
 	return &bucket{cl: cl, name: name, prefix: strings.Trim(prefix, "/"), timeout: time.Minute}, nil
 }

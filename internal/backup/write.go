@@ -45,7 +45,7 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 	for at < begin {
 		b, end := partition.Gap(ids.Offset(at), ids.Offset(begin))
 		if at, err = r.send(ctx, p, at, int64(end), [][]byte{b}); err != nil {
-			return fmt.Errorf("advance %s to its first offset %d: %w", p, begin, err)
+			return fmt.Errorf("failed to advance %s to its first offset %d: %w", p, begin, err)
 		}
 	}
 	for i := range part.Objects {
@@ -60,7 +60,7 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 		return nil
 	}
 	if err = r.moveLogStart(ctx, p, part.Start); err != nil {
-		err = fmt.Errorf("move the log start of %s to offset %d: %w", p, part.Start, err)
+		err = fmt.Errorf("failed to move the log start of %s to offset %d: %w", p, part.Start, err)
 	}
 	return err
 }
@@ -103,7 +103,7 @@ func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at i
 		}
 		now, err := r.send(ctx, p, at, end, some)
 		if err != nil {
-			return at, fmt.Errorf("write %s to %s: %w", p.name(o), p, err)
+			return at, fmt.Errorf("failed to write %s to %s: %w", p.name(o), p, err)
 		}
 		r.done.records.Add(now - max(at, min(now, p.partition().Start)))
 		r.done.bytes.Add(int64(size))
@@ -123,7 +123,7 @@ func (p partRef) read(ctx context.Context, from Place, o *Object) ([]byte, error
 	case errors.Is(err, errMissing):
 		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, name)
 	case err != nil:
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return nil, fmt.Errorf("failed to read %s: %w", name, err)
 	case int64(len(data)) != o.Bytes:
 		return nil, fmt.Errorf("%w: %s does not have the %d bytes that the manifest lists", ErrDamaged, name, o.Bytes)
 	case hashOf(data) != o.SHA256:
@@ -140,7 +140,7 @@ func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 			return nil, err
 		}
 		if s.base != at {
-			return nil, fmt.Errorf("a batch begins at offset %d, not at %d", s.base, at)
+			return nil, fmt.Errorf("a batch begins at offset %d, want %d", s.base, at)
 		}
 		at = s.end
 		partition.Restore(s.raw)
@@ -152,8 +152,8 @@ func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 	return list, nil
 }
 
-// send writes batches that span the offsets [at, end), and returns the new log end. If a response was lost, the new log
-// end may fall short of that range's end. Unless send returns an error, the log end has advanced by at least one batch.
+// send writes batches that span the offsets [at, end), and returns the new log end offset. If a response was lost, only
+// some of the batches might have been appended. Unless send returns an error, at least one batch was appended.
 func (r *restoreJob) send(ctx context.Context, p partRef, at, end int64, some [][]byte) (int64, error) {
 	for begun := time.Now(); ; {
 		err := r.produce(ctx, p, some)
