@@ -57,8 +57,8 @@ func runAdminCalls(ctx context.Context, dyno, dir string, cl *client, nodes int)
 }
 
 // judgeAdminCalls evaluates the outputs of the adminCalls program, which are keyed by the number of nodes. Each call of
-// the admin API must either pass on all clusters or be on the skip list. Each name on the skip list must be a real
-// call.
+// the admin API must either pass on all clusters or be listed in skipped.txt. Each name listed there must be a method
+// of the admin API.
 func judgeAdminCalls(outputs map[int]string, skips skipList) (result tally) {
 	calls, failed := map[string]bool{}, map[string]bool{}
 	passedOn := map[string]map[int]bool{}
@@ -74,7 +74,7 @@ func judgeAdminCalls(outputs map[int]string, skips skipList) (result tally) {
 					passedOn[name] = map[int]bool{}
 				}
 				passedOn[name][nodes] = true
-			case "refused": // treated like an unchecked call, so it must be on the skip list
+			case "refused": // treated like an unchecked call, so skipped.txt must list it
 			default:
 				failed[name] = true
 				result.failf("%s (nodes: %d): %s", name, nodes, message)

@@ -23,7 +23,7 @@ type check struct {
 type tally struct {
 	Subject  string         // the client and its version
 	Passed   int            // number of tests, calls or scenarios
-	Skipped  map[string]int // number of skipped tests, by the missing feature that skipped.txt gives as the reason
+	Skipped  map[string]int // number of skipped tests for each missing feature named in skipped.txt
 	Failures []string
 }
 
@@ -70,7 +70,7 @@ func allChecks() []check {
 	return checks
 }
 
-// choose sorts the names on the command line into client names and checks. If there are no names, it returns all
+// choose splits the names on the command line into client names and checks. If there are no names, it returns all
 // checks.
 func choose(dir string, names []string) (clientNames []string, checks []check, err error) {
 	all := allChecks()
@@ -100,7 +100,7 @@ func choose(dir string, names []string) (clientNames []string, checks []check, e
 }
 
 // runChecks runs the checks one after the other, and prints the summary table and the failures. A check that cannot run
-// on this machine is left out. If the user selected that check by name, it fails instead.
+// on this machine is skipped, or counts as failed if the user selected it by name.
 func runChecks(ctx context.Context, out io.Writer, dyno, dir string, checks []check, named bool) error {
 	if len(checks) == 0 {
 		return nil

@@ -98,7 +98,7 @@ func runGroups(ctx context.Context, dyno, dir, name string, protocols []string,
 	return result, errors.Join(err, c.stopNodes())
 }
 
-// startGroup starts a producer and two strict members, and returns when the members share the partitions.
+// startGroup starts a producer and two strict-consume members, and waits until both members own partitions.
 func (s *session) startGroup() (err error) {
 	if err := s.makeTopic(); err != nil {
 		return err
@@ -118,8 +118,9 @@ func (s *session) joinStrictly(member, protocol string) (err error) {
 	return err
 }
 
-// startCommitLoop tells both members to commit after each poll, and waits until they do. Members commit like this only
-// while the membership is stable, because even Apache Kafka may refuse a commit while a member joins or leaves.
+// startCommitLoop tells both members to commit after each poll, and waits until they have committed. The members commit
+// after each poll only while the membership is stable, because even Apache Kafka can reject a commit while a member
+// joins or leaves.
 func (s *session) startCommitLoop() error {
 	return errors.Join(s.tellMembers("commit"), s.awaitCommitOfAllSent())
 }
@@ -189,7 +190,7 @@ func (s *session) awaitGroupType(want string) error {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
-			return fmt.Errorf("wait for the group type %s: %w", want, errors.Join(context.Cause(s.ctx), err))
+			return fmt.Errorf("the group did not reach the type %s: %w", want, errors.Join(context.Cause(s.ctx), err))
 		}
 	}
 }

@@ -57,7 +57,7 @@ func (r *testRunner) run(ctx context.Context, only string) (tally, error) {
 	}
 	tests := slices.DeleteFunc(slices.Clone(all), func(t goTest) bool { return r.skips[t.name] != "" })
 	if len(tests) == 0 {
-		return tally{}, fmt.Errorf("list tests: found no top-level test %s", only)
+		return tally{}, fmt.Errorf("the suite has no top-level test %s", only)
 	}
 	r.lastProgress = time.Now()
 	slots := make(chan struct{}, r.suite.concurrency)
@@ -91,7 +91,7 @@ func (r *testRunner) list(ctx context.Context) (tests []goTest, err error) {
 	for _, pkg := range r.suite.packages {
 		text, err := r.command(ctx, pkg, "-test.list", "^Test").CombinedOutput()
 		if err != nil {
-			return nil, fmt.Errorf("list the tests of %s: %w: %s", pkg, err, text)
+			return nil, fmt.Errorf("failed to list the tests of %s: %w: %s", pkg, err, text)
 		}
 		for name := range strings.FieldsSeq(string(text)) {
 			if strings.HasPrefix(name, "Test") {
@@ -136,8 +136,8 @@ func (r *testRunner) runTest(ctx context.Context, test goTest, total int) {
 
 var verdictLine = regexp.MustCompile(`(?m)--- (PASS|FAIL|SKIP): (\S+) \([0-9.]+s\)$`)
 
-// judgeTest returns nil if the verbose output and the exit status of a test program show that the test passed. A test
-// or subtest that skips itself has proved nothing, so it has to be on the skip list like any other skipped test.
+// judgeTest returns nil if the verbose output and the exit status of a test binary show that the test passed. A test or
+// subtest that calls t.Skip counts as failed, because every skipped test must be listed in skipped.txt.
 func judgeTest(name, text string, exit error) error {
 	byVerdict := map[string][]string{}
 	for _, m := range verdictLine.FindAllStringSubmatch(text, -1) {
@@ -161,8 +161,8 @@ func testPattern(name string) string {
 	return "^" + strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^") + "$"
 }
 
-// exists reports whether the suite has the named test or subtest. A test program cannot list its subtests. To look for
-// a subtest, the method therefore starts it, and kills the process as soon as the subtest's name is printed.
+// exists reports whether the suite has the named test or subtest. A test binary cannot list its subtests. To look for a
+// subtest, exists therefore runs the subtest, and kills the process as soon as the subtest's name is printed.
 func (r *testRunner) exists(ctx context.Context, all []goTest, name string) bool {
 	parent, _, isSubtest := strings.Cut(name, "/")
 	i := slices.IndexFunc(all, func(t goTest) bool { return t.name == parent })

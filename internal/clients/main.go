@@ -87,7 +87,7 @@ func runClients(ctx context.Context, dyno, dir string, names []string) error {
 	for _, nodes := range []int{1, 3} {
 		sessions, err := runOn(ctx, dyno, filepath.Join(dir, "cluster"), nodes, available)
 		if err != nil {
-			return fmt.Errorf("run clients on %d nodes: %w", nodes, err)
+			return fmt.Errorf("failed to run clients on %d nodes: %w", nodes, err)
 		}
 		failed += report(os.Stdout, nodes, sessions)
 	}

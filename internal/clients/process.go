@@ -31,8 +31,8 @@ type process struct {
 func start(ctx context.Context, command []string, onLine func(line string), onExit func(error)) (*process, error) {
 	p := &process{cmd: exec.CommandContext(ctx, command[0], command[1:]...), ended: make(chan struct{})}
 	p.cmd.Stderr = &p.stderr
-	// No child may outlive this program. Pdeathsig fires when the thread that started the child exits, which is safe
-	// here because Go keeps its threads alive.
+	// No child process must outlive this process. Pdeathsig fires when the thread that started the child exits, which
+	// is safe here because Go keeps its threads alive.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	in, err := p.cmd.StdinPipe()
 	if err != nil {
@@ -145,7 +145,7 @@ func (c *cluster) start(ctx context.Context) (err error) {
 			Nodes     *[]*node
 		}{&c.brokers, &c.nodes})
 	case <-c.up.ended:
-		return fmt.Errorf("start cluster: dyno up exited before it was ready: %w", c.up.err)
+		return fmt.Errorf("dyno up exited before the cluster was ready: %w", c.up.err)
 	}
 }
 
@@ -197,8 +197,8 @@ func (c *cluster) stopNodes() (err error) {
 	return err
 }
 
-// freePort finds a range of free ports, one for each node, and returns the first port. dyno up also listens at each of
-// these ports plus 100 and plus 200, so those ports must be free too.
+// freePort finds a range of free Kafka ports, one for each node, and returns the first port. It also checks the Raft
+// and admin ports, which are 100 and 200 above each Kafka port.
 func freePort(nodes int) (int, error) {
 	for i := range 30 { // stay below the ephemeral ports; the pid makes concurrent runs try different ranges
 		if port := 23000 + (os.Getpid()+i)%30*300; free(port, nodes) {

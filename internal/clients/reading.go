@@ -65,8 +65,8 @@ func (r *reading) by(member string) func(line string) {
 	}
 }
 
-// sharedBy reports whether exactly the given members are sharing the partitions, judging by who read each partition's
-// latest record. Each of those records must have at least the given key.
+// sharedBy reports whether the partitions are divided among exactly the given members. The owner of a partition is the
+// member that read its latest record, and that record's key must be at least the argument named from.
 func (r *reading) sharedBy(from int, members ...string) bool {
 	now := map[string]bool{}
 	for _, l := range r.latest {
@@ -92,12 +92,13 @@ func (r *reading) once(sent int) error {
 			continue
 		}
 		if before := places[i-1]; r.keys[before] >= r.keys[at] || before.offset+1 != at.offset {
-			return fmt.Errorf("record %d at %v follows %d at %v", r.keys[at], at,
+			return fmt.Errorf("records out of order: key %d at position %v follows key %d at position %v", r.keys[at],
+				at,
 				r.keys[before], before)
 		}
 	}
 	if len(places) != sent {
-		return fmt.Errorf("%d records are stored, %d were sent", len(places), sent)
+		return fmt.Errorf("%d records are stored, but %d were sent", len(places), sent)
 	}
 	return nil
 }

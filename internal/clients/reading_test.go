@@ -19,7 +19,7 @@ func TestOnce(t *testing.T) {
 		want string
 	}{
 		"once and in order":  {[]int{1, 3, 5}, ""},
-		"one is lost":        {[]int{1, 5}, "5 records are stored, 6 were sent"},
+		"one is lost":        {[]int{1, 5}, "5 records are stored, but 6 were sent"},
 		"one is there twice": {[]int{1, 1, 3, 5}, "record 1 at"},
 		"out of order":       {[]int{1, 5, 3}, "record 3 at"},
 	} {

@@ -15,7 +15,7 @@ import (
 
 const (
 	rollRounds = 3
-	waitMax    = 500 * time.Millisecond // how much the restarts may add to the longest wait for an acknowledgement
+	waitMax    = 500 * time.Millisecond // maximum increase in acknowledgement latency that the restarts may cause
 	defaults   = "default"              // the codec argument that keeps all of a library's defaults
 )
 
@@ -119,7 +119,8 @@ func awaitOK(ctx context.Context, url string, server *process) error {
 		select {
 		case <-tick.C:
 		case <-server.ended:
-			return fmt.Errorf("wait for %s: %v ended: %w", url, server.cmd.Args, server.err)
+			return fmt.Errorf("%s never became ready, because the process %v exited: %w", url, server.cmd.Args,
+				server.err)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -139,8 +140,8 @@ func (w *waits) begin(key int) {
 	w.since[key] = time.Now()
 }
 
-// acknowledged handles an output line of the producer. A line that does not name a pending record counts as the longest
-// possible wait.
+// acknowledged handles an output line of the producer. A line that names no pending record is recorded as the maximum
+// possible latency.
 func (w *waits) acknowledged(line string) {
 	key, err := strconv.Atoi(line)
 	if err != nil {

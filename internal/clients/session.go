@@ -185,7 +185,7 @@ func (s *session) readAll(topics []string, at func(*kgo.Record)) error {
 	for left > 0 {
 		fetches := cl.PollFetches(s.ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("read topics %v: failed with %d records still unread: %w", topics, left, err)
+			return fmt.Errorf("failed to read topics %v, with %d records still unread: %w", topics, left, err)
 		}
 		fetches.EachRecord(at)
 		left -= fetches.NumRecords()
@@ -310,8 +310,8 @@ func sum(offsets kadm.OffsetResponses) (records int64) {
 }
 
 // secondRun stops the group, starts it again, and checks that it resumes at its committed offsets. The committed
-// offsets may lag behind the records that the group has read, because franz-go does not commit if it is closed between
-// two heartbeat retries.
+// offsets can lag behind the group's position, because franz-go does not commit if it is closed between two heartbeat
+// retries.
 func (s *session) secondRun() error {
 	if err := s.members["second"].end(); err != nil {
 		return err

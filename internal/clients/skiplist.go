@@ -31,11 +31,11 @@ func parseSkipList(text, checkName string) (skipList, error) {
 		feature, _, _ := strings.Cut(strings.TrimSpace(reason), ":")
 		switch {
 		case len(section) == 0 || feature == "":
-			return nil, fmt.Errorf("read skipped.txt: line %d: %s needs a section and a reason", i+1, name)
+			return nil, fmt.Errorf("invalid skipped.txt: line %d: %s needs a section and a reason", i+1, name)
 		case !slices.Contains(section, checkName):
 			continue
 		case entries[name] != "":
-			return nil, fmt.Errorf("read skipped.txt: line %d: %s is listed twice for %s", i+1, name, checkName)
+			return nil, fmt.Errorf("invalid skipped.txt: line %d: %s is listed twice for %s", i+1, name, checkName)
 		}
 		entries[name] = feature
 	}

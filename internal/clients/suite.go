@@ -155,7 +155,7 @@ func goCommand(ctx context.Context, dir string, args ...string) (string, error) 
 	return output(ctx, append([]string{"env", "GOWORK=off", "go", "-C", dir}, args...)...)
 }
 
-// isolatedCommand is the first argument with which this program calls itself in a new network namespace.
+// isolatedCommand is the first argument with which this executable re-executes itself in a new network namespace.
 const isolatedCommand = "isolated-suite"
 
 // isolate calls runIsolated in a new network namespace. It also creates a user namespace, so that no privileges are
@@ -175,14 +175,14 @@ func isolate(ctx context.Context, selection, dyno, dir string) (result tally, er
 		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
 	}
 	if err := cmd.Start(); err != nil {
-		return result, fmt.Errorf("%w: create a network namespace: %w", errLeftOut, err)
+		return result, fmt.Errorf("%w: failed to create a network namespace: %w", errLeftOut, err)
 	}
 	err = cmd.Wait()
 	if answer.String() == noLoopback {
-		return result, fmt.Errorf("%w: this user may not configure a network namespace", errLeftOut)
+		return result, fmt.Errorf("%w: this user is not permitted to configure a network namespace", errLeftOut)
 	}
 	if err != nil {
-		return result, fmt.Errorf("run the suite in its network namespace: %w", err)
+		return result, fmt.Errorf("failed to run the suite in its network namespace: %w", err)
 	}
 	err = json.Unmarshal([]byte(answer.String()), &result)
 	return result, err
@@ -203,7 +203,7 @@ func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 	}
 	if err := enableLoopback(); err != nil {
 		fmt.Fprint(os.Stdout, noLoopback)
-		return fmt.Errorf("enable the loopback interface: %w", err)
+		return fmt.Errorf("failed to enable the loopback interface: %w", err)
 	}
 	c, err := newClusterAt(ctx, dyno, filepath.Join(dir, "cluster"), s.nodes, suitePort, s.settings)
 	if err != nil {
@@ -231,9 +231,9 @@ func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 	return json.NewEncoder(os.Stdout).Encode(result)
 }
 
-// loadCoordinators makes the cluster create __consumer_offsets, and waits until the coordinators answer. This is needed
-// because some tests do not retry COORDINATOR_LOAD_IN_PROGRESS, although a new Apache Kafka cluster returns that error
-// too.
+// loadCoordinators makes the cluster create __consumer_offsets, and waits until the group coordinators respond. The
+// wait is needed because some tests do not retry COORDINATOR_LOAD_IN_PROGRESS, although even a new Apache Kafka cluster
+// returns that error.
 func loadCoordinators(ctx context.Context, c *cluster) error {
 	cl, err := kgo.NewClient(seeds(c.brokers))
 	if err != nil {
@@ -245,7 +245,7 @@ func loadCoordinators(ctx context.Context, c *cluster) error {
 		groups[i] = fmt.Sprint("absent-", i)
 	}
 	if err := kadm.NewClient(cl).FetchManyOffsets(ctx, groups...).Error(); err != nil {
-		return fmt.Errorf("load the group coordinators: %w", err)
+		return fmt.Errorf("failed to load the group coordinators: %w", err)
 	}
 	return nil
 }
