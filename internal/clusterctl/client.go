@@ -36,7 +36,7 @@ func (c *Client) Request(ctx context.Context, method, path string, query url.Val
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return nil, exitcode.Errorf(exitcode.Unavailable, "send request to %s: %w", c.Admin, err)
+		return nil, exitcode.Errorf(exitcode.Unavailable, "failed to send request to %s: %w", c.Admin, err)
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
@@ -79,7 +79,7 @@ func fetch[T any](ctx context.Context, c *Client, method, path string, query url
 	}
 	v := new(T)
 	if err := json.Unmarshal(b, v); err != nil {
-		return nil, exitcode.Errorf(exitcode.Unavailable, "decode the response of %s: %w", c.Admin, err)
+		return nil, exitcode.Errorf(exitcode.Unavailable, "failed to decode the response of %s: %w", c.Admin, err)
 	}
 	return v, nil
 }

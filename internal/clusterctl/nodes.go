@@ -23,7 +23,7 @@ const (
 	planAttempts = 3
 )
 
-// Upgrade raises the level of the cluster, and prints the response.
+// Upgrade raises the cluster feature level, and prints the response.
 func (c *Client) Upgrade(ctx context.Context) error {
 	return c.relay(ctx, http.MethodPost, "/cluster/upgrade", nil)
 }
@@ -54,7 +54,8 @@ func (c *Client) ReplaceNode(ctx context.Context, old, with int32) error {
 	for err == nil && (b == nil || b.State != engine.StateServing) {
 		if b != nil && b.State == engine.StateEmptied {
 			return exitcode.Errorf(exitcode.Usage,
-				"node %d was emptied and accepts no replicas; undo that with: dyno cluster rebalance --cancel", with)
+				"node %d was emptied and accepts no replicas; to let it accept replicas, run: "+
+					"dyno cluster rebalance --cancel", with)
 		}
 		if err = pause(ctx); err == nil {
 			_, b, err = c.nodeStatus(ctx, with)
@@ -106,8 +107,8 @@ func (c *Client) RemoveNode(ctx context.Context, node int32) error {
 }
 
 // deregister removes a node that has no replicas. It waits until the node has left the cluster, because until then the
-// cluster may need the node's vote. If the client is connected to the removed node itself, the client cannot observe
-// the removal, so deregister does not wait.
+// cluster might need the node's Raft vote. It does not wait if the client is connected to the node being removed,
+// because that node cannot report its own removal.
 func (c *Client) deregister(ctx context.Context, node int32, connectedToNode bool) error {
 	if err := c.post(ctx, "/cluster/remove-node", url.Values{"node": {fmt.Sprint(node)}}); err != nil {
 		return err
@@ -139,8 +140,8 @@ func (c *Client) nodeStatus(ctx context.Context, node int32) (*engine.ClusterSta
 	return s, &s.Brokers[i], nil
 }
 
-// Moving reports whether a partition has a move in progress that is able to finish. A move can finish only if a
-// majority of the partition's old replicas is online.
+// Moving reports whether a partition has a reassignment in progress that can finish. A reassignment can finish only if
+// a majority of the partition's old replicas is online.
 func Moving(p engine.PartitionLayout) bool {
 	old, up := 0, 0
 	for _, n := range p.Replicas {

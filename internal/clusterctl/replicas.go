@@ -90,8 +90,8 @@ func printPlan(w io.Writer, p *admin.Plan) error {
 	return t.Flush()
 }
 
-// Recover prints the data that may be lost if the cluster abandons the given nodes. If confirmed is true, it also
-// forces the recovery.
+// Recover prints which data might be lost if the cluster continues without the given nodes. If the argument named
+// confirmed is true, Recover also forces the recovery.
 func (c *Client) Recover(ctx context.Context, lost []string, confirmed bool) error {
 	q := url.Values{"lost": {strings.Join(lost, ",")}}
 	if !confirmed {
