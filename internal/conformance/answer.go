@@ -19,7 +19,7 @@ import (
 // their default value are left out. Lists of structs become maps, so that their order does not matter. Names and ids
 // are replaced with the script's variables.
 
-// Answers for requests that got no response.
+// These constants are the normalized responses (answers) that stand for a request without a response.
 const (
 	answerClosed = "{Connection: closed}"
 	answerOpen   = "{Connection: open}" // after a Produce request with acks=0
@@ -37,11 +37,11 @@ func set(names string) map[string]bool {
 var (
 	// ignored lists the fields that hold free text or depend on the machine.
 	ignored = set(`Version UnknownTags ThrottleMillis ErrorMessage Documentation Port Dir`)
-	// chosen lists the fields whose values each cluster may choose freely. An answer records only whether such a field
-	// is set.
+	// chosen lists the fields whose values each cluster is free to choose. A normalized response shows only whether
+	// such a field is set.
 	chosen = set(`NodeID Leader ControllerID ClusterID Host Size LeaderEpoch Epoch ProducerID SessionID
 		FinalizedFeaturesEpoch TotalBytes UsableBytes`)
-	// nodeLists names the fields that hold lists of nodes. An answer records only the length of such a list.
+	// nodeLists names the fields that hold lists of nodes. A normalized response shows only the length of such a list.
 	nodeLists = set(`Brokers Replicas ISR OfflineReplicas`)
 	// identities are the fields that name an element of a list, in order of preference.
 	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset`)
@@ -79,8 +79,8 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 // reduce returns the normalized value of a struct field, or nil if the field is empty. owner is the name of the
 // struct's type.
 func (s *session) reduce(owner, name string, v reflect.Value) any {
-	// The epochs in these responses are compared exactly, because a group either stores them for its clients or counts
-	// them as Kafka does.
+	// The epochs in these responses are compared exactly. The group coordinator either returns an epoch that a client
+	// stored, or increments the epoch as Kafka does.
 	exact := strings.HasPrefix(owner, "OffsetFetch") || strings.HasPrefix(owner, "ConsumerGroup") ||
 		name == "LeaderID" && strings.HasSuffix(owner, "CurrentLeader") // The scripts choose these leaders.
 	switch {
@@ -209,8 +209,8 @@ func (s *session) reduceElement(v reflect.Value) (key string, element tree) {
 
 var foreignName = regexp.MustCompile(`^(` + runPrefix + `\d+-|__consumer_offsets$)`)
 
-// concerns reports whether an element belongs in the answer. Topics and groups of other scenarios are excluded. A new
-// topic's configs are included only if the request set them.
+// concerns reports whether a list element belongs in the normalized response. Topics and groups of other scenarios are
+// excluded. A new topic's configs are included only if the request set them.
 func (s *session) concerns(owner, key string, element tree) bool {
 	if owner == "CreateTopicsResponseTopic" {
 		return element["Source"] == int64(kmsg.ConfigSourceDynamicTopicConfig)
@@ -233,7 +233,7 @@ func (s *session) reduceBytes(name string, b []byte) any {
 		return string(b)
 	}
 	t := s.reduceStruct(reflect.ValueOf(payload).Elem())
-	delete(t, "Generation") // Older versions of the payload have none.
+	delete(t, "Generation") // Older versions of the payload have no generation.
 	return t
 }
 
@@ -286,8 +286,8 @@ func render(value any) string {
 	return fmt.Sprint(value)
 }
 
-// mismatches lists the fields in which two answers differ, each as "path: Kafka X, dyno Y". If the error codes of a
-// struct differ, its other fields are not compared.
+// mismatches lists the fields in which two normalized responses differ, each as "path: Kafka X, dyno Y". If the error
+// codes of a struct differ, its other fields are not compared.
 func mismatches(kafka, dyno string) ([]string, error) {
 	if kafka == dyno {
 		return nil, nil

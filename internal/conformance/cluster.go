@@ -53,7 +53,7 @@ func (c *conn) send(req kmsg.Request) error {
 }
 
 // errDecode reports a response that clients could not read.
-var errDecode = errors.New("decode the response")
+var errDecode = errors.New("failed to decode the response")
 
 func (c *conn) receive(wait time.Duration) (kmsg.Response, error) {
 	var size [4]byte
@@ -181,8 +181,8 @@ func (w *worker) barrier(ctx context.Context) error {
 	return nil
 }
 
-// groupBarrier commits an offset in order to make new groups visible. When JoinGroup creates a classic group, Kafka
-// shows the group only after the coordinator's next write.
+// groupBarrier commits an offset to make new groups visible. After JoinGroup has created a classic group, Kafka lists
+// and describes the group only once the coordinator has written another record.
 func (w *worker) groupBarrier(coordinator int32) error {
 	_, err := ask[*kmsg.OffsetCommitResponse](w, coordinator, &kmsg.OffsetCommitRequest{
 		Version: 5, Group: w.marker, Generation: -1,
@@ -223,7 +223,7 @@ func (w *worker) createTopic(ctx context.Context, name string, partitions int, c
 		err = w.barrier(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create topic %s: %w", name, err)
+		return nil, fmt.Errorf("failed to create topic %s: %w", name, err)
 	}
 	return w.describeTopic(name)
 }

@@ -20,7 +20,7 @@ type difference struct {
 	Seen []*pattern
 }
 
-// pattern selects mismatches between Kafka's and dyno's answers. Its fields are regular expressions.
+// pattern selects mismatches between Kafka's and dyno's responses. Its fields are regular expressions.
 type pattern struct {
 	Step  string // matches the step's text; an empty expression matches every step
 	After string // if set, must match the text of the earlier steps, which has one step per line

@@ -1,8 +1,8 @@
 // Package conformance compares dyno's responses with Apache Kafka's. The command "make conformance" runs it.
 //
-// A scenario is a sequence of requests. The suite runs a scenario on a cluster, reduces each response to the fields
-// that matter (answer.go), and reports every field in which two clusters disagree, unless differences.yaml lists the
-// disagreement as deliberate.
+// A scenario is a sequence of requests. The suite runs a scenario on a cluster, and reduces each response to a
+// normalized text, called an answer (answer.go). It reports every field in which two clusters disagree, unless
+// differences.yaml lists the disagreement as deliberate.
 //
 //   - "make test" runs the scripts in testdata on dyno, and compares the results with Kafka's answers, which are
 //     recorded in the scripts.

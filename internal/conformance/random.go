@@ -48,7 +48,7 @@ var pools = map[string][]any{
 	"ExtraCount":           {-1, 1},
 }
 
-// samePool maps a field to another field whose list of unusual values it shares.
+// samePool maps a field name to the key in the pools map that supplies its unusual values.
 var samePool = map[string]string{
 	"TopicID": "Topic", "TopicNames": "Topic", "SubscribedTopicNames": "Topic", "ResourceName": "Topic",
 	"Topics": "Topic", "Groups": "Group", "CoordinatorKey": "Group", "CoordinatorKeys": "Group",
@@ -57,7 +57,7 @@ var samePool = map[string]string{
 	"Gap": "ExtraCount",
 }
 
-// fixed lists the fields that random scenarios never change. These fields either make the answer depend on timing, or
+// fixed lists the fields that random scenarios never change. These fields either make the response depend on timing, or
 // are sent only by brokers.
 var fixed = set(`Version UnknownTags TimeoutMillis MaxWaitMillis RebalanceTimeoutMillis RetentionTimeMillis
 	ReplicaID ReplicaState ReplicaDirectoryID ClusterID HighWatermark NodeID`)

@@ -54,7 +54,7 @@ type tree = map[string]any
 func parseTree(text string) (tree, error) {
 	t := tree{}
 	if err := yaml.Unmarshal([]byte(text), &t); err != nil {
-		return nil, fmt.Errorf("parse %.200s: %w", text, err)
+		return nil, fmt.Errorf("failed to parse %.200s: %w", text, err)
 	}
 	return t, nil
 }

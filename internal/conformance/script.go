@@ -35,7 +35,7 @@ type step struct {
 
 	async, brief, elsewhere bool
 
-	recorded map[variant]string // Kafka's answers
+	recorded map[variant]string // Kafka's normalized responses
 }
 
 // variant is the cluster size and API version for one run of a scenario.
@@ -45,7 +45,7 @@ type variant struct {
 }
 
 // script is a file of scenarios. It keeps the file's lines, so that rewriting the file changes only the recorded
-// answers.
+// responses.
 type script struct {
 	path      string
 	lines     []string
@@ -173,7 +173,7 @@ func configStep(words []string) string {
 	return "CreateTopics v4 {ValidateOnly: true, Topics: [" + strings.Join(topics, ", ") + "]}"
 }
 
-// A recorded answer may be limited to a range of versions and to a cluster size.
+// recordedLine matches a recorded response, which can be restricted to a range of API versions and a cluster size.
 var recordedLine = regexp.MustCompile(`^  (?:v(\d+)(?:-(\d+))? )?(?:on (\d) )?=> (.*)$`)
 
 var clusterSizes = []int{1, 3}
@@ -181,7 +181,7 @@ var clusterSizes = []int{1, 3}
 func (st *step) addRecorded(line string) error {
 	m := recordedLine.FindStringSubmatch(line)
 	if m == nil || st == nil {
-		return fmt.Errorf("%q is indented, but is not a valid recorded answer that follows a step", line)
+		return fmt.Errorf("%q is indented, so it must be a valid recorded response and must follow a step", line)
 	}
 	from, _ := strconv.Atoi(cmp.Or(m[1], "-1"))
 	to, _ := strconv.Atoi(cmp.Or(m[2], m[1], "-1"))
@@ -193,9 +193,9 @@ func (st *step) addRecorded(line string) error {
 	return nil
 }
 
-// recordedLines formats the step's recorded answers as script lines. It is the inverse of addRecorded.
+// recordedLines formats the step's recorded responses as script lines. It is the inverse of addRecorded.
 func (st *step) recordedLines() (lines []string) {
-	bySize := map[int][][2]string{} // pairs of a range of versions and an answer
+	bySize := map[int][][2]string{} // pairs of a range of versions and a response
 	for _, nodes := range clusterSizes {
 		answers := map[int16]string{}
 		for v, answer := range st.recorded {
@@ -228,7 +228,7 @@ func (st *step) recordedLines() (lines []string) {
 	return lines
 }
 
-// write stores the script with its recorded answers.
+// write stores the script with its recorded responses.
 func (s *script) write() error {
 	var lines []string
 	for i, line := range s.lines {

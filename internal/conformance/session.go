@@ -67,7 +67,7 @@ type session struct {
 	topicNames map[[16]byte]string
 }
 
-// run runs a job and returns an answer for each step. Steps without a response have an empty answer.
+// run runs a job and returns the normalized response of each step, or "" for a step without a response.
 func (w *worker) run(ctx context.Context, j job) (answers []string, err error) {
 	s := &session{
 		worker: w, job: j, prefix: fmt.Sprintf("%s%d-", runPrefix, w.cluster.runs.Add(1)),
@@ -123,7 +123,7 @@ func (s *session) take(ctx context.Context, st *step) (answer string, err error)
 		return s.receive(st, s.async[st.client])
 	case st.until != "":
 		var last string
-		// If the expected answer never arrives, ignore the timeout and return the last answer, which shows the
+		// If the expected response never arrives, ignore the timeout and return the last response, which shows the
 		// mismatch.
 		_ = poll(ctx, func() error {
 			if last, err = s.exchange(ctx, st); err == nil && !strings.Contains(last, st.until) {
@@ -168,7 +168,7 @@ func (s *session) topic(ctx context.Context, st *step) error {
 	return nil
 }
 
-// exchange sends the step's request and returns the answer.
+// exchange sends the step's request and returns the normalized response.
 func (s *session) exchange(ctx context.Context, st *step) (string, error) {
 	req, err := s.request(st, s.job.versionOf(st))
 	if err != nil {
@@ -218,7 +218,7 @@ func (s *session) connect(ctx context.Context, st *step) (c *conn, err error) {
 		if c, err = s.cluster.dial(node, st.client); err != nil {
 			return nil, err
 		}
-		s.abandon(s.clients[key]) // The old connection stays open, so an "await" step can still read its answer.
+		s.abandon(s.clients[key]) // The old connection stays open, so an "await" step can read its response.
 		s.clients[key] = c
 	}
 	return s.clients[key], nil
