@@ -38,9 +38,9 @@ type Config struct {
 	ShowAll  bool   // also print the counters that did not change
 }
 
-// Check compares the counters with the baseline. It prints the report to the writer out, and saves the report in the
-// directory c.Out. If base names a commit, the report also lists how the baseline has changed since that commit. A
-// verdict other than PASS is returned as an error with the verdict's exit code.
+// Check compares the counters with the baseline. It prints the report to the given writer, and saves the report in the
+// directory c.Out. If the argument named base names a commit, the report also lists how the baseline has changed since
+// that commit. A verdict other than PASS is returned as an error with the verdict's exit code.
 func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err error) {
 	in := gate.Counters{BaseName: c.Baseline, HeadName: "this program"}
 	if c.Counters != "" {
@@ -48,7 +48,7 @@ func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err err
 	}
 	// Read the baseline first, so that a missing file is reported before the replays, which take seconds.
 	if in.Base, err = readSet(c.Baseline); errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("read baseline: %w; run this command in the root of a dyno checkout, "+
+		return fmt.Errorf("failed to read baseline: %w; run this command in the root of a dyno checkout, "+
 			"or create a baseline with: dyno gate --write-baseline", err)
 	} else if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (c *Config) WriteBaseline(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	if len(unequal) > 0 {
-		return fmt.Errorf("baseline not written: the replays disagree: %v", unequal)
+		return fmt.Errorf("baseline not written: the replays produced different counters: %v", unequal)
 	}
 	// A baseline that is missing or has another format is simply replaced.
 	old, err := readSet(c.Baseline)
@@ -109,8 +109,8 @@ func (c *Config) WriteBaseline(ctx context.Context, out io.Writer) error {
 	return err
 }
 
-// CheckProgram fails if the running program was not built from the commit that is checked out. The time check measures
-// that commit, while the counters come from the running program, so the two must match.
+// CheckProgram fails if the running binary was not built from the commit that is checked out. The two must match,
+// because the time check measures the checked-out commit, while the counters come from the running binary.
 func (c *Config) CheckProgram(ctx context.Context) error {
 	built := record.Source()
 	if c.Counters != "" || built.Hash == record.Unknown {
@@ -122,7 +122,7 @@ func (c *Config) CheckProgram(ctx context.Context) error {
 	}
 	head, err := repo.Resolve(ctx, "HEAD")
 	if err == nil && head.Hash != built.Hash {
-		err = fmt.Errorf("this program was built from commit %.12s, but %s is checked out: run make build first",
+		err = fmt.Errorf("the dyno binary was built from commit %.12s, but %s is checked out: run make build first",
 			built.Hash, head.Short())
 	}
 	return err
@@ -146,7 +146,7 @@ func (c *Config) count(ctx context.Context) (*counters.Set, []counters.Unequal, 
 	}
 	exe, err := os.Executable()
 	if err != nil {
-		return nil, nil, fmt.Errorf("find the dyno binary: %w", err)
+		return nil, nil, fmt.Errorf("failed to find the dyno binary: %w", err)
 	}
 	return counters.Repeat(ctx, []string{exe, "replay"}, c.Repeats)
 }
@@ -228,7 +228,7 @@ func readSet(path string) (*counters.Set, error) {
 func writeSet(path string, s *counters.Set) error {
 	var b bytes.Buffer
 	if err := s.Write(&b); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("failed to write %s: %w", path, err)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
