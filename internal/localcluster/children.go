@@ -27,7 +27,7 @@ type child struct {
 // children are the processes of a cluster. One goroutine for each child waits for the process to exit.
 type children struct {
 	list   []*child
-	deaths chan *child // receives each child when it exits; has room for all children
+	deaths chan *child // receives each child when it exits; buffered for all children
 }
 
 func newChildren(nodes int) *children { return &children{deaths: make(chan *child, nodes)} }
@@ -40,19 +40,19 @@ const logName = "dyno.log"
 func (c *children) start(exe string, n nodeDir) error {
 	log, err := os.OpenFile(filepath.Join(n.dir, logName), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
-		return fmt.Errorf("open the log file of node %d: %w", n.file.NodeID, err)
+		return fmt.Errorf("failed to open the log file of node %d: %w", n.file.NodeID, err)
 	}
 	defer log.Close()
 	info, err := log.Stat()
 	if err != nil {
-		return fmt.Errorf("open the log file of node %d: %w", n.file.NodeID, err)
+		return fmt.Errorf("failed to open the log file of node %d: %w", n.file.NodeID, err)
 	}
 	k := &child{node: n, logStart: info.Size(), ended: make(chan struct{})}
 	k.cmd = exec.Command(exe, "serve", "--config", n.config)
 	k.cmd.Stdout, k.cmd.Stderr = log, log
 	k.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := k.cmd.Start(); err != nil {
-		return fmt.Errorf("start node %d: %w", n.file.NodeID, err)
+		return fmt.Errorf("failed to start node %d: %w", n.file.NodeID, err)
 	}
 	go func() {
 		k.err = k.cmd.Wait()
@@ -73,8 +73,8 @@ func (k *child) exitError() error {
 		k.node.file.NodeID, k.cmd.Process.Pid, state, lastLine(filepath.Join(k.node.dir, logName), k.logStart))
 }
 
-// lastLine returns the last line of a log file. It reads only the part that starts at the byte offset from. If that
-// part contains a panic, lastLine returns the first line of the panic instead.
+// lastLine returns the last line of a log file, and ignores the bytes before the given offset. If the remaining text
+// contains a panic, lastLine returns the first line of the panic instead.
 func lastLine(name string, from int64) string {
 	const tail = 1 << 20 // a panic can print the stacks of all goroutines
 	b, err := os.ReadFile(name)
@@ -126,7 +126,7 @@ func (c *children) stop() error {
 		select {
 		case <-k.ended:
 		case <-limit.C:
-			limit.Reset(0) // the timeout has expired for the remaining children too
+			limit.Reset(0) // the same deadline applies to the remaining children
 			_ = k.cmd.Process.Kill()
 			<-k.ended
 		}

@@ -28,8 +28,8 @@ const (
 	// manifestName is the file that marks a directory as created by `dyno up`.
 	manifestName = "cluster.yaml"
 
-	// A user who starts several nodes expects records to survive the loss of a node. `dyno up` therefore sets the
-	// broker config replicationKey to defaultReplicas.
+	// `dyno up` sets the broker config named replicationKey to defaultReplicas, because a user who starts several nodes
+	// expects records to survive the loss of a node.
 	replicationKey  = "default.replication.factor"
 	defaultReplicas = 3
 )
@@ -103,7 +103,7 @@ func (c *Config) openManifest(dir string) (m Manifest, err error) {
 		m = Manifest{ClusterID: NewClusterID(), Nodes: c.Nodes, Leases: c.Leases}
 		return m, m.create(dir)
 	case err != nil:
-		return m, fmt.Errorf("read %s: %w", name, err)
+		return m, fmt.Errorf("failed to read %s: %w", name, err)
 	}
 	doc, err := textfile.Parse(name, b)
 	if err == nil {
@@ -114,7 +114,8 @@ func (c *Config) openManifest(dir string) (m Manifest, err error) {
 		return m, err
 	case m.ClusterID == "" || m.Nodes != c.Nodes:
 		return m, exitcode.Errorf(exitcode.Usage,
-			"%s contains a cluster of %d nodes, not %d; use --nodes %[2]d or another --data", dir, m.Nodes, c.Nodes)
+			"%s contains a cluster of %d nodes, but --nodes is %d; use --nodes %[2]d or another --data", dir, m.Nodes,
+			c.Nodes)
 	case c.Leases && !m.Leases:
 		return m, exitcode.Errorf(exitcode.Usage,
 			"%s contains a cluster without leases, and leases cannot be enabled later; use another --data", dir)
@@ -125,7 +126,7 @@ func (c *Config) openManifest(dir string) (m Manifest, err error) {
 // create writes m into dir, which must be empty or missing.
 func (m Manifest) create(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("create the cluster directory: %w", err)
+		return fmt.Errorf("failed to create the cluster directory: %w", err)
 	}
 	if entries, err := os.ReadDir(dir); err != nil {
 		return err
@@ -152,7 +153,7 @@ func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodec
 	n.config = filepath.Join(n.dir, "node.yaml")
 	data := filepath.Join(n.dir, "data")
 	if err := os.MkdirAll(n.dir, 0o755); err != nil {
-		return n, fmt.Errorf("create the directory of node %d: %w", id, err)
+		return n, fmt.Errorf("failed to create the directory of node %d: %w", id, err)
 	}
 	_, err := engine.ReadMeta(vfs.OS(), data)
 	if errors.Is(err, engine.ErrUnformatted) {

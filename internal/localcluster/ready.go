@@ -17,7 +17,7 @@ import (
 	"dyno/internal/exitcode"
 )
 
-var errForeignProcess = errors.New("another process responds on the admin port")
+var errForeignProcess = errors.New("an unrelated process responds on the admin port")
 
 const (
 	probeInterval  = 20 * time.Millisecond // the time between requests to /readyz
@@ -27,9 +27,9 @@ const (
 	stallTimeout   = 2 * time.Minute // how long startup may continue without progress on any node
 )
 
-// awaitReady waits until every child serves, and reports progress to errs every reportInterval. It fails if a child
-// exits, or if no child makes progress for stallTimeout. There is no overall deadline, because the startup time depends
-// on how much of its log a node has to read.
+// awaitReady waits until every node is ready for clients, and prints the progress every reportInterval. It fails if a
+// node exits, or if no node makes progress for stallTimeout. There is no overall deadline, because the startup time
+// depends on how much of its log a node has to read.
 func (c *children) awaitReady(ctx context.Context, client *http.Client, clusterID string, errs io.Writer) error {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
@@ -50,7 +50,7 @@ func (c *children) awaitReady(ctx context.Context, client *http.Client, clusterI
 		}
 		node := waiting[0].node
 		if time.Since(lastProgress) > stallTimeout {
-			return exitcode.Errorf(exitcode.Unavailable, "start node %d: no progress for %v (%w); see %s",
+			return exitcode.Errorf(exitcode.Unavailable, "failed to start node %d: no progress for %v (%w); see %s",
 				node.file.NodeID, stallTimeout, last, filepath.Join(node.dir, logName))
 		}
 		if time.Since(lastReport) > reportInterval {
@@ -72,8 +72,8 @@ type startupProgress string
 
 func (s startupProgress) Error() string { return string(s) }
 
-// probe returns nil if the node serves, and otherwise the reason why it does not. It checks the IDs in the response,
-// because another process may hold a port that the node failed to bind.
+// probe returns nil if the node is ready for clients, and otherwise the reason. It checks the cluster and node IDs in
+// the response, because an unrelated process might be listening on the node's port.
 func (k *child) probe(ctx context.Context, client *http.Client, clusterID string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+k.node.file.Admin+"/readyz", nil)
 	if err != nil {

@@ -63,7 +63,7 @@ func Run(ctx context.Context, c Config, out, errs io.Writer) error {
 	}
 	exe, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find the dyno binary: %w", err)
+		return fmt.Errorf("failed to find the dyno binary: %w", err)
 	}
 	procs := newChildren(len(nodes))
 	defer func() { _ = procs.stop() }() // the error that caused the early return takes precedence
