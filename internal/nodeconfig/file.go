@@ -141,7 +141,7 @@ func (l *Limits) catchUp() int64 {
 		return 0
 	case *n == 0:
 		return engine.NoLimit
-	case *n < 0: // a negative rate must stay invalid, so shift it to keep -1 from meaning NoLimit
+	case *n < 0: // keep a negative rate invalid: unchanged, -1 would mean NoLimit
 		return *n + engine.NoLimit
 	default:
 		return *n
@@ -153,7 +153,7 @@ func Read(name string) (File, error) {
 	var f File
 	raw, err := os.ReadFile(name)
 	if err != nil {
-		return f, exitcode.Errorf(exitcode.Usage, "read configuration: %w", err)
+		return f, exitcode.Errorf(exitcode.Usage, "failed to read configuration: %w", err)
 	}
 	doc, err := textfile.Parse(name, raw)
 	if err == nil {
@@ -187,7 +187,7 @@ func checkTopLevel(doc *textfile.Document) error {
 	return nil
 }
 
-// check rejects invalid values early. The engine would reject them too, but it cannot report their line in the file.
+// check rejects invalid values with their line in the file. The engine also rejects them, but cannot name the line.
 func (f *File) check(doc *textfile.Document) error {
 	if t := f.PeerTLS; slices.Contains(doc.Keys(), "peer_tls") && (t.CA == "" || t.Cert == "" || t.Key == "") {
 		return doc.Errorf("peer_tls", "peer_tls needs ca, cert and key; omit peer_tls to connect without TLS")
@@ -215,7 +215,7 @@ func (f *File) check(doc *textfile.Document) error {
 func (f *File) Write(name string) error {
 	b, err := yaml.Marshal(f)
 	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("failed to write %s: %w", name, err)
 	}
 	return record.WriteWhole(name, b)
 }
