@@ -41,7 +41,7 @@ func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return pair, fmt.Errorf("load certificate %s with key %s: %w", certPath, keyPath, err)
+		return pair, fmt.Errorf("failed to load certificate %s with key %s: %w", certPath, keyPath, err)
 	}
 	return pair, nil
 }

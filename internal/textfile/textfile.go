@@ -42,7 +42,7 @@ func Text(raw []byte) (string, error) {
 func decodeText(raw []byte) (string, error) {
 	switch order := detectUTF16(raw); {
 	case bytes.HasPrefix(raw, []byte{0xFF, 0xFE, 0, 0}), bytes.HasPrefix(raw, []byte{0, 0, 0xFE, 0xFF}):
-		return "", fmt.Errorf("%w: it is UTF-32", ErrEncoding)
+		return "", fmt.Errorf("%w: the file is UTF-32", ErrEncoding)
 	case order != nil:
 		return fromUTF16(raw, order)
 	}
@@ -62,8 +62,8 @@ func decodeText(raw []byte) (string, error) {
 	return string(raw), nil
 }
 
-// detectUTF16 returns the byte order of UTF-16 text, or nil for other data. Without a byte-order mark it counts zero
-// bytes: every second byte of mostly Latin UTF-16 text is zero, and UTF-8 text has no zero bytes.
+// detectUTF16 returns the byte order of UTF-16 text, or nil for other data. Without a byte-order mark, it decides by
+// counting zero bytes. In UTF-16, every second byte of Latin text is zero, whereas UTF-8 text has no zero bytes.
 func detectUTF16(raw []byte) binary.ByteOrder {
 	switch {
 	case bytes.HasPrefix(raw, []byte{0xFF, 0xFE}):
@@ -88,7 +88,7 @@ func detectUTF16(raw []byte) binary.ByteOrder {
 
 func fromUTF16(raw []byte, order binary.ByteOrder) (string, error) {
 	if len(raw)%2 != 0 {
-		return "", fmt.Errorf("%w: it is UTF-16 and ends in the middle of a character", ErrEncoding)
+		return "", fmt.Errorf("%w: the file is UTF-16 and ends in the middle of a character", ErrEncoding)
 	}
 	units := make([]uint16, len(raw)/2)
 	for i := range units {
@@ -97,7 +97,7 @@ func fromUTF16(raw []byte, order binary.ByteOrder) (string, error) {
 	text := string(utf16.Decode(units))
 	if at := strings.IndexAny(text, "\x00\uFFFD"); at >= 0 {
 		line := 1 + strings.Count(text[:at], "\n")
-		return "", fmt.Errorf("%w: it looks like UTF-16, but line %d is invalid", ErrEncoding, line)
+		return "", fmt.Errorf("%w: the file looks like UTF-16, but line %d is invalid", ErrEncoding, line)
 	}
 	return text, nil
 }
