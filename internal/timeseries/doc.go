@@ -1,7 +1,7 @@
 // Package timeseries decides whether a series of measurements is steady. It contains the statistics that the load
 // generator and the benchmark lab share; package bench/stats re-exports them.
 //
-//   - steady.go divides a series of throughputs or latencies into phases, and segmenter.go implements the method.
+//   - steady.go divides a series of throughputs or latencies into phases, and segmenter.go finds their boundaries.
 //   - mser.go finds the end of a warm-up.
 //   - summary.go has the median, quantiles, mean and standard deviation.
 //

@@ -22,7 +22,7 @@ func MSER(xs []float64, batch int) (cut int, steady bool) {
 	if len(z) < mserBatches {
 		return 0, false
 	}
-	// A cut leaves at least five batches, because fewer batches could be similar by chance and have almost no error.
+	// Keep at least five batches after the cut, because fewer could have a tiny standard error by chance.
 	best, at := 0.0, 0
 	for d := 0; d <= len(z)-5; d++ {
 		_, deviation := MeanDeviation(z[d:])

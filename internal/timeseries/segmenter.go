@@ -7,21 +7,21 @@ import (
 )
 
 const (
-	// phaseMin is the length of the shortest phase. A shorter departure from the current level counts as a stall, even
-	// at the start or end of the series.
+	// phaseMin is the length of the shortest phase. A shorter deviation from the surrounding values counts as a stall,
+	// even at the start or end of the series.
 	phaseMin = 5 * time.Second
-	// A dip is a departure from a level after which the series returns to that level. It lasts at most the fraction
-	// dipShare of the series, and at most dipMax. A longer departure is a phase of its own.
+	// A dip is a temporary deviation, after which the series returns to its previous mean. It lasts at most the
+	// fraction dipShare of the series, and at most dipMax. A longer deviation is a separate phase.
 	dipShare = 1.0 / 8
 	dipMax   = 30 * time.Second
 	// outlierRatio is the factor by which a point may differ from the median of its neighbours before it is clipped.
 	outlierRatio = 2
-	// shiftZ is how many standard errors two levels must be apart to count as different. It is above the usual 2,
-	// because the search has already picked the boundary at which the levels differ most.
+	// shiftZ is how many standard errors apart the means of two segments must be to count as different. It exceeds the
+	// usual 2 because of selection bias: the search has already picked the boundary with the largest difference.
 	shiftZ = 3.5
-	// wanderShare is the assumed size of slow random changes in the level (wander), as a share of the standard
-	// deviation of the noise. Wander that is slower than a phase does not average out, and cannot be estimated from the
-	// phase itself.
+	// wanderShare is the assumed size of slow random changes in the mean (wander), as a fraction of the standard
+	// deviation of the noise. It must be assumed because wander that is slower than a phase neither averages out nor
+	// can be estimated from that phase.
 	wanderShare = 0.5
 	// wanderMax limits the assumed wander to a share of the tolerance. The limit is needed because deep dips increase
 	// the measured noise without increasing the real wander.
@@ -74,7 +74,7 @@ func (g *segmenter) level(s segment) float64 {
 	return (g.sums[s.to] - g.sums[s.from]) / float64(s.len())
 }
 
-// propose returns the level segments that minimise the squared error plus a penalty for each segment.
+// propose returns the constant-mean segments that minimise the squared error plus a penalty for each segment.
 func (g *segmenter) propose() []segment {
 	n := len(g.y)
 	jumps := make([]float64, n-1)
@@ -104,10 +104,10 @@ func (g *segmenter) propose() []segment {
 	return list
 }
 
-// noise describes the residuals of a series around the levels of its segments.
+// noise describes the residuals of a series around the means of its segments.
 type noise struct {
 	variance float64
-	longRun  float64 // n times the variance of the mean of n points; exceeds variance if they are autocorrelated
+	longRun  float64 // long-run variance: n times the variance of the mean of n autocorrelated points
 }
 
 func (g *segmenter) noise(list []segment) noise {
@@ -129,8 +129,8 @@ func (g *segmenter) noise(list []segment) noise {
 	return noise{variance: variance, longRun: variance * (1 + correlation) / (1 - correlation)}
 }
 
-// contrast returns the difference between the levels of two segments, divided by the smallest difference that exceeds
-// both the tolerance and the noise. The segments differ if the result is at least 1.
+// contrast returns the difference between the means of two segments, divided by the smallest difference that counts as
+// significant, given the tolerance and the noise. The segments differ if the result is at least 1.
 func (g *segmenter) contrast(a, b segment, e noise) float64 {
 	wander := min(wanderShare*math.Sqrt(e.variance), wanderMax*g.tolerance)
 	variance := e.longRun*(1/float64(a.len())+1/float64(b.len())) + wander*wander
@@ -157,9 +157,9 @@ func (g *segmenter) prune(list []segment) []segment {
 	return list
 }
 
-// findDip looks for a dip, which is a short departure from a level. It returns the range of segments to merge: the dip
-// and the level segments around it. It returns 0, 0 if there is no dip. A dip may go up or down, and may have several
-// segments, such as a stall followed by a burst that catches up.
+// findDip looks for a dip, which is a short deviation from an otherwise constant mean. It returns the range of segments
+// to merge: the dip and the segments on both sides of it. It returns 0, 0 if there is no dip. A dip can go up or down,
+// and can have several segments, such as a stall followed by a burst that catches up.
 func (g *segmenter) findDip(list []segment, e noise) (first, last int) {
 	shortest := g.dip + 1
 	for i := range list {
@@ -181,8 +181,8 @@ func (g *segmenter) findDip(list []segment, e noise) (first, last int) {
 }
 
 // isEdgeDip reports whether the first or last segment is a dip that the start or end of the series has cut off. The
-// segment counts as a dip if it stays away from its neighbour's level for less than phaseMin, or if the neighbour
-// contains a similar dip.
+// segment counts as a dip if it deviates from its neighbour's mean for less than phaseMin, or if the neighbour contains
+// a similar dip.
 func (g *segmenter) isEdgeDip(edge, neighbour segment) bool {
 	if edge.len() > g.dip {
 		return false
@@ -203,7 +203,7 @@ func (g *segmenter) isEdgeDip(edge, neighbour segment) bool {
 	return away < g.shortest
 }
 
-// markDrifts marks the segments that drift, and joins neighbours if one line fits them as well as two segments do.
+// markDrifts marks the segments that drift. It joins two neighbours if a single linear fit describes them equally well.
 func (g *segmenter) markDrifts(list []segment) []segment {
 	allowance := 2 * g.noise(list).longRun // the reduction in squared error that a boundary achieves by chance
 	for i, s := range list {

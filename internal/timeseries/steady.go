@@ -18,18 +18,18 @@ const (
 	// the limit is first smoothed by averaging neighbouring points.
 	jumpMax = 0.4
 
-	// throughputTolerance and latencyTolerance are the smallest ratios between two levels that count as a change.
+	// throughputTolerance and latencyTolerance are the smallest ratios between two phases that count as a change.
 	throughputTolerance = 1.10
 	latencyTolerance    = 1.5
 )
 
-// Phase is a stretch of a series that is level, or that drifts in one direction.
+// Phase is a part of a series that is either flat or drifts in one direction.
 type Phase struct {
 	From, To     int // the phase is series[From:To]
 	Mean, Median float64
 	// Drifts is true if the series rises or falls within the phase. Start and End are then the values of a fitted curve
-	// at the two ends of the phase. In a level phase, both equal the mean for a throughput and the median for a
-	// latency.
+	// at the two ends of the phase. In a flat phase, both equal the phase's mean (for throughput) or median (for
+	// latency).
 	Drifts     bool
 	Start, End float64
 }
@@ -43,7 +43,7 @@ type Steadiness struct {
 // Known reports whether the series was long enough for a verdict.
 func (s Steadiness) Known() bool { return len(s.Phases) > 0 }
 
-// Steady reports whether the whole series is one level phase.
+// Steady reports whether the whole series is one flat phase.
 func (s Steadiness) Steady() bool { return len(s.Phases) == 1 && !s.Phases[0].Drifts }
 
 // LastLevel returns the last phase that does not drift. The series ended in a steady state only if that phase extends
@@ -57,16 +57,16 @@ func (s Steadiness) LastLevel() (Phase, bool) {
 	return Phase{}, false
 }
 
-// ThroughputSteadiness divides a series of rates, one for each step of time, into phases. Two levels are different
-// phases if they are at least 10 % apart and the noise of the series cannot explain the difference. Stalls, and dips
-// after which the series returns to its level, are part of the phase around them. The rates must be finite and not
-// negative; the series may be empty. The type segmenter describes the method.
+// ThroughputSteadiness divides a series of rates, one for each time step, into phases. Two parts of the series are
+// different phases if their rates are at least 10 % apart and noise cannot explain the difference. Stalls and temporary
+// dips belong to the phase around them. The rates must be finite and not negative. The series can be empty. The comment
+// on the type segmenter describes the algorithm.
 func ThroughputSteadiness(rates []float64, step time.Duration) Steadiness {
 	return steadiness(rates, step, false)
 }
 
-// LatencySteadiness is like ThroughputSteadiness for latencies, such as the p99 of each second. Two levels are
-// different phases only if they differ by a factor of at least 1.5. The level of a phase is its median, because
+// LatencySteadiness is like ThroughputSteadiness for latencies, such as the p99 of each second. Two parts of the series
+// are different phases only if they differ by a factor of at least 1.5. A phase is summarised by its median, because
 // latencies have long tails.
 func LatencySteadiness(latencies []float64, step time.Duration) Steadiness {
 	return steadiness(latencies, step, true)
@@ -109,8 +109,8 @@ func steadiness(xs []float64, step time.Duration, latency bool) Steadiness {
 	return s
 }
 
-// rough reports whether a series of rates fluctuates so much that single points do not indicate its level, for example
-// because many time steps contain no record.
+// rough reports whether a series of rates is too noisy for single points to be meaningful, for example because many
+// time steps contain no record.
 func rough(rates []float64) bool {
 	var jumps float64
 	for i := 1; i < len(rates); i++ {
@@ -119,7 +119,7 @@ func rough(rates []float64) bool {
 	return jumps > jumpMax*Sum(rates)
 }
 
-// coarsen divides the series into groups of the given width and reduces each group to one value with the level
+// coarsen divides the series into groups of the given width, and reduces each group to one value with the given
 // function. It drops an incomplete last group.
 func coarsen(xs []float64, width int, level func([]float64) float64) []float64 {
 	out := make([]float64, len(xs)/width)
