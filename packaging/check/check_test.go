@@ -98,7 +98,8 @@ func TestAlerts(t *testing.T) {
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
-	known := string(read(t, "engine/metrics.go")) + string(read(t, "engine/metrics_peers.go"))
+	known := string(read(t, "engine/internal/adminhttp/metrics.go")) +
+		string(read(t, "engine/internal/adminhttp/metrics_peers.go"))
 	runbook := string(read(t, "docs/runbook.md"))
 	for _, rule := range groups.Groups[0].Rules {
 		for _, name := range regexp.MustCompile(`dyno_\w+`).FindAllString(rule.Expr, -1) {
