@@ -157,7 +157,7 @@ func readRequest(lines *bufio.Reader) (Request, error) {
 
 func runRequest(ctx context.Context, req Request, works map[string]Work, s *Session, enc *json.Encoder) error {
 	work, ok := works[req.Work]
-	err := fmt.Errorf("unknown work type %q", req.Work)
+	err := fmt.Errorf("unknown work %q", req.Work) // a comparison recognizes this text in older commits too
 	var result any
 	if ok {
 		result, err = work(ctx, req.Spec, s)
