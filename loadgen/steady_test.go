@@ -129,7 +129,7 @@ func TestUntilSteadyRefusesWhatCannotWork(t *testing.T) {
 		"without --until-steady": {SteadyFor: time.Minute},
 		"exclude each other":     {UntilSteady: true, Records: 10},
 		"want at least 15s":      {UntilSteady: true, SteadyFor: 5 * time.Second},
-		"want at least 17s":      {UntilSteady: true, Duration: 10 * time.Second},
+		"of at least 17s":        {UntilSteady: true, Duration: 10 * time.Second},
 		"arrival pattern step":   {UntilSteady: true, Rate: 10, Profile: step},
 		"needs the Kafka proto":  {VerifyLive: true, System: &memory{}},
 	} {

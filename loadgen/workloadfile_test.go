@@ -70,7 +70,7 @@ seed: 9
 		"rate: 5\nrecords: 0\n":            "records",
 		"rate: 5\nproducers: 0\n":          "producers",
 		"rate: 5\nproducers:\n":            "producers",
-		"rate: 5\nsaturate: true\n":        "excludes",
+		"rate: 5\nsaturate: true\n":        "cannot be combined",
 		"rate: 5\nburst: {duty: 0.5}\n":    "w.yaml:2:1: burst does nothing without arrivals: burst",
 		"arrivals: often\nrate: 5\n":       `w.yaml:1:1: arrivals "often": want uniform`,
 		"rate: 5\ncompression: rar\n":      `w.yaml:2:1: compression "rar": want none`,

@@ -43,7 +43,7 @@ func TestFaultsOfTheLedgerAreNoticed(t *testing.T) {
 			first.runs[0].Status = Invalid
 		}, "has an invalid run: true"},
 		"a metric missing": {func(_ *Ledger, first, _ *attempt) { first.runs[0].Values = nil },
-			"for cpu"},
+			"of metric cpu"},
 		"runs from nowhere": {func(l *Ledger, _, _ *attempt) {
 			l.Lines = slices.Delete(l.Lines, 1, 2)
 		}, "does not list its binaries"},

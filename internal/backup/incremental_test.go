@@ -123,7 +123,7 @@ func TestKafka(t *testing.T) {
 		[]kadm.AlterConfig{{Name: "cleanup.policy", Value: kadm.StringPtr("delete")}}, "latest"); err != nil {
 		t.Fatal(err)
 	}
-	refused("copy latest-0 from offset 0: topic latest uses compaction") // its records are still missing
+	refused("failed to copy latest-0 from offset 0: topic latest uses compaction") // its records are still missing
 	src.Exclude = []string{"lat*"}
 	dir, c := t.TempDir(), start(t, 1, false)
 	_, _, err = backup.Backup(soon(t), place(t, dir), src)
@@ -146,7 +146,7 @@ func TestKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused("copy usual-0 from offset 0: topic usual uses transactions")
+	refused("failed to copy usual-0 from offset 0: topic usual uses transactions")
 	src.Exclude, src.Topics = nil, []string{"__*"}
 	if m, _, err := backup.Backup(soon(t), place(t, t.TempDir()), src); err != nil || len(m.Topics) != 1 ||
 		m.Topics[0].Name != "__own" {

@@ -20,8 +20,8 @@ func TestOnce(t *testing.T) {
 	}{
 		"once and in order":  {[]int{1, 3, 5}, ""},
 		"one is lost":        {[]int{1, 5}, "5 records are stored, but 6 were sent"},
-		"one is there twice": {[]int{1, 1, 3, 5}, "record 1 at"},
-		"out of order":       {[]int{1, 5, 3}, "record 3 at"},
+		"one is there twice": {[]int{1, 1, 3, 5}, "out of order: key 1 at"},
+		"out of order":       {[]int{1, 5, 3}, "out of order: key 3 at"},
 	} {
 		r := newReading()
 		read(r, "a", 0, 0, 2, 4)

@@ -52,7 +52,7 @@ func TestStandAloneChart(t *testing.T) {
 			}
 		}
 	}
-	for want, dir := range map[string]string{"has large, small": dir, "did not record": labtest.RecordedLoad(t, root)} {
+	for want, dir := range map[string]string{"are large, small": dir, "did not record": labtest.RecordedLoad(t, root)} {
 		err := report.WriteChart(dir, "x", path)
 		if !errors.Is(err, report.ErrNoChart) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
