@@ -61,7 +61,7 @@ func TestTheSteadyStateIsNotComparedWithABurst(t *testing.T) {
 	for want, then := range map[string]*record.Run{
 		"+100.0 %   better":       resultOf(cfg, slower),
 		"measured a burst":        resultOf(burst, slower),
-		"different settings":          resultOf(SuiteConfig{Window: cfg.Window, FullSize: true}, slower),
+		"different settings":      resultOf(SuiteConfig{Window: cfg.Window, FullSize: true}, slower),
 		"+0.0 %   not comparable": resultOf(cfg, func(values map[string]float64) { values[conclusion.ValueFreed] = 0 }),
 	} {
 		var out strings.Builder
