@@ -21,10 +21,10 @@ import (
 // overhead, but many containers forbid it. The log's syncs remain blocking calls, because asynchronous syncs take
 // longer.
 
-// asyncOpsMax is the maximum number of concurrent operations in one context.
+// asyncOpsMax is the maximum number of concurrent operations in one kernel AIO context.
 const asyncOpsMax = 16
 
-// asyncContext is a kernel AIO context for up to asyncOpsMax operations. It is owned by the goroutine that took it.
+// asyncContext is a kernel AIO context for up to asyncOpsMax operations. Only one goroutine uses it at a time.
 type asyncContext struct {
 	context uintptr
 	event   *os.File // an eventfd
@@ -49,7 +49,7 @@ type iocb struct {
 	eventfd uint32
 }
 
-// ioEvent is struct io_event.
+// ioEvent is struct io_event from linux/aio_abi.h. It holds the result of one completed operation.
 type ioEvent struct {
 	number uint64
 	_      uint64
@@ -111,7 +111,7 @@ func newAsyncContext() (*asyncContext, error) {
 	}
 	fd, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
-		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // best effort; err is returned
+		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // best effort; the original error is returned
 		return nil, err
 	}
 	a.eventFD, a.event = fd, os.NewFile(uintptr(fd), "eventfd")
@@ -123,10 +123,10 @@ func newAsyncContext() (*asyncContext, error) {
 	return a, nil
 }
 
-// probe checks that the context can wait for completions. It runs before any operation is submitted.
+// probe checks that a goroutine can wait on the context's eventfd. It runs before any operation is submitted.
 func (a *asyncContext) probe() error {
 	if err := a.event.SetReadDeadline(time.Time{}); err != nil {
-		return err // os.ErrNoDeadline means that the eventfd is not in the poller
+		return err // os.ErrNoDeadline means that Go's poller does not watch the eventfd
 	}
 	var atOnce unix.Timespec
 	_, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, 0, 1, uintptr(unsafe.Pointer(&a.done)),
@@ -189,8 +189,8 @@ func pwriteAsync(fd int, p []byte, off int64) (int, error) {
 	}
 	runtime.KeepAlive(p)
 	if err != nil {
-		// Abandon the context, because its operation may still be in flight. Do not wrap the error, so that callers do
-		// not mistake it for a disk error.
+		// Do not reuse the AIO context, as its operation may still be in flight. Do not wrap the error, so that callers
+		// do not mistake it for a disk error.
 		return 0, fmt.Errorf("failed to wait for an asynchronous write: %v", err)
 	}
 	result := a.done[0].result

@@ -96,8 +96,8 @@ func mustBeAligned(p []byte, off int64) {
 	}
 }
 
-// direct is the second file descriptor of an osFile. It is needed because O_DIRECT applies to all I/O on a descriptor.
-// The first WriteDirect or ReadDirect opens it.
+// direct holds a second file descriptor of an osFile, opened with O_DIRECT. A separate descriptor is needed because the
+// flag applies to all I/O on a descriptor. The first WriteDirect or ReadDirect opens it.
 type direct struct {
 	once sync.Once
 	fd   int // -1 if the file system does not support direct I/O
@@ -156,8 +156,8 @@ func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, 
 	return done + c, err
 }
 
-// ReadDirect falls back to the page cache if a direct read makes no progress. This also happens at the end of a file
-// whose size is not a multiple of DirectAlign.
+// ReadDirect falls back to the page cache if a direct read returns no data. One such case is a read at the end of a
+// file whose size is not a multiple of DirectAlign.
 func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
 	mustBeAligned(p, off)
 	fd := o.directFD()

@@ -9,7 +9,7 @@ import (
 // Op identifies a kind of file system call.
 type Op uint8
 
-// The operations that a Plan can intercept.
+// The file system operations into which a Plan can inject faults.
 const (
 	OpCreate Op = iota
 	OpOpen
@@ -46,14 +46,14 @@ type Fault struct {
 	Wait <-chan struct{}
 	// Err, if not nil, is returned instead of making the call.
 	Err error
-	// If Short is not 0, a write stores only that many bytes. It then returns Err, or io.ErrShortWrite if Err is nil.
+	// Short, if not 0, makes a write store only Short bytes and return Err, or io.ErrShortWrite if Err is nil.
 	Short int64
 	// If Flip is not 0, a read returns its data with bit number Flip-1 inverted.
 	Flip int64
 }
 
-// Plan chooses the fault for a call. It may be called concurrently. No lock is held during the call, so a Plan may use
-// the wrapped file system, for example to cut the power at the n-th call.
+// Plan chooses the fault to inject into a file system call. It may be called concurrently. It runs without a lock, so
+// it may use the wrapped file system, for example to cut the power at the n-th call.
 type Plan func(Call) Fault
 
 // Faulty is a file system that counts every call and injects the faults that its Plan chooses.
@@ -90,8 +90,8 @@ func FailAfter(op Op, n int64, err error) Plan {
 	}
 }
 
-// Seeded returns a Plan that fails each call of the given operations with probability p. The same seed fails the same
-// calls if they arrive in the same order.
+// Seeded returns a Plan that fails each call of the given operations with probability p. For a given seed and sequence
+// of calls, the same calls always fail.
 func Seeded(seed uint64, p float64, err error, ops ...Op) Plan {
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(seed, 0xfa17))
@@ -112,7 +112,7 @@ func Seeded(seed uint64, p float64, err error, ops ...Op) Plan {
 	}
 }
 
-// Gate simulates a hanging disk. While the gate is shut, it blocks all calls of one operation.
+// Gate simulates a hanging disk. While the gate is shut, it blocks all calls of one kind, such as syncs.
 type Gate struct {
 	op Op
 
@@ -134,7 +134,7 @@ func (g *Gate) Shut() {
 	}
 }
 
-// Open lets all calls through.
+// Open unblocks the waiting calls and lets all later calls through.
 func (g *Gate) Open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,7 +147,7 @@ func (g *Gate) Open() {
 // Waiting returns a channel that has a value if the gate has blocked a call since the last receive.
 func (g *Gate) Waiting() <-chan struct{} { return g.waiting }
 
-// Plan is the gate's Plan function for NewFaulty.
+// Plan returns a Fault that blocks the call while the gate is shut. Pass this method to NewFaulty.
 func (g *Gate) Plan(c Call) Fault {
 	if c.Op != g.op {
 		return Fault{}
@@ -171,7 +171,7 @@ func (f *Faulty) Count(op Op) int64 {
 	return f.nth[op]
 }
 
-// Calls returns the total number of calls.
+// Calls returns the total number of file system calls so far.
 func (f *Faulty) Calls() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -22,9 +22,9 @@ type Mem struct {
 	mu sync.Mutex
 	// mu guards all fields below and every memInode.
 	rng    *rand.Rand
-	now    map[string]*memInode // names as a reader sees them
-	synced map[string]*memInode // names that survive a power cut
-	ops    []nameOp             // unsynced name changes, oldest first
+	now    map[string]*memInode // current directory entries, including unsynced changes
+	synced map[string]*memInode // durable directory entries, which survive a power cut
+	ops    []nameOp             // unsynced changes of directory entries, oldest first
 	locks  map[string]bool
 	room   int64 // capacity in bytes
 	used   int64
@@ -34,12 +34,12 @@ type Mem struct {
 // nameOp is one change of directory entries. A rename within a directory is one change. A rename between directories is
 // two changes, and each change becomes durable when its directory is synced.
 type nameOp struct {
-	add   string // the name to add, or ""
+	add   string // the path that is created, or ""
 	inode *memInode
-	del   string // the name to delete, or ""
+	del   string // the path that is deleted, or ""
 }
 
-// NewMem returns an empty in-memory disk. seed determines the outcome of CrashAny.
+// NewMem returns an empty in-memory disk. The seed determines which unsynced changes survive CrashAny.
 func NewMem(seed uint64) *Mem {
 	m := &Mem{
 		rng:    rand.New(rand.NewPCG(seed, 0x6d656d)),
@@ -210,7 +210,7 @@ func (m *Mem) Rename(oldname, newname string) error {
 		return err
 	}
 	if n.dir {
-		return memErr("rename", oldname, syscall.EISDIR) // directories are never moved
+		return memErr("rename", oldname, syscall.EISDIR) // renaming a directory is not supported
 	}
 	if err := m.checkParent("rename", newname); err != nil {
 		return err

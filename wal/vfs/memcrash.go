@@ -25,7 +25,7 @@ func (m *Mem) CrashAny() *Mem {
 	return m.crash(m.rng.Uint64())
 }
 
-// PowerCut is like Crash, but atomically freezes m as well.
+// PowerCut is like Crash, but in the same atomic step it makes all later modifications of m fail (see Freeze).
 func (m *Mem) PowerCut(seed uint64) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -70,8 +70,8 @@ func (m *Mem) crash(seed uint64) *Mem {
 	return c
 }
 
-// put adds a durable name to a new disk. If a half-completed rename left a file with two names, each name gets its own
-// copy. Unlike hard links, the copies do not see each other's later writes.
+// put adds a durable directory entry to the post-crash disk. If a half-completed rename left a file with two names,
+// each name gets its own copy. Unlike hard links, the copies do not see each other's later writes.
 func (m *Mem) put(name string, n *memInode) {
 	n.links = 1
 	m.now[name], m.synced[name] = n, n
@@ -115,7 +115,7 @@ func (n *memInode) crash(rng *rand.Rand) *memInode {
 		c.pages[count-1] = &last
 	}
 	c.holes = maps.Clone(n.holes)
-	maps.DeleteFunc(c.holes, func(i int, _ bool) bool { // a hole that was not synced may be lost
+	maps.DeleteFunc(c.holes, func(i int, _ bool) bool { // a crash may undo an unsynced hole punch
 		return int64(i+1)*pageBytes > c.size || c.pages[i] != nil && *c.pages[i] != memPage{}
 	})
 	// The original and the copy now share every page, so neither file may modify a page in place.

@@ -18,7 +18,7 @@ const (
 // state or with a copy that Crash made.
 type memPage [pageBytes]byte
 
-// memInode is one file's content, or a directory. Guarded by Mem.mu.
+// memInode is the content of one in-memory file, or a directory. Mem.mu guards its fields.
 type memInode struct {
 	dir   bool
 	links int
@@ -26,11 +26,11 @@ type memInode struct {
 	pages []*memPage         // the content that a reader sees
 	owned map[int]bool       // unshared pages, which may be modified in place
 	dirty map[int][]*memPage // unsynced pages, with up to olderMax older versions
-	lost  map[int]bool       // pages that only the page cache has, see Mem.Lose
-	holes map[int]bool       // pages that use no space, see Sparse
+	lost  map[int]bool       // pages whose writeback failed; see Mem.Lose
+	holes map[int]bool       // pages freed by Punch, which use no space
 
 	syncedSize  int64
-	syncedPages []*memPage // never changed in place
+	syncedPages []*memPage // the durable content; these pages are never modified in place
 }
 
 func page(pages []*memPage, i int) *memPage {

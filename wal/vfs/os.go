@@ -243,7 +243,7 @@ func (o *osFile) Allocate(off, n int64) error {
 	for {
 		err := unix.Fallocate(o.fd, 0, off, n)
 		if err == nil || err == unix.EOPNOTSUPP {
-			// If the file system cannot preallocate, a later write reports the full disk.
+			// Ignore a lack of support for preallocation. A later write then detects a full disk instead.
 			runtime.KeepAlive(o.f)
 			return nil
 		}

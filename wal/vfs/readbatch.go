@@ -28,7 +28,7 @@ func ReadBatch(f File, reads []DirectRead) error {
 			}
 		}
 		for i := range part {
-			if r := &part[i]; r.N != len(r.P) { // ReadDirect handles short and failed reads
+			if r := &part[i]; r.N != len(r.P) { // retry a short or failed read with ReadDirect
 				r.N, r.Err = f.ReadDirect(r.P, r.Off)
 			}
 		}
@@ -67,7 +67,7 @@ func (o *osFile) readTogether(reads []DirectRead) error {
 		err = a.reap(n)
 	}
 	runtime.KeepAlive(o.f)
-	if err != nil { // Abandon the context; the kernel may still write to the buffers.
+	if err != nil { // Do not reuse the AIO context, because the kernel may still write to the buffers.
 		keepOrphan(reads)
 		return fmt.Errorf("failed to wait for asynchronous reads: %v", err)
 	}

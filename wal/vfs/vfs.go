@@ -27,16 +27,16 @@ type FS interface {
 	List(dir string) ([]string, error)
 	// Stat returns a file's size in bytes. It fails with fs.ErrNotExist if the file is missing.
 	Stat(name string) (size int64, err error)
-	// SyncDir makes the names in dir durable.
+	// SyncDir makes the creation, renaming and removal of files in dir durable.
 	SyncDir(dir string) error
 	// Lock takes an exclusive advisory lock on the named file, creating the file if necessary. It fails with ErrLocked
-	// if the lock is already held. Close releases the lock.
+	// if the lock is already held. Closing the returned io.Closer releases the lock.
 	Lock(name string) (io.Closer, error)
 	// Free returns the free space, in bytes, of the file system that holds dir.
 	Free(dir string) (int64, error)
 }
 
-// Sizer is an FS that knows its capacity.
+// Sizer is implemented by an FS that can report its total capacity.
 type Sizer interface {
 	// Size returns the capacity in bytes of the file system that holds dir.
 	Size(dir string) (int64, error)

@@ -19,14 +19,14 @@ type writeBatch struct {
 	writes [asyncOpsMax]pendingWrite
 }
 
-// pendingWrite is a write that has begun.
+// pendingWrite is an asynchronous write that was submitted to the kernel and may not have completed.
 type pendingWrite struct {
 	p   []byte
 	off int64
 }
 
-// add submits a write. It returns false if no context is available, the context is full, or the kernel rejects the
-// write.
+// add submits an asynchronous write. It returns false if no AIO context is available, the context is full, or the
+// kernel rejects the write.
 func (b *writeBatch) add(fd int, p []byte, off int64) bool {
 	if b.n == asyncOpsMax {
 		return false
@@ -80,7 +80,7 @@ func (o *osFile) EndDirect() error {
 	a, n := b.a, b.n
 	b.a, b.n = nil, 0
 	if err := a.reap(n); err != nil {
-		// Abandon the context, as in pwriteAsync. The kernel may still read the buffers.
+		// Do not reuse the AIO context or the buffers, because the kernel may still read the buffers.
 		keepOrphan(b)
 		o.batch = nil
 		return fmt.Errorf("failed to wait for direct writes: %v", err)
@@ -115,7 +115,7 @@ func (o *osFile) finishWrite(p []byte, off, result int64) error {
 // a real disk may read them at any time.
 type memWriteBatch struct {
 	writes []pendingWrite
-	copies [][]byte // the bytes of each write when it began
+	copies [][]byte // a copy of each buffer, to detect changes before EndDirect
 }
 
 func (f *memFile) BeginDirect(p []byte, off int64) error {
