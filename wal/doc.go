@@ -11,7 +11,7 @@
 //  2. Call Submit from any goroutine. An Append is complete only after Done(nil). After Done with ErrFailed, its
 //     outcome is unknown.
 //  3. Watch Log.Failed and Log.Full. Once the log has failed, stop everything that relies on it. While the disk is
-//     full, submit only records that may use the reserved segment (Append.Reserve).
+//     full, submit only Appends that set Reserve, which lets them use the reserved segment.
 //  4. Keep the log's size bounded. Call Oldest to get the live entries of the oldest segment, truncate them
 //     (KindTruncateBefore) or copy them (Rewrite), and then call Release. An Image (an in-memory copy of the segment)
 //     reads these entries efficiently. To keep the segment's file instead of copying the entries, call Share first; see
@@ -30,9 +30,9 @@
 //	                       (16 random bytes), 4 zero bytes, crc32c of all that
 //	LOCK                   flock: one process at a time
 //	0000000000000001.wal   segment 1: the name is the sequence number in hex
-//	0000000000000001.shared  the same file after Share
-//	0000000000000001.packed  its live extents after Pack
-//	spare-00000001         fully written at least once; becomes a segment
+//	0000000000000001.shared  segment 1 after Share has renamed it
+//	0000000000000001.packed  the live extents of segment 1 after Pack
+//	spare-00000001         a fully written file that will become a segment
 //	*.tmp                  incomplete; removed by Open
 //
 // The format version is 1 until the first segment is shared, and 2 from then on. Both versions use the same record
@@ -128,7 +128,7 @@
 //	    (a write may repeat them).
 //	I6  A segment's file is reused only after a synced frame has recorded its release and
 //	    its last reader has finished. The file of a shared segment is reused, trimmed or
-//	    deleted only after that, and only at the caller's request.
+//	    deleted under the same conditions, and only at the caller's request.
 //	I7  Sequence numbers increase and are never reused, even if a segment never received
 //	    a record.
 //	I8  At most one goroutine writes to a segment, one frame at a time. A frame's bytes are
@@ -196,13 +196,13 @@
 // file remains, and ReadShared reads it by position. The log does not know which bytes of the file are still needed.
 // The caller frees the bytes of deleted entries with Punch or Pack, and frees the whole file with Discard.
 //
-//	S1  A segment has its .shared name, durably, before Share returns. The rename is within one
-//	    directory, so a power cut leaves one name or the other.
+//	S1  A segment is durably renamed to .shared before Share returns. The rename is within one
+//	    directory, so a power cut leaves either the old or the new name.
 //	S2  A segment is shared only after a later segment has a durable frame. So the tail is never
 //	    shared, and Open learns from the tail which shared segments are not yet released. It
 //	    opens only those segments, and treats them like any other segment.
 //	S3  Open never reuses a file that has a .shared or .packed name.
-//	S4  A position in a segment never changes its meaning. A packed file begins with a table that
+//	S4  A position always refers to the same data. A packed file begins with a table that
 //	    translates positions, so the caller's references need no update.
 //	S5  A packed file is synced, and its name is durable, before the original is removed.
 //
@@ -213,7 +213,7 @@
 // original file and the packed file exists (S5), and each existing file has all live extents. A power cut may also undo
 // a Discard: the file reappears as a shared segment without references, and the caller discards it again.
 //
-// A discarded file without holes becomes a spare. It is already fully written, so it needs no zero-filling.
+// A discarded file without holes is reused for a future segment. It is fully written and needs no zero-filling.
 //
 // A packed file is little endian: magic "dyno-pak"; crc32c u32 of the rest of the table, seeded with crc32c(log id,
 // sequence number); the number of extents u32; for each extent, in ascending order, its position u32 and its size u32;

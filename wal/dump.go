@@ -10,8 +10,8 @@ import (
 
 // DumpOptions selects how much Dump prints.
 type DumpOptions struct {
-	Frames  bool   // print every flush header
-	Records bool   // also print every record
+	Frames  bool   // print the header of every frame
+	Records bool   // print every record as well as the frame headers
 	Stream  uint64 // print only the records of this stream; 0 means all streams
 }
 
@@ -82,7 +82,7 @@ func (d *dumper) run() error {
 	return nil
 }
 
-// describeEnd describes how the log ends.
+// describeEnd returns a line that says where the log ends, and whether it was closed cleanly or is torn.
 func (r *recovery) describeEnd() string {
 	if r.tail < 0 {
 		return "empty"

@@ -59,7 +59,7 @@ func (w *flusher) admit(a *Append) error {
 }
 
 // undoAdmit reverts the changes that flusher.admit made to the streams of the given records. It first flushes all
-// previously admitted records, so that the streams' next* fields can be reset to the state that readers see.
+// earlier records, so that each stream's pending state (the next* fields) can be reset to the state that readers see.
 func (w *flusher) undoAdmit(records []Record) {
 	w.flush()
 	for i := range records {
@@ -72,7 +72,7 @@ func (w *flusher) undoAdmit(records []Record) {
 // stream returns the stream with the given ID, creating it if necessary.
 func (w *flusher) stream(id uint64) *stream {
 	l := w.l
-	st := l.streams[id] // no lock: no other goroutine changes the map
+	st := l.streams[id] // no lock is needed, because only the flusher changes the map
 	if st == nil {
 		st = newStream(id)
 		l.mu.Lock()
@@ -100,7 +100,8 @@ func (w *flusher) reserveRoom(a *Append) error {
 			return ErrDiskFull
 		}
 	}
-	frames := 4 + 2*a.bytes/w.l.opts.WriteBytesMax // an upper bound: on average, frames are at least half full
+	// upper bound on the frame count, as frames average at least half full
+	frames := 4 + 2*a.bytes/w.l.opts.WriteBytesMax
 	if w.seg != nil && w.pos+w.bytes+a.bytes+frames*flushBytes <= w.seg.size-tailBytes {
 		return nil
 	}
@@ -210,7 +211,7 @@ func (w *flusher) ensureFrame(n int, reserve bool) error {
 		return nil
 	}
 	if w.seg == nil || !w.fits(w.pos, 0, n, w.seg.size) {
-		if int64(n) > w.l.RecordBytesMax() { // the entry was written when the log had larger segments
+		if int64(n) > w.l.RecordBytesMax() { // a rewritten entry may date from when segments were larger
 			return fmt.Errorf("entry of %d bytes exceeds the limit of %d: %w", n, w.l.RecordBytesMax(), ErrTooLarge)
 		}
 		if err := w.rotate(reserve); err != nil {
@@ -229,7 +230,7 @@ func (w *flusher) beginFrame() {
 	w.bytes = flushBytes
 }
 
-// alloc extends the frame buffer by n bytes and returns them.
+// alloc extends the frame buffer by n bytes and returns the added bytes.
 func (w *flusher) alloc(n int) []byte {
 	k := len(w.arena)
 	if k+n > cap(w.arena) {
@@ -239,7 +240,7 @@ func (w *flusher) alloc(n int) []byte {
 	return w.arena[k : k+n : k+n]
 }
 
-// closePiece appends to w.iov, as one piece, the bytes of the frame buffer that are not in w.iov yet.
+// closePiece appends the bytes added to the frame buffer since the last call to w.iov, the list of buffers to write.
 func (w *flusher) closePiece() {
 	if k := len(w.arena); k > w.pieceStart {
 		w.iov = append(w.iov, w.arena[w.pieceStart:k:k])

@@ -19,9 +19,9 @@ var (
 	ErrCorrupt = errors.New("wal: corrupt")
 	// ErrDiskFull means that no new segment could be created; see Log.Full.
 	ErrDiskFull = errors.New("wal: disk full")
-	// ErrLive is returned by Release for a segment with live entries.
+	// ErrLive is returned by Release for a segment whose entries have not all been truncated or rewritten.
 	ErrLive = errors.New("wal: segment holds live entries")
-	// ErrFormat means that the directory has a newer or foreign format.
+	// ErrFormat means that the directory has a newer format version or is not a dyno WAL.
 	ErrFormat = errors.New("wal: unknown format")
 	// ErrTooLarge is returned for a record that no segment can hold; see Log.RecordBytesMax.
 	ErrTooLarge = errors.New("wal: record too large")

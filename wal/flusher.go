@@ -15,7 +15,7 @@ import (
 //	    for each submission, in order:
 //	        check it against the submissions admitted before it
 //	        encode its records into the frame; when the frame is full: flush
-//	    flush; pause if the log exceeds its size limit (pace.go)
+//	    flush, then pause if the log exceeds its size limit (pace.go)
 //	}
 //	flush = write the frame, or its unwritten remainder (overlap.go); one
 //	        fdatasync if any submission of the frame asked for it; make the
@@ -32,22 +32,22 @@ type flusher struct {
 	next          []*segment // segments that reserveRoom took from the pool in advance
 	pos           int64      // position of the next frame in seg
 	prev          point      // end of the previous segment; recorded in the current segment's first frame
-	durable       point      // everything before this point is synced; every frame records this watermark
+	durable       point      // durable watermark: all earlier bytes are synced; stored in every frame
 	oldest        uint64     // oldest segment that is not released
 	dirty         bool       // the current segment was written to since its last sync
 	intoAllocated bool       // some unsynced writes went to space that was never written before
 	// confirmed is true if a written frame already records the current durable watermark.
 	confirmed bool
-	onReserve bool          // the current segment is the one reserved for a full disk
+	onReserve bool          // the current segment is the one held back for use on a full disk
 	pauseDue  time.Duration // accumulated throttling delay that the flusher still has to sleep
-	paced     int64         // frame bytes that the pause method has already accounted for
+	paced     int64         // frame bytes for which a throttling delay has already been computed
 	internal  bool          // an internal operation is being encoded, so the flusher must not pause
 
-	// The frame being encoded, at pos.
+	// The following fields describe the frame that is being encoded and will be written at pos.
 	bytes       int64         // size so far, including the flush header; 0 if there is no frame
 	arena       []byte        // buffer for headers, copied payloads and padding; see newFlusher
 	pieceStart  int           // arena[:pieceStart] is in iov already
-	iov         [][]byte      // the frame's pieces in order, the flush header first
+	iov         [][]byte      // the buffers to write for the frame, starting with the flush header
 	sync        bool          // a submission in the frame requested a sync
 	records     []frameRecord // records in the frame
 	acks        []ack         // submissions to acknowledge after this frame
@@ -55,17 +55,17 @@ type flusher struct {
 	payload     int64         // payload bytes in the frame
 	overlapped  overlapped    // the part of the frame whose write has already started, if any
 
-	overlaps bool // the only submission is one large record, so writing may overlap with encoding
+	overlaps bool // the frame is written while it is being encoded, because it holds one large record
 
-	vote  [voteBytes]byte // scratch space for encode
-	stall *time.Timer     // reports a sync that hangs
+	vote  [voteBytes]byte // scratch buffer for encoding the vote of a state record
+	stall *time.Timer     // fires when a sync has taken longer than stallAfter
 
 	// page holds the bytes of the current segment from the last page boundary up to pos. A direct write starts at a
 	// page boundary, so it rewrites these bytes unchanged. The slice is empty in buffered mode.
 	page []byte
 }
 
-// frameRecord is a record of the current frame.
+// frameRecord is a record in the frame being encoded. It is added to the index once the frame is written.
 type frameRecord struct {
 	st *stream
 	change
@@ -190,7 +190,7 @@ func (w *flusher) write(flags uint32) error {
 // padding saves the kernel from reading the last page before writing it, which matters when a recycled segment is no
 // longer in the page cache. writePages returns the number of bytes written.
 func (w *flusher) writePages(end int64) (n int64, err error) {
-	pad := (pageBytes - end%pageBytes) % pageBytes // segments are whole pages
+	pad := (pageBytes - end%pageBytes) % pageBytes // stays within the segment, whose size is a multiple of a page
 	if w.l.opts.Buffered || len(w.iov) > 1 {
 		if pad > 0 {
 			w.iov = append(w.iov, zeroPage[:pad])
@@ -295,7 +295,7 @@ func (w *flusher) datasync() (err error) {
 // readers wait for the index.
 const publishMax = 512
 
-// publish makes the records of the frame visible.
+// publish adds the records of the frame to the index, which makes them visible to readers.
 func (w *flusher) publish() {
 	l := w.l
 	gone := false
@@ -351,8 +351,8 @@ func (w *flusher) acknowledge() {
 	}
 }
 
-// idleStep runs when nothing is queued. The first call confirms the last frame (see the confirm method). Each later
-// call zero-fills one piece of the segment's unwritten space.
+// idleStep runs when nothing is queued. The first call writes an empty frame that confirms the last frame as durable.
+// Each later call zero-fills one piece of the segment's unwritten space.
 func (w *flusher) idleStep() {
 	if w.unconfirmed() {
 		w.confirm()
@@ -416,8 +416,8 @@ func (w *flusher) shutdown() {
 	}
 }
 
-// unconfirmed reports whether a confirming frame should be written. That is the case if no frame records the current
-// durable watermark yet, and the segment has space for both the confirming frame and a clean-shutdown frame.
+// unconfirmed reports whether to write an empty frame that confirms the last frame as durable. It returns true if no
+// frame records the current durable watermark yet, and the segment has space for that frame and a clean-shutdown frame.
 func (w *flusher) unconfirmed() bool {
 	return !w.confirmed && w.seg != nil && w.pos+2*flushBytes <= w.seg.size && w.durable == point{w.seg.seq, w.pos} &&
 		w.l.Err() == nil

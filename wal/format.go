@@ -25,8 +25,8 @@ const (
 
 var formatMagic = [8]byte{'d', 'y', 'n', 'o', '-', 'w', 'a', 'l'}
 
-// logID is chosen at random once per directory. It seeds every header checksum, so that recovery rejects segments of
-// other logs and payloads that are crafted to look like records.
+// logID is a random identifier of one log directory. It seeds every header checksum, so that recovery rejects segments
+// of other logs and payloads that are crafted to look like records.
 type logID [16]byte
 
 // encodeFormat returns the content of the FORMAT file: magic, version u32, 4 zero bytes, log id, 4 zero bytes, and the

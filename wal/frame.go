@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 )
 
-// The layout of a record and of a flush header; doc.go explains it.
+// These constants define the on-disk layout of records and frame headers. See "Records" and "Frames" in doc.go.
 const (
 	headerBytes = 48
 	alignBytes  = 8
@@ -15,7 +15,7 @@ const (
 	// confirms that the last frame is durable, and the other marks a clean shutdown.
 	tailBytes = 2 * flushBytes
 
-	// Kinds that only the log itself writes.
+	// Record kinds that the log writes internally and that callers cannot submit.
 	kindMoved Kind = 16 // an entry copied to the end of the log; changes only its location
 	kindFlush Kind = 32 // starts a frame; Index and Term hold the durable watermark (see flushHeader)
 
@@ -32,7 +32,7 @@ func sum(p []byte) uint32 {
 	return crc32.Checksum(p, castagnoli)
 }
 
-// header is a record's header.
+// header is the decoded form of the fixed-size header that precedes each record's payload on disk.
 type header struct {
 	size    uint32 // bytes of payload
 	dataSum uint32 // crc32c of the payload
@@ -117,7 +117,7 @@ func (p point) after(q point) bool {
 	return p.seq > q.seq || p.seq == q.seq && p.off > q.off
 }
 
-// flushHeader is the record that opens each frame.
+// flushHeader is the first record of each frame. It stores the frame's size and how much of the log was already synced.
 type flushHeader struct {
 	durable point  // durable watermark: everything before it was synced before this frame was written
 	oldest  uint64 // the oldest segment that is not released

@@ -7,7 +7,7 @@ package wal
 // not cached and must be read from disk.
 type heads struct {
 	each int   // maximum bytes cached per entry
-	left int64 // remaining budget in bytes; it never grows, so caching cannot resume after a skipped entry
+	left int64 // remaining memory budget in bytes; it never grows, so no entry is cached after a skipped one
 	runs map[uint64]*headRun
 }
 
@@ -18,7 +18,7 @@ type headRun struct {
 	b     []byte
 }
 
-const headsMeta = 2 // bytes for type and length
+const headsMeta = 2 // bytes at the start of a cache slot for the entry type and the prefix length
 
 func newHeads(o *Options) *heads {
 	return &heads{each: o.HeadBytes, left: o.HeadsBytesMax, runs: map[uint64]*headRun{}}
@@ -28,8 +28,8 @@ func (h *heads) stride() int { return headsMeta + h.each }
 
 func (h *heads) next(r *headRun) uint64 { return r.first + uint64(len(r.b)/h.stride()) }
 
-// apply mirrors stream.apply, so that the cache and the stream hold the same entries. b is the prefix of the entry's
-// payload.
+// apply updates the cache with a record in the same way as stream.apply updates the stream, so that both hold the same
+// entries. b is the prefix of the entry's payload.
 func (h *heads) apply(id uint64, c *change, typ uint8, b []byte) {
 	r := h.runs[id]
 	switch c.kind {

@@ -9,8 +9,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// imagePieceBytes is the size of an Image's reads. It is large enough for the disk's full throughput, and small enough
-// not to delay a concurrent flush for long.
+// imagePieceBytes is how many bytes an Image reads from disk at a time. It is large enough to reach the disk's full
+// throughput, and small enough not to delay a concurrent log write for long.
 const imagePieceBytes = 1 << 20
 
 // Image caches a sealed segment in memory, for a caller that copies the segment's entries out one stream at a time. The
@@ -31,7 +31,7 @@ type Image struct {
 	buf []byte     // aligned; indexed by position in seg
 }
 
-// imagePiece is the state of one piece of an Image. A piece covers imagePieceBytes of the segment.
+// imagePiece tracks whether one chunk of imagePieceBytes has been read from the segment into an Image.
 type imagePiece struct {
 	reading sync.Mutex // held while the piece is read from disk, so that other readers wait
 	read    bool       // the piece has been loaded; guarded by the reading mutex
@@ -41,8 +41,8 @@ type imagePiece struct {
 // buffer when the first entry is read.
 func (l *Log) NewImage() *Image { return &Image{log: l} }
 
-// Load points the image at segment seq, which must be the oldest sealed segment. For any other segment, Load returns
-// ErrNotOldest and leaves the image empty. Loading the same segment again keeps the cached pieces. Load does no I/O. It
+// Load selects segment seq as the segment to cache. It must be the oldest sealed segment; otherwise Load returns
+// ErrNotOldest and leaves the image empty. Loading the same segment again keeps the cached data. Load does no I/O. It
 // invalidates all Data that Read returned earlier.
 func (m *Image) Load(seq uint64) error {
 	m.log.mu.RLock()
@@ -55,8 +55,8 @@ func (m *Image) Load(seq uint64) error {
 	return nil
 }
 
-// Turn points the image at segment seq. Unlike Load, it accepts any sealed segment. If there is no such segment, it
-// returns false and leaves the image empty.
+// Turn selects segment seq as the segment to cache. Unlike Load, it accepts any sealed segment. If there is no such
+// segment, it returns false and leaves the image empty.
 func (m *Image) Turn(seq uint64) bool {
 	s := m.log.sealed(seq)
 	if s != nil && s != m.seg {
@@ -110,7 +110,7 @@ func (m *Image) readSegment(id uint64, locs []loc) ([]Record, error) {
 	return nil, err
 }
 
-// countSameSegment returns the number of leading locs that are in the same segment.
+// countSameSegment returns how many consecutive locations at the start of locs are in the same segment.
 func countSameSegment(locs []loc) int {
 	n := 1
 	for n < len(locs) && locs[n].seg == locs[0].seg {
@@ -148,7 +148,7 @@ func (m *Image) buffer() []byte {
 	return m.buf
 }
 
-// loadPiece reads piece k into buf unless it is already loaded.
+// loadPiece reads the k-th chunk of the segment into buf, unless the chunk has already been read.
 func (m *Image) loadPiece(buf []byte, k int64) error {
 	piece := &m.pieces[k]
 	piece.reading.Lock()

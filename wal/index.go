@@ -7,7 +7,7 @@ import (
 
 // entryPos is the location of an entry in its segment. It takes 8 bytes per entry.
 type entryPos struct {
-	at   uint32 // position / alignBytes
+	at   uint32 // byte position in the segment, divided by alignBytes
 	size uint32 // bytes of payload
 }
 
@@ -35,12 +35,12 @@ type stream struct {
 	last        uint64
 	prevTerm    uint64 // term of entry first-1
 	state       State
-	stateSeg    uint64 // segment of the latest state record, 0 for none
+	stateSeg    uint64 // segment with the latest hard state record; 0 if there is none
 	truncateSeg uint64 // segment of the latest KindTruncateBefore record that took effect, 0 for none
 	runs        []run
 
-	// Owned by the flusher: the values that the stream's first, last and live fields will have once all admitted
-	// records are applied.
+	// Owned by the flusher: the values that the fields first, last and live will have once all records that were
+	// accepted for writing are applied.
 	nextFirst   uint64
 	nextLast    uint64
 	nextRemoved bool
@@ -182,8 +182,8 @@ func (st *stream) remove() {
 		nextFirst: st.nextFirst, nextLast: st.nextLast, nextRemoved: st.nextRemoved}
 }
 
-// move updates the location of entry c.index to its copy in seg. Copies arrive in index order, so each copy after the
-// first extends the preceding run.
+// move points the index at the copy of entry c.index in seg. Copies arrive in index order, so each copy after the first
+// extends the run (range of entries) that holds the previous copy.
 func (st *stream) move(c *change, seg *segment) {
 	st.last = max(st.last, c.index)
 	i, found := st.find(c.index)
@@ -203,7 +203,7 @@ func (st *stream) move(c *change, seg *segment) {
 	st.insert(i, run{first: c.index, term: c.term, seg: seg, ents: []entryPos{c.at}})
 }
 
-// removeEntry drops one entry of run i, splitting the run if the entry is in the middle.
+// removeEntry drops one entry from st.runs[i], splitting that run if the entry is in the middle.
 func (st *stream) removeEntry(i int, index uint64) {
 	r := &st.runs[i]
 	k := index - r.first
@@ -264,7 +264,7 @@ func (st *stream) info() Info {
 	return in
 }
 
-// admit validates r against all previously admitted records, and updates the stream's next* fields to include r.
+// admit checks that r can follow all records accepted so far, and updates the stream's next* fields to include r.
 func (st *stream) admit(r *Record) error {
 	if st.nextRemoved && r.Kind != KindRemove {
 		st.nextFirst, st.nextLast, st.nextRemoved = 1, 0, false

@@ -25,7 +25,7 @@ type Log struct {
 	pool        *pool
 	flusherDone chan struct{} // closed when the flusher exits
 	counters    counters
-	limit       atomic.Int64 // see SetLimit
+	limit       atomic.Int64 // size in bytes above which writes are throttled; see SetLimit
 
 	failed   chan struct{}         // closed when the log fails
 	err      atomic.Pointer[error] // the permanent error; set before the failed channel is closed
@@ -38,7 +38,7 @@ type Log struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	heads atomic.Pointer[heads] // immutable after Open; nil if no prefixes are cached
+	heads atomic.Pointer[heads] // cached entry prefixes, or nil; immutable after Open
 
 	reclaim sync.Mutex // serializes Release, Rewrite and Share
 
@@ -111,9 +111,9 @@ func (l *Log) Submit(a *Append) error {
 	return l.queue.put(a)
 }
 
-// check validates an Append and computes the checksums of its payloads. This work runs on the submitters' goroutines
-// rather than on the flusher, because submitters run in parallel and have to wait anyway. The flusher computes a
-// checksum only for a single large record; see defersChecksum.
+// check validates an Append and computes the checksums of its payloads. It runs on the submitter's goroutine rather
+// than on the flusher, because submitters run in parallel and have to wait anyway. As an exception, the flusher
+// computes the checksum if the Append consists of one large record; see defersChecksum.
 func (l *Log) check(a *Append) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly

@@ -2,5 +2,5 @@
 
 package wal
 
-// forced returns the mutants enabled for every log in this process. A normal build has none.
+// forced returns the deliberate bugs (mutants) enabled for every log in this process. A normal build has none.
 func forced() mutant { return 0 }

@@ -32,7 +32,7 @@ var mutantNames = map[mutant]string{
 	mutLockedSync: "locked-sync",
 }
 
-// linked names the mutant that is active from program start. It is set by the linker:
+// linked names the deliberate bug (mutant) that is active from program start. It is set by the linker:
 //
 //	go build -tags mutants -ldflags "-X dyno/wal.linked=locked-sync"
 var linked string

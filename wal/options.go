@@ -16,8 +16,8 @@ const (
 	segmentBytesMax = 1 << 30
 	writeBytesMin   = 64 << 10
 	pageBytes       = 4096
-	// copyBytesMax is the largest record that a buffered log copies into the frame. A larger payload is written
-	// directly from the caller's memory.
+	// copyBytesMax is the size of the largest record that is copied into the frame buffer if Options.Buffered is set. A
+	// larger payload is written directly from the caller's memory.
 	copyBytesMax = 4 << 10
 )
 

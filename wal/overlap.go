@@ -13,14 +13,14 @@ import (
 // frame may be on disk before the sync.
 
 const (
-	// overlapBytesMin is the smallest piece that is written before its frame is complete.
+	// overlapBytesMin is the minimum size of a write that starts while the rest of its frame is still being encoded.
 	overlapBytesMin = 128 << 10
 	// copyStepBytes is the size of the chunks in which a payload is checksummed and copied. A chunk is small enough to
 	// stay in the CPU cache between the checksum and the copy.
 	copyStepBytes = 32 << 10
 )
 
-// overlapped is the part of a frame whose write has begun. It consists of the whole pages in flusher.arena[from:to].
+// overlapped is the range of the frame buffer, flusher.arena[from:to], whose write began before the frame was complete.
 type overlapped struct{ from, to int }
 
 // singleLarge reports whether an Append consists of one large record followed by at most a few small records, such as
@@ -67,9 +67,9 @@ func (w *flusher) copyPayload(h *header, data []byte) error {
 }
 
 // writeOverlapped starts writing the whole pages that are encoded but not yet submitted to the disk. It does nothing
-// unless their size is at least Options.overlapBytesMin and at least the number of bytes submitted so far. The argument
-// coming is the number of payload bytes still to be copied, and must be at least half of overlapBytesMin. These rules
-// split a large record into few writes, and keep the last write from being tiny.
+// unless their size is at least Options.overlapBytesMin and at least the number of bytes submitted so far. It also does
+// nothing if the payload bytes still to be copied (the argument coming) are fewer than half of overlapBytesMin. These
+// rules split a large record into few writes, and keep the last write from being tiny.
 func (w *flusher) writeOverlapped(coming int) error {
 	a := w.overlapped
 	if a.to == 0 {
@@ -89,7 +89,7 @@ func (w *flusher) writeOverlapped(coming int) error {
 	return nil
 }
 
-// finishOverlapped writes the rest of the frame, whose first page is at off, and waits for all pieces.
+// finishOverlapped writes the rest of the frame, whose first page is at position off, and waits for all of its writes.
 func (w *flusher) finishOverlapped(off int64) error {
 	f, a := w.seg.file, w.overlapped
 	w.overlapped = overlapped{}

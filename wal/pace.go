@@ -2,10 +2,10 @@ package wal
 
 import "time"
 
-// A log exceeds its size limit if records arrive faster than the caller empties and releases old segments. Writing and
-// emptying compete for the same disk, and the flusher wins because it issues more I/O. Above the limit, the flusher
-// therefore pauses after each frame. The pauses grow with the overshoot, until the log is written no faster than it is
-// emptied:
+// A log exceeds its size limit if records arrive faster than the caller offloads and releases old segments. Writing and
+// offloading compete for the same disk, and the flusher wins because it issues more I/O. Above the limit, the flusher
+// therefore pauses after each frame. The pauses grow with the overshoot (the excess over the limit), until the log is
+// written no faster than it is offloaded:
 //
 //	overshoot          0 %         10 %       50 %      80 %      100 % and more
 //	write rate limit   unlimited   450 MB/s   50 MB/s   20 MB/s   20 MB/s
@@ -14,11 +14,11 @@ import "time"
 // overshootSegmentsMin segments instead. A pause is proportional to the size of its frame, so the pause after a small
 // frame is always short.
 const (
-	paceHalf             = 50e6 // bytes per second at 50 % overshoot
-	paceMin              = 20e6 // the lowest rate; writes never stop, because the caller may be unable to free space
+	paceHalf             = 50e6 // write rate in bytes per second when the log is 50 % over its limit
+	paceMin              = 20e6 // lowest write rate; not 0, because the caller may be unable to free space
 	overshootSegmentsMin = 16
 	pauseMin             = time.Millisecond // shorter pauses are added up until they reach this length
-	// pauseMax is well below Raft's election timeout, because a pause can delay heartbeats.
+	// pauseMax bounds one throttling pause. It is well below Raft's election timeout, as a pause can delay heartbeats.
 	pauseMax = 250 * time.Millisecond
 )
 
@@ -26,7 +26,7 @@ const (
 // limit. A limit of 0 disables throttling. Internal operations such as Release do not wait for the throttle.
 func (l *Log) SetLimit(bytes int64) { l.limit.Store(bytes) }
 
-// pauseFor returns how long a log of the given size pauses after a frame.
+// pauseFor returns the throttling delay after writing a frame, given the sizes of the frame and of the log.
 func pauseFor(frame, size, limit, segment int64) time.Duration {
 	over := float64(size - limit)
 	if limit == 0 || over <= 0 {

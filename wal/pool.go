@@ -12,7 +12,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// diskFullRetry is how often the pool tries to create a segment while the disk is full and no segment is released.
+// diskFullRetry is the interval between attempts to create a segment while the disk is full.
 const diskFullRetry = time.Second
 
 // pool creates segments before they are needed. Its goroutine allocates files, zero-fills them if time permits
@@ -20,21 +20,21 @@ const diskFullRetry = time.Second
 // that name is durable. The flusher can switch to that segment without a system call, even if its zero-filling is
 // incomplete.
 //
-// Invariant: the pool hands out its last segment only to a submission with Reserve, and only if the disk is known to be
-// full. One segment therefore remains available on a full disk, and Log.Full returns true before that segment is first
-// written.
+// Invariant: the pool hands out its last segment only for an Append that sets Reserve, and only if the disk is known to
+// be full. One segment therefore remains available on a full disk, and Log.Full returns true before that segment is
+// first written.
 type pool struct {
 	l    *Log
-	wake chan struct{} // capacity 1; the kick method sends on it
+	wake chan struct{} // wakes the pool's goroutine; capacity 1
 	stop chan struct{} // closed to make the pool's goroutine exit
 	done chan struct{} // closed when the pool's goroutine has exited
 
 	mu      sync.Mutex
-	changed sync.Cond // the flusher waits on it in the get method
+	changed sync.Cond // signals the flusher, which waits for a segment in pool.get
 	// guarded by mu
 	ready      *segment
 	spares     []*spare
-	released   []string // names of released segments, still under their old name
+	released   []string // files of released segments that are not yet renamed to spares
 	reusable   []string // names of discarded shared segments; Log.FreeReusable limits their number
 	nextSeq    uint64
 	nextNum    uint64 // number in the next spare's name
@@ -46,7 +46,7 @@ type pool struct {
 	zeroPolicy zeroPolicy
 }
 
-// spare is a prepared file that will become a segment.
+// spare is a preallocated file that will become a segment.
 type spare struct {
 	name string   // base name; ends in tmpSuffix until the file is zeroed
 	file vfs.File // nil if the file is not open
@@ -71,7 +71,7 @@ func (p *pool) kick() {
 // usable reports whether a file can become a segment without further zero-filling; p.mu is held.
 func (p *pool) usable(z *zeros) bool { return !p.zeroedOnly || z.missing(p.l.opts.SegmentBytes) == 0 }
 
-// count returns the number of segments that could be handed out; p.mu is held.
+// count returns the number of segments that the pool could give to the flusher. The caller holds p.mu.
 func (p *pool) count() int { return p.available(p.zeroedOnly) }
 
 // available counts the pool's files, or only the fully zeroed ones if zeroedOnly is set; p.mu is held.
@@ -123,14 +123,14 @@ func (p *pool) get(reserve bool) (*segment, error) {
 	}
 }
 
-// isFull reports whether no file can be created and at most one segment, the reserve, is left.
+// isFull reports whether the disk has no space for a new file and the pool has at most the reserved segment left.
 func (p *pool) isFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.full && p.count() < 2
 }
 
-// exhausted reports whether the last segment was handed out and no file can be created.
+// exhausted reports whether the flusher has taken the pool's last segment and the disk has no space for a new file.
 func (p *pool) exhausted() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,8 +161,8 @@ func (p *pool) addReusable(name string) {
 	p.kick()
 }
 
-// takeReusable removes one reusable file from the pool and returns its name. It returns false if the number of reusable
-// files does not exceed the argument keep.
+// takeReusable removes the file of one discarded shared segment from the pool and returns its name. It returns false if
+// the number of such files does not exceed the argument keep.
 func (p *pool) takeReusable(keep int) (name string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,8 +173,8 @@ func (p *pool) takeReusable(keep int) (name string, ok bool) {
 	return name, true
 }
 
-// refill queues reusable files for recycling as long as the pool has too few fully zeroed files. Recycling is cheaper
-// than creating and zero-filling new spares. The caller holds p.mu.
+// refill queues discarded shared segments for recycling while the pool has too few fully zeroed files. Recycling is
+// cheaper than creating and zero-filling new files. The caller holds p.mu.
 func (p *pool) refill() {
 	for len(p.reusable) > 0 && p.available(true) <= p.l.opts.SpareSegments {
 		p.released, p.reusable = append(p.released, p.reusable[0]), p.reusable[1:]
@@ -232,7 +232,7 @@ func (p *pool) run() {
 		case <-retry:
 			retry = nil
 			if noFD || p.l.Err() != nil {
-				continue // retry p.step first, because p.add would take the descriptor that p.step needs
+				continue // skip p.add, which would take the file descriptor that p.step needs
 			}
 			if err := p.add(); err != nil && !vfs.NoDescriptor(err) {
 				p.l.fail("create segment", err)
@@ -268,9 +268,9 @@ func (p *pool) step() (worked bool, err error) {
 	return p.fill()
 }
 
-// next returns the spare that should become the ready segment, or nil. It prefers a fully zeroed spare. While next
-// returns a spare, p.step does no other work. A spare that p.prepare has renamed but failed to open is therefore chosen
-// again. The caller holds p.mu.
+// next returns the spare file that should become the next segment, or nil. It prefers a fully zeroed file. As long as
+// there is such a candidate, p.step does no other work, so a file that p.prepare has renamed but failed to open is
+// chosen again. The caller holds p.mu.
 func (p *pool) next() (next *spare) {
 	if p.ready != nil {
 		return nil
@@ -286,8 +286,8 @@ func (p *pool) next() (next *spare) {
 	return next
 }
 
-// prepare turns a spare into the ready segment. It makes the new name durable before any record is written. Otherwise a
-// power cut could undo the rename and lose all acknowledged records in the file.
+// prepare turns a spare file into the next segment. It syncs the rename before any record is written. Otherwise a power
+// cut could undo the rename and lose all acknowledged records in the file.
 func (p *pool) prepare(sp *spare) error {
 	o := &p.l.opts
 	p.mu.Lock()
@@ -302,7 +302,7 @@ func (p *pool) prepare(sp *spare) error {
 		sp.name = path.Base(s.name)
 		p.mu.Unlock()
 	}
-	// The allocation must be durable, because this segment may become the reserve.
+	// Sync the allocation, because this segment may become the one that is reserved for use on a full disk.
 	if sp.file != nil && sp.missing(o.SegmentBytes) > 0 {
 		if err := sp.file.Datasync(); err != nil {
 			return err
@@ -339,10 +339,10 @@ func (p *pool) remove(sp *spare) {
 	p.spares = slices.DeleteFunc(p.spares, func(s *spare) bool { return s == sp })
 }
 
-// recycle turns a released segment into a spare, or deletes it if there are enough spares. The rename need not be
-// durable, because the log has already durably recorded the release. If no later segment has its final name yet, the
-// file keeps its old name until p.prepare renames it. Recovery learns from the file names which sequence numbers were
-// used, so keeping the old name prevents a file with stale records from getting its old number again.
+// recycle renames a released segment to a spare file, or deletes it if there are enough spares. The rename need not be
+// durable, because the log has already durably recorded the release. If no file is named after a later segment yet, the
+// rename is left to p.prepare. Recovery learns from the file names which sequence numbers were used, so keeping the old
+// name prevents a file with stale records from getting its old number again.
 func (p *pool) recycle(name string) error {
 	o := &p.l.opts
 	full := path.Join(o.Dir, name)

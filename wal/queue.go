@@ -9,13 +9,13 @@ import (
 // with the put method. Only the flusher calls the take method, which removes all submissions at once.
 type queue struct {
 	mu   sync.Mutex
-	room sync.Cond // the put method waits on it for free space
-	work sync.Cond // the flusher waits on it for submissions
+	room sync.Cond // signals submitters that wait for free space
+	work sync.Cond // signals the flusher when it waits for submissions
 	// guarded by mu
 	items    []*Append
 	bytes    int64 // size of the queued submissions, and of those that were taken but not yet written
 	max      int64
-	closed   error // once set, new submissions fail with this error; queued ones are still taken
+	closed   error // if set, new submissions fail with this error; the flusher still takes queued ones
 	woken    bool
 	internal bool // an internal operation is queued
 	high     int64
@@ -90,7 +90,7 @@ func (q *queue) pause(d time.Duration) {
 	}
 }
 
-// wake makes the take method return even if the queue is empty.
+// wake unblocks the flusher if it is waiting in queue.take, even if the queue is empty.
 func (q *queue) wake() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -98,8 +98,7 @@ func (q *queue) wake() {
 	q.work.Signal()
 }
 
-// idle reports whether the queue is empty and all taken submissions are written. Internal operations have no bytes and
-// are ignored.
+// idle reports whether all submissions have been written. It ignores internal operations, whose size counts as 0.
 func (q *queue) idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

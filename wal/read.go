@@ -118,7 +118,7 @@ func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
 	return out, nil
 }
 
-// countNearby returns the number of leading locs that can be read with one call.
+// countNearby returns how many records at the start of locs are close enough together for a single disk read.
 func countNearby(locs []loc) int {
 	start := locs[0].at.pos()
 	for i := 1; i < len(locs); i++ {
@@ -131,7 +131,7 @@ func countNearby(locs []loc) int {
 	return len(locs)
 }
 
-// decodeRecord verifies and returns the record at location w. buf holds the segment's bytes from the position start on.
+// decodeRecord verifies and returns the record at location w. The argument start is the segment position of buf[0].
 func decodeRecord(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 	pos := w.at.pos()
 	b := buf[pos-start:]

@@ -16,7 +16,7 @@ const moveBytesMax = 1 << 20
 // returns false if there is no sealed segment.
 func (l *Log) Oldest() (SegmentInfo, bool) { return l.Next(0) }
 
-// Next is like Oldest, for the first sealed segment whose number is above seq.
+// Next describes the live entries of the first sealed segment whose sequence number is above seq; see Oldest.
 func (l *Log) Next(seq uint64) (SegmentInfo, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -98,7 +98,7 @@ func (l *Log) Rewrite(id, first, last uint64) error {
 	return nil
 }
 
-// move writes copies of the entries at locs.
+// move copies the entries at locs to the end of the log.
 func (l *Log) move(id uint64, locs []loc) error {
 	recs, err := l.readAll(id, locs)
 	if err != nil {
@@ -106,9 +106,9 @@ func (l *Log) move(id uint64, locs []loc) error {
 	}
 	return l.submitInternal(func(w *flusher) error {
 		for i := range recs {
-			// Skip an entry that was truncated or overwritten since it was read, because a copy would resurrect it.
-			// Nothing can change between this check and the copy: only the flusher changes a stream, and all earlier
-			// records are visible.
+			// Skip an entry that was truncated or overwritten since it was read, because a copy would resurrect it. The
+			// stream cannot change between this check and the copy, because only the flusher changes streams and all
+			// earlier records are already in the index.
 			if !l.streams[id].isAt(&locs[i]) {
 				continue
 			}
@@ -151,7 +151,7 @@ func (l *Log) Release(seq uint64) error {
 // that it released.
 func (l *Log) ReleaseThrough(seq uint64) (int, error) { return l.release(0, seq) }
 
-// release releases the segments [first, last], which must begin with the oldest segment.
+// release releases the segments [first, last], a range that must include the log's oldest segment.
 func (l *Log) release(first, last uint64) (int, error) {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
@@ -202,7 +202,7 @@ func (w *flusher) releasable(first, last uint64) (free []*segment, err error) {
 	return free, nil
 }
 
-// saveStates rewrites the hard states and truncation boundaries whose latest record is in s.
+// saveStates copies to the end of the log each Raft hard state and truncation point whose latest record is in s.
 func (w *flusher) saveStates(s *segment) error {
 	for _, id := range s.streams {
 		st := w.l.streams[id]
@@ -257,7 +257,7 @@ func (l *Log) reuse(s *segment) {
 	if f == nil {
 		return
 	}
-	f.Close() // outside l.mu; all writes to the file are synced
+	f.Close() // close without holding l.mu; errors do not matter, as all writes are synced
 	if !l.keepShared(s) {
 		l.pool.addReleased(path.Base(s.name))
 	}

@@ -14,7 +14,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// recovery is the state of one Open.
+// recovery holds the state that Open needs while it rebuilds the log from the segment files.
 type recovery struct {
 	l *Log
 	w *flusher
@@ -24,14 +24,14 @@ type recovery struct {
 	tail   int // index in r.all of the last segment with a valid first frame; -1 if there is none
 	chain  []int
 	limits []int64 // end position of each segment in r.chain
-	end    scanned // scan result of the tail
+	end    scanned // scan result of the last valid segment (the tail)
 	oldest uint64
 	win    window // uses direct I/O, so that the end of the log is found on the disk and not in the page cache
 
-	packedTwice []uint64 // packed segments whose unpacked file still exists
+	packedTwice []uint64 // segments that have both a packed file and the original file
 }
 
-// firstFrame is the flush header at the start of a segment; ok is false if it is invalid.
+// firstFrame is the header of a segment's first frame. The field ok is false if the header is invalid.
 type firstFrame struct {
 	flushHeader
 	ok bool
@@ -73,7 +73,7 @@ func (r *recovery) run() (err error) {
 	return r.finish()
 }
 
-// closeAll closes the files that a failed Open had opened.
+// closeAll closes the segment files after Open has failed.
 func (r *recovery) closeAll() {
 	for _, s := range r.all {
 		s.file.Close() // ignore the error, because Open is already returning one
@@ -176,8 +176,8 @@ func (r *recovery) add(seq uint64, name string) error {
 	return nil
 }
 
-// addShared opens the shared segments that have not been released yet. It skips released segments, so that their number
-// does not affect how long Open takes.
+// addShared opens the shared segments that have not been released yet. It skips released segments, so that Open does
+// not get slower as they accumulate.
 func (r *recovery) addShared() error {
 	l := r.l
 	for _, seq := range l.shared.list() {
@@ -247,7 +247,7 @@ func (r *recovery) findTail() (err error) {
 	return nil
 }
 
-// linkSegments follows the first frames back from the tail to the oldest segment.
+// linkSegments builds the chain of segments from newest to oldest. Each segment's first frame names its predecessor.
 func (r *recovery) linkSegments() error {
 	if err := r.addShared(); err != nil || r.tail < 0 {
 		return err
@@ -280,7 +280,7 @@ func (r *recovery) linkSegments() error {
 	return nil
 }
 
-// scanResult is the scan of one segment. A reader goroutine passes it to the replay method.
+// scanResult is the outcome of scanning one segment. A reader goroutine sends it to recovery.replay.
 type scanResult struct {
 	scanned
 	err error
@@ -298,7 +298,7 @@ func (r *recovery) replay() error {
 		out[i] = make(chan scanResult, 1)
 	}
 	readers := min(n, max(2, runtime.GOMAXPROCS(0)))
-	work := make(chan int, n) // buffered for all segments; closed below
+	work := make(chan int, n) // has room for all segments, so sends never block
 	tokens := make(chan struct{}, 2*readers)
 	stop := make(chan struct{})
 	finished := make(chan struct{}, readers)
@@ -349,7 +349,7 @@ func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan str
 			return
 		}
 		if r.chain[i] == r.tail {
-			out[i] <- scanResult{scanned: r.end} // findTail has already scanned it
+			out[i] <- scanResult{scanned: r.end} // findTail has already scanned the last segment
 			continue
 		}
 		s := r.all[r.chain[i]]
@@ -386,7 +386,7 @@ func (r *recovery) apply(i int, sc *scanned) error {
 	return nil
 }
 
-// finish checks the index and hands the log over to the flusher.
+// finish checks that no stream has a gap, and sets the position at which the flusher continues writing.
 func (r *recovery) finish() error {
 	l, w := r.l, r.w
 	for _, st := range l.streams {
@@ -422,7 +422,7 @@ func (r *recovery) finish() error {
 	t := r.all[r.tail]
 	w.oldest = r.oldest
 	w.seg, w.pos = t, r.end.end
-	t.written, t.synced = t.size, t.size // the size of the unwritten space is not recorded, so assume it is 0
+	t.written, t.synced = t.size, t.size // the log does not record how much space is unwritten, so assume none
 	// A killed process may have left the recovered records in the page cache only. The log relies on these records from
 	// now on, so make them durable first.
 	if err := t.file.Datasync(); err != nil {
@@ -438,8 +438,9 @@ func (r *recovery) finish() error {
 	if r.end.torn {
 		l.opts.Notice(Notice{Kind: "torn_tail", Text: fmt.Sprintf("%s ends at byte %d: %s", t.name, w.pos, r.end.why)})
 	}
-	// Appending to the tail could make a record of the torn frame valid again. So continue in a new segment, and record
-	// the tail's end in w.prev. If no new segment can be created, zero the rest of the tail and continue there.
+	// Appending to the last segment could make a record of its torn frame valid again. So continue in a new segment,
+	// and record the old segment's end in w.prev. If no segment can be created, zero the rest of the old one and
+	// continue writing there.
 	if l.pool.empty() {
 		if err := l.pool.addUsable(); err != nil {
 			return err
@@ -474,18 +475,18 @@ func (r *recovery) checkRoom() error {
 	return nil
 }
 
-// clean reports whether the log was closed cleanly and can resume in the tail.
+// clean reports whether the log was closed cleanly and can resume in its last segment.
 func (r *recovery) clean() bool {
 	return r.end.last.flags&flagClean != 0 && r.end.lastPos+flushBytes == r.end.end && !r.end.torn && r.fits()
 }
 
-// fits reports whether the tail has space for the empty frame that flusher.resume writes.
+// fits reports whether the last segment has space for the empty frame that flusher.resume writes.
 func (r *recovery) fits() bool {
 	t := r.all[r.tail]
 	return t.size == r.l.opts.SegmentBytes && r.end.end > 0 && r.end.end+flushBytes+tailBytes <= t.size
 }
 
-// zeroRest durably overwrites the part of the segment that follows the end of the log with zeros.
+// zeroRest durably zero-fills the current segment from the end of the log to the end of the file.
 func (w *flusher) zeroRest() error {
 	whole := (w.pos + pageBytes - 1) / pageBytes * pageBytes
 	if _, err := w.seg.file.WriteAt(zeroPage[:whole-w.pos], w.pos); err != nil {

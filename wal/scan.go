@@ -66,26 +66,26 @@ func (w *window) at(pos int64, n int) ([]byte, error) {
 	return w.buf[:n], nil
 }
 
-// scannedRecord is one record found by a scan.
+// scannedRecord is a valid record that was found while reading a segment sequentially.
 type scannedRecord struct {
 	stream uint64
 	change
 	typ uint8
 }
 
-// scanned is the result of one pass over a segment.
+// scanned holds the valid records found in a segment, and says where and why they end.
 type scanned struct {
 	records []scannedRecord
 	heads   []byte      // concatenated prefixes of all entries, if requested
 	frames  []frameInfo // filled in only if the scan uses keepFrames
 	end     int64       // position of the first invalid record
 	why     string      // describes the invalid bytes at the end position
-	last    flushHeader // the last flush header
+	last    flushHeader // header of the last frame
 	lastPos int64
 	torn    bool // the invalid bytes are from a torn write, and not from an earlier use of the file
 }
 
-// frameInfo is one frame, for Dump.
+// frameInfo describes one frame of a scanned segment, so that Dump can print it.
 type frameInfo struct {
 	flushHeader
 	pos     int64

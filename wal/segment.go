@@ -13,11 +13,11 @@ type segment struct {
 	name  string // path
 	file  vfs.File
 	size  int64
-	zeros // owned by the pool until the flusher takes the segment
+	zeros // zero-filling progress; owned by the pool until the flusher takes the segment
 
 	// guarded by Log.mu
 	end     int64    // position after the last record
-	live    int64    // number of entries that the index points to
+	live    int64    // number of entries in this segment that the index still points to
 	bytes   int64    // encoded size of the live entries
 	streams []uint64 // streams that have or had records in this segment
 

@@ -26,14 +26,14 @@ type Extent struct{ Pos, Bytes int64 }
 
 func (e Extent) end() int64 { return e.Pos + e.Bytes }
 
-// Place is the location of an entry's Data.
+// Place locates the Data of an entry on disk, by segment and byte range.
 type Place struct {
 	Index, Term uint64
 	Segment     uint64
 	Extent
 }
 
-// SharedSegment describes a shared segment.
+// SharedSegment describes a segment whose file Log.Share has marked to be kept after the segment is released.
 type SharedSegment struct {
 	Seq uint64
 	// InLog means that the log still uses the segment, so the segment cannot be trimmed or discarded yet.
@@ -42,7 +42,7 @@ type SharedSegment struct {
 	Space int64
 }
 
-// sharedSet is the list of shared segments.
+// sharedSet tracks the segments whose files are kept after their release (see Log.Share).
 type sharedSet struct {
 	mu    sync.Mutex
 	files map[uint64]sharedFile // guarded by mu
@@ -77,7 +77,7 @@ func (s *sharedSet) remove(seq uint64) {
 	delete(s.files, seq)
 }
 
-// list returns the sequence numbers in ascending order.
+// list returns the sequence numbers of the shared segments in ascending order.
 func (s *sharedSet) list() []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -205,8 +205,9 @@ func (l *Log) NewestShared() (newest uint64) {
 	return newest
 }
 
-// Shared lists the shared segments, oldest first. It opens the files whose disk space it has not measured yet. A file
-// that cannot be measured counts as a whole segment. Shared, Punch, Pack and Discard must not be called concurrently.
+// Shared lists the shared segments, oldest first. It opens each file whose disk usage is not yet known. If the usage
+// cannot be measured, the full segment size is assumed. Shared, Punch, Pack and Discard must not be called
+// concurrently.
 func (l *Log) Shared() []SharedSegment {
 	seqs := l.shared.list()
 	out := make([]SharedSegment, 0, len(seqs))
@@ -292,7 +293,7 @@ func (l *Log) Reusable() int64 {
 	return int64(len(l.pool.reusable)) * l.opts.SegmentBytes
 }
 
-// FreeReusable deletes discarded segments until the remaining ones take at most the given number of bytes.
+// FreeReusable deletes discarded segments that await reuse, until they take at most the given number of bytes.
 func (l *Log) FreeReusable(keep int64) error {
 	for {
 		name, ok := l.pool.takeReusable(int(max(0, keep) / l.opts.SegmentBytes))

@@ -13,7 +13,7 @@ import (
 // Piece holds the data that ReadShared has read for one Extent.
 type Piece struct {
 	Data []byte
-	// File and Pos are the current location of Data on disk. A corrupt piece can be repaired there.
+	// File and Pos are the current location of Data on disk. To repair corrupt data, overwrite it at this location.
 	File string
 	Pos  int64
 }
@@ -32,15 +32,15 @@ func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
 	return r.read(extents)
 }
 
-// sharedReader is an open shared segment.
+// sharedReader reads from the open file of a shared segment, whether or not the file is packed.
 type sharedReader struct {
 	name  string
 	file  vfs.File
 	table *packTable // nil unless the segment is packed
 }
 
-// openShared tries the .shared name and then the .packed name. Pack creates the .packed file before it removes the
-// .shared file, so a segment that is being packed is always found.
+// openShared opens the segment's .shared file or, if that file is missing, its .packed file. Pack creates the .packed
+// file before it removes the .shared file, so a segment that is being packed is always found.
 func (l *Log) openShared(seq uint64) (*sharedReader, error) {
 	for _, packed := range []bool{false, true} {
 		r := &sharedReader{name: l.sharedPath(seq, packed)}
@@ -108,7 +108,7 @@ func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	return out, nil
 }
 
-// countNearbyExtents returns the number of leading extents that can be read with one call.
+// countNearbyExtents returns how many extents at the start of the list are close enough for a single disk read.
 func countNearbyExtents(extents []Extent) int {
 	for i := 1; i < len(extents); i++ {
 		gap := extents[i].Pos - extents[i-1].end()

@@ -5,34 +5,34 @@ import (
 	"time"
 )
 
-// Stats holds counters since Open and a few current sizes.
+// Stats holds the log's cumulative counters since Open, and its current size.
 type Stats struct {
 	Submissions    int64 // Appends processed, including internal operations
 	Records        int64 // records written, excluding flush headers
 	PayloadBytes   int64 // bytes of Data that were submitted and written
 	FrameBytes     int64 // growth of the log: payload and framing, without padding or rewritten pages
 	WrittenBytes   int64 // bytes written to segments: payload, framing and padding
-	ZeroBytes      int64 // zeros written to new segments
+	ZeroBytes      int64 // bytes written to zero-fill new segments
 	AllocatedBytes int64 // the part of FrameBytes that went to space that was never written before
 	Writes         int64 // frames written
 	Syncs          int64 // fdatasync calls on segments that hold records
 	SyncTime       time.Duration
 	SyncMax        time.Duration
-	Confirms       int64         // empty frames written to confirm the previous frame
+	Confirms       int64         // empty frames written to confirm the previous frame as durable
 	SegmentsMade   int64         // segments that were created and zero-filled
 	SegmentsReused int64         // segments that were recycled
 	Moved          int64         // entries rewritten to the end of the log
 	PackedBytes    int64         // bytes copied by Pack
 	Refused        int64         // Appends rejected with ErrDiskFull or ErrGap
 	QueueBytesHigh int64         // peak size of the queue
-	QueueFull      int64         // how often Submit had to wait for room
+	QueueFull      int64         // how often Submit had to wait for space in the queue
 	RestTime       time.Duration // time spent pausing because the log exceeded its size limit
 	Streams        int64
 	Segments       int64 // segments that hold records
-	SegmentBytes   int64 // total size of those segments
+	SegmentBytes   int64 // total size of the segments that hold records
 }
 
-// counters are the Stats that the flusher and the pool write.
+// counters holds the live values behind Stats. The flusher and pool goroutines update them.
 type counters struct {
 	submissions, records, payloadBytes, frameBytes atomic.Int64
 	writtenBytes, zeroBytes, allocatedBytes        atomic.Int64

@@ -98,7 +98,7 @@ func (l *Log) pack(seq uint64, r *sharedReader, live []Extent) error {
 	return nil
 }
 
-// dropUnpacked removes the original of a packed segment.
+// dropUnpacked removes a segment's original file after Pack has created the packed copy.
 func (l *Log) dropUnpacked(seq uint64) error {
 	if !l.opts.mut.has(mutPackNoDirSync) {
 		if err := l.syncNames(); err != nil {
@@ -162,7 +162,7 @@ func totalBytes(extents []Extent) (n int64) {
 
 // packTable is the header of a packed segment; doc.go describes its format.
 type packTable struct {
-	extents []Extent // original extents, in ascending order
+	extents []Extent // the extents' positions in the original file, in ascending order
 	at      []int64  // position of each extent in the packed file
 }
 
@@ -172,7 +172,7 @@ const (
 	packRowBytes    = 8
 )
 
-// packTableBytes is the size of a table with n rows, padding included.
+// packTableBytes is the size of a packTable with n extents, padding included.
 func packTableBytes(n int) int64 { return pageCeil(packHeaderBytes + int64(n)*packRowBytes) }
 
 func encodePackTable(key segKey, extents []Extent) []byte {

@@ -3,16 +3,16 @@ package wal
 import "time"
 
 const (
-	// loadInterval is how often the log checks whether the disk is idle enough for zero-filling.
+	// loadInterval is the interval at which the log checks whether the disk is idle enough for zero-filling.
 	loadInterval = 20 * time.Millisecond
 	// tryAfterMin and tryAfterMax bound the interval, in segments, between two trials. In a trial, zeroPolicy measures
 	// the zero-filling mode that it is not currently using. Within these bounds, the interval is chosen so that the
 	// trials add at most 1 % to the disk time.
 	tryAfterMin, tryAfterMax = 8, 256
-	// After a trial, zeroPolicy keeps the tried mode if its cost is at most betterBy times that of the previous mode.
+	// betterBy is the cost ratio (new mode to old mode) at or below which zeroPolicy switches the zero-filling mode.
 	betterBy = 0.95
-	// After a mode change, measurements wait until the log has used up the segments that the previous mode prepared.
-	// settledMax limits this wait, in segments.
+	// settledMax is the maximum number of segments for which measuring is postponed after the zero-filling mode has
+	// changed. The log first has to use up the segments that the previous mode prepared.
 	settledMax = 8
 )
 
@@ -48,16 +48,16 @@ func (s sample) loaded() bool { return 8*s.busy >= s.at }
 type zeroPolicy struct {
 	always          bool
 	costs           [2]float64 // last measured seconds per log byte, in the "idle" and the "always" mode
-	frame           int64      // mean frame size at the last trial
-	trying          bool       // a trial of the non-preferred mode is running
-	preferred       bool       // true if the last trial chose the "always" mode
-	preferredStreak int        // number of consecutive trials that chose the preferred mode
+	frame           int64      // mean frame size when the other mode was last tried
+	trying          bool       // the mode that is not preferred is being measured (a trial)
+	preferred       bool       // the "always" mode was cheaper in the last comparison
+	preferredStreak int        // consecutive comparisons that the preferred mode has won
 	segments        int        // number of segments since the last mode change
-	retryAfter      int        // number of segments until the next trial
-	last            sample     // taken when the log last switched segments
+	retryAfter      int        // number of segments until the other mode is tried again
+	last            sample     // counters when the log last switched segments
 	from            sample     // baseline from which zerosDue compares zero bytes with frame bytes
-	seen            sample     // taken at the last load check
-	loaded          bool       // result of the last load check
+	seen            sample     // counters at the last check of the disk load
+	loaded          bool       // the disk was busy at the last check
 }
 
 // zerosDue reports whether zeros should be written now. While the log is under load, zeros are written only in the
@@ -79,7 +79,7 @@ func (p *zeroPolicy) segmentTaken(s sample, missing bool) {
 	d := s.since(p.last)
 	p.last = s
 	if !missing {
-		p.from = s // frames written while no zeros are needed do not raise the allowance of zeros
+		p.from = s // only frames written while files need zeros count toward the zero-filling budget
 	}
 	if !missing && d.zeros == 0 || !d.loaded() || d.frames == 0 {
 		return
@@ -105,8 +105,8 @@ func (p *zeroPolicy) segmentTaken(s sample, missing bool) {
 	}
 }
 
-// typical reports whether d, the sample of one segment, is representative of the current mode. After a mode change, the
-// log first uses up the segments that the previous mode prepared.
+// typical reports whether d, the counters for one segment, reflect the current zero-filling mode. They may not, because
+// after a mode change the log first uses up the segments that the previous mode prepared.
 func (p *zeroPolicy) typical(d sample) bool {
 	return p.always == (2*d.allocated < d.bytes) && p.always == (2*d.zeros >= d.bytes)
 }
@@ -115,8 +115,8 @@ func (p *zeroPolicy) toggle(trying bool) {
 	p.always, p.trying, p.segments, p.from = !p.always, trying, 0, p.last
 }
 
-// decide ends a trial and chooses a mode. The argument ratio is the tried mode's cost per byte divided by the previous
-// mode's cost per byte.
+// decide chooses a zero-filling mode after the alternative mode has been tried. The argument ratio is the tried mode's
+// cost per byte divided by the previous mode's cost per byte.
 func (p *zeroPolicy) decide(ratio float64) {
 	p.trying = false
 	if ratio > betterBy {
@@ -128,7 +128,7 @@ func (p *zeroPolicy) decide(ratio float64) {
 		p.preferred, p.preferredStreak = p.always, 0
 	}
 	p.preferredStreak++
-	if p.preferredStreak < 2 { // a single result may be due to a disk stall, so repeat the trial soon
+	if p.preferredStreak < 2 { // one result may be due to a disk stall, so compare the modes again soon
 		p.retryAfter = tryAfterMin
 	}
 }

@@ -73,15 +73,15 @@ func (z *zeros) fillMore(f vfs.File, n, size int64) error {
 	return f.Datasync()
 }
 
-// writtenTo records that the log has written up to pos.
+// writtenTo records that the file holds log data up to pos, so that those bytes need no zero-filling.
 func (z *zeros) writtenTo(pos, size int64) {
 	if end := min((pos+pageBytes-1)/pageBytes*pageBytes, size); end > z.written {
 		z.written, z.synced = end, end
 	}
 }
 
-// nextUnzeroed returns the first file that needs zeros. The returned spare is nil if that file is the ready segment.
-// The caller holds p.mu.
+// nextUnzeroed returns the first of the pool's files that is not fully zero-filled. The returned spare is nil if that
+// file is p.ready, the next segment. The caller holds p.mu.
 func (p *pool) nextUnzeroed() (*zeros, *spare) {
 	size := p.l.opts.SegmentBytes
 	if p.l.opts.Space == SpaceAllocated && !p.zeroedOnly {
@@ -98,13 +98,13 @@ func (p *pool) nextUnzeroed() (*zeros, *spare) {
 	return nil, nil
 }
 
-// needsZeros reports whether any file needs zeros; p.mu is held.
+// needsZeros reports whether any of the pool's files is not fully zero-filled. The caller holds p.mu.
 func (p *pool) needsZeros() bool {
 	z, _ := p.nextUnzeroed()
 	return z != nil
 }
 
-// add allocates a new spare without zero-filling it. If the disk is full, it sets p.full and returns nil.
+// add allocates a new spare file without zero-filling it. If the disk is full, it sets p.full and returns nil.
 func (p *pool) add() error {
 	o := &p.l.opts
 	p.mu.Lock()
@@ -129,8 +129,8 @@ func (p *pool) add() error {
 	return nil
 }
 
-// addUsable creates a spare that can be used immediately, unless the disk is full. It is called before the pool's
-// goroutine starts.
+// addUsable creates a spare file that can become a segment immediately, unless the disk is full. It is called before
+// the pool's goroutine starts.
 func (p *pool) addUsable() error {
 	err := p.add()
 	for err == nil && p.zeroedOnly && p.needsZeros() {
@@ -156,7 +156,7 @@ func (s *spare) allocate(o *Options) (reserved bool, err error) {
 // discard sets p.full and returns nil. The disk can be full even if the file system had reported the space as reserved.
 func (p *pool) discard(f vfs.File, name string, err error) error {
 	if f != nil {
-		f.Close() // the content is not needed
+		f.Close() // ignore the error, because the file is about to be removed
 	}
 	if rerr := p.l.opts.FS.RemoveAll(path.Join(p.l.opts.Dir, name)); rerr != nil {
 		return errors.Join(err, rerr)
@@ -174,7 +174,7 @@ func isNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// fill zero-fills one piece of a file that needs it, if the policy allows.
+// fill writes the next chunk of zeros to a file that is not fully zero-filled, if zeroPolicy allows it now.
 func (p *pool) fill() (worked bool, err error) {
 	// Do not zero-fill while the log is above its size limit. The disk only appears idle then, because the log pauses
 	// on purpose so that the caller can use the disk to empty segments.
@@ -202,7 +202,7 @@ func (p *pool) fill() (worked bool, err error) {
 	if err != nil {
 		p.mu.Lock()
 		p.remove(sp)
-		p.zeroedOnly = p.zeroedOnly || isNoSpace(err) // the file system does not honour its reservations
+		p.zeroedOnly = p.zeroedOnly || isNoSpace(err) // preallocated space ran out, so use only zero-filled files
 		p.mu.Unlock()
 		return true, p.discard(file, name, err)
 	}
@@ -222,7 +222,7 @@ func (p *pool) fill() (worked bool, err error) {
 	return true, err
 }
 
-// finish closes a fully zeroed spare and gives it its final name.
+// finish closes a fully zero-filled spare file and renames it to drop its temporary suffix.
 func (p *pool) finish(s *spare) error {
 	o := &p.l.opts
 	name := strings.TrimSuffix(s.name, tmpSuffix)
