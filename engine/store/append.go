@@ -12,7 +12,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// writer holds the changes staged since the last checkpoint. It is owned by the holder of Log.mu.
+// writer holds the changes that were appended (staged) since the last checkpoint. Log.mu guards it.
 type writer struct {
 	f          file // current file, including the staged entries
 	log, idx   vfs.File
@@ -21,27 +21,27 @@ type writer struct {
 	open       []vfs.File
 	created    []*file // files created since the checkpoint
 	build      builder
-	bufs       [][]byte // batches to write at logPos
+	bufs       [][]byte // buffered batches, to be written to the data file at logPos
 	bufBytes   int64
 	logPos     int64
 	logStart   int64  // logPos at the last checkpoint
 	firstMS    int64  // timestamp of the file's first batch; 0 if there is none
-	idxBuf     []byte // frames to write at f.idxBytes
-	syncFailed bool   // a sync failed, so only Open can determine what is durable
+	idxBuf     []byte // buffered index frames, to be written at f.idxBytes
+	syncFailed bool   // a sync failed, so the log must be reopened to learn what is durable
 }
 
 // writeBytesMax bounds one write to a log file.
 const writeBytesMax = 1 << 20
 
-// Append stages entries after the last staged or stored entry. They are written to disk but not synced, and are not
-// visible before Checkpoint. Each batch must begin at the offset where the previous one ended, and its checksum is
-// verified. Append neither retains nor modifies the entries. After an error, all staged entries are discarded and the
-// log is back at its last checkpoint. Errors: ErrGap, ErrBadBatch, ErrFailed, ErrClosed, and disk errors.
+// Append stages entries at the end of the log: they are written to disk, but are neither durable nor visible until
+// Checkpoint. Each batch must begin at the offset where the previous one ended, and its checksum is verified. Append
+// neither retains nor modifies the entries. After an error, all staged entries are discarded and the log is back at its
+// last checkpoint. Errors: ErrGap, ErrBadBatch, ErrFailed, ErrClosed, and disk errors.
 func (l *Log) Append(entries []Entry) error {
 	return l.stageAll(len(entries), func(i int) error { return l.stage(&entries[i]) })
 }
 
-// Staged returns the position of the last staged entry, or of the last stored entry if nothing is staged.
+// Staged returns the position of the log's last entry, including entries that are appended but not yet checkpointed.
 func (l *Log) Staged() Boundary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,7 +95,7 @@ func (l *Log) ensureWriter(id fileID) error {
 	}
 	w := &writer{f: *tail, durable: tail.idxBytes, logPos: tail.sum.logBytes, logStart: tail.sum.logBytes}
 	w.f.sum.runs, w.f.spans = slices.Clip(w.f.sum.runs), slices.Clip(w.f.spans)
-	w.f.sum.shared = slices.Clone(w.f.sum.shared) // the last element may grow
+	w.f.sum.shared = slices.Clone(w.f.sum.shared) // clone, because appends modify the last element
 	if i := slices.IndexFunc(w.f.spans, func(s span) bool { return s.maxMS > 0 }); i >= 0 {
 		w.firstMS = w.f.spans[i].maxMS
 	}
@@ -113,7 +113,7 @@ func (l *Log) ensureWriter(id fileID) error {
 	return nil
 }
 
-// createFile creates the pair of files with the given id, makes it the current file of w, and sets l.w to w.
+// createFile creates the data file and index file with the given id, makes them the current files of w, and sets l.w.
 func (l *Log) createFile(w *writer, id fileID) error {
 	l.w = w
 	if err := l.makeDir(); err != nil {
@@ -150,7 +150,7 @@ func (w *writer) startFrame() {
 	w.build.reset(w.f.sum.last+1, w.f.sum.lastTerm, w.f.sum.end, w.logPos+w.bufBytes)
 }
 
-// stage validates one entry and stages it.
+// stage validates one entry and adds it to the changes for the next checkpoint.
 func (l *Log) stage(e *Entry) error {
 	if err := l.w.checkNext(e.Index, e.Term); err != nil {
 		return err
@@ -176,7 +176,7 @@ func (w *writer) checkNext(index ids.LogIndex, term ids.Term) error {
 	return nil
 }
 
-// stageMeta stages a validated entry. batch holds the bytes for the log file, or nil if there are none.
+// stageMeta adds a validated entry to the write buffers. The argument batch holds the bytes for the data file, or nil.
 func (l *Log) stageMeta(m *meta, batch []byte) error {
 	w := l.w
 	if m.segment != w.build.segment {
@@ -209,7 +209,7 @@ func (l *Log) stageMeta(m *meta, batch []byte) error {
 }
 
 // idxBytesMax is the size at which an index file counts as full. An index file can grow faster than its data file if
-// there are many checkpoints with a large state, or many entries without batches.
+// many checkpoints store a large caller state, or if many entries have no batch.
 const idxBytesMax = 16 << 20
 
 // hasRoom reports whether the entry fits into the current file. An empty file accepts any entry.
@@ -224,8 +224,8 @@ func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
 	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
 }
 
-// timedFilesMax bounds how many files are rolled by time (Options.FileMS) between two checkpoints. A bound is needed
-// because each rolled file stays open until the next checkpoint syncs it.
+// timedFilesMax bounds how many files are rolled between two checkpoints because they span more than Options.FileMS. A
+// bound is needed because each rolled file stays open until the next checkpoint syncs it.
 const timedFilesMax = 32
 
 // exceedsTimeSpan reports whether the entry would make the file span more than fileMS. The span is limited because
@@ -243,7 +243,7 @@ func (w *writer) position() (ids.LogIndex, ids.Term, ids.Offset) {
 	return w.f.sum.last, w.f.sum.lastTerm, w.f.sum.end
 }
 
-// endFrame closes the frame that is being built.
+// endFrame completes the index frame that is being built and adds it to the write buffer.
 func (w *writer) endFrame() {
 	if w.build.count == 0 {
 		return
@@ -264,7 +264,7 @@ func (w *writer) frame(kind byte, body []byte, sp *span) {
 	}
 }
 
-// flush ends the frame and writes all buffered data.
+// flush completes the current index frame and writes all buffered data.
 func (w *writer) flush() error {
 	w.endFrame()
 	return w.write()
@@ -313,8 +313,8 @@ func (w *writer) close() error {
 	return first
 }
 
-// Discard drops the staged entries and returns the log to its last checkpoint. It does nothing if no entries are staged
-// or the log is closed. It writes to the disk. Errors: ErrFailed.
+// Discard drops the entries that were appended since the last checkpoint. It does nothing if there are none or the log
+// is closed. It writes to the disk. Errors: ErrFailed.
 func (l *Log) Discard() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -352,7 +352,7 @@ func (l *Log) discard(cause error) error {
 	return cause
 }
 
-// removePair deletes the two files of a pair, ignoring missing files.
+// removePair deletes a data file and its index file, ignoring missing files.
 func removePair(disk vfs.FS, path string) error {
 	for _, suffix := range []string{idxSuffix, logSuffix} {
 		if err := disk.Remove(path + suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -41,24 +41,24 @@ func (c *Cache) Stats() CacheStats {
 	return s
 }
 
-// fileKey identifies one pair of files.
+// fileKey identifies a data file and its index file in the Cache.
 type fileKey struct {
 	fs   vfs.FS
 	path string // without suffix
-	gone bool   // guarded by Cache.mu; the pair was removed or closed and must not be cached
+	gone bool   // the files were removed or closed and must not be cached; guarded by Cache.mu
 }
 
-// handle is an open pair of files. Cache.mu guards the fields refs and cached.
+// handle holds an open data file and its open index file. Cache.mu guards the fields refs and cached.
 type handle struct {
 	key      *fileKey
 	log, idx vfs.File
-	spans    atomic.Pointer[[]span] // spans of a sealed file, once loaded
+	spans    atomic.Pointer[[]span] // index frame summaries of a sealed file; nil until loaded
 	refs     int
 	cached   bool
 }
 
-// acquire returns the cached handle for key, or opens the pair without holding the lock. The caller must release the
-// handle.
+// acquire returns the cached handle for key. On a cache miss, it opens the files without holding c.mu. The caller must
+// release the handle.
 func (c *Cache) acquire(key *fileKey) (*handle, error) {
 	if h := c.get(key); h != nil {
 		return h, nil
@@ -71,7 +71,7 @@ func (c *Cache) acquire(key *fileKey) (*handle, error) {
 		return nil, err
 	}
 	h := c.put(&handle{key: key, log: log, idx: idx})
-	if h.log != log { // another reader opened the pair first
+	if h.log != log { // another reader opened the files first
 		if err := firstError(log.Close(), idx.Close()); err != nil {
 			c.release(h)
 			return nil, err
@@ -173,7 +173,7 @@ func (c *Cache) release(h *handle) {
 	closeAll(victims)
 }
 
-// drop evicts a pair that was removed or whose log was closed.
+// drop evicts the handle of files that were removed or whose log was closed.
 func (c *Cache) drop(key *fileKey) {
 	c.mu.Lock()
 	key.gone = true
@@ -191,7 +191,7 @@ func (c *Cache) drop(key *fileKey) {
 	}
 }
 
-// dropDir evicts all pairs of a directory whose log could not be opened.
+// dropDir evicts the handles of all files in a directory whose log could not be opened.
 func (c *Cache) dropDir(dir string) {
 	c.mu.Lock()
 	var keys []*fileKey

@@ -24,14 +24,14 @@ func (l *Log) Checkpoint(state []byte) error {
 	}
 	files := l.view.Load().files
 	if len(files) > 0 {
-		files = files[:len(files)-1] // the writer has the last file, in w.filled or w.f
+		files = files[:len(files)-1] // omit the last file, whose newer version is in w.filled or w.f
 	}
 	return l.commit(files, state)
 }
 
-// commit writes a checkpoint and publishes the new view. The files argument lists the files that precede the writer's
-// files. After most errors, the staged changes are rolled back. After a failed sync, the durable state is unknown, so
-// the log fails permanently.
+// commit writes a checkpoint and makes it visible to readers. The argument files lists the unchanged files that precede
+// the writer's files. After most errors, the staged changes are rolled back. After a failed sync, the durable state is
+// unknown, so the log fails permanently.
 func (l *Log) commit(files []*file, state []byte) error {
 	w := l.w
 	err := l.syncAll()
@@ -108,7 +108,7 @@ func (l *Log) State() ([]byte, error) {
 	return nil, nil
 }
 
-// stateOf returns the state that is stored in the checkpoint of tail, the last file of a view.
+// stateOf returns the caller's state from the last checkpoint in tail, the log's last file.
 func (l *Log) stateOf(tail *file) ([]byte, error) {
 	h, err := l.open(tail)
 	if err != nil {

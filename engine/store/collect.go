@@ -16,31 +16,31 @@ import (
 // segment's remaining batches soon expire too. These constants bound the dead space.
 const (
 	// deadMaxPunching is the tolerated ratio of deleted bytes to live bytes if the file system can punch holes.
-	// Otherwise deadMaxPacking applies, which is higher because packing a segment copies its live bytes.
+	// Otherwise the higher ratio deadMaxPacking applies, because freeing space then requires copying the live bytes.
 	deadMaxPunching = 0.2
 	deadMaxPacking  = 0.9
-	// deadShareMin is the fraction of a segment that deleted batches must occupy before a thorough Collect trims the
-	// segment. The same minimum applies to packing a segment after the removal of a log.
+	// deadShareMin is the fraction of a segment that deleted batches must occupy before Collect(true) frees their
+	// space. The same minimum applies to packing (compacting) a segment after a log that used it was removed.
 	deadShareMin = 0.125
-	// trimsMax bounds how many segments one Collect trims, so that Collect does not delay the caller's other work for
-	// long.
+	// trimsMax bounds how many segments one call of Collect trims (by punching holes or compacting), so that Collect
+	// does not delay the caller's other work for long.
 	trimsMax = 16
-	// settleTimesMax times Shared.SettleTime is the longest time that trimming is postponed for a segment whose live
-	// bytes keep decreasing.
+	// settleTimesMax bounds how long Collect postpones freeing space in a segment whose live bytes keep decreasing. The
+	// unit is Shared.SettleTime.
 	settleTimesMax = 20
 )
 
 // trimState is the per-segment state that Collect keeps between calls.
 type trimState struct {
 	live    int64 // live bytes when the segment was last trimmed; 0 if it was never trimmed
-	packed  bool  // the last trim packed the segment
-	urgent  bool  // a log that referred to the segment was removed
-	failed  bool  // the last trim failed; only a thorough Collect retries
-	missing bool  // the segment was reported as missing
+	packed  bool  // the last trim compacted the segment instead of punching holes
+	urgent  bool  // trim without delay, e.g. because a log that used the segment was removed
+	failed  bool  // the last trim failed; only Collect(true) retries it
+	missing bool  // Collect has already reported that the segment's file is missing
 	decline decline
 }
 
-// decline tracks the live bytes of a segment from one Collect to the next.
+// decline tracks whether the live bytes of a segment are decreasing between calls of Collect.
 type decline struct {
 	live        int64
 	first, last time.Time // times of the first and the latest decrease; zero while the live bytes are stable
@@ -58,7 +58,7 @@ func (d *decline) ongoing(live int64, now time.Time, settle time.Duration) bool 
 	return now.Sub(d.first) < settleTimesMax*settle
 }
 
-// partlyDead is a shared segment that the WAL has released and that still holds live batches.
+// partlyDead is a shared segment that the WAL has released and that still holds some batches that are not deleted.
 type partlyDead struct {
 	wal.SharedSegment
 	live int64
@@ -101,7 +101,7 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	return c.more, err
 }
 
-// collection is the state of one Collect.
+// collection holds the working state of one call of Collect.
 type collection struct {
 	*Shared
 	refs     *references
@@ -115,7 +115,7 @@ type collection struct {
 	again        bool  // the next Collect must run even if no log changes
 }
 
-// discard discards the segments without references, and lists the partly live segments in c.partly.
+// discard discards the segments that no log refers to, and adds the segments that still hold live batches to c.partly.
 func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 	for _, seg := range segments {
 		live := c.refs.live[seg.Seq]
@@ -215,7 +215,7 @@ func (c *collection) choose() (chosen []partlyDead) {
 	return chosen
 }
 
-// trim trims the segments that are due.
+// trim frees the space of deleted batches in the segments that c.choose selects.
 func (c *collection) trim() error {
 	chosen := c.choose()
 	wanted := map[uint64]bool{}
@@ -225,7 +225,7 @@ func (c *collection) trim() error {
 	extents, first := c.refs.extents(wanted)
 	unreadable, couldPunch := first != nil, !c.cannotPunch
 	for _, p := range chosen {
-		if couldPunch && c.cannotPunch { // packing has its own bound, so the next Collect must choose again
+		if couldPunch && c.cannotPunch { // compacting tolerates more deleted bytes, so choose the segments again
 			break
 		}
 		var sum int64
@@ -233,7 +233,7 @@ func (c *collection) trim() error {
 			sum += e.Bytes
 		}
 		if sum != p.live && !forced().has(mutTrimIncomplete) {
-			// the extents are incomplete, so trimming could free live bytes
+			// Some live batches could not be located, so trimming this segment could free their bytes.
 			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
 			continue
 		}
@@ -242,7 +242,7 @@ func (c *collection) trim() error {
 	return first
 }
 
-// trimOne punches or packs one segment.
+// trimOne frees the space of deleted batches in one segment, by punching holes or by compacting (packing) the file.
 func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 	pack := c.cannotPunch || c.trims[p.Seq].live == p.live
 	trim, count := c.log.Punch, &c.stats.Punched

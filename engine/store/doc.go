@@ -1,7 +1,7 @@
-// Package store is the cold tier. It holds the committed entries of one partition after they have been moved out of the
-// WAL, in files that belong to that partition. Lagging consumers and replicas read these files, and retention deletes
-// them one at a time. Large batches are not copied. They stay in their WAL segment, which becomes a "shared segment",
-// and the partition's index refers to them.
+// Package store is the cold storage tier. It holds the committed entries of one partition after they have been moved
+// out of the WAL, in files that belong to that partition. Lagging consumers and replicas read these files, and
+// retention deletes them one at a time. Large batches are not copied. They stay in their WAL segment, which becomes a
+// "shared segment", and the partition's index refers to them.
 //
 // The package knows nothing about Raft. It knows only three fields of a Kafka record batch: the length, the offsets and
 // the checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
@@ -66,9 +66,9 @@
 //	Truncate*   write a K with the new first index, as above; then delete the
 //	            files below it and sync the directory
 //
-// If a scan reaches a valid checkpoint frame K, everything that K covers is durable. Steps 1 and 2 finished before K
-// was written, and the preceding frames in its file have their own checksums: if one of them is torn, the scan stops
-// before K.
+// If a scan reaches a valid checkpoint frame K, everything that K covers is durable. The data files and the directory
+// were synced before K was written (steps 1 and 2). The preceding frames in K's file have their own checksums, so if
+// one of them is torn, the scan stops before K.
 //
 // A process that is killed between writing a checkpoint frame K and syncing it leaves K in the page cache, where the
 // next process can read it. Open syncs an index file before trusting it, because the WAL is truncated based on what
@@ -99,14 +99,14 @@
 //
 //  1. Collect touches only segments that the WAL has released. The WAL releases a segment only after all checkpoints
 //     that refer to it are complete, so it gets no new references afterwards.
-//  2. A file is removed from a view only after the K that drops it is durable, and Open syncs a K before trusting it. A
-//     power cut therefore cannot bring back a reference that is missing from a view.
+//  2. A file is removed from a view only after the checkpoint that drops it is durable, and Open syncs a checkpoint
+//     before trusting it. A power cut therefore cannot bring back a reference that is missing from a view.
 //  3. If a log's view may be missing references, the log pins all segments that it could refer to. A log that was not
 //     opened pins all existing segments, even if its directory is missing. A closed log pins its own segments, and a
 //     failed log pins the segments referenced since its last checkpoint. A pin (see the hold type) ends when the log is
 //     opened or removed.
 //  4. A segment is trimmed only if the extents read from the indexes add up to the byte count in the views.
-//  5. After each read, a reader checks that its file is still in the view (readShared).
+//  5. After each read, a reader checks that its file is still part of the log (see readShared).
 //
 // The bytes of deleted batches stay below 0.2 times the live bytes, or below 0.9 times the live bytes if the file
 // system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still decreasing. Each file

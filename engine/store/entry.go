@@ -57,20 +57,20 @@ func checkBatch(b []byte, base ids.Offset, term ids.Term) string {
 	return ""
 }
 
-// meta describes one entry, as stored in an entries frame.
+// meta is the metadata that the index file stores for one entry.
 type meta struct {
 	kind    byte
 	typ     uint8
 	term    ids.Term
-	bytes   int64 // batches only: size
-	delta   int64 // batches only: last offset delta
-	maxMS   int64 // batches only: largest timestamp
+	bytes   int64 // size of the batch in bytes
+	delta   int64 // last offset delta of the batch
+	maxMS   int64 // largest timestamp of the batch
 	payload []byte
-	segment uint64 // batches only: the shared segment, or 0 for the log file
-	pos     int64  // batches only: position in that segment or file
+	segment uint64 // shared WAL segment that holds the batch, or 0 for the data file
+	pos     int64  // position of the batch in the shared segment or the data file
 }
 
-// meta returns the description of a validated entry.
+// meta returns the index metadata of a validated entry.
 func (e *Entry) meta() meta {
 	m := meta{kind: entryEmpty, typ: e.Type, term: e.Term}
 	switch {
@@ -90,12 +90,12 @@ const (
 	entryPayload = 2
 	entryKinds   = 3
 
-	flagTerm = 4 // the term has increased, and the difference follows the flags
-	flagType = 8 // the entry's type is not 0, and follows the flags
+	flagTerm = 4 // the term has increased; the increase is encoded after the flags
+	flagType = 8 // the entry's type is not 0 and is encoded after the flags
 )
 
-// span is the in-memory summary of an entries frame: its location, its log indexes [first, first+count) and its offsets
-// [base, end). The batches are either in the log file starting at logPos, or in a shared segment.
+// span summarizes one index frame that lists entries: the frame's location, its log indexes [first, first+count) and
+// its offsets [base, end). The batches are either in the data file starting at logPos, or in a shared WAL segment.
 type span struct {
 	pos, length   int64 // location of the frame in the index file
 	first         ids.LogIndex
@@ -103,17 +103,17 @@ type span struct {
 	term          ids.Term // term of the entry that precedes the span
 	base, end     ids.Offset
 	logPos, bytes int64  // position in the log file, and total size of the batches
-	segment       uint64 // 0 if the batches are in the log file
-	maxMS         int64  // noTime if there are no batches
+	segment       uint64 // shared WAL segment, or 0 if the batches are in the data file
+	maxMS         int64  // largest timestamp, or noTime if there are no batches
 }
 
 const noTime = math.MinInt64
 
-const spanBytes = 72 // size of the fixed part of an entries frame's body
+const spanBytes = 72 // size of the fixed fields in an index frame that lists entries
 
 func (s *span) last() ids.LogIndex { return s.first + ids.LogIndex(s.count) - 1 }
 
-// builder collects entries into the body of one frame.
+// builder collects entries into the body of one index frame.
 type builder struct {
 	span
 	entries []byte
@@ -122,7 +122,7 @@ type builder struct {
 	lastEnd int64 // end position of the previous batch in the shared segment
 }
 
-// A read decodes a whole frame, so these limits keep frames small.
+// These limits keep index frames small, because reading one entry requires decoding its whole frame.
 const (
 	frameEntriesMax  = 512
 	frameLogBytesMax = 64 << 10
@@ -141,7 +141,7 @@ func (w *builder) full() bool {
 	return w.count >= frameEntriesMax || w.bytes >= frameLogBytesMax
 }
 
-// add appends a validated entry. All entries of a frame must have the same segment.
+// add appends a validated entry. All batches of a frame must be in the same shared segment, or all in the data file.
 func (w *builder) add(m *meta) {
 	flags := m.kind
 	if m.term != w.lastT {
@@ -219,8 +219,8 @@ func (w *builder) body(b []byte) []byte {
 	return append(b, w.entries...)
 }
 
-// parseSpan decodes the fixed part of an entries frame. It also returns the term of the frame's last entry. The caller
-// checks that the span continues the previous span.
+// parseSpan decodes the fixed fields of an index frame that lists entries. It also returns the term of the frame's last
+// entry. The caller must check that these entries directly follow those of the previous frame.
 func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	b := f.body
 	if len(b) < spanBytes {
@@ -236,8 +236,8 @@ func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	return s, ids.Term(u(8)), ok && s.kind() == f.kind
 }
 
-// decodeMetas decodes the entries of a frame. ok is false if they are malformed or do not add up to the totals in the
-// fixed part. It never panics.
+// decodeMetas decodes the entries of an index frame. ok is false if they are malformed or do not add up to the totals
+// in the frame's fixed fields. It never panics.
 func decodeMetas(s *span, body []byte) (out []meta, ok bool) {
 	d := fieldReader{b: body[s.fixedBytes():]}
 	out = make([]meta, 0, s.count)

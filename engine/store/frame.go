@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// A frame is the unit of an index file, 8-byte aligned; see doc.go.
+// An index file is a sequence of checksummed, 8-byte aligned records called frames; see doc.go.
 const (
 	frameHeaderBytes = 32
 	frameBytesMax    = 64 << 20 // a larger length field is treated as invalid
@@ -38,7 +38,7 @@ func (f *frame) end() int64 { return f.pos + align(frameHeaderBytes+int64(len(f.
 
 func align(n int64) int64 { return (n + 7) &^ 7 }
 
-// appendFrame appends a frame for position pos to b.
+// appendFrame encodes an index frame that will be written at file position pos, and appends it to b.
 func appendFrame(b []byte, kind byte, pos, durable int64, body []byte) []byte {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0)

@@ -11,9 +11,9 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Log is the cold tier of one partition. The methods that modify it (Append, Checkpoint, TruncateBefore, TruncateAll,
-// Close and Remove) are serialized. Reads may run concurrently with them on any goroutine, and see the log as of the
-// last checkpoint.
+// Log stores the entries of one partition that have been moved out of the WAL. The methods that modify it (Append,
+// Checkpoint, TruncateBefore, TruncateAll, Close and Remove) are serialized. Reads may run concurrently with them on
+// any goroutine, and see the log as of the last checkpoint.
 type Log struct {
 	opt       Options
 	fileBytes atomic.Int64 // starts as Options.FileBytes; SetFileLimits changes it
@@ -23,7 +23,7 @@ type Log struct {
 
 	// mu is held by methods that modify the log, including during I/O. Readers do not take it.
 	mu     sync.Mutex
-	w      *writer // nil while nothing is staged
+	w      *writer // changes since the last checkpoint; nil if there are none
 	failed error
 	closed bool
 	// stagedSegments lists the shared segments that Refer has used since the last checkpoint. It is a pointer because a
@@ -51,13 +51,13 @@ type view struct {
 	files []*file // in log order; empty before the first checkpoint
 }
 
-// file describes one pair of files as of a checkpoint. It is immutable, so each checkpoint creates a new value for the
-// last file of the view.
+// file describes a data file and its index file as of a checkpoint. It is immutable, so each checkpoint creates a new
+// value for the log's last file.
 type file struct {
 	id    fileID
 	key   *fileKey
 	sum   summary
-	spans []span // only for the last file; the spans of sealed files are cached in their handle
+	spans []span // index frame summaries; last file only, as sealed files cache them in their handle
 	// These fields are set only for the last file. idxBytes is the position of the index file's next frame. kAt and
 	// kLen are the position and length of the last checkpoint frame.
 	idxBytes, kAt, kLen int64
@@ -71,7 +71,7 @@ type Boundary struct {
 	End   ids.Offset
 }
 
-// FileInfo describes one data file. Base is inclusive, End exclusive.
+// FileInfo describes one data file, which holds the offsets [Base, End).
 type FileInfo struct {
 	First, Last    ids.LogIndex
 	Base, End      ids.Offset
@@ -101,7 +101,7 @@ func (v *view) bounds() (before, last Boundary) {
 }
 
 // Bounds returns two boundaries: the position just before the first entry, and the position of the last entry. The log
-// holds the entries (before.Index, last.Index]. The first boundary stays available after its entry has been truncated.
+// holds the entries (before.Index, last.Index]. The entry at before.Index no longer exists, but its position is kept.
 func (l *Log) Bounds() (before, last Boundary) { return l.view.Load().bounds() }
 
 // First returns the index of the first entry, or Last+1 if the log is empty.
@@ -193,8 +193,8 @@ func (l *Log) Remove() error {
 	return firstError(err, l.opt.Shared.Remove(l.fs, l.opt.Dir))
 }
 
-// fail makes the log reject all further writes. After a failure, the disk may hold a checkpoint that is missing from
-// the view. The caller holds l.mu.
+// fail makes the log reject all further writes. After a failure, the disk may hold a newer checkpoint than the one that
+// readers see. The caller holds l.mu.
 func (l *Log) fail(cause error) error {
 	l.failed = fmt.Errorf("%w: %w", ErrFailed, cause)
 	if !forced().has(mutForgetFailed) {
@@ -216,4 +216,4 @@ var _ interface {
 	ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error)
 	ByTime(ms int64, from ids.Offset) ([]byte, error)
 	MaxTime(from ids.Offset) ([]byte, error)
-} = (*Log)(nil) // the methods that package partition needs from the cold tier
+} = (*Log)(nil) // the methods that package partition needs from a Log

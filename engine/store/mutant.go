@@ -5,15 +5,15 @@ package store
 type mutant uint32
 
 const (
-	mutNoRecheck      mutant = 1 << iota // a reader does not check that its file still exists after a shared read
-	mutForgetUnopened                    // segments are freed although a log was not opened
-	mutForgetMissing                     // segments are freed although the directory of a log is missing
+	mutNoRecheck      mutant = 1 << iota // reads of shared segments do not recheck that the file exists
+	mutForgetUnopened                    // Collect frees segments that an unopened log may use
+	mutForgetMissing                     // Collect frees segments although a log's directory is missing
 	mutTrimIncomplete                    // a segment is trimmed although an index could not be read
 	mutForgetFailed                      // the references of a checkpoint whose sync failed are ignored
 	mutForgetClosed                      // the references of a closed log are ignored
 	mutCollectInLog                      // Collect does not wait until the WAL has released a segment
-	mutEarlyView                         // a view loses its files before the checkpoint that drops them is durable
-	mutNoBound                           // deleted batches are freed only by a thorough Collect
+	mutEarlyView                         // files are dropped from the view before the checkpoint is durable
+	mutNoBound                           // only Collect(true) frees the space of deleted batches
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

@@ -15,12 +15,12 @@ import (
 type Outline struct {
 	After, Last Boundary
 	Others      []Entry // the entries that are not batches, in order and with their data
-	State       []byte  // see Checkpoint
+	State       []byte  // the caller's state that was passed to Checkpoint
 }
 
-// Outline returns the outline of the log, starting at the batch that contains the offset from. If that offset is before
-// the start of the log, the outline covers the whole log. Outline reads the indexes but not the batches, and checks ctx
-// between files. It is safe for concurrent use. It returns the same errors as Entries.
+// Outline returns the log's content without its batches, starting at the batch that contains the given offset. If that
+// offset is before the start of the log, the outline covers the whole log. Outline reads only the index files, and
+// checks for cancellation between files. It is safe for concurrent use. It returns the same errors as Entries.
 func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err error) {
 	v := l.view.Load()
 	if o.After, o.Last = v.bounds(); o.Last == (Boundary{}) {

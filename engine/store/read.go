@@ -42,7 +42,7 @@ func (l *Log) open(f *file) (*handle, error) {
 	return nil, &CorruptError{File: f.key.path, What: "file is missing"}
 }
 
-// withFile opens f and passes its handle and its spans to the callback.
+// withFile opens f and passes the handle and the summaries of its index frames (spans) to the callback.
 func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) error {
 	h, err := l.open(f)
 	if err != nil {
@@ -56,9 +56,9 @@ func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) error {
 	return do(h, spans)
 }
 
-// loadSpans returns the spans of a file. The spans of a sealed file are read once per handle.
+// loadSpans returns the summaries of a file's index frames. For a sealed file, they are read once per handle.
 func loadSpans(f *file, h *handle) ([]span, error) {
-	if f.kLen > 0 { // the last file of a view has its spans in memory
+	if f.kLen > 0 { // f is the log's last file, whose spans are always in memory
 		return f.spans, nil
 	}
 	if p := h.spans.Load(); p != nil {
@@ -72,8 +72,8 @@ func loadSpans(f *file, h *handle) ([]span, error) {
 	return spans, nil
 }
 
-// scanFull reads the index of a sealed file and checks it against the file's seal frame. It calls the callback, if
-// there is one, for every entries frame.
+// scanFull reads the index of a sealed file and checks it against the summary in the file's last frame (the seal). It
+// calls the callback, if there is one, for every frame that lists entries.
 func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]span, error) {
 	name := f.key.path + idxSuffix
 	size, err := h.idx.Size()
@@ -97,7 +97,7 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 	return s.spans, nil
 }
 
-// walk calls the visit callback for each entry of the spans, in order, until the callback returns false.
+// walk calls the visit callback for each entry in the given index frames, in order, until the callback returns false.
 func walk(f *file, h *handle, spans []span, visit func(it *item) bool) error {
 	for i := range spans {
 		items, err := decodeSpan(f, h, &spans[i])
@@ -113,7 +113,7 @@ func walk(f *file, h *handle, spans []span, visit func(it *item) bool) error {
 	return nil
 }
 
-// decodeSpan reads the frame of a span.
+// decodeSpan reads the index frame that sp describes and decodes its entries.
 func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
 	name := f.key.path + idxSuffix
 	fr, err := frameAt(h.idx, sp.pos, sp.length)
@@ -168,7 +168,7 @@ func (l *Log) readBatches(f *file, h *handle, items []item) (out [][]byte, err e
 	return out, nil
 }
 
-// readLocal reads consecutive batches of the log file with one call.
+// readLocal reads consecutive batches from the partition's own data file with a single disk read.
 func readLocal(f *file, h *handle, items []*item) ([][]byte, error) {
 	name, start, last := f.key.path+logSuffix, items[0].pos, items[len(items)-1]
 	buf := make([]byte, last.pos+last.bytes-start)
@@ -193,7 +193,7 @@ func (it *item) check(b []byte) string {
 	if batchEnd(b, it.base) != it.end() {
 		return "record count of the batch does not match the index"
 	}
-	// If a referenced batch has no largest timestamp in its header, the index stores its first timestamp instead.
+	// For a batch in a shared segment whose header lacks a maximum timestamp, the index stores the base timestamp.
 	if it.maxMS != batchMS(b) && it.maxMS != int64(binary.BigEndian.Uint64(b[posBaseTime:])) {
 		return "timestamp of the batch does not match the index"
 	}
@@ -258,9 +258,9 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 }
 
 // ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes or at the
-// end of a file. If the last argument is true, it returns the first batch even if that batch exceeds maxBytes. At the
-// end of the log it returns no batches and no error. It reads the disk and is safe for concurrent use. The caller owns
-// the returned batches. Errors: ErrCompacted if the offset is below the first file, and ErrCorrupt.
+// end of a file. If the boolean argument is true, it returns the first batch even if that batch exceeds maxBytes. At
+// the end of the log it returns no batches and no error. It reads the disk and is safe for concurrent use. The caller
+// owns the returned batches. Errors: ErrCompacted if the offset is below the first file, and ErrCorrupt.
 func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error) {
 	v := l.view.Load()
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })

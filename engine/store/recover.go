@@ -63,7 +63,7 @@ func (l *Log) recover() (*view, error) {
 			return nil, err
 		}
 	}
-	// The tail is pairs[n]. If there is no tail, n is 0.
+	// pairs[n] is the newest file with a checkpoint (the tail). If no file has a checkpoint, n is 0.
 	v, gone := &view{}, pairs
 	if tail != nil {
 		keep := sort.Search(n, func(i int) bool { return pairs[i].first >= c.first })
@@ -84,8 +84,8 @@ func (l *Log) recover() (*view, error) {
 	return v, l.sweep(gone, strays)
 }
 
-// list returns the file pairs in order of first index. It also returns the strays: data files without an index file,
-// and index files without a data file.
+// list returns the ids of the log's files, ordered by first log index. It also returns the stray files: data files
+// without an index file, and index files without a data file.
 func (l *Log) list() (pairs []fileID, strays []string, err error) {
 	names, err := l.fs.List(l.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -169,7 +169,7 @@ type tailScan struct {
 	cur     summary // summary of the frames so far; its runs field is not filled in
 	spans   []span
 	found   *checkpoint
-	spansAt int // number of spans that the found checkpoint covers
+	spansAt int // number of elements of spans that the last checkpoint covers
 }
 
 func (s *tailScan) visit(fr frame) error {
@@ -200,7 +200,7 @@ func (s *tailScan) visit(fr frame) error {
 		s.found, s.spansAt = &c, len(s.spans)
 		s.file.kAt, s.file.kLen, s.file.idxBytes = fr.pos, fr.end()-fr.pos, fr.end()
 	case fr.kind == kindSeal:
-		// Ignore the seal. It takes effect only with a checkpoint in a later file.
+		// Ignore the frame that marks the file as full. It takes effect only once a later file has a checkpoint.
 	default:
 		return bad(fmt.Sprintf("frame of unknown kind %d", fr.kind))
 	}
@@ -212,13 +212,13 @@ func (s *summary) continues(sp *span) bool {
 	return sp.first == s.last+1 && sp.term == s.lastTerm && sp.base == s.end && sp.logPos == s.logBytes
 }
 
-// same reports whether two summaries are equal, ignoring their runs and shared segments.
+// same reports whether two summaries are equal, ignoring their term ranges (runs) and shared segments.
 func (s *summary) same(o *summary) bool {
 	return s.last == o.last && s.lastTerm == o.lastTerm && s.end == o.end && s.logBytes == o.logBytes &&
 		s.maxMS == o.maxMS
 }
 
-// cutTail truncates the tail's files to their checkpoint.
+// cutTail truncates the last data file and its index file to their sizes at the last checkpoint.
 func (l *Log) cutTail(f *file) error {
 	if err := cutFile(l.fs, f.key.path+idxSuffix, f.idxBytes); err != nil {
 		return err
@@ -268,7 +268,7 @@ func (l *Log) chain(old []fileID, tail *file, first ids.LogIndex) (*view, error)
 	return v, nil
 }
 
-// readSealed reads the head and seal frames of a sealed file.
+// readSealed reads the first frame (head) and the last frame (seal) of a full file's index.
 func (l *Log) readSealed(name fileID) (*file, error) {
 	f := l.newFile(name)
 	h, err := l.opt.Cache.acquire(f.key)
@@ -304,7 +304,7 @@ func (l *Log) readSealed(name fileID) (*file, error) {
 	return f, nil
 }
 
-// readSeal reads the seal frame at the end of an index file.
+// readSeal reads the summary from the last frame (the seal) of a full index file.
 func readSeal(h *handle, name string, size int64) (summary, error) {
 	var foot [8]byte
 	if size < frameHeaderBytes {

@@ -11,10 +11,10 @@ import (
 	"dyno/wal"
 )
 
-// Ref describes a batch that stays in a shared segment of the WAL.
+// Ref describes a batch that is not copied to the partition's files, but stays in a shared segment of the WAL.
 type Ref struct {
 	wal.Place
-	Base, End      ids.Offset // End is exclusive
+	Base, End      ids.Offset // the batch holds the offsets [Base, End)
 	MaxTimestampMS int64
 }
 
@@ -31,7 +31,7 @@ func (l *Log) Refer(refs []Ref) error {
 	return l.stageAll(len(refs), func(i int) error { return l.stageRef(&refs[i]) })
 }
 
-// stageRef validates one reference and stages it.
+// stageRef validates a reference to a batch in a shared segment, and adds it to the changes for the next checkpoint.
 func (l *Log) stageRef(r *Ref) error {
 	m := meta{kind: entryBatch, term: ids.Term(r.Term), bytes: r.Bytes, delta: int64(r.End-r.Base) - 1,
 		maxMS: r.MaxTimestampMS, segment: r.Segment, pos: r.Pos}
@@ -55,7 +55,7 @@ type segmentUse struct {
 	bytes   int64
 }
 
-// refer adds the batches of a reference frame to the summary. It modifies s.shared in place.
+// refer adds the batches of sp, which are in a shared segment, to the summary. It modifies s.shared in place.
 func (s *summary) refer(sp *span) {
 	s.sharedBytes += sp.bytes
 	if n := len(s.shared); n > 0 && s.shared[n-1].segment == sp.segment {
@@ -65,7 +65,7 @@ func (s *summary) refer(sp *span) {
 	s.shared = append(s.shared, segmentUse{sp.segment, sp.bytes})
 }
 
-// appendShared encodes the last part of a seal frame, which has one row for each element of s.shared.
+// appendShared appends one row for each shared segment that the file refers to. These rows end the file's seal frame.
 func (s *summary) appendShared(b []byte) []byte {
 	for _, u := range s.shared {
 		b = binary.BigEndian.AppendUint64(b, u.segment)
@@ -77,8 +77,8 @@ func (s *summary) appendShared(b []byte) []byte {
 // readShared reads and validates batches that are all in one shared segment.
 //
 // Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may then belong to
-// another partition. But the segment is freed only after f has been removed from the view. If the view still contains f
-// after the read, the bytes that were read belonged to f.
+// another partition. But the segment is freed only after f has been removed from the log's list of files. If the list
+// still contains f after the read, the bytes that were read belonged to f.
 func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 	if l.opt.Shared == nil {
 		return nil, errNotShared

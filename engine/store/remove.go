@@ -19,7 +19,7 @@ import (
 //
 // A power cut leaves either the intact log or the marker. If Open finds the marker, it completes the deletion.
 
-// removedName is the name of the marker file.
+// removedName is the name of the marker file that shows that a log is being deleted.
 const removedName = "REMOVED"
 
 // Remove durably deletes the log in dir, which must not be open. It returns nil if the log does not exist.
@@ -35,7 +35,7 @@ func Remove(f vfs.FS, dir string) error {
 	if err == nil {
 		err = mark.Close()
 	} else if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		err = nil // on a full disk, continue without the marker: deleting frees space
+		err = nil // on a full disk, skip the marker file, because only the deletion can free space
 	}
 	if err == nil {
 		err = f.SyncDir(dir)

@@ -27,21 +27,21 @@ type Shared struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	open map[string]*Log // by directory
+	open map[string]*Log // the open logs, by directory
 	// holds maps a log's directory to the segments that are pinned for that log. A log needs pins while it is not open
 	// or after it has failed, because Collect cannot see all of its references then.
 	holds   map[string]hold
 	removed map[uint64]bool // segments that a removed log referred to
 	changed bool            // some bytes may have lost their references since the last Collect
-	sweep   bool            // the next Collect is thorough
+	sweep   bool            // the next Collect acts as if its argument thorough were true
 	stats   SharedStats
 
-	// Owned by Collect.
+	// Only Collect uses the fields below.
 	trims       map[uint64]trimState
 	cannotPunch bool
 }
 
-// hold pins segments so that Collect does not trim or discard them.
+// hold is a set of shared segments that Collect must not trim or discard, because a log may refer to them.
 type hold struct {
 	upTo     uint64   // pins all segments up to this number; used if the log's references are unknown
 	segments []uint64 // pins these specific segments
@@ -52,7 +52,7 @@ type SharedStats struct {
 	Segments   int64
 	SpaceBytes int64 // disk space, excluding segments that are waiting to be reused
 	LiveBytes  int64 // size of the batches that logs refer to
-	HeldBytes  int64 // the part of SpaceBytes that is pinned because a log is not open or has failed
+	HeldBytes  int64 // the part of SpaceBytes that is kept because a log is not open or has failed
 
 	Discarded, Punched, Packed int64 // numbers of segments since NewShared
 }
@@ -96,7 +96,7 @@ func (s *Shared) update(change func()) {
 	s.changed = true
 }
 
-// opened registers a log that was opened successfully, and releases its pins.
+// opened registers a log that was opened successfully, and unpins the segments that were kept while it was closed.
 func (s *Shared) opened(l *Log) {
 	s.update(func() {
 		s.open[path.Clean(l.opt.Dir)] = l
@@ -118,13 +118,13 @@ func (s *Shared) openFailed(dir string) {
 	})
 }
 
-// failed pins the segments that a failed log has staged, because their checkpoint may be on disk although it is not in
-// the view. The caller holds l.mu.
+// failed pins the segments that a failed log has referred to since its last checkpoint. A checkpoint with these
+// references may be on disk even though readers do not see it. The caller holds l.mu.
 func (s *Shared) failed(l *Log) {
 	s.update(func() { s.holds[path.Clean(l.opt.Dir)] = hold{segments: slices.Clone(l.staged())} })
 }
 
-// closed pins the segments of a log until the log is reopened or deleted; l.mu is held.
+// closed keeps Collect from freeing a closed log's segments until the log is reopened or deleted; l.mu is held.
 func (s *Shared) closed(l *Log) {
 	s.update(func() {
 		dir := path.Clean(l.opt.Dir)
@@ -165,13 +165,13 @@ func (s *Shared) Remove(disk vfs.FS, dir string) error {
 	return nil
 }
 
-// references is a snapshot of the references of all logs.
+// references is a snapshot of which shared segments the logs refer to, and how many bytes they use in each.
 type references struct {
 	views   []logView
-	live    map[uint64]int64 // bytes by segment
-	heldTo  uint64           // segments up to this number may have references that the live map lacks
-	held    map[uint64]bool  // other segments that may have references that the live map lacks
-	removed map[uint64]bool  // see Shared.removed
+	live    map[uint64]int64 // referenced bytes per segment
+	heldTo  uint64           // segments up to this number are pinned, as they may have uncounted references
+	held    map[uint64]bool  // additional pinned segments, which may also have uncounted references
+	removed map[uint64]bool  // segments that a removed log referred to
 }
 
 type logView struct {
@@ -179,7 +179,7 @@ type logView struct {
 	view *view
 }
 
-// references adds up the references of all open logs.
+// references counts the bytes that the open logs refer to in each shared segment.
 func (s *Shared) references() *references {
 	r := &references{live: map[uint64]int64{}, held: map[uint64]bool{}}
 	s.mu.Lock()

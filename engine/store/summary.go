@@ -50,7 +50,7 @@ func (id fileID) body() []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(id.base))
 }
 
-// parseHead checks a head frame against the file's name.
+// parseHead decodes the first frame of an index file and checks that it matches the file's name.
 func parseHead(body []byte, name fileID) (fileID, bool) {
 	d := fieldReader{b: body}
 	magic := string(d.take(uint64(len(headMagic))))
@@ -59,13 +59,13 @@ func parseHead(body []byte, name fileID) (fileID, bool) {
 	return id, ok
 }
 
-// summary describes the content of a file up to some frame.
+// summary describes the entries of a file from its start up to a given index frame.
 type summary struct {
 	last     ids.LogIndex // index of the last entry; fileID.first-1 if there are no entries
 	lastTerm ids.Term
 	end      ids.Offset
 	logBytes int64
-	maxMS    int64 // noTime if there are no batches
+	maxMS    int64 // largest timestamp, or noTime if there are no batches
 	runs     []run
 
 	// A checkpoint does not store these fields; they are derived from the preceding frames.
@@ -73,7 +73,7 @@ type summary struct {
 	sharedBytes int64
 }
 
-// batchBytes returns the total size of the batches, both copied and referenced.
+// batchBytes returns the total size of the batches, both in the data file and in shared segments.
 func (s *summary) batchBytes() int64 { return s.logBytes + s.sharedBytes }
 
 func (s *summary) append(b []byte) []byte {
@@ -103,7 +103,7 @@ func (d *fieldReader) summary() (s summary) {
 	return s
 }
 
-// grow adds the span of a frame to the summary. The argument last is the term of the span's last entry.
+// grow extends the summary by the entries of one index frame. The argument last is the term of the frame's last entry.
 func (s *summary) grow(sp *span, last ids.Term) {
 	s.last, s.lastTerm, s.end = sp.last(), last, sp.end
 	if sp.segment != 0 {
@@ -117,7 +117,7 @@ func (s *summary) grow(sp *span, last ids.Term) {
 // checkpoint is the body of a checkpoint frame: the first index of the whole log, the summary of the current file, and
 // the caller's state.
 type checkpoint struct {
-	first ids.LogIndex // first index of the log; older files are leftovers
+	first ids.LogIndex // first index of the log; files with earlier entries are obsolete
 	sum   summary
 	state []byte
 }

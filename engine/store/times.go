@@ -2,9 +2,9 @@ package store
 
 import "dyno/engine/ids"
 
-// ByTime returns the first batch that ends after the offset from and has a largest timestamp of at least ms, or nil if
-// there is none. It reads the disk and is safe for concurrent use. The caller owns the returned batch. Errors:
-// ErrCorrupt.
+// ByTime returns the first batch whose maximum timestamp is at least ms, or nil if there is none. It ignores batches
+// that end at or before the given offset. It reads the disk and is safe for concurrent use. The caller owns the
+// returned batch. Errors: ErrCorrupt.
 func (l *Log) ByTime(ms int64, from ids.Offset) ([]byte, error) {
 	for _, f := range l.view.Load().files {
 		if f.sum.end <= from || f.sum.maxMS < ms || f.sum.maxMS == noTime {
@@ -52,8 +52,8 @@ func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err erro
 	return found, err
 }
 
-// MaxTime considers the batches that end after the offset from, and returns the first one with the largest timestamp,
-// or nil if there is none. In other respects it is like ByTime.
+// MaxTime returns the first batch with the largest timestamp, or nil if there is none. It ignores batches that end at
+// or before the given offset. In other respects it is like ByTime.
 func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 	best := int64(noTime)
 	for _, f := range l.view.Load().files {
@@ -75,7 +75,7 @@ func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 	return l.ByTime(best, from)
 }
 
-// maxTime returns the largest timestamp among the file's batches that end after the offset from.
+// maxTime returns the largest timestamp among the file's batches that end after the given offset.
 func (l *Log) maxTime(f *file, from ids.Offset) (best int64, err error) {
 	best = noTime
 	err = l.withFile(f, func(h *handle, spans []span) error {
