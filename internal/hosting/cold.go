@@ -11,8 +11,7 @@ import (
 	"dyno/wal"
 )
 
-// ColdLog lets a Raft group read its oldest log entries, which precede the entries in the WAL, from the partition's
-// files.
+// ColdLog lets a Raft group read the log entries that have been moved from the WAL to the partition's files.
 type ColdLog struct {
 	Files *store.Log
 	Group ids.GroupID

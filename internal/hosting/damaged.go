@@ -27,8 +27,8 @@ func (m *Manager) DamagedID(g ids.GroupID) ids.ReplicaID { return m.damaged[g].i
 // DamagedCount returns the number of replicas that are marked as damaged. Any goroutine may call it.
 func (m *Manager) DamagedCount() int64 { return m.damagedCount.Load() }
 
-// RemoveDamaged deletes the data of each damaged replica that is not in the map argument. If a deletion fails,
-// RemoveDamaged passes the error to the callback.
+// RemoveDamaged deletes the data of each damaged replica that is no longer assigned to this node. The map argument
+// lists the assigned replicas. If a deletion fails, RemoveDamaged passes the error to the callback.
 func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed func(ids.TopicID, error)) {
 	for g, d := range m.damaged {
 		if wanted[g] == d.id {

@@ -33,10 +33,10 @@ type Config struct {
 	Storage     *Storage
 	Raft        Groups
 	VotePromise time.Duration     // see multiraft.Spec
-	Variant     *variants.Produce // set by an experiment; nil by default
+	Variant     *variants.Produce // an experimental variant of the produce path; nil by default
 }
 
-// Spec describes a replica according to the metadata.
+// Spec describes a replica as the cluster metadata defines it.
 type Spec struct {
 	Name      string // the topic's name
 	Topic     ids.TopicID
@@ -56,9 +56,9 @@ type Manager struct {
 	// Only the Manager changes it.
 	Directory *multiraft.Directory[Replica]
 
-	parkedFull   atomic.Uint64 // shared by all replicas, including removed ones; see ParkedFull
+	parkedFull   atomic.Uint64 // counts refused duplicate batches of all replicas; see ParkedFull
 	damaged      map[ids.GroupID]damagedReplica
-	damagedCount atomic.Int64 // len(damaged), for other goroutines
+	damagedCount atomic.Int64 // len(damaged), readable from any goroutine
 
 	mu      sync.Mutex // guards byGroup
 	byGroup map[ids.GroupID]*Replica
@@ -153,7 +153,7 @@ func (m *Manager) recoverFiles(files *store.Log, g ids.GroupID) (*replica.Member
 	return conf, state, nil
 }
 
-// Update applies changed members, sites and settings to an open replica.
+// Update applies changes of the replica set, the replicas' sites and the topic settings to an open replica.
 func (r *Replica) Update(s Spec) {
 	r.SetMembers(s.Placement.Replicas)
 	r.SetSites(s.Sites)
@@ -212,7 +212,7 @@ func (m *Manager) Get(g ids.GroupID) *Replica {
 	return m.byGroup[g]
 }
 
-// All returns all replicas, including the replicas that are being removed, in the order of their groups.
+// All returns all replicas, including the replicas that are being removed, sorted by Raft group id.
 func (m *Manager) All() []*Replica {
 	m.mu.Lock()
 	list := make([]*Replica, 0, len(m.byGroup))

@@ -36,9 +36,8 @@ func ReplicaIDs(list []metadata.Replica) (out []ids.ReplicaID) {
 	return out
 }
 
-// ConfSince returns its argument conf, a stored Raft membership, if that membership is still valid. It returns nil if a
-// forced recovery has restarted the group after conf was stored. The argument since is the first replica id of the
-// restarted group.
+// ConfSince returns the stored Raft membership conf, or nil if a forced recovery has restarted the group after conf was
+// stored. The second argument is the first replica id of the restarted group.
 func ConfSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
 	if conf == nil || !conf.From(since) {
 		return nil
@@ -46,7 +45,7 @@ func ConfSince(conf *replica.Members, since ids.ReplicaID) *replica.Members {
 	return conf
 }
 
-// Placement returns the replica's partition in img, or nil if img does not have the partition.
+// Placement returns the metadata of the replica's partition from img, or nil if img does not have the partition.
 func (r *Replica) Placement(img *metadata.Image) *metadata.Partition {
 	t, ok := img.TopicByID(r.Topic)
 	if !ok || int(r.Number) >= len(t.Partitions) {
@@ -55,7 +54,7 @@ func (r *Replica) Placement(img *metadata.Image) *metadata.Partition {
 	return &t.Partitions[r.Number]
 }
 
-// SetMembers records the node of each of the partition's replicas.
+// SetMembers records which node hosts each replica of the partition.
 func (r *Replica) SetMembers(list []metadata.Replica) {
 	nodes := make(map[ids.ReplicaID]ids.NodeID, len(list))
 	for _, m := range list {
@@ -65,7 +64,7 @@ func (r *Replica) SetMembers(list []metadata.Replica) {
 	r.Group.SetMembers(Members(list))
 }
 
-// Nodes returns the node of each replica of the partition. The caller must not change the map.
+// Nodes maps each replica of the partition to its node. The caller must not change the map.
 func (r *Replica) Nodes() map[ids.ReplicaID]ids.NodeID { return *r.nodes.Load() }
 
 // NodeOf returns the node of a replica, or 0 if the partition has no such replica.
@@ -96,8 +95,8 @@ func (r *Replica) inSyncCount() int {
 	return len(r.Nodes())
 }
 
-// WasInSync returns the nodes that were in sync at the leader's previous in-sync check in this term. At the first check
-// of a term, it returns the published in-sync set from the metadata, or all nodes if that set is empty.
+// WasInSync returns the nodes that were in sync when the leader last checked in the current term. Before the term's
+// first check, it returns the in-sync set from the cluster metadata, or all nodes if that set is empty.
 func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
 	switch {
 	case r.Leadership.rounds > 1:
@@ -113,14 +112,15 @@ func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
 type Leadership struct {
 	term     ids.Term
 	rounds   int
-	transfer int // the round in which the last transfer began; 0 if none has
+	transfer int // the in-sync check at which the last leadership transfer began; 0 if none
 }
 
-// transferRetryRounds is the number of rounds after which a failed leadership transfer is retried. Raft proposals are
-// blocked during a transfer, so a transfer must not be retried immediately.
+// transferRetryRounds is the number of periodic in-sync checks after which a failed leadership transfer is retried.
+// Raft proposals are blocked during a transfer, so a transfer must not be retried immediately.
 const transferRetryRounds = 30
 
-// Count records one round in which the replica leads in the given term. A new term resets the count.
+// Count records one periodic check of the in-sync replicas by the leader of the given term. A new term resets the
+// count.
 func (l *Leadership) Count(term ids.Term) {
 	if l.term != term {
 		*l = Leadership{term: term}
@@ -128,7 +128,7 @@ func (l *Leadership) Count(term ids.Term) {
 	l.rounds++
 }
 
-// Rounds returns the number of rounds in the current term.
+// Rounds returns how many times the leader has checked the in-sync replicas in the current term.
 func (l *Leadership) Rounds() int { return l.rounds }
 
 // BeginTransfer reports whether a leadership transfer may begin. If so, it records the start of the transfer.

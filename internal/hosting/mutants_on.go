@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// linked is the mutant that is active from process start. The linker sets it:
+// linked names the deliberate bug (mutant) that is active from process start. The linker sets it:
 //
 //	go build -tags mutants -ldflags "-X dyno/internal/hosting.linked=append-allocate"
 var linked string

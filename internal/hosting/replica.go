@@ -26,7 +26,7 @@ type Replica struct {
 	Number      ids.Partition
 	Group       *multiraft.Group
 	Files       *store.Log
-	Interceptor *variants.Interceptor // set by an experiment; nil by default
+	Interceptor *variants.Interceptor // hook for a benchmark experiment; nil by default
 
 	// FileLock must be held for every write to Files. The offloader, retention and the installation of a snapshot all
 	// take it.
@@ -34,8 +34,8 @@ type Replica struct {
 	// Only the goroutine that tracks the in-sync replicas may use Leadership.
 	Leadership Leadership
 
-	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // includes joining and leaving replicas
-	inSync  atomic.Pointer[[]ids.NodeID]                 // nil until SetInSync is called
+	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // the node of each replica, including joining and leaving ones
+	inSync  atomic.Pointer[[]ids.NodeID]                 // the nodes that are in sync; nil before SetInSync
 	sites   atomic.Pointer[replica.Sites]
 	damage  atomic.Pointer[error]
 	removed atomic.Bool // set before any data is deleted
@@ -100,9 +100,9 @@ func (r *Replica) Append(a *partition.Append) error {
 
 func (r *Replica) leads() bool { return r.Group.Status().State == replica.Leader }
 
-// CheckpointState returns the state to store with a checkpoint of the files. It consists of the partition's state and
-// the Raft group's membership. The membership is omitted if it has never changed. The membership may come from a later
-// log entry than the partition's state. That is safe, because both entries are committed.
+// CheckpointState returns the state to store with a checkpoint of the partition's files. It consists of the partition's
+// state and the Raft group's membership. The membership is omitted if it has never changed. The membership can reflect
+// a later log entry than the partition's state does, which is safe because both entries are committed.
 func (r *Replica) CheckpointState() []byte {
 	state := r.State()
 	return r.Group.Members().Pack(state)
@@ -112,7 +112,7 @@ func (r *Replica) CheckpointState() []byte {
 func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 	res, err := r.Partition.Read(args)
 	if IsDamage(err) && !r.Removed() {
-		// Read again, because a file that was deleted during the first read would also look like damage.
+		// Retry the read before reporting damage, because a file deleted during the first read causes the same error.
 		if res, err = r.Partition.Read(args); IsDamage(err) {
 			r.damage.Store(new(err)) // &err would make every read allocate
 		}
@@ -193,8 +193,8 @@ func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Off
 	return r.Offsets().LogStart, nil
 }
 
-// Command replicates one partition command and waits until this replica has applied it. Commands help to free disk
-// space, so on a full disk they may use the WAL's reserved segment.
+// Command replicates a partition command, such as advancing the log start, and waits until this replica has applied it.
+// Commands help to free disk space, so on a full disk they are allowed to use the WAL's reserved segment.
 func (r *Replica) Command(ctx context.Context, data []byte) error {
 	c := &command{done: make(chan error, 1)}
 	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}

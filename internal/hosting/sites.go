@@ -25,7 +25,7 @@ const heldBytesMax = 64 << 20
 // watermark than they saw on the previous leader.
 const visibleTimeout = time.Second
 
-// SetSites sets the sites of the partition's replicas. Only one goroutine may call it.
+// SetSites records which site each replica of the partition is in. Only one goroutine may call it.
 func (r *Replica) SetSites(s replica.Sites) {
 	old := r.sites.Load()
 	if s.Min == old.Min && maps.Equal(s.Of, old.Of) {
@@ -35,7 +35,7 @@ func (r *Replica) SetSites(s replica.Sites) {
 	r.Group.SetSites(s)
 }
 
-// awaitVisible waits until this replica shows all records that the previous leader had made visible.
+// awaitVisible waits until consumers can read from this replica all records that the previous leader had made visible.
 func (r *Replica) awaitVisible(ctx context.Context) {
 	if r.ShowsAllBefore() {
 		return

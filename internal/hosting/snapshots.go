@@ -16,7 +16,7 @@ import (
 // flow control. Streaming whole files instead would need separate flow control and a separate proof of crash safety.
 type snapshots struct{ r *Replica }
 
-// offsetBytes is the size of the first field of a snapshot: the offset where the files begin.
+// offsetBytes is the size of the first field of a snapshot: the first offset in the partition's files.
 const offsetBytes = 8
 
 // Take implements multiraft.Snapshots.
@@ -51,8 +51,8 @@ func snapshotOffset(state []byte) (ids.Offset, error) {
 	return ids.Offset(binary.LittleEndian.Uint64(state)), nil
 }
 
-// StateMachine adapts a partition to its Raft group. Before it restores a snapshot, it removes the snapshot's leading
-// offset, which only the files need.
+// StateMachine adapts a partition to its Raft group. Before restoring a snapshot, it strips the offset at the start of
+// the snapshot, which is needed only to reset the partition's files.
 type StateMachine struct{ *Replica }
 
 // Restore implements replica.StateMachine.

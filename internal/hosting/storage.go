@@ -18,7 +18,7 @@ import (
 // a directory of partition files.
 type Storage struct {
 	WAL    *wal.Log
-	FS     vfs.FS        // holds the partition files
+	FS     vfs.FS        // the file system that holds the partition files
 	Dir    string        // the parent of the partitions' directories
 	Cache  *store.Cache  // the open files of all partitions
 	Shared *store.Shared // lets the files refer to shared segments of the WAL; may be nil
