@@ -32,7 +32,7 @@ type Retention struct {
 
 // RetentionStats counts the work of a Retention since it was created.
 type RetentionStats struct {
-	Commands   int64 // partition commands replicated
+	Commands   int64 // retention commands replicated through Raft
 	FreedBytes int64 // bytes of batches deleted
 }
 
@@ -50,7 +50,7 @@ func (t *Retention) Stats() RetentionStats {
 	return RetentionStats{Commands: t.commands.Load(), FreedBytes: t.freed.Load()}
 }
 
-// Round enforces retention on all replicas. Failures are logged, and the next round retries them.
+// Round enforces retention once on all replicas. Failures are logged, and the next call retries them.
 func (t *Retention) Round(ctx context.Context) {
 	list := t.replicas.List()
 	inParallel(t.Workers, len(list), func(i int) {
@@ -62,7 +62,7 @@ func (t *Retention) Round(ctx context.Context) {
 	})
 }
 
-// Enforce enforces retention on one replica. On a leader it waits until the commands are applied.
+// Enforce enforces retention on one replica. On a leader, it waits until its Raft proposals are applied.
 func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	if r.Removed() {
 		return nil
@@ -79,7 +79,7 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	defer r.FileLock.Unlock()
 	start := r.Offsets().LogStart
 	freed, err := r.Files.TruncateBefore(start)
-	if errors.Is(err, store.ErrStaged) { // under sustained load, the offloader may always have staged entries
+	if errors.Is(err, store.ErrStaged) { // under load, the files may always have entries awaiting a checkpoint
 		if err = checkpoint(r); err == nil {
 			freed, err = r.Files.TruncateBefore(start)
 		}

@@ -10,8 +10,8 @@
 // # Invariants
 //
 //   - An entry is truncated from the WAL only after a checkpoint has made it durable in its partition's files.
-//   - A segment is shared before any reference to it is staged, and is released only after all
-//     staged references have been checkpointed or discarded.
+//   - A WAL segment is marked as shared before any partition file refers to it, and is released only after all such
+//     references have been checkpointed or discarded.
 //   - Only entries that are applied and visible to consumers go to partition files, because a restarted replica lets
 //     consumers read everything in its files.
 //   - A copy that fails before its checkpoint leaves nothing behind in the partition's files.

@@ -13,7 +13,7 @@ import (
 	"dyno/wal"
 )
 
-// Node is the interface that a Loop uses to handle a failed round.
+// Node is the part of the broker that a Loop needs in order to handle an offloading failure.
 type Node interface {
 	// HasRoom reports whether the disk has room for another WAL segment.
 	HasRoom() bool
@@ -27,13 +27,13 @@ type Node interface {
 // LoopConfig configures a Loop.
 type LoopConfig struct {
 	Node   Node
-	Every  time.Duration   // the shortest pause between two rounds
-	Wake   <-chan struct{} // starts the next round early; signalled when the disk becomes full
+	Every  time.Duration   // the shortest pause between two calls of Offloader.Round
+	Wake   <-chan struct{} // starts offloading early; signalled when the disk becomes full
 	Logger *slog.Logger
 }
 
-// Loop runs the rounds of an Offloader on a background goroutine. It retries a failed round. If only a restart can fix
-// the error, it calls Node.Fail instead.
+// Loop calls Offloader.Round repeatedly on a background goroutine, and retries after an error. If only a restart can
+// fix the error, it calls Node.Fail instead.
 type Loop struct {
 	cfg       LoopConfig
 	offloader *Offloader
@@ -41,18 +41,18 @@ type Loop struct {
 	cancel    context.CancelFunc
 	done      chan struct{} // closed when the run method returns
 
-	// failedWithRoom counts the rounds that failed with store.ErrFailed although the disk was no longer full. Only the
-	// loop's goroutine uses it.
+	// failedWithRoom counts the offloading rounds that failed with store.ErrFailed although the disk was no longer
+	// full. Only the loop's goroutine uses it.
 	failedWithRoom int
 }
 
 const (
-	retryPause        = time.Second // the pause after a failed round
-	failedWithRoomMax = 5           // see needsRestart
+	retryPause        = time.Second // the pause after offloading has failed
+	failedWithRoomMax = 5           // limit on Loop.failedWithRoom before the node restarts
 	growthMax         = 1           // the fastest assumed growth of the WAL, in bytes per nanosecond
 )
 
-// StartLoop starts a goroutine that runs the rounds of o. Until Close returns, no other goroutine may run rounds of o.
+// StartLoop starts a goroutine that calls o.Round repeatedly. Until Close returns, no other goroutine may call o.Round.
 func StartLoop(o *Offloader, cfg LoopConfig) *Loop {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Loop{cfg: cfg, offloader: o, cancel: cancel, done: make(chan struct{})}
@@ -60,14 +60,14 @@ func StartLoop(o *Offloader, cfg LoopConfig) *Loop {
 	return l
 }
 
-// Close stops the loop and waits until it has finished the current segment. It is idempotent.
+// Close stops the loop and waits until the current WAL segment has been offloaded. It is idempotent.
 func (l *Loop) Close() error {
 	l.cancel()
 	<-l.done
 	return nil
 }
 
-// Failures returns the number of rounds that have failed.
+// Failures returns the number of calls of Offloader.Round that have failed.
 func (l *Loop) Failures() int64 { return l.failures.Load() }
 
 func (l *Loop) run(ctx context.Context) {
@@ -117,9 +117,9 @@ func (l *Loop) needsRestart(err error) bool {
 	return l.failedWithRoom > failedWithRoomMax
 }
 
-// pause returns the delay before the next round. The delay is short enough that the WAL cannot reach the size at which
-// offloading starts in the meantime, but it is never shorter than cfg.Every. An idle node checks once a second. A node
-// with a full disk always has work, so it uses the shortest delay.
+// pause returns the delay before the next offloading round. The delay is too short for the WAL to grow to the offload
+// threshold in the meantime, but it is at least cfg.Every. An idle node checks once a second. A node with a full disk
+// always has work, so it uses the shortest delay.
 func (l *Loop) pause() time.Duration {
 	if l.offloader.cfg.WAL.Full() {
 		return l.cfg.Every

@@ -10,7 +10,7 @@ import (
 	"dyno/wal"
 )
 
-// linked is the mutant that is active from process start. The linker sets it:
+// linked names the deliberate bug (mutant) that is active from process start. The linker sets it:
 //
 //	go build -tags mutants -ldflags "-X dyno/internal/reclaim.linked=three-reads"
 var linked string

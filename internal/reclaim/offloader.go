@@ -21,7 +21,7 @@ type Replicas interface {
 	Get(ids.GroupID) *hosting.Replica
 	// List returns the replicas that are not being removed, always in the same order.
 	List() []*hosting.Replica
-	// DamagedCount returns the number of replicas that stay closed because of damage.
+	// DamagedCount returns the number of replicas that stay closed because their data is corrupt.
 	DamagedCount() int64
 }
 
@@ -29,7 +29,7 @@ type Replicas interface {
 type Config struct {
 	WAL          *wal.Log
 	SegmentBytes int64 // the size of a WAL segment
-	BudgetBytes  int64 // the size that the WAL should not exceed; if 0, Round empties every sealed segment
+	BudgetBytes  int64 // the size that the WAL should not exceed; if 0, Round offloads every sealed segment
 	Replicas     Replicas
 	// CompactMetadata writes a snapshot of the metadata, and then truncates the entries that the snapshot covers from
 	// the WAL. It may be nil if the WAL has no stream for the metadata group.
@@ -40,8 +40,8 @@ type Config struct {
 	// MayShare reports whether the cluster feature level allows shared segments. If MayShare is nil, shared segments
 	// are allowed.
 	MayShare func() bool
-	// A partition's batches stay in a shared segment only if their mean size is at least SharedBatchBytes. Smaller
-	// batches are copied. The default is DefaultSharedBatchBytes.
+	// SharedBatchBytes is the minimum mean batch size at which a partition's batches stay in a shared WAL segment.
+	// Smaller batches are copied to the partition's files. The default is DefaultSharedBatchBytes.
 	SharedBatchBytes int64
 	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and the space of all
 	// deleted records is freed. LowOnSpace may be nil.
@@ -49,19 +49,19 @@ type Config struct {
 
 	// Workers is how many partitions are written and synced at a time. If it is 0 or 1, no goroutine is started.
 	Workers int
-	// StagedMax is how many partitions may keep their files open while the Offloader empties a series of segments (a
-	// pass). All other partitions are checkpointed after each segment, which closes their files. The default is 64.
+	// StagedMax is how many partitions may keep their files open while the Offloader offloads a series of segments. All
+	// other partitions are checkpointed after each segment, which closes their files. The default is 64.
 	StagedMax int
 }
 
-// DefaultSharedBatchBytes is just below the size of a full batch from the Java client, which is 16 KiB by default.
-// Smaller batches are copied to their partition's files, because a consumer would otherwise need one random read for
-// each batch.
+// DefaultSharedBatchBytes is the default minimum size of batches that stay in their WAL segment. It is just below the
+// Java client's default batch size of 16 KiB. Smaller batches are copied to their partition's files, because a consumer
+// would otherwise need one random read for each batch.
 const DefaultSharedBatchBytes = 12 << 10
 
-// Offloader keeps the WAL within its budget, and frees the space of deleted records in shared segments. It begins to
-// empty segments when the WAL has reached three quarters of the budget, because the WAL throttles producers once it
-// exceeds the budget. The pass type describes how segments are emptied.
+// Offloader keeps the WAL within its size budget by moving entries to partition files, and frees the space of deleted
+// records in shared segments. It starts offloading when the WAL has reached three quarters of the budget, because the
+// WAL throttles producers once it exceeds the budget. The type named pass describes the steps.
 //
 // Any goroutine may call Stats. Only one goroutine at a time may call the other methods.
 type Offloader struct {
@@ -70,25 +70,25 @@ type Offloader struct {
 	segments, entries, bytes, sharedBytes, expiredEntries atomic.Int64
 
 	image     *wal.Image
-	imageUsed time.Time // when a segment was last loaded into the image; zero if the image holds no memory
+	imageUsed time.Time // when the segment cache was last loaded; zero if it holds no memory
 
 	// Pinned bytes cannot be moved to partition files, because they belong to damaged replicas or are not visible to
 	// consumers yet.
-	roundPinned  int64     // pinned bytes found so far in this round
-	pinned       int64     // pinned bytes of the last complete pass; they do not count against the budget
+	roundPinned  int64     // bytes found in this round that cannot be offloaded
+	pinned       int64     // the same count for the last complete pass; exempt from the size budget
 	pinnedAt     time.Time // when the pinned field was last set
 	damagedCount int64     // the number of damaged replicas at the last check
 
-	live      uint64    // the last segment that still had live entries after a pass
-	liveSince time.Time // when that segment was first found to be still live
+	live      uint64    // the last segment that still had live entries after offloading
+	liveSince time.Time // when the segment in the live field was first found in that state
 
-	failed     bool      // the last pass failed, so the next pass handles only one segment
-	thoroughAt time.Time // time of the last thorough store.Shared.Collect
+	failed     bool      // offloading failed last time, so the next pass handles only one segment
+	thoroughAt time.Time // time of the last call of store.Shared.Collect(true)
 }
 
 // Stats counts the work of an Offloader since it was created.
 type Stats struct {
-	Segments int64 // segments emptied and released
+	Segments int64 // WAL segments offloaded and released
 	Entries  int64 // entries copied to partition files
 	Bytes    int64 // total size of the copied entries
 
@@ -97,20 +97,20 @@ type Stats struct {
 }
 
 const (
-	pinnedRecheck = 5 * time.Minute  // the time after which pinned bytes are measured again
-	liveMax       = time.Second      // how long an emptied segment may keep live entries before Round fails
+	pinnedRecheck = 5 * time.Minute  // interval for recounting the bytes that cannot be offloaded
+	liveMax       = time.Second      // how long an offloaded segment may keep live entries before Round fails
 	imageKeep     = 10 * time.Second // how long the segment cache (wal.Image) is kept after its last use
-	thoroughEvery = 10 * time.Minute // the longest interval between two thorough store.Shared.Collect calls
+	thoroughEvery = 10 * time.Minute // the longest interval between two calls of store.Shared.Collect(true)
 
-	// A pass costs a few syncs, plus one or two syncs for each partition. To amortize the syncs, a pass takes more
-	// segments until it covers at least passSegmentsMin segments and at least passStreamBytes per stream, as far as the
+	// Offloading a series of segments (a pass) costs a few syncs, plus one or two syncs per partition. To amortize the
+	// syncs, a pass covers at least passSegmentsMin segments and at least passStreamBytes per stream, if the WAL's size
 	// budget allows.
 	passSegmentsMin = 4
 	passSegmentsMax = 32
 	passStreamBytes = 1 << 20
 )
 
-// NewOffloader returns an Offloader and sets the WAL's size limit to the budget.
+// NewOffloader returns an Offloader and sets the WAL's size limit to cfg.BudgetBytes.
 func NewOffloader(cfg Config) *Offloader {
 	cfg.WAL.SetLimit(cfg.BudgetBytes)
 	cfg.SharedBatchBytes = cmp.Or(cfg.SharedBatchBytes, DefaultSharedBatchBytes)
@@ -129,15 +129,15 @@ func (o *Offloader) Stats() Stats {
 	}
 }
 
-// useImage makes later copies read segment seq through the in-memory image of that segment. If seq is 0, each entry is
-// read from the disk individually.
+// useImage makes later copy operations read WAL segment seq through an in-memory cache (wal.Image). If seq is 0, each
+// entry is read from the disk individually.
 func (o *Offloader) useImage(seq uint64) {
 	if o.image.Turn(seq) {
 		o.imageUsed = time.Now()
 	}
 }
 
-// freeImage frees the segment cache (wal.Image) if no segment was loaded within the last imageKeep.
+// freeImage frees the segment cache (wal.Image) if it has not been used for the duration imageKeep.
 func (o *Offloader) freeImage(now time.Time) {
 	if !o.imageUsed.IsZero() && now.Sub(o.imageUsed) >= imageKeep {
 		o.image.Free()
@@ -151,15 +151,15 @@ func (o *Offloader) excess() int64 {
 	return o.cfg.WAL.Size() - o.pinned - (o.cfg.BudgetBytes - o.headroom())
 }
 
-// headroom returns a quarter of the budget, rounded down to whole segments.
+// headroom returns how far below its size budget the WAL is kept: a quarter of the budget, rounded down to segments.
 func (o *Offloader) headroom() int64 {
 	return o.cfg.BudgetBytes / 4 / o.cfg.SegmentBytes * o.cfg.SegmentBytes
 }
 
-// Round frees the space of deleted records in shared segments, and empties segments until the WAL is well within its
-// budget and the disk is not full. It empties each existing segment at most once. Otherwise it might never return,
-// because entries that cannot go to partition files are only rewritten to the end of the WAL. If ctx is cancelled,
-// Round finishes the current segment and returns replica.ErrStopped.
+// Round frees the space of deleted records in shared segments, and offloads WAL segments until the WAL is well within
+// its size budget and the disk is not full. It offloads each existing segment at most once. Otherwise it might never
+// return, because entries that cannot go to partition files are only rewritten to the end of the WAL. If ctx is
+// cancelled, Round finishes the current segment and returns replica.ErrStopped.
 func (o *Offloader) Round(ctx context.Context) error {
 	log := o.cfg.WAL
 	o.roundPinned = 0
@@ -170,7 +170,7 @@ func (o *Offloader) Round(ctx context.Context) error {
 	collectErr := o.collect(ctx)
 	for left := int(log.Size()/o.cfg.SegmentBytes) + 2; o.excess() > 0 || log.Full(); {
 		if left <= 0 && o.roundPinned == 0 {
-			break // the next round empties the segments that were written meanwhile
+			break // leave the segments written during this round to the next round
 		}
 		if left <= 0 {
 			o.pinned, o.pinnedAt = o.roundPinned, time.Now()
@@ -195,9 +195,9 @@ func (o *Offloader) Round(ctx context.Context) error {
 	return collectErr
 }
 
-// nextSegments chooses the segments for the next pass, up to the given limit.
+// nextSegments chooses the WAL segments to offload next, up to the given limit.
 func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
-	if o.failed || o.lowOnSpace() { // a pass needs room for its copies before it frees anything
+	if o.failed || o.lowOnSpace() { // offloading uses disk space for copies before it frees any
 		limit = 1
 	}
 	needed, allowed := o.excess(), 2*o.headroom()
@@ -213,7 +213,7 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 	return segments
 }
 
-// empty runs one pass and releases its segments. It returns false if a segment could not be released.
+// empty offloads the segments of p and releases them from the WAL. It returns false if a segment could not be released.
 func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err error) {
 	err = p.run(ctx)
 	last := p.lastSeq()
@@ -265,9 +265,9 @@ func (o *Offloader) lowOnSpace() bool {
 	return o.cfg.WAL.Full() || o.cfg.LowOnSpace != nil && o.cfg.LowOnSpace()
 }
 
-// stillLive handles a segment that has live entries after it was emptied. Usually a stream changed during the pass, and
-// the next round releases the segment. If the segment stays live, the WAL cannot shrink, so stillLive returns an error
-// after liveMax.
+// stillLive handles a segment that still has live entries after it was offloaded. Usually a stream changed during
+// offloading, and the next round releases the segment. If the entries remain, the WAL cannot shrink, so stillLive
+// returns an error after the duration liveMax.
 func (o *Offloader) stillLive(seq uint64, err error) error {
 	now := time.Now()
 	if o.live != seq {
@@ -311,8 +311,8 @@ func (o *Offloader) rewrite(run wal.Run) error {
 	return o.cfg.WAL.Rewrite(run.Stream, first, min(run.Last, info.Last))
 }
 
-// Offload copies the applied and visible entries of one replica to its files, up to the index last, and truncates them
-// from the WAL. It ignores the budget and releases no segment.
+// Offload copies one replica's applied, consumer-visible entries up to the given index to its files, and truncates them
+// from the WAL. It ignores the WAL's size budget and releases no segment.
 func (o *Offloader) Offload(r *hosting.Replica, last ids.LogIndex) error {
 	if err := withFiles(r, func() error { return o.finish(r, last) }); err != nil {
 		return err

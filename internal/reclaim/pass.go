@@ -13,7 +13,7 @@ import (
 	"dyno/wal"
 )
 
-// A pass empties some of the oldest segments of the WAL:
+// A pass offloads a series of the oldest WAL segments to the partitions' files, in these steps:
 //
 //  1. Share the segments that consist mostly of large batches.
 //  2. Segment by segment, stage the entries in their partitions' files. A batch that stays in a shared segment is
@@ -30,29 +30,29 @@ type pass struct {
 	metadata bool            // the segments have entries of the metadata group
 }
 
-// job is the work of a pass for one replica.
+// job tracks the offloading of one replica's entries from a series of WAL segments.
 type job struct {
 	replica *hosting.Replica
-	last    ids.LogIndex // the last entry that the pass has tried to stage
-	expired ids.LogIndex // the last entry that had expired when the pass began
+	last    ids.LogIndex // the last entry that was attempted to be written to the files
+	expired ids.LogIndex // the last entry that had expired when offloading began
 	eager   bool         // checkpoint after each segment, to limit the number of open files
 	err     error        // the first error; all later steps of the job are skipped
 }
 
-// part describes the entries of one job in one segment.
+// part describes the entries of one replica in one WAL segment.
 type part struct {
 	*job
 	through        ids.LogIndex
 	entries, bytes int64
-	refer          bool // the batches stay in the segment
+	refer          bool // the batches stay in the WAL segment instead of being copied
 }
 
 // singleReadCost is the cost of reading one entry individually, expressed in bytes of sequential reading.
 const singleReadCost = 32 << 10
 
-// newPass returns a pass over the given segments. The pass ends with the first segment that has pinned entries, which
-// cannot go to partition files. Such entries are rewritten before any segment is released, and on a full disk the WAL
-// has room for only one segment of rewritten entries.
+// newPass prepares to offload the given segments. It stops after the first segment with entries that cannot go to
+// partition files. Such entries are rewritten to the end of the WAL before any segment is released, and on a full disk
+// the WAL has room for only one segment of rewritten entries.
 func (o *Offloader) newPass(segments []wal.SegmentInfo) *pass {
 	p := &pass{Offloader: o, segments: segments, byStream: map[uint64]*job{}}
 	for i, seg := range segments {
@@ -92,8 +92,8 @@ func (p *pass) newJob(group ids.GroupID) *job {
 	return j
 }
 
-// run empties the segments. If ctx is cancelled, the pass drops the segments that it has not started. The failure of
-// one replica does not stop the other replicas.
+// run offloads the segments. If ctx is cancelled, it skips the segments that it has not started. The failure of one
+// replica does not stop the other replicas.
 func (p *pass) run(ctx context.Context) error {
 	plan, err := p.plan()
 	if err != nil {
@@ -127,8 +127,8 @@ func (p *pass) syncWorkers() int {
 	return p.cfg.Workers * syncsPerWorker
 }
 
-// plan splits each segment into parts, one per replica. It shares a segment if at least half of the segment consists of
-// large batches that need not be copied (see mayStay). A segment with less live data is cheaper to copy than to keep.
+// plan groups each segment's entries by replica. It marks a segment as shared if at least half of it consists of large
+// batches that need not be copied (see mayStay). A segment with fewer such batches is cheaper to copy than to keep.
 func (p *pass) plan() ([][]part, error) {
 	plan := make([][]part, len(p.segments))
 	var shared []uint64
@@ -164,14 +164,14 @@ func (p *pass) plan() ([][]part, error) {
 	return plan, err
 }
 
-// alongsideDivisor lowers the minimum batch size in a segment that is already being shared. In such a segment, batches
-// of at least SharedBatchBytes/alongsideDivisor are referenced instead of copied. Copying them would cost a read, a
+// alongsideDivisor divides the minimum size of the batches that stay in a WAL segment, if that segment is shared
+// anyway. Batches of at least SharedBatchBytes/alongsideDivisor then stay, because copying them would cost a read, a
 // write and a punched hole. Batches just below SharedBatchBytes often occur in the same workload as larger batches.
 const alongsideDivisor = 3
 
-// mayStay reports whether the batches of a part can stay in a shared segment. Their mean size must be at least
-// batchBytes, some of them must not have expired, all of them must be applied and visible, and their replica must not
-// be in the process of being removed.
+// mayStay reports whether a replica's batches can stay in a shared segment instead of being copied. Their mean size
+// must be at least batchBytes, at least one must be unexpired, and all must be applied and visible to consumers. The
+// batches of a replica that is being removed never stay.
 func (p *pass) mayStay(pt part, batchBytes int64) bool {
 	return pt.bytes >= pt.entries*batchBytes && pt.through > pt.expired &&
 		pt.through <= offloadable(pt.replica) && !pt.replica.Removed()
@@ -195,7 +195,7 @@ func (p *pass) parts(seg *wal.SegmentInfo) (parts []part) {
 	return parts
 }
 
-// stageSegment stages the entries of one segment.
+// stageSegment appends the entries of one WAL segment to their partitions' files, ahead of the next checkpoint.
 func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
 	reread(p.cfg.WAL, seg)
 	p.prepareImage(seg, parts)
@@ -233,7 +233,7 @@ func (p *pass) prepareImage(seg *wal.SegmentInfo, parts []part) {
 	}
 }
 
-// try runs a step on the replica's files, unless the job has failed or the replica is being removed.
+// try calls the callback under the replica's file lock, unless the job has failed or the replica is being removed.
 func (j *job) try(step func() error) {
 	if j.err == nil && !j.replica.Removed() {
 		j.err = withFiles(j.replica, step)
@@ -241,7 +241,7 @@ func (j *job) try(step func() error) {
 }
 
 // cut truncates the checkpointed entries from the WAL. It starts the truncations of all streams before it waits for any
-// of them, so that they share one sync. If no step has failed, it then rewrites the entries that could not be staged.
+// of them, so that they share one sync. If no step has failed, it then rewrites the remaining entries to the WAL's end.
 func (p *pass) cut() error {
 	var first error
 	if p.metadata {
@@ -287,7 +287,7 @@ func (p *pass) rewriteRest(run wal.Run) error {
 	return nil
 }
 
-// cutEarly is the mutant that cuts entries from the WAL before their checkpoint.
+// cutEarly is a deliberate bug for tests. It truncates entries from the WAL before they are checkpointed.
 func (p *pass) cutEarly() {
 	for _, j := range p.jobs {
 		j.err = errors.Join(j.err, j.replica.Group.Compact(j.replica.Files.Staged().Index+1))

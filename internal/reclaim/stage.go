@@ -10,13 +10,13 @@ import (
 )
 
 // This file contains the steps that write the files of one replica. They run under Replica.FileLock; see withFiles.
-// Between two steps, retention may checkpoint the staged entries, or the installation of a snapshot may discard them.
-// Each step therefore looks up the last staged index again.
+// Between two steps, retention may checkpoint the appended (staged) entries, or installing a snapshot may discard them.
+// Each step therefore looks up the index of the last staged entry again.
 
 // readBytes is how many bytes of entries are read from the WAL at a time.
 const readBytes = 1 << 20
 
-// withFiles runs a step under the replica's file lock. If the step fails, withFiles discards all staged entries.
+// withFiles calls the callback under the replica's file lock. On an error, it discards uncheckpointed entries.
 func withFiles(r *hosting.Replica, step func() error) error {
 	r.FileLock.Lock()
 	defer r.FileLock.Unlock()
@@ -26,13 +26,13 @@ func withFiles(r *hosting.Replica, step func() error) error {
 	return nil
 }
 
-// offloadable returns the last entry that may be written to the files. The entry must be applied and visible, because a
-// restarted replica lets consumers read everything in its files.
+// offloadable returns the last entry that may be written to the partition's files. The entry must be applied and
+// visible to consumers, because a restarted replica lets consumers read everything in its files.
 func offloadable(r *hosting.Replica) ids.LogIndex { return min(r.Group.Status().Applied, r.Shown()) }
 
-// stage stages the applied and visible entries of r, up to the index last. The argument shared is the sequence number
-// of a shared segment. Batches in that segment are staged as references, and all other entries are copied. If the
-// number is 0, all entries are copied.
+// stage appends the applied, consumer-visible entries of r up to the given index to its files, without a checkpoint.
+// Batches in the WAL segment whose number is in the argument shared are stored as references, and all other entries are
+// copied. If that number is 0, all entries are copied.
 func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) error {
 	if err := o.skipExpired(r); err != nil {
 		return fmt.Errorf("cannot skip expired entries: %w", err)
@@ -85,8 +85,8 @@ func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, sha
 	return refs, nil
 }
 
-// copyEntries appends the entries [first, last] to the files. The entries point into the segment image. That is safe,
-// because the store checks the CRC of each batch and does not retain the entries.
+// copyEntries appends the entries [first, last] to the partition's files. Their data points into the in-memory segment
+// cache. That is safe, because the store checks the CRC of each batch and does not retain the entries.
 func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) error {
 	for first <= last {
 		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
@@ -137,8 +137,8 @@ func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	return nil
 }
 
-// finish makes the entries up to the index last durable in the files. It first copies any entries that are not staged,
-// for example because a failure on another goroutine has discarded them.
+// finish makes the entries up to the given index durable in the partition's files. It first copies any entries that are
+// missing from the files, for example because a failure on another goroutine has discarded them.
 func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
 	if err := o.stage(r, last, 0); err != nil {
 		return err
@@ -146,7 +146,7 @@ func (o *Offloader) finish(r *hosting.Replica, last ids.LogIndex) error {
 	return checkpoint(r)
 }
 
-// checkpoint makes the staged entries durable. Afterwards, the partition reads them from the files instead of the WAL.
+// checkpoint makes the entries appended to the partition's files durable. The partition then reads them from the files.
 func checkpoint(r *hosting.Replica) error {
 	last := r.Files.Staged().Index
 	if last == r.Files.Last() {
