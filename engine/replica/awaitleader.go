@@ -16,18 +16,18 @@ import "dyno/engine/ids"
 // After awaitLeaderTicks ticks, the waiters fail even if no leader is known.
 type awaitingLeader struct {
 	waitQueue
-	until     uint64        // tick at which the wait times out
+	until     uint64        // tick at which the wait for a new leader times out
 	published ids.ReplicaID // leader at the end of the last Process; reset to 0 by stepDown
 }
 
 const (
 	awaitLeaderTicks = 5
-	// awaitLeaderMax limits the number of proposals that are held after the leader has stepped down. Proposals that
-	// arrived before the step-down are already bounded by QueueBytesMax and UncommittedBytesMax.
+	// awaitLeaderMax limits how many proposals a former leader holds while it waits to learn the new leader. Proposals
+	// from before the step-down are bounded by QueueBytesMax and UncommittedBytesMax instead.
 	awaitLeaderMax = 1024
 )
 
-// awaitLeader moves all proposals from the given queue to r.awaitingLeader, in order.
+// awaitLeader moves all proposals of the given queue, in order, to the queue that waits until the new leader is known.
 func (r *Replica) awaitLeader(l *waitQueue) {
 	for l.len() > 0 {
 		r.awaitingLeader.push(l.pop())
@@ -39,8 +39,8 @@ func (r *Replica) mayAwaitLeader() bool {
 	return r.role.Leader == 0 && r.lastContact.now < r.awaitingLeader.until && r.awaitingLeader.len() < awaitLeaderMax
 }
 
-// refuseAwaiting fails the waiting proposals once the new leader is known or the wait has timed out. Process calls it
-// before doing anything else.
+// refuseAwaiting fails the proposals that a former leader still holds, once the new leader is known or the wait for it
+// has timed out. Process calls refuseAwaiting before doing anything else.
 func (r *Replica) refuseAwaiting() {
 	if r.awaitingLeader.len() > 0 && (r.awaitingLeader.published != 0 || r.lastContact.now >= r.awaitingLeader.until) {
 		r.awaitingLeader.failAll(r.notLeader())

@@ -12,16 +12,16 @@ import (
 type Limiter interface {
 	// Allow reports whether the rate limit permits sending now.
 	Allow() bool
-	// Clip shortens the range of entries [lo, hi) to the part that one read is allowed to cover, and returns the new
-	// hi.
+	// Clip shortens the range of entries [lo, hi) to the maximum length of one log read, and returns the new upper
+	// bound.
 	Clip(lo, hi ids.LogIndex) ids.LogIndex
-	// Sent records that this many bytes were sent.
+	// Sent counts the given number of sent bytes towards the rate limit.
 	Sent(bytes int64)
 }
 
-// Prefetcher is a Limiter that also reads the entries in the background, so that the replica's owner does not wait for
-// the disk. A Prefetcher applies the rate limit to these reads itself, so the replica calls Allow and Sent only for
-// snapshots.
+// Prefetcher is a Limiter that also reads log entries in the background, so that the goroutine that runs the replica
+// does not wait for the disk. A Prefetcher applies the rate limit to these reads itself, so the replica calls Allow and
+// Sent only for snapshots.
 type Prefetcher interface {
 	Limiter
 	// Prefetched is like Log.Entries, but returns no entries if they have not been read yet. Once they have been read,
@@ -43,10 +43,10 @@ func (r *Replica) Heartbeat() {
 // append or nothing, does not advance the peer's progress, and retries on the peer's next heartbeat response.
 // TestCatchUpPaused in multiraft checks this behaviour.
 //
-// Reads of entries that are to be applied must never be throttled. They can be told apart from reads of entries that
-// are to be sent, because only the reads for applying happen inside RawNode.Ready.
+// Raft reads entries both to apply them and to send them. Reads for applying must never be throttled. They are easy to
+// recognize, because they are the only reads that happen inside RawNode.Ready.
 
-// catchUpPaused reports whether a leader must wait before it sends the entries starting at lo.
+// catchUpPaused reports whether the rate limit for lagging peers delays sending the entries that start at index lo.
 func (s *storage) catchUpPaused(lo ids.LogIndex) bool {
 	return s.isCatchUp(lo) && !s.limiter.Allow()
 }
@@ -56,7 +56,7 @@ func (s *storage) isCatchUp(lo ids.LogIndex) bool {
 	return s.limiter != nil && !s.applying && s.leads() && !s.log.InMemory(lo)
 }
 
-// countCatchUp reports the size of the given entries to the limiter if they were read for a peer that is catching up.
+// countCatchUp counts the entries' size towards the rate limit, if they were read for a peer that is catching up.
 func (s *storage) countCatchUp(lo ids.LogIndex, entries []raftpb.Entry) {
 	if !s.isCatchUp(lo) {
 		return
@@ -68,8 +68,8 @@ func (s *storage) countCatchUp(lo ids.LogIndex, entries []raftpb.Entry) {
 	s.limiter.Sent(bytes)
 }
 
-// raftLeads reports whether the RawNode is the leader right now. Replica.role may be out of date until the observe
-// method runs.
+// raftLeads reports whether the RawNode is the leader right now. In contrast, the cached Replica.role is updated only
+// when the observe method runs.
 func (r *Replica) raftLeads() bool {
 	return r.node != nil && r.node.BasicStatus().RaftState == raft.StateLeader
 }

@@ -18,12 +18,12 @@ type Config struct {
 	// the log; the caller takes them from the metadata.
 	Voters   []ids.ReplicaID
 	Learners []ids.ReplicaID
-	// Members, if set, overrides Voters and Learners. It is the membership that was stored with the state machine's
-	// state. The membership can be newer than that state. Membership changes up to the index Members.At are therefore
-	// not applied again.
+	// Members, if set, overrides Voters and Learners. It is the membership that was saved with the state machine's
+	// state, and it may come from a later log entry than that state. Membership changes up to the index Members.At are
+	// therefore not applied again.
 	Members *Members
-	// Since is the first replica id that was assigned at the group's last forced recovery (see renew.go). Lower ids
-	// belong to former members. Since is 0 if recovery was never forced.
+	// Since is the first replica id that was assigned when an operator last forced the group to recover from a lost
+	// majority (see renew.go). Lower ids belong to former members. Since is 0 if recovery was never forced.
 	Since ids.ReplicaID
 	// Term is a term that the group is known to have reached. If the stored term is lower, the replica starts at Term.
 	Term ids.Term
@@ -31,8 +31,8 @@ type Config struct {
 	ElectionTicks  int // ticks without a leader before an election; default 30
 	HeartbeatTicks int // ticks between heartbeats; default 5
 
-	// QuietTicks is how long a group must be idle before it goes quiet, that is, stops its ticks and heartbeats (see
-	// quiet.go). With 0 the group never goes quiet. With any other value, the owner must report failed nodes with
+	// QuietTicks is how many ticks a group must be idle before it stops its ticks and heartbeats ("goes quiet"; see
+	// quiet.go). If QuietTicks is 0, heartbeats never stop. Otherwise the caller must report failed nodes with
 	// PeerDown.
 	QuietTicks int
 
@@ -43,27 +43,27 @@ type Config struct {
 	// the queue. A single entry may exceed the limit. The default is 32 MiB.
 	UncommittedBytesMax int64
 	ApplyBytesMax       int64 // maximum total size of the entries in one Apply call; default 4 MiB
-	// QueueBytesMax limits the total size of the queued proposals, which wait until UncommittedBytesMax admits them or
-	// an election ends. Further proposals fail with ErrOverloaded. The default is 32 MiB.
+	// QueueBytesMax limits the total size of the proposals that wait for an election to end or for the uncommitted
+	// bytes to fall below UncommittedBytesMax. Further proposals fail with ErrOverloaded. The default is 32 MiB.
 	QueueBytesMax int64
 	ReadsMax      int // limit on pending ReadIndex calls; default 10,000
-	// ProposeSeparately uses one MsgProp per entry instead of one for all queued entries. It exists for an experiment.
+	// ProposeSeparately makes the replica pass each proposal to Raft in its own MsgProp. It exists for an experiment.
 	ProposeSeparately bool
 
-	// Replay returns a prefix of the committed entries [lo, hi). If it returns no entries, Raft reads the rest from the
-	// log. Each entry's Data may be truncated to the part that StateMachine.Apply reads. Replay is called only from
-	// New. If Replay is nil, Raft reads all entries from the log.
+	// Replay supplies a prefix of the committed entries [lo, hi) for New to apply at startup. If Replay returns no
+	// entries, Raft reads the remaining entries from the log. Each entry's Data may be truncated to the part that
+	// StateMachine.Apply reads. If Replay is nil, Raft reads all entries from the log.
 	Replay func(lo, hi ids.LogIndex) ([]raftpb.Entry, error)
 
-	// Sites is the initial site requirement. SetSites changes it later.
+	// Sites initially sets how many sites must store an entry before readers see it. SetSites changes the value later.
 	Sites Sites
 
 	// Take returns a snapshot of the state machine. The snapshot's index must be at least Log.First()-1. Take runs on
 	// the goroutine that owns the replica and must not do I/O. If Take is nil, a follower can never catch up once the
 	// entries that it needs have been deleted.
 	Take func() (Snapshot, error)
-	// SnapshotTicks is the interval at which a leader retries snapshots that peers have not acknowledged. The default
-	// is 100.
+	// SnapshotTicks is the number of ticks after which a leader resends the snapshots that peers have not acknowledged.
+	// The default is 100.
 	SnapshotTicks int
 
 	// CatchUp limits the rate at which a leader sends snapshots and the entries that are no longer in memory. Nil means
@@ -74,11 +74,11 @@ type Config struct {
 	// promise gives the leader a lease, under which it serves reads without contacting a majority; see lease.go. All
 	// voters of a group must always use the same value. Zero disables leases.
 	VotePromise time.Duration
-	// Clock is a monotonic clock that keeps running while the machine is suspended. It is required if VotePromise is
-	// set, and is called on the owner's goroutine.
+	// Clock is a monotonic clock that keeps running while the host is suspended. It is required if VotePromise is set,
+	// and is called on the goroutine that runs the replica.
 	Clock func() time.Duration
 
-	// ReadSeed makes ReadIndex contexts unique across restarts of this replica. The start time is a suitable value.
+	// ReadSeed makes ReadIndex contexts unique across restarts of this replica, so it must differ after each restart.
 	ReadSeed uint64
 }
 

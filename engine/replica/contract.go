@@ -18,9 +18,9 @@ type Entry struct {
 type Wait uint8
 
 const (
-	WaitNone    Wait = iota // never, because the proposal has no waiter
-	WaitDurable             // when the entry is durable in this replica's log
-	WaitCommit              // when the entry is committed, locally durable and applied
+	WaitNone    Wait = iota // never notify; the proposal has no waiter
+	WaitDurable             // notify when the entry is durable in this replica's log
+	WaitCommit              // notify when the entry is committed, locally durable and applied
 )
 
 // Proposal is a request to append one entry. Propose takes ownership of Data, which becomes the log entry without being
@@ -28,15 +28,15 @@ const (
 type Proposal struct {
 	Data   []byte
 	Wait   Wait
-	Waiter Waiter // nil with WaitNone
-	// Reserve allows the entry to use the log's reserved space when the disk is full. The flag is for deletions, for
+	Waiter Waiter // receives the outcome; nil if Wait is WaitNone
+	// Reserve allows the entry to use the log's reserved space when the disk is full. Set it for deletions, for
 	// retention, and for entries that a node must commit during startup. Such entries must be few and small, so that
 	// they do not exhaust the reserved space.
 	Reserve bool
 	// Copies is the number of voters that must have stored the entry durably before a WaitCommit waiter is notified. It
 	// matters only if it exceeds a majority; see copies.go.
 	Copies int
-	// Shown makes a WaitCommit waiter also wait until the entry is visible to readers; see visibility.go.
+	// Shown, if true, delays the notification of a WaitCommit waiter until readers can see the entry (visibility.go).
 	Shown bool
 
 	// The replica sets Index and Term before it calls the waiter.
@@ -54,18 +54,18 @@ type Waiter interface{ Proposed(p *Proposal, err error) }
 type StateMachine interface {
 	// Stamp validates p and fills in the base offset and leader epoch in p.Data, before p is appended to the log. It is
 	// called only while this replica is the leader in the given term. The validation must take into account all
-	// proposals that are stamped but not yet applied. nowMS is the wall-clock time in milliseconds. An error rejects p
-	// and is passed to its waiter, with these exceptions:
+	// proposals that Stamp has accepted but that are not yet applied. nowMS is the wall-clock time in milliseconds. An
+	// error rejects p and is passed to its waiter, with these exceptions:
 	//   - ErrParked means that the state machine keeps p and notifies the waiter itself.
 	//   - ErrAgain means that p duplicates an applied entry. The waiter succeeds once p.Copies voters have the entry.
 	//   - An error wrapped by Unconfirmed is reported only after a majority has confirmed that this replica leads.
 	Stamp(term ids.Term, nowMS int64, p *Proposal) error
-	// Unstamp rolls back the last n stamped proposals because the log rejected them.
+	// Unstamp rolls back the last n proposals that Stamp accepted. It is called if they could not be appended.
 	Unstamp(n int)
 	// Lead is called when this replica is the leader in the given term and has applied the first entry of that term.
 	// Stamp may be called from then on. Follow is called when the replica stops leading. Follow must roll back all
-	// proposals that are stamped but not applied. It must also fail the proposals that Stamp kept (ErrParked) with
-	// ErrNotLeader.
+	// unapplied proposals that Stamp accepted. Follow must also report ErrNotLeader to the waiter of each proposal for
+	// which Stamp returned ErrParked.
 	Lead(term ids.Term)
 	Follow()
 	// Apply applies committed entries in order and without gaps. The slice is reused after the call; each entry's Data
@@ -73,8 +73,8 @@ type StateMachine interface {
 	Apply(entries []Entry) error
 	// Applied returns the index of the last applied entry. New also calls it once, before a worker owns the group.
 	Applied() ids.LogIndex
-	// Restore replaces the whole state with the state from a snapshot that the owner has already made durable.
-	// Afterwards Applied must be at least the snapshot's index. An error is fatal for the group.
+	// Restore replaces the state machine's whole state with the state from a snapshot that is already durable.
+	// Afterwards Applied must return at least the snapshot's index. An error is fatal for the group.
 	Restore(state []byte) error
 }
 
@@ -82,7 +82,7 @@ type StateMachine interface {
 // snapshot and then applying the entries after Index gives the same result as applying the whole log. State is allowed
 // to reflect entries after Index, provided that applying these entries again has no effect.
 type Snapshot struct {
-	Index ids.LogIndex // inclusive
+	Index ids.LogIndex // index of the last entry that the snapshot covers
 	Term  ids.Term     // term of the entry at Index
 	State []byte
 	// Members is the membership that was sent with the snapshot. It is set only on the receiver.

@@ -15,8 +15,8 @@ import (
 // with ErrNotLeader, and the proposer does not learn that the entry is committed. The delayed proposals wait in the
 // queue awaitingCopies, along with proposals that wait for their entry to become visible (visibility.go).
 
-// answerCommitted notifies the waiters of the committed entries up to the given index. A proposal whose entry needs
-// more copies is queued instead.
+// answerCommitted notifies the waiters of the committed entries up to the given index. If a proposal requires more
+// durable copies than its entry has so far, the notification is deferred.
 func (r *Replica) answerCommitted(index ids.LogIndex) {
 	for l := &r.committed; l.len() > 0 && l.front().Index <= index; {
 		r.answerOrAwaitCopies(l.pop())
@@ -31,7 +31,7 @@ func (r *Replica) answerOrAwaitCopies(p *Proposal) {
 	p.Waiter.Proposed(p, nil)
 }
 
-// answerCopied notifies, in order, the queued waiters whose entries now have enough copies.
+// answerCopied notifies, in order, the deferred waiters whose entries are now durable on enough voters.
 func (r *Replica) answerCopied() {
 	for r.awaitingCopies.len() > 0 && r.hasEnoughCopies(r.awaitingCopies.front()) {
 		p := r.awaitingCopies.pop()

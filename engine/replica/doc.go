@@ -22,11 +22,11 @@
 //	   WaitDurable answered  <-  Stored  <----+
 //	   WaitCommit answered   <-  Process: commit -> Apply
 //
-// The owner takes all queued proposals of a group at once, and they become one MsgProp. So a batch consists of the
-// proposals that arrived while the owner was busy. There is no batching timer.
+// The replica passes all queued proposals to Raft in one MsgProp. So a batch consists of the proposals that arrived
+// while the replica's goroutine was busy. There is no batching timer.
 //
-// A leader that is the only member of its group follows the same steps but bypasses Raft, which would allocate 4 to 5
-// objects for each batch.
+// A leader that is the only member of its group follows the same steps but bypasses Raft, because Raft would allocate 4
+// to 5 objects for each batch.
 //
 // # Invariants
 //
@@ -58,7 +58,7 @@
 // # Why v3.6.0, and its pitfalls
 //
 // Version 3.7.0 of the Raft library copies each proposal, so a 64 KiB proposal takes 17 times as long as with version
-// 3.6.0 (see results/20261127.15-raft-version). A later version without the copy would be fine. Version 3.6.0 has these
+// 3.6.0 (see results/20261127.15-raft-version). Upgrading requires a version without that copy. Version 3.6.0 has these
 // pitfalls:
 //
 //   - If a ReadIndex context is reused, Raft can confirm the read with acknowledgements from the first use, which

@@ -7,10 +7,10 @@ import "dyno/engine/ids"
 // then campaigns after a delay that differs for each follower. If the leader is in fact alive, the follower recognizes
 // the leader again at its next message, and the voters that still hear from the leader reject the vote requests.
 
-// electionRetry counts the ticks to the next campaign.
+// electionRetry schedules a follower's repeated campaigns after its leader was reported down.
 type electionRetry struct {
 	in   int // ticks until the next campaign; 0 if none is scheduled
-	left int // remaining campaigns
+	left int // number of campaigns that remain to be tried
 }
 
 const (
@@ -29,7 +29,7 @@ func (r *Replica) PeerDown(peer ids.ReplicaID, ticks int) {
 	r.electionRetry = electionRetry{in: ticks, left: electionRetries}
 }
 
-// tickElectionRetry campaigns when the next retry is due.
+// tickElectionRetry counts one tick, and starts an election if the campaign scheduled by PeerDown is due.
 func (r *Replica) tickElectionRetry() {
 	if r.electionRetry.in == 0 {
 		return

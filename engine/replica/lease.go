@@ -57,18 +57,18 @@ import (
 // Source: Raft thesis section 6.4.1, with the promise made explicit.
 type lease struct {
 	until        time.Duration // on a leader, when the lease expires; 0 if there is no lease
-	epoch        uint64        // ReadIndex rounds from an earlier epoch do not extend the lease
+	epoch        uint64        // incremented by dropLease; older ReadIndex rounds do not extend the lease
 	transferTerm ids.Term      // last term in which this leader sent MsgTimeoutNow
 
 	promised time.Duration // on a voter, when the promise not to vote expires; 0 if there is no promise
-	ticks    int           // ticks passed to Raft since the promise was made
+	ticks    int           // ticks passed to Raft since the promise not to vote was made
 }
 
 // LeaseDriftMax is the largest tolerated relative error of a clock's rate. Crystal oscillators are off by about 1e-4.
 // To correct a clock, ntpd changes its rate by up to 5e-4, and chronyd by up to 0.083 by default.
 const LeaseDriftMax = 0.1
 
-// leaseOf returns the duration of a lease that is backed by vote promises of the given duration.
+// leaseOf returns how long a leader lease lasts if the voters promise not to vote for the given duration.
 func leaseOf(promise time.Duration) time.Duration {
 	if activeMutant().has(mutLongLease) {
 		promise *= 8
@@ -85,7 +85,7 @@ func (r *Replica) promiseVote() {
 	}
 }
 
-// votePromised reports whether a promise not to vote is in force.
+// votePromised reports whether this replica is still bound by its promise to the leader not to vote.
 func (r *Replica) votePromised() bool {
 	if r.lease.promised != 0 && r.cfg.Clock() >= r.lease.promised {
 		r.lease.promised = 0
@@ -94,7 +94,7 @@ func (r *Replica) votePromised() bool {
 }
 
 // onHeartbeatRound makes this replica promise not to vote, provided that m is a ReadIndex heartbeat from the current
-// leader. It is called just after Raft has responded to m. The response carries the context of the ReadIndex round.
+// leader. It is called just after Raft has responded to m.
 func (r *Replica) onHeartbeatRound(m *raftpb.Message) {
 	if !r.leases() || len(m.Context) == 0 || r.err != nil {
 		return
@@ -109,7 +109,7 @@ func (r *Replica) refusesVote(m *raftpb.Message) bool {
 	return r.votePromised() && !bytes.Equal(m.Context, []byte(campaignTransfer))
 }
 
-// campaignTransfer is the context of the vote requests that the target of a leadership transfer sends. Raft sets it.
+// campaignTransfer is the Context that Raft sets on vote requests from the target of a leadership transfer.
 const campaignTransfer = "CampaignTransfer"
 
 // mayTick reports whether it is safe to pass a tick to Raft. Raft campaigns no earlier than ElectionTicks after it last
@@ -125,36 +125,36 @@ func (r *Replica) mayTick() bool {
 	return true
 }
 
-// dropLease ends the lease and prevents the ReadIndex rounds in flight from extending it.
+// dropLease ends the leader lease and prevents the ReadIndex requests in flight from extending the lease.
 func (r *Replica) dropLease() {
 	r.lease.until = 0
 	r.lease.epoch++
 }
 
-// noteTransfer records the term if m starts a leadership transfer. The leader then has no lease in that term, even if
-// the transfer is aborted.
+// noteTransfer records the term if m starts a leadership transfer. The leader may then hold no leader lease for the
+// rest of that term, even if the transfer is aborted.
 func (r *Replica) noteTransfer(m *raftpb.Message) {
 	if m.Type == raftpb.MsgTimeoutNow && !activeMutant().has(mutLeaseKept) {
 		r.lease.transferTerm = ids.Term(m.Term)
 	}
 }
 
-// mayLease reports whether this replica is allowed to hold a lease.
+// mayLease reports whether this replica is allowed to hold a leader lease, under which it serves reads locally.
 func (r *Replica) mayLease() bool {
 	transferring := r.transferring && !activeMutant().has(mutLeaseKept)
 	return r.leases() && r.leading() && !transferring && r.lease.transferTerm != r.role.Term
 }
 
-// extendLease extends the lease after a majority has responded to a ReadIndex round.
+// extendLease extends the leader lease after a majority has responded to the heartbeat of a ReadIndex attempt.
 func (r *Replica) extendLease(a *readAttempt) {
 	if a.leased && a.epoch == r.lease.epoch && r.mayLease() {
 		r.lease.until = max(r.lease.until, a.startedAt+leaseOf(r.cfg.VotePromise))
 	}
 }
 
-// readByLease serves all waiting reads if the lease is valid, and reports whether it served them. It starts a new
-// ReadIndex round if less than half of the lease remains. The reads get the commit index that Replica.observe saw in
-// this call of Process. All waiting reads have arrived before readByLease checks the clock.
+// readByLease serves all waiting reads locally if the leader lease is valid, and reports whether it served them. If
+// less than half of the lease remains, it starts a ReadIndex round to extend the lease. The reads get the commit index
+// as of the current Process call. All waiting reads have arrived before readByLease checks the clock.
 func (r *Replica) readByLease() bool {
 	if !r.mayLease() {
 		return false

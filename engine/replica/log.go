@@ -21,10 +21,10 @@ type HardState struct {
 	Commit ids.LogIndex
 }
 
-// Log is a replica's view of its durable log. The replica writes to disk through Output.Records; the Append method only
-// tells the view which entries are being written. The range from First to Last includes entries that are not yet
-// durable. Such entries need not be readable, because Raft keeps them in memory until they are durable. The methods are
-// called only on the goroutine that owns the replica. Every implementation must pass replicatest.RunLog.
+// Log gives a replica access to the entries of its durable log. The replica writes to disk through Output.Records. The
+// Append method only tells the Log which entries are being written. The range from First to Last includes entries that
+// are not yet durable. Such entries need not be readable, because Raft keeps them in memory until they are durable. The
+// methods are called only on the goroutine that owns the replica. Every implementation must pass replicatest.RunLog.
 type Log interface {
 	// State returns the hard state that was found when the log was opened.
 	State() HardState
@@ -41,10 +41,10 @@ type Log interface {
 	Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
 	// InMemory reports whether the entries starting at i can be read without disk I/O. i must be in [First, Last].
 	InMemory(i ids.LogIndex) bool
-	// Append adds consecutive entries to the view. If the first index is at or below Last, the existing entries from
-	// that index on are replaced. The view retains the slice, so the caller must not modify it.
+	// Append adds consecutive entries without writing to disk. If the first index is at or below Last, the existing
+	// entries from that index on are replaced. The Log retains the slice, so the caller must not modify the slice.
 	Append(entries []raftpb.Entry)
-	// Reset empties the view. The log continues after the entry with the given index and term.
+	// Reset drops all entries. The next entry that is appended follows an entry with the given index and term.
 	Reset(index ids.LogIndex, term ids.Term)
 }
 
@@ -56,13 +56,13 @@ type storage struct {
 	conf raftpb.ConfState
 	err  error
 	take func() (Snapshot, error) // nil disables snapshots
-	// confAt is the index of the entry that produced the membership in conf. In a snapshot, this index may be higher
-	// than the snapshot's index.
+	// confAt is the index of the entry that produced the current membership (the conf field). When a snapshot is sent,
+	// confAt may be higher than the snapshot's index.
 	confAt ids.LogIndex
 
-	limiter  Limiter     // nil means no limit; see catchup.go
+	limiter  Limiter     // throttles sending to lagging peers; nil means no limit
 	leads    func() bool // reports whether Raft is currently the leader
-	applying bool        // Raft is reading entries to apply them, not to send them
+	applying bool        // true while Raft reads entries to apply them rather than to send them
 }
 
 func (s *storage) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
@@ -95,7 +95,7 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	}
 	entries, err := s.log.Entries(from, ids.LogIndex(hi), limit)
 	if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && s.isCatchUp(from) {
-		return nil, nil // Raft retries later, as it does when the limiter delays a read
+		return nil, nil // Raft retries later, as it does when the rate limit delays a read
 	}
 	s.countCatchUp(from, entries)
 	return entries, s.translate(err)

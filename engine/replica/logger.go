@@ -2,7 +2,7 @@ package replica
 
 import "fmt"
 
-// logger discards Raft's log output, because the owner sees the same events as data (Role and errors). The Fatal and
+// logger discards Raft's log output, because Replica.Role and the returned errors report the same events. The Fatal and
 // Panic methods panic.
 type logger struct{}
 

@@ -11,8 +11,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Members is the membership of a group. Outgoing is non-empty while a joint change is in progress. Equal memberships
-// encode to equal JSON.
+// Members lists the voters and learners of a Raft group. Outgoing is non-empty during a joint consensus change. Equal
+// memberships encode to equal JSON.
 type Members struct {
 	Voters       []ids.ReplicaID `json:"voters"`
 	Learners     []ids.ReplicaID `json:"learners,omitempty"`
@@ -26,7 +26,7 @@ type Members struct {
 // Members returns the membership as of the applied index.
 func (r *Replica) Members() Members { return membersOf(&r.conf, r.store.confAt) }
 
-// MembersAt returns Members().At.
+// MembersAt returns the index of the entry that produced the current membership. It equals Members().At.
 func (r *Replica) MembersAt() ids.LogIndex { return r.store.confAt }
 
 func membersOf(c *raftpb.ConfState, at ids.LogIndex) Members {
@@ -59,8 +59,8 @@ func toReplicaIDs(list []uint64) []ids.ReplicaID {
 //
 //	length of the membership (4 bytes, little-endian), membership (JSON), state
 //
-// The membership may come from a later entry than the state does. This is safe because all entries up to the later
-// index are committed.
+// The membership may come from a later log entry than the state does. This is safe because that later entry and all
+// entries before it are committed.
 func (m *Members) Pack(state []byte) []byte {
 	var conf []byte
 	if m.At != 0 {

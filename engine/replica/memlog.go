@@ -61,7 +61,7 @@ func (l *MemoryLog) Reopen() *MemoryLog {
 	return n
 }
 
-// Cut drops the entries below the index first from the view. The entry at first-1 must be in the log.
+// Cut drops the readable entries below the given index. The entry just before that index must be in the log.
 func (l *MemoryLog) Cut(first ids.LogIndex) {
 	term, err := l.Term(first - 1)
 	if err != nil {

@@ -1,7 +1,7 @@
 package replica
 
-// mutant is a set of deliberate bugs. They are used to prove that the simulation in engine/enginetest or the
-// performance gate detects such bugs. Only a build with the mutants tag can enable a mutant; see mutants_on.go.
+// mutant is a bit set of deliberate bugs. Enabling such a bug tests whether the simulation in engine/enginetest or the
+// performance gate detects it. Only a build with the mutants tag can enable a mutant; see mutants_on.go.
 type mutant uint32
 
 const (
@@ -13,7 +13,7 @@ const (
 	mutSnapHigh                           // a snapshot's index is one too high
 	mutLearnerVotes                       // a new learner is added as a voter
 	mutQuietLag                           // a group stops its heartbeats while a member lacks entries
-	mutCopiesSent                         // a copy counts as durable as soon as it is sent
+	mutCopiesSent                         // an entry counts as durable on a peer as soon as it is sent
 	mutFewCopies                          // Proposal.Copies is ignored
 	mutOneSite                            // committed entries are visible regardless of Sites.Min
 	mutNoRemovalNotice                    // a removed member does not report that its removal is committed
@@ -22,7 +22,7 @@ const (
 	mutVoteInLease                        // voters vote although they promised not to
 	mutKeepSuffix                         // the disk keeps entries that conflict with the leader's log
 
-	// These mutants only waste resources. The performance gate must detect them with its exact counters.
+	// These deliberate bugs only waste resources. The performance gate must detect them with deterministic counters.
 	mutOneByOne  // each proposal gets its own message
 	mutMoreState // redundant hard state records add 3% to the bytes written per entry
 )

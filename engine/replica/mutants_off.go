@@ -2,5 +2,5 @@
 
 package replica
 
-// activeMutant returns the mutant that is enabled for all replicas of this process. A normal build has none.
+// activeMutant returns the deliberate bug that is enabled for all replicas of this process. A normal build has none.
 func activeMutant() mutant { return 0 }

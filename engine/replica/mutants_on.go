@@ -32,7 +32,7 @@ var mutantNames = map[string]mutant{
 	"more-state": mutMoreState,
 }
 
-// linked names the mutant that is active at process start. The linker sets this variable:
+// linked names the deliberate bug that is enabled at process start. The linker sets this variable:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/replica.linked=one-by-one"
 var linked string
@@ -45,9 +45,9 @@ func init() {
 
 func activeMutant() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant enables the named mutant for all replicas of the process (see mutantNames and mutant.go). An empty name
-// disables the active mutant. SetMutant exists only in builds with the mutants tag. Such builds check that the
-// simulations and the performance gate detect the mutants.
+// SetMutant enables the named deliberate bug (mutant) for all replicas of the process; see mutantNames and mutant.go.
+// An empty name disables the active mutant. SetMutant exists only in builds with the mutants tag. Such builds check
+// that the simulations and the performance gate detect the mutants.
 func SetMutant(name string) error {
 	m, ok := mutantNames[name]
 	if !ok && name != "" {

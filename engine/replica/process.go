@@ -11,14 +11,14 @@ import (
 	"dyno/wal"
 )
 
-// Output collects the messages, records and snapshots that any number of replicas produce. The owner clears it with
-// Reset and reuses it.
+// Output collects the messages, log records and snapshots that one or more replicas produce. The caller of Process
+// clears the Output with Reset and reuses it.
 type Output struct {
-	// The owner sets Full when the log has no space. Queued proposals then fail with ErrDiskFull unless
+	// The caller sets Full when the log's disk is full. Queued proposals then fail with ErrDiskFull unless
 	// Proposal.Reserve is set. Raft's own records are still produced.
 	Full bool
-	// ProposeMax limits the bytes that the replicas propose; 0 means no limit. Once the field Proposed reaches the
-	// limit, further proposals stay queued and the field Later is set. The caller resets Proposed and Later.
+	// ProposeMax limits the bytes that the replicas propose; 0 means no limit. The Proposed field counts these bytes.
+	// At the limit, further proposals stay queued and the Later field is set. The caller resets Proposed and Later.
 	ProposeMax, Proposed int64 // bytes
 	Later                bool
 	// Messages must be sent immediately. The To field of each message names another replica of the same group.
@@ -33,11 +33,11 @@ type Output struct {
 	Snapshots []Incoming
 }
 
-// limited reports whether Proposed has reached ProposeMax.
+// limited reports whether the replicas have proposed as many bytes as o.ProposeMax allows.
 func (o *Output) limited() bool { return o.ProposeMax > 0 && o.Proposed >= o.ProposeMax }
 
-// ResetMessages clears Messages, Stored and Snapshots but keeps their memory. An owner that needs to know which replica
-// produced each item calls ResetMessages after processing each replica.
+// ResetMessages clears Messages, Stored and Snapshots but keeps their capacity. Call it after processing each replica
+// to tell which replica produced each item.
 func (o *Output) ResetMessages() {
 	clear(o.Messages)
 	clear(o.Stored)
@@ -45,14 +45,14 @@ func (o *Output) ResetMessages() {
 	o.Messages, o.Stored, o.Snapshots = o.Messages[:0], o.Stored[:0], o.Snapshots[:0]
 }
 
-// Reset empties o and keeps its memory.
+// Reset empties o and keeps the capacity of its slices.
 func (o *Output) Reset() {
 	o.ResetMessages()
 	clear(o.Records)
 	o.Records = o.Records[:0]
 }
 
-// Stored holds the work that must wait until an append is durable.
+// Stored holds the votes and acknowledgements that must not be delivered until a log append is durable.
 type Stored struct {
 	last      ids.LogIndex // index of the append's last entry; 0 if it had no entries
 	term      ids.Term
@@ -166,7 +166,7 @@ func (r *Replica) append(m *raftpb.Message, out *Output) {
 	}
 }
 
-// record adds the entries to the output's records and to the log view. The view retains the slice.
+// record adds the entries to out.Records and to the replica's Log, which retains the slice.
 func (r *Replica) record(entries []raftpb.Entry, out *Output) {
 	for i := range entries {
 		e := &entries[i]
@@ -232,8 +232,8 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 	})
 }
 
-// saveAgain writes redundant copies of the hard state record (56 bytes in the log) until they add up to 3% of an
-// entry's size. It is a deliberate inefficiency that only the mutant mutMoreState uses.
+// saveAgain implements the deliberate inefficiency mutMoreState. It writes redundant copies of the hard state record
+// (56 bytes each) until they add up to 3% of an entry's size.
 func (r *Replica) saveAgain(bytes int, out *Output) {
 	for left := bytes * 3 / 100; left > 0 && r.saved.Term != 0; left -= 56 {
 		out.Records = append(out.Records, wal.Record{

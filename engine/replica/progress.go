@@ -15,8 +15,8 @@ type Progress struct {
 	Learner bool
 }
 
-// lastContact tracks the tick at which each peer last responded. A new leader counts every peer as having responded at
-// the moment of the election.
+// lastContact tracks the tick at which each peer last responded. A new leader uses the tick of its election as the
+// initial value for every peer.
 type lastContact struct {
 	now  uint64
 	from uint64 // tick at which this replica became the leader

@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// errFull is the error for a proposal that Raft dropped even though hasRoom allowed it.
+// errFull is the error for a proposal that Raft dropped although it passed the size check in hasRoom.
 var errFull = fmt.Errorf("%w: %w", ErrOverloaded, ErrDropped)
 
 // Propose queues a batch of proposals. The next Process call takes as many proposals as UncommittedBytesMax allows,
@@ -22,7 +22,7 @@ func (r *Replica) Propose(drain []*Proposal) {
 	}
 	r.Wake()
 	r.observe()
-	// After a rejection, afterRefused stays set until the end of the next Propose call.
+	// After a proposal is rejected for overload, r.afterRefused stays set until the end of the next Propose call.
 	carried, refused := r.afterRefused, false
 	for _, p := range drain {
 		if r.enqueue(p) {
@@ -34,9 +34,9 @@ func (r *Replica) Propose(drain []*Proposal) {
 
 // enqueue queues or rejects p, and reports whether it rejected p with ErrOverloaded. If one proposal does not fit into
 // the queue, the remaining proposals of that Propose call and all proposals of the next call are rejected too. These
-// later proposals were sent before the proposer could learn of the rejection. If they were accepted, a small batch
-// could overtake a rejected large batch and become the first known batch of a new idempotent producer. The large batch
-// would then be permanently out of order.
+// later proposals were sent before the proposer could learn of the rejection. If they were accepted, a new idempotent
+// producer's small second batch could be stored ahead of its rejected first batch. Every retry of the first batch would
+// then fail as out of order.
 func (r *Replica) enqueue(p *Proposal) (refused bool) {
 	size := int64(len(p.Data))
 	switch {
@@ -55,9 +55,9 @@ func (r *Replica) enqueue(p *Proposal) (refused bool) {
 	return false
 }
 
-// proposeQueued proposes as many queued proposals as the limits allow. nowMS is the wall-clock time in milliseconds. If
-// out.Full is set, only proposals that may use the log's reserved space are accepted. Once out.ProposeMax is reached,
-// the remaining proposals stay queued.
+// proposeQueued passes as many queued proposals to Raft as the size limits allow. nowMS is the wall-clock time in
+// milliseconds. If out.Full is set, only proposals that may use the log's reserved space are accepted. Once
+// out.ProposeMax is reached, the remaining proposals stay queued.
 func (r *Replica) proposeQueued(nowMS int64, out *Output) {
 	switch {
 	case r.queue.len() == 0 || !r.leading() || r.transferring:
@@ -75,7 +75,7 @@ func (r *Replica) proposeQueued(nowMS int64, out *Output) {
 	}
 }
 
-// failUnreserved fails the queued proposals that are not allowed to use the reserved space of a full log.
+// failUnreserved handles a full disk. It fails all queued proposals except those that may use the log's reserved space.
 func (r *Replica) failUnreserved() {
 	for n := r.queue.len(); n > 0; n-- {
 		p := r.queue.pop()
@@ -128,7 +128,7 @@ func (r *Replica) hasRoom(taken, size int64) bool {
 	return used == 0 || size == 0 || used+size <= r.cfg.UncommittedBytesMax
 }
 
-// propose appends all stamped proposals to the log.
+// propose appends the proposals that StateMachine.Stamp has accepted to the log.
 func (r *Replica) propose(out *Output) {
 	if r.singleVoter.on {
 		r.proposeSingleVoter(out)
@@ -140,8 +140,8 @@ func (r *Replica) propose(out *Output) {
 	r.props, r.stamped = r.props[:0], r.stamped[:0]
 }
 
-// proposeRaft passes all stamped proposals to Raft in one MsgProp. Raft writes the index and term into r.props and
-// copies the entries out of it, so the slice can be reused.
+// proposeRaft passes the proposals that StateMachine.Stamp has accepted to Raft, in one MsgProp. Raft writes each index
+// and term into r.props and then copies the entries, so r.props can be reused.
 func (r *Replica) proposeRaft() {
 	m := raftpb.Message{Type: raftpb.MsgProp, From: uint64(r.cfg.ID), Entries: r.props}
 	var dropped error

@@ -19,13 +19,13 @@ import (
 //	goes quiet                               otherwise handles it as an ordinary heartbeat, and the marked
 //	                                         response wakes the leader
 //
-// A member wakes up when it gets a proposal, a read, a message from a peer or a hint that a node is down. A quiet
-// follower remembers its leader and its election timer is stopped, so it rejects vote requests as if it had just heard
-// from the leader. This is correct as long as the leader's node is up. Package multiraft monitors the nodes for all
-// groups at once and calls PeerDown when a node fails.
+// A member resumes its ticks (wakes up) when it gets a proposal, a read, a message from a peer or a hint that a node is
+// down. A quiet follower remembers its leader and its election timer is stopped, so it rejects vote requests as if it
+// had just heard from the leader. This is correct as long as the leader's node is up. Package multiraft monitors the
+// nodes for all groups at once and calls PeerDown when a node fails.
 //
-// A read on a quiet leader wakes the group only for the duration of the read. The leader confirms the read with a
-// majority as usual, and then tells all members to go quiet again:
+// A read on an idle leader restarts the group's heartbeats only for the duration of the read. The leader confirms its
+// leadership with a majority as usual, and then tells all members to stop their ticks (go quiet) again:
 //
 //	quiet leader                             quiet follower
 //	ReadIndex: heartbeat with a context   -> wakes up and responds
@@ -38,7 +38,7 @@ import (
 // end offsets of thousands of partitions would make all their groups send heartbeats until they were idle again. That
 // traffic would delay the heartbeats of other groups.
 //
-// Raft's safety does not depend on the quiet state. To Raft, a quiet member is a member whose clock has stopped.
+// Stopping the ticks does not affect Raft's safety. To Raft, it only looks as if the member's clock had stopped.
 
 // quietContext is the context of a heartbeat that tells the members of an idle group to stop their ticks (go quiet). It
 // cannot collide with a ReadIndex context, which has 24 bytes.
@@ -47,17 +47,17 @@ var quietContext = []byte("quiet")
 // Quiet reports whether the replica has stopped its ticks and heartbeats because the group is idle.
 func (r *Replica) Quiet() bool { return r.quiet }
 
-// Wake takes the replica out of the quiet state, so that it needs ticks again.
+// Wake makes an idle replica that has stopped its ticks and heartbeats resume them.
 func (r *Replica) Wake() { r.quiet, r.readWake, r.idle = false, false, 0 }
 
-// wakeToRead is like Wake, but a leader that was idle stops its heartbeats again as soon as the read completes.
+// wakeToRead is like Wake, but an idle leader resumes its heartbeats only until the read completes.
 func (r *Replica) wakeToRead() {
 	woke := (r.quiet || r.readWake) && r.role.State == Leader
 	r.Wake()
 	r.readWake = woke
 }
 
-// readDone reports whether the leader woke up only to serve reads and all these reads have completed.
+// readDone reports whether an idle leader resumed its heartbeats only to serve reads, and these reads have completed.
 func (r *Replica) readDone() bool {
 	return r.readWake && r.Pending() == 0 && len(r.reads.attempts) == 0
 }
@@ -74,8 +74,8 @@ func (r *Replica) tickQuiet() {
 	r.goingQuiet = r.mayQuiet()
 }
 
-// mayQuiet reports whether the group can stop its heartbeats (go quiet). That is the case when no member, including
-// this leader, has work left.
+// mayQuiet reports whether the group can stop its heartbeats (go quiet). It can if neither the leader nor any other
+// member has work left.
 func (r *Replica) mayQuiet() bool {
 	last := r.store.log.Last()
 	if !r.leading() || r.transferring || r.commit != last || r.applied != last || r.visibleIndex < last ||
@@ -87,8 +87,8 @@ func (r *Replica) mayQuiet() bool {
 	}
 	same := true
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		// Every member must have responded since the leader woke up. An unresponsive member keeps the leader awake, so
-		// that CheckQuorum works. No response is required if the leader woke up only for a read.
+		// Every member must have responded since the leader resumed its heartbeats. Otherwise the heartbeats continue,
+		// so that CheckQuorum works. No response is required if the heartbeats resumed only for a read.
 		silent := !r.readWake && r.lastContact.ticksSince(id) >= min(r.idle, 2*r.cfg.HeartbeatTicks+1)
 		if id != uint64(r.cfg.ID) && (ids.LogIndex(pr.Match) != last || silent) {
 			same = false
@@ -97,8 +97,8 @@ func (r *Replica) mayQuiet() bool {
 	return same
 }
 
-// sendQuiet tells the members to stop their ticks (go quiet) and makes this leader quiet. It is called when Raft has no
-// messages to send.
+// sendQuiet tells the members of an idle group to stop their ticks, and stops this leader's ticks too. It is called
+// when Raft has no messages to send.
 func (r *Replica) sendQuiet(out *Output) {
 	if !r.goingQuiet && !r.readDone() {
 		return
@@ -123,7 +123,8 @@ func (r *Replica) sendQuiet(out *Output) {
 	r.quiet, r.readWake = true, false
 }
 
-// onQuiet handles a heartbeat with quietContext. It returns false if m must be handled as an ordinary heartbeat.
+// onQuiet handles a heartbeat that tells this member to stop its ticks. It returns false if m must be handled as an
+// ordinary heartbeat instead.
 func (r *Replica) onQuiet(m *raftpb.Message) bool {
 	r.observe()
 	commit := ids.LogIndex(m.Commit)

@@ -14,9 +14,9 @@ type ReadWaiter interface {
 	ReadReady(index ids.LogIndex, err error)
 }
 
-// reads tracks the pending ReadIndex calls of one replica. All calls that are waiting when an attempt starts share that
-// attempt. If an attempt gets no response (a message was dropped or the leader failed), it is retried with a new
-// context.
+// reads tracks the pending ReadIndex calls of one replica. All waiting calls are combined into one request to Raft,
+// called an attempt. If an attempt gets no response (a message was dropped or the leader failed), it is retried with a
+// new ReadIndex context.
 //
 // Source: Raft thesis section 6.4.
 type reads struct {
@@ -24,15 +24,15 @@ type reads struct {
 
 	waiting       []ReadWaiter
 	attempts      []readAttempt
-	awaitingApply []confirmedRead // reads that are confirmed but whose index is not yet applied locally
+	awaitingApply []confirmedRead // reads that wait until this replica has applied their read index
 }
 
 type readAttempt struct {
 	seq     uint64
-	age     int // ticks since the attempt started
+	age     int // ticks since the ReadIndex attempt started
 	waiters []ReadWaiter
 
-	// These fields are used to extend the leader's lease when the attempt succeeds; see lease.go.
+	// These fields are used to extend the leader lease when the ReadIndex attempt succeeds; see lease.go.
 	leased    bool
 	startedAt time.Duration
 	epoch     uint64
@@ -160,9 +160,9 @@ func (rd *reads) tick(timeout int) {
 	rd.attempts = keep
 }
 
-// confirmed records that a quorum has confirmed the leader for the attempt with the given context. The index argument
-// is the commit index at the start of that attempt. The method returns the attempt, or the zero value if the context is
-// unknown.
+// confirmed records that a quorum has confirmed the leader for the ReadIndex attempt with the given context. The index
+// argument is the commit index at the start of that attempt. The method returns the attempt, or the zero value if the
+// context is unknown.
 func (rd *reads) confirmed(context []byte, index ids.LogIndex) (a readAttempt) {
 	if len(context) != 24 || binary.BigEndian.Uint64(context) != rd.replica ||
 		binary.BigEndian.Uint64(context[8:]) != rd.seed {
@@ -181,7 +181,7 @@ func (rd *reads) confirmed(context []byte, index ids.LogIndex) (a readAttempt) {
 	return a
 }
 
-// applied completes the reads whose index has been applied.
+// applied notifies the waiters of the reads whose read index this replica has now applied.
 func (rd *reads) applied(applied ids.LogIndex) {
 	if len(rd.awaitingApply) == 0 {
 		return

@@ -24,13 +24,14 @@ func superseded(m *raftpb.Message, later []raftpb.Message) bool {
 func isAck(m *raftpb.Message) bool         { return m.Type == raftpb.MsgAppResp && !m.Reject }
 func isEmptyAppend(m *raftpb.Message) bool { return m.Type == raftpb.MsgApp && len(m.Entries) == 0 }
 
-// lastAck is the last acknowledgement that a follower sent. Any incoming message other than an empty append clears it.
+// lastAck is the last append acknowledgement that a follower sent. Receiving any message except an empty append resets
+// it.
 //
 // If the acknowledgement was lost, the follower appears to be behind. Its next heartbeat response then makes the leader
 // send it an empty append. The heartbeat has cleared lastAck by then, so the follower acknowledges again.
 type lastAck struct{ to, term, index uint64 }
 
-// received forgets the last acknowledgement unless the incoming message is an empty append.
+// received resets the record of the last acknowledgement sent, unless the incoming message m is an empty append.
 func (a *lastAck) received(m *raftpb.Message) {
 	if !isEmptyAppend(m) {
 		*a = lastAck{}
@@ -38,7 +39,7 @@ func (a *lastAck) received(m *raftpb.Message) {
 }
 
 // repeats reports whether m is an acknowledgement that adds nothing to the last acknowledgement sent. If m acknowledges
-// something new, it becomes the last acknowledgement.
+// new entries or has a new term or receiver, repeats records m as the last acknowledgement.
 func (a *lastAck) repeats(m *raftpb.Message) bool {
 	if !isAck(m) {
 		return false

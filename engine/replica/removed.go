@@ -37,7 +37,8 @@ func (r *Replica) removed() bool {
 		!slices.Contains(r.conf.Learners, id)
 }
 
-// noteVoteRequest queues a removal notice for the sender of m if this replica was removed.
+// noteVoteRequest queues a reply to the vote request m if this replica was removed. The reply says that the removal is
+// committed.
 func (r *Replica) noteVoteRequest(m *raftpb.Message) {
 	if activeMutant().has(mutNoRemovalNotice) {
 		return
@@ -47,7 +48,7 @@ func (r *Replica) noteVoteRequest(m *raftpb.Message) {
 	}
 }
 
-// sendRemovalNotices adds the queued removal notices to the output.
+// sendRemovalNotices outputs the queued messages that tell candidates that this replica's removal is committed.
 func (r *Replica) sendRemovalNotices(out *Output) {
 	if len(r.removalNotices) == 0 {
 		return
@@ -64,7 +65,7 @@ func (r *Replica) sendRemovalNotices(out *Output) {
 	r.removalNotices = r.removalNotices[:0]
 }
 
-// onCommittedNotice commits the entry named in the notice m, if this replica has that entry and knows no leader.
+// onCommittedNotice commits the entry that m reports as committed, if this replica has the entry and knows no leader.
 func (r *Replica) onCommittedNotice(m *raftpb.Message) {
 	r.observe()
 	at := ids.LogIndex(m.Index)

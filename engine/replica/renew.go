@@ -23,12 +23,12 @@ import (
 // of the new members. The new group starts with at most two voters. Every election then needs the votes of all voters,
 // so the replica with the most up-to-date log wins.
 
-// RenewedMax is the maximum number of members with which a group restarts after a forced recovery.
+// RenewedMax is the maximum number of members with which a group restarts after a forced recovery from a lost majority.
 const RenewedMax = 2
 
-// Renew restarts the replica under a new id and with the given voters, after a forced recovery of its group. The
-// argument named since is the first new replica id; all ids from before the recovery are lower. The argument named term
-// is a term that the group is known to have reached.
+// Renew restarts the replica under a new id and with the given voters, when an operator forces its group to recover
+// from a lost majority. The since argument is the lowest new replica id; all ids from before the recovery are lower.
+// The term argument is a term that the group is known to have reached.
 func (r *Replica) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.Term) error {
 	if r.err != nil {
 		return r.err
@@ -68,8 +68,8 @@ func (s *storage) advanceTerm(term ids.Term) {
 	}
 }
 
-// dropOutdatedChanges removes from cc the changes that refer to members from before the group's last forced recovery.
-// It reports whether cc must be skipped because nothing is left to apply.
+// dropOutdatedChanges removes from cc the changes that refer to replica ids from before the group's last forced
+// recovery. It returns true if the caller must skip cc because no change is left to apply.
 func (r *Replica) dropOutdatedChanges(cc *raftpb.ConfChangeV2) bool {
 	if r.cfg.Since == 0 {
 		return false

@@ -30,15 +30,15 @@ type Role struct {
 	Leader ids.ReplicaID // 0 if unknown
 }
 
-// Stats holds a replica's counters. They start at zero when the replica is created.
+// Stats counts a replica's proposals, reads and snapshots since the replica was created.
 type Stats struct {
 	Proposals uint64 // MsgProp messages passed to Raft
-	Proposed  uint64 // entries in the MsgProp messages
+	Proposed  uint64 // total number of entries in all MsgProp messages
 	Dropped   uint64 // entries that Raft dropped
 	Overload  uint64 // proposals refused because the queue was full
 	Reads     uint64 // ReadIndex attempts
 	ReadsFull uint64 // ReadIndex calls rejected because of ReadsMax
-	// LeaseReads counts the ReadIndex calls that a leader served from its lease.
+	// LeaseReads counts the ReadIndex calls that a leader served under its lease, without contacting a majority.
 	LeaseReads uint64
 	Snapshots  uint64 // snapshots installed on this replica
 }
@@ -54,7 +54,7 @@ type Replica struct {
 	sole        bool // this replica is the only voter
 	singleVoter singleVoter
 
-	role         Role     // as of the last call to the observe method
+	role         Role     // Raft's state, term and leader, as last read by the observe method
 	transferring bool     // a leadership transfer is in progress, so Raft accepts no proposals
 	leadTerm     ids.Term // term passed to sm.Lead; 0 when not leading
 	applied      ids.LogIndex
@@ -62,23 +62,23 @@ type Replica struct {
 
 	queue          waitQueue // proposals waiting for StateMachine.Lead or for space in the log
 	queueBytes     int64
-	afterRefused   bool  // an earlier proposal was rejected; see enqueue
-	uncommitted    int64 // mirrors Raft's uncommitted size; see hasRoom
+	afterRefused   bool  // reject proposals because an earlier one did not fit; see enqueue
+	uncommitted    int64 // copy of Raft's count of uncommitted bytes; see hasRoom
 	stamped        []*Proposal
-	props          []raftpb.Entry // scratch buffer with one entry for each proposal in r.stamped
+	props          []raftpb.Entry // reusable buffer for the entries of one MsgProp
 	lastContact    lastContact    // when each peer last responded
 	lastAck        lastAck
 	quiet          bool                    // the group is idle, so the replica needs no ticks
 	goingQuiet     bool                    // the next Process tells the members to stop their ticks
-	readWake       bool                    // the leader woke up only to serve reads
-	idle           int                     // ticks since this leader was last woken
+	readWake       bool                    // the idle leader resumed its ticks only to serve reads
+	idle           int                     // ticks since this leader last had work
 	electionRetry  electionRetry           // schedules campaigns after PeerDown
-	unconfirmed    []*unconfirmedRejection // rejections awaiting confirmation; see unconfirmed.go
-	removalNotices []uint64                // candidates to send a removal notice to; see removed.go
+	unconfirmed    []*unconfirmedRejection // rejections waiting until a majority confirms the leader
+	removalNotices []uint64                // candidates to tell that this replica's removal is committed
 	incoming       *pendingSnapshot        // snapshot being installed; the replica is paused meanwhile
 	durable        waitQueue               // WaitDurable proposals, in index order
 	committed      waitQueue               // WaitCommit proposals, in index order
-	awaitingCopies waitQueue               // applied proposals waiting for more copies or visibility
+	awaitingCopies waitQueue               // applied proposals waiting to be stored by more voters or sites
 	awaitingLeader awaitingLeader          // rejected proposals waiting until the new leader is known
 	reads          reads
 	lease          lease
@@ -89,7 +89,7 @@ type Replica struct {
 	saved  raftpb.HardState // latest hard state added to Output.Records
 
 	entries []Entry // scratch buffer for applyEntries
-	err     error   // set permanently once the replica is damaged or stopped
+	err     error   // why the replica is damaged or stopped; never cleared
 	stats   Stats
 }
 
@@ -128,7 +128,7 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	r.reads.seed, r.reads.replica = cfg.ReadSeed, uint64(cfg.ID)
 	r.observe()
 	if cfg.Sites.Min > 1 {
-		r.setVisibleIndex(max(r.applied, r.commit)) // entries up to the stored commit index were visible before
+		r.setVisibleIndex(max(r.applied, r.commit)) // these entries were visible to readers before the restart
 	}
 	r.SetSites(cfg.Sites)
 	r.promiseVote()
@@ -186,9 +186,9 @@ func (r *Replica) Pending() int {
 		r.reads.len()
 }
 
-// NeedsTick reports whether the caller must keep calling Tick. A quiet (idle) replica needs no ticks. A leader that is
-// its group's only member needs ticks only to retry a ReadIndex request that it sent to members that have since been
-// removed.
+// NeedsTick reports whether the caller must keep calling Tick. An idle replica that has stopped its heartbeats needs no
+// ticks. A leader that is its group's only member needs ticks only to retry a ReadIndex request that it sent before the
+// other members were removed.
 func (r *Replica) NeedsTick() bool {
 	idle := r.quiet || r.onlyMember() && r.role.State == Leader && len(r.reads.attempts) == 0
 	return r.err == nil && r.incoming == nil && !idle
@@ -211,7 +211,7 @@ func (r *Replica) Tick() (due bool) {
 	r.tickElectionRetry()
 	r.tickQuiet()
 	r.reads.tick(2 * r.cfg.HeartbeatTicks)
-	// Raft aborts a leadership transfer without producing a Ready.
+	// Process must run during a leadership transfer, because Raft can abort the transfer without producing a Ready.
 	return r.err != nil || r.goingQuiet || r.transferring || r.onlyMember() || r.Pending() > 0 || r.node.HasReady()
 }
 
@@ -232,13 +232,13 @@ func (r *Replica) Step(m *raftpb.Message) {
 			return
 		}
 	case m.Type == raftpb.MsgHeartbeatResp && !isQuiet(m):
-		// The response may have been sent before this leader stopped its heartbeats, so it does not wake the leader.
+		// Do not resume heartbeats for this response, which may answer a heartbeat from before the group became idle.
 	default:
 		r.Wake()
 	}
 	switch {
 	case m.Type == raftpb.MsgReadIndex && r.readsTooEarly():
-		return // the learner retries
+		return // drop the read request; the learner that sent it retries
 	case isCommittedNotice(m):
 		r.onCommittedNotice(m)
 		return
@@ -360,8 +360,8 @@ func (r *Replica) guard(f func() error) (err error) {
 	return f()
 }
 
-// observe compares Raft's role with r.role and handles any change. It must run before any code that depends on
-// leadership.
+// observe reads Raft's current state, term and leader, and handles any change from r.role. It must run before any code
+// that depends on leadership.
 func (r *Replica) observe() {
 	if r.singleVoter.on {
 		return
@@ -401,8 +401,8 @@ var states = [...]State{
 	raft.StateLeader:       Leader,
 }
 
-// stepDown handles the loss of leadership. Stamped proposals are rolled back before any entry of the next leader is
-// applied. Their waiters fail shortly afterwards; see awaitingLeader.
+// stepDown handles the loss of leadership. The state machine rolls back the unapplied proposals before any entry of the
+// next leader is applied. The waiters of these proposals fail shortly afterwards; see awaitingLeader.
 func (r *Replica) stepDown() {
 	if r.leadTerm != 0 {
 		r.leadTerm = 0
@@ -419,8 +419,8 @@ func (r *Replica) stepDown() {
 
 func (r *Replica) notLeader() error { return &NotLeaderError{Leader: r.role.Leader} }
 
-// mayLead reports whether this replica is allowed to queue proposals. A leader is allowed to, even before
-// StateMachine.Lead has been called. So is the only voter of a group, because it is about to become the leader.
+// mayLead reports whether this replica is allowed to queue proposals. It is true for a leader, even before
+// StateMachine.Lead has been called, and for a group's only voter, which is about to become the leader.
 func (r *Replica) mayLead() bool { return r.sole || r.role.State == Leader }
 
 // leading reports whether this replica is the leader and is ready to call StateMachine.Stamp.

@@ -14,8 +14,8 @@ import (
 //	stamped -> gets an index and term, and is added to Output.Records in log order
 //	Stored  -> committed up to that index -> applied by the next Process
 //
-// The RawNode is unused while the fast path is active. It stays in the leader state and does not learn of new entries.
-// When the replica leaves the fast path, the RawNode is recreated from the log and campaigns.
+// The RawNode is unused while the single-member fast path is active. It stays in the leader state and does not learn of
+// new entries. When the replica leaves the fast path, the RawNode is recreated from the log and campaigns.
 //
 // The fast path exists because Raft allocates one Ready for an append and a second Ready for the commit. Without the
 // fast path, a single broker would allocate 6 objects per produced batch, of which the two Ready values cause 4 to 5.
@@ -25,10 +25,10 @@ type singleVoter struct {
 
 	last, durable ids.LogIndex     // last index assigned, and last index that is durable
 	open          [][]raftpb.Entry // entries appended but not applied, one slice per append
-	head          int              // open[:head] is applied
+	head          int              // number of slices at the front of open that are already applied
 }
 
-// enterSingleVoter enables the fast path if Raft has no work in flight, that is, if the leader's whole log is committed
+// enterSingleVoter makes a single-member group start bypassing Raft, provided that the leader's whole log is committed
 // and applied.
 func (r *Replica) enterSingleVoter() {
 	if r.singleVoter.never || !r.onlyMember() || !r.leading() || r.transferring ||
@@ -38,9 +38,9 @@ func (r *Replica) enterSingleVoter() {
 	r.singleVoter.on, r.singleVoter.last, r.singleVoter.durable = true, r.applied, r.applied
 }
 
-// leaveSingleVoter restarts Raft on the current log. The replica is not the leader until its vote for itself is
-// durable. Entries that are appended but not yet durable precede that vote in the log, so they are durable before
-// anything else is committed. The waiters of these entries get ErrNotLeader, as after any loss of leadership.
+// leaveSingleVoter ends the single-member fast path and restarts Raft on the current log. The replica is not the leader
+// until its vote for itself is durable. Entries that are appended but not yet durable precede that vote in the log, so
+// they are durable before anything else is committed. Their waiters get ErrNotLeader, as after any loss of leadership.
 func (r *Replica) leaveSingleVoter() {
 	r.singleVoter = singleVoter{never: true}
 	r.fail(r.restart())
@@ -48,7 +48,7 @@ func (r *Replica) leaveSingleVoter() {
 	r.observe()
 }
 
-// processSingleVoter implements Process on the fast path.
+// processSingleVoter implements Process for a single-member group, which bypasses Raft.
 func (r *Replica) processSingleVoter(nowMS int64, out *Output) {
 	r.applySingleVoter()
 	if r.err != nil {
@@ -65,7 +65,7 @@ func (r *Replica) processSingleVoter(nowMS int64, out *Output) {
 	}
 }
 
-// proposeSingleVoter assigns indexes to all stamped proposals and adds their records to the output.
+// proposeSingleVoter assigns log indexes to the proposals that Stamp has accepted, and adds their records to out.
 func (r *Replica) proposeSingleVoter(out *Output) {
 	s := &r.singleVoter
 	for i := range r.props {
@@ -80,10 +80,10 @@ func (r *Replica) proposeSingleVoter(out *Output) {
 	out.Stored = append(out.Stored, Stored{last: s.last, term: r.role.Term})
 }
 
-// storedSingleVoter implements Stored on the fast path.
+// storedSingleVoter implements Stored for a single-member group, which bypasses Raft.
 func (r *Replica) storedSingleVoter(s *Stored) {
 	if s.term != r.role.Term || s.last <= r.singleVoter.durable {
-		return // the append predates the fast path
+		return // the append was issued before the replica began to bypass Raft
 	}
 	r.singleVoter.durable, r.commit = s.last, s.last
 	r.newest.Commit = uint64(s.last)

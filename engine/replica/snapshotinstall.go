@@ -12,7 +12,7 @@ import (
 
 // This file installs a snapshot on a follower. snapshotsend.go describes the whole snapshot protocol.
 
-// Incoming is a snapshot to install.
+// Incoming is a snapshot that a follower has received from its leader and must install.
 type Incoming struct{ Snapshot }
 
 // pendingSnapshot is the snapshot that is being installed, with the MsgStorageAppend that carried it.
@@ -20,7 +20,7 @@ type pendingSnapshot struct {
 	snap Snapshot
 	m    raftpb.Message
 	conf raftpb.ConfState
-	at   ids.LogIndex // index of the entry that produced the membership in conf
+	at   ids.LogIndex // index of the entry that produced the snapshot's membership
 }
 
 // receiveSnapshot handles a snapshot that Raft has accepted. It adds the snapshot to the output and pauses the replica
@@ -42,7 +42,7 @@ func (r *Replica) receiveSnapshot(m *raftpb.Message, out *Output) error {
 	return nil
 }
 
-// Installed reports the result of making the snapshot from Output.Snapshots durable. A non-nil err stops the replica.
+// Installed tells the replica whether the snapshot in Output.Snapshots is now durable. A non-nil err stops the replica.
 func (r *Replica) Installed(err error, out *Output) {
 	in := r.incoming
 	if r.err != nil || in == nil {

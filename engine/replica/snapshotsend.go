@@ -18,8 +18,8 @@ import (
 //     that Raft wants stored with the snapshot.
 //  5. Once that append is durable, Stored sends the acknowledgement.
 //
-// Steps 2 to 4 are in snapshotinstall.go. A crash before the append in step 4 leaves the new state with the old log.
-// The log is then reset at the next start.
+// Steps 2 to 4 are in snapshotinstall.go. If the follower crashes after it has stored the snapshot but before the log
+// reset is durable, the log is reset at the next start.
 //
 // The snapshot carries the leader's newest membership, which may come from an entry after the snapshot's index. It also
 // carries the index of that entry. When the follower later applies entries, it skips the membership changes up to that

@@ -26,7 +26,7 @@ type unconfirmedRejection struct {
 	err error
 }
 
-// rejectOnceConfirmed refuses p with err after a ReadIndex round.
+// rejectOnceConfirmed rejects p with err after a majority has confirmed, through ReadIndex, that this replica leads.
 func (r *Replica) rejectOnceConfirmed(p *Proposal, err error) {
 	if p.Waiter == nil || p.Wait == WaitNone {
 		return
@@ -45,7 +45,8 @@ func (d *unconfirmedRejection) ReadReady(_ ids.LogIndex, err error) {
 	d.p.Refuse(err)
 }
 
-// dropUnconfirmed cancels the pending confirmations when the leadership ends. Their proposals fail with ErrNotLeader.
+// dropUnconfirmed fails, with ErrNotLeader, the rejected proposals that still wait for a majority to confirm the
+// leader.
 func (r *Replica) dropUnconfirmed() {
 	for _, d := range r.unconfirmed {
 		r.CancelRead(d)

@@ -27,11 +27,11 @@ import (
 // Sites maps the members of a group to their sites, and sets how many sites must store an entry before it becomes
 // visible. The zero value imposes no requirement.
 type Sites struct {
-	Min int // required number of sites; every committed entry is in at least one site
+	Min int // required number of sites; 0 and 1 impose no requirement
 	Of  map[ids.ReplicaID]string
 }
 
-// count returns the number of distinct sites that have members.
+// count returns the number of distinct sites that host members of the group.
 func (s *Sites) count() int {
 	named := map[string]bool{}
 	for _, site := range s.Of {
@@ -52,10 +52,10 @@ type VisibilityLimiter interface {
 // Deprecated: Use VisibilityLimiter.
 type Shower = VisibilityLimiter
 
-// ShowAll is the visible index of a group without a site requirement: all applied entries are visible.
+// ShowAll is the argument to VisibilityLimiter.Show that lets readers see all applied entries.
 const ShowAll = ids.LogIndex(math.MaxUint64)
 
-// SetSites changes the site requirement. The change takes effect with the next Process call.
+// SetSites changes how many sites must store an entry before readers see it. It takes effect at the next Process call.
 func (r *Replica) SetSites(s Sites) {
 	s.Min = min(s.Min, s.count()) // never wait for more sites than the group has
 	r.sites = s
@@ -74,7 +74,7 @@ func (r *Replica) setVisibleIndex(upTo ids.LogIndex) {
 	}
 }
 
-// advanceVisibleIndex updates the visible index if this replica is the leader.
+// advanceVisibleIndex updates the index of the last entry that readers may see. It does nothing on a follower.
 func (r *Replica) advanceVisibleIndex() {
 	switch {
 	case r.role.State != Leader:
@@ -113,14 +113,14 @@ func (r *Replica) siteReplicatedIndex() ids.LogIndex {
 	return held[len(held)-r.sites.Min]
 }
 
-// attachVisibleIndex adds the visible index to m if m is a message from a leader to a follower.
+// attachVisibleIndex adds the index of the last entry that readers may see to m, if m goes from a leader to a follower.
 func (r *Replica) attachVisibleIndex(m *raftpb.Message) {
 	if r.visibleIndex != ShowAll && fromLeader(m) {
 		m.RejectHint = uint64(r.visibleIndex) + 1
 	}
 }
 
-// adoptVisibleIndex adopts the visible index in m if m comes from a leader, unless m's term is stale.
+// adoptVisibleIndex takes the index of the last entry that readers may see from m, if m comes from a current leader.
 func (r *Replica) adoptVisibleIndex(m *raftpb.Message) {
 	switch {
 	case !fromLeader(m) || ids.Term(m.Term) < r.role.Term:

@@ -2,10 +2,10 @@ package replica
 
 import "dyno/engine/ids"
 
-// waitQueue is a queue of proposals. Its memory never shrinks.
+// waitQueue is a FIFO queue of proposals. Its backing slice never shrinks.
 type waitQueue struct {
 	list []*Proposal
-	head int // list[:head] has been popped
+	head int // number of proposals at the front of list that are already popped
 }
 
 func (l *waitQueue) len() int { return len(l.list) - l.head }
@@ -52,8 +52,8 @@ func (l *waitQueue) failAll(err error) {
 	}
 }
 
-// Refuse passes err to the proposal's waiter, if there is a waiter. It is exported for callers whose proposal never
-// reached a replica.
+// Refuse rejects the proposal by passing err to its waiter, if there is one. It is exported so that callers can reject
+// a proposal that never reached a replica.
 func (p *Proposal) Refuse(err error) {
 	if p.Waiter != nil && p.Wait != WaitNone {
 		p.Waiter.Proposed(p, err)

@@ -12,13 +12,13 @@ import (
 	"dyno/wal"
 )
 
-// Disk is the durable storage behind a replica.Log view. It can be written, truncated and reopened.
+// Disk is the durable storage behind a replica.Log under test. It can be written, truncated and reopened.
 type Disk interface {
-	// Open returns the view that a restarted replica would find. It invalidates earlier views.
+	// Open returns the Log that a restarted replica would find. Logs from earlier calls become invalid.
 	Open() replica.Log
-	// Save makes records durable. The entries among these records have already been appended to the view.
+	// Save makes records durable. The entries among these records have already been passed to Log.Append.
 	Save(records []wal.Record)
-	// Cut removes the entries below the index first, both from the disk and from the view.
+	// Cut removes the entries below the given index, both from the disk and from the open Log.
 	Cut(first ids.LogIndex)
 }
 
@@ -46,7 +46,7 @@ type logTest struct {
 	log  replica.Log
 }
 
-// add appends the entries [lo, hi] with the given term to the view. If the save flag is set, it also writes them to the
+// add appends the entries [lo, hi] with the given term to the Log. If the save flag is set, it also writes them to the
 // disk.
 func (l *logTest) add(lo, hi ids.LogIndex, term ids.Term, save bool) {
 	var entries []raftpb.Entry
@@ -63,8 +63,8 @@ func (l *logTest) add(lo, hi ids.LogIndex, term ids.Term, save bool) {
 	}
 }
 
-// expect reads the log in ranges of every size. It checks that the log starts at the given index and has the given
-// terms.
+// expect checks that the log starts at the given index and that its entries have the given terms. It reads the log in
+// ranges of every size.
 func (l *logTest) expect(first ids.LogIndex, terms ...ids.Term) {
 	l.t.Helper()
 	last := first + ids.LogIndex(len(terms)) - 1

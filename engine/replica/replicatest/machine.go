@@ -14,8 +14,8 @@ import (
 // Machine is a state machine that records the data it applies. It panics if its caller violates the contract of
 // replica.StateMachine. It is safe for concurrent use.
 type Machine struct {
-	// If the field Refuse is set, Stamp calls it and rejects the proposal if it returns an error. If the field Broken
-	// is set, Apply returns that error. Set both fields before the machine is used, or inside Do.
+	// If the Refuse callback is set, Stamp rejects every proposal for which the callback returns an error. If the
+	// Broken field is set, Apply returns that error. Set both fields before the machine is used, or inside Do.
 	Refuse func(p *replica.Proposal) error
 	Broken error
 	// The Seen function, if set, is called for every applied entry.
@@ -24,7 +24,7 @@ type Machine struct {
 	mu      sync.Mutex // guards all fields
 	applied ids.LogIndex
 	data    []string
-	stamped []string // proposals that are stamped but not yet applied
+	stamped []string // proposals that Stamp has accepted but that are not yet applied
 	term    ids.Term // term passed to Lead; 0 when not leading
 	calls   []string
 }
@@ -45,7 +45,7 @@ func (s *Machine) Data() (list []string) {
 	return list
 }
 
-// Calls lists the calls of Lead, Follow and Unstamp.
+// Calls returns a list of the calls of Lead, Follow and Unstamp that the machine has received.
 func (s *Machine) Calls() (list []string) {
 	s.Do(func() { list = append(list, s.calls...) })
 	return list
@@ -204,13 +204,13 @@ func (w *Waiter) Answered() bool {
 	}
 }
 
-// Err waits for the outcome and returns its error.
+// Err waits until the proposal has completed and returns the proposal's error.
 func (w *Waiter) Err() error {
 	<-w.done
 	return w.err
 }
 
-// Index waits for the outcome and returns the entry's index, or 0 if none was assigned.
+// Index waits until the proposal has completed and returns its log index, or 0 if none was assigned.
 func (w *Waiter) Index() ids.LogIndex {
 	<-w.done
 	return w.p.Index
