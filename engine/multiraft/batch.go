@@ -5,15 +5,15 @@ import (
 	"dyno/wal"
 )
 
-// batch is one append by one worker. It holds the records of all groups that the worker processed in one pass over its
-// mailbox, and the work that waits for these records to be durable. Batches are reused, so an append does not allocate.
+// batch is one log append by one worker. It holds the records of all groups that the worker processed in one iteration
+// of its loop, and the work that waits for these records to be durable. Batches are reused to avoid allocations.
 //
 // The worker owns a batch until it calls Log.Submit. The log then owns the batch until it calls the Done callback.
 type batch struct {
 	append wal.Append
 	stored []storedFor
 	calls  []func()
-	err    error // error passed to Done
+	err    error // result of the append, as passed to the Done callback
 }
 
 type storedFor struct {
@@ -37,10 +37,10 @@ func (w *worker) newBatch() *batch {
 	return b
 }
 
-// freeMax limits the length of the free list. A worker rarely has more than this many batches in flight.
+// freeMax limits how many unused batches a worker keeps for reuse. A worker rarely has more batches in flight.
 const freeMax = 64
 
-// clear empties a batch that is not in flight.
+// clear empties a batch for reuse. The log must not be writing the batch.
 func (b *batch) clear() {
 	clear(b.append.Records)
 	clear(b.stored)

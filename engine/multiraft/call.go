@@ -25,11 +25,11 @@ func (g *Group) Call(ctx context.Context, f func()) error {
 	}
 }
 
-// Lead is a leader's view of its group at one point in time.
+// Lead describes a group as its leader sees it at one point in time, including the progress of each member.
 type Lead struct {
 	Term    ids.Term
 	Commit  ids.LogIndex
-	Members []replica.Progress // in no particular order
+	Members []replica.Progress // replication progress of each member, in no particular order
 }
 
 // Led calls f for each group that this node leads, on the group's worker. Lead.Members is reused after f returns. f
@@ -42,7 +42,7 @@ func (m *Manager) Led(ctx context.Context, f func(*Group, Lead)) error {
 		visit := func() {
 			var scratch []replica.Progress
 			for _, g := range w.groups {
-				role := g.role.Load() // most groups of a node have their leader on another node
+				role := g.role.Load() // check the role first, because most groups have their leader on another node
 				if role.State != replica.Leader {
 					continue
 				}

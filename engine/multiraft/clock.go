@@ -20,12 +20,12 @@ import (
 //
 // Consensus does not use wall clocks. It only counts ticks.
 
-// ClockSlack is the largest difference from the cluster's median time at which this node still trusts its own clock.
+// ClockSlack is how far this node's wall clock may differ from the median of all nodes' clocks and still be trusted.
 // Synchronized clocks differ by far less, but the estimate of another node's clock is only as recent as that node's
 // last heartbeat.
 const ClockSlack = 10 * time.Second
 
-// Clock is the cluster time returned by Manager.Clock. Times are in milliseconds since the Unix epoch.
+// Clock is an estimate of the current time from all nodes' wall clocks. Times are in milliseconds since the Unix epoch.
 type Clock struct {
 	// Now is this node's wall-clock time. If that time is more than ClockSlack outside the median range (the middle one
 	// or two of all nodes' clocks), Now is the nearest end of that range.
@@ -36,8 +36,8 @@ type Clock struct {
 	// Off is how far this node's clock is ahead of the median of all nodes' clocks. It is negative if the clock is
 	// behind.
 	Off time.Duration
-	// Sure is true if this node knows recent clock values from a majority of the nodes, so that Past is reliable. It is
-	// always true in a single-node cluster.
+	// Sure is true if this node has recent clock readings from a majority of the nodes, so that the Past field is
+	// reliable. It is always true in a single-node cluster.
 	Sure bool
 }
 

@@ -20,20 +20,19 @@ type Log interface {
 	Read(stream, lo, hi uint64, maxBytes int64) ([]wal.Record, error)
 	Term(stream, index uint64) (uint64, error)
 	Info(stream uint64) (wal.Info, bool)
-	// Full reports whether the log is unable to create a new segment. Appends can then use only the log's reserved
-	// space.
+	// Full reports whether the disk has no space for a new segment. Appends can then use only the log's reserved space.
 	Full() bool
 	// Stalled returns how long the current write or sync has been running, or 0 if there is none.
 	Stalled() time.Duration
 }
 
-// Cold stores the older entries of one group, which were offloaded from the shared log. It must be safe for concurrent
-// use. Its methods may read from disk, so a call from a worker delays that worker.
+// Cold stores the older entries of one group, which were moved out of the WAL that all groups share. It must be safe
+// for concurrent use. Its methods may read from disk, so a call from a worker delays that worker.
 type Cold interface {
-	// First returns the index of the oldest stored entry, or 0 if there is none. The Cold store has every entry from
-	// that index up to the first entry in the shared log.
+	// First returns the index of the oldest stored entry, or 0 if there is none. The store has every entry from that
+	// index up to the group's first entry in the WAL.
 	First() ids.LogIndex
-	// Term returns the term of an entry in [First-1, first index in the shared log).
+	// Term returns the term of entry i. The index i must be at least First()-1 and below the first index in the WAL.
 	Term(i ids.LogIndex) (ids.Term, error)
 	// Entries returns a non-empty prefix of [lo, hi) as KindEntry records. The prefix has at most maxBytes bytes,
 	// unless it consists of a single entry. The caller owns the returned slice.
@@ -52,11 +51,11 @@ type Config struct {
 	// Workers is the number of worker goroutines. The default is half of GOMAXPROCS, clamped to the range 1 to 16. The
 	// default is low because each worker costs one wake-up per sync, and the workers are not a broker's bottleneck.
 	Workers int
-	Tick    time.Duration // default 20 ms
+	Tick    time.Duration // length of one Raft tick; default 20 ms
 	// Poll, if set, makes workers poll their mailboxes at this interval instead of being woken. It exists for an
 	// experiment; see poll.go.
 	Poll time.Duration
-	// Replica is the template for the limits and tick counts of every group's replica.
+	// Replica holds the size limits and timeouts that are copied into the configuration of every group's replica.
 	Replica replica.Config
 	// TailBytes limits the total size of all groups' entries that are cached in memory. The default is 64 MiB.
 	TailBytes int64
@@ -68,8 +67,8 @@ type Config struct {
 	// and to entries from peers. DrainBytesMax plus the log's own queue must fit into the log's reserved space, because
 	// a worker checks for a full disk only at the start of a pass. Zero means no limit.
 	DrainBytesMax int64
-	// EntryBytesMax limits the data of one proposal. It must be below the log's maximum record size. The default is 32
-	// MiB.
+	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
+	// is 32 MiB.
 	EntryBytesMax int
 	// CatchUpBytesPerSecond limits the rate at which this node sends data to replicas that are catching up (see
 	// limiter.go). Zero means no limit. The limit applies to all entries that are no longer in memory, so a replica
@@ -144,8 +143,8 @@ type Member struct {
 	Learner bool
 }
 
-// Spec describes one group on this node. The manager does not persist a Spec, so the caller builds it from the metadata
-// for each Open. Members must be the membership as of the state machine's applied index.
+// Spec holds the parameters for opening one group on this node. The manager does not persist a Spec, so the caller
+// builds it from the metadata for each Open. Members must be the membership as of the state machine's applied index.
 type Spec struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID // id of this node's replica
@@ -160,14 +159,14 @@ type Spec struct {
 	// VotePromise is passed on as replica.Config.VotePromise and is measured by Config.Clock. All nodes must always use
 	// the same value. Zero disables leases.
 	VotePromise time.Duration
-	Sites       replica.Sites // see Group.SetSites
-	Cold        Cold          // nil if the shared log has all entries
-	// Heads supplies the entries that are replayed when the group is opened, without reading the disk. It returns
-	// KindEntry records for a prefix of [lo, hi), with Data truncated to the part that StateMachine.Apply reads. If
-	// Heads returns no records, the entries are read from the log. If Heads is nil, Raft replays the log itself.
+	Sites       replica.Sites // how many sites must store an entry; see Group.SetSites
+	Cold        Cold          // store of the older entries; nil if the WAL has all entries
+	// Heads supplies the entries to replay when the group is opened, so that they need not be read from disk. It
+	// returns KindEntry records for a prefix of [lo, hi), with Data truncated to the part that StateMachine.Apply
+	// reads. If Heads returns no records, the entries are read from the log. If Heads is nil, Raft replays the log.
 	Heads func(lo, hi ids.LogIndex) []wal.Record
-	// Snapshots creates and installs snapshots for replicas that need deleted entries. If it is nil, such replicas
-	// never catch up.
+	// Snapshots creates and installs snapshots for replicas that need entries that the leader has deleted. If it is
+	// nil, such replicas never catch up.
 	Snapshots Snapshots
 }
 

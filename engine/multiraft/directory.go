@@ -9,9 +9,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// Directory maps a partition to a value. The partition's topic is identified by id or by name. Every produce and fetch
-// request looks up each of its partitions. Lookups take no lock, write no shared memory and do not allocate. Writes are
-// rare, so they take a mutex and copy the data.
+// Directory is a concurrent map from a topic partition to a value. The topic is identified by id or by name. Every
+// produce and fetch request looks up each of its partitions. Lookups take no lock, write no shared memory and do not
+// allocate. Writes are rare, so they take a mutex and copy the data.
 //
 // The index by id and the index by name point to the same topic object, whose slice of partitions is replaced as a
 // whole. The comment on the table type shows why the indexes are safe to read without a lock. The diagram below shows

@@ -19,7 +19,7 @@
 //   - One goroutine for each snapshot that is being installed, at most one per group.
 //   - At most one goroutine per worker that reads the disk for peers that are catching up (readahead.go).
 //
-// When an append completes, the log's flusher goroutine does nothing but post the completion to the worker's mailbox.
+// When an append completes, the log's flusher goroutine only notifies the worker. The worker does all further work.
 //
 // There is no batching timer. Proposals that arrive while a worker or the disk is busy form the next batch, so batches
 // grow with the load and a single record never waits. A design that flushes on a timer or at N entries is better only
@@ -27,7 +27,7 @@
 //
 // # Invariants
 //
-//   - A worker submits one append per pass over its mailbox, regardless of the number of groups. The appends of one
+//   - A worker submits one append per iteration of its loop, regardless of the number of groups. The appends of one
 //     worker complete in submission order.
 //   - A response that depends on an append is sent only after the log has reported that append durable. This applies to
 //     proposals, votes and acknowledgements to peers.

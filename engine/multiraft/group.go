@@ -13,8 +13,8 @@ import (
 	"dyno/wal"
 )
 
-// Group is one open group on this node. Its methods are safe for concurrent use
-// unless they say otherwise.
+// Group is the handle to this node's replica of one Raft group. Its methods are safe for concurrent use unless their
+// comments say otherwise.
 type Group struct {
 	m    *Manager
 	w    *worker
@@ -22,26 +22,26 @@ type Group struct {
 	log  *groupLog
 	id   atomic.Uint64 // replica id: spec.Replica until Renew changes it
 
-	// These fields are owned by the worker.
+	// Only the group's worker goroutine accesses these fields.
 	rep     *replica.Replica
-	waiting []*replica.Proposal // proposals from the worker's current pass over its mailbox
+	waiting []*replica.Proposal // proposals collected in the current iteration of the worker's loop
 	touched bool
 	ticking bool
 	counted replica.Stats // replica stats already added to the worker's counters
-	windows []*window     // see readahead.go
+	windows []*window     // buffers of entries read ahead for lagging peers
 
-	// The worker writes these fields after each pass over its mailbox, and any goroutine may read them.
+	// The worker writes these fields after each iteration of its loop, and any goroutine may read them.
 	role            atomic.Pointer[replica.Role]
 	commit, applied atomic.Uint64
 	damage          atomic.Pointer[error]
 	conf            atomic.Pointer[replica.Members]
 
 	members          atomic.Pointer[[]Member] // maps members to nodes; replaced by SetMembers
-	learnedAddresses atomic.Pointer[[]Member] // see learnAddress
+	learnedAddresses atomic.Pointer[[]Member] // nodes of senders that are not known members; see learnAddress
 
 	opened  chan struct{} // closed when Open has finished and openErr is valid
 	openErr error
-	removed bool // guarded by m.mu
+	removed bool // Remove was called for the group; guarded by m.mu
 }
 
 // ID returns the group's id.
@@ -67,13 +67,13 @@ func (g *Group) admit(p *replica.Proposal) error {
 	case len(p.Data) > g.m.cfg.EntryBytesMax:
 		return fmt.Errorf("%w: the proposal has %d bytes, but the limit is %d bytes", ErrTooLarge, len(p.Data),
 			g.m.cfg.EntryBytesMax)
-	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // a worker saw a full log, and it is still full
+	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // recheck the log if a worker found it full
 		return replica.ErrDiskFull
 	}
 	return nil
 }
 
-// ProposeAll queues a list of proposals so that the worker receives them together. They become one Raft proposal,
+// ProposeAll queues a list of proposals so that the worker receives them together. They go to Raft in one message,
 // unless a size limit splits them. If a proposal is rejected, its waiter gets the error. ProposeAll is meant for
 // infrequent, large lists, and its proposals do not count towards MailboxBytesMax. The caller may reuse the slice after
 // the call.
@@ -98,9 +98,9 @@ func (g *Group) ProposeAll(list []*replica.Proposal) {
 // Read returns a prefix of the entries [lo, hi). It returns no entries if the log ends before lo, and otherwise at
 // least one entry. The prefix has at most maxBytes bytes of data, unless it consists of a single entry. It may be
 // shorter than the limit allows. The caller must ask only for applied entries, because later entries may still be
-// replaced. Take the applied index from the state machine, because Status is updated only at the end of a worker's
-// pass. The entries' data is shared with the log. Read may read from disk. It fails with ErrCompacted if lo is below
-// the first index that Bounds returns.
+// replaced. Take the applied index from the state machine, because the index in Status can lag behind. The entries'
+// data is shared with the log. Read may read from disk. It fails with ErrCompacted if lo is below the first index that
+// Bounds returns.
 func (g *Group) Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error) {
 	hi = min(hi, g.log.end())
 	if lo == 0 {
@@ -151,13 +151,13 @@ type readAnswer struct {
 // ReadReady implements replica.ReadWaiter.
 func (r *readCall) ReadReady(index ids.LogIndex, err error) { r.answer <- readAnswer{index, err} }
 
-// Compact removes all entries before the given index from the shared log and waits until the removal is durable. These
-// entries must already be applied. They stay readable only if they are in the Cold store. Compact blocks, so it must
+// Compact removes the group's entries before the given index from the WAL and waits until the removal is durable. These
+// entries must already be applied. They stay readable only if they were copied to Spec.Cold. Compact blocks, so it must
 // not be called on the worker goroutine.
 func (g *Group) Compact(first ids.LogIndex) error { return g.BeginCompact(first)() }
 
-// BeginCompact starts the same removal as Compact and returns a function that waits for the result. The function must
-// be called at most once. If several groups start compacting together, their compactions share one sync.
+// BeginCompact is the non-blocking form of Compact. It returns a function that waits for the result and that must be
+// called at most once. If several groups start compacting together, their compactions share one sync.
 func (g *Group) BeginCompact(first ids.LogIndex) (wait func() error) {
 	result := make(chan error, 1)
 	ok := g.w.box.call(func() {
@@ -179,7 +179,7 @@ func (g *Group) compact(first ids.LogIndex) error {
 	switch err := g.rep.Err(); {
 	case g.w.groups[g.spec.Group] != g: // the group was removed, and a new record would recreate its log stream
 		return replica.ErrStopped
-	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged replica must still compact, to free segments
+	case err != nil && !errors.Is(err, replica.ErrDamaged): // a damaged replica still compacts, to free disk space
 		return err
 	case first > g.rep.Applied()+1:
 		return fmt.Errorf("cannot compact group %d up to index %d: its applied index is only %d", g.spec.Group, first,
@@ -199,8 +199,8 @@ func (g *Group) compact(first ids.LogIndex) error {
 }
 
 // Stop stops the replica until the node restarts. The given error should wrap ErrDamaged. Stop does not wait for the
-// replica to stop. Do not call it on a leader, because the other members would not notice if the group is idle and has
-// stopped its heartbeats.
+// replica to stop. Do not call it on a leader: an idle group exchanges no heartbeats, so the other members would not
+// notice that their leader has stopped.
 func (g *Group) Stop(err error) {
 	g.w.box.call(func() {
 		g.rep.Stop(err)
@@ -244,13 +244,13 @@ func (g *Group) RequestTransfer(to ids.ReplicaID) error {
 	return <-result
 }
 
-// Status is the state of a group. Its fields are not read in one atomic step, so they may come from slightly different
-// times. A later Status never has an older value in any field.
+// Status describes the role and log position of this node's replica of a group. Its fields are not read atomically, so
+// they may come from slightly different times. A later Status never has an older value in any field.
 type Status struct {
 	Group   ids.GroupID
 	Replica ids.ReplicaID
 	replica.Role
-	Commit, Applied, First, Last ids.LogIndex // inclusive
+	Commit, Applied, First, Last ids.LogIndex // log indexes, all inclusive
 	Damage                       error        // why the replica stopped; nil while it runs
 }
 
@@ -302,7 +302,7 @@ func (g *Group) reportRole(was, now replica.Role) {
 		to.Event(events.BecameLeader{Group: g.spec.Group, Replica: g.Replica(), Term: now.Term})
 	case led && !leads:
 		if now.Term == was.Term && slices.Contains(g.conf.Load().Voters, g.Replica()) {
-			g.w.counts.abandoned.Add(1) // stepped down without a new term and without being removed
+			g.w.counts.abandoned.Add(1) // the leader stepped down because no majority responded
 		}
 		to.Event(events.BecameFollower{Group: g.spec.Group, Replica: g.Replica(), Term: now.Term, Leader: now.Leader})
 	}
@@ -335,7 +335,7 @@ func nodeIn(list []Member, r ids.ReplicaID) ids.NodeID {
 	return 0
 }
 
-// learnedAddressesMax limits the number of non-member replicas whose nodes a group remembers.
+// learnedAddressesMax limits how many node addresses a group remembers for senders that are not known members.
 const learnedAddressesMax = 8
 
 // learnAddress records which node hosts a sender that is not a known member, so that this replica can respond to it.

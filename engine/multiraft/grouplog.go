@@ -13,8 +13,8 @@ import (
 	"dyno/wal"
 )
 
-// groupLog is the view of one group's log. The newest entries are cached in memory, as one slice (a run) per append.
-// Older entries are read from the shared log, and the oldest entries from the Cold store.
+// groupLog gives access to one group's log entries. The newest entries are cached in memory, as one slice (a run) per
+// append. Older entries are read from the WAL, and the oldest entries from the Cold store.
 //
 //	Cold.First      first             front of runs        last
 //	|---- Cold ------|---- log (wal) ----|------ runs -------|
@@ -30,17 +30,17 @@ type groupLog struct {
 	tail   *tailCache
 	opened replica.HardState
 
-	mu       sync.RWMutex // see above
-	first    ids.LogIndex // oldest entry that is in the shared log
+	mu       sync.RWMutex // held by the worker to write, and by other goroutines to read
+	first    ids.LogIndex // index of the group's oldest entry in the WAL
 	prev     ids.Term     // term of the entry at index first-1
 	last     ids.LogIndex
 	lastTerm ids.Term
-	runs     []entryRun // contiguous and ascending; the final run ends with the log's last entry
+	runs     []entryRun // cached entries, ascending and without gaps, up to the log's last entry
 	seq      uint64
-	gen      uint64 // incremented whenever entries at the end are replaced or dropped
+	gen      uint64 // incremented whenever the log's tail is replaced or dropped
 }
 
-// entryRun holds the entries of one append.
+// entryRun holds the cached entries of one append.
 type entryRun struct {
 	seq     uint64
 	entries []raftpb.Entry // shared with Raft
@@ -118,7 +118,7 @@ func (l *groupLog) Term(i ids.LogIndex) (ids.Term, error) {
 	return ids.Term(term), l.wrap("read term", i, err)
 }
 
-// find returns the position in l.runs of the run that contains entry i, or -1 if the entry is not cached. The index i
+// find returns the index of the element of l.runs that caches entry i, or -1 if the entry is not cached. The index i
 // must not exceed l.last.
 func (l *groupLog) find(i ids.LogIndex) int {
 	if len(l.runs) == 0 || i < l.runs[0].first() {
@@ -170,8 +170,8 @@ func (l *groupLog) front() ids.LogIndex {
 	return l.runs[0].first()
 }
 
-// cached returns entries from memory. If l.runs[k] contains the whole range, the result is a subslice of that run and
-// needs no allocation. Otherwise the entries are copied from several runs.
+// cached returns a prefix of the entries [lo, hi) from memory. If l.runs[k] contains the whole range, the result is a
+// subslice and needs no allocation. Otherwise the entries are copied from several elements of l.runs.
 func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.Entry {
 	r := &l.runs[k]
 	part := r.entries[lo-r.first() : min(hi, r.end())-r.first()]
@@ -187,8 +187,8 @@ func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.E
 	return replica.Limit(out, bytesMax)
 }
 
-// readStored reads the records [lo, hi) from the shared log or from the Cold store. It stops at the first cached entry,
-// whose index is the argument named front.
+// readStored reads the records [lo, hi) from the WAL or from the Cold store. It stops before the first entry that is
+// cached in memory. The front argument is the index of that entry.
 func (l *groupLog) readStored(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
 	hi = min(hi, front)
 	if lo >= first {
@@ -231,7 +231,7 @@ func (l *groupLog) Append(entries []raftpb.Entry) {
 	l.tail.add(tailRun{l, seq, bytes})
 }
 
-// entryBytes is the memory that an entry uses in addition to its data.
+// entryBytes is the memory overhead of one cached entry, in bytes, in addition to the entry's data.
 const entryBytes = 56
 
 // dropFrom removes the cached entries with index lo or higher.
@@ -270,8 +270,8 @@ func (l *groupLog) dropRuns(n int) {
 	}
 }
 
-// cut records that the shared log was truncated at the front. The arguments are the index of the new first entry and
-// the term of the entry before it.
+// cut records that the group's oldest entries were removed from the WAL. The arguments are the index of the new first
+// entry and the term of the entry before it.
 func (l *groupLog) cut(first ids.LogIndex, prev ids.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

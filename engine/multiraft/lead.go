@@ -7,8 +7,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// Lead returns the leader's view of the group. The view has no members if this replica is not the leader. Unlike
-// Manager.Led, Lead waits only for the group's own worker. It returns the same errors as Call.
+// Lead returns the leader's state, including each member's progress. The result has no members if this replica is not
+// the leader. Unlike Manager.Led, Lead waits only for the group's own worker. It returns the same errors as Call.
 func (g *Group) Lead(ctx context.Context) (Lead, error) {
 	var lead Lead
 	err := g.Call(ctx, func() {

@@ -19,21 +19,21 @@ type catchUpLimiter struct {
 	bytes   float64    // tokens in the bucket; negative after a large message
 	at      time.Duration
 	limited bool          // requests are currently being throttled
-	since   time.Duration // when the current throttling started
+	since   time.Duration // clock reading when the current throttling started
 	waited  time.Duration
 	sent    uint64
 	waits   uint64
 }
 
 const (
-	// burstSeconds sets the bucket's capacity to this many seconds' worth of tokens. A burst delays the producers'
-	// syncs on the sending and the receiving node. But without bursts, a transfer could not make up the time that it
-	// lost to a slow read.
+	// burstSeconds is the token bucket's capacity, in seconds of refill. It is small because a burst of catch-up
+	// traffic delays the syncs of produced records on both nodes. It is not zero, so that a transfer can make up the
+	// time that it lost to a slow read.
 	burstSeconds = 0.05
-	// snapshotDebtSeconds is how far below zero the token count may be, in seconds of refill, when a snapshot is sent.
-	// Entry reads keep the count permanently negative, so without this allowance they would starve snapshots.
+	// snapshotDebtSeconds is the largest token deficit, in seconds of refill, at which a snapshot is still sent. Reads
+	// of entries keep the token count negative, so without this allowance they would starve snapshots.
 	snapshotDebtSeconds = 0.25
-	// pauseMax limits each wait of a read for tokens. After each wait, the worker decides again which entries to read.
+	// pauseMax limits how long a read waits for the rate limit. The worker then decides again which entries to read.
 	pauseMax = time.Second
 )
 
@@ -45,13 +45,14 @@ func newCatchUpLimiter(bytesPerSecond int64, clock func() time.Duration) *catchU
 	return p
 }
 
-// Reserve charges the maximum size of a read in advance, so that several workers cannot spend the same tokens. The
-// caller must call Settle after the read. If the bucket is empty, Reserve charges nothing and returns how long to wait.
+// Reserve takes tokens for the maximum size of a read in advance, so that several workers cannot spend the same tokens.
+// The caller must call Settle after the read. If the bucket is empty, Reserve takes nothing and returns the time to
+// wait.
 func (p *catchUpLimiter) Reserve(bytes int64) (pause time.Duration) {
 	return min(p.take(bytes), pauseMax)
 }
 
-// Settle corrects the charge of a Reserve call to the number of bytes that were actually read.
+// Settle adjusts the token bucket by the difference between the bytes reserved for a read and the bytes actually read.
 func (p *catchUpLimiter) Settle(reserved, read int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -59,11 +60,11 @@ func (p *catchUpLimiter) Settle(reserved, read int64) {
 	p.sent += uint64(read)
 }
 
-// Allow reports whether a snapshot may be sent.
+// Allow reports whether the rate limit permits sending a snapshot now.
 func (p *catchUpLimiter) Allow() bool { return p.take(0).Seconds() < snapshotDebtSeconds }
 
-// take charges the given number of bytes and returns 0 if the bucket has tokens. Otherwise it returns the time until
-// the bucket has tokens again.
+// take removes one token per byte from the bucket and returns 0. If the bucket is empty, take removes nothing and
+// returns the time until the bucket has tokens again.
 func (p *catchUpLimiter) take(bytes int64) time.Duration {
 	if p.rate == 0 {
 		return 0
@@ -88,7 +89,7 @@ func (p *catchUpLimiter) take(bytes int64) time.Duration {
 	return time.Duration(min(-p.bytes/p.rate, time.Hour.Seconds())*float64(time.Second)) + time.Microsecond
 }
 
-// Sent charges bytes to the bucket unconditionally.
+// Sent removes one token per sent byte from the bucket, even if the bucket is empty.
 func (p *catchUpLimiter) Sent(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,7 +99,7 @@ func (p *catchUpLimiter) Sent(bytes int64) {
 
 // CatchUp holds statistics about the data that a node sent to replicas that were catching up.
 type CatchUp struct {
-	Bytes  uint64        // bytes of snapshots and entries
+	Bytes  uint64        // bytes of snapshots and entries sent to lagging replicas
 	Waits  uint64        // number of times that sending was throttled
 	Waited time.Duration // total time spent throttled
 }

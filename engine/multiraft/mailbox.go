@@ -11,7 +11,7 @@ import (
 
 // inbox holds everything that arrived for one worker since the worker last emptied its mailbox.
 type inbox struct {
-	done     []*batch // completed appends, in submission order
+	done     []*batch // completed log appends, in submission order
 	calls    []func()
 	messages []message
 	props    []proposal
@@ -44,22 +44,22 @@ func (in *inbox) reset() {
 // that append completes, and then go into the next append.
 type mailbox struct {
 	wake chan struct{} // capacity 1; signalled by senders; never closed
-	// The channel appendDone is signalled, in addition to the wake channel, when one of the worker's appends completes.
-	// It is nil unless the worker polls (Config.Poll). A polling worker handles all other work at its next poll.
+	// appendDone wakes a polling worker (Config.Poll) when one of its log appends completes. All other work waits for
+	// the next poll. The wake channel is signalled too. appendDone is nil unless the worker polls.
 	appendDone chan struct{} // capacity 1; never closed
 
 	mu        sync.Mutex // guards the fields below
 	in        inbox
 	filled    bool // the worker was woken since it last emptied the mailbox
-	appending bool // an append is in flight; see gatherBytes
+	appending bool // the worker has a log append in flight; see gatherBytes
 	closed    bool // the worker has exited
 	max       int64
 
 	refused, dropped uint64
 }
 
-// gatherBytes is the total size at which queued proposals wake a worker even though it has an append in flight. This
-// much data justifies a separate write.
+// gatherBytes is the total size of queued proposals that justifies a separate log write. At this size the proposals
+// wake the worker, even if its previous append has not completed.
 const gatherBytes = 256 << 10
 
 // put runs the add callback under the lock and wakes the worker if the mailbox was empty. If the worker has exited, put
@@ -101,7 +101,7 @@ func (b *mailbox) stored(done *batch) {
 	}
 }
 
-// tick queues a tick and the given calls atomically.
+// tick adds a Raft tick and the given functions to the mailbox in one atomic step.
 func (b *mailbox) tick(calls ...func()) {
 	b.put(func(in *inbox) {
 		in.tick = true
@@ -146,8 +146,8 @@ func (b *mailbox) message(g *Group, m *raftpb.Message) {
 	b.unlockAndWake()
 }
 
-// take returns the mailbox's contents and replaces them with the given empty inbox. The worker passes leave=true if it
-// still has unprocessed peer messages. New peer messages then stay in the mailbox, and the worker is woken again later.
+// take returns the mailbox's contents and replaces them with the given empty inbox. If the leave flag is set, peer
+// messages stay in the mailbox and the worker is woken again later. A worker with a backlog of messages sets the flag.
 func (b *mailbox) take(empty inbox, leave bool) inbox {
 	b.mu.Lock()
 	full := b.in

@@ -22,7 +22,7 @@ import (
 // Manager runs all groups of one node. See the package comment.
 type Manager struct {
 	cfg     Config
-	started uint64 // start time, which tells restarts apart; see replica.Config.ReadSeed
+	started uint64 // start time, which identifies this run; see replica.Config.ReadSeed
 	workers []*worker
 	ticker  *ticker
 
@@ -33,7 +33,7 @@ type Manager struct {
 
 	groups shards[Group] // lock-free to read, written under mu
 
-	strays atomic.Uint64 // messages for groups or replicas that are not on this node
+	strays atomic.Uint64 // number of messages received for groups or replicas that are not on this node
 
 	mu      sync.Mutex             // guards the open and closed fields, and writes to groups
 	open    map[ids.GroupID]*Group // includes groups that are being opened or removed
@@ -96,8 +96,8 @@ func (m *Manager) Open(spec Spec, sm replica.StateMachine) (*Group, error) {
 	return g, nil
 }
 
-// register claims the group id for g. If another Open call has already claimed the id, register waits for that call and
-// returns the group that it opened.
+// register reserves the group id for g. If another Open call has already reserved the id, register waits for that call
+// and returns the group that the call opened.
 func (m *Manager) register(g *Group) (*Group, error) {
 	m.mu.Lock()
 	if m.closed {
@@ -125,7 +125,7 @@ func (m *Manager) register(g *Group) (*Group, error) {
 	return old, nil
 }
 
-// open creates the replica and passes it to the worker.
+// open creates the group's replica and hands the group over to its worker goroutine.
 func (g *Group) open(sm replica.StateMachine) error {
 	cfg := g.m.cfg.Replica
 	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started
@@ -275,7 +275,7 @@ func (m *Manager) List() []Status {
 	return list
 }
 
-// Health counts the open groups by the state of this node's replica.
+// Health counts this node's replicas by their state, and reports whether the log has failed.
 type Health struct {
 	Leaders, Followers, Candidates int
 	NoLeader                       int // followers and candidates that are members but know no leader
@@ -363,7 +363,7 @@ func (m *Manager) Close() error {
 	return m.failure()
 }
 
-// handler receives messages from the transport.
+// handler routes the messages and connection failures that the transport reports to the manager's groups.
 type handler struct{ m *Manager }
 
 // Receive implements transport.Handler.
@@ -397,7 +397,7 @@ func (m *Manager) NodeDown(node ids.NodeID) {
 	}
 }
 
-// electionStaggerTicks is the delay between the campaigns of consecutive voters after their leader's node went down.
+// electionStaggerTicks staggers the election after a leader's node fails: the voters campaign this many ticks apart.
 const electionStaggerTicks = 5
 
 // rankWithout returns the position of this node's replica among the voters that are not on the given node. The second

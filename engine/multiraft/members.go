@@ -46,7 +46,7 @@ func (g *Group) Renew(id, since ids.ReplicaID, voters []ids.ReplicaID, term ids.
 	return <-result
 }
 
-// Change is one change of a group's membership.
+// Change describes a membership change: the replicas to add as learners, to make voters and to remove.
 type Change struct {
 	Learn  []ids.ReplicaID // these replicas become learners, which receive the log but do not vote
 	Vote   []ids.ReplicaID // these replicas become voters
@@ -80,7 +80,7 @@ func (g *Group) ChangeMembers(c Change) error {
 }
 
 // ReadChange decodes the membership change in a log entry with the given type and data (see wal.Record). ok is false if
-// the entry is not a membership change. An empty Change means that the group leaves the joint state.
+// the entry is not a membership change. An empty Change means that the group leaves joint consensus.
 func ReadChange(kind uint8, data []byte) (c Change, ok bool, err error) {
 	var cc raftpb.ConfChangeV2
 	switch raftpb.EntryType(kind) {

@@ -54,14 +54,14 @@ func (l *MemoryLog) Hold() {
 	l.mu.Unlock()
 }
 
-// Held returns the number of appends that are waiting for Release.
+// Held returns the number of appends that Hold has delayed and that Release has not yet made durable.
 func (l *MemoryLog) Held() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.held)
 }
 
-// Release makes the n oldest held appends durable. If n is negative, it releases all held appends and undoes Hold.
+// Release makes the n oldest appends delayed by Hold durable. If n is negative, it releases all of them and ends Hold.
 func (l *MemoryLog) Release(n int) {
 	for {
 		l.mu.Lock()
@@ -79,7 +79,7 @@ func (l *MemoryLog) Release(n int) {
 	}
 }
 
-// Fail makes all held appends and all later appends fail with err.
+// Fail makes the appends delayed by Hold, and all later appends, fail with err.
 func (l *MemoryLog) Fail(err error) {
 	l.mu.Lock()
 	held := l.held
@@ -90,8 +90,8 @@ func (l *MemoryLog) Fail(err error) {
 	}
 }
 
-// Crash returns a new log with the durable contents of l. Held appends are lost. The old log fails them, so that their
-// waiters return.
+// Crash returns a new log with the durable contents of l. Appends delayed by Hold are lost. The old log fails these
+// appends, so that their waiters return.
 func (l *MemoryLog) Crash() *MemoryLog {
 	l.Fail(fmt.Errorf("%w: crashed", wal.ErrFailed))
 	l.mu.Lock()
@@ -218,7 +218,7 @@ func (l *MemoryLog) Info(stream uint64) (wal.Info, bool) {
 	return info, true
 }
 
-// Streams returns the existing streams in no particular order.
+// Streams returns the ids of the log's streams (one per group), in no particular order.
 func (l *MemoryLog) Streams() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,18 +20,18 @@ import (
 // own removal. Instead it transfers leadership to a voter that stays in the group. If there is no such voter yet, the
 // joining replicas are promoted first. So a reassignment never leaves the group without a leader.
 type Move struct {
-	Self     ids.ReplicaID      // the leader
-	Have     *replica.Members   // the leader's applied membership
-	Want     []ids.ReplicaID    // the target voters
+	Self     ids.ReplicaID      // id of the leader that drives the reassignment
+	Have     *replica.Members   // current membership, as applied by the leader
+	Want     []ids.ReplicaID    // the voters that the group should have after the reassignment
 	Observe  []ids.ReplicaID    // the replicas that are to remain learners permanently
 	Progress []replica.Progress // progress of each member
 	Commit   ids.LogIndex
-	Lag      ids.LogIndex    // maximum lag, in entries, of a member that counts as caught up
-	Silence  int             // maximum ticks without a response for a member that counts as caught up
+	Lag      ids.LogIndex    // a member is caught up only if it is at most this many entries behind
+	Silence  int             // a member is caught up only if it has responded within this many ticks
 	Barred   []ids.ReplicaID // replicas that should not lead because their nodes accept no new work
 }
 
-// Step is the leader's next action for a Move. At most one field is set. If none is set, the leader only has to wait.
+// Step is the leader's next action in a reassignment. At most one field is set. If none is set, the leader must wait.
 type Step struct {
 	Change   *Change       // membership change to propose
 	Transfer ids.ReplicaID // replica to transfer leadership to, because this leader is leaving
@@ -40,13 +40,13 @@ type Step struct {
 	// membership, so the replica of a removed member can be deleted safely. Applying the entry also makes Raft leave a
 	// joint configuration.
 	Barrier bool
-	// Done also tells the leader to propose a no-op entry. If the membership is unchanged once that entry is committed,
-	// the reassignment is complete. This final check is needed because a new leader's log may contain an unapplied
-	// membership change from its predecessor.
+	// Done tells the leader to propose a final no-op entry. If the membership is unchanged once that entry is
+	// committed, the reassignment is complete. This final check is needed because a new leader's log may contain an
+	// unapplied membership change from its predecessor.
 	Done bool
 }
 
-// Next returns the next step.
+// Next returns the action that the leader must take next to advance the reassignment.
 func (m *Move) Next() Step {
 	if len(m.Have.Outgoing) > 0 {
 		return Step{Barrier: true}
@@ -103,8 +103,8 @@ func (m *Move) Next() Step {
 	return Step{Change: &c}
 }
 
-// canContinue reports whether a majority of the target voters is caught up, so that the group stays available without
-// the leaving voters.
+// canContinue reports whether a majority of the reassignment's target voters is caught up. The group then stays
+// available when the old voters are removed.
 func (m *Move) canContinue() bool {
 	able := 0
 	for _, id := range m.Want {

@@ -12,12 +12,12 @@ import (
 
 var (
 	forcedMutant atomic.Uint32
-	forcedLinger atomic.Int64 // ns
+	forcedLinger atomic.Int64 // delay that mutLinger adds, in nanoseconds
 )
 
 var mutantNames = map[string]mutant{"early-promote": mutEarlyPromote, "linger": mutLinger}
 
-// linked names the mutant that is active at process start. The linker sets this variable:
+// linked names the deliberate bug that is enabled at process start. The linker sets this variable:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/multiraft.linked=linger:200000"
 var linked string
@@ -30,9 +30,9 @@ func init() {
 
 func activeMutant() mutant { return mutant(forcedMutant.Load()) }
 
-// SetMutant enables the named mutant for all groups of the process. The name is "early-promote" or "linger:NS", which
-// delays proposals by NS nanoseconds. An empty name disables the active mutant. SetMutant exists only in builds with
-// the mutants tag. Such builds check that the simulations and the performance gate detect the mutants.
+// SetMutant enables the named deliberate bug (mutant) for all groups of the process. The name is "early-promote" or
+// "linger:NS", which delays proposals by NS nanoseconds. An empty name disables the active mutant. SetMutant exists
+// only in builds with the mutants tag, which check that the simulations and the performance gate detect the mutants.
 func SetMutant(name string) error {
 	name, text, _ := strings.Cut(name, ":")
 	m, ok := mutantNames[name]

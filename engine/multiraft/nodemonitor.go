@@ -17,10 +17,10 @@ import (
 // that the failed node led then elect new leaders. If this node leads a group with a member on the failed node, that
 // group wakes up so that Raft's own timeouts apply again.
 //
-// The ticker drives the monitor, and keeps running as long as there are other nodes.
+// The manager's ticker drives the node monitor, so the ticker keeps running as long as there are other nodes.
 type nodeMonitor struct {
 	m                 *Manager
-	now               atomic.Uint64 // ticks
+	now               atomic.Uint64 // current time in ticks
 	watching          atomic.Bool   // there are other nodes to monitor
 	heartbeatsStopped atomic.Bool   // this node sends no messages; only the tick method writes it
 
@@ -32,7 +32,7 @@ type nodeMonitor struct {
 type neighbor struct {
 	id        ids.NodeID
 	lastHeard atomic.Uint64 // tick of the last message from the node
-	down      atomic.Bool   // only nodeMonitor.tick writes it
+	down      atomic.Bool   // the node counts as down; only nodeMonitor.tick writes this field
 	timesDown atomic.Uint64 // how often the node went down; only nodeMonitor.tick writes it
 	clock     atomic.Pointer[clockAt]
 }
@@ -55,7 +55,7 @@ func (c *Config) heartbeatTicks() int {
 // the other nodes elect new leaders for the stalled node's groups, which cannot commit.
 const stopHeartbeatsAfter = 2 * time.Second
 
-// checkDisk stops the heartbeats if the log has failed or is stalled.
+// checkDisk stops this node's heartbeats to the other nodes while the log is stalled or has failed.
 func (a *nodeMonitor) checkDisk() {
 	stalled := a.m.cfg.Log.Stalled()
 	hangs := stalled >= stopHeartbeatsAfter
@@ -83,8 +83,8 @@ func (a *nodeMonitor) addNodes(members []Member) {
 	}
 }
 
-// KeepNodes limits monitoring to the nodes that host at least one of the given members. The clocks and failures of
-// nodes that have left the cluster are then ignored. KeepNodes is safe for concurrent use.
+// KeepNodes stops monitoring every node that hosts none of the given members. The clocks and failures of nodes that
+// have left the cluster are then ignored. KeepNodes is safe for concurrent use.
 func (m *Manager) KeepNodes(members []Member) {
 	a := &m.monitor
 	a.mu.Lock()
@@ -138,11 +138,11 @@ func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 	return lost
 }
 
-// Neighbor is the state of another node as this node sees it.
+// Neighbor reports whether another node that shares a group with this node is responding.
 type Neighbor struct {
 	Node   ids.NodeID
 	Silent bool   // no message has arrived for an election timeout
-	Lost   uint64 // how often the node has become silent
+	Lost   uint64 // number of times that Silent has changed to true
 }
 
 // Neighbors returns the nodes that share a group with this node, in no particular order.
@@ -154,7 +154,7 @@ func (m *Manager) Neighbors() []Neighbor {
 	return out
 }
 
-// nodeDownCalls returns mailbox calls that run nodeDown for each of the nodes.
+// nodeDownCalls returns one function per node. When the worker runs the function, it reports that node as down.
 func (w *worker) nodeDownCalls(nodes []ids.NodeID) (calls []func()) {
 	for _, node := range nodes {
 		calls = append(calls, func() { w.nodeDown(node) })

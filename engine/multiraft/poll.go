@@ -10,8 +10,8 @@ package multiraft
 // So a proposal waits for one poll in a group with one voter. With more voters it waits for three polls: at the leader,
 // at a follower, and at the leader again.
 
-// poll waits for the next poll and takes the whole mailbox. If an append completes first, it takes only the completed
-// appends.
+// poll waits until the poll interval has elapsed and takes the mailbox's whole contents. If a log append completes
+// first, poll takes only the completed appends.
 func (w *worker) poll() {
 	select {
 	case <-w.pollTicker.C:

@@ -28,7 +28,7 @@ const (
 	// windowsMax limits the read-ahead buffers of one group. Peers that catch up at different indexes each need a
 	// buffer.
 	windowsMax = 16
-	// windowReadsMax limits how many disk reads a read-ahead buffer holds for its peer. A buffer starts with one read,
+	// windowReadsMax limits the size of a read-ahead buffer, measured in disk reads. A buffer starts with one read,
 	// because Raft may only be probing the peer. The number doubles as long as the peer consumes the entries. A distant
 	// peer needs many reads in flight to saturate its connection.
 	windowReadsMax = 32
@@ -37,31 +37,31 @@ const (
 	aheadBytesMax = 32 << 20
 	// windowIdleTicks is the number of ticks after which an unused read-ahead buffer is dropped.
 	windowIdleTicks = 50
-	// sendsMax is how many times a read-ahead buffer returns the same entries. If the peer still has not accepted them,
-	// for example because its disk is full, the peer gets nothing until the buffer expires. The entries are then read
-	// again, subject to the rate limit.
+	// sendsMax limits how often a read-ahead buffer gives Raft the same entries to send. If the peer still has not
+	// accepted them, for example because its disk is full, the peer gets nothing until the buffer expires. The entries
+	// are then read again, subject to the rate limit.
 	sendsMax = 3
-	// scatteredMax limits the number of entries in one read from the shared log. The entries may be far apart on the
-	// disk, so each may cost a separate disk read.
+	// scatteredMax limits the number of entries in one read from the WAL. One group's entries may be far apart in the
+	// WAL, so each entry may cost a separate disk read.
 	scatteredMax = 32
 )
 
-// window buffers a range of entries that is read ahead for one peer.
+// window is a read-ahead buffer: it holds entries that were read from disk for one lagging peer.
 type window struct {
 	group   *Group
-	gen     uint64         // groupLog.gen when the window was created
+	gen     uint64         // value of groupLog.gen when this buffer was created
 	next    ids.LogIndex   // index of the entry that Raft last asked for
-	entries []raftpb.Entry // buffered entries, starting at the index next
+	entries []raftpb.Entry // buffered entries; the first one has the index win.next
 	err     error          // error from reading the entries after the buffered ones
 	limit   ids.LogIndex   // upper bound (exclusive) of the indexes that Raft has asked for
 	chunk   int64          // size of one read in bytes
-	depth   int64          // how many disk reads the window currently buffers at most
+	depth   int64          // current capacity of this buffer, measured in disk reads
 	bytes   int64          // total size of the buffered entries
 	sends   int            // how many times the first buffered entry was returned to Raft
 
 	waiting bool // Raft asked for entries and got none
-	queued  bool // the window is in the queue, or is being read
-	idle    int  // ticks since Raft last asked
+	queued  bool // a disk read for this buffer is queued or running
+	idle    int  // ticks since Raft last asked for entries from this buffer
 	dropped bool
 }
 
@@ -69,10 +69,10 @@ func (win *window) end() ids.LogIndex { return win.next + ids.LogIndex(len(win.e
 
 // readAhead is the state of a worker's read-ahead buffers (windows).
 type readAhead struct {
-	windows []*window // windows of all groups
-	queue   []*window // at most one element for each window
+	windows []*window // read-ahead buffers of all the worker's groups
+	queue   []*window // buffers waiting for a disk read; each appears at most once
 	reading bool
-	bytes   int64 // total size of the entries in all windows
+	bytes   int64 // total size of the entries in all buffers
 }
 
 // catchUp adapts a Group to replica.Prefetcher.
@@ -80,18 +80,18 @@ type catchUp Group
 
 var _ replica.Prefetcher = (*catchUp)(nil)
 
-// Allow implements replica.Limiter, for snapshots.
+// Allow implements replica.Limiter. The replica calls it only before it sends a snapshot.
 func (c *catchUp) Allow() bool { return c.m.catchUpLimiter.Allow() }
 
 // Clip implements replica.Limiter.
 func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
-	if lo < c.log.first { // offloaded entries are contiguous in the partition's files
+	if lo < c.log.first { // entries in the Cold store are contiguous on disk, so the read needs no limit
 		return hi
 	}
 	return min(hi, lo+scatteredMax)
 }
 
-// Sent implements replica.Limiter, for snapshots.
+// Sent implements replica.Limiter. The replica calls it only for snapshots.
 func (c *catchUp) Sent(bytes int64) { c.m.catchUpLimiter.Sent(bytes) }
 
 // Prefetched implements replica.Prefetcher. Entries stay in their read-ahead buffer until Raft asks for later entries,
@@ -111,7 +111,7 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		return nil, nil
 	}
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
-	// The rate limiter has counted only the first send of these entries, so charge each resend separately. If the
+	// Reading these entries counted only their first send towards the rate limit, so count each resend here. If the
 	// limiter never allows the resend, the read-ahead buffer expires.
 	if win.sends > 0 {
 		bytes := dataBytes(out)
@@ -130,7 +130,7 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		win.sends++
 	}
 	w.request(win)
-	return slices.Clip(slices.Clone(out)), nil // copy, because the window clears its own slice later
+	return slices.Clip(slices.Clone(out)), nil // copy, because the read-ahead buffer later clears its slice
 }
 
 // windowAt returns the group's read-ahead buffer that contains entry lo or will read it next. It creates a buffer if
@@ -204,8 +204,8 @@ func (w *worker) request(win *window) {
 	}
 }
 
-// startRead starts the next read, unless a read is already in flight. It is called at the end of the worker's pass over
-// its mailbox.
+// startRead starts the next queued disk read for a lagging peer, unless a read is already in flight. It is called at
+// the end of each iteration of the worker's loop.
 func (w *worker) startRead() {
 	a := &w.ahead
 	for !a.reading && !w.closing && len(a.queue) > 0 {
@@ -222,7 +222,7 @@ func (w *worker) startRead() {
 			var entries []raftpb.Entry
 			var err error
 			if pause := w.m.catchUpLimiter.Reserve(bytesMax); pause > 0 {
-				w.m.sleep(pause) // endRead requeues the window unless it was dropped meanwhile
+				w.m.sleep(pause) // endRead queues the buffer again, unless it was dropped meanwhile
 			} else {
 				entries, err = log.storedEntries(lo, hi, first, front, bytesMax)
 				w.m.catchUpLimiter.Settle(bytesMax, dataBytes(entries))
@@ -232,7 +232,7 @@ func (w *worker) startRead() {
 	}
 }
 
-// endRead handles the result of reading the entries starting at lo.
+// endRead stores the result of a disk read, which began at index lo, in the read-ahead buffer.
 func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, err error) {
 	g := win.group
 	w.ahead.reading, win.queued = false, false
@@ -242,7 +242,7 @@ func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, e
 	case errors.Is(err, replica.ErrCompacted), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		// The entries were offloaded or deleted, or no file descriptor is free. Raft retries after its next heartbeat.
 		return
-	case len(entries) == 0 && err == nil: // the limiter delayed the read, so the window stays first in the queue
+	case len(entries) == 0 && err == nil: // the read was throttled, so the buffer stays first in the queue
 		win.queued, w.ahead.queue = true, slices.Insert(w.ahead.queue, 0, win)
 		return
 	}

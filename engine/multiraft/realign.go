@@ -20,7 +20,7 @@ func Realign(log Log, g ids.GroupID, at ids.LogIndex, term ids.Term) ([]wal.Reco
 		Term: uint64(term)}}
 	if info, ok := log.Info(uint64(g)); ok && info.Last >= uint64(at) {
 		if info.First > uint64(at)+1 {
-			return nil, nil // already truncated past the snapshot
+			return nil, nil // the log was already truncated past the snapshot's index
 		}
 		have, err := log.Term(uint64(g), uint64(at))
 		if err != nil {

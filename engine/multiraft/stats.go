@@ -36,26 +36,26 @@ func (c *counters) add(last *replica.Stats, now replica.Stats) {
 
 // Stats holds the counters of all workers since the manager was created.
 type Stats struct {
-	Drains    uint64 // times a worker emptied its mailbox
+	Drains    uint64 // iterations of the worker loops, each of which empties a mailbox
 	Polls     uint64 // times a worker polled; see Config.Poll
 	Appends   uint64 // appends submitted to the log, each of which requests a sync
 	Records   uint64 // records in the submitted appends
 	Messages  uint64 // messages sent to peers
 	Proposals uint64 // MsgProp messages; Proposed/Proposals is the mean batch size
-	Proposed  uint64 // entries in the MsgProp messages
+	Proposed  uint64 // total number of entries in all MsgProp messages
 	Reads     uint64 // ReadIndex attempts
 	// LeaseReads counts the ReadIndex calls that were served from a lease, without contacting a majority.
 	LeaseReads uint64
 	Snapshots  uint64 // snapshots installed
 	SentSnaps  uint64 // snapshots sent to peers
 	Elected    uint64 // elections won by this node
-	Abandoned  uint64 // leaderships given up because no majority responded
+	Abandoned  uint64 // times a leader stepped down because no majority responded
 
-	Refused   uint64 // proposals rejected because a mailbox was full
+	Refused   uint64 // proposals rejected because a worker's mailbox was full
 	Overload  uint64 // proposals rejected because a group's queue was full
 	Dropped   uint64 // proposals dropped by Raft
 	ReadsFull uint64 // ReadIndex calls rejected because too many were pending
-	Lost      uint64 // peer messages dropped because a mailbox was full
+	Lost      uint64 // peer messages dropped because a worker's mailbox was full
 	NoRoom    uint64 // appends from peers dropped because the disk was full
 	Strays    uint64 // peer messages for groups that are not on this node
 }

@@ -27,8 +27,8 @@ type slot[T any] struct {
 	v    *T // nil if the slot is free
 }
 
-// shards is a table split into shards, so that a write copies only one shard. The top bits of the hash select the
-// shard, and the low bits select the slot.
+// shards is a hash table that is split into shards, so that a write copies only one shard. The top bits of the hash
+// select the shard, and the low bits select the slot.
 type shards[T any] [1 << shardBits]atomic.Pointer[table[T]]
 
 const shardBits = 6

@@ -6,7 +6,7 @@ package multiraft
 type tailCache struct {
 	max, bytes int64
 	fifo       []tailRun
-	head       int // fifo[:head] was evicted
+	head       int // number of elements at the front of fifo that are already evicted
 }
 
 // tailRun identifies the cached entries of one append to a groupLog. If a truncation has already removed these entries,

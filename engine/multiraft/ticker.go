@@ -13,7 +13,7 @@ type ticker struct {
 	every         time.Duration
 	workers       []*worker
 	monitor       *nodeMonitor
-	tickingGroups atomic.Int64  // groups in the ticking lists of all workers
+	tickingGroups atomic.Int64  // number of groups that need ticks, over all workers
 	wake          chan struct{} // capacity 1; signalled by the kick method; never closed
 	stop          chan struct{} // closed to make the ticker's goroutine exit
 	done          chan struct{} // closed when the ticker's goroutine has exited
@@ -74,8 +74,8 @@ func (t *ticker) run() {
 	}
 }
 
-// next returns the number of ticks to deliver in the next step. The result is 1 while any group needs ticks. It is one
-// heartbeat interval while only the node monitor needs ticks, and 0 if no timer is needed.
+// next returns how many ticks the ticker sleeps before it next fires. The result is 1 while any group needs ticks. It
+// is one heartbeat interval while only the node monitor needs ticks, and 0 if no timer is needed.
 func (t *ticker) next() int {
 	switch {
 	case t.tickingGroups.Load() > 0:

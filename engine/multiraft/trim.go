@@ -15,7 +15,7 @@ func (m *Manager) TrimMemory() {
 	}
 }
 
-// trimMemory frees the worker's reusable slices. It runs between two passes over the mailbox.
+// trimMemory frees the worker's reusable slices. It runs between two iterations of the worker's loop.
 func (w *worker) trimMemory() {
 	w.trimming = false
 	w.in, w.free, w.touched = inbox{}, nil, nil
@@ -25,7 +25,7 @@ func (w *worker) trimMemory() {
 	}
 }
 
-// trimMemory frees the capacity that the queued items do not need.
+// trimMemory shrinks the mailbox's slices to the size of their current contents.
 func (b *mailbox) trimMemory() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

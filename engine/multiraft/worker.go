@@ -27,8 +27,8 @@ import (
 //  5. Send the messages to peers, before the local sync.
 //  6. Submit one append with the records of all groups.
 //
-// Work that arrives meanwhile goes into the next pass, which starts at the latest when the append is durable. So
-// batches grow with the load, and nothing waits for a timer.
+// Work that arrives meanwhile is handled in the next pass over the mailbox, which starts no later than when the append
+// becomes durable. So batches grow with the load, and nothing waits for a timer.
 type worker struct {
 	m    *Manager
 	box  mailbox
@@ -37,21 +37,21 @@ type worker struct {
 	// These fields are owned by the worker's goroutine.
 	in         inbox // reused buffer for mailbox.take
 	out        replica.Output
-	current    *batch // collects the records of the current pass over the mailbox
+	current    *batch // collects the log records of the current loop iteration
 	inflight   []*batch
 	free       []*batch
 	groups     map[ids.GroupID]*Group
 	touched    []*Group
 	ticking    []*Group
 	peers      map[ids.NodeID]*[transport.Lanes][]transport.Envelope
-	order      []ids.NodeID // the node ids in the peers map, ascending
+	order      []ids.NodeID // keys of the peers map, in ascending order
 	tail       tailCache
 	closing    bool
-	trimming   bool         // see TrimMemory
+	trimming   bool         // free the reusable slices after this iteration; see TrimMemory
 	pollTicker *time.Ticker // nil unless the worker polls
 	counts     counters
 
-	// These fields hold work that is deferred to the next pass over the mailbox; see Config.DrainBytesMax.
+	// These fields hold the work that exceeded Config.DrainBytesMax and is deferred to the next loop iteration.
 	deferred  []*Group  // groups that still have queued proposals
 	unstepped []message // unprocessed peer messages, which are older than the messages in the mailbox
 
@@ -66,7 +66,7 @@ func (m *Manager) newWorker() *worker {
 	w.box.max = m.cfg.MailboxBytesMax
 	if m.cfg.Poll > 0 {
 		w.box.appendDone = make(chan struct{}, 1)
-	} else if most := m.cfg.DrainBytesMax; most > 0 { // a polling worker has no byte limit per pass
+	} else if most := m.cfg.DrainBytesMax; most > 0 { // DrainBytesMax does not apply to a polling worker
 		w.out.ProposeMax = max(1, most/int64(m.cfg.Workers))
 	}
 	w.tail.max = m.cfg.TailBytes / int64(m.cfg.Workers)
@@ -147,7 +147,7 @@ func (w *worker) drain(in *inbox) {
 	}
 }
 
-// resume schedules the groups that had more proposals than the worker's previous pass could accept.
+// resume schedules the groups whose proposals were deferred because the previous loop iteration reached its byte limit.
 func (w *worker) resume() {
 	for _, g := range w.deferred {
 		if w.groups[g.spec.Group] == g { // the group may have been removed
@@ -158,8 +158,8 @@ func (w *worker) resume() {
 	w.deferred = w.deferred[:0]
 }
 
-// stepAll passes peer messages to their replicas in order, up to the byte limit of one pass over the mailbox. It keeps
-// the remaining messages for the next pass.
+// stepAll passes peer messages to their replicas in order, up to the worker's share of Config.DrainBytesMax. It keeps
+// the remaining messages for the next loop iteration.
 func (w *worker) stepAll(in *inbox) {
 	list := in.messages
 	if len(w.unstepped) > 0 {
@@ -171,8 +171,8 @@ func (w *worker) stepAll(in *inbox) {
 	w.unstepped = left
 }
 
-// step passes messages to their replicas until the total size of their entries reaches the byte limit of one pass over
-// the mailbox. It returns the number of messages that it consumed.
+// step passes messages to their replicas until the total size of their entries reaches the worker's share of
+// Config.DrainBytesMax. It returns the number of messages that it consumed.
 func (w *worker) step(list []message) int {
 	bytes, most := int64(0), w.out.ProposeMax
 	for i := range list {
@@ -188,7 +188,7 @@ func (w *worker) step(list []message) int {
 		bytes += size
 		switch {
 		case largest > w.m.cfg.EntryBytesMax:
-			// The log would reject the entry, and a failed append stops all groups.
+			// Stop only this replica. Otherwise the log would reject the oversized entry, which would stop all groups.
 			g.rep.Stop(fmt.Errorf("%w: group %d: the leader sent an entry of %d bytes, but this node's limit is %d: "+
 				"configure the same segment size on all nodes",
 				replica.ErrDamaged, g.spec.Group, largest, w.m.cfg.EntryBytesMax))
@@ -223,7 +223,7 @@ func (w *worker) usesReserve(g *Group, size int64) bool {
 	return true
 }
 
-// tick ticks the groups that need ticks and removes the other groups from w.ticking.
+// tick sends a tick to each group that needs one, and removes the other groups from w.ticking.
 func (w *worker) tick() {
 	w.expireWindows()
 	keep := w.ticking[:0]
@@ -250,8 +250,8 @@ func (w *worker) touch(g *Group) {
 	}
 }
 
-// processTouched processes the groups that have new work until no such group is left. It must loop because a batch
-// without records is reported to Raft as stored immediately, which gives the groups more work.
+// processTouched processes the groups that have new work until no such group is left. It must loop because output
+// without log records counts as durable immediately, and reporting that to Raft can give the groups more work.
 func (w *worker) processTouched(now int64) {
 	for len(w.touched) > 0 {
 		for _, g := range w.touched {
@@ -339,9 +339,9 @@ func (w *worker) send() {
 	}
 }
 
-// submit appends the records of the current batch to the log. If the batch has responses but no records, it needs no
-// append. Its responses then wait for the last append in flight, or are delivered immediately if no append is in
-// flight.
+// submit appends the records of the current batch to the log. A batch may have no records and hold only Raft responses
+// that depend on earlier appends. These responses wait for the last append in flight, or are delivered immediately if
+// no append is in flight.
 func (w *worker) submit() {
 	b := w.current
 	switch {
@@ -433,7 +433,7 @@ func (w *worker) close() {
 	w.closing = true
 }
 
-// refuse handles the work that arrived after the worker's final pass. It rejects the proposals and runs the calls.
+// refuse handles the work that arrived after the worker's loop ended. It rejects proposals but runs queued functions.
 func (w *worker) refuse(in *inbox) {
 	for _, p := range in.props {
 		p.p.Refuse(replica.ErrStopped)
