@@ -7,16 +7,16 @@ import (
 	"dyno/engine/replica"
 )
 
-// Append is a request to add one record batch to a partition. The Kafka layer fills in the first group of fields; the
-// second group holds the result when Reply is called. Append embeds replica.Proposal, so a batch needs only one object
-// on the whole produce path.
+// Append is a request to add one record batch to a partition. The Kafka layer fills in the first group of fields. The
+// second group holds the result when Reply is called. Append embeds replica.Proposal, so that producing a batch needs
+// only one request object.
 //
 // Waiter must point to the Append itself, even with WaitNone, because Partition.Stamp uses Waiter to find the Append
 // that contains a Raft proposal. Bind sets Waiter.
 type Append struct {
 	replica.Proposal           // Data is exactly one v2 record batch, checked by ParseBatch
 	Batch            BatchInfo // the header that ParseBatch returned for Data
-	Reply            Reply     // nil for acks=0
+	Reply            Reply     // receives the outcome; nil for acks=0
 	OnlyTerm         ids.Term  // if not 0, only the leader of this term may accept the batch
 
 	Base         ids.Offset // offset of the batch's first record
@@ -24,7 +24,7 @@ type Append struct {
 	AppendTimeMS int64 // -1 unless the topic uses LogAppendTime
 	Err          error // nil if the batch was stored as the Wait field requested
 
-	next *Append // links the duplicates that wait for one batch; owned by the partition's worker
+	next *Append // next duplicate waiting for the same original batch; only the partition's worker uses it
 }
 
 // Reply receives the outcome of an Append. Appended is called once, on the worker goroutine of the Raft group, and must
@@ -47,22 +47,22 @@ type BatchInfo struct {
 // ReadArgs requests committed batches starting at Offset.
 type ReadArgs struct {
 	Offset   ids.Offset
-	MaxBytes int // soft limit
+	MaxBytes int // soft limit on the total size of the returned batches
 	// If the One field is true, the read returns the first batch even if that batch exceeds MaxBytes.
 	One bool
 	// Committed limits the read to the last stable offset (read_committed) instead of the high watermark.
 	Committed bool
 }
 
-// ReadResult is the result of a read. The offsets are a consistent snapshot. Batches are shared with the log and must
-// not be modified.
+// ReadResult holds the batches that Partition.Read found, and a consistent snapshot of the partition's offsets. Batches
+// are shared with the log and must not be modified.
 type ReadResult struct {
 	Batches [][]byte
 	Bytes   int
 	Offsets
 }
 
-// Offsets are the bounds of a partition. LogStart is inclusive, and the other offsets are exclusive.
+// Offsets holds the offsets that delimit a partition's records. LogStart is inclusive, and the others are exclusive.
 type Offsets struct {
 	LogStart, LastStable, HighWatermark, LogEnd ids.Offset
 }
@@ -83,19 +83,19 @@ type TimedOffset struct {
 
 // Settings are the topic configs that apply to a partition.
 type Settings struct {
-	RetentionMS       int64 // -1 for no limit
-	RetentionBytes    int64 // -1 for no limit
-	SegmentBytes      int64 // size of a cold file, the unit that retention deletes
-	SegmentMS         int64 // maximum time span of a cold file; 0 means no limit
+	RetentionMS       int64 // maximum age of a record; -1 for no limit
+	RetentionBytes    int64 // maximum size of the partition; -1 for no limit
+	SegmentBytes      int64 // size of a cold-tier file, the unit that retention deletes
+	SegmentMS         int64 // maximum time span of a cold-tier file; 0 means no limit
 	MaxMessageBytes   int
-	MinInsyncReplicas int    // 0 means a majority of the replicas
+	MinInsyncReplicas int    // min.insync.replicas; 0 means a majority of the replicas
 	MinInsyncSites    int    // number of sites that must store a record before it is visible; 0 means 1
 	CompressionType   string // producer, uncompressed, gzip, snappy, lz4, zstd
 	CompressionLevel  int    // used when a batch is recompressed; 0 for the codec's default
 	AppendTime        bool   // message.timestamp.type=LogAppendTime
 	FutureMS          int64  // how far in the future a record's timestamp may be; 0 means no limit
 	PastMS            int64  // how far in the past a timestamp may be; 0 or math.MaxInt64 means no limit
-	Restoring         bool   // only batches that pass ParseRestored are accepted
+	Restoring         bool   // the topic accepts only batches from a backup; see ParseRestored
 }
 
 var (
@@ -123,9 +123,9 @@ var (
 	// ErrDamaged means that an applied entry is inconsistent with the preceding log. The replica's log is corrupt, and
 	// the group must stop.
 	ErrDamaged = errors.New("partition damaged")
-	// ErrCheckpoint means that the state blob of a checkpoint cannot be decoded.
+	// ErrCheckpoint means that the partition state stored in a checkpoint cannot be decoded.
 	ErrCheckpoint = errors.New("partition checkpoint is unreadable")
-	// ErrRestoring means that the topic accepts only restored batches and serves no clients until the restore ends.
+	// ErrRestoring means that the topic is being restored from a backup and serves no clients until the restore ends.
 	ErrRestoring = errors.New("the topic is being restored")
 	// ErrNotEnoughReplicas means that there are fewer in-sync replicas than min.insync.replicas, or that they span
 	// fewer sites than min.insync.sites.

@@ -82,7 +82,7 @@ func (in *BatchInfo) setLatest(b []byte, delta int64) {
 	}
 }
 
-// checkFrame checks length, magic and checksum.
+// checkFrame checks the length field, the magic byte and the checksum of the record batch b.
 func checkFrame(b []byte) error {
 	if len(b) == 0 {
 		return fmt.Errorf("%w: the record data is empty", ErrInvalidBatch)
@@ -194,8 +194,8 @@ func SetAppendTime(b []byte, nowMS int64) BatchInfo {
 	return readInfo(b)
 }
 
-// lastSequence is the sequence of a batch's last record. Sequences wrap from
-// 2^31-1 to 0. Source: Kafka's DefaultRecordBatch.incrementSequence.
+// lastSequence returns the sequence number of a batch's last record. Sequence numbers wrap from 2^31-1 to 0. Source:
+// Kafka's DefaultRecordBatch.incrementSequence.
 func lastSequence(first, lastOffsetDelta int32) int32 {
 	if first > math.MaxInt32-lastOffsetDelta {
 		return lastOffsetDelta - (math.MaxInt32 - first) - 1

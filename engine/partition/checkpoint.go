@@ -8,7 +8,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// The state blob is stored with each checkpoint of the cold tier. It is big-endian:
+// Each checkpoint of the cold tier stores the partition's state as a blob in this big-endian format (sizes in bytes):
 //
 //	version 1 (1), seen index (8), log start (8), clock ms (8)
 //	epochs (4), each: epoch (4), start offset (8)
@@ -21,11 +21,11 @@ import (
 // applied when State was called. The cold tier ends at or before that entry. After a restart, the entries between the
 // end of the cold tier and the seen index are therefore applied to a state that already includes them.
 //
-// This replay leads to the correct state. The producer table, the clock and the log start ignore every entry at or
-// below the seen index, because the blob includes those entries. The offsets, the index and the epochs are rebuilt from
-// the end of the cold tier, and existing epochs are kept. All entries up to the seen index are committed, so the
-// replayed entries are the same as before the restart. The replica cannot lead until it has replayed them, because a
-// leader must first apply an entry of its own term, and that entry follows them in the log.
+// Applying these entries a second time leads to the correct state. The producer table, the clock and the log start
+// ignore every entry that the checkpointed state already includes (those up to the seen index). The offsets, the index
+// and the epochs are rebuilt from the end of the cold tier, and existing epochs are kept. All entries up to the seen
+// index are committed, so the replayed entries are the same as before the restart. The replica cannot lead until it has
+// replayed them, because a leader must first apply an entry of its own term, and that entry follows them in the log.
 const (
 	stateVersion  = 1
 	stateHeader   = 25
@@ -34,9 +34,9 @@ const (
 	memoBytes     = 24
 )
 
-// State encodes the state that a checkpoint of the cold tier must store with the batches, as of the last applied entry.
-// Call it after writing the entries to the cold tier and before Checkpoint. It is safe for concurrent use and waits for
-// a running Apply.
+// State encodes the producer table, the leader epochs and the log start as of the last applied entry, for a checkpoint
+// of the cold tier. Call it after writing the entries to the cold tier and before Checkpoint. It is safe for concurrent
+// use and waits for a running Apply.
 func (p *Partition) State() []byte {
 	p.applying.Lock()
 	defer p.applying.Unlock()
@@ -77,7 +77,7 @@ func (t *producers) encode(b []byte) []byte {
 	return b
 }
 
-// restore decodes a blob that the State method produced. An empty blob stands for an empty log. restore never panics.
+// restore loads the partition's state from the output of State. Empty input means an empty log. restore never panics.
 func (p *Partition) restore(b []byte) error {
 	if len(b) == 0 {
 		return nil
@@ -120,7 +120,7 @@ func openState(b []byte) (*decoder, error) {
 	return &decoder{b: body[1:]}, nil
 }
 
-// decode reads one producer and adds it as the most recently active.
+// decode reads one producer from a checkpoint and adds it to the table as the most recently active producer.
 func (t *producers) decode(d *decoder) {
 	id, seen, epoch, n := ids.ProducerID(d.u64()), int64(d.u64()), int16(d.u16()), d.u8()
 	if _, known := t.slots[id]; known || id < 0 || epoch < 0 || n == 0 || n > rememberedBatches {

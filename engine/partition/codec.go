@@ -12,7 +12,7 @@ import (
 // CompressionType.
 type Codec int16
 
-// The codecs of Kafka.
+// These are the compression codecs that Kafka defines.
 const (
 	CodecNone Codec = iota
 	CodecGzip
@@ -58,7 +58,7 @@ func compress(dst []byte, codec Codec, level int, src []byte) ([]byte, error) {
 	return nil, fmt.Errorf("%w: unknown codec %d", ErrInvalidBatch, codec)
 }
 
-// streamWriter is an encoder of gzip or lz4.
+// streamWriter is the interface that the gzip and lz4 encoders have in common.
 type streamWriter interface {
 	io.WriteCloser
 	Reset(io.Writer)

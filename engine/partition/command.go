@@ -25,7 +25,7 @@ const (
 	commandBytes   = 10 // size of a command of either kind
 )
 
-// isCommand reports whether an entry's non-empty data is a command.
+// isCommand reports whether a log entry's non-empty data is a command (log start or clock) rather than a record batch.
 func isCommand(data []byte) bool { return data[0]&commandBit != 0 }
 
 // LogStartCommand encodes a command that advances the log start to offset, for DeleteRecords and retention. The leader
@@ -45,7 +45,7 @@ func encodeCommand(kind uint8, value uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, value)
 }
 
-// command is a decoded command; value is never negative.
+// command is a decoded log entry that advances the log start or the replicated clock. Its value is never negative.
 type command struct {
 	kind  uint8
 	value int64

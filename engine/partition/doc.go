@@ -35,8 +35,8 @@
 //	gzip              310   14,000
 //
 // Memory use depends on the actual data, not on the sizes that headers claim. A decoder initially gets 1 MiB (for lz4,
-// one block of up to 4 MiB). It gets more only as records are decoded, up to two limits: 128 MiB for the decompression
-// window, and 256 MiB for all decompressed records.
+// one block of up to 4 MiB). It gets more memory only as it decodes records. The limits are 128 MiB for the
+// decompression window and 256 MiB for all decompressed records.
 //
 // # Invariants
 //

@@ -17,10 +17,10 @@ var writers [CodecZstd + 1][rankMax + 1]sync.Pool
 // rankMax is the largest encoder setting (see the rank function) of any codec.
 const rankMax = 9
 
-// rank maps a value of Kafka's compression.*.level to the number of an encoder setting. Rank 0 is the codec's default,
-// and level 0 selects it. For gzip, the ranks are its nine levels. For lz4, the 17 levels of the C library map to nine
-// ranks, except that Kafka's default level of 9 selects the fast encoder, as in Kafka. For zstd, the 22 levels and the
-// negative levels map to four encoders.
+// rank maps a value of Kafka's compression.*.level to one of the encoder's settings, which are numbered from 0. Setting
+// 0 is the codec's default, and level 0 selects it. The nine gzip levels have one setting each. For lz4, the 17 levels
+// of the C library map to nine settings, except that Kafka's default level of 9 selects the fast encoder, as in Kafka.
+// For zstd, the 22 levels and the negative levels map to four settings.
 func rank(codec Codec, level int) int {
 	switch {
 	case level == 0, codec == CodecGzip && level < 0, codec == CodecLZ4 && level == 9:

@@ -7,21 +7,21 @@ import (
 	"dyno/engine/ids"
 )
 
-// hotBatch locates one applied batch relative to its chunk. It takes 24 bytes.
+// hotBatch is the in-memory index entry of one applied record batch. It takes 24 bytes.
 type hotBatch struct {
-	offset uint32 // base offset
-	index  uint32 // log index
+	offset uint32 // base offset, relative to hotChunk.offset
+	index  uint32 // log index, relative to hotChunk.index
 	end    uint32 // cumulative size of the chunk's batches, including this one
 	maxMS  int64  // largest timestamp of the batch
 }
 
 const chunkBatches = 512
 
-// hotChunk holds up to chunkBatches consecutive batches.
+// hotChunk is one piece of the in-memory batch index. It describes up to chunkBatches consecutive record batches.
 type hotChunk struct {
 	offset  ids.Offset // base offset of the first batch
 	index   ids.LogIndex
-	before  int64 // total size of all batches ever added before this chunk
+	before  int64 // total size of all batches added to the index before this chunk
 	maxMS   int64
 	batches []hotBatch
 }
@@ -60,16 +60,16 @@ func (x *hotIndex) tail() *hotChunk {
 	return x.chunks[len(x.chunks)-1]
 }
 
-// fits reports whether the chunk has a free slot and the batch's relative values fit into 32 bits.
+// fits reports whether the chunk has a free slot, and the batch's position relative to the chunk fits into 32 bits.
 func (c *hotChunk) fits(index ids.LogIndex, base ids.Offset, bytes int64) bool {
 	return len(c.batches) < chunkBatches && base-c.offset <= math.MaxUint32 &&
 		index-c.index <= math.MaxUint32 && bytes-c.before <= math.MaxUint32
 }
 
-// hotPos identifies a batch by its chunk and its position in that chunk.
+// hotPos locates a batch in the in-memory index, by chunk number and position within that chunk.
 type hotPos struct{ chunk, batch int }
 
-// first returns the first offset of the index, or x.end if the index is empty.
+// first returns the base offset of the first indexed batch, or x.end if the index is empty.
 func (x *hotIndex) first() ids.Offset {
 	if len(x.chunks) == 0 {
 		return x.end
@@ -83,7 +83,7 @@ func (x *hotIndex) find(offset ids.Offset) hotPos {
 	return hotPos{c, x.chunks[c].find(uint32(min(offset-x.chunks[c].offset, math.MaxUint32)))}
 }
 
-// find returns the last batch that begins at or below the relative offset.
+// find returns the position of the last batch that begins at or before rel, an offset relative to the chunk's start.
 func (c *hotChunk) find(rel uint32) int {
 	return sort.Search(len(c.batches), func(i int) bool { return c.batches[i].offset > rel }) - 1
 }
@@ -105,7 +105,7 @@ func (x *hotIndex) within(at hotPos, limit ids.Offset, maxBytes int64) (last hot
 	}
 }
 
-// back returns the batch before p. It returns false if p is the position where the search began (the argument at).
+// back returns the position of the batch before p. It returns false if p equals the search's start position, named at.
 func (x *hotIndex) back(p, at hotPos) (hotPos, bool) {
 	if p == at {
 		return at, false
@@ -116,7 +116,7 @@ func (x *hotIndex) back(p, at hotPos) (hotPos, bool) {
 	return hotPos{p.chunk - 1, len(x.chunks[p.chunk-1].batches) - 1}, true
 }
 
-// start returns the total size of all batches before p.
+// start returns the total size of all batches that were added to the index before the batch at position p.
 func (x *hotIndex) start(p hotPos) int64 {
 	c := x.chunks[p.chunk]
 	if p.batch == 0 {

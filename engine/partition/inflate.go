@@ -22,15 +22,15 @@ const (
 	// windowBytesMax is the largest zstd window or snappy block that a batch may require. It is the window of zstd
 	// level 22, and the default limit of zstd's reference decoder.
 	windowBytesMax = 128 << 20
-	// initialDecoderBytes is the memory that a decoder gets up front. The decoder gets more memory only as it decodes
-	// data; see inflateZstd and snappyBytes.
+	// initialDecoderBytes is the memory that a decompressor gets up front. It gets more memory only as it produces
+	// output; see inflateZstd and snappyBytes.
 	initialDecoderBytes = 1 << 20
-	zstdBlockMax        = 128 << 10 // RFC 8878, 3.1.1.2.4
-	// pooledBytesMax bounds the buffer that a decoder in a pool may keep.
+	zstdBlockMax        = 128 << 10 // maximum size of a zstd block; RFC 8878, 3.1.1.2.4
+	// pooledBytesMax is the size of the largest buffer that a decoder may keep when it returns to its pool.
 	pooledBytesMax = 4 << 20
 )
 
-// Decoders are expensive to create, so they are pooled together with their windows.
+// Decoders are expensive to create, so they are pooled together with their decompression buffers.
 var (
 	gzipReaders  = sync.Pool{New: func() any { return new(gzip.Reader) }}
 	lz4Readers   = sync.Pool{New: func() any { return lz4.NewReader(nil) }}
@@ -91,7 +91,8 @@ func (s *inflated) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// run passes s to the use callback. An error from the decoder takes precedence over the callback's error.
+// run calls the use callback with s as its reader. An error from the decoder takes precedence over the callback's
+// error.
 func (s *inflated) run(use func(io.Reader) error) error {
 	err := use(s)
 	switch {
@@ -103,10 +104,10 @@ func (s *inflated) run(use func(io.Reader) error) error {
 	return fmt.Errorf("%w: cannot decompress records: %w", ErrInvalidBatch, s.err)
 }
 
-// inflateZstd starts with a small window, regardless of the frame header. The highest compression levels declare a
-// window of 128 MiB even for a few bytes, and a decoder would allocate all of it. If a back-reference reaches beyond
-// the small window, the frame really has that much data, and it is decoded again with a larger window. This retry also
-// handles a second frame that declares a larger window, although no known client sends a second frame.
+// inflateZstd first decompresses src with a small zstd window, regardless of the frame header. The highest compression
+// levels declare a window of 128 MiB even for a few bytes, and a decoder would allocate all of it. If a back-reference
+// reaches beyond the small window, the frame is decoded again with a larger window. This retry also handles a second
+// frame that declares a larger window, although no known client sends a second frame.
 func inflateZstd(src []byte, limit int64, use func(io.Reader) error) error {
 	for window := uint64(initialDecoderBytes); ; window = min(4*window, windowBytesMax) {
 		head, rest, claimed := narrowZstd(src, window)
@@ -119,7 +120,7 @@ func inflateZstd(src []byte, limit int64, use func(io.Reader) error) error {
 		out.err = d.Reset(io.MultiReader(bytes.NewReader(head), bytes.NewReader(rest)))
 		err := out.run(use)
 		back()
-		far := limit-out.left+zstdBlockMax > int64(window) // the window was full when decoding stopped
+		far := limit-out.left+zstdBlockMax > int64(window) // the output had filled the zstd window
 		wider := far && window < claimed || errors.Is(out.err, zstd.ErrWindowSizeExceeded)
 		if out.err == nil || out.err == io.EOF || errors.Is(out.err, ErrBatchTooLarge) || !wider ||
 			window == windowBytesMax {
@@ -136,7 +137,7 @@ func zstdReader(window uint64) (d *zstd.Decoder, back func()) {
 	}
 	d = zstdReaders.Get().(*zstd.Decoder)
 	return d, func() {
-		_ = d.Reset(nil) // drops the source
+		_ = d.Reset(nil) // keep the pooled decoder from retaining its input
 		zstdReaders.Put(d)
 	}
 }
@@ -150,8 +151,8 @@ func newZstdReader(window uint64) *zstd.Decoder {
 }
 
 // narrowZstd rewrites the first frame header of src so that it declares at most the given window size, which must be a
-// power of two. It returns the rewritten input in two parts (head, rest), and the window size (claimed) that the
-// original frame declares. Source: RFC 8878, 3.1.1.1.
+// power of two. The results head and rest together form the rewritten input. The result claimed is the window size that
+// the original frame declares. Source: RFC 8878, 3.1.1.1.
 func narrowZstd(src []byte, window uint64) (head, rest []byte, claimed uint64) {
 	const single = 1 << 5 // Single_Segment_flag: the window is the content size, which follows the dictionary ID
 	var h [17]byte

@@ -11,8 +11,8 @@ import (
 
 // Stamp implements replica.StateMachine. It writes the next offset into the batch in pr.Data, and writes the term as
 // the batch's leader epoch. For a batch, pr.Waiter must be the *Append, regardless of pr.Wait. A command may have any
-// Waiter. For a duplicate of an applied batch, Stamp returns replica.ErrAgain. For a duplicate of a batch that is
-// stamped but not yet applied, it returns replica.ErrParked, and the duplicate completes together with the original.
+// Waiter. For a duplicate of an applied batch, Stamp returns replica.ErrAgain. For a duplicate of a batch that has
+// offsets but is not yet applied, it returns replica.ErrParked, and the duplicate completes together with the original.
 // Other errors: replica.ErrNotLeader, replica.ErrOverloaded, ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch,
 // ErrOffsetOutOfRange. A successful Stamp allocates only when the queue of pending proposals has to grow.
 func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) error {
@@ -131,8 +131,8 @@ func (p *Partition) stampCommand(pr *replica.Proposal) error {
 	return nil
 }
 
-// Unstamp implements replica.StateMachine. If a duplicate batch is waiting for one of the dropped Raft proposals, the
-// duplicate fails with replica.ErrDropped.
+// Unstamp implements replica.StateMachine. If a producer's retry is waiting for one of the rolled-back batches, the
+// retry fails with replica.ErrDropped.
 func (p *Partition) Unstamp(n int) {
 	for ; n > 0; n-- {
 		s := p.pending.popBack()
@@ -200,11 +200,11 @@ func (p *Partition) Restore(state []byte) error {
 // Applied implements replica.StateMachine. Only the worker may call it.
 func (p *Partition) Applied() ids.LogIndex { return p.applied }
 
-// HeadBytes is the length of the prefix that Apply reads from an entry's data. The caller may omit the rest of the
-// data.
+// HeadBytes is the number of bytes at the start of an entry's data that Apply reads. The caller may omit the rest of
+// the data.
 const HeadBytes = headerBytes
 
-// applyChunk is the maximum number of entries that Apply publishes per acquisition of p.mu.
+// applyChunk is the maximum number of entries that Apply processes each time it locks p.mu.
 const applyChunk = 256
 
 // Apply implements replica.StateMachine. It advances the high watermark past the batches in entries, updates the
@@ -239,7 +239,7 @@ func (p *Partition) Apply(entries []replica.Entry) error {
 	return err
 }
 
-// applySome applies one chunk of entries. The caller holds p.applying. Only the worker changes p.index.end, so
+// applySome applies up to applyChunk entries. The caller holds p.applying. Only the worker changes p.index.end, so
 // applySome may read that field before it locks p.mu.
 func (p *Partition) applySome(entries []replica.Entry) error {
 	end := p.index.end
@@ -300,7 +300,7 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 	return end + ids.Offset(in.LastOffsetDelta) + 1, nil
 }
 
-// release removes an entry from the queue of pending proposals. The entry must belong to this leader's own term.
+// release removes the applied entry e from the leader's queue of pending proposals. e must be from the leader's term.
 func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 	if p.pending.len() == 0 {
 		return fmt.Errorf("%w: entry %d of term %d was not proposed by this leader", ErrDamaged, e.Index, e.Term)
@@ -316,7 +316,7 @@ func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 	return nil
 }
 
-// publish applies a validated entry to the state that readers see; p.mu is held.
+// publish applies a validated entry to the state that readers see. The caller holds p.mu.
 func (p *Partition) publish(e *replica.Entry) error {
 	if epoch := e.Term.Epoch(); epoch > p.epochs.latest() {
 		p.epochs.assign(epoch, p.index.end)
@@ -338,7 +338,7 @@ func (p *Partition) publish(e *replica.Entry) error {
 	return nil
 }
 
-// setStart advances the log start; p.mu is held.
+// setStart advances the log start offset. The caller holds p.mu.
 func (p *Partition) setStart(start ids.Offset) {
 	if start > p.start {
 		p.start = start

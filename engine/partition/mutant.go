@@ -11,14 +11,14 @@ const (
 	mutEmptyRestore                       // a snapshot is restored without its state
 	mutRestoreAnywhere                    // a restored batch is accepted regardless of its base offset
 
-	// These mutants only waste resources. The performance gate must detect them with its deterministic counters.
-	mutAllocate  // one more allocation for each batch that is stamped
-	mutLeak      // every stamped batch is leaked
+	// These deliberate bugs only waste resources. The performance gate must detect them with deterministic counters.
+	mutAllocate  // Stamp makes one extra allocation per batch
+	mutLeak      // every batch that Stamp accepts is leaked
 	mutDrip      // 1 KiB is leaked per 1,000 records
 	mutCopyReads // every batch that is read is copied forcedCopies times
 )
 
-// copied implements mutCopyReads. It copies b as many times as forcedCopies says, but at least once.
+// copied implements the deliberate inefficiency mutCopyReads. It copies b forcedCopies() times, but at least once.
 func copied(b []byte) []byte {
 	for range max(1, forcedCopies()) {
 		b = bytes.Clone(b)

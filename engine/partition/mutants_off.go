@@ -2,16 +2,16 @@
 
 package partition
 
-// forced returns the mutants enabled for every partition in this process. A normal build has none.
+// forced returns the deliberate bugs that are enabled for every partition in this process. A normal build has none.
 func forced() mutant { return 0 }
 
-// waste is the stub for mutAllocate.
+// waste does nothing in a normal build. With the mutants tag, it makes a deliberate extra allocation.
 func waste() {}
 
-// leak is the stub for mutLeak.
+// leak does nothing in a normal build. With the mutants tag, it deliberately leaks the batch.
 func leak(*Append) {}
 
-// drip is the stub for mutDrip.
+// drip does nothing in a normal build. With the mutants tag, it deliberately leaks memory at a slow rate.
 func drip(int32) {}
 
 func forcedCopies() int64 { return 0 }

@@ -23,7 +23,7 @@ var mutantNames = map[string]mutant{
 // wasted keeps the compiler from optimizing away the allocation in the waste function.
 var wasted *stamped
 
-// waste implements mutAllocate.
+// waste makes one unnecessary allocation, to implement the deliberate bug mutAllocate.
 func waste() { wasted = new(stamped) }
 
 // leaked retains the batches passed to the leak function. It is a ring buffer, so that leaking does not allocate.
@@ -32,7 +32,7 @@ var leaked struct {
 	next atomic.Uint64
 }
 
-// leak implements mutLeak.
+// leak keeps the batch from being garbage collected, to implement the deliberate bug mutLeak.
 func leak(a *Append) { leaked.kept[leaked.next.Add(1)%uint64(len(leaked.kept))].Store(a) }
 
 // dripped holds the memory that the drip function has leaked, and the number of records since the last leak.
@@ -42,7 +42,7 @@ var dripped struct {
 	records int32    // guarded by mu
 }
 
-// drip implements mutDrip.
+// drip leaks 1 KiB per 1,000 records, to implement the deliberate bug mutDrip.
 func drip(records int32) {
 	dripped.mu.Lock()
 	defer dripped.mu.Unlock()
@@ -51,7 +51,7 @@ func drip(records int32) {
 	}
 }
 
-// linked names the mutant that is active from program start. It is set by the linker:
+// linked names the deliberate bug that is enabled at process start. The linker sets this variable:
 //
 //	go build -tags mutants -ldflags "-X dyno/engine/partition.linked=copy-reads:2"
 var linked string
@@ -66,9 +66,9 @@ func forced() mutant { return mutant(forcedMutant.Load()) }
 
 func forcedCopies() int64 { return copies.Load() }
 
-// SetMutant enables the named mutant (see mutantNames) for every partition in the process. "copy-reads:N" makes N
-// copies, and "" disables the mutant. SetMutant exists only in builds with the mutants tag, to verify that the
-// simulations and the performance gate detect the bugs.
+// SetMutant enables the named deliberate bug (see mutantNames) for every partition in the process. "copy-reads:N"
+// copies each fetched batch N times, and "" disables the bug. SetMutant exists only in builds with the mutants tag, to
+// verify that the simulations and the performance gate detect the bugs.
 func SetMutant(name string) error {
 	name, text, sized := strings.Cut(name, ":")
 	m, ok := mutantNames[name]

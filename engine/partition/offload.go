@@ -6,10 +6,10 @@ import (
 	"dyno/engine/ids"
 )
 
-// HotBatch describes an applied batch that is not in the cold tier yet.
+// HotBatch describes an applied record batch that has not yet been moved from the WAL to the cold tier.
 type HotBatch struct {
 	Index          ids.LogIndex
-	Base, End      ids.Offset // End is exclusive
+	Base, End      ids.Offset // the batch covers the offsets [Base, End)
 	Bytes          int64
 	MaxTimestampMS int64
 }
@@ -33,7 +33,7 @@ func (p *Partition) HotBatches(first, last ids.LogIndex) (out []HotBatch) {
 	return out
 }
 
-// after returns the offset after the batch at p.
+// after returns the first offset that follows the batch at position p.
 func (x *hotIndex) after(p hotPos) ids.Offset {
 	switch {
 	case p.batch+1 < len(x.chunks[p.chunk].batches):
@@ -44,9 +44,9 @@ func (x *hotIndex) after(p hotPos) ids.Offset {
 	return x.end
 }
 
-// Expired finds the applied entries whose records are all below the log start. These entries need not be kept. It
-// returns the index of the last such entry and the offset after their records. ok is false if the log start is in the
-// cold tier. Expired is safe for concurrent use and waits for a running Apply.
+// Expired finds the applied entries whose records are all below the log start offset. These entries need not be kept.
+// It returns the index of the last such entry and the offset after their records. ok is false if the log start offset
+// lies within the cold tier. Expired is safe for concurrent use and waits for a running Apply.
 func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
 	p.applying.Lock()
 	defer p.applying.Unlock()

@@ -9,7 +9,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// Hot reads the log entries that are not in the cold tier.
+// Hot reads the recent log entries, which have not yet been moved from the WAL to the cold tier.
 type Hot interface {
 	// Read returns consecutive entries from [lo, hi), starting at lo. It returns at most maxBytes of data, but always
 	// at least one entry. All requested entries have been applied, but the Raft worker may still be in the loop
@@ -22,7 +22,8 @@ type Hot interface {
 // All methods are safe for concurrent use, and all except End and Start may read the disk. The checksums of returned
 // batches are verified.
 type Cold interface {
-	// End returns the last log index, or 0 if no entry was ever stored, and the offset after the last batch.
+	// End returns the log index of the last stored entry (0 if none was ever stored) and the offset after the last
+	// batch.
 	End() (ids.LogIndex, ids.Offset)
 	// Start returns the base offset of the first batch, or the end offset if there is none.
 	Start() ids.Offset
@@ -30,11 +31,11 @@ type Cold interface {
 	// argument is true, it returns the first batch even if that batch exceeds maxBytes. An empty result is not an
 	// error.
 	ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error)
-	// ByTime returns the first batch that ends after the offset from and has a largest timestamp of at least ms. It
+	// ByTime returns the first batch that ends after the given offset and has a largest timestamp of at least ms. It
 	// returns nil if there is no such batch.
 	ByTime(ms int64, from ids.Offset) ([]byte, error)
-	// MaxTime considers the batches that end after the offset from, and returns the first one with the largest
-	// timestamp. It returns nil if there is no such batch.
+	// MaxTime returns the batch with the largest timestamp among those that end after the given offset. On a tie it
+	// returns the first such batch. It returns nil if no batch ends after the offset.
 	MaxTime(from ids.Offset) ([]byte, error)
 }
 
@@ -50,10 +51,10 @@ type Config struct {
 	// ProducerExpiryMS is the idle time after which a producer's state expires. Default: 86,400,000 (one day). Source:
 	// Kafka's producer.id.expiration.ms.
 	ProducerExpiryMS int64
-	// ParkedMax bounds the number of duplicates that are waiting for their original batch. Default: 1024.
+	// ParkedMax limits how many duplicate batches may wait for their original batch to commit. Default: 1024.
 	ParkedMax int
-	// ParkedFull counts the duplicates that were rejected with ErrOverloaded because ParkedMax was reached. Several
-	// partitions may share the counter, and it may outlive them. It may be nil.
+	// ParkedFull counts the duplicate batches that were rejected with ErrOverloaded because ParkedMax was reached.
+	// Several partitions may share the counter, and it may outlive them. It may be nil.
 	ParkedFull *atomic.Uint64
 }
 
@@ -89,14 +90,14 @@ type Partition struct {
 	watch      watchers
 	refused    refusals
 
-	// Owned by the worker.
+	// Only the Raft group's worker goroutine accesses these fields.
 	leading bool
 	term    ids.Term
 	next    ids.Offset // the offset that Stamp assigns next
 	pending pending
-	freed   []stamped // applied Raft proposals; Apply must still reply to their waiting duplicates
+	freed   []stamped // applied batches whose waiting duplicates still need a reply from Apply
 
-	// logEnd is a copy of the next field, for readers on other goroutines.
+	// logEnd is a copy of p.next that other goroutines can read.
 	logEnd atomic.Int64
 
 	// The applying mutex guards the three fields below, which other goroutines read only rarely. The worker holds it
@@ -104,7 +105,7 @@ type Partition struct {
 	applying  sync.Mutex
 	producers producers
 	applied   ids.LogIndex
-	seen      ids.LogIndex // the restored state includes the entries up to this index; see checkpoint.go
+	seen      ids.LogIndex // index of the last entry that the restored checkpoint includes; see checkpoint.go
 
 	// mu guards the state that readers use. It is held for one lookup or one chunk of entries, never during I/O.
 	mu         sync.Mutex
@@ -113,7 +114,7 @@ type Partition struct {
 	visibility visibility
 	epochs     epochs
 
-	observations []observation // ascending; see dateUntimed
+	observations []observation // the log's end offset at past times, oldest first; see dateUntimed
 	start        ids.Offset
 	moved        ids.LogIndex
 }
@@ -160,17 +161,17 @@ func (p *Partition) Settings() *Settings { return p.settings.Load() }
 func (p *Partition) SetSettings(s Settings)  { p.settings.Store(&s) }
 func (p *Partition) setNext(next ids.Offset) { p.next = next; p.logEnd.Store(int64(next)) }
 
-// Offsets returns the current bounds. On a leader, LogEnd includes batches that have been assigned offsets but are not
-// yet committed. On a follower it is the end of the applied batches. Offsets is safe for concurrent use.
+// Offsets returns the partition's current start and end offsets. On a leader, LogEnd includes batches that have offsets
+// but are not yet committed. On a follower it is the end of the applied batches. Offsets is safe for concurrent use.
 func (p *Partition) Offsets() Offsets {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.offsets()
 }
 
-// offsets implements Offsets; p.mu is held. After a restart, the restored log start can be ahead of the entries
-// replayed so far, so the log start is capped at the high watermark. There are no transactions, so the last stable
-// offset equals the high watermark.
+// offsets implements Offsets. The caller holds p.mu. After a restart, the restored log start can be ahead of the
+// entries replayed so far, so the log start is capped at the high watermark. There are no transactions, so the last
+// stable offset equals the high watermark.
 func (p *Partition) offsets() Offsets {
 	hw := p.highWatermark()
 	return Offsets{LogStart: min(p.start, hw), LastStable: hw, HighWatermark: hw,

@@ -10,27 +10,27 @@ import (
 
 // stamped is a Raft proposal that has been assigned its position in the log but is not yet applied.
 type stamped struct {
-	base     ids.Offset // the log end before this proposal
+	base     ids.Offset // log end offset before this proposal
 	producer ids.ProducerID
-	prev     uint64 // number of the producer's previous queue item; dequeued if prev < pending.head
+	prev     uint64 // queue position of the producer's previous batch; applied if below pending.head
 	parked   *Append
 	firstSeq int32
 	delta    int32 // last offset delta; -1 for a command, which takes no offsets
 	epoch    int16
 }
 
-// pending is a leader's queue of the Raft proposals that are stamped (assigned offsets) but not yet applied, in log
-// order. It extends the applied state without changing it. The items have increasing numbers, and the items [head,
-// tail) are live. Besides the applied producer table, Stamp needs only a producer's last live item. The prev field
-// links the items of one producer. A rollback therefore has nothing to copy or undo: dropping the newest item restores
-// the previous state exactly, and dropping all items restores the applied state.
+// pending is a leader's queue of the Raft proposals that have been assigned offsets but are not yet applied, in log
+// order. The queue is kept separate from the applied state. Its items have increasing numbers, and it holds the items
+// [head, tail). To validate a batch, Stamp needs only the applied producer table and the producer's last queued item.
+// The prev field links the items of one producer. A rollback therefore has nothing to copy or undo: dropping the newest
+// item restores the previous state exactly, and dropping all items restores the applied state.
 //
-// The replica's limit on uncommitted bytes bounds the number of items. pending is owned by the group's worker.
+// The replica's limit on uncommitted bytes bounds the queue's length. Only the group's worker accesses the queue.
 type pending struct {
-	ring       []stamped // len is a power of two
+	ring       []stamped // ring buffer whose length is a power of two
 	head, tail uint64    // item numbers start at 1, so that stamped.prev can use 0 for none
 	last       map[ids.ProducerID]uint64
-	parked     int // number of duplicates that wait for a live item
+	parked     int // number of duplicate batches that wait for a batch in this queue
 }
 
 func newPending() pending {
@@ -41,7 +41,7 @@ func (q *pending) len() int { return int(q.tail - q.head) }
 
 func (q *pending) at(n uint64) *stamped { return &q.ring[n&uint64(len(q.ring)-1)] }
 
-// newest returns the last live item of a producer, or nil if there is none.
+// newest returns the producer's last batch that is proposed but not yet applied, or nil if there is none.
 func (q *pending) newest(id ids.ProducerID) *stamped {
 	if n, ok := q.last[id]; ok {
 		return q.at(n)
@@ -49,7 +49,6 @@ func (q *pending) newest(id ids.ProducerID) *stamped {
 	return nil
 }
 
-// push appends an item.
 func (q *pending) push(s stamped) {
 	if q.len() == len(q.ring) {
 		q.grow()
@@ -70,7 +69,7 @@ func (q *pending) grow() {
 	q.ring = ring
 }
 
-// popFront removes and returns the oldest item.
+// popFront removes and returns the oldest pending proposal.
 func (q *pending) popFront() stamped {
 	s := *q.at(q.head)
 	if s.producer >= 0 && q.last[s.producer] == q.head {
@@ -81,7 +80,7 @@ func (q *pending) popFront() stamped {
 	return s
 }
 
-// popBack removes and returns the newest item, after the log rejected it.
+// popBack removes and returns the newest pending proposal. It is called if that proposal could not be appended.
 func (q *pending) popBack() stamped {
 	if q.len() == 0 {
 		panic("BUG: Unstamp of more proposals than were stamped")
@@ -99,8 +98,8 @@ func (q *pending) popBack() stamped {
 	return s
 }
 
-// duplicate finds the live item of a producer with exactly this epoch and
-// range of sequences.
+// duplicate returns the proposed but unapplied batch that has the same producer, epoch and sequence numbers as the
+// given batch, or nil if there is none.
 func (q *pending) duplicate(in *BatchInfo) *stamped {
 	for n := q.last[in.ProducerID]; n >= q.head; n = q.at(n).prev {
 		s := q.at(n)
@@ -117,7 +116,7 @@ func (q *pending) park(s *stamped, a *Append) {
 	q.parked++
 }
 
-// completeParked reports err to every duplicate that waits for s.
+// completeParked reports err to every duplicate batch that waits for the original batch s.
 func (q *pending) completeParked(s *stamped, err error) {
 	for a := s.parked; a != nil; {
 		next := a.next
@@ -136,14 +135,14 @@ type sequenceCheck uint8
 const (
 	inSequence       sequenceCheck = iota // the batch may be appended
 	duplicateApplied                      // duplicate of an applied batch
-	duplicatePending                      // duplicate of a stamped batch
-	unknownProducer                       // the producer has no state
+	duplicatePending                      // duplicate of a batch that is proposed but not yet applied
+	unknownProducer                       // the partition has no state for the producer
 )
 
-// checkSequence checks a batch of an idempotent producer, first against the stamped batches and then against the
-// applied batches. For a duplicate, it also returns the original, as a stamped item or as a batchMemo. A batch with the
-// expected next sequence cannot be a duplicate, because the sequence numbers would have to wrap around (2^31) within
-// the five remembered batches and the new batch.
+// checkSequence checks a batch of an idempotent producer, first against the proposed but unapplied batches and then
+// against the applied batches. For a duplicate, it also returns the original batch, as a *stamped if unapplied or as a
+// *batchMemo if applied. A batch with the expected next sequence cannot be a duplicate, because the sequence numbers
+// would have to wrap around (2^31) within the producer's last six batches.
 //
 // A new epoch of a known producer must start at sequence 0. checkGap decides where a producer without state may start.
 // Errors: ErrProducerFenced, ErrOutOfOrderSequence. Source: Kafka 4.0 ProducerAppendInfo.checkProducerEpoch and

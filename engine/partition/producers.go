@@ -11,7 +11,7 @@ import (
 // ProducerStateEntry.NUM_BATCHES_TO_RETAIN.
 const rememberedBatches = 5
 
-// unticked is the value of seenMS for a producer that has written since the last clock command.
+// unticked marks a producer that has written since the leader last replicated its clock. It is stored in seenMS.
 const unticked = math.MinInt64
 
 // batchMemo is the metadata kept for one applied batch to detect duplicates.
@@ -19,15 +19,15 @@ type batchMemo struct {
 	base     ids.Offset
 	maxMS    int64
 	firstSeq int32
-	delta    int32 // last offset delta
+	delta    int32 // offset of the batch's last record minus its base offset
 }
 
-// producer is the applied state of one producer. The memos field is a ring of n batches, where 1 <= n <= 5. The newest
-// batch is at position (head+n-1)%5.
+// producer is the state of one idempotent producer as of the applied entries. The memos field is a ring buffer that
+// describes its last n batches, where 1 <= n <= 5. The newest batch is at position (head+n-1)%5.
 type producer struct {
 	id           ids.ProducerID
-	seenMS       int64 // time of the first clock command after the producer's last batch, or unticked
-	newer, older int32 // neighbouring slots in the list ordered by last write, or none
+	seenMS       int64 // first replicated clock value after the producer's last batch, or unticked
+	newer, older int32 // neighbours' slots in the LRU list of producers, or the constant none
 	epoch        int16
 	n, head      uint8
 	memos        [rememberedBatches]batchMemo
@@ -38,8 +38,8 @@ const none = int32(-1)
 // producers is the table of idempotent producers after all applied entries. It depends only on the entries, so it is
 // the same on every replica.
 //
-// If the table holds more than max producers, the producer that wrote least recently is evicted. A producer is also
-// evicted when a clock command, which carries the leader's time, shows that it has been idle for expiryMS.
+// If the table exceeds its size limit, the producer that wrote least recently is evicted. A producer is also evicted
+// when the leader's clock, which is replicated through the log, shows that the producer has been idle for expiryMS.
 //
 // This expiry differs from Kafka, where each broker compares its own clock with the timestamp of the last batch
 // (ProducerStateManager.isProducerExpired). With that rule replicas would disagree, and one wrong client timestamp
@@ -68,13 +68,13 @@ func (t *producers) find(id ids.ProducerID) *producer {
 	return nil
 }
 
-// last returns the newest remembered batch.
+// last returns the metadata of the producer's newest applied batch.
 func (p *producer) last() *batchMemo {
 	return &p.memos[(p.head+p.n-1)%rememberedBatches]
 }
 
-// duplicate finds the remembered batch with exactly this range of sequences.
-// Source: Kafka's ProducerStateEntry.findDuplicateBatch.
+// duplicate returns the producer's recent batch that has exactly the given range of sequence numbers, or nil. Source:
+// Kafka's ProducerStateEntry.findDuplicateBatch.
 func (p *producer) duplicate(firstSeq, delta int32) *batchMemo {
 	for i := uint8(0); i < p.n; i++ {
 		m := &p.memos[(p.head+i)%rememberedBatches]
@@ -98,7 +98,7 @@ func (t *producers) apply(in *BatchInfo, base ids.Offset) {
 	}
 }
 
-// add appends m, dropping the oldest memo if the ring is full.
+// add records m as the producer's newest batch. If the ring buffer is full, the oldest batch is dropped.
 func (p *producer) add(m batchMemo) {
 	if p.n == rememberedBatches {
 		p.head = (p.head + 1) % rememberedBatches
@@ -108,8 +108,8 @@ func (p *producer) add(m batchMemo) {
 	p.n++
 }
 
-// tick applies a clock command with the leader's time. Producers that have written since the last clock command count
-// as active at that time. Producers that have been idle for expiryMS are evicted.
+// tick applies a log entry that carries the leader's clock value ms. Producers that have written since the previous
+// such entry count as active at that time. Producers that have been idle for expiryMS are evicted.
 func (t *producers) tick(ms int64) {
 	t.clockMS = max(t.clockMS, ms)
 	for s := t.newest; s != none && t.all[s].seenMS == unticked; s = t.all[s].older {

@@ -52,7 +52,7 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 		}
 		at, one = endOffset(batches[len(batches)-1]), false
 		if !sp.cold {
-			break // a read from the hot tier has already returned everything that fits
+			break // the read from the WAL has already returned all batches that fit
 		}
 	}
 	return res, nil
@@ -72,7 +72,7 @@ func (p *Partition) readFailed(res ReadResult, at ids.Offset, err error) (ReadRe
 	return res, fmt.Errorf("cannot read offset %d: %w", at, err)
 }
 
-// span is the plan for one read. The read goes either to the cold tier or to the log entries [lo, hi).
+// span describes where one read gets its batches: either from the cold tier or from the log entries [lo, hi).
 type span struct {
 	cold   bool
 	empty  bool
@@ -80,11 +80,12 @@ type span struct {
 	bytes  int64        // size of the batches in [lo, hi); for the cold tier, the byte limit
 	base   ids.Offset   // base offset of the first batch; for the cold tier, the requested offset
 	one    bool         // return the first batch even if it exceeds the limit; cold tier only
-	moved  ids.LogIndex // Partition.moved at the time of the lookup
+	moved  ids.LogIndex // index of the last entry in the cold tier when the read was planned
 	hot    Hot
 }
 
-// plan looks up an offset, which must be below the high watermark, and returns the plan for reading from it.
+// plan determines where the batches starting at the given offset are stored. The offset must be below the high
+// watermark.
 func (p *Partition) plan(offset, limit ids.Offset, budget int, one bool) span {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,19 +106,19 @@ func (p *Partition) plan(offset, limit ids.Offset, budget int, one bool) span {
 	return sp
 }
 
-// movedSince reports whether batches moved to the cold tier after sp was planned.
+// movedSince reports whether batches have moved to the cold tier since the lookup that produced sp.
 func (p *Partition) movedSince(sp *span) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.moved != sp.moved
 }
 
-// commandSlackBytes is added to the size limit of a hot read, to allow for commands between the batches.
+// commandSlackBytes is added to the size limit of a WAL read, to allow for entries that are not record batches.
 const commandSlackBytes = 4096
 
 var errNoCold = errors.New("offset is no longer in the WAL, and the partition has no cold tier")
 
-// fetch performs a planned read without holding a lock.
+// fetch reads the batches that sp describes. It holds no lock.
 func (p *Partition) fetch(sp *span) ([][]byte, error) {
 	if sp.empty {
 		return nil, nil

@@ -23,15 +23,15 @@ var (
 
 // The walk type tracks the progress of validating a batch's records.
 type walk struct {
-	at     int   // position of the next record
-	i      int32 // number of the next record
-	latest int64 // largest timestamp delta
-	dense  bool  // the offset deltas are 0, 1, 2 and so on
+	at     int   // byte position of the next record
+	i      int32 // index of the next record within the batch
+	latest int64 // largest timestamp delta so far
+	dense  bool  // the offset deltas so far are 0, 1, 2 and so on
 }
 
 func newWalk() walk { return walk{latest: math.MinInt64, dense: true} }
 
-// add accounts for a validated record.
+// add updates the validation state with the timestamp delta and offset delta of one valid record.
 func (w *walk) add(time, offset int64) {
 	w.latest, w.dense = max(w.latest, time), w.dense && offset == int64(w.i)
 	w.i++
@@ -41,7 +41,7 @@ func (w *walk) recordError(n int32, err error) error {
 	return fmt.Errorf("%w: record %d of %d: %w", ErrInvalidBatch, w.i, n, err)
 }
 
-// walkRecords checks that n records fill b exactly.
+// walkRecords checks that b consists of exactly n valid records.
 func walkRecords(b []byte, n int32) (w walk, err error) {
 	w = newWalk()
 	for w.fastRecords(b, n); w.i < n; w.fastRecords(b, n) {
@@ -64,7 +64,7 @@ func walkRecords(b []byte, n int32) (w walk, err error) {
 // the CPU can predict the lengths and read ahead.
 func (w *walk) fastRecords(b []byte, n int32) {
 	at, i, latest, dense := w.at, w.i, w.latest, w.dense
-	alike, stride := ^uint64(0), 0 // this initial value matches no record
+	alike, stride := ^uint64(0), 0 // no record matches this initial value of alike
 	for ; i < n && len(b)-at >= 16; i++ {
 		word := binary.LittleEndian.Uint64(b[at:])
 		if word&plainAlike == alike && len(b)-at >= stride && b[at+stride-1] == 0 {
@@ -113,11 +113,11 @@ const (
 	plainShape = 0x00_80_01_00_00_00_00_80
 	plainAlike = 0xff_ff_ff_80_80_00_ff_ff
 
-	plainFields = 7 // bytes of a plain record besides its size and its value
+	plainFields = 7 // bytes in a keyless, headerless record, excluding its size field and value
 )
 
 // shortHeaders skips a record's headers, starting with the header count at position p, and returns the position of
-// their last byte. It returns -1 if the headers are invalid or need the slow path.
+// their last byte. It returns -1 if the headers are invalid or must be parsed by the slower parseRecord.
 func shortHeaders(b []byte, p int) int {
 	// Zigzag encoding doubles the header count, so the raw byte is the total number of keys and values.
 	left := b[p]
@@ -133,7 +133,7 @@ func shortHeaders(b []byte, p int) int {
 		p = next
 		if size&1 == 0 {
 			p += int(size >> 1)
-		} else if left&1 == 0 { // a header needs a key
+		} else if left&1 == 0 { // a header's key must not be null
 			return -1
 		}
 		if size >= shortEnd {
@@ -143,7 +143,7 @@ func shortHeaders(b []byte, p int) int {
 	return p - 1
 }
 
-// shortNumber decodes a varint of one to three bytes. If the varint is longer, v is at least shortEnd.
+// shortNumber decodes a varint of one to three bytes. For a longer varint, it returns a value of at least shortEnd.
 func shortNumber(b []byte, at int) (v uint64, next int) {
 	if v = uint64(b[at]); v < 0x80 {
 		return v, at + 1
@@ -179,7 +179,7 @@ type fields struct {
 	err  error
 }
 
-// record reads all fields.
+// record reads all fields of one record and returns its timestamp delta and offset delta.
 func (f *fields) record() (time, offset int64, err error) {
 	f.skip(1)
 	time, offset = f.varint(), f.varint()
@@ -191,7 +191,7 @@ func (f *fields) record() (time, offset int64, err error) {
 	}
 	for i := 2 * headers; i > 0 && f.err == nil; i-- {
 		size := f.varint()
-		if size < 0 && i%2 == 0 { // a header needs a key
+		if size < 0 && i%2 == 0 { // a header's key must not be null
 			f.err = errRecord
 		}
 		f.skip(size)
@@ -334,7 +334,8 @@ func firstAt(b []byte, ms int64, from ids.Offset) (found TimedOffset, ok bool) {
 	return found, ok
 }
 
-// newest considers the readable records of b with offset >= from, and returns the first one with the largest timestamp.
+// newest returns the first record of b that has the largest timestamp. It ignores unreadable records and records below
+// the given offset.
 func newest(b []byte, from ids.Offset) TimedOffset {
 	best := TimedOffset{Offset: -1}
 	_ = scanTimes(b, func(offset ids.Offset, at int64) bool {

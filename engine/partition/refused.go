@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// refusedMax bounds the number of producers whose refused batches a partition tracks. At the limit, each new
-	// producer evicts an arbitrary other producer.
+	// refusedMax limits the number of producers whose rejected batches a partition tracks. At the limit, tracking a new
+	// producer evicts an arbitrary tracked producer.
 	refusedMax = 4096
-	// refusedHoldMS is how long a producer's later batches are rejected after a refused batch. A client that resends
-	// the refused batch is expected to do so within this time.
+	// refusedHoldMS is how long the rejection of one batch blocks the same producer's later batches. A client is
+	// expected to resend the rejected batch within this time.
 	refusedHoldMS = 60_000
 )
 
@@ -25,17 +25,17 @@ const (
 // permanently out of order. If the producer has state, the gap would be detected anyway, but this table gives the later
 // batches the same retriable error as the refused batch.
 //
-// This state is local to the node and is not replicated. A refusal is cleared when a batch with the same or a later
-// sequence is applied, under any leader.
+// The table of rejected batches is local to the node and is not replicated. A producer is removed from the table when
+// one of its batches with the same or a later sequence number is applied, under any leader.
 type refusals struct {
-	n  atomic.Int32 // len(m); while it is 0, each batch costs only one atomic load
+	n  atomic.Int32 // len(m), so that checking a batch against an empty map takes only one atomic load
 	mu sync.Mutex
 	m  map[ids.ProducerID]refusal // guarded by mu; nil while empty
 }
 
 type refusal struct {
-	err    error // returned for later batches; if nil, they get ErrOutOfOrderSequence
-	heldMS int64 // when a later batch was first rejected because of this refusal; 0 if none was
+	err    error // error for the producer's later batches; nil means ErrOutOfOrderSequence
+	heldMS int64 // when this rejection first blocked a later batch; 0 if it has blocked none
 	seq    int32
 	epoch  int16
 }
@@ -105,7 +105,7 @@ func (r *refusals) checkPredecessor(in *BatchInfo, nowMS int64) error {
 		ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence, e.seq)
 }
 
-// applied clears the producer's refusal if the applied batch resolves it.
+// applied forgets the producer's rejected batch if the given applied batch is its retry or comes after it.
 func (r *refusals) applied(in *BatchInfo) {
 	if r.n.Load() == 0 {
 		return
@@ -118,8 +118,8 @@ func (r *refusals) applied(in *BatchInfo) {
 	}
 }
 
-// expire clears a producer's refusal when the producer's state expires. The producer's next batch is then treated like
-// its first batch.
+// expire forgets a producer's rejected batch when the producer's state expires. The producer's next batch is then
+// treated like its first batch.
 func (r *refusals) expire(id ids.ProducerID) {
 	if r.n.Load() == 0 {
 		return
@@ -129,7 +129,7 @@ func (r *refusals) expire(id ids.ProducerID) {
 	r.forget(id)
 }
 
-// forget deletes a producer's refusal; r.mu is held.
+// forget deletes the record of a producer's rejected batch. The caller holds r.mu.
 func (r *refusals) forget(id ids.ProducerID) {
 	delete(r.m, id)
 	r.n.Store(int32(len(r.m)))

@@ -21,14 +21,14 @@ import (
 // missing offsets (see Gap). They are ordinary batches in every other respect, so files, snapshots and replicas need no
 // special handling. The empty batches are deleted once the log start passes them.
 
-// restoredEpoch is the leader epoch that marks a batch to be restored.
+// restoredEpoch is the special leader epoch that marks a batch as coming from a backup.
 const restoredEpoch = 0x72657374 // "rest"
 
 // restoredMax is the largest base offset accepted for a restored batch. The limit keeps offsets from overflowing.
 const restoredMax = math.MaxInt64 / 2
 
-// First returns the first stored batch in b, as a subslice of b, and its header. It returns nil if that batch is
-// incomplete. It is safe for concurrent use. Errors: ErrOldMagic and ErrCorruptBatch.
+// First returns the first record batch in b, as a subslice of b, and that batch's header. It returns nil if the batch
+// is incomplete. It is safe for concurrent use. Errors: ErrOldMagic and ErrCorruptBatch.
 func First(b []byte) (one []byte, in BatchInfo, err error) {
 	if len(b) < lengthOverhead {
 		return nil, in, nil
@@ -44,18 +44,18 @@ func First(b []byte) (one []byte, in BatchInfo, err error) {
 	return one, in, err
 }
 
-// Restore modifies b, a complete stored batch, in place so that ParseRestored accepts it. b must include a full header.
-// Restore is safe for concurrent use.
+// Restore prepares b, a complete record batch from a backup, so that ParseRestored accepts it. It modifies b in place.
+// b must include a full header. Restore is safe for concurrent use.
 func Restore(b []byte) {
 	binary.BigEndian.PutUint32(b[posEpoch:], restoredEpoch)
 	for i := posProducer; i < posRecords; i++ {
-		b[i] = 0xff // -1 in each of producer id, epoch and sequence
+		b[i] = 0xff // sets the producer id, producer epoch and base sequence to -1
 	}
 	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
 }
 
-// Gap returns a batch without records that spans the offsets [from, end). The result end is the requested end offset,
-// or lower if the range is too large for one batch. Gap is safe for concurrent use.
+// Gap returns a batch without records that fills a range of missing offsets. The batch spans [from, end), where end is
+// the requested end offset, or lower if the range is too large for one batch. Gap is safe for concurrent use.
 func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	end = min(to, from+math.MaxInt32)
 	b = make([]byte, headerBytes)
@@ -64,7 +64,7 @@ func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	binary.BigEndian.PutUint32(b[posLength:], headerBytes-lengthOverhead)
 	binary.BigEndian.PutUint32(b[posLastDelta:], uint32(end-from-1))
 	for i := posBaseTime; i < posProducer; i++ {
-		b[i] = 0xff // no timestamps
+		b[i] = 0xff // sets the timestamps to -1, which means none
 	}
 	Restore(b)
 	return b, end

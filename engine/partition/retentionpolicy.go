@@ -9,8 +9,8 @@ import (
 // LogFile is a range of the log that retention keeps or drops as a whole. It is either a file of the cold tier, or a
 // "hot file": a range of batches that have not been moved to the cold tier yet.
 type LogFile struct {
-	Base, End      ids.Offset // End is exclusive
-	MaxTimestampMS int64      // negative if unknown
+	Base, End      ids.Offset // the file covers the offsets [Base, End)
+	MaxTimestampMS int64      // largest record timestamp in the file; negative if unknown
 	Bytes          int64
 }
 
@@ -51,12 +51,12 @@ func Retain(s *Settings, start ids.Offset, files []LogFile, nowMS int64) ids.Off
 	return start
 }
 
-// hotFileBytesMin is the minimum size of a hot file, a range of batches outside the cold tier that retention treats as
-// a file. The last file and files that are split by time may be smaller.
+// Retention divides the batches that are still in the WAL into ranges and treats each range as a file. hotFileBytesMin
+// is the minimum size of such a range. The last range and ranges that are split by time may be smaller.
 const hotFileBytesMin = 1 << 20
 
-// fileMSMin is the lower bound on a file's time limit (Settings.FileMS). It equals the interval at which retention
-// runs, because shorter files would not be deleted any sooner.
+// fileMSMin is the smallest nonzero result of Settings.FileMS, the maximum time span of a file. It equals the interval
+// at which retention runs, because files with a shorter span would not be deleted any sooner.
 const fileMSMin = 30_000
 
 // FileMS returns the maximum time span of a LogFile, or 0 for no limit.
@@ -106,9 +106,9 @@ func (p *Partition) HotBytes() int64 {
 	return p.index.bytes - p.index.chunks[0].before
 }
 
-// fileGrouper joins consecutive ranges into hot files.
+// fileGrouper merges consecutive ranges of batches into the larger ranges that retention treats as files.
 type fileGrouper struct {
-	maxSpanMS int64 // 0 for no limit
+	maxSpanMS int64 // maximum time span of one file; 0 for no limit
 	files     []LogFile
 	startMS   int64 // first timestamp of the last file; 0 if none
 }
@@ -162,7 +162,7 @@ func (p *Partition) fixFileTimestamp(f *LogFile, s *Settings, nowMS int64) {
 	for at := max(f.Base, p.Offsets().LogStart); at < f.End && f.old(s, nowMS); {
 		res, err := p.Read(ReadArgs{Offset: at, MaxBytes: 1 << 20, One: true})
 		if err != nil {
-			f.MaxTimestampMS = -1 // unknown, so the file is kept
+			f.MaxTimestampMS = -1 // the timestamp is unknown, so time-based retention keeps the file
 			return
 		}
 		for _, b := range res.Batches {
@@ -173,14 +173,14 @@ func (p *Partition) fixFileTimestamp(f *LogFile, s *Settings, nowMS int64) {
 	}
 }
 
-// observation records that the log had reached offset end at time ms.
+// observation records the log's end offset at one point in time. It is used to date records without a timestamp.
 type observation struct {
 	end ids.Offset
 	ms  int64
 }
 
-// observationsPerRetention bounds the number of observations per retention period. Records without a timestamp may
-// outlive their retention by the interval between two observations.
+// observationsPerRetention limits how often per retention period the log's end offset is sampled. The samples date
+// records without a timestamp, so such records may outlive their retention by one sampling interval.
 const observationsPerRetention = 16
 
 // dateUntimed gives a timestamp to each file that has none: the time at which this replica first saw the whole file.
@@ -209,15 +209,15 @@ func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) 
 	return dated
 }
 
-// clockTicksPerExpiry is the number of clock commands that the leader proposes per producer expiry period. It
-// determines the precision of expiry.
+// clockTicksPerExpiry is how many times per producer expiry period the leader replicates its clock through the log. It
+// determines how precisely idle producers expire.
 const clockTicksPerExpiry = 24
 
-// Housekeep returns the commands that a leader should propose now. Usually there are none. It returns a log start
-// command if retention requires one, and a clock command if the partition has producers that may expire. The argument
-// cold lists the files of the cold tier in order. nowMS must not be ahead of the true time. If the caller cannot
-// guarantee that, pass 0, and only size-based retention applies. Call Housekeep at least every few minutes. It may read
-// the disk and is safe for concurrent use.
+// Housekeep returns the commands that a leader should propose now. Usually there are none. One command advances the log
+// start if retention requires that. Another replicates the leader's clock if the partition has producers that may
+// expire. The cold argument lists the files of the cold tier in order. nowMS must not be ahead of the true time. If the
+// caller cannot guarantee that, pass 0, and only size-based retention applies. Call Housekeep at least every few
+// minutes. It may read the disk and is safe for concurrent use.
 func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	var out [][]byte
 	o := p.Offsets()

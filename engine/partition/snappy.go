@@ -20,7 +20,7 @@ const (
 
 func compressXerial(dst, src []byte) []byte {
 	dst = append(dst, xerialMagic...)
-	dst = append(dst, 0, 0, 0, 1, 0, 0, 0, 1) // version, oldest version that can read it
+	dst = append(dst, 0, 0, 0, 1, 0, 0, 0, 1) // format version 1, and minimum compatible version 1
 	for len(src) > 0 {
 		n := min(len(src), xerialBlockBytes)
 		block := s2.EncodeSnappy(nil, src[:n])
@@ -38,7 +38,7 @@ type snappyReader struct {
 	xerial bool
 	begun  bool
 	limit  int64
-	buf    *[]byte // buffer from snappyBlocks that holds the current block
+	buf    *[]byte // pooled buffer that holds the current decompressed block
 	out    []byte  // unread part of the current block
 }
 
@@ -98,8 +98,8 @@ func (s *snappyReader) next() error {
 	return err
 }
 
-// snappyBytes computes the decompressed size of a block from its elements, or returns -1 if the block is malformed.
-// Source: snappy's format_description.txt.
+// snappyBytes computes the decompressed size of a snappy block by adding up its literals and copies. It returns -1 if
+// the block is malformed. Source: snappy's format_description.txt.
 func snappyBytes(b []byte) int64 {
 	n := int64(0)
 	_, head := binary.Uvarint(b)

@@ -2,7 +2,7 @@ package partition
 
 import "dyno/engine/ids"
 
-// noTime is the timestamp of a record that has none.
+// noTime is the timestamp value that means that a record has no timestamp.
 const noTime = -1
 
 // TimestampsOutside finds the records of a batch whose timestamps are outside [from, to], and returns their positions

@@ -27,8 +27,9 @@ func (p *Partition) ByTime(ms int64) (TimedOffset, error) {
 	}
 }
 
-// byTime performs one step of ByTime. Starting at the offset from, it finds the first batch that may contain a matching
-// record, and searches that batch. The result next is the offset at which to continue, or -1 if the search is finished.
+// byTime performs one step of ByTime. Starting at the given offset, it finds the first batch that may contain a
+// matching record, and searches that batch. It also returns the offset at which to continue, or -1 if the search is
+// finished.
 func (p *Partition) byTime(ms int64, from ids.Offset) (found TimedOffset, next ids.Offset, err error) {
 	end := p.Offsets().HighWatermark
 	b, err := p.lookup(from, func(c Cold) ([]byte, error) { return c.ByTime(ms, from) },
@@ -139,9 +140,9 @@ func (p *Partition) MaxTime() (TimedOffset, error) {
 	}
 }
 
-// largest considers the batches that end after the offset from, and returns the first one with the largest timestamp,
-// or nil if there is none. It queries the cold tier last, so that it cannot miss a batch that moves to the cold tier
-// during the call.
+// largest returns the first batch with the largest timestamp among those that end after the given offset, or nil if
+// there is none. It queries the cold tier last, so that it cannot miss a batch that moves to the cold tier during the
+// call.
 func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	hot, err := p.lookup(from, func(Cold) ([]byte, error) { return nil, nil },
 		func(x *hotIndex, at hotPos) (hotPos, bool) { return x.byTime(at, x.largest(at)) })
@@ -158,8 +159,8 @@ func (p *Partition) largest(from ids.Offset) ([]byte, error) {
 	return hot, nil
 }
 
-// lookup searches for one batch, starting at the offset from. It first searches the cold tier with the cold callback,
-// and then the hot index with the hot callback. It retries if batches move to the cold tier during the search.
+// lookup searches for one batch, starting at the given offset. The first callback searches the cold tier, and the
+// second searches the in-memory index of newer batches. lookup retries if batches move to the cold tier meanwhile.
 func (p *Partition) lookup(from ids.Offset, cold func(Cold) ([]byte, error),
 	hot func(*hotIndex, hotPos) (hotPos, bool)) ([]byte, error) {
 	for try := 0; ; try++ {
@@ -182,8 +183,8 @@ func (p *Partition) lookup(from ids.Offset, cold func(Cold) ([]byte, error),
 	}
 }
 
-// planHot plans a read of the batch that the hot callback selects. The search starts at the offset from. The plan's
-// cold field is set if the cold tier must be searched first.
+// planHot searches the in-memory batch index with the callback, starting at the given offset, and returns the location
+// of the selected batch. The result's cold field is set if the cold tier must be searched first.
 func (p *Partition) planHot(from ids.Offset, hot func(*hotIndex, hotPos) (hotPos, bool)) span {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -210,7 +211,7 @@ func (p *Partition) fetchOne(sp span) ([]byte, error) {
 	return batches[0], nil
 }
 
-// endOffset returns the offset after a batch.
+// endOffset returns the offset that follows the last record of the batch b.
 func endOffset(b []byte) ids.Offset {
 	return baseOffset(b) + ids.Offset(readInfo(b).LastOffsetDelta) + 1
 }

@@ -8,10 +8,10 @@ import (
 // visibility tracks which committed records readers may see. Some partitions hide committed records until more sites
 // store them; see replica.VisibilityLimiter. It is guarded by Partition.mu.
 type visibility struct {
-	upTo ids.LogIndex // last visible entry; replica.ShowAll if all are visible
-	end  ids.Offset   // the high watermark that readers see; unused with ShowAll
-	held []heldBatch  // applied batches after upTo, in order
-	size int64        // total size of the held batches, in bytes
+	upTo ids.LogIndex // index of the last entry that readers may see; replica.ShowAll if they see all
+	end  ids.Offset   // high watermark that readers see; unused if upTo is replica.ShowAll
+	held []heldBatch  // applied batches that are still hidden from readers, in order
+	size int64        // total size of the hidden batches, in bytes
 	// inherited is the committed end offset at the time this replica became leader. The previous leader may already
 	// have shown the records below this offset to readers.
 	inherited ids.Offset
@@ -50,7 +50,7 @@ func (p *Partition) showUpTo(upTo ids.LogIndex) (advanced bool) {
 	return p.highWatermark() > before
 }
 
-// hold records an applied batch, and hides it from readers if it is not visible yet. The caller holds Partition.mu.
+// hold keeps an applied batch hidden from readers until enough sites store it. The caller holds Partition.mu.
 func (s *visibility) hold(index ids.LogIndex, end ids.Offset, size int) {
 	switch {
 	case s.upTo == replica.ShowAll:
@@ -62,7 +62,7 @@ func (s *visibility) hold(index ids.LogIndex, end ids.Offset, size int) {
 	}
 }
 
-// highWatermark returns the offset after the last visible record; p.mu is held.
+// highWatermark returns the offset after the last record that readers may see. The caller holds p.mu.
 func (p *Partition) highWatermark() ids.Offset {
 	if p.visibility.upTo == replica.ShowAll {
 		return p.index.end
@@ -78,7 +78,8 @@ func (p *Partition) ShowsAllBefore() bool {
 	return p.highWatermark() >= p.visibility.inherited
 }
 
-// GiveUpBefore makes ShowsAllBefore return true until this replica next becomes leader.
+// GiveUpBefore stops waiting for the high watermark to reach that of the previous leader. ShowsAllBefore then returns
+// true until this replica next becomes leader.
 func (p *Partition) GiveUpBefore() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// watchers wakes the readers that wait for the high watermark.
+// watchers holds the channels of the readers that wait for the high watermark to advance.
 type watchers struct {
 	mu  sync.Mutex
 	chs []chan<- struct{}
