@@ -42,10 +42,10 @@ type Term uint64
 // Offset is the position of a Kafka record in its partition. Offsets start at 0.
 type Offset int64
 
-// LeaderEpoch is Kafka's name for the Raft term of a partition.
+// LeaderEpoch is a partition's Kafka leader epoch, which equals the Raft term of the partition's group.
 type LeaderEpoch int32
 
-// ProducerID identifies an idempotent producer. A batch from any other producer has the id NoProducer.
+// ProducerID identifies an idempotent producer. A batch from a non-idempotent producer has the id NoProducer.
 type ProducerID int64
 
 // NoProducer is the producer id of a batch that is not idempotent.
