@@ -1,5 +1,5 @@
 // Package events defines the infrequent events of a node, such as a leader change, a damaged replica or a stalled sync.
-// Each event has its own type and is delivered to one Listener. Events are not log lines, and hot paths emit none.
+// Each event is a typed value, not a log line, and is delivered to one Listener. Hot paths emit no events.
 //
 // A Listener is called on the goroutine that emits the event, so it must not block. Wrap a slow Listener in a Queue.
 package events
@@ -90,8 +90,8 @@ type DiskFull struct{ Err error }
 type DiskRoom struct{}
 
 // SnapshotSent is emitted when a leader sends a snapshot because a replica needs entries that the leader has deleted.
-// The snapshot contains the position at which the log starts and the state at that position. The event is repeated for
-// each retry.
+// The snapshot contains the position at which the leader's log starts and the state machine's state at that position.
+// The event is repeated for each retry.
 type SnapshotSent struct {
 	Group ids.GroupID
 	To    ids.ReplicaID
@@ -111,13 +111,13 @@ type SnapshotApplied struct {
 type MemberChanged struct {
 	Node  ids.NodeID
 	State string // "alive", "suspect", "dead", "left"
-	Peer  string // the node's peer address
+	Peer  string // address on which the node accepts connections from other nodes
 }
 
 // DrainPhase is emitted when a graceful shutdown enters a new phase.
 type DrainPhase struct {
 	Phase string // "fence", "wait", "transfer", "leave", "linger"
-	Left  int    // groups that remain to be handled
+	Left  int    // number of Raft groups whose leadership remains to be transferred
 }
 
 func (BecameLeader) Name() string    { return "became_leader" }

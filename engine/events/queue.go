@@ -8,8 +8,8 @@ import (
 const QueueMax = 1024
 
 // Queue delivers events to a slow Listener in order, on a separate goroutine. When QueueMax events are pending, new
-// events are dropped and counted. The queue keeps the older events because the events before a problem are more useful
-// than the events after it.
+// events are dropped and counted. The queue keeps the oldest events, because the events that led to a problem are more
+// useful than the events that followed the problem.
 type Queue struct {
 	to   Listener
 	wake chan struct{} // capacity 1; signalled by Event and Close; never closed
