@@ -62,10 +62,10 @@ type Config struct {
 	// MailboxBytesMax limits the bytes that are queued for one worker. It applies separately to proposals and to peer
 	// messages. Beyond the limit, proposals fail with ErrOverloaded and messages are dropped. The default is 64 MiB.
 	MailboxBytesMax int64
-	// DrainBytesMax limits the bytes that the workers add to the log in one pass over their mailboxes. Each worker gets
-	// an equal share and can exceed it by at most one proposal or message. The limit applies separately to proposals
-	// and to entries from peers. DrainBytesMax plus the log's own queue must fit into the log's reserved space, because
-	// a worker checks for a full disk only at the start of a pass. Zero means no limit.
+	// DrainBytesMax limits the bytes that all workers together add to the log per loop iteration. Each worker gets an
+	// equal share and can exceed it by at most one proposal or message. The limit applies separately to proposals and
+	// to entries from peers. DrainBytesMax plus the bytes queued inside the log must fit into the log's reserved space,
+	// because a worker checks for a full disk only once per iteration. Zero means no limit.
 	DrainBytesMax int64
 	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
 	// is 32 MiB.
