@@ -65,12 +65,12 @@ import (
 // Batches are read from the socket into the connection's read buffer (a slab), and the log's pwritev writes those same
 // bytes. slab.go describes the only user-space copy that can occur.
 
-// produce is a Produce request that has been read and not yet answered.
+// produce is a Produce request that the server has read from the socket and not yet answered.
 type produce struct {
 	header
 	c        *conn
 	acks     int16
-	deadline time.Duration // when the request times out, as a Server.now time
+	deadline time.Duration // when the request times out, measured from the server's start
 	bytes    int64         // bytes reserved in the broker's memory budget
 
 	// pending counts the appends that have not completed, plus one while the reader is still submitting them.
@@ -79,8 +79,8 @@ type produce struct {
 	one     [1]producePart
 }
 
-// producePart is the batch for one partition of a request. The log owns the embedded Append until the answered flag is
-// set.
+// producePart is the batch for one partition of a Produce request. The log owns the embedded Append from the time the
+// batch is submitted until the log reports the outcome.
 type producePart struct {
 	partition.Append
 	req  *produce
@@ -89,8 +89,8 @@ type producePart struct {
 	topic  []byte // topic name, which aliases the read buffer; nil if the request uses topic ids
 	id     ids.TopicID
 	index  ids.Partition
-	first  int32 // number of the topic's partitions in the request; set only in the first of them
-	code   code  // error code; owned first by the reader goroutine, then by the writer goroutine
+	first  int32 // partition count of this topic in the request; set only in the topic's first part
+	code   code  // Kafka error code; the reader goroutine hands this field over to the writer goroutine
 	reason error // the error that caused the error code, or nil
 
 	answered atomic.Bool
@@ -105,9 +105,9 @@ func (d *producePart) Appended(*partition.Append) {
 	d.req.partitionDone()
 }
 
-// partitionDone decrements p.pending. The last call releases the request's bytes from the broker's memory budgets and
-// wakes the writer goroutine. A timeout or a closed connection does not release the bytes, because the log still holds
-// the batches.
+// partitionDone decrements the count of pending appends. When the count reaches zero, it releases the request's bytes
+// from the broker's memory budgets and wakes the writer goroutine. A timeout or a closed connection does not release
+// the bytes, because the log still holds the batches.
 func (p *produce) partitionDone() {
 	if p.pending.Add(-1) > 0 {
 		return
@@ -132,8 +132,8 @@ type produceBody struct {
 	trailing int // number of bytes after the last field
 }
 
-// walkProduce decodes the body of a Produce request. If parts is nil, it only validates the body and counts the
-// partitions. Otherwise it also fills in the topic, index and Data of each part.
+// walkProduce decodes the body of a Produce request. If the parts slice is nil, it only validates the body and counts
+// the partitions. Otherwise it also stores each partition's topic, index and batch in that slice.
 func walkProduce(h header, body []byte, parts []producePart) (out produceBody, ok bool) {
 	d := dec{b: body}
 	flex := h.flexible
@@ -169,15 +169,15 @@ func walkProduce(h header, body []byte, parts []producePart) (out produceBody, o
 	return out, !d.bad
 }
 
-// produce submits the batches of one request to the log. It appends nothing and returns false if the body cannot be
-// decoded, or if the connection closes while an acks=0 request waits for its memory budget.
+// produce submits the batches of one Produce request to the log. It appends nothing and returns false if the body
+// cannot be decoded, or if the connection closes while an acks=0 request waits for room in the memory budget.
 func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	in, ok := walkProduce(h, body, nil)
 	if !ok || in.parts > c.srv.cfg.RequestPartitionsMax {
 		return nil, false
 	}
 	if in.acks == 0 && !c.reserveAcks0(int64(bytes)) {
-		c.closeFor(closedDrain) // does not replace an earlier close reason
+		c.closeFor(closedDrain) // no effect if the connection already has a reason for closing
 		return nil, false
 	}
 	p = &produce{
@@ -253,8 +253,8 @@ func (p *produce) check(d *producePart) (code, error) {
 	return p.appendTo(part, d)
 }
 
-// restore appends a batch exactly as another cluster stored it, for a topic that is being restored. The topic's configs
-// apply only to batches produced after the restore.
+// restore appends a batch to a topic that is being restored from a backup. The batch stays exactly as the original
+// cluster stored it, because the topic's configs apply only to batches produced after the restore.
 func (p *produce) restore(part Partition, d *producePart) (c code, err error) {
 	if d.Batch, err = partition.ParseRestored(d.Data); err == nil && p.c.srv.cfg.Backend.DiskFull() {
 		err = replica.ErrDiskFull
@@ -281,7 +281,7 @@ func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 	return codeNone, nil
 }
 
-// find looks up the partition. It is on the hot path.
+// find looks up the partition that the batch d is addressed to. It is on the hot path.
 func (p *produce) find(d *producePart) (Partition, error) {
 	if p.version >= 13 {
 		return p.c.srv.cfg.Backend.PartitionByID(d.id, d.index)
@@ -289,7 +289,7 @@ func (p *produce) find(d *producePart) (Partition, error) {
 	return p.c.srv.cfg.Backend.Partition(d.topic, d.index)
 }
 
-// Field positions and attribute bits of a v2 batch.
+// These constants are the byte positions of fields in a v2 record batch, and the bits of its attributes field.
 const (
 	posLength      = 8
 	posMagic       = 16
@@ -300,8 +300,8 @@ const (
 	zstdMinVersion = 7
 )
 
-// checkVersion rejects batches that are not allowed in this request version. It covers only the cases in which
-// ParseBatch would accept a batch that Kafka rejects, or would return a different error than Kafka.
+// checkVersion rejects batches that the given version of the Produce API does not allow. It covers only the cases in
+// which ParseBatch would accept a batch that Kafka rejects, or would return a different error than Kafka.
 func checkVersion(b []byte, version int16) code {
 	switch {
 	case len(b) <= posMagic:
@@ -335,7 +335,7 @@ func (c *conn) replyProduce(p *produce) bool {
 
 // outcome sets each partition's error code and reports whether any partition failed. An append that has not completed
 // is reported as timed out, and its later result is ignored. With acks=0 a timeout is not a failure, because the client
-// does not wait.
+// expects no response.
 func (p *produce) outcome() (failed bool) {
 	for i := range p.parts {
 		d := &p.parts[i]
@@ -355,7 +355,7 @@ func (p *produce) outcome() (failed bool) {
 	return failed
 }
 
-// encode writes the reply.
+// encode writes the Produce response to the output buffer.
 func (p *produce) encode(o *out) {
 	flex := p.flexible
 	o.begin(p.correlation, flex)

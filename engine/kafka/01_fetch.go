@@ -44,10 +44,10 @@ type fetch struct {
 	maxBytes        int
 	committed       bool
 	session, sepoch int32
-	noBudget        bool   // the broker's fetch budget is exhausted, so nothing is read
-	full            bool   // more data is available than the size limits allow
+	noBudget        bool   // the memory budget for Fetch responses is exhausted, so no records are read
+	full            bool   // more records are available than fit into the response
 	anyReplica      bool   // the request comes from a consumer that can read from followers
-	rack            []byte // the consumer's rack, or empty
+	rack            []byte // the consumer's rack; empty if the request names none
 
 	topics []fetchTopic
 	parts  []fetchPart // the partitions of all topics, in request order
@@ -62,18 +62,18 @@ type fetchTopic struct {
 type fetchPart struct {
 	topic     *fetchTopic
 	index     ids.Partition
-	epoch     ids.LeaderEpoch // the leader epoch that the client expects, or -1
-	lastEpoch ids.LeaderEpoch // epoch of the record before the fetch offset, or -1
+	epoch     ids.LeaderEpoch // the leader epoch that the client expects, or -1 for any
+	lastEpoch ids.LeaderEpoch // leader epoch of the record before the fetch offset, or -1 if unknown
 	offset    ids.Offset
 	max       int
 
-	part       Partition  // nil if the lookup failed
+	part       Partition  // nil if the partition was not found on this node
 	follower   bool       // this node serves the partition as a follower
 	delayError bool       // the error is temporary, so it is returned only after MaxWait
-	preferred  ids.NodeID // the replica that the consumer should read from instead, or -1
+	preferred  ids.NodeID // the replica to which the consumer is redirected, or -1 for none
 	code       code
 	res        partition.ReadResult
-	diverged   partition.EpochEnd // Epoch is -1 if the logs have not diverged
+	diverged   partition.EpochEnd // where the client's view diverges from the log; Epoch is -1 if it does not
 }
 
 // parseFetch decodes the body of a Fetch request. The result does not alias body.
@@ -129,7 +129,7 @@ func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {
 			p.lastEpoch = ids.LeaderEpoch(d.i32())
 		}
 		if h.version >= 5 {
-			d.i64() // a follower's log start
+			d.i64() // log start offset, which only followers send
 		}
 		p.max = int(d.i32())
 		d.tags(h.flexible)
@@ -137,8 +137,8 @@ func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {
 	}
 }
 
-// parseRest skips the list of forgotten topics, which only fetch sessions use, and reads the rack. From version 15 it
-// also returns the id of the requesting replica, which is -1 for a consumer.
+// parseRest decodes the end of a Fetch request. It skips the forgotten topics, which only fetch sessions use, and reads
+// the rack. From version 15 it also returns the id of the requesting replica, which is -1 for a consumer.
 func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 	if h.version >= 7 {
 		for n := d.count(h.flexible, 3); n > 0 && !d.bad; n-- {
@@ -163,7 +163,7 @@ func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 	return -1
 }
 
-// runFetch answers a Fetch request. It may wait and may read from disk.
+// runFetch answers a Fetch request. It may block while it waits for new records or reads from disk.
 func (c *conn) runFetch(k *call) {
 	f := k.fetch
 	if f.sepoch > 0 || f.sepoch < -1 {
@@ -184,7 +184,7 @@ func (c *conn) runFetch(k *call) {
 	f.encode(k.header, &c.wr.out, c.srv.cfg.Backend, codeNone)
 }
 
-// find looks up the requested partitions. self is this node's id.
+// find looks up the requested partitions. The argument named self is this node's id.
 func (f *fetch) find(b Backend, self ids.NodeID, version int16) {
 	for i := range f.parts {
 		p := &f.parts[i]
@@ -205,8 +205,8 @@ func (f *fetch) find(b Backend, self ids.NodeID, version int16) {
 	}
 }
 
-// checkLeader returns codeNone if this node leads p in the epoch that the client expects. An epoch of -1 is not
-// checked.
+// checkLeader returns codeNone if this node leads p in the leader epoch that the client expects. A client that sends
+// epoch -1 accepts any epoch.
 func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	node, now := p.Leader()
 	switch {
@@ -220,9 +220,9 @@ func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	return codeNone
 }
 
-// read reads all partitions, replacing earlier results. The result named failed is true if the response must be sent
-// immediately, because a partition has an error, a diverging epoch or a redirect. A temporary error does not set
-// failed, because the error may clear while the Fetch waits.
+// read reads all requested partitions, replacing earlier results. The boolean result is true if the response must be
+// sent immediately, because a partition has an error, a diverging epoch or a redirect to another replica. A temporary
+// error does not force a response, because the error may clear while the Fetch waits.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
 	for i := range f.parts {
@@ -238,8 +238,8 @@ func (f *fetch) read() (bytes int, failed bool) {
 	return bytes, failed
 }
 
-// enough reports whether the fetch can be answered without waiting. A response that has reached its size limits is
-// enough, because a client's MinBytes may exceed those limits.
+// enough reports whether the Fetch can be answered without waiting. A response that has reached its size limits is sent
+// even if it is smaller than MinBytes, because a client's MinBytes may exceed those limits.
 func (f *fetch) enough(bytes int, failed bool) bool {
 	return bytes >= f.minBytes || failed || f.noBudget || f.full
 }
@@ -302,7 +302,7 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 	p.delayError = p.code == codeKafkaStorage // Without a delay, the Java client would retry in a busy loop.
 }
 
-// dropBatches drops the batches that were read.
+// dropBatches discards the batches that were read for the response.
 func (f *fetch) dropBatches() {
 	for i := range f.parts {
 		f.parts[i].res = partition.ReadResult{}
@@ -310,8 +310,7 @@ func (f *fetch) dropBatches() {
 }
 
 // backlogMax limits the total size of the requests that are queued behind a waiting Fetch. Above this limit, the Fetch
-// is answered early. Queued requests count against the broker's memory budget, so a few clients could otherwise exhaust
-// that budget.
+// is answered early. Without the limit, a few clients could exhaust the broker's memory budget with queued requests.
 const backlogMax = 1 << 20
 
 // waitFetch waits until MinBytes are available, an error occurs or the deadline passes. It also returns if the client
@@ -340,8 +339,8 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 	}
 }
 
-// awaitCommit waits until there may be more to read, or until the remaining wait time is over. It returns false if the
-// Fetch should stop waiting.
+// awaitCommit waits until a requested partition may have new records, or until the Fetch's remaining wait time is over.
+// It returns false if the Fetch should stop waiting.
 func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 	over := c.after(left)
 	for c.ring.backlog() <= backlogMax {
@@ -360,8 +359,8 @@ func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
 	return false
 }
 
-// distinct returns the requested partitions without duplicates. Every commit wakes all watchers, so a partition should
-// be watched only once.
+// distinct returns the requested partitions without duplicates. A waiting Fetch should watch each partition only once,
+// because every commit signals all of the partition's watchers.
 func (f *fetch) distinct() []Partition {
 	if len(f.parts) == 1 {
 		return []Partition{f.parts[0].part}
@@ -378,7 +377,7 @@ func (f *fetch) distinct() []Partition {
 	return parts
 }
 
-// encode writes the response. Batches are added by reference.
+// encode writes the Fetch response. The output buffer refers to the record batches instead of copying them.
 func (f *fetch) encode(h header, o *out, b Backend, top code) {
 	v, flex := h.version, h.flexible
 	o.begin(h.correlation, flex)

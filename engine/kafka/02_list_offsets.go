@@ -32,7 +32,7 @@ var shapeListOffsets = []field{
 	is(kindI32).from(10),
 }
 
-// Special timestamps. Source: Kafka's ListOffsetsRequest.
+// These special timestamps request an offset such as the earliest or latest. Source: Kafka's ListOffsetsRequest.
 const (
 	timeLatest        = -1
 	timeEarliest      = -2
@@ -104,7 +104,7 @@ func (c *conn) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, top
 	return codeNone
 }
 
-// timestampSupported reports whether a request of this version may ask for ts. Source:
+// timestampSupported reports whether the given version of ListOffsets allows the timestamp ts. Source:
 // KafkaApis.isListOffsetsTimestampUnsupported.
 func timestampSupported(ts int64, version int16) bool {
 	switch ts {
@@ -176,8 +176,8 @@ func (c *conn) leaderPartition(topic string, p int32, epoch int32) (Partition, c
 	return part, checkLeader(part, c.srv.self, ids.LeaderEpoch(epoch))
 }
 
-// seen records the partitions or other items that a request has already listed. Duplicates are answered only once, to
-// prevent amplification: an item is larger in the response than in the request.
+// seen is the set of partitions or other items that a request has listed so far. It is used to answer duplicates only
+// once. Otherwise a small request could cause a large response by repeating an item.
 type seen map[seenKey]struct{}
 
 type seenKey struct {

@@ -104,7 +104,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 func hasID(t kmsg.MetadataRequestTopic) bool     { return t.TopicID != [16]byte{} }
 func lacksName(t kmsg.MetadataRequestTopic) bool { return hasID(t) || t.Topic == nil }
 
-// firstTopic reports whether this is the first time that the request lists topic t, either by name or by id.
+// firstTopic reports whether topic t, identified by name or by id, appears in the request for the first time.
 func (s seen) firstTopic(t *kmsg.MetadataRequestTopic) bool {
 	if t.TopicID != [16]byte{} || t.Topic == nil {
 		return s.first(string(t.TopicID[:]), 1)
@@ -179,7 +179,7 @@ func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 // ALTER, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS. The operations on the cluster are CREATE, ALTER, DESCRIBE,
 // CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS and IDEMPOTENT_WRITE. Source: Kafka's AclOperation and AclEntry.
 const (
-	noOperations      = -1 << 31 // not requested
+	noOperations      = -1 << 31 // the client did not ask for its authorized operations
 	topicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
 	clusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
 )

@@ -56,7 +56,7 @@ func handleOffsetFetch(c *conn, r kmsg.Request) kmsg.Response {
 
 // failedPartitions repeats a group's error code for each requested partition. Version 1 has no top-level error code,
 // and some clients ignore the top-level code in later versions too. Without per-partition codes, such clients would
-// mistake an unreadable group for a group that has never committed.
+// conclude from a failed request that the group has no committed offsets.
 func failedPartitions(asked []kmsg.OffsetFetchRequestGroupTopic,
 	code int16) (out []kmsg.OffsetFetchResponseGroupTopic) {
 	for _, t := range asked {

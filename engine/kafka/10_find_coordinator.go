@@ -18,8 +18,8 @@ import (
 // INVALID_REQUEST, which clients do not retry.
 var shapeFindCoordinator = []field{is(kindString).until(4), is(kindI8).from(1), list(kindString).from(4)}
 
-// coordinatorWait is how long a request for a single group waits for a coordinator to be elected. Waiting is faster
-// than failing, because clients back off longer after each failure. A request for several groups does not wait.
+// coordinatorWait is how long a request for a single group waits for a coordinator to be elected. The client gets its
+// answer sooner this way, because after an error it would back off. A request for several groups does not wait.
 const coordinatorWait = time.Second
 
 const coordinatorOfGroup = 0 // the key type for groups. Source: Kafka's FindCoordinatorRequest.CoordinatorType

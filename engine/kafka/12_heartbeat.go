@@ -13,7 +13,7 @@ func handleHeartbeat(c *conn, r kmsg.Request) kmsg.Response {
 	if e == 0 {
 		resp = s.Heartbeat(req)
 	}
-	// Report success while the coordinator loads, because it restarts all session timeouts afterwards anyway.
+	// Report success while the coordinator loads its groups, because loading ends by restarting all session timeouts.
 	if resp.ErrorCode == int16(codeCoordinatorLoading) {
 		resp.ErrorCode = 0
 	}

@@ -20,7 +20,7 @@ func handleSyncGroup(c *conn, r kmsg.Request) kmsg.Response {
 	if e == 0 {
 		resp = s.Sync(c.eof, req)
 	}
-	if resp.ErrorCode == int16(codeCoordinatorLoading) { // the Java client does not expect this code here
+	if resp.ErrorCode == int16(codeCoordinatorLoading) { // the Java client does not expect this code from SyncGroup
 		resp.ErrorCode = int16(codeRebalancing)
 	}
 	c.countError(resp.ErrorCode)

@@ -21,7 +21,7 @@ func handleListGroups(c *conn, r kmsg.Request) kmsg.Response {
 	shards, err := c.srv.cfg.Groups.Shards()
 	for _, s := range shards {
 		groups, listErr := s.List(req.StatesFilter, req.TypesFilter)
-		// If this node no longer leads a shard, the new coordinator lists that shard's groups.
+		// ErrLost is not a failure: the shard's groups have moved to another coordinator, which lists them.
 		if listErr != nil && !errors.Is(listErr, coordinator.ErrLost) {
 			err = listErr
 		}

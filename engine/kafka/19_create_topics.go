@@ -64,8 +64,8 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// distinct returns the first element for each key, and the keys that occur more than once. It modifies the list in
-// place.
+// distinct removes duplicates from the list in place, keeping the first element for each key. It also returns the keys
+// that occurred more than once.
 func distinct[T any, K comparable](list []T, key func(T) K) (first []T, repeated map[K]bool) {
 	repeated = map[K]bool{}
 	return slices.DeleteFunc(list, func(element T) bool {
@@ -86,7 +86,7 @@ func (c *conn) checkNameAndConfigs(ctx context.Context, t NewTopic) error {
 	return nil
 }
 
-// newTopic converts and validates one topic of a request.
+// newTopic validates one topic of a CreateTopics request and converts it to a NewTopic.
 func newTopic(t *kmsg.CreateTopicsRequestTopic) (NewTopic, error) {
 	n := NewTopic{Name: t.Topic, Partitions: t.NumPartitions, RF: t.ReplicationFactor}
 	n.Configs = make(map[string]*string, len(t.Configs))

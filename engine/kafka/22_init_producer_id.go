@@ -38,7 +38,7 @@ func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {
 }
 
 // retriable maps the errors caused by a missing controller to COORDINATOR_LOAD_IN_PROGRESS, which Kafka returns while
-// it cannot allocate a producer id. Clients would treat the original codes as fatal for InitProducerId.
+// it cannot allocate a producer id. Clients retry that code, but would treat the unmapped codes as fatal.
 func retriable(e code) code {
 	switch e {
 	case codeNotLeader, codeRequestTimedOut, codeNotEnoughReplicas:

@@ -23,7 +23,7 @@ var shapeEpochEnd = []field{
 	array(is(kindString), array(is(kindI32), is(kindI32), is(kindI32))),
 }
 
-// settleTimeout is how long a request waits for a new leader to apply its first entry.
+// settleTimeout is how long a request waits for a new leader to apply the first Raft entry of its term.
 const settleTimeout = time.Second
 
 func handleEpochEnd(c *conn, r kmsg.Request) kmsg.Response {

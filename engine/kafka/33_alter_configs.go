@@ -45,8 +45,8 @@ func handleAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// deleteOthers returns a delete operation for each config that is set on the resource itself and is not in ops. It
-// returns nothing if the resource cannot be read, because the alter method reports that error.
+// deleteOthers returns a delete operation for each config that is set on the resource itself and that ops does not
+// mention. If the resource's configs cannot be read, it returns nothing and leaves resource.alter to report the error.
 func (r resource) deleteOthers(b Backend, ops []ConfigOp) (out []ConfigOp) {
 	own := []ConfigSource{SourceTopic, SourceBroker, SourceGroup}
 	if r.name == "" {

@@ -66,8 +66,8 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// elect runs the election for one partition. Even an invalid request is reported per partition, because the response
-// has no top-level error message.
+// elect runs the election for one partition. An error in the request as a whole is also reported for each partition,
+// because the response has no top-level error message.
 func (c *conn) elect(ctx context.Context, how int8, topic string, p ids.Partition) error {
 	switch how {
 	case electPreferred:
@@ -82,7 +82,7 @@ func (c *conn) elect(ctx context.Context, how int8, topic string, p ids.Partitio
 	return c.srv.cfg.Backend.ElectLeader(ctx, topic, p)
 }
 
-// refuseUnclean returns the error for an unclean election, which is never performed.
+// refuseUnclean returns the error for a request for an unclean leader election, which dyno never performs.
 func refuseUnclean(b Backend, topic string, p ids.Partition) error {
 	t, ok := b.Topic(topic)
 	switch {

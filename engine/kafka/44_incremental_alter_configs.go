@@ -46,13 +46,13 @@ func handleIncrementalAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// resource identifies an owner of configs: a topic, a broker or a consumer group.
+// resource identifies the topic, broker or consumer group whose configs a request changes.
 type resource struct {
 	kind int8
 	name string
 }
 
-// alter applies ops to the resource. The times argument says how often the request lists the resource.
+// alter applies the config changes to the resource. The integer argument is how often the request lists the resource.
 func (r resource) alter(ctx context.Context, b Backend, ops []ConfigOp, times int, validate bool) error {
 	if times > 1 {
 		return fmt.Errorf("%w: resource %q is listed more than once", ErrInvalidRequest, r.name)

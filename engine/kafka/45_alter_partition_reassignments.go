@@ -34,7 +34,7 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	keep := req.Version >= 1 && !req.AllowReplicationFactorChange
 	var errs []error
 	var ask []Reassignment
-	var slot []int // maps each element of the slice named ask to its position in errs
+	var slot []int // for each reassignment sent to the backend, the index of its result in errs
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		for j := range t.Partitions {

@@ -46,7 +46,7 @@ func (d *producePart) adapt(set *partition.Settings) (code, error) {
 	return codeNone, nil
 }
 
-// checkTimestamps compares every record's timestamp with the clock.
+// checkTimestamps checks that every record's timestamp is within the topic's allowed distance from the current time.
 func checkTimestamps(d *producePart, set *partition.Settings, now int64) error {
 	from, to := int64(math.MinInt64), int64(math.MaxInt64)
 	if set.PastMS > 0 {
@@ -72,7 +72,7 @@ func checkTimestamps(d *producePart, set *partition.Settings, now int64) error {
 // compressed batch holds very many records.
 const recordErrorsMax = 1000
 
-// recordErrors is an error caused by individual records of a batch, which it identifies by index.
+// recordErrors is an error that lists the indexes of the invalid records in a batch.
 type recordErrors struct {
 	indexes []int32
 	error
@@ -97,8 +97,8 @@ func (o *out) recordErrors(flexible bool, reason error) {
 }
 
 // inFuture reports whether the timestamp ms is in the future. To avoid the cost of reading the clock, inFuture first
-// compares ms with the previous clock reading. That comparison suffices for nearly every batch. If the clock is set
-// back, the previous reading is too high, and the check stays too lenient by that amount until a restart.
+// compares ms with the previous clock reading, which suffices for nearly every batch. If the clock is set back,
+// timestamps up to the previous reading still count as past until the server restarts.
 func (s *Server) inFuture(ms int64) bool {
 	if ms <= s.lastNowMS.Load() {
 		return false
@@ -108,8 +108,8 @@ func (s *Server) inFuture(ms int64) bool {
 	return ms > now
 }
 
-// recompress waits until the limit on concurrent decompressions admits it, validates b's records and compresses them
-// with the given codec.
+// recompress validates the records of batch b and compresses them with the given codec. It first waits if too many
+// decompressions are already running.
 func (c *conn) recompress(b []byte, to partition.Codec, level int) ([]byte, partition.BatchInfo, error) {
 	if err := c.acquire(c.ctx, c.srv.produceDecoders); err != nil {
 		return nil, partition.BatchInfo{}, err
@@ -119,8 +119,8 @@ func (c *conn) recompress(b []byte, to partition.Codec, level int) ([]byte, part
 }
 
 // semaphore limits concurrent decompressions to the number of processors. Each decompression can use 64 MiB for the
-// records or 128 MiB for the codec's window, and no memory budget covers this. Produce requests and searches by
-// timestamp use separate semaphores, because a search also waits for the disk.
+// records or 128 MiB for the codec's window, and no memory budget covers that memory. Produce requests and searches by
+// timestamp use separate semaphores, because a search holds its semaphore while it waits for the disk.
 type semaphore chan struct{}
 
 // acquire waits until this connection is allowed to decompress a batch.

@@ -7,9 +7,9 @@ import (
 	"dyno/engine/partition"
 )
 
-// Backend is the interface that the server needs from its node. All methods are safe for concurrent use. Methods that
-// take a context may block, and other methods must not. errors.go maps the returned errors to Kafka codes with
-// errors.Is.
+// Backend is the interface through which the Kafka server reaches the rest of the node. All methods are safe for
+// concurrent use. Methods that take a context may block, and other methods must not. errors.go maps the returned errors
+// to Kafka codes with errors.Is.
 type Backend interface {
 	// Cluster returns this node's current view of the broker registry. The Self field of the result never changes.
 	Cluster() Cluster
@@ -42,7 +42,7 @@ type Backend interface {
 	// ErrEligibleNotAvailable if no replica can. It may also return ErrUnknownTopic or ErrUnknownPartition.
 	ElectLeader(ctx context.Context, topic string, p ids.Partition) error
 
-	// TopicConfigs and BrokerConfigs list every key with its effective value.
+	// TopicConfigs and BrokerConfigs list every config key of a topic or broker with its effective value.
 	TopicConfigs(topic string) ([]ConfigEntry, error)
 	BrokerConfigs(node ids.NodeID) ([]ConfigEntry, error)
 	AlterTopicConfigs(ctx context.Context, topic string, ops []ConfigOp, validate bool) error
@@ -53,11 +53,12 @@ type Backend interface {
 
 	// NewProducerID allocates a producer id that has never been used.
 	NewProducerID(ctx context.Context) (ids.ProducerID, error)
-	// AutoCreate reports whether Metadata may create topics, and returns their partition count and replication factor.
+	// AutoCreate reports whether Metadata requests may create topics, and returns the partition count and replication
+	// factor for such topics.
 	AutoCreate() (on bool, partitions int32, rf int16)
 	// DataDir returns the data directory and its free space in bytes, which is -1 if unknown.
 	DataDir() (path string, free int64)
-	// DiskFull reports whether Produce must be rejected for lack of space. Reads are still served.
+	// DiskFull reports whether Produce requests must be rejected for lack of disk space. Reads are still served.
 	DiskFull() bool
 }
 
@@ -74,8 +75,8 @@ type Partition interface {
 	Append(a *partition.Append) error
 	// Refused records that the batch b was rejected, whether by this package, by Append or later by the log. It must be
 	// called for every rejected batch, before the client's next batch is submitted. The batch may be malformed and is
-	// not retained. Refused reports whether the partition had to evict its record of an earlier rejection to store the
-	// new record.
+	// not retained. The partition remembers a limited number of rejections, and Refused reports whether it had to
+	// forget an earlier one.
 	Refused(b []byte, err error) (forgot bool)
 	// Settings returns the topic's effective configs.
 	Settings() *partition.Settings
@@ -86,25 +87,25 @@ type Partition interface {
 	Read(args partition.ReadArgs) (partition.ReadResult, error)
 	// Bytes returns the total size of the stored batches.
 	Bytes() int64
-	// Offsets returns the current bounds of the log.
+	// Offsets returns the partition's current offsets, such as the log start offset and the high watermark.
 	Offsets() partition.Offsets
 	// Watch makes the partition signal ch each time the high watermark advances, until Unwatch is called. The send
 	// never blocks, so ch needs a capacity of 1.
 	Watch(ch chan<- struct{})
 	Unwatch(ch chan<- struct{})
-	// Latest confirms leadership with ReadIndex and then returns the offsets.
+	// Latest is like Offsets, but first confirms with Raft's ReadIndex that this node is still the leader.
 	Latest(ctx context.Context) (partition.Offsets, error)
 	// ByTime finds the first record at or after a timestamp. MaxTime finds the record with the largest timestamp.
 	ByTime(timestampMS int64) (partition.TimedOffset, error)
 	MaxTime() (partition.TimedOffset, error)
-	// EpochEnd answers OffsetForLeaderEpoch.
+	// EpochEnd returns the offset at which a leader epoch ends, as needed for OffsetForLeaderEpoch.
 	EpochEnd(epoch ids.LeaderEpoch) partition.EpochEnd
 	// DeleteRecords advances the log start to offset, or to the high watermark if offset is -1. It returns the new log
 	// start once the change is committed.
 	DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error)
 }
 
-// Cluster is the broker registry.
+// Cluster describes the cluster's registered brokers and its controller.
 type Cluster struct {
 	ID         string
 	Self       ids.NodeID
@@ -119,11 +120,11 @@ type Broker struct {
 	Port   int32
 	Rack   string
 	Fenced bool
-	// Draining is true if the broker accepts no new data because its disk is full or it is about to leave.
+	// Draining is true if the broker accepts no new data because its disk is full or it is about to leave the cluster.
 	Draining bool
 }
 
-// Topic is a topic with its partitions in order.
+// Topic describes a topic and its partitions, which are ordered by index.
 type Topic struct {
 	Name       string
 	ID         ids.TopicID
@@ -151,7 +152,7 @@ type NewTopic struct {
 	Configs    map[string]*string
 }
 
-// TopicResult is the outcome for one topic.
+// TopicResult is the result of CreateTopics for one topic.
 type TopicResult struct {
 	Name       string
 	ID         ids.TopicID
@@ -178,7 +179,7 @@ type ConfigSynonym struct {
 	Source      ConfigSource
 }
 
-// ConfigSource is Kafka's code for where a value comes from.
+// ConfigSource is Kafka's code for the origin of a config value, such as a topic override or the default.
 type ConfigSource int8
 
 // The config sources that dyno uses.

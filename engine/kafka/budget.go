@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 )
 
-// budget limits the bytes that requests hold across the whole broker. Reserving and releasing each take one atomic
-// operation. The lock is used only when the budget is exhausted, and is held only to access the waiter list, so a
-// release never blocks for long.
+// budget limits the memory, in bytes, that requests use across the whole broker. Reserving and releasing bytes each
+// take one atomic operation. The mutex guards only the list of waiters and is used only when the budget is exhausted,
+// so a release never blocks for long.
 //
 // No wake-up is lost. A waiter joins the list and then retries its reservation. The release method subtracts its bytes
 // and then reads the list. The atomics are sequentially consistent, so whichever goroutine runs later sees the other's
@@ -21,8 +21,8 @@ type budget struct {
 	list    []chan struct{} // waiters, each of capacity 1; guarded by mu
 }
 
-// try reserves n bytes and reports whether it succeeded. If nothing is reserved yet, any n succeeds, even above the
-// limit.
+// try reserves n bytes and reports whether it succeeded. If nothing is reserved yet, the reservation always succeeds,
+// even if n exceeds the limit.
 func (b *budget) try(n int64) bool {
 	for {
 		u := b.used.Load()

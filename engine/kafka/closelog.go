@@ -14,7 +14,7 @@ const (
 	clientIDBytesMax = 100              // longer client ids are truncated in the log
 )
 
-// closeCauses describes the close reasons that are worth logging.
+// closeCauses holds the log text for each reason for closing a connection. Reasons without a text are not logged.
 var closeCauses = [reasonCount]string{
 	closedSlow:      "the request did not arrive in time",
 	closedTooLarge:  "the request is too large",
@@ -34,8 +34,8 @@ type closeLog struct {
 	skipped [reasonCount]int
 }
 
-// write logs one closed connection. request is the received part of the offending frame, without the length prefix. It
-// may be empty.
+// write logs that a connection was closed. The last argument holds the bytes received of the request that caused the
+// close, without the length prefix. It may be empty.
 func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request []byte) {
 	if log == nil || closeCauses[why] == "" {
 		return
@@ -52,7 +52,7 @@ func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request 
 	log.Warn("closed a client's connection", attrs...)
 }
 
-// due reports whether a line is allowed now, and returns how many lines were suppressed since the last logged line.
+// due reports whether the rate limit allows a log line now, and returns the number of lines suppressed in the meantime.
 func (l *closeLog) due(why reason) (skipped int, due bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Config configures Serve. A zero field selects its default, which is given in parentheses.
+// Config configures Serve. A field left at zero gets the default that its comment gives in parentheses.
 type Config struct {
 	Listener net.Listener // required; Serve owns and closes it
 	Backend  Backend      // required
@@ -44,13 +44,13 @@ type Config struct {
 	InflightMax                      int
 	InflightBytesMax, BrokerBytesMax int64
 	// PartialBytesMax limits the total size of large frames that have been only partly received (by default, half of
-	// BrokerBytesMax). A frame is large if it exceeds half of SlabBytes. If a client sends a frame's length but not its
-	// body, it delays only other large frames, and for at most FrameTimeout.
+	// BrokerBytesMax). A frame is large if it exceeds half of SlabBytes. A client that sends a frame's length but not
+	// its body can therefore delay only other large frames, and only until FrameTimeout.
 	PartialBytesMax int64
 	// Acks0BytesMax limits the total size of acks=0 requests whose appends have not completed (16 MiB). A single
 	// request may exceed the limit. The limit must be well below the size of one partition's queue (32 MiB), because
 	// all acks=0 clients might write to the same partition. TCP backpressure then slows these clients down before the
-	// queue rejects their batches, which they would never learn of.
+	// queue overflows. This matters because an acks=0 client gets no response for a rejected batch.
 	Acks0BytesMax  int64
 	ConnectionsMax int // maximum number of open connections; any more are closed immediately (10,000)
 
@@ -60,7 +60,7 @@ type Config struct {
 	// within four times WriteTimeout.
 	WriteTimeout   time.Duration
 	RequestTimeout time.Duration // timeout of requests that do not specify their own (30 s)
-	TimeoutMax     time.Duration // upper limit for a client's timeout (5 min)
+	TimeoutMax     time.Duration // upper limit for the timeout that a request specifies (5 min)
 	DrainTimeout   time.Duration // how long Close waits for pending responses (5 s)
 
 	// NowMS returns the wall clock in milliseconds for LogAppendTime and timestamp checks (time.Now). It must be safe

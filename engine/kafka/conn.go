@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// conn is one client connection with its two goroutines.
+// conn is one client connection. It has a reader goroutine and a writer goroutine.
 //
 //	reader: socket → slab → frames → Produce to the log, calls to the ring
 //	writer: head of the ring → wait for its outcome or run it → reply → socket
@@ -35,32 +35,32 @@ type conn struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	// awaited is the Produce request that the writer is waiting for. The wake channel, of capacity 1, is signalled when
-	// that request completes. See awaitProduce and enqueue.
+	// awaited is the Produce request that the writer goroutine is waiting for. The wake channel, of capacity 1, is
+	// signalled when that request completes. See awaitProduce and enqueue.
 	awaited atomic.Pointer[produce]
 	wake    chan struct{}
-	wakeBy  atomic.Int64 // when wr.alarm fires, as a Server.now time; 0 if the alarm is not set
+	wakeBy  atomic.Int64 // when the Produce timeout timer fires, measured from server start; 0 if not set
 
-	cause    atomic.Int32 // the first close reason plus one, or 0 while the connection is open
+	cause    atomic.Int32 // 0 while the connection is open, then 1 + the reason for closing it
 	killed   atomic.Bool
-	answered atomic.Int64 // when the last response was written, as a Server.now time; 0 if never
+	answered atomic.Int64 // when the last response was written, measured from server start; 0 if never
 
-	rd struct { // owner: reader
+	rd struct { // only the reader goroutine uses these fields
 		slab
 		at       time.Duration // time of the last read that returned bytes
 		begun    time.Duration // time when the first byte of the incomplete frame arrived
 		deadline time.Duration // the socket's current read deadline
-		room     chan struct{} // capacity 1; signalled when the budget that the reader waits for has room
-		taken    int           // bytes reserved in srv.budget for the incomplete frame
-		claimed  int           // bytes reserved in srv.partial for the incomplete frame
+		room     chan struct{} // capacity 1; wakes the reader when a memory budget has room again
+		taken    int           // bytes of the main memory budget reserved for the incomplete frame
+		claimed  int           // bytes counted against PartialBytesMax for the incomplete frame
 		refused  []byte        // the frame that could not be decoded
 	}
-	wr struct { // owner: writer
+	wr struct { // only the writer goroutine uses these fields
 		out
 		timer    *time.Timer   // timer for Fetch waits; created on first use
 		alarm    *time.Timer   // timer for Produce timeouts; stays set between requests
-		fetched  int64         // bytes reserved in srv.fetches for the unsent Fetch response
-		room     chan struct{} // capacity 1; signalled by srv.fetches; created on first use
+		fetched  int64         // bytes of memory budget reserved for the unsent Fetch response
+		room     chan struct{} // capacity 1; signalled when the Fetch memory budget has room; created lazily
 		deadline time.Duration // the socket's current write deadline
 		step     net.Buffers   // the buffers of the write in progress
 		client   string        // client id of the request that is being answered
@@ -100,7 +100,7 @@ func (c *conn) kill(closeReason reason) {
 	}
 }
 
-// quietAfter is the time after the last write at which we assume that all responses have reached the client.
+// quietAfter is how long after the last socket write we assume that all responses have reached the client.
 const quietAfter = 50 * time.Millisecond
 
 // isQuiet reports whether the client should have received all responses by now.
@@ -109,7 +109,7 @@ func (c *conn) isQuiet() bool {
 	return last == 0 || c.srv.now()-last >= quietAfter
 }
 
-// reset makes Close end nc with a TCP RST instead of a FIN, which helps clients in two ways when a node stops.
+// reset makes a later Close of nc send a TCP RST instead of a FIN. This helps clients in two ways when a node stops.
 //
 // A client that has just connected treats a reset as a lost connection and retries. It treats EOF as a sign of an
 // incompatible broker, such as one that requires TLS, and fails its requests.
@@ -188,7 +188,7 @@ func (c *conn) handshake() bool {
 
 const groupFrameBytesMax = 16 << 20
 
-// limit returns the maximum frame size for a request with this key and version.
+// limit returns the maximum frame size for a request with the given API key and version.
 func (s *Server) limit(key, version int16) (int, error) {
 	switch {
 	case !served(key, version):
@@ -213,7 +213,7 @@ func frameCloseReason(err error) reason {
 	return closedGarbage
 }
 
-// fill reads once from the socket. It returns false if the reader must exit.
+// fill reads once from the socket into the read buffer. It returns false if the reader goroutine must exit.
 func (c *conn) fill() bool {
 	if n := c.rd.claim(); n > 0 && c.rd.taken == 0 {
 		n = weight(c.rd.buf[c.rd.r+prefixBytes:], n)
@@ -221,7 +221,7 @@ func (c *conn) fill() bool {
 			c.closeFor(closedDrain)
 			return false
 		}
-		c.rd.begun = c.srv.now() // restart the frame's timeout, because the wait was not the client's fault
+		c.rd.begun = c.srv.now() // restart the frame's timeout, because the broker caused the delay
 	}
 	before := c.rd.moved
 	buf := c.rd.space()
@@ -251,7 +251,7 @@ func (c *conn) fill() bool {
 	}
 }
 
-// readFailed reports whether the reader must exit after err.
+// readFailed handles an error from a socket read, and reports whether the reader goroutine must exit.
 func (c *conn) readFailed(err error) bool {
 	switch {
 	case err == nil:
@@ -272,9 +272,9 @@ func (c *conn) readFailed(err error) bool {
 	return true
 }
 
-// setReadDeadline sets the socket's read deadline: FrameTimeout if a frame has begun, and IdleTimeout otherwise.
-// Setting a deadline costs a timer update. The current deadline is therefore kept if it is at most an eighth of the
-// timeout earlier than the wanted deadline, and not later.
+// setReadDeadline sets the socket's read deadline, using FrameTimeout if part of a frame has arrived and IdleTimeout
+// otherwise. Because setting a deadline costs a timer update, the current deadline is kept if it is only slightly too
+// early (by at most an eighth of the timeout).
 func (c *conn) setReadDeadline() {
 	d := c.srv.cfg.IdleTimeout
 	want := c.srv.now() + d
@@ -289,7 +289,8 @@ func (c *conn) setReadDeadline() {
 	_ = c.nc.SetReadDeadline(c.srv.start.Add(want))
 }
 
-// admit waits until the limits allow a request of n bytes. It returns false if the connection closes first.
+// admit waits until the limits on unanswered requests leave room for a request of n bytes. It returns false if the
+// connection closes first.
 func (c *conn) admit(n int) bool {
 	for first := true; c.ring.full(n); first = false {
 		if first {
@@ -307,7 +308,7 @@ func (c *conn) admit(n int) bool {
 	if !c.reserve(n) {
 		return false
 	}
-	c.rd.taken = 0 // the request now owns the reservation
+	c.rd.taken = 0 // the request is now responsible for releasing the reserved bytes
 	c.srv.partial.release(int64(c.rd.claimed))
 	c.rd.claimed = 0
 	return true
@@ -327,9 +328,10 @@ func (c *conn) reservePartial(n int) bool {
 	return true
 }
 
-// reserve raises the current frame's reservation in the broker's budget to n bytes, waiting if necessary. A large frame
-// reserves its full size before its buffer is allocated. If frames reserved bytes as they arrived, several half-read
-// frames could fill the budget and deadlock. reserve returns false if the connection closes first.
+// reserve raises the bytes that the current frame has reserved in the broker's memory budget to n, waiting if
+// necessary. A large frame reserves its full size before its buffer is allocated. If frames reserved bytes as they
+// arrived, several half-read frames could fill the budget and deadlock. reserve returns false if the connection closes
+// first.
 func (c *conn) reserve(n int) bool {
 	more := int64(n - c.rd.taken)
 	if more <= 0 {
@@ -345,8 +347,8 @@ func (c *conn) reserve(n int) bool {
 	return true
 }
 
-// reserveAcks0 reserves n bytes in the acks=0 budget, waiting if necessary. It returns false if the connection closes
-// first.
+// reserveAcks0 reserves n bytes in the memory budget for acks=0 requests, waiting if necessary. It returns false if the
+// connection closes first.
 func (c *conn) reserveAcks0(n int64) bool {
 	if c.srv.acks0.try(n) {
 		return true
@@ -355,7 +357,7 @@ func (c *conn) reserveAcks0(n int64) bool {
 	return c.await(&c.srv.acks0, n)
 }
 
-// await blocks until it has reserved n bytes in b. It returns false if the connection closes first.
+// await blocks until it has reserved n bytes in the memory budget b. It returns false if the connection closes first.
 func (c *conn) await(b *budget, n int64) bool {
 	b.wait(c.rd.room)
 	defer b.cancelWait(c.rd.room)

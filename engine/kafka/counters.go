@@ -10,7 +10,7 @@ const (
 	closedIdle
 	closedSlow      // a frame did not arrive completely in time
 	closedTooLarge  // a frame exceeded its size limit
-	closedGarbage   // not the Kafka protocol, or a body that cannot be decoded
+	closedGarbage   // the client sent another protocol or an undecodable request
 	closedVersion   // unsupported API key or version
 	closedNoReader  // the client did not read its responses in time
 	closedUnacked   // a Produce with acks=0 failed
@@ -26,7 +26,7 @@ var reasonNames = [reasonCount]string{
 	"replies_not_read", "acks0_error", "connection_limit", "network", "drain", "tls_handshake",
 }
 
-// counters holds the server's counters. Snapshot reads them.
+// counters holds the live values from which Server.Snapshot builds a Stats.
 type counters struct {
 	requests [apiKeyMax + 1]atomic.Int64
 	errors   [codeMax - codeMin + 1]atomic.Int64
@@ -59,9 +59,9 @@ func (c *counters) failedN(e code, n int64) {
 // Stats holds the server's statistics. Connections and the fields ending in InFlight are gauges. All other fields are
 // counters that begin at zero when the server starts.
 type Stats struct {
-	Requests map[string]int64 // by API
+	Requests map[string]int64 // number of requests, by API name
 	Errors   map[int16]int64  // by Kafka error code, counted per topic or partition in a response
-	Closed   map[string]int64 // connections, by reason
+	Closed   map[string]int64 // number of closed connections, by reason
 
 	BytesIn, BytesOut       int64
 	Reads, Writes           int64 // read and write calls on connections; without TLS, each is one system call
@@ -70,16 +70,16 @@ type Stats struct {
 	ProduceTimeouts         int64 // partitions answered with REQUEST_TIMED_OUT
 	Accepted, Connections   int64
 	BytesInFlight           int64
-	ConnectionLimitWaits    int64 // times a reader paused at InflightMax or InflightBytesMax
-	BrokerBytesLimitWaits   int64 // times a reader paused at BrokerBytesMax
+	ConnectionLimitWaits    int64 // times reading paused at InflightMax or InflightBytesMax
+	BrokerBytesLimitWaits   int64 // times reading paused at BrokerBytesMax
 	Acks0BytesInFlight      int64 // bytes counted against Acks0BytesMax
-	Acks0BytesLimitWaits    int64 // times a reader paused at Acks0BytesMax
+	Acks0BytesLimitWaits    int64 // times reading paused at Acks0BytesMax
 	PartialBytesInFlight    int64 // bytes counted against PartialBytesMax
-	PartialBytesLimitWaits  int64 // times a reader paused at PartialBytesMax
+	PartialBytesLimitWaits  int64 // times reading paused at PartialBytesMax
 	FetchBytesInFlight      int64 // bytes counted against FetchBrokerBytesMax
 	FetchBytesLimitWaits    int64 // times a Fetch waited at FetchBrokerBytesMax
 	RecompressWaits         int64 // times a batch waited at the limit on concurrent decompressions
-	RefusalsForgotten       int64 // times a partition evicted its record of a rejected batch, for lack of room
+	RefusalsForgotten       int64 // times a partition forgot a rejected batch to make room for a newer rejection
 	ConnectionsLimitRefused int64
 }
 

@@ -46,7 +46,7 @@ func handleACLs(c *conn, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// handleTokens answers the delegation token APIs (38 to 41) as Kafka does on an unauthenticated connection.
+// handleTokens rejects the delegation token APIs (keys 38 to 41), as Kafka does on an unauthenticated connection.
 func handleTokens(c *conn, req kmsg.Request) kmsg.Response {
 	resp, e := req.ResponseKind(), c.fail(codeTokenNotAllowed)
 	switch resp := resp.(type) {

@@ -33,9 +33,9 @@ var (
 // errors.Is. Only nil maps to codeNone. An unknown error maps to codeUnknownServer, so a failure is never reported as a
 // success.
 //
-// Differs from Kafka: ErrOverloaded is NOT_ENOUGH_REPLICAS, which every client treats as "nothing was written, back off
-// and retry". Kafka signals overload with a throttle time instead, but a broker can only do that by accepting the
-// request.
+// Differs from Kafka: ErrOverloaded maps to NOT_ENOUGH_REPLICAS, which every client treats as "nothing was written,
+// back off and retry". Kafka signals overload with a throttle time instead, but throttling requires the broker to
+// accept the request.
 func codeOf(err error) code {
 	if err == nil {
 		return codeNone

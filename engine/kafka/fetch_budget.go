@@ -2,10 +2,10 @@ package kafka
 
 import "time"
 
-// Config.FetchBrokerBytesMax limits the total size of the broker's Fetch responses. Before reading, a Fetch reserves
-// its maximum response size. It then shrinks the reservation to the bytes that it read, and releases those bytes after
-// the response is written. A connection holds no Fetch reservation while it waits for the budget. To ensure this, the
-// connection first flushes its earlier responses, and a long poll drops its batches before it reads again.
+// Config.FetchBrokerBytesMax is the memory budget for all Fetch responses of the broker. Before reading, a Fetch
+// reserves its maximum response size. It then shrinks the reservation to the bytes that it read, and releases those
+// bytes after the response is written. A connection must not wait for room in the budget while it holds a reservation.
+// It therefore first flushes its earlier responses, and a waiting Fetch discards its batches before it reads again.
 
 // maxReplyBytes returns the largest response size that f's limits allow. If the first batch exceeds these limits, the
 // excess is charged to the budget after the batch has been read.
@@ -20,9 +20,9 @@ func (f *fetch) maxReplyBytes() int64 {
 	return int64(n)
 }
 
-// readFetch reads all partitions of f within the broker's fetch budget. It waits for room in the budget until the given
-// end time. If the wait times out or the connection closes, f gets no batches, as if there were no new records. The
-// client then fetches again.
+// readFetch reads all partitions of f after reserving room in the memory budget for Fetch responses. It waits for room
+// until the given deadline. If the wait times out or the connection closes, f gets no batches, as if there were no new
+// records. The client then fetches again.
 func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 	c.releaseFetched()
 	n := f.maxReplyBytes()
@@ -36,8 +36,8 @@ func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 	return bytes, failed
 }
 
-// releaseFetched releases the last Fetch's reservation. Call it only after the batches of that Fetch have been written,
-// or just before they are dropped.
+// releaseFetched releases the memory that the connection's last Fetch reserved. Call it only after the batches of that
+// Fetch have been written to the socket, or just before they are discarded.
 func (c *conn) releaseFetched() {
 	if n := c.wr.fetched; n != 0 {
 		c.wr.fetched = 0

@@ -51,7 +51,7 @@ func (f *fetch) preferReplicas(b Backend) {
 			of, view = p.topic, topicOf(b, p.topic)
 		}
 		if int(p.index) >= len(view.Partitions) {
-			continue // deleted concurrently
+			continue // the topic was deleted concurrently
 		}
 		if o := p.part.Offsets(); p.offset >= o.LogStart && p.offset <= o.HighWatermark {
 			p.preferred = nearest(&view.Partitions[p.index], near)
@@ -92,7 +92,8 @@ func nearBrokers(cl Cluster, rack []byte) (near [2][]ids.NodeID) {
 }
 
 // nearest returns the nearest of the given brokers that has an in-sync replica, or -1 if there is none. It skips
-// replicas that a reassignment is adding or removing, because all replicas count as in sync until the first ISR update.
+// replicas that a reassignment is adding or removing. The ISR is unreliable for them, because it lists every replica
+// until its first update.
 func nearest(v *PartitionView, near [2][]ids.NodeID) ids.NodeID {
 	for _, list := range near {
 		for _, n := range v.ISR {
@@ -116,8 +117,8 @@ func (p *fetchPart) check(f *fetch, self ids.NodeID) {
 	}
 }
 
-// offsetMissing reports whether p's offset is above a high watermark that may be stale. The high watermark may be stale
-// on a follower, and on a new leader that has not yet applied an entry of its own term.
+// offsetMissing reports whether the fetch offset is above this replica's high watermark while that high watermark may
+// be stale. It may be stale on a follower, and on a new leader that has not yet applied an entry of its own term.
 func (p *fetchPart) offsetMissing() bool {
 	return p.offset > p.part.Offsets().HighWatermark && p.mayLackCommitted()
 }
@@ -125,8 +126,8 @@ func (p *fetchPart) offsetMissing() bool {
 // mayLackCommitted reports whether this replica's high watermark may be behind the committed offset.
 func (p *fetchPart) mayLackCommitted() bool { return p.follower || !settled(p.part) }
 
-// settled reports whether a leader has applied an entry of its own term. Until then it may not have applied everything
-// that its predecessor committed, so its log appears too short.
+// settled reports whether the partition's leader has applied a Raft entry of its own term. Until then the leader may
+// not have applied everything that its predecessor committed, so the end offset that it reports may be too low.
 func settled(part Partition) bool {
 	_, epoch := part.Leader()
 	return part.EpochEnd(epoch).Epoch >= epoch

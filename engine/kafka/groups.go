@@ -13,14 +13,14 @@ type Groups interface {
 	// Coordinator returns the broker that coordinates a group. The first call creates the offsets topic. It returns an
 	// error if the group still has no coordinator after maxWait.
 	Coordinator(ctx context.Context, group string, maxWait time.Duration) (Broker, error)
-	// Shard returns the local shard that coordinates a group. It fails with coordinator.ErrLost or
+	// Shard returns the coordinator shard on this node that manages a group. It fails with coordinator.ErrLost or
 	// coordinator.ErrLoading.
 	Shard(group string) (*coordinator.Shard, error)
-	// Shards returns all shards on this node. It may fail with coordinator.ErrLoading.
+	// Shards returns all group coordinator shards on this node. It may fail with coordinator.ErrLoading.
 	Shards() ([]*coordinator.Shard, error)
 }
 
-// shard returns the local shard that coordinates a group, or an error code.
+// shard returns the coordinator shard on this node that manages a group, or a Kafka error code.
 func (c *conn) shard(group string) (*coordinator.Shard, int16) {
 	if c.srv.cfg.Groups == nil {
 		return nil, int16(codeNotCoordinator)
@@ -29,7 +29,7 @@ func (c *conn) shard(group string) (*coordinator.Shard, int16) {
 	return s, coordinator.CodeOf(err)
 }
 
-// countError counts an error code that the coordinator returned.
+// countError adds an error code that the group coordinator returned to the server's statistics.
 func (c *conn) countError(e int16) { c.srv.count.failed(code(e)) }
 
 // client returns the id and host of this connection's client, in Kafka's format.

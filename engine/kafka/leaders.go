@@ -11,10 +11,10 @@ import (
 // can then switch to those leaders without a Metadata request (KIP-951).
 type leaders struct {
 	nodes []ids.NodeID
-	views map[string]Topic // topics cached by name or id, because each lookup visits every partition
+	views map[string]Topic // cache of topics by name or id; an uncached lookup visits every partition
 }
 
-// leaderAt is a partition's leader and epoch, as in a Metadata response. node is 0 if the leader is unknown.
+// leaderAt is a partition's leader and leader epoch. The node id is 0 if the leader is unknown.
 type leaderAt struct {
 	node  ids.NodeID
 	epoch ids.LeaderEpoch
@@ -57,7 +57,8 @@ func (l *leaders) tag(o *out, number uint32, at leaderAt) {
 	o.tags(true)
 }
 
-// encode writes the response's final tagged fields. They contain NodeEndpoints if the response named any leader.
+// encode writes the tagged fields that end the response. If the response names any leader, they include the leaders'
+// addresses (NodeEndpoints).
 func (l *leaders) encode(o *out, flexible bool, b Backend) {
 	if len(l.nodes) == 0 {
 		o.tags(flexible)

@@ -2,7 +2,7 @@
 
 package kafka
 
-// injectRequest and injectBatch do nothing in a production build.
+// injectRequest and injectBatch are hooks for artificial slowdowns. They do nothing in a production build.
 func injectRequest() {}
 
 func injectBatch(int32) {}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// mutant selects an artificial slowdown, which is used to show that the performance gate detects regressions.
+// mutant selects an artificial slowdown, which is used to show that the benchmarks detect performance regressions.
 type mutant uint32
 
 const (
@@ -38,14 +38,14 @@ func init() {
 var injected struct {
 	mutant     atomic.Uint32
 	size       atomic.Int64 // length of each slowdown, in nanoseconds
-	iterations atomic.Int64 // number of spin iterations that make up one slowdown
+	iterations atomic.Int64 // number of busy-loop iterations in one slowdown
 	produces   atomic.Int64
 
-	spun   atomic.Int64 // total spin iterations executed
+	spun   atomic.Int64 // total number of busy-loop iterations executed
 	delays atomic.Int64
 }
 
-// delayEvery is how often the "delay" mutant acts: it delays one in this many Produce requests.
+// delayEvery is the period of the "delay" slowdown, which delays one out of every delayEvery Produce requests.
 const delayEvery = 100
 
 // SetMutant slows down every server in the process. "spin-batch:NS" and "spin-record:NS" burn NS nanoseconds of CPU
@@ -90,8 +90,8 @@ func injectBatch(records int32) {
 	}
 }
 
-// iterationNS measures the duration of one spin iteration. It takes the fastest of several runs, because other load can
-// only slow a run down.
+// iterationNS measures the duration of one iteration of the busy loop in spin. It uses the fastest of several
+// measurements, because other load on the machine can only slow the loop down.
 func iterationNS() float64 {
 	const iterations = 200_000
 	best := time.Hour

@@ -7,21 +7,21 @@ import (
 	"dyno/engine/ids"
 )
 
-// out collects responses as a list of byte slices, called pieces, for one writev. Small fields are copied into buffers
-// called chunks. Record batches are added by reference.
+// out is a connection's output buffer. It collects responses as a list of byte slices for one writev. Small fields are
+// copied into buffers called chunks. Record batches are referenced, not copied.
 //
 // Invariant: a chunk is never reallocated while a frame is being written, so that the frame's length can be filled in
 // afterwards. When a chunk is full, the grow method starts a new chunk instead. Only the connection's writer goroutine
 // uses this type.
 type out struct {
-	bufs  net.Buffers // the finished pieces, in order
+	bufs  net.Buffers // the byte slices that are ready for writev, in order
 	chunk []byte      // the current buffer for small fields; chunk[cut:] is not in bufs yet
 	cut   int
-	total int    // bytes in bufs
-	refs  int    // how many of the bytes in bufs were added by reference
+	total int    // total length of the slices in bufs
+	refs  int    // bytes in bufs that are referenced rather than copied
 	begun int    // number of buffered bytes when the current frame began
 	size  []byte // length field of the current frame
-	// sizeAt is the position of the length field, within the chunk in which the frame began.
+	// sizeAt is the position of the current frame's length field in the buffer that holds the start of the frame.
 	sizeAt int
 
 	spare []byte // the buffer for small fields that is reused after a flush
@@ -58,7 +58,7 @@ func (o *out) close() {
 	o.cut = len(o.chunk)
 }
 
-// ref adds b by reference. b must not change until the next reset.
+// ref adds b to the output without copying it. The caller must not modify b until the output buffer is reset.
 func (o *out) ref(b []byte) {
 	if len(b) == 0 {
 		return
@@ -92,14 +92,14 @@ func (o *out) begin(correlation int32, flexible bool) {
 	}
 }
 
-// end closes the frame and fills in its length.
+// end completes the current response frame by filling in its length.
 func (o *out) end() {
 	binary.BigEndian.PutUint32(o.size[:4], uint32(o.waiting()-o.begun-4))
 	o.size = nil
 }
 
-// appender lets the append-style encoder f write into o.chunk. It must be called directly after the begin method, so
-// that the frame's length field is still in o.chunk and can be found again if f reallocates that buffer.
+// appender lets the append-style encoder f write into the current buffer. It must be called directly after out.begin.
+// The frame's length field is then still in the current buffer, and can be located even if f reallocates that buffer.
 func (o *out) appender(f func([]byte) []byte) {
 	o.chunk = f(o.chunk)
 	o.size = o.chunk[o.sizeAt:]

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// header is a request header of version 1 or 2.
+// header is a decoded Kafka request header (header version 1 or 2).
 type header struct {
 	key, version int16
 	correlation  int32
@@ -24,7 +24,7 @@ func parseHeader(f []byte) (h header, body []byte, ok bool) {
 	h.flexible = h.version >= apis[h.key].flexible
 	d.nullable(false) // client id
 	if h.key == keyApiVersions && h.version > apis[h.key].max {
-		return h, nil, !d.bad // the rest has an unknown format
+		return h, nil, !d.bad // the rest of the request has an unknown format
 	}
 	d.tags(h.flexible)
 	return h, d.b, !d.bad
@@ -36,10 +36,10 @@ func clientOf(f []byte) string {
 	return string(d.nullable(false))
 }
 
-// shrinkReservation reduces the memory reservation of a decoded JoinGroup or SyncGroup request to the request's
-// estimated real size, and returns the new reservation. n is the frame size, and the argument named taken is the
-// current reservation. Without this reduction a large group could exhaust the memory budget, because its members can
-// wait minutes for each other. Other requests keep their reservation.
+// shrinkReservation reduces the memory reserved for a decoded JoinGroup or SyncGroup request to an estimate of what the
+// request really uses. It takes the frame size and the bytes reserved so far, and returns the bytes that stay reserved.
+// Without this reduction a large group could exhaust the memory budget, because its members can wait minutes for each
+// other. Other requests keep their reservation.
 func (c *conn) shrinkReservation(req kmsg.Request, n, taken int) int {
 	const element = 100
 	switch req := req.(type) {
@@ -61,7 +61,7 @@ type call struct {
 	header
 	client string // client id from the header
 	req    kmsg.Request
-	fetch  *fetch // set instead of req for a Fetch
+	fetch  *fetch // the decoded request if it is a Fetch; req is nil in that case
 }
 
 // These factors estimate a decoded request's memory as a multiple of its frame size. A list element takes as little as
@@ -77,8 +77,8 @@ const (
 // partition's batch, which may be empty.
 const producePartBytes = int(unsafe.Sizeof(producePart{}))
 
-// weight returns the number of bytes that a frame of size n is charged against the byte limits. head is the start of
-// the frame.
+// weight returns how many bytes of the memory budgets a frame of size n must reserve. The slice argument holds the
+// first bytes of the frame.
 func weight(head []byte, n int) int {
 	switch int16(binary.BigEndian.Uint16(head)) {
 	case keyProduce:
@@ -104,7 +104,7 @@ func (c *conn) request(f []byte) bool {
 	case !ok:
 	case h.key == keyProduce:
 		if e.prod, ok = c.produce(h, body, bytes); ok {
-			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // counted until the response is written
+			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // stays reserved until the response is written
 		}
 	case h.key == keyFetch:
 		e.call = &call{header: h}
@@ -170,7 +170,7 @@ func (c *conn) deadline(ms int32) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.ctx, d)
 }
 
-// fail counts an error code and returns it for a response.
+// fail adds an error code to the server's statistics and returns the code as an int16 for a response.
 func (c *conn) fail(e code) int16 {
 	c.srv.count.failed(e)
 	return int16(e)

@@ -2,22 +2,22 @@ package kafka
 
 import "sync"
 
-// entry is a pending request in a connection's queue. A Produce request was already submitted to the log when it was
-// read. Any other request is a call, which the writer goroutine runs when it reaches the head of the queue.
+// entry is a pending request in a connection's queue. A Produce request is submitted to the log before it is queued.
+// The writer goroutine runs any other request when that request reaches the head of the queue.
 type entry struct {
 	prod  *produce
 	call  *call
-	bytes int // bytes charged against the byte limits, including the overhead per Produce partition
+	bytes int // memory reserved for the request, including the overhead per Produce partition
 }
 
-// ring queues a connection's requests in order until they are answered. Only the reader pushes, and only the writer
-// peeks and pops.
+// ring is a connection's queue of unanswered requests, in arrival order. Only the reader goroutine pushes, and only the
+// writer goroutine peeks and pops.
 type ring struct {
 	mu          sync.Mutex
 	q           []entry       // circular buffer whose capacity is the limit on entries; guarded by mu
 	head, n     int           // guarded by mu
 	bytes       int64         // total size of all entries; guarded by mu
-	max         int64         // limit on the total size
+	max         int64         // limit on the total size of all entries, in bytes
 	closed      bool          // no more entries will be pushed; guarded by mu
 	pushed      chan struct{} // capacity 1; the reader signals it after a push
 	popped      chan struct{} // capacity 1; the writer signals it after a pop
@@ -31,8 +31,8 @@ func newRing(entries int, bytes int64) *ring {
 	}
 }
 
-// full reports whether an entry of the given size must wait for room. If so, the writer signals r.popped after its next
-// pop. An empty ring accepts any entry.
+// full reports whether a request of the given size must wait for room in the queue. If so, the writer goroutine signals
+// r.popped when it next removes a request. An empty queue accepts a request of any size.
 func (r *ring) full(bytes int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -40,7 +40,7 @@ func (r *ring) full(bytes int) bool {
 	return r.readerWaits
 }
 
-// backlog returns the total size of all entries except the head.
+// backlog returns the total size of all queued requests except the oldest.
 func (r *ring) backlog() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -50,7 +50,7 @@ func (r *ring) backlog() int64 {
 	return r.bytes - int64(r.q[r.head].bytes)
 }
 
-// push appends e and reports whether e is the head. The caller must have checked that the ring is not full.
+// push appends e to the queue and reports whether the queue was empty. The caller must have checked that there is room.
 func (r *ring) push(e entry) (head bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +63,7 @@ func (r *ring) push(e entry) (head bool) {
 	return r.n == 1
 }
 
-// widen doubles the length of q, up to the limit. mu must be held.
+// widen doubles the size of the circular buffer, up to the limit on entries. mu must be held.
 func (r *ring) widen() {
 	if r.n == cap(r.q) {
 		panic("BUG: a request was pushed onto a full connection queue")
@@ -82,7 +82,7 @@ func (r *ring) close() {
 	signal(r.pushed)
 }
 
-// first returns the head without removing it. The done result reports whether the ring is both empty and closed.
+// first returns the oldest request without removing it. The last result reports whether the queue is empty and closed.
 func (r *ring) first() (e entry, ok, done bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +92,7 @@ func (r *ring) first() (e entry, ok, done bool) {
 	return r.q[r.head], true, false
 }
 
-// pop removes the head.
+// pop removes the oldest request from the queue.
 func (r *ring) pop() {
 	r.mu.Lock()
 	r.bytes -= int64(r.q[r.head].bytes)

@@ -19,11 +19,11 @@ type Server struct {
 	cfg             Config
 	self            ids.NodeID
 	budget          budget    // memory budget for all requests
-	fetches         budget    // for Fetch responses
-	acks0           budget    // for acks=0 requests, which also count against the main budget
-	partial         budget    // for large incomplete frames, which also count against the main budget
-	produceDecoders semaphore // limits decompression for Produce
-	searchDecoders  semaphore // limits decompression for searches by timestamp
+	fetches         budget    // memory budget for Fetch responses
+	acks0           budget    // memory budget for acks=0 requests, which also count against the main budget
+	partial         budget    // memory budget for large incomplete frames, which also count against the main budget
+	produceDecoders semaphore // limits concurrent decompressions for Produce
+	searchDecoders  semaphore // limits concurrent decompressions for searches by timestamp
 	count           counters
 	closeLog        closeLog
 	start           time.Time
@@ -160,7 +160,7 @@ func (s *Server) serve(nc net.Conn) {
 	go c.write()
 }
 
-// unregister removes a connection from the server. It is the last action of the connection's writer.
+// unregister removes a connection from the server. The connection's writer goroutine calls it just before it exits.
 func (s *Server) unregister(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)

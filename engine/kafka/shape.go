@@ -17,13 +17,13 @@ const (
 	kindNullArray  // a nullable array of the elements in field.of
 )
 
-// field describes one field of a request. The field exists in versions from field.min up to, but not including,
-// field.removed. If field.removed is 0, the field was never removed.
+// field describes one field of a Kafka request. The field exists from API version field.min up to, but not including,
+// version field.removed. If field.removed is 0, the field exists in all later versions.
 type field struct {
 	kind         kind
 	min, removed int16
 	of           []field // the fields of a struct or of an array element
-	bare         bool    // the elements are plain values of type of[0], without tagged fields
+	bare         bool    // the array's elements are primitive values, not structs, so they have no tagged fields
 }
 
 // elementsMax limits the total number of array elements in one request. A decoded element takes at most a few hundred
@@ -101,7 +101,7 @@ func (w *shapeWalker) array(f *field) {
 	}
 }
 
-// These shorthands build the fields of a request's shape.
+// These helper functions build the field values that describe a request's layout.
 func array(of ...field) field       { return field{kind: kindArray, of: of} }
 func nullArray(of ...field) field   { return field{kind: kindNullArray, of: of} }
 func list(k kind) field             { return field{kind: kindArray, of: []field{{kind: k}}, bare: true} }

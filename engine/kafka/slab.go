@@ -27,10 +27,10 @@ import (
 type slab struct {
 	buf     []byte
 	r, w    int   // buf[r:w] has been read from the socket and not yet returned as frames
-	kept    bool  // frames from buf may still be in use, so buf must not be reused
-	size    int   // size of the next buffer that holds several frames
+	kept    bool  // frames that point into this buffer may still be in use, so it must not be reused
+	size    int   // size of the next buffer to allocate, unless a large frame needs its own
 	max     int   // upper limit for the size field (Config.SlabBytes)
-	moved   int64 // bytes copied so far
+	moved   int64 // bytes copied from one read buffer to another so far
 	own     bool  // buf is dedicated to one large frame
 	largest int   // size of the largest frame so far
 	// expected is the predicted upper bound of the next frame's size. It is the size of the largest recent frame, and
@@ -40,12 +40,12 @@ type slab struct {
 
 const (
 	slabBytesMin = 16 << 10
-	readBytesMax = 64 << 10 // limit for a read(2) that may extend beyond the current frame
+	readBytesMax = 64 << 10 // maximum size of a socket read that may extend beyond the current frame
 	ownBytes     = 2 << 20
-	// readBytesMin is the minimum free space in the read buffer that justifies one more read(2).
+	// readBytesMin is the minimum free space that the read buffer must have to be used for another socket read.
 	readBytesMin = 4 << 10
 	prefixBytes  = 4
-	// headBytes is how much of a frame is needed to determine its size limit: the length prefix, API key and version.
+	// headBytes is the size of a frame's length prefix, API key and version, which suffice to check the size limit.
 	headBytes = prefixBytes + 4
 )
 
@@ -62,7 +62,7 @@ func (s *slab) frame(limit func(key, version int16) (int, error)) (f []byte, ok 
 		return nil, false, nil
 	}
 	n := int64(int32(binary.BigEndian.Uint32(b)))
-	if n < headBytes { // key, version, correlation id
+	if n < headBytes { // too short for an API key, version and correlation id
 		return nil, false, errFrameTooSmall
 	}
 	maxBytes, err := limit(int16(binary.BigEndian.Uint16(b[4:])), int16(binary.BigEndian.Uint16(b[6:])))
@@ -124,8 +124,8 @@ func (s *slab) room(need int) bool {
 	return len(s.buf)-s.w >= max(s.expected, readBytesMin)
 }
 
-// claim returns the size of the incomplete frame if the frame needs a dedicated read buffer, and 0 otherwise. The
-// method slab.space later allocates that buffer, either at once or in steps.
+// claim returns the size of the partly received frame if the frame needs a dedicated read buffer, and 0 otherwise. It
+// does not allocate that buffer; slab.space does so later, either at once or in steps.
 func (s *slab) claim() int {
 	if n := s.need(); n > s.max/2 {
 		return n - prefixBytes
@@ -133,7 +133,7 @@ func (s *slab) claim() int {
 	return 0
 }
 
-// need returns the size of the incomplete frame, or headBytes if its first bytes have not arrived yet.
+// need returns the full size of the partly received frame, or headBytes if that size is not known yet.
 func (s *slab) need() int {
 	if s.w-s.r < headBytes {
 		return headBytes

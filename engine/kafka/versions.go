@@ -2,7 +2,7 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// The API keys that code refers to by name. The table below lists all supported keys.
+// These are the Kafka API keys that the code refers to by name. The apis table lists all supported keys.
 const (
 	keyProduce     = 0
 	keyFetch       = 1
@@ -17,7 +17,7 @@ const (
 type api struct {
 	name     string
 	min, max int16
-	// flexible is the first version with compact lengths and tagged fields.
+	// flexible is the first version of the API that uses compact lengths and tagged fields.
 	flexible int16
 	// shape describes the request's field layout, so that the request can be checked before kmsg decodes it. handle
 	// answers the request on the connection's writer goroutine. Both fields are nil for Produce and Fetch, which have

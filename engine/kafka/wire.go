@@ -2,9 +2,9 @@ package kafka
 
 import "encoding/binary"
 
-// dec decodes the protocol's primitive types from b. After the first error it sets its bad flag and returns only zero
-// values. Every count is checked against the remaining bytes before it is used for an allocation or a loop. Returned
-// slices alias b.
+// dec decodes the Kafka protocol's primitive types from a byte slice. After the first error it is marked as failed and
+// returns only zero values. Every count is checked against the remaining bytes before it is used for an allocation or a
+// loop. Returned slices alias the input.
 type dec struct {
 	b   []byte
 	bad bool

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// flushBytes is the buffer size at which the writer flushes even if more responses are ready.
+// flushBytes is the amount of buffered output at which the writer goroutine flushes, even if more responses are ready.
 const flushBytes = 256 << 10
 
 // write is the connection's writer goroutine. It repeatedly answers the oldest request in the queue. All ready
@@ -70,8 +70,8 @@ func (c *conn) cleanup() {
 	c.srv.unregister(c)
 }
 
-// offendingRequest returns the received part of the request that caused the connection to close, if any. The reader
-// must have exited.
+// offendingRequest returns the bytes received of the request that caused the connection to close, if there is such a
+// request. The connection's reader goroutine must have exited.
 func (c *conn) offendingRequest() []byte {
 	why := c.closeReason()
 	if c.rd.refused != nil || why == closedNoReader || why == closedUnacked {
@@ -82,10 +82,10 @@ func (c *conn) offendingRequest() []byte {
 
 // enqueue passes a request to the writer goroutine. It runs on the reader goroutine.
 //
-// A Produce request does not wake an idle writer if the writer's timeout alarm is already set to fire before the
-// request's deadline. The completed append wakes the writer instead, so the writer wakes once per request and not
-// twice. No wake-up is lost: the reader pushes the request and then reads wakeBy, while the writer clears wakeBy and
-// then reads the request queue. awaitProduce explains the use of c.awaited.
+// A Produce request does not wake an idle writer if the writer's timer will fire before the request's deadline anyway.
+// The writer is instead woken when the append completes, which saves one wake-up per request. No wake-up is lost: the
+// reader pushes the request and then reads c.wakeBy, while the writer clears c.wakeBy and then reads the request queue.
+// awaitProduce explains the use of c.awaited.
 func (c *conn) enqueue(e entry) {
 	if head, p := c.ring.push(e), e.prod; head && p != nil && c.wakesBy(p.deadline) {
 		c.awaited.Store(p)
@@ -97,7 +97,7 @@ func (c *conn) enqueue(e entry) {
 	signal(c.ring.pushed)
 }
 
-// wakesBy reports whether the writer's alarm is set to fire at or before the deadline.
+// wakesBy reports whether the writer goroutine's timer for Produce timeouts will fire at or before the deadline.
 func (c *conn) wakesBy(deadline time.Duration) bool {
 	at := time.Duration(c.wakeBy.Load())
 	return at != 0 && at <= deadline
@@ -191,7 +191,7 @@ const (
 	sendTimeouts = 4
 )
 
-// send writes bufs in steps of stepBytes.
+// send writes the buffers to the socket, at most stepBytes at a time.
 func (c *conn) send(bufs net.Buffers) error {
 	until := c.srv.now() + sendTimeouts*c.srv.cfg.WriteTimeout
 	for len(bufs) > 0 {
@@ -199,7 +199,7 @@ func (c *conn) send(bufs net.Buffers) error {
 		for ; n < len(bufs) && left > 0; n++ {
 			left -= len(bufs[n])
 		}
-		var rest []byte // the part of the last buffer that lies beyond this step
+		var rest []byte // the part of the last buffer that is left for the next write
 		if last := bufs[n-1]; left < 0 {
 			rest, bufs[n-1] = last[len(last)+left:], last[:len(last)+left]
 		}
