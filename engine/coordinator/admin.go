@@ -59,7 +59,8 @@ func (s *Shard) Describe(name string, version int16) kmsg.DescribeGroupsResponse
 	return resp
 }
 
-// usesConsumerProtocol reports whether the group uses the consumer protocol or, if it is empty, last used it.
+// usesConsumerProtocol reports whether the group's members use the KIP-848 consumer protocol. For an empty group, it
+// reports whether the last members did.
 func (g *group) usesConsumerProtocol() bool {
 	return len(g.consumers) > 0 || g.phase == empty && g.savedEpoch != 0
 }
@@ -243,7 +244,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 }
 
 // subscribed returns the topics that the members subscribe to. If a subscription is unknown or cannot be decoded, the
-// boolean result is true, and the caller must assume that every topic is in use.
+// boolean result is true, and the caller must assume that the group subscribes to every topic.
 func (g *group) subscribed() (topics map[string]bool, all bool) {
 	if len(g.consumers) > 0 && g.topics == nil { // a new coordinator has not resolved the subscriptions yet
 		return nil, true
@@ -266,18 +267,18 @@ func (g *group) subscribed() (topics map[string]bool, all bool) {
 	return topics, false
 }
 
-// Stats holds a shard's current size and its counters.
+// Stats holds a shard's gauges, such as its number of groups, and its event counters.
 type Stats struct {
 	Groups, Members, Offsets int
 	Counts
 }
 
-// Add adds the counts of another shard.
+// Add adds the counters of another shard to c.
 func (c *Counts) Add(o Counts) {
 	c.Commits, c.Rebalances, c.Expired = c.Commits+o.Commits, c.Rebalances+o.Rebalances, c.Expired+o.Expired
 }
 
-// Add adds the statistics of another shard.
+// Add adds the statistics of another shard to s.
 func (s *Stats) Add(o Stats) {
 	s.Groups, s.Members, s.Offsets = s.Groups+o.Groups, s.Members+o.Members, s.Offsets+o.Offsets
 	s.Counts.Add(o.Counts)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// assignors holds the server-side assignors by name. An assignor sets each member's target, which is the set of
-// partitions that the member should own. A member keeps a partition unless balancing the group requires moving it.
+// assignors holds the server-side partition assignors by name. An assignor sets each member's target assignment, the
+// set of partitions that the member should own. A member keeps a partition unless balancing requires moving it.
 var assignors = map[string]func(g *group){"uniform": assignUniform, "range": assignRange}
 
 const assignorDefault = "uniform"
@@ -44,8 +44,8 @@ func (g *group) sorted() []*consumer {
 	})
 }
 
-// assignRange gives each member a contiguous range of each topic's partitions, so that equally numbered partitions of
-// two topics go to the same member.
+// assignRange gives each member a contiguous range of each topic's partitions, so that partitions with the same index
+// in two topics go to the same member.
 func assignRange(g *group) {
 	members := g.sorted()
 	for _, m := range members {
@@ -161,7 +161,7 @@ func (s partitionSet) list() []partitionID {
 	})
 }
 
-// leastLoaded returns the eligible member whose target has the fewest partitions, or nil if no member is eligible.
+// leastLoaded returns the eligible member with the smallest target assignment, or nil if no member is eligible.
 func leastLoaded(members []*consumer, eligible func(*consumer) bool) (best *consumer) {
 	for _, m := range members {
 		if eligible(m) && (best == nil || len(m.target) < len(best.target)) {
@@ -171,8 +171,8 @@ func leastLoaded(members []*consumer, eligible func(*consumer) bool) (best *cons
 	return best
 }
 
-// balance repeatedly moves a partition from its owner to a member that has at least two partitions fewer. The loop
-// terminates because each move reduces the sum of the squares of the members' partition counts.
+// balance repeatedly moves a partition from its owner to a member that has at least two fewer partitions than the
+// owner. The loop terminates because each move reduces the sum of the squares of the members' partition counts.
 func balance(members []*consumer, eligible func(*consumer, partitionID) bool) {
 	for moved := true; moved; {
 		moved = false

@@ -51,7 +51,7 @@ func (s *Shard) Join(gone <-chan struct{}, req *kmsg.JoinGroupRequest, c Client)
 }
 
 // join adds a member to its group. If the result is available immediately, join returns it. Otherwise join returns nil,
-// and the result is sent to the answer channel later.
+// and the result is later sent to the given channel.
 func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResult) *joinResult {
 	set, session := s.cfg.Settings(), millis(req.SessionTimeoutMillis)
 	refuse := func(code int16) *joinResult { return &joinResult{code: code, id: req.MemberID} }
@@ -105,7 +105,7 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResul
 		}
 	case m.id == "":
 		m.id = c.ID + "-" + s.cfg.NewID()
-		// The client must rejoin with this id, so that a lost response does not leave an orphaned member (KIP-394).
+		// Require the client to rejoin with its new id, so that a lost response leaves no orphaned member (KIP-394).
 		if req.Version >= 4 {
 			g.pending[m.id] = now.Add(session)
 			return &joinResult{code: codeMemberIDRequired, id: m.id}
@@ -122,7 +122,7 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResul
 	return nil
 }
 
-// distinctProtocols drops protocols with duplicate names, because the group counts the members that support each name.
+// distinctProtocols drops protocols with duplicate names, so that a member is counted only once per protocol.
 func distinctProtocols(list []kmsg.JoinGroupRequestProtocol) []kmsg.JoinGroupRequestProtocol {
 	seen := map[string]bool{}
 	return slices.DeleteFunc(list, func(p kmsg.JoinGroupRequestProtocol) bool {
@@ -186,7 +186,7 @@ func (s *Shard) replace(g *group, old, m *member, answer chan joinResult, now ti
 	switch {
 	case led && skips:
 		a.skip = true
-	case led: // An older client would reassign the partitions, so do not tell it that it leads (KIP-814).
+	case led: // Do not tell an older client that it is the leader, or it would reassign the partitions (KIP-814).
 		a.leader, a.members = old.id, nil
 	}
 	if err := s.store(g, func(err error) { a.code = CodeOf(err); answer <- a }); err != nil {
@@ -208,8 +208,8 @@ func (g *group) joinResult(m *member) joinResult {
 	return a
 }
 
-// rebalance starts a rebalance if none is in progress, and completes it if all members have joined. The group waits for
-// missing members for the longest rebalance timeout of any member. mu must be held.
+// rebalance starts a rebalance if none is in progress, and completes it if all members have joined. The longest
+// rebalance timeout of any member limits the wait for missing members. mu must be held.
 func (s *Shard) rebalance(g *group, now time.Time) {
 	if g.phase != joining {
 		for _, m := range g.members {
@@ -218,7 +218,7 @@ func (s *Shard) rebalance(g *group, now time.Time) {
 		g.initial = g.phase == empty
 		g.phase, g.planned = joining, nil
 		g.delayLeft = g.rebalanceTimeout()
-		if g.initial { // wait, because more members are likely to join; see handleDeadlines
+		if g.initial { // more members are likely to join a new group, so wait; see handleDeadlines
 			wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
 			g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
 		} else {
@@ -269,7 +269,7 @@ func (s *Shard) startGeneration(g *group, now time.Time) {
 	}
 }
 
-// makeEmpty moves a group that has lost its last member to the empty phase.
+// makeEmpty marks a group as empty after it has lost its last member.
 func (s *Shard) makeEmpty(g *group) {
 	g.generation++
 	g.phase, g.initial, g.protocol, g.leader, g.planned, g.sinceMS = empty, false, "", "", nil, s.cfg.NowMS()
@@ -284,8 +284,8 @@ func (s *Shard) makeEmpty(g *group) {
 	}
 }
 
-// store appends the group's record to the log. Unless store returns an error, the done callback is later called with mu
-// held.
+// store appends the group's metadata record to the log. Unless store returns an error, it calls the given callback with
+// mu held when the append completes.
 func (s *Shard) store(g *group, done func(err error)) error {
 	w := newBatch(s.cfg.NowMS())
 	g.stored = g.record(w.nowMS)
@@ -493,7 +493,7 @@ func (s *Shard) leave(name string, members []kmsg.LeaveGroupRequestMember, resp 
 		case pending:
 			delete(g.pending, id)
 			if g.phase == joining {
-				s.rebalance(g, time.Now()) // this may have been the last member that the rebalance waited for
+				s.rebalance(g, time.Now()) // the rebalance may have been waiting only for the removed member
 			}
 		default:
 			code = codeUnknownMember
@@ -560,7 +560,7 @@ func (s *Shard) handleDeadlines(g *group, now time.Time) {
 	switch {
 	case now.Before(g.joinDeadline):
 		if len(g.pending) < pending {
-			s.rebalance(g, now) // the expired ids may have been the last members that the rebalance waited for
+			s.rebalance(g, now) // the rebalance may have been waiting only for the expired member ids
 		}
 	case g.initial && g.grown && g.delayLeft > 0: // a member joined during the initial delay, so extend the delay
 		wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)

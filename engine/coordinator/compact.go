@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// The log is compacted once it is at least compactBytesMin bytes and compactRatio times the size of its live
-	// records.
+	// The log is compacted once it has at least compactBytesMin bytes and is compactRatio times as large as the records
+	// that have not been superseded.
 	compactRatio    = 4
 	compactBytesMin = 1 << 20
-	// compactBatch is the approximate number of bytes that one compaction step rewrites. Requests wait during a step.
+	// compactBatch is the approximate number of bytes that one compaction step rewrites. Each step blocks requests.
 	compactBatch = 256 << 10
 	// compactTimeout limits how long a compaction waits for its records to be committed.
 	compactTimeout = 30 * time.Second
 )
 
-// compact rewrites all live records and truncates the log before them, if most of the log is obsolete.
+// compact appends the current value of every key and deletes the older records, if most of the log is superseded.
 //
 // Each key is rewritten with its latest value, including a value whose append is still pending. Requests may therefore
 // run between two steps: any record that they change or create is appended after the truncation point.
@@ -66,7 +66,7 @@ func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, lef
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		r.add(groupKey(""), nil) // a no-op record, so that there is an offset to truncate at even without groups
+		r.add(groupKey(""), nil) // a no-op record provides an offset for the truncation even if there are no groups
 		for key, value := range s.foreign {
 			r.add([]byte(key), value)
 		}
@@ -88,15 +88,15 @@ func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, lef
 	}
 }
 
-// rewriter collects records into batches and appends them. It is used only with the shard's mutex held.
+// rewriter collects a compaction's records into batches and appends them to the log. The shard's mutex must be held.
 type rewriter struct {
 	s       *Shard
 	w       *batch
-	base    ids.Offset // offset of the first batch
+	base    ids.Offset // offset of the first batch that was appended
 	batches int
-	ended   int // number of times the end method was called
+	ended   int // number of calls to rewriter.end so far
 	err     error
-	written chan error // capacity 1
+	written chan error // capacity 1; receives the overall result of the appends
 }
 
 func (r *rewriter) add(key, value []byte) {
@@ -124,8 +124,8 @@ func (r *rewriter) flush() {
 	r.w = newBatch(r.w.nowMS)
 }
 
-// end is called once for each completed batch, and once more after Shard.rewrite has added all records. The last
-// call sends the first error, or nil, to r.written.
+// end counts a completed append. It is called once per batch, and once more after Shard.rewrite has added all records.
+// The last call sends the first error, or nil, to r.written.
 func (r *rewriter) end(err error) {
 	if r.err == nil {
 		r.err = err
@@ -136,7 +136,7 @@ func (r *rewriter) end(err error) {
 	}
 }
 
-// write adds all live records of the group to r.
+// write adds the records that describe the group's current state and offsets to r.
 func (g *group) write(r *rewriter) {
 	if g.stored != nil {
 		r.add(groupKey(g.name), g.stored)

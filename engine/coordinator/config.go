@@ -18,31 +18,32 @@ type Config struct {
 	Log Log
 	// Settings returns the broker configs. It is called for each request, because they can change at run time.
 	Settings func() Settings
-	// Own applies a group's own config overrides to the broker's settings. Own may be nil.
+	// Own modifies the broker-wide settings by applying the configs that are set on the named group. Own may be nil.
 	Own func(group string, of *Settings)
 	// Migrates reports whether a group may mix classic and consumer protocol members. An older dyno cannot read the
 	// records of such a group. If Migrates is nil, groups may not mix protocols.
 	Migrates func() bool
-	// Topics looks up a topic by name in this node's current metadata.
+	// Topics looks up a topic by name in this node's copy of the cluster metadata.
 	Topics func(name string) (TopicInfo, bool)
-	// Refresh waits until Topics reflects every topic change that was committed before the call.
+	// Refresh waits until the Topics function reflects every topic change that was committed before Refresh was called.
 	Refresh func(ctx context.Context) error
-	// Names lists the topics that a regular expression subscription may match.
+	// Names lists the names of the topics that a subscription by regular expression may match.
 	Names func() []string
-	// Version returns a number that changes whenever the results of Topics or Names change.
+	// Version returns a number that changes whenever the results of the Topics or Names functions change.
 	Version func() uint64
 	// NowMS returns the wall clock time for stored timestamps. Timeouts use the monotonic clock instead. PastMS returns
 	// a lower bound on the current time, or false if no bound is known. The shard uses PastMS to expire offsets.
 	NowMS  func() int64
 	PastMS func() (int64, bool)
-	// Barrier delays loading until the pending appends of an earlier shard in the same leadership term have completed.
+	// Barrier makes the shard wait for all pending appends before it loads the log. Such appends can come from an
+	// earlier Shard that was opened in the same leadership term.
 	Barrier bool
 	// NewID returns a unique member id.
 	NewID  func() string
 	Logger *slog.Logger
 }
 
-// TopicInfo is what a group needs to know of a topic.
+// TopicInfo is the topic metadata that the group coordinator needs.
 type TopicInfo struct {
 	ID         ids.TopicID
 	Partitions int
@@ -83,14 +84,14 @@ type Log interface {
 	// Bounds confirms that this node is the leader. It returns the first offset and the offset after the last committed
 	// record.
 	Bounds(ctx context.Context) (start, end ids.Offset, err error)
-	// Cut deletes the records before an offset.
+	// Cut deletes all records whose offsets are below the given offset.
 	Cut(ctx context.Context, before ids.Offset) error
 }
 
 // ErrLost means that another node coordinates the group, or soon will.
 var ErrLost = errors.New("this node does not coordinate the group")
 
-// ErrLoading means that the shard is still loading its log.
+// ErrLoading means that the shard is still loading its groups and offsets from the log.
 var ErrLoading = errors.New("the group coordinator is still loading")
 
 // PartitionOf returns the partition that stores a group, given the partition count of Topic. Source: Kafka's

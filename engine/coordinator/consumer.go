@@ -33,21 +33,21 @@ type consumer struct {
 	rack      string
 	client    Client
 	names     []string // subscribed topic names, sorted
-	regex     string   // subscribed topic pattern, or empty
+	regex     string   // regular expression for the subscribed topics, or empty
 	match     *regexp.Regexp
-	assignor  string        // requested assignor, or empty for any
+	assignor  string        // name of the requested assignor; empty if the member has no preference
 	rebalance time.Duration // rebalance timeout: the time allowed for releasing partitions
 	classic   *classicState // nil unless the member uses the classic protocol
 
 	epoch, previous int32
-	away            bool // a static member has left temporarily, and may return until its session expires
+	away            bool // the member is static and has left, but may return until its session expires
 	held, revoking  partitionSet
 	target          partitionSet
 	heldSent        bool // whether this coordinator has sent the member's current partitions to the client
 
 	lastSeen time.Time
-	// deadline is when the member must have released its revoked partitions or, if it is a classic member, sent its
-	// next request. It is zero if there is no deadline.
+	// deadline is the time by which the member must release its revoked partitions. For a member that uses the classic
+	// protocol, it is the time by which the next request must arrive. It is zero if there is no deadline.
 	deadline time.Time
 }
 
@@ -96,7 +96,7 @@ type heartbeat struct {
 	owned  partitionSet // the partitions that the client owns; nil if the request omits them
 	resp   *kmsg.ConsumerGroupHeartbeatResponse
 
-	regexErr error // set by the check method; reported only if the member is known and not fenced
+	regexErr error // error in the subscription's regex; reported only if the member is known and not fenced
 }
 
 func (b *heartbeat) refuse(code int16, why string) {
@@ -201,7 +201,7 @@ func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 	return s.persist(g, w)
 }
 
-// step moves a member one step towards its target assignment, and fills in the response.
+// step moves a member one step towards its target assignment, and fills in the heartbeat response.
 func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	before, held, revoking := m.record(), m.held, m.revoking
 	lost := !m.heldSent || b.MemberEpoch != m.epoch // The client may have missed an assignment.
@@ -222,7 +222,7 @@ func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	}
 	id := m.id // copy the id, because the response is encoded after mu is released
 	b.resp.MemberID, b.resp.MemberEpoch = &id, m.epoch
-	// A client sends all fields after it has lost a response.
+	// A request with all fields set indicates that the client may have lost a response.
 	full := b.RebalanceTimeoutMillis != -1 && b.owned != nil &&
 		(b.SubscribedTopicNames != nil || b.SubscribedTopicRegex != nil)
 	if lost || full || b.MemberEpoch == epochJoin || !maps.Equal(held, m.held) {
@@ -231,9 +231,9 @@ func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 }
 
 // persist appends the changes of a consumer group to the log. The returned channel receives one error code once all of
-// the group's changes so far are committed. Even a request that changes nothing must wait for that code, because its
-// response may reveal an earlier change. If the log rejects a change, the group in memory is ahead of the log, so the
-// next call writes the whole group.
+// the group's changes so far are committed. Even a request that changes nothing must wait on the channel, because its
+// response may reveal an earlier, uncommitted change. If the log rejects a change, the group in memory is ahead of the
+// log, so the next call writes the whole group.
 func (s *Shard) persist(g *group, w *batch) <-chan int16 {
 	if g.ahead {
 		for id := range g.dropped {
@@ -266,7 +266,7 @@ func (s *Shard) persist(g *group, w *batch) <-chan int16 {
 	return done
 }
 
-// written records the result of one append. When no append is pending any more, it notifies all waiting requests.
+// written records the result of one append. Once the group has no pending appends, it notifies all waiting requests.
 func (g *group) written(err error) {
 	g.writing--
 	if err != nil {
@@ -330,8 +330,8 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 	refuse := func(code int16, why string) *consumer { b.refuse(code, why); return nil }
 	if b.MemberEpoch != epochJoin {
 		m := g.sender(b)
-		// The member's previous epoch is still accepted if the client has merely missed a response, and that response
-		// revoked no partition.
+		// Accept the member's previous epoch if the client has only missed the response with the new epoch, and that
+		// response revoked no partition.
 		if m != nil && b.MemberEpoch != m.clientEpoch() &&
 			(m.away || b.MemberEpoch != m.previous || b.owned == nil || !b.owned.subsetOf(m.held)) {
 			return refuse(codeFencedMemberEpoch, "the member epoch is stale: give up all partitions and join again")
@@ -349,7 +349,7 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 	switch {
 	case old != nil && old != m && !old.away && old.classic == nil:
 		return refuse(codeUnreleasedInstance, "the instance id is in use by another member, which must leave first")
-	case old != nil && old != m: // The instance has returned with a new member id, and keeps its partitions.
+	case old != nil && old != m: // A static member has rejoined with a new id, and keeps its partitions.
 		if m != nil {
 			g.removeConsumers(w, m)
 		}
@@ -360,7 +360,7 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 	case m == nil:
 		m = &consumer{id: id, instance: b.InstanceID}
 		g.add(m)
-	default: // The client has restarted or lost its epoch, and owns nothing.
+	default: // The client has restarted or lost its epoch, and owns no partitions.
 		m.epoch, m.previous, m.held, m.revoking, m.away = 0, 0, nil, nil, false
 		g.setInstance(m, cmp.Or(b.InstanceID, m.instance))
 	}
@@ -368,7 +368,7 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 	return m
 }
 
-// add adds a new member.
+// add adds a new member to the group.
 func (g *group) add(m *consumer) {
 	g.kind, g.generation, g.consumers[m.id] = kindConsumer, 0, m
 	g.setInstance(m, m.instance)
@@ -387,7 +387,7 @@ func (g *group) setInstance(m *consumer, instance *string) {
 	}
 }
 
-// rename gives a static member the new member id with which its client has restarted.
+// rename replaces a static member's id with the new id that its restarted client uses.
 func (g *group) rename(w *batch, m *consumer, id string) {
 	delete(g.consumers, m.id)
 	g.drop(w, m.id)
@@ -404,7 +404,7 @@ func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed boo
 	if b.RackID != nil {
 		m.rack = *b.RackID
 	}
-	if b.ServerAssignor != nil { // As in Kafka, the choice takes effect at the next rebalance.
+	if b.ServerAssignor != nil { // As in Kafka, a new assignor takes effect at the next rebalance.
 		m.assignor = *b.ServerAssignor
 	}
 	if b.SubscribedTopicNames != nil {
@@ -461,7 +461,7 @@ func (g *group) removeConsumers(w *batch, list ...*consumer) {
 	g.bump()
 }
 
-// drop deletes a member's record.
+// drop adds a tombstone for a member's record to the batch w.
 func (g *group) drop(w *batch, id string) {
 	w.add(consumerKey(g.name, id), nil)
 	if g.dropped == nil {
@@ -496,7 +496,7 @@ func (s partitionSet) byTopic() map[ids.TopicID][]int32 {
 	return out
 }
 
-// clientEpoch returns the member's epoch as its client knows it.
+// clientEpoch returns the member epoch that the member's client is expected to send.
 func (m *consumer) clientEpoch() int32 {
 	if m.away {
 		return epochAway

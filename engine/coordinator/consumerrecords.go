@@ -32,10 +32,10 @@ func consumerKey(group, id string) []byte {
 	return b
 }
 
-// savedEpoch is the value of an epoch record, and savedConsumer is the value of a member record.
+// savedEpoch is the value of the log record that stores a group's epoch. savedConsumer is the value for a member.
 type savedEpoch struct {
 	Epoch int32 `json:"epoch"`
-	// when a member last left; starts the retention of an empty group's offsets
+	// SinceMS is when a member last left. If the group is empty, the retention of its offsets runs from that time.
 	SinceMS int64 `json:"since_ms,omitempty"`
 }
 
@@ -53,7 +53,7 @@ type savedConsumer struct {
 	Held        []savedPartitions `json:"held,omitempty"`
 	Revoking    []savedPartitions `json:"revoking,omitempty"`
 
-	Classic *classicState `json:"classic,omitempty"` // written only at cluster level 6 or higher
+	Classic *classicState `json:"classic,omitempty"` // written only from cluster feature level 6
 }
 
 type savedPartitions struct {
@@ -97,10 +97,10 @@ func restorePartitions(list []savedPartitions) partitionSet {
 	return out
 }
 
-// resume restores the target assignments of a loaded group, because the log does not store them. The members of a
-// stable group hold exactly their targets, so the group keeps its epoch and the members' offset commits stay valid. Any
-// other group needs a new epoch, because computing different targets in the same epoch could give a partition to two
-// members.
+// resume restores the target assignments of a group that was loaded from the log, which does not store them. In a
+// stable group, each member's target is the set of partitions that it holds. Such a group keeps its epoch, so the
+// members' offset commits stay valid. Any other group needs a new epoch, because computing different targets in the
+// same epoch could give a partition to two members.
 func (s *Shard) resume(g *group) {
 	if len(g.consumers) == 0 {
 		return
@@ -112,11 +112,12 @@ func (s *Shard) resume(g *group) {
 	}
 	g.version, g.topics, g.assignedEpoch, g.assignor = version, topics, g.epoch, g.preferredAssignor()
 	for _, m := range g.consumers {
-		m.target = maps.Clone(m.held) // An assignor changes targets in place.
+		m.target = maps.Clone(m.held) // Clone the set, because an assignor modifies the target in place.
 	}
 }
 
-// holdsAll reports whether all members are in the group's epoch and together hold exactly the partitions of the topics.
+// holdsAll reports whether every member has reached the group's epoch, and the partitions that the members hold are
+// exactly those of the given topics.
 func (g *group) holdsAll(topics map[string]TopicInfo) bool {
 	partitions, missing := map[ids.TopicID]int{}, 0
 	for _, t := range topics {
@@ -136,7 +137,7 @@ func (g *group) holdsAll(topics map[string]TopicInfo) bool {
 	return missing == 0
 }
 
-// loadConsumer applies an epoch record or a member record to the shard's state.
+// loadConsumer applies a log record with a consumer group's epoch or with one of its members to the shard's state.
 func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 	if len(key) < 4 || int(binary.BigEndian.Uint16(key[2:])) > len(key)-4 {
 		return fmt.Errorf("%w: key of %d bytes is too short", errRecord, len(key))

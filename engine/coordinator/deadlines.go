@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// deadlineHeap is a min-heap of the groups that have a deadline, ordered by group.due.
+// deadlineHeap is a min-heap of the groups that have a deadline, ordered by each group's earliest deadline.
 type deadlineHeap []*group
 
 func (a deadlineHeap) Len() int           { return len(a) }
@@ -31,14 +31,14 @@ func (a *deadlineHeap) Pop() any {
 }
 
 // schedule updates a group's position in the deadline heap, and deletes a group that has no state left. mu must be
-// held. Callers need not call schedule if a deadline only moved later, because the group is then checked early and
-// rescheduled.
+// held. Callers may skip schedule after postponing a deadline, because the group is rescheduled when the old deadline
+// passes.
 func (s *Shard) schedule(g *group) {
 	if s.state != nil {
 		return
 	}
 	due, ok := g.nextDeadline(s.cfg.settings(g.name).ConsumerSession)
-	if !ok && g.blank() && s.groups[g.name] == g { // a new group may have taken the name
+	if !ok && g.blank() && s.groups[g.name] == g { // the name may now belong to a newer group
 		delete(s.groups, g.name)
 	}
 	switch {

@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// phase is the state of a classic group.
+// phase is the state of a group in the classic rebalance protocol.
 type phase int8
 
 const (
-	empty      phase = iota // no members, but possibly offsets
+	empty      phase = iota // the group has no members, but may have committed offsets
 	joining                 // members are joining the next generation
 	completing              // the generation has begun, and members wait for the leader's assignment
 	stable
@@ -30,7 +30,7 @@ func (p phase) String() string {
 type group struct {
 	name     string
 	offsets  map[topicPartition]*offsetState
-	retained bool // As in Kafka, a group without a log record lives until it is deleted or expires.
+	retained bool // keep the group until it is deleted or expires, even if it has no log record (as Kafka does)
 
 	phase      phase
 	kind       string // protocol type, such as "consumer" or "connect"; empty if the group only has offsets
@@ -43,26 +43,27 @@ type group struct {
 	pending    map[string]time.Time // expiry times of member ids that were issued but have not joined yet
 
 	joinDeadline time.Time         // end of the joining phase
-	delayLeft    time.Duration     // how much longer the initial delay may be extended
-	grown        bool              // a member joined during the current initial delay
+	delayLeft    time.Duration     // how much longer the first rebalance may wait for more members
+	grown        bool              // a member joined since the first rebalance last began or extended its wait
 	initial      bool              // this is an empty group's first rebalance, which waits for more members
-	planned      map[string][]byte // the leader's assignment by member id, until it is committed
+	planned      map[string][]byte // the leader's assignment by member id, kept until it is committed
 	syncDeadline time.Time         // members must send SyncGroup by this time
-	stored       []byte            // the group record last submitted to the log, or nil
+	stored       []byte            // the group metadata record last submitted to the log, or nil
 
-	// State of the consumer protocol; see consumer.go. Both protocols use instances and kind.
+	// The following fields hold the state of the consumer protocol; see consumer.go. The instances and kind fields
+	// above are used by both protocols.
 	consumers     map[string]*consumer
 	epoch         int32                // the group's current epoch
 	savedEpoch    int32                // the epoch last submitted to the log
-	assignedEpoch int32                // the epoch for which the targets were computed
+	assignedEpoch int32                // the epoch for which the target assignments were computed
 	topics        map[string]TopicInfo // the subscribed topics, as last resolved from the metadata
 	assignor      string
-	version       uint64          // value of Config.Version when topics was resolved
+	version       uint64          // value of Config.Version when the subscribed topics were resolved
 	writing       int             // number of pending appends
 	waiting       []chan<- int16  // requests that wait for the pending appends
 	failed        error           // error of a failed append; kept until the waiting requests are notified
 	ahead         bool            // the group has changes in memory that the log lacks
-	dropped       map[string]bool // removed members whose tombstones the log may lack
+	dropped       map[string]bool // ids of removed members whose tombstones may be missing from the log
 
 	heapIndex int // index in the deadline heap, or -1
 	due       time.Time
@@ -90,16 +91,16 @@ type joinResult struct {
 	id, leader     string
 	generation     int32
 	kind, protocol string
-	skip           bool // the leader has restarted and must not compute a new assignment
+	skip           bool // the group leader has restarted and must not compute a new assignment
 	members        []kmsg.JoinGroupResponseMember
-	committed      <-chan int16 // if not nil, the response must wait for this commit
+	committed      <-chan int16 // if not nil, the response is delayed until this channel reports a commit
 }
 
 type syncResult struct {
 	code           int16
 	kind, protocol string
 	assignment     []byte
-	committed      <-chan int16 // if not nil, the response must wait for this commit
+	committed      <-chan int16 // if not nil, the response is delayed until this channel reports a commit
 }
 
 func (m *member) answerJoin(a joinResult) {
@@ -128,8 +129,8 @@ func (m *member) same(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	})
 }
 
-// sameSubscription reports whether two protocol metadata values subscribe to the same topics. For the protocol type
-// "consumer", it ignores all other fields, such as the owned partitions and the generation.
+// sameSubscription reports whether two values of a member's protocol metadata describe the same subscription. For the
+// protocol type "consumer", it compares only the topics and ignores fields such as the owned partitions.
 func sameSubscription(kind string, one, other []byte) bool {
 	var a, b kmsg.ConsumerMemberMetadata
 	if kind != kindConsumer || a.ReadFrom(one) != nil || b.ReadFrom(other) != nil {
@@ -247,7 +248,7 @@ func (g *group) nextDeadline(session time.Duration) (at time.Time, ok bool) {
 	return at, ok
 }
 
-// waitsForSync reports whether a member has not yet sent SyncGroup in this generation.
+// waitsForSync reports whether the group still expects a SyncGroup request from any member in this generation.
 func (g *group) waitsForSync() bool {
 	for _, m := range g.members {
 		if !m.hasSynced {
@@ -257,7 +258,7 @@ func (g *group) waitsForSync() bool {
 	return false
 }
 
-// record encodes the group for the log, either as a stable generation or as an empty group.
+// record encodes the group's metadata record for the log. The record describes either a stable or an empty group.
 func (g *group) record(nowMS int64) []byte {
 	v := kmsg.GroupMetadataValue{Version: groupVersion, ProtocolType: g.kind, Generation: g.generation,
 		CurrentStateTimestamp: nowMS}
@@ -285,7 +286,7 @@ func (g *group) record(nowMS int64) []byte {
 	return v.AppendTo(nil)
 }
 
-// restore sets the group's state from its record, and retains the record.
+// restore sets the group's state from its metadata record, and keeps a reference to the record's bytes.
 func (g *group) restore(record []byte) error {
 	var v kmsg.GroupMetadataValue
 	if err := v.ReadFrom(record); err != nil {
@@ -312,7 +313,8 @@ func (g *group) restore(record []byte) error {
 		}
 		g.phase = stable
 	}
-	// The log may lack the tombstones of a downgrade, so drop any remaining state of the consumer protocol.
+	// Drop any state of the consumer protocol. After a downgrade to the classic protocol, the tombstones for that state
+	// may be missing from the log.
 	if g.phase == stable {
 		clear(g.consumers)
 		g.epoch, g.savedEpoch = 0, 0
@@ -320,8 +322,8 @@ func (g *group) restore(record []byte) error {
 	return nil
 }
 
-// dropMembers removes a group's classic members. It is called for a record that deletes the group or upgrades it to the
-// consumer protocol.
+// dropMembers removes a group's classic members. It is called when the shard loads a record that deletes the group or
+// upgrades it to the consumer protocol.
 func (g *group) dropMembers() {
 	for id, m := range g.members {
 		if m.instance != nil && g.consumers[id] == nil && g.instances[*m.instance] == id {
@@ -339,7 +341,7 @@ func (g *group) blank() bool {
 		!g.retained
 }
 
-// vacant reports whether the group has no members. Pending member ids do not count.
+// vacant reports whether the group has no members. Clients that got a member id but have not joined do not count.
 func (g *group) vacant() bool { return g.phase == empty && len(g.consumers) == 0 }
 
 // start restarts the timeouts of a group that was loaded from the log.

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Linger batches the log writes of a node's shards while many writes are outstanding. Each partition has its own log.
-// Without batching, the offset commits of many groups would reach every node one by one, and each commit would cost a
-// disk sync. While few writes are outstanding, Linger delays nothing, because a delay would slow down a client that
-// waits for each response. Linger is safe for concurrent use.
+// Linger delays and batches the log writes of a node's coordinator shards while many writes are outstanding. Each shard
+// has its own log. Without batching, the offset commits of many groups would reach every node one by one, and each
+// commit would cost a disk sync. While few writes are outstanding, Linger delays nothing, because a delay would slow
+// down a client that waits for each response. Linger is safe for concurrent use.
 //
 // Differs from Kafka: Kafka delays every write by group.coordinator.append.linger.ms (5 ms in 4.0).
 type Linger struct {
@@ -17,8 +17,8 @@ type Linger struct {
 
 	mu       sync.Mutex // guards the fields below
 	waiting  []func()
-	lastBusy time.Time      // last time that the unanswered count exceeded lingerThreshold
-	timer    *time.Timer    // calls flush; nil until a write is first delayed
+	lastBusy time.Time      // when the number of outstanding writes last exceeded lingerThreshold
+	timer    *time.Timer    // runs the delayed writes; nil until a write is first delayed
 	work     sync.WaitGroup // tracks the scheduled flush
 	closed   bool
 }
@@ -28,7 +28,7 @@ const (
 	// lingerThreshold is the number of outstanding writes above which writes are delayed.
 	lingerThreshold = 32
 	// lingerHold is how long batching stays on after the number of outstanding writes has dropped to lingerThreshold.
-	// The clients that were just answered will soon write again.
+	// Batching stays on because the clients that were just answered will soon write again.
 	lingerHold = 5 * lingerDelay
 )
 

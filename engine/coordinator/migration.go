@@ -23,10 +23,10 @@ import (
 // A classic group is upgraded when the first member that uses the consumer protocol joins. The group is downgraded when
 // only classic members are left. The behaviour follows the online migration of Kafka 4.1 (KIP-848).
 
-// classicState is the state of a consumer that uses the classic protocol.
+// classicState is the additional state of a member that uses the classic protocol in a KIP-848 consumer group.
 type classicState struct {
 	SessionMS int64             `json:"session_ms"`
-	Protocols []classicProtocol `json:"protocols"` // never empty; the member prefers the first
+	Protocols []classicProtocol `json:"protocols"` // in order of the member's preference; never empty
 }
 
 type classicProtocol struct {
@@ -45,7 +45,7 @@ func newClassicState(m *member) *classicState {
 // migrates reports whether every node can read the records of a group with members of both protocols.
 func (c *Config) migrates() bool { return c.Migrates != nil && c.Migrates() }
 
-// sessionOr returns a classic member's own session timeout. For any other member, it returns the group's timeout.
+// sessionOr returns the member's own session timeout if it uses the classic protocol, and the given timeout otherwise.
 func (m *consumer) sessionOr(ofGroup time.Duration) time.Duration {
 	if m.classic == nil {
 		return ofGroup
@@ -62,8 +62,8 @@ func (s *Shard) addPartitions(to partitionSet, topic string, partitions []int32)
 	}
 }
 
-// upgrade turns a classic group with members into a consumer group. Each member keeps its partitions and its
-// generation. After an error the group is unchanged.
+// upgrade switches a non-empty group from the classic protocol to the consumer protocol. Each member keeps its
+// partitions and its generation. If upgrade returns an error, the group is unchanged.
 func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	if !s.cfg.migrates() {
 		return errors.New("the group has classic members, and cannot mix protocols until you run dyno cluster upgrade")
@@ -94,7 +94,7 @@ func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	if rebalancing || !g.holdsAll(g.topics) {
 		g.bump()
 	}
-	g.ahead = true // The log has no record of the consumers yet.
+	g.ahead = true // The log has no records for the converted members yet.
 	w.add(groupKey(g.name), nil)
 	return nil
 }
@@ -128,7 +128,7 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 		s.addPartitions(c.held, t.Topic, t.Partitions)
 	}
 	c.target, c.revoking = maps.Clone(c.held), partitionSet{}
-	// A cooperative member keeps reading its owned partitions until it rejoins.
+	// With cooperative rebalancing, a member keeps reading the partitions that it owns until it rejoins.
 	for _, t := range subscription.OwnedPartitions {
 		s.addPartitions(c.revoking, t.Topic, t.Partitions)
 	}
@@ -146,9 +146,9 @@ func (g *group) onlyClassic() bool {
 	return len(g.consumers) > 0
 }
 
-// downgrade turns a consumer group into a classic group if only classic members are left, and adds the resulting
-// records to w. The members then rebalance, because a classic group needs a leader that watches its topics. The stored
-// group record names no leader, so a coordinator that loads it knows to rebalance too.
+// downgrade switches a group from the consumer protocol to the classic protocol if only classic members are left, and
+// adds the resulting records to w. The members then rebalance, because a classic group needs a leader that watches for
+// topic changes. The stored group record names no leader, which tells a later coordinator to rebalance as well.
 func (s *Shard) downgrade(g *group, w *batch) {
 	if !g.onlyClassic() {
 		return
@@ -212,7 +212,8 @@ func (g *group) sharesProtocol(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.ContainsFunc(protocols, common)
 }
 
-// joinConsumers answers a JoinGroup request to a consumer group. incoming is the member as the request describes it.
+// joinConsumers answers a classic JoinGroup request for a group that uses the consumer protocol. The member argument is
+// built from the request.
 func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *member, membersMax int) *joinResult {
 	var subscription kmsg.ConsumerMemberMetadata
 	refuse := func(code int16) *joinResult { return &joinResult{code: code, id: req.MemberID} }
@@ -242,8 +243,8 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *me
 	if changed {
 		g.bump()
 	}
-	// The group must be downgraded if its last non-classic member was static and has restarted with the classic
-	// protocol.
+	// A static member may have restarted with the classic protocol. If only classic members are left as a result, the
+	// group must be downgraded to that protocol.
 	downgrades := incoming.instance != nil && g.onlyClassic()
 	if !changed || !downgrades {
 		owned := partitionSet{}
@@ -263,7 +264,7 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *me
 	return a
 }
 
-// classicJoiner returns the consumer for a JoinGroup request, and adds it to the group if it is new.
+// classicJoiner returns the member that sent a classic JoinGroup request, and adds it to the group if it is new.
 func (s *Shard) classicJoiner(g *group, w *batch, incoming *member, membersMax int) (*consumer, int16) {
 	if m := g.consumers[incoming.id]; m != nil {
 		return m, codeNone
@@ -307,7 +308,7 @@ func (m *consumer) askToJoin() int16 {
 	return codeRebalancing
 }
 
-// syncConsumers answers a SyncGroup request to a consumer group.
+// syncConsumers answers a classic SyncGroup request for a group that uses the consumer protocol.
 func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *syncResult {
 	defer s.schedule(g)
 	m, code := g.classicConsumer(req.MemberID, req.InstanceID, req.Generation)
@@ -328,14 +329,14 @@ func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *syncResult 
 	return a
 }
 
-// heartbeatConsumers answers a Heartbeat request to a consumer group.
+// heartbeatConsumers answers a classic Heartbeat request for a group that uses the consumer protocol.
 func (s *Shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) int16 {
 	defer s.schedule(g)
 	m, code := g.classicConsumer(req.MemberID, req.InstanceID, req.Generation)
 	if code != codeNone {
 		return code
 	}
-	s.updateTargets(g) // A topic may have changed.
+	s.updateTargets(g) // A subscribed topic may have changed.
 	if m.epoch < g.epoch || len(m.revoking) > 0 || !m.target.subsetOf(m.held) && len(g.taken(m)) == 0 {
 		return m.askToJoin()
 	}

@@ -7,11 +7,11 @@ import "maps"
 type mutant uint32
 
 const (
-	mutEarlyCommit mutant = 1 << iota // a commit is acknowledged before it is in the log
+	mutEarlyCommit mutant = 1 << iota // an offset commit is acknowledged before it is in the log
 	mutUnread                         // a new coordinator does not load the log
-	mutZombies                        // commits from members of an old generation are accepted
+	mutZombies                        // offset commits from members of an old generation are accepted
 	mutEarlyGrant                     // a member gets a partition before its previous owner has released it
-	mutLeftOut                        // no member gets the last partition
+	mutLeftOut                        // the last partition is not assigned to any member
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

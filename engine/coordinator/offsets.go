@@ -13,14 +13,15 @@ import (
 	"dyno/engine/ids"
 )
 
-// offsetState holds a group's offset for one partition. Fetches return the committed value. Compaction must write the
-// pending value, because the rewritten record follows the pending record in the log and would supersede it.
+// offsetState holds a group's committed offset for one partition, and any newer offset whose append is pending.
+// OffsetFetch returns the committed offset. Compaction must write the pending offset, because the record that it writes
+// comes later in the log and supersedes the pending record.
 type offsetState struct {
 	committed *offset // nil before the first commit
 	pending   *offset // nil if no append is pending
 }
 
-// newest returns the value that the log has once all pending appends complete.
+// newest returns the offset that the log will hold once all pending appends complete.
 func (k *offsetState) newest() *offset { return cmp.Or(k.pending, k.committed) }
 
 func (g *group) keep(p topicPartition, o *offset) { g.offsets[p] = &offsetState{committed: o} }
@@ -30,7 +31,7 @@ func (g *group) forget(p topicPartition)          { delete(g.offsets, p) }
 // the request, because each record repeats the group name.
 const commitBytesMax = 8 << 20
 
-// Commit answers an OffsetCommit request once the offsets are committed.
+// Commit answers an OffsetCommit request once a quorum has stored the offsets.
 func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	done := make(chan int16, 1)
@@ -50,7 +51,7 @@ func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg
 	return resp
 }
 
-// await waits for the result of an append. It returns immediately if the done channel is nil.
+// await waits for the result of an append. It returns immediately if the given channel is nil.
 func (s *Shard) await(ctx context.Context, done <-chan int16) int16 {
 	if done == nil {
 		return codeNone
@@ -98,7 +99,7 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 		for at, o := range list {
 			k := g.offsets[at]
 			if k == nil {
-				continue // deleted concurrently
+				continue // the topic was deleted concurrently
 			}
 			if err == nil {
 				k.committed = o
@@ -181,7 +182,7 @@ const consumerCommitVersion = 9
 // allowed to commit. A client that assigns its own partitions may commit only while the group has no members.
 func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	switch {
-	case len(req.Group) > groupBytesMax: // An empty name is valid, because old standalone clients commit with it.
+	case len(req.Group) > groupBytesMax: // An empty group name is valid: old standalone clients commit with it.
 		return nil, codeInvalidGroup
 	case s.state != nil:
 		return nil, CodeOf(s.state)
@@ -293,9 +294,9 @@ func (g *group) hasPendingOffsets() bool {
 	return false
 }
 
-// offsetAt returns a committed offset, or nil if there is none or its topic was deleted. The boolean argument
-// says whether this node's metadata is up to date (see knowsTopics). With stale metadata, an unknown topic may be new
-// rather than deleted.
+// offsetAt returns a committed offset, or nil if there is none or its topic was deleted. The boolean argument says
+// whether this node's metadata is up to date (see knowsTopics). If the metadata is stale, a topic that it does not list
+// may be new rather than deleted.
 func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 	if g == nil || g.offsets[p] == nil || g.offsets[p].committed == nil {
 		return nil
@@ -307,13 +308,13 @@ func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 	return o
 }
 
-// isOfOtherTopic reports whether the offset was committed for a different topic with the same name as the given topic.
+// isOfOtherTopic reports whether the offset was committed for a topic with the same name but a different topic id.
 func (o *offset) isOfOtherTopic(info TopicInfo) bool {
 	var none ids.TopicID
 	return info.ID != none && o.topic != none && o.topic != info.ID
 }
 
-// committed lists the partitions for which the group has offsets.
+// committed lists the partitions for which the group has committed offsets.
 func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchRequestGroupTopic) {
 	by := map[string][]int32{}
 	for p := range g.offsets {
@@ -335,9 +336,9 @@ func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchReques
 const refreshTimeout = 5 * time.Second
 
 // knowsTopics reports whether this node's metadata is new enough to cover every topic for which the shard has offsets.
-// If so, an unknown topic has been deleted. knowsTopics calls the doubt callback with mu held, and refreshes the
-// metadata only if the callback returns true. One refresh suffices for the life of the shard, because a commit is
-// accepted only for a known topic.
+// If so, a topic that the metadata does not list has been deleted. knowsTopics calls the given callback with mu held,
+// and refreshes the metadata only if the callback returns true. One refresh suffices for the life of the shard, because
+// later offset commits are accepted only for topics that the metadata lists.
 func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 	s.mu.Lock()
 	ask := !s.topicsKnown.Load() && doubt()
@@ -408,8 +409,8 @@ func (s *Shard) expire() {
 	}
 }
 
-// drop deletes offsets. If orGroup is true, it also deletes the group once it has no offsets and no members. Unless
-// drop returns an error, it sends the result to the done channel, which must have a capacity of 1.
+// drop deletes the listed offsets. If orGroup is true, it also deletes the group if no offsets and no members are left.
+// Unless drop returns an error, it later sends the result to the given channel, which must have a capacity of 1.
 func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- int16) error {
 	last := orGroup && g.vacant() && len(list) == len(g.offsets)
 	whole := last && (g.stored != nil || g.savedEpoch != 0)

@@ -8,7 +8,7 @@ import (
 // This file moves the members of a consumer group towards their target assignments. It does so in steps, so that no
 // partition ever has two owners.
 
-// updateTargets recomputes the members' targets if the group or its subscribed topics have changed.
+// updateTargets recomputes the members' target assignments if the group or its subscribed topics have changed.
 func (s *Shard) updateTargets(g *group) {
 	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch ||
 		g.epoch != g.assignedEpoch {
@@ -63,8 +63,8 @@ func (m *consumer) subscribes(name string) bool {
 	return ok || m.match != nil && m.match.MatchString(name)
 }
 
-// reconcile moves the member one step towards its target assignment. owned is the set of partitions that the member's
-// client reports as its own, or nil if the request omits that set.
+// reconcile moves the member one step towards its target assignment. The first argument is the set of partitions that
+// the client reports as its own, or nil if the request omits that set.
 func (m *consumer) reconcile(owned partitionSet, g *group) {
 	if len(m.revoking) > 0 && (owned == nil || owned.intersects(m.revoking)) {
 		return // the client has not released the revoked partitions yet

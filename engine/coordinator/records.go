@@ -20,12 +20,12 @@ const (
 	kindOffset    = 1
 	kindGroup     = 2
 
-	offsetVersion    = 4 // includes the topic id
-	groupVersion     = 3 // the version that Kafka writes; Burrow cannot read later versions
+	offsetVersion    = 4 // this version of the offset record includes the topic id
+	groupVersion     = 3 // the version that Kafka writes; the lag monitor Burrow cannot read later versions
 	groupVersionLong = 4 // the first version that allows strings above 32,767 bytes
 
-	// tagExpiry is dyno's tagged field for offset.expireMS. Kafka instead stores an expiry time by writing the record
-	// in version 1, but that version has no topic id. Other readers skip the unknown tag.
+	// tagExpiry is the number of the tagged field in which dyno stores an offset's expiry time. Kafka stores the expiry
+	// time by using record version 1, which lacks the topic id. Other readers of the topic skip the unknown tag.
 	tagExpiry = 32000
 )
 
@@ -64,7 +64,7 @@ func (w *batch) add(key, value []byte) {
 	body = binary.AppendVarint(body, int64(w.n)) // offset delta
 	body = appendBytes(body, key)
 	body = appendBytes(body, value)
-	body = binary.AppendVarint(body, 0) // headers
+	body = binary.AppendVarint(body, 0) // number of record headers
 	w.b = binary.AppendVarint(w.b, int64(len(body)))
 	w.b = append(w.b, body...)
 	w.n++
@@ -86,7 +86,7 @@ func (w *batch) bytes() []byte {
 	be.PutUint64(b[posBaseTime:], uint64(w.nowMS))
 	be.PutUint64(b[posMaxTime:], uint64(w.nowMS))
 	for i := posProducer; i < posRecords; i++ {
-		b[i] = 0xff // no producer, no sequence
+		b[i] = 0xff // sets the producer id, epoch and sequence number to -1
 	}
 	be.PutUint32(b[posRecords:], uint32(w.n))
 	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
@@ -115,7 +115,7 @@ func eachRecord(b []byte, use func(key, value []byte) error) error {
 	return nil
 }
 
-// decoder reads varints and length-prefixed bytes. After the first error it sets its bad flag and returns only zero
+// decoder reads varints and length-prefixed bytes. After the first error it is marked as failed and returns only zero
 // values.
 type decoder struct {
 	b   []byte
@@ -132,7 +132,7 @@ func (d *decoder) varint() int64 {
 	return v
 }
 
-// span consumes and returns n bytes. A negative n means null, and returns nil.
+// span consumes and returns the next n bytes. A negative length encodes null, for which span returns nil.
 func (d *decoder) span(n int64) []byte {
 	switch {
 	case n < 0:
@@ -159,7 +159,7 @@ type offset struct {
 	metadata    string
 	committedMS int64
 	expireMS    int64       // expiry time if the client set a retention time, or 0
-	topic       ids.TopicID // distinguishes the topic from a later one with the same name
+	topic       ids.TopicID // distinguishes the topic from a recreated topic with the same name
 	tombstone   bool        // the offset is being deleted
 }
 
@@ -199,7 +199,7 @@ func groupKey(group string) []byte {
 	return (&kmsg.GroupMetadataKey{Version: kindGroup, Group: group}).AppendTo(nil)
 }
 
-// load applies one record to the shard's state.
+// load applies one record from the log to the shard's groups and offsets.
 func (s *Shard) load(key, value []byte) error {
 	switch kind := binary.BigEndian.Uint16(key); kind {
 	case kindOffsetOld, kindOffset:
@@ -227,7 +227,7 @@ func (s *Shard) load(key, value []byte) error {
 			s.group(k.Group).dropMembers()
 			return nil
 		}
-		// A corrupt record must not keep the other groups from loading. This group's members can simply rejoin.
+		// A corrupt record must not prevent other groups from loading. The affected group's members can simply rejoin.
 		if err := s.group(k.Group).restore(slices.Clone(value)); err != nil {
 			s.cfg.Logger.Error("failed to load a consumer group; its members must rejoin", "group", k.Group, "err", err)
 		}

@@ -11,21 +11,22 @@ import (
 	"dyno/engine/partition"
 )
 
-// Shard coordinates the groups of one partition for one term of this node's leadership.
+// Shard coordinates the consumer groups that are stored in one partition of __consumer_offsets. It is valid only during
+// one Raft term in which this node leads that partition.
 type Shard struct {
 	cfg     Config
 	ctx     context.Context
 	cancel  context.CancelFunc
-	work    sync.WaitGroup // tracks the goroutines run, deliver and housekeep
+	work    sync.WaitGroup // tracks the shard's three goroutines
 	results resultQueue
 	wake    chan struct{} // capacity 1; signalled when the earliest deadline of any group changes
 
-	topicsKnown atomic.Bool // see knowsTopics
+	topicsKnown atomic.Bool // this node's metadata covers every topic for which the shard has offsets
 
 	mu        sync.Mutex
-	state     error // ErrLoading, then nil, and finally ErrLost
+	state     error // ErrLoading while loading, nil while serving, and ErrLost once stopped
 	groups    map[string]*group
-	foreign   map[string][]byte // unknown records from a newer dyno, by key; compaction preserves them
+	foreign   map[string][]byte // records that only a newer dyno understands, by key; compaction keeps them
 	due       deadlineHeap
 	written   int64 // size of the log in bytes
 	liveBytes int64 // bytes written by the last compaction
@@ -36,7 +37,7 @@ type Shard struct {
 	progress        chan struct{}
 }
 
-// Counts holds a shard's counters since it was opened.
+// Counts holds the numbers of events that a shard has handled since it was opened.
 type Counts struct {
 	Commits    uint64 // successful OffsetCommit requests
 	Rebalances uint64 // generations started
@@ -194,7 +195,7 @@ func (s *Shard) loadAll(batches [][]byte, at ids.Offset) (ids.Offset, error) {
 	return at, nil
 }
 
-// begin marks the shard as loaded and starts the members' timeouts.
+// begin marks the shard as loaded and starts the session timeouts of all group members.
 func (s *Shard) begin() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -210,7 +211,7 @@ func (s *Shard) begin() error {
 		}
 		g.start(now)
 		s.resume(g)
-		if g.phase == stable && g.leader == "" { // The group was downgraded and has not finished rebalancing since.
+		if g.phase == stable && g.leader == "" { // The group's switch to the classic protocol still needs a rebalance.
 			s.rebalance(g, now)
 		}
 		s.schedule(g)
@@ -263,8 +264,8 @@ func (s *Shard) awaitSent(ctx context.Context) error {
 	return s.state
 }
 
-// resultQueue holds append results that have not been delivered yet. The log's goroutine only enqueues results. If that
-// goroutine waited for the shard's mutex, it would stall all partitions of the node.
+// resultQueue passes the results of appends from the log's goroutine to the shard. The log's goroutine must not deliver
+// results itself, because waiting for the shard's mutex would stall all partitions of the node.
 type resultQueue struct {
 	mu   sync.Mutex
 	list []appendResult
@@ -318,7 +319,7 @@ func (s *Shard) deliver() {
 	}
 }
 
-// check stops the shard if err means that another node is the leader.
+// check stops the shard if err means that another node leads the shard's partition.
 func (s *Shard) check(err error) {
 	if s.state == nil && CodeOf(err) == codeNotCoordinator {
 		s.stopLocked()

@@ -51,7 +51,7 @@ func (l *Log) Append(b []byte, done func(ids.Offset, error)) error {
 	return nil
 }
 
-// Hold sets whether later appends wait for Release.
+// Hold sets whether later appends stay uncommitted until Release is called.
 func (l *Log) Hold(held bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +85,7 @@ func (l *Log) Refuse(err error) {
 	l.refuse = err
 }
 
-// Bytes returns the size of the log.
+// Bytes returns the total size of the batches in the log.
 func (l *Log) Bytes() (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
