@@ -18,7 +18,7 @@ const (
 	attrsAt     = 21
 	sequenceAt  = 53
 	headerBytes = 61
-	// uncountedBytes is the size of the prefix that the length field does not count.
+	// uncountedBytes is the size of a batch's base offset and length fields, which the batch length does not include.
 	uncountedBytes = 12
 )
 

@@ -21,22 +21,22 @@ type checker struct {
 	snapshots  int // number of snapshots installed
 }
 
-// partLog is the append-only record of all entries that any node has applied for one partition.
+// partLog is the checker's copy of one partition's Raft log. It holds every entry that any node has applied.
 type partLog struct {
 	entries []replica.Entry              // entries[i] has log index i+1
 	sums    []uint32                     // sums[i] is the checksum of entries[:i+1]
 	ends    []ids.Offset                 // ends[i] is the high watermark after entries[i]
 	batches []committedBatch             // sorted by offset
 	members []membership                 // sorted by log index
-	past    map[ids.ReplicaID]pastLog    // logs of replicas that were removed or lost
+	past    map[ids.ReplicaID]pastLog    // logs of replicas that were removed or whose disks were wiped
 	changes map[entryID]multiraft.Change // all submitted membership changes, committed or not
 	leaders map[ids.Term]leadership
 	acked   ids.Offset // end offset of the last batch acknowledged with acks=all
 	seen    ids.Offset // largest high watermark that any replica has exposed
-	latest  ids.Offset // largest result of a linearizable read
+	latest  ids.Offset // highest offset that a linearizable read has returned
 }
 
-// leadership identifies the leader of a term by its node and by that node's incarnation (one run from start to stop).
+// leadership identifies the leader of a term by its node and by the node's incarnation, which changes at each restart.
 type leadership struct {
 	node        ids.NodeID
 	incarnation int
@@ -65,7 +65,7 @@ func (l *checker) init(c *Cluster) {
 // violationsMax limits the number of recorded violations. Usually only the first violation matters.
 const violationsMax = 20
 
-// Violation records a violated invariant. It may be called from any goroutine, but not from within the checker.
+// Violation records a violated invariant. It may be called from any goroutine that does not hold Cluster.mu.
 func (c *Cluster) Violation(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,8 +109,8 @@ func (c *Cluster) checkLeader(n ids.NodeID, p int, term ids.Term) {
 	l.leaders[term] = now
 }
 
-// checkApply checks and records the entries that a replica is about to apply. It runs on the node's worker, before any
-// waiter is notified.
+// checkApply checks and records the entries that a replica is about to apply. It runs on the node's Raft worker
+// goroutine, before any client learns the entries' outcome.
 func (c *Cluster) checkApply(m *machine, entries []replica.Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -176,7 +176,7 @@ func (c *Cluster) checkHighWatermark(m *machine, index ids.LogIndex) {
 	c.checkSites(m, hw)
 }
 
-// checkSites checks that enough sites store each batch when it first becomes visible.
+// checkSites checks that a batch is stored on at least MinSites sites when it first becomes visible to consumers.
 func (c *Cluster) checkSites(m *machine, hw ids.Offset) {
 	l := &c.logs[m.p]
 	for l.seen < hw && c.cfg.MinSites > 1 {
@@ -202,7 +202,7 @@ func site(n ids.NodeID) string {
 	return "a"
 }
 
-// sites returns the site configuration for the given replicas.
+// sites returns the replica.Sites value that maps the given replicas to their sites.
 func (c *Cluster) sites(list []metadata.Replica) replica.Sites {
 	s := replica.Sites{Min: c.cfg.MinSites, Of: map[ids.ReplicaID]string{}}
 	for _, r := range list {
@@ -219,7 +219,7 @@ func chain(sum uint32, e *replica.Entry) uint32 {
 	return crc32.Update(crc32.Update(sum, castagnoli, b[:]), castagnoli, e.Data)
 }
 
-// add records e when it is applied for the first time on any node.
+// add records the entry e. It is called the first time that any node applies e.
 func (l *partLog) add(e *replica.Entry, sum uint32) {
 	end := ids.Offset(0)
 	if n := len(l.ends); n > 0 {
@@ -291,9 +291,9 @@ func (c *Cluster) checkAck(u *Put) {
 }
 
 // durableEnough reports whether an acknowledged entry is stored by a majority of the voters and has at least the
-// requested number of copies. During a joint change, both the old and the new voters need a majority. The leader may
-// have acknowledged the entry under any membership since the request arrived. For a duplicate batch, the membership
-// under which the original batch was committed counts too. durableEnough also returns the last membership that it
+// requested number of copies. In a joint configuration, a majority of both the old and the new voters is required. Any
+// membership that was in force since the request arrived may satisfy the check. For a duplicate batch, so may the
+// membership under which the original batch was committed. durableEnough also returns the last membership that it
 // checked.
 func (c *Cluster) durableEnough(p int, u *Put, e *replica.Entry) (in *membership, ok bool) {
 	l, from := &c.logs[p], u.since

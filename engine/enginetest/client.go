@@ -15,15 +15,15 @@ import (
 // ErrNoNode is returned by a node that is down or has no replica of the partition.
 var ErrNoNode = errors.New("node is down or has no replica of the partition")
 
-// Put is a request to append one batch on one node. Once Answered reports that the response has arrived, the fields of
-// the embedded Append hold that response.
+// Put is a request to append one batch on one node. Once Put.Answered returns true, the fields of the embedded Append
+// hold the response.
 type Put struct {
 	partition.Append
 	n *Node
 	p int
 
-	since   ids.LogIndex // log index of the membership that the node had at the time of the request
-	answers int          // guarded by Cluster.mu
+	since   ids.LogIndex // log index of the Raft membership that the node knew when the request was made
+	answers int          // number of responses received; guarded by Cluster.mu
 }
 
 var _ partition.Reply = (*Put)(nil)
@@ -76,7 +76,7 @@ func (u *Put) Appended(a *partition.Append) {
 	}
 }
 
-// Answered reports whether the response has arrived. If done is true, err is the response's error.
+// Answered returns the response's error and true if the response has arrived. Otherwise the boolean result is false.
 func (u *Put) Answered() (err error, done bool) {
 	u.n.c.mu.Lock()
 	defer u.n.c.mu.Unlock()
@@ -142,7 +142,7 @@ type latestResult struct {
 	err   error
 }
 
-// Latest starts a linearizable read of partition p. Done reports when it has completed.
+// Latest starts a linearizable read of partition p. The result's Done method reports when the read has completed.
 func (n *Node) Latest(p int) (*Latest, error) {
 	if !n.up || n.parts[p] == nil {
 		return nil, ErrNoNode
@@ -154,7 +154,7 @@ func (n *Node) Latest(p int) (*Latest, error) {
 	c.mu.Unlock()
 	var ctx context.Context
 	ctx, r.cancel = context.WithCancel(context.Background())
-	// Add the trace line before the read starts, because the worker may also add trace lines.
+	// Add the trace line before the read starts, so that it precedes any lines that the Raft worker adds.
 	c.note("ask  %d: p%d latest", n.id, p)
 	go r.ask(ctx, n.parts[p].Group)
 	c.reads = append(c.reads, r)

@@ -18,24 +18,24 @@ import (
 type Config struct {
 	Nodes      int // default 3
 	Partitions int // default 1
-	Replicas   int // per partition; default 3, or Nodes if that is lower
+	Replicas   int // replicas per partition; default 3, or Nodes if that is lower
 	// Seed seeds the network's random choices and determines which unsynced data survives a power cut.
 	Seed uint64
-	// ByHand makes every node hold back its appends until the test calls Node.Pass. Without ByHand, a node writes its
+	// ByHand makes every node delay each log append until the test calls Node.Pass. Without ByHand, a node writes its
 	// appends immediately unless the test has called Node.Hold.
 	ByHand bool
 	// SegmentBytes is the segment size of each node's log. The default is 256 KiB.
 	SegmentBytes int64
-	// TailBytes limits the entries that each node caches in memory. The default is 32 KiB.
+	// TailBytes limits the total size of the recent log entries that each node caches in memory. The default is 32 KiB.
 	TailBytes int64
 	// Files lets nodes offload entries to partition files, delete old entries from those files, and send snapshots.
 	// FileBytes is the size of each file. The default is 1 KiB.
 	Files     bool
 	FileBytes int64
-	// NoHoles gives the logs a file system that cannot punch holes. The bytes of deleted records in a shared segment
-	// are then freed by repacking the segment.
+	// NoHoles gives the logs a file system that cannot punch holes. The space of deleted records in a shared WAL
+	// segment is then freed by rewriting the segment without them.
 	NoHoles bool
-	// Lag is the maximum number of entries that a learner is behind when it is promoted to voter. The default is 16.
+	// Lag is how many entries a learner may be behind the leader and still be promoted to voter. The default is 16.
 	Lag ids.LogIndex
 	// MinInsync is how many voters must store a batch before it is acknowledged with acks=all. A majority is always
 	// required, even if MinInsync is lower or 0.
@@ -43,8 +43,8 @@ type Config struct {
 	// MinSites is how many sites must store an entry before it becomes visible; see replica.Sites. The cluster has two
 	// sites: node 2 is in the first, and all other nodes are in the second.
 	MinSites int
-	// VotePromise is the replica.Config.VotePromise of every voter. Zero disables leases. The nodes' clocks run at
-	// different rates, so that the leases are tested under clock drift.
+	// VotePromise is how long a voter refuses to vote after granting the leader a lease; see replica.Config. Zero
+	// disables leases. The nodes' clocks run at different rates, so that the leases are tested under clock drift.
 	VotePromise time.Duration
 	// Replica is the configuration template for every replica. The defaults are an election timeout of 10 ticks, a
 	// heartbeat every 2 ticks, a snapshot retry every 50 ticks, 8 KiB of entries per message and 16 KiB in flight per
@@ -83,21 +83,21 @@ type Cluster struct {
 	net       *transport.Network
 	nodes     []*Node
 	nowMS     atomic.Int64 // the wall clock of all nodes
-	createdAt time.Time    // synctest time at which New ran; the nodes' lease clocks count from it
+	createdAt time.Time    // synctest time of the cluster's creation; zero point of the nodes' lease clocks
 
-	meta        *metadata.State              // the placement of replicas
+	meta        *metadata.State              // cluster metadata, which says which nodes host which replicas
 	replicaNode map[ids.ReplicaID]ids.NodeID // node of every replica that ever existed
 	moved       int                          // number of completed replica reassignments
 
-	sharing atomic.Bool // see ShareSegments
+	sharing atomic.Bool // whether nodes may keep batches in shared WAL segments
 
-	leaseReads uint64 // reads served from a leader lease, counted when a node stops
+	leaseReads uint64 // reads served under a leader lease; updated when a node stops
 
 	defaultLink transport.Link         // behaviour of every link that is not cut
 	cuts        map[[2]ids.NodeID]bool // links that are cut, keyed by sender and receiver
 	reads       []*Latest              // pending reads, in start order
 
-	mu sync.Mutex // guards the fields below, which workers write
+	mu sync.Mutex // guards the fields below, which the nodes' Raft workers modify
 	trace
 	checker
 	reclaimed reclaimed
@@ -150,7 +150,7 @@ func (c *Cluster) Replicas(p int) (list []*Node) {
 	return list
 }
 
-// holders returns the nodes that have a replica of partition p or are assigned one, sorted by id.
+// holders returns the nodes that have a replica of partition p or are assigned one in the metadata, sorted by id.
 func (c *Cluster) holders(p int) (list []*Node) {
 	placed := c.Placed(p)
 	for _, n := range c.nodes {
@@ -208,14 +208,14 @@ func (c *Cluster) Advance(d time.Duration) {
 	c.settle()
 }
 
-// sleep advances the synctest bubble's clock by d, which lets each log confirm its last write.
+// sleep advances the synctest bubble's clock by d. Each log needs time to pass in order to confirm its last write.
 func (c *Cluster) sleep(d time.Duration) {
 	c.nowMS.Add(d.Milliseconds())
 	time.Sleep(d)
 	c.waitIdle()
 }
 
-// waitIdle waits until all goroutines are blocked, and then checks each replica's membership.
+// waitIdle waits until all goroutines are blocked, and then checks each replica's view of its Raft membership.
 func (c *Cluster) waitIdle() {
 	synctest.Wait()
 	for _, n := range c.nodes {
@@ -256,7 +256,7 @@ func (c *Cluster) Cut(from, to ids.NodeID) {
 	c.applyLinks()
 }
 
-// Join undoes Cut.
+// Join restores the link from one node to another after Cut.
 func (c *Cluster) Join(from, to ids.NodeID) {
 	delete(c.cuts, [2]ids.NodeID{from, to})
 	c.applyLinks()
@@ -276,9 +276,9 @@ func (c *Cluster) applyLinks() {
 }
 
 // Rest repairs all links, nodes and disks, and then ticks the cluster until it has converged: all reassignments are
-// complete, every partition has a leader, and all replicas have applied the same entries. The callback is an extra
-// condition: Rest calls it in each round and continues until it returns true. Rest returns an error if the cluster has
-// not converged after the given number of rounds.
+// complete, every partition has a leader, and all replicas have applied the same entries. Rest also calls the given
+// callback in each round, and does not finish before the callback returns true. Rest returns an error if the cluster
+// has not converged after the given number of rounds.
 func (c *Cluster) Rest(rounds int, also func() bool) error {
 	c.Heal()
 	c.SetLinks(transport.Link{})
@@ -311,7 +311,7 @@ func (c *Cluster) Rest(rounds int, also func() bool) error {
 }
 
 // converged reports whether no reassignment is in progress, every partition has a leader, and all replicas have applied
-// and exposed all committed entries.
+// all committed entries and made them visible to readers.
 func (c *Cluster) converged() bool {
 	for p := range c.cfg.Partitions {
 		leader, end := false, c.committed(p)

@@ -12,7 +12,7 @@ import (
 	"dyno/wal"
 )
 
-// Cold adapts the files of the partition with the given number to multiraft.Cold.
+// Cold implements multiraft.Cold by reading entries from the files of one partition.
 //
 // Deprecated: A Node attaches the files of its replicas itself.
 type Cold struct {
@@ -36,7 +36,7 @@ func (c Cold) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]wal.Record, error)
 // Move atomically copies a partition's state and entries to the partition's files. The argument named last is the index
 // of the last entry to copy. The read callback must return one or more entries that start at the requested index.
 //
-// Deprecated: Use Node.ToFiles, which runs the offloader of a broker.
+// Deprecated: Use Node.ToFiles, which copies the entries with the same code as a real broker.
 func Move(p *partition.Partition, g *multiraft.Group, files *store.Log, last ids.LogIndex,
 	read func(next uint64) ([]wal.Record, error)) (err error) {
 	defer func() {

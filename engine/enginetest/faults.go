@@ -20,8 +20,8 @@ var linkFaults = map[string]transport.Link{
 		Reorder: 0.2},
 }
 
-// faultKinds lists the kinds of fault with their weights. The inject function returns false if the fault should not be
-// counted, usually because the fault is not possible right now.
+// faultKinds lists the kinds of fault, each with a weight for the random choice. A kind's inject function returns false
+// if the fault should not be counted, usually because the fault is not possible right now.
 var faultKinds = []struct {
 	name   string
 	weight int
@@ -49,7 +49,7 @@ var faultKinds = []struct {
 	{lull, 4, (*Sim).pauseClients},
 }
 
-// lull names the entry of faultKinds that is not a fault. It pauses the clients for a while, so that idle groups can
+// lull is the name of a pseudo-fault in faultKinds. It pauses the clients for a while, so that idle Raft groups can
 // stop their heartbeats.
 const lull = "lull"
 
@@ -101,7 +101,7 @@ func (s *Sim) faultDuration() int {
 	case 1, 2:
 		return 1 + s.rng.IntN(100)
 	case 3:
-		if s.cfg.Files { // make the fault last until the entries that the node missed are deleted
+		if s.cfg.Files { // make the fault last until the other nodes have deleted the entries that this node missed
 			return 1000 + s.rng.IntN(3000)
 		}
 	}
@@ -233,8 +233,8 @@ func (s *Sim) slowDisk() bool {
 	return true
 }
 
-// fullDisk prevents a node from creating segments. Once its existing segments are full, it rejects new batches and
-// entries from peers, but can still store its votes.
+// fullDisk simulates a full disk by preventing a node from creating WAL segments. Once its existing segments are full,
+// the node rejects new batches and entries from peers, but can still store its Raft votes.
 func (s *Sim) fullDisk() bool {
 	n := s.victim()
 	if !n.up {
@@ -258,9 +258,9 @@ func (s *Sim) transfer() bool {
 	return true
 }
 
-// isolate drops the messages to a node that may hold a lease, so that the node does not learn of a new leader. If mute
-// is set, isolate also drops the node's outgoing messages. The node keeps running, and the reads that it serves locally
-// must still be correct.
+// isolate drops the messages to a node that may hold a leader lease, so that the node does not learn of a new leader.
+// If the mute flag is set, isolate also drops the node's outgoing messages. The node keeps running, and the reads that
+// it serves locally must still be correct.
 func (s *Sim) isolate(n *Node, mute bool) {
 	if !s.cfg.Leases || s.rng.IntN(4) == 0 {
 		return

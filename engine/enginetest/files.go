@@ -32,10 +32,10 @@ type gate struct {
 	shut    error
 }
 
-// gateWaiter is one goroutine that is blocked at the gate.
+// gateWaiter is a file-writing goroutine that is blocked until the test calls Node.Grant.
 type gateWaiter struct {
-	p  int        // the partition that the goroutine works for, or offloaderTurn
-	ok chan error // capacity 1
+	p  int        // the partition whose files the goroutine writes, or offloaderTurn
+	ok chan error // capacity 1; receives nil when the goroutine may continue
 }
 
 // await blocks until the test lets the caller continue. It returns an error if the node is down.
@@ -65,7 +65,7 @@ func (g *gate) next() *gateWaiter {
 	return t
 }
 
-// close releases all current and future waiters with err.
+// close unblocks all waiting goroutines, and makes current and future calls of gate.await return err.
 func (g *gate) close(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -76,11 +76,11 @@ func (g *gate) close(err error) {
 	g.waiting = nil
 }
 
-// offloaderTurn is the pseudo partition number under which the offloader waits for Node.Grant. It is higher than any
-// real partition number, so snapshots and replica removals are released first.
+// offloaderTurn is the placeholder partition number that the offloader uses when it waits for Node.Grant. Lower numbers
+// are unblocked first, so snapshot installations and replica removals run before the offloader.
 const offloaderTurn = math.MaxInt32
 
-// Grant lets one goroutine that writes files continue, and reports whether one was waiting.
+// Grant unblocks one goroutine that is waiting to write files, and reports whether there was such a goroutine.
 func (n *Node) Grant() bool {
 	if !n.up || !n.grant() {
 		return false
@@ -89,8 +89,8 @@ func (n *Node) Grant() bool {
 	return true
 }
 
-// grant releases the next goroutine that waits at the gate. It pauses the worker while the offloader runs, so that the
-// worker finds all of the offloader's truncation requests in its mailbox at once.
+// grant unblocks the next goroutine that is waiting to write files. It pauses the Raft worker while the offloader runs,
+// so that the worker receives all of the offloader's truncation requests at once.
 func (n *Node) grant() bool {
 	t := n.gate.next()
 	switch {
@@ -104,8 +104,8 @@ func (n *Node) grant() bool {
 	return true
 }
 
-// gatedReplicas blocks the offloader until Node.Grant each time it looks up a replica. Each pass of the offloader
-// begins with such lookups, so the test controls when the pass starts.
+// gatedReplicas makes each of the offloader's replica lookups block until Node.Grant is called. Each pass of the
+// offloader begins with such lookups, so the test controls when the pass starts.
 type gatedReplicas struct {
 	*hosting.Manager
 	gate *gate
@@ -119,8 +119,8 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 	return g.Manager.Get(id)
 }
 
-// sharedBatchBytes is a little below the mean batch size in a simulation. With this threshold, most partitions keep
-// their batches in a shared WAL segment, while some partitions copy their batches to their own files.
+// sharedBatchBytes is the mean batch size at or above which a partition's batches stay in a shared WAL segment instead
+// of being copied to its files. It is a little below a simulation's mean batch size, so both cases occur.
 const sharedBatchBytes = 400
 
 // ShareSegments lets all nodes keep batches in shared WAL segments from now on, as a real cluster does after the
@@ -133,7 +133,7 @@ func (c *Cluster) ShareSegments() {
 // reclaimed accumulates the counters of all offloader rounds.
 type reclaimed struct {
 	released, sharedBytes int64
-	discarded, trimmed    int64 // numbers of shared segments
+	discarded, trimmed    int64 // numbers of shared WAL segments that were deleted and that were shrunk
 }
 
 // addReclaimed adds the node's offloader counters since its last start to r, or subtracts them if sign is -1.
@@ -158,15 +158,16 @@ func (n *Node) startReclaim() {
 	n.retention = reclaim.NewRetention(n.replicas, unknownTime{}, n.storage.Logger)
 }
 
-// unknownTime is a clock under which nothing expires. Retention therefore proposes no command and never waits for a
-// commit. Only DeleteRecords advances a log start offset.
+// unknownTime is a clock that never knows the time, so no record expires. Retention therefore proposes no command and
+// never waits for a commit. Only DeleteRecords advances a log start offset.
 type unknownTime struct{}
 
 // Clock implements reclaim.Clock.
 func (unknownTime) Clock() multiraft.Clock { return multiraft.Clock{} }
 
-// offload runs the work function on a new goroutine after the next Grant, and reports whether it started that
-// goroutine. A node has one offloader, which runs one task at a time. An error from the work function is a violation.
+// offload starts a goroutine that waits for Node.Grant and then calls the given function. It reports whether it started
+// the goroutine, because a node runs only one offloader task at a time. An error from the function is recorded as an
+// invariant violation.
 func (n *Node) offload(what string, work func() error) bool {
 	if !n.up || !n.c.cfg.Files || n.offloading {
 		return false
@@ -189,7 +190,7 @@ func (n *Node) offload(what string, work func() error) bool {
 }
 
 // ToFiles starts copying the applied entries of a partition to its files, and reports whether the copy was started. The
-// copy waits for Grant. The subsequent truncation of the log waits until the test lets its append through.
+// copy waits for Grant. The log is then truncated by an append, which the test can hold back like any other.
 func (n *Node) ToFiles(p int) bool {
 	m := n.parts[p]
 	return m != nil && n.offload(fmt.Sprintf("p%d to files", p), func() error {
@@ -218,9 +219,9 @@ func (n *Node) Reclaim() bool {
 	})
 }
 
-// isRetried reports whether a simulated fault explains the error of an offloader round. Two faults do: a slow disk that
-// delays the removal of a replica, and a full disk. An error from freeing space in a shared segment does not wrap its
-// cause, so isRetried matches that error by its text.
+// isRetried reports whether an error of the offloader is the expected result of a simulated fault. The two such faults
+// are a full disk and a slow disk that delays the removal of a replica. An error from freeing space in a shared segment
+// does not wrap its cause, so isRetried matches that error by its text.
 func isRetried(err error) bool {
 	return errors.Is(err, wal.ErrLive) || errors.Is(err, wal.ErrDiskFull) ||
 		strings.Contains(err.Error(), syscall.ENOSPC.Error())
@@ -243,7 +244,7 @@ func (n *Node) Retain(p int) bool {
 }
 
 // DeleteRecords asks this node, which should be the leader, to advance the log start to the given offset. It does not
-// wait for the outcome. The change takes effect when the command is applied.
+// wait for the outcome. The change takes effect when its Raft entry is applied.
 func (n *Node) DeleteRecords(p int, offset ids.Offset) error {
 	if !n.up || n.parts[p] == nil {
 		return ErrNoNode

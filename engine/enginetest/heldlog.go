@@ -16,14 +16,14 @@ import (
 // errDown is returned by a node that has lost power or was killed.
 var errDown = errors.New("the node is down")
 
-// power simulates the power supply of a node's disks until the node next stops. After power.cut, every modification
-// fails. Syncs block between power.hold and power.release.
+// power simulates the power supply of a node's disks, from the node's start until it stops. After power.cut, every
+// change to the disks fails. Disk syncs block from a call of power.hold until power.release.
 type power struct {
-	noHoles bool // see Config.NoHoles
+	noHoles bool // the file system cannot punch holes; see Config.NoHoles
 
 	mu   sync.Mutex
 	off  bool
-	hang chan struct{} // closed by the release method; nil if syncs do not block
+	hang chan struct{} // closed to unblock disk syncs; nil while syncs are not blocked
 }
 
 // plan implements vfs.Plan.
@@ -51,7 +51,7 @@ func (p *power) hold() {
 	p.hang = make(chan struct{})
 }
 
-// cut makes every later modification fail. A sync that is blocked stays blocked.
+// cut simulates a power cut: every later change to the disks fails. A sync that is already blocked stays blocked.
 func (p *power) cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,11 +72,11 @@ func (p *power) release() {
 // determine the order of their file system calls, and thus which data survives a power cut.
 type recycling struct {
 	on   atomic.Bool   // set while the node is up
-	turn chan struct{} // unbuffered
+	turn chan struct{} // unbuffered; a goroutine waits here before it recycles a segment
 }
 
-// plan returns the fault plan for the log's disk. The plan blocks Stat calls, because recycling a segment begins with a
-// Stat.
+// plan returns the vfs.Plan that injects faults into the log's disk. The plan delays the recycling of a segment by
+// blocking the Stat call with which recycling begins.
 func (r *recycling) plan(next vfs.Plan) vfs.Plan {
 	return func(c vfs.Call) vfs.Fault {
 		if c.Op == vfs.OpStat && r.on.Load() {
@@ -98,10 +98,10 @@ func (r *recycling) finish() {
 	}
 }
 
-// HeldLog wraps a manager's log and holds back its appends until Pass submits them, one at a time and in order. As in
-// production, a worker's messages then reach the peers before the corresponding append is synced, and new Raft
-// proposals accumulate meanwhile. The contents of each sync do not depend on the scheduler. All methods other than
-// Submit go directly to the log.
+// HeldLog wraps the WAL of a multiraft.Manager and holds back its appends until Pass submits them, one at a time and in
+// order. As in production, Raft messages then reach the peers before the corresponding append is synced, and new Raft
+// proposals accumulate meanwhile. Which records share a sync does not depend on the Go scheduler. All methods other
+// than Submit go directly to the WAL.
 type HeldLog struct {
 	*wal.Log
 
@@ -128,7 +128,7 @@ func (s *HeldLog) Pass() bool {
 	return a != nil
 }
 
-// waiting returns the number of held appends.
+// waiting returns the number of appends that are being held back.
 func (s *HeldLog) waiting() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,7 +154,7 @@ func (s *HeldLog) pass(a *wal.Append) {
 	}
 }
 
-// heldLog is the HeldLog of a Node. It fails all appends once the node is down.
+// heldLog is a Node's WAL wrapper. It holds back appends like HeldLog, and fails all appends once the node is down.
 type heldLog struct {
 	HeldLog
 	c    *Cluster
@@ -192,7 +192,7 @@ func (s *heldLog) refuse(err error) {
 	s.dead = err
 }
 
-// drop fails all held appends. The refuse method must have been called first.
+// drop fails all appends that are being held back. heldLog.refuse must have been called first.
 func (s *heldLog) drop() {
 	for a := s.next(); a != nil; a = s.next() {
 		a.Done(s.dead)

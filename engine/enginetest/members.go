@@ -12,14 +12,15 @@ import (
 	"dyno/wal"
 )
 
-// membership is a partition's membership as of one committed entry. The checker derives it from the log alone, with its
-// own implementation of section 4.3 of the Raft thesis, and compares it with each replica's view.
+// membership is the set of voters and learners of a partition's Raft group as of one committed entry. The checker
+// derives it from the log alone, with its own implementation of section 4.3 of the Raft thesis, and compares it with
+// each replica's view.
 type membership struct {
 	at       ids.LogIndex // index of the entry that produced this membership; 0 for the initial membership
 	voters   []ids.ReplicaID
 	outgoing []ids.ReplicaID // the old voters; non-empty only in a joint configuration
 	learners []ids.ReplicaID
-	next     []ids.ReplicaID // voters that become learners when the joint change ends
+	next     []ids.ReplicaID // voters that become learners when the group leaves the joint configuration
 }
 
 // after returns the membership that results when the change c is applied to m at the given log index.
@@ -67,7 +68,7 @@ func (m *membership) all() []ids.ReplicaID {
 	return with(slices.Concat(m.voters, m.outgoing), m.learners)
 }
 
-// quorum reports whether the replicas that satisfy the holds predicate form a quorum.
+// quorum reports whether the replicas for which the given function returns true form a quorum.
 func (m *membership) quorum(holds func(ids.ReplicaID) bool) bool {
 	return majority(m.voters, holds) && (len(m.outgoing) == 0 || majority(m.outgoing, holds))
 }
@@ -108,8 +109,7 @@ func (c *Cluster) memberText(p int, m *membership) string {
 	return text
 }
 
-// nodeText formats the sorted node ids of replicas of partition p. It marks the replicas that were lost with a node's
-// disks.
+// nodeText formats the sorted node ids of the given replicas of partition p, and marks the replicas that were wiped.
 func (c *Cluster) nodeText(p int, list []ids.ReplicaID) string {
 	lost := c.Placed(p).Lost
 	names := make([]string, 0, len(list))
@@ -150,7 +150,7 @@ type entryID struct {
 	term  ids.Term
 }
 
-// inForce returns the membership that applies after the entry at the given index.
+// inForce returns the Raft membership that is in effect once the entry at the given index has been applied.
 func (l *partLog) inForce(index ids.LogIndex) *membership {
 	i := len(l.members) - 1
 	for l.members[i].at > index {
@@ -159,7 +159,7 @@ func (l *partLog) inForce(index ids.LogIndex) *membership {
 	return &l.members[i]
 }
 
-// between returns all memberships that are in force at some index in [from, to].
+// between returns all Raft memberships that are in effect at some log index in the given inclusive range.
 func (l *partLog) between(from, to ids.LogIndex) []membership {
 	lo, hi := 0, len(l.members)
 	for lo+1 < hi && l.members[lo+1].at <= from {
@@ -202,8 +202,8 @@ func (c *Cluster) holder(p int, e *replica.Entry) func(ids.ReplicaID) bool {
 	}
 }
 
-// checkQuiet checks that every member has all entries. It runs on the worker of a leader that is telling its idle group
-// to stop the heartbeats (to go quiet).
+// checkQuiet checks that every member of a Raft group has all entries. It is called on the leader's worker goroutine
+// when the leader tells its idle group to stop the heartbeats.
 func (c *Cluster) checkQuiet(n *Node, p int) {
 	m := n.parts[p]
 	if m == nil {

@@ -59,7 +59,7 @@ func (c *Cluster) must(r metadata.Record) {
 	}
 }
 
-// record applies one record to the metadata and returns its result.
+// record applies one metadata record to the cluster metadata and returns the resulting error, if any.
 func (c *Cluster) record(r metadata.Record) error {
 	index := c.meta.Applied() + 1
 	id := metadata.RequestID{1, byte(index >> 16), byte(index >> 8), byte(index)}
@@ -76,7 +76,7 @@ func (c *Cluster) record(r metadata.Record) error {
 	return err
 }
 
-// learnReplicas records the node of every replica in m. Replica ids are never reused, so the mapping stays valid.
+// learnReplicas records which node hosts each replica in m. Replica ids are never reused, so the mapping stays valid.
 func (c *Cluster) learnReplicas(m *metadata.Image) {
 	for _, t := range m.Topics() {
 		for i := range t.Partitions {
@@ -87,7 +87,7 @@ func (c *Cluster) learnReplicas(m *metadata.Image) {
 	}
 }
 
-// placedIn returns the placement of partition p in a metadata image.
+// placedIn returns the metadata of partition p, including its replicas, from the metadata snapshot m.
 func placedIn(m *metadata.Image, p int) *metadata.Partition {
 	t, _ := m.Topic(topicName)
 	return &t.Partitions[p]
@@ -96,8 +96,8 @@ func placedIn(m *metadata.Image, p int) *metadata.Partition {
 // Placed returns the current metadata of partition p. The result is shared and must not be modified.
 func (c *Cluster) Placed(p int) *metadata.Partition { return placedIn(c.meta.Image(), p) }
 
-// Reassign sets the ordered list of target nodes of partition p in the metadata. A nil list cancels the move in
-// progress. Nodes do not notice the change until See is called.
+// Reassign records in the metadata that partition p should move to the given ordered list of nodes. A nil list cancels
+// the reassignment in progress. A node does not notice the change until Node.See is called.
 func (c *Cluster) Reassign(p int, nodes []ids.NodeID) error {
 	err := c.record(&metadata.Reassign{Partitions: []metadata.PartitionNodes{
 		{Topic: topicID, Partition: ids.Partition(p), Nodes: nodes},
@@ -108,7 +108,7 @@ func (c *Cluster) Reassign(p int, nodes []ids.NodeID) error {
 	return err
 }
 
-// targetNodes returns the target nodes of partition p, or its current nodes if no move is in progress.
+// targetNodes returns the nodes to which partition p is being reassigned, or else its current nodes.
 func (c *Cluster) targetNodes(p int) (nodes []ids.NodeID) {
 	part := c.Placed(p)
 	if part.Target != nil {
@@ -124,8 +124,8 @@ func idText(nodes []ids.NodeID) string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(nodes), "[]"), " ", ",")
 }
 
-// Wipe stops a node, erases its disks and readmits it with new replica ids. If the other nodes could not stay available
-// without this node, the metadata rejects the readmission, and Wipe returns that error and changes nothing.
+// Wipe stops a node, erases its disks, and readmits it to the cluster with new replica ids. If the cluster could not
+// stay available without this node, the readmission is rejected, and Wipe returns that error and changes nothing.
 func (n *Node) Wipe(seed uint64) error {
 	err := n.c.record(&metadata.Readmit{Node: n.id, Directory: directory(n.id, n.wiped+1),
 		Old: directory(n.id, n.wiped)})
@@ -192,12 +192,12 @@ func (n *Node) removeReplica(m *machine) {
 	})
 }
 
-// barrier is a no-op entry that must be committed before a replica reassignment continues.
+// barrier is a no-op Raft entry that must be committed before a replica reassignment continues.
 type barrier struct {
 	replica.Proposal
 	c    *Cluster
-	at   ids.LogIndex         // log index of the membership when the barrier was proposed
-	then *metadata.Reassigned // record to write once the barrier is committed; may be nil
+	at   ids.LogIndex         // log index of the Raft membership in effect when the no-op was proposed
+	then *metadata.Reassigned // metadata record to write once the no-op is committed; may be nil
 
 	done bool // Cluster.mu guards done and err
 	err  error
@@ -282,8 +282,8 @@ func (n *Node) note(m *machine, format string, args ...any) {
 	n.c.note("step %d: p%d %s", n.id, m.p, fmt.Sprintf(format, args...))
 }
 
-// finishBarrier handles the outcome of the no-op entry (the barrier) that a reassignment waits for, once that outcome
-// is known. The last barrier completes the reassignment.
+// finishBarrier handles the outcome of the no-op Raft entry that a reassignment waits for, if the outcome is known. The
+// reassignment is complete when its last such entry is committed.
 func (n *Node) finishBarrier(m *machine) bool {
 	b := m.barrier
 	n.c.mu.Lock()
@@ -324,7 +324,7 @@ func (c *Cluster) checkPromotion(m *machine, id ids.ReplicaID, commit ids.LogInd
 	defer c.mu.Unlock()
 	l := &c.logs[m.p]
 	if commit <= c.cfg.Lag || int(commit-c.cfg.Lag) > len(l.entries) || c.Node(c.replicaNode[id]).has[m.p] != id {
-		return // nothing to check, or the replica was lost and the leader does not know yet
+		return // nothing to check, or the leader does not know yet that the replica was wiped
 	}
 	if !c.holder(m.p, &l.entries[commit-c.cfg.Lag-1])(id) {
 		c.violation(

@@ -30,36 +30,36 @@ type Node struct {
 	disk        *vfs.Mem // the disk of the partitions' files; replaced after each power cut
 	incarnation int
 	up          bool
-	slow        bool // appends wait for Pass; set by Hold and cleared by Start
+	slow        bool // each log append waits for Node.Pass; set by Hold and cleared by Start
 
 	recycling recycling
 
-	rate float64 // clock rate relative to true time; see drift
+	rate float64 // speed of the node's clock relative to true time
 
 	wiped int                   // number of times that the disks were erased
-	has   map[int]ids.ReplicaID // by partition, the replica whose log is on the disk
+	has   map[int]ids.ReplicaID // for each partition, the id of the replica whose log is on the disk
 
-	// These fields are replaced at each Start. The store field stays readable after the node has stopped.
+	// Start replaces the following fields. The store field stays readable after the node has stopped.
 	power    *power
 	store    *heldLog
 	wire     *wire
-	handler  transport.Handler // the manager's handler
+	handler  transport.Handler // receives incoming messages for the node's multiraft.Manager
 	mgr      *multiraft.Manager
 	storage  *hosting.Storage
 	replicas *hosting.Manager
-	parts    map[int]*machine // by partition
+	parts    map[int]*machine // the replicas' state machines, by partition
 	image    *metadata.Image  // latest metadata that the node has seen
 	leaving  map[int]*machine // replicas that are being removed, by partition
 
-	// These fields are also replaced at each Start; see files.go.
+	// Start also replaces the following fields, which files.go uses.
 	gate       *gate
 	offloader  *reclaim.Offloader
 	retention  *reclaim.Retention
 	background sync.WaitGroup // goroutines that offload entries or remove replicas
-	offloading bool           // modified under Cluster.mu or while the cluster is idle
+	offloading bool           // an offloader task is running; modified under Cluster.mu or while the cluster is idle
 }
 
-// forever is longer than any simulation, but a small multiple of it still fits in a Duration.
+// forever is a duration longer than any simulation. It can be multiplied by a small number without overflow.
 const forever = 10 * 365 * 24 * time.Hour
 
 // headsBytesMax limits the log's cache of batch headers to about 130 entries. A restart may therefore replay entries
@@ -73,8 +73,8 @@ func newNode(c *Cluster, id ids.NodeID) *Node {
 	return n
 }
 
-// drift returns the rate of a node's clock. The rate is the fastest allowed rate, the slowest allowed rate, or exactly
-// 1. Nodes with consecutive ids get different rates.
+// drift returns the speed of a node's clock relative to true time. The speed is the fastest allowed, the slowest
+// allowed, or exactly 1. Nodes with consecutive ids get different speeds.
 func drift(seed uint64, id ids.NodeID) float64 {
 	return 1 + replica.LeaseDriftMax*float64(int((seed>>2+uint64(id))%3)-1)
 }
@@ -126,7 +126,7 @@ func (n *Node) start() error {
 		return err
 	}
 	defer log.DropHeads()
-	synctest.Wait() // wait until the log's pool has created its segments
+	synctest.Wait() // wait until the WAL has preallocated its segments
 	n.store = &heldLog{HeldLog: HeldLog{Log: log}, c: n.c}
 	n.wire = &wire{Transport: n.c.net.Node(n.id), n: n}
 	n.mgr, err = multiraft.New(multiraft.Config{
@@ -178,8 +178,8 @@ func (n *Node) PowerCut(seed uint64) {
 	n.end()
 }
 
-// Tear cuts the power after the oldest held append has been written but before it is synced. It reports whether there
-// was such an append.
+// Tear simulates a torn write. It writes the oldest append that is being held back, and cuts the power before the sync.
+// It reports whether there was such an append.
 func (n *Node) Tear(seed uint64) bool {
 	a := n.store.next()
 	if a == nil {
@@ -206,10 +206,10 @@ func (n *Node) end() {
 	n.c.settle()
 	n.gate.close(errDown)
 	n.c.settle()
-	_ = n.mgr.Close() // returns the expected log failure
+	_ = n.mgr.Close() // the error is expected, because the log has failed
 	n.c.leaseReads += n.mgr.Stats().LeaseReads
 	n.background.Wait()
-	_ = n.store.Log.Close() // returns the expected log failure
+	_ = n.store.Log.Close() // the error is expected, because the log has failed
 	_ = n.replicas.Close()
 	n.c.settle()
 }
@@ -256,20 +256,20 @@ func (n *Node) FreeDisk() {
 
 const plenty = 1 << 40
 
-// Hold delays the node's appends until Pass or Release is called.
+// Hold simulates a slow disk by delaying the node's log appends until Pass or Release is called.
 func (n *Node) Hold() { n.slow = true }
 
-// Release writes all held appends and undoes Hold.
+// Release writes all log appends that are being held back, and undoes Hold.
 func (n *Node) Release() {
 	n.slow = false
 	for n.Pass() {
 	}
 }
 
-// Waiting returns the number of held appends.
+// Waiting returns the number of log appends that are being held back.
 func (n *Node) Waiting() int { return n.store.waiting() }
 
-// Pass makes the oldest held append durable. It reports whether any append was held.
+// Pass makes the oldest held-back log append durable, and reports whether there was such an append.
 func (n *Node) Pass() bool {
 	if n.store.waiting() == 0 {
 		return false
@@ -326,14 +326,14 @@ func (n *Node) Status(p int) (multiraft.Status, bool) {
 	return n.parts[p].Group.Status(), true
 }
 
-// atOnce runs f while the worker is paused, so that the worker processes everything that f adds to its mailbox in one
+// atOnce runs f while the node's Raft worker is paused, so that the worker then processes all work that f queued in one
 // pass.
 func (n *Node) atOnce(f func()) {
 	var any *multiraft.Group
 	for p := range n.c.cfg.Partitions {
 		any = n.mgr.Group(group(p))
 		if any != nil {
-			break // all groups share one worker
+			break // pausing one Raft group suffices, because all groups share one worker
 		}
 	}
 	if any == nil {
@@ -347,7 +347,7 @@ func (n *Node) atOnce(f func()) {
 	close(free)
 }
 
-// wire is a node's transport. It delivers each incoming batch of messages as one test event.
+// wire wraps a node's transport so that each incoming batch of messages is handled completely before the next batch.
 type wire struct {
 	transport.Transport
 	n *Node

@@ -10,8 +10,8 @@ import (
 	"dyno/engine/replica"
 )
 
-// producer is an idempotent client of one partition. It has several batches in flight. If one batch fails or times out,
-// the producer resends all unacknowledged batches in order until each is acknowledged.
+// producer simulates an idempotent Kafka producer that writes to one partition, with several batches in flight. If one
+// batch fails or times out, the producer resends all unacknowledged batches in order until each is acknowledged.
 type producer struct {
 	s      *Sim
 	id     ids.ProducerID
@@ -20,12 +20,12 @@ type producer struct {
 	epoch  int16
 	next   int32        // sequence number of the next record
 	open   []*sentBatch // unacknowledged batches, in order
-	known  bool         // a batch of this epoch is in the log, so pipelining is allowed
+	known  bool         // the log has a batch of this producer epoch, so several batches may be in flight
 	all    []*sentBatch // batches acknowledged with acks=all
-	lost   []*sentBatch // unacknowledged batches of earlier epochs
-	target *Node        // presumed leader
+	lost   []*sentBatch // unacknowledged batches of earlier producer epochs
+	target *Node        // the node that the producer believes to be the leader
 	again  bool         // the unacknowledged batches must be resent
-	// timeout is the number of steps that the producer waits for a response.
+	// timeout is the number of simulation steps that the producer waits for a response.
 	timeout int
 }
 
@@ -35,9 +35,9 @@ type sentBatch struct {
 	epoch   int16
 	records int32
 	number  int64
-	event   int    // index into the history
-	try     *Put   // attempt in flight, or nil
-	since   int    // step at which the attempt in flight started
+	event   int    // index of the batch's event in SimResult.History
+	try     *Put   // the append attempt in flight, or nil
+	since   int    // simulation step at which the attempt in flight started
 	old     []*Put // abandoned attempts, which may still get a response
 	acked   bool
 	base    ids.Offset
@@ -49,7 +49,7 @@ const (
 	numberAt = "#"
 )
 
-// act performs the producer's next action.
+// act performs the producer's next action, such as collecting responses or sending a batch.
 func (p *producer) act() {
 	p.collect()
 	switch {
@@ -63,7 +63,7 @@ func (p *producer) act() {
 	}
 }
 
-// drain collects responses and resends batches like the act method, but creates no new batches. It reports whether all
+// drain collects responses and resends unacknowledged batches, but creates no new batches. It reports whether all
 // batches are acknowledged.
 func (p *producer) drain() bool {
 	p.collect()
@@ -73,7 +73,7 @@ func (p *producer) drain() bool {
 	return len(p.open) == 0
 }
 
-// create builds the next batch and records it in the history.
+// create builds the next batch and records it in the history of client operations.
 func (p *producer) create() *sentBatch {
 	s := p.s
 	s.numbers[p.part]++
@@ -114,7 +114,7 @@ func number(data []byte) (n int64) {
 	return n
 }
 
-// send sends x to the target node. The attempt fails immediately if that node is down.
+// send sends the batch x to the presumed leader. The attempt fails immediately if that node is down.
 func (p *producer) send(x *sentBatch) {
 	put, err := p.target.Propose(p.part, append([]byte(nil), x.data...), p.wait)
 	p.recordAttempt(x, put, err)
@@ -125,7 +125,7 @@ func (p *producer) recordAttempt(x *sentBatch, put *Put, err error) {
 		p.countDiskFull(err)
 		p.again = true
 		if errors.Is(err, ErrNoNode) && p.target.up { // the node has no replica of the partition at the moment
-			p.target = p.s.anyReplica(p.part) // the node does not have a replica of the partition yet
+			p.target = p.s.anyReplica(p.part)
 		}
 		return
 	}
@@ -209,7 +209,7 @@ func (p *producer) failed(x *sentBatch, err error) {
 	}
 }
 
-// countDiskFull counts the attempts that a full disk rejected.
+// countDiskFull counts an append attempt if err shows that it was rejected because of a full disk.
 func (p *producer) countDiskFull(err error) {
 	if errors.Is(err, replica.ErrDiskFull) {
 		p.s.res.NoRoom++
@@ -226,7 +226,7 @@ func (p *producer) first() *sentBatch {
 	return nil
 }
 
-// giveUp abandons all attempts in flight and picks a new target.
+// giveUp abandons all append attempts in flight and picks a new node to send to.
 func (p *producer) giveUp() {
 	for _, x := range p.open {
 		if x.try != nil {
@@ -245,7 +245,7 @@ func (p *producer) restart() {
 	p.epoch, p.next, p.open, p.known, p.again = p.epoch+1, 0, nil, false, false
 }
 
-// resend resends all unacknowledged batches in order, once no attempt is in flight.
+// resend resends all unacknowledged batches in order, but only after all earlier attempts have ended.
 func (p *producer) resend() {
 	for _, x := range p.open {
 		if x.try != nil {

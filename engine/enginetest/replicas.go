@@ -32,7 +32,7 @@ func (n *Node) startHosting() error {
 	return nil
 }
 
-// spec describes partition p according to the metadata that this node has seen.
+// spec returns the hosting.Spec for partition p, based on the metadata that this node has seen.
 func (n *Node) spec(p int) hosting.Spec {
 	placed, cfg := placedIn(n.image, p), &n.c.cfg
 	return hosting.Spec{
@@ -69,8 +69,8 @@ func (g checkedGroups) Open(spec multiraft.Spec, sm replica.StateMachine) (*mult
 	return group, err
 }
 
-// Remove implements hosting.Groups. It waits for Node.Grant after it has removed the group, so the test can stop the
-// node between the removal of a group and the removal of its files.
+// Remove implements hosting.Groups. After it has removed the Raft group, it waits for Node.Grant, so that the test can
+// stop the node before the group's files are removed.
 func (g checkedGroups) Remove(ctx context.Context, id ids.GroupID) error {
 	if err := g.mgr.Remove(ctx, id); err != nil || !g.n.c.cfg.Files {
 		return err
@@ -87,14 +87,14 @@ type machine struct {
 	hw  ids.Offset
 	sum uint32 // checksum of all applied entries
 
-	conf    *replica.Members // membership that the checker last verified
+	conf    *replica.Members // the Raft membership that the invariant checker last verified
 	barrier *barrier         // no-op entry that a reassignment is waiting for
 }
 
 var _ replica.StateMachine = (*machine)(nil)
 
-// Apply implements replica.StateMachine. The checker sees the entries before Partition.Apply does, because
-// Partition.Apply notifies the entries' waiters.
+// Apply implements replica.StateMachine. It checks the entries before it passes them to Partition.Apply, because
+// Partition.Apply sends the responses to clients.
 func (m *machine) Apply(entries []replica.Entry) error {
 	m.n.c.checkApply(m, m.withFullData(entries))
 	if err := m.Partition.Apply(entries); err != nil {
@@ -121,14 +121,14 @@ func (m *machine) Show(upTo ids.LogIndex) {
 	}
 }
 
-// withFullData returns the entries with their complete data. This is needed because the replay at a restart passes only
-// the batch headers.
+// withFullData returns the entries with their complete batches. It is needed because the entries that are replayed
+// after a restart contain only the batch headers.
 func (m *machine) withFullData(entries []replica.Entry) []replica.Entry {
 	entries = slices.Clone(entries)
 	for i := range entries {
 		e := &entries[i]
 		if len(e.Data) != partition.HeadBytes {
-			continue // a complete batch is longer, because it has at least one record
+			continue // not just a header: a complete batch has at least one record
 		}
 		r, err := m.n.store.Read(uint64(group(m.p)), uint64(e.Index), uint64(e.Index)+1, 1)
 		if err == nil && bytes.HasPrefix(r[0].Data, e.Data) {

@@ -15,20 +15,21 @@ import (
 // SimConfig configures one simulation run. A zero value selects the default given in the field's comment.
 type SimConfig struct {
 	Seed       uint64
-	Nodes      int // default 3, or 3 to 5 with replica moves
+	Nodes      int // default 3, or 3 to 5 if replicas are reassigned
 	Partitions int // default 4
 	Replicas   int // default 3, or Nodes if that is lower
 	// Operations and Faults are the minimum numbers of client operations and faults. The defaults are 2,000 and 20.
 	Operations, Faults int
 	SegmentBytes       int64          // default 64 KiB, the minimum
 	TailBytes          int64          // default 32 KiB
-	Replica            replica.Config // see Config
+	Replica            replica.Config // see Config.Replica
 	// Files makes the nodes offload entries to files and delete the oldest entries, so that lagging replicas need
 	// snapshots.
 	Files bool
-	// Sharing selects when the nodes start to share segments if Files is set. By default the seed decides.
+	// Sharing selects when the nodes start to keep batches in shared WAL segments. It applies only if Files is set. By
+	// default the choice depends on the seed.
 	Sharing Sharing
-	// Moves enables replica moves and disk wipes. A third of the seeds enable both even if Moves is false.
+	// Moves enables replica reassignments and disk wipes. A third of the seeds enable both even if Moves is false.
 	Moves bool
 	// MinInsync is passed on as Config.MinInsync.
 	MinInsync int
@@ -38,40 +39,40 @@ type SimConfig struct {
 	// Leases enables leader leases, with leasePromise as the duration of a vote promise. Clients then make more
 	// linearizable reads than usual, and send half of these reads to nodes that consider themselves the leader.
 	Leases bool
-	// Messages adds every message to the trace. The Only pattern, if set, limits the trace to matching lines.
+	// Messages adds every network message to the trace. If the field Only is set, the trace keeps only matching lines.
 	Messages bool
 	Only     *regexp.Regexp
 }
 
-// Sharing selects when a simulation calls Cluster.ShareSegments.
+// Sharing selects when the nodes of a simulation start to keep batches in shared WAL segments.
 type Sharing int
 
 // The values of Sharing.
 const (
 	ShareBySeed Sharing = iota // the seed picks one of the other values
 	ShareAlways
-	ShareMidway // after a third of the operations
+	ShareMidway // sharing starts after a third of the client operations
 	ShareNever
 )
 
 // SimResult holds the counters and outcome of a simulation run.
 type SimResult struct {
-	Operations  int // new batches, reads and linearizable reads
+	Operations  int // client operations: new batches, fetches and linearizable reads
 	Acked       int // batches acknowledged with acks=all
 	Retries     int // batches resent
 	Unknown     int // batches whose outcome their client never learned
 	NoRoom      int // attempts rejected because of a full disk
 	Entries     int // committed entries in all partitions
-	Quiets      int // delivered heartbeats that tell a member to stop its ticks
-	LeaseReads  int // linearizable reads served from a lease
-	Filed       int // offloads to files that were started
+	Quiets      int // delivered heartbeats that tell a follower of an idle group to stop ticking
+	LeaseReads  int // linearizable reads served under a leader lease
+	Filed       int // times that a node started copying entries to partition files
 	Released    int // log segments that were emptied and released
-	SharedBytes int // bytes of batches that stayed in shared segments
+	SharedBytes int // bytes of batches that were kept in shared WAL segments
 	Discarded   int // shared segments discarded because all their records were deleted
-	Trimmed     int // shared segments that were hole-punched or repacked
+	Trimmed     int // shared WAL segments from which the bytes of deleted records were freed
 	Snapshots   int // snapshots installed
-	MovesBegun  int // replica moves started
-	MovesDone   int // replica moves completed; excludes changed and cancelled moves
+	MovesBegun  int // replica reassignments started
+	MovesDone   int // replica reassignments completed; excludes changed and cancelled ones
 	Faults      map[string]int
 	Steps       int
 	Hash        uint64 // hash of the whole trace
@@ -80,18 +81,20 @@ type SimResult struct {
 	History     []Event  // client operations, for the linearizability check
 }
 
-// Event is one operation as seen by its client. Start and End are simulation steps. End is 0 if the client never
-// learned the outcome. In the field comments, a prefix such as "Produced:" names the EventKind that uses the field.
+// Event is one operation as seen by its client. Start and End are times, counted in simulation steps. End is 0 if the
+// client never learned the outcome. The meaning of the other fields depends on the EventKind.
 type Event struct {
 	Partition  int
 	Client     int
 	Start, End int
 	Kind       EventKind
-	Value      int64      // Produced: the batch's number, unique in the partition
-	Offset     ids.Offset // Produced: base offset, or -1 if unknown; Fetched: first offset; Told: end offset
-	Records    int32      // Produced: number of records
-	Next       ids.Offset // Fetched: the offset after the last batch read
-	Values     []int64    // Fetched: the numbers of the batches read
+	Value      int64 // for Produced, the batch's number, which is unique in the partition
+	// Offset is the batch's base offset for Produced (-1 if unknown), the first offset read for Fetched, and the
+	// partition's end offset for Told.
+	Offset  ids.Offset
+	Records int32      // for Produced, the number of records
+	Next    ids.Offset // for Fetched, the offset after the last batch read
+	Values  []int64    // for Fetched, the numbers that identify the batches read
 }
 
 // EventKind is the type of a client operation.
@@ -111,16 +114,16 @@ type Sim struct {
 	c         *Cluster
 	step      int
 	moves     bool
-	wiping    *Node // node that is about to be wiped; see wipeNow
-	idle      int   // clients are paused until this step
+	wiping    *Node // the node whose disks are about to be erased, or nil
+	idle      int   // clients are paused until this simulation step
 	faultRate int   // faults per thousand steps; varies by seed
 	res       SimResult
-	later     []repair // scheduled repairs
+	later     []repair // scheduled actions that end faults
 
 	producers []*producer
 	readers   []*reader
 	latest    []*pendingRead
-	numbers   []int64 // number of the last batch, per partition
+	numbers   []int64 // for each partition, the number given to the last batch created
 }
 
 // repair is a scheduled action that ends a fault.
@@ -132,7 +135,7 @@ type repair struct {
 // stepsMax limits the number of steps, so that a run that makes no progress ends.
 const stepsMax = 400_000
 
-// Simulate runs one seed. The caller must be in a synctest bubble and must have seeded crypto/rand.
+// Simulate runs one simulation with cfg.Seed. The caller must be in a synctest bubble and must have seeded crypto/rand.
 func Simulate(cfg SimConfig) *SimResult {
 	rng := rand.New(rand.NewPCG(cfg.Seed, 0x73696d))
 	cfg.Moves = (rng.IntN(3) == 0 || cfg.Moves) && cfg.MinSites == 0 // a move could leave a site without a replica
@@ -180,8 +183,8 @@ func Simulate(cfg SimConfig) *SimResult {
 	return &s.res
 }
 
-// leasePromise is how long a voter promises not to vote. It is long enough for several elections, so if voters ignored
-// their promise, a new leader could be elected during a lease.
+// leasePromise is how long a voter refuses to vote after granting the leader a lease. Several elections fit into this
+// time, so a bug that lets voters vote early could elect a new leader while the old leader still has its lease.
 const leasePromise = 80 * time.Millisecond
 
 func (c *SimConfig) promise() time.Duration {
@@ -214,7 +217,7 @@ func (s *Sim) createClients() {
 	}
 }
 
-// play runs until there have been enough operations and faults, or until an invariant is violated.
+// play runs the simulation until it has done enough operations and faults, or until an invariant is violated.
 func (s *Sim) play() {
 	for s.res.Operations < s.cfg.Operations || s.faults() < s.cfg.Faults {
 		if s.step++; s.step > stepsMax {
@@ -272,8 +275,8 @@ func (s *Sim) reclaimStep(n *Node) {
 		s.c.ShareSegments()
 	}
 	p, r := s.rng.IntN(s.cfg.Partitions), s.rng.IntN(20)
-	// A segment is shared only if its partitions still need at least half of its bytes. So skip most steps that copy or
-	// delete records.
+	// Skip most steps that copy or delete records, because a WAL segment becomes a shared segment only if its
+	// partitions still need at least half of its bytes.
 	if copiesOrDeletes := r >= 10 && r < 13 || r >= 18; due && copiesOrDeletes && s.rng.IntN(16) != 0 {
 		return
 	}
@@ -364,7 +367,7 @@ func (s *Sim) finish() {
 	s.verify()
 }
 
-// reader reads a partition from one node, at its own pace.
+// reader simulates a consumer that reads a partition from one node.
 type reader struct {
 	n    *Node
 	p    int
@@ -397,7 +400,7 @@ func (r *reader) act(s *Sim) bool {
 	return true
 }
 
-// recordFetch adds a read to the history.
+// recordFetch adds a fetch to the history of client operations.
 func (s *Sim) recordFetch(r *reader, from, next ids.Offset) {
 	e := Event{Partition: r.p, Client: 100 + int(r.n.id), Start: s.step, End: s.step, Kind: Fetched, Offset: from,
 		Next: next}
@@ -418,7 +421,7 @@ type pendingRead struct {
 	client, since int
 }
 
-// pendingReadsMax bounds the linearizable reads in progress.
+// pendingReadsMax limits the number of linearizable reads in progress.
 const pendingReadsMax = 12
 
 // startRead starts a linearizable read on a random replica.
@@ -446,8 +449,8 @@ func (s *Sim) startRead() {
 	s.latest = append(s.latest, &pendingRead{r, 200 + s.res.Operations, s.step})
 }
 
-// oldestLeader returns the node that considers itself the leader of p in the lowest term. If there is no such node, it
-// returns the node that was passed as the fallback.
+// oldestLeader returns the node with the lowest term among those that consider themselves the leader of p. If there is
+// no such node, it returns the given node.
 func (s *Sim) oldestLeader(p int, other *Node) *Node {
 	lowest := ids.Term(math.MaxUint64)
 	for _, n := range s.c.nodes {

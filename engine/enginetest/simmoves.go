@@ -8,9 +8,9 @@ import (
 	"dyno/engine/metadata"
 )
 
-// moveReplicas performs one action of a replica reassignment: it changes the target in the metadata, lets a node see
-// the metadata, or lets the leader take a step. Each action can happen late or while nodes are down, and a former
-// leader can still attempt a step.
+// moveReplicas performs one action of a replica reassignment: it changes the partition's target nodes in the metadata,
+// lets a node see the metadata, or lets the leader execute the next step. Each action can happen late or while nodes
+// are down, and a former leader can still attempt a step.
 func (s *Sim) moveReplicas(n *Node) {
 	p := s.rng.IntN(s.cfg.Partitions)
 	switch r := s.rng.IntN(20); {
@@ -49,7 +49,7 @@ func (s *Sim) planMove(p int) {
 	}
 }
 
-// pickNodes picks random target nodes for a partition. The number of nodes is usually the initial replication factor.
+// pickNodes picks the random nodes to which a partition is reassigned. It usually keeps the initial replication factor.
 func (s *Sim) pickNodes() (nodes []ids.NodeID) {
 	many := s.c.cfg.Replicas
 	switch s.rng.IntN(8) {
@@ -66,10 +66,10 @@ func (s *Sim) pickNodes() (nodes []ids.NodeID) {
 	return nodes
 }
 
-// wiped is the name under which wipeNow counts a disk wipe as a fault.
+// wiped is the name under which disk wipes appear in the fault counts.
 const wiped = "wiped disks"
 
-// wipe picks a node whose disks will be erased later by wipeNow.
+// wipe picks a node whose disks Sim.wipeNow will later erase.
 func (s *Sim) wipe() bool {
 	if s.moves && s.wiping == nil {
 		s.wiping = s.victim()

@@ -15,15 +15,15 @@ import (
 // traceMax is the minimum number of recent lines that the trace keeps.
 const traceMax = 4000
 
-// trace records one line per event. Its hash covers the whole run, so two runs with the same hash behaved identically.
-// It is guarded by Cluster.mu.
+// trace is a simulation's log, with one line per event. Its hash covers the whole run, so two runs with the same hash
+// behaved identically. It is guarded by Cluster.mu.
 type trace struct {
 	hash     hash.Hash64
 	lines    []string       // newest last, at most 2*traceMax
 	only     *regexp.Regexp // if set, only matching lines are kept
-	messages bool           // whether messages appear in lines; they are always hashed
+	messages bool           // whether network messages get trace lines; the hash includes them either way
 	buf      []byte
-	quiets   int // number of heartbeats that told a member to stop its ticks
+	quiets   int // number of heartbeats that told a follower of an idle group to stop ticking
 }
 
 func (t *trace) init() { t.hash = fnv.New64a() }
@@ -100,8 +100,9 @@ func (c *Cluster) traceMessage(from, to ids.NodeID, e *transport.Envelope) {
 	t.keep(line)
 }
 
-// isQuietHeartbeat reports whether e is a heartbeat that tells its receiver to stop its ticks because the group is
-// idle. The response to such a heartbeat has the same context but does not count, because its sender keeps ticking.
+// isQuietHeartbeat reports whether e is a heartbeat that tells its receiver to stop ticking because the Raft group is
+// idle. It returns false for the response to such a heartbeat, even though the response has the same Context field,
+// because the response's sender keeps ticking.
 func isQuietHeartbeat(e *transport.Envelope) bool {
 	return e.Message.Type.String() == "MsgHeartbeat" && string(e.Message.Context) == "quiet"
 }
