@@ -7,7 +7,7 @@ import (
 	"dyno/engine/replica"
 )
 
-// batcher buffers the proposals of one partition until the batch is full or the oldest proposal has waited for
+// batcher buffers the Raft proposals of one partition until the batch is full or the oldest proposal has waited for
 // WindowWait. The Kafka server's limit on requests in flight bounds the size of the buffer.
 type batcher struct {
 	limit int // number of proposals in a full batch; if it is 0, only the timer flushes a batch
@@ -18,7 +18,7 @@ type batcher struct {
 	timer  *time.Timer
 	closed bool
 
-	byTime, byNumber uint64 // batches flushed by the timer, and batches flushed because they were full
+	byTime, byNumber uint64 // numbers of batches flushed by the timer and flushed when full
 }
 
 func newBatcher(kind Batch, to Group) *batcher {
@@ -31,7 +31,7 @@ func newBatcher(kind Batch, to Group) *batcher {
 	return nil
 }
 
-// add buffers p. It fails with ErrStopped once the batcher is closed.
+// add buffers the Raft proposal p. It fails with ErrStopped once the batcher is closed.
 func (g *batcher) add(p *replica.Proposal) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -64,8 +64,8 @@ func (g *batcher) onTimeout() {
 	}
 }
 
-// flush proposes the buffered list. It runs under the lock so that batches keep their order. ProposeAll only adds the
-// list to a mailbox and does not block.
+// flush passes the buffered proposals to the Raft group. It runs with mu held so that batches keep their order. Holding
+// mu is safe because ProposeAll only queues the proposals and does not block.
 func (g *batcher) flush() {
 	g.to.ProposeAll(g.list)
 	clear(g.list)

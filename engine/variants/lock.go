@@ -49,8 +49,8 @@ type readLock struct {
 func (l *readLock) enter(*Interceptor)    { l.mu.RLock() }
 func (l *readLock) proposed(*Interceptor) { l.mu.RUnlock() }
 
-// readWriterLock is a readLock with a writer goroutine that periodically replaces the protected value. It models a lock
-// that guards an optional server component, which can be replaced at run time.
+// readWriterLock is a readLock with a goroutine that periodically takes the write lock to replace the protected value.
+// It models a lock that guards an optional server component that can be replaced at run time.
 type readWriterLock struct {
 	readLock
 	value  uint64 // the value that mu protects

@@ -9,14 +9,14 @@ import (
 	"dyno/engine/replica"
 )
 
-// Group receives a partition's proposals; see multiraft.Group.
+// Group is the Raft group to which a partition's batches are proposed; see multiraft.Group.
 type Group interface {
 	Propose(p *replica.Proposal) error
 	ProposeAll(list []*replica.Proposal)
 }
 
-// Produce is one node's variant of the produce path, with its locking, batching and nested commits. It is safe for
-// concurrent use.
+// Produce is one node's experimental variant of the produce path. It can add locking, batching, and a nested commit (an
+// extra commit in the metadata Raft group) to each request. It is safe for concurrent use.
 type Produce struct {
 	cfg    Config
 	lock   lock
@@ -26,11 +26,11 @@ type Produce struct {
 	nested   atomic.Uint64
 
 	mu           sync.Mutex     // guards interceptors and closed
-	interceptors []*Interceptor // only the interceptors that have a batcher
+	interceptors []*Interceptor // the interceptors that buffer requests, which Close must flush
 	closed       bool
-	work         sync.WaitGroup // one goroutine per nested commit, so at most one per request in flight
+	work         sync.WaitGroup // tracks the goroutines that commit in the metadata group (Config.Nested)
 	ctx          context.Context
-	cancel       context.CancelFunc // cancels the nested commits that are in flight at Close
+	cancel       context.CancelFunc // cancels pending commits in the metadata group; called by Close
 }
 
 // New returns the variant that cfg selects, or nil if cfg does not change the path from the Kafka front end to a Raft
@@ -46,7 +46,8 @@ func New(cfg Config, commit func(context.Context) error) *Produce {
 	return p
 }
 
-// Close proposes the buffered requests, cancels the nested commits and waits for all goroutines. It is idempotent.
+// Close proposes the buffered requests to Raft, cancels pending commits in the metadata group, and waits for all
+// goroutines. It is idempotent.
 func (p *Produce) Close() error {
 	if p == nil {
 		return nil
@@ -67,7 +68,7 @@ func (p *Produce) Close() error {
 	return nil
 }
 
-// Interceptor applies the variant to the batches of one partition before they reach its group.
+// Interceptor applies the configured locking and batching to a partition's batches before they reach its Raft group.
 type Interceptor struct {
 	p       *Produce
 	group   Group
@@ -89,8 +90,8 @@ func (p *Produce) Interceptor(group Group) *Interceptor {
 	return s
 }
 
-// Append passes a batch to its group like Group.Propose, after the variant's locking and batching. It blocks while
-// other requests hold the lock.
+// Append proposes a batch to the partition's Raft group, after applying the configured locking and batching. It blocks
+// while other requests hold the lock.
 func (s *Interceptor) Append(a *partition.Append) error {
 	s.p.requests.Add(1)
 	s.p.lock.enter(s)
@@ -110,7 +111,7 @@ func (s *Interceptor) Append(a *partition.Append) error {
 	return err
 }
 
-// replyWrapper intercepts a batch's outcome before the original Reply receives it.
+// replyWrapper intercepts the result of an append before passing it on to the caller's Reply.
 type replyWrapper struct {
 	interceptor *Interceptor
 	own         partition.Reply
@@ -153,11 +154,11 @@ func (r *replyWrapper) finish(a *partition.Append) {
 	}
 }
 
-// Stats holds the counters of a variant.
+// Stats holds counters that show whether the experimental produce path behaved as configured.
 type Stats struct {
-	Requests uint64 // batches that passed through the variant
+	Requests uint64 // batches that took the experimental produce path
 	Nested   uint64 // extra commits completed in the metadata group (Config.Nested)
-	Writes   uint64 // write-lock acquisitions
+	Writes   uint64 // times that LockReadWriter's goroutine took the write lock
 	ByTime   uint64 // buffered batches flushed by the timer
 	ByNumber uint64 // buffered batches flushed because they were full
 }

@@ -14,11 +14,12 @@ type Log interface {
 // eachSyncQueueMax limits the number of queued appends. Submit blocks while the queue is full.
 const eachSyncQueueMax = 1024
 
-// EachSync gives each entry its own append and sync, and submits an entry only after the previous entry is durable. A
-// wal.Append need not be atomic, so EachSync may split it anywhere. A hard state record stays with the preceding entry.
+// EachSync wraps a log so that each entry gets its own disk sync. It submits an entry only after the previous entry is
+// durable. A wal.Append need not be atomic, so EachSync may split it anywhere. A Raft hard state record is written
+// together with the entry that precedes it.
 type EachSync struct {
 	log  Log
-	in   chan *wal.Append // written by Submit; closed by Close
+	in   chan *wal.Append // Submit sends appends on this channel, and Close closes it
 	done chan struct{}    // closed when the submitting goroutine has exited
 	once sync.Once
 }
