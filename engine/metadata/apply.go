@@ -14,7 +14,7 @@ const (
 	BrokersMax           = 1_000
 )
 
-// ChangeKind identifies what a Change affects.
+// ChangeKind identifies which part of the metadata an applied record has changed.
 type ChangeKind uint8
 
 // The kinds of change. Each comment names the fields of Change that are set.
@@ -64,8 +64,8 @@ func refuse(err error, format string, args ...any) outcome {
 	return outcome{code: codeOf(err), detail: fmt.Sprintf(format, args...)}
 }
 
-// draft is the next image while entries are applied to it. It starts as a shallow copy of the previous image. Each map
-// is copied before its first change, so applying n entries copies a map at most once.
+// draft is the next metadata image, to which log entries are being applied. It starts as a shallow copy of the previous
+// image. Each map is copied before its first change, so a batch of entries copies a map at most once.
 type draft struct {
 	*Image
 	ownTopics, ownBrokers, ownConfigs, ownGroups bool
@@ -92,7 +92,7 @@ func (d *draft) emit(c Change) {
 	d.changes = append(d.changes, c)
 }
 
-// ownTopicMaps copies both topic maps, unless the draft already owns them.
+// ownTopicMaps makes the two topic maps writable by copying them, unless they have already been copied for this draft.
 func (d *draft) ownTopicMaps() {
 	owned := d.ownTopics
 	copyOnWrite(&d.topics, &owned)
@@ -133,7 +133,7 @@ func (r *RegisterBroker) apply(d *draft, atMS int64) outcome {
 		return refuse(ErrUnknownBroker, "node %d was removed, or never added", r.Node)
 	}
 	old := d.brokers[r.Node]
-	if old != nil && old.Awaited() && d.Level() >= LevelNodes { // the node must go through Readmit first
+	if old != nil && old.Awaited() && d.Level() >= LevelNodes { // an added node must be admitted by Readmit first
 		return refuse(ErrOtherDirectory, "node %d was newly added and must start with an empty directory", r.Node)
 	}
 	if old != nil && old.Directory != "" && old.Directory != r.Directory {
@@ -295,7 +295,7 @@ func (r *SetISR) apply(d *draft, _ int64) outcome {
 			t = d.topics[c.Topic]
 		}
 		if t == nil || int(c.Partition) >= len(t.Partitions) {
-			continue // the topic has been deleted since the report
+			continue // the topic was deleted after the leader reported this ISR
 		}
 		next, changed := c.applyTo(&t.Partitions[c.Partition], r.Node)
 		if !changed {
@@ -317,7 +317,7 @@ func (r *SetISR) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// applyTo returns a copy of the partition with the leader's report applied, and whether the report changed anything.
+// applyTo returns a copy of the partition with the reported leader and ISR, and whether the copy differs from old.
 func (c *PartitionISR) applyTo(old *Partition, leader ids.NodeID) (Partition, bool) {
 	next := *old
 	if c.Term < old.Term || c.Term == old.Term && old.Leader != leader {

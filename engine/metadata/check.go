@@ -103,8 +103,8 @@ func checkAssignment(parts [][]ids.NodeID) error {
 	return nil
 }
 
-// checkChange validates a config change against a key table. The map set holds the new values, and del lists the keys
-// to delete. A deleted key need not be in the table, because a newer build may have set it.
+// checkChange validates a config change against a table of known config keys. The "set" map holds the new values, and
+// del lists the keys to delete. A deleted key need not be in the table, because a newer build may have set it.
 func checkChange(table []Key, set map[string]string, del []string) error {
 	for _, k := range slices.Sorted(maps.Keys(set)) {
 		if err := checkValue(table, k, set[k]); err != nil {

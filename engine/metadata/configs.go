@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// TopicKeys, BrokerKeys and GroupKeys return the key tables, sorted by name. The tables are shared and must not be
-// modified.
+// TopicKeys, BrokerKeys and GroupKeys return the definitions of all supported config keys, sorted by name. The slices
+// are shared and must not be modified.
 func TopicKeys() []Key  { return topicKeys }
 func BrokerKeys() []Key { return brokerKeys }
 func GroupKeys() []Key  { return groupKeys }
@@ -111,7 +111,7 @@ const (
 	OpSubtract
 )
 
-// Op is one incremental change of one key.
+// Op is one incremental operation (set, delete, append or subtract) on one config key.
 type Op struct {
 	Name  string
 	Kind  OpKind
@@ -164,8 +164,8 @@ func ResolveOps(table []Key, now map[string]string, ops []Op) (set map[string]st
 	return set, del, checkLags(set, mergeConfigs(now, set, del))
 }
 
-// checkLags refuses a change that sets a compaction lag if the minimum lag would then exceed the maximum. Kafka does
-// the same.
+// checkLags refuses a config change that would make min.compaction.lag.ms exceed max.compaction.lag.ms, as Kafka does.
+// It checks only changes that set one of these two keys.
 func checkLags(set, next map[string]string) error {
 	const minKey, maxKey = "min.compaction.lag.ms", "max.compaction.lag.ms"
 	least, minErr := strconv.ParseInt(strings.TrimSpace(next[minKey]), 10, 64)

@@ -15,14 +15,14 @@ import (
 // Source identifies where an effective config value comes from.
 type Source uint8
 
-// The sources, in order of precedence except for SourceGroup. Package engine maps them to Kafka's DescribeConfigs
-// codes.
+// These are the sources of a config value, from highest to lowest precedence, except that SourceGroup overrides the
+// broker's values. Package engine maps the sources to Kafka's DescribeConfigs codes.
 const (
 	SourceTopic   Source = iota + 1 // set on the topic
 	SourceNode                      // set at run time for this node
 	SourceCluster                   // set at run time for all nodes
 	SourceStatic                    // the node's configuration file
-	SourceDefault                   // the default in the key table
+	SourceDefault                   // the built-in default
 	SourceGroup                     // set on the consumer group; overrides the node's value
 )
 
@@ -33,8 +33,8 @@ type Value struct {
 	Source Source
 }
 
-// View resolves configs as one node sees them. Static holds the broker configs from that node's configuration file.
-// If Node is 0, per-node configs are ignored and only the cluster-wide configs apply.
+// View computes the effective config values for one node. Static holds the broker configs from that node's
+// configuration file. If Node is 0, per-node configs are ignored and only the cluster-wide configs apply.
 type View struct {
 	Image  *Image
 	Node   ids.NodeID
@@ -44,7 +44,7 @@ type View struct {
 	BatchBytesMax int64
 }
 
-// TopicConfigs returns every topic key with its effective value for t, sorted by name.
+// TopicConfigs returns the effective value of every topic config for topic t, sorted by name.
 func (v View) TopicConfigs(t *Topic) []Value {
 	out := make([]Value, len(topicKeys))
 	for i := range topicKeys {
@@ -53,7 +53,7 @@ func (v View) TopicConfigs(t *Topic) []Value {
 	return out
 }
 
-// BrokerConfigs returns every broker key with its effective value, sorted by name.
+// BrokerConfigs returns the effective value of every broker config, sorted by name.
 func (v View) BrokerConfigs() []Value {
 	out := make([]Value, len(brokerKeys))
 	for i := range brokerKeys {
@@ -62,7 +62,7 @@ func (v View) BrokerConfigs() []Value {
 	return out
 }
 
-// Broker returns the effective value of a broker key. It panics if the name is unknown.
+// Broker returns the effective value of the named broker config. It panics if the name is unknown.
 func (v View) Broker(name string) Value {
 	k := find(brokerKeys, name)
 	if k == nil {
@@ -160,7 +160,7 @@ func (v View) CheckSizes(table []Key, set map[string]string) error {
 	return nil
 }
 
-// Int returns the value of a numeric key. It panics if the value is not an integer.
+// Int returns the value of a numeric config. It panics if the value is not an integer.
 func (v Value) Int() int64 {
 	n, err := strconv.ParseInt(strings.TrimSpace(v.Value), 10, 64)
 	if err != nil {
@@ -186,10 +186,10 @@ type Settings struct {
 	AppendTime        bool // message.timestamp.type=LogAppendTime
 	FutureMS          int64
 	PastMS            int64
-	Restoring         bool // see RestoreKey
+	Restoring         bool // a backup is being restored into the topic; see RestoreKey
 }
 
-// TopicSettings returns the settings of t.
+// TopicSettings returns the effective configs of topic t in parsed form.
 func (v View) TopicSettings(t *Topic) Settings {
 	get := func(name string) Value { return v.topicValue(find(topicKeys, name), t) }
 	codec, level := strings.TrimSpace(get("compression.type").Value), 0

@@ -24,13 +24,13 @@ var (
 	ErrMoving          = errors.New("replicas are being moved: wait for the move to finish, or cancel it")
 )
 
-// Stamp returns these errors for a record that some node of the cluster might be unable to read.
+// State.Stamp returns these errors when it rejects a proposed record that some node might be unable to read.
 var (
 	ErrLevel = errors.New("the cluster's level is too low for this feature")
 	ErrRaise = errors.New("the cluster's level cannot be raised")
 )
 
-// Prepare and Stamp return these errors for an invalid record.
+// State.Prepare and State.Stamp return these errors for an invalid record, before the record enters the log.
 var (
 	ErrInvalidTopic    = errors.New("invalid topic name")
 	ErrInvalidCount    = errors.New("invalid number of partitions")
@@ -48,15 +48,16 @@ var (
 	ErrNewer = errors.New("written by a newer dyno: start that version or a later one")
 	// ErrCorrupt means that the record or snapshot cannot be decoded.
 	ErrCorrupt = errors.New("corrupt metadata")
-	// ErrForgotten means that a record was applied, but so many records were applied at once that its outcome was
-	// evicted before it could be returned.
+	// ErrForgotten means that a record was applied but its result is unknown. So many records were applied in one batch
+	// that the result was evicted from the cache of recent requests before it could be returned.
 	ErrForgotten = errors.New("the outcome of the request is no longer available")
 )
 
-// Code is the numeric form of an outcome, as stored in snapshots and sent to other nodes. Numbers are never reused.
+// Code is the numeric result of applying a record, as stored in snapshots and sent to other nodes. Numbers are never
+// reused.
 type Code uint8
 
-// codes maps outcomes to errors; 0 is success.
+// codes maps each Code to its error. Code 0 means success.
 var codes = [...]error{
 	1: ErrTopicExists, 2: ErrUnknownTopic, 3: ErrNameCollision, 4: ErrStalePartitions, 5: ErrTooMany,
 	6: ErrUnknownBroker, 7: ErrStaleBroker, 8: ErrNoCluster, 9: ErrForeignCluster, 10: ErrIDTaken,

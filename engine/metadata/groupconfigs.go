@@ -9,8 +9,8 @@ import (
 // GroupsMax is how many consumer groups may have configs of their own.
 const GroupsMax = 10_000
 
-// groupKeys is sorted by name. The keys apply to members that use the consumer protocol. With the classic protocol,
-// each member chooses these values itself.
+// groupKeys defines the consumer group configs, sorted by name. They apply only to members that use the consumer
+// protocol (KIP-848). With the classic protocol, each member chooses these values itself.
 var groupKeys = []Key{
 	{Name: "consumer.heartbeat.interval.ms", Broker: "group.consumer.heartbeat.interval.ms", Type: TypeInt,
 		Default: "5000", min: 100, max: 1_800_000,
@@ -63,7 +63,7 @@ func (v View) GroupLayers(k *Key, group string) []Value {
 	return layers
 }
 
-// Group returns the effective value of a group key. It panics if the name is unknown.
+// Group returns the effective value of the named config for a consumer group. It panics if the name is unknown.
 func (v View) Group(name, group string) Value {
 	k := find(groupKeys, name)
 	if k == nil {

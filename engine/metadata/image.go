@@ -11,19 +11,19 @@ import (
 	"dyno/engine/ids"
 )
 
-// Image is the metadata as of one applied entry. An Image and everything reachable from it is immutable. Any goroutine
-// may keep and read it indefinitely, but must not modify it.
+// Image is the cluster metadata after a given log entry has been applied. An Image and everything reachable from it is
+// immutable. Any goroutine may keep and read it indefinitely, but must not modify it.
 type Image struct {
-	Index   ids.LogIndex // last entry applied
+	Index   ids.LogIndex // index of the last applied log entry
 	Cluster Cluster
 
 	topics  map[ids.TopicID]*Topic
-	names   map[string]*Topic // by collisionKey
+	names   map[string]*Topic // topics by the collisionKey of their names
 	brokers map[ids.NodeID]*Broker
 	configs map[ids.NodeID]map[string]string // dynamic broker configs; key 0 holds the cluster-wide ones
 	groups  map[string]map[string]string     // configs of consumer groups
 
-	partitions   int // total over all topics
+	partitions   int // number of partitions in all topics
 	nextGroup    ids.GroupID
 	nextReplica  ids.ReplicaID
 	nextProducer ids.ProducerID
@@ -36,13 +36,13 @@ type Cluster struct {
 	Format    int       `json:"format"`
 	CreatedMS int64     `json:"created_ms"`
 	Replicas  []Replica `json:"replicas"` // target membership of the metadata group
-	// Initial is the membership that the group started with. It is set once the membership has changed.
+	// Initial lists the metadata group's original members. It is nil until the membership first changes.
 	Initial []Replica `json:"initial,omitempty"`
 	Level   int       `json:"level,omitempty"` // feature level; 0 if never raised; see Image.Level
 	// Leaving lists the replicas of nodes that are being removed. These replicas may vote until the group has committed
 	// their removal. See RemoveNode.
 	Leaving []Replica `json:"leaving,omitempty"`
-	// Voters are the nodes whose metadata replica votes. Nil means all nodes.
+	// Voters lists the nodes that vote in the metadata group. If it is nil, all nodes vote.
 	Voters []ids.NodeID `json:"voters,omitempty"`
 	// Since is the first replica id that the group used after a forced recovery; see NodesLost.
 	Since ids.ReplicaID `json:"since,omitempty"`
@@ -51,7 +51,7 @@ type Cluster struct {
 // Broker is a registered node.
 type Broker struct {
 	Node         ids.NodeID `json:"node"`
-	Kafka        string     `json:"kafka"` // host:port, as are Raft and Admin
+	Kafka        string     `json:"kafka"` // Kafka, Raft and Admin are host:port addresses
 	Raft         string     `json:"raft"`
 	Admin        string     `json:"admin"`
 	Rack         string     `json:"rack,omitempty"`
@@ -62,7 +62,7 @@ type Broker struct {
 	Draining     bool       `json:"draining,omitempty"`
 	// New is set if the node was added and has not received its share of the replicas yet; see Rebalanced.
 	New bool `json:"new,omitempty"`
-	// Emptied is set if the node should no longer hold any replicas; see Empty.
+	// Emptied is set if the node is marked to hold no replicas, in preparation for its removal. See the Empty record.
 	Emptied bool `json:"emptied,omitempty"`
 }
 
@@ -71,13 +71,13 @@ type Broker struct {
 func (b *Broker) MayLead() bool { return !b.Fenced && !b.Draining }
 func (b *Broker) Taking() bool  { return b.MayLead() && !b.Emptied }
 
-// Topic is a topic with its partitions in order.
+// Topic describes one topic. Its partitions are sorted by partition number.
 type Topic struct {
 	Name       string            `json:"name"`
 	ID         ids.TopicID       `json:"id"`
 	CreatedMS  int64             `json:"created_ms"`
 	Partitions []Partition       `json:"partitions"`
-	Configs    map[string]string `json:"configs,omitempty"` // set on the topic itself
+	Configs    map[string]string `json:"configs,omitempty"` // configs set explicitly on the topic
 }
 
 // RF returns the topic's replication factor, which is the number of replicas that new partitions get. Existing
@@ -99,7 +99,7 @@ func (t *Topic) minReplicas() (least int) {
 	return least
 }
 
-// settledReplicas returns the number of replicas, ignoring a move in progress.
+// settledReplicas returns the partition's number of replicas, ignoring a reassignment in progress.
 func (p *Partition) settledReplicas() int {
 	if p.Base != nil {
 		return len(p.Base)
@@ -117,19 +117,19 @@ func (p *Partition) settledReplicas() int {
 type Partition struct {
 	Group    ids.GroupID `json:"group"`
 	Replicas []Replica   `json:"replicas"`
-	// Initial is the membership that the group started with. It is set once the membership has changed, because a
-	// replica that starts with an empty log bootstraps from it.
+	// Initial lists the Raft group's original members, from which a replica with an empty log bootstraps. It is nil
+	// until the membership first changes.
 	Initial  []Replica    `json:"initial,omitempty"`
 	Target   []ids.NodeID `json:"target,omitempty"`
 	Base     []ids.NodeID `json:"base,omitempty"`
 	Move     ids.LogIndex `json:"move,omitempty"` // index of the entry that set Target
 	Adding   []ids.NodeID `json:"adding,omitempty"`
 	Removing []ids.NodeID `json:"removing,omitempty"`
-	// Lost lists the replicas that Readmit replaced but that may still be members of the group.
+	// Lost lists the former replicas of nodes that lost their logs. These replicas may still be Raft group members.
 	Lost     []Replica    `json:"lost,omitempty"`
 	Leader   ids.NodeID   `json:"leader,omitempty"`
 	Term     ids.Term     `json:"term,omitempty"`
-	ISR      []ids.NodeID `json:"isr,omitempty"` // ascending
+	ISR      []ids.NodeID `json:"isr,omitempty"` // in-sync nodes, in ascending order
 	ISREpoch int32        `json:"isr_epoch,omitempty"`
 	// Since is the first replica id that the group used after a forced recovery. Wanted is the number of
 	// replicas that the partition had before nodes were lost. Wanted is cleared when the partition has that many
@@ -223,7 +223,7 @@ type snapshot struct {
 	NextGroup    ids.GroupID      `json:"next_group"`
 	NextReplica  ids.ReplicaID    `json:"next_replica"`
 	NextProducer ids.ProducerID   `json:"next_producer"`
-	Remembered   []appliedRequest `json:"remembered"` // oldest first
+	Remembered   []appliedRequest `json:"remembered"` // recent requests, oldest first
 }
 
 type nodeConfigs struct {
@@ -231,7 +231,7 @@ type nodeConfigs struct {
 	Set  map[string]string `json:"set"`
 }
 
-// encode returns the snapshot of m and the remembered requests.
+// encode serializes m, together with the recent requests that are kept for deduplication.
 func (m *Image) encode(remembered []appliedRequest) ([]byte, error) {
 	s := snapshot{
 		V: m.Level(), Index: m.Index, Cluster: m.Cluster, Brokers: m.nodes(), Topics: m.Topics(), Groups: m.groupList(),

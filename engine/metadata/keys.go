@@ -18,7 +18,7 @@ const (
 	TypeList   Type = 7
 )
 
-// Key is one config key, named as in Kafka.
+// Key defines one config: its Kafka name, its type, its default and its valid values.
 type Key struct {
 	Name    string
 	Type    Type
@@ -57,23 +57,25 @@ const (
 	longMax = "9223372036854775807"
 )
 
-// Keys for automatic rebalancing.
+// These config keys control automatic rebalancing.
 const (
 	AutoRebalanceKey = "auto.rebalance.enable"
 	GoneKey          = "auto.rebalance.gone.ms"
 )
 
-// MinInsyncKey is the only key whose default depends on the topic. Its default is a majority of the topic's replicas.
+// MinInsyncKey is the only config whose default depends on the topic: it is a majority of the topic's replicas.
 const MinInsyncKey = "min.insync.replicas"
 
-// MinSitesKey requires LevelSites, because an older leader would not enforce it.
+// MinSitesKey is the config that sets how many sites must store a record. It requires the feature level LevelSites,
+// because an older leader would not enforce it.
 const MinSitesKey = "min.insync.sites"
 
-// RestoreKey is set while dyno restore writes into a topic. It can only be set when the topic is created. It requires
-// LevelSites, because an older node would let clients read and write during the restore.
+// RestoreKey is the topic config that marks a topic as being restored from a backup. It can only be set when the topic
+// is created. It requires LevelSites, because an older node would let clients read and write during the restore.
 const RestoreKey = "restore.source"
 
-// topicKeys is sorted by name. The defaults are Kafka's (TopicConfig, LogConfig) unless Doc states otherwise.
+// topicKeys defines the topic configs, sorted by name. The defaults are Kafka's (TopicConfig, LogConfig) unless the Doc
+// field states otherwise.
 var topicKeys = []Key{
 	{Name: "cleanup.policy", Broker: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly,
 		why: whyDelete,
@@ -160,8 +162,8 @@ var topicKeys = []Key{
 		Doc: "Differs from Kafka: only false is supported. A replica that lacks committed records is never elected."},
 }
 
-// brokerKeys is sorted by name. Unlike in Kafka, auto.create.topics.enable, num.partitions and
-// default.replication.factor may change at run time.
+// brokerKeys defines the broker configs, sorted by name. Unlike in Kafka, auto.create.topics.enable, num.partitions and
+// default.replication.factor can be changed at run time.
 var brokerKeys = []Key{
 	{Name: "auto.create.topics.enable", Type: TypeBool, Default: "true",
 		Doc: "Whether a Metadata request may create a missing topic."},

@@ -20,7 +20,7 @@ const (
 	// LevelSites adds Empty, NodesLost, ReassignedMany, MinSitesKey and RestoreKey. It also changes how some older
 	// records are applied, so their apply methods check the level.
 	LevelSites   = 4
-	LevelShared  = 5 // lets large batches stay in shared segments, which an older dyno cannot read
+	LevelShared  = 5 // lets large batches stay in WAL segments, where an older dyno cannot find them
 	LevelMixed   = 6 // lets a consumer group have members of both the classic and the consumer protocol
 	LevelNewest  = LevelMixed
 	levelCommand = "dyno cluster upgrade"
@@ -29,7 +29,7 @@ const (
 // leveled is implemented by records that may require a feature level above LevelFirst.
 type leveled interface{ level() int }
 
-// levelOf returns the feature level that r requires. The record's envelope stores it as the version.
+// levelOf returns the feature level that r requires. This level is also the version number of the encoded record.
 func levelOf(r Record) int {
 	if l, ok := r.(leveled); ok {
 		return l.level()
@@ -54,7 +54,7 @@ func (r *SetBrokerConfigs) level() int { return levelOfConfigs(r.Set) }
 // Level returns the cluster feature level. Every current and future node supports that level.
 func (m *Image) Level() int { return max(m.Cluster.Level, LevelFirst) }
 
-// Upgrade returns instructions for raising the cluster feature level, or "" if this dyno knows no higher one.
+// Upgrade returns instructions for raising the cluster feature level, or "" if this build supports no higher level.
 func (m *Image) Upgrade() string {
 	if m.Level() >= LevelNewest {
 		return ""
@@ -70,7 +70,7 @@ func (m *Image) Allows(r Record) error {
 		return raise.Check(m)
 	}
 	if _, ok := r.(*NodesLost); ok {
-		return nil // the proposer has checked the levels of the surviving nodes
+		return nil // the proposer has checked the feature levels of the surviving nodes
 	}
 	if need := levelOf(r); need > m.Level() {
 		return fmt.Errorf(
@@ -90,7 +90,7 @@ type RaiseLevel struct {
 	Nodes []NodeLevel `json:"nodes"`
 }
 
-// NodeLevel is the highest feature level that one registered incarnation of a node supports.
+// NodeLevel is the highest feature level that a node supports, as reported by one incarnation (process) of the node.
 type NodeLevel struct {
 	Node        ids.NodeID `json:"node"`
 	Incarnation uint64     `json:"incarnation"`

@@ -21,7 +21,7 @@ type RemoveNode struct {
 	Node ids.NodeID `json:"node"`
 }
 
-// NodeRemoved completes a RemoveNode after the metadata group has committed the membership change.
+// NodeRemoved is the record that completes a node's removal, once the node has left the metadata Raft group.
 type NodeRemoved struct {
 	Node ids.NodeID `json:"node"`
 }
@@ -90,8 +90,8 @@ func (r *Rebalanced) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// Empty marks nodes that are about to be removed. They receive no new replicas, even after a restart. An Empty record
-// without nodes clears the mark on all nodes.
+// Empty is the record that marks nodes to hold no replicas, in preparation for their removal. These nodes receive no
+// new replicas, even after a restart. A record that lists no nodes clears the mark on all nodes.
 type Empty struct {
 	Nodes []ids.NodeID `json:"nodes,omitempty"`
 }
@@ -202,7 +202,7 @@ func (m *Image) HeldBy(n ids.NodeID) []string {
 	return few
 }
 
-// setMetadata sets the members of the metadata group to list. n is the node that caused the change.
+// setMetadata makes the given replicas the members of the metadata group. Node n is the node that caused the change.
 func (d *draft) setMetadata(list []Replica, n ids.NodeID) {
 	if slices.Equal(list, d.Cluster.Replicas) {
 		return

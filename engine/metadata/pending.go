@@ -8,15 +8,16 @@ import (
 	"dyno/engine/replica"
 )
 
-// Result is the result of an applied record.
+// Result describes the effect of a metadata record that has been applied.
 type Result struct {
 	Index         ids.LogIndex   // the effect is visible in any State that has applied this index
 	FirstProducer ids.ProducerID // for AllocateProducerIDs: the first id of the block
 }
 
-// Pending is a record that is being proposed. It is the replica.Waiter of its own proposal.
+// Pending tracks a metadata record until it is applied or fails. It implements replica.Waiter for the Raft proposal
+// that it embeds.
 type Pending struct {
-	replica.Proposal          // the caller submits a pointer to this field to the group, exactly once
+	replica.Proposal          // the caller submits this proposal to the Raft group exactly once
 	OnlyTerm         ids.Term // if not 0, only the leader of this term accepts the record
 
 	id     RequestID

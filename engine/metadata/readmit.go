@@ -148,7 +148,7 @@ func (d *draft) renumber(list []Replica, n ids.NodeID) []Replica {
 	return next
 }
 
-// replace replaces t's replicas on node n with new replicas.
+// replace gives each replica of topic t on node n a successor with a new replica id.
 func (d *draft) replace(t *Topic, n ids.NodeID) {
 	next := *t
 	next.Partitions = slices.Clone(t.Partitions)

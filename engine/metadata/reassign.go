@@ -27,7 +27,7 @@ func (r *Reassign) apply(d *draft, _ int64) outcome {
 	return outcome{}
 }
 
-// topicCopies holds the topics whose replicas one record changes, so that each topic is copied only once.
+// topicCopies caches mutable copies of the topics that one record changes, so that each topic is copied only once.
 type topicCopies struct {
 	byID  map[ids.TopicID]*Topic
 	order []*Topic
@@ -84,8 +84,8 @@ func (m *Image) Unmoved(t *Topic, p ids.Partition) bool {
 	return was.Move == is.Move && slices.Equal(was.Replicas, is.Replicas)
 }
 
-// retarget returns a copy of p whose target is the given nodes. An empty list cancels the current move: the target
-// becomes the assignment that p had before the move.
+// retarget returns a copy of p that is being reassigned to the given nodes. An empty list cancels the current
+// reassignment, so that the partition moves back to its previous nodes.
 func (d *draft) retarget(p Partition, nodes []ids.NodeID) Partition {
 	if len(nodes) > 0 && len(nodes) < len(p.Replicas) {
 		p.Wanted = 0 // the operator has lowered the replica count
@@ -123,12 +123,12 @@ func (d *draft) retarget(p Partition, nodes []ids.NodeID) Partition {
 	if len(adding) > 0 || len(removing) > 0 {
 		p.Base = base
 	} else if begins {
-		return p.finishMove() // only the order changes
+		return p.finishMove() // only the order of the replicas changes
 	}
 	return p // the leader must finish the move, because only it knows the group's current members
 }
 
-// finishMove completes a move: the target becomes the list of replicas.
+// finishMove completes a reassignment: the replicas on the target nodes become the partition's only replicas.
 func (p Partition) finishMove() Partition {
 	var list []Replica
 	for _, n := range p.Target {
@@ -149,7 +149,7 @@ func (r *Reassigned) apply(d *draft, atMS int64) outcome {
 	return (&ReassignedMany{Partitions: []Reassigned{*r}}).apply(d, atMS)
 }
 
-// ReassignedMany is Reassigned for several partitions.
+// ReassignedMany is the record that completes the reassignments of several partitions at once.
 type ReassignedMany struct {
 	Partitions []Reassigned `json:"partitions"`
 }
@@ -176,7 +176,7 @@ func (r *ReassignedMany) apply(d *draft, _ int64) outcome {
 		t := cmp.Or(topics.byID[c.Topic], d.topics[c.Topic])
 		if t == nil || int(c.Partition) >= len(t.Partitions) ||
 			!slices.Equal(t.Partitions[c.Partition].Target, c.Nodes) || t.Partitions[c.Partition].Move != c.Move {
-			continue // the topic was deleted, or the partition has a newer target
+			continue // the topic was deleted, or the partition has been reassigned again
 		}
 		p := topics.partition(d, c.Topic, c.Partition)
 		*p = p.finishMove()

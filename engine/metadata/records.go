@@ -21,7 +21,7 @@ const (
 	textBytesMax     = 1024    // bytes of an address, rack, cluster id or config value
 )
 
-// RequestID identifies one request, so that the proposer can retry it safely. The zero value is invalid.
+// RequestID identifies one metadata change, so that a retry is not applied twice. The zero value is invalid.
 type RequestID [16]byte
 
 // String returns the id as 32 hex digits.
@@ -45,12 +45,12 @@ type Record interface {
 	// check validates the record without looking at the state. Its rules are part of the record version: an entry that
 	// violates them cannot be decoded.
 	check() error
-	// apply either modifies d, or returns an error code and leaves d unchanged.
+	// apply applies the record to the draft image d. If it returns an error code, d is unchanged.
 	apply(d *draft, atMS int64) outcome
 }
 
-// tableChecker is implemented by records that must also be validated against this build's key tables. That check runs
-// only before the record enters the log.
+// tableChecker is implemented by records that contain configs, which must be validated against the config keys that
+// this build knows. That check runs only before the record enters the log.
 type tableChecker interface{ checkTable() error }
 
 func validate(r Record) error {
@@ -63,14 +63,14 @@ func validate(r Record) error {
 	return nil
 }
 
-// Replica is one member of a group on a node.
+// Replica identifies one member of a Raft group by its replica id and its node.
 type Replica struct {
 	Node ids.NodeID    `json:"node"`
 	ID   ids.ReplicaID `json:"replica"`
 }
 
-// ClusterCreated is the first record. It holds the cluster id and the members of the metadata group. A duplicate for
-// the same cluster changes nothing.
+// ClusterCreated is the first record in the metadata log. It holds the cluster id and the members of the metadata
+// group. A second such record for the same cluster changes nothing.
 type ClusterCreated struct {
 	ClusterID string    `json:"cluster_id"`
 	Format    int       `json:"format"`
@@ -150,12 +150,12 @@ type SetISR struct {
 	Partitions []PartitionISR `json:"partitions"`
 }
 
-// PartitionISR is one partition of SetISR.
+// PartitionISR is the entry for one partition in a SetISR record.
 type PartitionISR struct {
 	Topic     ids.TopicID   `json:"topic"`
 	Partition ids.Partition `json:"partition"`
 	Term      ids.Term      `json:"term"`
-	ISR       []ids.NodeID  `json:"isr"` // ascending; includes the leader
+	ISR       []ids.NodeID  `json:"isr"` // in-sync nodes in ascending order, including the leader
 }
 
 // Reassign sets the target nodes of partitions, the preferred leader first, and allocates ids for the joining replicas.
@@ -165,7 +165,7 @@ type Reassign struct {
 	Partitions []PartitionNodes `json:"partitions"`
 }
 
-// PartitionNodes is one partition of Reassign and Reassigned.
+// PartitionNodes names one partition and its target nodes in a Reassign or Reassigned record.
 type PartitionNodes struct {
 	Topic     ids.TopicID   `json:"topic"`
 	Partition ids.Partition `json:"partition"`

@@ -17,15 +17,15 @@ import (
 // cases its replica count is restored once there are enough nodes.
 type NodesLost struct {
 	Nodes []ids.NodeID `json:"nodes"`
-	// Leads is set only if the metadata group lost its majority. It names the sole member of the recreated group.
+	// Leads is the sole member of the recreated metadata group. It is set only if that group has lost its majority.
 	Leads *Replica `json:"leads,omitempty"`
 }
 
-// A recovery advances terms and producer ids by these margins, to skip any values that the lost nodes may have issued
-// without the survivors' knowledge.
+// A forced recovery advances Raft terms and producer ids by these margins, to skip any values that the lost nodes may
+// have issued without the survivors' knowledge.
 const (
 	unseenTerms     = 1000    // per partition; clients ignore a leader whose epoch is lower than the last they saw
-	unseenProducers = 1 << 24 // producer ids
+	unseenProducers = 1 << 24 // added to the next producer id
 )
 
 func (*NodesLost) kind() string { return "nodes_lost" }
@@ -205,8 +205,8 @@ func (r *NodesLost) renew(d *draft, p Partition, wanted int) Partition {
 // NextReplica returns an id that is greater than every replica id allocated so far.
 func (m *Image) NextReplica() ids.ReplicaID { return m.nextReplica }
 
-// Short checks whether some partition is still missing replicas after a loss of nodes and could get more replicas now.
-// If so, Short returns the number of nodes that accept replicas. Otherwise it returns 0.
+// Short returns the number of nodes that accept replicas, if some partition has lost replicas and could get
+// replacements now. Otherwise it returns 0.
 func (m *Image) Short() (taking int) {
 	for _, b := range m.Brokers() {
 		if b.Taking() {

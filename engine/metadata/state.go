@@ -19,7 +19,7 @@ type appliedRequest struct {
 	ID     RequestID      `json:"id"`
 	Code   Code           `json:"code,omitempty"`
 	First  ids.ProducerID `json:"first,omitempty"`
-	detail string         // see outcome.detail; not stored in snapshots
+	detail string         // extra error text for the proposer; not stored in snapshots
 }
 
 // Config has the callbacks of a State.
@@ -46,13 +46,13 @@ type State struct {
 	waiters []waiter
 }
 
-// waiter waits for an index to be applied.
+// waiter represents a goroutine that waits until the log entry at some index has been applied.
 type waiter struct {
 	index ids.LogIndex
 	done  chan struct{} // closed by State.publish
 }
 
-// Counts holds the counters of a State since it was created.
+// Counts holds how many records a State has processed since it was created, by outcome.
 type Counts struct {
 	Applied  uint64 // records that succeeded, whether or not they changed anything
 	Refused  uint64 // records that were rejected with an error
@@ -186,7 +186,7 @@ func (s *State) applyOne(d *draft, id RequestID, atMS int64, r Record) {
 	s.remember(appliedRequest{ID: id, Code: out.code, First: out.first, detail: out.detail})
 }
 
-// remember adds m to the ring, evicting the oldest request if the ring is full.
+// remember adds m to the ring buffer of recent requests, and evicts the oldest request if the buffer is full.
 func (s *State) remember(m appliedRequest) {
 	slot := &s.ring[s.count%RememberedMax]
 	if s.count >= RememberedMax {
@@ -197,7 +197,7 @@ func (s *State) remember(m appliedRequest) {
 	s.count++
 }
 
-// recall returns the outcome of a request, or false if the request is not remembered.
+// recall returns the outcome of a recently applied request. The boolean is false if the request id is not cached.
 func (s *State) recall(id RequestID) (appliedRequest, bool) {
 	n, ok := s.byID[id]
 	if !ok {
@@ -206,7 +206,8 @@ func (s *State) recall(id RequestID) (appliedRequest, bool) {
 	return s.ring[n%RememberedMax], true
 }
 
-// Snapshot encodes the whole state as of Applied. Equal states encode to equal bytes. Only the worker may call it.
+// Snapshot encodes the whole state as of the last applied entry. Equal states encode to equal bytes. Only the Raft
+// group's worker goroutine may call Snapshot.
 func (s *State) Snapshot() ([]byte, error) {
 	var kept []appliedRequest
 	for n := s.count - min(s.count, RememberedMax); n < s.count; n++ {
