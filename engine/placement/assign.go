@@ -8,11 +8,11 @@ import (
 	"dyno/engine/ids"
 )
 
-// Node is a candidate node with its current load.
+// Node is a node on which replicas can be placed, with the numbers of replicas and leaders that it already has.
 type Node struct {
 	ID       ids.NodeID
 	Rack     string // a node without a rack counts as its own rack and its own site
-	Fenced   bool   // receives no new replicas
+	Fenced   bool   // the node receives no new replicas
 	Leaves   bool   // the node must give up all replicas; used only by Balance
 	Replicas int    // number of replicas on the node, over all topics
 	Leaders  int    // number of partitions whose preferred leader is this node
@@ -24,7 +24,7 @@ type View struct{ Nodes []Node }
 // Request describes the partitions to place.
 type Request struct {
 	Partitions int // at least 1
-	RF         int // at least 1
+	RF         int // replication factor; at least 1
 }
 
 var (

@@ -7,9 +7,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// Partition is an existing partition.
+// Partition describes the current placement and the size of an existing partition.
 type Partition struct {
-	Nodes []ids.NodeID // the preferred leader first
+	Nodes []ids.NodeID // nodes that hold a replica, with the preferred leader first
 	Bytes int64        // size of one replica
 	Busy  bool         // the partition cannot be moved now
 }
@@ -62,9 +62,9 @@ type balancer struct {
 	bytes     []int64 // total size of each node's replicas
 	sendBytes []int64 // bytes that each node must send as the original leader of moved partitions
 	received  []int   // number of replicas ever added to each node; serves as a version counter
-	// stuck caches failed searches, indexed by source node and target rack. A search fails if every move to that rack
-	// would reduce a partition's spread. The entry holds received[source] at that time, so it expires when the source
-	// gains a replica.
+	// stuck caches failed searches for a movable replica, indexed by source node and target rack. A search fails if
+	// every such move would make a partition span fewer racks or sites. An entry stores the value of received[source]
+	// at the time of the search, so the entry expires when the source node gains a replica.
 	stuck [][]int
 }
 
@@ -234,7 +234,7 @@ func (b *balancer) evacuate() {
 		slices.SortStableFunc(list, func(p, q int) int { return cmp.Compare(b.parts[q].Bytes, b.parts[p].Bytes) })
 		for _, p := range list {
 			to := b.lightest(func(to int) bool { return b.canMove(p, n, to) })
-			if to < 0 { // no target node preserves the rack spread, so let the partition span fewer racks
+			if to < 0 { // every target would make p span fewer racks, so accept that
 				to = b.lightest(func(to int) bool { return !b.parts[p].Busy && !slices.Contains(b.planned[p], to) })
 			}
 			if to >= 0 {
@@ -355,12 +355,12 @@ func (b *balancer) shedReplica(from int) bool {
 	return false
 }
 
-// candidatesMax is how many movable partitions are compared before one is chosen.
+// candidatesMax is how many movable partitions the planner compares before it chooses one to move.
 const candidatesMax = 8
 
-// candidate returns the partition whose move between two nodes best balances their bytes. The argument limit caps how
-// many movable partitions it compares. Partitions that the plan has already moved to the source node are tried first,
-// because they must be copied anyway. It returns -1 if no partition can move.
+// candidate returns the partition whose move between two nodes best evens out their disk usage, or -1 if no partition
+// can move. It compares no more partitions than the limit argument allows. Partitions that the plan has already moved
+// to the source node are tried first, because they must be copied anyway.
 func (b *balancer) candidate(from, to, limit int) int {
 	none := &b.stuck[from][b.racks[to]]
 	if *none == b.received[from] {
@@ -390,9 +390,9 @@ func (b *balancer) candidate(from, to, limit int) int {
 	return best
 }
 
-// fitsBetter reports whether partition p is closer than partition q to the target size, want. If the two are about
-// equally close (within a tenth of the target size), it prefers the partition whose leader has less to send, because
-// the busiest leader determines how long the rebalance takes.
+// fitsBetter reports whether the size of partition p is closer to the desired size than that of partition q. If both
+// are about equally close (within a tenth of the desired size), it prefers the partition whose leader has fewer bytes
+// to send, because the busiest leader determines how long the rebalance takes.
 func (b *balancer) fitsBetter(p, q int, want int64) bool {
 	nearer := absDiff(b.parts[q].Bytes, want) - absDiff(b.parts[p].Bytes, want)
 	x, y := b.original[p][0], b.original[q][0]
@@ -432,15 +432,16 @@ func (b *balancer) balanceBytes() {
 	}
 }
 
-// swap exchanges one partition of the heavy node for one partition of the light node. It picks the pair whose size
-// difference is closest to half of gap, and reports whether it found a pair.
+// swap exchanges one partition of the node with more bytes (heavy) for one of the node with fewer bytes (light). It
+// picks the pair whose size difference is closest to half of the gap between the nodes, and reports whether it found a
+// pair.
 func (b *balancer) swap(heavy, light int, gap int64) bool {
 	large := slices.DeleteFunc(slices.Clone(b.held[heavy]), func(p int) bool { return !b.canMove(p, heavy, light) })
 	small := slices.DeleteFunc(slices.Clone(b.held[light]), func(p int) bool { return !b.canMove(p, light, heavy) })
 	order := func(p, q int) int { return cmp.Compare(b.parts[p].Bytes, b.parts[q].Bytes) }
 	slices.SortStableFunc(large, order)
 	slices.SortStableFunc(small, order)
-	p, q, best := -1, -1, gap/2 // this bound accepts only swaps that narrow the gap
+	p, q, best := -1, -1, gap/2 // accept only swaps that narrow the gap between the nodes
 	for i, j := 0, 0; i < len(large) && j < len(small); {
 		d := b.parts[large[i]].Bytes - b.parts[small[j]].Bytes
 		if o := absDiff(d, gap/2); o < best {

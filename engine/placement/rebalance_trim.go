@@ -6,8 +6,8 @@ import "slices"
 // As in any minimum-cost flow, such a copy exists if and only if there is a negative cycle. Here that is a cycle of
 // nodes in which each node can pass a replica to the next, with the result that the plan needs fewer copies.
 
-// trimWork bounds the number of (replica, node) pairs that are examined. A cycle saves only one or two copies, which is
-// negligible in a plan that is large enough to reach the bound.
+// trimWork bounds the number of (replica, node) pairs that trimCopies examines. Each improvement avoids only one or two
+// replica copies, which is negligible in a plan that is large enough to reach the bound.
 const trimWork = 4_000_000
 
 // edge is the cheapest way to move a replica from one node to another.
@@ -15,12 +15,12 @@ type edge struct {
 	// partition is the partition to move. If it is -1, nothing moves: the source keeps one extra replica, and the
 	// target gives one up.
 	partition int
-	copies    int // change in the number of copies: -1, 0 or 1
+	copies    int // change in the number of replicas that must be copied: -1, 0 or 1
 	possible  bool
 }
 
-// trimCopies removes unnecessary copies from the plan. It preserves the spread over racks and sites and the balance of
-// replica counts.
+// trimCopies changes the plan so that fewer replicas must be copied between nodes. It preserves the spread over racks
+// and sites and the balance of replica counts.
 func (b *balancer) trimCopies() {
 	work := 1
 	for _, n := range b.eligible {
@@ -34,7 +34,7 @@ func (b *balancer) trimCopies() {
 	}
 }
 
-// edges returns the edges between all pairs of nodes, indexed by the nodes' positions in b.eligible.
+// edges returns the cheapest replica move for each pair of nodes, indexed by the nodes' positions in b.eligible.
 func (b *balancer) edges() [][]edge {
 	all := make([][]edge, len(b.eligible))
 	for i, from := range b.eligible {
@@ -84,8 +84,8 @@ func negativeCycle(edges [][]edge) (cycle []int) {
 	return cycle
 }
 
-// applyCycle performs the moves of a cycle. It rolls back and returns false if two of the moves concern the same
-// partition and together would reduce its spread.
+// applyCycle adds the replica moves of a cycle to the plan. It rolls back and returns false if two of the moves concern
+// the same partition and together would make that partition span fewer racks or sites.
 func (b *balancer) applyCycle(cycle []int, edges [][]edge) bool {
 	var done [][3]int
 	for i, at := range cycle {
