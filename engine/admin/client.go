@@ -74,7 +74,7 @@ func (c *Client) Rejoin(ctx context.Context, to ids.NodeID, r Rejoin) (Rejoined,
 	return call[Rejoined](ctx, c, to, "Rejoin", r)
 }
 
-// Change forwards a record to the node that is believed to lead the metadata group.
+// Change forwards a metadata record to the node that is believed to be the controller.
 func (c *Client) Change(ctx context.Context, to ids.NodeID, r Change) (Changed, error) {
 	return call[Changed](ctx, c, to, "Change", r)
 }
@@ -141,7 +141,7 @@ func (c *Client) conn(to ids.NodeID) (*grpc.ClientConn, error) {
 	retry := backoff.DefaultConfig
 	retry.BaseDelay, retry.MaxDelay = 50*time.Millisecond, time.Second
 	conn, err := grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // Config.Dial adds TLS if it is configured
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // the Dial function adds TLS if it is configured
 		grpc.WithContextDialer(c.cfg.Dial),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: time.Second}))

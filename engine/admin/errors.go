@@ -9,7 +9,7 @@ import (
 // Kind classifies the failure of a request, so that the caller can decide whether to retry.
 type Kind string
 
-// Kinds of error. Only the first four are retriable.
+// These are the kinds of failure. Only NotLeader, Overloaded, Timeout and Stopped are retriable.
 const (
 	NotLeader  Kind = "not_leader" // retry at Error.Leader, or wait for an election
 	Overloaded Kind = "overloaded" // the same request may be accepted later

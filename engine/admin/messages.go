@@ -9,22 +9,22 @@ type Hello struct {
 	Directory string     `json:"directory"` // id generated when the data directory was formatted
 }
 
-// Welcome is the response to a Hello.
+// Welcome is the response to a Hello request. It says what the cluster knows about the calling node.
 type Welcome struct {
-	Node  ids.NodeID `json:"node"` // the responder
+	Node  ids.NodeID `json:"node"` // id of the responding node
 	State State      `json:"state"`
 	// Directory is the id of the caller's data directory according to the metadata. It is set if State is Met.
 	Directory string `json:"directory,omitempty"`
 	// Level is the highest cluster feature level that the responder supports. The value 0 stands for level 1.
 	Level int `json:"level,omitempty"`
-	// Term and Last identify the responder's newest metadata entry. They are set if State is Unsure.
+	// Term and Last are the term and index of the responder's newest metadata entry. They are set if State is Unsure.
 	Term ids.Term     `json:"term,omitempty"`
 	Last ids.LogIndex `json:"last,omitempty"`
-	// Place is the caller's membership in a metadata group that was recreated after losing its majority.
+	// Place describes the caller's new replica in the metadata group, if a forced recovery has recreated that group.
 	Place *Rejoined `json:"place,omitempty"`
 }
 
-// State is what the responder knows about the sender of a Hello.
+// State is the membership status of the node that sent a Hello request, as far as the responding node knows.
 type State string
 
 // The states that a Welcome can report. The responder reports Met and New only after a majority has confirmed them.
@@ -42,7 +42,7 @@ type Rejoin struct {
 	Cluster   string     `json:"cluster"`
 	Node      ids.NodeID `json:"node"`
 	Directory string     `json:"directory"`       // id of the node's new data directory
-	Old       string     `json:"old,omitempty"`   // id of its previous data directory, if known
+	Old       string     `json:"old,omitempty"`   // id of the node's previous data directory, if known
 	Level     int        `json:"level,omitempty"` // highest feature level that the node supports; 0 means level 1
 }
 
@@ -57,23 +57,23 @@ type Rejoined struct {
 	Since ids.ReplicaID `json:"since,omitempty"`
 }
 
-// Member is a replica on a node.
+// Member identifies one member of a Raft group by its replica id and its node.
 type Member struct {
 	Node    ids.NodeID    `json:"node"`
 	Replica ids.ReplicaID `json:"replica"`
 }
 
-// Change asks the controller to append a record.
+// Change is a request that asks the controller to append a record to the metadata log.
 type Change struct {
 	Record []byte `json:"record"` // the encoded record, which includes its request id
-	// Reserve allows the record to use the log's reserved space when the disk is full.
+	// Reserve allows the record to use the WAL's reserved disk space when the disk is full.
 	Reserve bool `json:"reserve,omitempty"`
 }
 
-// Changed is the response to a Change that the leader has applied. The record takes effect on another node once that
-// node has applied the metadata log up to Index.
+// Changed is the response to a Change request whose record the controller has applied. The record takes effect on
+// another node once that node has applied the metadata log up to Index.
 type Changed struct {
-	Index ids.LogIndex `json:"index"`           // inclusive
+	Index ids.LogIndex `json:"index"`           // index of the record in the metadata log
 	First int64        `json:"first,omitempty"` // first id of an allocated block of producer ids
 }
 

@@ -6,15 +6,15 @@ import (
 	"dyno/engine/ids"
 )
 
-// Outline requests the contents of a replica's files, except for the record batches, starting at offset From. The range
-// [From, To) holds the offsets that the caller's backup has.
+// Outline is a request for everything in a replica's files except the record batches, starting at offset From. The
+// caller reads the batches in the offset range [From, To) from its backup.
 type Outline struct {
 	Group ids.GroupID `json:"group"`
 	From  ids.Offset  `json:"from"`
 	To    ids.Offset  `json:"to"`
 }
 
-// Outlined is the response to an Outline. Its fields correspond to those of store.Outline.
+// Outlined is the response to an Outline request. Its fields correspond to the fields of store.Outline.
 type Outlined struct {
 	After  Position `json:"after"`
 	Last   Position `json:"last"`
@@ -38,7 +38,7 @@ type Entry struct {
 	Data  []byte       `json:"data,omitempty"`
 }
 
-// Outline fetches the outline of a group's log from a node that has a replica of the group.
+// Outline fetches everything in a partition's log except the record batches from a node that has a replica.
 func (c *Client) Outline(ctx context.Context, to ids.NodeID, r Outline) (Outlined, error) {
 	return call[Outlined](ctx, c, to, "Outline", r)
 }

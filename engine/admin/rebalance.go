@@ -5,43 +5,43 @@ import "dyno/engine/ids"
 // Rebalance asks the controller to balance replicas and leaders across the nodes.
 type Rebalance struct {
 	Empty  []ids.NodeID `json:"empty,omitempty"`   // nodes that must give up all their replicas
-	DryRun bool         `json:"dry_run,omitempty"` // only return the plan
+	DryRun bool         `json:"dry_run,omitempty"` // return the plan without carrying it out
 	Join   []ids.NodeID `json:"join,omitempty"`    // a dry run plans as if these nodes had joined
-	// FewerRacks allows the nodes in Empty to be emptied even if partitions then span fewer racks or sites.
+	// FewerRacks allows moving all replicas off the nodes in Empty even if partitions then span fewer racks or sites.
 	FewerRacks bool `json:"fewer_racks,omitempty"`
 }
 
 // Plan describes the moves of a rebalance.
 type Plan struct {
-	Moves    []PlannedMove `json:"moves"`    // at most PlanMovesMax
-	Count    int           `json:"count"`    // total number of moves, listed or not
+	Moves    []PlannedMove `json:"moves"`    // the first PlanMovesMax moves
+	Count    int           `json:"count"`    // total number of moves, including those omitted from Moves
 	Replicas int           `json:"replicas"` // number of replicas that are copied to another node
 	Bytes    int64         `json:"bytes"`    // total size of the copied replicas
-	// Seconds is the shortest possible duration under the nodes' send rate limit. It is 0 if there is no limit.
+	// Seconds is the minimum duration of the rebalance, given the nodes' send rate limit. It is 0 without such a limit.
 	Seconds float64       `json:"seconds"`
 	Nodes   []PlannedNode `json:"nodes"`
 }
 
-// PlanMovesMax bounds the moves that a Plan lists.
+// PlanMovesMax is the maximum number of moves that are listed in Plan.Moves.
 const PlanMovesMax = 1000
 
 // PlannedMove assigns a partition to other nodes, or changes its preferred leader.
 type PlannedMove struct {
 	Topic     string        `json:"topic"`
 	Partition ids.Partition `json:"partition"`
-	From      []ids.NodeID  `json:"from"` // the preferred leader first
+	From      []ids.NodeID  `json:"from"` // the current nodes, with the preferred leader first
 	To        []ids.NodeID  `json:"to"`
 	Bytes     int64         `json:"bytes"` // size of one replica
 }
 
-// PlannedNode is a node's load before and after the rebalance.
+// PlannedNode describes what one node holds before and after a rebalance.
 type PlannedNode struct {
 	Node   ids.NodeID `json:"node"`
 	Before Holding    `json:"before"`
 	After  Holding    `json:"after"`
 }
 
-// Holding is the load of one node.
+// Holding counts the replicas, the preferred leaderships and the bytes on one node.
 type Holding struct {
 	Replicas int   `json:"replicas"`
 	Leaders  int   `json:"leaders"` // number of partitions whose preferred leader is this node

@@ -6,7 +6,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// Lost requests a forced recovery: the cluster is to continue without nodes that are permanently lost.
+// Lost is a request for a forced recovery, which lets the cluster continue without nodes that are permanently lost.
 type Lost struct {
 	Nodes  []ids.NodeID `json:"nodes"`
 	DryRun bool         `json:"dry_run,omitempty"` // only report which data may be lost
@@ -30,7 +30,7 @@ type Partitions struct {
 
 const namesMax = 10
 
-// Add counts a partition, and records its name if there is room.
+// Add counts a partition, and also records the partition's name unless the list of names is full.
 func (p *Partitions) Add(name string) {
 	p.Count++
 	if len(p.First) < namesMax {
@@ -38,7 +38,7 @@ func (p *Partitions) Add(name string) {
 	}
 }
 
-// Lose forwards a forced recovery to the node with the most up-to-date metadata log.
+// Lose forwards a request for a forced recovery to the node with the most up-to-date metadata log.
 func (c *Client) Lose(ctx context.Context, to ids.NodeID, r Lost) (Loss, error) {
 	return call[Loss](ctx, c, to, "Lose", r)
 }

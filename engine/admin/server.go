@@ -32,7 +32,7 @@ type reply struct {
 	Error *Error          `json:"error,omitempty"`
 }
 
-// Register adds the service to s.
+// Register registers the admin gRPC service on s, with n as its request handler.
 func Register(s *grpc.Server, n Node) {
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: service,
