@@ -37,7 +37,7 @@ type (
 	Peer = peers.Peer
 	// Network provides a node's listeners (Listen) and its connections to peers (Dial).
 	Network = peers.Network
-	// Backup supplies record batches to new replicas.
+	// Backup is a source of record batches from which a new replica can copy its older records.
 	Backup = reconcile.Backup
 	// Meta is the content of a data directory's meta.json, which identifies the node and its cluster.
 	Meta = datadir.Meta
@@ -52,7 +52,7 @@ type (
 	ClusterStatus = adminhttp.ClusterStatus
 	// BrokerStatus describes one node of the cluster.
 	BrokerStatus = adminhttp.BrokerStatus
-	// PartitionLayout lists the nodes of one partition.
+	// PartitionLayout lists the nodes that hold and lead one partition.
 	PartitionLayout = adminhttp.PartitionLayout
 	// Checksum is the response of GET /checksum: the CRC32C of a range of one replica's record batches.
 	Checksum = adminhttp.Checksum
@@ -61,7 +61,8 @@ type (
 )
 
 const (
-	// StateServing and StateEmptied are the values of BrokerStatus.State for a node that serves clients.
+	// StateServing and StateEmptied are the values of BrokerStatus.State for a node that serves clients. An emptied
+	// node is marked to hold no replicas.
 	StateServing, StateEmptied = adminhttp.StateServing, adminhttp.StateEmptied
 	// HeaderNode and HeaderCluster are HTTP headers that identify the node in /healthz and /readyz responses.
 	HeaderNode, HeaderCluster = adminhttp.HeaderNode, adminhttp.HeaderCluster
@@ -80,7 +81,7 @@ func Rejoin(m *Meta) { m.Rejoin = true }
 // nodes of a cluster must agree on this option, because a node with leases and a node without leases refuse to connect.
 func Leases(m *Meta) { m.Leases = true }
 
-// Format makes dir the data directory of one node of a cluster. If it is interrupted, it can be repeated. Errors:
+// Format initializes dir as the data directory of one node of a cluster. An interrupted call can be repeated. Errors:
 // ErrFormatted, ErrConfig.
 func Format(disk vfs.FS, dir, clusterID string, node ids.NodeID, options ...FormatOption) error {
 	m := Meta{ClusterID: clusterID, NodeID: node}
@@ -90,7 +91,7 @@ func Format(disk vfs.FS, dir, clusterID string, node ids.NodeID, options ...Form
 	return datadir.Format(disk, dir, m)
 }
 
-// ReadMeta reads the identity of a data directory. Errors: ErrUnformatted, ErrNewer, ErrForeign.
+// ReadMeta reads which node and cluster a data directory belongs to. Errors: ErrUnformatted, ErrNewer, ErrForeign.
 func ReadMeta(disk vfs.FS, dir string) (Meta, error) { return datadir.ReadMeta(disk, dir) }
 
 // CompareReplicas compares the replicas of a topic, or of all topics if topic is empty. The argument admin is the admin

@@ -42,8 +42,8 @@ type clockWatch struct {
 	log   *slog.Logger
 	jumps atomic.Int64
 
-	// These fields hold the previous sample. Only the goroutine that calls the sample method may use them.
-	wall   time.Time // without a monotonic reading
+	// These fields hold the previous clock readings. Only the goroutine that calls the sample method may use them.
+	wall   time.Time // wall clock time, with Go's monotonic reading stripped
 	mono   time.Time
 	skewed bool
 }

@@ -22,7 +22,7 @@ import (
 type Config struct {
 	// DataDir is the formatted data directory; see Format.
 	DataDir string
-	// NodeID and ClusterID must match the data directory if they are set.
+	// NodeID and ClusterID are optional. If they are set, they must match the ids stored in the data directory.
 	NodeID    ids.NodeID
 	ClusterID string
 
@@ -37,24 +37,24 @@ type Config struct {
 	// AdvertisedKafka is the address that clients are told to connect to. The default is the bound KafkaAddr.
 	AdvertisedKafka string
 	Rack            string
-	// PeerTransport carries Raft's messages. The default is TransportTCP. Nodes with different transports cannot
-	// connect to each other.
+	// PeerTransport selects the protocol for Raft messages. The default is TransportTCP. Nodes with different
+	// transports cannot connect to each other.
 	PeerTransport PeerTransport
-	// PeerTLS enables TLS between nodes. It is used for both ends of a connection; see MutualTLS.
+	// PeerTLS enables TLS between nodes. It configures both incoming and outgoing connections; see MutualTLS.
 	PeerTLS *tls.Config
 
 	// Experiment replaces parts of the produce path or slows down the WAL's disk, so that the cost of such a change can
 	// be measured. Open refuses an experiment unless variants.Config.OnlyToMeasure is set.
 	Experiment variants.Config
 
-	// Timeouts must be the same on all nodes. The default is TimeoutsLAN.
+	// Timeouts selects the LAN or WAN timeouts, and must be the same on all nodes. The default is TimeoutsLAN.
 	Timeouts Timeouts
 	Gossip   GossipConfig
 	WAL      WALConfig
 	Limits   Limits
-	// Broker holds Kafka broker configs by name, such as num.partitions. Values set at run time override them.
+	// Broker holds Kafka broker configs by name, such as num.partitions. Dynamic configs override these values.
 	Broker map[string]string
-	// Backup supplies records to new replicas. If it is nil, all records come from the other nodes.
+	// Backup supplies older records to new replicas. If it is nil, new replicas get all records from other nodes.
 	Backup Backup
 
 	// FS is the file system. The default is vfs.OS().
@@ -75,7 +75,7 @@ type Config struct {
 type PeerTransport string
 
 const (
-	TransportTCP  PeerTransport = "tcp"  // dyno's own frames
+	TransportTCP  PeerTransport = "tcp"  // dyno's own framing protocol over TCP
 	TransportGRPC PeerTransport = "grpc" // gRPC streams that carry entries without copying them
 	// TransportGRPCStock is TransportGRPC with the standard protobuf marshalling, for an experiment. One cluster may
 	// mix the two gRPC transports.
@@ -92,13 +92,13 @@ func (t PeerTransport) Check() error {
 		TransportGRPCStock)
 }
 
-// Timeouts is a preset for the network between the nodes. It sets how soon a silent leader is replaced, and how many
-// unacknowledged bytes a leader may send to a replica.
+// Timeouts names a set of timeouts that suits the latency between the nodes. It determines how soon an unresponsive
+// leader is replaced, and how many unacknowledged bytes a leader may send to a replica.
 type Timeouts string
 
 const (
 	TimeoutsLAN Timeouts = "lan" // a leader is replaced after 0.6 s of silence
-	// TimeoutsWAN replaces a leader after 1.8 s of silence. It suits sites with a round trip of up to about 300 ms.
+	// TimeoutsWAN replaces a leader after 1.8 s of silence. It suits round-trip times of up to about 300 ms.
 	TimeoutsWAN Timeouts = "wan"
 )
 
@@ -110,7 +110,7 @@ func (t Timeouts) Check() error {
 	return fmt.Errorf("%w: unknown timeouts %q: want %s or %s", ErrConfig, t, TimeoutsLAN, TimeoutsWAN)
 }
 
-// scale returns the factor by which the timeouts exceed the timeouts of a LAN.
+// scale returns the factor by which the LAN timeouts are multiplied for the preset t.
 func (t Timeouts) scale() int {
 	if t == TimeoutsWAN {
 		return 3
@@ -118,18 +118,18 @@ func (t Timeouts) scale() int {
 	return 1
 }
 
-// tick returns Raft's unit of time.
+// tick returns the duration of one Raft tick.
 func (t Timeouts) tick() time.Duration { return time.Duration(t.scale()) * multiraft.TickDefault }
 
-// WALConfig sizes the shared WAL.
+// WALConfig configures the write-ahead log that all partitions of a node share.
 type WALConfig struct {
-	SegmentBytes int64 // default 64 MiB
+	SegmentBytes int64 // size of one WAL segment file; default 64 MiB
 	// BudgetBytes is the target size of the WAL; the default is 4 GiB. When the WAL reaches three quarters of the
 	// budget, the offloader starts to move the oldest segments' data to the partitions. Above the budget, clients are
 	// slowed down, so the WAL does not grow much beyond twice the budget.
 	BudgetBytes int64
-	// SpareSegments is the number of segments that are prepared in advance; the default is 2. They are filled with
-	// zeros when the disk is not busy.
+	// SpareSegments is the number of empty WAL segments that are created in advance; the default is 2. They are filled
+	// with zeros when the disk is not busy.
 	SpareSegments int
 	// Space selects whether new segments are filled with zeros before use. A thinly provisioned disk needs the zeros.
 	// The default, wal.SpaceAuto, picks whichever is faster.
@@ -137,10 +137,10 @@ type WALConfig struct {
 	// MoveEvery is how often the offloader checks the size of a WAL that is near its budget; the default is 100 ms.
 	// While the WAL is far below the budget, the interval grows to at most one second.
 	MoveEvery time.Duration
-	// TailBytes is the size of the in-memory cache of the newest entries; the default is 128 MiB.
+	// TailBytes is the size of the in-memory cache of the newest WAL entries; the default is 128 MiB.
 	TailBytes int64
-	// SharedBatchBytes is the mean batch size from which a partition's batches stay in their shared WAL segment.
-	// The offloader copies smaller batches to the partition's files. The default is 12 KiB.
+	// SharedBatchBytes is a threshold for a partition's mean batch size; the default is 12 KiB. At or above it, batches
+	// stay in the WAL segment where they were written. Below it, they are copied to the partition's own files.
 	SharedBatchBytes int64
 }
 
@@ -153,7 +153,7 @@ type GossipConfig struct {
 // Limits bound the resources that clients and background work may use.
 type Limits struct {
 	RequestBytesMax int // largest size of one request; default 100 MiB
-	ConnectionsMax  int // default 10,000
+	ConnectionsMax  int // most client connections at a time; default 10,000
 	// RetentionEvery is how often retention runs; the default is 30 s.
 	RetentionEvery time.Duration
 	// CatchUpBytesPerSecond limits the total rate at which the node sends snapshots and entries that are no longer in
@@ -162,7 +162,7 @@ type Limits struct {
 	CatchUpBytesPerSecond int64
 }
 
-// NoLimit disables a limit that has a default.
+// NoLimit is the value that disables a limit, since the value 0 selects the limit's default.
 const NoLimit = -1
 
 func (c *Config) setDefaults() {

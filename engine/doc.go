@@ -20,8 +20,7 @@
 //
 // # Invariants
 //
-//   - A node serves clients only after each of its single-replica partitions has reapplied all acknowledged
-//     records.
+//   - A node serves clients only after each of its single-replica partitions has replayed all acknowledged records.
 //   - Data is deleted from the WAL only after it is durable elsewhere: in partition files up to a checkpoint, or in the
 //     metadata snapshot.
 //   - Each part is closed before the parts that it uses. The WAL is closed last, and is marked as cleanly shut down.
@@ -30,8 +29,8 @@
 //
 // Each goroutine has an owner whose Close waits for it. The number of goroutines depends on the numbers of workers,
 // peers and connections. Partitions add no goroutines, unless they store consumer groups. Each part documents its
-// goroutines. This package starts five more: they run retention, watch the wall clock, trim the memory of an idle node,
-// fail the node when the WAL or Raft has failed, and log the progress of a start.
+// goroutines. This package starts five goroutines, which run retention, watch the wall clock, trim an idle node's
+// memory, fail the node when the WAL or Raft has failed, and log startup progress.
 //
 // # Design
 //

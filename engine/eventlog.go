@@ -86,7 +86,7 @@ func (l eventLog) Event(e events.Event) {
 	}
 }
 
-// walEvent is a notice of the WAL that has no event type of its own.
+// walEvent wraps a WAL notification for which no specific event type exists.
 type walEvent struct{ wal.Notice }
 
 // Name implements events.Event.

@@ -11,7 +11,8 @@ import (
 	"dyno/wal/vfs"
 )
 
-// This file applies the parts of Config.Experiment that lie outside a partition's Append. See package variants.
+// This file applies the settings of Config.Experiment that affect more than a partition's appends. See package
+// variants.
 
 // raftLog returns the log that the Raft groups write to.
 func (n *Node) raftLog() multiraft.Log {
@@ -43,9 +44,9 @@ type eachLog struct {
 // Submit implements multiraft.Log.
 func (l eachLog) Submit(a *wal.Append) error { return l.each.Submit(a) }
 
-// nestedCommit returns a function that commits one entry through the metadata group. The baseline broker of the
-// experiments makes such a commit for every new high watermark. The entry allocates a producer id, because that is the
-// cheapest change and ids are plentiful.
+// nestedCommit returns a function that commits one entry through the metadata group. The deliberately slow broker that
+// experiments use as their baseline makes such a commit for every new high watermark. The entry allocates a producer
+// id, because that is the cheapest metadata change and ids are plentiful.
 func nestedCommit(meta *metastore.Store) func(context.Context) error {
 	return func(ctx context.Context) error {
 		_, err := meta.ChangeNoWait(ctx, &metadata.AllocateProducerIDs{Node: meta.Node, Count: 1})

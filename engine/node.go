@@ -34,7 +34,7 @@ type Node struct {
 	cfg    Config
 	logger *slog.Logger // adds the node id to each log message
 
-	// newNode creates these parts. They do no I/O until Open starts them.
+	// newNode creates the following components. They do no I/O until Open starts them.
 	dir        *datadir.Dir
 	life       *lifecycle.State
 	wake       wakeups
@@ -46,18 +46,18 @@ type Node struct {
 	rebalancer *controller.Rebalancer
 	elector    *leadership.Elector
 
-	// The steps of Open set these parts.
+	// Open creates the following components during startup.
 	admin       *adminhttp.Server
 	log         *wal.Log
 	logDamage   error // why the WAL could not be opened
 	storage     *hosting.Storage
 	raft        *multiraft.Manager
 	variant     *variants.Produce // nil unless the node runs an experiment
-	listener    net.Listener      // for Kafka clients
+	listener    net.Listener      // accepts connections from Kafka clients
 	reconciler  *reconcile.Reconciler
 	leading     *leadership.Config
 	leadership  *leadership.Loop
-	leaderLoop  *lifecycle.Loop // runs leadership; nil for a single node
+	leaderLoop  *lifecycle.Loop // runs the periodic work of partition leaders; nil for a single node
 	clock       *clockWatch
 	retention   *reclaim.Retention
 	offloader   *reclaim.Offloader
@@ -67,12 +67,12 @@ type Node struct {
 	front       *kafka.Server
 	pages       *adminhttp.Parts
 
-	closers  []func() error // in the order in which the parts were started
+	closers  []func() error // cleanup functions, in the order in which the components were started
 	close    sync.Once
 	closeErr error
 }
 
-// onClose registers a function for Close, which calls the functions in reverse order.
+// onClose registers a cleanup function. Close calls these functions in reverse order of registration.
 func (n *Node) onClose(f func() error) { n.closers = append(n.closers, f) }
 
 // Close stops the node and waits for all its goroutines. It closes the listeners first and the WAL last, and returns
@@ -105,7 +105,7 @@ func (n *Node) Failed() <-chan struct{} { return n.life.Context().Done() }
 // Err returns the reason why the node has failed, or nil.
 func (n *Node) Err() error { return n.life.Err() }
 
-// Ready returns nil while the node serves.
+// Ready returns nil while the node is serving clients, and otherwise an error that says why it is not.
 func (n *Node) Ready() error { return n.life.Ready() }
 
 // ID returns the id of the node.
@@ -123,7 +123,7 @@ func (n *Node) AdminAddr() string { return n.admin.Addr.String() }
 // Status returns the current state of the node and its replicas.
 func (n *Node) Status() Status { return n.pages.Status() }
 
-// ClusterStatus returns the cluster as this node sees it now.
+// ClusterStatus returns this node's current view of the cluster.
 func (n *Node) ClusterStatus() ClusterStatus { return n.pages.ClusterStatus() }
 
 // AddNode allows a new node to join the cluster. Errors: metadata.ErrNodeExists, metadata.ErrLevel.
@@ -135,24 +135,25 @@ func (n *Node) RemoveNode(ctx context.Context, id ids.NodeID) error {
 	return n.members.RemoveNode(ctx, id)
 }
 
-// Rebalance spreads replicas evenly or moves them off given nodes, and returns when the plan is recorded. It can be
-// called on any node. Errors: ErrRebalance, and the errors of a metadata change.
+// Rebalance spreads replicas evenly or moves them off given nodes. It returns once the planned moves are committed to
+// the metadata. It can be called on any node. Errors: ErrRebalance, and any error from committing a metadata record.
 func (n *Node) Rebalance(ctx context.Context, r admin.Rebalance) (admin.Plan, error) {
 	return n.rebalancer.Rebalance(ctx, r)
 }
 
-// CancelMoves cancels all reassignments in progress and returns their number. Emptied nodes accept replicas again.
+// CancelMoves cancels all reassignments in progress and returns their number. Nodes that were marked to hold no
+// replicas accept replicas again.
 func (n *Node) CancelMoves(ctx context.Context) (count int, err error) {
 	return n.rebalancer.CancelMoves(ctx)
 }
 
-// Upgrade raises the cluster feature level to the newest that this node supports, and returns it. All nodes must be
-// running and support that level. Errors: metadata.ErrRaise, metadata.ErrStaleBroker, and the errors of a metadata
-// change.
+// Upgrade raises the cluster feature level to the highest level that this node supports, and returns the new level. All
+// nodes must be running and support that level. Errors: metadata.ErrRaise, metadata.ErrStaleBroker, and any error from
+// committing a metadata record.
 func (n *Node) Upgrade(ctx context.Context) (level int, err error) { return n.members.Upgrade(ctx) }
 
-// ForceRecover makes the cluster continue without nodes that are permanently lost, and returns which data may be lost.
-// It can be called on any node. Errors: ErrLoss, and the errors of a metadata change.
+// ForceRecover makes the cluster continue without nodes that are permanently lost, and reports which data may be lost.
+// It can be called on any node. Errors: ErrLoss, and any error from committing a metadata record.
 func (n *Node) ForceRecover(ctx context.Context, r admin.Lost) (admin.Loss, error) {
 	return n.members.ForceRecover(ctx, r)
 }

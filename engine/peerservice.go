@@ -12,7 +12,7 @@ import (
 	"dyno/internal/hosting"
 )
 
-// peerService implements admin.Node. It passes each request of another node to the part that handles it.
+// peerService implements admin.Node. It dispatches each RPC from another node to the component that handles the RPC.
 type peerService struct {
 	meta       *metastore.Store
 	replicas   *hosting.Manager

@@ -18,15 +18,16 @@ const (
 	// reclaimWorkers is how many partitions are written and synced at a time. Concurrent syncs can share one commit of
 	// the file system's journal.
 	reclaimWorkers = 8
-	// lowSpaceSegments is the threshold for low disk space, counted in WAL segments. Below it, the offloader frees all
-	// space that deleted batches still occupy, and copies batches instead of keeping them in shared segments.
+	// lowSpaceSegments is the threshold for low disk space, in units of the WAL segment size. With less free space, the
+	// offloader reclaims all bytes of deleted batches, and copies batches out of the WAL segments instead of leaving
+	// them there.
 	lowSpaceSegments = 16
-	// settleTime is the value for store.Shared.SettleTime.
+	// settleTime is how long a shared segment's live bytes must be unchanged before its unused ranges are freed.
 	settleTime = 3 * time.Second
 )
 
-// stagedMax returns how many partitions may keep their files open during a pass of the offloader. Each partition needs
-// three file descriptors, and client connections may use half of the process's descriptors.
+// stagedMax returns how many partitions may keep their files open while data is offloaded from the WAL. Each partition
+// needs three file descriptors, and client connections may use half of the process's descriptors.
 func stagedMax() int {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
@@ -42,7 +43,7 @@ func (n *Node) startRetention() {
 	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, n.retention.Round).Close)
 }
 
-// startOffloader starts the goroutine that keeps the WAL within its budget.
+// startOffloader starts the goroutine that moves old data out of the WAL to keep the WAL within its size budget.
 func (n *Node) startOffloader() {
 	n.storage.Shared.SettleTime = settleTime
 	node := reclaimNode{n.life, n.dir, n.meta, n.raft, n.cfg.WAL.SegmentBytes, n.peers != nil}

@@ -39,14 +39,14 @@ import (
 const (
 	// progressInterval is how often a starting node logs its progress.
 	progressInterval = 5 * time.Second
-	// quietTicks is how long a group is idle before it stops its heartbeats: half a second on a LAN.
+	// quietTicks is how long a Raft group must be idle before it stops sending heartbeats: half a second on a LAN.
 	quietTicks = 25
 	// inflightBytes limits the unacknowledged bytes that a leader sends to one replica on a LAN.
 	inflightBytes = 8 << 20
 	// entryBytesMax limits the size of one record batch, even if max.message.bytes is larger. Two batches of this size
 	// fit into one message to a peer.
 	entryBytesMax = 32 << 20
-	// requestHeadBytes is the room in a Produce request for everything except its batch.
+	// requestHeadBytes is the space reserved in a Produce request for all fields other than the record batch.
 	requestHeadBytes = 1 << 10
 	// leasePromise is how long a follower refuses to vote after it has granted a lease. It equals the shortest election
 	// timeout (replica.Config.ElectionTicks), because a failed leader is not detected sooner than that anyway. The
@@ -54,9 +54,9 @@ const (
 	leasePromise = 30 * multiraft.TickDefault
 )
 
-// Open starts the node that c.DataDir was formatted for, and returns when the node serves. It replays the WAL, so it
-// may take seconds. After an error no goroutine is left. Errors: ErrConfig, ErrUnformatted, ErrForeign, ErrNewer,
-// ErrWiped, wal.ErrCorrupt, vfs.ErrLocked, and the errors of the listeners.
+// Open starts the node that c.DataDir was formatted for, and returns once the node serves clients. It replays the WAL,
+// so it may take seconds. If Open fails, it leaves no goroutine running. Errors: ErrConfig, ErrUnformatted, ErrForeign,
+// ErrNewer, ErrWiped, wal.ErrCorrupt, vfs.ErrLocked, and errors from listening on the configured addresses.
 func Open(c Config) (*Node, error) {
 	c.setDefaults()
 	if err := c.validate(); err != nil {
@@ -84,8 +84,8 @@ func Open(c Config) (*Node, error) {
 	return n, nil
 }
 
-// newNode creates the parts that must exist before the WAL is open, because operators and other nodes send requests
-// during the start.
+// newNode creates the components that must exist before the WAL is open, because operators and other nodes already send
+// requests during startup.
 func newNode(c Config, dir *datadir.Dir) *Node {
 	n := &Node{cfg: c, dir: dir, logger: c.Log.With("node", dir.Node), wake: newWakeups(),
 		replicas: hosting.NewManager()}
@@ -143,7 +143,7 @@ func (n *Node) lock() error {
 	if err == nil {
 		n.onClose(lock.Close)
 	}
-	n.onClose(func() error { n.events.Close(); return nil }) // the last event is delivered while the lock is held
+	n.onClose(func() error { n.events.Close(); return nil }) // flush events before the directory is unlocked
 	return err
 }
 
@@ -160,7 +160,8 @@ func (n *Node) listenAdmin() error {
 	return nil
 }
 
-// openLog opens the WAL. A damaged WAL is not an error if the node has peers, because the node then rejoins.
+// openLog opens the WAL. A damaged WAL is not an error if the node has peers, because the node can then rejoin the
+// cluster with an empty WAL.
 func (n *Node) openLog() error {
 	life, dir := n.life, path.Join(n.dir.Home(), datadir.WALDir)
 	log, err := wal.Open(wal.Options{
@@ -168,7 +169,7 @@ func (n *Node) openLog() error {
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Notice:    walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
-		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is empty during the start
+		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // borrows the idle tail cache's memory
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
 		n.logDamage = fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir)
@@ -228,13 +229,13 @@ func (n *Node) openRaft() (err error) {
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
-			// a longer round trip needs a larger window
+			// A network with a longer round-trip time needs more bytes in flight.
 			InflightBytesMax: int64(n.cfg.Timeouts.scale()) * inflightBytes,
 		},
 		// An entry that is larger than a segment would make the WAL fail.
 		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())),
-		// DrainBytesMax limits what a Raft worker submits in one pass over its mailbox. That amount, plus half a
-		// segment in the WAL's queue, must fit into the space that the WAL reserves for a full disk.
+		// DrainBytesMax limits the bytes that a Raft worker submits to the WAL in one pass over its mailbox. These
+		// bytes, plus the half segment that the WAL may have queued, must fit into the space reserved for a full disk.
 		DrainBytesMax:         n.cfg.WAL.SegmentBytes / 8,
 		NowMS:                 func() int64 { return now().UnixMilli() },
 		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond),
@@ -284,13 +285,14 @@ func (n *Node) openMetadata() error {
 	return err
 }
 
-// register binds the Kafka address and publishes it. Connections are not accepted until the serve step has run.
+// register listens on the Kafka address and publishes the address in the metadata. Connections are not accepted until
+// Node.serve has run.
 func (n *Node) register() (err error) {
 	if n.listener, err = n.cfg.Network.Listen(n.cfg.KafkaAddr); err != nil {
 		return fmt.Errorf("listen for Kafka clients: %w", err)
 	}
 	n.onClose(func() error {
-		if err := n.listener.Close(); !errors.Is(err, net.ErrClosed) { // the Kafka server may have closed it
+		if err := n.listener.Close(); !errors.Is(err, net.ErrClosed) { // the Kafka server may have closed the listener
 			return err
 		}
 		return nil
@@ -320,7 +322,7 @@ func (n *Node) openReplicas() (err error) {
 	return err
 }
 
-// startLoops starts the control loops. A single node needs none of the loops that deal with other nodes.
+// startLoops starts the background control loops. A single-node cluster skips the loops that deal with other nodes.
 func (n *Node) startLoops() error {
 	n.leading = &leadership.Config{
 		Life: n.life, Meta: n.meta, Raft: n.raft, Replicas: n.replicas, Tick: n.cfg.Timeouts.tick(),
@@ -342,8 +344,8 @@ func (n *Node) startLoops() error {
 	return nil
 }
 
-// connectionsMax returns the configured limit, or half of the process's limit of open files if that is lower. The WAL,
-// the partitions and the peers need the other half.
+// connectionsMax returns the limit on client connections: the configured limit, or half of the process's open-file
+// limit if that is lower. The WAL, the partitions and the peer connections need the other half of the descriptors.
 func (n *Node) connectionsMax() int {
 	configured := n.cfg.Limits.ConnectionsMax
 	var files syscall.Rlimit
@@ -355,14 +357,14 @@ func (n *Node) connectionsMax() int {
 	return max(1, int(files.Cur/2))
 }
 
-// serve starts the Kafka server and enables all admin pages.
+// serve starts the Kafka server and enables all admin HTTP endpoints.
 func (n *Node) serve() (err error) {
 	n.backend = backend.New(backend.Config{
 		Dir: n.dir, WAL: n.log, Meta: n.meta, Replicas: n.replicas, Reconciler: n.reconciler, Elector: n.elector,
 	})
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)
-	n.onClose(n.admin.Close) // registered again, so the admin server closes before the parts that it queries
+	n.onClose(n.admin.Close) // registered a second time, to close before the components that it queries
 	raft := n.raft
 	n.front, err = kafka.Serve(kafka.Config{
 		Listener: n.listener, Backend: n.backend, Groups: n.groups, Log: n.logger,

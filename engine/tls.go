@@ -6,9 +6,9 @@ import (
 	"errors"
 )
 
-// MutualTLS returns a configuration for Config.PeerTLS. Each end presents pair and requires a certificate signed by an
-// authority in pool. Host names are not verified, because nodes change their addresses; the transport's handshake
-// checks the node id instead.
+// MutualTLS returns a configuration for Config.PeerTLS. Each node presents the certificate in pair, and requires the
+// peer's certificate to be signed by an authority in pool. Host names are not verified, because nodes change their
+// addresses. The transport's handshake checks the node id instead.
 func MutualTLS(pair tls.Certificate, pool *x509.CertPool) *tls.Config {
 	verify := func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {

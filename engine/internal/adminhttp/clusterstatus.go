@@ -11,7 +11,7 @@ type ClusterStatus struct {
 	Seen       ids.NodeID        `json:"seen_by"`
 	Controller ids.NodeID        `json:"controller"` // 0 if unknown
 	Level      int               `json:"level"`
-	Upgrade    string            `json:"upgrade,omitempty"` // how to raise the cluster feature level
+	Upgrade    string            `json:"upgrade,omitempty"` // instructions for raising the feature level
 	Brokers    []BrokerStatus    `json:"brokers"`
 	Partitions []PartitionLayout `json:"partitions"`
 	// Gossip is the member list that this node has learned by probing the other nodes. It may differ from Brokers,
@@ -19,7 +19,7 @@ type ClusterStatus struct {
 	Gossip []gossip.Member `json:"gossip,omitempty"`
 }
 
-// These are the states of a node that serves clients. An emptied node gets no new replicas.
+// These are the states of a node that serves clients. An emptied node is one that is marked to hold no replicas.
 const (
 	StateServing = "serving"
 	StateEmptied = "emptied"
@@ -51,7 +51,7 @@ type PartitionLayout struct {
 	Removing  []ids.NodeID    `json:"removing,omitempty"`
 }
 
-// ClusterStatus returns the cluster as this node sees it now.
+// ClusterStatus returns this node's current view of the cluster.
 func (n *Parts) ClusterStatus() ClusterStatus {
 	img := n.Meta.Image()
 	s := ClusterStatus{ID: n.Dir.ClusterID, Seen: n.Dir.Node, Controller: n.Meta.Controller(), Level: img.Level(),

@@ -10,7 +10,7 @@ import (
 // costs the hot path nothing.
 type collector struct{ *Parts }
 
-// Describe implements prometheus.Collector. It describes no metric, so that Collect is the only list of the metrics.
+// Describe implements prometheus.Collector. It sends no descriptors, so each metric is declared only in Collect.
 func (c *collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -220,7 +220,7 @@ func (c *collector) collectReclaim(ch chan<- prometheus.Metric) {
 		c.Storage.WAL.Stats().PackedBytes)
 }
 
-// collectVariant reports the counters of an experiment's variant, if the node runs one.
+// collectVariant reports the counters of the experimental produce path, if the node runs an experiment.
 func (c *collector) collectVariant(ch chan<- prometheus.Metric) {
 	if !c.Experiment {
 		return

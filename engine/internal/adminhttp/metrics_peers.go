@@ -11,7 +11,7 @@ import (
 	"dyno/engine/transport/tcp"
 )
 
-// collectPeers reports the connections to other nodes. A single node reports zeros.
+// collectPeers reports the metrics of the connections to other nodes. A single-node cluster reports zeros.
 func (c *collector) collectPeers(ch chan<- prometheus.Metric) {
 	var s tcp.Stats
 	if c.Peers != nil {
@@ -97,7 +97,7 @@ func (c *collector) collectLag(ch chan<- prometheus.Metric) {
 	}
 }
 
-// collectGossip reports gossip's view of the nodes and its counters. A single node reports zeros.
+// collectGossip reports the node states and the counters of the gossip protocol. A single-node cluster reports zeros.
 func (c *collector) collectGossip(ch chan<- prometheus.Metric) {
 	var s gossip.Stats
 	members := map[gossip.State]int{}

@@ -23,7 +23,7 @@ func rate(on bool, r int) int {
 	return 0
 }
 
-// whileSampling enables sampling while h runs. It serves one request at a time.
+// whileSampling returns a handler that enables contention sampling while h runs. It serves one request at a time.
 func whileSampling(h http.Handler, set func(on bool)) http.HandlerFunc {
 	var mu sync.Mutex
 	return func(w http.ResponseWriter, r *http.Request) {

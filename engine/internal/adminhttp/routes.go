@@ -45,10 +45,10 @@ func (s *Server) routes() *http.ServeMux {
 	return mux
 }
 
-// handler handles a route that needs all parts of the node.
+// handler is an HTTP handler that can run only after all components of the node have started.
 type handler func(*Parts, http.ResponseWriter, *http.Request)
 
-// started returns a handler that calls h once the node has started. Until then it reports the progress of the start.
+// started returns a handler that calls h once the node has started. Until then it responds with the startup progress.
 func (s *Server) started(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		err := s.Life.Ready() // must be read before s.parts, which is set before the node becomes ready
@@ -97,7 +97,7 @@ func metricsHandler(n *Parts) http.Handler {
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
 }
 
-// Collector returns the collector of the node's own metrics.
+// Collector returns the Prometheus collector for the dyno-specific metrics of the node.
 func (n *Parts) Collector() prometheus.Collector { return &collector{n} }
 
 func (n *Parts) metrics(w http.ResponseWriter, r *http.Request) { n.scrape.ServeHTTP(w, r) }

@@ -27,7 +27,7 @@ import (
 	"dyno/internal/reclaim"
 )
 
-// Config holds the parts of a node that already exist when the node begins to start.
+// Config holds the node components that the admin server can use from the beginning of startup.
 type Config struct {
 	Dir        *datadir.Dir
 	Life       *lifecycle.State
@@ -39,7 +39,7 @@ type Config struct {
 	Events     *events.Queue
 }
 
-// Parts holds everything that the HTTP pages report on. It is complete only once the node has started.
+// Parts holds the node components that the HTTP endpoints report on. All fields are set only once the node has started.
 type Parts struct {
 	Config
 	KafkaAddr, AdminAddr string
@@ -56,9 +56,9 @@ type Parts struct {
 	Retention   *reclaim.Retention
 	ClockJumps  *atomic.Int64
 	Variant     *variants.Produce
-	Experiment  bool // the node runs a variant for an experiment
+	Experiment  bool // the node runs with an experimental configuration
 
-	scrape http.Handler // set by Attach
+	scrape http.Handler // handler of GET /metrics; set by Attach
 }
 
 // Server is the admin HTTP server of one node.
@@ -86,7 +86,7 @@ func Listen(l net.Listener, cfg Config) *Server {
 	return s
 }
 
-// Attach enables the routes that need all parts of the node.
+// Attach enables the routes that depend on a fully started node.
 func (s *Server) Attach(p *Parts) {
 	p.scrape = metricsHandler(p)
 	s.parts.Store(p)
@@ -110,7 +110,7 @@ func (s *Server) Close() error {
 	return s.closeErr
 }
 
-// writeOK answers "ok" if err is nil, and otherwise the error with the given status code.
+// writeOK responds with "ok" if err is nil. Otherwise it responds with the error text and the given status code.
 func writeOK(w http.ResponseWriter, err error, code int) {
 	if err != nil {
 		http.Error(w, err.Error(), code)

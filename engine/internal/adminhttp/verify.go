@@ -25,7 +25,7 @@ type Compared struct {
 	Problem   string        `json:"problem,omitempty"`
 }
 
-// CompareReplicas implements engine.CompareReplicas.
+// CompareReplicas compares the checksums of each partition's replicas. See engine.CompareReplicas for details.
 func CompareReplicas(ctx context.Context, client *http.Client, admin, topic string, report func(*Compared)) ([]Compared,
 	error) {
 	var s ClusterStatus
@@ -101,7 +101,7 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 	return out
 }
 
-// getJSON requests a page from an admin address and decodes the response.
+// getJSON sends a GET request to a node's admin address and decodes the JSON response.
 func getJSON(ctx context.Context, client *http.Client, admin, page string, query url.Values, into any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+page+"?"+query.Encode(), nil)
 	if err != nil {

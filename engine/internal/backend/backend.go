@@ -22,7 +22,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Config holds the parts of a node that a Backend uses.
+// Config holds the node components that a Backend uses.
 type Config struct {
 	Dir        *datadir.Dir
 	WAL        *wal.Log
@@ -57,7 +57,7 @@ func (b *Backend) Cluster() kafka.Cluster {
 	return c
 }
 
-// splitAddr splits a broker address. The metadata has validated the address at registration.
+// splitAddr splits a broker address into host and port. The address was validated when the broker registered.
 func splitAddr(addr string) (host string, port int32) {
 	host, p, _ := net.SplitHostPort(addr)
 	n, _ := strconv.ParseInt(p, 10, 32)
@@ -92,8 +92,8 @@ func (b *Backend) TopicByID(id ids.TopicID) (kafka.Topic, bool) {
 	return b.View(t, true), true
 }
 
-// electedLeader returns the leader according to the local replica. If the metadata names a leader of a later term, it
-// returns that leader instead. The leader is 0 during an election.
+// electedLeader returns a partition's leader according to the local replica, or according to the metadata if that names
+// a leader of a later term. It returns node 0 during an election.
 func (b *Backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, ids.LeaderEpoch) {
 	p := &t.Partitions[partition]
 	if h := b.Replicas.Directory.ByID(t.ID, ids.Partition(partition)); h != nil {
@@ -215,7 +215,7 @@ type producerIDs struct {
 // DiskFull implements kafka.Backend.
 func (b *Backend) DiskFull() bool { return b.WAL.Full() }
 
-// change submits a record to the metadata and maps its error for the Kafka server.
+// change commits a metadata record, and converts any error to an error of package kafka.
 func (b *Backend) change(ctx context.Context, r metadata.Record) (metadata.Result, error) {
 	res, err := b.Meta.Change(ctx, r)
 	return res, kafkaError(err)
@@ -238,7 +238,7 @@ var metaErrors = []struct{ from, to error }{
 	{metadata.ErrTooMany, kafka.ErrPolicy},
 	{metadata.ErrUnknownBroker, kafka.ErrUnknownBroker},
 	{metadata.ErrStaleBroker, kafka.ErrUnknownBroker},
-	{metadata.ErrLevel, kafka.ErrPolicy}, // Kafka's tools print the message of this error code
+	{metadata.ErrLevel, kafka.ErrPolicy}, // Kafka's tools print the message that comes with this code
 }
 
 // kafkaError wraps a metadata error so that errors.Is also matches the corresponding error of package kafka. The error

@@ -25,8 +25,7 @@ func (b *Backend) TopicConfigs(topic string) ([]kafka.ConfigEntry, error) {
 	return entries(v, v.TopicConfigs(t), t), nil
 }
 
-// BrokerConfigs implements kafka.Backend. Node 0 stands for the cluster-wide defaults, and has only the values that
-// were set for all nodes.
+// BrokerConfigs implements kafka.Backend. For node 0 it returns only the configs that were set cluster-wide.
 func (b *Backend) BrokerConfigs(node ids.NodeID) ([]kafka.ConfigEntry, error) {
 	if err := b.checkSelf(node); err != nil {
 		return nil, err
@@ -45,8 +44,8 @@ func (b *Backend) BrokerConfigs(node ids.NodeID) ([]kafka.ConfigEntry, error) {
 	return out, nil
 }
 
-// checkSelf refuses a request for the broker configs of another node. Any node handles the cluster-wide defaults
-// (node 0).
+// checkSelf refuses a request for the broker configs of another node. A request for the cluster-wide defaults (node 0)
+// is accepted by every node.
 func (b *Backend) checkSelf(node ids.NodeID) error {
 	if node == b.Meta.Node || node == 0 {
 		return nil
@@ -170,7 +169,7 @@ var sources = map[metadata.Source]kafka.ConfigSource{
 	metadata.SourceGroup:   kafka.SourceGroup,
 }
 
-// entry converts one value, without its synonyms.
+// entry converts one config value to a kafka.ConfigEntry without synonyms.
 func entry(c metadata.Value) kafka.ConfigEntry {
 	return kafka.ConfigEntry{
 		Name: c.Key.Name, Value: strings.TrimSpace(c.Value), Source: sources[c.Source],
@@ -182,8 +181,8 @@ func synonym(l metadata.Value) kafka.ConfigSynonym {
 	return kafka.ConfigSynonym{Name: l.Key.Name, Value: l.Value, Source: sources[l.Source]}
 }
 
-// entries converts the values of topic t, or of a broker if t is nil. The synonyms of an entry are the values that it
-// overrides.
+// entries converts the config values of topic t, or of a broker if t is nil, to Kafka config entries. The synonyms of
+// an entry are the values that the entry overrides.
 func entries(v metadata.View, values []metadata.Value, t *metadata.Topic) []kafka.ConfigEntry {
 	out := make([]kafka.ConfigEntry, len(values))
 	for i, c := range values {

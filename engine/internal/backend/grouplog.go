@@ -10,7 +10,8 @@ import (
 	"dyno/internal/hosting"
 )
 
-// groupLog implements coordinator.Log on a partition of coordinator.Topic. It accepts appends in one term only.
+// groupLog implements coordinator.Log on a partition of the consumer offsets topic. It accepts appends only during the
+// Raft term in which it was opened.
 type groupLog struct {
 	h      *hosting.Replica
 	term   ids.Term

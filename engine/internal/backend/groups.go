@@ -47,7 +47,8 @@ type shard struct {
 
 var _ kafka.Groups = (*Groups)(nil)
 
-// groupsInterval is how often Groups checks which partitions this node leads, in addition to checks on wake-ups.
+// groupsInterval is how often Groups polls for changes in which partitions this node leads. The wake signal triggers
+// additional checks.
 const groupsInterval = time.Second
 
 // StartGroups starts the goroutine that opens and closes shards. The caller must notify the wake signal whenever the
@@ -77,7 +78,7 @@ func (g *Groups) run(ctx context.Context) {
 	}
 }
 
-// led returns the partitions of coordinator.Topic that this node leads.
+// led returns the partitions of the consumer offsets topic that this node leads.
 func (g *Groups) led() map[ids.Partition]*hosting.Replica {
 	t, ok := g.meta.Image().Topic(coordinator.Topic)
 	if !ok {
@@ -93,7 +94,7 @@ func (g *Groups) led() map[ids.Partition]*hosting.Replica {
 	return led
 }
 
-// sync opens a shard for each partition in the given map, and closes all other shards.
+// sync opens a group coordinator (shard) for each partition in the given map, and closes all other coordinators.
 func (g *Groups) sync(led map[ids.Partition]*hosting.Replica) {
 	var ended []shard
 	closedTerm := map[ids.Partition]ids.Term{}
@@ -147,7 +148,7 @@ func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 	}
 }
 
-// settings returns the broker configs that apply to groups.
+// settings returns the broker configs that apply to consumer groups.
 func (g *Groups) settings() coordinator.Settings {
 	v := g.meta.Configs()
 	ms := func(key string) time.Duration { return time.Duration(v.Broker(key).Int()) * time.Millisecond }
@@ -162,7 +163,7 @@ func (g *Groups) settings() coordinator.Settings {
 	}
 }
 
-// ApplyGroupConfigs overrides the broker's settings with a group's own configs.
+// ApplyGroupConfigs overrides the broker-level settings in set with the configs of the given consumer group.
 func (g *Groups) ApplyGroupConfigs(group string, set *coordinator.Settings) {
 	v := g.meta.Configs()
 	if len(v.Image.GroupConfigs(group)) == 0 {
@@ -170,8 +171,8 @@ func (g *Groups) ApplyGroupConfigs(group string, set *coordinator.Settings) {
 	}
 	set.ConsumerSession = time.Duration(v.Group("consumer.session.timeout.ms", group).Int()) * time.Millisecond
 	set.HeartbeatInterval = time.Duration(v.Group("consumer.heartbeat.interval.ms", group).Int()) * time.Millisecond
-	// The interval may come from this node's configuration file, where it is not checked against the session timeout
-	// that the group has set.
+	// Cap the heartbeat interval. It may come from this node's configuration file, and was then never validated against
+	// the group's own session timeout.
 	set.HeartbeatInterval = min(set.HeartbeatInterval, set.ConsumerSession/2)
 }
 
@@ -222,7 +223,7 @@ func (g *Groups) Shards() ([]*coordinator.Shard, error) {
 	return list, nil
 }
 
-// Stats returns the sum of the counters of all shards, including the closed shards.
+// Stats returns the counters summed over all group coordinators (shards), including those that have been closed.
 func (g *Groups) Stats() coordinator.Stats {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -254,14 +255,14 @@ func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Dur
 			return leader, err
 		}
 		step, stop := context.WithTimeout(ctx, coordinatorPoll)
-		// Wait for a metadata change, because a new leader publishes itself there. The wait is short, because the local
-		// replica may learn of the leader sooner.
+		// Wait for a metadata change, because a new partition leader announces itself in the metadata. Wait only
+		// briefly, because the local replica may learn of the leader sooner.
 		_ = g.meta.Await(step, seen+1)
 		stop()
 	}
 }
 
-// coordinator returns the current leader of a group's partition.
+// coordinator returns the broker that leads the partition in which the given consumer group is stored.
 func (b *Backend) coordinator(group string) (kafka.Broker, error) {
 	t, ok := b.Topic(coordinator.Topic)
 	if !ok {
@@ -277,7 +278,7 @@ func (b *Backend) coordinator(group string) (kafka.Broker, error) {
 	return kafka.Broker{}, fmt.Errorf("partition %d of %s, which stores the group, has no leader", p, coordinator.Topic)
 }
 
-// groupsTopic returns the record that creates the topic of consumer groups. The topic's settings come from this node's
+// groupsTopic returns the record that creates the consumer offsets topic. The topic's settings come from this node's
 // configuration, not from the client's request. Fenced nodes get replicas too, because the topic is often created while
 // the cluster starts. If the cluster has too few nodes now, the balancer adds replicas after the cluster has grown.
 func (b *Backend) groupsTopic() (*metadata.CreateTopic, error) {

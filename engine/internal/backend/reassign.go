@@ -39,7 +39,7 @@ func (b *Backend) Reassign(ctx context.Context, list []kafka.Reassignment) []err
 	return errs
 }
 
-// checkReassignment makes the checks that are possible before a record is proposed.
+// checkReassignment validates a reassignment as far as possible before its metadata record is proposed.
 func (b *Backend) checkReassignment(r *kafka.Reassignment) (m metadata.PartitionNodes, err error) {
 	img := b.Meta.Image()
 	t, ok := img.Topic(r.Topic)

@@ -29,7 +29,7 @@ func (b *Backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, val
 		}
 		out[i] = b.createTopic(ctx, t, validate)
 	}
-	// Wait only after all topics have been created, so that the nodes open the replicas of many topics in one round.
+	// Wait only after all topics have been created, so that each node can open the replicas of many topics together.
 	for i, at := 0, b.Meta.Applied(); i < len(out) && !validate; i++ {
 		if out[i].Err == nil {
 			out[i].Err = b.Reconciler.Await(ctx, at, out[i].ID)
@@ -46,7 +46,7 @@ func (b *Backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, val
 }
 
 const (
-	// firstElectionTimeout bounds the wait for the leaders of new partitions. The request succeeds even if it expires.
+	// firstElectionTimeout bounds the wait for the leaders of new partitions. A timeout is not an error.
 	firstElectionTimeout = time.Second
 	firstElectionPoll    = 2 * time.Millisecond
 )
@@ -91,7 +91,7 @@ func (b *Backend) createTopic(ctx context.Context, t kafka.NewTopic, validate bo
 	return res
 }
 
-// newTopic places the partitions of a topic, and makes every check that is possible before the record is proposed.
+// newTopic builds the metadata record that creates a topic. It places the partitions and validates the record.
 func (b *Backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
 	if hosting.KeepsGroups(t.Name) {
 		rec, err := b.groupsTopic()
@@ -199,7 +199,7 @@ func (b *Backend) DeleteTopic(ctx context.Context, name string, id ids.TopicID) 
 	return res
 }
 
-// CreatePartitions implements kafka.Backend. count is the new total.
+// CreatePartitions implements kafka.Backend. The count argument is the total number of partitions after the change.
 func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID,
 	validate bool) error {
 	if hosting.KeepsGroups(topic) { // the partition of each consumer group depends on the partition count
@@ -240,7 +240,7 @@ func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int3
 
 // placeAdded assigns nodes to the new partitions of t. If rec already has an assignment, placeAdded only validates it.
 func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, count int) (err error) {
-	want := min(t.RF(), len(b.Meta.Image().Brokers())) // nodes may have been permanently lost
+	want := min(t.RF(), len(b.Meta.Image().Brokers())) // lost nodes may leave fewer brokers than replicas
 	if rec.Partitions == nil {
 		rec.Partitions, err = b.place(int32(count), int32(want))
 		return err

@@ -20,19 +20,19 @@ import (
 //   - A node has joined.
 //   - A node has been down for so long that its replicas must be rebuilt elsewhere.
 //   - Replicas were permanently lost.
-//   - The cluster has grown enough for the topic of consumer groups to get more replicas.
+//   - The cluster has grown enough for the consumer offsets topic to get more replicas.
 //
 // The balancer's goroutine owns all fields.
 type balancer struct {
 	*Rebalancer
-	// fencedSince is when this controller first saw each node fenced.
+	// fencedSince holds, for each fenced node, the time at which this controller first saw that the node was fenced.
 	fencedSince map[ids.NodeID]time.Time
-	// evacuatedWith holds, for each dead node, how many nodes accepted replicas when the dead node was last evacuated.
-	// The evacuation is retried only when that number grows, because until then the remaining replicas have no target.
+	// evacuatedWith holds, for each dead node, the number of nodes that accepted replicas at the last attempt to move
+	// the dead node's replicas away. Another attempt is useful only after that number has grown.
 	evacuatedWith map[ids.NodeID]int
-	// refilledWith is how many nodes accepted replicas when the balancer last created missing replicas.
+	// refilledWith is the number of nodes that accepted replicas at the last attempt to recreate missing replicas.
 	refilledWith int
-	// tried is the index of the metadata image that the last plan was computed for.
+	// tried is the metadata log index at which the last rebalance plan was computed.
 	tried ids.LogIndex
 }
 
@@ -90,8 +90,8 @@ func (b *balancer) round(closing context.Context) {
 	}
 }
 
-// changedNodes returns the nodes to evacuate and the nodes that have joined. A node is evacuated if it has been fenced
-// for at least the given duration, and it still holds replicas or votes in the metadata group.
+// changedNodes returns the nodes whose replicas must be moved away, and the nodes that have joined. The first list has
+// each node that has been fenced for at least the given duration and still holds replicas or is a metadata voter.
 func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.Duration) (gone, joined []ids.NodeID) {
 	eligible := countEligible(img)
 	for _, br := range img.Brokers() {
@@ -113,8 +113,8 @@ func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.D
 	return gone, joined
 }
 
-// groupsTopicShort is like metadata.Image.Short, for the consumer offsets topic. That topic may lack replicas if it
-// was created when the cluster had fewer nodes.
+// groupsTopicShort returns the number of nodes that accept replicas, if the consumer offsets topic has too few replicas
+// and the cluster is now large enough to add more. Otherwise it returns 0.
 func groupsTopicShort(img *metadata.Image) int {
 	t, ok := img.Topic(coordinator.Topic)
 	short := func(p metadata.Partition) bool { return p.Target == nil && len(p.Replicas) < hosting.GroupsReplicas }

@@ -6,7 +6,7 @@
 //	rebalanceplan.go      computes and checks the plan, with package placement
 //	sizes.go              collects the sizes of the partitions for the plan
 //
-// A plan is recorded as ordinary reassignments, and the partitions' leaders carry them out (package leadership). A plan
+// A rebalance plan is stored as ordinary reassignments, which the partition leaders carry out (package leadership). It
 // therefore survives a restart, the cluster status shows its progress, and canceling its reassignments stops it.
 //
 // # Invariants
@@ -14,8 +14,8 @@
 //   - Fencing has its own goroutine and its own timeout, so no other work of the node delays it.
 //   - A FenceBroker record names the incarnation that timed out, so it cannot affect a node that has since registered
 //     again.
-//   - At most one plan is computed at a time, and none while replicas are moving.
-//   - A plan is recorded only in the term in which it was computed.
+//   - At most one rebalance plan is computed at a time, and no plan is computed while replicas are moving.
+//   - A rebalance plan is appended to the metadata log only in the Raft term in which it was computed.
 //
 // # Goroutines
 //

@@ -22,7 +22,7 @@ const (
 	fenceTimeout  = 5 * time.Second // timeout of one round of fencing
 )
 
-// StartFencing starts the goroutine that fences silent nodes. tick is Raft's unit of time.
+// StartFencing starts the goroutine that fences unresponsive nodes. The tick argument is the duration of a Raft tick.
 func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *lifecycle.Loop {
 	return lifecycle.Every(fenceInterval, func(ctx context.Context) {
 		if meta.Controller() != meta.Node {

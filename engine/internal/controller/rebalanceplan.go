@@ -17,7 +17,7 @@ import (
 // freeSpaceDivisor makes a rebalance plan leave a tenth of each node's free disk space unused.
 const freeSpaceDivisor = 10
 
-// layout describes a cluster with the types of package placement. Its methods do no I/O.
+// layout is the current assignment of replicas to nodes, in the form that package placement needs. It does no I/O.
 type layout struct {
 	configs metadata.View
 	view    placement.View
@@ -30,8 +30,8 @@ type partitionName struct {
 	partition ids.Partition
 }
 
-// newLayout reads the layout from a metadata image. The second argument lists the nodes that must give up their
-// replicas.
+// newLayout reads the current replica assignment from the metadata. The second argument lists the nodes that must give
+// up their replicas.
 func newLayout(v metadata.View, empty []ids.NodeID) *layout {
 	l := &layout{configs: v}
 	for _, b := range v.Image.Brokers() {
@@ -43,7 +43,7 @@ func newLayout(v metadata.View, empty []ids.NodeID) *layout {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			nodes := metastore.NodesOf(p)
-			// A partition cannot change its members without a majority.
+			// A partition that has lost its majority cannot change its Raft membership, so it cannot be moved.
 			l.parts = append(l.parts, placement.Partition{
 				Nodes: nodes, Busy: stuck(v.Image, p) || !majorityUp(v.Image, nodes),
 			})
@@ -62,8 +62,8 @@ func stuck(img *metadata.Image, p *metadata.Partition) bool {
 	return p.Base != nil && !majorityUp(img, p.Base)
 }
 
-// Moving returns the number of partitions whose reassignments block a new plan. Two kinds of reassignment do not count:
-// those that lack a majority, and those that rebuild a lost replica on a node that is down.
+// Moving returns the number of partitions whose reassignments prevent a new rebalance. It ignores a reassignment if the
+// partition has no majority, or if the reassignment rebuilds a lost replica on a node that is down.
 func Moving(img *metadata.Image) (count int) {
 	up := func(r metadata.Replica) bool { return !metastore.Down(img, r.Node) }
 	for _, t := range img.Topics() {
@@ -77,7 +77,7 @@ func Moving(img *metadata.Image) (count int) {
 	return count
 }
 
-// check returns an error if a plan cannot be computed now, or if a node that is to be emptied is unknown.
+// check returns an error if no rebalance can be planned now, or if one of the given nodes is unknown.
 func (l *layout) check(empty []ids.NodeID) error {
 	for _, id := range empty {
 		if _, ok := l.configs.Image.Broker(id); !ok {
@@ -91,7 +91,8 @@ func (l *layout) check(empty []ids.NodeID) error {
 	return nil
 }
 
-// plan computes and checks the moves for a request, and summarizes them. rate is the catch-up rate in bytes per second.
+// plan computes, validates and summarizes the moves of a rebalance. The rate argument is the bytes per second that a
+// leader sends to new replicas.
 func (l *layout) plan(req admin.Rebalance, s sizes, bestEffort bool, rate int64) ([]placement.Move, admin.Plan, error) {
 	if err := l.check(req.Empty); err != nil {
 		return nil, admin.Plan{}, err
@@ -127,10 +128,10 @@ func (l *layout) plan(req admin.Rebalance, s sizes, bestEffort bool, rate int64)
 	return moves, plan, nil
 }
 
-// balance computes the moves. A missing replica is presented to package placement as a replica on a placeholder node
-// that is leaving, so it moves to a real node if one is available. The same mechanism grows the topic of consumer
-// groups once the cluster has enough nodes. That topic never grows to exactly two replicas, because both would then
-// have to be up.
+// balance computes the moves of a rebalance. Each missing replica is presented to package placement as a replica on a
+// leaving placeholder node, so the replica moves to a real node if one is available. The same mechanism adds replicas
+// to the consumer offsets topic once the cluster has enough nodes. That topic never grows to exactly two replicas,
+// because both would then have to be up.
 func (l *layout) balance() []placement.Move {
 	view, parts := placement.View{Nodes: slices.Clone(l.view.Nodes)}, slices.Clone(l.parts)
 	placeholders, staying := 0, 0 // placeholders have the ids -1, -2 and so on
@@ -179,11 +180,12 @@ func (l *layout) checkSites(moves []placement.Move, bestEffort bool) (kept []pla
 	return kept, nil
 }
 
-// checkRacks refuses to empty the last node of a rack or a site if a partition would then span fewer racks or sites.
+// checkRacks returns an error if moving all replicas off the given nodes would make a partition span fewer racks or
+// sites.
 func (l *layout) checkRacks(moves []placement.Move, empty []ids.NodeID) error {
 	racks := map[ids.NodeID]string{}
 	for _, n := range l.view.Nodes {
-		racks[n.ID] = cmp.Or(n.Rack, fmt.Sprint("node ", n.ID)) // as in package placement
+		racks[n.ID] = cmp.Or(n.Rack, fmt.Sprint("node ", n.ID)) // a node without a rack is its own rack
 	}
 	for _, m := range moves {
 		for _, domain := range []func(string) string{ids.Site, func(rack string) string { return rack }} {
@@ -211,13 +213,13 @@ func (l *layout) checkRacks(moves []placement.Move, empty []ids.NodeID) error {
 // addNodes adds nodes that do not exist yet, for a dry run. Each node joins the rack with the fewest remaining nodes.
 func (l *layout) addNodes(nodes []ids.NodeID) {
 	for _, id := range nodes {
-		// The node may have been added to the cluster without having started.
+		// Drop any existing entry: the node may have been added to the cluster without having started.
 		l.view.Nodes = slices.DeleteFunc(l.view.Nodes, func(n placement.Node) bool { return n.ID == id })
 		count, rack := map[string]int{}, ""
 		for _, n := range l.view.Nodes {
 			count[n.Rack]++
 			if n.Leaves {
-				count[n.Rack]-- // the rack remains a candidate
+				count[n.Rack]-- // do not count the node, but keep its rack in the map
 			}
 		}
 		for i, r := range slices.Sorted(maps.Keys(count)) {
@@ -229,11 +231,11 @@ func (l *layout) addNodes(nodes []ids.NodeID) {
 	}
 }
 
-// summarize returns the cost of moves, and what each node holds before and after them.
+// summarize returns how much data the moves copy, and what each node holds before and after the moves.
 func (l *layout) summarize(moves []placement.Move, rate int64) admin.Plan {
 	p := admin.Plan{Count: len(moves), Moves: []admin.PlannedMove{}}
 	placed := slices.Clone(l.parts)
-	sent, mostSent := map[ids.NodeID]int64{}, int64(0) // bytes by leader
+	sent, mostSent := map[ids.NodeID]int64{}, int64(0) // sent has the bytes that each leader must send
 	for _, m := range moves {
 		part, name := &l.parts[m.Partition], l.names[m.Partition]
 		placed[m.Partition].Nodes = m.Nodes

@@ -48,8 +48,8 @@ type Rebalancer struct {
 // NewRebalancer returns a Rebalancer. It does no I/O.
 func NewRebalancer(cfg Config) *Rebalancer { return &Rebalancer{Config: cfg} }
 
-// Rebalance spreads replicas evenly or moves them off given nodes, and returns when the plan is recorded. It can be
-// called on any node. Errors: ErrRebalance, and the errors of a metadata change.
+// Rebalance spreads replicas evenly or moves them off given nodes. It returns once the planned moves are committed to
+// the metadata. It can be called on any node. Errors: ErrRebalance, and any error from committing a metadata record.
 func (r *Rebalancer) Rebalance(ctx context.Context, req admin.Rebalance) (admin.Plan, error) {
 	leader := r.Meta.Controller()
 	switch {
@@ -62,7 +62,7 @@ func (r *Rebalancer) Rebalance(ctx context.Context, req admin.Rebalance) (admin.
 	return plan, metastore.DecodeError(err, rebalanceRefused)
 }
 
-// ServeRebalance handles a request that another node has forwarded.
+// ServeRebalance handles a rebalance request that another node has forwarded to the controller.
 func (r *Rebalancer) ServeRebalance(ctx context.Context, req admin.Rebalance) (admin.Plan, error) {
 	if !r.Meta.IsOpen() {
 		return admin.Plan{}, r.Meta.EncodeError(r.deposedError(), rebalanceRefused)
@@ -75,8 +75,8 @@ func (r *Rebalancer) deposedError() error {
 	return fmt.Errorf("%w: node %d is no longer the controller; try again", ErrRebalance, r.Meta.Node)
 }
 
-// rebalance computes and records a plan. It runs on the controller. If bestEffort is true, a replica without a valid
-// target stays where it is. Otherwise such a replica makes the request fail.
+// rebalance computes a plan and commits it to the metadata. It runs on the controller. If a replica has no node to move
+// to, the request fails, unless bestEffort is true. In that case the replica stays where it is.
 func (r *Rebalancer) rebalance(ctx context.Context, req admin.Rebalance, bestEffort bool) (admin.Plan, error) {
 	if !r.planning.CompareAndSwap(false, true) {
 		return admin.Plan{}, fmt.Errorf("%w: another plan is being computed", ErrRebalance)
@@ -98,7 +98,7 @@ func (r *Rebalancer) rebalance(ctx context.Context, req admin.Rebalance, bestEff
 	if err != nil || req.DryRun {
 		return plan, err
 	}
-	// The nodes are marked as emptied first, so that no new replica is placed on them.
+	// First mark the nodes in req.Empty, so that no new replica is placed on them.
 	if len(req.Empty) > 0 && !bestEffort && r.Meta.Image().Level() >= metadata.LevelSites {
 		err = r.Meta.ChangeInTerm(ctx, status.Term, &metadata.Empty{Nodes: req.Empty})
 	}
@@ -150,7 +150,8 @@ func (r *Rebalancer) record(ctx context.Context, term ids.Term, l *layout, moves
 	return nil
 }
 
-// CancelMoves cancels all reassignments in progress and returns their number. Emptied nodes accept replicas again.
+// CancelMoves cancels all reassignments in progress and returns their number. Nodes that were marked to hold no
+// replicas accept replicas again.
 func (r *Rebalancer) CancelMoves(ctx context.Context) (count int, err error) {
 	if err := r.Meta.CatchUp(ctx); err != nil { // this node may not know of the moves yet
 		return 0, err

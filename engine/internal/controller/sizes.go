@@ -14,7 +14,7 @@ import (
 // sizesTimeout bounds the wait for the nodes to report the sizes of their replicas.
 const sizesTimeout = 5 * time.Second
 
-// sizes holds the disk use of a cluster.
+// sizes holds the size of each partition and the free disk space of each node.
 type sizes struct {
 	bytes map[ids.TopicID][]int64 // size of the largest replica of each partition
 	free  map[ids.NodeID]int64    // the free disk space of the nodes that reported it

@@ -21,19 +21,21 @@ import (
 	"dyno/wal/vfs"
 )
 
-// These are the format versions of a data directory. Each new version makes older dyno binaries refuse a directory that
-// they would misuse.
+// These are the format versions of a data directory. A dyno binary refuses a directory with a newer version than it
+// knows, because it would misinterpret the contents.
 const (
 	FormatFirst = 1
 	// FormatRejoined marks a node that has rejoined without its WAL. An older dyno would open the damaged WAL.
 	FormatRejoined = 2
 	// FormatLeases marks a cluster with leases. An older dyno would vote while a leader holds a lease.
 	FormatLeases = 3
-	// FormatRecovered marks a forced recovery of the metadata group. An older dyno would contact the old members.
+	// FormatRecovered marks a node whose metadata group was recreated by a forced recovery. An older dyno would contact
+	// the group's former members.
 	FormatRecovered = 4
 )
 
-// These are the names of the files in a data directory. MetaFile is at the top, and the subdirectories are in Dir.Home.
+// These are the names in a data directory. MetaFile is in the data directory itself, and the subdirectories are in the
+// directory that Dir.Home returns.
 const (
 	MetaFile      = "meta.json"
 	WALDir        = "wal"
@@ -70,20 +72,20 @@ type Meta struct {
 	Place *Membership `json:"place,omitempty"`
 }
 
-// Membership describes a replica of the metadata group that has replaced an earlier replica.
+// Membership describes the node's new replica of the metadata group after a readmission or a forced recovery.
 type Membership struct {
 	Replica ids.ReplicaID `json:"replica"`
 	// Index is the index of the metadata entry that created the replica. Members holds the group's members as of that
 	// entry, because an older metadata image does not list the replica.
 	Index   ids.LogIndex       `json:"index"`
 	Members []metadata.Replica `json:"members"`
-	// Initial holds the members that the group started with.
+	// Initial holds the members that the metadata group had when it was created.
 	Initial []metadata.Replica `json:"initial"`
-	// Since is the first replica id after the last forced recovery, or 0 if there was none.
+	// Since is the first replica id allocated after the last forced recovery, or 0 if there has been no recovery.
 	Since ids.ReplicaID `json:"since,omitempty"`
 }
 
-// version returns the oldest format version that can express m.
+// version returns the oldest format version that supports all fields that are set in m.
 func (m *Meta) version() int {
 	switch {
 	case m.Place != nil && m.Place.Since > 0:
@@ -145,7 +147,7 @@ func (d *Dir) Lock() (io.Closer, error) {
 	return lock, nil
 }
 
-// Meta returns the current content of meta.json. The caller must not change it.
+// Meta returns the current content of meta.json. The caller must not modify the result.
 func (d *Dir) Meta() *Meta { return d.meta.Load() }
 
 // Update calls the change function on the content of meta.json and makes the result durable. If the function increases
@@ -197,7 +199,7 @@ func (d *Dir) ClusterName() string {
 	return d.ClusterID
 }
 
-// RejoinCommand returns the command that formats a replacement for this directory.
+// RejoinCommand returns the shell command that formats a new data directory with which this node can rejoin.
 func (d *Dir) RejoinCommand() string {
 	flags := "--rejoin"
 	if d.Meta().Leases {
@@ -234,8 +236,8 @@ func Format(disk vfs.FS, dir string, m Meta) error {
 	return writeMeta(disk, dir, &m)
 }
 
-// createHome creates an empty WAL and the directories next to it. If an interrupted earlier attempt left a WAL behind,
-// createHome deletes it. Such a WAL has never held a record.
+// createHome creates an empty WAL and the node's other subdirectories in home. If an interrupted earlier attempt left a
+// WAL behind, createHome deletes that WAL, which cannot have held any record.
 func createHome(disk vfs.FS, home string) error {
 	if err := disk.RemoveAll(path.Join(home, WALDir)); err != nil {
 		return err

@@ -13,7 +13,8 @@ import (
 // DamageHandler takes a replica out of service after a fetch has found that its files are damaged. It does
 // so only if the other replicas that have the records still form a majority.
 type DamageHandler struct {
-	// Transferring holds the damaged leaders whose leadership transfer has started. The caller of Loop.Round owns it.
+	// Transferring lists the damaged replicas that have started to transfer their leadership. Only the goroutine that
+	// calls Loop.Round may use the field.
 	Transferring []*hosting.Replica
 	cfg          *Config
 }
@@ -42,7 +43,7 @@ func (d *DamageHandler) check(led []ledReplica) {
 			}
 		}
 		if len(targets) < ids.Majority(len(r.Nodes())) {
-			// the group needs this replica, so do not stop it after a transfer
+			// The group needs this replica for its majority, so do not stop the replica after a leadership transfer.
 			d.Transferring = slices.DeleteFunc(d.Transferring, func(t *hosting.Replica) bool { return t == r.Replica })
 		} else if r.Leadership.BeginTransfer() {
 			_ = r.Group.Transfer(targets[0]) // fails only if another replica leads by now
@@ -51,7 +52,7 @@ func (d *DamageHandler) check(led []ledReplica) {
 	}
 }
 
-// stopFollowers stops damaged followers. Their leaders would otherwise keep sending consumers to them.
+// stopFollowers stops the damaged follower replicas. Otherwise leaders would still send consumers to these replicas.
 func (d *DamageHandler) stopFollowers() {
 	img, self := d.cfg.Meta.Image(), d.cfg.Meta.Node
 	for _, r := range d.cfg.Replicas.Unreadable() {

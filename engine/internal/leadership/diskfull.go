@@ -5,15 +5,15 @@ import (
 	"sync/atomic"
 )
 
-// Registration publishes a new incarnation of the node, which clears its draining mark. membership.Manager
-// implements it.
+// Registration registers the node in the metadata again, so that the node is no longer marked as draining.
+// membership.Manager implements this interface.
 type Registration interface {
 	Reregister(context.Context) error
 	// Registrations returns the number of completed calls of Reregister, by any caller.
 	Registrations() uint64
 }
 
-// DiskWatcher moves load off a node whose disk is full.
+// DiskWatcher moves partition leaderships off a node whose disk is full.
 //
 // A node with a full disk serves reads, but accepts no records from clients or from other leaders. It still accepts
 // metadata entries. If it has to install a metadata snapshot, it needs a few hundred KB of disk space.
@@ -31,7 +31,7 @@ type DiskWatcher struct {
 	// mark.
 	markedAt uint64
 	marked   bool
-	rounds   int // consecutive rounds in which the disk was not full
+	rounds   int // consecutive checks at which the disk was not full
 }
 
 const roomRounds = 5
@@ -45,7 +45,7 @@ func (d *DiskWatcher) check(ctx context.Context) {
 			return
 		}
 		if err := d.registration.Reregister(ctx); err != nil {
-			d.markedAt = d.registration.Registrations() // the failed attempt may have left the mark in place
+			d.markedAt = d.registration.Registrations() // the node may still be marked as draining
 			d.cfg.Log.Warn("the disk has room again, but the node could not register; retrying", "err", err)
 			return
 		}

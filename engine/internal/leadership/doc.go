@@ -11,12 +11,12 @@
 //
 // # Invariants
 //
-//   - Produce and fetch use the leader's own view of the in-sync replicas. No client waits for the metadata commit that
-//     publishes this view. That commit only delays when nodes without a replica learn of a new leader.
+//   - Produce and fetch use the leader's own view of the in-sync replicas. No client waits until this view is committed
+//     to the metadata. A slow commit only means that nodes without a replica learn of a new leader later.
 //   - Leadership goes only to a voter that answers and has nearly caught up, because a transfer blocks proposals
 //     until the target has the whole log.
 //   - A damaged replica stops only if the other replicas are a majority without it.
-//   - Before each step of a reassignment, the leader confirms the target with a majority of the metadata group.
+//   - Before each step of a reassignment, the leader confirms with a quorum read that the target nodes are current.
 //
 // # Goroutines
 //

@@ -28,16 +28,16 @@ import (
 type reassigner struct{ *Config }
 
 const (
-	// movesMax limits the partitions that one leader moves at a time. Each move needs disk space for the old and the
-	// new replicas, and all moves share the node's catch-up rate. A large plan is therefore carried out in parts.
+	// movesMax limits how many partitions one leader moves at a time. Each move needs disk space for the old and the
+	// new replicas, and all moves share the node's catch-up bandwidth. A large rebalance therefore proceeds in stages.
 	movesMax = 100
-	// stepTimeout is the timeout of one step of a move. If a step hangs for lack of a majority, the round still has
-	// time to record the moves that have finished.
+	// stepTimeout is the timeout of one step of a reassignment. It is half of roundTimeout, so that finished
+	// reassignments can still be recorded after a step has hung for lack of a majority.
 	stepTimeout = roundTimeout / 2
 )
 
-// advance takes the next step of each move, and reports whether any move is in progress. meta is the view of the
-// metadata group, or nil if another node leads that group.
+// advance takes the next step of each reassignment, and reports whether any is in progress. The meta argument is the
+// leader's state of the metadata group, or nil if another node leads that group.
 func (m reassigner) advance(ctx context.Context, meta *groupView, led []ledReplica) (moving bool) {
 	if meta != nil {
 		var err error
@@ -83,7 +83,7 @@ func activeMoves(img *metadata.Image, led []ledReplica) (list []ledReplica) {
 // advancePartitions takes one step of each move and records the moves that have finished. The steps run concurrently,
 // so that they share syncs. If several steps fail, it returns one of the errors.
 func (m reassigner) advancePartitions(ctx context.Context, list []ledReplica) error {
-	// A leader with stale metadata would follow an old target, and could remove replicas that are needed again.
+	// A leader with stale metadata would act on an outdated reassignment, and could remove replicas that are needed.
 	if err := m.Meta.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -124,8 +124,8 @@ func (m reassigner) recordFinished(ctx context.Context, list []metadata.Reassign
 	return nil
 }
 
-// step takes the next step of a move, unless a step is still in progress. After the last step it returns the record
-// that finishes the move.
+// step takes the next step of a reassignment, unless a step is still in progress. After the last step it returns the
+// metadata record that marks the reassignment as complete.
 func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Reassigned, error) {
 	p := r.Placement(img)
 	if p == nil || p.Target == nil {
@@ -146,7 +146,7 @@ func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Rea
 	if !next.Barrier && !next.Done {
 		return nil, nil
 	}
-	// Setting the log start to its current value changes nothing. The command only serves as a barrier.
+	// Commit a command that changes nothing, as a barrier: it sets the log start offset to its current value.
 	if err := r.Command(ctx, partition.LogStartCommand(r.Offsets().LogStart)); err != nil || next.Barrier {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Rea
 	}, nil
 }
 
-// newMove returns a Move for group g. The caller fills in the target members.
+// newMove returns a multiraft.Move for the Raft group g. The caller fills in the members that the group should have.
 func (v *groupView) newMove(g *multiraft.Group) multiraft.Move {
 	return multiraft.Move{
 		Self: g.Replica(), Have: g.Members(), Progress: v.Members, Commit: v.Commit,
@@ -185,8 +185,8 @@ func applyStep(g *multiraft.Group, next multiraft.Step) error {
 	return g.Transfer(next.Transfer)
 }
 
-// advanceMetadata moves the metadata group's membership one step toward the target in the metadata image. It reports
-// whether more steps are needed.
+// advanceMetadata changes the metadata group's Raft membership by one step toward the membership that the metadata
+// prescribes. It reports whether more steps are needed.
 func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving bool, err error) {
 	if m.Meta.Recovering() {
 		return false, nil // the metadata image still lists the members that were lost
@@ -208,7 +208,7 @@ func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving b
 	if move := newMove(m.Meta.Image()); move.Next().Done && len(m.Meta.Image().Cluster.Leaving) == 0 {
 		return false, nil
 	}
-	if err := m.Meta.CatchUp(ctx); err != nil { // see advancePartitions
+	if err := m.Meta.CatchUp(ctx); err != nil { // do not act on a stale list of members
 		return true, err
 	}
 	img := m.Meta.Image()

@@ -17,7 +17,7 @@ import (
 
 const (
 	drainPoll = 20 * time.Millisecond
-	// safeToStopTimeout bounds the wait for other replicas, so that a replica that never returns cannot block a stop.
+	// safeToStopTimeout bounds the wait for other replicas to catch up, so that a dead replica cannot block a shutdown.
 	safeToStopTimeout = 10 * time.Second
 	// lingerIdle is how long clients must be quiet before a draining node stops waiting for them. It should exceed the
 	// time between two records of a partition, so that each producer gets an error that makes it refresh its metadata.
@@ -26,7 +26,7 @@ const (
 	lingerMax  = time.Second
 )
 
-// drainer carries out one graceful stop.
+// drainer holds the state of one graceful shutdown.
 type drainer struct {
 	*Config
 	clients func() kafka.Stats
@@ -73,7 +73,7 @@ func Drain(ctx context.Context, cfg *Config, clients func() kafka.Stats) error {
 	return nil
 }
 
-// setPhase reports the progress to /readyz and to the event listener.
+// setPhase reports the progress of a graceful shutdown to /readyz and to the event listener.
 func (d drainer) setPhase(phase string, left int) {
 	e := events.DrainPhase{Phase: phase, Left: left}
 	d.Life.SetDrainPhase(e)

@@ -19,8 +19,8 @@ const (
 	ISRLagMax   = 10_000
 	CaughtUpLag = ISRLagMax / 10
 	isrSilence  = 10 * time.Second
-	// A new leader does not know the logs of its followers yet. For graceRounds rounds, a follower that was in sync and
-	// still answers stays in sync.
+	// graceRounds is for how many rounds of the leadership loop a new leader assumes that a responsive follower is
+	// still in sync if it was in sync before. A new leader does not yet know how far its followers' logs reach.
 	graceRounds = 10
 )
 
@@ -83,7 +83,8 @@ func (v *groupView) inSync(
 	return in
 }
 
-// publish writes changes to the metadata, many partitions in one record. The next round retries after a failure.
+// publish writes ISR changes to the metadata, with many partitions in each record. After a failure, the next round of
+// the leadership loop retries.
 func (t *isrTracker) publish(ctx context.Context, changes []metadata.PartitionISR) {
 	for chunk := range slices.Chunk(changes, metadata.ISRChangesMax) {
 		if _, err := t.cfg.Meta.Change(ctx, &metadata.SetISR{Node: t.cfg.Meta.Node, Partitions: chunk}); err != nil {

@@ -12,28 +12,28 @@ import (
 	"dyno/engine/metadata"
 )
 
-// Lags tracks the lagging followers of the partitions that a node leads. A round logs one line for each node and
-// reason, however many partitions are affected. Any goroutine may read the exported fields.
+// Lags tracks the lagging followers of the partitions that a node leads. Changes of the in-sync sets are logged as one
+// line per node and reason, however many partitions are affected. Any goroutine may read the exported fields.
 type Lags struct {
-	Shrinks [Reasons]atomic.Int64     // replicas that left an in-sync set
-	Expands atomic.Int64              // replicas that joined an in-sync set
-	Last    atomic.Pointer[LagReport] // the report of the last round; nil before the first round
+	Shrinks [Reasons]atomic.Int64     // number of times a replica left an in-sync set
+	Expands atomic.Int64              // number of times a replica joined an in-sync set
+	Last    atomic.Pointer[LagReport] // the latest report; nil until the first is complete
 
-	// These fields belong to the current round.
+	// These fields describe the report that is being built.
 	report  *LagReport
 	sites   map[ids.NodeID]string // nil if the cluster has only one site
 	changes map[isrChange]*isrChangeSum
 }
 
-// LagReport is the result of one round. Lags are counted in committed entries.
+// LagReport describes how far the followers of this node's partitions lag behind, counted in committed entries.
 type LagReport struct {
 	Nodes map[ids.NodeID]*NodeLag
 	Sites map[string]ids.LogIndex // the largest lag of each site in any partition
 }
 
-// NodeLag describes the followers on one node.
+// NodeLag describes how far the follower replicas on one node lag behind.
 type NodeLag struct {
-	Max       ids.LogIndex // the largest lag
+	Max       ids.LogIndex // the largest lag of any follower on the node
 	OutOfSync [Reasons]int // the number of replicas that are not in sync
 }
 
@@ -45,7 +45,7 @@ const (
 	reasonLag                   // the replica answers, but lacks too many entries
 	// Reasons is the number of reasons.
 	Reasons
-	backInSync = Reasons // used in isrChange for a replica that has returned
+	backInSync = Reasons // used in isrChange for a replica that is in sync again
 )
 
 func (r Reason) String() string { return [...]string{"silence", "lag"}[r] }
@@ -62,7 +62,7 @@ type isrChangeSum struct {
 	example    string // name of the first affected partition
 }
 
-// begin starts a round.
+// begin starts a new lag report.
 func (l *Lags) begin(img *metadata.Image) {
 	l.report = &LagReport{Nodes: map[ids.NodeID]*NodeLag{}, Sites: map[string]ids.LogIndex{}}
 	l.changes, l.sites = map[isrChange]*isrChangeSum{}, map[ids.NodeID]string{}
@@ -138,7 +138,7 @@ func (l *Lags) recordChange(c isrChange, r ledReplica, lag ids.LogIndex) {
 	sum.maxLag = max(sum.maxLag, lag)
 }
 
-// end publishes the report of the round and logs the changes.
+// end publishes the finished lag report and logs the changes of the in-sync sets.
 func (l *Lags) end(log *slog.Logger) {
 	l.Last.Store(l.report)
 	for _, c := range slices.SortedFunc(maps.Keys(l.changes), func(a, b isrChange) int {

@@ -18,18 +18,18 @@ import (
 
 const (
 	roundInterval  = time.Second
-	wakeDelay      = 20 * time.Millisecond  // delay after a wake-up, so one round covers several won elections
+	wakeDelay      = 20 * time.Millisecond  // lets one round handle several elections won in quick succession
 	movingInterval = 100 * time.Millisecond // time between rounds while replicas are moving
 	roundTimeout   = 5 * time.Second
 )
 
-// Config holds the parts of a node that this package uses.
+// Config holds the node components that this package uses.
 type Config struct {
 	Life     *lifecycle.State
 	Meta     *metastore.Store
 	Raft     *multiraft.Manager
 	Replicas *hosting.Manager
-	Tick     time.Duration // Raft's unit of time
+	Tick     time.Duration // duration of one Raft tick
 	DiskFull func() bool
 	Events   events.Listener
 	Log      *slog.Logger
@@ -46,7 +46,7 @@ type Loop struct {
 	isr       isrTracker
 	groups    *ledGroups // reused by the next round, unless a Raft worker may still write to it
 	led       []ledReplica
-	abandoned uint64 // multiraft.Stats.Abandoned when it was last logged
+	abandoned uint64 // number of leaderships lost for lack of a majority, as last logged
 }
 
 // NewLoop returns a Loop that is not running yet.
@@ -57,8 +57,7 @@ func NewLoop(cfg *Config, registration Registration) *Loop {
 	return l
 }
 
-// Start starts a goroutine that calls Round periodically. A notification on the wake signal brings the next round
-// forward.
+// Start starts a goroutine that calls Round periodically. A notification on the wake signal triggers an early call.
 func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
 		timer := time.NewTimer(roundInterval)
@@ -80,7 +79,7 @@ func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
 	})
 }
 
-// Round runs each step once, and reports whether a reassignment is in progress.
+// Round does the leader's periodic work once, and reports whether a reassignment is in progress.
 func (l *Loop) Round(ctx context.Context) (moving bool) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
@@ -110,8 +109,8 @@ type groupView struct {
 	multiraft.Lead
 }
 
-// ledGroups collects the views of all groups that the node leads in one round. Later rounds reuse the memory, because
-// the garbage would otherwise fill the heap of an idle node with many partitions.
+// ledGroups holds a snapshot (groupView) of each Raft group that the node leads. The memory is reused in each round of
+// the leadership loop, because garbage would otherwise fill the heap of an idle node with many partitions.
 type ledGroups struct {
 	mu      sync.Mutex // guards the fields while Raft workers call the add method
 	views   []groupView
@@ -120,7 +119,7 @@ type ledGroups struct {
 
 func (s *ledGroups) reset() { s.views, s.members = s.views[:0], s.members[:0] }
 
-// find returns the view of a group, or nil if this node does not lead the group.
+// find returns the snapshot of a Raft group, or nil if this node does not lead the group.
 func (s *ledGroups) find(g ids.GroupID) *groupView {
 	if i := slices.IndexFunc(s.views, func(v groupView) bool { return v.group == g }); i >= 0 {
 		return &s.views[i]
@@ -128,7 +127,7 @@ func (s *ledGroups) find(g ids.GroupID) *groupView {
 	return nil
 }
 
-// add copies the view of one group. Raft workers call it concurrently.
+// add stores a snapshot of the leader's state of one Raft group. Raft workers call add concurrently.
 func (s *ledGroups) add(g *multiraft.Group, lead multiraft.Lead) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,13 +137,13 @@ func (s *ledGroups) add(g *multiraft.Group, lead multiraft.Lead) {
 	s.views = append(s.views, groupView{g.ID(), lead})
 }
 
-// ledReplica is a partition that this node leads, with its view in the current round.
+// ledReplica is a partition replica that this node leads, together with a snapshot of its Raft state.
 type ledReplica struct {
 	*hosting.Replica
 	view *groupView
 }
 
-// findReplicas pairs each view with its local replica. It reuses the memory of the slice that a previous call returned.
+// findReplicas pairs each Raft group snapshot with its local replica. It reuses the memory of its last argument.
 func findReplicas(replicas *hosting.Manager, views []groupView, earlier []ledReplica) []ledReplica {
 	clear(earlier)
 	list := earlier[:0]

@@ -21,9 +21,10 @@ import (
 // replica is in sync, so the leaders spread out again after a node was down.
 
 const (
-	// preferredAfterRounds is how many rounds a node leads before it hands the leadership to the preferred replica.
+	// preferredAfterRounds is how many rounds of the leadership loop pass before a leader yields to the preferred
+	// replica.
 	preferredAfterRounds = 5
-	// preferredMax limits the transfers of one round, because each transfer costs its partition an election.
+	// preferredMax limits the leadership transfers per round, because each transfer causes an election.
 	preferredMax = 50
 	electPoll    = 20 * time.Millisecond
 )
@@ -46,7 +47,7 @@ func transferToPreferred(img *metadata.Image, self ids.NodeID, led []ledReplica)
 	}
 }
 
-// Elector makes the preferred replica the leader on an operator's request. It is safe for concurrent use.
+// Elector performs a preferred leader election on an operator's request. It is safe for concurrent use.
 type Elector struct {
 	Life     *lifecycle.State
 	Meta     *metastore.Store
@@ -117,7 +118,7 @@ func (e *Elector) forward(ctx context.Context, topic ids.TopicID, p ids.Partitio
 	return &replica.NotLeaderError{}
 }
 
-// ServeElect handles a request that another node has forwarded.
+// ServeElect handles a request for a preferred leader election that another node has forwarded.
 func (e *Elector) ServeElect(ctx context.Context, req admin.Elect) error {
 	if !e.Life.Serving() {
 		return e.Meta.StartingError()

@@ -12,14 +12,14 @@ import (
 	"dyno/engine/metadata"
 )
 
-// CatchingUp appears in the answer of /readyz while a serving node's replicas are behind their leaders.
+// CatchingUp appears in the response of /readyz while a serving node's replicas are behind their leaders.
 const CatchingUp = "catching up"
 
 // Readiness decides the answer of /readyz. A restarted node is ready only once its replicas are in sync again, so that
 // a rolling restart does not stop the next node too early. It is safe for concurrent use.
 type Readiness struct {
 	*Config
-	caughtUp atomic.Bool // the replicas have been in sync once since the start
+	caughtUp atomic.Bool // the replicas have been in sync at some time since startup
 }
 
 // Check returns nil if the node serves, is not draining, and has caught up since its start. A node with a full disk

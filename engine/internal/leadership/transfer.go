@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// responsiveTicks is how long a replica may be silent and still receive a leadership. It equals three heartbeats.
+	// responsiveTicks is how long a replica may be silent and still be chosen as the next leader: three heartbeats.
 	responsiveTicks = 15
 	// transfersMax limits the transfers that one call of transferAll starts. The next call handles the remaining
 	// groups.
@@ -59,7 +59,7 @@ func transferTarget(
 func transferAll(ctx context.Context, cfg *Config) (pending int, err error) {
 	type transfer struct {
 		group *multiraft.Group
-		to    ids.ReplicaID // 0 if the transfer must wait
+		to    ids.ReplicaID // the next leader; 0 if no follower has caught up yet
 	}
 	transfers := make(chan transfer, transfersMax) // the Raft workers send on it; never closed
 	img := cfg.Meta.Image()

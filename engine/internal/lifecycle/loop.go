@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Loop owns one goroutine.
+// Loop is a handle for stopping a background goroutine and waiting for it to exit.
 type Loop struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the goroutine has ended
@@ -55,7 +55,7 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Signal wakes a loop. It has capacity 1 and is never closed.
+// Signal is a channel that wakes a background goroutine. It has capacity 1 and is never closed.
 type Signal chan struct{}
 
 // NewSignal returns a Signal without a pending notification.

@@ -22,7 +22,7 @@ var (
 // StartTimeout bounds each startup step that waits for the replay of the WAL or for other nodes.
 const StartTimeout = 5 * time.Minute
 
-// State is the phase that a node is in. It is safe for concurrent use.
+// State records whether a node is starting, serving, draining or failed. It is safe for concurrent use.
 type State struct {
 	log      *slog.Logger
 	ctx      context.Context // canceled by Fail, with the error as its cause
@@ -41,8 +41,8 @@ func NewState(log *slog.Logger) *State {
 	return s
 }
 
-// SetProgress records what the node is doing while it does not serve. The text appears in /readyz, in the output of
-// `dyno up` and in the log. Programs that wait for a start treat each change of the text as progress.
+// SetProgress records what the node is doing while it is not serving clients. The text appears in /readyz, in the
+// output of `dyno up` and in the log. Programs that wait for startup treat each change of the text as progress.
 func (s *State) SetProgress(format string, args ...any) {
 	s.progress.Store(new(fmt.Sprintf(format, args...)))
 }
@@ -50,10 +50,10 @@ func (s *State) SetProgress(format string, args ...any) {
 // Progress returns the text of the last SetProgress.
 func (s *State) Progress() string { return *s.progress.Load() }
 
-// SetServing records that the start is complete, or that the node is closing.
+// SetServing is called with true when startup is complete, and with false when the node begins to close.
 func (s *State) SetServing(serving bool) { s.serving.Store(serving) }
 
-// Serving reports whether the start is complete and the node is not closing.
+// Serving reports whether the node has finished starting and is not closing.
 func (s *State) Serving() bool { return s.serving.Load() }
 
 // SetDrainPhase records the progress of a graceful stop.

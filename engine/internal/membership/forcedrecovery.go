@@ -43,8 +43,8 @@ func refuse(node ids.NodeID, why string) error {
 	return fmt.Errorf("%w: node %d %s", ErrRecovery, node, why)
 }
 
-// ForceRecover makes the cluster continue without nodes that are permanently lost, and returns which data may be lost.
-// It can be called on any node. Errors: ErrRecovery, and the errors of a metadata change.
+// ForceRecover makes the cluster continue without nodes that are permanently lost, and reports which data may be lost.
+// It can be called on any node. Errors: ErrRecovery, and any error from committing a metadata record.
 func (m *Manager) ForceRecover(ctx context.Context, r admin.Lost) (admin.Loss, error) {
 	if len(r.Nodes) == 0 || m.Peers == nil {
 		return admin.Loss{}, fmt.Errorf("%w: the request must name the nodes that are lost", ErrRecovery)
@@ -90,7 +90,7 @@ func (m *Manager) ForceRecover(ctx context.Context, r admin.Lost) (admin.Loss, e
 	return loss, err
 }
 
-// ServeForceRecover handles a request that another node has forwarded.
+// ServeForceRecover handles a request for a forced recovery that another node has forwarded.
 func (m *Manager) ServeForceRecover(ctx context.Context, r admin.Lost) (admin.Loss, error) {
 	if !m.Meta.IsOpen() {
 		return admin.Loss{}, m.Meta.StartingError()
@@ -99,8 +99,8 @@ func (m *Manager) ServeForceRecover(ctx context.Context, r admin.Lost) (admin.Lo
 	return loss, m.Meta.EncodeError(err, recoveryRefused)
 }
 
-// nodesToAsk returns the nodes in the local metadata. It fails unless these nodes include every lost node and every
-// node that gossip reports as alive.
+// nodesToAsk returns the nodes to contact before a forced recovery, which are all nodes in the local metadata. It fails
+// if a lost node, or a node that gossip reports as alive, is missing from the metadata.
 func (m *Manager) nodesToAsk(lost []ids.NodeID) (nodes []ids.NodeID, err error) {
 	for _, b := range m.Meta.Image().Brokers() {
 		nodes = append(nodes, b.Node)
@@ -179,7 +179,7 @@ func (m *Manager) ForceSingleVoter() error {
 	img := m.Meta.Image()
 	id := img.NextReplica()
 	if old := m.Meta.Membership(); old != nil {
-		id = max(id, old.Since) // the image may not include an earlier restart yet
+		id = max(id, old.Since) // the metadata may not show an earlier forced recovery yet
 	}
 	id += replicaIDGap
 	self := []metadata.Replica{{Node: m.Dir.Node, ID: id}}
@@ -191,11 +191,11 @@ func (m *Manager) ForceSingleVoter() error {
 // the cluster may have removed or replaced the node.
 type leaderCheck struct {
 	*Manager
-	rounds int // rounds since the last read from a majority
+	rounds int // checks since the last successful quorum read
 }
 
-// observerRounds is how many rounds a non-voting replica waits before it verifies that its leader still exists. Such a
-// replica has no election timeout, so it would otherwise never notice that the leader is gone.
+// observerRounds is how many leader checks a non-voting replica skips before it verifies that its leader still exists.
+// Such a replica has no election timeout, so it would otherwise never notice that the leader is gone.
 const observerRounds = 10
 
 // StartLeaderCheck starts a goroutine that periodically checks whether the node has lost contact with the metadata

@@ -20,7 +20,7 @@ const (
 	quorumReadTimeout = time.Second
 )
 
-// errWrongAddress means that the address of one node leads to another node.
+// errWrongAddress means that a different node than the expected one answered at a peer address.
 var errWrongAddress = errors.New("wrong peer address")
 
 // Hello asks the given node what the cluster knows about the local node. A node can also ask itself.
@@ -36,7 +36,7 @@ func (m *Manager) Hello(ctx context.Context, to ids.NodeID) (admin.Welcome, erro
 	return w, err
 }
 
-// answer is the result of Hello for one node.
+// answer is one node's response to a Hello request, or the error of that request.
 type answer struct {
 	node ids.NodeID
 	admin.Welcome

@@ -13,7 +13,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 )
 
-// admissionInterval is the pause between two attempts to reach enough nodes.
+// admissionInterval is the pause between two attempts of a starting node to get admitted by the other nodes.
 const admissionInterval = 100 * time.Millisecond
 
 // errAdded means that an operator has added this node, and that the node must ask for its replicas.
@@ -37,7 +37,7 @@ func (m *Manager) AwaitAdmission() (added bool, err error) {
 	for first := true; ; first = false {
 		switch ok, err := m.admitted(m.helloAll(ctx, others)); {
 		case errors.Is(err, errAdded):
-			// The flag is stored first, so that the node resumes its join after a crash.
+			// Store the Rejoin flag first, so that the node resumes joining after a crash.
 			return true, m.Dir.Update(func(meta *datadir.Meta) { meta.Rejoin = true })
 		case err != nil:
 			return false, fmt.Errorf("join cluster %q: %w", m.Dir.ClusterID, err)
@@ -62,7 +62,8 @@ func (m *Manager) configuredNodes() (nodes []ids.NodeID) {
 	return nodes
 }
 
-// admitted decides from the answers of the other nodes whether this node may proceed. If err is set, ignore ok.
+// admitted decides from the other nodes' Hello responses whether this node may join. The result ok is valid only if err
+// is nil.
 func (m *Manager) admitted(answers []answer) (ok bool, err error) {
 	confirmed, unsure, empty := false, false, 1 // the count of nodes with empty logs includes this node
 	for _, a := range answers {
@@ -85,7 +86,7 @@ func (m *Manager) admitted(answers []answer) (ok bool, err error) {
 		case a.State == admin.Empty:
 			empty++
 		default:
-			unsure = true // the node knows a cluster, but cannot reach a majority
+			unsure = true // the responder belongs to a cluster, but cannot reach a majority
 		}
 	}
 	return confirmed || !unsure && empty >= ids.Majority(len(m.Configured)), err

@@ -20,10 +20,10 @@ type Config struct {
 	Life       *lifecycle.State
 	Meta       *metastore.Store
 	Peers      *peers.Peers // nil for a single node
-	Configured []peers.Peer // includes this node
+	Configured []peers.Peer // the nodes in the configuration, including this node
 	ListenAddr string       // listen address of the peer port
 
-	// The node registers with these values.
+	// The node publishes these addresses and its rack in the metadata when it registers.
 	RaftAddr, AdminAddr, Rack string
 
 	// CancelMovesTo cancels the reassignments that add a replica on a node.
@@ -37,8 +37,8 @@ type Config struct {
 type Manager struct {
 	Config
 	kafkaAddr     string        // set by Register
-	registrations atomic.Uint64 // attempts to register
-	wrongAddress  sync.Once     // logs the first address that leads to another node
+	registrations atomic.Uint64 // number of completed attempts to register
+	wrongAddress  sync.Once     // limits the warning about errWrongAddress to one
 	recovering    atomic.Bool   // ForceRecover is running
 }
 

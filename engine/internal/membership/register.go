@@ -25,8 +25,8 @@ func (m *Manager) Register(kafkaAddr string) error {
 	m.kafkaAddr = kafkaAddr
 	ctx, cancel := context.WithTimeout(m.Life.Context(), lifecycle.StartTimeout)
 	defer cancel()
-	// Do not wait for the record to be applied locally. That would never happen if the cluster has replaced this data
-	// directory with a different one.
+	// Do not wait for the record to be applied locally. The wait would never end if the cluster has registered a
+	// different data directory for this node.
 	if _, err := m.Meta.ChangeNoWait(ctx, m.Meta.CreateCluster(levelsFormat)); err != nil {
 		return fmt.Errorf("join cluster %q: %w", m.Dir.ClusterID, err)
 	}
@@ -49,7 +49,7 @@ func (m *Manager) Register(kafkaAddr string) error {
 	return m.Dir.Update(func(meta *datadir.Meta) { meta.Rejoin = false })
 }
 
-// Reregister publishes a new incarnation of this node, which is neither fenced nor draining.
+// Reregister registers this node in the metadata with a new incarnation, which clears its fenced and draining states.
 func (m *Manager) Reregister(ctx context.Context) error {
 	defer m.registrations.Add(1)
 	_, err := m.Meta.Change(ctx, &metadata.RegisterBroker{
@@ -73,8 +73,8 @@ func (m *Manager) StartRegistrationCheck() *lifecycle.Loop {
 	return lifecycle.Every(checkInterval, m.CheckRegistration)
 }
 
-// CheckRegistration fails the node if it was removed or replaced. It registers the node again if the node is fenced
-// although it is running.
+// CheckRegistration stops the node with an error if the cluster has removed or replaced it. If the node is fenced
+// although it is running, CheckRegistration registers it again.
 func (m *Manager) CheckRegistration(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

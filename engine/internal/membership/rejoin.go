@@ -70,7 +70,8 @@ func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
 	return !empty, nil
 }
 
-// awaitReadmission asks the other nodes in turn, until a majority has agreed or a refusal is final.
+// awaitReadmission asks the other nodes in turn to readmit this node, until a majority agrees or the request is
+// permanently refused.
 func (m *Manager) awaitReadmission(directory string) (*datadir.Membership, error) {
 	if m.Peers == nil {
 		return nil, fmt.Errorf("%w: a node that rejoins needs --peers", lifecycle.ErrConfig)
@@ -117,7 +118,7 @@ func (m *Manager) requestReadmission(ctx context.Context, to ids.NodeID, dir str
 	return m.findMembership(&r)
 }
 
-// findMembership finds this node among the members of the metadata group that another node has described.
+// findMembership finds this node's replica in the list of metadata group members that another node has sent.
 func (m *Manager) findMembership(r *admin.Rejoined) (*datadir.Membership, error) {
 	out := &datadir.Membership{Index: r.Index, Members: replicas(r.Members), Initial: replicas(r.Initial),
 		Since: r.Since}

@@ -17,18 +17,18 @@ import (
 
 const (
 	// levelsFormat is the value of metadata.ClusterCreated.Format for a cluster that starts at the newest feature
-	// level. A new cluster can do so because it has no older version to roll back to. The binary of commit c5677a4
-	// writes format 1 and reads any format.
+	// level. That is safe for a new cluster, which has no older version to roll back to. The dyno binary built from
+	// commit c5677a4 writes format 1 and accepts any format.
 	levelsFormat = 2
-	// levelTimeout bounds the wait for a node to report its feature level. A node that has just started may need a
-	// moment.
+	// levelTimeout bounds the wait for a node to report its feature level. A node that has just started may not answer
+	// immediately.
 	levelTimeout = 5 * time.Second
 	upgradeRetry = 250 * time.Millisecond
 )
 
-// Upgrade raises the cluster feature level to the newest that this node supports, and returns it. All nodes must be
-// running and support that level. A node that restarts meanwhile is asked again. Errors: metadata.ErrRaise,
-// metadata.ErrStaleBroker, and the errors of a metadata change.
+// Upgrade raises the cluster feature level to the highest level that this node supports, and returns the new level. All
+// nodes must be running and support that level. A node that restarts meanwhile is asked for its level again. Errors:
+// metadata.ErrRaise, metadata.ErrStaleBroker, and any error from committing a metadata record.
 func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
 	for {
 		level, err = m.upgradeOnce(ctx)
@@ -39,8 +39,8 @@ func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
 }
 
 func (m *Manager) upgradeOnce(ctx context.Context) (level int, err error) {
-	// Read the image first. If a node restarts after it has answered, the record then names an old incarnation of that
-	// node and is refused.
+	// Read the metadata before asking the nodes for their levels. If a node restarts after it has answered, the
+	// RaiseLevel record then names an old incarnation of that node and is refused.
 	img := m.Meta.Image()
 	raise := &metadata.RaiseLevel{Level: metadata.LevelNewest}
 	if img.Level() >= raise.Level {
@@ -61,7 +61,7 @@ func (m *Manager) upgradeOnce(ctx context.Context) (level int, err error) {
 	return raise.Level, err
 }
 
-// levelOf asks a node for the highest feature level that it supports. A dyno that predates levels reports 0.
+// levelOf asks a node for the highest feature level that it supports. A binary without feature levels reports 0.
 func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 	if node == m.Dir.Node {
 		return metadata.LevelNewest, nil

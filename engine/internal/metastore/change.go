@@ -20,16 +20,16 @@ const (
 	retryMax = 250 * time.Millisecond
 	// forwardTimeout bounds one attempt to forward a change, because a machine that is switched off never answers.
 	forwardTimeout = 2 * time.Second
-	// After attemptsBeforeSearch failures, which take about two seconds, every other attempt is sent to one of the
-	// remaining nodes in turn. This is needed because a removed replica does not learn of a new leader.
+	// attemptsBeforeSearch is the number of failed attempts (about two seconds) after which every second attempt goes
+	// to one of the other nodes in turn. The search is needed because a removed replica never learns of a new leader.
 	attemptsBeforeSearch = 12
 )
 
 // ErrDeposed means that a change was restricted to one term, and this node is no longer the controller in that term.
 var ErrDeposed = errors.New("this node is no longer the controller")
 
-// Change submits a record to the controller and waits until this node has applied it. It retries until ctx
-// ends.
+// Change submits a metadata record to the controller and waits until this node has applied the record. It retries until
+// ctx ends.
 func (s *Store) Change(ctx context.Context, r metadata.Record) (metadata.Result, error) {
 	return s.submit(ctx, r, s.sendToLeader, s.Await)
 }
@@ -52,7 +52,8 @@ func (s *Store) ChangeInTerm(ctx context.Context, term ids.Term, r metadata.Reco
 	return err
 }
 
-// submit calls the send function until the outcome is final. After each successful send, it calls the await function.
+// submit retries the send callback until it succeeds or fails permanently. After each success it calls the await
+// callback.
 func (s *Store) submit(
 	ctx context.Context, r metadata.Record,
 	send func(ctx context.Context, c admin.Change, attempt int) (metadata.Result, error),
@@ -81,7 +82,7 @@ func (s *Store) submit(
 		case <-s.closed:
 			return res, replica.ErrStopped
 		case <-ctx.Done():
-			// err is not wrapped, because it describes one attempt and not the outcome.
+			// err is not wrapped, because it describes only the last attempt. The outcome of the change is unknown.
 			return res, fmt.Errorf("%w: metadata change failed: %v", replica.ErrTimeout, err)
 		}
 	}
@@ -118,7 +119,7 @@ func (s *Store) sendToLeader(ctx context.Context, c admin.Change, attempt int) (
 	return metadata.Result{Index: res.Index, FirstProducer: ids.ProducerID(res.First)}, DecodeError(err)
 }
 
-// propose appends a record to the local log. If term is not 0, the node must lead in that term.
+// propose proposes a record to the local metadata replica. If term is not 0, this node must be the leader in that term.
 func (s *Store) propose(ctx context.Context, c admin.Change, term ids.Term) (metadata.Result, error) {
 	p, err := s.PrepareEncoded(c.Record)
 	if err != nil {
@@ -143,7 +144,7 @@ func (s *Store) retryable(err error) bool {
 	}, func(e error) bool { return errors.Is(err, e) })
 }
 
-// ServeChange handles a change that another node has forwarded.
+// ServeChange handles a metadata change that another node has forwarded to the controller.
 func (s *Store) ServeChange(ctx context.Context, c admin.Change) (admin.Changed, error) {
 	if !s.IsOpen() {
 		return admin.Changed{}, s.StartingError()

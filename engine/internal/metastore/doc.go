@@ -12,5 +12,5 @@
 //   - When Change succeeds, the local image includes the change.
 //   - A snapshot is durable before the entries that it covers are removed from the WAL.
 //   - A snapshot never replaces a newer snapshot.
-//   - A new membership is durable in meta.json before the group uses it.
+//   - A new membership of the metadata group is stored durably in meta.json before the group uses that membership.
 package metastore

@@ -61,7 +61,8 @@ func (s *Store) CreateCluster(format int) *metadata.ClusterCreated {
 	return &metadata.ClusterCreated{ClusterID: s.cfg.Dir.ClusterID, Format: format, Replicas: s.initialMembers()}
 }
 
-// Recovering reports whether a forced recovery has restarted the group but is not yet recorded in the metadata image.
+// Recovering reports whether a forced recovery has restarted the metadata group but is not yet recorded in the
+// metadata.
 func (s *Store) Recovering() bool {
 	m := s.Membership()
 	return m != nil && m.Since > s.Image().Cluster.Since
@@ -77,8 +78,8 @@ func (s *Store) Restart(m *datadir.Membership) error {
 	return s.ApplyMembership(m)
 }
 
-// ApplyMembership switches the running group to the membership m. It is the last step of Restart, and a caller may use
-// it to retry that step.
+// ApplyMembership switches the running metadata group to the membership m. Restart calls it as its last step. If that
+// step fails, the caller can retry by calling ApplyMembership directly.
 func (s *Store) ApplyMembership(m *datadir.Membership) error {
 	return s.Group.Renew(m.Replica, m.Since, hosting.ReplicaIDs(m.Initial), 0)
 }
@@ -107,7 +108,7 @@ func (s *Store) NotMemberError() error {
 		"against the cluster, and start the node with an empty directory", ErrNotMember, s.Node)
 }
 
-// ReplacedError returns the error for the case that the cluster has registered another data directory for this node.
+// ReplacedError returns the error that says that the cluster has registered a different data directory for this node.
 func (s *Store) ReplacedError(directory string) error {
 	return fmt.Errorf("%w: node %d now uses data directory %s, and this directory is %s",
 		datadir.ErrWiped, s.Node, directory, s.cfg.Dir.Meta().Directory)

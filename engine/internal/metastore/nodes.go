@@ -32,7 +32,7 @@ func NodesOf(p *metadata.Partition) (nodes []ids.NodeID) {
 	return nodes
 }
 
-// SiteOf returns the site of a node. A node without a rack is a site of its own, as in package placement.
+// SiteOf returns the site (data center) of a node. A node without a rack counts as a separate site.
 func SiteOf(img *metadata.Image, node ids.NodeID) string {
 	if b, ok := img.Broker(node); ok && b.Rack != "" {
 		return ids.Site(b.Rack)
@@ -40,8 +40,8 @@ func SiteOf(img *metadata.Image, node ids.NodeID) string {
 	return fmt.Sprint("node ", node)
 }
 
-// MinSites returns the number of sites that must hold a record of t. The topic of consumer groups is exempt from
-// min.insync.sites: if offsets are lost with a site, consumers only read a few records twice.
+// MinSites returns the number of sites that must store each record of topic t. The consumer offsets topic is exempt
+// from min.insync.sites: if offsets are lost with a site, consumers only read a few records twice.
 func MinSites(v metadata.View, t *metadata.Topic) int {
 	if hosting.KeepsGroups(t.Name) {
 		return 0

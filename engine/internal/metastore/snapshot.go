@@ -18,7 +18,7 @@ import (
 	"dyno/internal/hosting"
 )
 
-// SnapshotFile is the name of the metadata snapshot, which replaces the first entries of the metadata log.
+// SnapshotFile is the name of the file that holds the metadata snapshot, which replaces a prefix of the metadata log.
 const SnapshotFile = "image.json"
 
 // saveLevelTimeout bounds the time that SaveLevel may take for its snapshot.
@@ -26,12 +26,12 @@ const saveLevelTimeout = 30 * time.Second
 
 // storedSnapshot is the content of SnapshotFile.
 type storedSnapshot struct {
-	Term    ids.Term         `json:"term"`              // term of the last entry, which the WAL may no longer have
+	Term    ids.Term         `json:"term"`              // term of the last entry in the snapshot
 	Members *replica.Members `json:"members,omitempty"` // nil if the membership has never changed
 	Image   json.RawMessage  `json:"image"`
 }
 
-// snapshotFile is the state of SnapshotFile. Local snapshots and snapshots from the leader are written concurrently.
+// snapshotFile tracks what SnapshotFile contains. A local snapshot and one from the leader may be saved concurrently.
 type snapshotFile struct {
 	mu    sync.Mutex   // guards index, and serializes writes of the file
 	index ids.LogIndex // the last entry that the file covers; 0 if there is no file
@@ -42,7 +42,7 @@ type snapshotFile struct {
 
 func (s *Store) snapshotDir() string { return path.Join(s.cfg.Dir.Home(), datadir.MetadataDir) }
 
-// readSnapshot restores the image from the snapshot file, if there is one.
+// readSnapshot restores the metadata from the snapshot file, if that file exists.
 func (s *Store) readSnapshot() error {
 	b, err := datadir.ReadFile(s.cfg.Dir.FS, path.Join(s.snapshotDir(), SnapshotFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,7 +70,7 @@ func (s *Store) HasSnapshot() bool {
 	return s.snapshot.index > 0
 }
 
-// SaveSnapshot writes a snapshot of the image and returns the index of its last entry.
+// SaveSnapshot writes a snapshot of the metadata and returns the index of the last log entry that the snapshot covers.
 func (s *Store) SaveSnapshot(ctx context.Context) (ids.LogIndex, error) {
 	var snap replica.Snapshot
 	var err error

@@ -17,7 +17,7 @@ import (
 	"dyno/wal"
 )
 
-// Forwarder sends a change to another node. admin.Client implements it.
+// Forwarder sends a metadata change to another node. admin.Client implements this interface.
 type Forwarder interface {
 	Change(ctx context.Context, to ids.NodeID, c admin.Change) (admin.Changed, error)
 }
@@ -47,12 +47,12 @@ type Store struct {
 	closed        chan struct{} // closed by Close
 }
 
-// New returns a Store with an empty image.
+// New returns a Store whose metadata is empty.
 func New(cfg Config) *Store {
 	return &Store{State: cfg.State, Node: cfg.Dir.Node, cfg: cfg, closed: make(chan struct{})}
 }
 
-// Load restores the image from the snapshot file. batchBytesMax is the largest record batch that the node accepts.
+// Load restores the metadata from the snapshot file. batchBytesMax is the largest record batch that the node accepts.
 func (s *Store) Load(log *wal.Log, batchBytesMax int64) error {
 	s.wal, s.batchBytesMax = log, batchBytesMax
 	if err := s.readSnapshot(); err != nil {
@@ -103,7 +103,8 @@ func (s *Store) Open(raft *multiraft.Manager, storage *hosting.Storage) error {
 // IsOpen reports whether Open has succeeded.
 func (s *Store) IsOpen() bool { return s.open.Load() }
 
-// Close ends the retries of pending changes. The group stops with its multiraft.Manager. Call Close only once.
+// Close stops retrying pending metadata changes. The Raft group keeps running until its multiraft.Manager is closed.
+// Call Close only once.
 func (s *Store) Close() error {
 	close(s.closed)
 	return nil
@@ -119,7 +120,7 @@ func (s *Store) LogEmpty() bool {
 // IsNew reports whether Load has been called and has found no stored cluster metadata.
 func (s *Store) IsNew() bool { return s.loaded.Load() && s.Image().Index == 0 && s.LogEmpty() }
 
-// CatchUp waits until the image includes every change that was committed before the call. It needs a majority.
+// CatchUp waits until the local metadata includes every change that was committed before the call. It needs a quorum.
 func (s *Store) CatchUp(ctx context.Context) error {
 	_, err := s.Group.ReadIndex(ctx)
 	return err

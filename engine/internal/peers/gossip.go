@@ -19,14 +19,14 @@ func (p *Peers) startGossip() (err error) {
 	return err
 }
 
-// Announce publishes the two values that can change during startup: the directory id and the Kafka address.
+// Announce gossips the node's directory id and Kafka address, both of which can change during startup.
 func (p *Peers) Announce(kafkaAddr string) error {
 	return p.Gossip.Announce(gossip.Info{
 		Directory: p.cfg.Dir.Meta().Directory, Kafka: kafkaAddr, Admin: p.cfg.Self.Admin, Rack: p.cfg.Self.Rack,
 	})
 }
 
-// seeds returns the nodes in the configuration and in the metadata.
+// seeds returns the initial contacts for gossip: all nodes that the configuration or the metadata lists.
 func (p *Peers) seeds() []gossip.Seed {
 	var out []gossip.Seed
 	for _, peer := range p.cfg.Peers {

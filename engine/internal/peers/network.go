@@ -12,7 +12,7 @@ import (
 // Network provides a node's listeners for clients, peers and operators, and its connections to peers.
 type Network interface {
 	Listen(addr string) (net.Listener, error)
-	// Dial returns an error when ctx ends.
+	// Dial connects to addr. It gives up and returns an error when ctx ends.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 

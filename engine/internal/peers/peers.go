@@ -26,10 +26,10 @@ import (
 	"dyno/engine/transport/tcp"
 )
 
-// Peer is a node of the cluster as the configuration names it.
+// Peer is the id and address of one node, as given in the configuration.
 type Peer struct {
 	Node ids.NodeID
-	Raft string // host:port
+	Raft string // host:port of the node's peer port
 }
 
 // Config configures Peers.
@@ -40,7 +40,7 @@ type Config struct {
 	Network Network
 	TLS     *tls.Config // nil for plain TCP
 	GRPC    bool        // Raft's messages use gRPC streams instead of TCP frames
-	Stock   bool        // see grpc.Config.Stock
+	Stock   bool        // gRPC uses the standard protobuf marshalling
 
 	// Self holds the addresses, the rack and the incarnation that gossip publishes. Start adds the node's identity.
 	Self                        gossip.Info
@@ -48,10 +48,10 @@ type Config struct {
 
 	Image  func() *metadata.Image
 	Events events.Listener
-	Log    *slog.Logger // must not have the node id as an attribute yet
+	Log    *slog.Logger // must not have a node id attribute yet
 }
 
-// Peers is a node's end of its connections to the other nodes. Start sets Gossip and Transport.
+// Peers manages a node's connections to the other nodes. Start sets the fields Gossip and Transport.
 type Peers struct {
 	Client    *admin.Client
 	Gossip    *gossip.Gossip
@@ -66,15 +66,15 @@ type Peers struct {
 	load     atomic.Pointer[func() gossip.Load]
 }
 
-// New returns Peers that are not connected yet.
+// New returns a Peers value. It opens no connection until Start is called.
 func New(cfg Config) *Peers {
 	p := &Peers{cfg: cfg}
 	p.Client = admin.NewClient(admin.ClientConfig{Addr: p.Addr, Dial: p.Dial})
 	return p
 }
 
-// Start opens the peer port and begins to gossip. The service argument answers the requests of other nodes. After an
-// error, nothing needs to be closed.
+// Start opens the peer port and starts the gossip protocol. The service argument handles RPCs from other nodes. If
+// Start fails, the caller need not call Close.
 func (p *Peers) Start(service admin.Node) error {
 	l, err := p.cfg.Network.Listen(p.cfg.Listen)
 	if err != nil {

@@ -136,7 +136,7 @@ func (m *portMux) route(c net.Conn) {
 	}
 }
 
-// peeked is a connection whose first bytes are already read.
+// peeked is a connection whose Read first returns the bytes that were consumed to identify the protocol.
 type peeked struct {
 	net.Conn
 	left []byte

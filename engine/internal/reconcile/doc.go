@@ -6,8 +6,8 @@
 //
 //   - Start returns only after each single-replica partition has replayed its log, so a node serves every record that
 //     it has acknowledged.
-//   - A round deletes replicas before it opens any, because a new topic may have the name of a deleted topic.
-//   - A failure affects only its own topic, and the round is retried until it succeeds.
+//   - Old replicas are deleted before new ones are opened, because a new topic may have the name of a deleted topic.
+//   - A failure in one topic does not affect other topics, and reconciliation is retried until it succeeds.
 //   - A forced recovery never deletes a replica, even if it is damaged or partly copied, because it may be the only
 //     copy.
 //

@@ -42,10 +42,10 @@ type Backup interface {
 }
 
 const (
-	// copiesMax limits concurrent copies, because each copy holds a piece of the backup in memory.
+	// copiesMax limits how many partitions are copied from the backup at a time, because each copy buffers batches.
 	copiesMax = 4
-	// copyTimeout bounds one read of the backup. It also bounds one outline request, for which the other node must read
-	// its index files.
+	// copyTimeout bounds one read of the backup. It also bounds one admin.Outline request, which makes another node
+	// read its index files.
 	copyTimeout = time.Minute
 )
 
@@ -53,13 +53,13 @@ const (
 // reconciler's goroutine calls the other methods.
 type copier struct {
 	*Config
-	copies  map[ids.GroupID]*copyJob // started copies
-	waiting []*copyJob               // copies that the current round could start
+	copies  map[ids.GroupID]*copyJob // copies from the backup that have been started
+	waiting []*copyJob               // copies that are queued but not started
 	running atomic.Int64
 	failed  atomic.Bool // a read of the backup has failed, so no more copies start
 }
 
-// copyJob is the copy of one replica.
+// copyJob is the task of copying one replica's records from the backup.
 type copyJob struct {
 	hosting.Spec
 	replica ids.ReplicaID
@@ -97,8 +97,8 @@ func (c *copier) delays(s hosting.Spec, id ids.ReplicaID) bool {
 	return true
 }
 
-// start starts queued copies until copiesMax are running, in the order in which the leaders carry out their moves. Each
-// copy wakes the reconciler when it ends.
+// start starts queued copies from the backup until copiesMax are running. It takes them in the order in which the
+// leaders carry out the reassignments. Each copy wakes the reconciler when it ends.
 func (c *copier) start() {
 	slices.SortFunc(c.waiting, func(a, b *copyJob) int {
 		return cmp.Or(cmp.Compare(a.Placement.Move, b.Placement.Move),
@@ -114,7 +114,8 @@ func (c *copier) start() {
 	c.waiting = nil
 }
 
-// stopIfRecovered ends a copy, and keeps its files, if a forced recovery has made the replica an initial member.
+// stopIfRecovered stops copying a replica from the backup if a forced recovery has made the replica an initial member
+// of its group. The files copied so far are kept.
 func (c *copier) stopIfRecovered(p *metadata.Partition, id ids.ReplicaID) {
 	if job := c.copies[p.Group]; job != nil && recovered(job.replica, p, id) {
 		job.stop()
@@ -122,7 +123,7 @@ func (c *copier) stopIfRecovered(p *metadata.Partition, id ids.ReplicaID) {
 	}
 }
 
-// dropUnwanted ends the copies of replicas that are no longer wanted, and deletes their files.
+// dropUnwanted stops copying the replicas that are no longer assigned to this node, and deletes their files.
 func (c *copier) dropUnwanted(wanted map[ids.GroupID]ids.ReplicaID, errs failures) {
 	for g, job := range c.copies {
 		if wanted[g] == job.replica {
@@ -137,7 +138,7 @@ func (c *copier) dropUnwanted(wanted map[ids.GroupID]ids.ReplicaID, errs failure
 	}
 }
 
-// close ends all copies. They resume when the node restarts.
+// close stops all copies from the backup. The copies resume when the node restarts.
 func (c *copier) close() {
 	for _, job := range c.copies {
 		job.stop()
@@ -164,7 +165,7 @@ func (c *copier) run(ctx context.Context, job *copyJob) {
 	}
 }
 
-// copy writes a partition's files and returns the offset at which they end.
+// copy writes a partition's files from the backup, and returns the end offset of the copied records.
 func (c *copier) copy(ctx context.Context, job *copyJob) (end ids.Offset, err error) {
 	files, err := c.Storage.OpenFiles(job.Topic, job.Number, job.Placement.Group, &job.Settings)
 	if err != nil {
@@ -201,7 +202,7 @@ func (c *copier) read(ctx context.Context, job *copyJob, at ids.Offset) ([]byte,
 		err     error
 	}
 	done := make(chan result, 1)
-	go func() { // outlives the call only if the backup ignores its context
+	go func() { // this goroutine outlives the call only if the backup ignores its context
 		b, err := c.Backup.Read(limited, job.Topic, job.Number, at)
 		done <- result{b, err}
 	}()
@@ -217,7 +218,8 @@ func (c *copier) read(ctx context.Context, job *copyJob, at ids.Offset) ([]byte,
 	return r.batches, r.err
 }
 
-// outline gets the outline from one of the other replicas, starting with the leader, and checks it against the backup.
+// outline fetches everything in the log except the record batches from another replica, trying the leader first. It
+// checks that the result matches the backup.
 func (c *copier) outline(ctx context.Context, job *copyJob) (o store.Outline, err error) {
 	var sources []ids.NodeID
 	for _, r := range job.Placement.Replicas {
@@ -254,7 +256,8 @@ func (c *copier) outline(ctx context.Context, job *copyJob) (o store.Outline, er
 	return o, nil
 }
 
-// ServeOutline returns the outline of a local replica to a node that copies from a backup. self is this node's id.
+// ServeOutline returns everything in a local replica's log except the record batches, for a node that reads the batches
+// from a backup. The self argument is this node's id.
 func ServeOutline(
 	ctx context.Context, self ids.NodeID, replicas *hosting.Manager, req admin.Outline,
 ) (out admin.Outlined, err error) {

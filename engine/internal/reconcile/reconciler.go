@@ -20,7 +20,7 @@ import (
 	"dyno/internal/hosting"
 )
 
-// Config holds the parts of a node that a Reconciler uses.
+// Config holds the node components that a Reconciler uses.
 type Config struct {
 	Life     *lifecycle.State
 	Meta     *metastore.Store
@@ -45,13 +45,13 @@ type Reconciler struct {
 	copier        copier
 
 	mu      sync.Mutex    // guards the fields below
-	applied ids.LogIndex  // index of the metadata image that the last round applied
-	errs    failures      // errors of the last round
-	round   chan struct{} // closed and replaced after each round
+	applied ids.LogIndex  // metadata log index that the last reconciliation acted on
+	errs    failures      // errors of the last reconciliation
+	round   chan struct{} // closed and replaced after each reconciliation
 }
 
-// Start opens the node's replicas in a first round, and starts the goroutine that runs the later rounds. It returns an
-// error if the first round fails, because the node would otherwise serve only a part of its data.
+// Start opens the node's replicas, and starts the goroutine that reconciles them with later metadata changes. It
+// returns an error if the first reconciliation fails, because the node would otherwise serve only a part of its data.
 func Start(cfg Config) (*Reconciler, error) {
 	c := &Reconciler{Config: &cfg, stop: make(chan struct{}), round: make(chan struct{})}
 	c.copier.Config, c.copier.copies = c.Config, map[ids.GroupID]*copyJob{}
@@ -66,8 +66,8 @@ func Start(cfg Config) (*Reconciler, error) {
 	return c, nil
 }
 
-// Close stops the rounds and closes the files of all replicas. The groups stop with their multiraft.Manager. Close is
-// idempotent.
+// Close stops the reconciler and closes the files of all replicas. The Raft groups keep running until their
+// multiraft.Manager is closed. Close is idempotent.
 func (c *Reconciler) Close() (err error) {
 	c.once.Do(func() {
 		close(c.stop)
@@ -81,14 +81,14 @@ func (c *Reconciler) closeReplicas() error {
 	return c.Replicas.Close()
 }
 
-// retryPause is the time between a failed round and the next round.
+// retryPause is the delay before a failed reconciliation is retried.
 const retryPause = time.Second
 
 func (c *Reconciler) run(ctx context.Context) {
 	retry := time.NewTimer(retryPause)
 	defer retry.Stop()
 	if c.Meta.SaveLevel() == nil {
-		retry.Stop() // the first round has succeeded
+		retry.Stop() // the first reconciliation has succeeded, so there is nothing to retry
 	}
 	campaignTick := time.NewTicker(campaignInterval)
 	defer campaignTick.Stop()
@@ -128,12 +128,12 @@ const (
 	campaignTicks    = 1 << 9 // about 13 s
 )
 
-// campaign starts elections and returns the partitions that should try again.
+// campaign starts elections in new partitions, and returns the partitions that may still need another election.
 func campaign(list []newPartition) (again []newPartition) {
 	for _, p := range list {
 		if p.ticks&(p.ticks-1) == 0 { // 0, 1, 2, 4, 8 and so on
 			if s := p.Group.Status(); p.ticks == campaignTicks || p.Removed() || s.Leader != 0 || s.Commit > 0 {
-				continue // a committed entry proves that there was a leader
+				continue // a committed entry proves that a leader has been elected
 			}
 			p.Group.Campaign()
 		}
@@ -142,8 +142,8 @@ func campaign(list []newPartition) (again []newPartition) {
 	return again
 }
 
-// Await waits until a round has applied the metadata up to index, and returns that round's errors for the given topic.
-// If topic is the zero id, no errors of the round are returned.
+// Await waits until the replicas have been reconciled with the metadata up to the given index. It returns the errors of
+// that reconciliation for the given topic. If topic is the zero id, such errors are ignored.
 func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.TopicID) error {
 	for {
 		c.mu.Lock()
@@ -162,7 +162,7 @@ func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.To
 	}
 }
 
-// reconcile runs one round and returns all errors of the round.
+// reconcile opens, updates and deletes replicas to match the current metadata, and returns all errors.
 func (c *Reconciler) reconcile() error {
 	view := c.Meta.Configs()
 	if err := c.Meta.CheckMember(view.Image); err != nil {
@@ -181,7 +181,7 @@ func (c *Reconciler) reconcile() error {
 	c.copier.dropUnwanted(wanted, errs)
 	for _, t := range view.Image.Topics() {
 		settings := partition.Settings(view.TopicSettings(t))
-		if hosting.KeepsGroups(t.Name) { // only a coordinator knows which of these records are still needed
+		if hosting.KeepsGroups(t.Name) { // only the group coordinator knows which records can be deleted
 			settings.RetentionMS, settings.RetentionBytes, settings.Restoring = -1, -1, false
 		}
 		minSites := metastore.MinSites(view, t)
@@ -224,7 +224,7 @@ func sitesOf(img *metadata.Image, minSites int, list []metadata.Replica) replica
 	return s
 }
 
-// reconcileReplica opens or updates the replica that s places on this node.
+// reconcileReplica opens or updates this node's replica of the partition that s describes.
 func (c *Reconciler) reconcileReplica(s hosting.Spec) error {
 	p := s.Placement
 	id, r := p.On(c.Meta.Node), c.Replicas.Get(p.Group)
@@ -280,8 +280,8 @@ func (c *Reconciler) open(s hosting.Spec) error {
 	return nil
 }
 
-// wanted returns the replicas that the image places on this node, by group. After a forced recovery it also carries
-// damaged and partly copied replicas over to their new ids, so that the round does not delete them.
+// wanted returns the ids of the replicas that the metadata assigns to this node, by group. After a forced recovery it
+// also gives damaged and partly copied replicas their new ids, so that the reconciler does not delete them.
 func (c *Reconciler) wanted(img *metadata.Image) map[ids.GroupID]ids.ReplicaID {
 	wanted := map[ids.GroupID]ids.ReplicaID{}
 	for _, t := range img.Topics() {
@@ -301,7 +301,7 @@ func (c *Reconciler) wanted(img *metadata.Image) map[ids.GroupID]ids.ReplicaID {
 	return wanted
 }
 
-// failures holds the errors of one round by topic. It does not change after the round.
+// failures holds the errors of one reconciliation by topic. It is immutable once that reconciliation has ended.
 type failures map[ids.TopicID][]error
 
 func (f failures) add(t ids.TopicID, err error) {

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// newHost returns a host for a client. Client hosts have the IDs 100 to 199.
+// newHost returns a simulated network host for a client. Client hosts have the IDs 100 to 199.
 func (r *run) newHost() *host { return r.c.net.host(100 + int(r.machines.Add(1))%100) }
 
 // newClient returns a Kafka client that runs on the host h and connects to the cluster.

@@ -77,7 +77,7 @@ func (n *node) join() error {
 	return n.format(n.c.seed)
 }
 
-// leave stops a node that was removed from the cluster, and prevents it from starting again.
+// leave stops a node that was removed from the cluster, and prevents the node from starting again.
 func (n *node) leave() error {
 	n.mu.Lock()
 	n.out = true

@@ -15,7 +15,7 @@ type pipe struct {
 	net      *network
 	from, to int
 	back     *pipe      // the opposite direction
-	rng      *rand.Rand // one per pipe, because simultaneous closes of connections happen in any order
+	rng      *rand.Rand // one per pipe, so that the order of simultaneous closes does not affect the run
 	wake     sync.Cond  // wakes the reader
 	sent     []chunk    // chunks in flight, in order
 	arrived  []byte
@@ -66,7 +66,8 @@ func (h *pipe) schedule() {
 	h.timer.Reset(max(0, wait))
 }
 
-// deliver hands the reader all chunks that are due. It fails the connection if the link has been cut for too long.
+// deliver passes to the reader all chunks whose delay has elapsed. It fails the connection if the link has been cut for
+// too long.
 func (h *pipe) deliver() {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
@@ -94,7 +95,7 @@ func (h *pipe) deliver() {
 	h.schedule()
 }
 
-// fail breaks this direction and drops its buffered data.
+// fail makes the pipe return err from now on, and drops its buffered data.
 func (h *pipe) fail(err error) {
 	if h.err == nil {
 		h.err, h.sent, h.arrived = err, nil, nil

@@ -20,7 +20,7 @@ type facts struct {
 	counts    Counts
 }
 
-// Counts holds the number of events of each kind in a run.
+// Counts holds how many operations and faults of each kind occurred in a simulation run.
 type Counts struct {
 	Acked, Read, Processed, Commits, Refused, Joins                   int
 	Topics, Moves, Plans, Upgrades, Added, Removed, Backups, Restores int
@@ -69,7 +69,7 @@ func (f *facts) fault(name string) {
 	f.counts.Faults[name]++
 }
 
-// ack records that a produce with acks=all was acknowledged.
+// ack records that the cluster has acknowledged a record that was produced with acks=all.
 func (f *facts) ack(p position, value string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -133,8 +133,8 @@ func (f *facts) commit(gp groupPart, offset int64, number int32, member string, 
 	f.owners[g] = member
 }
 
-// committed returns a lower bound for each committed offset of the group. It also returns the number of rewinds so far,
-// that is, of commits that legitimately lowered an offset. The bounds are valid only until the next rewind.
+// committed returns a lower bound for each committed offset of the group. It also returns how many commits have
+// legitimately lowered an offset so far. The bounds are valid only until the next such commit.
 func (f *facts) committed(group string) (_ map[part]int64, rewinds int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

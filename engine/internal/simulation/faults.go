@@ -59,7 +59,7 @@ func (r *run) injectFaults(ctx context.Context) {
 	}
 }
 
-// clearFaults heals the network, resets the clocks and starts all stopped members.
+// clearFaults heals the network, resets the clocks and starts all cluster members that are stopped.
 func (r *run) clearFaults() {
 	r.c.net.heal()
 	r.c.net.setDelay(defaultDelay)

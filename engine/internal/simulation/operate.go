@@ -76,7 +76,7 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 		change, done, count := "add-node", "is in use", &r.facts.counts.Added
 		if !n.isOut() {
 			change, done, count = "remove-node", "unknown broker", &r.facts.counts.Removed
-			if rng.IntN(4) > 0 { // otherwise removal must be rejected if the node still holds replicas
+			if rng.IntN(4) > 0 { // otherwise test that removing a node with replicas is refused
 				if err := r.empty(ctx, n.id); err != nil {
 					r.t.note("empty node %d: %v", n.id, err)
 					continue
@@ -103,9 +103,9 @@ func (r *run) churnNode(ctx context.Context, n *node) {
 	}
 }
 
-// changeMembership retries a request until the change is applied or rejected, and reports whether it was applied. A
-// response can be lost, so an error that contains the text given as "done" counts as success:
-// such an error means that an earlier attempt applied the change.
+// changeMembership retries a request to add or remove a node until the change is applied or rejected, and reports
+// whether it was applied. An error that contains the string in the done argument counts as success, because it means
+// that an earlier attempt applied the change but its response was lost.
 func (r *run) changeMembership(path, done string) bool {
 	ctx := r.timeout()
 	for number := 0; ; number++ {
@@ -165,7 +165,7 @@ func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, 
 		if ok && at.At >= o {
 			continue
 		}
-		pause(ctx, 200*time.Millisecond) // a member that lowered the offset may not have received its response yet
+		pause(ctx, 200*time.Millisecond) // the response to a commit that lowered the offset may be in flight
 		if _, now := r.facts.committed(group); now == rewinds {
 			r.t.violation("group %s: offset of %v is %d, but %d was accepted", group, p, at.At, o)
 		}

@@ -130,7 +130,7 @@ func (r *run) verifyRecovery(node int, loss admin.Loss) error {
 	if _, err := r.admin.AlterTopicConfigs(ctx, oneSite, "a", "b"); err != nil {
 		return err
 	}
-	err := eventually(ctx, func() error { // stop emptying any node, because all survivors are needed now
+	err := eventually(ctx, func() error { // let all surviving nodes accept replicas again
 		_, err := r.request(ctx, http.MethodPost, node, "/cluster/rebalance?cancel=true")
 		return err
 	})

@@ -127,7 +127,7 @@ func (r *run) backUp(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// A member that lowered a committed offset may not have received its response yet.
+	// The response to a commit that lowered an offset may still be in flight, so wait for it.
 	pause(context.Background(), 200*time.Millisecond)
 	if _, now := r.facts.committed(""); now != rewinds {
 		c.offsets = nil
@@ -176,7 +176,7 @@ func (r *run) restore() error {
 			backup.Target{Client: r.clientOptions(h, dropResponses(h)), Backup: r.lastBackup.Name})
 		r.t.note("restore: %v", err)
 		if err != nil && strings.Contains(err.Error(), "has these topics already: a, b") {
-			return nil // an earlier attempt opened the last topic but was interrupted before it got the response
+			return nil // an earlier attempt finished the restore, but did not receive the last response
 		}
 		return err
 	})
@@ -217,8 +217,8 @@ func (b droppingConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// runEarlyClient starts to produce to every partition, and to consume, while the restore is still running. Each
-// produced record must be appended directly after the restored records.
+// runEarlyClient produces to every partition and consumes while the restore is still running. Each produced record must
+// be appended directly after the restored records.
 func (r *run) runEarlyClient(cl *kgo.Client) {
 	ctx := r.timeout()
 	for _, p := range r.parts {

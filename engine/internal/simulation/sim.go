@@ -18,7 +18,7 @@ type Config struct {
 	Seed uint64
 	// Length is the simulated time during which clients run and faults are injected. The default is 30 s.
 	Length time.Duration
-	// Messages adds the network traffic and the clients' debug logs to the trace.
+	// Messages, if true, adds the network traffic and the clients' debug logs to the trace.
 	Messages bool
 }
 
@@ -71,12 +71,12 @@ func Simulate(cfg Config) *Result {
 	return &Result{Counts: r.facts.counts, Hash: t.hash.Sum64(), Violations: t.violations, Trace: t.lines}
 }
 
-// restores reports whether the seed's run ends with a restore rather than with the permanent loss of nodes.
+// restores reports whether the run for this seed ends by restoring a backup. Other runs end by losing nodes for good.
 func restores(seed uint64) bool { return seed%2 == 1 }
 
 func (r *run) newRand(who int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Seed, uint64(who))) }
 
-// timeout returns a context with the deadline by which any operation must finish once the faults have stopped.
+// timeout returns a context whose deadline is long enough for any operation on a cluster without faults.
 func (r *run) timeout() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	context.AfterFunc(ctx, cancel)
@@ -164,7 +164,8 @@ func (r *run) runWorkload() {
 	faults.Go(func() { r.injectFaults(ctx) })
 	faults.Go(func() { r.operate(ctx) })
 	for _, g := range groups {
-		// A franz-go request may ignore ctx and block until the network heals, so wait for r.watch with the clients.
+		// A franz-go request may ignore ctx and block until the network heals. Run r.watch in the clients' wait group,
+		// which is awaited only after the faults are cleared.
 		clients.Go(func() { r.watch(ctx, g) })
 	}
 	if r.store != nil {

@@ -47,7 +47,7 @@ func (t *trace) note(format string, args ...any) {
 	t.add(time.Now().Format("04:05.000000 ") + fmt.Sprintf(format, args...))
 }
 
-// sent hashes the data that was delivered between two hosts. If t.messages is set, it also adds a trace line.
+// sent adds data delivered between two hosts to the run's hash. If t.messages is set, it also adds a trace line.
 func (t *trace) sent(from, to int, data []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -109,7 +109,7 @@ func (r *run) verifyRebalance(ctx context.Context) error {
 		}
 		return json.Unmarshal(text, &plan)
 	}
-	for _, query := range []string{"?cancel=true", ""} { // cancel first, so that the plan includes emptied nodes
+	for _, query := range []string{"?cancel=true", ""} { // cancel first, so that all nodes accept replicas
 		if err := eventually(ctx, func() error { return ask(query) }); err != nil {
 			return err
 		}

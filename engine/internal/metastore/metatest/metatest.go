@@ -18,7 +18,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Node is node 1 with its metadata store. Its methods end the test on an error.
+// Node is the only real node (id 1) of a test cluster, with its metadata store. Its methods fail the test on an error.
 type Node struct {
 	*hostingtest.Node
 	Dir  *datadir.Dir
@@ -63,7 +63,7 @@ func (n *Node) must(err error) {
 	}
 }
 
-// Change commits a record.
+// Change commits a metadata record.
 func (n *Node) Change(r metadata.Record) {
 	n.t.Helper()
 	_, err := n.Meta.Change(n.t.Context(), r)
