@@ -15,8 +15,8 @@
 // The caller must randomize the run order of each block independently, and base and head must do the same work in every
 // block.
 //
-// Invariants: if base and head are the same program, at most 5 of 100 attributions report a function. Renaming a
-// function, or moving code between a caller and a callee, is not reported as a regression.
+// Invariants: if base and head are the same program, a function is falsely reported in at most 5 of 100 comparisons.
+// Renaming a function, or moving code between a caller and a callee, is not reported as a regression.
 //
 // Sources: FBDetect (SOSP 2024) for cost shifts; Benjamini and Hochberg, 1995.
 //
@@ -35,7 +35,7 @@ import (
 var (
 	// ErrProfile means that a profile contains no CPU time.
 	ErrProfile = errors.New("not a CPU profile")
-	// ErrBlocks means that there are too few or too many blocks for the sign-flip test.
+	// ErrBlocks means that there are too few or too many blocks of paired runs for the sign-flip test.
 	ErrBlocks = errors.New("unsupported number of blocks")
 )
 
@@ -46,14 +46,14 @@ const Schema = "dyno.attribution/1"
 const FalseDiscoveries = 0.05
 
 const (
-	confidence = 0.95 // confidence level of the intervals
-	// testShare is the fraction of the total CPU time below which a function is not tested. The fraction is averaged
-	// over base and head.
+	confidence = 0.95 // confidence level of the intervals of cost changes
+	// testShare is the smallest fraction of the total CPU time that a function must use to be tested for a slowdown.
+	// The fraction is averaged over the base and head commits.
 	testShare = 0.001
 	partsMax  = 3 // maximum length of Function.In
 )
 
-// Attribution is the result of comparing the profiles.
+// Attribution lists the functions that got slower between two commits, according to their CPU profiles.
 type Attribution struct {
 	Schema   string     `json:"schema"`
 	Blocks   int        `json:"blocks"`
@@ -61,17 +61,17 @@ type Attribution struct {
 	Total    Change     `json:"total"`  // change in total CPU time
 	Named    []Function `json:"named"`  // functions that got slower, largest increase first
 	Shifted  []Shift    `json:"shifted,omitempty"`
-	Renamed  []Rename   `json:"renamed,omitempty"`  // only in older results; renames are now in Shifted
+	Renamed  []Rename   `json:"renamed,omitempty"`  // set only in older stored results; see Shifted
 	Profiles string     `json:"profiles,omitempty"` // directory of the profiles; set by the caller
 	Phase    string     `json:"phase,omitempty"`    // benchmark phase that was profiled; set by the caller
 }
 
-// Change compares a cost between base and head, in CPU-seconds per million records.
+// Change compares a cost between the base and head commits, in CPU-seconds per million records.
 type Change struct {
 	Base float64 `json:"base"`
 	Head float64 `json:"head"`
-	// More is the Hodges-Lehmann estimate of head's cost minus base's cost. Low and High are the limits of its 95 %
-	// confidence interval.
+	// More is the estimated cost increase from the base commit to the head commit (Hodges-Lehmann estimate). Low and
+	// High are the limits of its 95 % confidence interval.
 	More float64 `json:"more"`
 	Low  float64 `json:"low"`
 	High float64 `json:"high"`
@@ -81,20 +81,20 @@ type Change struct {
 // Function is one function that got slower.
 type Function struct {
 	Name string `json:"name"`
-	Was  string `json:"was,omitempty"` // the function's name in base, if it was renamed
+	Was  string `json:"was,omitempty"` // the function's name in the base commit, if it was renamed
 	// Deep is true if the cumulative cost rose but no single callee accounts for the increase. In that case, the flat
 	// cost (Own) does not explain the regression.
 	Deep bool    `json:"deep"`
 	Own  Change  `json:"own"`          // flat cost: excludes callees within the project
 	Cum  Change  `json:"cumulative"`   // cumulative cost: includes all callees
 	Q    float64 `json:"q"`            // p-value of the increase, adjusted for multiple tests
-	Rose Change  `json:"rose"`         // net increase after subtracting related decreases; Q does not apply to it
+	Rose Change  `json:"rose"`         // increase minus the cost that moved here from other functions; not tested by Q
 	From string  `json:"from"`         // the caller that contributes most to the increase
 	In   []Part  `json:"in,omitempty"` // the leaf functions that contribute most to the increase
-	// Share is the function's fraction of the total increase. It is 0 if the total increase is not significant, because
-	// the fraction would be meaningless.
+	// Share is the function's fraction of the increase in total CPU time. It is 0 if the increase in total CPU time is
+	// not statistically significant.
 	Share   float64  `json:"share"`
-	Against []string `json:"against,omitempty"` // functions whose decrease was subtracted in Rose
+	Against []string `json:"against,omitempty"` // functions whose cost decrease was subtracted to compute Rose
 }
 
 // Part is the increase in the cost of one leaf function that a reported function calls. The leaf is usually in a
@@ -104,12 +104,12 @@ type Part struct {
 	More float64 `json:"more"`
 }
 
-// Shift is a cost that moved between functions.
+// Shift describes CPU time that moved from some functions to another function, for example in a refactoring.
 type Shift struct {
 	To   string   `json:"to"`
 	From []string `json:"from"`
 	Rose float64  `json:"rose"`
-	Left float64  `json:"left"` // the increase that remains after subtracting the decreases
+	Left float64  `json:"left"` // the cost increase of To, minus the cost decreases of the functions in From
 }
 
 // Rename holds the old and the new name of a function.
@@ -118,7 +118,7 @@ type Rename struct {
 	Now string `json:"now"`
 }
 
-// attributor is an attribution in progress.
+// attributor holds the state of one call of Attribute.
 type attributor struct {
 	*table
 	seed      uint64
@@ -150,7 +150,7 @@ func Attribute(blocks []Block, own string, seed uint64) (*Attribution, error) {
 	return a.out, nil
 }
 
-// change summarizes a cost whose per-block differences are diff.
+// change summarizes how a cost changed between the two commits. diff holds the difference in each block of runs.
 func (a *attributor) change(both sides, diff costs) Change {
 	c := Change{Base: both[0].mean(), Head: both[1].mean(), More: stats.HodgesLehmann(diff),
 		P: stats.SignFlip(diff, a.seed)}
@@ -158,9 +158,9 @@ func (a *attributor) change(both sides, diff costs) Change {
 	return c
 }
 
-// selectFunctions returns the most expensive functions, which are the ones to test. It limits their number so that a
-// single regression can still be significant with the available blocks. It ranks the functions by their cost in base
-// plus their cost in head, so the selection is independent of the difference that is tested.
+// selectFunctions returns the most expensive functions, which will be tested for a slowdown. It limits their number so
+// that a single regression can still be significant after the adjustment for multiple tests. It ranks the functions by
+// the sum of their costs in both commits, so the selection is independent of the difference that is tested.
 func (a *attributor) selectFunctions() []*function {
 	cost := func(f *function) float64 { return f.cum[0].mean() + f.cum[1].mean() }
 	list := sortDescending(slices.Clone(a.functions), cost)
@@ -172,9 +172,9 @@ func (a *attributor) selectFunctions() []*function {
 	return list[:n]
 }
 
-// test returns two lists, each with the largest increase first. The first has the functions whose flat cost rose
-// significantly. The second has the functions whose cumulative cost rose significantly. q maps function ids to adjusted
-// p-values: q[0] for flat costs and q[1] for cumulative costs.
+// test returns the functions whose flat cost rose significantly, and the functions whose cumulative cost rose
+// significantly. Both lists have the largest increase first. The result q maps function ids to adjusted p-values: q[0]
+// for flat costs and q[1] for cumulative costs.
 func (a *attributor) test() (alone, deep []*function, q [2]map[int]float64) {
 	list := a.selectFunctions()
 	var p []float64
@@ -206,7 +206,7 @@ func sortDescending(list []*function, of func(*function) float64) []*function {
 	return list
 }
 
-// reportFlat reports the functions whose flat cost rose by more than the cost that they took over from other functions.
+// reportFlat reports the functions whose flat cost rose, unless cost that moved from other functions explains the rise.
 func (a *attributor) reportFlat(rising []*function, q [2]map[int]float64) {
 	for _, c := range a.shifts(rising) {
 		rose := a.change(c.rose.flat, c.diff)
@@ -251,7 +251,7 @@ func (a *attributor) reportCumulative(rising []*function, q [2]map[int]float64) 
 	}
 }
 
-// explained reports whether the stack's cost has already been attributed.
+// explained reports whether the cost of the call stack has already been attributed to a function.
 func (a *attributor) explained(st *stack) bool {
 	return a.settled[st.frames[0]] ||
 		slices.ContainsFunc(a.out.Named, func(f Function) bool {
@@ -259,7 +259,7 @@ func (a *attributor) explained(st *stack) bool {
 		})
 }
 
-// callersGotSlower reports whether the callers of f got slower too. If f has no callers, it tests the total cost.
+// callersGotSlower reports whether the callers of f got slower. If f has no callers, it tests the total CPU time.
 func (a *attributor) callersGotSlower(f *function) bool {
 	both := a.sum(func(st *stack) bool {
 		above := len(f.callers) == 0 || slices.ContainsFunc(st.frames, func(id int) bool { return f.callers[id] })
@@ -278,8 +278,8 @@ func (a *attributor) add(f Function, of *function) {
 	a.out.Named = append(a.out.Named, f)
 }
 
-// describe builds the Function for f. For the stacks that match the predicate, it splits the increase by leaf function
-// and by caller.
+// describe builds the report entry for function f. It breaks down the cost increase of the call stacks that match the
+// predicate, by leaf function and by caller.
 func (a *attributor) describe(f *function, which func(*stack) bool) Function {
 	name := a.names[f.id]
 	out := Function{Name: name, Own: a.change(f.flat, f.flat.rise()), Cum: a.change(f.cum, f.cum.rise())}

@@ -11,17 +11,17 @@ import (
 // multiple tests, because a falsely detected decrease can hide a regression but cannot cause a false report.
 const neighbourP = 0.05
 
-// cluster is a group of functions between which cost has moved.
+// cluster is a group of functions that moved CPU time among themselves, for example in a refactoring.
 type cluster struct {
-	rose   *function   // the function to report if an increase remains
-	others []*function // functions whose decreases offset the increase
-	also   []*function // functions with smaller increases that the same decreases offset
-	diff   costs       // head minus base, summed over all functions of the cluster
+	rose   *function   // the function to report if the group's net cost rose
+	others []*function // functions whose cost fell, offsetting the increase
+	also   []*function // further functions whose cost rose, by a smaller amount
+	diff   costs       // cost change from the base to the head commit, summed over all functions of the group
 }
 
-// shifts offsets each function's increase against decreases in its callers, its callees and the functions that it
-// replaced. This detects moved code, functions that were merged or split, and renames. The input must be sorted by
-// increase, largest first. Each function belongs to at most one cluster.
+// shifts groups each function whose cost rose with related functions whose cost fell: its callers, its callees and the
+// functions that it replaced. The groups reveal moved code, functions that were merged or split, and renames. The input
+// must be sorted by increase, largest first. Each function belongs to at most one group.
 func (a *attributor) shifts(rising []*function) []*cluster {
 	in := map[int]*cluster{}
 	var all []*cluster
@@ -57,7 +57,8 @@ func (a *attributor) shifts(rising []*function) []*cluster {
 	return all
 }
 
-// cheaperNeighbours returns the callers, callees and predecessors of f whose flat cost fell, largest decrease first.
+// cheaperNeighbours returns the functions whose flat cost fell and that call f, are called by f or were replaced by f.
+// The function with the largest decrease comes first.
 func (a *attributor) cheaperNeighbours(f *function) (list []*function) {
 	for id, g := range a.functions {
 		if id == f.id || !f.callers[id] && !f.callees[id] && !a.replaced(g, f) {
@@ -70,8 +71,8 @@ func (a *attributor) cheaperNeighbours(f *function) (list []*function) {
 	return sortDescending(list, func(g *function) float64 { return -g.flat.rise().mean() })
 }
 
-// replaced reports whether function f could be a renamed function g. This requires that g exists only in the base
-// commit and f only in the head commit. The two functions must also share a caller or have the same unqualified name.
+// replaced reports whether function g may have been renamed to f. For a rename, g must exist only in the base commit
+// and f only in the head commit. The two functions must also share a caller or have the same unqualified name.
 func (a *attributor) replaced(g, f *function) bool {
 	if g.cum[1].mean() > 0 || f.cum[0].mean() > 0 {
 		return false

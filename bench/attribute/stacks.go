@@ -18,12 +18,12 @@ type Side struct {
 	CPU float64
 }
 
-// Block is one block of paired runs.
+// Block holds the measurements of the base and head commits from one block of paired runs.
 type Block struct{ Base, Head Side }
 
-// stack is one call stack and its cost in base and in head.
+// stack is one call stack and its CPU cost in the base and head commits.
 type stack struct {
-	frames []int  // function ids: first the function that is charged, then its callers
+	frames []int  // function ids: first the function that the cost is attributed to, then its callers
 	leaf   string // the function that was executing, possibly in a library
 	cost   sides
 }
@@ -45,7 +45,7 @@ func minus(a, b costs) costs {
 	return d
 }
 
-// sides holds the costs of base and head, in CPU-seconds per million records.
+// sides holds the costs of the base and head commits, in CPU-seconds per million records.
 type sides [2]costs
 
 func (t *table) zeroCosts() sides { return sides{make(costs, t.blocks), make(costs, t.blocks)} }
@@ -55,7 +55,7 @@ func (s sides) add(o sides) {
 	s[1].add(o[1])
 }
 
-// rise returns head's cost minus base's cost for each block.
+// rise returns the cost increase from the base commit to the head commit, for each block of runs.
 func (s sides) rise() costs { return minus(s[1], s[0]) }
 
 func (c costs) mean() float64 {
@@ -66,7 +66,7 @@ func (c costs) mean() float64 {
 	return sum / float64(len(c))
 }
 
-// table holds the stacks of all blocks.
+// table holds the call stacks of all CPU profiles, with their costs in each block of runs.
 type table struct {
 	own    string // name prefix of the project's functions; "" matches all
 	blocks int
@@ -76,7 +76,7 @@ type table struct {
 	byKey  map[string]*stack
 }
 
-// readProfiles builds the table from the profiles of all blocks. Error: ErrProfile.
+// readProfiles builds the table of call stacks from the CPU profiles of all blocks of runs. Error: ErrProfile.
 func readProfiles(blocks []Block, own string) (*table, error) {
 	t := &table{own: own, blocks: len(blocks), ids: map[string]int{}, byKey: map[string]*stack{}}
 	for n := range blocks {
@@ -204,7 +204,7 @@ func (t *table) functions() []*function {
 				f.callers[st.frames[i+1]] = true
 				fs[st.frames[i+1]].callees[id] = true
 			}
-			if !slices.Contains(st.frames[:i], id) { // recursion counts once
+			if !slices.Contains(st.frames[:i], id) { // count a recursive function only once per stack
 				f.cum.add(st.cost)
 			}
 			if i == 0 {

@@ -6,10 +6,10 @@ import (
 	"text/tabwriter"
 )
 
-// listMax is the maximum number of functions that are printed. The JSON contains all of them.
+// listMax is the maximum number of functions that are printed. The JSON output is not limited.
 const listMax = 10
 
-// Headline summarizes the attribution in one sentence.
+// Headline returns a one-sentence summary of the profile comparison.
 func (a *Attribution) Headline() string {
 	total := fmt.Sprintf("%+.3f CPU-s per million records (%+.3f to %+.3f) in total", a.Total.More, a.Total.Low,
 		a.Total.High)
@@ -54,15 +54,15 @@ func (f *Function) notes() string {
 	return strings.Join(notes, "; ")
 }
 
-// listed returns the functions that are printed.
+// listed returns the first listMax of the functions that got slower.
 func (a *Attribution) listed() []Function { return a.Named[:min(len(a.Named), listMax)] }
 
-// cells formats the estimate and its confidence interval.
+// cells returns the table cells for the estimated cost change and its confidence interval.
 func (c *Change) cells() []string {
 	return []string{fmt.Sprintf("%+.3f", c.More), fmt.Sprintf("%+.3f to %+.3f", c.Low, c.High)}
 }
 
-// cells formats the function's increase, confidence interval, share and adjusted p-value.
+// cells returns the table cells for the function's cost increase, confidence interval, share and adjusted p-value.
 func (f *Function) cells() []string {
 	return append(f.Rose.cells(), f.share(), fmt.Sprintf("%.2g", f.Q))
 }
