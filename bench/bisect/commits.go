@@ -19,11 +19,11 @@ import (
 
 // These identifiers name the two checks that can judge a commit. Stored results use the same identifiers.
 const (
-	byCounters = "x" // the counter gate
-	byTime     = "t" // the benchmark
+	byCounters = "x" // compare the exact work counters of a fixed workload
+	byTime     = "t" // compare benchmark timings
 )
 
-// effortMax limits how often the number of benchmark blocks is doubled when the result for a commit is unclear.
+// effortMax limits how many times an inconclusive benchmark of a commit is retried. Each retry doubles the runs.
 const effortMax = 2
 
 // Config configures a search for the commit that caused a regression. A zero field selects the default.
@@ -31,18 +31,18 @@ type Config struct {
 	Repo   string // a directory in the checkout; default "."
 	Base   string // a good revision; required
 	Head   string // a bad revision; default HEAD
-	Lane   string // byCounters or byTime; by default the cheap counters are tried first
-	Metric string // the metric to bisect on; default: the first metric on which head fails
+	Lane   string // the check to use: byCounters or byTime; by default the counters are tried first
+	Metric string // the metric to bisect on; default: the first metric that regressed in Head
 	Micro  bool   // use the single-process microbenchmark instead of brokers
 	Config string // file with broker settings, as in compare.Request; implies byTime
-	Blocks int    // initial number of benchmark blocks; default 12
+	Blocks int    // initial number of benchmark blocks, of four runs each; default 12
 	Limits paired.Limits
 
 	pkg    string                 // the package to build; tests replace it
-	judges map[string]commitJudge // the judge for each check; tests replace them
+	judges map[string]commitJudge // the function that judges a commit, by check; tests replace these functions
 }
 
-// Judged is the result for one commit.
+// Judged holds the bisection verdict on one commit and the measurements behind the verdict.
 type Judged struct {
 	Answer Answer
 	Metric string  // the metric that was judged: the requested metric, or else the first that failed
@@ -50,11 +50,11 @@ type Judged struct {
 	Loss   float64 // the regression as a fraction, if the benchmark found the commit bad
 }
 
-// commitJudge compares a commit with the base commit, using 2^effort times the initial number of benchmark blocks. If
-// the metric name is empty, it judges all metrics.
+// commitJudge compares a commit with the base commit. Each increment of the parameter effort doubles the number of
+// benchmark runs. If the metric name is empty, all metrics are judged.
 type commitJudge func(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error)
 
-// ErrNotWorse means that no check found head to be worse than base.
+// ErrNotWorse means that no regression was found between the base commit and the head commit.
 var ErrNotWorse = errors.New("head is not measurably worse than base")
 
 // Result is the outcome of a search. The first bad commit is one of Candidates. There are several candidates only if
@@ -63,7 +63,7 @@ type Result struct {
 	Lane       string
 	Metric     string
 	Candidates []build.Line
-	Judged     []Judged // one for each candidate; Skip if the candidate was not judged
+	Judged     []Judged // the verdict on each candidate; Skip if the candidate was not judged
 }
 
 // bisection is a search in progress. It is not safe for concurrent use.
@@ -72,8 +72,8 @@ type bisection struct {
 	opt        *lab.Options
 	repo       *build.Repo
 	base, head build.Commit
-	counted    *counters.Set // base's counters; nil until they are measured
-	loss       float64       // head's timing regression; 0 until it is known
+	counted    *counters.Set // counters of the base commit; nil until they are measured
+	loss       float64       // relative slowdown of the head commit; 0 until it is known
 }
 
 func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisection, err error) {
@@ -109,10 +109,10 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	return b, err
 }
 
-// judge judges a commit with one check. As long as the verdict is Unclear, it retries with twice as many blocks of
-// runs, up to effortMax times. It passes every verdict to the report callback. It skips a commit that does not build,
-// does not start or is too old for the check. It returns an error if the base commit cannot be measured or if the disk
-// is full.
+// judge decides whether a commit is good or bad, using either the counters or the benchmark. As long as the verdict is
+// Unclear, it retries with twice as many runs, up to effortMax times. It passes every verdict to the report callback.
+// It skips a commit that does not build, does not start or is too old for the check. It returns an error if the base
+// commit cannot be measured or if the disk is full.
 func (b *bisection) judge(ctx context.Context, check string, c build.Commit, metric string,
 	report func(Judged)) (j Judged, err error) {
 	for effort := 0; effort <= effortMax; effort++ {
@@ -148,9 +148,9 @@ func Step(ctx context.Context, opt lab.Options, cfg Config) (Judged, error) {
 }
 
 // Run finds the first bad commit between base and head, following first parents, and prints each step. It looks for a
-// metric that head fails, trying the counters before the benchmark, and then bisects on that metric. Commits are built
-// in temporary trees, so the checkout is not modified. Each step takes minutes if it runs the benchmark. Errors:
-// ErrUsage, ErrNotWorse, and the errors of bench/build and compare.Run.
+// metric that regressed in the head commit, trying the counters before the benchmark, and then bisects on that metric.
+// Commits are built in temporary trees, so the checkout is not modified. Each step takes minutes if it runs the
+// benchmark. Errors: ErrUsage, ErrNotWorse, and the errors of bench/build and compare.Run.
 func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 	b, err := newBisection(ctx, &opt, &cfg)
 	if err != nil {
@@ -192,8 +192,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 	return res, nil
 }
 
-// findRegression returns the check and the metric by which head is worse than base. If no check finds head worse, it
-// returns ErrNotWorse, and j holds the first verdict other than Good, if any.
+// findRegression looks for a metric that regressed in the head commit, and returns the check that found it. If there is
+// no regression, it returns ErrNotWorse, and the result j holds the first verdict other than Good, if any.
 func (b *bisection) findRegression(ctx context.Context) (_ string, j Judged, _ error) {
 	checks := []string{byCounters, byTime}
 	if b.cfg.Lane != "" {

@@ -16,7 +16,7 @@ import (
 	"dyno/bench/internal/lab"
 )
 
-// judgeByTime benchmarks the commit against base on the given metric.
+// judgeByTime benchmarks the commit against the base commit on the given metric.
 func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error) {
 	v, err := compare.Run(ctx, *b.opt, compare.Comparison{Request: compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash,
 		Head: c.Hash, Micro: b.cfg.Micro,
@@ -28,15 +28,15 @@ func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric strin
 	return judgedTime(v, metric, b.loss, effort), nil
 }
 
-// judgedTime converts the verdict of a comparison into an Answer. The parameter loss is the size of head's regression,
-// or 0 if that size is not known yet.
+// judgedTime converts the verdict of a benchmark comparison into a bisection verdict. The parameter loss is the size of
+// the head commit's regression, or 0 if that size is not known yet.
 //
-// A PASS alone does not make the commit Good, because the regression that we are looking for may be smaller than the
-// metric's bound. The commit's change must also be less than half of head's regression and less than half of the
-// metric's Effect. In the final retry, Effect is ignored, because no more runs will follow.
+// A PASS alone does not make the commit Good, because the regression that we are looking for may be small enough to
+// pass the gate. The commit's slowdown must also be less than half of the head commit's regression, and less than half
+// of the metric's FAIL threshold (Effect). The final retry ignores that threshold, because no more runs will follow.
 //
-// If the head commit has a measured regression, a commit that fails because of invalid runs is skipped. Its failure is
-// not the regression that we are looking for.
+// If the head commit has a measured regression, a commit that fails because of invalid runs is skipped. Such a failure
+// is not the regression that we are looking for.
 func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) Judged {
 	j := Judged{Answer: Unclear, Metric: metric, Text: v.Text}
 	switch {
@@ -61,10 +61,10 @@ func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) 
 	return j
 }
 
-// hasRegression reports whether the metric is worse by more than half of a limit. The limit is normally the smaller of
-// head's regression (loss) and the metric's Effect. In the final retry, the limit is the head commit's regression. If
-// the size of the regression is not known, the limit is the metric's Effect. The result is false if the metric name is
-// empty.
+// hasRegression reports whether the metric regressed by more than half of a limit. The limit is normally the smaller of
+// the head commit's regression (loss) and the metric's FAIL threshold (Effect). In the final retry, the limit is the
+// head commit's regression. If the size of that regression is not known, the limit is the FAIL threshold. The result is
+// false if the metric name is empty.
 func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bool {
 	for i, f := range d.Findings {
 		if f.Metric == metric {
@@ -78,10 +78,10 @@ func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bo
 	return false
 }
 
-// bisectRepeats is how often a commit's replay workload is run. All runs must produce the same counts.
+// bisectRepeats is how many times a commit's replay workload is run. All runs must produce the same counts.
 const bisectRepeats = 2
 
-// judgeByCounters compares the counters of the commit's replay with those of base's replay.
+// judgeByCounters runs the replay workload on the commit, and compares the counters with the base commit's counters.
 func judgeByCounters(ctx context.Context, b *bisection, c build.Commit, metric string, _ int) (Judged, error) {
 	if b.counted == nil {
 		set, _, err := b.count(ctx, b.base)
@@ -99,8 +99,8 @@ func judgeByCounters(ctx context.Context, b *bisection, c build.Commit, metric s
 	return judgedCounters(r, metric), nil
 }
 
-// judgedCounters converts a report of the counter gate into an Answer for the given counter. If metric is "", it uses
-// the first failing counter.
+// judgedCounters converts a report of the counter gate into a bisection verdict on the given counter. If the metric
+// name is empty, it uses the first failing counter.
 func judgedCounters(r *gate.Report, metric string) Judged {
 	for _, row := range r.Rows {
 		if row.Name != metric && (metric != "" || row.Verdict != gate.Fail) {
@@ -125,7 +125,7 @@ func judgedCounters(r *gate.Report, metric string) Judged {
 	return j
 }
 
-// count builds a commit, runs its replay and returns the counters.
+// count builds a commit, runs its replay workload and returns the counters.
 func (b *bisection) count(ctx context.Context, c build.Commit) (set *counters.Set, unequal []counters.Unequal,
 	err error) {
 	b.printLine("building %s and counting its replay", c.Short())
@@ -136,8 +136,9 @@ func (b *bisection) count(ctx context.Context, c build.Commit) (set *counters.Se
 	return set, unequal, err
 }
 
-// withBinary builds a commit, passes the path of the binary to the use callback, and removes the build. It holds the
-// lab lock throughout. If a commit other than base fails to build or to replay, the error is a *benchmark.BadHead.
+// withBinary builds a commit, calls the callback with the path of the binary, and removes the build. It holds the
+// machine-wide benchmark lock throughout. If a commit other than the base commit fails to build or to run the replay
+// workload, the error is a *benchmark.BadHead.
 func (b *bisection) withBinary(ctx context.Context, c build.Commit, use func(path string) error) (err error) {
 	lock, err := lab.Acquire(b.opt.Lock)
 	if err != nil {

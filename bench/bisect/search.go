@@ -11,7 +11,7 @@ package bisect
 
 import "fmt"
 
-// Answer is a judge's verdict on a commit.
+// Answer says whether a commit is good, is bad or could not be judged.
 type Answer int
 
 const (
