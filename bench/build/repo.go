@@ -170,7 +170,7 @@ func (r *Repo) RequireClean(ctx context.Context) error {
 			continue
 		}
 		state, name := line[:2], line[3:]
-		// The .jsonl files are result lists. They grow with each run and do not affect the build.
+		// Ignore changes to .jsonl files. They list benchmark results, grow with each run and do not affect the build.
 		if slices.Contains(sourceExtensions, path.Ext(name)) || state != "??" && path.Ext(name) != ".jsonl" {
 			changed = append(changed, name)
 		}
@@ -188,7 +188,7 @@ func (r *Repo) RequireClean(ctx context.Context) error {
 		ErrDirty, strings.Join(changed, ", "), more)
 }
 
-// Line is one commit of a history.
+// Line is a commit together with the subject line of its message.
 type Line struct {
 	Commit
 	Subject string

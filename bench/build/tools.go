@@ -86,7 +86,8 @@ var (
 	gitArgv = []string{"git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=false"}
 )
 
-// offline prevents git from fetching objects that a partial clone lacks. The first variable requires git 2.45 or later.
+// offline holds the environment variables that stop git from fetching the objects that a partial clone lacks. The first
+// variable requires git 2.45 or later.
 var offline = []string{"GIT_NO_LAZY_FETCH=1", "GIT_ALLOW_PROTOCOL="}
 
 // runGit runs git in dir with the additional environment variables env, and returns its output unchanged. All git

@@ -13,7 +13,7 @@ import (
 // Builder checks out commits and builds binaries from them. It is not safe for concurrent use.
 type Builder struct {
 	repo      *Repo
-	dir       string // absolute path of the directory for the trees
+	dir       string // absolute path of the directory in which commits are checked out
 	pkg       string // the package to build, such as ./cmd/dyno
 	toolchain string // the Go version that builds all commits
 	trees     int
@@ -25,7 +25,7 @@ type Tree struct {
 	b      *Builder
 	path   string
 	tags   string   // build tags
-	sets   []string // "package.variable=value", for the linker
+	sets   []string // variables for the linker to set, each as "package.variable=value"
 }
 
 // Vary sets the build tags and the linker variables for later calls of Link. Each variable is given in the form
@@ -56,7 +56,7 @@ func (b *Builder) Toolchain() string { return b.toolchain }
 func (b *Builder) Checkout(ctx context.Context, c Commit) (*Tree, error) {
 	b.trees++
 	t := &Tree{Commit: c, b: b, path: filepath.Join(b.dir, fmt.Sprintf("tree%03d", b.trees))}
-	own := filepath.Join(t.path, ".git") // no commit can contain this path
+	own := filepath.Join(t.path, ".git") // cannot collide with a committed file
 	err := os.MkdirAll(own, 0o755)
 	if err == nil {
 		_, err = b.repo.gitContent(ctx, []string{"GIT_INDEX_FILE=" + filepath.Join(own, "index")},
