@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Log is a log under test.
+// Log is the interface of a write-ahead log implementation that is being benchmarked.
 type Log interface {
 	// Append makes the records durable, in order, before it returns. All records of one call belong to the given
 	// stream, which stands for a partition. In Usual mode many goroutines call Append concurrently. In Batched mode
@@ -18,13 +18,13 @@ type Log interface {
 	Append(stream int, records [][]byte) error
 	// Syncs returns the number of syncs since the log was opened.
 	Syncs() int64
-	// Phase returns the state of the disk space that the log writes to, such as pre-filled. The state is stored in the
-	// result.
+	// Phase describes how the log's disk space was prepared, for example "pre-filled". The description is stored in the
+	// benchmark result.
 	Phase() string
 	Close() error
 }
 
-// System opens one kind of log and reads it back.
+// System is a log implementation to benchmark. It has functions to create a log and to read the records back.
 type System struct {
 	// Open creates a log with the given number of streams in an empty directory. If the system supports it, Open
 	// prepares disk space for the given number of payload bytes, so that preallocation does not affect the measurement.
@@ -48,13 +48,13 @@ type AppendSpec struct {
 	System      string `json:"system"`
 	Mode        string `json:"mode"`
 	Appenders   int    `json:"appenders"`
-	Streams     int    `json:"streams"` // records are distributed round-robin; must be 1 for Batched
+	Streams     int    `json:"streams"` // records go to the streams round-robin; must be 1 in Batched mode
 	RecordBytes int    `json:"record_bytes"`
-	Records     int64  `json:"records"` // total; rounded down to a multiple of Appenders
+	Records     int64  `json:"records"` // total number of records; rounded down to a multiple of Appenders
 	Seed        uint64 `json:"seed"`
 }
 
-// Appending returns the Work that runs an AppendSpec on one of the given systems.
+// Appending returns a Work function that runs the workload of an AppendSpec on one of the given log implementations.
 func Appending(systems map[string]System) Work {
 	return func(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 		var spec AppendSpec
@@ -95,7 +95,7 @@ func (spec *AppendSpec) check() error {
 // recordsPerAppender returns the number of records that one appender writes.
 func (spec *AppendSpec) recordsPerAppender() int64 { return spec.Records / int64(spec.Appenders) }
 
-// locate returns the stream and the global number of record i of appender a.
+// locate returns the stream and the workload-wide record number for the i-th record of an appender.
 func (spec *AppendSpec) locate(a int, i int64) (stream int, number uint64) {
 	number = uint64(i)*uint64(spec.Appenders) + uint64(a)
 	return int(number % uint64(spec.Streams)), number

@@ -1,9 +1,10 @@
-// Package cell contains the code that runs in a measuring child process. A cell is one configuration of an experiment:
-// a fixed amount of work on one log in a fresh directory. The package also defines the protocol that the parent uses to
-// start children, synchronize their start and receive their results.
+// Package cell contains the code of the child processes that take measurements. A cell is one configuration of an
+// experiment: a fixed amount of work on one log in a fresh directory. The package also defines the protocol that the
+// parent process uses to start children, synchronize their start and receive their results.
 //
-// Package bench selects, repeats and judges cells. Package cell depends only on dyno's wal and load generator, so that
-// the module bench/peers can measure other logs and clusters with the same code.
+// Package bench chooses the configurations, repeats the measurements and judges the results. Package cell depends only
+// on dyno's wal and load generator, so that the module bench/peers can measure other logs and clusters with the same
+// code.
 //
 // The parent writes one Request line to the child's stdin. The child prepares its files, sends "ready" and waits for
 // "go". It then does the work, verifies the data by closing, reopening and reading the files, and sends "result" or

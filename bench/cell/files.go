@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Files is a System that stores each partition in its own file instead of in a shared log. Each file has its own group
-// commit. Records that arrive during a sync are written with the next sync. The files are filled with data before the
-// measurement, which is the best case for this design.
+// Files is a log implementation that stores each partition in its own file instead of in a shared log. Each file has
+// its own group commit. Records that arrive during a sync are written with the next sync. The files are filled with
+// data before the measurement, which is the best case for a file-per-partition design.
 //
 // A file is a sequence of records, each consisting of its length as a little-endian uint32 and its bytes. Close
 // truncates the file after the last record.
 var Files = System{Open: openFiles, ReadBack: readFiles}
 
-type fileLog []*filePart // by partition
+type fileLog []*filePart // indexed by partition
 
 // filePart is the file of one partition, and the group commit that writes it.
 type filePart struct {
@@ -31,7 +31,7 @@ type filePart struct {
 	syncs atomic.Int64
 }
 
-// write makes one batch durable.
+// write appends a batch of records to the partition's file and syncs the file.
 func (p *filePart) write(_ int, records [][]byte) error {
 	p.buf = p.buf[:0]
 	for _, r := range records {

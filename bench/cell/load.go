@@ -14,42 +14,43 @@ import (
 // LoadTopic is the topic that the load generator writes to by default.
 const LoadTopic = "bench"
 
-// LoadSpec describes a load on one cluster. The load generator runs in its own child process, so that its CPU time and
-// heap are separate from everything else.
+// LoadSpec describes the workload that the load generator sends to one cluster. The generator runs in its own child
+// process, so that it shares neither CPU accounting nor a heap with the rest of the benchmark.
 type LoadSpec struct {
 	Brokers    []string `json:"brokers"`
 	Topic      string   `json:"topic"`     // default: LoadTopic
 	Existing   bool     `json:"existing"`  // do not create the topic
-	Producers  int      `json:"producers"` // ignored with ClosedLoop; 0 selects loadgen's default
+	Producers  int      `json:"producers"` // number of producers; ignored with ClosedLoop; 0 selects loadgen's default
 	Partitions int      `json:"partitions"`
 	RF         int      `json:"rf"`
 	Acks       string   `json:"acks"`
 	SizeBytes  int      `json:"size_bytes"`
 	// Rate is the scheduled rate in records/s. ClosedLoop is an alternative to Rate: it is the number of clients, each
-	// with one record in flight. If both fields are 0, the load saturates the cluster.
+	// with one record in flight. If both fields are 0, the generator sends as fast as the cluster accepts records.
 	Rate       float64 `json:"rate"`
 	ClosedLoop int     `json:"closed_loop"`
-	Records    int64   `json:"records"` // if set, the timed window ends after this many records
-	// Spread is how many bytes a producer sends to one partition before it switches. 0 selects loadgen's default.
+	Records    int64   `json:"records"` // if set, the measurement ends after this many records
+	// Spread is the number of bytes that a producer sends to one partition before it moves to another partition. A
+	// value of 0 selects loadgen's default.
 	Spread int           `json:"spread"`
 	Warmup time.Duration `json:"warmup_ns"`
 	Window time.Duration `json:"window_ns"`
 	Seed   uint64        `json:"seed"`
-	// Capacity is the generator's maximum rate, as measured by an earlier probe. If it is 0, a new probe is run.
+	// Capacity is the load generator's previously measured maximum rate. If it is 0, the rate is measured first.
 	Capacity float64       `json:"capacity"`
-	Probe    time.Duration `json:"probe_ns"` // duration of the capacity probe; 0 selects loadgen's default
-	// Connect limits the wait for every partition to have a leader. 0 selects loadgen's default.
+	Probe    time.Duration `json:"probe_ns"` // how long to measure Capacity; 0 selects loadgen's default
+	// Connect is the timeout for all partitions to get a leader. 0 selects loadgen's default.
 	Connect time.Duration `json:"connect_ns"`
 	Out     string        `json:"out"` // existing directory for result files; if empty, none are written
 
-	Live        bool `json:"live,omitempty"`         // verify with a consumer during the load
-	UntilSteady bool `json:"until_steady,omitempty"` // end the window early once the load is steady
+	Live        bool `json:"live,omitempty"`         // consume and verify the records while producing
+	UntilSteady bool `json:"until_steady,omitempty"` // end the measurement early once it reaches a steady state
 
 	TLS  loadgen.TLSConfig  `json:"tls"`
-	SASL loadgen.SASLConfig `json:"sasl"` // refers to a file and contains no secret
+	SASL loadgen.SASLConfig `json:"sasl"` // names a credentials file and contains no secret itself
 }
 
-// LoadResult is the result that the child sends after all responses have arrived and the records have been verified.
+// LoadResult is what the load generator process reports after it has received all responses and verified the records.
 type LoadResult struct {
 	Report    loadgen.Report `json:"report"`
 	Detail    loadgen.Detail `json:"detail"`
@@ -69,8 +70,8 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 	}, err
 }
 
-// Load returns the Work that runs a LoadSpec. The optional attach callback adapts the generator's configuration to a
-// system that does not use the Kafka protocol.
+// Load returns a Work function that runs the load generator for a LoadSpec. The optional attach callback adapts the
+// generator's configuration to a system that does not use the Kafka protocol.
 func Load(attach func(*loadgen.Config) error) Work {
 	return func(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 		var spec LoadSpec
@@ -84,7 +85,7 @@ func Load(attach func(*loadgen.Config) error) Work {
 		if err != nil {
 			return nil, err
 		}
-		cfg.Progress = func(p loadgen.Progress) { _ = s.Report(p) } // ctx is cancelled if the parent exits
+		cfg.Progress = func(p loadgen.Progress) { _ = s.Report(p) } // if the parent is gone, ctx ends the run
 		if err := s.Await(ctx); err != nil {
 			return nil, err
 		}

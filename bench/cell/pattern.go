@@ -15,7 +15,7 @@ type pattern struct {
 }
 
 const (
-	stampBytes  = 16 // record number and seed
+	stampBytes  = 16 // size of the record number and the seed that are written into each page
 	patternPage = 4 << 10
 )
 

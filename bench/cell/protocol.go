@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Request is the first line a parent writes to a child.
+// Request tells a child process what to measure. It is the first line that the parent writes to the child.
 type Request struct {
 	Work string          `json:"work"` // a key in the works map passed to Serve
 	Spec json.RawMessage `json:"spec"`
 }
 
-// Event is one line a child writes to its parent.
+// Event is a message from a child process to its parent, written as one line of JSON.
 type Event struct {
 	Kind     string          `json:"kind"` // Ready, Progress, Done or Error
 	Progress json.RawMessage `json:"progress,omitempty"`
@@ -51,8 +51,8 @@ var (
 	ErrSilent = errors.New("no answer")
 )
 
-// The parent sends GoLine to start the measurement in a child that has reported Ready. The parent sends StopLine to
-// gracefully stop work that has no fixed end.
+// The parent process sends GoLine to start the measurement in a child that has reported Ready. The parent sends
+// StopLine to gracefully end a measurement that would otherwise run indefinitely.
 const (
 	GoLine   = "go"
 	StopLine = "stop"
@@ -94,8 +94,8 @@ func (s *Session) Report(v any) error {
 	return s.out.Encode(Event{Kind: Progress, Progress: raw})
 }
 
-// Work runs one request. It must call Session.Await before the measurement starts. If the measurement has several
-// rounds, it must call Await before each round.
+// Work is a function that performs the measurement for one request in a child process. It must call Session.Await
+// before the measurement starts. If the measurement has several rounds, it must call Await before each round.
 type Work func(ctx context.Context, spec json.RawMessage, s *Session) (any, error)
 
 // Serve reads one request from the input, runs it and writes events to the output. If the work fails, Serve sends the

@@ -15,28 +15,28 @@ import (
 	"dyno/wal/vfs"
 )
 
-// These modes select the state of the disk space that the write loop of a RawSpec writes to.
+// These modes select how the file's disk space is prepared before the write-and-sync benchmark (RawSpec) starts.
 const (
-	Grow      = "grow"      // the file grows with each write
-	Fallocate = "fallocate" // allocated but never written
-	Zero      = "zero"      // written with zeros and synced
-	Recycled  = "recycled"  // an old file that contains data and was renamed
+	Grow      = "grow"      // no preparation: the file grows with each write
+	Fallocate = "fallocate" // the space is allocated but not written
+	Zero      = "zero"      // the space is filled with zeros and synced
+	Recycled  = "recycled"  // an old file that contains data is renamed and overwritten
 	Direct    = "direct"    // like Recycled, opened with O_DIRECT|O_DSYNC
 	// DirectSync is like Zero, but opened with O_DIRECT and synced with fdatasync.
 	DirectSync = "direct-sync"
 )
 
-// RawSpec describes a raw loop: a single thread that alternates pwrite and fdatasync. The loop measures the disk
-// performance that a log could reach if it had no overhead.
+// RawSpec describes a baseline benchmark in which a single thread alternates pwrite and fdatasync. The benchmark
+// measures the disk performance that a log could reach if it had no overhead.
 type RawSpec struct {
 	Dir        string `json:"dir"`
 	Mode       string `json:"mode"`
-	WriteBytes int    `json:"write_bytes"` // a multiple of 4 KiB
+	WriteBytes int    `json:"write_bytes"` // size of each write; a multiple of 4 KiB
 	TotalBytes int64  `json:"total_bytes"`
 	Seed       uint64 `json:"seed"`
 }
 
-// Raw is the Work that runs a RawSpec.
+// Raw runs the write-and-sync benchmark that a RawSpec describes. It is a Work function.
 func Raw(ctx context.Context, raw json.RawMessage, s *Session) (any, error) {
 	var spec RawSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {

@@ -9,17 +9,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Result holds the measurements of one cell, which is one configuration of an experiment.
+// Result holds the throughput, latency and CPU time measured for one configuration of a log experiment.
 type Result struct {
 	Ops        int64   `json:"ops"`      // number of records, or of writes for a RawSpec
-	Bytes      int64   `json:"bytes"`    // payload
+	Bytes      int64   `json:"bytes"`    // payload bytes written
 	Seconds    float64 `json:"seconds"`  // time from the start signal until the last byte is durable
-	Syncs      int64   `json:"syncs"`    // as counted by the log
+	Syncs      int64   `json:"syncs"`    // number of syncs, as counted by the log
 	P50Ns      float64 `json:"p50_ns"`   // median time for an append to become durable
 	P99Ns      float64 `json:"p99_ns"`   // 99th percentile of the time to become durable
 	CPUSeconds float64 `json:"cpu_s"`    // user and system time during the measurement
 	Verified   int64   `json:"verified"` // records read back after reopening; equals Ops
-	Phase      string  `json:"phase"`    // state of the disk space that was written to
+	Phase      string  `json:"phase"`    // how the disk space was prepared, such as "pre-filled"
 }
 
 // meter measures the elapsed time and the CPU time of an interval.

@@ -23,8 +23,8 @@ var WAL = System{
 	ReadBack: readWAL,
 }
 
-// WALShipped is dyno's log with its default options: segments of 64 MiB and two spare segments. The log fills further
-// segments with zeros during the measurement, whenever it has time.
+// WALShipped is dyno's log with its default options: segments of 64 MiB and two spare segments. The log zero-fills new
+// segments in the background during the measurement.
 var WALShipped = System{
 	Open: func(ctx context.Context, dir string, streams int, _ int64) (Log, error) {
 		return openWAL(ctx, streams, ZeroFilling, wal.Options{Dir: walDir(dir)})
@@ -32,7 +32,7 @@ var WALShipped = System{
 	ReadBack: readWAL,
 }
 
-// The values of Log.Phase for dyno's log.
+// These are the values that Log.Phase returns for dyno's log.
 const (
 	PreFilled   = "pre-filled"
 	ZeroFilling = "zero-filling"
@@ -47,7 +47,7 @@ type walLog struct {
 	waits   sync.Pool // holds *walWait
 }
 
-// walStream assigns the indexes of one stream in the order of submission.
+// walStream assigns consecutive log indexes to the records of one stream, in the order in which they are submitted.
 type walStream struct {
 	mu   sync.Mutex
 	next uint64 // guarded by mu
@@ -85,7 +85,7 @@ func openWAL(ctx context.Context, streams int, phase string, opts wal.Options) (
 func (l *walLog) warmUp(ctx context.Context, spares int64) error {
 	const (
 		look  = 20 * time.Millisecond
-		still = 250 // maximum polls without progress; much longer than one write of zeros takes
+		still = 250 // maximum number of polls without progress; together far longer than one write of zeros
 	)
 	first := make(chan error, 1)
 	err := l.log.Submit(&wal.Append{Sync: true, Done: func(err error) { first <- err },
