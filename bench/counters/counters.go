@@ -22,16 +22,16 @@ const (
 	Alloc             // heap allocations, which depend on the Go version
 )
 
-// Metric describes one metric, independent of workload and phase.
+// Metric describes a quantity that is counted, such as fsyncs, regardless of the workload and phase.
 type Metric struct {
 	Name  string // the last part of Counter.Name
 	Unit  string
 	Kind  Kind
-	Core  bool   // the replay is unusable unless this metric is deterministic
+	Core  bool   // if true, the gate reaches no verdict when this count differs between identical runs
 	Blind string // what the metric does not capture; shown when the metric fails the gate
 }
 
-// The metrics that cover the whole process.
+// These metrics are counted for the whole process instead of per node.
 const (
 	Allocs     = "allocs"
 	AllocBytes = "alloc-bytes"
@@ -110,7 +110,7 @@ func (c *Counter) Value() float64 {
 // Schema identifies the JSON format of a Set.
 const Schema = "dyno.replay/1"
 
-// Set holds all counters of one replay, and the workload and build that they depend on.
+// Set holds all counters from one run of the replay workload, and identifies the workload and the build.
 type Set struct {
 	Schema   string        `json:"schema"`
 	Workload string        `json:"workload"`
@@ -182,9 +182,9 @@ func Read(r io.Reader) (*Set, error) {
 	return &s, nil
 }
 
-// These tolerances apply to allocation counters, both between repeats of the replay and against the baseline. An
-// increase counts only if it exceeds both the relative tolerance and the absolute floor. The floor is needed because a
-// relative change of a value near zero is mostly noise.
+// These tolerances apply when allocation counters are compared, either between repeated runs or with the baseline. An
+// increase counts only if it exceeds both the relative and the absolute tolerance. The absolute tolerance is needed
+// because a relative change of a value near zero is mostly noise.
 const (
 	AllocShare      = 0.01
 	AllocFloor      = 0.005 // allocations per record
@@ -194,7 +194,7 @@ const (
 	KeptFloor = 384 << 10
 )
 
-// Unequal is a counter whose count differs between repeats of the replay.
+// Unequal is a counter whose count differs between repeated runs of the same workload.
 type Unequal struct {
 	Name   string
 	Counts []int64
@@ -203,9 +203,9 @@ type Unequal struct {
 
 func (u Unequal) String() string { return fmt.Sprintf("%s: %d", u.Name, u.Counts) }
 
-// Merge combines the repeats of a replay into one set. Counters whose repeats disagree are omitted from the set and
-// returned separately. Allocation counters agree if they are within their tolerance, and the lowest count is used. An
-// error means that the sets are not repeats of the same replay.
+// Merge combines the counters from repeated runs of the replay workload into one set. Counters that differ between the
+// runs are omitted from the set and returned separately. Allocation counters may differ within their tolerance, and
+// their lowest count is used. An error means that the sets do not come from the same workload and build.
 func Merge(sets []*Set) (*Set, []Unequal, error) {
 	if len(sets) == 0 {
 		return nil, nil, fmt.Errorf("%w: no sets to merge", ErrSet)

@@ -7,6 +7,6 @@
 // # Usage
 //
 //  1. Call Run several times with a command that calls replay.Main. Each call starts a fresh process.
-//  2. Merge the sets. A counter that differs between the repeats indicates a bug in the replay and is dropped.
+//  2. Merge the sets. A counter that differs between the runs indicates a bug in package replay and is dropped.
 //  3. Compare the merged set with another set that has the same Workload.
 package counters

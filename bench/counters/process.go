@@ -9,7 +9,7 @@ import (
 	"os/exec"
 )
 
-// ErrReplay means that the replay process failed.
+// ErrReplay means that the child process that runs the replay workload failed.
 var ErrReplay = errors.New("the replay failed")
 
 // Run executes the given command and returns the counters that it prints. The command must call replay.Main. Run blocks
@@ -28,7 +28,7 @@ func Run(ctx context.Context, command []string) (*Set, error) {
 	return Read(&out)
 }
 
-// Repeat runs the replay the given number of times and merges the counters; see Run and Merge.
+// Repeat runs the replay workload the given number of times and merges the counters; see Run and Merge.
 func Repeat(ctx context.Context, command []string, times int) (*Set, []Unequal, error) {
 	sets := make([]*Set, times)
 	for i := range sets {

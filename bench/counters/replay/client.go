@@ -11,7 +11,7 @@ import (
 
 var errProtocol = errors.New("unexpected response")
 
-// produceAll runs the steps in order.
+// produceAll sends the Produce requests of the given workload steps, in order.
 func (c *cluster) produceAll(steps []step, m *meter) error {
 	for i := range steps {
 		if err := c.produce(&steps[i], m); err != nil {
@@ -21,7 +21,8 @@ func (c *cluster) produceAll(steps []step, m *meter) error {
 	return nil
 }
 
-// produce runs one step and counts the work that it causes. The responses are checked after counting has stopped.
+// produce sends the Produce requests of one workload step, and counts the work that the brokers do. It checks the
+// responses after counting has stopped.
 func (c *cluster) produce(s *step, m *meter) error {
 	m.start()
 	for i := range s.bursts {
@@ -126,8 +127,8 @@ func (n *node) fetchToEnd(next map[int]int64, sums, sent map[int]uint32, m *mete
 	return verifyFetched(next, sums, sent, func(p int) int64 { return int64(n.parts[p].Offsets().HighWatermark) })
 }
 
-// verifyFetched checks that each partition in the map next was read to its end and matches the produced data. It does
-// not iterate over the checksums, because a partition that returned no data has no checksum.
+// verifyFetched checks that each partition in the map next was read to its end and matches the produced data. It
+// iterates over that map instead of the checksums, because a partition that returned no data has no checksum.
 func verifyFetched(next map[int]int64, sums, sent map[int]uint32, end func(p int) int64) error {
 	for p, at := range next {
 		if sums[p] != sent[p] || at != end(p) {
@@ -146,7 +147,7 @@ func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bo
 	req.Version, req.MaxBytes, req.MinBytes = fetchVersion, fetchBytesMax, 1
 	t := kmsg.NewFetchRequestTopic()
 	t.TopicID = topicID
-	for p := range n.parts { // in order
+	for p := range n.parts { // iterate in partition order, because map order is random
 		offset, ok := next[p]
 		if !ok {
 			continue

@@ -45,9 +45,9 @@ func openCluster(s shape) (*cluster, error) {
 
 func (c *cluster) leader(p int) *node { return c.nodes[p%len(c.nodes)] }
 
-// run repeats rounds until no message or append is pending. A round delivers the pending messages between all nodes,
-// and then lets each node's oldest append become durable. Messages are therefore sent before the sender's fsync, as in
-// a real cluster, and a round corresponds to one network round trip.
+// run drives the cluster in rounds until no message or log append is pending. A round delivers the pending messages
+// between all nodes, and then lets each node's oldest append become durable. Messages are therefore sent before the
+// sender's fsync, as in a real cluster, and a round corresponds to one network round trip.
 func (c *cluster) run() error {
 	for {
 		synctest.Wait()

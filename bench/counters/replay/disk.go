@@ -29,15 +29,15 @@ type diskCount struct{ reads, readBytes, writes, writtenBytes, syncs int64 }
 
 const (
 	blockBytes = 32 << 10
-	blocksMax  = 64   // per file
-	diskBlocks = 2048 // 64 MiB; blocks that are never written use no physical memory
+	blocksMax  = 64   // maximum number of blocks in a file
+	diskBlocks = 2048 // 64 MiB in total; blocks that are never written use no physical memory
 )
 
 // inode holds the contents of a file. It is guarded by disk.mu.
 type inode struct {
 	size   int64
 	blocks [][]byte
-	holes  [blocksMax * blockBytes / vfs.DirectAlign]bool // by page
+	holes  [blocksMax * blockBytes / vfs.DirectAlign]bool // true for each page that is a hole
 }
 
 func newDisk() *disk {

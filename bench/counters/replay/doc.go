@@ -1,6 +1,6 @@
 // Package replay runs a fixed workload on a deterministic in-process cluster and counts exactly the work that the
 // broker does: fsyncs, writes, log bytes, Raft messages and bytes, and allocations. The counts are the same in every
-// run, so the counter gate (bench/gate) can fail on a single additional call.
+// run, so the counter gate (bench/gate) can detect even one additional call.
 //
 // The replay does not measure time or show how the work is scheduled under real load. It injects no faults;
 // engine/enginetest does that.
@@ -9,8 +9,8 @@
 //
 // # Workloads
 //
-// A mixed workload runs on three nodes and on one node (workload.go). Two more workloads keep one node in the steady
-// state, with the offloader and retention running (steady.go). Each node runs the real broker code:
+// A mixed workload runs on a three-node cluster and on a single node (workload.go). Two more workloads keep one node in
+// the steady state, with the offloader and retention running (steady.go). Each node runs the real broker code:
 //
 //	encoded requests → kafka.Server (decode, checks, encode) → hosting.Replica.Append
 //	→ multiraft worker → replica → wal.Log → apply → encoded responses
@@ -32,7 +32,8 @@
 // the worker's mailbox while the worker is paused (node.withWorkerPaused). Appends reach the log one at a time, when
 // the replay releases them (enginetest.HeldLog). Messages are queued until the replay delivers them (endpoint). After
 // each of these steps, synctest.Wait blocks until every goroutine is idle. The scheduler therefore cannot affect how
-// work is batched into mailbox passes, syncs and frames. The bubble's fake clock advances only when the replay sleeps.
+// work is batched by the Raft worker, the log and the network. The bubble's fake clock advances only when the replay
+// sleeps.
 //
 // Allocations are counted for the whole process between two idle points, with one processor and the garbage collector
 // disabled. The replay itself allocates little: the disk and the network use preallocated memory, and pausing a worker

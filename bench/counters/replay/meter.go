@@ -6,9 +6,9 @@ import (
 	"dyno/bench/counters"
 )
 
-// phase is a bit set of the activities of a cluster. A metric is counted only during the activities that can change it.
-// The metric front-writes is not counted while producing, because its value would depend on the scheduler: a
-// connection's writer can run after any of the pipelined Produce requests.
+// phase is a set of cluster activities, such as producing and fetching. A metric is counted only during the activities
+// that can change it. The metric front-writes (writes to client connections) is not counted while producing, because
+// its value would depend on the scheduler: a connection's writer can run after any of the pipelined Produce requests.
 type phase int
 
 const (
@@ -48,7 +48,7 @@ var readings = []reading{
 	{"answer-bytes", serving, func(n *node) int64 { return n.front.Snapshot().BytesOut }},
 }
 
-// The indexes in readings of the metrics that cover the whole process.
+// These are the indexes, in the slice readings, of the metrics that are counted for the whole process.
 const (
 	allocs = iota
 	allocBytes
@@ -58,14 +58,14 @@ const (
 // Allocations are counted for the whole process, so they include the few allocations of the replay itself.
 type meter struct {
 	c   *cluster
-	sum []int64 // by metric
+	sum []int64 // the accumulated count of each metric
 	mem runtime.MemStats
 }
 
 func newMeter(c *cluster) *meter { return &meter{c: c, sum: make([]int64, len(readings))} }
 
 // start begins a measured interval. Like the stop method, it briefly stops the world, which does not change any count.
-// Reading the nodes' counters allocates, so both methods do that outside the interval in which allocations are counted.
+// Reading the nodes' counters allocates memory, so both methods read them while allocations are not being counted.
 func (m *meter) start() {
 	m.read(-1)
 	runtime.ReadMemStats(&m.mem)
@@ -90,7 +90,7 @@ func (m *meter) read(times int64) {
 	}
 }
 
-// add appends to the set s the counters that apply to phase p.
+// add appends the meter's counts to the counter set, for the metrics that are counted during the given phase.
 func (m *meter) add(s *counters.Set, name string, p phase, records int64) {
 	if len(m.c.nodes) == 1 {
 		p &^= copying
@@ -103,7 +103,7 @@ func (m *meter) add(s *counters.Set, name string, p phase, records int64) {
 	}
 }
 
-// addKept appends a counter of retained bytes to s.
+// addKept appends a counter for retained heap memory to the counter set.
 func addKept(s *counters.Set, name string, bytes, records int64) {
 	s.Counters = append(s.Counters,
 		counters.Counter{Name: name + "/" + counters.KeptBytes, Count: max(0, bytes), Records: records})

@@ -23,8 +23,8 @@ type conn struct {
 	out []byte // response bytes not yet collected; preallocated before counting starts
 	end error  // once set, Read returns this error
 
-	// owner: the replay
-	given    []*burst // bursts whose responses have not been collected
+	// Only the goroutine that drives the workload uses these fields.
+	given    []*burst // groups of pipelined requests whose responses have not been collected
 	requests int64    // total number of requests sent
 }
 
@@ -48,8 +48,8 @@ func (c *conn) send(b *burst) {
 	c.changed.Signal()
 }
 
-// collect returns the bursts sent and the bytes that the server has written since the previous call. Both slices are
-// valid until the next send.
+// collect returns the requests that were sent and the response bytes that the server has written since the previous
+// call. Both slices are valid until the next call of the send method.
 func (c *conn) collect() (given []*burst, out []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,10 +134,10 @@ func (l *listener) Close() error {
 // class (a transport.Lane). Sent messages stay in their queue until the replay delivers them.
 type endpoint struct {
 	handler  transport.Handler // set by Start, before anything is delivered
-	received tcp.Delivered     // owner: the replay
+	received tcp.Delivered     // used only by the goroutine that drives the workload
 
 	mu    sync.Mutex
-	lanes [][transport.Lanes]*tcp.Lockstep // by receiver; guarded by mu, except during a delivery (see waiting)
+	lanes [][transport.Lanes]*tcp.Lockstep // queues by receiving node; guarded by mu, except during a delivery
 }
 
 func newEndpoint(nodes int) *endpoint {
@@ -150,8 +150,8 @@ func newEndpoint(nodes int) *endpoint {
 	return e
 }
 
-// waiting returns the message queue for the given receiver and lane, or nil if that queue is empty. The caller can
-// deliver the messages without the lock, because no node sends during a delivery: all goroutines are idle, and the
+// waiting returns the message queue for the given receiver and traffic class, or nil if that queue is empty. The caller
+// can deliver the messages without the lock, because no node sends during a delivery: all goroutines are idle, and the
 // receiver's worker is paused.
 func (e *endpoint) waiting(to ids.NodeID, lane transport.Lane) *tcp.Lockstep {
 	e.mu.Lock()

@@ -31,7 +31,7 @@ type node struct {
 	end       *endpoint
 	mgr       *multiraft.Manager
 	replicas  *hosting.Manager
-	parts     []*hosting.Replica // by partition
+	parts     []*hosting.Replica // indexed by partition
 	paced     *pacedReplicas
 	offloader *reclaim.Offloader
 	retention *reclaim.Retention
@@ -59,7 +59,7 @@ const topic = "replayed"
 
 var topicID = ids.TopicID{0x72, 0x65, 0x70, 0x6c, 0x61, 0x79}
 
-// shape describes a cluster. Each node has a replica of every partition.
+// shape is the configuration of a simulated cluster. Each node has a replica of every partition.
 type shape struct {
 	name              string
 	nodes, partitions int
@@ -67,7 +67,7 @@ type shape struct {
 	retentionBytes    int64 // retention.bytes of the topic; -1 for no limit
 }
 
-// spec describes partition p.
+// spec returns the replica configuration for partition p.
 func (s *shape) spec(p int) hosting.Spec {
 	placement := &metadata.Partition{Group: ids.MetadataGroup + 1 + ids.GroupID(p)}
 	for n := 1; n <= s.nodes; n++ {

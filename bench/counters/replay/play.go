@@ -9,7 +9,7 @@ import (
 	"dyno/engine/enginetest"
 )
 
-// The clusters that run the workload of workload.go.
+// These are the configurations of the clusters that run the mixed workload (workload.go).
 var (
 	threeNodes = shape{name: "three", nodes: 3, partitions: partitions, fileBytes: 128 << 10, retentionBytes: -1}
 	oneNode    = shape{name: "one", nodes: 1, partitions: partitions, fileBytes: 128 << 10, retentionBytes: -1}
@@ -72,10 +72,10 @@ func play(s *counters.Set, on shape, w *workload) error {
 }
 
 // The soak workload sends a million small records through three nodes to measure the memory retained per record. The
-// main workload is too short to reveal a leak of a few bytes per record. The leaked total would be smaller than the
-// noise, which is one connection read buffer that a log entry can keep alive.
+// main workload is too short to reveal a leak of a few bytes per record. Its total leak would be smaller than the
+// measurement noise, which is the size of one connection's read buffer: a log entry can keep such a buffer alive.
 const (
-	soakWarm    = 100  // warm-up batches, which fill all bounded buffers
+	soakWarm    = 100  // number of warm-up batches, enough to fill all bounded buffers
 	soakRecords = 1000 // records per batch
 )
 
@@ -105,7 +105,7 @@ func soak(s *counters.Set) error {
 	return c.close()
 }
 
-// soakStep returns the step that sends batch i. One step in every tickEvery ends with a Raft tick.
+// soakStep returns the workload step that sends batch i. Every tickEvery steps, a step ends with a Raft tick.
 func soakStep(i int) *step {
 	b := enginetest.Batch{Producer: producerID, Sequence: int32(i * soakRecords), TimeMS: 1_000_000 + int64(i),
 		Values: make([]string, soakRecords)}

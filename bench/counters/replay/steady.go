@@ -25,9 +25,10 @@ type steadyLoad struct {
 	warmCycles   int // number of unmeasured cycles; after them, retention deletes files in every cycle
 }
 
-// steadyLoads are the two extremes for the offloader: large batches on few partitions, and small batches on many
-// partitions. Large batches stay in shared segments. The workload with large batches retains the data of many cycles,
-// so that segments are recycled. The node limits its pool of recycled segments to a fraction of its retained data.
+// steadyLoads are the two extreme workloads for the offloader: large batches on few partitions, and small batches on
+// many partitions. Large batches are not copied to partition files, but stay in shared WAL segments. The large-batch
+// workload retains the data of many cycles so that segments get recycled, because a node limits its pool of recycled
+// segments to a fraction of its retained data.
 var steadyLoads = []steadyLoad{
 	{
 		shape:        shape{name: "large", nodes: 1, partitions: 2, fileBytes: 512 << 10, retentionBytes: 12 << 20},
@@ -50,7 +51,7 @@ func (l steadyLoad) String() string {
 		l.name, l.partitions, l.batchRecords, l.cycleRecords)
 }
 
-// steadyRun is a steadyLoad in progress.
+// steadyRun holds the state of a running steady-state workload.
 type steadyRun struct {
 	steadyLoad
 	c        *cluster
@@ -102,7 +103,7 @@ func (l steadyLoad) play(s *counters.Set) error {
 	return c.close()
 }
 
-// produce writes the records of one cycle. Each request has one batch for each partition.
+// produce writes the records of one workload cycle. Each request has one batch for each partition.
 func (r *steadyRun) produce(m *meter) error {
 	values := make([]string, r.batchRecords)
 	for range r.cycleRecords / (r.partitions * r.batchRecords) {
@@ -136,7 +137,7 @@ func oneRequest(batches ...[]byte) burst {
 	return burst{frames: kmsg.NewRequestFormatter().AppendRequest(nil, req, 1), requests: []kmsg.Request{req}}
 }
 
-// fetch reads the records of this cycle back. Most of the records have already been offloaded from the WAL.
+// fetch reads back the records of the current workload cycle. Most of them have already been offloaded from the WAL.
 func (r *steadyRun) fetch(m *meter) error { return r.c.nodes[0].fetchToEnd(r.next, r.read, r.sent, m) }
 
 // offload runs one round of each node's offloader, which empties all sealed segments of the WAL.

@@ -13,20 +13,20 @@ import (
 )
 
 // The workload is generated from a fixed seed. One producer sends to one topic in a series of steps. Each step sends a
-// burst of pipelined requests to some of the leaders before any response arrives. One step in every tickEvery ends with
-// a Raft tick.
+// burst of pipelined requests to some of the leaders before any response arrives. Every tickEvery steps, a step ends
+// with a Raft tick.
 const (
 	partitions  = 9
 	leaders     = 3 // partition p belongs to leader p mod leaders, regardless of the number of nodes
 	warmSteps   = 30
 	steps       = 150
 	tickEvery   = 8
-	requestsMax = 4  // per burst
-	batchesMax  = 3  // per request, each for a different partition
-	recordsMax  = 12 // per batch
+	requestsMax = 4  // maximum number of pipelined requests to one leader
+	batchesMax  = 3  // maximum number of batches in a request, each for a different partition
+	recordsMax  = 12 // maximum number of records in a batch
 	valueMin    = 64
 	valueMax    = 1024
-	acksOneIn   = 8 // one request in this many uses acks=1; the rest use acks=all
+	acksOneIn   = 8 // on average, 1 in acksOneIn requests uses acks=1; the rest use acks=all
 	seed        = 1
 
 	produceVersion = 12
