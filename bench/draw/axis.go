@@ -9,14 +9,14 @@ import (
 // Axis maps values to positions along one dimension of a chart.
 type Axis struct {
 	Label    string
-	From, To float64 // From < To; both are positive if Log is set
+	From, To float64 // the range of the axis; From < To, and both are positive if Log is set
 	Log      bool
-	Ticks    []Tick // in order
+	Ticks    []Tick // in ascending order
 }
 
 // Tick is a labelled position on an axis.
 type Tick struct {
-	At    float64 // in the units of the axis
+	At    float64 // the value at which the tick is drawn
 	Label string
 }
 
@@ -76,7 +76,7 @@ func Linear(label string, low, high float64) Axis {
 	return a
 }
 
-// A logarithmic axis that spans at least decadesOnly decades has ticks only at powers of ten.
+// decadesOnly is the span, in powers of ten, from which a logarithmic axis has ticks only at powers of ten.
 const decadesOnly = 2.5
 
 // logLabel adds "log scale" to an axis label, because readers easily miss that the ticks are logarithmic.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// documentStyle has the colours of the report's style sheet. The document paints its own background, so it stays
-// readable if the page around it uses the other colour scheme.
+// documentStyle is the style sheet of a stand-alone SVG chart, with the same colours as the HTML report. The chart
+// paints its own background, so it stays readable on both light and dark pages.
 const documentStyle = `<style>
 svg{--bg:#fff;--fg:#1b1f24;--soft:#56606b;--rule:#d6dbe1;
 --s0:#0b5cad;--s1:#b3430a;--s2:#167a4a;--s3:#7a3ea8;--s4:#8a5a00;--s5:#a3195b;--s6:#4a5560}

@@ -16,7 +16,7 @@ type Figure struct {
 	SVG   template.HTML
 	Keys  []Key // the legend
 	Data  Table // the chart's data as a table
-	Wide  bool  // uses the full page width, and scrolls if the page is too narrow
+	Wide  bool  // if true, the chart uses the full page width, and scrolls if the page is too narrow
 }
 
 // Key is one entry of a legend.
@@ -49,19 +49,19 @@ func (t Table) Terms() (list [][2]string) {
 	return list
 }
 
-// Series is either one line or one set of marks. A line may have a shaded band behind it.
+// Series is a set of data points that is drawn as a line or as separate marks. A line can have a shaded band behind it.
 type Series struct {
 	Name       string // legend label; a series without a name is left out of the legend and the table
 	Hue        int    // index of the colour, dash pattern and shape, from 0
 	Line, Dots bool
 	Points     []Point
-	Band       []Span // shaded behind the line
+	Band       []Span // ranges of Y values that are shaded behind the line
 }
 
 // Span is a range of Y values at one X.
 type Span struct{ X, Low, High float64 }
 
-// Point is a position in the units of the axes.
+// Point is a data point of a chart, in data units rather than SVG units.
 type Point struct{ X, Y float64 }
 
 // Rule is a dashed reference line across the chart at one position on the value axis.

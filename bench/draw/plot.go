@@ -11,8 +11,8 @@ type Plot struct {
 	Title, Text string
 	X, Y        Axis
 	Series      []Series
-	Rules       []Rule // horizontal lines at values of Y
-	Data        Table  // if empty, a table is built from the named series
+	Rules       []Rule // horizontal reference lines
+	Data        Table  // the data as a table; if empty, it is built from the named series
 }
 
 // Fit sets the axes so that they cover all points, bands and reference lines. If the horizontal scale is nil, Fit
@@ -55,7 +55,7 @@ func (p *Plot) Figure() Figure {
 	return f
 }
 
-// plot draws the axes, rules, bands and series of p into the frame.
+// plot draws the axes, reference lines, bands and series of p into the plot area.
 func (s *sheet) plot(p *Plot) {
 	s.yAxis(p.Y)
 	s.xAxis(p.X)
@@ -96,7 +96,7 @@ func (s *sheet) series(line Series, x, y Axis) {
 	}
 }
 
-// band shades the band of a series. It skips spans that cannot be plotted.
+// band draws the shaded area behind a series. It skips ranges that the axes cannot show.
 func (s *sheet) band(line Series, x, y Axis) {
 	var there, back []string
 	for _, b := range line.Band {

@@ -11,11 +11,11 @@ type Strip struct {
 	Title, Text string
 	X           Axis
 	Rows        []Row
-	Rules       []Rule // vertical lines at values of X
-	Wanted      string // legend label for Row.Wanted
+	Rules       []Rule // vertical reference lines
+	Wanted      string // legend label for the target values (Row.Wanted)
 }
 
-// Row is one compared item. Low <= Mid <= High.
+// Row holds the values of one item in a Strip chart, and their median (Mid) with its interval. Low <= Mid <= High.
 type Row struct {
 	Name           string
 	Hue            int
@@ -27,10 +27,10 @@ type Row struct {
 
 const (
 	rowHeight = 36
-	rowMiddle = 24 // vertical offset of the marks within a row, below its name
+	rowMiddle = 24 // distance from the top of a row to its marks, which are below the row's name
 )
 
-// Fit sets the axis so that it covers all rows and reference lines.
+// Fit sets the axis so that it covers the values of all rows and reference lines.
 func (p *Strip) Fit(label string, scale Scale) {
 	var values []float64
 	for _, r := range p.Rules {
@@ -45,7 +45,7 @@ func (p *Strip) Fit(label string, scale Scale) {
 	p.X = scale.axisFor(label, values)
 }
 
-// Figure draws the strip.
+// Figure renders the strip chart.
 func (p *Strip) Figure() Figure {
 	top := 8 + 13*float64(len(p.Rules))
 	bottom := top + rowHeight*float64(len(p.Rows)) + 6
@@ -119,7 +119,7 @@ func (s *sheet) row(r Row, a Axis, y float64) {
 	}
 }
 
-// nameRoom returns the number of letters of a name that fit next to the note.
+// nameRoom returns how many letters of a row's name fit on one line together with the given note.
 func nameRoom(note string) int {
 	const room, letter, bold = Width - 36, 6.4, 7.4 // SVG units; letter and bold are approximate letter widths
 	return int((room - letter*float64(len(note))) / bold)
