@@ -22,14 +22,14 @@ import (
 	"dyno/bench/draw"
 )
 
-// Side is a profile and the total cost that it represents.
+// Side is a CPU profile of one commit, together with the total cost that the profile represents.
 type Side struct {
 	Name    string
 	Profile *profile.Profile
 	Cost    float64 // cost of the whole profile in the graph's unit; if 0, the graph shows percentages
 }
 
-// Figure renders one profile. unit is the unit of head.Cost. Error: ErrEmpty.
+// Figure renders one profile as a flame graph. The parameter unit names the unit of head.Cost. Error: ErrEmpty.
 func Figure(title, unit string, head Side) (draw.Figure, error) {
 	if head.Cost <= 0 {
 		head.Cost, unit = 100, "%"
@@ -41,9 +41,9 @@ func Figure(title, unit string, head Side) (draw.Figure, error) {
 }
 
 // Difference renders two profiles in one graph. The width of a function is its mean cost in the two profiles. A
-// function is red with a plus sign if it costs more in head, and blue with a minus sign if it costs less. Costs should
-// be per unit of work, because profiles of different amounts of work differ everywhere. If either cost is missing, the
-// profiles are compared as percentages. Error: ErrEmpty.
+// function is red with a plus sign if it costs more in the head profile, and blue with a minus sign if it costs less.
+// Costs should be per unit of work, because otherwise every function differs if the amounts of work differ. If either
+// cost is missing, the profiles are compared as percentages. Error: ErrEmpty.
 func Difference(title, unit string, base, head Side) (draw.Figure, error) {
 	if base.Cost <= 0 || head.Cost <= 0 {
 		base.Cost, head.Cost, unit = 100, 100, "%"
@@ -84,7 +84,7 @@ func figure(title, text, unit string, t draw.Table, colours []colour, sides ...S
 
 const (
 	topMost   = 25
-	framesMax = 1200 // per graph
+	framesMax = 1200 // maximum number of frames in a graph
 	depthMax  = 60
 	// shareMin is the width of the narrowest frame that is drawn, as a fraction of the total. Such a frame is less than
 	// two pixels wide on a wide screen.
@@ -107,7 +107,7 @@ type painter struct {
 	*graph
 	unit   string
 	whole  float64 // mean total cost of the profiles
-	both   bool    // two profiles are compared
+	both   bool    // true if two profiles are compared
 	least  float64 // current minimum frame width, as a fraction of the total
 	frames []frame
 }

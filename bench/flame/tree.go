@@ -51,12 +51,12 @@ func total(p *profile.Profile) (sum int64) {
 	return sum
 }
 
-// sides holds a cost in base and in head. The base cost is 0 if only one profile is drawn.
+// sides holds a cost in the base profile and in the head profile. The base cost is 0 if only one profile is drawn.
 type sides [2]float64
 
 func (s *sides) add(o sides) { s[0], s[1] = s[0]+o[0], s[1]+o[1] }
 
-// node is a function on one call path.
+// node is a node of the call tree: a function as reached through one call path.
 type node struct {
 	name     string
 	all      sides // cumulative cost
