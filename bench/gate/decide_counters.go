@@ -14,11 +14,11 @@ const bytesTolerance = 0.001
 // writeBaselineCommand is the command that updates the baseline.
 const writeBaselineCommand = "dyno gate --write-baseline"
 
-// Counters is the input of JudgeCounters.
+// Counters holds the counter sets of two commits, and the other inputs that JudgeCounters needs to compare them.
 type Counters struct {
 	BaseName, HeadName string
 	Base, Head         *counters.Set
-	Unequal            []counters.Unequal // counters that differ between repeats of base or of head; see counters.Merge
+	Unequal            []counters.Unequal // counters that differ between repeated runs of one commit
 	Waivers            []Waiver
 }
 
@@ -35,8 +35,9 @@ type Counters struct {
 //	                            UNMEASURABLE for fsyncs, wal-bytes, raft-messages and raft-bytes
 //	different Go versions       allocations are ADVISORY: reported but not judged
 //
-// The verdict is also UNMEASURABLE if the workloads differ, or if head lacks a counter that base has. Each counter is
-// judged separately, so a decrease in one counter does not compensate for an increase in another.
+// The verdict is also UNMEASURABLE if the workloads differ, or if a counter of the base commit is missing in the head
+// commit. Each counter is judged separately, so a decrease in one counter does not compensate for an increase in
+// another.
 func JudgeCounters(in Counters) *Report {
 	r := &Report{Schema: ReportSchema, Lane: "x", Base: side(in.BaseName, in.Base), Head: side(in.HeadName, in.Head)}
 	if in.Base.Workload != in.Head.Workload {
@@ -53,8 +54,8 @@ func JudgeCounters(in Counters) *Report {
 	return r
 }
 
-// Moved returns one line for each counter that differs between an old and a new baseline. Rewriting the baseline
-// accepts these changes without a waiver, so the user should see them.
+// Moved returns a line of text for each counter that differs between an old and a new baseline. The user should see
+// these lines, because updating the baseline accepts the changes without any further check.
 func Moved(was, now *counters.Set) (lines []string) {
 	r := JudgeCounters(Counters{BaseName: "was", HeadName: "now", Base: was, Head: now})
 	if len(r.Rows) == 0 {
@@ -75,7 +76,7 @@ func Moved(was, now *counters.Set) (lines []string) {
 	return lines
 }
 
-// Baseline returns the baseline to store, given the old baseline and the current counters. The result has the current
+// Baseline computes the new baseline from the old baseline and the current counters. The new baseline has the current
 // counts, except that a counter that rose within its tolerance keeps its old count. Otherwise a counter could rise by
 // its tolerance with every update of the baseline.
 func Baseline(was, now *counters.Set) *counters.Set {
@@ -140,8 +141,8 @@ func (in *Counters) toolchainMismatch() string {
 	return ""
 }
 
-// judgeUnstable judges a counter that differs between repeats of the replay. The counter fails if even its lowest count
-// is too high. Otherwise it is quarantined, which means that it is reported but not judged.
+// judgeUnstable judges a counter that differs between repeated runs of one commit. The counter fails if even its lowest
+// count is too high. Otherwise it is quarantined, which means that it is reported but not judged.
 func (in *Counters) judgeUnstable(u counters.Unequal) Row {
 	note := fmt.Sprintf("repeats do not agree: %d", u.Counts)
 	if base := in.Base.Find(u.Name); base != nil && !u.Core {
@@ -155,7 +156,7 @@ func (in *Counters) judgeUnstable(u counters.Unequal) Row {
 	return Row{Name: u.Name, Unit: unit(&counters.Counter{Name: u.Name}), Verdict: Quarantined, Note: note}
 }
 
-// compare judges one counter.
+// compare judges the change in one counter between the base commit and the head commit.
 func (in *Counters) compare(base, head *counters.Counter) Row {
 	m, _ := base.Metric()
 	b, h := base.Value(), head.Value()
@@ -177,7 +178,7 @@ func (in *Counters) compare(base, head *counters.Counter) Row {
 	return row
 }
 
-// exceeds reports whether head is above base by more than the metric's tolerance.
+// exceeds reports whether the head commit's count exceeds the base commit's count by more than the metric's tolerance.
 func exceeds(m counters.Metric, base, head *counters.Counter) bool {
 	switch m.Kind {
 	case counters.Alloc:
@@ -188,7 +189,7 @@ func exceeds(m counters.Metric, base, head *counters.Counter) bool {
 	return head.Value() > base.Value()
 }
 
-// waive applies the waiver for a failing row, if there is one.
+// waive applies a waiver (a temporary permission to exceed the baseline) to a failing counter, if the counter has one.
 func (in *Counters) waive(row *Row, base, head float64) {
 	i := slices.IndexFunc(in.Waivers, func(w Waiver) bool { return w.Metric == row.Name })
 	if i < 0 {

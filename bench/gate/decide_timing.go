@@ -8,9 +8,10 @@ import (
 	"dyno/bench/stats"
 )
 
-// Judge decides the verdict of the timing gate by applying rule r to all evidence so far. It evaluates the interim
-// analyses in order, and the first conclusive analysis determines the verdict. Each analysis uses a fixed number of
-// blocks and ignores later ones, so the verdict does not depend on when or how often Judge is called.
+// Judge decides whether the head commit is slower than the base commit, by applying the rule to all measurements so
+// far. It evaluates the rule's interim analyses in order, and the first conclusive analysis determines the verdict.
+// Each analysis uses a fixed number of blocks of runs and ignores later blocks, so the verdict does not depend on when
+// or how often Judge is called.
 //
 //	too many attempts were rejected                                       UNMEASURABLE
 //	at an interim analysis:
@@ -24,9 +25,9 @@ import (
 // An invalid run yields no measurement, so its block is retried. A PASS requires that the head commit has few invalid
 // runs, because discarding those runs could hide its worst results.
 //
-// FAIL is tested before PASS, so a statistically significant regression of 3 % fails even if the bound for a PASS is 5
-// %. If the confirmation blocks do not reproduce a suspected regression, the comparison ends as INCONCLUSIVE. The
-// suspected regression was then caused by the machine or by chance, which does not justify a PASS.
+// FAIL is tested before PASS. For example, a statistically significant regression of 3 % fails even if a PASS allows up
+// to 5 %. If the additional runs that retest a suspected regression do not reproduce it, the comparison ends as
+// INCONCLUSIVE. The suspected regression was then caused by the machine or by chance, which does not justify a PASS.
 //
 // Errors: ErrRule, ErrEvidence.
 func Judge(r Rule, e *Evidence) (*Decision, error) {
@@ -56,17 +57,17 @@ func Judge(r Rule, e *Evidence) (*Decision, error) {
 	return d, nil
 }
 
-// Decision is the outcome of Judge.
+// Decision holds the verdict on a timing comparison of two commits, and the statistics behind the verdict.
 type Decision struct {
 	Version int     `json:"version"`
 	Verdict Verdict `json:"verdict"`
-	Reason  string  `json:"reason"` // one sentence
+	Reason  string  `json:"reason"` // the reason for the verdict, in one sentence
 	Need    Need    `json:"need,omitzero"`
-	Look    int     `json:"look,omitempty"` // number of base/head blocks that Findings are based on
+	Look    int     `json:"look,omitempty"` // number of blocks of runs analysed for Findings, excluding A/A blocks
 	// FalsePass is an upper limit on the probability that a regression as large as Metric.Bound gets a PASS.
 	FalsePass float64 `json:"false_pass"`
-	// Redone is the number of rejected attempts at main and confirmation blocks. It excludes interrupted attempts. It
-	// also excludes attempts in which the head commit had more invalid runs than the base commit.
+	// Redone is the number of times that a block of runs was rejected, over the whole comparison. It excludes
+	// interrupted attempts, and attempts in which the head commit had more invalid runs than the base commit.
 	Redone   int       `json:"redone"`
 	Findings []Finding `json:"findings"`
 	Rule     Rule      `json:"rule"`
@@ -75,59 +76,60 @@ type Decision struct {
 // DecisionVersion is the version of the JSON format of a Decision.
 const DecisionVersion = 1
 
-// Need is the number of additional accepted blocks that Judge needs for its next step: either main blocks, including
-// A/A blocks, or confirmation blocks.
+// Need says how many more blocks of runs Judge needs before it can continue. It counts either blocks of the main stage,
+// including A/A blocks, or blocks that retest a suspected regression.
 type Need struct {
 	Blocks  int `json:"blocks,omitempty"`
 	Confirm int `json:"confirm,omitempty"`
 }
 
-// Finding is the result for one metric at the latest interim analysis. Each change is the fraction by which head is
-// worse, so a negative change means that head is better. Before the first analysis, only the values of the A/A blocks
-// are set, because preliminary figures would tempt the user to stop early.
+// Finding is the result for one metric at the latest interim analysis. Each change is the fraction by which the head
+// commit is worse, so a negative change is an improvement. Before the first analysis, only the results of comparing the
+// base commit with itself (Nulls) are set, because preliminary figures would tempt the user to stop early.
 type Finding struct {
 	Metric string  `json:"metric"`
-	Change float64 `json:"change"` // Hodges-Lehmann estimate
-	Low    float64 `json:"low"`    // Low and High bound the two-sided interval; see Rule.IntervalConfidence
+	Change float64 `json:"change"` // Hodges-Lehmann estimate of the relative change
+	Low    float64 `json:"low"`    // Low and High are the confidence interval; see Rule.IntervalConfidence
 	High   float64 `json:"high"`
 	Upper  float64 `json:"upper"` // one-sided upper confidence bound at Rule.PassConfidence
 	// P and PBetter are the one-sided p-values for "head is worse" and "head is better". Both are adjusted for testing
 	// multiple metrics.
 	P       float64 `json:"p"`
 	PBetter float64 `json:"p_better"`
-	// Sigma is the standard deviation of the blocks' log ratios. Detectable is the smallest change that the test
-	// detects with 95 % power at this level of noise.
+	// Sigma measures the noise: it is the standard deviation of log(head/base) over the blocks of runs. Detectable is
+	// the smallest change that the test detects with 95 % power at that level of noise.
 	Sigma      float64 `json:"sigma"`
 	Detectable float64 `json:"detectable"`
-	Bounded    bool    `json:"bounded"`             // Upper is below Metric.Bound
-	Candidate  bool    `json:"candidate"`           // significantly worse; fails if confirmed
-	Confirmed  bool    `json:"confirmed,omitempty"` // the confirmation agreed, so the metric fails
-	// Improved is true if head is significantly better by at least Metric.Effect. Improvements are not retested.
+	Bounded    bool    `json:"bounded"`             // true if Upper is low enough for a PASS (see Metric.Bound)
+	Candidate  bool    `json:"candidate"`           // true if the metric is significantly worse and must be retested
+	Confirmed  bool    `json:"confirmed,omitempty"` // true if the retest reproduced the regression
+	// Improved is true if the head commit is significantly better, by at least Metric.Effect. Improvements are not
+	// retested.
 	Improved bool `json:"improved"`
-	// ConfirmP and ConfirmChange are the p-value and the estimate from the confirmation blocks. They are 0 if this
-	// metric had no confirmation.
+	// ConfirmP and ConfirmChange are the p-value and the estimated change from the runs that retested a suspected
+	// regression. They are 0 if the metric was not retested.
 	ConfirmP      float64 `json:"confirm_p,omitempty"`
 	ConfirmChange float64 `json:"confirm_change,omitempty"`
-	// Nulls are the log ratios of the A/A blocks.
+	// Nulls holds the log ratio of each A/A block, which compares the base commit with itself to show the noise.
 	Nulls []float64 `json:"nulls,omitempty"`
-	// NullRange is kept only for compatibility with scripts that read the JSON. The range is unlimited, because the A/A
-	// values in Nulls do not affect the verdict.
+	// NullRange is kept only for compatibility with scripts that read the JSON. It is always an unlimited range,
+	// because the values in Nulls do not affect the verdict.
 	NullRange *[2]float64 `json:"null_range,omitempty"`
 }
 
-// judge holds the inputs of one decision.
+// judge holds the inputs of one call of Judge.
 type judge struct {
 	Rule
 	*Evidence
 	*sample
 }
 
-// invalidSurplusMax limits how many invalid runs head may have and still pass. We count the attempts in which head had
-// more invalid runs than base, and the attempts in which base had more. The first count may exceed the second by
-// invalidSurplusMax, because a difference of one may be chance.
+// invalidSurplusMax limits how many invalid runs the head commit may have and still pass. We count the attempts at a
+// block in which head had more invalid runs than base, and the attempts in which base had more than head. The first
+// count is allowed to exceed the second by invalidSurplusMax, because so small a difference can be chance.
 const invalidSurplusMax = 1
 
-// decide runs the interim analyses in order, until one is conclusive or needs more blocks.
+// decide performs the interim analyses in order, until an analysis is conclusive or needs more measurements.
 func (j *judge) decide(d *Decision) {
 	for _, n := range j.Looks {
 		if missing := j.Slots(n) - len(j.main.accepted); missing > 0 {
@@ -157,7 +159,7 @@ func (j *judge) decide(d *Decision) {
 	}
 }
 
-// analyse computes the findings that determine the verdict from the given number of blocks.
+// analyse computes the statistics that determine the verdict, using the given number of blocks of runs.
 func (j *judge) analyse(d *Decision, blocks int) {
 	d.Look = blocks
 	p := stats.MaxT(j.firstValues(blocks, 1), j.Seed)
@@ -170,7 +172,7 @@ func (j *judge) analyse(d *Decision, blocks int) {
 	}
 }
 
-// firstValues returns each metric's log ratios for the given number of leading blocks, multiplied by sign.
+// firstValues returns each metric's log(head/base) ratios in the first blocks of runs, multiplied by the given sign.
 func (j *judge) firstValues(blocks int, sign float64) [][]float64 {
 	out := make([][]float64, len(j.compared))
 	for i, y := range j.compared {
@@ -181,8 +183,8 @@ func (j *judge) firstValues(blocks int, sign float64) [][]float64 {
 	return out
 }
 
-// confirmCandidates decides between FAIL and INCONCLUSIVE from the confirmation blocks, or asks for more of them. The
-// test is one-sided, and is adjusted only for the number of candidates.
+// confirmCandidates decides between FAIL and INCONCLUSIVE from the runs that retest suspected regressions, or asks for
+// more such runs. The test is one-sided, and its multiple-testing adjustment covers only the suspected metrics.
 func (j *judge) confirmCandidates(d *Decision, names string) {
 	blocks := j.Rule.Confirm
 	if missing := blocks - len(j.confirm[0]); missing > 0 {
@@ -202,8 +204,8 @@ func (j *judge) confirmCandidates(d *Decision, names string) {
 		f := candidates[i]
 		f.ConfirmP, f.ConfirmChange = p, math.Expm1(stats.HodgesLehmann(again[i]))
 		if f.Confirmed = p <= j.ConfirmAlpha; f.Confirmed {
-			// Report both estimates. The first estimate tends to be too large, because the metric was selected for its
-			// large estimate. The estimate from the confirmation has no such selection bias.
+			// Report both estimates of the regression. The original estimate tends to be too large, because the metric
+			// was selected for its large estimate. The estimate from the retest has no such selection bias.
 			worse = append(worse,
 				fmt.Sprintf("%s by %+.2f %% at first and by %+.2f %%", f.Metric, 100*f.Change, 100*f.ConfirmChange))
 		}

@@ -13,9 +13,10 @@
 // compares base with itself. A run is invalid if it produced no usable measurement, for example because the load
 // generator fell behind its schedule.
 //
-// A block may take several attempts. An attempt is accepted if it is used in the analysis, and rejected otherwise. A
-// metric is bounded if the upper confidence bound of its regression is below Metric.Bound. A metric is a candidate for
-// FAIL if its regression is statistically significant and at least Metric.Effect.
+// A block of runs can take several attempts. An attempt is accepted if it is used in the analysis, and rejected
+// otherwise. A metric is called bounded if the upper confidence bound of its regression is below Metric.Bound. A metric
+// is a candidate for FAIL if its regression is statistically significant and at least Metric.Effect. The confirmation
+// is a second series of blocks that retests such candidates.
 //
 // # Using the timing gate
 //
@@ -26,7 +27,7 @@
 //  3. If the machine was disturbed during an attempt, or if a run was invalid, reject the attempt. Keep it in the
 //     evidence, store the reason in Block.Redo, and retry with the same block number and order. If an invalid run is
 //     the only reason, also set Block.Discarded. The retry then gets a new random order.
-//  4. Call Redo to find out whether the rejected attempts end the comparison.
+//  4. Call Redo to find out whether so many attempts were rejected that the comparison must end.
 //  5. Call Judge. It returns either a verdict, or CONTINUE and the number of blocks that it needs. Judge may be called
 //     at any time, because it decides only at the interim analyses of the rule.
 //  6. If Judge needs confirmation blocks, get their orders from RandomOrder with a different seed.
@@ -38,12 +39,12 @@
 // stationary. The only requirement is that the runs followed the random order, which Judge verifies by recomputing the
 // order from the seed. Inconsistent evidence results in ErrEvidence, never in a verdict.
 //
-// Noise never causes a PASS. A metric that is too noisy to be bounded is not ignored: it makes the verdict
-// INCONCLUSIVE.
+// Noise never causes a PASS. If a metric is too noisy to rule out a regression, the verdict is INCONCLUSIVE.
 //
 // An invalid run is counted against its commit, and the block is retried. Otherwise the head commit could pass because
-// its worst runs were discarded as invalid. If head has more invalid runs than base, the gate does not blame the
-// machine. If it did, CI would only retry the job, and bisection would skip the bad commit.
+// its worst runs were discarded as invalid. If head has more invalid runs than base, the gate blames the head commit
+// instead of the machine. Blaming the machine would make CI merely retry the job, and make bisection skip the bad
+// commit.
 //
 // The runs that decide the verdict are never profiled, because profiling changes the measurement. The functions
 // responsible for a FAIL are found with additional blocks (bench/attribute).
@@ -51,7 +52,7 @@
 // # Limitations
 //
 // A series of regressions passes the gate if each regression is smaller than Metric.Effect. stats.Changes detects such
-// a series in the history. The confidence bounds assume that the change is about the same in every block. A
-// confirmation on the same machine shares that machine's biases, so a report should say which machine ran the
-// confirmation.
+// a series in the history of results. The confidence bounds assume that the change is about the same in every block of
+// runs. Retesting a regression on the same machine repeats that machine's biases, so a report should say which machine
+// ran the retest.
 package gate

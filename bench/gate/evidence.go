@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// ErrEvidence means that a correct harness could not have produced the evidence. Examples are an order that does not
-// match the seed, a run of the wrong commit, a missing value, and a missing or duplicate block. No verdict is returned
-// for such evidence.
+// ErrEvidence means that a correct benchmark harness could not have produced the measurements. Examples are a run order
+// that does not match the seed, a run of the wrong commit, a missing value, and a missing or duplicate block of runs.
+// No verdict is returned for such measurements.
 var ErrEvidence = errors.New("inconsistent evidence")
 
 // Run is one measurement of one commit.
@@ -24,13 +24,14 @@ type Run struct {
 	// At is the start time, in any unit. It is compared only within a block, because the clock may have been adjusted
 	// between blocks.
 	At int64
-	// Values must contain every metric of the rule. Other values are ignored.
+	// Values holds the measurements by metric name. It must contain every metric of the Rule. Other entries are
+	// ignored.
 	Values map[string]float64
 	// Invalid is empty for a valid run. For an invalid run it names the run and the problem, and Values may be empty.
 	Invalid string
 }
 
-// Block is one attempt at a block: four runs, in the order in which they ran.
+// Block is one attempt to measure a block of four runs: two of each commit, listed in the order in which they ran.
 type Block struct {
 	Number int
 	AA     bool
@@ -46,21 +47,21 @@ type Block struct {
 	Runs []Run // may be empty if the attempt was rejected
 }
 
-// side returns 0 for a run of A and 1 for a run of B.
+// side returns 0 if the run at the given position measured the base binary (A), and 1 for the other binary (B).
 func (b *Block) side(run int) int { return int(b.Order[run] - 'A') }
 
-// Evidence contains all measurements for one decision, including rejected attempts.
+// Evidence contains all measurements of a comparison of two commits, including the blocks of runs that were rejected.
 type Evidence struct {
-	Base string // commit hash; equals Head when the gate itself is being tested
+	Base string // hash of the base commit; equals Head when the gate itself is being tested
 	Head string
-	Seed uint64 // the seed for Rule.Slot
-	// ConfirmSeed is the seed for RandomOrder in the confirmation. It must differ from Seed.
+	Seed uint64 // seed for the random run orders; see Rule.Slot
+	// ConfirmSeed seeds the run orders of the blocks that retest a suspected regression. It must differ from Seed.
 	ConfirmSeed uint64
 	Blocks      []Block // base/head blocks and A/A blocks, in the order of measurement
-	Confirm     []Block // confirmation blocks; empty until Judge asks for them
+	Confirm     []Block // blocks that retest a suspected regression; empty until Judge asks for them
 }
 
-// Counted returns the number of accepted attempts in blocks.
+// Counted returns how many of the given blocks of runs were accepted for the analysis.
 func Counted(blocks []Block) (n int) {
 	for _, b := range blocks {
 		if b.Redo == "" {
@@ -70,7 +71,7 @@ func Counted(blocks []Block) (n int) {
 	return n
 }
 
-// Tried returns the number of attempts at the block with the given number, and how many of them were discarded.
+// Tried returns how many attempts were made at the given block, and how many were discarded because of invalid runs.
 func Tried(blocks []Block, number int) (tries, discarded int) {
 	for _, b := range blocks {
 		if b.Number == number {
@@ -82,20 +83,20 @@ func Tried(blocks []Block, number int) (tries, discarded int) {
 	return tries, discarded
 }
 
-// attempts holds the attempts of validated evidence, separately for the main and the confirmation blocks.
+// attempts holds the validated blocks of runs, separately for the main stage and for the retest of a regression.
 type attempts struct{ main, confirmation stageAttempts }
 
-// stageAttempts holds the accepted and the rejected attempts of one stage.
+// stageAttempts holds the accepted and the rejected blocks of runs of one stage of a comparison.
 type stageAttempts struct {
 	accepted, rejected []*Block
 	begun              int // number of blocks with at least one attempt
 }
 
-// If at least stuckAfter blocks all have the same run order, the order is assumed not to be random. The probability
-// that this happens by chance is one in half a million.
+// If stuckAfter or more blocks of runs all have the same run order, the order is assumed not to be random. Random
+// orders would all be equal in only one of half a million comparisons.
 const stuckAfter = 20
 
-// validateEvidence checks the evidence against the rule and the random order. It verifies that:
+// validateEvidence checks that the measurements follow the rule and the random run order. It verifies that:
 //   - each run used the binary of its commit, at the position that the seed assigns, in its own directory;
 //   - base and head each have two runs in each block;
 //   - the binaries were relinked for each block;
@@ -143,8 +144,9 @@ type programOwner struct {
 	number, discarded, side int
 }
 
-// checkStage validates the attempts of one stage, and stores them in s as accepted or rejected. It requires consecutive
-// block numbers, in order to detect a block that was dropped or was measured again after its result was known.
+// checkStage validates the blocks of runs of one stage of the comparison, and stores them in s as accepted or rejected.
+// It requires consecutive block numbers, in order to detect a block that was dropped or was measured again after its
+// result was known.
 func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
 	slot func(number, discarded int) Slot) error {
 	discarded := 0 // discarded attempts at the current block
@@ -178,7 +180,7 @@ func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
 	return nil
 }
 
-// checkRuns validates the runs of one attempt.
+// checkRuns validates the runs of one attempt at a block.
 func (c *checker) checkRuns(b *Block, of programOwner) error {
 	if n := len(b.Runs); n > len(b.Order) || n < len(b.Order) && !b.Cut && (n > 0 || b.Redo == "") {
 		return fmt.Errorf("got %d runs, want %d", n, len(b.Order))
@@ -198,7 +200,7 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 			return fmt.Errorf("run %d did not start after the previous run", i+1)
 		case known && owner != of:
 			return fmt.Errorf("run %d reuses binary %s: base and head must be relinked for each block", i+1, r.Program)
-		case i >= 2 && r.Program != b.Runs[3-i].Program: // both orders are palindromes
+		case i >= 2 && r.Program != b.Runs[3-i].Program: // ABBA and BAAB are both palindromes
 			return fmt.Errorf("run %d used binary %s, but the same commit's other run in the block used %s", i+1,
 				r.Program,
 				b.Runs[3-i].Program)
@@ -221,14 +223,14 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 	return nil
 }
 
-// sample is validated evidence in the form that the statistical tests use. For each metric, it holds the log ratio of
-// each accepted block.
+// sample holds the validated measurements in the form that the statistical tests use: log(head/base) for each metric
+// and each accepted block of runs.
 type sample struct {
 	*attempts
 	compared, aa, confirm [][]float64
 }
 
-// newSample validates the evidence and computes its log ratios. Error: ErrEvidence.
+// newSample validates the measurements and computes the log ratio of each block of runs. Error: ErrEvidence.
 func newSample(r Rule, e *Evidence) (*sample, error) {
 	t, err := validateEvidence(r, e)
 	if err != nil {
@@ -263,8 +265,8 @@ func newSample(r Rule, e *Evidence) (*sample, error) {
 		values(t.confirmation.accepted, false)}, nil
 }
 
-// logRatio returns mean(log B) - mean(log A) for an accepted block. The sign is chosen so that a positive value means
-// that B is worse.
+// logRatio returns mean(log B) - mean(log A), where A and B are the metric's values for the two binaries of an accepted
+// block of runs. The sign is chosen so that a positive result means that B is worse.
 func (b *Block) logRatio(m Metric) float64 {
 	var logs [2]float64
 	for i, r := range b.Runs {

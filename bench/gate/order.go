@@ -14,16 +14,15 @@ const (
 	BAAB Order = "BAAB"
 )
 
-// Separate random streams choose the run orders and the positions of the A/A blocks, so the two choices are
-// independent.
+// The run orders and the positions of the A/A blocks come from separate random streams, so they are independent.
 const (
 	orderStream    = 1
 	aaStream       = 2
-	discardedShift = 8 // the number of discarded attempts goes into the higher bits of the stream
+	discardedShift = 8 // position of the discarded-attempt count within the random stream's id
 )
 
 // RandomOrder returns the run order of the block with the given number, counted from 0. The caller chooses the seed,
-// logs it before the first run, and uses it for only one comparison or one confirmation.
+// logs it before the first run, and uses it for only one stage of one comparison.
 //
 // The parameter discarded is the number of earlier attempts at this block that were discarded because of invalid runs.
 // A retry normally keeps its order, but a new order is drawn after each discarded attempt. The gate counts whether base
@@ -45,14 +44,14 @@ type Slot struct {
 	Order Order
 }
 
-// Slot returns the assignment for the block with the given number; see RandomOrder for the arguments. The A/A blocks
-// are placed at random among the blocks of the first interim analysis, so that both kinds of block see the same machine
-// conditions.
+// Slot returns the run order of the block with the given number, and whether it is an A/A block. See RandomOrder for
+// the arguments. The A/A blocks are placed at random among the blocks of the first interim analysis, so that both kinds
+// of block see the same machine conditions.
 func (r Rule) Slot(seed uint64, number, discarded int) Slot {
 	aa := rand.New(rand.NewPCG(seed, aaStream)).Perm(r.Slots(r.Looks[0]))[:r.Nulls]
 	return Slot{AA: slices.Contains(aa, number), Order: RandomOrder(seed, number, discarded)}
 }
 
-// Slots returns the total number of blocks that an interim analysis needs: the given number of base/head blocks, plus
-// the A/A blocks.
+// Slots returns the total number of blocks of runs that an interim analysis needs. It adds the A/A blocks to the given
+// number of blocks that compare the two commits.
 func (r Rule) Slots(analysis int) int { return analysis + r.Nulls }

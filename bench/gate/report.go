@@ -2,21 +2,21 @@ package gate
 
 import "math"
 
-// Verdict is the outcome of a decision, or of one row of a report.
+// Verdict is the gate's conclusion, such as PASS or FAIL, about a whole comparison or about one metric.
 type Verdict string
 
 const (
-	Pass         Verdict = "PASS"         // every metric is within its bound
-	Fail         Verdict = "FAIL"         // a metric is worse, and the confirmation agrees
+	Pass         Verdict = "PASS"         // no metric regressed beyond its limit
+	Fail         Verdict = "FAIL"         // a metric regressed, and a retest confirmed the regression
 	Inconclusive Verdict = "INCONCLUSIVE" // the maximum number of runs was reached without PASS or FAIL
 	Unmeasurable Verdict = "UNMEASURABLE" // the measurements are not usable
 	Continue     Verdict = "CONTINUE"     // no verdict yet, see Decision.Need
 
-	// These verdicts apply only to rows:
+	// These verdicts apply only to individual metrics:
 	Improved    Verdict = "IMPROVED"    // better than the baseline, which should be updated
-	Waived      Verdict = "WAIVED"      // worse, but within the limit of a waiver
+	Waived      Verdict = "WAIVED"      // worse, but a waiver temporarily allows the increase
 	Advisory    Verdict = "ADVISORY"    // reported but not judged; see Row.Note and Report.Notes
-	Quarantined Verdict = "QUARANTINED" // not judged, because the count differs between repeats
+	Quarantined Verdict = "QUARANTINED" // not judged, because the count differs between identical runs
 )
 
 // Exit returns the process exit code for the verdict. CONTINUE means that the comparison was stopped before it reached
@@ -36,8 +36,8 @@ func (v Verdict) Exit() int {
 // ReportSchema identifies the format of verdict.json.
 const ReportSchema = "dyno.gate/1"
 
-// Report is the result of either gate. It can be rendered as a table, as verdict.json, as Markdown for a pull request
-// and as JUnit XML (render.go).
+// Report is the result of the timing gate or the counter gate. It can be rendered as a table, as verdict.json, as
+// Markdown for a pull request and as JUnit XML (render.go).
 type Report struct {
 	Schema  string   `json:"schema"`
 	Lane    string   `json:"lane"` // the kind of check; see CheckName
@@ -49,8 +49,8 @@ type Report struct {
 	Notes   []string `json:"notes,omitempty"` // additional remarks, one sentence each
 }
 
-// CheckName returns the display name of a kind of check. Stored results identify the kind by a short code, called its
-// lane. An unknown code is returned unchanged.
+// CheckName returns the display name of a kind of check, given the short code that Report.Lane stores. An unknown code
+// is returned unchanged.
 func CheckName(lane string) string {
 	switch lane {
 	case "x":
@@ -77,7 +77,7 @@ type Row struct {
 	Unit string   `json:"unit"`
 	Base *float64 `json:"base"`
 	Head *float64 `json:"head"`
-	// Change is the fraction by which head is larger: 0.02 is 2 % more.
+	// Change is the relative change from the base commit to the head commit. For example, 0.02 is an increase of 2 %.
 	Change *float64 `json:"change"`
 	// Interval is the confidence interval of Change. It is nil for exact counts.
 	Interval *[2]float64 `json:"interval,omitempty"`
@@ -85,11 +85,11 @@ type Row struct {
 	Note     string      `json:"note,omitempty"`
 }
 
-// unchangedMax is the relative change below which a passing row is considered unchanged. It is not zero, because
+// unchangedMax is the relative change below which a passing metric is considered unchanged. It is not zero, because
 // allocation counts of the same code vary slightly.
 const unchangedMax = 0.0005
 
-// Still reports whether the row passed without a note and without a noticeable change.
+// Still reports whether the row's metric passed without a note and without a noticeable change.
 func (r *Row) Still() bool {
 	return r.Verdict == Pass && r.Note == "" && (r.Change == nil || math.Abs(*r.Change) < unchangedMax)
 }

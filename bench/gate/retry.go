@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Redo checks whether so many attempts were rejected that the comparison must end. Both returned strings are empty
-// while retries are still allowed. The string named behind is set if the head commit had invalid runs much more often
-// than the base commit. The string named unfit is set if too many attempts were rejected to reach any conclusion.
-// Error: ErrEvidence.
+// Redo checks whether so many blocks of runs were rejected that the comparison must end. It returns two reasons, which
+// are both empty while retries are still allowed. The first reason is set if the head commit had invalid runs much more
+// often than the base commit. The second reason is set if too many blocks were rejected to reach any conclusion. Error:
+// ErrEvidence.
 func Redo(r Rule, e *Evidence) (behind, unfit string, err error) {
 	t, err := validateEvidence(r, e)
 	if err != nil {
@@ -31,13 +31,13 @@ func Redo(r Rule, e *Evidence) (behind, unfit string, err error) {
 		head, base, last), "", nil
 }
 
-// rejected returns the rejected attempts of both stages.
+// rejected returns all rejected blocks of runs, from the main stage and from the retest of a regression.
 func (t *attempts) rejected() []*Block {
 	return slices.Concat(t.main.rejected, t.confirmation.rejected)
 }
 
-// invalidSurplus returns how many more invalid runs head had than base in this attempt. It returns 0 for an attempt
-// that was not discarded, and for an A/A block, which runs only the base commit.
+// invalidSurplus returns the head commit's number of invalid runs in this block, minus the base commit's number. It
+// returns 0 if the block was not discarded, and for an A/A block, which runs only the base commit.
 func (b *Block) invalidSurplus() (n int) {
 	for i, r := range b.Runs {
 		if b.Discarded && !b.AA && r.Invalid != "" {
@@ -47,8 +47,8 @@ func (b *Block) invalidSurplus() (n int) {
 	return n
 }
 
-// countInvalid returns the number of attempts in which base had more invalid runs than head, and the number in which
-// head had more than base. It ignores blocks whose number is >= slots.
+// countInvalid counts the rejected blocks in which the base commit had more invalid runs than the head commit, and
+// those in which head had more than base. It ignores blocks whose number is >= slots.
 func countInvalid(rejected []*Block, slots int) (base, head int) {
 	for _, b := range rejected {
 		switch more := b.invalidSurplus(); {
@@ -62,17 +62,17 @@ func countInvalid(rejected []*Block, slots int) (base, head int) {
 	return base, head
 }
 
-// behindThreshold returns the number of attempts with excess invalid runs at which the head commit fails. An attempt
-// counts if head had more invalid runs than base. The argument is the number of attempts in which base had more invalid
-// runs than head. Each discarded attempt has an independent random order, so if the commits are equal, an invalid run
-// is equally likely to hit either commit. One of two equal commits then reaches the limit in 0.9 % of comparisons, no
-// matter how common invalid runs are.
+// behindThreshold returns the threshold at which the head commit fails because of invalid runs. The threshold applies
+// to the number of discarded blocks in which head had more invalid runs than base. The argument is the number of
+// discarded blocks in which base had more than head. Each discarded block has an independent random order, so if the
+// commits are equal, an invalid run is equally likely to hit either commit. One of two equal commits then reaches the
+// threshold in 0.9 % of comparisons, no matter how common invalid runs are.
 func behindThreshold(base int) int { return 7 + 5*base }
 
-// interruptedMax is the maximum number of interrupted attempts in a comparison.
+// interruptedMax is the maximum number of times that a block of runs may be interrupted during one comparison.
 const interruptedMax = 4
 
-// unmeasurableReason returns the reason why disturbances or interruptions prevent a verdict, or "" if they do not.
+// unmeasurableReason explains why too many blocks were disturbed or interrupted for a verdict. Otherwise it returns "".
 func (t *attempts) unmeasurableReason(r Rule) string {
 	cut := 0
 	for _, b := range t.rejected() {
@@ -101,9 +101,9 @@ func (t *attempts) unmeasurableReason(r Rule) string {
 	return ""
 }
 
-// countRedone returns the number of rejected attempts that are blamed on the machine. It does not count interrupted
-// attempts, or attempts in which head had more invalid runs than base. It also returns why the latest uninterrupted
-// attempt was rejected.
+// countRedone returns how many blocks of runs were rejected because of the machine. It does not count interrupted
+// blocks, or blocks in which the head commit had more invalid runs than the base commit. It also returns the reason for
+// the latest rejection that was not an interruption.
 func countRedone(rejected []*Block) (n int, why string) {
 	for _, b := range rejected {
 		if b.Cut {

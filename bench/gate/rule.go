@@ -8,49 +8,50 @@ import (
 	"dyno/bench/stats"
 )
 
-// ErrRule means that a rule cannot reach a verdict, because it has too few blocks for its error rates or has
-// inconsistent limits.
+// ErrRule means that a decision rule cannot reach a verdict. Either the rule allows too few runs to achieve its error
+// rates, or its limits are inconsistent.
 var ErrRule = errors.New("the decision rule cannot reach a verdict")
 
-// Metric is a quantity that the timing gate judges. A change is the fraction by which head is worse. For a time, 0.05
-// means 5 % more. For a throughput, the change is base/head - 1.
+// Metric is a quantity that the timing gate judges. Changes in a metric are expressed as the fraction by which the head
+// commit is worse. For a time, 0.05 means 5 % longer. For a throughput, the change is base/head - 1.
 type Metric struct {
 	Name   string  `json:"name"`
-	Higher bool    `json:"higher,omitempty"` // larger is better
-	Effect float64 `json:"effect"`           // FAIL requires an estimated change of at least Effect
-	Bound  float64 `json:"bound"`            // PASS requires an upper confidence bound below Bound
+	Higher bool    `json:"higher,omitempty"` // true if larger values are better
+	Effect float64 `json:"effect"`           // the smallest estimated regression that can cause a FAIL
+	Bound  float64 `json:"bound"`            // PASS requires that the regression is confidently below this limit
 }
 
 // Rule holds the parameters of the timing gate. They are fixed before the first run. The limits on invalid runs are the
 // same for every rule; see invalidSurplusMax and behindThreshold.
 type Rule struct {
 	Metrics []Metric `json:"metrics"`
-	// Looks lists the numbers of base/head blocks after which an interim analysis is made.
+	// Looks schedules the interim analyses. Each element is a number of blocks of runs, not counting A/A blocks.
 	Looks []int `json:"looks"`
 	// If ByNoise is true, the sample size depends on the noise in the first blocks of runs. The first analysis in Looks
 	// is always made, followed by at most one of the later analyses. See samplesize.go.
 	ByNoise bool `json:"by_noise,omitempty"`
-	// Alpha is the probability of a false alarm: that some unchanged metric becomes a candidate for FAIL at some
-	// analysis. Alpha is divided equally among the analyses.
+	// Alpha is the probability of a false alarm, in which any analysis suspects a regression in any unchanged metric.
+	// Alpha is divided equally among the interim analyses.
 	Alpha float64 `json:"alpha"`
-	// PassConfidence is the one-sided confidence level of the upper bounds.
+	// PassConfidence is the one-sided confidence level of the upper bounds on a regression that a PASS relies on.
 	PassConfidence float64 `json:"pass_confidence"`
-	// Confirm is the number of additional blocks that are run to confirm a suspected regression. ConfirmAlpha is the
-	// significance level of the confirmation.
+	// Confirm is the number of additional blocks of runs that retest a suspected regression. ConfirmAlpha is the
+	// significance level of that retest.
 	Confirm      int     `json:"confirm"`
 	ConfirmAlpha float64 `json:"confirm_alpha"`
 	// Nulls is the number of A/A blocks, which compare base with itself. They show the machine's noise and do not
 	// affect the verdict.
 	Nulls int `json:"nulls"`
-	// NullChance is kept only for compatibility with scripts that read the JSON. It is 1, because every value is within
-	// Finding.NullRange.
+	// NullChance is kept only for compatibility with scripts that read the JSON. It is the probability that an A/A
+	// result lies within Finding.NullRange, and is always 1.
 	NullChance float64 `json:"null_chance"`
-	// RedoShare is the maximum number of rejected attempts, as a fraction of the blocks of an analysis. With more
-	// rejected attempts the verdict is UNMEASURABLE.
+	// RedoShare limits how many blocks of runs may be rejected, as a fraction of the blocks that an analysis needs. If
+	// more blocks are rejected, the verdict is UNMEASURABLE.
 	RedoShare float64 `json:"redo_share"`
 }
 
-// Default returns the rule that dyno's gate uses. The simulations in this package's tests measure its error rates.
+// Default returns the decision rule that dyno's gate uses. The simulations in this package's tests measure its error
+// rates.
 func Default() Rule {
 	return Rule{
 		Metrics: []Metric{
@@ -70,9 +71,9 @@ func Default() Rule {
 	}
 }
 
-// Sustained returns the metric for throughput after the WAL has reached its size budget. Callers add it to the metrics
-// of Default if both commits support that measurement. Its limits are wider than the limits for burst throughput,
-// because the speed of a saturated disk varies more than CPU time does.
+// Sustained returns the metric for throughput after the WAL has reached its size budget. Callers add the metric to the
+// default rule if both commits support that measurement. The metric tolerates larger changes than burst throughput
+// does, because the speed of a saturated disk varies more than CPU time does.
 func Sustained() Metric {
 	return Metric{Name: "sustained_records_per_s", Higher: true, Effect: 0.10, Bound: 0.25}
 }
@@ -81,8 +82,8 @@ func Sustained() Metric {
 func (r Rule) LookAlpha() float64 { return r.Alpha / float64(len(r.Looks)) }
 
 // FalsePass returns an upper limit on the probability that a regression as large as Metric.Bound gets a PASS. Each
-// analysis of the rule contributes 1-PassConfidence, even an analysis that ByNoise can skip. The limit needs no
-// adjustment for multiple metrics, because every metric must pass.
+// interim analysis adds 1-PassConfidence to the limit, even if the analysis may be skipped (see ByNoise). The limit
+// needs no adjustment for multiple metrics, because every metric must pass.
 func (r Rule) FalsePass() float64 {
 	return min(1, float64(len(r.Looks))*(1-r.PassConfidence))
 }
@@ -94,9 +95,10 @@ func (r Rule) IntervalConfidence() float64 {
 	return 1 - (1-r.PassConfidence)/float64(len(r.Looks))
 }
 
-// Reachable returns ErrRule unless the rule can reach every verdict. With n blocks, the sign-flip test has 2^n sign
-// vectors. Each of m metrics can reach its maximum statistic at a different vector, so the smallest guaranteed p-value
-// is m/2^n. For example, a rule with four metrics, an Alpha of 1 % and three analyses needs 11 blocks.
+// Reachable returns ErrRule unless the rule has enough blocks of runs to reach every verdict. With n blocks, the
+// sign-flip test has 2^n combinations of signs. Each of m metrics can reach its maximum statistic at a different
+// combination, so the smallest guaranteed p-value is m/2^n. For example, a rule with four metrics, an Alpha of 1 % and
+// three analyses needs 11 blocks.
 func (r Rule) Reachable() error {
 	if err := r.validate(); err != nil {
 		return err

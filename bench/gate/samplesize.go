@@ -6,7 +6,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// The maximum number of blocks in a comparison is chosen from the noise of the first blocks, before any test is made.
+// The sample size of a comparison is chosen from the noise in its first blocks of runs, before any significance test.
 //
 // The noise is estimated from the absolute values of the blocks' log ratios, ignoring their signs. If the two commits
 // perform equally, the random order of a block determines the sign of its log ratio and has no effect on the absolute
@@ -19,10 +19,10 @@ import (
 // first analysis, and half of Alpha at each of the two later analyses. For the same reason, the probability of a false
 // PASS must include every analysis of the rule, even the skipped analyses.
 
-// sizedForNoise returns the rule with only the interim analyses that are needed, given the noise in the first blocks of
-// runs. It keeps the first analysis. It also keeps the earliest analysis that can detect a change as large as each
-// metric's bound, or the last analysis if none can. Until there are enough blocks for the first analysis, the result
-// has only that analysis.
+// sizedForNoise returns a copy of the rule with only the interim analyses that are needed, given the noise in the first
+// blocks of runs. It keeps the first analysis. It also keeps the earliest analysis that can detect a change as large as
+// every Metric.Bound, or the last analysis if no analysis can. Until there are enough blocks for the first analysis,
+// the copy has only that analysis.
 func (r Rule) sizedForNoise(compared [][]float64) Rule {
 	if !r.ByNoise {
 		return r
@@ -41,7 +41,7 @@ func (r Rule) sizedForNoise(compared [][]float64) Rule {
 	return r.withLastLook(last)
 }
 
-// withLastLook returns the rule with only the first analysis and the analysis at the given index.
+// withLastLook returns a copy of the rule that has only the first interim analysis and the analysis at the given index.
 func (r Rule) withLastLook(last int) Rule {
 	analyses := []int{r.Looks[0]}
 	if last > 0 {

@@ -14,7 +14,7 @@ import (
 // Waiver temporarily allows one counter to exceed the baseline by a given amount.
 type Waiver struct {
 	Metric  string
-	Share   float64 // allowed increase as a fraction of the base; 0 if Value is set
+	Share   float64 // allowed increase as a fraction of the baseline value; 0 if Value is set
 	Value   float64 // allowed increase in the metric's unit; 0 if Share is set
 	Reason  string
 	Expires time.Time // the first day (UTC) on which the waiver no longer applies
