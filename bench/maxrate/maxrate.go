@@ -4,5 +4,5 @@ package maxrate
 
 import "dyno/bench/internal/ratesearch/maxrate"
 
-// Config sets the range and the precision of the search.
+// Config sets the range and the precision of the search for the highest rate that meets an SLO.
 type Config = maxrate.Config
