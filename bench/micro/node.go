@@ -170,7 +170,7 @@ func (n *node) requests() [][]byte {
 	return frames
 }
 
-// produce writes the records of a round.
+// produce sends the records of one benchmark round to the node.
 func (n *node) produce() error { return n.send(produceRecords / batchRecords) }
 
 // send produces the given number of batches with acks=all and several requests in flight.
@@ -205,7 +205,7 @@ func readProduceResponse(w *wire) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// fetch reads the records that the previous round produced. It makes fetchPasses passes over them.
+// fetch reads the records that the previous benchmark round produced, and does so fetchPasses times.
 func (n *node) fetch() error {
 	for range fetchPasses {
 		if err := fetch(n.wire, n.from, n.next); err != nil {

@@ -20,11 +20,11 @@ import (
 	"dyno/engine/partition"
 )
 
-// Spec describes one run.
+// Spec configures one run of the microbenchmark.
 type Spec struct {
-	Dir  string `json:"dir"` // an empty directory
+	Dir  string `json:"dir"` // an empty directory for the run's data
 	Seed uint64 `json:"seed"`
-	// The number of rounds is divided by Scale, which defaults to 1. A scaled-down run is only a smoke test.
+	// Scale shortens the run by dividing the number of rounds. It defaults to 1. A shortened run is only a smoke test.
 	Scale int `json:"scale"`
 	// Profile, if set, is the file that receives a CPU profile of one part of the benchmark, which the field Part
 	// names. After the first round, only that part runs. Each round repeats the part several times, because the
@@ -39,11 +39,11 @@ type Result struct {
 	Began   time.Time          `json:"began"`
 	Seconds float64            `json:"seconds"`
 	Values  map[string]float64 `json:"values"`
-	// Work describes the work of a round. Two results are comparable only if they have the same description.
+	// Work describes the operations in each benchmark round. Two results are comparable only if their Work is equal.
 	Work string `json:"work"`
 }
 
-// The sizes of a run. A round takes about 10 ms. An additional first round is a warm-up and is not measured.
+// These constants size the benchmark. A round takes about 10 ms. An additional first round is an unmeasured warm-up.
 const (
 	rounds  = 80
 	trimmed = 0.1 // fraction of the rounds dropped at each end by the trimmed mean
@@ -58,7 +58,7 @@ const (
 	produceInflight = 5
 	fetchPasses     = 12
 
-	profiledTimes = 5 // repetitions of the part in each round of a profiled run
+	profiledTimes = 5 // how many times each round of a profiled run repeats the profiled operation
 )
 
 // Work runs the microbenchmark in a child process. It first sends an empty progress event, so that the parent can
@@ -82,7 +82,7 @@ func Work(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error
 type run struct {
 	spec    Spec
 	batches [][]byte
-	costs   map[string][]cost // the cost of each measured round, by part
+	costs   map[string][]cost // the time that each operation took in each measured round
 }
 
 func (r *run) rounds() int { return max(1, rounds/max(1, r.spec.Scale)) }
@@ -96,7 +96,7 @@ func (r *run) logBytes() int64 {
 	return n
 }
 
-// execute prepares the parts and runs all rounds.
+// execute prepares the benchmarked operations and runs all rounds.
 func (r *run) execute(ctx context.Context, s *cell.Session) (res *Result, err error) {
 	log, err := cell.WAL.Open(ctx, filepath.Join(r.spec.Dir, "log"), 1, r.logBytes())
 	if err != nil {
@@ -112,7 +112,7 @@ func (r *run) execute(ctx context.Context, s *cell.Session) (res *Result, err er
 		{"decode", decodeRecords, r.decode},
 		{"fetch", fetchPasses * produceRecords, n.fetch},
 		{partAppend, appendRecords, func() error { return r.append(log) }},
-		{"produce", produceRecords, n.produce}, // last, so that its background work is not charged to another part
+		{"produce", produceRecords, n.produce}, // last, so its background work is not charged to other operations
 	}
 	runtime.GC() // keep the garbage of the preparation out of the measurement
 	if err := s.Await(ctx); err != nil {
@@ -134,7 +134,7 @@ func (r *run) execute(ctx context.Context, s *cell.Session) (res *Result, err er
 	return res, nil
 }
 
-// measured runs the measured rounds. Before each round, it waits for the parent's signal to start.
+// measured runs the rounds that follow the warm-up. Before each round, it waits for the parent's signal to start.
 func (r *run) measured(ctx context.Context, s *cell.Session, parts []part) error {
 	for range r.rounds() {
 		if err := s.Await(ctx); err != nil {
@@ -147,8 +147,8 @@ func (r *run) measured(ctx context.Context, s *cell.Session, parts []part) error
 	return nil
 }
 
-// withProfile records a CPU profile while it runs the callback. The callback receives only the part that the spec
-// names.
+// withProfile records a CPU profile while it runs the callback. It passes the callback only the benchmark operation
+// that Spec.Part selects.
 func (r *run) withProfile(parts []part, do func([]part) error) (err error) {
 	at := slices.IndexFunc(parts, func(p part) bool { return p.name == r.spec.Part })
 	if at < 0 {
@@ -166,7 +166,7 @@ func (r *run) withProfile(parts []part, do func([]part) error) (err error) {
 	return do([]part{parts[at].times(profiledTimes)})
 }
 
-// times returns a part that repeats p n times.
+// times returns a benchmark operation that runs the operation p n times in a row.
 func (p part) times(n int) part {
 	once := p.do
 	return part{p.name, n * p.records, func() error {
@@ -179,8 +179,8 @@ func (p part) times(n int) part {
 	}}
 }
 
-// workOf describes the parts and their sizes, in order. Increment the version constant when the work of a part changes
-// but its record count does not.
+// workOf describes the benchmarked operations and their record counts, in order. Increment the version constant when an
+// operation changes but its record count does not.
 func workOf(parts []part) string {
 	const version = 2
 	text := fmt.Sprintf("version %d, %d rounds (%.0f %% at either end left out) of", version, rounds, 100*trimmed)
@@ -193,14 +193,14 @@ func workOf(parts []part) string {
 
 const partAppend = "append"
 
-// part is one of the operations that a round measures.
+// part is one benchmarked operation, such as producing or fetching. It runs once in each round.
 type part struct {
 	name    string
 	records int
 	do      func() error
 }
 
-// cost is the time that a part took in one round.
+// cost is the time that one benchmarked operation took in one round.
 type cost struct {
 	records   int
 	cpu, wall time.Duration
@@ -219,7 +219,7 @@ func (r *run) round(parts []part, measured bool) error {
 	return nil
 }
 
-// values returns the CPU-seconds per million records and the records per second of each part.
+// values returns the CPU-seconds per million records and the records per second of each benchmarked operation.
 func (r *run) values() map[string]float64 {
 	values := map[string]float64{}
 	for name, costs := range r.costs {
