@@ -10,17 +10,17 @@ import (
 	"dyno/bench/stats"
 )
 
-// attempt holds the ledger lines of one attempt at a block.
+// attempt holds the journal lines of one attempt to measure a block of four runs.
 type attempt struct {
 	Slot
-	number int // from 1
+	number int // attempt number, starting at 1
 	linked *Linked
 	runs   []*Run
 	closed *Closed // nil if the attempt was interrupted or is still running
 }
 
-// attempts groups the ledger's lines into attempts, in chronological order. A line that does not belong to the latest
-// attempt starts a new one.
+// attempts groups the journal's lines by attempt at a block of runs, in chronological order. A line that does not
+// belong to the latest attempt starts a new attempt.
 func (l *Ledger) attempts() (attempts []*attempt) {
 	at := func(s Slot, number int) *attempt {
 		if n := len(attempts); n == 0 || attempts[n-1].Slot != s || attempts[n-1].number != number ||
@@ -47,7 +47,7 @@ func (t *attempt) accepted() bool {
 	return t.closed != nil && len(t.closed.Redo) == 0 && t.closed.Discarded == ""
 }
 
-// Kept returns the number of accepted blocks.
+// Kept returns the number of blocks of runs that were accepted for the analysis.
 func (l *Ledger) Kept() (n int) {
 	for _, t := range l.attempts() {
 		if t.accepted() {
@@ -57,7 +57,8 @@ func (l *Ledger) Kept() (n int) {
 	return n
 }
 
-// Redone returns the number of completed attempts that were rejected because of a disturbance or an invalid run.
+// Redone returns how many completed blocks of runs were rejected because the machine was disturbed or a run was
+// invalid.
 func (l *Ledger) Redone() (n int) {
 	for _, t := range l.attempts() {
 		if t.closed != nil && !t.accepted() {
@@ -67,7 +68,7 @@ func (l *Ledger) Redone() (n int) {
 	return n
 }
 
-// Foreign returns the median, over all completed attempts, of the fraction of CPU time that other processes used.
+// Foreign returns the median, over all completed blocks of runs, of the fraction of CPU time that other processes used.
 func (l *Ledger) Foreign() float64 {
 	var shares []float64
 	for _, t := range l.attempts() {
@@ -94,10 +95,10 @@ func (l *Ledger) Stored() (runs []*Run) {
 	return runs
 }
 
-// audit converts the ledger into evidence for the judge, including rejected attempts, and validates the evidence.
-// Package gate checks it against the plan and the random order. In addition, audit checks the link orders and the
-// machine's disturbance signals, which only the ledger contains. If the rejected attempts end the comparison, the
-// returned End has the reason. The first violation is returned as ErrHarness.
+// audit converts the journal of runs into gate.Evidence, including rejected blocks, and validates the evidence. Package
+// gate checks the evidence against the plan and the random run order. In addition, audit checks the link orders and the
+// measurements of machine disturbance, which only the journal contains. If so many blocks were rejected that the
+// comparison must end, the returned End has the reason. The first violation is returned as ErrHarness.
 func (l *Ledger) audit(p *Plan, limits *Limits) (e *gate.Evidence, end End, err error) {
 	if e, err = l.evidence(p, limits); err == nil {
 		end.Behind, end.Unfit, err = gate.Redo(p.Rule, e)
@@ -108,7 +109,7 @@ func (l *Ledger) audit(p *Plan, limits *Limits) (e *gate.Evidence, end End, err 
 	return e, end, err
 }
 
-// evidence converts all attempts in the ledger to gate.Evidence. The evidence is complete even if an error is returned.
+// evidence converts all recorded blocks of runs to gate.Evidence. The result is complete even if an error is returned.
 func (l *Ledger) evidence(p *Plan, limits *Limits) (*gate.Evidence, error) {
 	e := &gate.Evidence{Base: l.Header.Base, Head: l.Header.Head, Seed: l.Header.Seed,
 		ConfirmSeed: ConfirmSeed(l.Header.Seed)}
@@ -125,7 +126,7 @@ func (l *Ledger) evidence(p *Plan, limits *Limits) (*gate.Evidence, error) {
 	return e, wrong
 }
 
-// stageBlocks returns the list in e that holds the blocks of the stage.
+// stageBlocks returns a pointer to the field of e that holds the blocks of runs of the given stage.
 func stageBlocks(e *gate.Evidence, stage Stage) *[]gate.Block {
 	if stage == Main {
 		return &e.Blocks
@@ -133,7 +134,8 @@ func stageBlocks(e *gate.Evidence, stage Stage) *[]gate.Block {
 	return &e.Confirm
 }
 
-// check validates the attempt against its random assignment and the machine's signals.
+// check verifies that a block of runs followed its random assignment. It also verifies that the block was marked for a
+// retry (Closed.Redo) if and only if the machine was disturbed.
 func (t *attempt) check(assigned Assignment, number int, limits *Limits) error {
 	switch {
 	case t.linked == nil || t.number != number:
@@ -145,8 +147,8 @@ func (t *attempt) check(assigned Assignment, number int, limits *Limits) error {
 	}
 	signals := t.closed.Signals
 	rejected, disturbed := len(t.closed.Redo) > 0, len(limits.exceeded(signals)) > 0
-	// Other versions of dyno reject an attempt if the clock jumps forward. Accept such a rejection, because one of
-	// those versions might have written the ledger.
+	// The journal may have been written by a version of dyno that rejects a block of runs if the clock jumps forward.
+	// Treat such a rejection as valid.
 	if forward := signals.Step > limits.Step; rejected != disturbed && !(rejected && forward) {
 		return fmt.Errorf("the ledger has rejected=%v, but the measured machine noise implies rejected=%v", rejected,
 			disturbed)

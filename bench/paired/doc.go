@@ -1,5 +1,5 @@
-// Package paired compares two programs by running them in blocks of four runs in random order, and records every run in
-// a ledger file.
+// Package paired compares two programs by running them in blocks of four runs in random order. It records every run in
+// a journal file, called the ledger.
 //
 // The package neither executes nor judges runs. An Environment builds and runs the programs. Package gate provides the
 // random order and defines the terms used here. After each block, gate validates the evidence, enforces the retry
@@ -12,12 +12,12 @@
 //  2. Comparison.Run runs the next block of the Plan for as long as the Judge asks for more. For each block, both
 //     programs are relinked with a new random link order. The four runs then execute in random order, sequentially or
 //     interleaved, each in a fresh directory.
-//  3. After each block, the machine's Signals are compared with the Limits. If the clock was set back or a limit was
-//     exceeded, the block is retried in the same order. An interrupted block is also retried, up to four times per
-//     comparison. An attempt with an invalid run is discarded, and its retry gets a new random order. Too many rejected
-//     attempts make the comparison unmeasurable. However, a discarded attempt in which head had more invalid runs than
-//     base counts against head instead of the machine. The head commit fails if there are many such attempts. Even a
-//     few of them can prevent a PASS.
+//  3. After each block, the measurements of machine disturbance (Signals) are compared with the Limits. If the clock
+//     was set back or a limit was exceeded, the block is retried in the same order. An interrupted block is also
+//     retried, up to four times per comparison. An attempt with an invalid run is discarded, and its retry gets a new
+//     random order. Too many rejected attempts make the comparison unmeasurable. However, a discarded attempt in which
+//     head had more invalid runs than base counts against head instead of the machine. The head commit fails if there
+//     are many such attempts. Even a few of them can prevent a PASS.
 //  4. Before each call of the judge, Ledger.audit validates the ledger against the plan.
 //
 // Invariants: a block is accepted completely or not at all. A valid run is never excluded because of its measured

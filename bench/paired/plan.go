@@ -18,7 +18,7 @@ const (
 	Head Side = "head"
 )
 
-// Stage is the phase of a comparison that a block belongs to.
+// Stage is a phase of a comparison: the main measurement, or the retest of a suspected regression.
 type Stage string
 
 // These are the stages of a comparison. The confirmation stage retests a suspected regression with new blocks, whose
@@ -31,15 +31,15 @@ const (
 // runsPerBlock is the number of runs in a block: two of base and two of head.
 const runsPerBlock = 4
 
-// Plan defines the blocks that a comparison may run.
+// Plan defines which blocks of runs a comparison can measure.
 type Plan struct {
 	Rule gate.Rule
 }
 
-// Slot identifies one block of a plan.
+// Slot identifies a block of runs by its stage and its number.
 type Slot struct {
 	Stage  Stage `json:"stage"`
-	Number int   `json:"number"` // from 0 within its stage
+	Number int   `json:"number"` // index of the block within its stage, starting at 0
 }
 
 func (s Slot) String() string {
@@ -49,16 +49,16 @@ func (s Slot) String() string {
 	return fmt.Sprintf("confirmation %d", s.Number+1)
 }
 
-// Assignment holds the random choices for a block.
+// Assignment holds the random choices for a block of runs: its kind, its run order and the link orders of its binaries.
 type Assignment struct {
 	Null    bool // true for an A/A block, which compares two binaries of base
 	Order   gate.Order
 	Layouts map[Side]uint32 // link order seeds; nonzero and unique to this block
 }
 
-// Assign returns the random choices for a block. They depend only on the seed, the slot and the number of discarded
-// attempts at the block. A block that is retried for any other reason therefore keeps its order, even if another
-// process resumes the comparison.
+// Assign returns the random choices for a block of runs. They depend only on the seed, the block's Slot and the number
+// of earlier attempts that were discarded because of invalid runs. A block that is retried for any other reason
+// therefore keeps its run order, even if another process resumes the comparison.
 func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 	a := Assignment{Layouts: map[Side]uint32{}}
 	if s.Stage == Main {
@@ -83,7 +83,7 @@ func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 	return a
 }
 
-// Null reports whether a block compares base with itself.
+// Null reports whether a block of runs is an A/A block, which compares the base commit with itself.
 func (p *Plan) Null(seed uint64, s Slot) bool { return p.Assign(seed, s, 0).Null }
 
 // A link order seed has a random number in its high bits. Its lowest layoutBits bits hold the stage, the block number
@@ -93,14 +93,14 @@ const (
 	layoutDraws    = 1 << 19
 	confirmLayouts = 1 << (layoutBits - 1)
 
-	// BlocksMax is the maximum number of blocks in a stage.
+	// BlocksMax is the maximum number of blocks of runs in one stage of a comparison.
 	BlocksMax = confirmLayouts / 2
 )
 
-// ConfirmSeed derives the seed for the orders of the confirmation blocks.
+// ConfirmSeed derives the seed for the run orders of the blocks that retest a suspected regression.
 func ConfirmSeed(seed uint64) uint64 { return newRand(seed, "confirmation").Uint64() }
 
-// ProfileSeed derives the seed for the blocks that are profiled after a comparison. The result is never 0.
+// ProfileSeed derives the seed for the runs that are profiled after a comparison. The result is never 0.
 func ProfileSeed(seed uint64) uint64 { return 1 + newRand(seed, "profiles").Uint64N(1<<63-1) }
 
 // newRand returns a deterministic random generator for the seed. Generators for different purposes are independent.

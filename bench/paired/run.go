@@ -15,8 +15,8 @@ var ErrViolation = errors.New("the base commit violated a guarantee")
 
 // Environment builds and runs the two binaries for each block of runs. Its methods are called from a single goroutine.
 type Environment interface {
-	// Probe determines the load for all runs. The result is stored in the ledger and used for the whole comparison,
-	// even after an interruption.
+	// Probe chooses the workload parameters for all runs. They are stored in the journal and used for the whole
+	// comparison, even after an interruption.
 	Probe(ctx context.Context, seed uint64) (map[string]float64, error)
 	// Link links the binaries for a block of runs and returns their hashes. In an A/A block, both are built from the
 	// base commit.
@@ -30,7 +30,7 @@ type Environment interface {
 	// interleaved in rounds. Each run uses fresh processes and a fresh directory, which are all gone once the last
 	// outcome has been yielded. The outcomes are yielded in the order of the input, and an error ends the sequence.
 	Run(ctx context.Context, turns []Turn) iter.Seq2[Outcome, error]
-	// Look reads the machine's clocks and load counters.
+	// Look reads the machine's clocks and CPU and pressure counters.
 	Look() Reading
 }
 
@@ -38,17 +38,17 @@ type Environment interface {
 type Turn struct {
 	Slot
 	Null  bool
-	Place int // 1 to 4
+	Place int // position of the run within its block, from 1 to 4
 	Side  Side
-	Load  map[string]float64 // from Probe
+	Load  map[string]float64 // workload parameters, from Environment.Probe
 	Done  int                // accepted blocks so far, for progress output
 	Of    int                // total blocks needed for the next interim analysis
 }
 
-// Judge returns a verdict on the evidence so far, or asks for more blocks. It is normally gate.Judge.
+// Judge returns a verdict on the measurements so far, or asks for more runs. It is normally gate.Judge.
 type Judge func(gate.Rule, *gate.Evidence) (*gate.Decision, error)
 
-// Comparison compares two programs. Set its fields before calling Run.
+// Comparison benchmarks two programs against each other. Set its fields before calling Run.
 type Comparison struct {
 	Plan        Plan
 	Limits      Limits
@@ -62,13 +62,13 @@ type Comparison struct {
 type End struct {
 	Decision *gate.Decision
 	Unfit    string // why the comparison is unmeasurable
-	Broken   string // the correctness guarantee that head violated
-	Behind   string // describes head's invalid runs, if it had many more than base
+	Broken   string // the correctness guarantee that the head commit violated
+	Behind   string // set if the head commit had many more invalid runs than the base commit
 }
 
-// Run runs blocks until the judge reaches a verdict or the comparison ends early, which usually takes minutes. If ctx
-// is cancelled or the environment fails, the current block is lost and the ledger keeps the earlier blocks. Errors:
-// ErrHarness, ErrViolation, and errors from ctx, the environment and the judge.
+// Run measures blocks of runs until the judge reaches a verdict or the comparison ends early. It usually takes minutes.
+// If ctx is cancelled or the environment fails, the current block is lost and the journal keeps the earlier blocks.
+// Errors: ErrHarness, ErrViolation, and errors from ctx, the environment and the judge.
 func (c *Comparison) Run(ctx context.Context) (End, error) {
 	c.Limits.SetDefaults()
 	if rule := &c.Plan.Rule; len(rule.Looks) == 0 || len(rule.Metrics) == 0 {
@@ -99,7 +99,7 @@ func (c *Comparison) Run(ctx context.Context) (End, error) {
 	}
 }
 
-// neededBlocks returns the blocks that the judge needs next.
+// neededBlocks returns the blocks of runs that must be measured before the next analysis.
 func (c *Comparison) neededBlocks(e *gate.Evidence, need gate.Need) (slots []Slot, err error) {
 	rule := &c.Plan.Rule
 	for _, s := range []struct {
@@ -121,8 +121,8 @@ func (c *Comparison) neededBlocks(e *gate.Evidence, need gate.Need) (slots []Slo
 	return slots, nil
 }
 
-// checkViolations looks for a run that violated a correctness guarantee. If head violated one, checkViolations
-// overwrites *end with that outcome. If base violated one, it returns ErrViolation.
+// checkViolations looks for a run that violated a correctness guarantee. It stores a violation by the head commit in
+// *end. It returns ErrViolation for a violation by the base commit.
 func (c *Comparison) checkViolations(end *End) error {
 	for _, line := range c.Ledger.Lines {
 		switch r := line.Run; {
@@ -137,7 +137,7 @@ func (c *Comparison) checkViolations(end *End) error {
 	return nil
 }
 
-// load returns the load for all runs. It runs the probe only if the ledger does not contain a load yet.
+// load returns the workload parameters for all runs. It calls Environment.Probe only if the journal has none yet.
 func (c *Comparison) load(ctx context.Context) (map[string]float64, error) {
 	if load := c.Ledger.Load(); load != nil {
 		return load, nil
@@ -152,7 +152,7 @@ func (c *Comparison) load(ctx context.Context) (map[string]float64, error) {
 	return load, c.Ledger.add(Line{Load: load})
 }
 
-// runBlock makes one attempt at the first of the blocks that are due.
+// runBlock makes one attempt to measure the first of the given blocks of runs.
 func (c *Comparison) runBlock(ctx context.Context, due []Slot, e *gate.Evidence) error {
 	load, err := c.load(ctx)
 	if err != nil {
@@ -193,7 +193,7 @@ func (c *Comparison) runBlock(ctx context.Context, due []Slot, e *gate.Evidence)
 		switch out.Status {
 		case Failed:
 			return nil // checkViolations reports the failure
-		case Invalid: // finish the block, so that the disturbance signals cover all four runs
+		case Invalid: // finish the block, so that machine disturbance is measured over all four runs
 			invalid = fmt.Sprintf("run %d (%s) is invalid: %s", t.Place, t.Side, out.Problem)
 		}
 		place++

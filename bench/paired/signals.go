@@ -11,13 +11,13 @@ import (
 	"dyno/bench/internal/machine"
 )
 
-// Reading is a snapshot of the machine's clocks and load counters. The counters are cumulative since boot. The programs
-// under test affect the disturbance signals only indirectly: through kernel work done on their behalf, memory pressure,
-// or a hypervisor that throttles busy guests. A program that causes more of these effects has more of its runs
-// rejected. If the two programs are equal, rejections are random.
+// Reading is a snapshot of the machine's clocks and of its CPU and pressure counters, used to detect disturbances. The
+// counters are cumulative since boot. The programs under test can appear as a disturbance only indirectly: through
+// kernel work done on their behalf, memory pressure, or a hypervisor that throttles busy guests. A program that causes
+// more of these effects has more of its runs rejected. If the two programs are equal, rejections are random.
 type Reading struct {
 	Wall, Mono, Boot time.Duration // CLOCK_REALTIME, CLOCK_MONOTONIC, CLOCK_BOOTTIME
-	Steal, Total     float64       // CPU seconds of all cores: stolen by the hypervisor, and in total
+	Steal, Total     float64       // CPU seconds stolen by the hypervisor, and total CPU seconds, over all cores
 	Busy             float64       // CPU seconds used by all processes and the kernel
 	Own              float64       // CPU seconds of this process and of the children it has waited for
 	// CPU, IO and Memory are the seconds during which at least one task was stalled on that resource
@@ -25,7 +25,7 @@ type Reading struct {
 	CPU, IO, Memory float64
 }
 
-// Look takes a Reading. It does not block.
+// Look reads the machine's clocks and its CPU and pressure counters. It does not block.
 func Look() Reading {
 	p := machine.ReadPressures()
 	r := Reading{
@@ -53,13 +53,13 @@ func clock(id int32) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// Signals describe how much the machine was disturbed between two readings. A block is retried if its signals exceed
-// the Limits.
+// Signals describe how much the machine was disturbed during a time interval. A block of runs is retried if its signals
+// exceed the Limits.
 type Signals struct {
 	Seconds float64 `json:"seconds"`
 	Steal   float64 `json:"steal"`   // fraction of CPU time stolen by the hypervisor
 	Foreign float64 `json:"foreign"` // fraction of CPU time used by other processes and the kernel
-	CPU     float64 `json:"psi_cpu"` // CPU, IO and Memory are fractions of the elapsed time
+	CPU     float64 `json:"psi_cpu"` // CPU, IO and Memory are stall times, as fractions of the elapsed time
 	IO      float64 `json:"psi_io"`
 	Memory  float64 `json:"psi_memory"`
 	// Step is the amount by which the wall clock was adjusted. Slept is how long the machine was suspended.
@@ -67,9 +67,9 @@ type Signals struct {
 	Slept time.Duration `json:"slept_ns"`
 }
 
-// Between computes the signals between two readings. The fractions are clamped to the range 0 to 1, for two reasons.
-// With tick-based CPU accounting, the share of other processes can be slightly negative. Stall times are read at a
-// slightly different moment than the clock, so they can exceed the elapsed time.
+// Between computes how much the machine was disturbed between two readings. The fractions are clamped to the range 0 to
+// 1, for two reasons. With tick-based CPU accounting, the share of other processes can be slightly negative. Stall
+// times are read at a slightly different moment than the clock, so they can exceed the elapsed time.
 func Between(a, b Reading) Signals {
 	s := Signals{Seconds: (b.Mono - a.Mono).Seconds(), Step: (b.Wall - a.Wall) - (b.Boot - a.Boot),
 		Slept: (b.Boot - a.Boot) - (b.Mono - a.Mono)}
@@ -84,9 +84,9 @@ func Between(a, b Reading) Signals {
 	return s
 }
 
-// Limits are the levels of disturbance above which a block is retried. A zero field selects the default. The default
-// for the fractions is 1, which disables those limits. The limits are optional because the runs are in random order.
-// Other load on the machine therefore only adds noise and widens the confidence interval.
+// Limits are the levels of machine disturbance above which a block of runs is retried. A zero field selects the
+// default. The limits on fractions default to 1, which disables them. They can be disabled because the runs are in
+// random order, so other load on the machine only adds noise and widens the confidence interval.
 //
 // A block is always retried if the machine was suspended, because the measured times are then meaningless. The wall
 // clock is used only to order the runs. A forward step of that clock, as after a pause of a virtual machine, is
@@ -97,8 +97,8 @@ type Limits struct {
 	CPU     float64 `json:"psi_cpu"`
 	IO      float64 `json:"psi_io"`
 	Memory  float64 `json:"psi_memory"`
-	// Step is the longest backward step of the wall clock, and the longest suspension, that is tolerated. The default
-	// of 50 ms is far more than NTP slewing moves the clock during a block.
+	// Step limits how far the wall clock may be set back, and how long the machine may be suspended, during a block of
+	// runs. The default of 50 ms is far more than NTP slewing moves the clock in that time.
 	Step time.Duration `json:"step_ns"`
 }
 
