@@ -31,13 +31,13 @@ import (
 // Work is the name of the measurement in requests to a child process.
 const Work = "raft"
 
-// Spec describes one measurement.
+// Spec configures one benchmark of the Raft library.
 type Spec struct {
 	SizeBytes int           `json:"size_bytes"` // size of an entry, at least 8
 	Run       time.Duration `json:"run_ns"`
 }
 
-// Result is the outcome of a measurement. Times are in nanoseconds on one core.
+// Result holds the measured costs of the Raft library. Times are in nanoseconds on one core.
 type Result struct {
 	Version    string  `json:"version"` // version of go.etcd.io/raft
 	Entries    int64   `json:"entries"`
@@ -54,7 +54,7 @@ const (
 	moduleName        = "go.etcd.io/raft/v3"
 )
 
-// Measure is the cell.Work that runs a Spec in a child process.
+// Measure benchmarks the Raft library as configured by a Spec. It is a cell.Work function, run in a child process.
 func Measure(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec Spec
 	if err := json.Unmarshal(raw, &spec); err != nil {
