@@ -10,10 +10,11 @@ import (
 	"strings"
 )
 
-// WriteBench writes the run in the Go benchmark format for benchstat, with one line for each repetition whose status is
-// OK. Other repetitions appear only in run.json, because the format cannot annotate a result. Values that differ
-// between runs, such as the commit, go into lines that benchstat ignores. If they were configuration lines, benchstat
-// would put two results in separate tables instead of comparing them. Source: golang.org/design/14313-benchmark-format.
+// WriteBench writes the run in the Go benchmark format for benchstat, with one line for each measurement whose status
+// is OK. Failed and invalid measurements appear only in run.json, because the format cannot mark them. Values that
+// differ between runs, such as the commit, go into lines that benchstat ignores. If they were configuration lines,
+// benchstat would put two results in separate tables instead of comparing them. Source:
+// golang.org/design/14313-benchmark-format.
 func WriteBench(w io.Writer, run *Run) error {
 	b := bufio.NewWriter(w)
 	env := &run.Environment
@@ -61,7 +62,7 @@ type benchLine struct {
 	text  string
 }
 
-// benchLines returns a line for each OK repetition, in the order of measurement.
+// benchLines returns a benchmark line for each measurement whose status is OK, in chronological order.
 func benchLines(run *Run) []benchLine {
 	var lines []benchLine
 	for i := range run.Arms {
@@ -82,7 +83,8 @@ func benchLines(run *Run) []benchLine {
 	return lines
 }
 
-// benchName builds a benchmark name such as Produce/arm=half/size=1024 from the result id and the arm.
+// benchName builds a benchmark name such as Produce/arm=half/size=1024 from the result id and the measured
+// configuration.
 func benchName(id string, arm *Arm) string {
 	_, base, _ := strings.Cut(id, "-")
 	var b strings.Builder

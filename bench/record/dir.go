@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The standard files of a result. A result may also contain other files.
+// These are the standard files in a result directory. The directory can also contain other files.
 const (
 	RunFile    = "run.json"
 	BenchFile  = "bench.txt"
@@ -79,8 +79,8 @@ func Create(root, name string, now time.Time, beside ...string) (*Dir, error) {
 	return nil, fmt.Errorf("%w: %s in %s", ErrFull, day, filepath.Base(root))
 }
 
-// claim reserves a number and creates the result directory. Two writers may race for the same number, and creating
-// their directories would not detect the race if their result names differ. So claim first creates a temporary lock
+// claim reserves a result number and creates the result directory. If two writers with different result names race for
+// the same number, both could create their directories. To detect that race, claim first creates a temporary lock
 // directory named after the number alone. It does not use flock, which does not work for directories on network file
 // systems.
 func claim(root, number, name string) (*Dir, error) {
@@ -106,8 +106,8 @@ func (d *Dir) ID() string { return d.id }
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// Create creates a file in the result. It returns fs.ErrExist if the file exists. After Seal it returns ErrSealed for
-// every name except report.html.
+// Create creates a file in the result directory. It returns fs.ErrExist if the file exists. After Seal has been called,
+// it returns ErrSealed for every name except report.html.
 func (d *Dir) Create(name string) (*os.File, error) {
 	if d.sealed && name != ReportFile {
 		return nil, fmt.Errorf("create %s: %w", name, ErrSealed)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Entry is one result in a listing.
+// Entry is one stored benchmark result, as returned by List.
 type Entry struct {
 	ID   string
 	Path string
@@ -21,7 +21,7 @@ type Entry struct {
 	Err  error // set if the result is unreadable: corrupt, or of another schema version
 }
 
-// Name returns the part of the id after the number.
+// Name returns the name part of the result's id, which has the form YYYYMMDD.NN-name.
 func (e Entry) Name() string {
 	_, name, _ := strings.Cut(e.ID, "-")
 	return name
@@ -59,7 +59,7 @@ const IndexFile = "INDEX.jsonl"
 
 const indexSchema = "dyno.index/1"
 
-// indexLine is one line of IndexFile. Targets counts the experiment's targets by outcome.
+// indexLine is one line of IndexFile. Targets counts the experiment's performance targets by outcome.
 type indexLine struct {
 	Schema      string         `json:"schema"`
 	ID          string         `json:"id"`
@@ -118,8 +118,8 @@ func WriteIndex(root string) error {
 	return nil
 }
 
-// Sweep removes the unfinished result directories that killed runs leave behind. The caller must hold the lab lock,
-// which guarantees that no result is being written.
+// Sweep removes the unfinished result directories that killed runs leave behind. The caller must hold the machine-wide
+// benchmark lock, which guarantees that no result is being written.
 func Sweep(root string) error {
 	dirs, err := filepath.Glob(filepath.Join(root, "[0-9]*.[0-9][0-9]*-*"))
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 )
 
-// This file handles two kinds of JSON Lines file. Append-only files store the history and the gate's trials. A Journal
-// preserves measurements across interruptions until they are stored in a result.
+// This file handles two kinds of JSON Lines file. Append-only files store the benchmark history and the gate's trials.
+// A Journal holds the measurements of an unfinished run, so that the run can be resumed after an interruption.
 
 // AppendLine appends one line of JSON to an append-only file and syncs the file.
 func AppendLine(path string, line any) error {
@@ -59,12 +59,11 @@ func WantSchema(got, want string) error {
 }
 
 // Journal is an open JSON Lines file: a header that identifies the run, followed by its measurements. It is used by one
-// goroutine, which must hold the lab lock.
+// goroutine, which must hold the machine-wide benchmark lock.
 type Journal struct{ *os.File }
 
-// StartJournal atomically replaces the file at path with the given header and lines, and opens it for appending. A
-// crash may have left an incomplete last line, which would corrupt the next appended line. Rewriting the file removes
-// it.
+// StartJournal atomically replaces the file at path with the given header and lines, and opens it for appending.
+// Rewriting the file removes any incomplete last line left by a crash, which would corrupt the next appended line.
 func StartJournal[H, L any](path string, head H, lines []L) (*Journal, error) {
 	var text bytes.Buffer
 	enc := json.NewEncoder(&text)
@@ -126,7 +125,7 @@ func (j *Journal) End(keep bool) error {
 // WriteWhole replaces a file atomically and durably. After a crash or a power failure, the file has either its old or
 // its new contents.
 func WriteWhole(path string, text []byte) error {
-	draft := path + ".new" // overwrites a draft left by an earlier crash
+	draft := path + ".new" // overwrites any temporary file left by an earlier crash
 	f, err := os.Create(draft)
 	if err != nil {
 		return err

@@ -20,18 +20,18 @@ var (
 	ErrInvalid = errors.New("record: invalid result")
 	// ErrNotResult means the directory holds no run.json.
 	ErrNotResult = errors.New("record: not a result directory")
-	// ErrSealed means the directory already contains its run.json.
+	// ErrSealed means that the result directory is complete (it contains run.json) and can no longer be modified.
 	ErrSealed = errors.New("record: the result is sealed and cannot be modified")
 	// ErrFull means that all result numbers for the day are in use.
 	ErrFull = errors.New("record: the daily limit on results has been reached")
 )
 
-// Run is one result. It contains everything that is needed to repeat and to judge the measurement.
+// Run is the stored result of a benchmark. It contains everything needed to repeat and to judge the measurement.
 type Run struct {
 	Schema string `json:"schema"`
-	ID     string `json:"id"`   // the directory name, YYYYMMDD.NN-name; NN has three digits from 100
+	ID     string `json:"id"`   // the directory name, YYYYMMDD.NN-name; NN has two or three digits
 	Kind   string `json:"kind"` // KindSuite, KindExperiment or KindComparison
-	// Question and Expectation were written before the run started.
+	// Question and Expectation state what the run tests and the predicted outcome. Both are written before the run.
 	Question    string         `json:"question"`
 	Expectation string         `json:"expectation"`
 	Started     time.Time      `json:"started"`
@@ -59,47 +59,47 @@ type Commit struct {
 	Dirty bool   `json:"dirty"` // built from a tree with uncommitted changes
 }
 
-// Unit declares one measured quantity.
+// Unit describes a measured quantity: its name, its unit and whether higher or lower values are better.
 type Unit struct {
 	Name   string `json:"name"`             // the key in Repetition.Values
 	Unit   string `json:"unit"`             // "records/s", "ns", …; no spaces
 	Better string `json:"better,omitempty"` // "higher", "lower" or "" for neither
-	Exact  bool   `json:"exact,omitempty"`  // a count that repeats exactly
+	Exact  bool   `json:"exact,omitempty"`  // true for a count that is identical in every run
 }
 
 // Arm is one configuration under test.
 type Arm struct {
 	Name   string            `json:"name"` // unique within the run
 	Params map[string]string `json:"params"`
-	// Observed describes conditions found during the run, such as the state of the disk space that was written to.
-	// Unlike Params, it does not define the arm and is not part of its benchmark name.
+	// Observed describes conditions found during the run, such as how the disk space had been prepared. Unlike Params,
+	// Observed does not identify the configuration and is not part of its benchmark name.
 	Observed    map[string]string `json:"observed,omitempty"`
 	Repetitions []Repetition      `json:"repetitions"`
 }
 
-// Repetition is one measurement in fresh processes and a fresh directory.
+// Repetition is one of the repeated measurements of a configuration. Each uses fresh processes and a fresh directory.
 type Repetition struct {
-	Number  int                `json:"number"` // from 1
-	Order   int                `json:"order"`  // position among all repetitions of the run, from 1
+	Number  int                `json:"number"` // position among the measurements of this configuration, from 1
+	Order   int                `json:"order"`  // position among all measurements of the run, from 1
 	Seed    uint64             `json:"seed"`
 	Seconds float64            `json:"seconds"`
 	Status  string             `json:"status"`            // OK, Failed or Invalid
 	Problem string             `json:"problem,omitempty"` // the reason if Status is not OK
 	Values  map[string]float64 `json:"values"`
-	// Series holds quantities over time, by Unit.Name: one value for each second of the load, including the warm-up.
+	// Series holds a time series for each Unit.Name, with one value per second of the workload, including the warm-up.
 	Series map[string][]float64 `json:"series,omitempty"`
 }
 
-// The statuses of a repetition and of a verdict. Failed means that the system under test violated a guarantee. Invalid
-// means that the measurement is unusable because of the load generator or the machine.
+// These are the statuses of a measurement and of a verdict. Failed means that the system under test violated a
+// guarantee. Invalid means that the measurement is unusable because of the load generator or the machine.
 const (
 	OK      = "ok"
 	Failed  = "failed"
 	Invalid = "invalid"
-	Unclear = "unclear" // only for verdicts and targets: the confidence interval contains the target
+	Unclear = "unclear" // the confidence interval contains the performance target; not used for a Repetition
 )
 
-// Verdict is the conclusion of a run: a summary, and the outcome of each target.
+// Verdict is the conclusion of a run: a summary, and the outcome of each performance target.
 type Verdict struct {
 	Result  string   `json:"result"`
 	Text    string   `json:"text"`
@@ -108,36 +108,36 @@ type Verdict struct {
 	Fits    []Fit    `json:"fits,omitempty"`
 }
 
-// Fit is a fit of the Universal Scalability Law to one measured path. It models the throughput of the path's OK
-// repetitions as a function of the number of producers. See bench/stats.FitUSL for the formula and its source. A range
-// is nil if there are too few repetitions to estimate it.
+// Fit is a fit of the Universal Scalability Law, which models throughput as a function of the number of producers. It
+// uses the measurements of one code path whose status is OK. See bench/stats.FitUSL for the formula and its source. A
+// confidence interval (a Range field) is nil if there are too few measurements to estimate it.
 type Fit struct {
 	Path       string      `json:"path"`
-	Where      string      `json:"where"`  // the load parameters common to all producer counts
+	Where      string      `json:"where"`  // the workload parameters common to all producer counts
 	Lambda     float64     `json:"lambda"` // throughput of one producer
-	Sigma      float64     `json:"sigma"`  // contention
-	Kappa      float64     `json:"kappa"`  // coherence
+	Sigma      float64     `json:"sigma"`  // contention: the serialised share of the work
+	Kappa      float64     `json:"kappa"`  // coherence: the cost of pairwise communication
 	SigmaRange *[2]float64 `json:"sigma_range,omitempty"`
 	KappaRange *[2]float64 `json:"kappa_range,omitempty"`
-	Confidence float64     `json:"confidence"` // confidence level of the ranges
+	Confidence float64     `json:"confidence"` // confidence level of the intervals of Sigma and Kappa
 	// Peak is the number of producers with the highest throughput. It is 0 unless the data shows a peak.
 	Peak      float64    `json:"peak,omitempty"`
 	Residuals []Residual `json:"residuals"`
 }
 
-// Residual is the fraction by which one repetition exceeded the fitted value.
+// Residual is the fraction by which one measured throughput exceeds the throughput that the fitted model predicts.
 type Residual struct {
 	Producers float64 `json:"producers"`
 	Value     float64 `json:"value"`
 }
 
-// Factor is the measured ratio between two configurations (arms). Unlike a Target, it is informational and cannot fail.
+// Factor is the measured ratio between two configurations. Unlike a Target, it is informational and cannot fail.
 type Factor struct {
 	Name        string  `json:"name"`
-	Measure     string  `json:"measure"` // a Unit.Name
+	Measure     string  `json:"measure"` // the compared quantity, a Unit.Name
 	Arm         string  `json:"arm"`
 	Against     string  `json:"against"`
-	Ratio       float64 `json:"ratio"` // median of the per-repetition ratios
+	Ratio       float64 `json:"ratio"` // median of the ratios between paired measurements
 	Low         float64 `json:"low"`   // Low and High bound the confidence interval of Ratio
 	High        float64 `json:"high"`
 	Coverage    float64 `json:"coverage"`
@@ -146,20 +146,20 @@ type Factor struct {
 }
 
 // Target is a performance goal and its measured outcome. If the field Against is set, the goal is a minimum ratio
-// between two arms (configurations). Otherwise the goal is an upper bound on a value of one arm.
+// between two configurations. Otherwise the goal is an upper limit on a measurement of one configuration.
 type Target struct {
 	Name    string  `json:"name"`
-	Measure string  `json:"measure"` // a Unit.Name
+	Measure string  `json:"measure"` // the judged quantity, a Unit.Name
 	Arm     string  `json:"arm"`
 	Against string  `json:"against,omitempty"`
-	AtLeast float64 `json:"at_least,omitempty"` // the minimum of a ratio
-	AtMost  float64 `json:"at_most,omitempty"`  // the bound, in the measure's unit; 0 if absent
-	// If Worst is true, the bound applies to the worst repetition instead of the median. A failed repetition then
-	// counts as missing the target.
+	AtLeast float64 `json:"at_least,omitempty"` // the minimum ratio of Arm to Against
+	AtMost  float64 `json:"at_most,omitempty"`  // the upper limit, in the quantity's unit; 0 if there is none
+	// If Worst is true, the upper limit applies to the worst of the repeated measurements instead of their median. A
+	// failed measurement then counts as missing the performance target.
 	Worst bool    `json:"worst,omitempty"`
-	Ratio float64 `json:"ratio,omitempty"` // median of the per-repetition ratios
-	Value float64 `json:"value,omitempty"` // for a bound: the median or the worst repetition
-	// Low and High bound the confidence interval of the median. If Worst is set, they are the range of the repetitions.
+	Ratio float64 `json:"ratio,omitempty"` // median of the ratios between paired measurements
+	Value float64 `json:"value,omitempty"` // the value compared with AtMost: the median or the worst measurement
+	// Low and High are the confidence interval of the median. If Worst is set, they are the range of the measurements.
 	Low         float64 `json:"low"`
 	High        float64 `json:"high"`
 	Coverage    float64 `json:"coverage"` // coverage probability of the interval, 0 to 1
@@ -167,10 +167,10 @@ type Target struct {
 	Result      string  `json:"result"`
 }
 
-// Bound reports whether the target is an absolute bound instead of a ratio.
+// Bound reports whether the performance target is an absolute upper limit instead of a minimum ratio.
 func (t *Target) Bound() bool { return t.Against == "" }
 
-// Arm returns the arm with the given name, or nil if there is none.
+// Arm returns the measured configuration with the given name, or nil if there is none.
 func (r *Run) Arm(name string) *Arm {
 	if i := slices.IndexFunc(r.Arms, func(a Arm) bool { return a.Name == name }); i >= 0 {
 		return &r.Arms[i]
@@ -178,7 +178,7 @@ func (r *Run) Arm(name string) *Arm {
 	return nil
 }
 
-// Unit returns the declaration of a measured quantity.
+// Unit returns the description of the measured quantity with the given name.
 func (r *Run) Unit(name string) (Unit, bool) {
 	if i := slices.IndexFunc(r.Units, func(u Unit) bool { return u.Name == name }); i >= 0 {
 		return r.Units[i], true
@@ -186,7 +186,7 @@ func (r *Run) Unit(name string) (Unit, bool) {
 	return Unit{}, false
 }
 
-// Values returns the values of one quantity in the arm's OK repetitions, in order. The caller owns the slice.
+// Values returns one quantity from each measurement whose status is OK, in order. The caller owns the slice.
 func (a *Arm) Values(name string) []float64 {
 	var vs []float64
 	for _, rep := range a.Repetitions {

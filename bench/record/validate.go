@@ -177,7 +177,7 @@ func (r *Run) checkVerdict() error {
 	return nil
 }
 
-// checkSubject verifies that the run contains the quantity and the arms to which a target or factor refers.
+// checkSubject verifies that the run contains the quantity and the configurations that a Target or a Factor refers to.
 func (r *Run) checkSubject(what, measure, arm, against string) error {
 	if _, ok := r.Unit(measure); !ok {
 		return invalid("%s: %q has no declared unit", what, measure)
