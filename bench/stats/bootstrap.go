@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 )
 
-// bootstrapDraws is the number of resamples. It leaves about ten resamples beyond each limit of a 99 % interval.
+// bootstrapDraws is the number of resamples. About ten resamples then lie beyond each limit of a 99 % interval.
 const bootstrapDraws = 1_999
 
 // Bootstrap returns the BCa (bias-corrected and accelerated) confidence interval of a statistic over a set of runs. It

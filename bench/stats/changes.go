@@ -8,10 +8,10 @@ import (
 
 const (
 	changeDraws = 1_999
-	// changeP is the largest p-value that counts as a change. changeSize is the smallest change that is reported.
+	// A change point is reported only if its p-value is at most changeP and its relative size is at least changeSize.
 	changeP    = 0.001
 	changeSize = 1.02
-	// changeSide is the minimum number of points on each side of a change.
+	// changeSide is the minimum number of points on each side of a change point.
 	changeSide = 5
 )
 
@@ -20,15 +20,15 @@ const (
 // can reach p <= 0.001.
 const ChangesLeast = 14
 
-// Change is a point at which a history moved to a new level. At is the zero-based index of the first point of the new
-// level. Before and After are the medians of the segments on either side, and P is the p-value of the change.
+// Change is a point at which a series of results shifted to a new level. At is the zero-based index of the first point
+// after the shift. Before and After are the medians of the segments on either side, and P is the p-value of the change.
 type Change struct {
 	At            int
 	Before, After float64
 	P             float64
 }
 
-// Size returns After/Before - 1.
+// Size returns the relative size of the change, After/Before - 1.
 func (c Change) Size() float64 { return c.After/c.Before - 1 }
 
 // Changes returns, in order, the points at which a history of ratios moved to a new level. The ratios must be positive
@@ -61,8 +61,8 @@ func Changes(ratios []float64, seed uint64) []Change {
 	return dropSmallChanges(ratios, divide(logs, 0, seed))
 }
 
-// divide returns the changes within one segment of the history. The parameter from is the index at which the segment
-// starts.
+// divide returns the change points within one segment of the series. The parameter from is the index at which the
+// segment starts.
 func divide(logs []float64, from int, seed uint64) []Change {
 	at, best := split(logs)
 	if at == 0 {

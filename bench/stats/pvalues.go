@@ -130,9 +130,9 @@ const (
 	tieTolerance = 1e-12
 )
 
-// flips yields the sign vectors for n values. For up to 16 values, it yields all 2^n - 1 vectors other than the
-// observed vector. For more values, it yields 99,999 seeded samples. Bit i is set if value i is flipped, and bits from
-// n up are zero.
+// flips yields sign vectors, which are bit masks that select which of n values to negate. For up to 16 values, it
+// yields all 2^n - 1 nonzero masks. For more values, it yields 99,999 seeded random masks. Bit i is set if value i is
+// negated, and bits from n up are zero.
 func flips(n int, seed uint64) iter.Seq[uint64] {
 	if n > FlipsMax {
 		panic("BUG: more than FlipsMax paired values")
@@ -151,7 +151,7 @@ func flips(n int, seed uint64) iter.Seq[uint64] {
 	}
 }
 
-// flipCount returns the number of vectors that flips yields for n values.
+// flipCount returns the number of sign vectors that the function flips yields for n values.
 func flipCount(n int) int {
 	if n <= flipsEnumerated {
 		return 1<<n - 1
@@ -183,7 +183,7 @@ func newSubsets(y []float64) subsets {
 	return s
 }
 
-// sum adds the values whose bit is set in j.
+// sum returns the sum of the values that the bit mask j selects.
 func (s subsets) sum(j uint64) float64 {
 	total := 0.0
 	for c := range s {

@@ -66,7 +66,7 @@ func upper(y []float64, alpha float64, seed uint64) float64 {
 type smallest struct {
 	k       int
 	kept    []float64
-	ceiling float64 // once full is true, values at or above this limit can be discarded
+	ceiling float64 // once the field full is true, values at or above this limit can be discarded
 	full    bool
 }
 

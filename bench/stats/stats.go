@@ -51,8 +51,8 @@ func coverage(n, k int) float64 {
 	return max(0, 1-2*tail)
 }
 
-// Ratios returns a[i]/b[i] for each index that both slices have, skipping pairs with a zero divisor. Repetitions with
-// the same index ran back to back, so machine drift cancels out in the ratio.
+// Ratios returns a[i]/b[i] for each index that both slices have, skipping pairs with a zero divisor. Measurements with
+// the same index ran back to back, so drift in the machine's speed cancels out in the ratio.
 func Ratios(a, b []float64) []float64 {
 	out := make([]float64, 0, min(len(a), len(b)))
 	for i := range min(len(a), len(b)) {

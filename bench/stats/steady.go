@@ -6,24 +6,25 @@ import (
 	"dyno/internal/timeseries"
 )
 
-// SteadyMin is the shortest time that a series must cover to be tested for steadiness.
+// SteadyMin is the minimum duration of a time series that can be tested for a steady state.
 const SteadyMin = timeseries.SteadyMin
 
-// Phase is a stretch of a series that is level, or that drifts in one direction.
+// Phase is a part of a time series in which the values either stay flat or drift in one direction.
 type Phase = timeseries.Phase
 
-// Steadiness is a series divided into phases. Phases is empty if the series is too short or too noisy for a verdict.
+// Steadiness is the result of testing a time series for a steady state. It lists the flat or drifting phases of the
+// series. Phases is empty if the series is too short or too noisy to be judged.
 type Steadiness = timeseries.Steadiness
 
-// ThroughputSteadiness divides a series of rates, one for each time step, into phases. Two levels are different phases
-// if they are at least 10 % apart and noise cannot explain the difference. The rates must be finite and not negative.
-// See [timeseries.ThroughputSteadiness] for the details.
+// ThroughputSteadiness divides a series of rates, one for each time step, into flat or drifting phases. Two parts of
+// the series are different phases if their rates are at least 10 % apart and noise cannot explain the difference. The
+// rates must be finite and not negative. See [timeseries.ThroughputSteadiness] for the details.
 func ThroughputSteadiness(rates []float64, step time.Duration) Steadiness {
 	return timeseries.ThroughputSteadiness(rates, step)
 }
 
-// LatencySteadiness is like ThroughputSteadiness for a series of latencies. Two levels are different phases only if
-// they differ by a factor of at least 1.5.
+// LatencySteadiness is like ThroughputSteadiness for a series of latencies. Two parts of the series are different
+// phases only if their latencies differ by a factor of at least 1.5.
 func LatencySteadiness(latencies []float64, step time.Duration) Steadiness {
 	return timeseries.LatencySteadiness(latencies, step)
 }

@@ -8,7 +8,8 @@ import (
 	"slices"
 )
 
-// ErrUSL means that the points cannot be fitted: they have fewer than three distinct loads, or an invalid value.
+// ErrUSL means that the scalability law cannot be fitted: there are fewer than three distinct loads, or a value is
+// invalid.
 var ErrUSL = errors.New("cannot fit the scalability law")
 
 // USLPoint is the throughput X that one run reached under load N. X is in any unit per second. N is the number of
@@ -28,8 +29,8 @@ type USL struct {
 	// Peak is the load with the highest throughput, sqrt((1-sigma)/kappa). It is 0 if KappaRange includes 0, because
 	// the runs then do not show that a peak exists.
 	Peak float64
-	// Residuals holds (X - fit)/fit for each point, in input order. A pattern in the residuals means that the law does
-	// not describe the system, however narrow the intervals are.
+	// Residuals holds the relative error (X - fit)/fit of each point, in input order. A pattern in the residuals means
+	// that the model does not describe the system, even if the confidence intervals are narrow.
 	Residuals []float64
 }
 
@@ -44,8 +45,8 @@ const (
 	uslSpare = 4
 )
 
-// FitUSL fits the law to runs at three or more distinct loads. confidence is in (0, 1). It returns ErrUSL if the points
-// cannot be fitted.
+// FitUSL fits the Universal Scalability Law to runs at three or more distinct loads. The confidence level must be in
+// (0, 1). FitUSL returns ErrUSL if the points cannot be fitted.
 //
 // N/X = a + b(N-1) + c N(N-1) is linear in a, b and c. FitUSL finds a, b, c >= 0 by least squares, enumerating the
 // active sets, so lambda = 1/a, sigma = b/a and kappa = c/a are never negative. Residuals are relative because noise
@@ -100,8 +101,8 @@ func rangesUSL(points []USLPoint, levels map[float64][]int, confidence float64, 
 		[2]float64{Quantile(kappas, low), Quantile(kappas, high)}
 }
 
-// deviationsUSL works on logarithms. For each point, it returns the mean throughput at the point's load. It also
-// returns the deviations from those means, for all loads with more than one run.
+// deviationsUSL returns, for each point, the mean log throughput of all runs at that point's load. It also returns the
+// deviations of the log throughputs from those means, for all loads with more than one run.
 func deviationsUSL(points []USLPoint, levels map[float64][]int) (centre, deviations []float64) {
 	centre = make([]float64, len(points))
 	for _, p := range points {
