@@ -22,7 +22,7 @@ func MSER(xs []float64, batch int) (cut int, steady bool) {
 	if len(z) < mserBatches {
 		return 0, false
 	}
-	// Keep at least five batches after the cut, because fewer could have a tiny standard error by chance.
+	// Keep at least five batches after the warm-up, because fewer could have a tiny standard error by chance.
 	best, at := 0.0, 0
 	for d := 0; d <= len(z)-5; d++ {
 		_, deviation := MeanDeviation(z[d:])

@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// phaseMin is the length of the shortest phase. A shorter deviation from the surrounding values counts as a stall,
-	// even at the start or end of the series.
+	// phaseMin is the minimum duration of a phase of a time series. A shorter deviation from the surrounding values
+	// counts as a stall, even at the start or end of the series.
 	phaseMin = 5 * time.Second
-	// A dip is a temporary deviation, after which the series returns to its previous mean. It lasts at most the
-	// fraction dipShare of the series, and at most dipMax. A longer deviation is a separate phase.
+	// A dip is a temporary deviation, after which the series returns to its previous mean. A dip lasts no longer than
+	// dipMax, and no longer than the fraction dipShare of the series. A longer deviation is a separate phase.
 	dipShare = 1.0 / 8
 	dipMax   = 30 * time.Second
 	// outlierRatio is the factor by which a point may differ from the median of its neighbours before it is clipped.
@@ -20,11 +20,11 @@ const (
 	// usual 2 because of selection bias: the search has already picked the boundary with the largest difference.
 	shiftZ = 3.5
 	// wanderShare is the assumed size of slow random changes in the mean (wander), as a fraction of the standard
-	// deviation of the noise. It must be assumed because wander that is slower than a phase neither averages out nor
-	// can be estimated from that phase.
+	// deviation of the noise. The size is assumed because it cannot be measured: wander that is slower than a phase
+	// neither averages out nor shows within that phase.
 	wanderShare = 0.5
-	// wanderMax limits the assumed wander to a share of the tolerance. The limit is needed because deep dips increase
-	// the measured noise without increasing the real wander.
+	// wanderMax caps the assumed slow variation of the mean (wander), as a fraction of the smallest change that counts.
+	// The cap is needed because deep dips increase the measured noise without increasing the real wander.
 	wanderMax = 0.5
 	// correlationMax bounds the estimate of the lag-1 autocorrelation of the noise.
 	correlationMax = 0.7
@@ -47,10 +47,10 @@ func (s segment) len() int { return s.to - s.from }
 //  3. The markDrifts method marks a segment as drifting if its first and last third differ. It also joins neighbouring
 //     segments if one straight line fits them equally well.
 type segmenter struct {
-	y         []float64 // logarithms of the clipped series
+	y         []float64 // logarithms of the series, with outliers clipped
 	sums      []float64 // sums[i] is the sum of y[:i]
-	shortest  int       // phaseMin in points
-	dip       int       // the longest dip in points
+	shortest  int       // minimum number of points in a phase
+	dip       int       // maximum number of points in a temporary deviation (dip)
 	tolerance float64   // logarithm of the smallest ratio that counts as a change
 }
 
@@ -137,7 +137,7 @@ func (g *segmenter) contrast(a, b segment, e noise) float64 {
 	return math.Abs(g.level(a)-g.level(b)) / max(g.tolerance, shiftZ*math.Sqrt(variance))
 }
 
-// prune joins segments until all neighbours differ and no segment is a dip.
+// prune merges segments until all neighbouring segments differ significantly and no segment is a temporary deviation.
 func (g *segmenter) prune(list []segment) []segment {
 	for len(list) > 1 {
 		e := g.noise(list)
@@ -180,9 +180,9 @@ func (g *segmenter) findDip(list []segment, e noise) (first, last int) {
 	return 0, 0
 }
 
-// isEdgeDip reports whether the first or last segment is a dip that the start or end of the series has cut off. The
-// segment counts as a dip if it deviates from its neighbour's mean for less than phaseMin, or if the neighbour contains
-// a similar dip.
+// isEdgeDip reports whether the first or last segment is a temporary deviation (dip) that the start or end of the
+// series has cut off. The segment counts as a dip if it deviates from its neighbour's mean for less than phaseMin, or
+// if the neighbour contains a similar dip.
 func (g *segmenter) isEdgeDip(edge, neighbour segment) bool {
 	if edge.len() > g.dip {
 		return false
@@ -203,7 +203,8 @@ func (g *segmenter) isEdgeDip(edge, neighbour segment) bool {
 	return away < g.shortest
 }
 
-// markDrifts marks the segments that drift. It joins two neighbours if a single linear fit describes them equally well.
+// markDrifts marks the segments that rise or fall. It merges two neighbours if a single linear fit describes them as
+// well as separate fits do.
 func (g *segmenter) markDrifts(list []segment) []segment {
 	allowance := 2 * g.noise(list).longRun // the reduction in squared error that a boundary achieves by chance
 	for i, s := range list {
@@ -225,7 +226,7 @@ func (g *segmenter) markDrifts(list []segment) []segment {
 	}
 }
 
-// drifts reports whether the first and the last third of a segment differ.
+// drifts reports whether the first and the last third of a segment have significantly different means.
 func (g *segmenter) drifts(s segment) bool {
 	third := s.len() / 3
 	if third < g.shortest {

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// SteadyMin is the shortest time that a series must cover to be tested for steadiness. The series also needs at
-	// least steadyPointsMin points.
+	// SteadyMin is the minimum duration of a time series that can be tested for a steady state. The series also needs
+	// at least steadyPointsMin points.
 	SteadyMin       = 15 * time.Second
 	steadyPointsMin = 8
 	// steadyPointsMax limits the number of points in the search for phases, which takes quadratic time. A longer series
@@ -18,7 +18,7 @@ const (
 	// the limit is first smoothed by averaging neighbouring points.
 	jumpMax = 0.4
 
-	// throughputTolerance and latencyTolerance are the smallest ratios between two phases that count as a change.
+	// Two parts of a series are separate phases only if their ratio reaches throughputTolerance or latencyTolerance.
 	throughputTolerance = 1.10
 	latencyTolerance    = 1.5
 )
@@ -34,16 +34,16 @@ type Phase struct {
 	Start, End float64
 }
 
-// Steadiness is a series divided into phases. Phases is empty if the series is too short to judge. The noisier a series
-// is, the longer it must be.
+// Steadiness is the result of testing a time series for a steady state. It lists the flat or drifting phases of the
+// series. Phases is empty if the series is too short to be judged. A noisier series needs more points to be judged.
 type Steadiness struct {
 	Phases []Phase
 }
 
-// Known reports whether the series was long enough for a verdict.
+// Known reports whether the series was long enough to tell whether it is steady.
 func (s Steadiness) Known() bool { return len(s.Phases) > 0 }
 
-// Steady reports whether the whole series is one flat phase.
+// Steady reports whether the whole series stays at one level, without a shift or a drift.
 func (s Steadiness) Steady() bool { return len(s.Phases) == 1 && !s.Phases[0].Drifts }
 
 // LastLevel returns the last phase that does not drift. The series ended in a steady state only if that phase extends
