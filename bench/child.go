@@ -14,8 +14,8 @@ import (
 	"dyno/bench/raftcell"
 )
 
-// ServeChild is the main function of a measuring child process. It reads one request from stdin, writes events to out,
-// and returns when the work is done or the parent has exited.
+// ServeChild is the main function of a child process that takes a measurement. It reads one request from stdin, writes
+// events to out, and returns when the work is done or the parent has exited.
 func ServeChild(ctx context.Context, out io.Writer) error {
 	in, err := cell.Stdin()
 	if err != nil {

@@ -16,9 +16,9 @@
 //	the functions that caused a FAIL     internal/compare/attribute.go, attribute
 //	the commit that caused a FAIL        bisect
 //
-// In the micro benchmark, each commit supplies its own driver. In the other benchmarks, both commits are measured by
-// the dyno binary that the user started. Each run checks which executable its processes really ran, so a mix-up of base
-// and head is reported as an error.
+// In the micro benchmark, each commit supplies its own benchmark code. The other benchmarks measure both commits with
+// the code of the dyno binary that the user started. Each run checks which executable its processes really ran, so a
+// mix-up of base and head is reported as an error.
 //
 // Other topics:
 //
@@ -44,8 +44,8 @@
 //
 // A fixed-rate load generator shares the CPUs with the brokers, and runs at a higher priority than they do
 // (PriorityNice in internal/process). Otherwise the generator falls behind its schedule, which invalidates the run.
-// Many runs were invalid at normal priority (20261127.17-latency-throughput), and none at the higher priority
-// (20261127.18-latency-throughput-part). A generator on a dedicated machine does not need the higher priority.
+// Many runs were invalid at normal priority (see the result 20261127.17-latency-throughput), and none at the higher
+// priority (20261127.18-latency-throughput-part). A generator on a dedicated machine does not need the higher priority.
 //
 // The acks experiment simulates a power cut by running three nodes in one process. Each node has an in-memory disk that
 // keeps all synced data and a seeded random part of the unsynced data. kill -9 cannot simulate a power cut, because it

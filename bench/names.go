@@ -26,20 +26,20 @@ type (
 	// Bound is one condition of an SLO: a quantile of the response time, measured from the scheduled send time, must
 	// not exceed AtMost.
 	Bound = ratesearch.Bound
-	// Cell is one configuration of an experiment. A cell is measured either by running a fixed amount of work, with one
-	// process per job, or by calling its Measure function.
+	// Cell is one configuration of an experiment. It is measured either by child processes that each do a fixed amount
+	// of work, or by calling its Measure function.
 	Cell = lab.Cell
 	// CompareConfig configures a comparison of two commits.
 	CompareConfig = compare.Request
-	// Experiment defines a falsifiable question: the configurations to measure, the targets they must meet, and the
-	// expected outcome.
+	// Experiment defines a benchmark that tests a hypothesis: the configurations to measure, the performance targets
+	// that they must meet, and the expected outcome.
 	Experiment = lab.Experiment
 	// ExperimentConfig holds the options for running an experiment.
 	ExperimentConfig = lab.ExperimentConfig
-	// Fault is the error of a comparison that failed because of a fault in the compared commits or in the harness. It
-	// wraps paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence.
+	// Fault is the error that a comparison returns if a compared commit or the benchmark harness misbehaved. It wraps
+	// paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence.
 	Fault = compare.Fault
-	// Interrupted is the error of an experiment or comparison that ended early.
+	// Interrupted is the error that an experiment or a comparison returns if it was stopped before it finished.
 	Interrupted = lab.Interrupted
 	// Judged is the outcome of a bisection step for one commit.
 	Judged = bisect.Judged
@@ -47,37 +47,38 @@ type (
 	MaxrateConfig = ratesearch.Config
 	// Mutant is a deliberate performance regression that can be built into a broker, to prove that the gate detects it.
 	Mutant = compare.Mutant
-	// Options configures the directories and the output of a lab.
+	// Options configures the directories and the output of a benchmark run.
 	Options = lab.Options
-	// SuiteConfig configures a run of the produce suite.
+	// SuiteConfig configures a run of the standard suite of produce benchmarks.
 	SuiteConfig = benchmark.SuiteConfig
-	// Task is the work that one process performs for a Cell.
+	// Task is the work that one process performs to measure one configuration (Cell) of an experiment.
 	Task = lab.Task
-	// TrialCount summarizes the trials of one kind.
+	// TrialCount counts the verdicts of a group of similar trials. A trial tests the regression gate itself.
 	TrialCount = history.TrialCount
-	// TrialLine records one trial of the gate, which compares a commit with itself and relinks it for each block of
-	// runs. Without a Mutant, every FAIL is a false alarm. With a Mutant in head, every PASS is a missed regression.
+	// TrialLine records one trial of the regression gate, in which a commit is compared with itself. Normally every
+	// FAIL is a false alarm. If a deliberate regression (Mutant) was built into the head binary, every PASS is a miss.
 	TrialLine = history.TrialLine
 )
 
 const (
-	// AttributeAlways profiles both commits after every comparison.
+	// AttributeAlways profiles both commits after every comparison, to find the functions that got slower.
 	AttributeAlways = compare.AttributeAlways
-	// AttributeFail profiles both commits only after a FAIL.
+	// AttributeFail profiles both commits only if their comparison ends in a FAIL.
 	AttributeFail  = compare.AttributeFail
 	AttributeNever = compare.AttributeNever
-	// TrialBegun is recorded as the verdict of a trial that is still running or never finished.
+	// TrialBegun is recorded as the verdict of a gate trial that is still running or never finished.
 	TrialBegun = history.TrialBegun
-	// TrialError is recorded as the verdict of a trial that ended in an error, because the base commit failed a
-	// correctness check or the harness detected an internal error. Such a trial counts as an alarm, although the gate
-	// does not report a FAIL.
+	// TrialError is recorded as the verdict of a gate trial that ended in an error, because the base commit failed a
+	// correctness check or the harness detected an internal error. Such a trial is counted together with the FAIL
+	// verdicts, although the gate does not report a FAIL.
 	TrialError = history.TrialError
-	// TrialsFile is the file in the root of the recorded results that lists every trial of the gate, oldest first.
+	// TrialsFile names the file in the results directory that lists every trial of the regression gate, oldest first.
 	TrialsFile = history.TrialsFile
 )
 
 var (
-	// ErrBusy means that another lab is running on this machine, or that the machine is too busy for a recorded run.
+	// ErrBusy means that another benchmark is running on this machine, or that the machine is too busy to record a
+	// result.
 	ErrBusy = process.ErrBusy
 	// ErrInvalid means that the run finished but its measurements are unusable: the load generator or the machine was
 	// the bottleneck, or the system stopped responding.
@@ -88,22 +89,22 @@ var (
 	ErrNotWorse = bisect.ErrNotWorse
 	// ErrStart means that a process of the run could not be started or did not become ready.
 	ErrStart = process.ErrStart
-	// ErrTrials means that the trials file is unusable.
+	// ErrTrials means that the file of gate trials (TrialsFile) is unusable.
 	ErrTrials = history.ErrTrials
 	// ErrUsage means that the request is invalid.
 	ErrUsage = process.ErrUsage
 	// ErrViolation means that the system under test violated a guarantee: a record was lost, duplicated, reordered or
 	// corrupted.
 	ErrViolation = process.ErrViolation
-	// Mutants lists the mutants that add cost or delay. Mutants that break correctness are not listed, because
-	// detecting them is the job of crash tests and simulations.
+	// Mutants lists the deliberate performance regressions that can be built into a broker to test the gate. Faults
+	// that break correctness are not listed, because detecting them is the job of crash tests and simulations.
 	Mutants = compare.Mutants
 )
 
 // Bisect finds the commit that introduced the regression from base to head, and prints each step. It follows only first
-// parents. It picks one metric on which head fails, preferring an exact counter to a timing, and bisects on that
-// metric. Commits are built in temporary trees, so the checkout is not modified. A step that measures time takes
-// minutes. Errors: ErrUsage, ErrNotWorse, and the errors of bench/build and Compare.
+// parents. It picks one metric that regressed in the head commit, preferring an exact counter to a timing, and bisects
+// on that metric. Commits are built in temporary trees, so the checkout is not modified. A step that measures time
+// takes minutes. Errors: ErrUsage, ErrNotWorse, and the errors of bench/build and Compare.
 func Bisect(ctx context.Context, opt Options, cfg BisectConfig) (*BisectResult, error) {
 	return bisect.Run(ctx, opt, cfg)
 }
@@ -120,14 +121,14 @@ func BisectStep(ctx context.Context, opt Options, cfg BisectConfig) (Judged, err
 // supply only the code under test.
 //
 // Compare takes minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
-// Finished blocks are saved in a ledger file, so an identical call resumes an interrupted comparison. Errors: ErrUsage,
-// ErrBusy, ErrNoSpace, ErrStart, *Fault, *Interrupted, and the errors of bench/build and bench/paired.
+// Finished blocks are saved in a journal file, so an identical call resumes an interrupted comparison. Errors:
+// ErrUsage, ErrBusy, ErrNoSpace, ErrStart, *Fault, *Interrupted, and the errors of bench/build and bench/paired.
 func Compare(ctx context.Context, opt Options, cfg CompareConfig) (_ *Verdict, err error) {
 	return compare.Run(ctx, opt, compare.Comparison{Request: cfg})
 }
 
-// CountTrials groups trials by benchmark, deciding metric, mutant, workload, steal limit and machine. The groups are in
-// order of first appearance.
+// CountTrials groups the gate's trials by benchmark, deciding metric, injected regression, workload, CPU steal limit
+// and machine. The groups are in order of first appearance.
 func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 	return history.CountTrials(lines)
 }
@@ -137,14 +138,15 @@ func Experiments() []string {
 	return experiments.Experiments()
 }
 
-// ForgetVerdict removes the verdict files of an earlier comparison from the results root. If the next comparison ends
-// in an error, the old files then cannot be mistaken for its verdict. Results and ledgers are kept. Compare calls
-// ForgetVerdict itself. A caller that rejects a comparison without calling Compare must call ForgetVerdict.
+// ForgetVerdict removes the verdict files of an earlier comparison from the results directory. If the next comparison
+// ends in an error, the old files then cannot be mistaken for its verdict. Stored results and the journals of
+// unfinished comparisons are kept. Compare calls ForgetVerdict itself. A caller that rejects a comparison without
+// calling Compare must call ForgetVerdict.
 func ForgetVerdict(opt Options) error {
 	return compare.ForgetVerdict(opt)
 }
 
-// Gate returns the standard comparison, which checks a commit for performance regressions.
+// Gate returns the configuration of the standard comparison, which checks a commit for performance regressions.
 func Gate(base string, head string) CompareConfig {
 	return CompareConfig{Base: base, Head: head}
 }
@@ -165,64 +167,67 @@ func Purpose(name string) string {
 }
 
 // ReadSettings reads the broker settings for a comparison. It rejects an empty file. It also rejects settings that
-// cannot be published in a result, so that no time is wasted on measuring them. Error: ErrUsage.
+// cannot be published in a result, so that the comparison fails before it measures anything. Error: ErrUsage.
 func ReadSettings(file string) (string, error) {
 	return compare.ReadSettings(file)
 }
 
-// ReadTrials reads the trials file in root. It returns no lines if the file does not exist. Error: ErrTrials, which
-// names the invalid line.
+// ReadTrials reads the recorded trials of the gate from TrialsFile in the directory root. It returns no trials if the
+// file does not exist. Error: ErrTrials, which names the invalid line.
 func ReadTrials(root string) ([]TrialLine, error) {
 	return history.ReadTrials(root)
 }
 
-// RecordHistory compares a commit with the reference commit that is pinned in the directory root. It appends a line to
-// the history regardless of the verdict, unless the machine is unfit for measuring or a guarantee is violated. It
-// overrides cfg.Base, and takes as long as Compare. Errors: ErrHistory and the errors of Compare.
+// RecordHistory compares a commit with the reference commit that ReferenceFile in the directory root names. It appends
+// a line to the history file regardless of the verdict, unless the machine is unfit for measuring or a correctness
+// guarantee is violated. It overrides cfg.Base, and takes as long as Compare. Errors: ErrHistory and the errors of
+// Compare.
 func RecordHistory(ctx context.Context, opt Options, cfg CompareConfig, root string) (*HistoryLine, error) {
 	return history.Record(ctx, opt, compare.Comparison{Request: cfg}, root)
 }
 
-// ResampleTrials simulates count comparisons by resampling the recorded blocks of a benchmark, and prints the
-// distribution of their verdicts. It first simulates identical binaries. It then simulates a regression of each metric,
-// whose relative size is given by worse. Each comparison takes about 50 ms. Error: ErrTrials.
+// ResampleTrials simulates the given number of comparisons by resampling recorded blocks of runs, and prints the
+// distribution of the verdicts. It first simulates identical binaries. It then simulates a regression of each metric,
+// whose relative size is the parameter worse. Each comparison takes about 50 ms. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64,
 	count int) error {
 	return history.ResampleTrials(ctx, w, root, micro, taken, worse, count)
 }
 
-// RunExperiment runs all cells of the named experiment, interleaved, and writes a result. It resumes an interrupted run
-// that has the same configuration. It blocks until every process that it started has exited. A missed target is not an
-// error. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation.
+// RunExperiment measures all configurations of the named experiment, interleaved, and writes a result. It resumes an
+// interrupted run that has the same options. It blocks until every process that it started has exited. A missed
+// performance target is not an error. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation.
 func RunExperiment(ctx context.Context, name string, opt Options, cfg ExperimentConfig) (_ *record.Run, err error) {
 	return experiments.Run(ctx, name, opt, cfg)
 }
 
-// RunMaxrate searches for the highest rate that meets the SLO, prints every trial and the resulting interval, and
-// writes a result. It resumes an interrupted search that has the same configuration. It blocks until every process that
-// it started has exited. The run is returned even if the search is inconclusive. Errors: ErrUsage, ErrBusy, ErrNoSpace,
-// ErrStart, ErrViolation, and ErrInvalid if no rate was confirmed or the generator was the bottleneck.
+// RunMaxrate searches for the highest rate that meets the SLO, and writes a result. It prints every rate that it tries,
+// and the range that contains the highest rate. It resumes an interrupted search that has the same configuration. It
+// blocks until every process that it started has exited. The result is returned even if the search is inconclusive.
+// Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation, and ErrInvalid if no rate was confirmed or the load
+// generator was the bottleneck.
 func RunMaxrate(ctx context.Context, opt Options, cfg MaxrateConfig) (_ *record.Run, err error) {
 	return ratesearch.Run(ctx, opt, cfg)
 }
 
-// RunSuite runs the produce suite, writes a result directory and prints the table. Even if ctx is cancelled, it stops
-// every process and removes its temporary data before it returns. Only one lab can run on a machine at a time. The run
-// is returned even if it failed or is invalid. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation,
-// ErrInvalid.
+// RunSuite runs the standard produce benchmarks, writes a result directory and prints a table of results. Even if ctx
+// is cancelled, it stops every process and removes its temporary data before it returns. Only one benchmark can run on
+// a machine at a time. The result is returned even if the run failed or is invalid. Errors: ErrUsage, ErrBusy,
+// ErrNoSpace, ErrStart, ErrViolation, ErrInvalid.
 func RunSuite(ctx context.Context, opt Options, cfg SuiteConfig) (_ *record.Run, err error) {
 	return benchmark.RunSuite(ctx, opt, cfg)
 }
 
-// RunTrials runs count trials, each of which compares cfg.Head with itself. Each trial uses a new seed, and applies
-// cfg.Mutant if it is set. RunTrials appends each verdict to TrialsFile in root. Each trial takes minutes. An
-// interrupted trial is resumed by the next call. Errors: ErrTrials and the errors of Compare.
+// RunTrials tests the gate by comparing cfg.Head with itself the given number of times. Each trial uses a new seed, and
+// injects the regression cfg.Mutant if it is set. RunTrials appends each verdict to TrialsFile in the directory root.
+// Each trial takes minutes. An interrupted trial is resumed by the next call. Errors: ErrTrials and the errors of
+// Compare.
 func RunTrials(ctx context.Context, opt Options, cfg CompareConfig, root string, count int) error {
 	return history.RunTrials(ctx, opt, compare.Comparison{Request: cfg}, root, count)
 }
 
-// WriteTrials prints the verdict counts for each kind of trial. A second table breaks the counts down by workload,
-// steal limit and machine.
+// WriteTrials prints the verdict counts for each kind of gate trial. A second table breaks the counts down by workload,
+// CPU steal limit and machine.
 func WriteTrials(w io.Writer, lines []TrialLine) error {
 	return history.WriteTrials(w, lines)
 }

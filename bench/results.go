@@ -10,31 +10,32 @@ import (
 )
 
 type (
-	// Goal is a target of an experiment. If Against is set, AtLeast is the minimum ratio between two configurations of
-	// one run. Otherwise AtMost is an upper bound on a measurement.
+	// Goal is a performance target of an experiment. If Against is set, AtLeast is the minimum ratio between two
+	// configurations of one run. Otherwise AtMost is an upper bound on a measurement.
 	Goal = conclusion.Goal
 	// HistoryLine is the comparison of one commit with the reference commit. Both are measured together on the same
 	// machine, so the history does not depend on the machine's speed.
 	HistoryLine = history.Line
-	// MetricResult holds the medians of one metric for base and head. It covers all valid runs, except for those in
-	// blocks that compare base with itself.
+	// MetricResult holds the medians of one metric for the base and head commits. It covers all valid runs, except the
+	// runs that compare the base commit with itself.
 	MetricResult = conclusion.MetricResult
-	// Trend is the series of one metric of one benchmark, over all commits that were compared with the same reference.
+	// Trend is the history of one benchmark metric over all commits that were compared with the same reference commit.
 	Trend = history.Trend
-	// Verdict is the outcome of a comparison.
+	// Verdict is the outcome of a performance comparison of two commits.
 	Verdict = conclusion.Verdict
 )
 
 const (
-	// CountersFile is the file in which a comparison stores the verdict on exact counters, if its caller supplied one.
+	// CountersFile names the file that stores the counter gate's verdict, if that verdict was passed to the comparison.
 	CountersFile = conclusion.CountersFile
-	// HistoryFile is the file that has one line per comparison, oldest first.
+	// HistoryFile names the file that records each comparison with the reference commit, one per line, oldest first.
 	HistoryFile = history.File
 	// HistoryPage is the HTML rendering of the history, stored next to HistoryFile.
 	HistoryPage = history.Page
 	// JUnitFile is the verdict as JUnit XML for CI systems, stored next to VerdictFile.
 	JUnitFile = conclusion.JUnitFile
-	// ReferenceFile starts with the hash of the reference commit, with which all other commits are compared.
+	// ReferenceFile names the file that starts with the hash of the reference commit. The history compares all other
+	// commits with that commit.
 	ReferenceFile = history.ReferenceFile
 	// SummaryFile is the verdict as Markdown for a pull request, stored next to each VerdictFile.
 	SummaryFile = conclusion.SummaryFile
@@ -48,8 +49,8 @@ var (
 	ErrHistory = history.ErrHistory
 )
 
-// Behind returns a message for each commit that could not handle the workload of the reference commit. The history has
-// no ratios for such commits.
+// Behind returns a message for each commit that could not keep up with the workload chosen for the reference commit.
+// The history has no performance ratios for such commits.
 func Behind(lines []HistoryLine) (said []string) {
 	return history.Behind(lines)
 }
@@ -60,13 +61,13 @@ func ReadHistory(root string) ([]HistoryLine, error) {
 	return history.Read(root)
 }
 
-// Trends splits a history into series in commit order, and finds the change points of each series.
+// Trends splits the benchmark history into series in commit order, and finds the change points of each series.
 func Trends(lines []HistoryLine) (trends []*Trend) {
 	return history.Trends(lines)
 }
 
-// WriteHistoryPage renders the trends and the messages from Behind as a self-contained page in root, and returns the
-// page's path.
+// WriteHistoryPage writes a self-contained HTML page to the directory root, and returns the page's path. The page shows
+// the trends and the messages that the function Behind returned.
 func WriteHistoryPage(root string, trends []*Trend, behind []string) (string, error) {
 	return history.WritePage(root, trends, behind)
 }
@@ -108,7 +109,7 @@ var ErrNoChart = report.ErrNoChart
 // file. An empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error { return report.WriteChart(dir, name, path) }
 
-// WriteTrends prints the latest ratio and the change points of each series.
+// WriteTrends prints each trend's change points and its latest ratio to the reference commit.
 func WriteTrends(w io.Writer, trends []*Trend) error {
 	return history.WriteTrends(w, trends)
 }
