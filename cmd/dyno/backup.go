@@ -107,8 +107,8 @@ func backupError(err error) error {
 	return exitcode.Wrap(exitcode.Unavailable, err)
 }
 
-// backupProgress returns a progress reporter. On a terminal it updates one line in place; otherwise it prints one JSON
-// line per second.
+// backupProgress returns a function that reports progress. On a terminal the function updates one line in place;
+// otherwise it prints one JSON line per second.
 func backupProgress(cmd *cobra.Command) (report func(backup.Progress), done func()) {
 	w := cmd.ErrOrStderr()
 	if !stderrIsTerminal() {

@@ -73,7 +73,7 @@ func newBenchCommand() *cobra.Command {
 			}
 			cfg.Dyno[0] = cmp.Or(cfg.Dyno[0], opt.Child[0])
 			if !cmd.Flags().Changed("repetitions") {
-				cfg.Repetitions = 0 // The default depends on --full-size.
+				cfg.Repetitions = 0 // Zero selects the default, which depends on --full-size.
 			}
 			cfg.WALBudget = int64(budgetMiB) << 20
 			_, err := bench.RunSuite(cmd.Context(), opt, cfg)
@@ -105,8 +105,8 @@ func newBenchCommand() *cobra.Command {
 	return cmd
 }
 
-// peersConfig returns the experiment configuration for the suite "peers". That suite measures logs without a cluster,
-// so the flags that describe a cluster or its load are rejected.
+// peersConfig returns the experiment configuration for the benchmark suite "peers". That suite measures log
+// implementations without a cluster, so the flags that describe a cluster or its workload are rejected.
 func peersConfig(cmd *cobra.Command, cfg *bench.SuiteConfig, opt *bench.Options) (bench.ExperimentConfig, error) {
 	out := bench.ExperimentConfig{Only: []string{"peers"}, Peers: peersProgram(opt), Seed: cfg.Seed}
 	for _, name := range []string{"nodes", "partitions", "producers", "size", "window", "warmup", "profile", "dyno",
@@ -131,7 +131,8 @@ func addLabFlags(cmd *cobra.Command, opt *bench.Options) {
 		"directory for the temporary data of brokers and logs (default the results root)")
 }
 
-// labOptions sets the options that depend on this process: the path of its executable, and its output streams.
+// labOptions sets the benchmark options that depend on this process: the path of its executable, and its output
+// streams.
 func labOptions(cmd *cobra.Command, opt *bench.Options) error {
 	exe, err := os.Executable()
 	if err != nil {

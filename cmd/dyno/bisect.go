@@ -83,7 +83,7 @@ func newBisectCommand() *cobra.Command {
 	return cmd
 }
 
-// bisectError converts the outcome of a search to an error with an exit code.
+// bisectError converts the outcome of a bisection to an error with an exit code.
 func bisectError(res *bench.BisectResult, err error) error {
 	switch {
 	case errors.Is(err, bench.ErrNotWorse):
@@ -97,8 +97,8 @@ func bisectError(res *bench.BisectResult, err error) error {
 	return nil
 }
 
-// bisectStep tests one commit for `git bisect run`. If err, the result of validating the flags, is not nil, bisectStep
-// aborts the bisection without testing the commit.
+// bisectStep tests one commit for `git bisect run`. The argument err is the result of validating the flags. If err is
+// not nil, bisectStep aborts the bisection without testing the commit.
 func bisectStep(cmd *cobra.Command, opt bench.Options, cfg bench.BisectConfig, err error) error {
 	var j bench.Judged
 	if err == nil {

@@ -25,11 +25,11 @@ type checkFlag struct {
 	names []string
 }
 
-func (c *checkFlag) String() string { return "" } // no default to show
+func (c *checkFlag) String() string { return "" } // the help text shows no default
 
 func (c *checkFlag) Type() string { return strings.Join(c.names, "|") }
 
-// laneFlag is the value of --lane, the old name of --check.
+// laneFlag implements --lane, the old name of --check.
 type laneFlag struct{ *checkFlag }
 
 func (laneFlag) Type() string { return "string" }

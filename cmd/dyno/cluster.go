@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newClusterCommand returns `dyno cluster`. Its subcommands can share one client, because a process runs only one
+// newClusterCommand returns `dyno cluster`. Its subcommands can share one admin client, because a process runs only one
 // subcommand.
 func newClusterCommand() *cobra.Command {
 	c := &clusterctl.Client{Terminal: stderrIsTerminal()}

@@ -123,8 +123,8 @@ func checkSettings(file string) error {
 	return f.Validate()
 }
 
-// addLimitFlags adds the flags that limit interference from other work on the machine. A block of runs that exceeds a
-// limit is repeated.
+// addLimitFlags adds the flags that limit interference from other work on the machine. If the interference exceeds a
+// limit, the affected block of benchmark runs is repeated.
 func addLimitFlags(cmd *cobra.Command, limits *paired.Limits) {
 	f := cmd.Flags()
 	f.Float64Var(&limits.Steal, "steal-max", 0,
@@ -136,7 +136,7 @@ func addLimitFlags(cmd *cobra.Command, limits *paired.Limits) {
 		"repeat a block of runs if memory stalls exceeded this share of the time (default no limit)")
 }
 
-// checkLimits rejects a limit outside (0, 1].
+// checkLimits rejects an interference limit outside (0, 1].
 func checkLimits(cmd *cobra.Command) error {
 	for _, name := range []string{"steal-max", "foreign-max", "memory-max"} {
 		share, err := cmd.Flags().GetFloat64(name)
@@ -147,7 +147,8 @@ func checkLimits(cmd *cobra.Command) error {
 	return nil
 }
 
-// compareCommits runs a comparison. If the verdict is not PASS, it returns an error with the verdict's exit code.
+// compareCommits compares the performance of two commits. If the verdict is not PASS, it returns an error with the
+// verdict's exit code.
 func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
 	if err := cmp.Or(noZeros(cmd, "window", "warmup", "seed"), checkLimits(cmd)); err != nil {
 		return err
@@ -182,7 +183,7 @@ func compareError(err error) error {
 	return exitcode.Wrap(exitcode.Usage, err)
 }
 
-// removeVerdictIf removes the verdict of the previous comparison if this run will compare commits.
+// removeVerdictIf removes the stored verdict of the previous comparison if this run will compare commits.
 func (fl *compareFlags) removeVerdictIf(compares bool) error {
 	if !compares {
 		return nil

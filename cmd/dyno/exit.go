@@ -33,7 +33,8 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// noZeros rejects an explicit zero for the named flags, because a Config would treat the zero as "use the default".
+// noZeros rejects an explicit zero for the named flags, because a zero in a configuration struct means "use the
+// default".
 func noZeros(cmd *cobra.Command, names ...string) error {
 	for _, name := range names {
 		if f := cmd.Flags().Lookup(name); f.Changed && (f.Value.String() == "0" || f.Value.String() == "0s") {

@@ -90,7 +90,7 @@ func (f *gateFlags) run(cmd *cobra.Command) error {
 		if err != nil || f.check == checkCounters {
 			return err
 		}
-		// The report of the time check includes the verdict of the counter check.
+		// The report of the timing check includes the verdict of the counter check, so read that verdict first.
 		if f.time.cfg.Counters, err = os.ReadFile(filepath.Join(f.counters.Out, bench.VerdictFile)); err != nil {
 			return err
 		}

@@ -61,7 +61,7 @@ func newHistoryCommand() *cobra.Command {
 	return cmd
 }
 
-// showHistory prints the history that is recorded in root, and writes its HTML page.
+// showHistory prints the performance history that is stored in the directory root, and writes it as an HTML page.
 func showHistory(cmd *cobra.Command, root string) error {
 	lines, err := bench.ReadHistory(root)
 	if err != nil {

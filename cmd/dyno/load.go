@@ -181,7 +181,7 @@ func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 	return nil
 }
 
-// removeStaleOutput removes the files of an earlier load from --out.
+// removeStaleOutput removes the files of an earlier load run from the --out directory.
 func (fl *loadFlags) removeStaleOutput() error {
 	if fl.out == "" {
 		return nil
@@ -189,7 +189,7 @@ func (fl *loadFlags) removeStaleOutput() error {
 	return record.Forget(fl.out, loadgen.Files()...)
 }
 
-// runLoad runs the load and reports the result.
+// runLoad runs the load generator and reports the result.
 func runLoad(cmd *cobra.Command, cfg loadgen.Config, fl *loadFlags) error {
 	if fl.out != "" {
 		if err := ensureWritable(fl.out); err != nil {
@@ -207,7 +207,7 @@ func runLoad(cmd *cobra.Command, cfg loadgen.Config, fl *loadFlags) error {
 	var werr error
 	if r != nil {
 		werr = writeLoad(cmd, r, fl)
-		if v := r.Violation(); v != "" { // a violation takes precedence over all other errors
+		if v := r.Violation(); v != "" { // a violated guarantee takes precedence over all other errors
 			return exitcode.Wrap(exitcode.Violation, errors.Join(fmt.Errorf("violation: %s", v), err, werr))
 		}
 		if missing := r.Incomplete(); missing != "" {

@@ -40,7 +40,7 @@ aws-msk-iam[:PROFILE]`)
 	f.StringVar(&fl.extensions, "oauth-extensions", "", "SASL extensions to send with the token, key=value,…")
 }
 
-// apply reads --command-config, if given, and overrides its values with the other flags.
+// apply reads --command-config, if given, and overrides that file's values with the other flags.
 func (fl *clusterFlags) apply(brokers *[]string, t *loadgen.TLSConfig, s *loadgen.SASLConfig) (err error) {
 	if fl.config != "" {
 		var found []string

@@ -128,7 +128,7 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 		return usageError("--bad: %v", err)
 	}
 	if cfg.Search.Bad == 0 {
-		cfg.Search.Bad = -1 // tolerate no trial that misses the SLO; 0 would select the default
+		cfg.Search.Bad = -1 // every trial must meet the SLO; 0 would select the default
 	}
 	if cfg.Search.Width, err = bench.ParseShare(fl.width); err != nil {
 		return usageError("--width: %v", err)

@@ -147,7 +147,7 @@ func (fl *serveFlags) merge(changed func(string) bool) (nodeconfig.File, error) 
 	return f, err
 }
 
-// drainTimeout bounds how long a stopping node tries to transfer its leaderships.
+// drainTimeout bounds how long a stopping node tries to transfer its partition leaderships to other nodes.
 const drainTimeout = 20 * time.Second
 
 // openGrace is how long shutdown waits for engine.Open to return. The wait is needed because a node starts serving
@@ -156,7 +156,7 @@ const openGrace = time.Second
 
 // runServe runs one node until ctx is done or the node fails. Startup can block while the node waits for other nodes.
 // If ctx is done during startup, runServe returns and leaves the startup goroutine running until the process exits.
-// That exit is equivalent to a crash, so it loses no data.
+// Exiting during startup loses no data, because a node tolerates a crash at any time.
 func runServe(ctx context.Context, c engine.Config) error {
 	var n *engine.Node
 	opened := make(chan error, 1)

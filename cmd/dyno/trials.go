@@ -95,7 +95,7 @@ func newTrialsCommand() *cobra.Command {
 	return cmd
 }
 
-// showTrials prints the outcomes of the trials that are recorded in root.
+// showTrials prints the outcomes of the trials that are stored in the directory root.
 func showTrials(cmd *cobra.Command, root string) error {
 	lines, err := bench.ReadTrials(root)
 	if err != nil {
