@@ -101,8 +101,8 @@ func parse(args []string, w io.Writer) (o options, err error) {
 	return o, nil
 }
 
-// spin keeps n threads busy until the returned stop function is called. It uses threads because child processes could
-// outlive the command.
+// spin keeps n threads busy until the returned stop function is called. It uses threads rather than processes, because
+// child processes could outlive the command.
 func spin(n int) (stop func()) {
 	procs := runtime.GOMAXPROCS(n + 1)
 	ctx, cancel := context.WithCancel(context.Background())

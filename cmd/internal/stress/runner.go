@@ -25,10 +25,10 @@ const (
 
 var failedTest = regexp.MustCompile(`(?m)^--- FAIL: (\S+)`)
 
-// A pkg is a package that has tests. It counts the package's runs and failures.
+// A pkg is a Go package under test, with the counts of its test runs and failures.
 type pkg struct {
 	path, dir string
-	binary    string // empty until the tests are compiled
+	binary    string // path of the test binary; empty until it is compiled
 	unmatched bool   // no test of the package matches -run
 	runs      int
 	failures  map[string]int // the number of failures for each test name
@@ -37,13 +37,13 @@ type pkg struct {
 type runner struct {
 	options
 	w            io.Writer
-	work         string // holds the test binaries and the temporary files of the tests
+	work         string // directory for the test binaries and the tests' temporary files
 	pkgs         []*pkg
 	runs, failed int
 }
 
-// repeat runs the packages in turn until the time is up. It lets the last run finish, so that a hanging test reaches
-// its timeout and is reported.
+// repeat runs the tests of one package after another until the time is up. It lets the last run finish, so that a
+// hanging test reaches its timeout and is reported.
 func (r *runner) repeat(ctx context.Context) (err error) {
 	if r.work, err = os.MkdirTemp("", "stress"); err != nil {
 		return err
@@ -154,7 +154,7 @@ func (r *runner) execute(ctx context.Context, dir, program string, args ...strin
 	return out, err
 }
 
-// summarize prints the runs of each package and the failures of each test.
+// summarize prints how often each package was run and how often each test failed.
 func (r *runner) summarize() {
 	if r.runs == 0 {
 		return
