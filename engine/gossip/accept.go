@@ -59,7 +59,8 @@ func (w *wire) releaseSlot() {
 	w.inbound--
 }
 
-// serve performs the handshake. It then reads packets or hands the stream to memberlist.
+// serve performs the handshake on an accepted connection. Depending on the kind of connection, it then reads packets or
+// hands the connection to memberlist as a stream.
 func (w *wire) serve(c net.Conn) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(w.ctx, pprof.Labels("dyno", "gossip reader")))
 	_ = c.SetDeadline(time.Now().Add(helloTimeout))
@@ -79,7 +80,8 @@ func (w *wire) serve(c net.Conn) {
 	}
 }
 
-// answerHello reads a hello and answers it. It fails with ErrForeignCluster, ErrMalformed or a network error.
+// answerHello reads the peer's handshake message and answers it. It fails with ErrForeignCluster, ErrMalformed or a
+// network error.
 func (w *wire) answerHello(c net.Conn) (kind byte, err error) {
 	var b [len(Magic) + 2 + clusterBytesMax]byte
 	head := b[:len(Magic)+2]
@@ -104,7 +106,7 @@ func (w *wire) answerHello(c net.Conn) (kind byte, err error) {
 	return kind, err
 }
 
-// readPackets hands packets to memberlist until the connection ends.
+// readPackets passes received packets to memberlist until the connection ends.
 func (w *wire) readPackets(c net.Conn) error {
 	for {
 		_ = c.SetReadDeadline(time.Now().Add(readIdleTimeout))

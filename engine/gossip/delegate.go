@@ -26,8 +26,8 @@ func (d delegate) NodeMeta(int) []byte {
 	return d.g.self.appendMeta(nil)
 }
 
-// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes of other clusters, and new members once MembersMax
-// is reached.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes of other clusters, and it rejects new members once
+// MembersMax is reached.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	err := d.check(n)
 	if err == nil {
@@ -67,7 +67,7 @@ func (d delegate) admit(name string) error {
 	return nil
 }
 
-// refused counts and logs a rejection. It does nothing if err is nil.
+// refused counts and logs a rejected connection or member. It does nothing if err is nil.
 func (g *Gossip) refused(what string, err error, args ...any) {
 	if err == nil {
 		return

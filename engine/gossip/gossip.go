@@ -15,7 +15,7 @@ import (
 	"dyno/engine/ids"
 )
 
-// Seed is a known node and its peer address.
+// Seed identifies a node that is dialled in order to join the cluster's gossip.
 type Seed struct {
 	Node ids.NodeID
 	Peer string // host:port
@@ -23,7 +23,7 @@ type Seed struct {
 
 // Config configures Start. A zero field selects the default, which is given in parentheses.
 type Config struct {
-	// Self describes this node, except for its load. Required.
+	// Self describes this node, except for its load statistics. Required.
 	Self Info
 	// Listener accepts the connections that begin with Magic. Close closes it. Required.
 	Listener net.Listener
@@ -33,7 +33,7 @@ type Config struct {
 	// Seeds returns the nodes that are expected to be alive, which may include this node. A seed that is not a live
 	// member is dialled repeatedly. Seeds must not block. Required.
 	Seeds func() []Seed
-	// Load returns this node's load. It is called every loadEvery and must not block. It may be nil.
+	// Load returns this node's load statistics. It is called every loadEvery and must not block. It may be nil.
 	Load func() Load
 	// Changed is called whenever another member joins or changes its state. It must not block and must not call Close.
 	// It may be nil.
@@ -44,15 +44,15 @@ type Config struct {
 	ProbeInterval time.Duration
 	// NewsInterval is the time between two rounds of gossiping updates (500 ms).
 	NewsInterval time.Duration
-	// MembersMax bounds the number of members, including recently ended incarnations (1024). ConnectionsMax bounds the
-	// number of accepted connections (256).
+	// MembersMax bounds the number of members, including members that recently died or left (1024). ConnectionsMax
+	// bounds the number of accepted connections (256).
 	MembersMax, ConnectionsMax int
 
 	Log *slog.Logger // default: slog.Default()
 }
 
 const (
-	// loadEvery is how often the load is sampled.
+	// loadEvery is how often this node's load is sampled.
 	loadEvery = 10 * time.Second
 	// Close announces the node's departure until enough members have received the announcement. It gives up after 1.25
 	// × NewsInterval, clamped to [leaveMin, leaveMax]. It then flushes the queued packets for at most flushMax.
@@ -106,12 +106,12 @@ type Gossip struct {
 	wg      sync.WaitGroup           // the run and joiner goroutines
 	once    sync.Once
 
-	updateMu sync.Mutex // serializes calls of UpdateNode, which race with each other
+	updateMu sync.Mutex // serializes calls of UpdateNode, which is not safe for concurrent use
 
 	mu        sync.Mutex // guards the fields below; never held during a callback or a memberlist call
 	self      Info
-	refreshes uint64 // number of refreshes started
-	// admitted maps the name of each admitted member to the value that the refreshes counter had at its admission.
+	refreshes uint64 // number of member list refreshes started
+	// admitted maps each accepted member's name to the value of the refreshes counter when the member was accepted.
 	admitted map[string]uint64
 }
 
@@ -162,7 +162,7 @@ func (g *Gossip) options() *memberlist.Config {
 	return o
 }
 
-// run keeps the member list and the announced load up to date.
+// run keeps the member list and this node's announced load up to date.
 func (g *Gossip) run() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("dyno", "gossip")))
 	load := time.NewTicker(loadEvery)
@@ -197,7 +197,7 @@ func (g *Gossip) Announce(i Info) error {
 	return err
 }
 
-// announceLoad announces the load if it has changed. Byte values are first truncated to two significant digits.
+// announceLoad announces this node's load if it has changed. Byte values are first truncated to two significant digits.
 func (g *Gossip) announceLoad(l Load) {
 	l = Load{Leaders: l.Leaders, Replicas: l.Replicas, InBytes: twoDigits(l.InBytes), DiskFree: twoDigits(l.DiskFree)}
 	g.mu.Lock()

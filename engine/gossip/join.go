@@ -9,9 +9,9 @@ import (
 // joinMin is the initial backoff between two rounds of dialling seeds. The backoff doubles up to 10 × ProbeInterval.
 const joinMin = 250 * time.Millisecond
 
-// join dials all seeds once, so that each seed learns of this incarnation directly. It then keeps dialling the seeds
-// that are not live members. memberlist never dials a node that has been dead for long, so without this loop the two
-// sides of a network partition would never reconnect.
+// join dials all seeds once, so that each seed learns directly that this node has started. It then keeps dialling the
+// seeds that are not live members. memberlist never dials a node that has been dead for long, so without this loop the
+// two sides of a network partition would never reconnect.
 func (g *Gossip) join() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("dyno", "gossip joiner")))
 	timer := time.NewTimer(0)
@@ -29,7 +29,7 @@ func (g *Gossip) join() {
 	}
 }
 
-// dialSeeds dials every seed if its boolean argument is true. Otherwise it dials only the seeds that are not live
+// dialSeeds dials every seed if the argument named all is true. Otherwise it dials only the seeds that are not live
 // members. It does not report a seed that is down, because the members that know the seed gossip its state.
 func (g *Gossip) dialSeeds(all bool) {
 	for _, s := range g.cfg.Seeds() {

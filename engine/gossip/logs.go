@@ -54,7 +54,7 @@ func (l *logs) allow(s logged) bool {
 	return true
 }
 
-// logger returns the logger for memberlist.
+// logger returns the logger to which memberlist writes.
 func (l *logs) logger() *log.Logger { return log.New(l, "", 0) }
 
 // close discards all further output of memberlist.
@@ -87,7 +87,7 @@ func parse(line string) (slog.Level, string) {
 	return slog.LevelWarn, line
 }
 
-// logKey returns the constant prefix of a line, which identifies its kind.
+// logKey returns the constant prefix of a memberlist log line, which identifies the kind of message.
 func logKey(text string) string {
 	if at := strings.IndexAny(text, "0123456789:('\""); at >= 0 {
 		return text[:at]

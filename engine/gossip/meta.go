@@ -19,18 +19,18 @@ import (
 type Info struct {
 	Cluster string     `json:"cluster"`
 	Node    ids.NodeID `json:"node"`
-	// Incarnation distinguishes the starts of a node. A later start has a higher number.
+	// Incarnation identifies one start of the node's process. A later start has a higher number.
 	Incarnation uint64 `json:"incarnation"`
-	Directory   string `json:"directory"` // id of its data directory
-	Version     uint8  `json:"version"`   // version of its metadata format
+	Directory   string `json:"directory"` // id of the node's data directory
+	Version     uint8  `json:"version"`   // version of the gossiped metadata format
 	Peer        string `json:"peer"`      // host:port for other nodes
-	Kafka       string `json:"kafka"`     // advertised; empty until it is known
+	Kafka       string `json:"kafka"`     // Kafka address; empty until it is known
 	Admin       string `json:"admin"`
 	Rack        string `json:"rack,omitempty"`
 	Load        Load   `json:"load"`
 }
 
-// Load is how busy a node is.
+// Load holds the statistics that show how busy a node is.
 type Load struct {
 	Leaders  int64 `json:"leaders"`  // number of partitions that the node leads
 	Replicas int64 `json:"replicas"` // number of replicas on the node
@@ -38,18 +38,18 @@ type Load struct {
 	DiskFree int64 `json:"disk_free_bytes"`
 }
 
-// version is the version of the metadata format.
+// version is the version of the format in which a node's Info is gossiped.
 const version = 1
 
-// name returns memberlist's name for this incarnation of the node.
+// name returns memberlist's name for this incarnation (process start) of the node.
 func (i *Info) name() string {
 	return seedName(i.Node, i.Peer) + "#" + strconv.FormatUint(i.Incarnation, 16)
 }
 
-// seedName returns the name of a node whose incarnation is not known.
+// seedName returns the member name of a node whose incarnation number is not known.
 func seedName(node ids.NodeID, addr string) string { return strconv.Itoa(int(node)) + "@" + addr }
 
-// parseName parses a member name. inc is 0 if the name has no incarnation.
+// parseName parses a member name. The result inc is the incarnation number, or 0 if the name has none.
 func parseName(name string) (node ids.NodeID, addr string, inc uint64, err error) {
 	id, rest, ok := strings.Cut(name, "@")
 	n, err := strconv.ParseInt(id, 10, 32)
@@ -78,7 +78,7 @@ func checkAddr(addr string) error {
 	return nil
 }
 
-// appendMeta encodes the fields that are not part of the name.
+// appendMeta encodes the fields that are not part of the member name.
 func (i *Info) appendMeta(b []byte) []byte {
 	b = append(b, version)
 	for _, s := range []string{i.Cluster, i.Directory, i.Kafka, i.Admin, i.Rack} {

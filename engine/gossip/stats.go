@@ -25,13 +25,13 @@ func (c *counters) refuse(err error) {
 	}
 }
 
-// Stats holds the counters since Start.
+// Stats holds the gossip counters, accumulated since Start was called.
 type Stats struct {
 	PacketsIn, PacketsOut uint64
 	StreamsIn, StreamsOut uint64
-	Overflowed            uint64 // packets dropped because the member's queue of 64 was full
+	Overflowed            uint64 // packets dropped because a member's 64-packet send queue was full
 	Lost                  uint64 // packets dropped because the connection broke or could not be opened
-	DialsFailed           uint64 // failed dials of packet connections
+	DialsFailed           uint64 // failed attempts to open a connection for packets
 	Refused               Refused
 }
 

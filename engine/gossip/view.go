@@ -23,15 +23,15 @@ import (
 // update, because memberlist gossips every state change that it accepts. The push/pull format is stable across
 // memberlist versions.
 
-// State is the state of a member according to gossip.
+// State says whether gossip considers a member alive, suspect, dead or departed.
 type State string
 
 // States of a member.
 const (
 	Alive   State = "alive"
-	Suspect State = "suspect" // does not answer, and has not refuted the suspicion yet
+	Suspect State = "suspect" // the member does not answer probes, and has not refuted the suspicion yet
 	Dead    State = "dead"
-	Left    State = "left" // announced its departure
+	Left    State = "left" // the member announced its departure
 )
 
 // States lists all states.
@@ -51,7 +51,7 @@ type Member struct {
 // the list. Members never blocks. The list is shared and must not be modified.
 func (g *Gossip) Members() []Member { return *g.members.Load() }
 
-// Lookup returns the member for a node, if the node is alive or suspect. It never blocks.
+// Lookup returns the gossip information about a node, provided that the node is alive or suspect. It never blocks.
 func (g *Gossip) Lookup(node ids.NodeID) (Member, bool) {
 	list := g.Members()
 	at, ok := slices.BinarySearchFunc(list, node, func(m Member, n ids.NodeID) int { return cmp.Compare(m.Node, n) })
@@ -61,8 +61,8 @@ func (g *Gossip) Lookup(node ids.NodeID) (Member, bool) {
 	return list[at], true
 }
 
-// refresh updates table from memberlist's state, publishes the member list and reports the changes. Only the goroutine
-// of Gossip.run may use table.
+// refresh updates the given member table from memberlist's state, publishes the member list and reports the changes.
+// Only the goroutine of Gossip.run may use that table.
 func (g *Gossip) refresh(table map[ids.NodeID]Member) {
 	g.mu.Lock()
 	g.refreshes++
@@ -100,8 +100,9 @@ func (g *Gossip) pruneAdmitted(nodes []pushNode) {
 	maps.DeleteFunc(g.admitted, func(name string, look uint64) bool { return !here[name] && look < g.refreshes })
 }
 
-// mergeMembers merges nodes into table and returns the members whose incarnation or state has changed. If a node has
-// several incarnations, a live incarnation wins over a dead one, and otherwise the latest wins.
+// mergeMembers merges memberlist's nodes into the member table, and returns the members whose incarnation (process
+// start) or state has changed. Among the incarnations of one node, a live one wins over a dead one. Otherwise the
+// latest wins.
 func mergeMembers(table map[ids.NodeID]Member, nodes []pushNode, now time.Time) (changed []Member) {
 	best := map[ids.NodeID]Member{}
 	for i := range nodes {
@@ -132,7 +133,7 @@ var states = map[memberlist.NodeStateType]State{
 	memberlist.StateLeft: Left,
 }
 
-// supersedes reports whether m takes precedence over o, another incarnation of the same node.
+// supersedes reports whether m takes precedence over o, another incarnation (process start) of the same node.
 func (m *Member) supersedes(o *Member) bool {
 	if m.State.live() != o.State.live() {
 		return m.State.live()
@@ -140,7 +141,7 @@ func (m *Member) supersedes(o *Member) bool {
 	return m.Incarnation > o.Incarnation
 }
 
-// trim shrinks table to limit entries by deleting the members that have been dead or gone the longest.
+// trim shrinks the member table to the given limit by deleting the members that have been dead or gone the longest.
 func trim(table map[ids.NodeID]Member, limit int) {
 	for len(table) > limit {
 		var oldest *Member

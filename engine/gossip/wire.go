@@ -21,13 +21,13 @@ import (
 // Magic holds the first bytes that the dialling side sends. A shared listener uses it to recognise the protocol.
 const Magic = "DYG1"
 
-// Kinds of connection.
+// These constants tell the accepting node whether a connection carries packets or a stream.
 const (
 	packetConn = 'p'
 	streamConn = 's'
 )
 
-// Answers to a hello.
+// These constants are the possible replies to the handshake message.
 const (
 	answerOK byte = iota
 	answerForeign
@@ -49,7 +49,7 @@ const (
 )
 
 // placeholderAddr is the address of every member in memberlist. memberlist requires an IP address, but peers have host
-// names, and the wire routes by member name.
+// names, and this package routes packets by member name.
 const placeholderAddr = "0.0.0.0:1"
 
 // wire carries memberlist's packets and streams over connections to the peer port. It owns these connections and their
@@ -61,7 +61,7 @@ type wire struct {
 
 	ctx    context.Context // cancelled by Shutdown
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // the acceptor, the readers, and the streams that memberlist holds
+	wg     sync.WaitGroup // counts the accept and read goroutines, and memberlist's open streams
 
 	// These fields hold the time, in Unix nanoseconds, until which a memberlist goroutine may wait for the answer to a
 	// probe. They are 0 if no goroutine waits. probeUntil is for this node's own probe, and relayUntil is for an
@@ -72,7 +72,7 @@ type wire struct {
 	sending sync.WaitGroup // the sender goroutines
 
 	mu      sync.Mutex // guards the fields below; not held during I/O
-	left    bool       // the leaving channel is closed
+	left    bool       // true once the leaving channel is closed
 	closed  bool
 	conns   map[net.Conn]struct{}
 	inbound int // number of accepted connections being served
@@ -145,8 +145,8 @@ func (w *wire) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 	return time.Now(), nil
 }
 
-// These memberlist message types belong to probes or wrap other messages. The wire inspects them to track the probes in
-// flight and to recognise packets without membership updates.
+// These memberlist message types belong to probes or wrap other messages. This package inspects them to track the
+// probes in flight and to recognise packets without membership updates.
 const (
 	pingMsg         = 0
 	indirectPingMsg = 1
@@ -217,7 +217,7 @@ func (s *sender) run() {
 	}
 }
 
-// send writes one packet. If the write fails, it ends the sender and returns false.
+// send writes one packet. If the write fails, it unregisters the sender and returns false.
 func (s *sender) send(c net.Conn, frame []byte) bool {
 	_ = c.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, err := c.Write(frame); err != nil {
@@ -229,8 +229,8 @@ func (s *sender) send(c net.Conn, frame []byte) bool {
 	return true
 }
 
-// end unregisters the sender and drops its queued packets, so that the next packet starts a new sender. If force is
-// false and packets are queued, the method does nothing and returns false.
+// end unregisters the sender and drops its queued packets, so that the next packet starts a new sender. If the argument
+// force is false and packets are queued, the method does nothing and returns false.
 func (s *sender) end(force bool) bool {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
@@ -302,7 +302,7 @@ func (w *wire) hello(c net.Conn, kind byte) error {
 	return fmt.Errorf("%w: unknown handshake response %d", ErrMalformed, answer[0])
 }
 
-// logDialError logs a failed handshake. It ignores the errors that only mean that the node is down.
+// logDialError logs a failed handshake. It ignores the errors that only mean that the remote node is down.
 func (g *Gossip) logDialError(addr string, err error) {
 	if errors.Is(err, ErrForeignCluster) || errors.Is(err, ErrMalformed) {
 		g.logs.warn("handshake with a peer failed", err, "at", addr)
@@ -324,7 +324,7 @@ func (w *wire) track(c net.Conn) bool {
 	return ok
 }
 
-// closeConn untracks and closes a connection.
+// closeConn closes a connection and removes it from the set that Shutdown closes.
 func (w *wire) closeConn(c net.Conn) {
 	w.mu.Lock()
 	delete(w.conns, c)
@@ -347,7 +347,7 @@ func closeNow(c net.Conn) {
 	_ = c.Close()
 }
 
-// lend wraps a tracked connection in a stream for memberlist. Shutdown waits until memberlist has closed the stream.
+// lend wraps a registered connection in a stream for memberlist. Shutdown waits until memberlist has closed the stream.
 // After Shutdown, lend returns false.
 func (w *wire) lend(c net.Conn) (*stream, bool) {
 	w.mu.Lock()
@@ -375,7 +375,7 @@ func (s *stream) Close() error {
 	return nil
 }
 
-// handOver passes a tracked connection to memberlist. After Shutdown, it closes the connection and returns false.
+// handOver passes a registered connection to memberlist. After Shutdown, it closes the connection and returns false.
 func (w *wire) handOver(c net.Conn) bool {
 	s, ok := w.lend(c)
 	if !ok {
@@ -391,7 +391,7 @@ func (w *wire) handOver(c net.Conn) bool {
 	}
 }
 
-// leave stops accepting packets and waits at most limit for the queued packets to be sent.
+// leave stops queueing new packets, and waits up to the given time limit for the queued packets to be sent.
 func (w *wire) leave(limit time.Duration) {
 	w.mu.Lock()
 	first := !w.left
