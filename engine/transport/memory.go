@@ -9,8 +9,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// QueueBytesMax is the default limit on the bytes that a Network queues for one lane between two nodes. Batches beyond
-// the limit are dropped. See SetQueueBytesMax.
+// QueueBytesMax is the default limit on the bytes that a Network queues for one traffic class between two nodes.
+// Batches beyond the limit are dropped. See SetQueueBytesMax.
 const QueueBytesMax = 16 << 20
 
 // Link describes the behaviour of the path from one node to another. The zero value is a perfect link without delay or
@@ -43,7 +43,7 @@ type Network struct {
 	links       map[route]Link
 	nodes       map[ids.NodeID]*endpoint
 	queued      map[routeLane]int64
-	latest      map[routeLane]time.Duration // due time of the last batch that was not reordered
+	latest      map[routeLane]time.Duration // delivery time of the last batch that was not reordered
 	queueMax    int64
 	counts      NetworkStats
 
@@ -52,7 +52,7 @@ type Network struct {
 	done chan struct{} // closed when Run's goroutine exits; nil without Run
 }
 
-// NetworkStats counts messages.
+// NetworkStats counts the messages in a Network by their outcome.
 type NetworkStats struct{ Sent, Delivered, Lost, Duplicated, Overflowed uint64 }
 
 type route struct{ from, to ids.NodeID }
@@ -73,7 +73,7 @@ func NewNetwork(seed uint64) *Network {
 	return n
 }
 
-// SetQueueBytesMax sets the queue limit for each lane between two nodes.
+// SetQueueBytesMax sets the queue limit for each traffic class between two nodes.
 func (n *Network) SetQueueBytesMax(bytes int64) { n.locked(func() { n.queueMax = bytes }) }
 
 // SetLinks sets all links to l, including the links that were set individually with SetLink.
@@ -124,8 +124,8 @@ func (n *Network) Node(id ids.NodeID) Transport {
 	return e
 }
 
-// Advance moves the clock by d and delivers all due messages in order, on the calling goroutine. It must not be
-// combined with Run.
+// Advance moves the network's clock forward by d and delivers all due messages in order, on the calling goroutine. It
+// must not be combined with Run.
 func (n *Network) Advance(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -135,7 +135,7 @@ func (n *Network) Advance(d time.Duration) {
 	n.now = until
 }
 
-// Run starts a goroutine that moves the clock in real time until Close.
+// Run starts a goroutine that advances the network's clock in real time until Close.
 func (n *Network) Run() {
 	n.done = make(chan struct{})
 	go n.run(time.Now())
@@ -163,7 +163,7 @@ func (n *Network) run(start time.Time) {
 	}
 }
 
-// Close stops Run. It does not close the nodes' transports.
+// Close stops the goroutine that Run started. It does not close the nodes' transports.
 func (n *Network) Close() {
 	select {
 	case <-n.stop:
@@ -175,7 +175,8 @@ func (n *Network) Close() {
 	}
 }
 
-// deliver performs the next due delivery and reports whether there was one. It releases n.mu while the handler runs.
+// deliver delivers the next batch or report that is due, and returns false if none is. It releases n.mu while the
+// handler runs.
 func (n *Network) deliver(until time.Duration) bool {
 	if len(n.queue) == 0 || n.queue[0].due > until {
 		return false
@@ -246,7 +247,7 @@ func (e *endpoint) Send(to ids.NodeID, lane Lane, batch []Envelope) {
 	}
 }
 
-// send applies the link's loss and duplication to each message, and reports whether anything was queued.
+// send loses or duplicates each message with the link's probabilities, and reports whether anything was queued.
 func (n *Network) send(w route, lane Lane, batch []Envelope) bool {
 	link, ok := n.links[w]
 	if !ok {
@@ -340,7 +341,7 @@ func (d *delivery) call(h Handler) {
 	}
 }
 
-// deliveries is a heap ordered by due time, then by send order.
+// deliveries is a heap ordered by delivery time, then by send order.
 type deliveries []*delivery
 
 func (q deliveries) Len() int      { return len(q) }

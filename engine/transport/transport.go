@@ -80,7 +80,7 @@ type Observer interface {
 // ErrClosed means the transport was closed.
 var ErrClosed = errors.New("transport closed")
 
-// LaneOf returns the lane for a message.
+// LaneOf returns the traffic class (lane) on which a message must be sent.
 func LaneOf(m *raftpb.Message) Lane {
 	switch {
 	case m.Type == raftpb.MsgSnap:
