@@ -22,15 +22,15 @@ func init() {
 	encoding.RegisterCodecV2(defaultCodec{})
 }
 
-// outgoing is the argument of SendMsg. The batch slice may be reused once SendMsg returns. The data that the messages
-// point to must stay unchanged until gRPC has written it.
+// outgoing wraps a batch of Raft messages for gRPC's SendMsg. The batch slice may be reused once SendMsg returns. The
+// data that the messages point to must stay unchanged until gRPC has written it.
 type outgoing struct {
 	batch  []transport.Envelope
 	packer packer
 	bytes  int // size of the gRPC message; valid after SendMsg returns
 }
 
-// incoming is the argument of RecvMsg. Its batch is valid until the next RecvMsg.
+// incoming receives a batch of Raft messages from gRPC's RecvMsg. The batch is valid until the next RecvMsg.
 type incoming struct {
 	unpacker
 	bytes int

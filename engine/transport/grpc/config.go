@@ -27,15 +27,16 @@ type Config struct {
 	// taken yet. Sizes are measured by transport.Size, and the default is transport.QueueBytesMax. An empty queue
 	// accepts one message of any size.
 	QueueBytesMax int64
-	// MessageBytesMax is the largest gRPC message that is sent or accepted (64 MiB). An envelope needs the size of its
-	// data, plus 160 bytes, plus 40 bytes per entry.
+	// MessageBytesMax is the largest gRPC message that is sent or accepted (64 MiB). One Raft message needs the size of
+	// its data, plus 160 bytes, plus 40 bytes per entry.
 	MessageBytesMax int
-	// FrameBytes is the target size of a gRPC message (256 KiB). A larger envelope is sent in a message of its own.
+	// FrameBytes is the target size of a gRPC message (256 KiB). A larger Raft message gets a gRPC message of its own.
 	FrameBytes int
 	// WindowBytes is the flow-control window of a stream: how much the receiver buffers in addition to the message
 	// being read (4 MiB).
 	WindowBytes int
-	// StreamsMax bounds the number of distinct (node, lane) pairs that have ever opened a stream to this node (4096).
+	// StreamsMax bounds the number of distinct (node, traffic class) pairs that have ever opened a stream to this node
+	// (4096).
 	StreamsMax int
 
 	DialTimeout            time.Duration // bounds connecting plus the handshake (3 s)
@@ -44,8 +45,8 @@ type Config struct {
 	// PingEvery without traffic (10 s) and must be answered within PingTimeout (3 s). gRPC pings at most every 10 s.
 	PingEvery, PingTimeout time.Duration
 
-	// Stock sends envelopes in the standard gRPC way, as Protocol Buffers messages marshalled by raftpb's generated
-	// code. It is meant for experiments. A receiver accepts both formats.
+	// Stock makes the transport send envelopes in the standard gRPC way, as Protocol Buffers messages marshalled by
+	// raftpb's generated code. It is meant for experiments. A receiver accepts both formats.
 	Stock bool
 	Log   *slog.Logger // default: discard
 }

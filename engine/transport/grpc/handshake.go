@@ -18,8 +18,8 @@ import (
 // version is the version of the handshake and of both message formats.
 const version = 1
 
-// The handshake uses gRPC metadata. The client's hello is in the request headers, the server's hello in the response
-// headers, and the kind of a refusal in the trailer. A key that ends in -bin may have a binary value.
+// The handshake uses gRPC metadata. The client identifies itself in the request headers, and the server in the response
+// headers. The trailer gives the reason for a refusal. A key that ends in -bin may have a binary value.
 const (
 	keyVersion = "dyno-version"
 	keyCluster = "dyno-cluster-bin"
@@ -43,8 +43,8 @@ func (h hello) metadata() metadata.MD {
 	)
 }
 
-// readHello parses the other side's hello, and fails with ErrVersion if it is invalid. It checks the version first,
-// because another version may use other keys.
+// readHello parses the other side's handshake message, and fails with ErrVersion if it is invalid. It checks the
+// version first, because another version might use other keys.
 func readHello(md metadata.MD) (h hello, err error) {
 	if v := first(md, keyVersion); v != strconv.Itoa(version) {
 		return h, fmt.Errorf("%w: this node has version %q, but the peer has %q", ErrVersion, strconv.Itoa(version), v)
@@ -72,7 +72,7 @@ func first(md metadata.MD, key string) string {
 	return ""
 }
 
-// accept checks a client's hello. It fails with ErrForeignCluster or ErrWrongNode.
+// accept checks a client's handshake message. It fails with ErrForeignCluster or ErrWrongNode.
 func (h hello) accept(cluster string, node ids.NodeID) error {
 	if h.cluster != cluster {
 		return fmt.Errorf("%w: this node has cluster id %q, but the peer has %q", ErrForeignCluster, cluster, h.cluster)
@@ -83,7 +83,7 @@ func (h hello) accept(cluster string, node ids.NodeID) error {
 	return nil
 }
 
-// checkAnswer checks the server's answer to h. It fails with ErrForeignCluster or ErrWrongNode.
+// checkAnswer checks the server's reply to the handshake message h. It fails with ErrForeignCluster or ErrWrongNode.
 func (h hello) checkAnswer(got hello) error {
 	if got.cluster != h.cluster {
 		return fmt.Errorf("%w: this node has cluster id %q, but the peer has %q", ErrForeignCluster, h.cluster,
@@ -126,7 +126,8 @@ func refusal(err error) (metadata.MD, error) {
 	return nil, status.Error(codes.Unavailable, err.Error())
 }
 
-// readRefusal is the inverse of refusal. It returns err unchanged if the trailer has no refusal.
+// readRefusal returns the error that a refusal in the trailer stands for. If the trailer has no refusal, it returns
+// err.
 func readRefusal(trailer metadata.MD, err error) error {
 	if r, ok := refusals[first(trailer, keyRefused)]; ok {
 		return fmt.Errorf("%w: the peer reported: %s", r.err, status.Convert(err).Message())
@@ -134,8 +135,8 @@ func readRefusal(trailer metadata.MD, err error) error {
 	return err
 }
 
-// Refuse is for a node that uses another transport. It registers a service on s that makes calls from gRPC transports
-// fail with ErrOtherTransport. It must be called before the server starts serving.
+// Refuse registers a service on s that rejects every gRPC transport with ErrOtherTransport. A node that uses a
+// different Raft transport calls Refuse before its server starts serving.
 func Refuse(s *grpc.Server) {
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: serviceName, HandlerType: (*any)(nil), Streams: []grpc.StreamDesc{{
 		StreamName: streamDesc.StreamName, ClientStreams: true, ServerStreams: true,

@@ -26,13 +26,13 @@ var streamDesc = grpc.StreamDesc{
 	Handler: func(srv any, stream grpc.ServerStream) error { return srv.(*Transport).serve(stream) },
 }
 
-// loggedRefusalsMax bounds the number of nodes whose last refusal is stored to suppress repeated log lines.
+// loggedRefusalsMax bounds the number of nodes whose last handshake error is stored to suppress repeated log lines.
 const loggedRefusalsMax = 1024
 
 // slot serializes the inbound streams of one node and lane (traffic class), so that only one stream is read at a time.
 // A slot outlives its streams.
 type slot struct {
-	token   chan struct{} // capacity 1; a stream must put a token in before it may call Receive
+	token   chan struct{} // a lock (capacity 1) that a stream must hold to call Receive
 	current *inbound      // the newest stream; guarded by Transport.mu
 }
 
@@ -59,7 +59,7 @@ type inbound struct {
 	err  error         // why the reader exited; valid after the done channel is closed
 }
 
-// serve is the handler of one stream.
+// serve is the gRPC handler of one inbound stream.
 func (t *Transport) serve(stream grpc.ServerStream) error {
 	in, err := t.admit(stream.Context())
 	if err == nil {
@@ -74,8 +74,8 @@ func (t *Transport) serve(stream grpc.ServerStream) error {
 	return err
 }
 
-// admit checks the handshake of a stream and makes it the current stream of its node and lane. On success, the caller
-// must call t.wg.Done.
+// admit checks the handshake of a stream and makes it the current stream of its node and traffic class. On success, the
+// caller must call t.wg.Done.
 func (t *Transport) admit(ctx context.Context) (in *inbound, err error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	h, err := readHello(md)
@@ -92,8 +92,8 @@ func (t *Transport) admit(ctx context.Context) (in *inbound, err error) {
 	return in, err
 }
 
-// install makes a stream the current stream of its node and lane. It fails with ErrStreamLimit, transport.ErrClosed or
-// errNotStarted.
+// install makes a stream the current stream of its node and traffic class. It fails with ErrStreamLimit,
+// transport.ErrClosed or errNotStarted.
 func (t *Transport) install(h hello) (*inbound, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -145,7 +145,8 @@ func (t *Transport) isNewRefusal(from ids.NodeID, err error) bool {
 	return true
 }
 
-// read waits for the slot's token, answers the handshake, starts the reader goroutine, and waits for the stream to end.
+// read waits until older streams of the same node and traffic class have stopped delivering. It then answers the
+// handshake, starts the reader goroutine, and waits for the stream to end.
 func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 	defer t.leave(in)
 	ctx := stream.Context()
@@ -176,7 +177,7 @@ func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 	}
 }
 
-// leave removes a stream that has ended from its slot, unless a newer stream has replaced it.
+// leave unregisters a stream that has ended, unless a newer stream has replaced it.
 func (t *Transport) leave(in *inbound) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -185,8 +186,8 @@ func (t *Transport) leave(in *inbound) {
 	}
 }
 
-// receive delivers messages to the handler until the stream ends, and then releases the token. The stream's window
-// provides backpressure: nothing is read while Receive runs, and the peer can send at most WindowBytes more.
+// receive delivers messages to the handler until the stream ends, and then unlocks the stream's slot. The flow-control
+// window provides backpressure: nothing is read while Receive runs, and the peer can send at most WindowBytes more.
 func (t *Transport) receive(in *inbound, stream grpc.ServerStream) {
 	defer t.wg.Done()
 	defer close(in.done)
@@ -229,15 +230,15 @@ func (t *Transport) recvError(in *inbound, malformed, err error) error {
 	return err
 }
 
-// reportDown calls Observer.Down when a peer's stream for control traffic ends. A live peer ends it only if this node
-// answered too late. The peer's next control stream must wait for this stream's token, so Down is never reported after
-// a message from the restarted peer.
+// reportDown calls Observer.Down when a peer's stream for control traffic ends. A live peer ends that stream only if
+// this node responded too late. The peer's next control stream waits until this stream has finished, so Down is never
+// reported after a message from the restarted peer.
 func (t *Transport) reportDown(in *inbound, malformed error) {
 	if in.lane != transport.Control || malformed != nil {
 		return
 	}
 	select {
-	case <-in.stop: // replaced
+	case <-in.stop: // a newer stream has replaced this stream
 	case <-t.ctx.Done():
 	default:
 		if o, ok := t.handler.(transport.Observer); ok {
@@ -246,7 +247,7 @@ func (t *Transport) reportDown(in *inbound, malformed error) {
 	}
 }
 
-// hello returns this node's hello for a stream with another node.
+// hello returns this node's handshake message for a stream with another node.
 func (t *Transport) hello(to ids.NodeID, lane transport.Lane) hello {
 	return hello{cluster: t.cfg.ClusterID, from: t.cfg.Node, to: to, lane: lane}
 }

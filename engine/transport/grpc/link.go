@@ -31,13 +31,13 @@ type link struct {
 
 	mu    sync.Mutex
 	queue []transport.Envelope // guarded by mu
-	bytes int64                // size of queue plus the batch that the writer holds; guarded by mu
+	bytes int64                // size of the queued messages and the batch being sent; guarded by mu
 	down  bool                 // guarded by mu
 	ended bool                 // the writer has exited, so new messages are discarded; guarded by mu
 	open  bool                 // guarded by mu
-	err   error                // error of the last attempt or stream, nil while open; guarded by mu
+	err   error                // error of the last connection attempt or stream, nil while open; guarded by mu
 
-	// The writer owns the fields below.
+	// Only the writer goroutine uses the fields below.
 	out        *outbound // nil while no stream is open
 	spare      []transport.Envelope
 	attempts   int   // failed attempts since a stream last stayed open for BackoffMax
@@ -90,7 +90,7 @@ func (l *link) put(batch []transport.Envelope) {
 	l.t.reports.add(l.to, batch[n:])
 }
 
-// run is the writer goroutine.
+// run is the writer goroutine, which opens streams and sends the queued messages.
 func (l *link) run() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(l.t.ctx, pprof.Labels("raft-transport-writer", label(l.to, l.lane))))
 	for l.wait() {
@@ -149,7 +149,7 @@ func (l *link) take() []transport.Envelope {
 	return batch
 }
 
-// release subtracts bytes that were sent or dropped from the queued bytes.
+// release subtracts bytes that were sent or dropped from the size of the queue.
 func (l *link) release(bytes int64) {
 	l.mu.Lock()
 	l.bytes -= bytes
@@ -165,7 +165,7 @@ func (l *link) reuse(batch []transport.Envelope) {
 	}
 }
 
-// flush takes the queue and sends it. If the stream ends, the unsent messages are dropped and reported. Messages queued
+// flush sends all queued messages. If the stream ends, the unsent messages are dropped and reported. Messages queued
 // in the meantime wait for the next stream.
 func (l *link) flush() {
 	batch := l.take()
@@ -211,7 +211,7 @@ func (c *Config) frame(batch []transport.Envelope) (n int) {
 	return n
 }
 
-// drop counts and reports envelopes that the writer has taken but cannot send.
+// drop counts and reports envelopes that were taken from the queue but cannot be sent.
 func (l *link) drop(batch []transport.Envelope) {
 	l.t.counts.lanes[l.lane].unsent.Add(uint64(len(batch)))
 	l.t.reports.add(l.to, batch)
@@ -269,7 +269,8 @@ func (l *link) lost() {
 	l.setErr(err)
 }
 
-// failed drops the queue and waits for the backoff. New messages are dropped during the backoff.
+// failed handles a failed connection attempt: it drops the queued messages and waits for the backoff. New messages are
+// dropped during the backoff.
 //
 // If the peer was unreachable, any contact with the peer ends the backoff early. After a refusal or a short-lived
 // stream, the backoff runs to its end. Otherwise the links to that peer would wake each other in a tight loop.

@@ -69,8 +69,8 @@ func (t *Transport) open(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	return o, nil
 }
 
-// handshakeError returns a refusal unchanged and wraps other errors in ErrUnreachable. If ctx has expired, it reports
-// the timeout instead of the error that the timeout caused.
+// handshakeError returns the error unchanged if the peer refused the stream, and wraps other errors in ErrUnreachable.
+// If ctx has expired, it reports the timeout instead of the error that the timeout caused.
 func handshakeError(ctx context.Context, err error) error {
 	for _, typed := range []error{ErrForeignCluster, ErrWrongNode, ErrVersion, ErrOtherTransport, ErrStreamLimit} {
 		if errors.Is(err, typed) {
@@ -119,7 +119,7 @@ func (o *outbound) handshake(ctx context.Context, h hello, codec string) error {
 	}
 	header, err := o.stream.Header()
 	if err == nil && len(header[keyVersion]) == 0 {
-		// The peer refused the stream or is not a dyno. The status has the reason.
+		// The peer refused the stream or is not a dyno node. The gRPC status has the reason.
 		if err = o.stream.RecvMsg(&incoming{}); err == nil {
 			err = fmt.Errorf("%w: the response has no handshake headers", ErrVersion)
 		}

@@ -49,14 +49,15 @@ const (
 )
 
 const (
-	// envelopesMax and entriesMax bound one gRPC message, on both sides, because a few encoded bytes can expand to a
-	// few hundred bytes in memory.
+	// envelopesMax and entriesMax limit the envelopes and entries in one gRPC message, at both ends, because a few
+	// encoded bytes can expand to a few hundred bytes in memory.
 	envelopesMax = 4096
 	entriesMax   = 1 << 20
 	headBytes    = 4
-	// gatherBytes is the smallest size of a blob that is passed to gRPC by reference. Shorter blobs are copied into one
-	// buffer, because an additional buffer costs gRPC more than the copy. Packing 16 blobs of 512 B and reading them as
-	// gRPC does takes 1.3 us with copying and 4.8 us by reference. For blobs of 4 KiB, the times are 3.7 us and 4.5 us.
+	// gatherBytes is the smallest size of a blob (a byte slice field) that is passed to gRPC by reference. Shorter
+	// blobs are copied into one buffer, because an additional buffer costs gRPC more than the copy. Packing 16 blobs of
+	// 512 B and reading them as gRPC does takes 1.3 us with copying and 4.8 us by reference. For blobs of 4 KiB, the
+	// times are 3.7 us and 4.5 us.
 	gatherBytes = 4 << 10
 )
 
@@ -69,19 +70,19 @@ func fields(m *raftpb.Message) [8]uint64 {
 // the pack method returns belong to gRPC and stay valid across calls.
 type packer struct {
 	pool  *scratch
-	head  []byte // headBytes for the length, then the header
-	small []byte // the short blobs, concatenated
+	head  []byte // headBytes bytes for the header length, then the header
+	small []byte // the short byte slices (blobs), concatenated
 	parts []part
 }
 
-// part is a long blob and its position among the short blobs: it is sent right after small[:end].
+// part is a long byte slice (blob) that is sent without copying, right after the bytes packer.small[:end].
 type part struct {
 	end  int
 	blob []byte // refers to the caller's data
 }
 
-// pack encodes a batch. The returned buffers refer to the batch's blobs, which are immutable, and to scratch memory.
-// The scratch memory returns to the pool when gRPC frees the buffers.
+// pack encodes a batch. The returned buffers refer to the batch's byte slices, which are immutable, and to scratch
+// memory. The scratch memory returns to the pool when gRPC frees the buffers.
 func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	head, small := p.pool.Get(headBytes), p.pool.Get(0)
 	p.head, p.small, p.parts = *head, *small, p.parts[:0]
@@ -106,8 +107,8 @@ func (p *packer) pack(batch []transport.Envelope) mem.BufferSlice {
 	return out
 }
 
-// interleave appends the short and the long blobs to the output slice in wire order. It takes ownership of the buffer
-// that holds the short blobs. Each appended slice of that buffer holds its own reference.
+// interleave appends the copied (short) and the referenced (long) blobs to the output slice in wire order. It takes
+// ownership of the buffer that holds the short blobs. Each appended slice of that buffer holds its own reference.
 func (p *packer) interleave(out mem.BufferSlice, small mem.Buffer) mem.BufferSlice {
 	at := 0
 	for _, part := range p.parts {

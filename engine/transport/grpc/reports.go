@@ -9,8 +9,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// reports calls Handler.Unreachable from its own goroutine, because Send must not call the handler and a writer may be
-// blocked on its peer.
+// The reports type calls Handler.Unreachable from its own goroutine, because Send must not call the handler and a
+// writer may be blocked on its peer.
 //
 // A replica that already has a pending report is not added again. This keeps the guarantee that each call of Send
 // causes at most one report per replica. It also means that there are never more pending reports than remote replicas,

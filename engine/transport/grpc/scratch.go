@@ -3,8 +3,8 @@ package grpctransport
 import "sync"
 
 const (
-	// scratchBytes is the minimum size of a block. It is above gRPC's threshold for pooling a buffer (1 KiB), and large
-	// enough for the header of most messages.
+	// scratchBytes is the minimum size of a pooled memory block. It is above gRPC's threshold for pooling a buffer (1
+	// KiB), and large enough for the header of most messages.
 	scratchBytes = 4 << 10
 	// scratchKeepMax is the size of the largest block that the pool keeps for reuse.
 	scratchKeepMax = 256 << 10

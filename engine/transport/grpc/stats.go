@@ -10,7 +10,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// Stats holds the counters since New. QueuedBytes, Streams and Links are current values.
+// Stats holds the transport's counters, accumulated since New was called. QueuedBytes, Streams and Links are current
+// values.
 type Stats struct {
 	Lanes [transport.Lanes]LaneStats
 
@@ -25,7 +26,7 @@ type Stats struct {
 	Replaced                           uint64 // inbound streams that a newer stream replaced
 	Malformed                          uint64 // inbound streams closed because of a malformed message
 
-	Links []LinkStats // every link that was ever used, sorted by node and lane
+	Links []LinkStats // every link that was ever used, sorted by node and traffic class
 }
 
 // LinkStats is the state of the link that carries one lane (traffic class) to one node.
@@ -42,9 +43,9 @@ type LaneStats struct {
 	Sent, SentFrames, SentBytes             uint64 // envelopes, gRPC messages and bytes handed to gRPC
 	Received, ReceivedFrames, ReceivedBytes uint64
 	// These fields count the envelopes that were dropped and reported through Unreachable.
-	Overflowed uint64 // the queue was at QueueBytesMax
-	TooLarge   uint64 // larger than MessageBytesMax
-	Unsent     uint64 // there was no stream, or it ended during the send
+	Overflowed uint64 // dropped because the queue was at QueueBytesMax
+	TooLarge   uint64 // dropped for exceeding MessageBytesMax
+	Unsent     uint64 // dropped because no stream was open, or the stream ended during the send
 	// QueuedBytes is the size of the queued messages, measured by transport.Size.
 	QueuedBytes int64
 }

@@ -10,7 +10,7 @@ import (
 	"dyno/engine/transport"
 )
 
-// The stock format is what protoc would generate for
+// The standard (Config.Stock) format is what protoc would generate for
 //
 //	message Batch    { repeated Envelope envelopes = 1; }
 //	message Envelope { uint64 group = 1; raftpb.Message message = 2; }

@@ -21,7 +21,7 @@ type Transport struct {
 	cfg     Config
 	ctx     context.Context // cancelled by Close; the parent context of all outbound streams
 	cancel  context.CancelFunc
-	wg      sync.WaitGroup // writers, reports, handlers and readers of streams
+	wg      sync.WaitGroup // counts this package's goroutines and the stream handlers
 	reports *reports
 	scratch scratch
 	counts  counters
@@ -112,7 +112,8 @@ func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.E
 	}
 }
 
-// link returns the link for key, creating it on first use. After Close it creates no link and returns nil instead.
+// link returns the sender for one peer and traffic class, creating it on first use. After Close it creates no link and
+// returns nil instead.
 func (t *Transport) link(key linkKey) *link {
 	t.mu.RLock()
 	l := t.links[key]
@@ -133,7 +134,7 @@ func (t *Transport) link(key linkKey) *link {
 	return l
 }
 
-// heardFrom is called when a node has proved to be reachable. It ends the backoff of all links to that node.
+// heardFrom ends the reconnect backoff of all links to a node. It is called when that node has proved to be reachable.
 func (t *Transport) heardFrom(node ids.NodeID) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -11,13 +11,13 @@ import (
 	"dyno/engine/transport"
 )
 
-// unpacker decodes the packed format. It is not safe for concurrent use. It reuses its memory for the next message,
-// except for the data that the envelopes point to.
+// unpacker decodes the message format that pack.go describes. It is not safe for concurrent use. It reuses its memory
+// for the next message, except for the data that the envelopes point to.
 type unpacker struct {
 	batch   []transport.Envelope
 	entries int    // number of entries in the current gRPC message
 	head    []byte // copy of a header that spanned several buffers
-	lengths []int  // blob lengths of the current envelope; -1 for a nil blob
+	lengths []int  // lengths of the current envelope's byte slices; -1 for nil
 }
 
 // unpack decodes a gRPC message into u.batch, which is valid until the next call. The byte slice fields are copied into
@@ -213,7 +213,7 @@ func (r *reader) bytes(n int) []byte {
 	return b
 }
 
-// source reads through the buffers of a message without freeing them.
+// source reads the buffers of a gRPC message in sequence, without freeing them.
 type source struct {
 	bufs mem.BufferSlice // the unread buffers, starting with the current one
 	at   int             // read position in bufs[0]
