@@ -49,7 +49,7 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// admit starts the reader of a connection, or closes the connection if ConnectionsMax is reached.
+// admit starts the reader goroutine of a connection, or closes the connection if ConnectionsMax is reached.
 func (t *Transport) admit(nc net.Conn) {
 	if t.count.inbound.Add(1) > int64(t.cfg.ConnectionsMax) {
 		t.count.inbound.Add(-1)

@@ -34,7 +34,7 @@ type Config struct {
 	ConnectionsMax int
 
 	// HandshakeTimeout bounds a whole connection attempt, including dialling (2 s). On the accepting side, it bounds
-	// the time until the hello has been read.
+	// the time until the peer's handshake message has been read.
 	HandshakeTimeout time.Duration
 	// ReconnectMin and ReconnectMax bound the exponential backoff between connection attempts (50 ms, 1 s). Jitter
 	// shortens each backoff by up to half.

@@ -19,7 +19,7 @@ import (
 // bounded by frameMessagesMax. FuzzDecode checks a bound of 20 allocated bytes per input byte.
 type decoder struct {
 	batch        []transport.Envelope // the messages of the last frame; reused
-	aliasesFrame bool                 // batch holds references into the frame
+	aliasesFrame bool                 // true if the decoded messages point into the frame
 	lengths      []uint32             // data lengths of the current message's entries
 }
 
@@ -56,7 +56,7 @@ func (d *decoder) decode(f []byte) error {
 	return nil
 }
 
-// release drops all references to the last frame, so that an idle connection does not pin it.
+// release drops all references to the last frame, so that an idle connection does not keep the frame in memory.
 func (d *decoder) release() {
 	if cap(d.batch) > itemsKeepMax && len(d.batch) < cap(d.batch)/4 {
 		d.batch = nil
@@ -138,8 +138,8 @@ func (d *decoder) entries(r *fields, m *raftpb.Message) {
 	}
 }
 
-// fields consumes values from the front of b. After the first truncated value, the bad flag is set and all reads return
-// zero.
+// The fields type decodes values from the front of a byte slice. After the first truncated value, the bad flag is set
+// and all reads return zero.
 type fields struct {
 	b   []byte
 	bad bool

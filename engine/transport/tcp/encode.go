@@ -23,14 +23,14 @@ import (
 // because that buffer is reallocated as it grows.
 type encoder struct {
 	inlineMax int
-	frameMax  int // the largest frame that the peer accepts
+	frameMax  int // size of the largest frame that the peer accepts
 
 	head     []byte
 	cuts     []cut
 	frames   []frame
-	cutBytes int // total bytes in cuts
+	cutBytes int // total size of the uncopied slices
 
-	refused []int    // indexes of the items in this round that are too large for a frame
+	refused []int    // indexes of the messages that are too large for any frame
 	pieces  [][]byte // the buffers that the seal method returns
 }
 
@@ -47,12 +47,12 @@ const (
 	// inlineBytesMax is the size up to which copying data costs no more than an additional iovec.
 	inlineBytesMax = 2 << 10
 	inlineAll      = math.MaxInt
-	// writeBytesMax bounds the bytes that one round encodes, and the size of each buffer that is passed to a write.
+	// writeBytesMax bounds the bytes that are encoded at a time, and the size of each buffer that is passed to a write.
 	writeBytesMax = 1 << 20
-	// cutsMax bounds the number of uncopied slices (cuts) in one round. Together with the parts of the head buffer
-	// between them, that many slices need about IOV_MAX iovecs.
+	// cutsMax bounds the number of uncopied slices in one round of encoding. Together with the encoded bytes between
+	// them, that many slices need about IOV_MAX iovecs.
 	cutsMax = 500
-	// headKeepMax is the largest capacity of encoder.head that is kept for the next round.
+	// headKeepMax is the largest capacity of encoder.head that is kept for the next round of encoding.
 	headKeepMax = 2 << 20
 )
 
@@ -68,8 +68,8 @@ func (e *encoder) reset() {
 	e.cutBytes, e.refused = 0, e.refused[:0]
 }
 
-// pack encodes items, starting at i, until the round is full. It returns the index of the first item that it did not
-// process. Items that are too large for any frame are listed in e.refused.
+// pack encodes the queued messages from index i until a size limit is reached. It returns the index of the first
+// message that it did not process. Messages that are too large for any frame are listed in e.refused.
 func (e *encoder) pack(items []item, i int) int {
 	for i < len(items) && e.bytes()+frameBytesTarget <= writeBytesMax && len(e.cuts) < cutsMax {
 		i = e.frame(items, i)
@@ -92,7 +92,7 @@ func (e *encoder) frame(items []item, i int) int {
 			e.message(&items[i].envelope)
 			size = e.bytes() - (f.head + f.cutBytes)
 		} else {
-			size = math.MaxInt // do not encode it: its lengths might overflow their fields
+			size = math.MaxInt // skip the message, because its lengths might overflow their fields
 		}
 		if size > e.frameMax { // a message this large is alone in its frame, so the rollback drops nothing else
 			e.refused = append(e.refused, i)
@@ -127,7 +127,7 @@ func payload(m *raftpb.Message) int64 {
 	return n
 }
 
-// message appends one message.
+// message encodes one Raft message into the current frame.
 func (e *encoder) message(env *transport.Envelope) {
 	m := &env.Message
 	if len(m.Responses) > 0 || uint32(m.Type) > math.MaxUint8 {

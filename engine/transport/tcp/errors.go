@@ -21,7 +21,7 @@ var (
 	// ErrNoAddress means that Config.Addr does not know the node.
 	ErrNoAddress = errors.New("no address is known for the node")
 
-	// The following errors explain why a reader closed a connection.
+	// The following errors explain why this node closed an inbound connection.
 
 	// ErrCorrupt means that the checksum of a frame is wrong.
 	ErrCorrupt = errors.New("frame checksum mismatch")
@@ -31,7 +31,7 @@ var (
 	ErrFrameTooLarge = errors.New("frame too large")
 )
 
-// These errors explain why a connection is closed without an answer to the peer.
+// These errors explain why a connection is closed without a reply to the peer's handshake.
 var (
 	errUnknownProtocol  = errors.New("unknown protocol")
 	errHandshakeTimeout = errors.New("handshake timed out")

@@ -22,7 +22,7 @@ const (
 // These flags encode a message's Reject field and say which optional parts of the message are present.
 const (
 	flagReject = 1 << iota
-	flagRare   // vote or reject hint
+	flagRare   // the message has a vote or a reject hint
 	flagContext
 	flagSnapshot
 	flagEntries

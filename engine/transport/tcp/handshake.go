@@ -17,8 +17,8 @@ import (
 // Magic holds the first bytes on a connection, in both directions. A shared listener uses it to recognise the protocol.
 const Magic = "DYN1"
 
-// version is the protocol version. The first 8 bytes of a hello and the whole answer have the same layout in every
-// version, so that any peer can read a refusal.
+// version is the protocol version. The first 8 bytes of the handshake request and the whole reply have the same layout
+// in every version, so that any peer can read a refusal.
 const version = 1
 
 const (
@@ -28,7 +28,7 @@ const (
 	answerBytes   = 20
 )
 
-// code is the status in the answer to a hello.
+// code says whether the accepting node accepted the handshake, or why it refused.
 type code uint8
 
 const (
@@ -49,7 +49,7 @@ var refusals = map[code]error{
 	codeOtherTransport: ErrOtherTransport,
 }
 
-// codeOf returns the refusal code for err. It returns codeOK for nil and for errors that get no answer.
+// codeOf returns the refusal code for err. It returns codeOK for nil and for errors that are not reported to the peer.
 func codeOf(err error) code {
 	for c, e := range refusals {
 		if errors.Is(err, e) {
@@ -59,7 +59,7 @@ func codeOf(err error) code {
 	return codeOK
 }
 
-// hello is the first message of the dialling node.
+// hello is the handshake request, which the dialling node sends first.
 type hello struct {
 	cluster  string
 	from, to ids.NodeID
@@ -78,8 +78,9 @@ func (h hello) append(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// readHello reads a hello and nothing beyond it. If it fails with ErrVersion or ErrProtocol, the caller should send the
-// peer a refusal. After errClosedEarly, errHandshakeTimeout or errUnknownProtocol, the caller should send nothing.
+// readHello reads exactly the bytes of a handshake request. If it fails with ErrVersion or ErrProtocol, the caller
+// should send the peer a refusal. After errClosedEarly, errHandshakeTimeout or errUnknownProtocol, the caller should
+// send nothing.
 func readHello(r io.Reader) (hello, error) {
 	var b [helloPrefix + helloBytesMax]byte
 	if n, err := io.ReadFull(r, b[:helloPrefix]); err != nil {
@@ -112,8 +113,8 @@ func readHello(r io.Reader) (hello, error) {
 	return h, nil
 }
 
-// skip discards the rest of a refused hello. Closing a socket with unread data would reset the connection, and the
-// answer would be lost.
+// skip discards the rest of a refused handshake request. Closing a socket with unread data would reset the connection,
+// and the reply would be lost.
 func skip(r io.Reader, n int, refusal error) error {
 	if _, err := io.CopyN(io.Discard, r, int64(n)); err != nil {
 		return helloReadError([]byte(Magic), err)
@@ -131,7 +132,7 @@ func helloReadError(got []byte, err error) error {
 	return fmt.Errorf("%w: %w", errUnknownProtocol, err)
 }
 
-// check returns an error if the hello is meant for another cluster or another node.
+// check returns an error if the handshake request is meant for another cluster or another node.
 func (c *Config) check(h hello) error {
 	switch {
 	case h.cluster != c.ClusterID:
@@ -142,7 +143,7 @@ func (c *Config) check(h hello) error {
 	return nil
 }
 
-// answer is the response to a hello.
+// answer is the accepting node's reply to a handshake request.
 type answer struct {
 	version  uint16
 	code     code

@@ -24,7 +24,7 @@ type inbound struct {
 	done    chan struct{} // closed when the reader has delivered its last frame
 }
 
-// route identifies one lane from one peer. Each route has at most one active connection.
+// route identifies one traffic class from one peer. Each route has at most one active connection.
 type route struct {
 	from ids.NodeID
 	lane transport.Lane
@@ -60,9 +60,9 @@ func (t *Transport) serve(nc net.Conn) {
 	in.ended(in.read())
 }
 
-// ended handles the end of a connection. It reports the peer as Down if the peer closed the connection of the control
-// lane. A live peer does that only if this node has stopped reading for the peer's WriteTimeout. The lane's next
-// connection waits for this reader to exit, so Down is never reported after a message from the restarted peer.
+// ended handles the end of a connection. It calls Observer.Down if the peer closed the connection for control traffic.
+// A live peer closes that connection only if this node has stopped reading for the peer's WriteTimeout. The next
+// control connection waits for this reader to exit, so Down is never reported after a message from the restarted peer.
 func (in *inbound) ended(err error) {
 	t := in.t
 	switch {
@@ -77,7 +77,7 @@ func (in *inbound) ended(err error) {
 	}
 }
 
-// refuse counts and logs a rejected hello, and answers it if the peer speaks this protocol.
+// refuse counts and logs a rejected handshake, and sends the refusal if the peer speaks this protocol.
 func (t *Transport) refuse(nc net.Conn, h hello, err error) {
 	if t.ctx.Err() != nil {
 		return
@@ -93,8 +93,9 @@ func (t *Transport) refuse(nc net.Conn, h hello, err error) {
 	}
 }
 
-// replace makes the given connection the active connection of its route, and waits for the previous connection's reader
-// to exit. That reader may itself be waiting for its predecessor, so the done channels are closed in order.
+// replace makes the given connection the active connection for its peer and traffic class, and waits for the previous
+// connection's reader to exit. That reader may itself be waiting for its predecessor, so the done channels are closed
+// in order.
 func (t *Transport) replace(in *inbound) {
 	t.mu.Lock()
 	old := t.inbounds[in.route]
@@ -137,7 +138,7 @@ func (in *inbound) read() error {
 	}
 }
 
-// deliver delivers the complete frames that have been read. ok is false if the reader must stop.
+// deliver passes the complete frames in the read buffer to the handler. The result ok is false if the reader must stop.
 func (in *inbound) deliver() (ok bool, err error) {
 	for !in.stopped.Load() && in.t.ctx.Err() == nil {
 		f, err := in.slab.frame()

@@ -26,7 +26,7 @@ type lane struct {
 	kind transport.Lane
 
 	connected     atomic.Bool
-	trimRequested atomic.Bool // the writer should free both item slices; see TrimMemory
+	trimRequested atomic.Bool // tells the writer to free its message slices; see TrimMemory
 
 	w struct { // owned by the writer; queue.running ensures that only one writer runs at a time
 		enc     encoder
@@ -58,7 +58,7 @@ func (l *lane) send(batch []transport.Envelope) {
 	l.t.reports.add(dropped)
 }
 
-// write is the writer goroutine.
+// write is the writer goroutine, which connects to the peer and sends the queued messages.
 func (l *lane) write() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(l.t.ctx, pprof.Labels("dyno", "transport writer")))
 	for {
@@ -80,7 +80,7 @@ func (l *lane) connect() *outbound {
 	for {
 		pause, ok := l.pause(time.Now())
 		if !ok {
-			return nil // from here on, l.w belongs to the next writer
+			return nil // l.w must no longer be used, because a new writer goroutine may own it
 		}
 		if pause > 0 {
 			l.waitRetry(pause)
@@ -118,9 +118,9 @@ func (l *lane) failed(err error) {
 	l.w.items = nil
 }
 
-// lost schedules the next attempt after a connection broke. A connection that lasted at least ReconnectMax is replaced
-// immediately. A shorter-lived connection counts as a failed attempt, and contact from the peer does not shorten the
-// backoff that follows.
+// lost schedules the next connection attempt after a connection broke. A connection that lasted at least ReconnectMax
+// is replaced immediately. A shorter-lived connection counts as a failed attempt, and contact from the peer does not
+// shorten the backoff that follows.
 func (l *lane) lost(c *outbound, err error) {
 	if l.t.ctx.Err() != nil {
 		return
@@ -161,8 +161,8 @@ func (l *lane) serve(c *outbound) error {
 	return nil
 }
 
-// next takes the queued items. The queue and the writer swap two slices back and forth. If a trim was requested and the
-// queue is empty, both slices are freed.
+// next takes all messages from the queue, and gives the queue the writer's spare slice in exchange. If TrimMemory was
+// called and the queue is empty, both slices are freed.
 func (l *lane) next() []item {
 	trimRequested := l.trimRequested.Swap(false)
 	if trimRequested {
@@ -176,8 +176,8 @@ func (l *lane) next() []item {
 	return items
 }
 
-// writeAll encodes and writes items in rounds of limited size. If a write fails, the messages of that round and of all
-// later rounds are dropped and reported. Some messages of the failed round may still have arrived.
+// writeAll encodes and writes the messages in rounds of limited size. If a write fails, the messages of that round and
+// of all later rounds are dropped and reported. Some messages of the failed round may still have arrived.
 func (l *lane) writeAll(c *outbound, items []item) error {
 	enc := &l.w.enc
 	for i := 0; i < len(items); {
@@ -198,7 +198,7 @@ func (l *lane) writeAll(c *outbound, items []item) error {
 	return nil
 }
 
-// refuse reports the items that the encoder found too large for a frame.
+// refuse reports the messages that are too large for a frame as dropped.
 func (l *lane) refuse(items []item) {
 	refused := l.w.enc.refused
 	if len(refused) == 0 {
@@ -212,7 +212,8 @@ func (l *lane) refuse(items []item) {
 	l.t.reports.add(dropped)
 }
 
-// drop drops and reports items[i:]. It updates the counter and frees the queue space before it reports.
+// drop discards items[i:] and reports them as dropped. It updates the counter and frees the queue space before it
+// reports.
 func (l *lane) drop(items []item, i int) {
 	l.t.count.unreachable.Add(uint64(len(items) - i))
 	l.release(sizeOf(items[i:]))

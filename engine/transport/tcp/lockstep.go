@@ -6,9 +6,9 @@ import (
 	"dyno/engine/transport"
 )
 
-// Lockstep simulates one connection (one lane) between two nodes without sockets, goroutines or time, for deterministic
-// replays. Sent messages stay queued until the owner calls Deliver. They then pass through the real encoder and
-// decoder, framed as if a writer had found all of them in its queue.
+// Lockstep simulates one connection (one traffic class) between two nodes without sockets, goroutines or time, for
+// deterministic replays. Sent messages stay queued until the owner calls Deliver. They then pass through the real
+// encoder and decoder, framed as if a writer had found all of them in its queue.
 //
 // Lockstep has no handshake, no queue limit and no loss. It is not safe for concurrent use.
 type Lockstep struct {
@@ -38,7 +38,7 @@ func (l *Lockstep) Send(batch []transport.Envelope) {
 // Waiting returns the number of queued messages.
 func (l *Lockstep) Waiting() int { return len(l.items) }
 
-// Deliver encodes and decodes all queued messages, and calls the take callback for each frame. The rules of
+// Deliver encodes and decodes all queued messages, and passes each frame's messages to the take callback. The rules of
 // transport.Handler.Receive apply to the callback, and it must not call Send on this Lockstep. Deliver fails if a frame
 // cannot be decoded or a message is too large for a frame.
 func (l *Lockstep) Deliver(take func(batch []transport.Envelope)) (d Delivered, err error) {
@@ -61,8 +61,8 @@ func (l *Lockstep) Deliver(take func(batch []transport.Envelope)) (d Delivered, 
 	return d, nil
 }
 
-// carry copies one encoded piece into the read buffer, in as many simulated reads as the buffer requires. It delivers
-// each frame that becomes complete.
+// carry copies one slice of encoded bytes into the read buffer, in as many simulated reads as the buffer requires. It
+// delivers each frame that becomes complete.
 func (l *Lockstep) carry(piece []byte, take func([]transport.Envelope), d *Delivered) error {
 	d.Bytes += int64(len(piece))
 	for len(piece) > 0 {

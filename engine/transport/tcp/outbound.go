@@ -12,7 +12,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// outbound is a dialled connection. It carries one lane (traffic class) to one peer. The lane's writer owns it.
+// outbound is a dialled connection. It carries one lane (traffic class) to one peer. The lane's writer goroutine owns
+// it.
 type outbound struct {
 	t           *Transport
 	nc          net.Conn
@@ -95,8 +96,9 @@ func (c *outbound) connected() bool {
 	}
 }
 
-// write writes pieces, about writeBytesMax at a time. It uses writev on a TCP connection. On other connections it
-// writes the pieces one by one. There are few pieces in that case, because the encoder copies all data together.
+// write writes the encoded slices (pieces), about writeBytesMax bytes at a time. It uses writev on a TCP connection. On
+// other connections it writes the pieces one by one. There are few pieces in that case, because the encoder copies all
+// data into one buffer.
 func (c *outbound) write(pieces [][]byte) error {
 	for len(pieces) > 0 {
 		n, bytes := 1, len(pieces[0])

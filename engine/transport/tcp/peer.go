@@ -25,7 +25,7 @@ func newPeer(t *Transport, id ids.NodeID) *peer {
 	return p
 }
 
-// reached records that lane l has connected to the peer, and ends the backoff of the peer's other lanes.
+// reached records that l has connected to the peer. It ends the reconnect backoff of the other traffic classes.
 func (p *peer) reached(l *lane) {
 	p.mu.Lock()
 	was := p.err

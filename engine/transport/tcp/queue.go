@@ -10,11 +10,11 @@ import (
 // item is a queued message.
 type item struct {
 	envelope transport.Envelope
-	bytes    int64 // transport.Size
+	bytes    int64 // size of the message according to transport.Size
 }
 
-// queue holds the pending messages of one lane to one peer. It also holds the state that Send and the writer share:
-// whether a writer is running, and when it may connect.
+// queue holds the pending messages of one traffic class for one peer. It also holds the state that Send and the writer
+// share: whether a writer is running, and when it may connect.
 //
 // While a message is queued, a writer goroutine exists. The put method tells its caller to start a writer if the
 // running flag is false, and the writer clears that flag only after it has seen an empty queue under the lock.
@@ -25,16 +25,16 @@ type queue struct {
 	mu      sync.Mutex // guards the fields below
 	waiting []item
 	bytes   int64 // size of the waiting items, plus the items that the writer has taken but not written
-	running bool  // a writer is running
+	running bool  // true while a writer goroutine is running
 	closed  bool
-	// notBefore is the earliest time of the next connection attempt. The backoff only limits the load on the peer, so a
-	// sign of life from the peer (a kick) can end it early.
+	// notBefore is the earliest time of the next connection attempt. The backoff only limits the load on the peer, so
+	// any contact from the peer can end the backoff early.
 	notBefore time.Time
-	kickable  bool // a sign of life from the peer (a kick) ends the current backoff
-	kicked    bool // the peer has shown a sign of life since the last attempt began
+	kickable  bool // true if contact from the peer may end the current backoff
+	kicked    bool // true if the peer has made contact since the last connection attempt began
 }
 
-// itemsKeepMax is the capacity above which a slice of items is freed if most of it is unused.
+// itemsKeepMax is the capacity above which a slice of queued messages is freed if most of it is unused.
 const itemsKeepMax = 1024
 
 // put queues the longest prefix of batch that fits, and returns the length of that prefix. It stops at the first
@@ -72,7 +72,7 @@ func (q *queue) signal() {
 }
 
 // take returns the queued items and replaces them with the given empty slice. The bytes of the returned items count
-// towards the limit until the caller passes them to the release method.
+// towards the queue's limit until the caller passes them to the release method.
 func (q *queue) take(empty []item) []item {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -105,8 +105,8 @@ func (q *queue) pause(now time.Time) (d time.Duration, ok bool) {
 	return d, true
 }
 
-// postpone sets the earliest time of the next connection attempt. If kickable is true, a sign of life from the peer (a
-// kick) ends the wait. A kick that arrived during the last attempt counts too.
+// postpone sets the earliest time of the next connection attempt. If kickable is true, any contact from the peer ends
+// the wait, even contact during the last attempt.
 func (q *queue) postpone(until time.Time, kickable bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -116,7 +116,7 @@ func (q *queue) postpone(until time.Time, kickable bool) {
 	q.notBefore, q.kickable = until, kickable
 }
 
-// kick records a sign of life from the peer. It ends the current backoff if that is allowed, and wakes the writer.
+// kick records contact from the peer. It ends the reconnect backoff if that is allowed, and wakes the writer goroutine.
 func (q *queue) kick() {
 	q.mu.Lock()
 	q.kicked = true

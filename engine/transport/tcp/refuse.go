@@ -7,8 +7,8 @@ import (
 	"dyno/engine/ids"
 )
 
-// Refuse is for a node that uses another transport. It answers the hello of a peer's TCP transport with a refusal and
-// closes the connection, so the peer fails with ErrOtherTransport. Refuse waits at most 2 s for the hello.
+// Refuse rejects the handshake of a peer's TCP transport and closes the connection, so that the peer fails with
+// ErrOtherTransport. A node that uses a different Raft transport calls Refuse. It waits at most 2 s for the handshake.
 func Refuse(nc net.Conn, node ids.NodeID) {
 	defer closeNow(nc)
 	var c Config

@@ -25,8 +25,8 @@ type report struct {
 	replica ids.ReplicaID
 }
 
-// reportsMax bounds the pending reports. Further reports are dropped and counted. Raft still notices the loss, because
-// the responses are missing.
+// reportsMax bounds the pending reports of dropped messages. Further reports are dropped and counted. Raft still
+// notices the loss, because the responses are missing.
 const reportsMax = 64 << 10
 
 // reportsKeepMax is the largest number of entries for which a map of reports is kept for reuse.
@@ -85,7 +85,7 @@ func (t *Transport) report() {
 			t.handler.Unreachable(id.node, id.group, id.replica)
 		}
 		if len(taken) > reportsKeepMax {
-			taken = map[report]struct{}{} // clear would keep the map's memory
+			taken = map[report]struct{}{} // replace the map, because clear would not free its memory
 		}
 		clear(taken)
 	}

@@ -28,7 +28,7 @@ type slab struct {
 	bigW int    // big[:bigW] has been read
 	// bigNeed is the total size of the frame that is being read into the dedicated buffer.
 	bigNeed int
-	fromBig bool // the last frame had a dedicated buffer
+	fromBig bool // true if the last frame had a dedicated buffer
 }
 
 const (
@@ -80,7 +80,7 @@ func (s *slab) frame() ([]byte, error) {
 
 func (s *slab) observe(n int) { s.typical = max(n, s.typical-s.typical/32) }
 
-// keep records that the last frame may still be referenced.
+// keep prevents reuse of the buffer that holds the last frame, because delivered messages might still point into it.
 func (s *slab) keep() { s.kept = s.kept || !s.fromBig }
 
 // space returns a non-empty buffer for the next read. The last call of the frame method must have returned nil.

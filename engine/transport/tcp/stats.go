@@ -10,7 +10,8 @@ import (
 	"dyno/engine/transport"
 )
 
-// Stats holds the counters since New. Outbound, Inbound and Peers are current values.
+// Stats holds the transport's counters, accumulated since New was called. Outbound, Inbound and Peers are current
+// values.
 type Stats struct {
 	SentMessages, SentFrames, SentBytes             uint64 // bytes on the wire
 	ReceivedMessages, ReceivedFrames, ReceivedBytes uint64
@@ -19,7 +20,7 @@ type Stats struct {
 
 	Overflowed  uint64 // messages dropped because the queue was at QueueBytesMax
 	Unreachable uint64 // messages dropped because a connection failed or broke
-	TooLarge    uint64 // messages larger than the peer's FrameBytesMax
+	TooLarge    uint64 // messages dropped for exceeding the peer's FrameBytesMax
 	LostReports uint64 // calls of Unreachable that were skipped because too many were pending
 
 	Outbound, Inbound int64  // open connections; Inbound includes those in the handshake
@@ -41,10 +42,10 @@ type Stats struct {
 // Refusals counts failed handshakes by reason.
 type Refusals struct {
 	ForeignCluster, WrongNode, Version uint64
-	Garbage                            uint64 // another protocol, or corrupt data
+	Garbage                            uint64 // the peer sent another protocol or corrupt data
 	Slow                               uint64 // HandshakeTimeout expired
 	Limit                              uint64 // ConnectionsMax was reached
-	Gone                               uint64 // the peer closed the connection before its hello
+	Gone                               uint64 // the peer closed the connection before the handshake
 }
 
 // PeerStats is the state of one peer.
@@ -59,8 +60,8 @@ type PeerStats struct {
 // LaneStats is the state of one lane (traffic class) to a peer.
 type LaneStats struct {
 	Connected     bool
-	QueueMessages int   // not yet taken by the writer
-	QueueBytes    int64 // not yet written, measured by transport.Size
+	QueueMessages int   // messages that the writer goroutine has not taken yet
+	QueueBytes    int64 // size of the unwritten messages, measured by transport.Size
 }
 
 // Stats returns a copy of the counters. Any goroutine may call it.

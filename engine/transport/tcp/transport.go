@@ -23,7 +23,7 @@ type Transport struct {
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // all goroutines except outbound.watch, for which each writer waits itself
+	wg     sync.WaitGroup // counts all goroutines except outbound.watch, which its writer waits for
 	once   sync.Once
 	err    error // the result of Close
 
@@ -69,7 +69,7 @@ func (t *Transport) Start(h transport.Handler) {
 }
 
 // Send implements transport.Transport. It briefly holds two locks, copies batch, and never waits for the network. After
-// Close it drops batch without a report.
+// Close it drops the batch without calling Unreachable.
 func (t *Transport) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
 	if len(batch) == 0 {
 		return
@@ -114,7 +114,7 @@ func (t *Transport) addPeer(id ids.NodeID) *peer {
 	return t.peers[id]
 }
 
-// heardFrom ends the backoff of all connections to a node that has just shown a sign of life.
+// heardFrom ends the reconnect backoff of all connections to a node that has just made contact.
 func (t *Transport) heardFrom(id ids.NodeID) {
 	t.mu.RLock()
 	p := t.peers[id]
@@ -178,7 +178,7 @@ func (t *Transport) track(nc net.Conn) bool {
 	return ok
 }
 
-// closeConn untracks and closes a connection.
+// closeConn closes a connection and removes it from the set that Close closes.
 func (t *Transport) closeConn(nc net.Conn) {
 	t.mu.Lock()
 	delete(t.conns, nc)
