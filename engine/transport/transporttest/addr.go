@@ -17,8 +17,8 @@ const (
 
 var portsTried atomic.Uint32
 
-// FreeAddr returns an unused loopback TCP address that stays free while the test's server is down. The host is derived
-// from the process id, and each port is handed out only once.
+// FreeAddr returns an unused loopback TCP address that stays free while the test's server is down. The IP address is
+// derived from the process id, and each port is handed out only once.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
 	pid := os.Getpid()

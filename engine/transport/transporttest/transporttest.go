@@ -14,11 +14,11 @@ import (
 	"dyno/engine/transport"
 )
 
-// Factory creates connected transports for nodes 1 to n of one cluster. Each lane queues at most queueBytesMax per
-// peer. The factory must register its own cleanup, although the tests close the transports too.
+// Factory creates connected transports for nodes 1 to n of one cluster. Each traffic class queues at most queueBytesMax
+// per peer. The factory must register its own cleanup, although the tests close the transports too.
 type Factory func(t *testing.T, n int, queueBytesMax int64) []transport.Transport
 
-// Run runs the contract tests.
+// Run runs the tests that every transport must pass.
 func Run(t *testing.T, factory Factory) {
 	for name, test := range map[string]func(*testing.T, Factory){
 		"delivers whole messages on every lane": delivers,
@@ -39,7 +39,7 @@ type report struct {
 	replica ids.ReplicaID
 }
 
-// inbox is a handler that records messages and reports.
+// inbox is a handler that records received messages and reports of dropped messages.
 type inbox struct {
 	mu      sync.Mutex
 	changed sync.Cond
@@ -75,7 +75,7 @@ func (in *inbox) Unreachable(to ids.NodeID, group ids.GroupID, replica ids.Repli
 	in.changed.Broadcast()
 }
 
-// first returns the first report, or the zero report if there is none yet.
+// first returns the first report of dropped messages, or the zero report if there is none yet.
 func (in *inbox) first() report {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -128,7 +128,7 @@ func delivers(t *testing.T, factory Factory) {
 		nodes[0].Send(2, transport.LaneOf(&all[i]), []transport.Envelope{{Group: ids.GroupID(i + 1), Message: all[i]}})
 	}
 	boxes[1].wait(func() bool { return len(boxes[1].got) == len(all) })
-	for i, e := range boxes[1].got { // lanes may overtake each other
+	for i, e := range boxes[1].got { // traffic classes may overtake each other
 		if boxes[1].from[i] != 1 || !reflect.DeepEqual(e.Message, all[e.Group-1]) {
 			t.Errorf("from %d: got %+v, sent %+v", boxes[1].from[i], e.Message, all[e.Group-1])
 		}
