@@ -19,7 +19,7 @@ import (
 	"dyno/engine/metadata"
 )
 
-// Source configures Backup.
+// Source describes the cluster and the topics that Backup copies.
 type Source struct {
 	Client   []kgo.Opt      // broker addresses and authentication
 	Topics   []string       // names or patterns such as orders-*; if empty, all topics that do not begin with __
@@ -40,7 +40,7 @@ type Source struct {
 //	store the manifest
 //
 // It returns the manifest and the number of bytes stored by this call. It fails with ErrUsage, ErrDamaged, or an error
-// from the cluster or the Place.
+// from the cluster or the backup location.
 func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64, err error) {
 	if src.ObjectBytes == 0 {
 		src.ObjectBytes = 32 << 20
@@ -84,7 +84,7 @@ type backupJob struct {
 	*cluster
 	all           kadm.TopicDetails // the topics at the start of the backup
 	to            Place
-	existing      map[string][]Object // the objects that existed when the backup began, by partition directory
+	existing      map[string][]Object // objects stored before this backup began, by partition directory
 	size          int
 	done          meter
 	ends          map[string][]int64 // end offset to copy up to, by topic and partition
@@ -94,7 +94,7 @@ type backupJob struct {
 	m *Manifest
 }
 
-// indexObjects groups the complete objects of a listing by partition directory, newest first.
+// indexObjects groups the complete objects in a listing of the backup location by partition directory, newest first.
 func indexObjects(list map[string]int64) map[string][]Object {
 	there := map[string][]Object{}
 	for name, size := range list {
@@ -142,7 +142,7 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 	if names, err = selectTopics(names, src.Topics); err != nil {
 		return 0, err
 	}
-	// An exclude pattern need not match any topic, because the topic may have been deleted.
+	// An exclude pattern need not match any topic, because the topic might have been deleted.
 	for _, pattern := range src.Exclude {
 		out, err := matching(names, pattern)
 		if err != nil {
@@ -243,7 +243,7 @@ func retentionDefaults(all map[string]config) map[string]string {
 	return defaults
 }
 
-// copy backs up one partition. It skips the partition if the topic is deleted during the backup.
+// The copy method backs up one partition. It skips the partition if the topic is deleted during the backup.
 func (b *backupJob) copy(ctx context.Context, p partRef) error {
 	if _, gone := b.deletedTopics.Load(p.topic.Name); gone {
 		return nil
@@ -304,7 +304,7 @@ func (b *backupJob) reuse(ctx context.Context, p partRef) error {
 	return nil
 }
 
-// add stores the records of a partition that no reused object covers.
+// add stores the records of a partition that are not in any object reused from an earlier backup.
 func (b *backupJob) add(ctx context.Context, p partRef) error {
 	for into := p.partition(); into.End < b.ends[p.topic.Name][p.index]; {
 		data, o, err := b.read(ctx, p)
@@ -350,7 +350,7 @@ func (b *backupJob) skip(ctx context.Context, p partRef) error {
 	return nil
 }
 
-// read fetches the next batches of a partition until they fill an object or reach the end offset.
+// read fetches the next batches of a partition until they fill a backup object or reach the end offset.
 func (b *backupJob) read(ctx context.Context, p partRef) (data []byte, o Object, err error) {
 	into, end := p.partition(), b.ends[p.topic.Name][p.index]
 	o = Object{Base: -1, End: into.End, MaxMS: -1}
@@ -375,7 +375,7 @@ func (b *backupJob) read(ctx context.Context, p partRef) (data []byte, o Object,
 				continue
 			}
 			what := s.unsupportedFeature()
-			// A batch can straddle the log start. Any other gap or overlap means that the log was compacted.
+			// A batch can straddle the log start offset. Any other gap or overlap means that the log was compacted.
 			if s.base > o.End || s.base < o.End && o.End > into.Start {
 				what = "compaction"
 			}

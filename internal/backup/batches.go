@@ -10,7 +10,7 @@ import (
 	"dyno/engine/partition"
 )
 
-// storedBatch is a record batch in its stored form.
+// storedBatch is a record batch in the encoding that a broker's log and a backup use.
 type storedBatch struct {
 	partition.BatchInfo
 	raw       []byte

@@ -136,7 +136,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Special timestamps of ListOffsets.
+// These special timestamps make ListOffsets return the start or end offset of a partition.
 const (
 	endOffset   = -1
 	startOffset = -2
@@ -165,10 +165,10 @@ func (c *cluster) offset(ctx context.Context, topic string, part int32, which in
 	return at, err
 }
 
-// config is one config of a topic.
+// config is the value of one topic config.
 type config struct {
 	value    string
-	explicit bool // the value was set on the topic and is not secret; see cluster.describe
+	explicit bool // the value was set on the topic and is not sensitive; see cluster.describe
 }
 
 // describe returns the configs of topics, by topic and key. A cluster-wide retention config is treated as if it were

@@ -14,7 +14,7 @@ import (
 // dir is a backup location in the file system. Object names cannot escape its root directory.
 type dir struct{ root *os.Root }
 
-// partSuffix marks a file that is still being written.
+// partSuffix is the name suffix of a file that is still being written.
 const partSuffix = ".part"
 
 func openDir(name string, write bool) (Place, error) {

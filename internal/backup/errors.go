@@ -10,7 +10,7 @@ var (
 	ErrUsage = errors.New("usage")
 	// ErrDamaged means that an object of the backup is missing, truncated or modified.
 	ErrDamaged = errors.New("the backup is damaged")
-	// errMissing means that a Place has no object with the given name.
+	// errMissing means that the backup location has no object with the given name.
 	errMissing = errors.New("object not found")
 )
 

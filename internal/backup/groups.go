@@ -12,7 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// groupsTopic stores the consumer groups. The leader of each of its partitions coordinates the groups stored there.
+// groupsTopic is the internal topic that stores consumer groups. The leader of each of its partitions coordinates the
+// groups stored there.
 const groupsTopic = "__consumer_offsets"
 
 // fetchGroups adds to the manifest the offsets that consumer groups have committed in the given topics. A broker lists
@@ -86,7 +87,7 @@ func (b *backupJob) listGroups(ctx context.Context, topics []string) (groups []G
 }
 
 // boundGroups drops group offsets for partitions that are not in the manifest. It caps the remaining offsets at the
-// partition's end, because a consumer can commit any offset.
+// partition's end offset, because a consumer can commit any offset.
 func (m *Manifest) boundGroups() {
 	topics := map[string][]Partition{}
 	for _, t := range m.Topics {
@@ -147,7 +148,7 @@ func (r *restoreJob) checkGroups(ctx context.Context) error {
 func (r *restoreJob) commitGroups(ctx context.Context) error {
 	for _, g := range r.m.Groups {
 		offsets := g.toCommit()
-		// The commit is retried because a broker may not know the new topics yet.
+		// The commit is retried because a broker might not know the new topics yet.
 		commit := func() error { return r.adm.CommitAllOffsets(ctx, g.Name, offsets) }
 		if err := r.retry(ctx, commit); err != nil && !r.hasOffsets(ctx, g.Name, offsets) {
 			return fmt.Errorf("failed to set the offsets of consumer group %s, which must have no members: %w", g.Name,

@@ -98,7 +98,7 @@ const (
 	listBytesMax   = 1 << 30
 )
 
-// envelope is the stored form of a manifest.
+// envelope is the content of a manifest file: the manifest and its checksum.
 type envelope struct {
 	Format int             `json:"format"`
 	SHA256 string          `json:"sha256"` // checksum of the Backup field
@@ -134,7 +134,7 @@ func (m *Manifest) store(ctx context.Context, to Place) error {
 	return nil
 }
 
-// loadManifest reads and validates a manifest. It fails with ErrDamaged or an error from the Place.
+// loadManifest reads and validates a manifest. It fails with ErrDamaged or an error from the backup location.
 func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, error) {
 	name := manifestName(backup)
 	b, err := from.Get(ctx, name, listBytesMax)
@@ -197,7 +197,7 @@ func (t *Topic) check() error {
 	return nil
 }
 
-// backupNames returns the names of the finished backups in a listing, oldest first.
+// backupNames returns the names of the finished backups in a list of stored objects, oldest first.
 func backupNames(list map[string]int64) (names []string) {
 	for name := range list {
 		if short, ok := strings.CutPrefix(name, backupsDir); ok && path.Ext(short) == backupSuffix {

@@ -36,7 +36,8 @@ func Open(ctx context.Context, where, endpoint string, write bool) (Place, error
 	return openDir(where, write)
 }
 
-// listObjects returns the sizes of all manifests and record objects. It ignores unrelated objects in the Place.
+// listObjects returns the sizes of all manifests and record objects. It ignores unrelated objects in the backup
+// location.
 func listObjects(ctx context.Context, at Place) (map[string]int64, error) {
 	all := map[string]int64{}
 	for _, prefix := range []string{backupsDir, recordsDir} {

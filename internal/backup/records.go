@@ -8,15 +8,15 @@ import (
 	"dyno/engine/ids"
 )
 
-// Records gives access by offset to the records of the newest backup in a Place. It implements engine.Backup and is
+// Records reads records by offset from the newest backup in a backup location. It implements engine.Backup and is
 // safe for concurrent use.
 type Records struct {
 	from   Place
-	topics map[string]*Topic // by id
+	topics map[string]*Topic // the backup's topics, by topic id
 }
 
 // OpenRecords loads the manifest of the newest backup. It returns ErrUsage if there is no backup, and may also fail
-// with ErrDamaged or an error from the Place.
+// with ErrDamaged or an error from the backup location.
 func OpenRecords(ctx context.Context, from Place) (*Records, error) {
 	list, err := from.List(ctx, backupsDir)
 	if err != nil {
@@ -57,7 +57,7 @@ func (r *Records) Range(topic ids.TopicID, p ids.Partition) (from, to ids.Offset
 }
 
 // Read returns stored batches. They begin with the batch that contains the given offset, and extend to the end of the
-// object that holds that batch. Read fails with ErrDamaged or an error from the Place.
+// object that holds that batch. Read fails with ErrDamaged or an error from the backup location.
 func (r *Records) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, at ids.Offset) ([]byte, error) {
 	ref, ok := r.partition(topic, p)
 	if !ok {

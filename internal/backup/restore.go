@@ -18,7 +18,7 @@ import (
 	"dyno/engine/metadata"
 )
 
-// Target configures Restore.
+// Target describes the cluster that Restore writes to, and what to restore.
 type Target struct {
 	Client   []kgo.Opt
 	Backup   string            // name of the backup; empty selects the newest
@@ -33,7 +33,7 @@ type Restored struct {
 	Backup     string
 	Topics     []string
 	Partitions int
-	Records    int64 // computed from offsets; includes records written by an earlier, interrupted restore
+	Records    int64 // records restored, including those of an earlier, interrupted attempt
 	Bytes      int64 // bytes written by this call of Restore
 	Groups     int
 	Notes      []string // messages for the user about individual topics
@@ -48,7 +48,7 @@ type Restored struct {
 //	open all topics
 //
 // If Restore is interrupted, the topics stay closed, and calling it again with the same arguments resumes the restore.
-// It fails with ErrUsage, ErrDamaged, or an error from the cluster or the Place.
+// It fails with ErrUsage, ErrDamaged, or an error from the cluster or the backup location.
 func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	if _, ok := to.Configs[metadata.RestoreKey]; ok {
 		return nil, usage("config %s is reserved: it keeps clients out until the topics are fully restored",
@@ -184,8 +184,9 @@ type restoreJob struct {
 	notes   []string
 }
 
-// findUnfinished finds the topics that an interrupted restore of this backup left closed to clients. Any other topic of
-// the backup that exists in the cluster is a conflict, unless the interrupted restore had already completed it.
+// findUnfinished finds the topics that an interrupted restore of this backup left unavailable to clients. If any other
+// topic of the backup exists in the cluster, that is a conflict, unless the interrupted restore had completed the
+// topic.
 func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) error {
 	r.created = map[string]bool{}
 	var there, whole []string
@@ -275,7 +276,8 @@ func (r *restoreJob) create(ctx context.Context, all kadm.Metadata) error {
 	return nil
 }
 
-// createTopic either creates a topic or only validates it, depending on which admin function the caller passes.
+// createTopic either creates a topic or only validates the request, depending on which admin function the caller
+// passes.
 func (r *restoreJob) createTopic(ctx context.Context,
 	do func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error),
 	t *Topic, replicas int,
@@ -371,7 +373,7 @@ const retentionKey = "retention.ms"
 // set.
 func (r *restoreJob) retention(ctx context.Context, t *Topic) (ops []kadm.AlterConfig, err error) {
 	var all map[string]map[string]config
-	err = r.retry(ctx, func() (err error) { // The broker may not know the new topic yet.
+	err = r.retry(ctx, func() (err error) { // The broker might not know the new topic yet.
 		all, err = r.describe(ctx, t.Name)
 		return err
 	})

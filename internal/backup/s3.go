@@ -20,7 +20,7 @@ import (
 	"dyno/internal/awskeys"
 )
 
-// bucket is a Place in S3 or an S3-compatible store.
+// bucket is a backup location in S3 or an S3-compatible store.
 type bucket struct {
 	cl           *minio.Client
 	name, prefix string
@@ -38,7 +38,7 @@ const attemptsMax = 5
 // or Amazon S3. The access keys come only from the environment or the shared credentials file.
 func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	if strings.Contains(where, "@") {
-		// The location may contain access keys, so the error does not quote the location.
+		// The location might contain access keys, so the error does not quote the location.
 		return nil, usage("invalid S3 location: want s3://bucket/prefix, with the keys in the environment")
 	}
 	name, prefix, _ := strings.Cut(where, "/")
@@ -46,7 +46,7 @@ func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Host == "" || at.User != nil || at.Scheme != "http" && at.Scheme != "https" ||
 		strings.Trim(at.Path, "/") != "" {
-		// The endpoint may contain a password, so the error does not quote the endpoint.
+		// The endpoint might contain a password, so the error does not quote the endpoint.
 		return nil, usage("invalid endpoint: want a URL like https://s3.example.com:9000")
 	}
 	keys, err := awskeys.Find("", "")
@@ -99,7 +99,7 @@ func (w *watchdog) end(err error) error {
 	return err
 }
 
-// reader resets the watchdog on every read.
+// reader resets the stall timeout on every read.
 type reader struct {
 	io.Reader
 	on *watchdog
@@ -110,8 +110,8 @@ func (r reader) Read(b []byte) (int, error) {
 	return r.Reader.Read(b)
 }
 
-// progress resets the watchdog whenever an upload has sent bytes. Watching the reads of the uploaded data would not
-// work, because the S3 library buffers the whole object.
+// progress resets the stall timeout whenever an upload has sent bytes. Watching the reads of the uploaded data would
+// not work, because the S3 library buffers the whole object.
 type progress struct{ on *watchdog }
 
 func (p progress) Read(sent []byte) (int, error) {

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// requestBytes and requestBatches limit one produce request. A partition has at most one request in flight.
+	// requestBytes and requestBatches limit the bytes and the batches in one produce request. A partition has at most
+	// one request in flight.
 	requestBytes   = 4 << 20
 	requestBatches = 2000
 	ackTimeoutMS   = 30_000
@@ -65,7 +66,7 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 	return err
 }
 
-// moveLogStart moves the log start of a partition.
+// moveLogStart advances the log start offset of a partition with a DeleteRecords request.
 func (r *restoreJob) moveLogStart(ctx context.Context, p partRef, start int64) error {
 	to := kadm.Offsets{}
 	to.AddOffset(p.topic.Name, int32(p.index), start, -1)
@@ -75,7 +76,7 @@ func (r *restoreJob) moveLogStart(ctx context.Context, p partRef, start int64) e
 	})
 }
 
-// writeObject writes an object's batches, starting at the given offset, and returns the new log end.
+// writeObject produces a backup object's batches from the given offset on, and returns the new log end offset.
 func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at int64) (int64, error) {
 	data, err := p.read(ctx, r.from, o)
 	if err != nil {
@@ -168,7 +169,7 @@ func (r *restoreJob) send(ctx context.Context, p partRef, at, end int64, some []
 			return now, nil
 		case !errors.Is(err, kerr.OffsetOutOfRange) || time.Since(begun) > r.retryTimeout:
 			return at, err
-		case !sleep(ctx, retryInterval): // an earlier request is still being replicated
+		case !sleep(ctx, retryInterval): // wait, because an earlier request is still being replicated
 			return at, ctx.Err()
 		}
 	}
