@@ -74,7 +74,7 @@ func judgeAdminCalls(outputs map[int]string, skips skipList) (result tally) {
 					passedOn[name] = map[int]bool{}
 				}
 				passedOn[name][nodes] = true
-			case "refused": // treated like an unchecked call, so skipped.txt must list it
+			case "refused": // counts as not tested, so skipped.txt must list the call
 			default:
 				failed[name] = true
 				result.failf("%s (nodes: %d): %s", name, nodes, message)

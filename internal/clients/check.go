@@ -19,7 +19,7 @@ type check struct {
 	run  func(ctx context.Context, dyno, dir string) (tally, error)
 }
 
-// tally is the result of a check.
+// tally is the summary of the passed and skipped tests in one group of tests (a check).
 type tally struct {
 	Subject  string         // the client and its version
 	Passed   int            // number of tests, calls or scenarios
@@ -53,7 +53,7 @@ func (t *tally) skippedByFeature() string {
 }
 
 // errLeftOut marks a check that cannot run on this machine. Such a check is reported, but it does not fail the run
-// unless all checks were left out.
+// unless all checks are unable to run.
 var errLeftOut = errors.New("left out")
 
 // allChecks returns the checks in the order in which they run.

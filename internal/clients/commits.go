@@ -14,14 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The checks in this file run groups of two strict members (see the job "strict-consume" of type client). A strict
-// member exits with an error as soon as its library reports an error or a lost partition to the application.
+// The checks in this file run consumer groups with two members. The members are strict: they exit with an error as soon
+// as their library reports an error or a lost partition. See the job "strict-consume" of type client.
 
 // strictClients are the clients whose test programs support the job "strict-consume".
 var strictClients = []string{"java", "confluent-kafka"}
 
 // rollingCommits restarts three nodes one after the other while consumer groups are reading. There is one group for
-// each combination of client and protocol. All members commit synchronously after each poll.
+// each combination of client and group protocol. All members commit synchronously after each poll.
 func rollingCommits(ctx context.Context, dyno, dir string) (tally, error) {
 	protocols := []string{classic, consumer}
 	return runGroups(ctx, dyno, dir, "rolling-commits", protocols, func(c *cluster, sessions []*session) error {
@@ -59,8 +59,8 @@ var migrationSteps = []step{
 	{"stop the members", (*session).stopGroup},
 }
 
-// runGroups runs a scenario on three nodes, with one session for each combination of strict client and protocol. It
-// counts the sessions that passed and failed.
+// runGroups runs a scenario on three nodes, with one session for each combination of a client in strictClients and a
+// group protocol. It counts the sessions that passed and failed.
 func runGroups(ctx context.Context, dyno, dir, name string, protocols []string,
 	scenario func(*cluster, []*session) error) (result tally, err error) {
 	clients, _, err := find(ctx, dir, strictClients)
@@ -98,7 +98,7 @@ func runGroups(ctx context.Context, dyno, dir, name string, protocols []string,
 	return result, errors.Join(err, c.stopNodes())
 }
 
-// startGroup starts a producer and two strict-consume members, and waits until both members own partitions.
+// startGroup starts a producer and two consumer group members, and waits until both members own partitions.
 func (s *session) startGroup() (err error) {
 	if err := s.makeTopic(); err != nil {
 		return err
@@ -118,14 +118,14 @@ func (s *session) joinStrictly(member, protocol string) (err error) {
 	return err
 }
 
-// startCommitLoop tells both members to commit after each poll, and waits until they have committed. The members commit
-// after each poll only while the membership is stable, because even Apache Kafka can reject a commit while a member
-// joins or leaves.
+// startCommitLoop tells both group members to commit after each poll, and waits until they have committed. The members
+// commit after each poll only while the membership is stable, because even Apache Kafka can reject a commit while a
+// member joins or leaves.
 func (s *session) startCommitLoop() error {
 	return errors.Join(s.tellMembers("commit"), s.awaitCommitOfAllSent())
 }
 
-// stopCommitLoop checks that both members still read and commit, and then pauses their commits.
+// stopCommitLoop checks that both group members still read and commit, and then pauses their commits.
 func (s *session) stopCommitLoop() error {
 	if err := s.shared("first", "second"); err != nil {
 		return err
@@ -149,8 +149,8 @@ func (s *session) tellMembers(line string) (err error) {
 
 func (s *session) awaitCommitOfAllSent() error { return s.awaitCommit(s.sent.Load()) }
 
-// redeploy returns a step that stops a member and starts it again with another protocol. The other member stays in the
-// group. Afterwards, the group must have the type groupType.
+// redeploy returns a step that stops a group member and restarts it with a different group protocol. The other member
+// stays in the group. Afterwards, the group must have the type groupType.
 func redeploy(member, protocol, groupType string) step {
 	name := fmt.Sprintf("redeploy the %s member with group.protocol=%s", member, protocol)
 	return step{name, func(s *session) error {
@@ -195,7 +195,8 @@ func (s *session) awaitGroupType(want string) error {
 	}
 }
 
-// stopGroup stops the members and the producer. The group must have read each record exactly once and committed it.
+// stopGroup stops the members and the producer. The group must have read each record exactly once and committed its
+// offset.
 func (s *session) stopGroup() error {
 	if err := s.members["first"].end(); err != nil {
 		return err

@@ -43,7 +43,7 @@ func buildToxiproxy(ctx context.Context, dir string) error {
 // composeEnvironment replaces the Docker setup of sarama's tests. It consists of a cluster with one process per node,
 // Toxiproxy in front of that cluster, and an HTTP server that stops and starts the nodes.
 type composeEnvironment struct {
-	pathVariable string // a PATH=... setting under which the `docker` command runs this program
+	pathVariable string // a PATH=... setting that makes `docker` resolve to this executable
 	cluster      *cluster
 	toxiproxy    *process
 	server       *http.Server
@@ -136,7 +136,7 @@ func (e *composeEnvironment) execute(ctx context.Context, dyno string, args []st
 	return fmt.Errorf("docker compose %q: only stop, start and logs are available", args)
 }
 
-// stop ends Toxiproxy, the server and all nodes that still run.
+// stop ends Toxiproxy, the HTTP server and all nodes that still run.
 func (e *composeEnvironment) stop() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 // codecs lists the compression codecs, indexed by their number in a batch's attributes.
 var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
-// franz runs a client job (see type client) with franz-go.
+// franz is the test program for franz-go. It runs one of the jobs that type client describes.
 func franz(ctx context.Context, job string, args []string, in io.Reader, out io.Writer) error {
 	if job == "version" {
 		_, err := fmt.Fprintln(out, "franz-go", franzVersion())
@@ -90,7 +90,7 @@ func produce(ctx context.Context, topic string, in io.Reader, out io.Writer, opt
 	return errors.Join(lines.Err(), cl.Flush(ctx), context.Cause(ctx))
 }
 
-// consume reads records as a member of a group until the input reaches EOF.
+// consume reads records as a member of a group until the given input stream reaches EOF.
 func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) error {
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -109,7 +109,7 @@ func consume(ctx context.Context, in io.Reader, out io.Writer, opts ...kgo.Opt) 
 			return nil
 		}
 		fetches.EachError(func(topic string, partition int32, err error) {
-			log.Println(topic, partition, err) // the client retries
+			log.Println(topic, partition, err) // only log the error, because the client retries
 		})
 		for _, r := range fetches.Records() {
 			if _, err := fmt.Fprintln(out, r.Topic, r.Partition, r.Offset, string(r.Key), string(r.Value)); err != nil {

@@ -37,7 +37,7 @@ type testRunner struct {
 	lastProgress time.Time
 }
 
-// goTest is a top-level test.
+// goTest identifies a top-level Go test by its package and name.
 type goTest struct{ pkg, name string }
 
 // run runs all tests that are not on the skip list. If a test name is given, it runs just that test, even if the test

@@ -12,7 +12,7 @@ import (
 	"slices"
 )
 
-// files holds the clients' programs and dependency lists.
+// files holds the clients' test programs and dependency lists.
 //
 //go:embed kcat.sh client.py admin_calls.py requirements.txt Client.java AdminCalls.java pom.xml
 var files embed.FS
@@ -41,14 +41,14 @@ type client struct {
 	version    string
 	noConsumer string // why group.protocol=consumer is not tested; empty if that protocol is tested
 	noAdmin    bool
-	drops      int  // number of records that a member may lose when it leaves
+	drops      int  // number of records that a consumer may lose when it leaves its group
 	noAcks     bool // the client's producer does not report acknowledgements
 	repeats    bool // the client's producer is not idempotent by default, so it may write duplicates
 }
 
 // dependencies describes what a client needs and how to install it.
 type dependencies struct {
-	programs []string // must already be on the PATH
+	programs []string // executables that must already be on the PATH
 	dir      string   // the installation directory; empty if there is nothing to install
 	files    []string // embedded files that determine the installed versions
 	commands [][]string
@@ -131,7 +131,7 @@ func (b *dependencies) install(ctx context.Context, dir string) error {
 	return os.WriteFile(done, want, 0o644)
 }
 
-// unpack writes the clients' programs into dir.
+// unpack writes the embedded test programs of the clients into dir.
 func unpack(dir string) error {
 	list, err := files.ReadDir(".")
 	if err != nil {

@@ -76,8 +76,8 @@ func run(ctx context.Context, dyno, dir string, names []string) error {
 	return errors.Join(err, runChecks(ctx, os.Stdout, dyno, dir, checks, len(names) > 0))
 }
 
-// runClients tests the named clients, or all clients if there are no names. Each client runs the steps of a session,
-// and then produces during a rolling restart.
+// runClients tests the named clients, or all clients if there are no names. Each client runs the usual test steps (see
+// type session), and then produces during a rolling restart.
 func runClients(ctx context.Context, dyno, dir string, names []string) error {
 	available, leftOut, err := find(ctx, dir, names)
 	if err != nil {
@@ -106,7 +106,7 @@ func runClients(ctx context.Context, dyno, dir string, names []string) error {
 }
 
 // find returns the clients that are installed or can be installed into dir. If names are given, it considers only those
-// clients. leftOut describes the clients and features that cannot be tested.
+// clients. The result leftOut describes the clients and features that cannot be tested.
 func find(ctx context.Context, dir string, names []string) (available []*client, leftOut []string, err error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o755), unpack(dir)); err != nil {
 		return nil, nil, err
@@ -150,7 +150,7 @@ func list(all []*client) string {
 	return strings.Join(names, ", ")
 }
 
-// runOn runs all steps for all clients concurrently, on a new cluster in dir.
+// runOn runs all test steps for all clients concurrently, on a new cluster in dir.
 func runOn(ctx context.Context, dyno, dir string, nodes int, clients []*client) ([]*session, error) {
 	c, err := newCluster(ctx, dyno, dir, nodes)
 	if err != nil {

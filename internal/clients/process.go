@@ -31,8 +31,8 @@ type process struct {
 func start(ctx context.Context, command []string, onLine func(line string), onExit func(error)) (*process, error) {
 	p := &process{cmd: exec.CommandContext(ctx, command[0], command[1:]...), ended: make(chan struct{})}
 	p.cmd.Stderr = &p.stderr
-	// No child process must outlive this process. Pdeathsig fires when the thread that started the child exits, which
-	// is safe here because Go keeps its threads alive.
+	// A child process must not outlive this process. Pdeathsig fires when the thread that started the child exits,
+	// which is safe here because Go keeps its threads alive.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	in, err := p.cmd.StdinPipe()
 	if err != nil {
@@ -60,7 +60,7 @@ func start(ctx context.Context, command []string, onLine func(line string), onEx
 	return p, nil
 }
 
-// end closes the program's input and waits for it to exit.
+// end closes the program's standard input and waits for it to exit.
 func (p *process) end() error {
 	_ = p.in.Close() // already closed if the program has exited
 	<-p.ended
@@ -97,10 +97,10 @@ func output(ctx context.Context, command ...string) (string, error) {
 	return strings.Join(all, "\n"), err
 }
 
-// defaultSettings apply to all nodes. A short heartbeat interval makes rebalances fast.
+// defaultSettings is the configuration of all nodes. A short heartbeat interval makes rebalances fast.
 const defaultSettings = "broker: {group.consumer.heartbeat.interval.ms: 1000}\n"
 
-// cluster runs `dyno up` in its own directory. The directory is kept afterwards for debugging.
+// cluster is a test cluster that runs `dyno up` in its own directory. The directory is kept afterwards for debugging.
 type cluster struct {
 	command []string
 	up      *process

@@ -17,15 +17,15 @@ type position struct {
 	offset    int64
 }
 
-// reading holds the records that the members of a group have read.
+// reading holds the records that the members of a consumer group have read.
 type reading struct {
 	progress chan struct{} // capacity 1; signalled when a record was read
 
 	mu     sync.Mutex
 	keys   map[position]int // the key of each record; guarded by mu
-	latest map[int]latest   // by partition; guarded by mu
+	latest map[int]latest   // the last record read from each partition; guarded by mu
 	again  int              // number of records that were read more than once; guarded by mu
-	wrong  error            // set if a line does not match a sent record; guarded by mu
+	wrong  error            // set if an output line does not match a sent record; guarded by mu
 }
 
 // latest is the last record read from a partition, and the member that read it.
@@ -41,7 +41,7 @@ func newReading() *reading {
 // value returns the record value for a key. The value is repetitive, so that even a single record is worth compressing.
 func value(key int) string { return strings.Repeat(fmt.Sprintf("%d,", key), 100) }
 
-// by returns a handler for a member's output lines, which contain topic, partition, offset, key and value.
+// by returns a handler for a group member's output lines, which contain topic, partition, offset, key and value.
 func (r *reading) by(member string) func(line string) {
 	return func(line string) {
 		var at position
@@ -65,8 +65,8 @@ func (r *reading) by(member string) func(line string) {
 	}
 }
 
-// sharedBy reports whether the partitions are divided among exactly the given members. The owner of a partition is the
-// member that read its latest record, and that record's key must be at least the argument named from.
+// sharedBy reports whether the partitions are divided among exactly the given group members. A partition belongs to the
+// member that read its latest record. Each such record must have a key of at least the given number.
 func (r *reading) sharedBy(from int, members ...string) bool {
 	now := map[string]bool{}
 	for _, l := range r.latest {
@@ -78,8 +78,8 @@ func (r *reading) sharedBy(from int, members ...string) bool {
 	return len(r.latest) == partitions && slices.Equal(slices.Sorted(maps.Keys(now)), members)
 }
 
-// once checks that every record is stored exactly once, and that each partition has its records in the order in which
-// they were sent.
+// The once method checks that every record is stored exactly once, and that each partition has its records in the order
+// in which they were sent.
 func (r *reading) once(sent int) error {
 	places := slices.SortedFunc(maps.Keys(r.keys), func(a, b position) int {
 		if a.partition != b.partition {

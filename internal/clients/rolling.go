@@ -21,7 +21,7 @@ const (
 
 // roll restarts the nodes of a new cluster one at a time, using only SIGTERM and /readyz. It repeats this rolling
 // restart for each client, while the client's producer is sending. It returns the number of clients that lost a record,
-// got an error or waited too long.
+// got an error or waited too long for an acknowledgement.
 func roll(ctx context.Context, out io.Writer, dyno, dir string, clients []*client) (failed int, err error) {
 	c, err := newCluster(ctx, dyno, dir, 3)
 	if err != nil {
@@ -63,7 +63,7 @@ func (s *session) roll(ctx context.Context, dyno string) (calm, rolling time.Dur
 		return 0, 0, err
 	}
 	go s.send()
-	for range 2 { // discard the first measurement, which includes the client's startup
+	for range 2 { // measure twice, because the first measurement includes the client's startup
 		if calm, err = s.longest(2 * time.Second); err != nil {
 			return calm, 0, err
 		}
@@ -127,7 +127,7 @@ func awaitOK(ctx context.Context, url string, server *process) error {
 	}
 }
 
-// waits tracks how long a producer's records wait for their acknowledgements.
+// The waits type tracks how long a producer's records wait for their acknowledgements.
 type waits struct {
 	mu    sync.Mutex // guards the fields below
 	since map[int]time.Time
@@ -140,8 +140,8 @@ func (w *waits) begin(key int) {
 	w.since[key] = time.Now()
 }
 
-// acknowledged handles an output line of the producer. A line that names no pending record is recorded as the maximum
-// possible latency.
+// acknowledged handles a line in which the producer reports an acknowledgement. If the line names no pending record,
+// the maximum possible latency is recorded.
 func (w *waits) acknowledged(line string) {
 	key, err := strconv.Atoi(line)
 	if err != nil {

@@ -19,8 +19,8 @@ const (
 	perCodec    = 200 // number of records sent with each compression codec
 )
 
-// session simulates an application that uses one library: a producer that sends continuously, and one group whose
-// members join and leave.
+// session simulates an application that uses one client library. It has a producer that sends continuously, and a
+// consumer group whose members join and leave.
 type session struct {
 	client   *client
 	protocol string // the group's protocol: classic or consumer
@@ -33,15 +33,15 @@ type session struct {
 	read     *reading
 	producer *process
 	members  map[string]*process
-	sent     atomic.Int64  // number of lines given to the producer, which is also the next key
+	sent     atomic.Int64  // number of records given to the producer, which is also the next key
 	waits    *waits        // acknowledgement latencies; nil if they are not measured
 	stop     chan struct{} // closed to stop the goroutine that feeds the producer
-	stopped  chan struct{} // closed when that goroutine has returned
-	results  []error       // one per step
+	stopped  chan struct{} // closed when the goroutine that feeds the producer has returned
+	results  []error       // the outcome of each test step
 	failed   bool
 }
 
-// step is one typical use of a client.
+// step is a part of a test session that exercises one typical use of a client.
 type step struct {
 	name string
 	do   func(*session) error
@@ -49,7 +49,7 @@ type step struct {
 
 const afterRestart = "restart" // all nodes are restarted before this step
 
-// steps lists the steps in the order in which they run.
+// steps lists the test steps in the order in which they run.
 var steps = []step{
 	{"codecs", (*session).codecs},
 	{"join, leave", (*session).joinAndLeave},
@@ -76,7 +76,7 @@ func newSession(ctx context.Context, c *client, protocol string, on *cluster, no
 	return s
 }
 
-// take runs steps in order. After a failure it kills the session's programs and marks the remaining steps as not
+// take runs test steps in order. After a failure it kills the session's programs and marks the remaining steps as not
 // reached.
 func (s *session) take(steps []step) {
 	for _, step := range steps {
@@ -123,7 +123,7 @@ func (s *session) await(r *reading, what string, done func() bool) error {
 	}
 }
 
-// codecs sends records with each codec, reads them back, and checks how they are stored.
+// codecs sends records with each compression codec, reads them back, and checks how they are stored.
 func (s *session) codecs() error {
 	if s.protocol != classic {
 		return errUnsupported
@@ -157,8 +157,8 @@ func (s *session) codecs() error {
 	return errors.Join(m.end(), s.stored(topics))
 }
 
-// stored checks that all batches of each topic are stored with the codec in the topic's name. Reading the values back
-// would succeed with any codec.
+// stored checks that all batches of each topic are stored with the codec that the topic is named after. Reading the
+// values back would not show this, because it succeeds with any codec.
 func (s *session) stored(topics []string) error {
 	var wrong error
 	err := s.readAll(topics, func(r *kgo.Record) {
@@ -193,7 +193,8 @@ func (s *session) readAll(topics []string, at func(*kgo.Record)) error {
 	return nil
 }
 
-// joinAndLeave starts the producer, lets two members join one after the other, and then stops the first member.
+// joinAndLeave starts the producer, lets two consumers join the group one after the other, and then stops the first
+// member.
 func (s *session) joinAndLeave() error {
 	err := s.makeTopic()
 	if err != nil {
@@ -231,7 +232,7 @@ func (s *session) makeTopic() error {
 	return err
 }
 
-// send writes lines to the producer until s.stop is closed.
+// send feeds records to the producer's standard input until s.stop is closed.
 func (s *session) send() {
 	defer close(s.stopped)
 	tick := time.NewTicker(sendEvery)
@@ -258,7 +259,8 @@ func (s *session) join(member string) (err error) {
 	return err
 }
 
-// shared waits until the given members share all partitions, and have read newly sent records from every partition.
+// shared waits until the given group members share all partitions, and have read newly sent records from every
+// partition.
 func (s *session) shared(members ...string) error {
 	from := int(s.sent.Load())
 	return s.await(s.read, fmt.Sprint(members, " share all partitions"), func() bool {
@@ -266,7 +268,7 @@ func (s *session) shared(members ...string) error {
 	})
 }
 
-// restart checks that the producer and the remaining member resume after the cluster restart, and that the member
+// restart checks that the producer and the remaining group member resume after the cluster restart, and that the member
 // commits again.
 func (s *session) restart() error {
 	from := s.sent.Load()
@@ -276,7 +278,7 @@ func (s *session) restart() error {
 	return s.awaitCommit(from)
 }
 
-// awaitCommit waits until the group has committed more than the given number of records.
+// awaitCommit waits until the group has committed the offsets of more than the given number of records.
 func (s *session) awaitCommit(from int64) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
@@ -353,8 +355,8 @@ func (s *session) written() (*reading, error) {
 	})
 }
 
-// once stops the producer. It checks that every record is stored once and in order, despite the restart of all nodes,
-// and that the members have read all records.
+// The once method stops the producer. It checks that every record is stored once and in order, despite the restart of
+// all nodes, and that the members have read all records.
 func (s *session) once() error {
 	stored, err := s.written()
 	if err != nil {

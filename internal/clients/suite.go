@@ -29,7 +29,7 @@ type suite struct {
 	tags        string   // build tags
 	nodes       int
 	settings    string              // broker settings for all nodes; they mirror the suite's own Kafka setup
-	nodeConfig  func(id int) string // further lines of one node's configuration; may be nil
+	nodeConfig  func(id int) string // returns extra configuration lines for a node; may be nil
 	env         []string
 	preludes    map[string]string // maps a top-level test to a test that must run before it in the same process
 	concurrency int               // number of top-level tests that run at the same time
@@ -83,7 +83,7 @@ func findSuite(selection string) (s *suite, test string) {
 	return nil, ""
 }
 
-// check returns the check that compiles the suite and runs the selection, which is SUITE or SUITE/TEST.
+// check returns the check that compiles the suite and runs the selected tests, given as SUITE or SUITE/TEST.
 func (s *suite) check(selection string) check {
 	return check{selection, func(ctx context.Context, dyno, dir string) (tally, error) {
 		dir = filepath.Join(dir, s.name)
@@ -124,7 +124,7 @@ func testProgram(dir, pkg string) string {
 }
 
 // fetchModule downloads a module and returns its directory in the module cache. That directory is read-only, so the
-// module's go.mod and go.sum are copied to dir, where the go command may complete them.
+// module's go.mod and go.sum are copied to dir, where the go command can add missing entries.
 func fetchModule(ctx context.Context, dir, module, version string) (string, error) {
 	// Without its own go.mod in dir, the download would change the go.sum of any module that encloses dir.
 	modFile := filepath.Join(dir, "go.mod")
@@ -191,7 +191,7 @@ func isolate(ctx context.Context, selection, dyno, dir string) (result tally, er
 // noLoopback is the output of runIsolated on a system that creates user namespaces but gives them no capabilities.
 const noLoopback = "no loopback interface"
 
-// runIsolated starts the cluster of a compiled suite, runs the selected tests and prints their tally as JSON.
+// runIsolated starts the cluster of a compiled suite, runs the selected tests and prints their result counts as JSON.
 func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 	s, only := findSuite(selection)
 	if s == nil {
