@@ -16,14 +16,14 @@ import (
 // notFoundBody is the response of net/http for an unknown path.
 const notFoundBody = "404 page not found"
 
-// Client runs commands against the admin address of one node.
+// Client sends the `dyno cluster` commands to the admin address of one node.
 type Client struct {
 	Admin      string    // host:port
 	Out        io.Writer // receives the results
 	Progress   io.Writer // receives progress messages
 	Terminal   bool      // true if Progress is a terminal, on which a line can be overwritten
 	JSON       bool      // print JSON instead of text
-	FewerRacks bool      // allow a plan that leaves partitions on fewer racks or sites
+	FewerRacks bool      // allow a rebalance plan that leaves partitions on fewer racks or sites
 }
 
 // Request sends one request and returns the response body. If the status is not 200, the body becomes the error text.

@@ -37,7 +37,7 @@ func (c *Client) AddNode(ctx context.Context, node int32) error {
 		"and start it with the address of any running node in --peers\n", node)
 }
 
-// ReplaceNode adds a new node, waits until it is serving, and then removes the old node. The argument named with is the
+// ReplaceNode adds a new node, waits until it is serving, and then removes the old node. The last argument is the
 // ID of the new node.
 func (c *Client) ReplaceNode(ctx context.Context, old, with int32) error {
 	if _, b, err := c.nodeStatus(ctx, old); err != nil {

@@ -26,7 +26,7 @@ func (c *Client) Transfer(ctx context.Context, topic string, partition int32) er
 	return c.post(ctx, "/cluster/transfer", url.Values{"topic": {topic}, "partition": {fmt.Sprint(partition)}})
 }
 
-// Rebalance describes a rebalance request.
+// Rebalance holds the options of a request to redistribute replicas among the nodes.
 type Rebalance struct {
 	Empty  []string // IDs of nodes whose replicas all move to other nodes
 	Join   int32    // if not 0, plan as if this node had joined the cluster
@@ -34,7 +34,7 @@ type Rebalance struct {
 	Cancel bool     // cancel all moves in progress instead of planning
 }
 
-// Rebalance requests a plan and prints it. It does not wait for the replicas to move.
+// Rebalance requests a rebalance plan and prints it. It does not wait for the replicas to move.
 func (c *Client) Rebalance(ctx context.Context, r Rebalance) error {
 	if r.Cancel {
 		return c.relay(ctx, http.MethodPost, "/cluster/rebalance", c.rebalanceQuery(r))
