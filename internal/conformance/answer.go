@@ -19,7 +19,7 @@ import (
 // their default value are left out. Lists of structs become maps, so that their order does not matter. Names and ids
 // are replaced with the script's variables.
 
-// These constants are the normalized responses (answers) that stand for a request without a response.
+// These constants take the place of a normalized response when a request gets no response.
 const (
 	answerClosed = "{Connection: closed}"
 	answerOpen   = "{Connection: open}" // after a Produce request with acks=0
@@ -35,15 +35,15 @@ func set(names string) map[string]bool {
 }
 
 var (
-	// ignored lists the fields that hold free text or depend on the machine.
+	// ignored lists the response fields that are not compared, because they hold free text or depend on the machine.
 	ignored = set(`Version UnknownTags ThrottleMillis ErrorMessage Documentation Port Dir`)
-	// chosen lists the fields whose values each cluster is free to choose. A normalized response shows only whether
-	// such a field is set.
+	// The set named chosen lists the response fields whose values each cluster is free to choose. A normalized response
+	// shows only whether such a field is set.
 	chosen = set(`NodeID Leader ControllerID ClusterID Host Size LeaderEpoch Epoch ProducerID SessionID
 		FinalizedFeaturesEpoch TotalBytes UsableBytes`)
 	// nodeLists names the fields that hold lists of nodes. A normalized response shows only the length of such a list.
 	nodeLists = set(`Brokers Replicas ISR OfflineReplicas`)
-	// identities are the fields that name an element of a list, in order of preference.
+	// identities lists the fields that identify an element of a list, in order of preference.
 	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset`)
 	// keptOnError lists the scalar fields that clients read even if there is an error code.
 	keptOnError = set(`ErrorCode State`)
@@ -140,7 +140,7 @@ func (s *session) alias(text string) string {
 }
 
 func (s *session) reduceTime(ms int64) any {
-	const scripted = 1000 // The offsets that scripts add to $time are below this many milliseconds.
+	const scripted = 1000 // Scripts add fewer than this many milliseconds to $time.
 	switch {
 	case ms >= s.timeMS && ms < s.timeMS+scripted:
 		return fmt.Sprintf("$time+%d", ms-s.timeMS)
@@ -178,7 +178,7 @@ func (s *session) reduceList(owner, name string, v reflect.Value) any {
 	for key, elements := range byKey {
 		slices.SortFunc(elements, func(a, b tree) int { return cmp.Compare(render(a), render(b)) })
 		for i, element := range elements {
-			t[key+strings.Repeat("+", i)] = element // A repeated key gets a plus sign.
+			t[key+strings.Repeat("+", i)] = element // A plus sign is appended to a repeated key.
 		}
 	}
 	if len(t) == 0 {

@@ -108,7 +108,7 @@ func poll(ctx context.Context, try func() error) error {
 type worker struct {
 	cluster  *cluster
 	conns    []*conn
-	marker   string // the topic that the barrier method modifies
+	marker   string // the topic whose config the barrier method changes
 	barriers int
 }
 
@@ -228,8 +228,8 @@ func (w *worker) createTopic(ctx context.Context, name string, partitions int, c
 	return w.describeTopic(name)
 }
 
-// leads returns nil if node 1 leads the partitions. If another node won the first election, it requests a new election
-// and returns an error.
+// leads returns nil if node 1 leads the topic's partitions. If another node won the first election, it requests a new
+// election and returns an error.
 func (w *worker) leads(t kmsg.ListOffsetsRequestTopic) error {
 	r, err := ask[*kmsg.ListOffsetsResponse](w, 1,
 		&kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{t}})
@@ -255,7 +255,7 @@ func (w *worker) describeTopic(name string) (*kmsg.MetadataResponseTopic, error)
 	return &r.Topics[0], nil
 }
 
-// coordinator returns the node that coordinates all groups, once that node has loaded them.
+// coordinator returns the node that coordinates all groups, once that node has loaded the groups.
 func (w *worker) coordinator(ctx context.Context) (node int32, err error) {
 	err = poll(ctx, func() error {
 		found, err := ask[*kmsg.FindCoordinatorResponse](w, 1, &kmsg.FindCoordinatorRequest{CoordinatorKey: w.marker})

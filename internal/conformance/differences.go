@@ -15,15 +15,15 @@ var differencesText []byte
 // difference is a deliberate difference between Kafka and dyno.
 type difference struct {
 	What, Kafka, Dyno, Reason string
-	// Seen lists patterns for the mismatches that this difference explains. It is empty if the difference is not
-	// visible in any response.
+	// The field Seen lists patterns for the response mismatches that this difference explains. It is empty if the
+	// difference is not visible in any response.
 	Seen []*pattern
 }
 
 // pattern selects mismatches between Kafka's and dyno's responses. Its fields are regular expressions.
 type pattern struct {
-	Step  string // matches the step's text; an empty expression matches every step
-	After string // if set, must match the text of the earlier steps, which has one step per line
+	Step  string // matches the text of a scenario step; an empty expression matches every step
+	After string // if set, must match the earlier steps of the scenario, joined by newlines
 	Field string // matches the API, its version, and the mismatch: "Fetch v7 SessionID: Kafka true, dyno null"
 
 	step, after, field *regexp.Regexp
@@ -53,7 +53,7 @@ func readDifferences() (list []difference, err error) {
 	return list, nil
 }
 
-// explain returns the pattern that matches a mismatch, or nil.
+// explain returns the pattern of a deliberate difference that matches a mismatch, or nil if there is none.
 func explain(list []difference, earlier, step, mismatch string) *pattern {
 	for _, d := range list {
 		for _, p := range d.Seen {

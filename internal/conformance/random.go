@@ -15,7 +15,8 @@ import (
 // group. It then sends requests from the same script, each in a random version and with fields set to unusual values.
 // The text of a random scenario can be pasted into a script.
 
-// pools holds the unusual values to choose from, by field name. The value of any other field is chosen by its type.
+// pools holds the unusual values that random scenarios put into requests, by field name. The value of any other field
+// is chosen by its type.
 var pools = map[string][]any{
 	"Topic":                {"", "$t", "$t2", "$tunknown", "bad name", ".", "$long249", "$long250"},
 	"Group":                {"$g", "$gunknown", "$long1000"},
@@ -57,8 +58,8 @@ var samePool = map[string]string{
 	"Gap": "ExtraCount",
 }
 
-// fixed lists the fields that random scenarios never change. These fields either make the response depend on timing, or
-// are sent only by brokers.
+// The set named fixed lists the request fields that random scenarios never change. These fields either make the
+// response depend on timing, or are sent only by brokers.
 var fixed = set(`Version UnknownTags TimeoutMillis MaxWaitMillis RebalanceTimeoutMillis RetentionTimeMillis
 	ReplicaID ReplicaState ReplicaDirectoryID ClusterID HighWatermark NodeID`)
 
@@ -70,8 +71,8 @@ type generator struct {
 
 func pick[T any](g generator, list []T) T { return list[g.IntN(len(list))] }
 
-// randomScenario returns the scenario for a seed. The result is never based on a scenario that needs the whole cluster
-// to itself.
+// randomScenario returns the random scenario for a seed. The result is never based on a scenario that needs the whole
+// cluster to itself.
 func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVersionsResponseApiKey) (
 	*scenario, error,
 ) {
@@ -114,7 +115,7 @@ func exclusive(sc *scenario) bool { return sc.file == "cluster" }
 
 func unsettled(steps []*step) bool { return len(steps) > 0 && steps[len(steps)-1].async }
 
-// mutate returns a step like st, with up to two fields changed.
+// mutate returns a copy of the step st in which up to two request fields are changed.
 func (g generator) mutate(st *step) (*step, error) {
 	t, err := st.fields()
 	if err != nil {
@@ -164,7 +165,8 @@ func (g generator) changes(of reflect.Type, t tree) (list []func()) {
 	return list
 }
 
-// unusual picks a random value for a field. The value is empty, null, unknown, duplicate, negative or oversized.
+// The unusual method picks a random value for a request field. The value is empty, null, unknown, duplicate, negative
+// or oversized.
 func (g generator) unusual(name string, typ reflect.Type, old any) any {
 	pool := pools[name]
 	if pool == nil {

@@ -19,8 +19,8 @@ import (
 
 const asMember = "Group: $g, MemberID: $me, "
 
-// defaults holds, for each API, the request fields that a step may omit. In addition, TimeoutMillis has a default in
-// every request, and Produce and Fetch derive a topic's id from its name.
+// defaults holds, for each API, the request fields that a scenario step may omit. In addition, TimeoutMillis has a
+// default in every request, and Produce and Fetch derive a topic's id from its name.
 var defaults = map[string]string{
 	"ApiVersions":     "ClientSoftwareName: conformance, ClientSoftwareVersion: v1",
 	"Produce":         "Acks: -1",
@@ -41,7 +41,7 @@ var defaults = map[string]string{
 	"ConsumerGroupHeartbeat": asMember + "MemberEpoch: $me.epoch",
 }
 
-// payloads maps the name of a bytes field to a struct type. A script gives that struct's fields instead of raw bytes.
+// payloads maps the name of a bytes field to the struct that it encodes. Scripts give that struct instead of raw bytes.
 var payloads = map[string]reflect.Type{
 	"Records":          reflect.TypeFor[batches](),
 	"Metadata":         reflect.TypeFor[kmsg.ConsumerMemberMetadata](),
@@ -59,7 +59,7 @@ func parseTree(text string) (tree, error) {
 	return t, nil
 }
 
-// fields returns the step's body, merged with the defaults of its API.
+// fields returns the request fields that the step specifies, merged with the defaults of its API.
 func (st *step) fields() (tree, error) {
 	t, err := parseTree("{" + defaults[st.api] + "}")
 	if err != nil || st.body == "" {
@@ -70,7 +70,7 @@ func (st *step) fields() (tree, error) {
 	return t, err
 }
 
-// request builds the request of a step.
+// request builds the Kafka request for a scenario step.
 func (s *session) request(st *step, version int16) (kmsg.Request, error) {
 	t, err := st.fields()
 	if err != nil {
@@ -87,7 +87,7 @@ func (s *session) request(st *step, version int16) (kmsg.Request, error) {
 	return req, err
 }
 
-// builder fills a request from a tree.
+// builder fills a request from parsed YAML.
 type builder struct {
 	*session
 	client     string
@@ -99,7 +99,7 @@ var (
 	sumVariable  = regexp.MustCompile(`^(\$[a-z.]+)([+-]\d+)$`)
 )
 
-// resolve replaces a variable with its value:
+// resolve replaces a script variable with its value:
 //
 //	$t…, $g…     a name for a topic or group that no other run of a scenario uses
 //	$longN       such a name with N bytes
@@ -236,8 +236,7 @@ func (s *session) topicID(name string) (id [16]byte) {
 	return id
 }
 
-// batches describes the records of one partition in a Produce request. They consist of identical batches, and Copies is
-// the number of batches.
+// batches describes one partition's records in a Produce request: a number of identical batches, given by Copies.
 type batches struct {
 	Copies, Count, ValueBytes int32
 	Attributes                int16 // The lowest three bits are the codec.

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// scenario is a sequence of steps. The package comment describes its syntax.
+// scenario is a named sequence of requests and setup steps. The package comment describes its syntax.
 type scenario struct {
 	file, name string
 	each       string // the scenario runs once per version of this API; may be empty
@@ -35,7 +35,7 @@ type step struct {
 
 	async, brief, elsewhere bool
 
-	recorded map[variant]string // Kafka's normalized responses
+	recorded map[variant]string // Kafka's normalized responses to this step
 }
 
 // variant is the cluster size and API version for one run of a scenario.
@@ -49,11 +49,11 @@ type variant struct {
 type script struct {
 	path      string
 	lines     []string
-	steps     map[int]*step // by index into lines
+	steps     map[int]*step // the steps, keyed by their index in the lines field
 	scenarios []*scenario
 }
 
-// keys maps the names of APIs, as kmsg spells them, to their keys.
+// keys maps the names of APIs, as kmsg spells them, to their numeric API keys.
 var keys = func() map[string]int16 {
 	m := map[string]int16{}
 	for key := range int16(kmsg.MaxKey + 1) {
@@ -228,7 +228,7 @@ func (st *step) recordedLines() (lines []string) {
 	return lines
 }
 
-// write stores the script with its recorded responses.
+// write rewrites the script's file with its recorded responses.
 func (s *script) write() error {
 	var lines []string
 	for i, line := range s.lines {

@@ -23,7 +23,7 @@ var (
 		AlterPartitionAssignments ElectLeaders`)
 )
 
-// job is one run of a scenario.
+// job describes one run of a test scenario.
 type job struct {
 	*scenario
 	variant
@@ -49,17 +49,17 @@ func (j job) versionOf(st *step) int16 {
 	return j.served[st.api].MaxVersion
 }
 
-// session is the state of a job on one cluster.
+// session is the state of one scenario run on one cluster.
 type session struct {
 	*worker
 	job         job
 	prefix      string // prefix of all topic and group names
-	timeMS      int64  // $time
+	timeMS      int64  // value of the script variable $time
 	coordinator int32
 	sent        string // text of the step whose response is being normalized
 
-	clients    map[string]*conn // by client and node
-	async      map[string]*conn // by client
+	clients    map[string]*conn // the connections, by client and node
+	async      map[string]*conn // each client's connection with a pending async request
 	abandoned  []*conn
 	variables  map[string]any
 	members    map[string]string // the script variable for each member id
@@ -67,7 +67,7 @@ type session struct {
 	topicNames map[[16]byte]string
 }
 
-// run runs a job and returns the normalized response of each step, or "" for a step without a response.
+// run runs a scenario once and returns the normalized response of each step, or "" for a step without a response.
 func (w *worker) run(ctx context.Context, j job) (answers []string, err error) {
 	s := &session{
 		worker: w, job: j, prefix: fmt.Sprintf("%s%d-", runPrefix, w.cluster.runs.Add(1)),
@@ -111,7 +111,7 @@ func (s *session) close() error {
 	return err
 }
 
-// take runs one step.
+// take runs one step of the scenario.
 func (s *session) take(ctx context.Context, st *step) (answer string, err error) {
 	s.sent = st.text
 	switch {
@@ -257,7 +257,7 @@ func (s *session) receive(st *step, c *conn) (string, error) {
 	return s.answer(resp), nil
 }
 
-// learn sets a client's variables from a response, and notes the ids of topics.
+// learn sets a client's script variables from a response, and notes the ids of topics.
 func (s *session) learn(client string, resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.JoinGroupResponse:
