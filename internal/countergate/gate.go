@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// DefaultBaseline and DefaultWaivers are relative to the root of a dyno checkout.
+	// DefaultBaseline and DefaultWaivers are the default paths of the baseline and waiver files, relative to the root
+	// of a dyno checkout.
 	DefaultBaseline = "bench/counters/baseline.json"
 	DefaultWaivers  = "bench/counters/waivers.yaml"
 
@@ -28,25 +29,25 @@ const (
 	countersFile = "counters.json"
 )
 
-// Config describes one counter check.
+// Config configures the counter check of `dyno gate`, which compares a replay's performance counters with a baseline.
 type Config struct {
 	Baseline string // the file with the baseline counters
-	Waivers  string // the file with the waivers; it must exist unless it is DefaultWaivers
-	Counters string // if set, the counters are read from this file instead of being replayed
+	Waivers  string // the file of accepted regressions; it must exist unless it is DefaultWaivers
+	Counters string // if set, the counters are read from this file instead of being measured
 	Out      string // the directory for the report
-	Repeats  int    // the number of replays
+	Repeats  int    // how often the workload is replayed
 	ShowAll  bool   // also print the counters that did not change
 }
 
-// Check compares the counters with the baseline. It prints the report to the given writer, and saves the report in the
-// directory c.Out. If the argument named base names a commit, the report also lists how the baseline has changed since
-// that commit. A verdict other than PASS is returned as an error with the verdict's exit code.
+// Check compares the performance counters with the baseline. It prints the report to the given writer, and saves the
+// report in the directory c.Out. If the argument named base names a commit, the report also lists how the baseline has
+// changed since that commit. A verdict other than PASS is returned as an error with the verdict's exit code.
 func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err error) {
 	in := gate.Counters{BaseName: c.Baseline, HeadName: "this program"}
 	if c.Counters != "" {
 		in.HeadName = c.Counters
 	}
-	// Read the baseline first, so that a missing file is reported before the replays, which take seconds.
+	// Read the baseline first, so that a missing file is reported before the workload replays, which take seconds.
 	if in.Base, err = readSet(c.Baseline); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("failed to read baseline: %w; run this command in the root of a dyno checkout, "+
 			"or create a baseline with: dyno gate --write-baseline", err)
@@ -110,7 +111,7 @@ func (c *Config) WriteBaseline(ctx context.Context, out io.Writer) error {
 }
 
 // CheckProgram fails if the running binary was not built from the commit that is checked out. The two must match,
-// because the time check measures the checked-out commit, while the counters come from the running binary.
+// because the timing check measures the checked-out commit, while the counters come from the running binary.
 func (c *Config) CheckProgram(ctx context.Context) error {
 	built := record.Source()
 	if c.Counters != "" || built.Hash == record.Unknown {
@@ -138,7 +139,8 @@ func (c *Config) RemoveStaleOutput() error {
 	return record.Forget(c.Out, names...)
 }
 
-// count reads or measures the counters of this run. It also returns any counters whose values differed between replays.
+// count reads or measures the counters of this run. It also returns any counters whose values differed between workload
+// replays.
 func (c *Config) count(ctx context.Context) (*counters.Set, []counters.Unequal, error) {
 	if c.Counters != "" {
 		s, err := readSet(c.Counters)
