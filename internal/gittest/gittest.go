@@ -28,7 +28,7 @@ func Run(t testing.TB, dir string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Repo is a checkout that a test works in.
+// Repo is a git checkout that a test works in.
 type Repo struct {
 	T   testing.TB
 	Dir string
@@ -42,7 +42,7 @@ func New(t testing.TB) *Repo {
 	return r
 }
 
-// Git calls Run in the checkout.
+// Git runs git in the checkout; see Run.
 func (r *Repo) Git(args ...string) string {
 	r.T.Helper()
 	return Run(r.T, r.Dir, args...)
