@@ -24,7 +24,7 @@ type child struct {
 	progress startupProgress // the node's last reported progress; used only by awaitReady
 }
 
-// children are the processes of a cluster. One goroutine for each child waits for the process to exit.
+// children holds the node processes of a cluster. One goroutine for each child waits for the process to exit.
 type children struct {
 	list   []*child
 	deaths chan *child // receives each child when it exits; buffered for all children
@@ -126,7 +126,7 @@ func (c *children) stop() error {
 		select {
 		case <-k.ended:
 		case <-limit.C:
-			limit.Reset(0) // the same deadline applies to the remaining children
+			limit.Reset(0) // do not wait for the remaining children, because StopTimeout has expired
 			_ = k.cmd.Process.Kill()
 			<-k.ended
 		}

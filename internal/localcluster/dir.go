@@ -34,7 +34,7 @@ const (
 	defaultReplicas = 3
 )
 
-// Manifest is the content of cluster.yaml.
+// Manifest is the content of cluster.yaml, the file that describes a cluster directory.
 type Manifest struct {
 	ClusterID string `yaml:"cluster_id"`
 	Nodes     int    `yaml:"nodes"`
@@ -84,7 +84,7 @@ func (c *Config) prepare() (clusterID string, nodes []nodeDir, err error) {
 	return m.ClusterID, nodes, nil
 }
 
-// applyFlags overrides the transport of f, and sets the default replication factor unless f already has one.
+// applyFlags overrides the Raft transport in f, and sets the default replication factor unless f already has one.
 func (c *Config) applyFlags(f *nodeconfig.File) {
 	f.Transport = cmp.Or(c.Transport, f.Transport)
 	if c.Nodes > 1 {
@@ -94,7 +94,7 @@ func (c *Config) applyFlags(f *nodeconfig.File) {
 	}
 }
 
-// openManifest reads the manifest of dir and checks it against c. It creates the manifest if dir is empty or missing.
+// openManifest reads cluster.yaml in dir and checks it against c. It creates that file if dir is empty or missing.
 func (c *Config) openManifest(dir string) (m Manifest, err error) {
 	name := filepath.Join(dir, manifestName)
 	b, err := os.ReadFile(name)
@@ -147,7 +147,8 @@ func (c *Config) addr(id, offset int) string {
 }
 
 // prepareNode formats the data directory of a node if necessary, and writes the node's configuration. It keeps the
-// settings that the user added to node.yaml. If c.ConfigFile is set, the settings in the argument common replace them.
+// settings that the user added to node.yaml. If c.ConfigFile is set, the given common settings replace the user's
+// settings.
 func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodeconfig.File) (nodeDir, error) {
 	n := nodeDir{dir: filepath.Join(clusterDir, "node-"+strconv.Itoa(id))}
 	n.config = filepath.Join(n.dir, "node.yaml")

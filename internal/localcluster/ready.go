@@ -72,8 +72,8 @@ type startupProgress string
 
 func (s startupProgress) Error() string { return string(s) }
 
-// probe returns nil if the node is ready for clients, and otherwise the reason. It checks the cluster and node IDs in
-// the response, because an unrelated process might be listening on the node's port.
+// probe returns nil if the node is ready for clients, and otherwise an error that says why not. It checks the cluster
+// and node IDs in the response, because an unrelated process might be listening on the node's port.
 func (k *child) probe(ctx context.Context, client *http.Client, clusterID string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+k.node.file.Admin+"/readyz", nil)
 	if err != nil {

@@ -22,7 +22,7 @@ const (
 	StopTimeout = 30 * time.Second
 
 	portMax  = 65535
-	nodesMax = 15 // the maximum number of voters in the metadata group
+	nodesMax = 15 // the maximum number of voters in the metadata Raft group
 )
 
 // Config holds the flags of `dyno up`.
@@ -46,9 +46,9 @@ type Node struct {
 	Config string `json:"config"`
 }
 
-// Run starts the cluster and prints its addresses to the writer out once every node is serving. It then blocks until
-// ctx is done or all nodes have exited. Messages about slow starts and exited nodes go to the writer errs. The running
-// executable must be dyno. An error caused by an invalid Config has the code exitcode.Usage.
+// Run starts the cluster and prints its addresses to the first writer once every node is serving. It then blocks until
+// ctx is done or all nodes have exited. Messages about slow starts and exited nodes go to the second writer. The
+// running executable must be dyno. An error caused by an invalid Config has the code exitcode.Usage.
 func Run(ctx context.Context, c Config, out, errs io.Writer) error {
 	if err := c.check(); err != nil {
 		return err
