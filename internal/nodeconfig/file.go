@@ -51,7 +51,7 @@ type File struct {
 	Experiment Experiment `yaml:"experiment,omitempty"`
 }
 
-// Peer is one node of the cluster.
+// Peer identifies one node of the cluster and its address.
 type Peer struct {
 	Node int32  `yaml:"node" doc:"ID of one node in the peers list, which must name all nodes and this node too"`
 	Raft string `yaml:"raft" doc:"Raft address (host:port) of one node in the peers list"`
@@ -141,7 +141,7 @@ func (l *Limits) catchUp() int64 {
 		return 0
 	case *n == 0:
 		return engine.NoLimit
-	case *n < 0: // keep a negative rate invalid: unchanged, -1 would mean NoLimit
+	case *n < 0: // keep a negative rate invalid; the engine would read -1 as NoLimit
 		return *n + engine.NoLimit
 	default:
 		return *n
@@ -187,7 +187,7 @@ func checkTopLevel(doc *textfile.Document) error {
 	return nil
 }
 
-// check rejects invalid values with their line in the file. The engine also rejects them, but cannot name the line.
+// check rejects invalid values and reports their line numbers. The engine also rejects them, but cannot name the line.
 func (f *File) check(doc *textfile.Document) error {
 	if t := f.PeerTLS; slices.Contains(doc.Keys(), "peer_tls") && (t.CA == "" || t.Cert == "" || t.Key == "") {
 		return doc.Errorf("peer_tls", "peer_tls needs ca, cert and key; omit peer_tls to connect without TLS")
