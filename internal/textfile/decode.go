@@ -113,7 +113,7 @@ func (d *Document) decodeStringMap(dst reflect.Value, e entry) error {
 // booleans maps the boolean spellings of YAML 1.1 and 1.2 to their values.
 var booleans = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
 
-// scalar parses a single value according to the type of its field.
+// scalar parses a single value according to the type of the destination field.
 func scalar(dst reflect.Value, text string) error {
 	bad := fmt.Errorf("%q: want %s", text, describeType(dst.Type()))
 	if dst.Kind() == reflect.String {

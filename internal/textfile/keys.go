@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Key describes a key that a file may contain.
+// Key describes a key that a YAML file may contain.
 type Key struct {
 	Name string // dotted path: wal.segment_bytes is segment_bytes nested under wal
 	Doc  string
@@ -99,7 +99,7 @@ func suggestKey(root reflect.Type, path, wrong string) string {
 	return "the valid keys are " + strings.Join(here, ", ")
 }
 
-// Nearest returns the element of known that is most similar to a misspelled word. It returns "" if no element is
+// Nearest returns the known word that is most similar to a misspelled word. It returns "" if no element is
 // similar.
 func Nearest(wrong string, known []string) string {
 	best, most := "", 1+len(wrong)/4 // the maximum edit distance

@@ -46,8 +46,8 @@ func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// readPEM returns a PEM file with the white space around each line removed. Text between the blocks may be in any
-// encoding, because openssl writes subject names there.
+// readPEM returns the contents of a PEM file with the white space around each line removed. Text between the blocks may
+// be in any encoding, because openssl writes subject names there.
 func readPEM(path string) ([]byte, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {

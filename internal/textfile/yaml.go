@@ -163,7 +163,7 @@ func (d *Document) fail(n ast.Node, format string, args ...any) error {
 	return d.at(n.GetToken(), format, args...)
 }
 
-// at returns an ErrContent for the position of t, or for the whole file if t is nil.
+// at returns an ErrContent for the file position of the token t, or for the whole file if t is nil.
 func (d *Document) at(t *token.Token, format string, args ...any) error {
 	place := d.name
 	if t != nil && t.Position != nil {
@@ -268,7 +268,7 @@ func (d *Document) resolve(n ast.Node) ast.Node {
 	return n
 }
 
-// textOf returns the source text of a scalar. The result is false for other nodes.
+// textOf returns the source text of a scalar. The boolean result is false if n is not a scalar.
 func textOf(n ast.Node) (string, bool) {
 	switch n := n.(type) {
 	case *ast.StringNode:
