@@ -14,13 +14,13 @@ import (
 // auditor therefore reads the ledgers only in its finish method, which is called after the producers have stopped.
 type auditor struct {
 	load  *load
-	made  bool              // this run created the topic, so a record without a valid header is corrupt
-	parts []*partitionAudit // by partition; nil for the partitions of other auditors
+	made  bool              // true if this run created the topic, so a record without a valid header is corrupt
+	parts []*partitionAudit // state of each partition; nil if another auditor checks the partition
 	v     Verification
 }
 
 type partitionAudit struct {
-	seen    []proof.Sightings // by producer
+	seen    []proof.Sightings // the records that were read, by producer
 	skipped int64             // offsets that retention deleted before they were read
 }
 
@@ -32,7 +32,7 @@ func newAuditor(l *load, made bool, partitions []int32) *auditor {
 	return a
 }
 
-// records checks records in the order in which they were read.
+// The records method verifies fetched records, in the order in which they were read.
 func (a *auditor) records(records []*kgo.Record) {
 	// A producer's count of sent records changes constantly, so we load it only when the next record comes from a
 	// different producer.
@@ -60,7 +60,7 @@ func (a *auditor) records(records []*kgo.Record) {
 	}
 }
 
-// see registers that an intact record of this run was read.
+// The see method notes that an intact record of this run was read.
 func (a *auditor) see(o Offence) {
 	v := &a.v
 	v.Read++
@@ -76,7 +76,8 @@ func (a *auditor) see(o Offence) {
 	}
 }
 
-// compare checks the first copy of a record that was read back against the produce response for that record.
+// compare checks a record against its produce response. If the record was read more than once, it checks the first
+// copy.
 func (a *auditor) compare(o Offence) {
 	v, p := &a.v, &a.load.producers[o.Producer].ledger.Parts[o.Partition]
 	switch fate := p.FateOf(o.Seq); {
@@ -108,7 +109,7 @@ func (a *auditor) truncated(partition int32, offset, records int64) {
 	a.v.Lost += records
 }
 
-// finish compares the records that were read with the producers' ledgers, and returns the result.
+// finish compares the records that were read with the outcomes that the producers recorded, and returns the result.
 func (a *auditor) finish() *Verification {
 	for partition, p := range a.parts {
 		if p != nil {
@@ -118,7 +119,7 @@ func (a *auditor) finish() *Verification {
 	return &a.v
 }
 
-// finishPartition decides whether each missing record is lost or only unchecked. A record counts as unchecked if
+// finishPartition classifies each missing record of a partition as lost or unchecked. A record counts as unchecked if
 // retention could have deleted it before the consumer reached it. Each deleted offset accounts for at most one record.
 // An idempotent producer's records keep their order, so their sequence numbers limit which records can have been at the
 // deleted offsets. Without idempotence, a retry can put any record at a deleted offset.

@@ -20,25 +20,26 @@ const (
 )
 
 const (
-	// capacityShareMax is the largest share of the generator's capacity that a run is allowed to use. Above that share,
-	// the results partly measure the generator instead of the cluster. The capacity is measured against a null sink, a
-	// fake broker that stores nothing. The benchmark lab uses the same limit of one half.
+	// capacityShareMax is the largest share of the load generator's maximum rate (its capacity) that a run is allowed
+	// to use. Above that share, the results partly measure the generator instead of the cluster. The capacity is
+	// measured against a null sink, a fake broker that stores nothing. The benchmark lab uses the same limit of one
+	// half.
 	capacityShareMax = 0.5
-	// closedShareMax replaces capacityShareMax in a closed loop. There, the generator's capacity depends on the
-	// round-trip time to the null sink, which includes the client's CPU time. If the generator shares its cores with
-	// the brokers, a fast cluster comes close to that capacity. A limit of one half would blame the generator for every
-	// such run.
+	// closedShareMax is the largest share of the load generator's capacity that a closed-loop run is allowed to use.
+	// That capacity depends on the round-trip time to a fake broker, which includes the client's CPU time. If the
+	// generator shares its cores with the brokers, a fast cluster comes close to that capacity. A limit of one half
+	// would report the generator as the bottleneck of every such run.
 	closedShareMax = 0.9
 	// In a saturating run, the cluster counts as the bottleneck only if the senders wait for responses for at least
 	// blockedShareMin of the time. This rule applies only if the generator's capacity was not measured.
 	blockedShareMin = 0.5
-	// lateShareMax is the share of late records above which the generator counts as behind schedule. The load tester
-	// fortio uses the same limit.
+	// lateShareMax is the share of late records above which the load generator counts as behind schedule. The load
+	// tester fortio uses the same limit.
 	lateShareMax = 0.05
-	// finalLagMax is how late, in ns, the generator may send its last record.
+	// finalLagMax is how late, in ns, the load generator may send its last record and still count as on schedule.
 	finalLagMax = 100_000_000
-	// An open loop has missed its target rate if it overruns its schedule by more than both finalLagMax and the
-	// fraction missedShareMin of the timed window.
+	// An open-loop run has missed its target rate if it overruns its schedule by more than finalLagMax, and also by
+	// more than the fraction missedShareMin of the timed window.
 	missedShareMin = 0.01
 	// The disk counts as the bottleneck if tasks on this machine wait for I/O for at least diskShareMin of the timed
 	// window.
@@ -50,11 +51,11 @@ type evidence struct {
 	mode          string        // open, closed or saturating
 	rate          float64       // acknowledged records/s
 	scheduled     float64       // scheduled records/s
-	window, late  time.Duration // length of the timed window, and by how much it overran the schedule
+	window, late  time.Duration // length of the timed window, and its overrun beyond the schedule
 	throttled     time.Duration // time within the window during which the cluster throttled the load
-	capacity      float64       // generator capacity in records/s; 0 if not probed
+	capacity      float64       // the load generator's maximum records/s; 0 if not measured
 	sent          int64
-	lag           lag // lag of all senders; the field final holds the maximum, and other fields hold sums
+	lag           lag // how far the senders fell behind, combined by sumLag
 	storageErrors bool
 	ioShare       float64       // share of the window spent waiting for I/O; -1 if unknown or brokers are remote
 	senders       time.Duration // total running time of all senders; set only if Config.System is set
@@ -141,7 +142,7 @@ func (e *evidence) missed() bool {
 	return late > finalLagMax && float64(late) > missedShareMin*float64(e.window)
 }
 
-// behind describes how an open loop fell behind its schedule, or returns "" if it kept up.
+// behind describes how an open-loop run fell behind its schedule, or returns "" if it kept up.
 func (e *evidence) behind() string {
 	var why []string
 	if e.lag.unsent > 0 {
@@ -157,7 +158,7 @@ func (e *evidence) behind() string {
 	return strings.Join(why, ", ")
 }
 
-// sumLag adds up the senders' lags.
+// sumLag combines the senders' lags behind the schedule. It takes the maximum of lag.final, and sums the other fields.
 func sumLag(producers []*producer) (sum lag) {
 	for _, p := range producers {
 		sum.late += p.lag.late
@@ -169,7 +170,7 @@ func sumLag(producers []*producer) (sum lag) {
 	return sum
 }
 
-// setBottleneck sets the bottleneck of an otherwise complete result.
+// setBottleneck determines the bottleneck and stores it in r, whose other fields must already be set.
 func (s *session) setBottleneck(r *Result, lag lag) {
 	e := evidence{
 		scheduled: s.scheduledRate(lag.unsent), late: s.backlogDelay(r), throttled: r.Throttled,
@@ -195,9 +196,9 @@ func (s *session) scheduledRate(unsent int64) float64 {
 	return s.cfg.Rate
 }
 
-// backlogDelay returns how much longer than scheduled the cluster took to accept the confirmed records, minus the usual
-// response time. The usual response time is estimated as the 10th percentile, because a backlog does not affect the
-// fastest responses.
+// backlogDelay returns how much longer than scheduled the cluster took to accept the records of the timed window, minus
+// the usual response time. The usual response time is estimated as the 10th percentile, because a backlog does not
+// affect the fastest responses.
 func (s *session) backlogDelay(r *Result) time.Duration {
 	asked := s.scheduledRate(r.Detail.Unsent)
 	if asked == 0 {
@@ -215,19 +216,19 @@ func (s *session) backlogDelay(r *Result) time.Duration {
 // truncation rule. Report.Steady and Report.Steadiness come from a broader test that also covers level shifts, drifts
 // and latency.
 type Steady struct {
-	Checked    bool `json:"checked"`     // false if the window is too short to decide
-	Stable     bool `json:"stable"`      // true if the warm-up ends before the middle of the window
+	Checked    bool `json:"checked"`     // false if the run is too short to decide
+	Stable     bool `json:"stable"`      // true if the warm-up ends in the first half
 	TransientS int  `json:"transient_s"` // seconds at the start that do not belong to the steady state
 }
 
 const (
 	steadyBatch   = 5  // MSER-5: means of five 1 s intervals
-	steadyAtLeast = 10 // minimum number of intervals
+	steadyAtLeast = 10 // minimum number of 1 s intervals for the test
 )
 
-// steadyState applies MSER-5 to a series of 1 s intervals. With fewer than 50 intervals, it uses batches of one
-// interval so that there are enough batches. If the warm-up extends into the second half of the series, the run never
-// settled.
+// steadyState finds the end of the warm-up by applying the MSER-5 rule to a series of 1 s intervals. With fewer than 50
+// intervals, it uses batches of one interval so that there are enough batches. If the warm-up extends into the second
+// half of the series, the run never settled.
 func steadyState(perSecond []float64) Steady {
 	if len(perSecond) < steadyAtLeast {
 		return Steady{}

@@ -37,10 +37,10 @@ func ParseAcks(s string) (Acks, error) {
 	return 0, usage("acks %q: want all, 1 or 0", s)
 }
 
-// String returns the value in flag syntax.
+// String returns the acks level as it is written on the command line.
 func (a Acks) String() string { return [...]string{"all", "1", "0"}[a] }
 
-// Limits of the generator.
+// Limits of the load generator.
 const (
 	producersMax       = 1024
 	closedLoopMax      = 10_000
@@ -53,12 +53,12 @@ const (
 	retryEveryMin = 10 * time.Millisecond // the minimum that franz-go accepts
 )
 
-// Config configures a run. A field's zero value selects its default. If neither Rate nor ClosedLoop is set, the run
-// saturates the cluster.
+// Config configures a run of the load generator. A field's zero value selects its default. If neither Rate nor
+// ClosedLoop is set, the run saturates the cluster.
 type Config struct {
 	Brokers []string // host:port; required
 	Topic   string   // default dyno-load
-	// Create creates the topic if it is missing, with Partitions (default 8) and RF (default 1).
+	// Create creates a missing topic, using the fields Partitions (default 8) and RF (default 1).
 	Create bool
 	// Delete deletes the topic after the run if this run created it.
 	Delete     bool
@@ -69,13 +69,13 @@ type Config struct {
 	Rate       float64 // total records/s of all producers; setting it selects an open loop
 	ClosedLoop int     // number of clients, each with one connection and one record in flight
 
-	Profile   Profile       // arrival pattern of the open loop
+	Profile   Profile       // arrival pattern of records in an open loop
 	Duration  time.Duration // length of the timed window; default 30 s unless Records is set
 	Records   int64         // if set, the timed window ends after this many records
 	Warmup    time.Duration // unmeasured load before the timed window
-	Producers int           // default 2; ignored by the closed loop
-	Consumers int           // consumers that read during the run
-	Seed      uint64        // default 1
+	Producers int           // default 2; ignored in a closed loop
+	Consumers int           // number of consumers that read during the run
+	Seed      uint64        // random seed; default 1
 
 	Workload    Workload
 	Linger      time.Duration
@@ -93,7 +93,7 @@ type Config struct {
 	TLS  TLSConfig
 	SASL SASLConfig
 
-	// Verify reads every record back after the window.
+	// Verify reads every record back after the timed window.
 	Verify bool
 	// VerifyLive verifies the records during the run, with consumers that follow the producers. Verification then works
 	// even while retention deletes records. VerifyLive implies Verify. If the field Consumers is set, those consumers
@@ -104,14 +104,15 @@ type Config struct {
 	// UntilSteady ends the timed window as soon as throughput and latency have been steady for SteadyFor. Duration is
 	// then the maximum length of the window, and defaults to 10 min.
 	UntilSteady bool
-	// SteadyFor is how long the load must be steady before UntilSteady ends the window. The minimum is 15 s. The
+	// SteadyFor is how long the load must be steady before UntilSteady ends the timed window. The minimum is 15 s. The
 	// default is 60 s, or half of Duration if that is less.
 	SteadyFor time.Duration
 
 	// System, if set, receives the load instead of a Kafka cluster. The field Brokers then only indicates where the
 	// system runs, Kafka-specific settings are ignored, and the generator's capacity is not probed.
 	System System
-	// Pending limits the unacknowledged records of one producer. The default is as many as fit in BufferedBytesMax.
+	// Pending limits the number of unacknowledged records per producer. The default is as many as fit in
+	// BufferedBytesMax.
 	Pending int
 
 	// BufferedBytesMax limits the bytes that one producer has queued or in flight. In an open loop the default is 32
@@ -122,15 +123,16 @@ type Config struct {
 	// DeliveryTimeout limits how long the client tries to deliver a record; default 60 s. The timeout does not abort a
 	// record that an idempotent producer has in flight.
 	DeliveryTimeout time.Duration
-	// DrainTimeout limits the wait for responses and for live consumers after the window; default 30 s.
+	// DrainTimeout limits the wait for responses and for live consumers after the timed window; default 30 s.
 	DrainTimeout time.Duration
 	// ConnectTimeout limits connecting to the cluster and waiting for leaders; default 10 s.
 	ConnectTimeout time.Duration
-	// ProbeDuration is how long the generator's capacity is measured before the run, against a fake broker that stores
-	// nothing. The default is 1 s, or 1 ms per closed-loop client if that is longer. A negative value skips this probe.
+	// ProbeDuration is how long the load generator's maximum rate is measured before the run, against a fake broker
+	// that stores nothing. The default is 1 s, or 1 ms per closed-loop client if that is longer. A negative value skips
+	// this probe.
 	ProbeDuration time.Duration
-	// Capacity, if positive, is the generator's capacity in records/s from an earlier probe of the same load. The probe
-	// is then skipped.
+	// Capacity, if positive, is the load generator's maximum rate in records/s, as measured earlier for the same
+	// workload. The run then does not measure that rate again.
 	Capacity float64
 
 	// Acked, if set, is called for every acknowledged record, with the time since the record was passed to the client.
@@ -144,16 +146,16 @@ type Config struct {
 	Progress func(Progress)
 }
 
-// System is a system other than Kafka that a run can load; see Config.System. A partition is any ordered sequence of
-// records whose offsets start at 0. The run must be the only writer.
+// System is a system other than Kafka that a run can send records to; see Config.System. A partition is any ordered
+// sequence of records whose offsets start at 0. The run must be the only writer.
 type System interface {
 	// Prepare creates the partitions and waits until each of them accepts records.
 	Prepare(ctx context.Context, partitions int) error
 	// Connect creates the client of one producer. With n producers, the client sends to partition, partition+n,
 	// partition+2n and so on.
 	Connect(ctx context.Context, producer, partition int) (Sender, error)
-	// Ends returns the exclusive end offset of each partition. It is called before the first record and after the last
-	// response.
+	// Ends returns the exclusive end offset of each partition. It is called before the first record is sent, and after
+	// the last response has arrived.
 	Ends(ctx context.Context) ([]int64, error)
 	// Read calls the take callback for every record below the given end offsets. The calls must not be concurrent, and
 	// must follow the offset order within each partition.
@@ -181,14 +183,14 @@ var (
 	ErrUsage = errors.New("usage")
 	// ErrUnreachable means that no broker responded, or that the topic could not be used.
 	ErrUnreachable = client.ErrUnreachable
-	// ErrRefused is the error with which the Sender of a System reports that a record was not stored.
+	// ErrRefused is the error that a Sender returns to say that a record was not stored.
 	ErrRefused = errors.New("refused")
 	// ErrNothingAcked means that records were sent but none was acknowledged.
 	ErrNothingAcked = errors.New("no record was acknowledged")
 	// ErrIncomplete means that some records below the end offsets could not be read.
 	ErrIncomplete = errors.New("reading incomplete")
-	// ErrInterrupted means that the context was cancelled before the window ended. The result covers the records sent
-	// until then.
+	// ErrInterrupted means that the context was cancelled before the timed window ended. The result covers the records
+	// sent until then.
 	ErrInterrupted = errors.New("interrupted before the end of the window")
 )
 
@@ -228,7 +230,7 @@ func (c *Config) setDefaults() {
 		if c.Rate == 0 {
 			c.BufferedBytesMax = max(saturatingBytesMax, c.Workload.Size.max())
 		}
-		// Shrink the buffer if all producers together would exceed bufferedMax.
+		// Shrink each producer's buffer if all producers together would exceed bufferedMax.
 		if mean := c.Workload.Size.mean(); c.Producers > 0 && c.Producers*c.slots()*(mean+slotBytes) > bufferedMax {
 			c.BufferedBytesMax = max(bufferedMax/c.Producers*mean/(mean+slotBytes), c.Workload.Size.max())
 		}
@@ -361,7 +363,7 @@ func (c *Config) mode() string {
 	return "saturating"
 }
 
-// effective returns the configuration as it appears in results, with defaults filled in and without secrets.
+// The effective method returns the configuration as it appears in results, with defaults filled in and without secrets.
 func (c *Config) effective() map[string]any {
 	m := map[string]any{
 		"brokers": c.Brokers, "topic": c.Topic, "acks": c.Acks.String(), "mode": c.mode(), "producers": c.Producers,

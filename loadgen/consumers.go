@@ -24,7 +24,7 @@ const (
 	// refetchPause is how long a consumer waits before it fetches again, if a broker rejected an offset that is within
 	// the partition's range.
 	refetchPause = 50 * time.Millisecond
-	// abandoned is stored as the consumer's position in a partition that cannot be read any further.
+	// abandoned is the special consumer position that marks a partition as unreadable from there on.
 	abandoned = math.MaxInt64
 )
 
@@ -43,11 +43,11 @@ type consumers struct {
 type consumer struct {
 	*consumers
 	cl    *kgo.Client
-	rec   *recorder // nil if the consumer only verifies
-	audit *auditor  // nil without Config.VerifyLive
+	rec   *recorder // records latencies; nil if the consumer only verifies
+	audit *auditor  // verifies records; nil without Config.VerifyLive
 }
 
-// startConsumers starts the consumers at the offsets at which the load begins.
+// startConsumers starts the consumers at the offsets of the run's first records.
 func startConsumers(l *load) (*consumers, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	all := &consumers{load: l, next: make([]atomic.Int64, len(l.from)), cancel: cancel}
@@ -186,7 +186,7 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 			c.moveTo(p, at[p].Offset)
 		}
 	}
-	if len(at) == 0 || c.audit == nil { // with an auditor, skipped offsets are reported there instead
+	if len(at) == 0 || c.audit == nil { // a verifying consumer reports skipped offsets in its findings instead
 		c.errs.Note(errors.Join(fmt.Errorf("fetch failed: %w", kerr.OffsetOutOfRange), beginsErr, endsErr))
 	}
 	if len(at) == 0 {

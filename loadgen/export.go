@@ -112,7 +112,7 @@ func writeFile(path string, write func(io.Writer) error) error {
 
 const (
 	hgrmTicks = 5   // percentile lines per halving of the distance to 100 %, as HdrHistogram's plotter expects
-	hgrmScale = 1e6 // ns -> ms
+	hgrmScale = 1e6 // nanoseconds per millisecond
 )
 
 // WritePercentiles writes a histogram of nanoseconds as an .hgrm percentile table in milliseconds.
@@ -121,9 +121,9 @@ func WritePercentiles(w io.Writer, h *hdr.Histogram) error {
 	return err
 }
 
-// WriteLog writes the per-second histograms as an HdrHistogram log, with one line per second and series. The tags are
-// response, service, delay and e2e. Payloads are V2-encoded in ns, and maxima are in ms. Start times are absolute, in
-// ms, so no base time is written. In a run without a schedule, the service lines equal the response lines.
+// WriteLog writes the per-second histograms as an HdrHistogram log, with one line per second and kind of latency. The
+// tags are response, service, delay and e2e. Payloads are V2-encoded in ns, and maxima are in ms. Start times are
+// absolute, in ms, so no base time is written. In a run without a schedule, the service lines equal the response lines.
 func (r *Result) WriteLog(w io.Writer) error {
 	log := hdr.NewHistogramLogWriter(w)
 	if err := errors.Join(log.OutputLogFormatVersion(), log.OutputComment("[dyno load, values in ns]"),

@@ -32,7 +32,7 @@ func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 
 // epoch holds the measurements that a recorder takes between two swaps of its histograms, normally one second apart.
 type epoch struct {
-	hist     [seriesCount]*hdr.Histogram // nil for a series this recorder does not measure
+	hist     [seriesCount]*hdr.Histogram // nil for latencies that are not measured
 	overflow int64                       // values above histHigh, which are recorded as histHigh
 	acked    int64
 	bytes    int64 // key and value bytes of acknowledged records
@@ -53,7 +53,7 @@ func (e *epoch) reset() {
 	*e = epoch{hist: e.hist}
 }
 
-// record adds v to a series if this recorder measures it. It does not allocate.
+// record adds v to the histogram for one kind of latency, if that kind is measured. It does not allocate.
 func (e *epoch) record(s series, v int64) {
 	if e.hist[s] == nil {
 		return
@@ -75,9 +75,9 @@ func (e *epoch) censor(atLeast int64) {
 	}
 }
 
-// recorder accumulates latencies and counts in two alternating epochs. Writers record into the active epoch under mu.
-// Once a second, the collector goroutine swaps the epochs under mu and then reads the idle epoch without the lock. The
-// lock is therefore never held while histograms are merged.
+// recorder accumulates latencies and counts in two alternating sets of histograms (epochs). Writers record into the
+// active epoch under mu. Once a second, the collector goroutine swaps the epochs under mu and then reads the idle epoch
+// without the lock. The lock is therefore never held while histograms are merged.
 //
 // The usual alternative to the mutex is HdrHistogram's lock-free WriterReaderPhaser, but both cost about the same. On
 // one machine, the phaser's two sequentially consistent stores took 9.6 ns, and an uncontended Lock and Unlock took 9.8
@@ -87,10 +87,10 @@ type recorder struct {
 	mu     sync.Mutex
 	active *epoch // guarded by mu
 	acked  int64  // guarded by mu: records acknowledged since the start of the run
-	idle   *epoch // owned by the collector between swaps
+	idle   *epoch // read by the collector goroutine between swaps
 }
 
-// newRecorder returns a recorder for the given series.
+// newRecorder returns a recorder for the given kinds of latency.
 func newRecorder(which ...series) *recorder {
 	r := &recorder{active: &epoch{}, idle: &epoch{}}
 	for _, s := range which {
@@ -99,7 +99,8 @@ func newRecorder(which ...series) *recorder {
 	return r
 }
 
-// swap ends the active epoch and returns it. The epoch is valid until the next swap. Only the collector calls swap.
+// swap switches to the other set of histograms, and returns the set that was active. The result is valid until the next
+// swap. Only the collector goroutine calls swap.
 func (r *recorder) swap() *epoch {
 	r.idle.reset()
 	r.mu.Lock()
@@ -146,7 +147,7 @@ func QuantilesOf(h *hdr.Histogram) *Quantiles {
 	return &Quantiles{P50: v[0], P90: v[1], P99: v[2], P999: v[3], Max: h.Max()}
 }
 
-// tally merges the measurements of a run's recorders and stores them as intervals. The collector goroutine owns it.
+// tally merges the measurements of all latency recorders into one-second intervals. The collector goroutine owns it.
 type tally struct {
 	recorders []*recorder
 	scratch   [seriesCount]*hdr.Histogram

@@ -29,7 +29,7 @@ type load struct {
 	win        window
 	budget     atomic.Int64 // records left in the timed window, if Config.Records is set and there is no schedule
 	stopped    atomic.Bool
-	silent     atomic.Bool // the load stopped because the cluster no longer responded
+	silent     atomic.Bool // set if the run stopped because the cluster no longer responded
 	errs       client.Errors
 
 	shared    []kgo.Opt // options common to all clients
@@ -39,21 +39,21 @@ type load struct {
 	cons      *consumers
 	from      []int64       // offsets the live consumers start at
 	topic     *client.Topic // nil if Config.System is set
-	behind    error         // why the live consumers did not reach the end
+	behind    error         // why the live consumers did not reach the end offsets
 	ends      func(context.Context) ([]int64, error)
 	markWarm  func()             // called once, as the timed window begins after a warm-up; may block on the network
 	stop      context.CancelFunc // stops the senders
 	begun     time.Time
-	until     int64 // when the window ended or the run was interrupted; 0 if Config.Records ends the run
+	until     int64 // when the timed window ended or was interrupted; 0 if Config.Records ends the run
 	sentUntil int64 // equals the field until, or the time of the last send if Config.Records ends the run
 
-	deadline      *time.Timer // cancels senders still waiting after the window; nil with Config.Records
-	reachedSteady atomic.Bool // Config.UntilSteady has ended the window
+	deadline      *time.Timer // cancels senders blocked past the timed window; nil with Config.Records
+	reachedSteady atomic.Bool // set once Config.UntilSteady has ended the timed window
 }
 
 // recordersMax is the number of latency recorders that are shared by closed-loop clients, or by the clients of a
-// System. Sharing saves memory, because a recorder takes 1 MiB. Each such client completes at most about 10,000
-// records/s.
+// non-Kafka System. Sharing saves memory, because a recorder takes 1 MiB. Each such client completes at most about
+// 10,000 records/s.
 const recordersMax = 4
 
 // startDelay is how long the first record is delayed so that live consumers can connect.
@@ -142,7 +142,7 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		return fmt.Errorf("topic %s: %w", cfg.Topic, err)
 	}
 	spare := p.dialled.take(false)
-	if p.pinned { // a pinned producer sends to only one leader
+	if p.pinned { // the producer sends to only one partition, so it needs only one leader
 		lead = lead[p.part : p.part+1]
 	}
 	if err := cl.EnsureProduceConnectionIsOpen(ctx, distinct(lead)...); err != nil {
@@ -242,7 +242,8 @@ func (l *load) onlyRefusals() bool {
 	return refused != "" && l.acked() == 0
 }
 
-// initWindow sets the times of the window and starts the live consumers, which need a head start to connect.
+// initWindow sets the start and end of the timed window, and starts the live consumers, which need a head start to
+// connect.
 func (l *load) initWindow() (err error) {
 	start := l.clk.now()
 	if l.cfg.consumes() {
@@ -271,7 +272,7 @@ func (l *load) sendTimeLeft() time.Duration {
 	return time.Duration(last - l.clk.now())
 }
 
-// endIfSteady ends the window if the load has been steady for Config.SteadyFor. The collector goroutine calls it.
+// endIfSteady ends the timed window if the load has been steady for Config.SteadyFor. The collector goroutine calls it.
 func (l *load) endIfSteady() {
 	end := l.win.end.Load()
 	if l.stopped.Load() || l.clk.now() >= end || !l.tally.timed(l.win.warmEnd, end).levelFor(l.cfg.SteadyFor) {
@@ -437,13 +438,13 @@ func (l *load) progress(iv *interval, now, sent int64) Progress {
 	return p
 }
 
-// nullSinkBuffer is the size of the null sink's read buffer for each connection. A closed loop uses a smaller buffer,
+// nullSinkBuffer is the size of the fake broker's read buffer for each connection. A closed loop uses a smaller buffer,
 // because it can have thousands of clients with one record in flight each.
 const nullSinkBuffer = 256 << 10
 
-// probeCapacity runs the generator against a null sink and returns the generator's capacity in records/s. For an open
-// loop, the probe sends as fast as possible, to find the highest rate that a schedule could reach. The sink uses plain
-// TCP, so the result excludes the client's cost of TLS.
+// probeCapacity runs the load generator against a fake broker (the null sink), and returns its maximum rate in
+// records/s. For an open loop, the probe sends as fast as possible, to find the highest rate that a schedule could
+// reach. The sink uses plain TCP, so the result excludes the client's cost of TLS.
 func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float64, err error) {
 	buffer := nullSinkBuffer
 	if cfg.ClosedLoop > 0 {
@@ -472,7 +473,8 @@ func probeCapacity(ctx context.Context, cfg *Config, partitions int) (rate float
 	if err := l.connect(ctx, make([]int32, partitions)); err != nil {
 		return 0, fmt.Errorf("failed to measure the generator's capacity: %w", err)
 	}
-	// Count every acknowledgement from the start of the window to the last response, and divide by that whole time.
+	// Count every acknowledgement from the start of the timed window to the last response, and divide by that whole
+	// time.
 	var from, before, last int64
 	l.markWarm = func() { from, before = l.clk.now(), l.acked() }
 	if err := l.drive(ctx); err != nil {

@@ -42,10 +42,10 @@ func (c *clock) adjust(ns int64) {
 	}
 }
 
-// stamp returns the timestamp for a record sent at ns, according to the current wall clock.
+// stamp returns the timestamp for a record sent at the monotonic time ns, including any wall clock steps.
 func (c *clock) stamp(ns int64) time.Time { return c.wallAt(ns + c.ahead.Load()) }
 
-// wallAt returns the wall time at ns, ignoring any steps of the wall clock since the start.
+// wallAt returns the wall time for the monotonic time ns, ignoring any wall clock steps since the start.
 func (c *clock) wallAt(ns int64) time.Time { return c.wall.Add(time.Duration(ns)) }
 
 // sleepMax limits the length of one sleep, so that a sender soon notices when the load is stopped.

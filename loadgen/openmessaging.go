@@ -104,7 +104,7 @@ func (w *workloadReader) translate(cfg *Config) error {
 	return nil
 }
 
-// noteOpenMessaging adds a note for each setting in the file that the load cannot honour.
+// noteOpenMessaging adds a note for each setting in the file that the load generator cannot apply.
 func (w *workloadReader) noteOpenMessaging(o *openMessagingFile) {
 	note := func(lost bool, format string, args ...any) {
 		if lost {

@@ -42,8 +42,8 @@ func ReadClientProperties(path string) (brokers []string, t TLSConfig, s SASLCon
 	return brokers, t, s, err
 }
 
-// clientOpts returns the options common to all clients of a run: the brokers, authentication and the Witness.
-// Cancelling ctx aborts a request to a token endpoint. The function fails with ErrUsage or ErrUnreachable.
+// clientOpts returns the options common to all clients of a run: the brokers, authentication and the hook that captures
+// errors. Cancelling ctx aborts a request to a token endpoint. The function fails with ErrUsage or ErrUnreachable.
 //
 // By default, franz-go treats an EOF before the first response as a misconfiguration and fails the records. A run
 // checks the connection before it starts producers, so an EOF means that a broker is restarting. AlwaysRetryEOF makes

@@ -9,14 +9,14 @@ import (
 	"github.com/schollz/progressbar/v3"
 )
 
-// Progress is one progress report.
+// Progress describes the current phase and counts of a running load generator.
 type Progress struct {
 	Phase   string        `json:"phase"` // probe, warmup, measure, drain, verify, read
 	Elapsed time.Duration `json:"elapsed_ns"`
 	Of      time.Duration `json:"of_ns"` // planned duration; 0 if the run does not end at a fixed time
 	Sent    int64         `json:"sent"`
 	Acked   int64         `json:"acked"`
-	Rate    float64       `json:"acked_per_s"` // over the last interval
+	Rate    float64       `json:"acked_per_s"` // acknowledged records/s in the last interval
 	P99     int64         `json:"response_p99_ns"`
 }
 

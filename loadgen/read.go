@@ -26,8 +26,8 @@ const modeRead = "read"
 // cfg.Consumers clients (default 1). Each partition is read from its log start to its end.
 //
 // Read verifies the checksum of every batch, and the checksum in every record that a load generator wrote. Other
-// records count as foreign. A batch that cannot be decoded counts as corrupted, and the rest of its partition is
-// skipped. The result has no send counts, bottleneck or latencies.
+// records are counted in Verification.Foreign. A batch that cannot be decoded counts as corrupted, and the rest of its
+// partition is skipped. The result has no send counts, bottleneck or latencies.
 //
 // If ctx is cancelled, Read returns the partial result and ErrInterrupted. It returns ErrIncomplete if no record
 // arrives for cfg.DrainTimeout or 10 s, whichever is longer. It may also fail with ErrUsage or ErrUnreachable.
@@ -119,7 +119,7 @@ func (n *readCounts) records() int64 {
 	return n.v.Read + n.v.Foreign + n.v.Corrupted - n.v.Undecodable
 }
 
-// readAll runs the readers and reports their progress. The first error cancels all readers.
+// readAll runs the reading clients and reports their progress. The first error cancels all readers.
 func (s *session) readAll(ctx context.Context, n *readCounts) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -206,7 +206,7 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 	return records, nil
 }
 
-// readStallMin is the shortest timeout after which a read that receives no records fails.
+// readStallMin is the lower limit on how long a read waits for the next record before it fails.
 const readStallMin = 10 * time.Second
 
 // read uses a new client to read the partitions i, i+n, i+2n and so on, from s.first up to but excluding s.final. It

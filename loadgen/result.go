@@ -19,8 +19,8 @@ const JSONSchema = "dyno.load/1"
 
 const detailSchema = "dyno.load.detail/1"
 
-// Report is the dyno.load/1 object, the stable interface for scripts. Values that were not measured are null. Times are
-// in ns.
+// Report is the summary of a run in the JSON schema dyno.load/1, which scripts can rely on. Values that were not
+// measured are null. Times are in ns.
 type Report struct {
 	Schema     string     `json:"schema"`
 	Sent       int64      `json:"sent"`
@@ -46,24 +46,24 @@ type Report struct {
 	// the count is 0.
 	Unchecked *int64 `json:"unchecked"`
 	// Steady is false if throughput or latency shifted or drifted during the timed window. Steady and Steadiness are
-	// nil if the window is too short to judge, or if the schedule itself changes the rate.
+	// nil if the window is too short to judge, or if the scheduled rate varies.
 	Steady     *bool       `json:"steady"`
 	Steadiness *Steadiness `json:"phases"`
 	// SteadyReached reports whether the load stayed steady for Config.SteadyFor. It is nil without Config.UntilSteady.
 	SteadyReached *bool `json:"steady_reached"`
 }
 
-// Result is the outcome of a run.
+// Result is the outcome of a run of the load generator.
 type Result struct {
 	Report
 	Detail Detail
 
 	acks      Acks
 	system    System                      // nil for Kafka
-	hists     [seriesCount]*hdr.Histogram // cover the timed window; nil if not measured
+	hists     [seriesCount]*hdr.Histogram // latencies of the timed window; nil if not measured
 	intervals []interval
 	timed     seconds   // the whole seconds of the timed window
-	varies    bool      // the schedule changes the rate, so steadiness was not tested
+	varies    bool      // true if the scheduled rate varies, so steadiness was not tested
 	begun     time.Time // wall time at the start of the first interval
 }
 
@@ -78,16 +78,16 @@ type Detail struct {
 	Partitions int   `json:"partitions"`
 	// Backpressure counts how often a sender was ready to send a record but had no free record buffer.
 	Backpressure int64 `json:"backpressure"`
-	Unsent       int64 `json:"unsent"` // scheduled in the window and never sent
+	Unsent       int64 `json:"unsent"` // records scheduled but never sent
 	// After counts the records of the timed window that were acknowledged only after the window ended. They are the
 	// backlog at the end of the run.
 	After int64 `json:"answered_after"`
 	// Censored counts the records of the timed window that were due but never acknowledged (unsent, unknown or failed).
 	// Their response times are recorded as lower bounds: the time from the scheduled send to the end of the window.
 	Censored     int64            `json:"censored"`
-	Late         int64            `json:"late"` // sent over 10 ms after their intended time
+	Late         int64            `json:"late"` // records sent over 10 ms behind schedule
 	Overflow     int64            `json:"overflow"`
-	Capacity     float64          `json:"generator_capacity_per_s"` // 0 if not probed
+	Capacity     float64          `json:"generator_capacity_per_s"` // 0 if not measured
 	Why          string           `json:"saturated_why"`
 	Steady       Steady           `json:"steady"`
 	Errors       map[string]int64 `json:"errors,omitempty"`
@@ -107,7 +107,8 @@ func (r *Result) JSON() ([]byte, error) {
 	return append(raw, '\n'), nil
 }
 
-// Violation describes the violated guarantees. It returns "" if there are none or the run was not verified.
+// Violation describes the delivery guarantees that the run found violated. It returns "" if there are none or the run
+// was not verified.
 //
 // At acks=all the producer is idempotent, so any lost, duplicated, reordered or corrupted record is a violation. It is
 // also a violation if a rejected record is in the log, or if a record is not at its acknowledged offset. At acks 1 and

@@ -17,7 +17,7 @@ type session struct {
 	cfg     Config
 	shared  []kgo.Opt // options common to all clients
 	witness *client.Witness
-	loaded  interface { // the topic, or a System
+	loaded  interface { // the load's target: a topic or a System
 		Ends(ctx context.Context) ([]int64, error)
 		Close()
 	}
@@ -26,16 +26,16 @@ type session struct {
 	capacity float64
 	load     *load
 
-	first     []int64       // end offsets before the first record; for Read, the log start offsets
-	warm      mark          // snapshot at the start of the timed window
-	final     []int64       // end offsets after the last response
-	ended     time.Time     // when the last record of the window was confirmed
+	first     []int64       // end offsets before anything was sent; for Read, the log start offsets
+	warm      mark          // offsets and counters at the start of the timed window
+	final     []int64       // end offsets after the last response arrived
+	ended     time.Time     // when the last record of the timed window was confirmed
 	cpu       float64       // CPU seconds used in the timed window
 	throttled time.Duration // time for which quotas throttled the clients in the timed window
 	// endErr is set if the final end offsets could not be listed. The field final then holds end offsets that are
 	// derived from the acknowledged offsets.
 	endErr error
-	io     float64 // share of the window in which tasks waited for I/O; -1 if unknown
+	io     float64 // share of the timed window in which tasks waited for I/O; -1 if unknown
 }
 
 // mark is a snapshot of offsets and counters at the start of the timed window.
@@ -49,9 +49,9 @@ type mark struct {
 	err       error
 }
 
-// Run loads the cluster as configured. It blocks until every sent record has an outcome and, with cfg.Verify, has been
-// read back. If ctx is cancelled, Run stops sending, waits for the outcomes of the sent records, and returns the
-// partial result with ErrInterrupted.
+// Run puts load on the cluster as configured. It blocks until every sent record has an outcome and, with cfg.Verify,
+// has been read back. If ctx is cancelled, Run stops sending, waits for the outcomes of the sent records, and returns
+// the partial result with ErrInterrupted.
 //
 // Run fails with ErrUsage, ErrUnreachable, ErrNothingAcked, ErrIncomplete or ErrInterrupted. It returns a result
 // together with an error in these cases:
@@ -180,7 +180,7 @@ func (s *session) checkFiles(context.Context) error {
 // distinct returns the given broker ids sorted and without duplicates.
 func distinct(lead []int32) []int32 { return slices.Compact(slices.Sorted(slices.Values(lead))) }
 
-// probe measures the generator's own capacity.
+// probe measures the maximum rate of the load generator itself.
 func (s *session) probe(ctx context.Context) (err error) {
 	s.capacity = s.cfg.Capacity
 	if s.capacity > 0 || s.cfg.ProbeDuration < 0 || s.cfg.System != nil {
@@ -193,7 +193,7 @@ func (s *session) probe(ctx context.Context) (err error) {
 	return err
 }
 
-// run drives the load, and lists the end offsets before and after it.
+// run sends the records, and lists the end offsets before and after sending.
 func (s *session) run(ctx context.Context) (err error) {
 	l := newLoad(&s.cfg, s.shared, s.witness, len(s.lead))
 	s.load = l
@@ -224,10 +224,10 @@ func (s *session) run(ctx context.Context) (err error) {
 	return s.settle()
 }
 
-// takeMark takes the snapshot at the start of the timed window. It assumes that the end offsets were read halfway
-// through the request that listed them. In two cases it reuses the offsets from before the first record instead. One
-// case is a run without a warm-up. The other is a non-Kafka System, which has no other writer and may take seconds to
-// respond under load.
+// takeMark records the offsets and counters at the start of the timed window. It dates the end offsets to the midpoint
+// between the request and its response. In two cases it instead reuses the offsets that were listed before sending
+// began. One case is a run without a warm-up. The other is a non-Kafka System, which has no other writer and can take
+// seconds to respond under load.
 func (s *session) takeMark() (m mark) {
 	s.marked()
 	m.cpu = cpuSeconds()
@@ -235,7 +235,7 @@ func (s *session) takeMark() (m mark) {
 	clk := s.load.clk
 	m.throttled = s.witness.Throttled()
 	// Read the acknowledged count before listing the offsets, so that any record beyond those offsets counts as
-	// acknowledged within the window.
+	// acknowledged within the timed window.
 	m.acked = s.load.acked()
 	asked := clk.now()
 	m.ends, m.at = s.first, clk.wallAt(asked)
@@ -288,7 +288,7 @@ func (s *session) settle() error {
 		}
 		return fmt.Errorf("%w: %d records were sent; first error: %s", ErrNothingAcked, sent, msg)
 	}
-	if s.warm.ends == nil && s.warm.err == nil { // stopped during the warm-up
+	if s.warm.ends == nil && s.warm.err == nil { // the run was stopped during the warm-up
 		s.warm.ends, s.warm.acked, s.warm.at = s.final, sum.acked, s.ended
 	}
 	if s.warm.err != nil {
@@ -304,8 +304,8 @@ const (
 )
 
 // awaitVisible sets the final end offsets. At acks 1 and 0 a record can be acknowledged before the end offsets include
-// it. So awaitVisible polls until all acknowledged records are visible or no more appear, and extends the window to the
-// time at which the last record appeared.
+// it. So awaitVisible polls until all acknowledged records are visible or no more appear, and extends the timed window
+// to the time at which the last record appeared.
 func (s *session) awaitVisible() error {
 	ctx, cancel := context.WithTimeout(context.Background(), max(s.cfg.DrainTimeout, visibleWaitMax+visibleIdleMax))
 	defer cancel()

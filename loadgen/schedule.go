@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Arrivals is the pattern in which an open loop spaces its records.
+// Arrivals is the distribution of send times in an open-loop run.
 type Arrivals string
 
 const (
@@ -18,12 +18,13 @@ const (
 	Step    Arrivals = "step"    // the rate climbs in equal steps to its full value
 )
 
-// Profile describes how an open loop spaces its records over time. The rate itself is Config.Rate.
+// Profile describes how an open-loop run spreads its records over time. The rate itself is Config.Rate.
 type Profile struct {
 	Arrivals    Arrivals      `json:"arrivals"`        // default uniform
 	BurstPeriod time.Duration `json:"burst_period_ns"` // length of a burst plus the pause after it; default 1 s
 	BurstDuty   float64       `json:"burst_duty"`      // the burst's share of the period, in (0, 1]; default 0.2
-	Steps       int           `json:"steps"`           // number of steps over warm-up and window; default 5
+	// steps from the start of the warm-up to the end of the run; default 5
+	Steps int `json:"steps"`
 }
 
 func (p *Profile) setDefaults() {
@@ -46,9 +47,9 @@ func (p *Profile) validate() error {
 	return nil
 }
 
-// arrivals generates the schedule of one sender, which owns it. The schedule is a pure function of the configuration,
-// so it is fixed before the run although it is computed lazily. Times are in ns from the start of the run, and never
-// decrease.
+// arrivals generates the send times (the schedule) of one sender goroutine, which owns the value. The schedule is a
+// pure function of the configuration, so it is fixed before the run although it is computed lazily. Times are in ns
+// from the start of the run, and never decrease.
 //
 // The schedule is computed in operational time, a scale that measures time by the expected number of arrivals so far.
 // Each pattern spaces its arrivals evenly or exponentially on that scale, and then maps them to real time at a
@@ -58,11 +59,11 @@ type arrivals struct {
 	profile Profile
 	rate    float64 // this sender's records per ns
 	rng     *rand.Rand
-	count   float64 // operational time of the next arrival
+	count   float64 // time of the next arrival, measured in expected arrivals
 	span    float64 // duration of a step profile's ramp, in ns
 }
 
-// newArrivals returns the schedule of one sender. A step profile ramps up over the warm-up and the window.
+// newArrivals returns the schedule of one sender. A step profile ramps up over the warm-up and the timed window.
 func newArrivals(cfg *Config, sender int) *arrivals {
 	a := &arrivals{
 		profile: cfg.Profile,

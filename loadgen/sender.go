@@ -27,7 +27,7 @@ import (
 
 const (
 	lateNs     = int64(10 * time.Millisecond)   // a record counts as late if its send is delayed by more than this
-	overrunMin = int64(1000 * time.Millisecond) // minimum grace period after the window; see window.grace
+	overrunMin = int64(1000 * time.Millisecond) // minimum time for late sends after the timed window
 	refillMax  = 256                            // maximum number of free record buffers that a blocked sender waits for
 )
 
@@ -45,22 +45,23 @@ func WakeEvery(rate float64) time.Duration {
 	return time.Duration(min(max(wakePerRecord*rate, float64(wakeMin)), float64(wakeMax)))
 }
 
-// StickyBytes is the default of Config.Spread. It matches franz-go's default partitioner.
+// StickyBytes is the default of Config.Spread: how many bytes of keyless records a producer sends to one partition
+// before it switches to the next. The value matches franz-go's default partitioner.
 const StickyBytes = 64 << 10
 
-// window holds the times of a run, in ns on its clock. They are fixed before the first record, except that
-// Config.UntilSteady may move the end to an earlier time once.
+// window holds the boundaries of the warm-up and the timed window, in ns on the run's clock. They are fixed before
+// sending begins, except that Config.UntilSteady may shorten the timed window once.
 type window struct {
 	start, warmEnd int64
 	end            atomic.Int64 // 0 if Config.Records ends the run
 	records        int64        // number of records in the timed window, if Config.Records ends the run
 }
 
-// grace returns how long a late sender may continue after the end of the window, in ns.
+// grace returns how long a late sender may continue after the end of the timed window, in ns.
 func (w *window) grace() int64 { return max(overrunMin, (w.end.Load()-w.warmEnd)/10) }
 
 // horizon returns the assumed completion time of an unacknowledged record, from which a lower bound on its response
-// time is computed. The result is the current time or the end of the window, whichever is later. If the run was
+// time is computed. The result is the current time or the end of the timed window, whichever is later. If the run was
 // interrupted, the result is the current time.
 func (l *load) horizon(now int64) int64 {
 	if l.stopped.Load() && !l.silent.Load() {
@@ -82,7 +83,7 @@ type producer struct {
 	draws   *draws
 	rec     *recorder
 
-	part   int32 // partition of records without a key
+	part   int32 // current partition for records without a key
 	pinned bool
 	step   int32 // amount added to the partition number when the producer switches partitions
 	room   int   // bytes left before the producer switches partitions
@@ -90,7 +91,7 @@ type producer struct {
 	every  int64 // minimum ns between two wake-ups
 
 	sent atomic.Int64
-	full atomic.Int64 // backpressure events: a record was due and no slot was free
+	full atomic.Int64 // how often a record was due while no record buffer was free
 
 	done chan struct{} // in a closed loop, closed by the callback of the last record
 	lag  lag           // owned by the sender; read after the sender has exited
@@ -100,11 +101,11 @@ type producer struct {
 
 // lag measures how far a sender fell behind its schedule.
 type lag struct {
-	late    int64 // records sent more than lateNs late
+	late    int64 // number of records that were delayed by more than lateNs
 	lateFor int64 // ns for which the sender was late
-	blocked int64 // ns spent waiting for a free slot
+	blocked int64 // ns spent waiting for a free record buffer
 	final   int64 // ns by which the last record was late
-	unsent  int64 // scheduled inside the window, never sent
+	unsent  int64 // number of records scheduled in the timed window but never sent
 }
 
 func newProducer(l *load, id int, rec *recorder) *producer {
@@ -141,8 +142,8 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	return p
 }
 
-// emit writes the header of the slot's record and sends the record. The sender goroutine calls it, except in a closed
-// loop, where the previous record's callback calls it.
+// emit writes a record's header into the buffer s, and sends the record. The sender goroutine calls it, except in a
+// closed loop, where the previous record's callback calls it.
 func (p *producer) emit(s *slot, intended, now int64) {
 	size, key := p.draws.next()
 	if len(p.slots) == 1 && size != 0 {
@@ -278,8 +279,8 @@ func measuredSeries(cfg *Config) []series {
 	return which
 }
 
-// finished reports whether a sender without a schedule must stop. If Config.Records limits the run, the call also takes
-// one record from the remaining budget.
+// finished reports whether a closed-loop or saturating sender must stop. If Config.Records limits the run, the call
+// also takes one record from the remaining budget.
 func (p *producer) finished(now int64) bool {
 	l := p.load
 	if l.stopped.Load() {
@@ -322,8 +323,8 @@ func (p *producer) waitSlot(ctx context.Context) *slot {
 	return p.free.pop()
 }
 
-// followSchedule sends records on schedule until the window ends or the sender has sent its share of Config.Records. A
-// late record is sent immediately and keeps its intended time.
+// followSchedule sends records on schedule until the timed window ends or the sender has sent its share of
+// Config.Records. A late record is sent immediately and keeps its intended time.
 func (p *producer) followSchedule(ctx context.Context) (err error) {
 	l := p.load
 	sl, err := newSleeper(l.clk)
@@ -347,7 +348,7 @@ func (p *producer) followSchedule(ctx context.Context) (err error) {
 			if err != nil {
 				return err
 			}
-			if timed && at >= l.win.end.Load() { // the window was shortened while the sender slept
+			if timed && at >= l.win.end.Load() { // the timed window was shortened while the sender slept
 				return nil
 			}
 			var s *slot
@@ -417,8 +418,8 @@ func (p *producer) awaitDue(at int64, sl *sleeper) (int64, error) {
 	return now, nil
 }
 
-// note updates the lag after a send. The first argument is how late the send was, and the second is the time since the
-// previous send, both in ns.
+// The note method updates the statistics of late sends. The first argument is how late the send was, and the second is
+// the time since the previous send, both in ns.
 func (l *lag) note(behind, since int64) {
 	l.final = behind
 	if behind > lateNs {

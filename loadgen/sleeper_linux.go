@@ -28,7 +28,7 @@ func newSleeper(clk *clock) (*sleeper, error) {
 	return &sleeper{clk: clk, fd: fd, f: os.NewFile(uintptr(fd), "timerfd")}, nil
 }
 
-// until blocks until the clock reaches ns or for sleepMax, whichever is first.
+// The until method blocks until the run's clock reaches the time ns, but for at most sleepMax.
 func (s *sleeper) until(ns int64) error {
 	d := min(ns-s.clk.now(), int64(sleepMax))
 	if d <= 0 {

@@ -9,7 +9,7 @@ type sleeper struct{ clk *clock }
 
 func newSleeper(clk *clock) (*sleeper, error) { return &sleeper{clk}, nil }
 
-// until blocks until the clock reaches ns or for sleepMax, whichever is first.
+// The until method blocks until the run's clock reaches the time ns, but for at most sleepMax.
 func (s *sleeper) until(ns int64) error {
 	d := min(ns-s.clk.now(), int64(sleepMax))
 	if s.clk.manual != nil {

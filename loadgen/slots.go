@@ -15,7 +15,7 @@ import (
 type slot struct {
 	rec      kgo.Record
 	value    []byte // full-length buffer, owned by the slot
-	size     int    // bytes of value in use
+	size     int    // length of the used part of the value buffer
 	body     uint32 // proof.BodyCRC of value[:size]
 	key      [keyBytes]byte
 	part     int32
@@ -46,7 +46,7 @@ type ring struct {
 	wake chan struct{} // capacity 1; signalled by the push that resets r.need; never closed
 }
 
-// newRing returns a ring with room for at least n slots.
+// newRing returns a ring with room for at least n record buffers.
 func newRing(n int) *ring {
 	size := 1
 	for size < n {
@@ -64,7 +64,7 @@ func (r *ring) push(s *slot) {
 	}
 }
 
-// pop returns a free slot, or nil if there is none.
+// pop returns a free record buffer, or nil if there is none.
 func (r *ring) pop() *slot {
 	h := r.head.Load()
 	if h == r.tail.Load() {
@@ -75,11 +75,11 @@ func (r *ring) pop() *slot {
 	return s
 }
 
-// len returns the number of free slots.
+// len returns the number of free record buffers.
 func (r *ring) len() int { return int(r.tail.Load() - r.head.Load()) }
 
-// wait blocks the sender until n slots are free or the context ends. By waiting for several slots, the sender avoids
-// being woken for each record when the pipeline is full.
+// wait blocks the sender until n record buffers (slots) are free or the context ends. By waiting for several slots, the
+// sender avoids being woken for each record when the pipeline is full.
 func (r *ring) wait(ctx context.Context, n int) error {
 	r.need.Store(uint64(n))
 	if r.len() >= n && r.need.CompareAndSwap(uint64(n), 0) {
@@ -96,9 +96,9 @@ func (r *ring) wait(ctx context.Context, n int) error {
 	}
 }
 
-// newSlots creates n slots backed by one allocation. If sizes vary, each slot gets a fixed size drawn from the
-// distribution. The ring is FIFO, so all slots and therefore all sizes are used equally often. A single slot (closed
-// loop) gets the maximum size and is resliced for each record.
+// newSlots creates n record buffers (slots) backed by one allocation. If record sizes vary, each slot gets a fixed size
+// drawn from the distribution. The ring is FIFO, so all slots and therefore all sizes are used equally often. A single
+// slot (closed loop) gets the maximum size and is resliced for each record.
 func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 	var key [32]byte
 	for i := range 8 {

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// steadyForDefault is how long a load must be steady before Config.UntilSteady ends it. A shorter time would not
-	// do, because caches and write buffers can sustain a temporarily high throughput for tens of seconds.
+	// steadyForDefault is the default of Config.SteadyFor: how long performance must be steady before the run ends. A
+	// shorter time is not enough, because caches and write buffers can inflate the throughput for tens of seconds.
 	steadyForDefault = time.Minute
 	// untilSteadyDefault is the default Duration of a run with UntilSteady.
 	untilSteadyDefault = 10 * time.Minute
-	// stableMin is the length, in intervals, of the shortest stretch that is reported as a stable phase.
+	// stableMin is the minimum number of 1 s intervals that a period needs to be reported as stable.
 	stableMin = 10
 	// A second counts as part of a throughput dip if its rate is below this share of the median rate.
 	dipBelow = 0.8
@@ -26,7 +26,8 @@ const (
 	latencyFloor = float64(time.Millisecond)
 )
 
-// Steadiness divides the timed window into phases. All times count from the start of the window.
+// Steadiness describes how throughput and latency changed during the timed window, as a list of flat or drifting phases
+// for each measure. All times count from the start of the window.
 type Steadiness struct {
 	// Throughput holds the phases of the acknowledged records/s. P50 and P99 hold the phases of the per-second response
 	// time quantiles, in ns. They are empty at acks 0.
@@ -38,22 +39,22 @@ type Steadiness struct {
 	Stable *StablePhase `json:"last_stable"`
 }
 
-// Phase is a part of the timed window in which a series is either flat or drifts in one direction.
+// Phase is a part of the timed window in which throughput or latency is either flat or drifts in one direction.
 type Phase struct {
 	From   time.Duration `json:"from_ns"`
 	To     time.Duration `json:"to_ns"`
 	Drifts bool          `json:"drifts"`
-	// Start and End are the values at the two ends of the phase. They are equal if the phase is flat.
+	// Start and End are the throughput or latency at the two ends of the phase. They are equal if the phase is flat.
 	Start float64 `json:"start"`
 	End   float64 `json:"end"`
 }
 
-// StablePhase is the performance during a part of the timed window in which throughput and latency are steady.
+// StablePhase holds the performance during a part of the timed window in which throughput and latency are steady.
 type StablePhase struct {
 	From time.Duration `json:"from_ns"`
 	To   time.Duration `json:"to_ns"`
-	// Final is true if the phase lasted until the window ended. Otherwise the performance was changing again at the
-	// end, so this phase is not the steady state.
+	// Final is true if the phase lasted until the timed window ended. Otherwise the performance was changing again at
+	// the end, so this phase is not the steady state.
 	Final     bool       `json:"final"`
 	MsgsPerS  float64    `json:"msgs_per_s"`
 	BytesPerS float64    `json:"bytes_per_s"`
@@ -76,7 +77,8 @@ func (t *tally) timed(warmEnd, end int64) seconds {
 	return list
 }
 
-// tickSlack is how far an interval may extend past the end of the window and still count as the window's last second.
+// tickSlack is how far an interval may extend past the end of the timed window and still count as the window's last
+// second.
 const tickSlack = int64(collectEvery) / 20
 
 // rates returns the acknowledged records/s of each interval.
@@ -105,7 +107,7 @@ func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 	return values
 }
 
-// verdicts holds the steadiness of the throughput, the p50 and the p99, in that order.
+// verdicts holds the steadiness test results for throughput, p50 latency and p99 latency, in that order.
 type verdicts [3]timeseries.Steadiness
 
 func (s seconds) test() verdicts {
@@ -116,13 +118,13 @@ func (s seconds) test() verdicts {
 	}
 }
 
-// steady reports whether no series shifts or drifts.
+// steady reports whether throughput and latency are free of shifts and drifts.
 func (v verdicts) steady() bool {
 	return !slices.ContainsFunc(v[:], func(s timeseries.Steadiness) bool { return s.Known() && !s.Steady() })
 }
 
-// lastStable returns the last range of at least stableMin intervals in which every series is flat. The argument n is
-// the total number of intervals. The result is 0, 0 if there is no such range.
+// lastStable returns the last range of at least stableMin intervals in which throughput and latency are flat. The
+// argument n is the total number of intervals. The result is 0, 0 if there is no such range.
 func (v verdicts) lastStable(n int) (from, to int) {
 	for to = n; to > 0 && v[0].Known(); to = from {
 		level := true
@@ -141,8 +143,9 @@ func (v verdicts) lastStable(n int) (from, to int) {
 	return 0, 0
 }
 
-// levelFor reports whether every series has been flat for at least the duration d, up to now. It returns false while
-// the rate is in a dip, because the test cannot yet tell a short dip from the start of a permanent drop.
+// levelFor reports whether throughput and latency have been flat for at least the duration d, up to now. It returns
+// false while the throughput is in a dip, because the test cannot yet tell a short dip from the start of a permanent
+// drop.
 func (s seconds) levelFor(d time.Duration) bool {
 	if len(s) < int(d/collectEvery) {
 		return false
@@ -187,7 +190,7 @@ func (s seconds) steadiness(origin int64, recordBytes float64) (*bool, *Steadine
 	return new(v.steady()), out
 }
 
-// response merges the response times of the intervals.
+// The response method returns the response time quantiles over all intervals in s.
 func (s seconds) response() *Quantiles {
 	all := newHist()
 	for i := range s {
@@ -202,7 +205,7 @@ func (s seconds) response() *Quantiles {
 	return QuantilesOf(all)
 }
 
-// levelSchedule reports whether the load schedules the same rate in every second. Only such a load can be steady.
+// levelSchedule reports whether the scheduled rate is the same in every second. Only such a run can be steady.
 func (c *Config) levelSchedule() bool {
 	p := &c.Profile
 	return c.Rate == 0 || p.Arrivals != Step && (p.Arrivals != Burst || time.Second%p.BurstPeriod == 0)
@@ -226,7 +229,7 @@ func (s *session) testSteadiness(r *Result) {
 // Rates returns the acknowledged records/s of each whole second of the timed window.
 func (r *Result) Rates() []float64 { return r.timed.rates() }
 
-// writeSteadiness writes whether the window was steady and, if it was not, what changed and when.
+// writeSteadiness writes whether the timed window was steady and, if it was not, what changed and when.
 func (r *Result) writeSteadiness(w io.Writer) {
 	switch {
 	case r.varies:
@@ -255,7 +258,7 @@ func (r *Result) writeSteadiness(w io.Writer) {
 	}
 }
 
-// writePhases writes one line for each phase of a series, unless the series is steady.
+// writePhases writes one line for each phase of a throughput or latency series, unless the series is steady.
 func writePhases(w io.Writer, name, unit string, phases []Phase, format func(float64) string) {
 	if len(phases) == 1 && !phases[0].Drifts {
 		return
@@ -273,7 +276,7 @@ func writePhases(w io.Writer, name, unit string, phases []Phase, format func(flo
 	}
 }
 
-// writeStable writes the last stable phase if the window as a whole was not steady.
+// writeStable writes the last period of steady performance, if the timed window as a whole was not steady.
 func (r *Result) writeStable(w io.Writer) {
 	if r.Steady == nil || *r.Steady {
 		return

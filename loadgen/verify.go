@@ -19,12 +19,12 @@ type Offence struct {
 	Seq       uint64 `json:"seq"`
 }
 
-// offencesMax limits the number of Offences stored for each kind.
+// offencesMax limits how many example records are stored for each kind of verification failure.
 const offencesMax = 5
 
 // Verification is the result of reading the records back.
 type Verification struct {
-	Read       int64 `json:"read"` // intact records of this run; for Read, of any run
+	Read       int64 `json:"read"` // intact records of this run; with func Read, of any run
 	Lost       int64 `json:"lost"`
 	Duplicated int64 `json:"duplicated"`
 	Reordered  int64 `json:"reordered"`
@@ -59,7 +59,7 @@ func (v *Verification) clean() bool {
 	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted == 0
 }
 
-// found counts an offence. It also stores the details of the first offencesMax offences of each kind.
+// found counts a record that failed verification. It also stores the details of the first offencesMax of each kind.
 func (v *Verification) found(count *int64, kind string, o Offence) {
 	*count++
 	o.Kind = kind
@@ -154,7 +154,7 @@ func (s *session) endsAfterReading(ctx context.Context) ([]int64, error) {
 // and no client can read past it. Such a batch counts as corrupted, and the acknowledged records from there to the end
 // of the partition count as lost.
 func (s *session) readBack(ctx context.Context) (*Verification, error) {
-	// An interrupted load is still verified, but with a time limit. The limit can be shorter than the load, because
+	// An interrupted run is still verified, but with a time limit. The limit can be shorter than the run, because
 	// reading is faster than writing.
 	if ctx.Err() != nil {
 		most := max(s.cfg.DrainTimeout, time.Duration(s.load.clk.now())/4)

@@ -99,7 +99,7 @@ func (s *Size) max() int {
 	return s.Max
 }
 
-// String returns the value in flag syntax.
+// String returns the size distribution as it is written on the command line.
 func (s *Size) String() string {
 	if s.fixed() {
 		return strconv.Itoa(s.Fixed)
@@ -156,7 +156,7 @@ func ParseKeys(text string) (Keys, error) {
 	return k, nil
 }
 
-// String returns the value in flag syntax.
+// String returns the key distribution as it is written on the command line.
 func (k *Keys) String() string {
 	switch k.Kind {
 	case "uniform":
@@ -169,8 +169,8 @@ func (k *Keys) String() string {
 	return "none"
 }
 
-// draws holds one producer's precomputed sizes and keys in a ring, so that each record costs a lookup instead of a
-// random draw. The producer's sender owns it.
+// The draws type holds one producer's precomputed record sizes and keys in a ring, so that each record costs a lookup
+// instead of a random draw. The producer's sender owns it.
 type draws struct {
 	sizes []int32 // nil if the size is fixed
 	keys  []int32 // nil without keys

@@ -60,7 +60,7 @@ func ApplyWorkloadFile(path string, cfg *Config, given func(flag string) bool) e
 
 // ReadWorkload reads a YAML workload into cfg. It skips the settings that a flag overrides, and uses the callback to
 // ask whether a flag was given. It also accepts OpenMessaging Benchmark workloads. Each returned note is a sentence
-// about a setting in the file that the load does not honour. Errors wrap ErrUsage and include the file, line and
+// about a setting in the file that the load generator ignores. Errors wrap ErrUsage and include the file, line and
 // column. The file, a flag or cfg must set the pace (rate, closed-loop or saturate).
 func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes []string, err error) {
 	raw, err := os.ReadFile(path)
@@ -218,7 +218,8 @@ func (w *workloadReader) checkPace(cfg *Config) error {
 	return nil
 }
 
-// checkUnused rejects keys that have no effect. It tolerates such a key if a flag overrode the setting that it needs.
+// checkUnused rejects keys that have no effect. It tolerates such a key if a flag overrode the setting on which the key
+// depends.
 func (w *workloadReader) checkUnused(cfg *Config) error {
 	for key, of := range map[string]Arrivals{"burst": Burst, "steps": Step} {
 		if w.has(key) && !w.doc.Empty(key) && !w.overridden("arrivals") && cfg.Profile.Arrivals != of {
