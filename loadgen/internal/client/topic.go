@@ -1,5 +1,6 @@
-// Package client provides the Kafka operations that a load needs apart from producing: creating and deleting a topic,
-// waiting for its leaders, and listing its offsets. It also captures the errors that franz-go retries silently.
+// Package client provides the Kafka operations that the load generator needs apart from producing: creating and
+// deleting a topic, waiting for its leaders, and listing its offsets. It also captures the errors that franz-go retries
+// silently.
 package client
 
 import (
@@ -66,7 +67,7 @@ func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error
 	return fmt.Errorf("%w: %s", ErrUnreachable, strings.Join(all, "; "))
 }
 
-// Topic administers the topic under load.
+// Topic creates, inspects and deletes the topic that the load generator writes to.
 type Topic struct {
 	Leaders  []int32 // leader of each partition in the latest metadata
 	Replicas int     // smallest replica count of any partition
@@ -76,7 +77,7 @@ type Topic struct {
 	cl          *kgo.Client
 	adm         *kadm.Client
 	witness     *Witness
-	unconfirmed bool // the outcome of CreateTopics is unknown, so Made is only an assumption
+	unconfirmed bool // CreateTopics had an unknown outcome, so Made is only assumed
 }
 
 // NewTopic returns a Topic with its own client. The options must install the given Witness as a hook. The topic need
@@ -233,8 +234,8 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Await waits until every partition has a leader. If the argument named coming is true, the topic is still being
-// created, and Await waits for it to appear. Otherwise a missing topic is an error.
+// Await waits until every partition has a leader. The boolean argument says that the topic is still being created, so
+// Await waits for it to appear. Otherwise a missing topic is an error.
 func (t *Topic) Await(ctx context.Context, coming bool) error {
 	absent := func(err error) bool { return !coming && errors.Is(err, kerr.UnknownTopicOrPartition) }
 	err := t.await(ctx, absent)
@@ -323,9 +324,9 @@ func (t *Topic) Compacts(ctx context.Context) bool {
 	return false
 }
 
-// Special timestamps of ListOffsets (KIP-79).
+// These special timestamps make ListOffsets return the start or end offset of a partition (KIP-79).
 const (
-	endOffset      = -1 // exclusive
+	endOffset      = -1 // the offset after the last record
 	earliestOffset = -2
 )
 

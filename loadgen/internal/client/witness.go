@@ -55,7 +55,7 @@ func NewWitness() *Witness {
 // Listen enables debug logging for a short time (listenFor), to capture the errors of retried batches.
 func (w *Witness) Listen() { w.until.Store(time.Now().Add(listenFor).UnixNano()) }
 
-// OnBrokerConnect records a connection that failed during the dial, the TLS handshake or authentication.
+// OnBrokerConnect records the error if a connection failed during the dial, the TLS handshake or authentication.
 func (w *Witness) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
 		errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, net.ErrClosed) {
@@ -185,10 +185,11 @@ func topicError(what string, err error, words ...string) error {
 	return refusal{fmt.Errorf("the cluster rejected the request: %s: %w", what, err)}
 }
 
-// errorKindsMax limits the distinct messages that Errors stores. Further messages are counted as "other".
+// errorKindsMax limits the number of distinct error messages that the type Errors stores. Further messages are counted
+// as "other".
 const errorKindsMax = 16
 
-// Errors counts errors by message.
+// Errors counts how often each error message has occurred.
 type Errors struct {
 	mu     sync.Mutex
 	counts map[string]int64 // guarded by mu
@@ -198,7 +199,7 @@ type Errors struct {
 // Note counts an error.
 func (l *Errors) Note(err error) { l.Add(err.Error(), 1) }
 
-// Add counts a message n times.
+// Add adds n to the count of an error message.
 func (l *Errors) Add(msg string, n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -211,7 +212,7 @@ func (l *Errors) Add(msg string, n int64) {
 	l.counts[msg] += n
 }
 
-// Snapshot returns a copy of the counts and the first message.
+// Snapshot returns a copy of the error counts, and the first error message.
 func (l *Errors) Snapshot() (map[string]int64, string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
