@@ -1,5 +1,5 @@
-// Package loadtest provides helpers for load tests: a fake cluster with fault injection, a short load configuration,
-// and checks for a clean result.
+// Package loadtest provides helpers for tests of the load generator: a fake cluster with fault injection, a short load
+// configuration, and checks that a run lost or damaged no record.
 package loadtest
 
 import (
@@ -15,7 +15,7 @@ import (
 	"dyno/loadgen"
 )
 
-// Cluster starts a fake cluster with one topic, t, of 4 partitions.
+// Cluster starts a fake cluster with one topic, which is named "t" and has 4 partitions.
 func Cluster(t testing.TB, opts ...kfake.Opt) *kfake.Cluster {
 	t.Helper()
 	c, err := kfake.NewCluster(append([]kfake.Opt{kfake.NumBrokers(1), kfake.SeedTopics(4, "t")}, opts...)...)
@@ -26,7 +26,8 @@ func Cluster(t testing.TB, opts ...kfake.Opt) *kfake.Cluster {
 	return c
 }
 
-// Config returns the configuration of a short verified load on c, without the capacity probe.
+// Config returns the configuration of a short, verified run against c. The run does not measure the generator's
+// capacity.
 func Config(c *kfake.Cluster) loadgen.Config {
 	return loadgen.Config{
 		Brokers: c.ListenAddrs(), Topic: "t", Duration: 300 * time.Millisecond, Verify: true, ProbeDuration: -1,
@@ -34,14 +35,14 @@ func Config(c *kfake.Cluster) loadgen.Config {
 	}
 }
 
-// Records is like Config, but the load ends after n records instead of after a fixed time.
+// Records is like Config, but the run ends after n records instead of after a fixed time.
 func Records(c *kfake.Cluster, n int64) loadgen.Config {
 	cfg := Config(c)
 	cfg.Duration, cfg.Records = 0, n
 	return cfg
 }
 
-// Run runs the load and fails the test on an error.
+// Run runs the load generator and fails the test on an error.
 func Run(t testing.TB, cfg loadgen.Config) *loadgen.Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -76,7 +77,7 @@ func CheckClean(t testing.TB, r *loadgen.Result) {
 	}
 }
 
-// On intercepts every request with the given key. The results of f have the same meaning as in kfake's ControlKey.
+// On intercepts every request with the given API key. The results of f have the same meaning as in kfake's ControlKey.
 func On(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request) (kmsg.Response, error, bool)) {
 	c.ControlKey(int16(key), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
@@ -84,7 +85,7 @@ func On(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request) (kmsg.Response, err
 	})
 }
 
-// Watch calls f for every request with the given key before the cluster handles it.
+// Watch calls f for every request with the given API key before the cluster handles it.
 func Watch(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request)) {
 	On(c, key, func(r kmsg.Request) (kmsg.Response, error, bool) {
 		f(r)
@@ -92,7 +93,7 @@ func Watch(c *kfake.Cluster, key kmsg.Key, f func(kmsg.Request)) {
 	})
 }
 
-// Mute makes the cluster answer the first n requests with the given key and ignore all later ones.
+// Mute makes the cluster answer the first n requests with the given API key and ignore all later ones.
 func Mute(c *kfake.Cluster, key kmsg.Key, n int64) {
 	On(c, key, func(kmsg.Request) (kmsg.Response, error, bool) {
 		n--
