@@ -1,5 +1,5 @@
-// Package login builds the TLS configuration and the SASL mechanism that all clients of a load share. It reads them
-// from files, environment variables or a Java client.properties file.
+// Package login builds the TLS configuration and the SASL mechanism that all clients of the load generator share. It
+// reads them from files, environment variables or a Java client.properties file.
 //
 // It does not connect to brokers. The only address that it contacts is the OAuth token endpoint that the user
 // configured, which must use HTTPS or be on this machine. It never queries a cloud metadata service for instance or
@@ -11,7 +11,7 @@
 //     to another process.
 //   - Errors never contain a secret. They also omit the path of a secret file, in case the user gave the secret itself
 //     instead of a path.
-//   - Tokens and AWS keys are reloaded for later logins, so they can be replaced while a load runs.
+//   - Tokens and AWS keys are reloaded for later logins, so they can be replaced during a run.
 //
 // Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), properties.go.
 package login

@@ -25,11 +25,11 @@ import (
 
 const (
 	endpointWaitMax = 10 * time.Second // timeout of one request to the token endpoint
-	// unknownLife is how long a token is used if the endpoint reports no expiry.
+	// unknownLife is how long an OAuth token is used if the token endpoint reports no expiry.
 	unknownLife = time.Minute
 )
 
-// ErrToken means that the endpoint issued no token, or that a broker rejected the token.
+// ErrToken means that the OAuth token endpoint issued no token, or that a broker rejected the token.
 var ErrToken = errors.New("token authentication failed")
 
 // extensions parses Extensions, which has the form key=value,…
@@ -75,7 +75,7 @@ func (s *SASL) bearer(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	})}, nil
 }
 
-// checkEndpoint refuses an endpoint that would send the secret in the clear.
+// checkEndpoint rejects a token endpoint to which the client secret would be sent unencrypted.
 func checkEndpoint(text string) error {
 	if text == "" {
 		return nil
@@ -99,7 +99,7 @@ func local(host string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// tokenSource caches the token from an endpoint and fetches a new token shortly before it expires.
+// tokenSource caches an OAuth token, and fetches a new token shortly before the cached token expires.
 type tokenSource struct {
 	name   string // the endpoint as it appears in errors
 	from   clientcredentials.Config
