@@ -23,7 +23,7 @@ const frameMax = 256 << 20
 // to parse and support every codec.
 var versions = map[kmsg.Key]int16{kmsg.Produce: 8, kmsg.Metadata: 8, kmsg.InitProducerID: 1, kmsg.ApiVersions: 2}
 
-// Server is the broker.
+// Server is a fake broker that acknowledges all records and stores nothing.
 type Server struct {
 	lis        net.Listener
 	topic      string
@@ -32,7 +32,7 @@ type Server struct {
 	wg         sync.WaitGroup
 }
 
-// Start starts a broker with one topic.
+// Start starts a fake broker with one topic.
 func Start(topic string, partitions, buffer int) (*Server, error) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -43,7 +43,7 @@ func Start(topic string, partitions, buffer int) (*Server, error) {
 		for {
 			c, err := lis.Accept()
 			if err != nil {
-				return // closed
+				return // the listener was closed
 			}
 			s.wg.Go(func() {
 				s.serve(c)
@@ -88,7 +88,7 @@ func (s *Server) serve(c net.Conn) {
 		if !ok {
 			return
 		}
-		if resp == nil { // acks 0
+		if resp == nil { // a produce request with acks=0 gets no response
 			continue
 		}
 		out = resp.AppendTo(append(out[:0], 0, 0, 0, 0, 0, 0, 0, 0))
