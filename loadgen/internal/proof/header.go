@@ -26,7 +26,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header identifies a record.
+// Header is the start of every generated record's value, and identifies the record.
 type Header struct {
 	Run       uint64
 	Producer  uint32
@@ -41,7 +41,7 @@ func BodyCRC(value []byte) uint32 {
 	return crc32.Update(0, castagnoli, value[HeaderBytes:])
 }
 
-// Stamp writes the header over value[:HeaderBytes]. The parameter body must be BodyCRC(value). Stamp does not retain
+// Stamp writes the header over value[:HeaderBytes]. The last argument must be BodyCRC(value). Stamp does not retain
 // its arguments.
 func (h *Header) Stamp(value, key []byte, body uint32) {
 	b := value[:HeaderBytes]

@@ -1,6 +1,6 @@
 package proof
 
-// Fate is the outcome of a record as its producer knows it.
+// Fate is the outcome of sending a record, as far as the producer knows.
 type Fate uint8
 
 const (
@@ -25,7 +25,7 @@ const (
 type fateBits [chunkWords]uint64
 
 type chunk struct {
-	bits    *fateBits // nil if all settled records share one fate, which the field uniform then holds
+	bits    *fateBits // nil if all known outcomes are equal; the field uniform then holds that outcome
 	settled uint16    // number of records whose outcome is known (a fate other than Sent)
 	uniform Fate
 }
@@ -41,9 +41,9 @@ type Partition struct {
 // Sent returns how many records were sent to the partition.
 func (p *Partition) Sent() uint64 { return p.sent }
 
-// Ledger tracks the fate of one producer's records. Only the sender goroutine calls Next. Calls of Settle are
+// Ledger tracks the outcomes of one producer's records. Only the sender goroutine calls Next. Calls of Settle are
 // serialised, because the client library runs its produce callbacks one at a time. All other methods are called after
-// every record has been sent and settled. The field free holds released bitmaps for reuse.
+// every record has been sent and has an outcome. The field free holds released bitmaps for reuse.
 type Ledger struct {
 	Parts []Partition
 	free  []*fateBits
@@ -60,7 +60,7 @@ func (l *Ledger) Next(partition int32) uint64 {
 	return seq
 }
 
-// Settle records the fate of a record. It must be called at most once per record.
+// Settle records the outcome of sending a record. It must be called at most once per record.
 func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	p := &l.Parts[partition]
 	ci := int(seq / chunkRecords)
@@ -70,8 +70,8 @@ func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	c := &p.chunks[ci]
 	i := seq % chunkRecords
 	if c.bits == nil {
-		// Invariant: in a chunk without a bitmap, exactly the records [0, settled) are settled, all with the same fate.
-		// Responses almost always arrive in order, so the bitmap is rarely needed.
+		// Invariant: in a chunk without a bitmap, exactly the records [0, settled) have an outcome, and it is the same
+		// for all. Responses almost always arrive in order, so the bitmap is rarely needed.
 		if uint64(c.settled) == i && (i == 0 || c.uniform == f) {
 			c.uniform = f
 			c.settled++
@@ -108,7 +108,7 @@ func (p *Partition) Misplaced(seq uint64, offset int64) bool {
 	return seq%offsetSampleEvery == 0 && i < len(p.placed) && p.placed[i] != 0 && p.placed[i] != offset+1
 }
 
-// unfold allocates a chunk's bitmap, and writes the fates of the chunk's settled records into it.
+// unfold allocates a chunk's bitmap, and writes the known outcomes of the chunk's records into it.
 func (l *Ledger) unfold(c *chunk) {
 	if n := len(l.free); n > 0 {
 		c.bits, l.free = l.free[n-1], l.free[:n-1]
@@ -120,7 +120,7 @@ func (l *Ledger) unfold(c *chunk) {
 	}
 }
 
-// fold releases the bitmap of a full chunk if all its records have the same fate.
+// fold releases the bitmap of a full chunk if all its records have the same outcome.
 func (l *Ledger) fold(c *chunk) {
 	f := Fate(c.bits[0] & 3)
 	word := uint64(f) * 0x5555555555555555
@@ -134,7 +134,7 @@ func (l *Ledger) fold(c *chunk) {
 	c.bits, c.uniform = nil, f
 }
 
-// FateOf returns the fate of a sent record.
+// FateOf returns the outcome of a sent record.
 func (p *Partition) FateOf(seq uint64) Fate {
 	ci := int(seq / chunkRecords)
 	if ci >= len(p.chunks) {

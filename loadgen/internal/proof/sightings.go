@@ -2,7 +2,7 @@ package proof
 
 import "math"
 
-// Sighting classifies a record that was read back intact.
+// Sighting says whether an intact record was read in order, out of order or more than once.
 type Sighting uint8
 
 const (
@@ -18,17 +18,17 @@ const (
 // seenFull. It also stores the offset of one record in every offsetSampleEvery. A healthy run therefore takes 24 bytes
 // per 1,024 records, and the worst case adds one bit per record.
 type Sightings struct {
-	seen    []*seenBits // nil: no record of the chunk was seen
+	seen    []*seenBits // one bitmap per chunk of records; nil if none of them was read
 	spare   *seenBits   // a zeroed bitmap for reuse, released by the last chunk that became full
-	next    uint64      // 1 + the highest sequence seen
+	next    uint64      // 1 + the highest sequence number read
 	offsets []int64     // 1 + the offset of each sampled record; 0 if not seen
-	skips   []skip      // in ascending order
+	skips   []skip      // ranges that retention might have deleted, in ascending order
 	skipped bool        // true while the last skipped range has no end yet
 }
 
 type seenBits [chunkRecords / 64]uint64
 
-// seenFull marks a chunk whose records have all been seen.
+// seenFull is the shared bitmap of every chunk whose records have all been read.
 var seenFull seenBits
 
 // skip is a range of sequence numbers, [from, to), whose records retention might have deleted before they were read.
@@ -87,7 +87,7 @@ func (s *Sightings) mark(seq uint64) {
 	s.seen[ci], s.spare = &seenFull, bits
 }
 
-// Has reports whether a record was seen.
+// Has reports whether the record with the given sequence number was read.
 func (s *Sightings) Has(seq uint64) bool {
 	ci, i := seq/chunkRecords, seq%chunkRecords
 	if ci >= uint64(len(s.seen)) || s.seen[ci] == nil {
@@ -103,7 +103,7 @@ func (s *Sightings) Skip() {
 	}
 }
 
-// Missing calls the callback, in order, for every acknowledged record of p that was not seen. The callback's second
+// Missing calls the callback, in order, for every acknowledged record of p that was not read. The callback's second
 // argument is true if the record might have been at one of the deleted offsets that were reported with Skip.
 func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) {
 	skips := s.skips
@@ -124,8 +124,9 @@ func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) 
 	}
 }
 
-// Suspects calls the callback for every seen record that must be compared with the ledger p: each record that p does
-// not list as acknowledged, and each record whose offset was sampled. The offset is -1 if it was not sampled.
+// Suspects calls the callback for every record that was read and must be compared with the producer's outcomes in p.
+// These are the records that p does not list as acknowledged, and the records whose offset was sampled. The callback
+// gets the offset -1 if the offset was not sampled.
 func (s *Sightings) Suspects(p *Partition, found func(seq uint64, offset int64)) {
 	for ci := range s.seen {
 		step := uint64(1)
