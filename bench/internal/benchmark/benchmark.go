@@ -19,40 +19,40 @@ func FileHash(path string) (string, error) {
 	return fmt.Sprintf("%.8x", sha256.Sum256(b)), err
 }
 
-// Benchmark defines the workload and the measurements of one run of a comparison.
+// Benchmark defines the workload and the measurements of each run in a comparison of two commits.
 type Benchmark interface {
 	Name() string
 	Described() map[string]any
-	Metrics() []gate.Metric       // metrics that decide the verdict
+	Metrics() []gate.Metric       // metrics that decide the verdict of the comparison
 	Columns() []conclusion.Column // table columns: the deciding metrics, then informational values
 	Units() []record.Unit         // units of all measured values
 	// Check returns an ErrUsage error if the binary does not support the benchmark.
 	Check(ctx context.Context, p *Program, dir string) error
-	// Probe measures the base commit to determine the load for all runs of the comparison.
+	// Probe measures the base commit and returns the workload parameters, such as the rate, that all runs will use.
 	Probe(ctx context.Context, p *Program, dir string, seed uint64) (map[string]float64, error)
-	// Concurrent returns the number of runs of a block that are active at the same time.
+	// Concurrent returns how many benchmark runs execute at the same time.
 	Concurrent() int
 	// Run performs the runs and returns an outcome for each. The programOf callback returns the hash of the executable
 	// that a process is actually running.
 	Run(ctx context.Context, runs []Run, programOf func(pid int) (string, error)) ([]paired.Outcome, error)
-	// Phase describes the workload that a profiled run uses for the metric.
+	// Phase describes the workload that is used to profile the given metric.
 	Phase(metric string) string
 }
 
-// Run describes one run of a benchmark. Dir is an empty directory.
+// Run describes one run of a benchmark. Dir is an empty directory for the run's data.
 type Run struct {
 	Program *Program
 	Dir     string
 	Turn    paired.Turn
 	Profile *Profiling // nil if the run is not profiled
 
-	pastBudget bool // selects Macro's past-budget phase, which starts its own brokers
+	pastBudget bool // run Macro's phase that exceeds the WAL size budget
 }
 
-// RunsPerBlock is the number of runs in a block.
+// RunsPerBlock is the number of runs in a block, the group of runs that yields one comparison of the two commits.
 const RunsPerBlock = 4
 
-// Program is the most recently linked binary of one of the two compared commits, base or head.
+// Program is an executable built from one of the two compared commits, base or head.
 type Program struct {
 	Side paired.Side
 	Tree *build.Tree
@@ -61,7 +61,7 @@ type Program struct {
 }
 
 func (p *Program) Link(ctx context.Context, tree *build.Tree, layout uint32) (err error) {
-	if err := os.RemoveAll(p.Path); err != nil { // The new binary gets a new inode, which identifies it.
+	if err := os.RemoveAll(p.Path); err != nil { // Executables are identified by inode, so force a new inode.
 		return err
 	}
 	if err := tree.Link(ctx, layout, p.Path); err != nil {

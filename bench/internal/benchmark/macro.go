@@ -33,7 +33,7 @@ import (
 // because sync latency varies from minute to minute. Sync latency determines how many records share a sync, and thus
 // the cost per record. In the other phases the two clusters take turns.
 type Macro struct {
-	// PastBudget adds a last phase to each run, which measures gate.Sustained: see pastbudget.go.
+	// PastBudget adds a last phase to each run, which measures throughput after the WAL has exceeded its size budget.
 	PastBudget bool
 
 	lab            *lab.Lab
@@ -49,12 +49,12 @@ func NewMacro(l *lab.Lab, warmup, window time.Duration, settings string) *Macro 
 
 const (
 	macroRecordBytes = 1024
-	MacroSaturated   = 2 * time.Second // approximate duration of base's saturated phase
-	saturateTurns    = 4               // base and head alternate, so that a slow disk affects both
+	MacroSaturated   = 2 * time.Second // approximate time that the base commit spends saturated
+	saturateTurns    = 4               // the commits alternate, so that a slow disk affects both
 	MacroProbe       = 4 * time.Second
-	// MacroLoad is the fixed rate of each run, as a fraction of base's maximum throughput. It is low because two
-	// clusters and their load generators share the same cores. At a combined load of half the maximum, the generators
-	// fell behind their schedule.
+	// MacroLoad is the fixed rate of each run, as a fraction of the base commit's maximum throughput. It is low because
+	// two clusters and their load generators share the same cores. At a combined rate of half the maximum throughput,
+	// the generators fell behind their schedule.
 	MacroLoad = 0.15
 
 	// MacroBlock is the duration of a block of four runs on two shared cores. A fast disk makes it shorter. A
@@ -74,9 +74,9 @@ const (
 	ValueP99        = "response_p99_ms"
 	ValueSustained  = "sustained_records_per_s"
 
-	LoadRate     = "rate"     // records/s of the open loop
+	LoadRate     = "rate"     // records/s in the fixed-rate phase
 	LoadRecords  = "records"  // number of records in the saturated phase
-	LoadCapacity = "capacity" // maximum rate of the generator, records/s
+	LoadCapacity = "capacity" // maximum rate of the load generator, in records/s
 )
 
 func (m *Macro) Name() string { return "t" }
@@ -130,7 +130,7 @@ func (m *Macro) Columns() []conclusion.Column {
 	}
 }
 
-// macroUnits declares the values that only this benchmark measures.
+// macroUnits declares the units of the values that only the Macro benchmark measures.
 var macroUnits = []record.Unit{
 	{Name: valueProduceCPU, Unit: "cpu-s/Mrecord", Better: "lower"},
 	{Name: ValueConsumeCPU, Unit: "cpu-s/Mrecord", Better: "lower"},
@@ -214,8 +214,8 @@ func roundThreeDigits(v float64) float64 {
 	return out
 }
 
-// Trial returns a trial on a cluster of program p. The directory dir must exist; the broker settings, if any, are
-// written to it.
+// Trial returns a lab.Trial that puts load on brokers started from the executable p. The directory dir must exist. The
+// broker settings, if any, are written to that directory.
 func (m *Macro) Trial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
 	spec.Partitions, spec.RF = process.DefaultPartitions, process.DefaultNodes
 	spec.Acks, spec.SizeBytes = "all", macroRecordBytes
@@ -265,7 +265,7 @@ func (m *Macro) startNested(ctx context.Context, runs []Run, programOf func(int)
 	})
 	out.Began, out.Seconds = began, time.Since(began).Seconds()
 	outs[0] = out
-	if err == nil && !nested && out.Status != paired.Failed { // a violation ends the comparison
+	if err == nil && !nested && out.Status != paired.Failed { // a correctness violation ends the comparison
 		return m.startNested(ctx, runs[1:], programOf, up, outs[1:])
 	}
 	return err
@@ -342,9 +342,9 @@ func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (str
 	}
 	if lost != "" && ctx.Err() == nil && out.Program != "" &&
 		!errors.Is(lab.BlameDisk(r.Dir, errors.New(lost)), process.ErrNoSpace) {
-		// The failure counts against the commit under test and is not an error of the lab. If the run has already
-		// violated a guarantee, it keeps that status. The brokers' stderr may contain local paths, so it is printed but
-		// not stored in the result.
+		// The failure is attributed to the commit under test, not to the benchmark harness. If the run has already
+		// violated a guarantee, it keeps the status Failed. The brokers' stderr may contain local paths, so stderr is
+		// printed but not stored in the result.
 		if rep.Status != record.Failed {
 			rep.Status, rep.Problem = record.Invalid, lost
 		}
@@ -356,8 +356,8 @@ func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (str
 	return out, err
 }
 
-// BadHead is an error that is specific to the head commit: it does not build, does not support the benchmark, or its
-// brokers do not start.
+// BadHead is an error that is specific to the head commit: the commit does not build, does not support the benchmark,
+// or has brokers that do not start.
 type BadHead struct{ Err error }
 
 func (e *BadHead) Error() string { return e.Err.Error() }
@@ -378,7 +378,7 @@ func oneProgram(c *process.Cluster, programOf func(int) (string, error)) (one st
 	return one, nil
 }
 
-// produce loads the cluster at the fixed rate.
+// produce writes records to the cluster at the fixed rate.
 func (m *Macro) produce(ctx context.Context, u *underTest) error {
 	got, err := u.trial.Load(ctx, u.cluster)
 	if err == nil {
@@ -395,13 +395,14 @@ func (m *Macro) produce(ctx context.Context, u *underTest) error {
 	return nil
 }
 
-// saturate produces a fixed number of records as fast as the cluster accepts them. It measures how long the partitions'
-// end offsets take to include the records. The records are sent in several rounds, whose times are added.
+// saturate produces a fixed number of records as fast as the cluster accepts them. It measures the time until the
+// partitions' end offsets cover all of the records. The records are sent in several rounds, and the durations of the
+// rounds are summed.
 func (m *Macro) saturate(ctx context.Context, u *underTest, records int64) error {
 	full := *u.trial
 	full.Spec.Rate, full.Spec.Warmup, full.Spec.Window, full.Spec.Records = 0, 0, 0, records
 	full.Spec.Brokers = strings.Split(u.cluster.Bootstrap, ",")
-	// Skip the check of the generator's capacity. It would invalidate the runs of whichever commit is faster.
+	// Do not check whether the load generator is the bottleneck. That check would invalidate the faster commit's runs.
 	full.Spec.Capacity, full.Spec.Probe = 0, -1
 	m.lab.Progress.Say(full.Name, "saturate", "")
 	res, err := lab.GenerateLoad(ctx, m.lab, full.Spec, nil)

@@ -28,7 +28,7 @@ import (
 type Micro struct {
 	Lab   *lab.Lab
 	Scale int    // see micro.Spec; 0 except in tests
-	Work  string // description of the workload, as reported by the first program that Check ran
+	Work  string // description of the workload, from the first executable passed to Check
 }
 
 // MicroBlock is the approximate duration of a block on two shared cores.
@@ -37,7 +37,7 @@ const MicroBlock = 14 * time.Second
 func (m *Micro) Name() string              { return "micro" }
 func (m *Micro) Described() map[string]any { return map[string]any{"work": m.Work} }
 
-// microPart is one part of the workload, with its display label.
+// microPart is one part of the microbenchmark's workload, with its display label.
 type microPart struct{ name, label string }
 
 var microParts = []microPart{
@@ -72,7 +72,7 @@ func (m *Micro) Units() (units []record.Unit) {
 	return units
 }
 
-// Check runs a short round of the workload. It returns an error if base and head have different workloads.
+// Check runs a short round of the workload. It returns an error if the two compared commits have different workloads.
 func (m *Micro) Check(ctx context.Context, p *Program, dir string) error {
 	short := Micro{Lab: m.Lab, Scale: 100}
 	noProgram := func(int) (string, error) { return "", nil }
@@ -169,7 +169,8 @@ func (m *Micro) runChildren(ctx context.Context, runs []Run,
 	return outs, did, died, nil
 }
 
-// violationOutcomes marks the last outcome as failed, with err as the reason. It marks the earlier outcomes as invalid.
+// violationOutcomes marks the last outcome in the list as failed, with err as the reason. It marks all other outcomes
+// as invalid.
 func violationOutcomes(outs []paired.Outcome, err error) []paired.Outcome {
 	for i := range outs {
 		outs[i].Began, outs[i].Status, outs[i].Problem = time.Now(), paired.Invalid,

@@ -26,12 +26,12 @@ const (
 	pastBudgetWarmup = time.Second
 	pastBudgetWindow = 3 * time.Second
 
-	// PastBudgetBlock is the approximate time that the past-budget phase adds to MacroBlock.
+	// PastBudgetBlock is roughly how much longer a block of four runs takes if the runs also exceed the WAL budget.
 	PastBudgetBlock = 35 * time.Second
 )
 
-// exitUnavailable is the exit code of a dyno process that lacks a resource, such as a free port. It does not indicate
-// that the program rejected the settings.
+// exitUnavailable is the exit code of a dyno process that lacks a resource, such as a free port. This code does not
+// mean that dyno rejected the settings.
 const exitUnavailable = 69
 
 // ErrNoPastBudget means that a commit lacks the settings or metrics for measuring throughput after the WAL has reached
@@ -42,7 +42,7 @@ func pastBudgetStorage() lab.Storage {
 	return lab.NewStorage(pastBudgetWAL, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
 }
 
-// pastBudgetTrial returns the saturating load of the past-budget phase. Its brokers use a new directory below dir.
+// pastBudgetTrial returns a saturating load that exceeds the WAL budget. The brokers use a new directory below dir.
 func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
 	storage, small := pastBudgetStorage(), *m
 	dir = filepath.Join(dir, "past-budget")
@@ -53,7 +53,7 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec)
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
-	// Skip the check of the generator's capacity. It would invalidate the runs of whichever commit is faster.
+	// Do not check whether the load generator is the bottleneck. That check would invalidate the faster commit's runs.
 	t, err := small.Trial(p, dir, name+", past the WAL budget", lab.LoadSpec{Warmup: pastBudgetWarmup,
 		Window: pastBudgetWindow, Seed: spec.Seed, Probe: -1, Live: true})
 	if err != nil {
@@ -63,7 +63,7 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec)
 	return t, nil
 }
 
-// CheckPastBudget starts a program's brokers with the settings of the past-budget phase. It checks that they export the
+// CheckPastBudget starts a program's brokers with a small WAL size budget. It checks that the brokers export the
 // metrics for WAL reclaim and retention. Error: ErrNoPastBudget.
 func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) error {
 	t, err := m.pastBudgetTrial(p, dir, "check", lab.LoadSpec{})
@@ -89,8 +89,8 @@ func (m *Macro) CheckPastBudget(ctx context.Context, p *Program, dir string) err
 	return err
 }
 
-// runPastBudget runs the past-budget phase and adds its values to the outcome. The caller must have checked that the
-// run's other phases are valid.
+// runPastBudget measures throughput after the WAL has exceeded its size budget, and adds the values to the outcome. The
+// caller must have checked that the run's other phases are valid.
 func (m *Macro) runPastBudget(ctx context.Context, r Run, programOf func(int) (string, error),
 	out *paired.Outcome) error {
 	r.pastBudget = true

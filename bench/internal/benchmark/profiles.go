@@ -17,9 +17,9 @@ import (
 // CPU profile of each process. The other measurements of a profiled run are never compared.
 type Profiling struct {
 	Metric  string
-	Load    map[string]float64 // load parameters that all runs share
+	Load    map[string]float64 // workload parameters, such as the rate, that all runs share
 	Into    string             // directory for the profiles
-	Seconds int                // duration of a broker's profile
+	Seconds int                // how long each broker is profiled
 }
 
 const (
@@ -27,12 +27,12 @@ const (
 	// profiles are scaled to this value.
 	ValueProfiled  = "profiled_cpu"
 	ProfileSeconds = 3
-	// profileSlack extends the timed window so that the window covers the whole profile. Profiling starts at the
-	// generator's first report and ends when all three brokers have responded.
+	// profileSlack extends the measurement window so that the load lasts as long as profiling does. Profiling starts at
+	// the load generator's first progress report and ends when all three brokers have responded.
 	profileSlack = 2 * time.Second
 )
 
-// File returns the path of the profile of one process. run is the data directory of the run.
+// File returns the path of one process's CPU profile. The argument run is the data directory of the benchmark run.
 func (p *Profiling) File(run string, process int) string {
 	return filepath.Join(p.Into, fmt.Sprintf("run-%s-process-%d.pprof", filepath.Base(run), process))
 }
@@ -49,7 +49,7 @@ func (m *Macro) Phase(metric string) string {
 	return "produce at a fixed rate"
 }
 
-// runProfiled runs only the profiled phase and saves the profiles.
+// runProfiled runs only the benchmark phase that was selected for profiling, and saves the CPU profiles.
 func (m *Macro) runProfiled(ctx context.Context, u *underTest, r Run) error {
 	p, value := r.Profile, "broker_cpu"
 	take := func(ctx context.Context, c *process.Cluster) error { // profiles all brokers in parallel

@@ -12,21 +12,21 @@ import (
 	"dyno/bench/record"
 )
 
-// readTurns is the number of timed passes over a run's topic. Base and head alternate passes. A disturbance of the
-// machine lasts longer than one pass, so it affects both commits.
+// readTurns is how many times each run's topic is read and timed. The two compared commits take turns reading. A
+// disturbance of the machine lasts longer than one read, so it affects both commits.
 const readTurns = 12
 
 // underTest holds the cluster of one run and its measurements.
 type underTest struct {
 	cluster *process.Cluster
 	alive   context.Context // cancelled if the brokers exit
-	trial   *lab.Trial      // the trial that loads the cluster
+	trial   *lab.Trial      // puts load on the cluster
 	rep     *record.Repetition
 	stored  int64 // number of records in the topic
-	err     error // error from the load or from reading the brokers' CPU time
+	err     error // error from producing or from reading the brokers' CPU time
 
-	before []float64 // CPU seconds of each broker at the start of the current pass
-	used   []float64 // CPU seconds of each broker, summed over all timed passes
+	before []float64 // CPU seconds of each broker before the current read of the topic
+	used   []float64 // CPU seconds of each broker, summed over all timed reads
 
 	records       int64   // number of records for the saturated phase
 	written, took float64 // records written in the saturated phase so far, and the seconds that they took
@@ -75,7 +75,7 @@ func (m *Macro) read(ctx context.Context, all []*underTest, turns int, begun fun
 	return nil
 }
 
-// addTurnCPU adds the CPU time that the brokers have used since the start of the current pass.
+// addTurnCPU adds the CPU time that the brokers have used since the start of the current read of the topic.
 func (u *underTest) addTurnCPU() {
 	if u.used == nil || u.err != nil {
 		return

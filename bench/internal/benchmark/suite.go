@@ -47,7 +47,7 @@ func (c *SuiteConfig) expectation() string {
 	return text
 }
 
-// SuiteConfig configures a run of the produce suite. A zero field selects the default.
+// SuiteConfig configures the produce benchmark that `dyno bench` runs. A zero field selects the default.
 type SuiteConfig struct {
 	Dyno        []string      // dyno executable and leading arguments; required
 	Nodes       int           // number of brokers; default 3
@@ -55,21 +55,22 @@ type SuiteConfig struct {
 	RecordBytes int           // default 1024
 	Producers   int           // default 2
 	Acks        string        // default "all"
-	Repetitions int           // repetitions of each load; default 3
+	Repetitions int           // number of measurements at each load level; default 3
 	Warmup      time.Duration // default 2 s
-	Window      time.Duration // timed window; default 15 s, 5 s with Burst, 10 min with FullSize
+	Window      time.Duration // measurement window; default 15 s, 5 s with Burst, 10 min with FullSize
 	HalfWindow  time.Duration // timed window at half load; defaults to Window if set, else to 5 s (1 min with FullSize)
 	Seed        uint64        // seed of the first repetition; default 1
-	Profile     bool          // add a profiled repetition, whose measurements are discarded
+	Profile     bool          // add one run with profiling, whose measurements are discarded
 
 	Burst    bool // measure empty brokers with their default settings instead of the steady state
-	FullSize bool // use a production node's WAL budget and one 10-minute repetition as defaults
-	// WALBudget is in bytes per node, and also determines retention. The default is 512 MiB, and is smaller for
-	// clusters of more than three nodes.
+	FullSize bool // default to a production-size WAL budget and one 10-minute measurement
+	// WALBudget limits the size of each node's WAL, in bytes. The topic's retention is derived from WALBudget. The
+	// default is 512 MiB, and is smaller for clusters of more than three nodes.
 	WALBudget int64
 }
 
-// These are the limits of the WAL budget. Below the minimum, a WAL segment could not hold the largest batches.
+// These constants bound the configurable size of a node's WAL. Below the minimum size, a WAL segment could not hold the
+// largest batches.
 const (
 	walBudgetMin    = 64 << 20
 	walBudgetMax    = 1 << 40
@@ -128,7 +129,7 @@ func (c *SuiteConfig) validate() error {
 	return process.CheckDyno(c.Dyno)
 }
 
-// suiteProducersMax is the load generator's limit on producers.
+// suiteProducersMax is the maximum number of producers that the load generator supports.
 const suiteProducersMax = 1024
 
 // described returns the effective configuration that is stored in the result.
@@ -164,7 +165,7 @@ func (c *SuiteConfig) storage() lab.Storage {
 	return lab.NewStorage(c.WALBudget, c.Nodes, c.Partitions, c.rf())
 }
 
-// diskNeed returns an upper bound on the disk usage of a repetition with the given timed window.
+// diskNeed returns an upper bound on the disk usage of one benchmark repetition with the given measurement window.
 func (c *SuiteConfig) diskNeed(window time.Duration) int64 {
 	if c.Burst {
 		return lab.DiskNeed(c.Warmup + window)
@@ -174,7 +175,8 @@ func (c *SuiteConfig) diskNeed(window time.Duration) int64 {
 
 func (c *SuiteConfig) rf() int { return min(c.Nodes, 3) }
 
-// spec returns the load of a repetition. The load is saturating unless the caller sets a rate.
+// spec returns the workload of one benchmark repetition. The workload saturates the cluster unless the caller sets a
+// rate.
 func (c *SuiteConfig) spec() lab.LoadSpec {
 	return lab.LoadSpec{
 		Partitions: c.Partitions, RF: c.rf(), Acks: c.Acks, SizeBytes: c.RecordBytes, Producers: c.Producers,
@@ -182,14 +184,14 @@ func (c *SuiteConfig) spec() lab.LoadSpec {
 	}
 }
 
-// suite is a run of the produce suite in progress. It is not safe for concurrent use.
+// suite holds the state of a running produce benchmark. It is not safe for concurrent use.
 type suite struct {
 	*lab.Execution
 	cfg      *SuiteConfig
-	capacity float64 // maximum rate of the generator, from its last probe
+	capacity float64 // most recently measured maximum rate of the load generator
 
-	// These fields collect the measurements at half load in a steady-state run. The Execution does not record them,
-	// because they are taken within the full-load repetitions; see measureSteady.
+	// These fields collect the measurements at half load in a steady-state run. The Execution does not record these
+	// measurements, because they are taken as part of each full-load repetition; see measureSteady.
 	halves     []record.Repetition
 	halfPhases []string
 }
@@ -271,7 +273,8 @@ func turnsOf(e *lab.Experiment, seed uint64) (turns []lab.Turn) {
 	return turns
 }
 
-// measureBurst runs one repetition. The generator writes its histograms to the directory that the publish method reads.
+// measureBurst runs one benchmark repetition on empty brokers. The load generator writes its histograms to the
+// directory that the publish method reads.
 func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) error {
 	spec := s.cfg.spec()
 	if arm == conclusion.ArmHalf {
@@ -281,7 +284,7 @@ func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) er
 				"no saturating repetition was valid, so the half-load rate is unknown"
 			return nil
 		}
-		// Reuse the generator capacity that was probed for the saturating load, which has the same workload.
+		// Reuse the load generator's maximum rate, which was measured with the same records and clients at full load.
 		spec.Rate, spec.Capacity = most/2, s.capacity
 	}
 	spec.Out = conclusion.RepDir(s.files(), arm, b.Rep.Number)
@@ -298,12 +301,12 @@ func (s *suite) measureBurst(ctx context.Context, b *lab.CellEnv, arm string) er
 // files returns the directory that holds the repetitions' files until the result is written.
 func (s *suite) files() string { return filepath.Join(s.Lab.Work.Path, conclusion.RepsDir) }
 
-// profileWindow is the timed window of a profiled repetition. It is long enough to fetch all profileParts sequentially,
-// since concurrent profiles would disturb each other.
+// profileWindow is the measurement window of a benchmark run with profiling. The window is long enough to fetch all
+// profileParts sequentially, since concurrent profiles would disturb each other.
 const profileWindow = 20 * time.Second
 
-// profileParts are fetched in this order. The flight recorder is started first and dumped last, and covers the seconds
-// before the dump.
+// profileParts lists the profiles in the order in which they are fetched. The Go flight recorder is started first and
+// dumped last. Its trace covers the seconds before the dump.
 var profileParts = []struct{ file, path string }{
 	{"cpu.pprof", "/debug/pprof/profile?seconds=5"},
 	{"mutex.pprof", "/debug/pprof/mutex?seconds=3"},
@@ -313,8 +316,8 @@ var profileParts = []struct{ file, path string }{
 	{"flight.trace", "/debug/flight"},
 }
 
-// profile runs one more saturating repetition with all profiles enabled. Its measurements are discarded, because
-// profiling distorts them. The records are still verified, and a failure returns ErrViolation.
+// profile runs one extra measurement at full load with all profiles enabled. Its measurements are discarded, because
+// profiling distorts them. The records are still verified, and a verification failure returns ErrViolation.
 func (s *suite) profile(ctx context.Context, id string) error {
 	spec, into := s.cfg.spec(), filepath.Join(s.Lab.Opt.Profiles, id)
 	spec.Window = profileWindow
@@ -371,8 +374,8 @@ func (s *suite) fetchProfiles(ctx context.Context, admin, into string) error {
 }
 
 // suiteVerdict judges a run. The verdict is record.Failed if any repetition violated a guarantee. It is record.Invalid
-// if either load lacks a majority of valid repetitions, and record.OK otherwise. As in an experiment, an invalid
-// repetition is listed and excluded, but does not invalidate the run by itself.
+// if the full load or the half load lacks a majority of valid repetitions, and record.OK otherwise. An invalid
+// repetition is reported and left out of the statistics, but does not invalidate the run by itself.
 func suiteVerdict(run *record.Run) record.Verdict {
 	v := record.Verdict{Result: record.OK}
 	records, unchecked := 0.0, 0.0

@@ -16,8 +16,8 @@ import (
 	"dyno/bench/record"
 )
 
-// trial returns the load of a repetition. Unless the suite measures a burst, the brokers get the suite's storage
-// settings and are first preloaded until they exceed their WAL budget and retention limit.
+// trial returns the workload of one benchmark repetition. Unless SuiteConfig.Burst is set, the brokers get the suite's
+// storage settings and are first preloaded until they exceed their WAL budget and retention limit.
 func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
 	if s.cfg.Burst {
 		return b.Trial(s.cfg.Nodes, spec), nil
@@ -34,9 +34,9 @@ func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
 	return t, err
 }
 
-// measureSteady runs one repetition of the full load and one of the half load. Both use the same brokers, because
-// preloading the brokers with records takes as long as a timed window. The half load offers half of the rate that the
-// full load has just reached.
+// measureSteady runs one measurement at full load and one at half load. Both measurements use the same brokers, because
+// preloading the brokers with records takes as long as a measurement. The second measurement produces at half of the
+// rate that the first reached.
 func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	t, err := s.trial(b, s.cfg.spec())
 	if err != nil {
@@ -65,8 +65,8 @@ func (s *suite) measureSteady(ctx context.Context, b *lab.CellEnv) error {
 	return err
 }
 
-// loadOnce applies the trial's load to running brokers and judges it. It returns a description of the WAL's activity
-// during the load.
+// loadOnce applies the trial's load to running brokers and checks whether the measurement is valid. It returns a
+// description of the WAL's activity during the load.
 func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, arm string,
 	rep *record.Repetition) (phase string, err error) {
 	t.Spec.Out, t.Spec.Capacity = conclusion.RepDir(s.files(), arm, rep.Number), s.capacity
@@ -76,7 +76,7 @@ func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, 
 	start := time.Now()
 	m, err := t.Load(ctx, c)
 	rep.Seconds = time.Since(start).Seconds()
-	if errors.Is(err, process.ErrInvalid) { // An unresponsive cluster invalidates only this repetition.
+	if errors.Is(err, process.ErrInvalid) { // An unresponsive cluster invalidates only this measurement.
 		rep.Status, rep.Problem = record.Invalid, err.Error()
 		return "", nil
 	}
@@ -87,7 +87,7 @@ func (s *suite) loadOnce(ctx context.Context, t *lab.Trial, c *process.Cluster, 
 		return "", err
 	}
 	s.capacity = cmp.Or(m.Load.Detail.Capacity, s.capacity)
-	if rep.Status != record.Failed { // A violation takes precedence over a lost node.
+	if rep.Status != record.Failed { // A correctness violation takes precedence over a node exit.
 		err = c.Whole()
 	}
 	return m.Watch.Phase(), err
