@@ -22,28 +22,28 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// The values of Request.Attribute, which selects when to profile both commits to find the slower functions.
+// These are the values of Request.Attribute. They select when both commits are profiled to find slower functions.
 const (
-	AttributeFail   = "fail"   // after a FAIL
-	AttributeAlways = "always" // after each comparison
+	AttributeFail   = "fail"   // profile only after the verdict FAIL
+	AttributeAlways = "always" // profile after every comparison
 	AttributeNever  = "never"
 )
 
-// AttributeBlocks is the number of profiled blocks, each of four runs.
+// AttributeBlocks is the number of four-run blocks that are profiled to find the functions that got slower.
 const AttributeBlocks = 12
 
-// attributionResult names the functions that got slower. It also holds the underlying ledger and profiles, which the
-// save method stores permanently. A nil pointer means that there is no attribution.
+// attributionResult names the functions that got slower. It also holds the CPU profiles and the log of the profiled
+// runs, which the save method stores. A nil pointer means that no profiles were analyzed.
 type attributionResult struct {
 	*attribute.Attribution
 	ledger *paired.Ledger
 	blocks []attribute.Block
 }
 
-// attribute finds the functions that got slower, if Request.Attribute requires profiling for this verdict. It runs
-// additional blocks with profiling, because the blocks that decided the verdict were not profiled. A failure does not
-// affect the verdict and only adds a caution. An error is returned only if ctx ends, and the next invocation then
-// resumes the profiled blocks.
+// attribute finds the functions that got slower, if Request.Attribute requires profiling for this verdict. It performs
+// additional benchmark runs with profiling, because the runs that decided the verdict were not profiled. A profiling
+// failure only adds a warning to the result. An error is returned only if ctx ends, and the next invocation then
+// resumes the profiled runs.
 func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paired.End) (*attributionResult, error) {
 	if end.Behind != "" && c.cfg.Attribute != AttributeNever {
 		c.lab.Caution("slower functions were not identified: profiling needs the same load on both sides, and head " +
@@ -66,7 +66,7 @@ func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paire
 	return found, nil
 }
 
-// Blamed returns the first confirmed finding of a decision, or the zero Finding if there is none.
+// Blamed returns the first confirmed regression in a gate decision, or the zero Finding if there is none.
 func Blamed(d *gate.Decision) gate.Finding {
 	at := slices.IndexFunc(d.Findings, func(f gate.Finding) bool { return f.Confirmed })
 	if at < 0 {
@@ -75,16 +75,16 @@ func Blamed(d *gate.Decision) gate.Finding {
 	return d.Findings[at]
 }
 
-// pendingProfilesDir returns the directory that holds the profiled blocks of a comparison until its result is written.
+// pendingProfilesDir returns the directory that holds the CPU profiles of a comparison until the result is written.
 func pendingProfilesDir(main *paired.Ledger) string {
 	return strings.TrimSuffix(main.Path(), filepath.Ext(main.Path())) + ".profiles"
 }
 
-// profiles runs the profiled blocks, resuming an interrupted invocation if there is one, and analyzes the profiles.
+// profiles performs the profiled runs and analyzes their CPU profiles. It resumes an interrupted invocation, if any.
 func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	metric string) (_ *attributionResult, err error) {
 	into := pendingProfilesDir(main)
-	if main.Resumed == 0 { // any existing profiles belong to a comparison whose ledger was deleted
+	if main.Resumed == 0 { // not resuming, so any existing profiles are stale
 		err = os.RemoveAll(into)
 	}
 	if err := errors.Join(err, os.MkdirAll(into, 0o755)); err != nil {
@@ -127,8 +127,8 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	return &attributionResult{a, led, blocks}, nil
 }
 
-// countBlocksOnly is a paired.Judge that requests blocks until there are as many as the rule specifies. It then returns
-// Inconclusive, because profiled blocks never decide a verdict.
+// countBlocksOnly is a paired.Judge that requests blocks of runs until their number reaches the count in the decision
+// rule. It then returns Inconclusive, because profiled runs never decide a verdict.
 func countBlocksOnly(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	if need := r.Looks[0] - gate.Counted(e.Blocks); need > 0 {
 		return &gate.Decision{Verdict: gate.Continue, Need: gate.Need{Blocks: need}}, nil
@@ -136,13 +136,13 @@ func countBlocksOnly(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	return &gate.Decision{Verdict: gate.Inconclusive}, nil
 }
 
-// blocksOf reads the profiles of the valid blocks.
+// blocksOf reads the CPU profiles of each valid block of benchmark runs.
 func blocksOf(p *benchmark.Profiling, led *paired.Ledger) ([]attribute.Block, error) {
 	blocks := make([]attribute.Block, led.Kept())
 	cpu := map[*attribute.Side][]float64{}
 	for _, r := range led.Stored() {
 		if r.Status != paired.OK {
-			continue // the run belongs to a rejected attempt
+			continue // the run's block was discarded
 		}
 		side := &blocks[r.Number].Base
 		if r.Side == paired.Head {
@@ -173,8 +173,9 @@ func readRun(p *benchmark.Profiling, run string) (list []*profile.Profile, err e
 	}
 }
 
-// save writes the profiles and the ledger of their runs to dir. It writes one merged profile for each commit in each
-// block. It also writes one overall profile per commit, for `go tool pprof -diff_base`. If it fails, it removes dir.
+// save writes the CPU profiles and the log of the profiled runs to dir. It writes one merged profile for each commit in
+// each block of runs. It also writes one overall profile per commit, for `go tool pprof -diff_base`. On an error, save
+// removes dir.
 func (a *attributionResult) save(dir string) (err error) {
 	a.Profiles = dir
 	defer func() {

@@ -31,22 +31,22 @@ type Request struct {
 	Base   string        // revision; required
 	Head   string        // revision; default HEAD, which requires a clean working tree
 	Micro  bool          // run the single-process benchmark instead of three brokers
-	Looks  []int         // block counts after which to judge, ascending; the default depends on the noise
-	Nulls  int           // number of extra base-against-base blocks, which measure machine noise; default 0
+	Looks  []int         // ascending block counts at which to try for a verdict; default depends on noise
+	Nulls  int           // extra blocks that compare the base commit with itself to measure noise
 	Warmup time.Duration // warm-up of a run with brokers; default 3 s
-	Window time.Duration // timed window at the fixed rate; default 4 s
+	Window time.Duration // measurement window of the fixed-rate phase; default 4 s
 	Config string        // settings file for `dyno up --config`; not allowed with Micro
 	Seed   uint64        // seed of the run order; default random
-	Limits paired.Limits // limits on machine interference during a block
-	Force  bool          // resume an interrupted comparison even if its ledger is from another machine
+	Limits paired.Limits // limits on interference from other work during a block of runs
+	Force  bool          // resume an interrupted comparison even if it began on another machine
 	Anyway bool          // run even if both commits build the same binary
 	Metric string        // if set, only this metric decides the verdict; by default all metrics do
-	Mutant string        // "name:size" of a mutant to build into head; see Mutants
-	// Attribute selects when to run additional blocks with CPU profiles to find the functions that got slower. The
-	// default is AttributeFail.
+	Mutant string        // "name:size" of a deliberate regression to build into head; see Mutants
+	// Attribute selects when additional runs are profiled to find the functions that got slower. The default is
+	// AttributeFail.
 	Attribute string
-	// Counters, if set, is an encoded gate.Report on the exact counters. It is stored in the result and shown in the
-	// report.
+	// Counters, if set, is an encoded gate.Report on the deterministic cost counters. The report is stored in the
+	// result and shown in the HTML page.
 	Counters []byte
 }
 
@@ -54,23 +54,23 @@ type Request struct {
 type Comparison struct {
 	Request
 
-	// Begun is a callback for trials of the gate. It is called before the first block, and again if the comparison
-	// resumes.
+	// Begun is a callback for tests of the regression gate itself. It is called before the first block of runs, and
+	// again if the comparison resumes after an interruption.
 	Begun func(*conclusion.Verdict) error
 
-	// Tests override the package to build, the benchmark and the judge.
+	// Tests set these fields to override the package to build, the benchmark and the decision rule.
 	Package   string
 	Benchmark func(*lab.Lab) benchmark.Benchmark
 	Judge     paired.Judge
 
 	settings    string  // contents of the Config file
-	headMutant  *Mutant // mutant built into head, or nil
+	headMutant  *Mutant // deliberate regression built into the head commit, or nil
 	plan        paired.Plan
 	belowBudget bool // the base commit does not support the phase that exceeds the WAL budget
 }
 
-// Fault is the error of a comparison that failed because of a fault in the compared commits or in the harness. It wraps
-// paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence. The measured blocks stay in the ledger.
+// Fault reports that a comparison failed because of a bug in one of the commits or in the benchmark harness. It wraps
+// paired.ErrViolation, paired.ErrHarness or gate.ErrEvidence. The finished runs stay saved on disk.
 type Fault struct {
 	Verdict *conclusion.Verdict // identifies the comparison and its progress, but has no outcome
 	Err     error
@@ -119,7 +119,7 @@ func (c *Comparison) prepare() (err error) {
 }
 
 // ReadSettings reads the broker settings for a comparison. It rejects an empty file. It also rejects settings that
-// cannot be published in a result, so that no time is wasted on measuring them. Error: ErrUsage.
+// cannot be published in a result, so that the comparison fails before it measures anything. Error: ErrUsage.
 func ReadSettings(file string) (string, error) {
 	text, err := textfile.Read(file)
 	if err != nil {
@@ -230,7 +230,7 @@ func (c *Comparison) duration() string {
 		"be confirmed", span, c.minutes(rule.Confirm))
 }
 
-// minutes estimates the duration of the given number of blocks, rounded up to minutes.
+// minutes estimates the duration of the given number of four-run blocks, rounded up to whole minutes.
 func (c *Comparison) minutes(blocks int) int {
 	block := benchmark.MacroBlock
 	if c.Micro {
@@ -251,8 +251,8 @@ func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 	return m
 }
 
-// pastBudget reports whether runs with brokers include the phase that measures throughput past the WAL budget. That
-// phase is skipped if the user selected a metric of another phase.
+// pastBudget reports whether the benchmark includes the phase that measures throughput after the WAL has exceeded its
+// size budget. That phase is skipped if the user selected a metric of another phase.
 func (c *Comparison) pastBudget() bool {
 	decides := func(m gate.Metric) bool { return m.Name == c.Metric }
 	return !c.belowBudget && !slices.ContainsFunc(gate.Default().Metrics, decides)
@@ -264,12 +264,12 @@ func (c *Comparison) diskNeed() int64 {
 	if c.Micro {
 		return programs + benchmark.RunsPerBlock*microRun
 	}
-	// offered is the time that base would need to write the records of the fixed-rate phase at full speed.
+	// offered is the time that the base commit would need to write the records of the fixed-rate phase at full speed.
 	offered := time.Duration(benchmark.MacroLoad * float64(c.Warmup+c.Window))
 	return programs + lab.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
 }
 
-// identical writes a PASS for two identical binaries without running them.
+// identical writes the verdict PASS, without measuring, for two commits that build the same binary.
 func (c *execution) identical() (*conclusion.Verdict, error) {
 	v := c.verdict()
 	v.Verdict, v.Identical = gate.Pass, true
@@ -279,7 +279,7 @@ func (c *execution) identical() (*conclusion.Verdict, error) {
 	return v, v.Write(filepath.Join(c.lab.Opt.Results, conclusion.VerdictFile))
 }
 
-// measure runs the blocks and publishes the verdict.
+// measure runs the benchmark on both commits and publishes the verdict.
 func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err error) {
 	for _, side := range sides {
 		if err := c.check(ctx, side); err != nil {
@@ -312,7 +312,7 @@ func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err err
 	}
 	run := &paired.Comparison{Plan: c.cfg.plan, Limits: c.cfg.Limits, Ledger: led, Environment: c, Judge: c.cfg.Judge}
 	end, err := run.Run(ctx)
-	c.close() // Wait for any background link, because attribution writes its binaries to the same paths.
+	c.close() // Wait for any background linker, because profiling reuses the same binary paths.
 	v := c.verdict()
 	v.Seed, v.Blocks, v.Redone = led.Header.Seed, led.Kept(), led.Redone()
 	if errors.Is(err, paired.ErrViolation) || errors.Is(err, paired.ErrHarness) || errors.Is(err, gate.ErrEvidence) {

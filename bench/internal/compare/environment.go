@@ -31,7 +31,7 @@ type execution struct {
 	base, head build.Commit
 	toolchain  string // Go toolchain that builds both commits
 	programs   map[paired.Side]*benchmark.Program
-	next       *pendingLink         // background link of the next block's binaries; initially empty
+	next       *pendingLink         // linker job for the next block of runs; initially empty
 	profile    *benchmark.Profiling // profiling settings for every run, or nil
 }
 
@@ -56,7 +56,7 @@ func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err
 	}
 	c.toolchain = builder.Toolchain()
 	for i, commit := range []build.Commit{c.base, c.head} {
-		// The paths for base and head have the same length.
+		// The paths of the two commits' binaries have the same length.
 		p := &benchmark.Program{Side: sides[i], Path: filepath.Join(c.lab.Work.Path, "dyno-"+string(sides[i])+"-0")}
 		c.programs[p.Side] = p
 		c.lab.Progress.Say(string(p.Side), "build", commit.Short())
@@ -81,7 +81,7 @@ func (c *execution) blame(side paired.Side, kind, err error) error {
 	return err
 }
 
-// check verifies that the binary of base or head supports the benchmark.
+// check verifies that the binary of one commit supports the benchmark.
 func (c *execution) check(ctx context.Context, side paired.Side) error {
 	p := c.programs[side]
 	c.lab.Progress.Say(string(side), "check", "")
@@ -96,8 +96,8 @@ func (c *execution) check(ctx context.Context, side paired.Side) error {
 	return c.lab.Work.Settle(dir)
 }
 
-// checkPastBudget drops the past-budget phase from the comparison if base is too old to run it. Head is not checked. If
-// base can run the phase and head cannot, the failed runs count against head.
+// checkPastBudget drops the benchmark phase that exceeds the WAL budget if the base commit is too old to run it. The
+// head commit is not checked. If only the head commit cannot run the phase, its runs count as failures.
 func (c *execution) checkPastBudget(ctx context.Context) error {
 	m, ok := c.benchmark.(*benchmark.Macro)
 	if !ok || !m.PastBudget {
@@ -123,8 +123,8 @@ func (c *execution) checkPastBudget(ctx context.Context) error {
 	return errors.Join(err, c.lab.Work.Settle(dir))
 }
 
-// openLedger resumes or creates the ledger for the given kind of block in root. It also advances the data directory
-// counter past the names that earlier invocations used.
+// openLedger opens or creates the file in root that logs the finished runs of the given kind. It also makes sure that
+// new data directories do not reuse the names from earlier invocations.
 func (c *execution) openLedger(root, kind string, config map[string]any, seed uint64) (*paired.Ledger, error) {
 	text, err := json.Marshal(config)
 	if err != nil {
@@ -150,8 +150,8 @@ func (c *execution) openLedger(root, kind string, config map[string]any, seed ui
 	return led, nil
 }
 
-// Probe runs the base commit once to determine the load. Profiled blocks skip the probe, and reuse the load of the
-// blocks that decided the verdict.
+// Probe runs the base commit once to choose the workload parameters. Profiled runs skip this step and reuse the
+// parameters of the runs that decided the verdict.
 func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64, error) {
 	if c.profile != nil {
 		return c.profile.Load, nil
@@ -197,7 +197,7 @@ func (c *execution) Ahead(ctx context.Context, slot paired.Slot, t paired.Assign
 	}
 }
 
-// close waits for an unused background link to finish.
+// close waits for the background linker, if one is still running.
 func (c *execution) close() {
 	c.next.Wait()
 	c.next = &pendingLink{}
@@ -219,8 +219,8 @@ func (c *execution) link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	return l
 }
 
-// otherPath returns the path for the next binary of base or head. Two paths alternate, because the next binary is
-// linked while the current binary runs.
+// otherPath returns the path for a commit's next binary. Two paths alternate, because the next binary is linked while
+// the current binary runs.
 func otherPath(path string) string {
 	name, last := path[:len(path)-1], path[len(path)-1]
 	return name + string('0'+'1'-rune(last))
@@ -287,8 +287,8 @@ func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outc
 	return outs, nil
 }
 
-// Look reads the machine's counters after any background link has finished. The CPU time of a running linker would
-// otherwise count as interference from other processes.
+// Look reads the machine's CPU counters. It first waits for any background linker, whose CPU time would otherwise count
+// as interference from other processes.
 func (c *execution) Look() paired.Reading {
 	c.next.Wait()
 	return paired.Look()

@@ -9,22 +9,22 @@ import (
 	"dyno/bench/paired"
 )
 
-// Mutant is a deliberate performance regression, used to prove that the gate detects it. Mutants exist only in binaries
-// built with the mutants tag. A linker flag selects the mutant, because an environment variable would also affect other
-// brokers.
+// Mutant is a deliberate performance regression, used to prove that the regression gate detects such a slowdown.
+// Mutants exist only in binaries built with the mutants tag. A linker flag selects the mutant, because an environment
+// variable would also affect other brokers.
 type Mutant struct {
 	Name    string
 	Package string // package whose variable `linked` selects the mutant
 	Size    string // unit of the number after the name, or "" if the mutant has no size
 	What    string
-	Lane    string // the check and the metric that must detect the mutant
+	Lane    string // the gate check and the metric that must detect this regression
 }
 
-// mutantTag is the build tag that enables mutants.
+// mutantTag is the build tag that compiles in the deliberate regressions.
 const mutantTag = "mutants"
 
-// Mutants lists the mutants that add cost or delay. Mutants that break correctness are not listed, because detecting
-// them is the job of crash tests and simulations.
+// Mutants lists the deliberate regressions that add cost or delay. Deliberate correctness bugs are not listed, because
+// detecting them is the job of crash tests and simulations.
 var Mutants = []Mutant{
 	{"spin-batch", "dyno/engine/kafka", "ns", "extra CPU time for each produced batch",
 		"time: produce_cpu_s_per_million"},
@@ -51,7 +51,7 @@ var Mutants = []Mutant{
 		"counters: produce/raft-messages"},
 }
 
-// mutant returns the requested mutant, or nil if none was requested. Error: ErrUsage.
+// mutant returns the deliberate regression that the request names, or nil if it names none. Error: ErrUsage.
 func (c *Comparison) mutant() (*Mutant, error) {
 	if c.Mutant == "" {
 		return nil, nil
@@ -74,8 +74,8 @@ func (c *Comparison) mutant() (*Mutant, error) {
 		strings.Join(names, ", "))
 }
 
-// vary sets the build flags for base or head. Both are built with the mutants tag, so they differ only in the mutant
-// that is selected in head.
+// vary sets the build flags of one commit. Both commits are built with the mutants tag, so the builds differ only in
+// the deliberate regression that is enabled in the head commit.
 func (c *Comparison) vary(tree *build.Tree, side paired.Side) {
 	switch m := c.headMutant; {
 	case m == nil:

@@ -21,8 +21,9 @@ import (
 )
 
 // ForgetVerdict removes the verdict files of an earlier comparison from the results root. If the next comparison ends
-// in an error, the old files then cannot be mistaken for its verdict. Results and ledgers are kept. Run calls
-// ForgetVerdict itself. A caller that rejects a comparison without calling Run must call ForgetVerdict.
+// in an error, the old files then cannot be mistaken for its verdict. Result directories and the saved runs of
+// interrupted comparisons are kept. Run calls ForgetVerdict itself. Other code needs to call ForgetVerdict only if it
+// rejects a comparison before calling Run.
 func ForgetVerdict(opt lab.Options) error {
 	opt.SetDefaults()
 	return record.Forget(opt.Results, conclusion.VerdictFile, conclusion.SummaryFile, conclusion.JUnitFile)
@@ -40,8 +41,8 @@ func (c *execution) verdict() *conclusion.Verdict {
 	}
 }
 
-// described returns the effective configuration that is stored in the result. A ledger is resumed only if its
-// configuration is the same.
+// described returns the effective configuration that is stored in the result. An interrupted comparison is resumed only
+// if its configuration is the same.
 func (c *execution) described() map[string]any {
 	d := map[string]any{"lane": c.benchmark.Name(), "rule": c.cfg.plan.Rule, "base": c.base.Hash, "head": c.head.Hash,
 		"limits": c.cfg.Limits, "build": "-trimpath -buildvcs=false -ldflags='-w -buildid= -randlayout=SEED'"}
@@ -52,11 +53,11 @@ func (c *execution) described() map[string]any {
 	return d
 }
 
-// foreignCautionShare is the share of CPU time used by other processes above which a warning is added to the result.
+// foreignCautionShare is a share of CPU time. If other processes use more than this share, the result gets a warning.
 const foreignCautionShare = 0.10
 
-// publish writes the result directory with all measurements and a copy of the ledger, removes the original ledger, and
-// prints the result.
+// publish writes the result directory and prints the result. It moves the log of finished runs (the ledger) into that
+// directory.
 func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Verdict,
 	found *attributionResult) (*conclusion.Verdict, error) {
 	v.Decision = end.Decision
@@ -104,8 +105,8 @@ func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Ve
 	return v, c.print(run, v, dir.Path(), report)
 }
 
-// writeAttachments writes the files that accompany the run: the ledger, the attribution profiles, the verdict, and the
-// verdict on exact counters if one was given.
+// writeAttachments writes the files that accompany the run: the log of finished runs, the CPU profiles, the timing
+// verdict, and the verdict on deterministic counters if the caller supplied one.
 func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *conclusion.Verdict,
 	found *attributionResult) error {
 	v.Result = dir.ID()
@@ -129,8 +130,8 @@ func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *con
 	return err
 }
 
-// record converts the ledger to a record.Run. It groups the runs into one record.Arm for each combination of commit
-// (base or head) and block type. Failed and invalid runs are included.
+// record converts the log of finished runs to a record.Run. It groups the runs into one record.Arm for each combination
+// of commit (base or head) and block type. Failed and invalid runs are included.
 func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
 	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.benchmark.Units(),
 		Config:      c.described(),
@@ -151,7 +152,7 @@ func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Ru
 		}
 		return run.Arm(name)
 	}
-	for _, side := range sides { // create both arms even if they have no runs
+	for _, side := range sides { // each commit gets an entry even if it has no runs
 		arm(string(side))
 	}
 	for i, r := range led.Stored() {
@@ -206,7 +207,8 @@ func (c *execution) print(run *record.Run, v *conclusion.Verdict, dir, report st
 	return err
 }
 
-// findingText returns the right-hand columns of a metric's row. They are empty if the metric is only informational.
+// findingText returns the table cells that show the verdict on a metric. The cells are empty if the metric is only
+// informational.
 func findingText(v *conclusion.Verdict, name string) string {
 	f, by, ok := v.Found(name)
 	if !ok {
@@ -223,7 +225,7 @@ func findingText(v *conclusion.Verdict, name string) string {
 		100*f.Detectable, word)
 }
 
-// explain prints the legend of the table and the error rates of the verdict.
+// explain prints the legend of the table and the probabilities that the verdict is wrong.
 func (c *execution) explain(w io.Writer, v *conclusion.Verdict) {
 	if v.Decision == nil || v.Decision.Look == 0 {
 		return
