@@ -9,19 +9,19 @@ import (
 	"dyno/bench/stats"
 )
 
-// Answer is the summary at the top of a report.
+// Answer is the summary at the top of a benchmark report.
 type Answer struct {
 	Title   string // names the measurement
-	Text    string // the conclusion in one sentence; empty if Figures are sufficient
+	Text    string // one-sentence conclusion; empty if the Figures field says enough
 	Detail  string // further explanation, shown below the figures
-	Result  string // the status of Text: record.OK, Failed, Unclear or Invalid
+	Result  string // outcome that Text describes: record.OK, Failed, Unclear or Invalid
 	Figures []Headline
-	// Judgements assess separate aspects of the result, such as whether the records were safe and whether the speed is
+	// Judgements assess separate aspects of the result, such as whether any records were lost and whether the speed is
 	// comparable with other runs.
 	Judgements []Judgement
 }
 
-// Headline is a key figure of an Answer.
+// Headline is one of the key numbers shown at the top of a benchmark report.
 type Headline struct {
 	Value, Unit string
 	About       string // describes the measured quantity
@@ -45,14 +45,15 @@ func AnswerOf(run *record.Run, v *Verdict, last *record.Run) Answer {
 	return experimentAnswer(run)
 }
 
-// Brief summarizes a result as one row of a list. Rate and P99 are set for a benchmark suite. Worse is set for a
-// comparison, and is the percentage by which head is worse than base.
+// Brief is one row in a list of benchmark results. Rate and P99 are set for a benchmark suite. Worse is set for a
+// comparison of two commits, and is the percentage by which the head commit is worse than the base commit.
 type Brief struct {
 	Result, Verdict        string // Result is a record status; Verdict is the text shown for it
 	Rate, P99, Worse, Text string
 }
 
-// BriefOf returns the list row of a run. v is the run's verdict if the run compares two commits, and nil otherwise.
+// BriefOf returns a run's row in the list of results. v is the run's verdict if the run compares two commits, and nil
+// otherwise.
 func BriefOf(run *record.Run, v *Verdict) Brief {
 	a := AnswerOf(run, v, nil)
 	b := Brief{Text: a.Text, Result: run.Verdict.Result, Verdict: run.Verdict.Result}
@@ -73,7 +74,7 @@ func BriefOf(run *record.Run, v *Verdict) Brief {
 	return b
 }
 
-// suiteAnswer summarizes a suite by its throughput at full load and its p99 response time at half load.
+// suiteAnswer summarizes a benchmark suite by its throughput at full load and its p99 response time at half load.
 func suiteAnswer(run, last *record.Run) Answer {
 	a := Answer{Title: "Benchmark of dyno: " + settingsOf(run), Result: run.Verdict.Result}
 	half := ""
@@ -105,7 +106,7 @@ func suiteAnswer(run, last *record.Run) Answer {
 	return a
 }
 
-// settingsOf describes the main settings of a suite.
+// settingsOf describes the main settings of a benchmark suite.
 func settingsOf(run *record.Run) string {
 	size := fmt.Sprint(run.Config["record_bytes"], " bytes")
 	if n := number(run.Config["record_bytes"]); n > 0 {
@@ -210,7 +211,7 @@ func safetyOf(run *record.Run) Judgement {
 	case len(found) > 0 && run.Kind == record.KindSuite:
 		return Judgement{record.Failed, "Records not safe",
 			fmt.Sprintf("%s of %s acknowledged records", strings.Join(found, ", "), Grouped(acked))}
-	case len(found) > 0: // Only a configuration that tolerates loss can have faults without failing.
+	case len(found) > 0: // Faults without a failure mean that the configuration tolerates loss.
 		return Judgement{record.Unclear, "Records not safe in every configuration",
 			fmt.Sprintf("%s of %s acknowledged records, with %s", strings.Join(found, ", "), Grouped(acked),
 				strings.Join(where, ", "))}
@@ -234,11 +235,11 @@ func UncheckedText(unchecked, acked float64) string {
 // faults names the counters of records that failed verification.
 var faults = []string{"lost", "duplicated", "reordered", "corrupted"}
 
-// A repetition is too distorted to compare if other processes used more than the fraction disturbed of the CPU time.
-// The lab uses the same threshold to call a machine busy.
+// The constant disturbed is a fraction of the CPU time. If other processes used more than this fraction, a measurement
+// is too distorted to compare. The lab uses the same threshold to decide that a machine is busy.
 const disturbed = 0.15
 
-// These values are shares of the machine's CPU time during the timed window of a repetition.
+// These names identify shares of the machine's CPU time during a measurement window.
 const (
 	ValueOther  = "other_cpu"
 	ValueStolen = "stolen_cpu"
@@ -275,7 +276,7 @@ func speedOf(run *record.Run) Judgement {
 const comparable = ", so compare it with other runs with the same settings on this machine. " +
 	"A difference within the range of the repetitions is noise"
 
-// The speed counts as comparable if other processes disturbed at most 1/hitShare of the repetitions. The median
+// A run's speed counts as comparable if other processes disturbed at most 1/hitShare of its repetitions. The median
 // tolerates that many outliers.
 const hitShare = 40
 

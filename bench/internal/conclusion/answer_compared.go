@@ -16,7 +16,7 @@ import (
 // headlinesMax is the maximum number of key figures at the top of a report.
 const headlinesMax = 4
 
-// comparisonAnswer summarizes whether head is worse than base, and by how much.
+// comparisonAnswer summarizes whether the head commit is worse than the base commit, and by how much.
 func comparisonAnswer(run *record.Run, v *Verdict) Answer {
 	a := Answer{Title: fmt.Sprintf("Is commit %.10s worse than %.10s?", v.Head, v.Base), Result: run.Verdict.Result}
 	if mutant := run.Config["mutant"]; mutant != nil && mutant != "" {
@@ -62,8 +62,9 @@ func comparisonText(v *Verdict) string {
 		WorseWord(f.Low), WorseWord(f.High))
 }
 
-// Deciding returns the finding that determines the verdict. It prefers confirmed regressions, then undecided metrics,
-// and then all other findings. Within each class it picks the worst change. ok is false if there are no findings.
+// Deciding returns the per-metric finding that determines the verdict of a comparison. It prefers confirmed
+// regressions, then undecided metrics, and then all other findings. Within each of these groups it picks the worst
+// change. ok is false if there are no findings.
 func Deciding(v *Verdict) (_ gate.Finding, ok bool) {
 	if v.Decision == nil || v.Decision.Look == 0 || len(v.Decision.Findings) == 0 {
 		return gate.Finding{}, false
@@ -108,8 +109,8 @@ func findingHeadline(f gate.Finding, by gate.Metric) Headline {
 	return h
 }
 
-// experimentAnswer summarizes an experiment by its targets, with missed targets first. If the experiment has no
-// targets, the summary names its best configuration.
+// experimentAnswer summarizes an experiment by its performance targets, with missed targets first. If the experiment
+// has no targets, the summary names its best configuration.
 func experimentAnswer(run *record.Run) Answer {
 	_, name, _ := strings.Cut(run.ID, "-")
 	a := Answer{Title: "Experiment: " + strings.ReplaceAll(name, "-", " "), Result: run.Verdict.Result}
@@ -121,7 +122,7 @@ func experimentAnswer(run *record.Run) Answer {
 		a.Figures = append(a.Figures, targetHeadline(run, &targets[i]))
 	}
 	said := run.Verdict.Text
-	if at := targetTally.FindStringIndex(said); at != nil { // The rest only lists invalid repetitions.
+	if at := targetTally.FindStringIndex(said); at != nil { // The remaining text only lists invalid runs.
 		said = strings.TrimSuffix(said[:at[0]], "; ")
 	}
 	if len(targets) > 0 {
@@ -149,13 +150,13 @@ func experimentAnswer(run *record.Run) Answer {
 	return a
 }
 
-// targetTally matches the part of a verdict's text that counts the targets met.
+// targetTally matches the part of a verdict's text that counts the performance targets that were met.
 var targetTally = regexp.MustCompile(`\d+ of \d+ targets met|no target`)
 
 // sentenceMax is the maximum length of a verdict text that is used as the one-sentence summary.
 const sentenceMax = 160
 
-// urgency orders target results from most to least urgent.
+// urgency orders the outcomes of performance targets from most to least urgent.
 var urgency = []string{record.Failed, record.Unclear, record.Invalid, record.OK}
 
 func targetHeadline(run *record.Run, t *record.Target) Headline {
@@ -163,12 +164,12 @@ func targetHeadline(run *record.Run, t *record.Target) Headline {
 	if t.Repetitions == 0 && t.Result != record.Failed {
 		text.Found, text.Span = "-", "not measured"
 	}
-	span, _, _ := strings.Cut(text.Span, " (") // The table of targets shows the confidence level.
+	span, _, _ := strings.Cut(text.Span, " (") // The confidence level is shown in a separate table.
 	return Headline{Value: text.Found, About: t.Name, Range: span + "; target " + text.Want, Result: t.Result}
 }
 
-// bestHeadline picks the first quantity for which either higher or lower is better, and returns the configuration with
-// the best median. measure is the display name of that quantity, or "" if there is no such quantity.
+// bestHeadline returns the configuration with the best median. It ranks by the first quantity that has a preferred
+// direction (higher or lower). The result measure is the display name of that quantity, or "" if there is none.
 func bestHeadline(run *record.Run) (_ Headline, measure string) {
 	for _, u := range run.Units {
 		best, at := math.Inf(-1), -1

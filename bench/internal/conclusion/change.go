@@ -12,7 +12,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// change is the difference in one quantity between a run and an earlier run.
+// change is the difference in one measured quantity between a run and an earlier run.
 type change struct {
 	arm, measure string
 	now, then    string  // formatted medians of this run and of the earlier run
@@ -28,8 +28,8 @@ func (c change) describe(then string) string {
 	return fmt.Sprintf("%+.1f %% vs. %s: %s", 100*(c.ratio-1), then, c.word)
 }
 
-// changesOf compares the medians of the key quantities for each configuration that has the same parameters in both
-// runs.
+// changesOf compares the key quantities of two runs by their medians. It covers each configuration that has the same
+// parameters in both runs.
 func changesOf(now, then *record.Run) (list []change) {
 	comparable := len(incomparable(now, then)) == 0
 	for i := range now.Arms {
@@ -145,9 +145,9 @@ func Comparable(a, b *record.Run) bool {
 	return strip(a) == strip(b)
 }
 
-// changeWord describes how the samples in a differ from the samples in b. It reports a change only if their ranges do
-// not overlap, because a smaller difference between two runs could be noise. It adds "better" or "worse" if the
-// quantity has a preferred direction.
+// changeWord describes how the samples in a differ from the samples in b. It reports a change only if the ranges of the
+// two sets do not overlap, because a smaller difference between two runs could be noise. It adds "better" or "worse" if
+// the quantity has a preferred direction.
 func changeWord(a, b []float64, unit record.Unit) string {
 	up, down := slices.Min(a) > slices.Max(b), slices.Max(a) < slices.Min(b)
 	switch {
@@ -161,8 +161,8 @@ func changeWord(a, b []float64, unit record.Unit) string {
 	return "worse, beyond the noise"
 }
 
-// rateSlack is the relative difference up to which two offered rates count as equal. It is small because response time
-// grows steeply with the rate.
+// rateSlack is the relative tolerance within which two offered rates count as equal. The tolerance is small because
+// response time grows steeply with the rate.
 const rateSlack = 0.02
 
 // sameRate reports whether two configurations were offered the same rate. A saturating load has no offered rate, so two

@@ -56,10 +56,10 @@ func Join(texts ...string) string {
 	return strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), "; ")
 }
 
-// TargetText is a formatted target: the required value, the measured value, and the measurement's confidence interval.
+// TargetText is a performance target in text form: the required value, the measured value and its confidence interval.
 type TargetText struct{ Want, Found, Span string }
 
-// TextOf formats an evaluated target of run.
+// TextOf formats a performance target and the value that the run measured for it.
 func TextOf(run *record.Run, t *record.Target) TargetText {
 	if !t.Bound() {
 		return TargetText{fmt.Sprintf("≥ %.2fx", t.AtLeast), fmt.Sprintf("%.2fx", t.Ratio),
@@ -101,7 +101,8 @@ func formatAmount(v float64, unit string) string {
 	return fmt.Sprintf(PlainForm(v)+" %s", v, unit)
 }
 
-// RepetitionsWord formats the number of valid repetitions of a configuration, as "valid/total" if some are not valid.
+// RepetitionsWord formats a configuration's repetition count. If some repetitions are invalid, the form is
+// "valid/total".
 func RepetitionsWord(arm *record.Arm) string {
 	n, of := countValid(arm), len(arm.Repetitions)
 	if n == of {
@@ -113,7 +114,7 @@ func RepetitionsWord(arm *record.Arm) string {
 // Times formats a ratio, such as "2.50x".
 func Times(f float64) string { return fmt.Sprintf(PlainForm(f)+"x", f) }
 
-// FactorText formats a factor with its confidence interval and, if there is one, the claimed value.
+// FactorText formats a measured ratio with its confidence interval, followed by the claimed ratio if there is one.
 func FactorText(f *record.Factor) string {
 	text := fmt.Sprintf("%s, %s to %s (%.0f %%, n=%d)", Times(f.Ratio), Times(f.Low), Times(f.High), 100*f.Coverage,
 		f.Repetitions)

@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 )
 
-// Names of the arms, parameters, values and files in results.
+// These constants name the configurations, parameters, values and files in benchmark results.
 const (
-	BaseProfile = "base.pprof" // merged CPU profile of base; HeadProfile is its counterpart
+	BaseProfile = "base.pprof" // merged CPU profile of the base commit
 	HeadProfile = "head.pprof"
-	RepsDir     = "reps" // the directory with the files of each repetition
+	RepsDir     = "reps" // directory with the files of each benchmark repetition
 
 	ParamBlock  = "block"  // the group of configurations that are compared with each other
 	ParamSystem = "system" // the system under test; a plot has one line per system
@@ -25,26 +25,26 @@ const (
 	ValueTrials   = "trials"
 	SearchName    = "maxrate"
 
-	ArmSaturate = "saturate" // the full load of the suite `produce`
-	ArmHalf     = "half"     // an open-loop load at half of the rate that ArmSaturate reached
+	ArmSaturate = "saturate" // the benchmark suite's saturating load
+	ArmHalf     = "half"     // an open-loop load at half of the saturated rate
 )
 
 // These values are measured after the WAL has reached its size budget.
 const (
-	ValueDiskWrite   = "disk_write_rate" // raw sequential rate of the disk, measured just before the load
+	ValueDiskWrite   = "disk_write_rate" // raw sequential write rate of the disk, measured before the load
 	ValueDiskRead    = "disk_read_rate"
 	ValueDiskTraffic = "disk_traffic"    // bytes that the disk wrote and read, per payload byte and replica
 	ValueReclaimed   = "wal_reclaimed"   // WAL segments that the brokers released per second
 	ValueFreed       = "retention_freed" // bytes that retention deleted, per payload byte and replica
 	ValueUnchecked   = "unchecked"       // acknowledged records that retention deleted before they were verified
-	ValueSteady      = "steady"          // 1 if the load was stable, 0 if not; absent if the window was too short
+	ValueSteady      = "steady"          // 1 if throughput was stable, 0 if not; absent if too short to judge
 )
 
-// PlainReps is the number of repetitions of a configuration outside an experiment's main comparison. A quick run uses
-// one repetition.
+// PlainReps is how many times a configuration is measured if it is not part of the experiment's main comparison. A
+// quick run measures it once.
 const PlainReps = 3
 
-// SuiteProducers is the default number of producers in a suite.
+// SuiteProducers is the default number of producers in a benchmark suite.
 const SuiteProducers = 2
 
 // RepDir returns the directory below root for the files of one repetition of a configuration.

@@ -18,7 +18,7 @@ type quantity struct {
 
 // quantities lists the quantities that experiments share. Experiments select them with UnitsOf and ColumnsOf.
 var quantities = []quantity{
-	// Load on a cluster.
+	// Quantities measured while a cluster is under load.
 	{"throughput", "records/s", "higher", "records/s", 1, "%.0f"},
 	{"response_p50", "ns", "lower", "p50 ms", 1e-6, "%.2f"},
 	{"response_p99", "ns", "lower", "p99 ms", 1e-6, "%.2f"},
@@ -52,7 +52,7 @@ var quantities = []quantity{
 	{ValueUnchecked, "unchecked", "lower", "unchecked", 1, "%.0f"},
 	{ValueSteady, "steady", "", "steady", 1, "%.0f"},
 
-	// Outages.
+	// Quantities measured during an outage.
 	{"resume_median", "ns", "lower", "resume ms", 1e-6, "%.0f"},
 	{"resume_worst", "ns", "lower", "worst ms", 1e-6, "%.0f"},
 	{"rejoin", "ns", "lower", "rejoin s", 1e-9, "%.2f"},
@@ -64,7 +64,7 @@ var quantities = []quantity{
 	{"errors", "errors", "lower", "errors", 1, "%.0f"},
 	{"kills", "kills", "", "kills", 1, "%.0f"},
 
-	// Adding a node.
+	// Quantities measured while a node is added.
 	{"moved", "B", "", "moved MB", 1e-6, "%.0f"},
 	{"even", "ns", "lower", "even s", 1e-9, "%.1f"},
 	{"even_of_limit", "x", "lower", "even/limit", 1, "%.2f"},
@@ -89,7 +89,7 @@ var quantities = []quantity{
 	{"alloc", "B/entry", "lower", "heap B/entry", 1, "%.0f"},
 	{"entries", "entries", "", "entries", 1, "%.0f"},
 
-	// Logs, rate searches and map lookups.
+	// Quantities of the benchmarks for logs, maximum rates and map lookups.
 	{"appends", "1/s", "higher", "appends/s", 1, "%.0f"},
 	{"wait_p50", "ns", "lower", "p50 ms", 1e-6, "%.3f"},
 	{"wait_p99", "ns", "lower", "p99 ms", 1e-6, "%.3f"},
@@ -99,7 +99,7 @@ var quantities = []quantity{
 	{"lookup", "ns/lookup", "lower", "ns/lookup", 1, "%.1f"},
 	{"lookup_writes", "1/s", "", "writes/s", 1, "%.0f"},
 
-	// Consumer groups.
+	// Quantities of the consumer group benchmarks.
 	{"join", "ns", "lower", "join s", 1e-9, "%.2f"},
 	{"commit", "ns", "lower", "us/commit", 1e-3, "%.1f"},
 	{"commit_syncs", "syncs", "lower", "syncs/100 commits", 1, "%.2f"},

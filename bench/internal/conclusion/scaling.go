@@ -12,25 +12,25 @@ import (
 	"dyno/bench/stats"
 )
 
-// Parameters of configurations that were measured with several numbers of producers.
+// These parameters identify the configurations in a measurement of throughput by number of producers.
 const (
-	ParamPath      = "path"      // the produce path; a plot has one line per path
-	ParamProducers = "producers" // closed-loop clients
+	ParamPath      = "path"      // the variant of the produce path; a plot has one line per variant
+	ParamProducers = "producers" // the number of closed-loop clients
 )
 
-// Scaling contains the throughput of several produce paths by number of producers, under an otherwise identical load.
+// Scaling shows how throughput depends on the number of producers, for several variants of the broker's produce path.
 type Scaling struct {
-	Where string // describes the load: nodes, record size and partitions
+	Where string // describes the workload: nodes, record size and partitions
 	Paths []Path
 }
 
-// Path is one produce path. Its cells are sorted by number of producers.
+// Path holds the measurements of one variant of the produce path, sorted by number of producers.
 type Path struct {
 	Name  string
 	Cells []scalingCell
 }
 
-// scalingCell contains the measurements of one path at one number of producers.
+// scalingCell contains the measurements of one produce path with one number of producers.
 type scalingCell struct {
 	Producers float64
 	Each      []float64 // records/s of each valid repetition
@@ -40,7 +40,7 @@ type scalingCell struct {
 func (c scalingCell) Throughput() float64 { return stats.Median(c.Each) }
 
 // Scalings returns one Scaling per workload, from the configurations that specify a produce path and a number of
-// producers. Loads and paths are in order of appearance.
+// producers. Workloads and produce paths are in order of appearance.
 func Scalings(run *record.Run) []Scaling {
 	var out []Scaling
 	for i := range run.Arms {
@@ -72,11 +72,11 @@ func Scalings(run *record.Run) []Scaling {
 	return out
 }
 
-// fitSeed seeds the bootstrap, so that a result always produces the same fits.
+// fitSeed seeds bootstrap resampling, so that a result always produces the same fitted curves.
 const fitSeed = 1
 
-// Fits fits the Universal Scalability Law to each path that was measured with at least three different numbers of
-// producers.
+// Fits fits the Universal Scalability Law to each produce path that was measured with at least three different numbers
+// of producers.
 func Fits(run *record.Run) []record.Fit {
 	var out []record.Fit
 	for _, s := range Scalings(run) {

@@ -8,19 +8,19 @@ import (
 	"dyno/bench/stats"
 )
 
-// ConfigWALBudget is the config key of each node's WAL budget, in bytes. The key is present if a suite measures the
-// steady state, and absent if the suite measures a burst on empty brokers.
+// ConfigWALBudget is the config key of each node's WAL budget, in bytes. The key is present if a benchmark suite
+// measures the steady state, and absent if the suite measures a burst on empty brokers.
 const ConfigWALBudget = "wal_budget_bytes"
 
-// BurstNote is added to the result of a suite that measured a burst instead of the steady state.
+// BurstNote is added to the result of a benchmark that measured a short burst on empty brokers.
 const BurstNote = "a burst on empty brokers: a cluster past its WAL budget may be slower"
 
-// AimsAtSteadyState reports whether a suite was configured to measure the steady state.
+// AimsAtSteadyState reports whether a benchmark was set up to measure with WAL reclaim and retention both active.
 func AimsAtSteadyState(run *record.Run) bool {
 	return run.Kind == record.KindSuite && run.Config[ConfigWALBudget] != nil
 }
 
-// StorageText describes the sizes in the configuration of a suite that measures the steady state.
+// StorageText describes the WAL and retention sizes of a steady-state benchmark.
 func StorageText(config map[string]any) string {
 	size := func(key string) string { return ByteWord(int64(number(config[key]))) }
 	return fmt.Sprintf("WAL budget %s per node, retention.bytes %s and segment.bytes %s per partition, "+
@@ -28,7 +28,7 @@ func StorageText(config map[string]any) string {
 		config["retention_every_s"])
 }
 
-// NotSteadyState returns the reason why the values of a timed window do not show a steady state. It returns "" if WAL
+// NotSteadyState explains why the brokers were not in a steady state during a measurement window. It returns "" if WAL
 // reclaim and retention were both active.
 func NotSteadyState(values map[string]float64) string {
 	var reasons []string
@@ -42,7 +42,7 @@ func NotSteadyState(values map[string]float64) string {
 	return strings.Join(reasons, " and ")
 }
 
-// steadyStateOf judges whether the timed window of every valid repetition of a suite was in the steady state.
+// steadyStateOf judges whether WAL reclaim and retention were active during every valid measurement of a benchmark.
 func steadyStateOf(run *record.Run) Judgement {
 	windows, shifted := 0, 0
 	for _, arm := range run.Arms {
@@ -71,7 +71,7 @@ func steadyStateOf(run *record.Run) Judgement {
 	return j
 }
 
-// addSteadyState adds the disk traffic and the judgement of the steady state to the summary of a suite.
+// addSteadyState extends a benchmark's summary with the disk traffic and with whether the steady state was reached.
 func addSteadyState(a *Answer, run, last *record.Run) {
 	j := steadyStateOf(run)
 	a.Judgements = append(a.Judgements, j)

@@ -21,7 +21,7 @@ type Column struct {
 	Form  string
 }
 
-// suiteRows lists the quantities that are printed for a suite, each with its format.
+// suiteRows lists the quantities that are printed for a benchmark suite, each with its format.
 var suiteRows = rowsOf("throughput:%.0f", "bandwidth:%.1f",
 	"response_p50:%.2f", "response_p99:%.2f", "response_p999:%.2f",
 	"lost:%.0f", "duplicated:%.0f", "reordered:%.0f", "corrupted:%.0f", ValueOther+":%.0f", ValueStolen+":%.0f",
@@ -39,12 +39,12 @@ func rowsOf(names ...string) (list []Column) {
 	return list
 }
 
-// Counts lists the quantities that are summed over repetitions, because a median would hide a single loss.
+// Counts lists the fault counters. They are summed over a run's repetitions, because a median would hide a single loss.
 var Counts = map[string]bool{"lost": true, "duplicated": true, "reordered": true, "corrupted": true, "acked": true,
 	"errors": true, "kills": true, ValueUnchecked: true}
 
-// Middle formats the median over a configuration's valid repetitions. For a quantity in Counts, it formats the sum over
-// all repetitions. It returns "-" if the quantity was not measured.
+// Middle formats the median of the column's quantity over a configuration's valid repetitions. For a fault counter
+// listed in Counts, it formats the sum over all repetitions. It returns "-" if the quantity was not measured.
 func (c Column) Middle(arm *record.Arm) string {
 	if Counts[c.Name] {
 		sum, seen := 0.0, false
@@ -64,7 +64,7 @@ func (c Column) Middle(arm *record.Arm) string {
 	return fmt.Sprintf(c.Form, c.Scale*stats.Median(vs))
 }
 
-// CellText returns the text from the Middle method, followed by the range of the repetitions.
+// CellText formats the value that the Middle method returns, followed by the range of values across the repetitions.
 func (c Column) CellText(arm *record.Arm) string {
 	text := c.Middle(arm)
 	if vs := arm.Values(c.Name); len(vs) > 1 && !Counts[c.Name] {
@@ -74,7 +74,7 @@ func (c Column) CellText(arm *record.Arm) string {
 	return text
 }
 
-// WriteTable prints the summary and the measurements of a suite.
+// WriteTable prints the summary and the measurements of a benchmark suite.
 func WriteTable(w io.Writer, run *record.Run) error {
 	a := AnswerOf(run, nil, nil)
 	fmt.Fprintf(w, "\n%s  %s\n\n", run.ID, a.Title)
@@ -102,7 +102,8 @@ func WriteTable(w io.Writer, run *record.Run) error {
 }
 
 // SideBySide returns a table with one column per configuration and one row per quantity. The first row has the
-// configurations' titles. For a suite, a last row shows the kind of disk space that the WAL wrote to.
+// configurations' titles. For a benchmark suite, a last row shows whether the WAL wrote to allocated, pre-filled or
+// recycled disk space.
 func SideBySide[Q any](run *record.Run, of []Q, label func(Q) string, cell func(Q, *record.Arm) string) [][]string {
 	var rows [][]string
 	add := func(label string, text func(*record.Arm) string) {
@@ -122,7 +123,7 @@ func SideBySide[Q any](run *record.Run, of []Q, label func(Q) string, cell func(
 	return rows
 }
 
-// SpaceTitle and SpaceAbout label the table row that shows the kind of disk space that the WAL wrote to.
+// SpaceTitle and SpaceAbout label the table row that says whether the WAL wrote to new or previously written space.
 const (
 	SpaceTitle = "log space"
 	SpaceAbout = "the disk space that the log wrote to: allocated space was never written before, pre-filled and " +
@@ -155,7 +156,7 @@ func VerdictLine(run *record.Run) string {
 }
 
 // ObservedPhase is the key in record.Arm.Observed that lists the kinds of disk space that the WAL wrote to during the
-// timed windows, such as pre-filled or recycled space.
+// measurements, such as pre-filled or recycled space.
 const ObservedPhase = "wal-phase"
 
 // WriteExperiment prints an experiment's question, expectation, measurements and verdict. It omits columns that have no

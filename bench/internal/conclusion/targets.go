@@ -17,16 +17,17 @@ import (
 // missing the target.
 type Goal = record.Target
 
-// Confidence is the required coverage of the confidence interval of a ratio or a median. The coverage depends on the
-// number of repetitions. Ten repetitions give 97.9 %, but three give at most 75 %.
+// Confidence is the confidence level that is required for the interval of a ratio or a median. The achievable level
+// depends on the number of repetitions. Ten repetitions give 97.9 %, but three give at most 75 %.
 const Confidence = 0.95
 
-// WorstReps is the number of valid repetitions needed to meet a worst-case target. A single repetition above the bound
-// is enough to miss the target.
+// WorstReps is the number of valid repetitions needed to meet a performance target that bounds the worst case. A single
+// repetition above the bound is enough to miss such a target.
 const WorstReps = PlainReps
 
-// Settle evaluates a goal. The goal is met or missed if the whole confidence interval lies on one side of the target
-// value. It is unclear if the interval contains the target value or has too little coverage.
+// Settle evaluates a performance goal against the measurements. The goal is met or missed if the whole confidence
+// interval lies on one side of the target value. The outcome is unclear if the interval contains the target value or
+// its confidence level is too low.
 func Settle(run *record.Run, t Goal) record.Target {
 	t.Result = record.Invalid
 	var found []float64
@@ -76,8 +77,8 @@ func oneSided(met, missed bool) string {
 	return record.Unclear
 }
 
-// worstCaseSamples returns the values of a measure from all repetitions, skipping the invalid ones. broken reports
-// whether any repetition failed. A failure is the worst case regardless of the measured value.
+// worstCaseSamples returns the values of a metric from all repetitions, skipping the invalid ones. The result broken
+// reports whether any repetition failed. A failure is the worst case regardless of the measured value.
 func worstCaseSamples(arm *record.Arm, measure string) (found []float64, broken bool) {
 	for _, rep := range arm.Repetitions {
 		if rep.Status == record.Invalid {
@@ -91,8 +92,8 @@ func worstCaseSamples(arm *record.Arm, measure string) (found []float64, broken 
 	return found, broken
 }
 
-// Pairs returns the values of a measure from the repetitions that are valid in both configurations, paired by
-// repetition number. Repetitions with the same number ran close together in time.
+// Pairs returns the values of a metric from the repetitions that are valid in both configurations, paired by repetition
+// number. Repetitions with the same number ran close together in time.
 func Pairs(a, b *record.Arm, measure string) (as, bs []float64) {
 	if a == nil || b == nil {
 		return nil, nil
@@ -112,7 +113,7 @@ func Pairs(a, b *record.Arm, measure string) (as, bs []float64) {
 	return as, bs
 }
 
-// Conclude evaluates all goals of an experiment and returns the overall verdict.
+// Conclude evaluates all performance goals of an experiment and returns the overall verdict.
 func Conclude(run *record.Run, goals []Goal) record.Verdict {
 	v := record.Verdict{Result: record.OK}
 	count := map[string]int{}
@@ -168,7 +169,7 @@ func Has(values map[string]float64, name string) bool {
 	return ok
 }
 
-// Factor returns the median ratio of a measure between two configurations, computed over paired repetitions. The
+// Factor returns the median ratio of a metric between two configurations, computed over paired repetitions. The
 // argument arm names the numerator, and the argument against names the denominator. ok is false if there are no pairs.
 func Factor(run *record.Run, name, measure, arm, against string, claimed float64) (_ record.Factor, ok bool) {
 	t := Settle(run, Goal{Measure: measure, Arm: arm, Against: against})
@@ -176,7 +177,7 @@ func Factor(run *record.Run, name, measure, arm, against string, claimed float64
 		Ratio: t.Ratio, Low: t.Low, High: t.High, Coverage: t.Coverage, Repetitions: t.Repetitions}, t.Repetitions > 0
 }
 
-// Product returns the product of the ratios of steps.
+// Product multiplies the ratios of the given steps, which gives their combined speedup.
 func Product(steps []record.Factor) float64 {
 	p := 1.0
 	for _, f := range steps {
@@ -185,11 +186,11 @@ func Product(steps []record.Factor) float64 {
 	return p
 }
 
-// Share returns the percentage of a claimed factor that the factor f explains. Factors multiply, so Share compares
-// their logarithms.
+// Share returns the percentage of a claimed speedup that the measured speedup f accounts for. Speedups multiply, so
+// Share compares their logarithms.
 func Share(f, claimed float64) float64 { return 100 * math.Log(f) / math.Log(claimed) }
 
-// Median returns the median of a measure over a configuration's valid repetitions, or 0 if there are no values.
+// Median returns the median of a metric over a configuration's valid repetitions, or 0 if there are no values.
 func Median(run *record.Run, arm, measure string) float64 {
 	a := run.Arm(arm)
 	if a == nil {

@@ -6,7 +6,7 @@ import (
 	"dyno/bench/record"
 )
 
-// term is the display name and the description of a quantity.
+// term is the display name and the description of a measured quantity.
 type term struct{ title, about string }
 
 // terms describes the quantities for reports and printed tables. A quantity without an entry is shown under the name
@@ -78,8 +78,8 @@ func NameOf(quantity string) string {
 	return strings.ReplaceAll(quantity, "_", " ")
 }
 
-// CheckOf returns the display name of the benchmark on which two commits are compared. Results call this benchmark a
-// lane.
+// CheckOf returns the display name of the benchmark on which two commits are compared. Result files store the
+// benchmark's identifier under the name "lane".
 func CheckOf(lane string) string {
 	switch lane {
 	case "t":

@@ -14,13 +14,13 @@ import (
 	"dyno/bench/record"
 )
 
-// These files hold a verdict. They are written to the directory of the result. They are also written to the root of all
-// results, so that the latest verdict has a fixed path.
+// These files hold the verdict of a comparison. They are written to the result's directory. They are also written to
+// the top-level results directory, so that the latest verdict has a fixed path.
 const (
 	VerdictFile = "verdict.json"
 	SummaryFile = "summary.md" // the verdict as Markdown, for a pull request
 	JUnitFile   = "junit.xml"  // the verdict as JUnit XML, for a CI system
-	// CountersFile contains the verdict on exact counters, if the caller of the comparison supplied one.
+	// CountersFile contains the verdict on deterministic counters, if the caller of the comparison supplied one.
 	CountersFile = "verdict-x.json"
 )
 
@@ -36,25 +36,27 @@ type Verdict struct {
 	Base    string       `json:"base"` // Base and Head are commit hashes
 	Head    string       `json:"head"`
 	// Fingerprint identifies the machine.
-	Fingerprint string         `json:"fingerprint"`
-	Identical   bool           `json:"identical"`        // both commits build the same binary, so nothing was run
-	Behind      bool           `json:"behind,omitempty"` // head had significantly more invalid runs than base
-	Blocks      int            `json:"blocks"`           // valid blocks of all kinds, including A/A and confirmation
-	Redone      int            `json:"redone"`           // blocks that were discarded and repeated
-	Work        string         `json:"work,omitempty"`   // the benchmark's description of one run's workload
-	Seed        uint64         `json:"seed,omitempty"`
-	Metrics     []MetricResult `json:"metrics,omitempty"`
-	Decision    *gate.Decision `json:"decision,omitempty"` // nil if the rule was not applied
-	Result      string         `json:"result,omitempty"`   // id of the result directory
-	Notes       []string       `json:"notes,omitempty"`
+	Fingerprint string `json:"fingerprint"`
+	Identical   bool   `json:"identical"` // both commits build the same binary, so nothing was run
+	// the head commit had significantly more invalid runs than base
+	Behind bool `json:"behind,omitempty"`
+	// valid blocks of runs, including those that measure noise or confirm a regression
+	Blocks   int            `json:"blocks"`
+	Redone   int            `json:"redone"`         // blocks of runs that were discarded and repeated
+	Work     string         `json:"work,omitempty"` // the benchmark's description of one run's workload
+	Seed     uint64         `json:"seed,omitempty"`
+	Metrics  []MetricResult `json:"metrics,omitempty"`
+	Decision *gate.Decision `json:"decision,omitempty"` // nil if the decision rule was not applied
+	Result   string         `json:"result,omitempty"`   // id of the result directory
+	Notes    []string       `json:"notes,omitempty"`
 	// Attribution names the functions that got slower. It is nil unless the profiles were analyzed.
 	Attribution *attribute.Attribution `json:"attribution,omitempty"`
 
-	Committed time.Time `json:"-"` // the commit time of head
+	Committed time.Time `json:"-"` // the timestamp of the head commit
 }
 
-// MetricResult contains the medians of one metric for base and head. It covers all valid runs, except for those in
-// blocks that compare base with itself. The statistical evaluation is in Decision.Findings.
+// MetricResult contains the medians of one metric for the base and head commits. The medians cover all valid runs,
+// except for the runs that compare the base commit with itself. The statistical evaluation is in Decision.Findings.
 type MetricResult struct {
 	Name string  `json:"name"`
 	Unit string  `json:"unit"`
@@ -87,7 +89,7 @@ func (v *Verdict) Write(path string) error {
 	return nil
 }
 
-// Report converts the verdict to the report format that all checks of the gate share.
+// Report converts the verdict to the report format that all checks of the regression gate share.
 func (v *Verdict) Report() *gate.Report {
 	r := &gate.Report{Schema: gate.ReportSchema, Lane: v.Lane, Verdict: v.Verdict, Text: v.Text,
 		Base: gate.Side{Name: "base", Commit: v.Base}, Head: gate.Side{Name: "head", Commit: v.Head}, Notes: v.Notes}
@@ -97,8 +99,8 @@ func (v *Verdict) Report() *gate.Report {
 	return r
 }
 
-// row returns the report row of one metric. A gate.Finding says how much worse head is, whereas a gate.Row says how
-// much larger head's value is. So the change is inverted for a metric on which higher is better.
+// row returns the report row of one metric. A gate.Finding says how much worse the head commit is, whereas a gate.Row
+// says how much larger the head commit's value is. So the change is inverted for a metric on which higher is better.
 func (v *Verdict) row(m *MetricResult) gate.Row {
 	row := gate.Row{Name: m.Name, Unit: m.Unit, Base: &m.Base, Head: &m.Head, Verdict: gate.Advisory,
 		Note: "informational"}
@@ -124,7 +126,7 @@ func (v *Verdict) row(m *MetricResult) gate.Row {
 	return row
 }
 
-// Found returns the finding for a metric and the limits that the metric is judged by.
+// Found returns the statistical result for a metric, and the thresholds against which the metric is judged.
 func (v *Verdict) Found(metric string) (_ gate.Finding, _ gate.Metric, ok bool) {
 	if v.Decision != nil && v.Decision.Look > 0 {
 		for i, f := range v.Decision.Findings {
@@ -138,7 +140,7 @@ func (v *Verdict) Found(metric string) (_ gate.Finding, _ gate.Metric, ok bool) 
 
 const WordWorse, wordBetter, WordBounded = "worse", "better", "within its limit"
 
-// FindingWord describes the outcome of a finding in a few words.
+// FindingWord describes the verdict on one metric in a few words.
 func FindingWord(f gate.Finding) string {
 	switch {
 	case f.Confirmed:
