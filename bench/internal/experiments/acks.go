@@ -30,15 +30,16 @@ var acks = definition{
 }
 
 const (
-	acksRate     = 20_000 // records/s of 1 KiB; every mode can sustain this rate
+	acksRate     = 20_000 // records/s, 1 KiB each; sustainable in every acks mode
 	acksLossRate = recoveryRate
 	acksKills    = 3 // leader kills per repetition
 )
 
 var acksModes = []string{"0", "1", "all"}
 
-// acksLosses lists the injected failures. Each failure is a family of configurations. In a quick run, a failure is
-// tested only with the acks modes in its quick field. These lists cover each failure and each mode once or twice.
+// acksLosses lists the injected failures under which lost records are counted. A full run tests each failure with every
+// acks mode. A quick run uses only the modes in the failure's quick field, which together cover each mode once or
+// twice.
 var acksLosses = []struct {
 	name  string
 	quick []string
@@ -110,7 +111,7 @@ func addLossCells(p *scenario.Plan, mode string) {
 	}
 }
 
-// acksAnswer summarizes how many records each mode lost.
+// acksAnswer summarizes how many records each acks mode lost.
 func acksAnswer(run *record.Run) (string, []record.Factor) {
 	var words []string
 	for _, mode := range acksModes {

@@ -32,10 +32,10 @@ var batching = definition{
 	build: buildBatching,
 }
 
-const batchingClaim = 270 // 10,000 / 37
+const batchingClaim = 270 // claimed speedup: from 37 to 10,000 records/s
 
 // batchingConfigs lists the steps from the baseline broker's produce path to dyno's default path. Adjacent
-// configurations differ in one setting. D2 is a separate step because the nested commit is a separate setting.
+// configurations differ in one setting. Step D2 only removes the nested metadata commit, which has its own setting.
 var batchingConfigs = []scenario.SlowConfig{
 	{Name: "A-origin", Config: variants.Config{Lock: variants.LockPartition, Batch: variants.BatchSingle,
 		Poll: variants.Poll10ms, Sync: variants.SyncEach, Nested: true}},
@@ -48,7 +48,7 @@ var batchingConfigs = []scenario.SlowConfig{
 	{Name: "F-natural", Config: variants.Config{}},
 }
 
-// batchingReversed is the alternative first step, which removes polling but keeps the lock.
+// batchingReversed swaps the order of the first two optimizations: it removes polling but keeps the lock.
 var batchingReversed = scenario.SlowConfig{Name: "A2-locked-events",
 	Config: variants.Config{Lock: variants.LockPartition, Batch: variants.BatchSingle, Sync: variants.SyncEach,
 		Nested: true}}
@@ -75,7 +75,7 @@ func buildBatching(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// batchingAnswer breaks the total speedup down by step.
+// batchingAnswer reports how much each optimization contributes to the total speedup.
 func batchingAnswer(run *record.Run) (string, []record.Factor) {
 	steps := scenario.Ladder(run, batchingConfigs, batchingClaim)
 	n := len(batchingConfigs) - 1
@@ -113,7 +113,7 @@ func batchingAnswer(run *record.Run) (string, []record.Factor) {
 	return text + more, append(append(steps, own), factors...)
 }
 
-// extraFactors returns the factors between configurations that are not adjacent steps, if the run measured them.
+// extraFactors returns the speedups between configurations that are not consecutive steps, if the run measured them.
 func extraFactors(run *record.Run) (text string, factors []record.Factor) {
 	for _, way := range []struct {
 		text     string

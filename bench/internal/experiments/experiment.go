@@ -55,9 +55,9 @@ func Experiments() []string {
 // Purpose returns the one-line description of the named experiment.
 func Purpose(name string) string { return experiments[name].purpose }
 
-// Run runs every cell of the named experiment, with the configurations interleaved, and writes a result. It resumes an
-// interrupted run that had the same configuration. It blocks until all processes that it started have exited. A missed
-// target is not an error. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation.
+// Run runs all configurations of the named experiment in interleaved order, and writes a result. It resumes an
+// interrupted run that had the same options. It blocks until all processes that it started have exited. A missed
+// performance target is not an error. Errors: ErrUsage, ErrBusy, ErrNoSpace, ErrStart, ErrViolation.
 func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentConfig) (_ *record.Run, err error) {
 	if _, ok := experiments[name]; !ok {
 		return nil, fmt.Errorf("%w: unknown experiment %q; choose one of %s", process.ErrUsage, name,

@@ -25,14 +25,15 @@ var fsync = definition{
 }
 
 const (
-	fsyncReps     = 10 // repetitions of each configuration that has a target
+	fsyncReps     = 10 // repetitions of each configuration with a performance target
 	peerAppenders = 64 // concurrent appenders in the configurations that compare logs
 )
 
-// Systems lists the logs that a dyno child process can run. The dyno-peers binary provides the other logs.
+// Systems lists the log implementations that a dyno child process can benchmark. The dyno-peers binary provides the
+// third-party implementations.
 var Systems = map[string]cell.System{sysFiles: cell.Files, sysDyno: cell.WAL, sysShipped: cell.WALShipped}
 
-// The names of the systems in specs and configurations.
+// These names identify the benchmarked log implementations in job specs and configurations.
 const (
 	sysDyno    = "dyno"
 	sysShipped = "dyno-shipped"
@@ -41,12 +42,12 @@ const (
 	sysRaftWAL = "raft-wal"
 )
 
-// fsyncPlan builds the experiment's cells.
+// fsyncPlan builds the configurations of the fsync experiment.
 type fsyncPlan struct{ scenario.Plan }
 
 func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
 	p := fsyncPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Units: lab.CellUnits, Columns: lab.CellColumns,
-		DiskNeed: 8 << 30, // old and new files of the three processes in the largest configuration
+		DiskNeed: 8 << 30, // the largest configuration has three processes, each with old and new files
 		Config: map[string]any{"fsync": true, "appenders": peerAppenders, "peer_record_bytes": conclusion.Kib,
 			"repetitions_headline": cfg.Headline(fsyncReps), "repetitions": cfg.Plain()}}}}
 	p.space()
@@ -56,9 +57,9 @@ func buildFsync(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// total returns the number of bytes that a configuration writes for a given write size. The number is large enough that
-// writing takes at least 250 ms, even at 1.5 GB/s. It is small enough for the experiment to finish in about 20 minutes,
-// including preparing the space and reading every byte back.
+// total returns the number of bytes that a configuration writes for a given write size. The total is large enough that
+// writing takes at least 250 ms, even at 1.5 GB/s. The total is also small enough for the experiment to finish in about
+// 20 minutes, including preparing the space and reading every byte back.
 func (p *fsyncPlan) total(size int) int64 {
 	t := int64(384 * conclusion.Mib)
 	switch {
@@ -105,7 +106,7 @@ func (p *fsyncPlan) append(name, block string, spec cell.AppendSpec, reps int) *
 		}})
 }
 
-// space adds a configuration for each combination of file preparation, write size and number of processes.
+// space adds a configuration for each combination of file allocation method, write size and number of processes.
 func (p *fsyncPlan) space() {
 	for _, size := range []int{4 * conclusion.Kib, 32 * conclusion.Kib, 64 * conclusion.Kib, 256 * conclusion.Kib,
 		conclusion.Mib} {
@@ -118,8 +119,8 @@ func (p *fsyncPlan) space() {
 	}
 }
 
-// recordsPerSyncMax limits the mean number of records per sync in the commit/wal configurations. A repetition above the
-// limit is not comparable with a plain loop that syncs every write.
+// recordsPerSyncMax limits the mean number of records per sync in the configurations named commit/wal. A repetition
+// above the limit is not comparable with a plain loop that syncs every write.
 const recordsPerSyncMax = 1.02
 
 // commit adds the configurations that compare dyno's log with a raw loop, which writes and syncs a file directly. Each
@@ -158,8 +159,8 @@ func (p *fsyncPlan) commit() {
 	}
 }
 
-// records returns the number of records for a configuration with peerAppenders appenders. A full run uses the given
-// number, and a quick run uses fewer.
+// records returns the number of records for a configuration with peerAppenders appenders. A full run uses the number in
+// the argument, and a quick run uses fewer records.
 func (p *fsyncPlan) records(usual int64) int64 {
 	if p.Cfg.Quick {
 		return 2 * conclusion.Kib
@@ -179,8 +180,8 @@ func (p *fsyncPlan) partitions() {
 	}
 }
 
-// peers adds the configurations that compare dyno's log with the logs of etcd and HashiCorp. In the mode cell.Usual,
-// the etcd and HashiCorp logs sync once per append, so they are given fewer records.
+// peers adds the configurations that compare dyno's log with etcd's WAL and HashiCorp's raft-wal. In the mode
+// cell.Usual, those two libraries sync once per append, so they are given fewer records.
 func (p *fsyncPlan) peers() {
 	for _, mode := range []string{cell.Usual, cell.Batched} {
 		for _, system := range []string{sysShipped, sysDyno, sysEtcd, sysRaftWAL} {

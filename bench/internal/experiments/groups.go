@@ -26,13 +26,13 @@ var groups = definition{
 const (
 	groupMembers   = 1000
 	groupClassic   = 5 * time.Second
-	groupConsumer  = 12 * time.Second // two heartbeat intervals and 2 s
+	groupConsumer  = 12 * time.Second // join time limit: two heartbeat intervals plus 2 s
 	groupClients   = 256              // clients that commit offsets
 	groupCommit    = 100 * time.Microsecond
-	groupSyncs     = 1.5 // syncs per node for 100 commits
+	groupSyncs     = 1.5 // limit on the syncs per node for 100 offset commits
 	groupRecords   = 3_000_000
-	groupReads     = 5    // pairs of reads per repetition
-	groupReadShare = 0.97 // minimum speed of a group, relative to manually assigned readers
+	groupReads     = 5    // pairs of topic reads, one with a group and one without
+	groupReadShare = 0.97 // minimum read speed of a group, relative to manual assignment
 )
 
 func buildGroups(cfg lab.ExperimentConfig) lab.Experiment {

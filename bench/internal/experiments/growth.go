@@ -23,11 +23,11 @@ var growth = definition{
 }
 
 const (
-	growthRecords    = 10_000_000 // 1 KiB each
+	growthRecords    = 10_000_000 // records of 1 KiB that are stored before the node is added
 	growthPartitions = 24
 	growthRate       = 2_000 // records/s during the rebalance
-	// growthLimit limits the bytes per second that a node sends to replicas that are catching up. The default limit
-	// assumes that each node has its own disk.
+	// growthLimit limits the bytes per second that a node sends to replicas that are catching up. It replaces dyno's
+	// default limit, which assumes that each node has its own disk.
 	growthLimit = 32 * conclusion.Mib
 )
 

@@ -27,10 +27,10 @@ var idle = definition{
 }
 
 const (
-	idlePerReplica = 16 << 10 // bytes
-	idleCPUMax     = 5.0      // percent of one core
-	// idleLimit is the timeout of a repetition, which creates the partitions, writes to them once, waits until they are
-	// idle, and measures.
+	idlePerReplica = 16 << 10 // limit on resident memory per idle replica, in bytes
+	idleCPUMax     = 5.0      // limit on the CPU use of idle brokers, in percent of one core
+	// idleLimit is the timeout for one measurement of an idle cluster. It includes creating the partitions, writing to
+	// them once and waiting until they are idle.
 	idleLimit = 20 * time.Minute
 )
 
@@ -68,8 +68,8 @@ func buildIdle(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// idleCells adds each configuration to the plan. It also registers the computation of memory per replica for
-// configurations with many partitions. The first configuration must have no partitions.
+// idleCells adds each configuration to the plan. For configurations with many partitions, it also arranges for the
+// memory per replica to be computed. The first configuration must have no partitions.
 func idleCells(p *scenario.Plan, configs []idleConfig) (window, quiet time.Duration, reps int) {
 	window, quiet, reps = scenario.IdleWindow, scenario.IdleQuiet, p.Cfg.Once(conclusion.PlainReps)
 	if p.Cfg.Quick {
@@ -88,7 +88,8 @@ func idleCells(p *scenario.Plan, configs []idleConfig) (window, quiet time.Durat
 	return window, quiet, reps
 }
 
-// runWithTimeout calls work with a timeout. If the timeout expires, it marks the repetition invalid and returns nil.
+// runWithTimeout calls the work callback with a timeout. If the timeout expires, it marks the measurement invalid and
+// returns nil.
 func runWithTimeout(ctx context.Context, b *lab.CellEnv, limit time.Duration, work func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

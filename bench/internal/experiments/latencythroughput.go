@@ -34,18 +34,19 @@ var latencyThroughput = definition{
 
 const (
 	latencyP99 = 10 * time.Millisecond
-	// kneeP99 is the SLO of the rate search. On a shared machine, the fsyncs of three nodes can cause a p99 of 10 ms
-	// even at a few hundred records/s. A search with an SLO of 10 ms would therefore measure only the disk.
+	// kneeP99 is the p99 latency limit (SLO) in the search for the highest rate. On a shared machine, the fsyncs of
+	// three nodes can cause a p99 of 10 ms even at a few hundred records/s. A search with an SLO of 10 ms would
+	// therefore measure only the disk.
 	kneeP99    = 50 * time.Millisecond
 	kneeWidth  = 0.05
 	kneeBad    = 0.1
 	kneeLong   = 12 * time.Second
-	kneeTrials = 120 // maximum number of trials; each takes about 6 s
+	kneeTrials = 120 // maximum trials in a rate search; each takes about 6 s
 	kneeQuick  = 1   // trials in a quick run, which only checks that the search works
 )
 
 var (
-	sweepShares      = []int{10, 20, 30, 40, 50, 60, 70, 80, 90, 100, 110} // percent of the maximum
+	sweepShares      = []int{10, 20, 30, 40, 50, 60, 70, 80, 90, 100, 110} // percent of the maximum rate
 	sweepSharesQuick = []int{30, 110}
 	kneeSLO          = []ratesearch.Bound{{Quantile: "p99", AtMost: kneeP99}}
 )
@@ -87,7 +88,7 @@ func probeName(system string) string            { return system + "/probe" }
 func shareName(system string, share int) string { return fmt.Sprintf("%s/%d", system, share) }
 
 // offerShare sets a configuration's rate to a percentage of the maximum throughput that was measured for its system.
-// Overload is an expected outcome for such a configuration, and does not invalidate the repetition.
+// Overload is an expected outcome for such a configuration, so overload does not invalidate the measurement.
 func offerShare(c *lab.Cell, system string, share int) {
 	measure := c.Measure
 	c.Measure = func(ctx context.Context, b *lab.CellEnv) error {
@@ -115,7 +116,7 @@ func planKnee(p *scenario.Plan, s scenario.Shape) {
 	c.Params["load"] = "search"
 }
 
-// searchKnee runs one rate search on fresh brokers.
+// searchKnee searches for the highest rate that meets the latency SLO, using fresh brokers.
 func searchKnee(ctx context.Context, b *lab.CellEnv, nodes int, spec lab.LoadSpec, quick bool) error {
 	cfg := maxrate.Config{Width: kneeWidth, Bad: kneeBad, Seed: b.Seed, TrialsMax: kneeTrials}
 	if most, ok := b.Earlier(probeName("dyno"), "throughput"); ok {

@@ -45,8 +45,8 @@ func buildPartitions(cfg lab.ExperimentConfig) lab.Experiment {
 	if cfg.Quick {
 		counts, unused = []int{8, 512}, partitionsIdle[:2]
 	}
-	// By default, clients send 64 KiB to one partition before they switch to the next. At this rate only a few
-	// partitions would be active at a time, so Spread makes the clients switch after every record.
+	// By default, clients send 64 KiB to one partition before they switch to the next. At this experiment's rate, only
+	// a few partitions would be active at a time, so Spread makes the clients switch after every record.
 	for _, n := range counts {
 		reps := cfg.Plain()
 		if n != 1 && n != 64 {

@@ -61,8 +61,8 @@ func buildRaftVersion(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// measureRaft measures one Raft version in a fresh process, which is dyno-peers if peers is set and dyno otherwise. The
-// repetition is invalid if the binary was built with a different version.
+// measureRaft measures one Raft version in a fresh process, which runs dyno-peers if the peers argument is true and
+// dyno otherwise. The measurement is invalid if the binary was built with a different Raft version.
 func measureRaft(ctx context.Context, b *lab.CellEnv, version string, peers bool, spec raftcell.Spec) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	j := process.Job{Name: "the measuring process", Argv: b.Lab.Child, Work: raftcell.Work, Spec: spec}

@@ -29,10 +29,10 @@ var recovery = definition{
 const (
 	recoveryRate     = 5_000 // records/s of 1 KiB, sent round-robin to the partitions
 	recoveryFullRate = 2_000 // records/s with 1,000 partitions, or 2 records/s per partition
-	recoveryKills    = 9     // kills per repetition; 54 in six repetitions
+	recoveryKills    = 9     // leader kills per repetition, or 54 in six repetitions
 )
 
-// recoveryMeans explains what each measured value means. It is stored in each result.
+// recoveryMeans explains what each measured value means. The explanations are stored in each result.
 var recoveryMeans = map[string]any{
 	"resume_is": "time from the kill to the first acknowledgement of a record produced after the kill, for each " +
 		"partition that the killed node led; median and worst over the kills and partitions of a repetition",
@@ -82,8 +82,8 @@ func buildRecovery(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// addOutage adds a configuration in which a producer keeps writing while events disrupt three brokers. The argument
-// fill is the number of records that are written beforehand.
+// addOutage adds a configuration in which a producer keeps writing while the events callback disrupts a three-broker
+// cluster. The argument fill is the number of records that are written beforehand.
 func addOutage(p *scenario.Plan, name, signal string, reps, partitions int, rate float64, fill int64,
 	events scenario.Events) {
 	before := lab.LoadSpec{Partitions: partitions, RF: process.DefaultNodes, Acks: "all", SizeBytes: conclusion.Kib,

@@ -23,8 +23,8 @@ var replication = definition{
 	build: buildReplication,
 }
 
-// fixedRate is the load, in 1 KiB records/s, that is offered to 8 and to 1,000 partitions. At saturation, two cores
-// reached 150,000 records/s with 8 partitions and 60,000 records/s with 1,000 partitions.
+// fixedRate is the produce rate, in records/s of 1 KiB, at which topics with 8 and with 1,000 partitions are compared.
+// At saturation, two cores reached 150,000 records/s with 8 partitions and 60,000 records/s with 1,000 partitions.
 const fixedRate = 40_000
 
 func buildReplication(cfg lab.ExperimentConfig) lab.Experiment {
@@ -68,7 +68,7 @@ func addClosedLoop(p *scenario.Plan) {
 	clients := fmt.Sprintf("%d clients with one record each", process.DefaultClients)
 	p.AtLeast("throughput, "+clients+", 8 partitions vs. 8 NATS streams that sync", "throughput", dyno, always, 3)
 	p.AtMost("p99, "+clients+", NATS with sync=always vs. dyno", "response_p99", dyno, always, 0.5)
-	if !p.Cfg.Quick { // A single stream shares its syncs among all clients, as dyno's log does for all partitions.
+	if !p.Cfg.Quick { // In one NATS stream all clients share syncs, as they do in dyno's WAL.
 		one := s
 		one.Partitions = 1
 		dyno, always = "closed/dyno-1-partition", "closed/nats-always-1-stream"

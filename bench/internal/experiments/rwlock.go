@@ -34,12 +34,13 @@ var rwlock = definition{
 }
 
 const (
-	rwlockClaim = 15.7 // 18,500 / 1,174
-	// rwlockCheap is the minimum throughput, relative to no lock, for a lock that is released before the disk write.
+	rwlockClaim = 15.7 // claimed speedup: from 1,174 to 18,500 records/s
+	// rwlockCheap is the fraction of lock-free throughput that a lock must reach if it is released before the disk
+	// write.
 	rwlockCheap = 0.95
 )
 
-// rwlockConfigs lists the lock variants. The first has no lock, and all other variants are compared with it.
+// rwlockConfigs lists the lock variants. The first variant has no lock and is the baseline for the others.
 var rwlockConfigs = []scenario.SlowConfig{
 	{Name: "none", Config: variants.Config{}},
 	{Name: "read", Config: variants.Config{Lock: variants.LockRead}},
@@ -76,7 +77,7 @@ func buildRwlock(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// addLookups adds the configurations of the family "map", which measure replica lookups.
+// addLookups adds the "map/" configurations, which measure how fast a partition's replica is looked up.
 func addLookups(p *scenario.Plan) {
 	run, counts := scenario.LookupRun, scenario.LookupGoroutines
 	if p.Cfg.Quick {
@@ -99,7 +100,7 @@ func addLookups(p *scenario.Plan) {
 }
 
 // rwlockAnswer computes how much of the speedup is due to the commit window and how much is due to the lock. It uses
-// the configurations of the family "headline".
+// the configurations whose names start with "headline/".
 func rwlockAnswer(run *record.Run) (string, []record.Factor) {
 	steps := scenario.Ladder(run, rwlockLadder, rwlockClaim)
 	factors := steps
@@ -111,7 +112,7 @@ func rwlockAnswer(run *record.Run) (string, []record.Factor) {
 		if !ok {
 			continue
 		}
-		if a.Name != "origin" { // The factor for "origin" is already in steps.
+		if a.Name != "origin" { // The speedup over "origin" is already in the slice steps.
 			factors = append(factors, f)
 		}
 		cost = append(cost, a.Name+" "+conclusion.Times(f.Ratio))
@@ -133,7 +134,7 @@ func rwlockAnswer(run *record.Run) (string, []record.Factor) {
 	return conclusion.Join(text, lookupAnswer(run)), factors
 }
 
-// lookupAnswer compares the maps at the highest number of goroutines that was measured.
+// lookupAnswer compares the map implementations at the highest number of goroutines that was measured.
 func lookupAnswer(run *record.Run) string {
 	for _, n := range slices.Backward(scenario.LookupGoroutines) {
 		var words []string

@@ -40,11 +40,12 @@ const (
 	longRow, shortRow = 10 * time.Minute, 3 * time.Minute
 )
 
-// usualClient has the defaults of dyno load --saturate for records of 1 KiB.
+// usualClient holds the producer settings that `dyno load --saturate` uses by default for records of 1 KiB.
 var usualClient = scenario.Client{Producers: 2, Buffered: 4096}
 
 // clients lists the producer settings that are tried on each system. Larger buffers and a linger time produce larger
-// batches, which help Kafka more than dyno. The settings that suit Kafka come last, when its JVM is warmest.
+// batches, which help Kafka more than dyno. The settings that suit Kafka are tried last, when its JVM has had the most
+// time to warm up.
 var clients = []scenario.Client{
 	usualClient,
 	{Producers: 1, Buffered: 65_536, Linger: 50 * time.Millisecond},
@@ -65,7 +66,7 @@ type comparison struct {
 	setup       scenario.Setup
 	duration    time.Duration
 	clients     []scenario.Client
-	times       float64 // the minimum throughput of dyno, as a multiple of Kafka's
+	times       float64 // required throughput of dyno, as a multiple of Kafka's
 }
 
 // eightPartitions returns a setup with eight partitions and dyno's default WAL budget. With this setup, three nodes
@@ -75,8 +76,9 @@ func eightPartitions(nodes int) scenario.Setup {
 		BudgetBytes: defaultBudget, SegmentBytes: 128 * conclusion.Mib}
 }
 
-// The short comparisons have smaller WAL budgets, so that both systems reach their retention limit about halfway
-// through the run. Their segments are kept as large as possible, because Kafka syncs each segment that it closes.
+// The comparisons with short runs have smaller WAL budgets, so that both systems reach their retention limit about
+// halfway through the run. Their log segments are kept as large as possible, because Kafka syncs each segment that it
+// closes.
 var comparisons = []comparison{
 	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 3},
 	{"one-node", "1 node, 8 partitions", eightPartitions(1), longRow, clients, 1.2},
@@ -91,8 +93,8 @@ var comparisons = []comparison{
 		shortRow, clients, 2},
 }
 
-// sustainedPlan builds the rows of the experiment. The configurations of a row share a name prefix and run next to each
-// other.
+// sustainedPlan builds the sustained experiment. Configurations that are compared with each other form a row of the
+// result table. They share a name prefix and run consecutively.
 type sustainedPlan struct{ scenario.Plan }
 
 func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
@@ -117,8 +119,8 @@ func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// load returns the load of a row. It applies the user's --duration, and scales the load down for a quick run. duration
-// is 0 for a row that ends as soon as its measurements are complete.
+// load returns the workload for one row of the result table. It applies the user's --duration, and scales the workload
+// down for a quick run. The argument duration is 0 if the workload ends as soon as its measurements are complete.
 func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list ...scenario.Client) scenario.Sustained {
 	s := scenario.Sustained{Setup: setup, Clients: list, Timing: scenario.Timing{Duration: duration,
 		Settle: 10 * time.Second, SteadyMin: 30 * time.Second, First: 10 * time.Second, Last: time.Minute,
@@ -140,7 +142,7 @@ func (p *sustainedPlan) load(setup scenario.Setup, duration time.Duration, list 
 	return s
 }
 
-// scaled returns a size or a rate of the full run, or a hundredth of it for a quick run.
+// scaled returns the given size or rate unchanged in a full run, and divided by 100 in a quick run.
 func (p *sustainedPlan) scaled(full int64) int64 {
 	if p.Cfg.Quick {
 		return full / 100
@@ -148,12 +150,12 @@ func (p *sustainedPlan) scaled(full int64) int64 {
 	return full
 }
 
-// add adds a configuration to a row. storedBytes is the disk space that the configuration needs besides the topic
-// with retention.
+// add adds a configuration to a row of the result table. storedBytes is the disk space that the configuration needs in
+// addition to its retention-limited topic.
 func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes int64,
 	measure func(context.Context, *lab.CellEnv) error) *lab.Cell {
-	// A node needs room for the retained records and for one more file per partition. It also needs room for WAL
-	// segments that hold only expired or already copied records.
+	// A node needs room for the retained records and for one extra segment file per partition. It also needs room for
+	// WAL segments that hold only records that have expired or were copied to partition files.
 	node := int64(s.Partitions)*(s.RetentionBytes()+s.SegmentBytes) + s.BudgetBytes/2
 	params := map[string]string{conclusion.ParamSystem: "dyno", "nodes": strconv.Itoa(s.Nodes),
 		"rf": strconv.Itoa(s.Nodes), "partitions": strconv.Itoa(s.Partitions), "size": strconv.Itoa(s.RecordBytes),
@@ -172,7 +174,7 @@ func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes 
 
 const paramBudget = "wal-budget-bytes"
 
-// atLeast adds a target with a lower bound on a measure that is already a ratio.
+// atLeast adds a performance target that sets a lower bound on a metric that is itself a ratio.
 func (p *sustainedPlan) atLeast(name, measure, configuration string, least float64) {
 	p.AtLeast(name, measure, configuration, configuration, least)
 }
@@ -251,7 +253,7 @@ func (p *sustainedPlan) restart() {
 	}
 }
 
-// restartFactors returns the factors by which restart time and heap grow with ten times the data.
+// restartFactors returns the factors by which restart time and heap grow when the brokers store ten times as much data.
 func restartFactors(run *record.Run) (_ string, factors []record.Factor) {
 	for _, f := range [][2]string{{"restart", "restart time"}, {"heap", "heap after the restart"}} {
 		if factor, ok := conclusion.Factor(run, f[1]+", 40 GB vs. 4 GB", f[0], restartLarge, restartSmall, 0); ok {
@@ -261,8 +263,8 @@ func restartFactors(run *record.Run) (_ string, factors []record.Factor) {
 	return "", factors
 }
 
-// describeLoads adds notes for each configuration. They state its client settings, the part of its load that was
-// measured, and its WAL budget if the budget was scaled down.
+// describeLoads adds notes for each configuration. The notes state the client settings, which period of the load was
+// measured, and the WAL budget if that budget was scaled down.
 func describeLoads(run *record.Run) {
 	for _, arm := range run.Arms {
 		var parts []string

@@ -5,7 +5,7 @@ import (
 	"dyno/bench/record"
 )
 
-// sustainedMeans explains what each value of the sustained experiment means. It is stored in each result.
+// sustainedMeans explains each value that the sustained experiment measures. Each result stores these explanations.
 var sustainedMeans = map[string]any{
 	"throughput_is": "acknowledged records per second in the steady state, which begins some seconds after retention " +
 		"has deleted records from more than half of the partitions",

@@ -22,11 +22,11 @@ var transport = definition{
 	build: buildTransport,
 }
 
-// transports lists the configurations. The field transport is the value for `dyno up --transport`.
+// transports lists the Raft transports that are compared. The field transport is the value for `dyno up --transport`.
 var transports = []struct {
 	name, transport string
 	secure          bool
-	target          bool // whether a target uses this configuration
+	target          bool // whether a performance target refers to this configuration
 }{
 	{"tcp", "tcp", false, true}, {"tcp-tls", "tcp", true, true},
 	{"grpc", "grpc", false, true}, {"grpc-tls", "grpc", true, true},
