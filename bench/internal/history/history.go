@@ -18,8 +18,9 @@ import (
 	"dyno/bench/stats"
 )
 
-// These files hold the history. They are in the root of the recorded results. The reference commit changes only when
-// someone edits ReferenceFile. In particular, a faster commit does not become the new reference.
+// These files hold the performance history, in the top-level results directory. The reference commit, with which all
+// other commits are compared, changes only when someone edits ReferenceFile. In particular, a faster commit does not
+// become the new reference.
 const (
 	ReferenceFile = "REFERENCE"     // its first line is the hash of the reference commit
 	File          = "history.jsonl" // one line per comparison, oldest first
@@ -27,8 +28,8 @@ const (
 
 const schema = "dyno.history/1"
 
-// Line is the comparison of one commit with the reference. Both are measured at the same time on the same machine, so
-// the history does not depend on the machine's speed.
+// Line is one entry of the performance history, which compares a commit with the reference commit. Both commits are
+// measured at the same time on the same machine, so the history does not depend on the machine's speed.
 type Line struct {
 	Schema      string    `json:"schema"`
 	At          time.Time `json:"at"`
@@ -36,24 +37,24 @@ type Line struct {
 	Reference   string    `json:"reference"` // Reference and Commit are commit hashes
 	Commit      string    `json:"commit"`
 	Fingerprint string    `json:"fingerprint"`
-	Work        string    `json:"work,omitempty"` // the workload of one run; absent in old lines
+	Work        string    `json:"work,omitempty"` // description of one run's workload; absent in old entries
 	Blocks      int       `json:"blocks"`
-	// Committed is the commit time, by which a trend is ordered. It is absent in old lines.
+	// Committed is the commit's timestamp, which orders the points of a trend. It is absent in old entries.
 	Committed time.Time    `json:"committed,omitzero"`
-	Verdict   gate.Verdict `json:"verdict"` // informational; it does not block the commit
+	Verdict   gate.Verdict `json:"verdict"` // informational only; a FAIL here blocks nothing
 	// Ratios maps each metric to the factor by which the commit is worse than the reference. For example, 1.02 means
 	// 2 % more cost or 2 % less throughput. Ratios is empty if Behind is set, which means that the commit had
 	// significantly more invalid runs than the reference.
 	Ratios map[string]float64 `json:"ratios"`
 	Behind bool               `json:"behind,omitempty"`
-	Result string             `json:"result,omitempty"` // id of the result directory, if it is in the same root
+	Result string             `json:"result,omitempty"` // ID of the result directory, if stored next to the history
 }
 
-// ErrHistory means that the history or its reference cannot be read or updated.
+// ErrHistory means that the performance history or its reference commit cannot be read or updated.
 var ErrHistory = errors.New("history")
 
-// Read reads the history in root. It returns no lines if the file does not exist. Errors wrap ErrHistory and include
-// the number of the invalid line.
+// Read reads the performance history from the directory root. It returns no lines if the file does not exist. Errors
+// wrap ErrHistory and include the number of the invalid line.
 func Read(root string) ([]Line, error) {
 	lines, err := record.ReadLines(filepath.Join(root, File), (*Line).check)
 	if err != nil {
@@ -74,9 +75,9 @@ func (l *Line) check() error {
 // trendSeed seeds the permutation test that finds change points, so that a history always shows the same changes.
 const trendSeed = 1
 
-// Trend is one metric of one benchmark over all commits that were compared with the same reference. A new reference
-// starts a new trend. A new workload also starts a new trend, because the same absolute cost is then a different share
-// of the total.
+// Trend is the time series of one benchmark metric, over all commits that were compared with the same reference commit.
+// A new reference commit starts a new trend. A new workload also starts a new trend, because the same absolute cost is
+// then a different share of the total cost.
 type Trend struct {
 	work                    string
 	Lane, Reference, Metric string
@@ -107,7 +108,7 @@ func Trends(lines []Line) (trends []*Trend) {
 	return trends
 }
 
-// byCommit orders lines by commit time rather than by measurement time.
+// byCommit orders history entries by commit time rather than by measurement time.
 func byCommit(a, b Line) int { return a.commitTime().Compare(b.commitTime()) }
 
 func (l *Line) commitTime() time.Time {
@@ -129,7 +130,7 @@ func Behind(lines []Line) (said []string) {
 	return said
 }
 
-// WriteTrends prints the latest ratio and the change points of each trend.
+// WriteTrends prints each trend's change points and its latest ratio to the reference commit.
 func WriteTrends(w io.Writer, trends []*Trend) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "check\tmetric\treference\tcommits\tlatest\tchanged")

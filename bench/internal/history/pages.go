@@ -18,7 +18,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// Page is the name of the HTML history, which is in the same directory as File.
+// Page is the file name of the HTML page that shows the performance history. The page is stored next to File.
 const Page = "history.html"
 
 //go:embed *.html.tmpl
@@ -28,8 +28,8 @@ var texts embed.FS
 var templates = template.Must(template.Must(report.ReportTemplate.Clone()).ParseFS(texts, "*.html.tmpl"))
 
 // WriteIndex writes index.html to the given directory, and returns the path of the file. The page lists the results,
-// newest first, with relative links to their reports. Any trends follow. WriteIndex first renders any report that is
-// missing.
+// newest first, with relative links to their reports. Performance trends, if any, come after the list. WriteIndex first
+// renders any report that is missing.
 func WriteIndex(into string, entries []record.Entry, trends []*Trend) (string, error) {
 	type row struct {
 		record.Entry
@@ -82,7 +82,7 @@ func figuresOf(trends []*Trend) (figures []draw.Figure) {
 	return figures
 }
 
-// figure plots the ratios and, as a second line, the median between change points.
+// figure plots a trend's ratios to the reference commit. A second line shows the median between change points.
 func (t *Trend) figure() draw.Figure {
 	n := len(t.Ratios)
 	plot := draw.Plot{
@@ -108,7 +108,7 @@ func (t *Trend) figure() draw.Figure {
 	return plot.Figure()
 }
 
-// levels returns a step line through the medians between change points.
+// levels returns a step function whose value is the trend's median between each pair of adjacent change points.
 func (t *Trend) levels() (points []draw.Point) {
 	from := 0
 	for _, end := range append(slices.Clip(t.Changes), stats.Change{At: len(t.Ratios)}) {

@@ -34,9 +34,10 @@ func readReference(root string) (string, error) {
 	return hash, nil
 }
 
-// Record compares a commit with the reference in root and appends a line to the history, regardless of the verdict. It
-// appends nothing if the machine was too noisy to measure or a correctness check failed. Record overrides cfg.Base, and
-// takes as long as compare.Run. Errors: ErrHistory and the errors of compare.Run.
+// Record compares a commit with the reference commit and appends a line to the performance history in the directory
+// root, regardless of the verdict. It appends nothing if the machine was too noisy to measure or a correctness check
+// failed. Record overrides cfg.Base, and takes as long as compare.Run. Errors: ErrHistory and the errors of
+// compare.Run.
 func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root string) (_ *Line, err error) {
 	if cfg.Base, err = readReference(root); err != nil {
 		return nil, err
@@ -53,7 +54,7 @@ func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root s
 		Commit:      v.Head,
 		Fingerprint: v.Fingerprint, Work: v.Work, Blocks: v.Blocks, Committed: v.Committed, Verdict: v.Verdict,
 		Behind: v.Behind, Ratios: map[string]float64{}}
-	if filepath.Clean(opt.Results) == filepath.Clean(root) { // A result outside root exists only on this machine.
+	if filepath.Clean(opt.Results) == filepath.Clean(root) { // A result stored elsewhere is local to this machine.
 		line.Result = v.Result
 	}
 	switch {
@@ -67,7 +68,7 @@ func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root s
 		for _, m := range rule.Metrics {
 			line.Ratios[m.Name] = 1
 		}
-	case v.Decision == nil || v.Decision.Look == 0: // nothing was judged
+	case v.Decision == nil || v.Decision.Look == 0: // the comparison never reached an evaluation
 		return nil, fmt.Errorf("%w: nothing to record, because the comparison analyzed no runs: %s: %s", ErrHistory,
 			v.Verdict, v.Text)
 	default:

@@ -24,25 +24,25 @@ import (
 	"dyno/bench/stats"
 )
 
-// blocksFile stores the blocks of all A/A trials, which compare a commit with itself. The blocks are samples of the
-// noise between equivalent binaries. The file is in the root of the recorded results.
+// blocksFile stores the measurements of all A/A trials, which compare a commit with itself. These measurements sample
+// the noise between equivalent binaries. The file is in the top-level results directory.
 const blocksFile = "trial-blocks.jsonl"
 
 const blocksSchema = "dyno.trial-block/1"
 
-// trialBlock is one block of an A/A trial.
+// trialBlock is one block of four runs from an A/A trial, which compares a commit with itself.
 type trialBlock struct {
 	Schema      string  `json:"schema"`
 	Lane        string  `json:"lane"`
 	Fingerprint string  `json:"fingerprint"`
 	Steal       float64 `json:"steal"`   // share of the CPU time that the hypervisor took
-	Foreign     float64 `json:"foreign"` // share of the CPU time that other work used
-	// Runs contains the deciding metrics of the block's four runs, in chronological order. The first and the last run
-	// use one binary. The two middle runs use the same commit with a different link order.
+	Foreign     float64 `json:"foreign"` // share of the CPU time that other processes used
+	// Runs contains the metrics that decide the verdict, for each of the block's four runs, in chronological order. The
+	// first and the last run use one binary. The two middle runs use the same commit with a different link order.
 	Runs []map[string]float64 `json:"runs"`
 }
 
-// countedBlocks returns the complete blocks of a ledger that were neither repeated nor discarded.
+// countedBlocks returns a comparison's complete blocks of runs, except for blocks that were repeated or discarded.
 func countedBlocks(led *paired.Ledger, metrics []gate.Metric) (blocks []trialBlock) {
 	runs := map[paired.Slot][]map[string]float64{}
 	for _, r := range led.Stored() {
@@ -63,7 +63,7 @@ func countedBlocks(led *paired.Ledger, metrics []gate.Metric) (blocks []trialBlo
 	return blocks
 }
 
-// keepBlocks appends the blocks of a trial to blocksFile. It reads them from the ledger in the trial's result.
+// keepBlocks copies the measurements of an A/A trial from the trial's result directory to the end of blocksFile.
 func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 	raw, err := os.ReadFile(filepath.Join(opt.Results, v.Result, "ledger.jsonl"))
 	var led *paired.Ledger
@@ -81,8 +81,8 @@ func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 	return nil
 }
 
-// readBlocks reads the recorded blocks of a benchmark. It keeps a block only if the share of CPU time lost to the
-// hypervisor and to other processes is >= taken. Error: ErrTrials.
+// readBlocks reads the recorded A/A blocks of runs for a benchmark. The argument taken selects noisy blocks: it is the
+// minimum share of CPU time lost to the hypervisor and to other processes. Error: ErrTrials.
 func readBlocks(root, check string, taken float64) ([]trialBlock, error) {
 	all, err := record.ReadLines(filepath.Join(root, blocksFile), func(b *trialBlock) error {
 		return record.WantSchema(b.Schema, blocksSchema)
@@ -106,7 +106,7 @@ func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, see
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	order := random.Perm(len(blocks))
-	times := map[string]float64{} // the factor applied to head's value of each metric
+	times := map[string]float64{} // factor by which each metric of the head commit is multiplied
 	for _, m := range rule.Metrics {
 		times[m.Name] = 1 + worse[m.Name]
 		if m.Higher {
@@ -130,9 +130,10 @@ func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, see
 	return d, err
 }
 
-// ResampleTrials simulates count comparisons from the recorded blocks of a benchmark, and prints how often each verdict
-// occurred. It first simulates identical binaries. It then simulates a regression of each metric, whose relative size
-// is given by worse. Each comparison takes about 50 ms. The argument taken is passed to readBlocks. Error: ErrTrials.
+// ResampleTrials simulates count comparisons from a benchmark's recorded A/A measurements, and prints how often each
+// verdict occurred. It first simulates identical binaries. It then simulates a regression of each metric, with the
+// relative size given by the argument worse. Each comparison takes about 50 ms. The argument taken is passed to
+// readBlocks. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken, worse float64, count int) error {
 	rule, check, err := compare.Comparison{Request: compare.Request{Base: "base", Micro: micro}}.Rule()
 	if err != nil {
@@ -142,7 +143,8 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	if err != nil {
 		return err
 	}
-	rule.Metrics = slices.DeleteFunc(rule.Metrics, func(m gate.Metric) bool { // Older blocks lack the newer metrics.
+	rule.Metrics = slices.DeleteFunc(rule.Metrics, func(m gate.Metric) bool {
+		// Older recordings lack the newer metrics.
 		return slices.ContainsFunc(blocks, func(b trialBlock) bool { return len(b.Runs) > 0 && b.Runs[0][m.Name] == 0 })
 	})
 	busy := ""
@@ -177,8 +179,9 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	return t.Flush()
 }
 
-// relabelled converts b to a block of a simulated comparison. The slot's order assigns each run to base or head. Each
-// value of head is multiplied by its metric's entry in the map times.
+// relabelled converts the recorded block b to a block of a simulated comparison. The run order in the slot assigns each
+// run to the base or the head commit. Each value of the head commit is multiplied by its metric's entry in the map
+// times.
 func (b *trialBlock) relabelled(number int, s gate.Slot, times map[string]float64) gate.Block {
 	out := gate.Block{Number: number, AA: s.AA, Order: s.Order}
 	for i, values := range b.Runs {

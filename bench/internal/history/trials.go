@@ -24,7 +24,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// TrialsFile lists every trial of the gate, oldest first. It is in the root of the recorded results.
+// TrialsFile lists every self-test (trial) of the regression gate, oldest first. It is in the top-level results
+// directory.
 const TrialsFile = "trials.jsonl"
 
 const trialsSchema = "dyno.trial/1"
@@ -40,34 +41,35 @@ type TrialLine struct {
 	At          time.Time    `json:"at"` // when the trial ended
 	Seconds     float64      `json:"seconds"`
 	Lane        string       `json:"lane"`
-	Metric      string       `json:"metric,omitempty"` // the only deciding metric; empty if all metrics decide
+	Metric      string       `json:"metric,omitempty"` // the only metric that decides the verdict; empty if all do
 	Commit      string       `json:"commit"`
-	Mutant      string       `json:"mutant,omitempty"` // name:size; empty for an A/A trial
+	Mutant      string       `json:"mutant,omitempty"` // injected regression, as name:size; empty if none
 	Fingerprint string       `json:"fingerprint"`
 	Seed        uint64       `json:"seed"`
-	StealMax    float64      `json:"steal_max,omitempty"` // limit on stolen CPU time per block; 0 if not recorded
+	StealMax    float64      `json:"steal_max,omitempty"` // limit on the share of CPU steal time; 0 if not recorded
 	Work        string       `json:"work,omitempty"`      // the workload of one run; absent in the oldest lines
 	Verdict     gate.Verdict `json:"verdict"`
 	Text        string       `json:"text"`
 	Blocks      int          `json:"blocks"`
 	Redone      int          `json:"redone"`
-	// Changes maps each metric to the fraction by which head was measured to be worse.
+	// Changes maps each metric to the fraction by which the head commit was measured to be worse.
 	Changes map[string]float64 `json:"changes,omitempty"`
 }
 
-// TrialError is the verdict of a trial that ended because the base commit failed a correctness check or the harness
-// detected an internal error. Such a trial counts as a false alarm, although the gate does not report a FAIL.
+// TrialError is the verdict of a gate self-test (trial) that ended because the base commit failed a correctness check
+// or the harness detected an internal error. Such a trial counts as a false alarm, although the gate does not report a
+// FAIL.
 const TrialError gate.Verdict = "ERROR"
 
-// TrialBegun is the verdict of a trial that is still running or was aborted.
+// TrialBegun is the verdict of a gate self-test (trial) that is still running or was aborted.
 const TrialBegun gate.Verdict = "BEGUN"
 
-// ErrTrials means that the recorded trials cannot be read, updated or resampled.
+// ErrTrials means that the recorded self-tests of the regression gate cannot be read, updated or resampled.
 var ErrTrials = errors.New("trials")
 
-// RunTrials runs count trials, each of which compares cfg.Head with itself. It appends each verdict to TrialsFile in
-// root. Each trial uses a fresh seed, and applies cfg.Mutant if it is set. A trial takes minutes. An interrupted trial
-// is resumed by the next call. Errors: ErrTrials and the errors of compare.Run.
+// RunTrials runs the given number of gate self-tests (trials). Each trial compares cfg.Head with itself. It appends
+// each verdict to TrialsFile in root. Each trial uses a fresh seed, and applies cfg.Mutant if it is set. A trial takes
+// minutes. An interrupted trial is resumed by the next call. Errors: ErrTrials and the errors of compare.Run.
 func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, root string, count int) error {
 	lines, err := ReadTrials(root)
 	if err != nil {
@@ -96,8 +98,8 @@ func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, roo
 			v = fault.Verdict
 			v.Verdict = TrialError
 		}
-		// If the seed already has a TrialError line, the comparison has only resumed the ledger of that failed trial.
-		// Do not record the trial twice.
+		// If this seed is already recorded with TrialError, the comparison has only replayed the saved runs of that
+		// failed trial. Do not record the trial twice.
 		if v == nil || known[v.Seed] == TrialError {
 			return err
 		}
@@ -141,8 +143,8 @@ func newTrialLine(v *conclusion.Verdict, cfg *compare.Comparison, took time.Dura
 	return l
 }
 
-// ReadTrials reads the trials in root. It returns no lines if the file does not exist. Errors wrap ErrTrials and
-// include the number of the invalid line.
+// ReadTrials reads the recorded gate self-tests from the directory root. It returns no lines if the file does not
+// exist. Errors wrap ErrTrials and include the number of the invalid line.
 func ReadTrials(root string) ([]TrialLine, error) {
 	lines, err := record.ReadLines(filepath.Join(root, TrialsFile), func(l *TrialLine) error {
 		return record.WantSchema(l.Schema, trialsSchema)
@@ -153,7 +155,7 @@ func ReadTrials(root string) ([]TrialLine, error) {
 	return lines, nil
 }
 
-// trialKind is the key by which trials are grouped. Trials with a different machine, steal limit or workload are
+// trialKind is the key by which trials are grouped. Trials with a different machine, CPU steal limit or workload are
 // counted separately.
 type trialKind struct {
 	Lane, Metric, Mutant string
@@ -162,21 +164,22 @@ type trialKind struct {
 	Fingerprint          string
 }
 
-// TrialCount summarizes the trials of one kind.
+// TrialCount summarizes the verdicts of gate self-tests that ran with the same settings on the same machine.
 type TrialCount struct {
 	trialKind
 	Trials   int
 	Verdicts map[gate.Verdict]int
-	// FailLow and FailHigh are the 95 % Clopper-Pearson interval of the probability of FAIL. Unmeasurable, faulted and
-	// unfinished trials are excluded. If no trials remain, the interval is 0 to 1.
+	// FailLow and FailHigh are the 95 % Clopper-Pearson interval of the probability of FAIL. The interval excludes
+	// trials that were too noisy to measure, ended in an error or did not finish. If no trials remain, the interval is
+	// 0 to 1.
 	FailLow, FailHigh float64
 	// Changes maps each metric to the median of the measured changes.
 	Changes map[string]float64
 	found   map[string][]float64
 }
 
-// CountTrials groups trials by benchmark, deciding metric, mutant, workload, steal limit and machine. The groups are in
-// order of first appearance.
+// CountTrials groups trials by benchmark, deciding metric, injected regression, workload, CPU steal limit and machine.
+// The groups are in order of first appearance.
 func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 	over := map[uint64]bool{}
 	for _, l := range lines {
@@ -210,8 +213,8 @@ func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 	return counts
 }
 
-// WriteTrials prints two tables of verdict counts. The first groups trials by benchmark, deciding metric and mutant.
-// The second also separates them by workload, steal limit and machine.
+// WriteTrials prints two tables of verdict counts. The first table groups trials by benchmark, deciding metric and
+// injected regression. The second table also groups them by workload, CPU steal limit and machine.
 func WriteTrials(w io.Writer, lines []TrialLine) error {
 	alike := slices.Clone(lines)
 	for i := range alike {
