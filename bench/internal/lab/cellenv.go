@@ -17,8 +17,8 @@ import (
 	"dyno/bench/record"
 )
 
-// CellEnv is the environment for one repetition of a Cell. It provides a fresh directory and the executables to start.
-// Cell.Measure starts its own processes and must stop all of them before it returns.
+// CellEnv holds what is needed to measure an experiment's configuration (a Cell) once. It provides a fresh directory
+// and the executables to start. Cell.Measure starts its own processes and must stop all of them before it returns.
 type CellEnv struct {
 	Lab    *Lab
 	Http   *http.Client
@@ -30,25 +30,26 @@ type CellEnv struct {
 	Seed   uint64
 
 	Compare bool // see Trial.Compare
-	// Overload keeps the repetition valid even if the cluster cannot keep up with the load. See Trial.Overload.
+	// Overload keeps the measurement valid even if the cluster cannot keep up with the load. See Trial.Overload.
 	Overload bool
 	Offer    float64 // if not 0, overrides the rate of the load, in records/s
-	// Earlier returns the median of a measurement over the finished repetitions of the named configuration. It returns
-	// false if there is no valid repetition.
+	// Earlier returns the median of a measurement over the finished repetitions of the named configuration. Earlier
+	// returns false if there is no valid repetition.
 	Earlier func(name, measure string) (float64, bool)
 
-	// Rep is filled in by Cell.Measure, which sets Values and Seconds. Measure also sets Status and Problem if the
-	// repetition violated a guarantee (record.Failed) or is unusable (record.Invalid). If Measure returns ErrViolation,
-	// the repetition counts as record.Failed. Any other error means that the repetition could not run.
+	// Rep receives the outcome of this repetition. Cell.Measure sets its Values and Seconds. Measure also sets Status
+	// and Problem if the repetition violated a guarantee (record.Failed) or is unusable (record.Invalid). If Measure
+	// returns ErrViolation, the repetition counts as record.Failed. Any other error means that the repetition could not
+	// run.
 	Rep *record.Repetition
-	// Phase describes the kind of disk space that the WAL wrote to. It is "" if that is unknown.
+	// Phase says whether the WAL wrote to allocated, pre-filled or recycled disk space. It is "" if that is unknown.
 	Phase  string
-	Loaded TrialResult // set by Load
-	// Observed holds textual findings, which become record.Arm.Observed. A later repetition overwrites them.
+	Loaded TrialResult // measurements stored by the Load method
+	// Observed holds descriptive notes by key, for record.Arm.Observed. A later repetition overwrites earlier notes.
 	Observed map[string]string
 }
 
-// Observe records a textual finding.
+// Observe stores a descriptive note about the measurement under the given key.
 func (b *CellEnv) Observe(key, text string) {
 	if b.Observed == nil {
 		b.Observed = map[string]string{}
@@ -56,33 +57,33 @@ func (b *CellEnv) Observe(key, text string) {
 	b.Observed[key] = text
 }
 
-// Trial returns a trial on a dyno cluster. The trial uses this repetition's seed, and passes the optional arguments to
-// `dyno up`.
+// Trial returns a Trial that starts a dyno cluster and puts load on it. The trial uses this repetition's seed, and
+// passes the optional arguments to `dyno up`.
 func (b *CellEnv) Trial(nodes int, spec LoadSpec, up ...string) *Trial {
 	spec.Seed, spec.Rate = b.Seed, cmp.Or(b.Offer, spec.Rate)
 	return &Trial{Lab: b.Lab, Http: b.Http, Dyno: b.Dyno, Client: b.Client, Name: b.Name, Nodes: nodes, Up: up,
 		Dir: filepath.Join(b.Dir, "cluster"), Spec: spec, Compare: b.Compare, Overload: b.Overload}
 }
 
-// Load starts a cluster, applies the load to it, and records the outcome in b.
+// Load starts a cluster, puts the given load on it, and records the outcome in b.
 func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...string) (err error) {
 	t := b.Trial(nodes, spec, up...)
 	b.Loaded, err = t.Run(ctx)
-	if errors.Is(err, process.ErrInvalid) { // an unresponsive cluster invalidates only this repetition
+	if errors.Is(err, process.ErrInvalid) { // an unresponsive cluster invalidates only this measurement
 		b.Rep.Status, b.Rep.Problem = record.Invalid, err.Error()
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if err := t.Judge(b.Rep, b.Loaded); err != nil { // Phase below needs samples, which Judge checks.
+	if err := t.Judge(b.Rep, b.Loaded); err != nil { // Judge also checks that the Phase call below has samples.
 		return err
 	}
 	b.Phase = b.Loaded.Watch.Phase()
 	return nil
 }
 
-// work is the default Measure of a cell. It runs a fixed amount of work, with one process per job.
+// work measures a configuration that has no Measure function. It runs a fixed amount of work, with one process per job.
 func (c *Cell) work(ctx context.Context, b *CellEnv) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	var device uint64
@@ -114,7 +115,7 @@ func (c *Cell) work(ctx context.Context, b *CellEnv) error {
 	return nil
 }
 
-// Check marks a repetition as invalid if it exceeded RecordsPerSyncMax.
+// Check marks a repetition as invalid if it wrote more than RecordsPerSyncMax records per sync.
 func (c *Cell) Check(rep *record.Repetition) {
 	if got := rep.Values["records_per_sync"]; c.RecordsPerSyncMax > 0 && got > c.RecordsPerSyncMax {
 		rep.Status = record.Invalid
@@ -123,7 +124,7 @@ func (c *Cell) Check(rep *record.Repetition) {
 	}
 }
 
-// jobs returns one job for each task of the cell.
+// jobs returns one job for each Task of the configuration.
 func (c *Cell) jobs(b *CellEnv) []process.Job {
 	var jobs []process.Job
 	for i, task := range c.Jobs(b.Dir, b.Seed) {
@@ -139,7 +140,7 @@ func (c *Cell) jobs(b *CellEnv) []process.Job {
 	return jobs
 }
 
-// CellUnits declares the values that cellValues returns.
+// CellUnits declares the units of the values that cellValues returns.
 var CellUnits = []record.Unit{
 	{Name: "throughput", Unit: "MB/s", Better: "higher"},
 	{Name: "appends", Unit: "1/s", Better: "higher"},
@@ -151,14 +152,14 @@ var CellUnits = []record.Unit{
 	{Name: "cpu", Unit: "cpu-s/GB", Better: "lower"},
 }
 
-// CellColumns are the table columns of an experiment whose cells use Jobs.
+// CellColumns are the table columns of an experiment whose configurations set Cell.Jobs.
 var CellColumns = conclusion.ColumnsOf(
 	"throughput:MB/s:%.1f", "appends", "wait_p50", "wait_p99", "syncs:%.0f", "records_per_sync", "disk_bytes",
 )
 
 // cellValues combines the results of a configuration's concurrent processes. It sums the counts and averages the median
-// waits. It takes the maximum of the durations and of the p99 waits. The argument written is the number of bytes that
-// the device wrote during the run, or is negative if that number is unknown.
+// latencies. It takes the maximum of the durations and of the p99 latencies. The argument written is the number of
+// bytes that the device wrote during the run, or is negative if that number is unknown.
 func cellValues(results []cell.Result, written int64) (map[string]float64, float64, error) {
 	var ops, bytes, syncs, cpu, seconds, p50, p99 float64
 	for _, res := range results {

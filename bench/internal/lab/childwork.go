@@ -14,7 +14,7 @@ import (
 	"dyno/loadgen"
 )
 
-// The names of the work that a dyno child process can perform.
+// These constants name the kinds of job that a dyno child process can run.
 const (
 	WorkLoad   = "load"
 	WorkRaw    = "raw"
@@ -28,10 +28,10 @@ type (
 	LoadResult = cell.LoadResult
 )
 
-// ReadSpec asks a child to read the whole topic of a load repeatedly. The first pass is a warm-up, and Turns is the
-// number of passes after it.
+// ReadSpec asks a child process to read a whole topic repeatedly. The first pass is a warm-up, and Turns is the number
+// of passes after the warm-up.
 type ReadSpec struct {
-	Load  LoadSpec `json:"load"` // the load that wrote the topic
+	Load  LoadSpec `json:"load"` // the workload that wrote the topic
 	Turns int      `json:"turns"`
 }
 
@@ -40,7 +40,8 @@ type ReadResult struct {
 	Records int64 `json:"records"`
 }
 
-// RunRead runs the WorkRead job. It waits for the parent's signal before each pass and once more at the end.
+// RunRead runs the WorkRead job. It waits for the parent's signal before each read of the topic, and once more at the
+// end.
 func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
 	var spec ReadSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
@@ -63,12 +64,12 @@ func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, er
 	return res, s.Await(ctx)
 }
 
-// WorkSteady is a load that runs until it is stopped and reports every acknowledgement. Its spec is a LoadSpec with a
-// rate.
+// WorkSteady names the job that produces at a fixed rate until it is stopped, and reports every acknowledgement. Its
+// spec is a LoadSpec with a rate.
 const WorkSteady = "steady"
 
 const (
-	steadyInterval = 20 * time.Millisecond // time between two reports
+	steadyInterval = 20 * time.Millisecond // time between two progress reports
 	steadyMax      = 15 * time.Minute      // maximum duration of a load that is never stopped
 	// steadyPendingMax limits the acknowledgements that are buffered for the next report. The buffer holds 30 seconds
 	// of acknowledgements at the highest rate of any experiment.
@@ -76,7 +77,7 @@ const (
 	// SteadyRetry is the client's interval for retries and metadata refreshes. It is short, so that a measured outage
 	// reflects the cluster and not the client's backoff.
 	SteadyRetry = 50 * time.Millisecond
-	// SteadyBuffer is the size of the client's buffer for records that are scheduled while no broker responds.
+	// SteadyBuffer is the size of the client's buffer for records that become due while no broker responds.
 	SteadyBuffer = 128 << 20
 )
 
@@ -88,7 +89,7 @@ type Ack struct {
 	At        int64 `json:"a"`
 }
 
-// SteadyReport holds the generator's latest progress and the acknowledgements since the previous report.
+// SteadyReport holds the load generator's latest progress and the acknowledgements since the previous report.
 type SteadyReport struct {
 	loadgen.Progress
 	Acks []Ack `json:"acks,omitempty"`
@@ -109,7 +110,7 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 	}
 	load, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	// acks buffers acknowledgements in arrival order until the next report.
+	// The acks channel buffers acknowledgements in arrival order until the next progress report.
 	acks, done := make(chan Ack, steadyPendingMax), make(chan struct{})
 	var progress atomic.Value // loadgen.Progress
 	progress.Store(loadgen.Progress{})

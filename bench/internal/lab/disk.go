@@ -55,8 +55,8 @@ func BlameDisk(dir string, err error) error {
 	return fmt.Errorf("%w: the disk filled up during the run: %w", process.ErrNoSpace, err)
 }
 
-// workDir is the directory in which the processes of a lab keep their data. Its owner holds the lab lock, so any data
-// left by an earlier lab can be deleted.
+// workDir is the directory in which the processes of a lab keep their data. Only the holder of the machine-wide lab
+// lock uses the directory, so any data left by an earlier run can be deleted.
 type workDir struct {
 	Path string
 	made string // the root directory if the lab created it, otherwise ""
@@ -99,8 +99,8 @@ func NewWorkDir(root string) (*workDir, error) {
 	return w, nil
 }
 
-// remove deletes the work directory. It deletes the marker last, so that the directory is still recognized after an
-// interrupted removal.
+// remove deletes the work directory. It deletes the marker file last, so that the directory is still recognized as a
+// work directory after an interrupted removal.
 func (w *workDir) remove() error {
 	names, _ := os.ReadDir(w.Path) // if this fails, the final RemoveAll reports the error
 	for _, e := range names {
@@ -114,7 +114,7 @@ func (w *workDir) remove() error {
 	return os.RemoveAll(w.Path)
 }
 
-// Fresh creates an empty directory. The names have a fixed length, so paths are equally long in every run.
+// Fresh creates an empty directory. All directory names have a fixed length, so paths are equally long in every run.
 func (w *workDir) Fresh() (string, error) {
 	w.Next++
 	dir := filepath.Join(w.Path, fmt.Sprintf("%06d", w.Next))
@@ -124,8 +124,8 @@ func (w *workDir) Fresh() (string, error) {
 	return dir, nil
 }
 
-// Settle deletes a data directory and syncs the file system, so that discards and write-back do not affect the next
-// repetition.
+// Settle deletes a data directory and syncs the file system, so that block discards (TRIM) and write-back do not affect
+// the next measurement.
 func (w *workDir) Settle(dir string) error {
 	if os.Remove(dir) == nil { // the directory was empty
 		return nil
@@ -134,7 +134,8 @@ func (w *workDir) Settle(dir string) error {
 	return errors.Join(err, machine.SyncFS(w.Path))
 }
 
-// Close removes the work directory. It also removes the parent directory if the lab created it and it is empty.
+// Close removes the work directory. It also removes the parent directory if that directory is empty and was created by
+// the lab.
 func (w *workDir) Close() error {
 	err := w.remove()
 	if w.made != "" {

@@ -14,7 +14,7 @@ import (
 	"dyno/bench/record"
 )
 
-// Execution is an experiment in progress. It is not safe for concurrent use.
+// Execution holds the state of a running experiment. It is not safe for concurrent use.
 type Execution struct {
 	*Experiment
 	Lab           *Lab
@@ -22,11 +22,12 @@ type Execution struct {
 	Peers         string       // the dyno-peers executable
 	Dyno          []string     // executable and leading arguments
 	Http          *http.Client // client for the brokers' admin addresses
-	cautionsSaved int          // number of the lab's cautions that are already in the ledger
+	cautionsSaved int          // number of warnings that are already saved to disk
 }
 
-// OpenExecution reserves the machine for an experiment; turns is the experiment's total number of repetitions. If an
-// interrupted run had the same configuration, OpenExecution loads its ledger. It returns the same errors as Open.
+// OpenExecution reserves the machine for an experiment. The argument turns is the experiment's total number of
+// repetitions. If an interrupted run had the same configuration, OpenExecution loads that run's saved measurements. It
+// returns the same errors as Open.
 func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg ExperimentConfig,
 	turns int) (*Execution, error) {
 	for i := range e.Cells {
@@ -38,7 +39,7 @@ func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg Experim
 	}
 	x := &Execution{Experiment: e, Lab: l, Ledger: &Ledger{}, Peers: cfg.Peers, Dyno: cfg.Dyno,
 		Http: &http.Client{Transport: &http.Transport{}}}
-	if opt.Source.Exact() && !e.Anew { // without an exact commit, the interrupted run may have measured different code
+	if opt.Source.Exact() && !e.Anew { // without an exact commit, the code may have changed since the last run
 		if err := x.resume(turns); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
@@ -46,7 +47,7 @@ func OpenExecution(ctx context.Context, opt *Options, e *Experiment, cfg Experim
 	return x, nil
 }
 
-// resume opens the ledger and restores the warnings that are stored in it.
+// resume opens the file of saved measurements (the ledger) and restores the warnings that are stored in it.
 func (x *Execution) resume(turns int) (err error) {
 	if x.Ledger, err = openLedger(x.Lab.Opt.Results, x.Experiment, &x.Lab.Env, x.Lab.Opt.Source, turns); err != nil {
 		return err
@@ -59,13 +60,13 @@ func (x *Execution) resume(turns int) (err error) {
 	return nil
 }
 
-// Close releases the machine. A ledger that has repetitions is kept for the next invocation.
+// Close releases the machine. Any saved measurements are kept, so that the next invocation can resume.
 func (x *Execution) Close() error {
 	x.Http.CloseIdleConnections()
 	return errors.Join(x.Ledger.close(), x.Lab.Close())
 }
 
-// All runs the given repetitions, skipping those that are already in the ledger.
+// All runs the given repetitions, skipping those that an interrupted run has already finished.
 func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	order := 0
 	for t := range turns {
@@ -87,7 +88,7 @@ func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	return nil
 }
 
-// turn runs one repetition and adds its result to the ledger, together with any warnings that are not yet saved.
+// turn measures one configuration once and saves the result, together with any warnings that are not yet saved.
 func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
 	if err := x.Lab.WaitQuiet(ctx, t.Name); err != nil {
 		return err
@@ -152,8 +153,8 @@ func (x *Execution) Result() *record.Run {
 	return run
 }
 
-// Seal writes a judged run to a result directory with the given name and removes the ledger. The optional callback
-// writes additional files. The returned text tells the user where the result is.
+// Seal writes a run and its verdict to a result directory with the given name and removes the file that was kept for
+// resuming. The optional callback writes additional files. The returned text tells the user where the result is.
 func (x *Execution) Seal(run *record.Run, name string, other func(*record.Dir) error) (where string, err error) {
 	dir, report, err := x.Lab.Seal(run, name, other)
 	if err != nil {
@@ -163,7 +164,7 @@ func (x *Execution) Seal(run *record.Run, name string, other func(*record.Dir) e
 	return fmt.Sprintf("\nresult: %s\nreport: %s\n", dir.Path(), report), x.Ledger.done()
 }
 
-// Publish judges the run by the experiment's targets, writes the result and prints it.
+// Publish evaluates the experiment's performance targets, writes the result and prints it.
 func (x *Execution) Publish(cfg ExperimentConfig) (*record.Run, error) {
 	run := x.Result()
 	if x.Derive != nil {
@@ -200,7 +201,7 @@ func (x *Execution) Publish(cfg ExperimentConfig) (*record.Run, error) {
 		return run, err
 	}
 	fmt.Fprint(x.Lab.Opt.Out, where)
-	for _, arm := range run.Arms { // a missed target is not an error, but a violated guarantee is
+	for _, arm := range run.Arms { // a missed performance target is not an error, but a correctness violation is
 		for _, rep := range arm.Repetitions {
 			if rep.Status == record.Failed {
 				return run, fmt.Errorf("%w: %s, repetition %d: %s", process.ErrViolation, arm.Name, rep.Number,

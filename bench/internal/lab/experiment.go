@@ -16,8 +16,8 @@ import (
 	"dyno/bench/record"
 )
 
-// Experiment defines a falsifiable question: the configurations to measure, the targets they must meet, and the
-// expected outcome.
+// Experiment defines a benchmark that tests a hypothesis. It lists the configurations to measure, their performance
+// targets, and the expected outcome.
 type Experiment struct {
 	Name        string
 	Question    string
@@ -31,48 +31,49 @@ type Experiment struct {
 	Config      map[string]any
 	// Anew disables resuming: an interrupted run keeps nothing, and the next run starts from the beginning.
 	Anew bool
-	// Fresh limits how old an interrupted run may be and still be resumed. If Fresh is 0, there is no limit.
+	// Fresh is the maximum age at which an interrupted run is still resumed. If Fresh is 0, there is no limit.
 	Fresh time.Duration
 	// Derive, if set, computes values that depend on two configurations and adds them to the repetitions. It is called
-	// after the run is complete and before the run is judged.
+	// after the run is complete and before the performance targets are evaluated.
 	Derive func(run *record.Run)
-	// Answer, if set, returns the conclusion of a judged run as text and as factors.
+	// Answer, if set, summarizes an evaluated run. It returns the conclusion as text, and the measured ratios behind
+	// it.
 	Answer func(run *record.Run) (string, []record.Factor)
-	// Long marks an experiment whose configurations each run once, for minutes. Its targets are judged by that single
-	// repetition (long.go). Only such an experiment accepts ExperimentConfig.Duration and can include configurations
-	// from earlier results (reuse.go).
+	// Long marks an experiment whose configurations each run once, for minutes. Its performance targets are evaluated
+	// on that single measurement (long.go). Only such an experiment accepts ExperimentConfig.Duration and can include
+	// configurations from earlier results (reuse.go).
 	Long bool
-	// Alternatives maps the name of a target to an alternative goal. The target counts as met if its alternative is
-	// met. Only an experiment with Long set has alternatives.
+	// Alternatives maps the name of a performance target to an alternative goal. The target counts as met if its
+	// alternative is met. Only an experiment with Long set has alternatives.
 	Alternatives map[string]conclusion.Goal
 
-	reusedSource record.Commit // commit of the last reused result that measured dyno
+	reusedSource record.Commit // commit of the last result that supplied copied dyno measurements
 }
 
 // Cell is one configuration of an experiment. A cell is measured either by running a fixed amount of work, with one
 // process per job, or by calling its Measure function.
 type Cell struct {
 	Arm         string // name of the configuration, in the form "family/name"
-	Block       string // cells of the same block run next to each other
+	Block       string // configurations with the same Block run consecutively
 	Params      map[string]string
 	Repetitions int
-	// RecordsPerSyncMax, if set, invalidates a repetition that has more records per sync. Such a repetition did less
-	// work than the configuration it is compared with.
+	// RecordsPerSyncMax, if set, is the highest number of records per sync at which a measurement is valid. Above this
+	// limit, the configuration does less work than the configuration that it is compared with.
 	RecordsPerSyncMax float64
 	Jobs              func(dir string, seed uint64) []Task
-	// Measure, if set, runs one repetition and replaces Jobs.
+	// Measure, if set, measures the configuration once. It is used instead of the Jobs field.
 	Measure func(ctx context.Context, b *CellEnv) error
-	// First makes this cell's repetitions run before the other cells, because those cells depend on its results.
+	// First makes this configuration run before the other configurations, which depend on its results.
 	First bool
 	// NeedsDyno and NeedsPeers declare which executables Measure starts.
 	NeedsDyno, NeedsPeers bool
-	// DiskNeed is the cell's peak disk usage in bytes, if it exceeds the experiment's DiskNeed.
+	// DiskNeed is this configuration's peak disk usage in bytes, if it exceeds the experiment's DiskNeed.
 	DiskNeed int64
 
 	reused bool // the repetitions are copied from an earlier result
 }
 
-// named reports whether list contains the cell's family or its full name.
+// named reports whether the list contains the configuration's full name or its family, the part before the slash.
 func (c *Cell) named(list []string) bool {
 	return slices.Contains(list, c.family()) || slices.Contains(list, c.Arm)
 }
@@ -82,7 +83,7 @@ func (c *Cell) family() string {
 	return family
 }
 
-// Task is the work that one process performs for a Cell.
+// Task is the work that one process performs when a configuration (a Cell) is measured.
 type Task struct {
 	Peers bool // run by bin/dyno-peers instead of dyno
 	Work  string
@@ -93,7 +94,7 @@ type Task struct {
 type ExperimentConfig struct {
 	Quick       bool     // tiny sizes and few repetitions, as a smoke test
 	Only        []string // families or full names of configurations; empty means all
-	Repetitions int      // repetitions of configurations with a target; 0 selects the experiment's default
+	Repetitions int      // repetitions of configurations with a performance target; 0 means the default
 	Peers       string   // path of dyno-peers; required if a configuration uses another system
 	Dyno        []string // dyno binary and leading arguments; required if a configuration starts a cluster
 	Seed        uint64   // seed for the run order and the payloads; default 1
@@ -101,16 +102,16 @@ type ExperimentConfig struct {
 	// Duration overrides the length of each load in an experiment that has Long set. If it is 0, the experiment's own
 	// lengths apply.
 	Duration time.Duration
-	// With lists directories of earlier results, for an experiment that has Long set. Their configurations are copied
-	// into the new result. Only the configurations listed in the field Only are measured.
+	// With lists directories of earlier results, for an experiment that has Long set. The measurements in those results
+	// are copied into the new result. Only the configurations listed in the field Only are measured.
 	With []string
 }
 
-// RepetitionsMax is the maximum number of repetitions of a cell.
+// RepetitionsMax is the maximum number of repetitions of one configuration.
 const RepetitionsMax = 100
 
-// Headline returns the number of repetitions for a configuration that has a target. It returns c.Repetitions if that is
-// set. Otherwise it returns 2 in a quick run, and the given default in a full run.
+// Headline returns the number of repetitions for a configuration that has a performance target. It returns
+// c.Repetitions if that is set. Otherwise it returns 2 in a quick run, and the given default in a full run.
 func (c *ExperimentConfig) Headline(usual int) int {
 	switch {
 	case c.Repetitions > 0:
@@ -121,7 +122,8 @@ func (c *ExperimentConfig) Headline(usual int) int {
 	return usual
 }
 
-// Once is like Headline, but returns 1 in a quick run. It is for configurations that take seconds or longer.
+// Once returns a repetition count like the Headline method, but returns 1 in a quick run. It is for configurations that
+// take seconds or longer.
 func (c *ExperimentConfig) Once(usual int) int {
 	if c.Quick && c.Repetitions == 0 {
 		return 1
@@ -136,7 +138,7 @@ func (c *ExperimentConfig) Plain() int {
 	return conclusion.PlainReps
 }
 
-// families returns the family names of the cells, which Restrict accepts.
+// families returns the configurations' name prefixes (the part before the slash), which Restrict accepts.
 func (e *Experiment) families() (names []string) {
 	for _, c := range e.Cells {
 		if !slices.Contains(names, c.family()) {
@@ -146,7 +148,8 @@ func (e *Experiment) families() (names []string) {
 	return names
 }
 
-// Restrict keeps only the named families or configurations, and drops the targets that refer to a removed cell.
+// Restrict keeps only the named configurations, or families of them. It drops each performance target that refers to a
+// removed configuration.
 func (e *Experiment) Restrict(only []string) error {
 	if len(only) == 0 {
 		return nil
@@ -168,21 +171,22 @@ func (e *Experiment) Restrict(only []string) error {
 	return nil
 }
 
-// needsPeers reports whether any cell is run by dyno-peers.
+// needsPeers reports whether any configuration is run by dyno-peers.
 func (e *Experiment) needsPeers() bool {
 	return slices.ContainsFunc(e.Cells, func(c Cell) bool {
 		return c.NeedsPeers || c.Jobs != nil && slices.ContainsFunc(c.Jobs("", 0), func(t Task) bool { return t.Peers })
 	})
 }
 
-// NeedsDyno reports whether any cell starts a dyno process.
+// NeedsDyno reports whether any configuration starts a dyno process.
 func (e *Experiment) NeedsDyno() bool {
 	return slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.NeedsDyno })
 }
 
-// Mixed handles a --dyno flag that names a binary other than the running executable. Some families of configurations
-// ignore the flag and measure the running executable. Mixed returns a warning that lists these families, or "" if there
-// are none. It returns ErrUsage if no configuration would start the named binary.
+// Mixed checks whether an experiment would measure two different binaries, because the --dyno flag names a binary other
+// than the running executable. Some families of configurations ignore the flag and measure the running executable.
+// Mixed returns a warning that lists these families, or "" if there are none. It returns ErrUsage if no configuration
+// would start the named binary.
 func (e *Experiment) Mixed(dyno, child []string) (string, error) {
 	if len(dyno) == 0 || len(child) == 0 || samePath(dyno[0], child[0]) {
 		return "", nil
@@ -245,7 +249,7 @@ func (e *Experiment) FindPeers(ctx context.Context, path string) error {
 	return nil
 }
 
-// Turn is one repetition of one Cell.
+// Turn is one scheduled measurement of one configuration (a Cell).
 type Turn struct {
 	Cell   int
 	Number int
@@ -253,10 +257,10 @@ type Turn struct {
 	Name   string // shown in progress output
 }
 
-// Order returns all repetitions in execution order. Cells with First set run first. The other cells run in rounds, with
-// one repetition of each cell per round. A block is a group of cells that are compared with each other. Each round
-// shuffles the blocks, and the cells within each block. The cells of a block stay adjacent, so that machine drift
-// affects them equally.
+// Order returns all repetitions in execution order. Configurations with First set run first. The other configurations
+// run in rounds, with one repetition of each configuration per round. A block is a group of configurations that are
+// compared with each other. Each round shuffles the blocks, and the configurations within each block. The
+// configurations of a block stay adjacent, so that machine drift affects them equally.
 func (e *Experiment) Order(seed uint64) (turns []Turn) {
 	r := rand.New(rand.NewPCG(seed, 0x64796e6f))
 	var blocks [][]int

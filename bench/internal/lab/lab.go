@@ -25,14 +25,14 @@ import (
 
 // Options configures the directories and the output of a lab. A zero field selects the default.
 type Options struct {
-	Results  string    // root of the result directories; default results/local, or results with Record
-	Profiles string    // root of the profiles; default profiles/local, or profiles with Record
+	Results  string    // parent of the result directories; default results/local, or results if Record
+	Profiles string    // parent of the profiles; default profiles/local, or profiles if Record
 	Data     string    // directory for temporary broker and log data; default Results
 	Record   bool      // the result will be committed to git
 	Child    []string  // command that starts a child process for measurements; required
 	Out      io.Writer // receives the human-readable report; required
 	Err      io.Writer // receives progress output; required
-	Terminal bool      // Err is a terminal
+	Terminal bool      // whether the Err writer is a terminal
 
 	settings
 }
@@ -40,7 +40,7 @@ type Options struct {
 // settings are options that the lab sets itself. Only tests override them.
 type settings struct {
 	Source record.Commit     // commit under test; default is the commit of this program
-	Lock   string            // name of the lab lock
+	Lock   string            // name of the machine-wide lock
 	Quiet  machine.QuietRule // defines when the machine counts as idle
 }
 
@@ -59,8 +59,8 @@ func (o *Options) SetDefaults() {
 	o.Quiet = cmp.Or(o.Quiet, machine.DefaultQuiet)
 }
 
-// Lab is a reservation of the machine for one run. It holds the lock, a work directory, the environment at the start of
-// the run, and the warnings for the result. Close releases the machine.
+// Lab is a reservation of the machine for one run. It holds the machine-wide lock, a work directory, the environment at
+// the start of the run, and the warnings for the result. Close releases the machine.
 type Lab struct {
 	Opt         *Options
 	lock        io.Closer
@@ -68,16 +68,16 @@ type Lab struct {
 	Child       []string
 	Progress    *progress
 	Env         record.Environment
-	Prioritized atomic.Bool // a load generator ran at raised priority
+	Prioritized atomic.Bool // whether a load generator ran at raised priority
 	started     time.Time
 
 	cautionsMu sync.Mutex // guards Cautions, because loads may run concurrently
 	Cautions   []string   // appended to by Caution and CautionOnce
-	last       []string   // cautions that are listed last and are exempt from cautionsMax
+	last       []string   // warnings that are listed last and do not count towards cautionsMax
 }
 
-// Open reserves the machine. The argument need is the peak disk usage of one repetition, in bytes. Errors: ErrUsage,
-// ErrBusy, ErrNoSpace.
+// Open reserves the machine for a benchmark run. The argument need is the peak disk usage of one measurement, in bytes.
+// Errors: ErrUsage, ErrBusy, ErrNoSpace.
 func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err error) {
 	opt.SetDefaults()
 	if opt.Record && !opt.Source.Exact() {
@@ -138,8 +138,8 @@ func (l *Lab) Close() error {
 	return errors.Join(err, l.lock.Close())
 }
 
-// WaitQuiet waits for the machine to become idle before the named repetition, and adds a warning to the result if the
-// machine stays busy.
+// WaitQuiet waits for the machine to become idle before the named measurement starts, and adds a warning to the result
+// if the machine stays busy.
 func (l *Lab) WaitQuiet(ctx context.Context, name string) error {
 	l.Progress.Say(name, "wait for quiet", "")
 	share, err := machine.WaitQuiet(ctx, l.Opt.Quiet.Between())
@@ -156,14 +156,14 @@ func (l *Lab) WaitQuiet(ctx context.Context, name string) error {
 // cautionsMax limits the number of warnings in a result, not counting those added by CautionLast.
 const cautionsMax = 20
 
-// Caution adds a warning for readers of the result. A repetition should add only a few.
+// Caution adds a warning for readers of the result. Each measurement should add only a few warnings.
 func (l *Lab) Caution(text string) {
 	l.cautionsMu.Lock()
 	defer l.cautionsMu.Unlock()
 	l.Cautions = append(l.Cautions, text)
 }
 
-// CautionLast adds a warning that applies to the whole run. It is listed last and is never dropped.
+// CautionLast adds a warning that applies to the whole run. The warning is listed last and is never dropped.
 func (l *Lab) CautionLast(text string) { l.last = append(l.last, text) }
 
 func (l *Lab) CautionOnce(text string) {
@@ -195,8 +195,8 @@ func (l *Lab) Finish(run *record.Run) {
 }
 
 // Seal writes a run to a result directory with the given name. The optional callback writes additional files there.
-// Seal then renders the report and, for a recorded run, rewrites the index of results. If the result cannot be sealed,
-// its directory is removed.
+// Seal then renders the report and, if Options.Record is set, rewrites the index of results. If the result cannot be
+// written completely, its directory is removed.
 func (l *Lab) Seal(run *record.Run, name string,
 	other func(dir *record.Dir) error) (dir *record.Dir, page string, err error) {
 	if dir, err = record.Create(l.Opt.Results, name, time.Now(), l.Opt.Profiles); err != nil {
@@ -217,19 +217,19 @@ func (l *Lab) Seal(run *record.Run, name string,
 	return dir, page, err
 }
 
-// stealMax is the share of stolen CPU time above which a warning is added to the result. The gate uses the same
-// threshold to retry a block of runs.
+// stealMax is a share of CPU time. If the hypervisor steals more than this share, the result gets a warning. The
+// regression gate uses the same threshold to retry a block of runs.
 const stealMax = 0.01
 
-// requireQuiet waits for the machine to become idle. If the machine stays busy, it returns ErrBusy for a recorded run,
-// and a warning for any other run.
+// requireQuiet waits for the machine to become idle. If the machine stays busy, it returns ErrBusy if Options.Record is
+// set, and a warning otherwise.
 func requireQuiet(ctx context.Context, rule machine.QuietRule, record bool) (caution string, err error) {
 	share, err := machine.WaitQuiet(ctx, rule)
 	if err != nil || share <= rule.Share {
 		return "", err
 	}
-	// Package conclusion parses this warning up to the word "before". Recorded results contain it too, so that part
-	// must not change.
+	// Package conclusion parses this warning up to the word "before". Recorded results contain the same text, so the
+	// wording up to that word must not change.
 	text := fmt.Sprintf("other work uses %.0f %% of the CPU", 100*share)
 	if record {
 		return "", fmt.Errorf("%w: %s; a recorded run needs an idle machine. Stop that work, or run without --record",
@@ -240,15 +240,15 @@ func requireQuiet(ctx context.Context, rule machine.QuietRule, record bool) (cau
 
 // Interrupted is the error of an experiment or comparison that ended early. Err is the cause.
 type Interrupted struct {
-	What     string // unit of Kept and Of; default "repetitions"
-	Kept, Of int    // number saved for resuming, and total number
+	What     string // what the fields Kept and Of count; default "repetitions"
+	Kept, Of int    // Kept steps are saved for resuming, out of a total given by Of
 	Err      error
 }
 
 func (e *Interrupted) Error() string { return fmt.Sprintf("%v (%s)", e.Err, e.Left()) }
 func (e *Interrupted) Unwrap() error { return e.Err }
 
-// Left describes how much of the work was saved, as a clause for an error message.
+// Left returns a clause for an error message that says how much of the work was saved for resuming.
 func (e *Interrupted) Left() string {
 	what := cmp.Or(e.What, "repetitions")
 	if e.Kept == 0 {

@@ -18,8 +18,8 @@ import (
 	"dyno/bench/stats"
 )
 
-// Ledger holds the finished repetitions of a run and saves them to a file, so that an interruption loses at most one
-// repetition. The file is removed when the result is written. A Ledger is used by one goroutine, under the lab lock.
+// Ledger saves each finished measurement of a run to a file, so that an interruption loses at most one measurement. The
+// file is removed when the result is written. A Ledger is used by one goroutine, under the lab lock.
 type Ledger struct {
 	file  *record.Journal // nil if the run cannot be resumed
 	lines []LedgerLine    // in the order in which they were measured
@@ -27,8 +27,9 @@ type Ledger struct {
 	Resumed int
 }
 
-// ledgerHead identifies the run that a ledger belongs to. Runs that differ in commit, machine, plan or Go runtime
-// settings use different ledgers, so that their measurements are never mixed.
+// ledgerHead is the header of a file of saved measurements, and identifies the run that wrote the file. Runs that
+// differ in commit, machine, plan or Go runtime settings use different files, so that their measurements are never
+// mixed.
 type ledgerHead struct {
 	Schema      string         `json:"schema"`
 	Experiment  string         `json:"experiment"`
@@ -39,19 +40,19 @@ type ledgerHead struct {
 	Turns       int            `json:"turns"`
 }
 
-// LedgerLine is one repetition with its findings and cautions.
+// LedgerLine is the saved result of one measurement, with its notes and warnings.
 type LedgerLine struct {
 	Arm        string            `json:"arm"`
 	Repetition record.Repetition `json:"repetition"`
-	Phase      string            `json:"phase,omitempty"`    // see CellEnv
-	Observed   map[string]string `json:"observed,omitempty"` // see CellEnv
-	Cautions   []string          `json:"cautions,omitempty"` // raised since the previous line
+	Phase      string            `json:"phase,omitempty"`    // see CellEnv.Phase
+	Observed   map[string]string `json:"observed,omitempty"` // see CellEnv.Observed
+	Cautions   []string          `json:"cautions,omitempty"` // warnings since the previous entry
 }
 
 const ledgerSchema = "dyno.ledger/4"
 
-// openLedger resumes the ledger of an identical run, or creates a new ledger. The file name contains a hash of the
-// header, so different runs never overwrite each other's ledgers.
+// openLedger opens the file of saved measurements that an identical run left behind, or creates a new file. The file
+// name contains a hash of the header, so different runs never overwrite each other's files.
 func openLedger(root string, e *Experiment, env *record.Environment, source record.Commit, turns int) (*Ledger, error) {
 	head := ledgerHead{ledgerSchema, e.Name, env.Fingerprint, env.Go, source, e.Config, turns}
 	text, err := json.Marshal(head)
@@ -85,7 +86,7 @@ func (l *Ledger) Line(name string, number int) *LedgerLine {
 	return &l.lines[i]
 }
 
-// kept returns the number of repetitions that the next invocation can resume from.
+// kept returns the number of saved measurements, which the next invocation does not have to repeat.
 func (l *Ledger) kept() int {
 	if l.file == nil {
 		return 0
@@ -104,7 +105,8 @@ func (l *Ledger) add(line LedgerLine) error {
 	return nil
 }
 
-// arm returns the repetitions of the named configuration, with their findings and WAL phases.
+// arm returns the repetitions of the named configuration, with their notes and the kinds of disk space that the WAL
+// wrote to.
 func (l *Ledger) arm(name string) record.Arm {
 	arm := record.Arm{Name: name}
 	observed := map[string]string{}
@@ -139,7 +141,7 @@ func (l *Ledger) median(name, measure string) (float64, bool) {
 	return stats.Median(vs), true
 }
 
-// close closes the ledger file, and removes it if it has no repetitions.
+// close closes the file of saved measurements, and removes the file if it holds none.
 func (l *Ledger) close() error {
 	if l.file == nil {
 		return nil
@@ -147,7 +149,7 @@ func (l *Ledger) close() error {
 	return l.file.End(len(l.lines) > 0)
 }
 
-// done removes the ledger file. It is called after the repetitions have been written to a result.
+// done removes the file of saved measurements. It is called after the measurements have been written to a result.
 func (l *Ledger) done() error {
 	l.lines = nil
 	return l.close()

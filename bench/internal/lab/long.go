@@ -9,10 +9,10 @@ import (
 	"dyno/bench/record"
 )
 
-// concludeLong judges the targets of an experiment that has Long set. A single repetition is enough to decide a target,
-// because a load of several minutes averages out the noise. A missed target is replaced by its alternative if the
-// alternative is met. In a quick run, no target is met or missed. A configuration whose rate was unstable cannot meet a
-// target.
+// concludeLong evaluates the performance targets of an experiment that has Long set. A single repetition is enough to
+// decide a target, because a load of several minutes averages out the noise. A missed target is replaced by its
+// alternative if the alternative is met. In a quick run, no target is met or missed. A configuration whose rate was
+// unstable cannot meet a target.
 func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
 	v := conclusion.Conclude(run, nil) // The verdict names any failed or invalid repetitions.
 	if len(e.Targets) == 0 {
@@ -40,8 +40,9 @@ func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
 	return v
 }
 
-// judgeLong judges one goal by its median. If g.Against equals g.Arm, the goal is a lower bound on a ratio measured
-// within one configuration. An example is the rate in the last minute divided by the rate in the first seconds.
+// judgeLong evaluates one performance goal against the measured median. If g.Against equals g.Arm, the goal is a lower
+// bound on a ratio measured within one configuration. An example is the rate in the last minute divided by the rate in
+// the first seconds.
 func judgeLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	own := g.Against == g.Arm
 	if own {
@@ -66,14 +67,14 @@ func judgeLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	return t
 }
 
-// notLevel reports whether the rate of a configuration shifted or drifted during the measurement.
+// notLevel reports whether the throughput of a configuration shifted or drifted during the measurement.
 func notLevel(run *record.Run, name string) bool {
 	arm := run.Arm(name)
 	return arm != nil && slices.Contains(arm.Values(conclusion.ValueSteady), 0)
 }
 
-// targetOrAlternative returns the target, or its alternative if only the alternative is met. The returned name includes
-// the measured value of the goal that was not chosen, so that a result always shows both values.
+// targetOrAlternative returns a performance target, or its alternative goal if only the alternative is met. The
+// returned name includes the measured value of the goal that was not chosen, so that a result always shows both values.
 func targetOrAlternative(run *record.Run, target, alternative record.Target) record.Target {
 	figure := func(t *record.Target) string {
 		text := conclusion.TextOf(run, t)

@@ -21,11 +21,11 @@ type progress struct {
 	started  time.Time
 	Total    int           // total number of steps
 	Done     int           // finished steps
-	timed    int           // finished steps that ran in this invocation
-	spent    time.Duration // total duration of the timed steps
+	timed    int           // finished steps that were not restored from an earlier invocation
+	spent    time.Duration // total duration of the steps counted in the field timed
 	width    int           // width of the current terminal line
 	last     time.Time     // time of the last JSON line
-	where    string        // name and phase of the last JSON line
+	where    string        // step name and phase that the last JSON line reported
 }
 
 // progressEvent is one JSON line of progress.
@@ -36,7 +36,7 @@ type progressEvent struct {
 	Phase   string  `json:"phase"`
 	Text    string  `json:"text,omitempty"`
 	Elapsed float64 `json:"elapsed_s"`
-	Left    float64 `json:"left_s,omitempty"` // estimate for the whole run; omitted until the first step is done
+	Left    float64 `json:"left_s,omitempty"` // estimated time left in the run; omitted until a step is done
 }
 
 // repeatInterval is the minimum time between two JSON lines of the same phase.

@@ -13,8 +13,8 @@ import (
 	"dyno/bench/record"
 )
 
-// ObservedResult is a key of record.Arm.Observed. For a reused configuration, its value names the result and the commit
-// that the measurements come from.
+// ObservedResult is a key of record.Arm.Observed. If a configuration's measurements were copied from an earlier result,
+// the value names that result and its commit.
 const ObservedResult = "measured-in"
 
 // durationMin is the lowest allowed ExperimentConfig.Duration. Rates are sampled only once a second, so a shorter load
@@ -58,7 +58,7 @@ func (e *Experiment) Select(cfg ExperimentConfig) error {
 	}
 	err := e.Restrict(keep)
 	if len(e.Cells) == all {
-		delete(e.Config, "only") // The result is complete.
+		delete(e.Config, "only") // The combined result covers all configurations.
 	}
 	return err
 }
@@ -107,7 +107,7 @@ func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) 
 				process.ErrUsage, run.ID)
 		}
 		*b.Rep, b.Observed = arm.Repetitions[b.Rep.Number-1], maps.Clone(arm.Observed)
-		if b.Observed[ObservedResult] == "" { // If the key is set, the earlier run had also reused it.
+		if b.Observed[ObservedResult] == "" { // If the key is set, the earlier run had itself copied the data.
 			b.Observe(ObservedResult, fmt.Sprintf("%s, of commit %.10s", run.ID, run.Commit.Hash))
 		}
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// Storage sizes the WAL and the retention of a cluster so that a load reaches the steady state, in which WAL reclaim
-// and retention are both active.
+// Storage holds a cluster's WAL and retention sizes. They are chosen so that a cluster under load reaches the steady
+// state, in which WAL reclaim and retention are both active.
 type Storage struct {
 	WALBudget, WALSegment int64 // bytes per node
 	Retention, Segment    int64 // retention.bytes and segment.bytes, per partition
@@ -20,20 +20,20 @@ type Storage struct {
 }
 
 const (
-	// DefaultWALBudget is the WAL budget of a node with default settings.
+	// DefaultWALBudget is the default size limit of a node's WAL, in bytes.
 	DefaultWALBudget = 4 << 30
 	// retainedBudgets is the amount of data that each node retains, as a multiple of its WAL budget. With a smaller
 	// multiple, records would expire while they are still in the WAL, so WAL reclaim would never have to preserve any
 	// records.
 	retainedBudgets = 3
-	// retentionEvery is short so that a node overshoots its retention limit by only one second of load.
+	// retentionEvery is the interval between retention checks. It is short, so that nodes barely exceed their limit.
 	retentionEvery = time.Second
 )
 
 // NewStorage derives the sizes from the WAL budget of one node and the layout of the topic.
 func NewStorage(walBudget int64, nodes, partitions, rf int) Storage {
 	const mib = conclusion.Mib
-	replicas := int64(max(1, partitions*rf/nodes)) // replica count of the node that has the fewest
+	replicas := int64(max(1, partitions*rf/nodes)) // replicas on the least loaded node
 	retention := (retainedBudgets*walBudget/replicas + mib - 1) / mib * mib
 	return Storage{WALBudget: walBudget, WALSegment: min(walBudget/8/mib*mib, 64*mib),
 		Retention: retention, Segment: min(max(retention/6/mib*mib, mib), 128*mib),

@@ -21,18 +21,18 @@ const (
 	MetricFreed     = "dyno_retention_freed_bytes_total"
 )
 
-// SustainedUnits declares the values of a Trial with Sustained set.
+// SustainedUnits declares the units of the values that a Trial reports if Trial.Sustained is set.
 var SustainedUnits = slices.Concat(LoadUnits, conclusion.UnitsOf(conclusion.ValueDiskTraffic, conclusion.ValueDiskWrite,
 	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed, conclusion.ValueUnchecked,
 	conclusion.ValueSteady))
 
-// These are the sizes of the file used to measure the disk's raw rate. A long run has time for the larger file.
+// These are the sizes of the file used to measure the disk's raw rate. Only long runs use the larger size.
 const (
 	diskProbeShort = 256 << 20
 	diskProbeLong  = 1 << 30
 )
 
-// measureDisk measures the raw rates of the disk. It stores them in t, so later loads and copies of t reuse them.
+// measureDisk measures the raw rates of the disk. It caches the rates in t, for later loads and for copies of t.
 func (t *Trial) measureDisk(ctx context.Context) (err error) {
 	if !t.Sustained || t.SkipDiskRate || t.disk.Write > 0 {
 		return nil
@@ -50,9 +50,9 @@ func (t *Trial) measureDisk(ctx context.Context) (err error) {
 	return err
 }
 
-// fill writes t.Fill records as fast as the cluster accepts them. It returns nil if t.Fill is 0. It also probes the
-// generator's capacity for the load that follows. A separate probe between preloading and the measured load would
-// compete with WAL reclaim, and would give reclaim time to catch up.
+// fill writes t.Fill records as fast as the cluster accepts them. It returns nil if t.Fill is 0. It also measures the
+// load generator's maximum rate, which the following load needs. Measuring that rate after preloading would compete
+// with WAL reclaim for resources, and the pause in writes would let reclaim catch up.
 func (t *Trial) fill(ctx context.Context, c *process.Cluster, series *series) (*LoadResult, error) {
 	if t.Fill == 0 {
 		return nil, nil
@@ -78,14 +78,14 @@ func (t *Trial) fill(ctx context.Context, c *process.Cluster, series *series) (*
 // series converts the progress reports of consecutive loads to the number of records acknowledged in each second.
 type series struct {
 	rates []float64
-	// The other fields describe the current load.
+	// The remaining fields describe the load that is currently running.
 	seconds int              // number of entries in rates that belong to this load
 	acked   float64          // records acknowledged at the end of the last full second
 	last    loadgen.Progress // the previous report
 }
 
-// observe appends the seconds that have ended by the time of a report. A report rarely falls on a whole second,
-// so the count at the end of a second is interpolated.
+// observe appends the record count of each second that has ended by the time of a progress report. A report rarely
+// falls on a whole second, so the count at the end of a second is interpolated.
 func (s *series) observe(p loadgen.Progress) {
 	sending := p.Phase == "warmup" || p.Phase == "measure"
 	if !sending && (p.Phase != "drain" || p.Elapsed < p.Of) { // A load that finishes early has no further full second.
@@ -128,7 +128,7 @@ func (t *Trial) addSustained(rep *record.Repetition, m TrialResult) {
 	m.Watch.addStorage(rep.Values)
 }
 
-// addStorage adds the disk traffic, WAL reclaim and retention of the timed window.
+// addStorage adds the disk traffic, WAL reclaim and retention that occurred during the measurement window.
 func (w *WindowSampler) addStorage(values map[string]float64) {
 	first, last, spec := w.First, w.Last, &w.trial.Spec
 	stored := float64(last.Acked-first.Acked) * float64(spec.SizeBytes*max(spec.RF, 1))

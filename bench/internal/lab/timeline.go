@@ -49,8 +49,8 @@ func (t *Timeline) Hear(raw json.RawMessage) (SteadyReport, error) {
 }
 
 // SentAfter returns the acknowledgement time of the first record that was sent after the given moment, or false if
-// there is none yet. It ignores earlier records, because their acknowledgements can arrive late even while the
-// partition accepts no writes.
+// there is none yet. It ignores records that were sent earlier, because their acknowledgements can arrive late even
+// while the partition accepts no writes.
 func (t *Timeline) SentAfter(partition int, moment int64) (at int64, ok bool) {
 	return t.first(partition, func(a Ack) bool { return a.Sent > moment })
 }
@@ -61,8 +61,8 @@ func (t *Timeline) AckedAfter(partition int, moment int64) (at int64, ok bool) {
 	return t.first(partition, func(a Ack) bool { return a.At > moment })
 }
 
-// first returns the time of the first acknowledgement that satisfies the predicate. Once the predicate is true, it must
-// stay true for all later acknowledgements.
+// first returns the time of the first acknowledgement that satisfies the predicate. If the predicate is true for one
+// acknowledgement, it must be true for all later acknowledgements.
 func (t *Timeline) first(partition int, late func(Ack) bool) (at int64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -107,8 +107,8 @@ func (t *Timeline) Waits(from, to int64) (waits []float64) {
 }
 
 // Await blocks until the find callback has succeeded for each of the partitions, and returns the values in the same
-// order as the partitions. It retries after each report. It returns a *Standstill if the timeout expires, and ctx.Err()
-// if ctx ends.
+// order as the partitions. It retries after each progress report of the load generator. It returns a *Standstill if the
+// timeout expires, and ctx.Err() if ctx ends.
 func (t *Timeline) Await(ctx context.Context, partitions []int, timeout time.Duration,
 	find func(partition int) (int64, bool)) ([]int64, error) {
 	timer := time.NewTimer(timeout)
@@ -138,8 +138,8 @@ func (t *Timeline) Await(ctx context.Context, partitions []int, timeout time.Dur
 	}
 }
 
-// Standstill is the error for a partition that acknowledged no record before the timeout. It indicates a failure of the
-// cluster, not of the lab.
+// Standstill is the error for a partition that acknowledged no record before the timeout. The error indicates a failure
+// of the cluster, not of the benchmark harness.
 type Standstill struct {
 	Partition, Of int
 	Patience      time.Duration

@@ -18,8 +18,9 @@ import (
 	"dyno/loadgen"
 )
 
-// Trial applies one load to a fresh cluster. It starts the brokers, samples them during the load, stops them and judges
-// the result. The suite and the experiments measure dyno clusters only through Trial.
+// Trial measures a fresh cluster under one workload. It starts the brokers, samples their metrics during the load,
+// stops the brokers and checks the result. The benchmark suite and the experiments measure dyno clusters only through
+// Trial.
 type Trial struct {
 	Lab    *Lab
 	Http   *http.Client
@@ -29,22 +30,22 @@ type Trial struct {
 	Nodes  int
 	Up     []string // extra arguments for `dyno up`
 	Dir    string   // data directory of the brokers; must be empty or missing
-	Spec   LoadSpec // the load; the trial fills in the broker addresses
-	// Compare checks that all replicas have the same contents after the load is verified.
+	Spec   LoadSpec // the workload; the Trial fills in the broker addresses
+	// Compare enables a final check that all replicas of each partition have the same contents.
 	Compare bool
-	// Overload keeps the result valid if some records could not be sent in time. The response time of an unsent record
-	// is recorded as a lower bound.
+	// Overload keeps the result valid if some records could not be sent in time. For an unsent record, a lower bound on
+	// its response time is recorded.
 	Overload bool
-	// Sustained adds the throughput of each second and the values of SustainedUnits to the repetition.
+	// Sustained makes the trial also report per-second throughput and the values listed in SustainedUnits.
 	Sustained bool
-	// SkipDiskRate skips the measurement of the disk's raw rates that Sustained implies, which saves a few seconds.
+	// SkipDiskRate saves a few seconds by not measuring the disk's raw rates, even if Sustained is set.
 	SkipDiskRate bool
 	// Fill is the number of records that are written at full speed before the load, to take the brokers past their WAL
 	// budget and retention limit. These records are verified like the records of the load.
 	Fill int64
 
-	// During, if set, runs in its own goroutine, starting at the first progress report of the timed window. The brokers
-	// keep running until it returns.
+	// During, if set, runs in its own goroutine, starting at the first progress report of the measurement window. The
+	// brokers keep running until the callback returns.
 	During func(ctx context.Context, c *process.Cluster) error
 
 	disk machine.Rates
@@ -80,7 +81,7 @@ func (t *Trial) Run(ctx context.Context) (m TrialResult, err error) {
 		if m, err = t.Load(ctx, c); err == nil && t.Compare {
 			m.replicaDiff, err = t.compareReplicas(ctx, c)
 		}
-		if err == nil && m.Kept() == nil && m.replicaDiff == "" { // a violation takes precedence over a lost node
+		if err == nil && m.Kept() == nil && m.replicaDiff == "" { // a correctness violation outranks a node exit
 			err = c.Whole()
 		}
 		return err
@@ -102,8 +103,8 @@ func (t *Trial) WithCluster(ctx context.Context, work func(context.Context, *pro
 	return err
 }
 
-// Load runs the load generator against the cluster. During the timed window it samples the generator and the brokers. A
-// sampling error cancels the load, because a repetition without samples is useless.
+// Load runs the load generator against the cluster. During the measurement window it samples the generator and the
+// brokers. A sampling error cancels the load, because a repetition without samples is useless.
 func (t *Trial) Load(ctx context.Context, c *process.Cluster) (m TrialResult, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -162,7 +163,7 @@ func GenerateLoad(ctx context.Context, l *Lab, spec LoadSpec, onProgress func(lo
 	return process.RunJob[LoadResult](ctx, j)
 }
 
-// compareTimeout limits the comparison of all replicas.
+// compareTimeout is the time allowed for comparing the checksums of all replicas.
 const compareTimeout = 2 * time.Minute
 
 // compareReplicas compares the checksums of all replicas of each partition. It describes the first difference, or
@@ -187,15 +188,15 @@ func (t *Trial) compareReplicas(ctx context.Context, c *process.Cluster) (string
 	return "", nil
 }
 
-// Judge fills in the values and the status of a repetition from the measurements. A failed or invalid repetition keeps
-// its values, because results store such repetitions too.
+// Judge fills in the values and the status of a repetition from the measurements. The values are filled in even for a
+// failed or invalid repetition, because results also store such repetitions.
 func (t *Trial) Judge(rep *record.Repetition, m TrialResult) error {
 	values, err := m.Watch.Values(t.Spec.SizeBytes)
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return err
 	}
 	t.MarkInvalid(rep, m)
-	if err != nil { // nothing was acknowledged; a violation found above takes precedence
+	if err != nil { // nothing was acknowledged; keep any correctness violation found above
 		if rep.Status == record.OK {
 			rep.Status, rep.Problem = record.Invalid, err.Error()
 		}
@@ -215,7 +216,7 @@ func (t *Trial) Judge(rep *record.Repetition, m TrialResult) error {
 	return nil
 }
 
-// MarkInvalid sets the status of a repetition whose load violated a guarantee or is unusable.
+// MarkInvalid marks a measurement as failed if a guarantee was violated, or as invalid if it is unusable.
 func (t *Trial) MarkInvalid(rep *record.Repetition, m TrialResult) {
 	res := *m.Load
 	if t.Overload {
@@ -241,9 +242,9 @@ func (t *Trial) MarkInvalid(rep *record.Repetition, m TrialResult) {
 	}
 }
 
-// JudgeLoad returns the status of a load and the reason if it is not record.OK. The status is record.Failed if a
-// guarantee was violated, and record.Invalid if the actual load differs from the requested load or was not verified. A
-// caller that expects unacknowledged records must first remove them from res.
+// JudgeLoad returns the status of a finished load, with a reason unless the status is record.OK. The status is
+// record.Failed if a guarantee was violated, and record.Invalid if the actual load differs from the requested load or
+// was not verified. A caller that expects unacknowledged records must first remove them from res.
 func JudgeLoad(res *LoadResult) (status, problem string) {
 	odd := DescribeAnomalies(res)
 	switch {
@@ -304,8 +305,8 @@ func ReportValues(values map[string]float64, r *loadgen.Report) {
 const throughputMax = 900 << 20
 
 // DiskNeed returns an upper bound on the disk usage of a load of the given duration. Every replica writes its data to
-// the WAL, and can copy the data once to its partition files. It also keeps spare segments. The bound does not depend
-// on the number of brokers, because they share the cores and the disk of one machine.
+// the WAL, and can copy the data once to its partition files. Each replica also keeps spare segments. The bound does
+// not depend on the number of brokers, because the brokers share the cores and the disk of one machine.
 func DiskNeed(long time.Duration) int64 {
 	const (
 		copies = 2
@@ -314,7 +315,8 @@ func DiskNeed(long time.Duration) int64 {
 	return int64(long.Seconds()*throughputMax)*copies + spare
 }
 
-// WindowMin is the shortest timed window. It contains at least two progress reports, which are a second apart.
+// WindowMin is the shortest allowed measurement window. Such a window contains at least two progress reports, which are
+// a second apart.
 const WindowMin = 2500 * time.Millisecond
 
 // prioritizeHook returns a Job.Ready callback that raises the priority of a fixed-rate load generator. It returns nil

@@ -35,7 +35,7 @@ const (
 	MetricMutexWait = "go_sync_mutex_wait_total_seconds_total" // Go runtime metric for the whole process
 )
 
-// WindowPoint is the state of the client and the brokers at one progress report.
+// WindowPoint is a sample of the load generator's and the brokers' counters, taken at one progress report.
 type WindowPoint struct {
 	Acked      int64
 	client     process.Usage
@@ -46,20 +46,20 @@ type WindowPoint struct {
 	machine    machine.Pressures
 }
 
-// WindowSampler collects points during the timed window of a load. Its observe method is the load's progress callback.
-// Its exported methods are called after the load.
+// WindowSampler samples the load generator and the brokers during the measurement window of a load. Its observe method
+// is the load's progress callback. Its exported methods are called after the load.
 type WindowSampler struct {
 	ctx     context.Context    // context of the load
 	cancel  context.CancelFunc // cancels the load
 	trial   *Trial
 	cluster *process.Cluster
-	// measuring, if set, is called at each report of the timed window.
+	// The measuring callback, if set, is called at each progress report in the measurement window.
 	measuring func()
 
-	Points      []*WindowPoint // one for each progress report of the timed window
+	Points      []*WindowPoint // one sample per progress report in the measurement window
 	First, Last *WindowPoint
 	series      series
-	closed      bool // the window is over
+	closed      bool // the measurement window has ended
 	err         error
 }
 
@@ -82,7 +82,7 @@ func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 	switch {
 	case p.Phase == "measure":
 	case p.Phase == "drain" && w.First != nil && !w.closed:
-		w.closed = true // the first report after the window closes it
+		w.closed = true // this is the first report after the measurement window
 	default:
 		return nil
 	}
@@ -92,8 +92,8 @@ func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 	at := &WindowPoint{Acked: p.Acked}
 	at.client, err = process.ReadUsage(pid)
 	if w.closed && (err != nil || at.client.Ended) {
-		// A generator that verifies records during the load exits right after its last report. The previous sample then
-		// ends the window.
+		// A load generator that verifies records during the load exits right after its last report. The previous sample
+		// then marks the end of the measurement window.
 		return nil
 	}
 	if err != nil {
@@ -116,8 +116,8 @@ func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 	return nil
 }
 
-// LoadUnits declares the values of a load on a cluster. The values that the generator measures come first, followed by
-// the values from WindowSampler.Values.
+// LoadUnits declares the units of the values that are measured on a cluster under load. The values that the load
+// generator measures come first, followed by the values from WindowSampler.Values.
 var LoadUnits = conclusion.UnitsOf(
 	"throughput", "bandwidth", "response_p50", "response_p99", "response_p999", "offered", "acked", "lost",
 	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
@@ -142,8 +142,8 @@ var ratios = []struct {
 // brokerCPU is the number of brokers whose CPU time is also reported individually.
 const brokerCPU = 3
 
-// Values computes the measurements between the first and the last point. The numerator and the denominator of every
-// ratio cover the same interval.
+// Values computes the measurements for the interval between the first and the last sample. The numerator and the
+// denominator of every ratio cover the same interval.
 func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
 	if w.err != nil {
 		return nil, w.err
@@ -206,16 +206,17 @@ func (w *WindowSampler) addCPUShares(out map[string]float64) {
 	out[conclusion.ValueStolen] = stolen / total
 }
 
-// delta returns the increase of a broker counter during the window, or false if the brokers do not export it.
+// delta returns the increase of a broker counter during the measurement window, or false if the brokers do not export
+// it.
 func (w *WindowSampler) delta(name string) (float64, bool) {
 	from, ok := w.First.Brokers.Seen[name]
 	to, ok2 := w.Last.Brokers.Seen[name]
 	return to - from, ok && ok2
 }
 
-// Phase lists what the WAL did during the window. The possible activities are zero-filling new segments, writing to
-// space that was only allocated, writing to pre-filled space, recycling segments, and moving entries to the partition
-// files. Moved bytes are written twice.
+// Phase lists what the WAL did during the measurement window. The possible activities are zero-filling new segments,
+// writing to space that was only allocated, writing to pre-filled space, recycling segments, and moving entries to the
+// partition files. Moved bytes are written twice.
 func (w *WindowSampler) Phase() string {
 	var words []string
 	note := func(word, metric string) {
@@ -233,8 +234,8 @@ func (w *WindowSampler) Phase() string {
 	return strings.Join(words, "+")
 }
 
-// missing returns the expected counters that the brokers do not export. It returns none if the brokers export no
-// counters at all.
+// missing returns the expected counters that the brokers do not export. It returns an empty list if the brokers export
+// no counters at all.
 func (w *WindowSampler) missing() []string {
 	seen := w.Last.Brokers.Seen
 	expected := []string{MetricSyncs, MetricWritten, MetricSubmitted, MetricEntries, MetricBatches, MetricObjects}
