@@ -43,22 +43,22 @@ const (
 	fakePeersName = "dyno-peers"
 )
 
-// The behaviors of the fake broker.
+// These values of the FakeEnv variable select the behavior of the fake broker.
 const (
 	FakeGood   = "good"
 	FakeSilent = "silent" // never reports that it is ready
 	FakeBroken = "broken" // exits at once with an error
 	FakeApart  = "apart"  // node 3 reports a different checksum
 	FakeDies   = "dies"   // crashes during the load
-	// FakeLoses has working brokers but a faulty micro benchmark. The benchmark loses records if its directory is named
-	// FakeLoses, and crashes if its directory is named FakeDies.
+	// FakeLoses selects a fake dyno with working brokers but a faulty microbenchmark. The benchmark loses records if
+	// its directory is named FakeLoses, and crashes if its directory is named FakeDies.
 	FakeLoses = "loses"
-	FakeHangs = "hangs" // a peer whose servers stop responding
-	FakeOld   = "old"   // lacks the current flags and kinds of work
+	FakeHangs = "hangs" // a fake third-party system whose servers stop responding
+	FakeOld   = "old"   // an old dyno that lacks the current flags and job types
 )
 
-// PlayDyno returns at once unless the test binary was started as a fake. In that case it runs the fake and exits. The
-// serve callback is the main function of the child process that runs dyno's measurements.
+// PlayDyno runs the fake dyno and exits, if the test binary was started as a fake. Otherwise PlayDyno returns at once.
+// The serve callback is the main function of the child process that runs dyno's measurements.
 func PlayDyno(serve func(context.Context, io.Writer) error) {
 	way := os.Getenv(FakeEnv)
 	if len(os.Args) < 2 || way == "" {
@@ -130,7 +130,7 @@ func BuildDyno(t *testing.T) string {
 	return bin
 }
 
-// fakeChildOf runs a measuring child that supports the given work, and returns its exit code.
+// fakeChildOf acts as a benchmark child process that supports the given job types, and returns the exit code.
 func fakeChildOf(works map[string]cell.Work) int {
 	in, err := cell.Stdin()
 	if err == nil {
@@ -231,7 +231,8 @@ func fakeUp(args []string) int {
 const (
 	// FakeHadSettings is the file that a fake broker creates in its data directory if it was given settings.
 	FakeHadSettings = "settings"
-	// FakeArm holds the node settings of the only deliberately slow produce path that the fakes support.
+	// FakeArm holds the node settings that select a deliberately slow produce path. The fakes support no other slow
+	// path.
 	FakeArm = "experiment:\n  only_to_measure: true\n  batch: timer\n"
 )
 
@@ -288,7 +289,7 @@ func fakeNodes(way string, port, nodes int, stop <-chan os.Signal) error {
 	return nil
 }
 
-// slowDown counts produce requests and delays them long enough that the generator is never the bottleneck.
+// slowDown counts produce requests and delays them long enough that the load generator is never the bottleneck.
 func slowDown(cluster *kfake.Cluster, way string, requests *atomic.Int64) {
 	const service = 200 * time.Millisecond
 	cluster.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -358,7 +359,7 @@ func FakeLab(t *testing.T, way string) lab.Options {
 	return opt
 }
 
-// alive lists the processes, other than this one, whose environment contains mark.
+// alive lists the processes, other than the current process, whose environment contains the given marker.
 func alive(mark string) []string {
 	var found []string
 	paths, _ := filepath.Glob("/proc/[0-9]*/environ")

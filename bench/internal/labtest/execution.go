@@ -18,7 +18,7 @@ import (
 // ExactSource is the commit of a build without uncommitted changes.
 var ExactSource = record.Commit{Hash: strings.Repeat("0123456789", 4)}
 
-// BareExecution returns an Execution without cells, whose lab does not take the lab lock.
+// BareExecution returns an Execution that has no configurations and does not take the machine-wide lock.
 func BareExecution(t *testing.T) *lab.Execution {
 	t.Helper()
 	work, err := lab.NewWorkDir(t.TempDir())
@@ -31,8 +31,8 @@ func BareExecution(t *testing.T) *lab.Execution {
 		Lab: &lab.Lab{Opt: opt, Work: work, Progress: lab.NewProgress(io.Discard, false, 1)}}
 }
 
-// BareEnvironment returns the environment of a new repetition. Its minimal lab has only the command that starts a child
-// process.
+// BareEnvironment returns a minimal environment for one measurement. Its Lab contains only the command that starts a
+// child process.
 func BareEnvironment(child ...string) *lab.CellEnv {
 	return &lab.CellEnv{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1), Child: child},
 		Rep: &record.Repetition{Status: record.OK, Values: map[string]float64{}}}
@@ -49,7 +49,7 @@ func Report(t *testing.T, line *lab.Timeline, acks ...lab.Ack) {
 	}
 }
 
-// FakeSuite configures a short suite run in which the test binary acts as dyno.
+// FakeSuite configures a short benchmark suite in which the test binary acts as dyno.
 func FakeSuite() benchmark.SuiteConfig {
 	return benchmark.SuiteConfig{Dyno: []string{os.Args[0]}, Nodes: 1, Repetitions: 1, RecordBytes: 4096,
 		Warmup: 100 * time.Millisecond, Window: 2500 * time.Millisecond, Burst: true}

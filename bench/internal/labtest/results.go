@@ -71,7 +71,7 @@ func recorded(t *testing.T, root, id string, files ...string) string {
 	return dir
 }
 
-// RecordedLoad creates the result of a load on three brokers, with a profile.
+// RecordedLoad creates a test result for three brokers under load, including a CPU profile.
 func RecordedLoad(t *testing.T, root string) string {
 	t.Helper()
 	const id = "20261126.01-produce"
@@ -104,7 +104,8 @@ func StoreProfile(t *testing.T, path string, stacks map[string]int64) {
 	}
 }
 
-// RecordedExperiment creates an experiment result with producers, paths, factors, and text that needs HTML escaping.
+// RecordedExperiment creates an experiment result with several producer counts, produce paths, speedup factors, and
+// text that needs HTML escaping.
 func RecordedExperiment(t *testing.T, root string) string {
 	t.Helper()
 	dir := recorded(t, root, "20261127.14-rwlock", record.RunFile)
@@ -117,8 +118,8 @@ func RecordedExperiment(t *testing.T, root string) string {
 	return dir
 }
 
-// RecordedComparison creates a comparison result. It has a regressed metric, an improved metric, a slower function with
-// its profiles, and replay counters.
+// RecordedComparison creates the result of comparing two commits. The result has a regressed metric, an improved
+// metric, a slower function with its profiles, and the counters of a deterministic replay.
 func RecordedComparison(t *testing.T, root string) string {
 	t.Helper()
 	const id = "20261220.06-compare-micro"
@@ -204,7 +205,7 @@ func DrawnReport(t *testing.T, dir, other string) string {
 	return string(raw)
 }
 
-// ArmRun returns a run in which all repetitions of an arm have the given throughput.
+// ArmRun returns a run in which all repetitions of a configuration have the given throughput.
 func ArmRun(throughput map[string]float64, params func(name string) map[string]string) *record.Run {
 	run := &record.Run{Units: slices.Concat(lab.LoadUnits, conclusion.UnitsOf("lookup"))}
 	for name, v := range throughput {

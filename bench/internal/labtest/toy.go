@@ -84,7 +84,7 @@ kept='%[2]s'/$({ echo "$4 $5"; cat toy/*.go; } | cksum | tr ' ' -)
 type ToyBenchmark struct {
 	Runs    []paired.Turn
 	Beside  int  // number of concurrent runs; 0 means 1
-	Swapped bool // the second run of a block uses the program of the first run
+	Swapped bool // run the wrong binary: a block's second run uses the first run's binary
 	// Fault, if set, is called with the outcome of the nth run, counting from 1, and may modify the outcome.
 	Fault func(n int, t paired.Turn, out *paired.Outcome) error
 
@@ -177,8 +177,9 @@ func ToyRun(ctx context.Context, path string,
 	return cost, hash, errors.Join(readErr, err, cmd.Wait(), ctx.Err())
 }
 
-// ToyCompare prepares a comparison of the toy's commits. It is judged after one block of base against head and one
-// block of base against itself. The test fails if a build or a process is left behind.
+// ToyCompare prepares a comparison of two commits of the toy repository. The verdict comes after two blocks of runs:
+// one compares the two commits, and one compares the base commit with itself. The test fails if a build or a process is
+// left behind.
 func ToyCompare(t *testing.T, repo *gittest.Repo, head string) (lab.Options, compare.Comparison, *ToyBenchmark) {
 	t.Helper()
 	opt := FakeLab(t, FakeGood)
@@ -195,7 +196,7 @@ func ToyCompare(t *testing.T, repo *gittest.Repo, head string) (lab.Options, com
 	}, l
 }
 
-// Undecided is a judge that returns Inconclusive at the first interim analysis.
+// Undecided is a decision rule that returns Inconclusive at the first interim analysis.
 func Undecided(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
 	if need := r.Slots(r.Looks[0]) - gate.Counted(e.Blocks); need > 0 {
 		return &gate.Decision{Verdict: gate.Continue, Need: gate.Need{Blocks: need}}, nil
