@@ -16,13 +16,13 @@ import (
 
 const (
 	diskRateBlock = 1 << 20
-	syncedBytes   = 4 << 20 // the largest frame of the WAL
+	syncedBytes   = 4 << 20 // bytes per sync; equals the largest WAL frame
 )
 
 // Rates are the sequential rates of a disk, in MB/s.
 type Rates struct {
-	Write  float64 // with one sync at the end
-	Synced float64 // with a sync after every 4 MiB
+	Write  float64 // write rate with one sync at the end
+	Synced float64 // write rate with a sync after every 4 MiB
 	Read   float64
 }
 
@@ -33,7 +33,7 @@ func DiskRates(ctx context.Context, dir string, size int64) (_ Rates, err error)
 	path := filepath.Join(dir, ".disk-rate")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR|unix.O_DIRECT, 0o600)
 	if errors.Is(err, unix.EINVAL) {
-		_ = os.Remove(path) // Linux creates the file before it rejects the flag.
+		_ = os.Remove(path) // Linux creates the file even if it rejects O_DIRECT.
 		err = errors.ErrUnsupported
 	}
 	if err != nil {

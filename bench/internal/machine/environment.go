@@ -19,8 +19,8 @@ import (
 // Environment describes the machine and the conditions of a run. A field is empty if the machine does not report its
 // value.
 type Environment struct {
-	// Fingerprint is a hash of Facts that identifies the machine. Two results are comparable if they have the same
-	// fingerprint and similar Probes.
+	// Fingerprint is a hash of the Facts field and identifies the machine. Two results are comparable if they have the
+	// same fingerprint and similar values in the Probes field.
 	Fingerprint string    `json:"fingerprint"`
 	Facts       Facts     `json:"facts"`
 	Go          GoFacts   `json:"go"`
@@ -37,7 +37,7 @@ type Facts struct {
 	Cores        int    `json:"cores"`
 	MemoryMiB    int64  `json:"memory_mib"` // rounded to 64 MiB
 	Virtual      bool   `json:"virtual"`    // the CPU reports a hypervisor
-	Filesystem   string `json:"filesystem"` // of the data directory
+	Filesystem   string `json:"filesystem"` // file system type of the data directory
 	MountOptions string `json:"mount_options"`
 	WriteCache   string `json:"write_cache"` // mode of the block device: "write back" or "write through"
 	Scheduler    string `json:"scheduler"`
@@ -78,8 +78,8 @@ func (e *Environment) StealShare() float64 {
 	return float64(e.After.StealTicks-e.Before.StealTicks) / float64(total)
 }
 
-// Capture describes the machine and the file system that contains dir. It only reads /proc and /sys. The function Probe
-// is a separate step because it takes time. The result contains no host name or path.
+// Capture describes the machine and the file system that contains dir. It only reads /proc and /sys. Capture does not
+// call Probe, because Probe is slow. The result contains no host name or path.
 func Capture(dir string) (Environment, error) {
 	var env Environment
 	fs, err := filesystemOf(dir)
@@ -116,8 +116,8 @@ func (f Facts) Fingerprint() string {
 	return hex.EncodeToString(sum[:6])
 }
 
-// Cautions lists reasons for caution when comparing two results that have the same fingerprint. It reports different Go
-// settings, and each probe whose times differ by more than a factor of 1.5.
+// Cautions lists reasons for caution when comparing two results from machines with the same fingerprint. It reports
+// different Go settings, and each machine speed probe whose two times differ by more than a factor of 1.5.
 func (e *Environment) Cautions(other *Environment) []string {
 	var out []string
 	if e.Go != other.Go {

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Probes are short measurements of the machine itself, as medians in ns. They show whether the machine was equally fast
-// in two runs. They are not benchmark results.
+// Probes holds the median times, in ns, of basic disk, network and CPU operations. The times show whether the machine
+// was equally fast in two runs. They are not benchmark results.
 type Probes struct {
 	SyncGrowNs      float64 `json:"sync_grow_ns"`      // pwrite of 4 KiB plus fdatasync, extending the file
 	SyncFallocateNs float64 `json:"sync_fallocate_ns"` // pwrite and fdatasync, into fallocated space
@@ -30,8 +30,8 @@ const (
 	probeExtent = probeSyncs * probeBlock
 )
 
-// Probe measures the machine, using a temporary file in dir. It blocks for about 100 ms and should be called while the
-// machine is idle.
+// Probe times basic disk, network and CPU operations, using a temporary file in dir. It blocks for about 100 ms and
+// should be called while the machine is idle.
 func Probe(dir string) (Probes, error) {
 	var p Probes
 	var errs [5]error

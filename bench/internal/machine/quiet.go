@@ -36,13 +36,13 @@ type QuietRule struct {
 
 var (
 	DefaultQuiet = QuietRule{Share: 0.15, Window: 300 * time.Millisecond, WaitMax: 5 * time.Second}
-	// AnyLoad accepts any CPU utilization.
+	// AnyLoad is a rule that treats the machine as idle at any CPU utilization.
 	AnyLoad = QuietRule{Share: 1, Window: time.Millisecond, WaitMax: time.Millisecond}
 )
 
-// Between returns the rule to apply between two repetitions. The returned rule has a shorter sampling window and a
-// shorter timeout than r. One short sample is enough on a machine that was idle before the run. If the machine is busy,
-// the run continues with a warning.
+// Between returns the idleness rule to apply between two measurements. The returned rule has a shorter sampling window
+// and a shorter timeout than r. One short sample is enough on a machine that was idle before the run. If the machine is
+// busy, the run continues with a warning.
 func (r QuietRule) Between() QuietRule {
 	r.Window, r.WaitMax = min(r.Window, 150*time.Millisecond), min(r.WaitMax, time.Second)
 	return r
