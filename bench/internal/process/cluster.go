@@ -22,23 +22,23 @@ import (
 	"dyno/bench/cell"
 )
 
-// Cluster is a set of brokers started by `dyno up` as one child of the lab.
+// Cluster is a set of brokers that were started by one `dyno up` process, which is a child of the benchmark process.
 type Cluster struct {
 	Bootstrap string `json:"bootstrap"`
 	Nodes     []Node `json:"nodes"`
 
 	dyno []string // executable and leading arguments
 	Up   *Process `json:"-"`
-	// Restarted holds, by node index, the processes that the lab started directly. The entry is nil for a node that is
-	// a child of `dyno up`.
+	// Restarted holds, by node index, the broker processes that the lab started itself rather than through `dyno up`.
+	// The entry is nil for a node that is a child of `dyno up`.
 	Restarted []*Process `json:"-"`
 	// upChildren counts the children of `dyno up` that the lab has not stopped. `dyno up` exits when its last child
 	// exits.
 	upChildren atomic.Int32
 }
 
-// Node describes one broker process, as printed by `dyno up --json`. Other systems fill in only the fields that apply
-// to them.
+// Node describes one broker process, as printed by `dyno up --json`. Third-party systems fill in only the fields that
+// apply to them.
 type Node struct {
 	ID     int    `json:"id"`
 	PID    int    `json:"pid"`
@@ -57,8 +57,8 @@ func (n *Node) running() bool {
 }
 
 const (
-	startTimeout = 60 * time.Second // from launch until all nodes are ready
-	stopTimeout  = 30 * time.Second // time for a node to drain and do its final sync before it is killed
+	startTimeout = 60 * time.Second // time allowed for all nodes to become ready after launch
+	stopTimeout  = 30 * time.Second // time for a node to shut down cleanly before it is killed
 	portFirst    = 21000
 	PortStep     = 10 // maximum number of nodes per cluster
 	portTries    = 200
@@ -190,7 +190,7 @@ func (c *Cluster) Lost() string {
 	return ""
 }
 
-// Whole returns an error if a node has exited. See Lost.
+// Whole returns an error if any node of the cluster has exited. See the Lost method.
 func (c *Cluster) Whole() error {
 	if lost := c.Lost(); lost != "" {
 		return fmt.Errorf("%s; %s", lost, c.Up.LastWords())
@@ -244,7 +244,7 @@ type Total struct {
 	At   time.Time
 	Use  Usage    // sum over all nodes
 	Each []Usage  // by node index
-	Seen Counters // set only by Sample
+	Seen Counters // broker metrics; set only by the Sample method
 }
 
 // Used returns the resource usage of the nodes. It queries only the kernel, not the nodes.
@@ -322,15 +322,15 @@ func blockFree(base, nodes int) bool {
 }
 
 const (
-	// DefaultRepetitions is the number of repetitions of a configuration that has a target. The range of six samples
-	// contains the true median with 96.9 % confidence.
+	// DefaultRepetitions is how many times a configuration with a performance target is measured. The range of six
+	// samples contains the true median with 96.9 % confidence.
 	DefaultRepetitions = 6
 	DefaultNodes       = 3
 	DefaultClients     = 64 // clients of a closed-loop load
 	DefaultPartitions  = 8  // partitions or streams, unless the experiment varies their number
 )
 
-// LoadTopic is the topic that a load writes to in a dedicated cluster.
+// LoadTopic is the topic that the load generator writes to in a cluster started for the benchmark.
 const LoadTopic = cell.LoadTopic
 
 // CheckDyno returns an ErrUsage error unless dyno[0] is an executable file.

@@ -14,7 +14,7 @@ import (
 // RebalancePlan estimates the data that a rebalance would copy.
 type RebalancePlan struct {
 	Bytes   int64   `json:"bytes"`
-	Seconds float64 `json:"seconds"` // lower bound, given the send rate limit of a node
+	Seconds float64 `json:"seconds"` // minimum copy time, given a node's send rate limit
 }
 
 // PlanForOneMore returns the rebalance plan for adding one node, without executing it.

@@ -12,11 +12,11 @@ import (
 //
 // An interleaver is safe for concurrent use. A nil interleaver lets all children work at once.
 type interleaver struct {
-	turns []chan struct{} // indexed by place, capacity 1; at most one channel holds the turn
+	turns []chan struct{} // one per child, capacity 1; the token in a channel grants the turn
 
 	mu     sync.Mutex
 	holder int    // index of the child that has the turn, or -1
-	gone   []bool // indexed by place
+	gone   []bool // whether each child has left the rotation
 }
 
 func newInterleaver(places int) *interleaver {
@@ -28,8 +28,8 @@ func newInterleaver(places int) *interleaver {
 	return r
 }
 
-// next blocks until the given child gets the turn. If that child already has the turn, it passes the turn on first. The
-// only possible error is ctx.Err().
+// next blocks until the given child gets the turn. If that child already has the turn, the turn first goes to the
+// following child. The only possible error is ctx.Err().
 func (r *interleaver) next(ctx context.Context, place int) error {
 	if r == nil {
 		return nil

@@ -17,11 +17,11 @@ import (
 	"dyno/bench/cell"
 )
 
-// Job is one request to one child process.
+// Job describes a unit of work that one child process runs.
 type Job struct {
 	Name string
 	Argv []string // command that starts the child process
-	Work string   // name of the work, as registered in the child
+	Work string   // job type, as registered in the child process
 	Spec any
 	// Progress, if set, is called on the job's goroutine with the child's pid and each progress report. The job reads
 	// no further output from the child until Progress returns.
@@ -31,10 +31,10 @@ type Job struct {
 	// Stop is an optional channel. Closing it makes the child finish and return its result. It must not be closed
 	// before the child's first report.
 	Stop <-chan struct{}
-	// Turn, if set, is called each time just before the child is told to proceed.
+	// Turn, if set, is called just before each signal that tells the child process to continue.
 	Turn func()
-	// Silence is how long the lab waits for output from a child that it has told to proceed. If Silence is 0, the lab
-	// waits indefinitely.
+	// Silence is the timeout for output from a child process that has been told to continue. If Silence is 0, there is
+	// no timeout.
 	Silence time.Duration
 }
 
@@ -57,8 +57,8 @@ func RunJobs[T any](ctx context.Context, jobs []Job, began func()) ([]T, error) 
 	return runJobs[T](ctx, jobs, began, nil, nil)
 }
 
-// RunInterleaved is like RunJobs, but only one child works at a time. A child's turn lasts until it reports that it is
-// ready again.
+// RunInterleaved is like RunJobs, but only one child works at a time. A child's turn lasts until the child reports that
+// it is ready for its next step.
 func RunInterleaved[T any](ctx context.Context, jobs []Job) ([]T, error) {
 	return runJobs[T](ctx, jobs, nil, newInterleaver(len(jobs)), nil)
 }
@@ -201,7 +201,8 @@ func (j *Job) launch(ctx context.Context) (in io.WriteCloser, out *os.File, p *P
 	return in, out, p, err
 }
 
-// exchange sends the request and handles the child's events until the child closes stdout or j.Silence expires.
+// exchange sends the job's request to the child process and handles the child's events until the child closes stdout or
+// stays silent for longer than j.Silence.
 func (j *Job) exchange(pid int, in io.Writer, out io.ReadCloser, await func() error) (json.RawMessage, error) {
 	var silent atomic.Bool
 	watch := time.AfterFunc(math.MaxInt64, func() {

@@ -18,7 +18,7 @@ import (
 // This file stops and restarts individual nodes of a running cluster, and detects when they have recovered. Node
 // indexes start at 0.
 
-// pollInterval is the time between two attempts of PollUntil.
+// pollInterval is the time between two checks of the condition in PollUntil.
 const pollInterval = 10 * time.Millisecond
 
 // End sends sig to node i and waits up to stopTimeout for the node to exit. It returns the Monotonic time at which the
@@ -34,7 +34,8 @@ func (c *Cluster) End(i int, sig syscall.Signal) (at int64, err error) {
 		return fail(err)
 	}
 	defer unix.Close(fd)
-	// The pidfd refers to one fixed process. Check that the pid still belonged to the node when the pidfd was opened.
+	// A pidfd is not affected by later pid reuse. Check that the pid still belonged to the node when the pidfd was
+	// opened.
 	if !n.running() {
 		return fail(errors.New("the process has already exited"))
 	}

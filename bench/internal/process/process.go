@@ -17,7 +17,8 @@ import (
 )
 
 var (
-	// ErrBusy means that another lab is running on this machine, or that the machine is too busy for a recorded run.
+	// ErrBusy means that another lab is running on this machine, or that the machine is too busy for a run whose result
+	// will be committed.
 	ErrBusy = errors.New("the machine is busy")
 	// ErrNoSpace means that the disk has too little free space, either before the run starts or during the run.
 	ErrNoSpace = errors.New("not enough disk space")
@@ -26,8 +27,8 @@ var (
 	// ErrViolation means that the system under test violated a guarantee: a record was lost, duplicated, reordered or
 	// corrupted.
 	ErrViolation = errors.New("a correctness guarantee was violated")
-	// ErrInvalid means that the run finished but its measurements are unusable: the load generator or the machine was
-	// the bottleneck, or the system stopped responding.
+	// ErrInvalid means that the run finished but its measurements are unusable. Either the load generator or the
+	// machine was the bottleneck, or the system stopped responding.
 	ErrInvalid = errors.New("the run is not valid")
 	// ErrUsage means that the request is invalid.
 	ErrUsage = errors.New("usage")
@@ -39,9 +40,9 @@ type Process struct {
 	Name   string
 	Cmd    *exec.Cmd
 	stderr *tail
-	Exited chan struct{} // closed by the reaper after Err is set
+	Exited chan struct{} // closed once the child has been reaped and Err is set
 	Err    error         // exit status; valid once Exited is closed
-	Asked  bool          // End has asked the child to exit; owned by the goroutine that calls End
+	Asked  bool          // whether End has signalled the child; only End's caller may access it
 }
 
 func (p *Process) Ended() bool {
@@ -84,7 +85,7 @@ func (p *Process) signalAndWait(sig syscall.Signal, grace time.Duration) bool {
 	return false
 }
 
-// stderrMax is the number of trailing stderr bytes that are kept for error messages.
+// stderrMax is the number of bytes that are kept from the end of a child's stderr, for error messages.
 const stderrMax = 4 << 10
 
 // Launch starts a child in its own process group, so that Ctrl-C on a terminal reaches only the lab, which then stops
@@ -156,7 +157,7 @@ type tail struct {
 
 var _ io.Writer = (*tail)(nil)
 
-// Write never fails.
+// Write appends to the buffer, keeping only the last stderrMax bytes. It never fails.
 func (t *tail) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -175,7 +176,7 @@ func (t *tail) String() string {
 
 // Usage is the resource usage of a process since it started.
 type Usage struct {
-	Cpu        float64 // seconds, user and system
+	Cpu        float64 // user plus system CPU time, in seconds
 	RssBytes   int64
 	StartTicks uint64 // start time; identifies the process together with its pid
 	Ended      bool   // the process has exited but has not been reaped

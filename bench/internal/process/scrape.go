@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	pageTimeout      = 5 * time.Second  // limits a request for a page, including reading the response
-	fileTimeout      = 30 * time.Second // limits a slow request, such as one for a profile
+	pageTimeout      = 5 * time.Second  // timeout of an admin request, including reading the response
+	fileTimeout      = 30 * time.Second // timeout of a slow request, such as one for a profile
 	responseBytesMax = 1 << 30
 )
 
