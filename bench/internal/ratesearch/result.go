@@ -62,7 +62,7 @@ func (s *search) lines() []maxrateLine {
 	return out
 }
 
-// publish writes the result, prints it and removes the ledger.
+// publish writes the result, prints it and removes the file that was kept for resuming the search.
 func (s *search) publish() (*record.Run, error) {
 	asked := map[string]maxrate.Trial{}
 	for _, t := range s.made {
@@ -99,8 +99,9 @@ func (s *search) publish() (*record.Run, error) {
 	return run, lab.VerdictError(run)
 }
 
-// Verdict returns the verdict of the search. A violated guarantee fails the search. The search is invalid if the lower
-// end did not pass its confirmation trial, or if the generator was the bottleneck at the upper end.
+// Verdict returns the verdict of the search. A violated guarantee fails the search. The search is invalid if the
+// highest passing rate did not pass its confirmation trial, or if the load generator was the bottleneck at the lowest
+// failing rate.
 func (s *Trials) Verdict() record.Verdict {
 	a := s.Plan.Answer()
 	slo := SloText(s.Slo)

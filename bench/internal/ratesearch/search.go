@@ -48,9 +48,9 @@ type Config struct {
 	TLS         loadgen.TLSConfig
 	SASL        loadgen.SASLConfig
 
-	Warmup  time.Duration // before each window; default 500 ms
-	Trial   time.Duration // window of a short trial; default 3 s
-	Confirm time.Duration // window of the confirming trial; default 5 * Trial
+	Warmup  time.Duration // warm-up before each trial; default 500 ms
+	Trial   time.Duration // measured duration of a short trial; default 3 s
+	Confirm time.Duration // measured duration of the confirmation trial; default 5 * Trial
 	JSON    bool          // print one JSON object instead of the table
 
 	load loader // overridden by tests
@@ -73,7 +73,7 @@ func (c *Config) setDefaults() {
 	c.Search.Seed = cmp.Or(c.Search.Seed, 1)
 }
 
-// SearchTrialMin is the shortest window of a trial. A p99 needs several hundred records, even at low rates.
+// SearchTrialMin is the shortest allowed duration of a trial. A p99 needs several hundred records, even at low rates.
 const SearchTrialMin = 500 * time.Millisecond
 
 func (c *Config) validate() error {
@@ -129,7 +129,7 @@ func (c *Config) described() map[string]any {
 // checksum identifies a name without revealing it.
 func checksum(name string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(name))) }
 
-// spec returns the load that all trials share.
+// spec returns the workload that all trials share.
 func (c *Config) spec() lab.LoadSpec {
 	return lab.LoadSpec{
 		Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
@@ -138,8 +138,8 @@ func (c *Config) spec() lab.LoadSpec {
 	}
 }
 
-// externalLedgerAge is the age after which an interrupted search on an existing cluster is no longer resumed, because
-// the cluster might have changed.
+// externalLedgerAge is how long an interrupted search on an existing cluster can be resumed. After this time, the
+// cluster might have changed.
 const externalLedgerAge = 10 * time.Minute
 
 // Run searches for the highest rate that meets the SLO, prints every trial and the resulting interval, and writes a
@@ -190,7 +190,7 @@ func (c *Config) diskNeed(t maxrate.Trial) int64 {
 	return min(lab.DiskNeed(long), int64(t.Rate*float64(c.RecordBytes)*long.Seconds())*int64(c.RF)*copies+spare)
 }
 
-// search is a search in progress. It is not safe for concurrent use.
+// search holds the state of a running rate search. It is not safe for concurrent use.
 type search struct {
 	*Trials
 	*lab.Execution
@@ -198,7 +198,8 @@ type search struct {
 }
 
 // turns yields the trials that the plan requests, until the plan is done or a guarantee is violated. When yield
-// returns, the trial is in the ledger. It has either just run, or been restored from an interrupted search.
+// returns, the trial's outcome has been saved. The trial has either just run, or been restored from an interrupted
+// search.
 func (s *search) turns(yield func(lab.Turn) bool) {
 	for t, more := s.Plan.Next(); more; t, more = s.Plan.Next() {
 		name := nameOf(t)

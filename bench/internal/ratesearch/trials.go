@@ -18,27 +18,27 @@ import (
 	"dyno/loadgen"
 )
 
-// Trials runs the trials of a plan. Each trial is a fixed-rate load on an existing cluster or on fresh brokers. Trials
-// is not safe for concurrent use.
+// Trials runs the trials of a rate search. Each trial is a fixed-rate load on an existing cluster or on fresh brokers.
+// Trials is not safe for concurrent use.
 type Trials struct {
 	Plan *maxrate.Plan
 	Slo  []Bound
-	Spec lab.LoadSpec  // template; each trial sets the rate, the window and the seed
-	Long time.Duration // window of the confirming trial
+	Spec lab.LoadSpec  // workload template; each trial sets the rate, duration and seed
+	Long time.Duration // measured duration of the confirmation trial
 	Load loader
 	made []trial
-	// capacity is the maximum rate of the generator, from the probe before the first trial.
+	// capacity is the load generator's maximum rate, which is measured before the first trial.
 	capacity float64
 }
 
-// loader runs one load. It returns the result and the values sampled from the brokers, if any.
+// loader puts one load on a cluster. It returns the result and the values sampled from the brokers, if any.
 type loader func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error)
 
 // trial is a finished trial with its outcome.
 type trial struct {
 	maxrate.Trial
 	why       string // reason why the rate missed the SLO, or "" if it met the SLO
-	generator bool   // the generator was the bottleneck
+	generator bool   // whether the load generator was the bottleneck
 	Rep       record.Repetition
 }
 
@@ -55,10 +55,10 @@ func formatRate(rate float64) string {
 	return fmt.Sprintf("%.1f", rate)
 }
 
-// A trial records these values in addition to the values of a load.
+// These names identify the values that a search trial records in addition to the usual load measurements.
 const (
 	valueHeld      = "held"      // 1 if the rate met the SLO, otherwise 0
-	valueGenerator = "generator" // 1 if the generator was the bottleneck
+	valueGenerator = "generator" // 1 if the load generator was the bottleneck
 )
 
 var trialUnits = []record.Unit{
@@ -68,8 +68,8 @@ var trialUnits = []record.Unit{
 	{Name: "response_max", Unit: "ns", Better: "lower"},
 }
 
-// Try runs one trial without updating the plan. A violated guarantee is recorded in the repetition. An error means that
-// the trial could not be run.
+// Try runs one trial without updating the search plan. A correctness violation is recorded in the trial's outcome. An
+// error means that the trial could not be run.
 func (s *Trials) Try(ctx context.Context, t maxrate.Trial) (trial, error) {
 	spec := s.Spec
 	spec.Rate, spec.Capacity = t.Rate, s.capacity
@@ -120,12 +120,12 @@ func (s *Trials) Take(t trial) {
 	s.Plan.Take(t.held())
 }
 
-// generatorLimited reports whether the generator was the bottleneck in any trial at the given rate.
+// generatorLimited reports whether the load generator was the bottleneck in any trial at the given rate.
 func (s *Trials) generatorLimited(rate float64) bool {
 	return slices.ContainsFunc(s.made, func(t trial) bool { return t.Rate == rate && t.generator })
 }
 
-// external returns a loader for an existing cluster.
+// external returns a function that puts load on an existing cluster.
 func external(l *lab.Lab) loader {
 	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
 		res, err := lab.GenerateLoad(ctx, l, spec, l.Live(name))
@@ -133,8 +133,8 @@ func external(l *lab.Lab) loader {
 	}
 }
 
-// Embedded returns a loader that starts fresh brokers for each trial. The loader returns the brokers' values only if
-// the window was long enough to sample them.
+// Embedded returns a load function that starts fresh brokers for each trial. The function returns broker metrics only
+// if the trial was long enough to sample them.
 func Embedded(b *lab.CellEnv, nodes int) loader {
 	return func(ctx context.Context, name string, spec lab.LoadSpec) (*lab.LoadResult, map[string]float64, error) {
 		t := b.Trial(nodes, spec)
@@ -145,7 +145,7 @@ func Embedded(b *lab.CellEnv, nodes int) loader {
 		}
 		values, err := m.Watch.Values(spec.SizeBytes)
 		if err != nil {
-			values = nil // typically, the window was too short for two samples
+			values = nil // typically, the trial was too short for two samples
 		}
 		return m.Load, values, b.Lab.Work.Settle(t.Dir)
 	}
@@ -189,8 +189,8 @@ func SloText(slo []Bound) string {
 	return strings.Join(words, ",")
 }
 
-// backlogShareMax is the maximum share of a window's records that are allowed to be unacknowledged when the window
-// ends. A larger share means that the backlog is growing. A single slow response is not enough to reach this share.
+// backlogShareMax limits the share of a trial's records that can still be unacknowledged when the measurement ends. A
+// larger share means that the backlog is growing. A single slow response is not enough to reach the limit.
 const backlogShareMax = 0.05
 
 // expectedInFlight returns the number of records that would be in flight at any time if all had the median response

@@ -12,18 +12,19 @@ import (
 // ErrConfig means that the search settings are invalid.
 var ErrConfig = errors.New("maxrate")
 
-// Config configures a search. A zero field selects the default. Rates are in events/s.
+// Config configures a search for the highest rate that passes its trials. A zero field selects the default. Rates are
+// in events/s.
 type Config struct {
 	Start     float64 // first rate to try; default 10,000
 	Lowest    float64 // lowest rate to try; default 10
 	Highest   float64 // highest rate to try; default 1e8
-	Width     float64 // width of the interval as a fraction of its upper end; default 0.03
+	Width     float64 // width of the resulting rate interval, as a fraction of its upper end; default 0.03
 	Bad       float64 // tolerated share of failed trials per rate; default 0.05; a negative value means 0
 	TrialsMax int     // maximum number of trials in the whole search; default 300
 	Seed      uint64  // seed for the order of the rates in a round; default 1
 }
 
-// Bounds of a Config.
+// These constants bound the fields of a Config.
 const (
 	widthMin, widthMax = 0.01, 0.9
 	badMin, badMax     = 0.01, 0.5 // Bad may also be 0
@@ -61,16 +62,16 @@ type Phase string
 const (
 	Search  Phase = "search"
 	Measure Phase = "measure"
-	Confirm Phase = "confirm" // one long trial that confirms the lower end
+	Confirm Phase = "confirm" // one long trial that confirms the highest passing rate
 )
 
-// Trial is the next trial to run.
+// Trial describes the next test to run: the rate to try, and the search phase that requests it.
 type Trial struct {
 	Phase Phase
 	Rate  float64
 }
 
-// Answer is the current result of a search.
+// Answer is the current result of a search: an interval that encloses the highest sustainable rate.
 type Answer struct {
 	Low       float64 // highest rate that passed, or 0 if none did
 	High      float64 // lowest rate that failed, or 0 if none did
@@ -79,12 +80,12 @@ type Answer struct {
 	Trials    int     // number of trials run
 }
 
-// Plan is a search in progress. It is not safe for concurrent use.
+// Plan holds the state of a rate search and chooses the rates to try. It is not safe for concurrent use.
 type Plan struct {
 	cfg     Config
 	rng     *rand.Rand
 	phase   Phase     // phase of the current round
-	queue   []float64 // remaining rates of the round, in order
+	queue   []float64 // rates still to be tried in the current round, in order
 	pending bool      // Next has returned a trial whose outcome is not known yet
 	trials  int
 	over    bool
@@ -94,7 +95,7 @@ type Plan struct {
 	measure measureState
 }
 
-// New creates a plan. Error: ErrConfig.
+// New creates the plan for a new rate search. Error: ErrConfig.
 func New(cfg Config) (*Plan, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -144,7 +145,7 @@ func (p *Plan) Take(good bool) {
 	}
 }
 
-// round returns the phase and the rates of the next round. It returns no rates once the search is over.
+// round returns the next group of rates to try, and their search phase. It returns no rates once the search is over.
 func (p *Plan) round() (Phase, []float64) {
 	if !p.search.over {
 		if rates := p.search.round(); len(rates) > 0 {
@@ -201,7 +202,7 @@ func (t *tally) take(good bool) {
 
 func (t *tally) made() int { return t.good + t.bad }
 
-// tallies holds the tally of each rate.
+// tallies holds the counts of trial outcomes for each rate.
 type tallies map[float64]*tally
 
 func (r tallies) at(rate float64) *tally {
@@ -213,8 +214,8 @@ func (r tallies) at(rate float64) *tally {
 	return t
 }
 
-// border returns the ends of the interval. The upper end is the lowest rate that failed. The lower end is the highest
-// passing rate below the upper end. An end is 0 if there is no such rate.
+// border returns the two rates that enclose the highest sustainable rate. The upper end is the lowest rate that failed.
+// The lower end is the highest passing rate below the upper end. An end is 0 if there is no such rate.
 func (r tallies) border(judge func(*tally) verdict) (low, high float64) {
 	for rate, t := range r {
 		if judge(t) == failed && (high == 0 || rate < high) {

@@ -12,7 +12,7 @@ const (
 	measureMin = 5    // minimum number of trials for a rate to pass
 	failChance = 0.01 // significance level at which a rate counts as failed
 	failTrials = 3    // approximate number of trials to reject a rate that always fails
-	refutedMax = 2    // maximum number of failed confirmation trials before narrowing stops
+	refutedMax = 2    // narrowing stops if more confirmation trials than this have failed
 	lowPart    = 2.0 / 3
 	highPart   = 1.0 / 6
 )
@@ -26,14 +26,14 @@ func (c *Config) trials() int {
 	return max(measureMin, int(math.Ceil(1/c.Bad-1e-9)))
 }
 
-// verdict is the classification of a rate by its trials.
+// verdict says whether a rate has passed or failed, based on its trials so far.
 type verdict int
 
 const (
 	open    verdict = iota // more trials are needed
 	held                   // the share of failed trials is within the tolerance
 	failed                 // more trials failed than chance explains
-	unclear                // the rate neither held nor failed
+	unclear                // the trials show neither a pass nor a failure
 )
 
 func (t *tally) judge(cfg *Config) verdict {
@@ -48,14 +48,15 @@ func (t *tally) judge(cfg *Config) verdict {
 	return unclear
 }
 
-// measureState is the state of the measure phase, which tests the ends of the interval.
+// measureState is the state of the measure phase, which tests the two rates that enclose the highest sustainable rate.
 type measureState struct {
 	cfg       *Config
 	rates     tallies
 	confirmed bool
-	// These are the rates under test. lowEnd or highEnd is 0 if no rate is left to try on its side.
+	// These are the rates under test. lowEnd is 0 if no lower rate is left to try, and highEnd is 0 if no higher rate
+	// is left.
 	lowEnd, highEnd, middle float64
-	// These are the next outward steps of lowEnd and highEnd, as multiples of Config.Width.
+	// These are the next amounts by which lowEnd decreases and highEnd increases, as multiples of Config.Width.
 	down, up float64
 }
 
@@ -78,13 +79,13 @@ func (m *measureState) begin(cfg *Config, lo, hi float64) {
 // judge returns the current verdict on a rate.
 func (m *measureState) judge(rate float64) verdict { return m.rates.at(rate).judge(m.cfg) }
 
-// border returns the current interval. See tallies.border.
+// border returns the two rates that currently enclose the highest sustainable rate. See tallies.border.
 func (m *measureState) border() (low, high float64) {
 	return m.rates.border(func(t *tally) verdict { return t.judge(m.cfg) })
 }
 
-// round returns the rates that need another trial. It returns no rates if the interval cannot be improved. A failed
-// confirmation may make further trials necessary.
+// round returns the rates that need another trial. It returns no rates if the rate interval cannot be improved. A
+// failed confirmation trial can later make further trials necessary.
 func (m *measureState) round() []float64 {
 	for {
 		m.move()
@@ -100,7 +101,8 @@ func (m *measureState) round() []float64 {
 	}
 }
 
-// move moves the lower end down if it did not hold, and the upper end up if it did not fail.
+// move widens the rate interval. It lowers the lower end if that rate did not pass, and raises the upper end if that
+// rate did not fail.
 func (m *measureState) move() {
 	low, high := m.border()
 	for m.lowEnd > 0 && low == 0 && m.judge(m.lowEnd) != open {
@@ -125,9 +127,9 @@ func (m *measureState) move() {
 	}
 }
 
-// narrow picks a rate between the ends if the interval is too wide, and reports whether it picked one. It gives up if a
-// rate inside the interval is unclear, or if too many rates have failed their confirmation trial. More short trials
-// would not help in those cases.
+// narrow picks a rate to test inside the rate interval if the interval is too wide, and reports whether it picked one.
+// It gives up if a rate inside the interval has neither passed nor failed, or if too many rates have failed their
+// confirmation trial. More short trials would not help in those cases.
 func (m *measureState) narrow() bool {
 	low, high := m.border()
 	if low == 0 || high == 0 || (high-low)/high <= m.cfg.Width || m.countUnclear(low, high) > 0 ||
@@ -138,7 +140,7 @@ func (m *measureState) narrow() bool {
 	return m.middle > low && m.middle < high
 }
 
-// countUnclear counts the unclear rates between low and high.
+// countUnclear counts the rates between low and high whose trials show neither a pass nor a failure.
 func (m *measureState) countUnclear(low, high float64) (n int) {
 	for r := range m.rates {
 		if r > low && r < high && m.judge(r) == unclear {
@@ -158,7 +160,7 @@ func (m *measureState) refutations() (n int) {
 	return n
 }
 
-// shortfall explains why the interval does not have the requested width, or returns "" if it does.
+// shortfall explains why the resulting rate interval does not have the requested width, or returns "" if it does.
 func (m *measureState) shortfall() string {
 	low, high := m.border()
 	switch {

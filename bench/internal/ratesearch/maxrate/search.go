@@ -3,7 +3,7 @@ package maxrate
 import "math"
 
 const (
-	searchVotes   = 2 // number of equal outcomes that decide a rate in the search phase
+	searchVotes   = 2 // a rate passes or fails once this many of its trials agree
 	between       = 3 // number of rates tried in each subdivision of the interval
 	searchPart    = 6 // the search phase ends at a resolution of Width / searchPart
 	votesExpected = 2.2
@@ -45,7 +45,7 @@ func (s *searchState) round() []float64 {
 	}
 }
 
-// votes returns the verdict on a rate in the search phase.
+// votes decides whether a rate passed or failed, by a majority vote of the rate's trials.
 func votes(t *tally) verdict {
 	switch {
 	case t.bad >= searchVotes:
@@ -56,12 +56,12 @@ func votes(t *tally) verdict {
 	return open
 }
 
-// next returns the next batch of rates, after the current batch is decided.
+// next returns the next rates to try, once each rate in the current batch has passed or failed.
 func (s *searchState) next() []float64 {
 	switch {
 	case s.hi == 0 && s.lo < s.cfg.Highest:
 		return []float64{min(rounded(2*s.lo), s.cfg.Highest)}
-	case s.hi == 0: // even cfg.Highest held
+	case s.hi == 0: // even the rate cfg.Highest passed
 		return nil
 	case s.lo == 0 && s.hi > s.cfg.Lowest:
 		return []float64{max(rounded(s.hi/2), s.cfg.Lowest)}
@@ -80,7 +80,7 @@ func (s *searchState) next() []float64 {
 
 // left estimates the number of remaining trials.
 func (s *searchState) left() int {
-	ratio := 4.0 // assumed until the boundary is enclosed
+	ratio := 4.0 // assumed until one rate has passed and one has failed
 	if s.lo > 0 && s.hi > 0 {
 		ratio = s.hi / s.lo
 	}
