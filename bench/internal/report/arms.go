@@ -38,8 +38,8 @@ func (b *block) has(measure string) bool {
 	return slices.ContainsFunc(b.Arms, func(a *record.Arm) bool { return len(a.Values(measure)) > 0 })
 }
 
-// shortName returns the display name of a configuration within its block. It omits the "family/" prefix if all
-// configurations of the block share that prefix.
+// shortName returns the display name of a configuration within its group of compared configurations. It omits the
+// "family/" prefix if all configurations of the group share that prefix.
 func (b *block) shortName(arm *record.Arm) string {
 	if arm.Params[conclusion.ParamPath] != "" {
 		return arm.Params[conclusion.ParamPath]
@@ -77,7 +77,8 @@ func (p *page) arms() (section, error) {
 	return s, nil
 }
 
-// strips plots the first quantity that has values in the block. If the latency argument is true, it also plots the p99.
+// strips plots the first quantity that was measured for a group of configurations. If the latency argument is true, it
+// also plots the p99.
 func (p *page) strips(b *block, latency bool) []draw.Figure {
 	var out []draw.Figure
 	for _, u := range shownUnits(p.Run) {
@@ -111,8 +112,8 @@ func (p *page) strip(b *block, u record.Unit) draw.Figure {
 	return st.Figure()
 }
 
-// armHue returns the colour of a configuration. A produce path has the same colour in every chart. Other configurations
-// are coloured by their position in their group.
+// armHue returns the colour of a configuration. Each variant of the produce path has the same colour in every chart.
+// Other configurations are coloured by their position in their group.
 func (p *page) armHue(arm *record.Arm, place int) int {
 	if path := arm.Params[conclusion.ParamPath]; path != "" {
 		return p.hue(path)
@@ -141,8 +142,8 @@ func repsText(r draw.Row) string {
 	return conclusion.Estimate(1, r.Mid, &[2]float64{r.Low, r.High})
 }
 
-// measured tabulates every quantity of every configuration. Configurations that were compared with each other share a
-// table.
+// The measured method tabulates every quantity of every configuration. Configurations that were compared with each
+// other share a table.
 func (p *page) measured() (section, error) {
 	s := section{ID: "measured", Title: "Measurements",
 		Words: []string{"Median and range of the valid repetitions. Counts are summed over all repetitions."}}
@@ -212,7 +213,7 @@ func cellOf(u record.Unit, arm *record.Arm) string {
 	return r.CellText(arm)
 }
 
-// factors plots the measured factors next to the claimed values.
+// factors plots the measured speedups next to the claimed speedups.
 func (p *page) factors() (section, error) {
 	if len(p.Run.Verdict.Factors) == 0 {
 		return section{}, nil

@@ -62,8 +62,8 @@ func readFile(path string) ([]byte, error) {
 	return raw, nil
 }
 
-// comparison shows the stored verdicts of a result. For timings it shows the change of each metric, overall and in each
-// block. It also shows the exact counters of a replay.
+// comparison builds the report section for a comparison of two commits. It shows the change in each timing metric,
+// overall and in each block of runs. It also shows the counters of a deterministic replay.
 func (p *page) comparison() (section, error) {
 	s := section{ID: "comparison", Title: "Base vs. head"}
 	if v := p.compared; v != nil {
@@ -84,7 +84,7 @@ func (p *page) comparison() (section, error) {
 	return s, err
 }
 
-// blocks adds the charts and the table of a timing comparison.
+// blocks adds the charts and the table that compare the timings of two commits.
 func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 	if d := v.Decision; d != nil {
 		if d.Look > 0 {
@@ -111,8 +111,8 @@ func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 	s.table(t)
 }
 
-// finding adds the chart of one metric: the change in each block, the estimate with its interval, and the limits. All
-// values are percentages by which head is worse.
+// finding adds the chart of one metric: the change in each block of runs, the overall estimate with its confidence
+// interval, and the verdict thresholds. All values are percentages by which the head commit is worse.
 func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
 	f, by := d.Findings[i], d.Rule.Metrics[i]
 	unit, _ := run.Unit(f.Metric)
@@ -144,8 +144,8 @@ func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
 	s.Figures = append(s.Figures, fig)
 }
 
-// blockChanges returns the percentage by which head was worse in each block. Repetitions 4k+1 to 4k+4, counted across
-// both commits, belong to block k. Repetitions whose status is not OK are skipped.
+// blockChanges returns the percentage by which the head commit was worse in each block of four runs. Repetitions 4k+1
+// to 4k+4, counted across both commits, belong to block k. Repetitions whose status is not OK are skipped.
 func blockChanges(run *record.Run, prefix string, unit record.Unit) []float64 {
 	var logs [2]map[int][]float64
 	for side, name := range []string{"base", "head"} {
@@ -177,8 +177,8 @@ func blockChanges(run *record.Run, prefix string, unit record.Unit) []float64 {
 	return out
 }
 
-// counters adds two tables for the counters of a replay. The first lists the counters that changed or have a note, and
-// the second lists all other counters.
+// counters adds two tables for the counters of a deterministic replay. The first table lists the counters that changed
+// or have a note, and the second lists all other counters.
 func (s *section) counters(rows []gate.Row) {
 	head := []string{"counter", "base", "head", "change", "verdict"}
 	moved, still := draw.Table{Title: "Changed counters", Head: head},
@@ -212,8 +212,9 @@ func counterText(v *float64, unit string) string {
 
 func plain(v float64) string { return fmt.Sprintf(conclusion.PlainForm(v), v) }
 
-// attribution lists the functions in which head uses more CPU time. It also draws a differential flame graph if both
-// profiles still exist, either in the result's profile directory or in the directory named by the verdict.
+// attribution lists the functions in which the head commit uses more CPU time than the base commit. It also draws a
+// differential flame graph if both profiles still exist, either in the result's profile directory or in the directory
+// named by the verdict.
 func (p *page) attribution() (section, error) {
 	if p.compared == nil || p.compared.Attribution == nil {
 		return section{}, nil

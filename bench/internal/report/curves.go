@@ -47,7 +47,7 @@ func (p *page) rates() (section, error) {
 	return s, nil
 }
 
-// scaling plots throughput against the number of producers, with the fitted curve and parameters of each path.
+// scaling plots throughput against the number of producers, with the fitted curve and parameters of each produce path.
 func (p *page) scaling() (section, error) {
 	s := section{ID: "scaling", Title: "Throughput by number of producers", Words: []string{
 		"The curves are the Universal Scalability Law, X(N) = λN / (1 + σ(N−1) + κN(N−1)), fitted to all " +
@@ -56,7 +56,7 @@ func (p *page) scaling() (section, error) {
 	}}
 	all := p.Run.Verdict.Fits
 	if len(all) == 0 {
-		all = conclusion.Fits(p.Run) // Older results have no recorded fits.
+		all = conclusion.Fits(p.Run) // Older results do not store their fitted curves.
 	}
 	for _, sc := range conclusion.Scalings(p.Run) {
 		if !slices.ContainsFunc(sc.Paths, func(p conclusion.Path) bool { return len(p.Cells) > 1 }) {
@@ -114,7 +114,7 @@ func (p *page) residuals(s *section, sc conclusion.Scaling, fits []record.Fit, l
 			"instead of random scatter means that the model does not describe the path, however narrow its " +
 			"intervals are."}
 	plot.Data.Head = []string{"path", "producers", "% above the fit"}
-	const apart = 1.07 // horizontal offset between paths, as a factor on the logarithmic axis
+	const apart = 1.07 // factor that separates the series horizontally on the logarithmic axis
 	for i, f := range fits {
 		marks := draw.Series{Name: f.Path, Hue: p.hue(f.Path), Dots: true}
 		beside := math.Pow(apart, float64(i)-float64(len(fits)-1)/2)
@@ -129,7 +129,8 @@ func (p *page) residuals(s *section, sc conclusion.Scaling, fits []record.Fit, l
 	s.plot(&plot, "", nil, "% above the fit", draw.Linear)
 }
 
-// fitTable tabulates the fitted parameters of one load, and their differences from the first path.
+// fitTable tabulates the scalability model's parameters for one workload, with the difference between each produce path
+// and the first.
 func fitTable(where string, fits []record.Fit) draw.Table {
 	first := fits[0].Path
 	t := draw.Table{Title: fmt.Sprintf("Fits, %s: %.0f %% confidence intervals", where, 100*fits[0].Confidence),
@@ -160,7 +161,7 @@ func fitTable(where string, fits []record.Fit) draw.Table {
 }
 
 // latencyByThroughput plots p99 against throughput. If the configurations differ in the number of producers, it draws
-// one line per path. Otherwise it plots the repetitions of each block.
+// one line per produce path. Otherwise it plots the individual repetitions of each group of configurations.
 func (p *page) latencyByThroughput() (section, error) {
 	s := section{ID: "price", Title: "p99 vs. throughput"}
 	for _, sc := range conclusion.Scalings(p.Run) {
@@ -188,7 +189,8 @@ func (p *page) latencyByThroughput() (section, error) {
 	return s, nil
 }
 
-// plotRepetitions adds a chart of p99 against throughput for each block, with one mark per repetition.
+// plotRepetitions adds a chart of p99 against throughput for each group of configurations, with one mark per
+// repetition.
 func (p *page) plotRepetitions(s *section) {
 	for _, b := range blocksOf(p.Run, conclusion.ParamBlock) {
 		plot := draw.Plot{Title: strings.TrimPrefix(b.Name+": p99 vs. throughput", ": "),
@@ -212,7 +214,7 @@ func (p *page) plotRepetitions(s *section) {
 	}
 }
 
-// addPoint adds a point to line and a row to the plot's table, if both x and y were measured.
+// addPoint adds a point to the given line and a row to the plot's table, if both x and y were measured.
 func addPoint(plot *draw.Plot, line *draw.Series, cell string, x, y float64) {
 	if x > 0 && y > 0 {
 		line.Points = append(line.Points, draw.Point{X: x, Y: y})

@@ -13,9 +13,9 @@ import (
 	"dyno/bench/record"
 )
 
-// load shows one repetition in detail. It plots the latency by percentile and over time, and the offered, sent and
-// acknowledged rates. It also shows the combined percentiles of all repetitions of the suite. The section is empty if
-// the result has no latency.hlog.
+// load builds the report section that shows one measurement in detail. It plots the latency by percentile and over
+// time, and the offered, sent and acknowledged rates. It also shows the combined percentiles of all repetitions of the
+// suite. The section is empty if the result has no latency.hlog.
 func (p *page) load() (section, error) {
 	s := section{ID: "load", Title: "One repetition in detail", Words: []string{
 		"Response time runs from a record's scheduled send time to its acknowledgement. Service time runs from the " +
@@ -40,8 +40,8 @@ func (p *page) load() (section, error) {
 	return s, err
 }
 
-// responses plots the response time of each interval. The argument begun is the start of the latency log, in seconds
-// since the start of the load.
+// responses plots the response time in each interval of the latency log. The argument begun is the start of the latency
+// log, in seconds since the start of the load.
 func (s *section) responses(moments []logInterval, begun float64) {
 	lines := []draw.Series{{Name: "p50", Hue: 0}, {Name: "p99", Hue: 1}, {Name: "max", Hue: 2}}
 	slowest, end := 0.0, 0.0
@@ -84,15 +84,15 @@ type second struct {
 	Sent         int64 `json:"sent"`
 	Acked        int64 `json:"acked"`
 	Backpressure int64 `json:"backpressure"`
-	// Response is set if this line belongs to the timed window, which the latency log also covers.
+	// Response is set if this sample belongs to the measurement window, which the latency log also covers.
 	Response *struct{} `json:"response_ns"`
 }
 
 func (s *second) middle() float64   { return float64(s.StartNs+s.EndNs) / 2e9 }
 func (s *second) duration() float64 { return float64(s.EndNs-s.StartNs) / 1e9 }
 
-// measuredFrom returns the start of the timed window, in seconds since the start of the load. The value cannot be taken
-// from the latency log, because that log records the start of the load only in whole seconds.
+// measuredFrom returns the start of the measurement window, in seconds since the start of the load. The value cannot be
+// taken from the latency log, because that log records the start of the load only in whole seconds.
 func measuredFrom(seconds []second) float64 {
 	for i := range seconds {
 		if seconds[i].Response != nil {
@@ -144,7 +144,8 @@ func (d *detail) offered() float64 {
 	return d.Config.Rate
 }
 
-// repetitionName returns the name of the suite repetition that the load belongs to, or "" if none matches.
+// repetitionName returns the name of the benchmark repetition that produced the given load measurements, or "" if none
+// matches.
 func (d *detail) repetitionName(run *record.Run) string {
 	name := conclusion.ArmSaturate
 	if d.offered() > 0 {
@@ -161,8 +162,8 @@ func (d *detail) repetitionName(run *record.Run) string {
 	return ""
 }
 
-// Intervals of at most sliverMax seconds are not plotted. Such an interval is the partial second at the end of a load,
-// and contains few records.
+// sliverMax is a length in seconds. Intervals up to this length are not plotted. Such an interval is the partial second
+// at the end of a load, and contains few records.
 const sliverMax = 0.5
 
 // rates plots the offered, sent and acknowledged records per second.
@@ -194,8 +195,8 @@ func (s *section) rates(seconds []second, offered float64) {
 	s.overTime(plot, float64(seconds[len(seconds)-1].EndNs)/1e9, "records/s", fromZero)
 }
 
-// backpressure plots how many times per second a record was due while the generator had no free buffer. If that never
-// happened, it adds a sentence instead of a chart.
+// backpressure plots how many times per second a record was due while the load generator had no free buffer. If that
+// never happened, backpressure adds a sentence instead of a chart.
 func (s *section) backpressure(seconds []second) {
 	line, total := draw.Series{Name: "no free buffer", Hue: 1}, int64(0)
 	for i := range seconds {

@@ -20,13 +20,13 @@ const (
 	// spectrumMin is the smallest latency that is plotted, in ms. Zero delays are plotted at this value, because a
 	// logarithmic axis has no zero.
 	spectrumMin  = 1e-2
-	spectrumStep = 0.05 // distance between the points of a line, in decades
-	spectrumBand = 0.25 // distance between the points of a confidence band, in decades
+	spectrumStep = 0.05 // spacing of a line's points, in powers of ten
+	spectrumBand = 0.25 // spacing of a confidence band's points, in powers of ten
 )
 
-// percentiles adds a series to a plot whose x axis is logarithmic in the tail. The x values 1, 2 and 3 stand for the
-// percentiles 90, 99 and 99.9. The callback at(d) returns the latency in ms that is exceeded by a fraction 10^-d of the
-// records. The optional callback band(d) returns the confidence interval of that latency.
+// percentiles adds a series to a plot whose x axis shows percentiles on a logarithmic scale. The x values 1, 2 and 3
+// stand for the percentiles 90, 99 and 99.9. The callback at(d) returns the latency in ms that is exceeded by a
+// fraction 10^-d of the records. The optional callback band(d) returns the confidence interval of that latency.
 func percentiles(plot *draw.Plot, series draw.Series, records int64,
 	at func(float64) float64, band func(float64) (low, high float64)) {
 	// Stop at the percentile that only one record exceeds. Higher percentiles would just repeat the maximum.
@@ -49,7 +49,7 @@ func percentiles(plot *draw.Plot, series draw.Series, records int64,
 	plot.Series = append(plot.Series, line, marks)
 }
 
-// percentileAxis returns an axis with one tick per decade.
+// percentileAxis returns an axis with ticks at the percentiles 90, 99, 99.9 and so on.
 func percentileAxis(decades float64) draw.Axis {
 	a := draw.Axis{Label: "percentile; each step is ten times rarer", To: decades}
 	for d := 0.0; d <= decades; d++ {
@@ -92,9 +92,9 @@ const (
 	pooledSeed       = 1 // fixed, so that a result always produces the same report
 )
 
-// pooled plots the response time percentiles of each load of a suite, with all valid repetitions combined. The
-// confidence band comes from resampling whole repetitions, so it shows how much the tail varies between runs. Nothing
-// is plotted for other kinds of results, or for a load with fewer than PooledLeast repetitions.
+// pooled plots the response time percentiles of each load level of a benchmark suite, with all valid repetitions
+// combined. The confidence band comes from resampling whole repetitions, so it shows how much the tail varies between
+// runs. Nothing is plotted for other kinds of results, or for a load level with fewer than PooledLeast repetitions.
 func (s *section) pooled(run *record.Run, dir string) error {
 	plot := draw.Plot{Title: "Response time by percentile, all repetitions combined",
 		Text: "The band is the 95 % bootstrap interval over whole repetitions. With few repetitions it is too narrow.",
@@ -162,7 +162,7 @@ func readPool(dir string, arm *record.Arm) (*pool, error) {
 	return p, nil
 }
 
-// records returns the total number of records in the pool.
+// records returns the total number of records in all of the pooled histograms.
 func (p *pool) records() (n int64) {
 	for _, run := range p.runs {
 		n += run[len(run)-1]
@@ -192,13 +192,13 @@ func (p *pool) interval(decade float64) (low, high float64) {
 // latencies is the content of a latency.hlog, keyed by tag.
 type latencies struct {
 	Total map[string]*hdr.Histogram
-	Over  map[string][]logInterval // one per interval, in order
+	Over  map[string][]logInterval // summary of each interval, in time order
 }
 
 // logInterval is one interval of one series. From and To are seconds since the log's first interval.
 type logInterval struct {
 	From, To      float64
-	p50, p99, max float64 // ns
+	p50, p99, max float64 // latencies in ns
 }
 
 // readLog reads an HdrHistogram log whose values are nanoseconds. It returns nil and no error if the file does not

@@ -37,7 +37,7 @@ func (p *page) profile() (section, error) {
 	return s, err
 }
 
-// difference adds a differential flame graph if both base and head have a profile.
+// difference adds a differential flame graph if both compared commits have a CPU profile.
 func (s *section) difference(title string, base, head flame.Side) error {
 	if base.Profile == nil || head.Profile == nil {
 		return nil
@@ -84,7 +84,7 @@ func profilesOf(dir string) string {
 	return abs[:at] + "/profiles/" + abs[at+len("/results/"):]
 }
 
-// against shows the differences from the result in p.other, if p.other is set.
+// against compares this result with the baseline result in the directory p.other, if p.other is set.
 func (p *page) against() (section, error) {
 	if p.other == "" {
 		return section{}, nil

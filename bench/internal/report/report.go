@@ -29,15 +29,15 @@ type page struct {
 	Repeat   []string // shell commands that reproduce the run
 	Sections []section
 	Config   [][2]string
-	Facts    [][2]string // environment
+	Facts    [][2]string // name-value pairs that describe the machine
 
 	last       *record.Run         // the previous run with the same settings and machine, or nil
 	dir, other string              // the directories of this result and of an optional baseline result
 	compared   *conclusion.Verdict // nil unless the result compares two commits
-	hues       map[string]int      // the colour of each path, which is the same in every chart
+	hues       map[string]int      // the colour of each produce path, which is the same in every chart
 }
 
-// targetRow is one row of the table of targets.
+// targetRow is one row of the table of performance targets.
 type targetRow struct {
 	*record.Target
 	conclusion.TargetText
@@ -68,8 +68,8 @@ func Write(dir string) (string, error) { return WriteReportAgainst(dir, "") }
 
 // WriteReportAgainst is like Write, but also compares the result with a second result in the directory named by other.
 // It compares the environment and the configuration. If both results have a CPU profile, it also compares each
-// function's cost per record. This helps to locate a change; use `dyno compare` to test whether a change is real. If
-// other is empty, WriteReportAgainst is the same as Write.
+// function's cost per record. This comparison helps to locate a change. Use `dyno compare` to test whether a change is
+// real. If other is empty, WriteReportAgainst is the same as Write.
 func WriteReportAgainst(dir, other string) (string, error) {
 	run, err := record.Open(dir)
 	if err != nil {
@@ -131,7 +131,8 @@ func newPage(run *record.Run, dir, other string) (*page, error) {
 	return p, nil
 }
 
-// noteExpectationMismatch sets p.Misfit if a suite's recorded expectation assumes a different number of brokers.
+// noteExpectationMismatch sets p.Misfit if the expected outcome stored in a benchmark result assumes a different number
+// of brokers than the run used.
 func (p *page) noteExpectationMismatch() {
 	nodes := fmt.Sprint(p.Run.Config["nodes"])
 	if nodes != "1" && strings.Contains(p.Run.Expectation, "one broker") { // Older results use this wording.
@@ -139,8 +140,8 @@ func (p *page) noteExpectationMismatch() {
 	}
 }
 
-// previousRun returns the newest good result below root that is older than the given run and has the same settings and
-// machine. It returns nil if there is none, or if the given run is not a suite.
+// previousRun returns the newest successful result under the directory root that is older than the given run and has
+// the same settings and machine. It returns nil if there is none, or if the given run is not a benchmark suite.
 func previousRun(run *record.Run, root string) (*record.Run, error) {
 	if run.Kind != record.KindSuite {
 		return nil, nil
@@ -155,7 +156,7 @@ func previousRun(run *record.Run, root string) (*record.Run, error) {
 	return last.Run, err
 }
 
-// change compares a suite with its previous run.
+// change compares a benchmark result with the previous result for the same settings and machine.
 func (p *page) change() (section, error) {
 	if p.last == nil {
 		return section{}, nil
@@ -196,7 +197,7 @@ func (s *section) table(t draw.Table) {
 	}
 }
 
-// hue returns the colour of a path. Colours are assigned in order of first use.
+// hue returns the colour of a produce path variant. Colours are assigned in order of first use.
 func (p *page) hue(name string) int {
 	h, ok := p.hues[name]
 	if !ok {
@@ -206,11 +207,11 @@ func (p *page) hue(name string) int {
 	return h
 }
 
-// If a report has at least foldedBlocks groups of configurations, only the charts of the first family are expanded.
+// foldedBlocks is the number of configuration groups at which a report collapses all but its first family of charts.
 const foldedBlocks = 6
 
-// foldLoads collapses most of a section that has many charts. Only the two charts and the table of the first load stay
-// expanded.
+// foldLoads collapses most of a section that has many charts. Only the two charts and the table of the first workload
+// stay expanded.
 func (s *section) foldLoads() {
 	if len(s.Figures) > foldedBlocks {
 		tables := min(1, len(s.Tables))

@@ -72,7 +72,7 @@ func flags(config map[string]any, names ...string) (text string) {
 	return text
 }
 
-// storageFlags returns the flags that select a suite's storage settings and its half load.
+// storageFlags returns the flags that select a benchmark suite's storage settings and its half-load measurement.
 func storageFlags(run *record.Run) string {
 	if budget, steady := run.Config[conclusion.ConfigWALBudget].(float64); steady {
 		return flags(run.Config, "half-window=half_window_s") + fmt.Sprintf(" --wal-budget %.0f", budget/conclusion.Mib)
@@ -84,8 +84,8 @@ func storageFlags(run *record.Run) string {
 }
 
 // producers returns the --producers flag, or "" if the run used the default. The default is SuiteProducers for a suite.
-// For other runs it is 0, which lets the load generator choose. Older commits recorded SuiteProducers but do not have
-// the flag.
+// For other runs it is 0, which lets the load generator choose. The default is omitted because older commits do not
+// have the flag.
 func producers(run *record.Run) string {
 	switch n := fmt.Sprint(run.Config["producers"]); {
 	case n == "0", run.Kind == record.KindSuite && n == fmt.Sprint(conclusion.SuiteProducers):

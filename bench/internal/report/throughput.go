@@ -24,14 +24,14 @@ type chart struct {
 	plot draw.Plot
 }
 
-// systems fixes the title and the colour of a system, so that they are the same in every chart.
+// systems assigns a title and a colour to each benchmarked system, so that all charts show it the same way.
 var systems = map[string]draw.Series{"dyno": {Name: "dyno", Hue: 0}, "kafka": {Name: "Apache Kafka", Hue: 1}}
 
 const (
 	// pointsMax is the maximum number of points in a line. In a longer series, each point averages several seconds.
 	pointsMax = 150
-	// The disk's limit is drawn only if it is at most diskRuleMax times the highest throughput. A higher limit would
-	// stretch the axis and flatten the throughput lines.
+	// The disk's throughput limit is drawn only if it is at most diskRuleMax times the highest throughput. A higher
+	// limit would stretch the axis and flatten the throughput lines.
 	diskRuleMax = 3
 )
 
@@ -70,8 +70,8 @@ func WriteChart(dir, name, path string) error {
 }
 
 // throughputCharts makes a chart for each group of configurations that recorded throughput over time. For an
-// experiment, each line shows the median repetition of one configuration. For a suite, each line shows one repetition
-// at full load.
+// experiment, each line shows the median repetition of one configuration. For a benchmark suite, each line shows one
+// repetition at full load.
 func throughputCharts(run *record.Run) (charts []chart) {
 	for _, b := range blocksOf(run, conclusion.ParamBlock) {
 		var lines []timeline
@@ -117,7 +117,7 @@ func chartTitle(run *record.Run, block string) string {
 	return cmp.Or(title, block, "Throughput over time")
 }
 
-// timeline is one line of a chart and the repetition that it shows.
+// timeline is one line of a throughput chart, together with the measurement that the line shows.
 type timeline struct {
 	style draw.Series
 	arm   *record.Arm
