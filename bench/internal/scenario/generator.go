@@ -14,9 +14,9 @@ import (
 	"dyno/loadgen"
 )
 
-// WorkGenerator is the child process job that writes or reads a topic with retention. The child reports progress once a
-// second, and exits when it is stopped or its window ends. It does not verify the records that it wrote, because
-// retention has deleted most of them by then.
+// WorkGenerator names the child process job that writes or reads a topic with a retention limit. The child reports
+// progress once a second, and exits when it is stopped or its duration has elapsed. It does not verify the records that
+// it wrote, because retention has deleted most of them by then.
 const WorkGenerator = "generator"
 
 // Client contains the producer settings that affect throughput.
@@ -36,7 +36,7 @@ func (c Client) String() string {
 	return text
 }
 
-// generatorSpec is the request of WorkGenerator.
+// generatorSpec holds the parameters of a WorkGenerator job.
 type generatorSpec struct {
 	Load    lab.LoadSpec `json:"load"`
 	Client  Client       `json:"client"`
@@ -100,7 +100,7 @@ type generator struct {
 	cancel  context.CancelCauseFunc
 	stop    chan struct{} // closed by the finish method
 	done    chan struct{} // closed when the child has ended; result and err are valid from then on
-	sampled chan struct{} // capacity 1; signals that samples has grown
+	sampled chan struct{} // capacity 1; signals that a new sample was added
 
 	mu      sync.Mutex
 	samples samples // guarded by mu; only appended to
@@ -109,7 +109,7 @@ type generator struct {
 	err    error
 }
 
-// start starts a generator on the testbed. phase names the load in the progress line.
+// start starts a load generator on the test cluster. The argument phase names the load in the progress output.
 func (t *testbed) start(ctx context.Context, phase string, spec generatorSpec) *generator {
 	ctx, cancel := context.WithCancelCause(ctx)
 	g := &generator{cancel: cancel, stop: make(chan struct{}), done: make(chan struct{}),
@@ -149,7 +149,7 @@ func (t *testbed) start(ctx context.Context, phase string, spec generatorSpec) *
 	return g
 }
 
-// run runs a generator until its window ends or it has read the topic.
+// run runs a load generator until its duration has elapsed or it has read the whole topic.
 func (t *testbed) run(ctx context.Context, phase string, spec generatorSpec) (*lab.LoadResult, error) {
 	g := t.start(ctx, phase, spec)
 	defer g.Close()
@@ -157,7 +157,8 @@ func (t *testbed) run(ctx context.Context, phase string, spec generatorSpec) (*l
 	return &g.result, g.err
 }
 
-// prioritize raises the scheduling priority of a fixed-rate generator above the brokers', so that it sends on time.
+// prioritize raises the scheduling priority of a fixed-rate load generator above that of the brokers, so that it sends
+// on time.
 func (t *testbed) prioritize(pid int) {
 	if err := process.Prioritize(pid); err != nil {
 		t.env.Lab.CautionOnce(fmt.Sprintf("could not raise the generator's priority, so it may send late: %v", err))
@@ -176,7 +177,7 @@ func (g *generator) add(s sample) {
 	}
 }
 
-// errGeneratorEnded means that a generator reached the end of its window before a condition held.
+// errGeneratorEnded means that a load generator finished before the condition that the caller awaited became true.
 var errGeneratorEnded = fmt.Errorf("%w: the load reached its time limit", process.ErrInvalid)
 
 // until calls the predicate after each new sample, and returns the samples once the predicate is true. If the generator
@@ -200,12 +201,13 @@ func (g *generator) until(reached func(samples) bool) (samples, error) {
 	}
 }
 
-// after waits until the generator has run for d.
+// after waits until the load generator has run for the duration d.
 func (g *generator) after(d time.Duration) (samples, error) {
 	return g.until(func(s samples) bool { return s.last().elapsed >= d })
 }
 
-// finish stops the generator and returns its result. The generator must have sent a progress report, or have ended.
+// finish stops the load generator and returns its result. The generator must already have sent a progress report or
+// exited.
 func (g *generator) finish() (*lab.LoadResult, error) {
 	close(g.stop)
 	<-g.done

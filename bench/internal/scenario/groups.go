@@ -30,12 +30,12 @@ import (
 const (
 	groupName     = "measured"
 	groupRetry    = 50 * time.Millisecond  // backoff while the coordinator is unavailable
-	groupBeat     = 200 * time.Millisecond // classic protocol; a member learns of rebalances by heartbeat
+	groupBeat     = 200 * time.Millisecond // heartbeat interval in the classic group protocol
 	groupSession  = 45 * time.Second
 	groupsReaders = 8
 )
 
-// member is one connection to the coordinator of a group.
+// member simulates a consumer group member over one connection to the group's coordinator.
 type member struct {
 	net.Conn
 	form *kmsg.RequestFormatter
@@ -58,7 +58,7 @@ func (m *member) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	}
 	resp, head := req.ResponseKind(), 4
 	if resp.IsFlexible() {
-		head++ // empty tagged fields
+		head++ // skip the header's empty tagged fields
 	}
 	if len(body) < head {
 		return nil, io.ErrUnexpectedEOF
@@ -131,7 +131,7 @@ type joinTracker struct {
 	mu   sync.Mutex
 	in   map[int32]int
 	full chan struct{} // closed once all members are in the same generation
-	at   time.Time     // when the channel full was closed
+	at   time.Time     // when the last member received its assignment
 }
 
 func (g *joinTracker) enter(generation int32, n int) {
@@ -272,8 +272,8 @@ func (m *member) heartbeat(ctx context.Context, r *kmsg.JoinGroupResponse, all *
 	}
 }
 
-// runConsumer runs a member that uses the consumer protocol (KIP-848). The member counts as assigned while it owns
-// exactly one partition, because there are as many partitions as members.
+// runConsumer runs a member that uses the consumer protocol (KIP-848). There are as many partitions as members, so a
+// member's assignment is complete when it owns exactly one partition.
 func (m *member) runConsumer(ctx context.Context, i int, all *joinTracker) error {
 	epoch, has := int32(0), false
 	// The list of owned partitions is sent only after the assignment has changed. Sending the list confirms that the
@@ -407,9 +407,8 @@ func commitLoop(ctx context.Context, bootstrap, group string, done *atomic.Int64
 	return nil
 }
 
-// ReadShared writes a topic and measures how fast consumers read all of it. The reads are made in pairs. In each pair,
-// the consumers read once as members of a group and once with manually assigned partitions. The seed determines which
-// read comes first.
+// ReadShared writes a topic and measures how fast consumers read all of it. In each round, the consumers read the topic
+// once as members of a group and once with manually assigned partitions. The seed determines which read comes first.
 func ReadShared(ctx context.Context, b *lab.CellEnv, records int64, pairs int) error {
 	return onCluster(ctx, b, func(ctx context.Context, c *process.Cluster) error {
 		spec := lab.LoadSpec{Brokers: strings.Split(c.Bootstrap, ","), Partitions: groupsReaders,
@@ -439,8 +438,8 @@ func ReadShared(ctx context.Context, b *lab.CellEnv, records int64, pairs int) e
 	})
 }
 
-// readOnce reads all records with groupsReaders consumers, and returns the time from the first record to the last. If
-// group is empty, the partitions are assigned manually.
+// readOnce reads all records with groupsReaders consumers, and returns the time between receiving the first record and
+// receiving the last. If group is empty, the partitions are assigned manually.
 func readOnce(ctx context.Context, brokers []string, records int64, group string) (time.Duration, error) {
 	run, cancel := context.WithCancel(ctx)
 	defer cancel()

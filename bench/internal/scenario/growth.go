@@ -22,10 +22,10 @@ const (
 // the rebalance, and the rebalance time relative to the minimum that the rate limit allows.
 func Grows(quiet time.Duration, more ...string) Events {
 	return func(ctx context.Context, o *Outage) error {
-		o.phase.Store("wait for WAL reclaim") // The WALs still contain the records written before the load.
-		// Evict the initial records from the page cache, because a real rebalance usually copies uncached data. Do so
-		// well before the baseline is measured, because a virtual machine can stall while it returns gigabytes of free
-		// memory to its host.
+		o.phase.Store("wait for WAL reclaim") // The WALs still hold the preloaded records.
+		// Evict the preloaded records from the page cache, because a real rebalance usually copies uncached data. Evict
+		// them long before the baseline p99 is measured, because a virtual machine can stall while it returns gigabytes
+		// of free memory to its host.
 		if err := evictFromPageCache(o.B.Dir); err != nil {
 			return err
 		}

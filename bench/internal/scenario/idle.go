@@ -14,14 +14,14 @@ import (
 
 const (
 	IdleWindow = 20 * time.Second
-	// IdleQuiet is how long the cluster must be idle before the window begins. It exceeds the 30 s after which idle
-	// brokers release memory.
+	// IdleQuiet is how long the cluster must be idle before the measurement begins. The duration exceeds the 30 s after
+	// which idle brokers release memory.
 	IdleQuiet      = 35 * time.Second
-	IdleQuickQuiet = 2 * time.Second // replaces IdleQuiet in a quick run; too short for a memory release
+	IdleQuickQuiet = 2 * time.Second // replaces IdleQuiet in a quick run; too short for brokers to free memory
 	IdleRecord     = 100             // size in bytes of the single record in each partition
-	idleQuietTries = 6               // the wait for idleness times out after this many quiet periods
-	idleSamples    = 7               // metric scrapes per quiet period; each scrape allocates memory
-	idleFillRate   = 2_000           // records/s
+	idleQuietTries = 6               // timeout for becoming idle, in multiples of the required idle time
+	idleSamples    = 7               // metric scrapes per required idle time; each scrape allocates memory
+	idleFillRate   = 2_000           // records/s at which the partitions are first written
 	idleConnect    = 3 * time.Minute // timeout for every partition to have a leader
 )
 
@@ -103,8 +103,8 @@ func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet t
 	return false, nil
 }
 
-// WatchIdle measures the brokers' resource use for one window. It scrapes the metrics outside the window, so that the
-// scrapes do not count as CPU use.
+// WatchIdle measures the brokers' resource use during one measurement window. It scrapes the metrics only before and
+// after the window, so that the scrapes do not count as CPU use.
 func WatchIdle(ctx context.Context, b *lab.CellEnv, c *process.Cluster, window time.Duration) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	before, err := c.Sample(ctx, b.Http)

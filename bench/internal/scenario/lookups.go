@@ -49,7 +49,7 @@ var LookupMaps = []struct {
 
 var LookupGoroutines = []int{1, 2, 4, 8}
 
-// LookupSpec is the request of a WorkLookup job.
+// LookupSpec holds the parameters of a WorkLookup job.
 type LookupSpec struct {
 	Map        string        `json:"map"`
 	Goroutines int           `json:"goroutines"`
@@ -64,7 +64,7 @@ type lookupResult struct {
 	Ns      float64 `json:"ns"` // CPU nanoseconds per lookup
 }
 
-// Lookup measures one map in a fresh process.
+// Lookup measures the lookup speed of one map implementation in a fresh process.
 func Lookup(ctx context.Context, b *lab.CellEnv, spec LookupSpec) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
 	res, err := process.RunJob[lookupResult](ctx,
@@ -107,8 +107,8 @@ func RunLookups(ctx context.Context, raw json.RawMessage, s *cell.Session) (any,
 	return nil, fmt.Errorf("lookup benchmark: unknown map implementation %q", spec.Map)
 }
 
-// measure looks up keys in random order from spec.Goroutines goroutines, while another goroutine writes. It returns
-// cell.ErrVerify if a lookup finds no value or the wrong value.
+// measure starts spec.Goroutines goroutines that look up keys in random order, while one more goroutine writes to the
+// map. It returns cell.ErrVerify if a lookup finds no value or the wrong value.
 func (spec *LookupSpec) measure(m replicaMap) (*lookupResult, error) {
 	keys := make([]replicaKey, LookupTopics*LookupParts)
 	for i := range keys {

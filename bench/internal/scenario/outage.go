@@ -20,9 +20,9 @@ import (
 	"dyno/bench/stats"
 )
 
-// Outage is one repetition of a steady load during which nodes are stopped, restarted or added. An Events function
-// performs these disruptions concurrently with the load. The function and the load have both ended when MeasureOutage
-// returns.
+// Outage holds the state of one measurement in which a producer writes at a fixed rate while nodes are stopped,
+// restarted or added. An Events function performs these disruptions concurrently with the load. The Events function and
+// the load have both ended when MeasureOutage returns.
 type Outage struct {
 	B     *lab.CellEnv
 	C     *process.Cluster
@@ -33,7 +33,7 @@ type Outage struct {
 	Found map[string]float64 // the values that the Events function measured
 }
 
-// Events is a function that disrupts a cluster during a load, and stores its measurements in o.Found.
+// Events is a function that disrupts a cluster under load, and stores its measurements in o.Found.
 type Events func(ctx context.Context, o *Outage) error
 
 const (
@@ -100,8 +100,8 @@ func Write(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec) error {
 }
 
 // Load runs the load generator concurrently with the events function, and stops the generator when that function
-// returns. If a partition stalls, Load marks the repetition as failed. The result is nil if the generator also failed
-// after the stall.
+// returns. If a partition stalls, Load marks the measurement as failed. If the load generator then fails too, the
+// returned result is nil.
 func (o *Outage) Load(ctx context.Context, events Events) (*lab.LoadResult, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -171,8 +171,8 @@ func (o *Outage) partitions() []int {
 }
 
 // Judge stores the values and the status of a load in rep. Producer errors are stored as a value and do not fail the
-// repetition; the experiment's targets decide how many are acceptable. Judge ignores whether the generator kept its
-// schedule, because late sends can only make an outage look longer.
+// repetition; the experiment's performance targets decide how many errors are acceptable. Judge ignores whether the
+// load generator kept its schedule, because late sends can only make an outage look longer.
 func (o *Outage) Judge(rep *record.Repetition, res *lab.LoadResult) {
 	lab.ReportValues(o.Found, &res.Report)
 	for _, name := range []string{"throughput", "bandwidth", "response_p50", "response_p99", "response_p999"} {
@@ -187,7 +187,7 @@ func (o *Outage) Judge(rep *record.Repetition, res *lab.LoadResult) {
 	}
 }
 
-// Kills returns an Events function that kills the leader of partition 0, and does so n times. The killed node is
+// Kills returns an Events function that kills the current leader of partition 0 a total of n times. The killed node is
 // restarted and catches up before the next kill. The function measures how soon each partition that the node led
 // accepts records again.
 func Kills(n int) Events {
@@ -227,8 +227,9 @@ func Kills(n int) Events {
 	}
 }
 
-// Away waits until each of the given partitions has acknowledged a record that was sent after the given moment. For
-// each partition, it returns the time from that moment to the acknowledgement, in ns.
+// Away measures how long partitions were unavailable. It waits until each of the given partitions has acknowledged a
+// record that was sent after the given moment. For each partition, it returns the time from that moment to the
+// acknowledgement, in ns.
 func (o *Outage) Away(ctx context.Context, led []int, moment int64) ([]float64, error) {
 	again, err := o.Line.Await(ctx, led, resumeTimeout, func(p int) (int64, bool) {
 		return o.Line.SentAfter(p, moment)
@@ -263,7 +264,7 @@ func Rolls(ctx context.Context, o *Outage) error {
 		}
 	}
 	to := process.Monotonic()
-	// Wait for a record that is acknowledged after the restart. By then, the generator has reported all earlier
+	// Wait for a record that is acknowledged after the restart. By then, the load generator has reported all earlier
 	// acknowledgements.
 	if _, err := o.awaitAcks(ctx, to, resumeTimeout); err != nil {
 		return err

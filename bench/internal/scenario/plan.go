@@ -14,17 +14,17 @@ import (
 	"dyno/loadgen"
 )
 
-// Plan builds the configurations and targets of an experiment. Most configurations run three brokers and a client on
-// this machine, with replication factor 3 and acks=all. During the timed window the client only produces. It reads all
-// records back afterwards.
+// Plan builds the configurations and performance targets of an experiment. Most configurations run three brokers and a
+// client on this machine, with replication factor 3 and acks=all. During the measurement window the client only
+// produces. The client reads all records back afterwards.
 type Plan struct {
 	Cfg            lab.ExperimentConfig
 	E              lab.Experiment
 	Warmup, window time.Duration
-	probe          time.Duration // duration of the generator's capacity probe; 0 selects loadgen's default
-	reps           int           // repetitions of configurations that have a target
-	compare        bool          // whether to compare the replicas after each window
-	headline       Shape         // the load that was passed to SlowHeadline
+	probe          time.Duration // time spent measuring the load generator's maximum rate; 0 means the default
+	reps           int           // repetitions of configurations with a performance target
+	compare        bool          // whether to compare the replicas' checksums after each measurement
+	headline       Shape         // the workload that was passed to SlowHeadline
 	Connect        time.Duration // timeout for all partitions to have leaders; 0 selects loadgen's default
 }
 
@@ -47,7 +47,7 @@ func NewPlan(cfg lab.ExperimentConfig) *Plan {
 	return p
 }
 
-// Headline returns the number of repetitions of a configuration that has a target.
+// Headline returns the number of repetitions of a configuration that has a performance target.
 func (p *Plan) Headline() int { return p.Cfg.Once(p.reps) }
 
 // clusterColumns lists the table columns of an experiment on clusters.
@@ -56,7 +56,7 @@ var clusterColumns = conclusion.ColumnsOf(
 	"client_cpu", "disk_bytes", "broker_rss", "lost", "duplicated", "reordered",
 )
 
-// Shape describes a load. The load saturates the cluster unless Clients or Rate is set.
+// Shape describes a produce workload. The workload saturates the cluster unless Clients or Rate is set.
 type Shape struct {
 	SizeBytes  int
 	Partitions int
@@ -65,12 +65,12 @@ type Shape struct {
 	Nodes      int           // broker count and replication factor; 0 means process.DefaultNodes
 	Acks       string        // empty means "all"
 	Spread     int           // bytes sent to one partition before the next; 0 means the client's default
-	Warmup     time.Duration // 0 means the plan's warm-up
+	Warmup     time.Duration // 0 selects the Plan's default warm-up
 }
 
 func (s Shape) Brokers() int { return cmp.Or(s.Nodes, process.DefaultNodes) }
 
-// Word returns the value of the "load" parameter for the shape.
+// Word returns a short description of the workload, which results store as the "load" parameter.
 func (s Shape) Word() string {
 	switch {
 	case s.Clients > 0:
@@ -82,7 +82,7 @@ func (s Shape) Word() string {
 }
 
 // Params returns the parameters that every cluster configuration records. The parameter "verified" states that all
-// records are read back after each window and compared with the acknowledged records.
+// records are read back after each measurement and compared with the acknowledged records.
 func Params(s Shape) map[string]string {
 	m := map[string]string{conclusion.ParamSystem: "dyno", "verified": "all-read-back", "load": s.Word(),
 		"acks": cmp.Or(s.Acks, "all"),
@@ -93,7 +93,7 @@ func Params(s Shape) map[string]string {
 	return m
 }
 
-// Spec returns the load specification for a shape.
+// Spec returns the load generator's settings for the given workload.
 func (p *Plan) Spec(s Shape) lab.LoadSpec {
 	return lab.LoadSpec{Partitions: s.Partitions, RF: s.Brokers(), Acks: cmp.Or(s.Acks, "all"), SizeBytes: s.SizeBytes,
 		Spread: s.Spread,
@@ -125,7 +125,7 @@ func (p *Plan) Dyno(name, block string, s Shape, reps int, up func(b *lab.CellEn
 }
 
 // Peer adds a configuration that runs a cluster of another system, started by dyno-peers. The policy argument selects
-// when the brokers sync, and is passed as the value of the given flag.
+// when the brokers sync, and is passed to dyno-peers as the value of the given command-line flag.
 func (p *Plan) Peer(system, name, block, flag, policy string, s Shape, reps int) *lab.Cell {
 	c := p.Dyno(name, block, s, reps, func(b *lab.CellEnv) ([]string, error) {
 		b.Dyno = []string{b.Peers, system}
@@ -147,33 +147,34 @@ const (
 	NatsDefault = "default"
 )
 
-// Nats adds a configuration that is a cluster of NATS servers with a stream for each partition.
+// Nats adds a configuration that runs a NATS cluster, with one stream in place of each partition.
 func (p *Plan) Nats(name, block, sync string, s Shape, reps int) *lab.Cell {
 	c := p.Peer(sysNats, name, block, "sync", sync, s, reps)
 	c.Params["verified"] = "counts-and-all-read-back"
 	return c
 }
 
-// AtLeast adds a target with a lower bound on the ratio of a measure between two configurations. The target is met if
-// configuration/against >= times.
+// AtLeast adds a performance target that sets a lower bound on the ratio of a metric between two configurations. The
+// target is met if configuration/against >= times.
 func (p *Plan) AtLeast(name, measure, configuration, against string, times float64) {
 	p.E.Targets = append(p.E.Targets,
 		conclusion.Goal{Name: name, Arm: configuration, Against: against, Measure: measure, AtLeast: times})
 }
 
-// AtMost adds a target with an upper bound on the ratio of a measure between two configurations. The target is met if
-// configuration/against <= times. It is stored in the inverse form, against/configuration >= 1/times.
+// AtMost adds a performance target that sets an upper bound on the ratio of a metric between two configurations. The
+// target is met if configuration/against <= times. The target is stored in the inverse form, against/configuration >=
+// 1/times.
 func (p *Plan) AtMost(name, measure, configuration, against string, times float64) {
 	p.AtLeast(name, measure, against, configuration, 1/times)
 }
 
-// Always adds a target that is met if the measure stays within the limit in every repetition of the configuration.
+// Always adds a performance target that is met if the metric stays within the limit in every repetition.
 func (p *Plan) Always(name, measure, configuration string, limit float64) {
 	p.E.Targets = append(p.E.Targets,
 		conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: limit, Worst: true})
 }
 
-// Usually adds a target that is met if the configuration's median of the measure stays within the limit.
+// Usually adds a performance target that is met if the metric's median over the repetitions is within the limit.
 func (p *Plan) Usually(name, measure, configuration string, limit float64) {
 	p.E.Targets = append(p.E.Targets, conclusion.Goal{Name: name, Arm: configuration, Measure: measure, AtMost: limit})
 }

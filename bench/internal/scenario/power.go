@@ -25,18 +25,18 @@ import (
 // This file simulates a power cut that drops unsynced writes. kill -9 cannot drop such writes, because the page cache
 // outlives the process. All nodes run in the same process as the load, each on an in-memory disk (vfs.Mem).
 
-// WorkPower is the child process job that loads an in-memory cluster and cuts its power once during the load.
+// WorkPower names the child process job that produces to an in-memory cluster and simulates one power cut meanwhile.
 const WorkPower = "power"
 
 const (
 	powerDir     = "d/n"
 	powerCluster = "power"
-	powerAfter   = 1.0 // the power is cut once this many seconds' worth of records are acknowledged
+	powerAfter   = 1.0 // seconds of load that must be acknowledged before the power cut
 )
 
-// PowerSpec is the request of a WorkPower job.
+// PowerSpec holds the parameters of a WorkPower job.
 type PowerSpec struct {
-	Load  lab.LoadSpec `json:"load"` // must have a rate
+	Load  lab.LoadSpec `json:"load"` // the workload, which must have a fixed rate
 	Nodes int          `json:"nodes"`
 	Port  int          `json:"port"` // the first node's Kafka port; Raft uses +100 and admin +200
 }
@@ -141,8 +141,8 @@ func (c *powerNodes) Close() error {
 	})
 }
 
-// Cut cuts the power of all disks within microseconds, and restarts the nodes on the data that survived. Every disk
-// stops before any node is closed.
+// Cut simulates a power loss on all disks, within microseconds of each other, and restarts the nodes on the data that
+// survived. Every disk stops before any node is closed.
 func (c *powerNodes) Cut(seed uint64) error {
 	for i, disk := range c.Disks {
 		c.Disks[i] = disk.PowerCut(seed + uint64(i))
@@ -160,7 +160,7 @@ func (c *powerNodes) load(ctx context.Context, spec *PowerSpec) (*loadgen.Result
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	enough, want := make(chan struct{}), int64(spec.Load.Rate*powerAfter) // the generator closes the channel
+	enough, want := make(chan struct{}), int64(spec.Load.Rate*powerAfter) // closed once enough records are acked
 	var acked atomic.Int64
 	cfg.RetryEvery, cfg.ProbeDuration, cfg.BufferedBytesMax = lab.SteadyRetry, -1, lab.SteadyBuffer
 	cfg.Acked = func(int32, time.Duration) {

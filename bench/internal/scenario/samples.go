@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// sample is the state of a generator and of the machine at one progress report. All fields are cumulative.
+// sample is the state of a load generator and of the machine at one progress report. All fields are cumulative.
 type sample struct {
-	elapsed       time.Duration // since the generator's first record
+	elapsed       time.Duration // time since the load generator sent its first record
 	acked         int64         // records acknowledged to this generator
-	ackedByAll    int64         // records acknowledged to all generators of the testbed
+	ackedByAll    int64         // records acknowledged to all load generators on the cluster
 	written, read uint64        // bytes that the block device wrote and read; 0 if it has no counters
-	brokerCPU     float64       // seconds
-	clientCPU     float64       // seconds
+	brokerCPU     float64       // CPU time of the brokers, in seconds
+	clientCPU     float64       // CPU time of the load generator, in seconds
 }
 
-// samples are the reports of one generator, about one a second.
+// samples holds the progress reports of one load generator, which arrive about once a second.
 type samples []sample
 
 func (s samples) last() sample { return s[len(s)-1] }
@@ -37,8 +37,9 @@ func (s samples) duration() time.Duration { return s.last().elapsed - s[0].elaps
 // rate returns the mean throughput between the first sample and the last, in records/s.
 func (s samples) rate() float64 { return s.records() / s.duration().Seconds() }
 
-// rates returns the records/s for each second after the first sample. A generator that is short of CPU reports less
-// than once a second. So the rate of each second comes from the two samples that enclose the middle of that second.
+// rates returns the records/s for each second after the first sample. A load generator that is short of CPU reports
+// less often than once a second. So the rate of each second comes from the two samples that enclose the middle of that
+// second.
 func (s samples) rates() []float64 {
 	rates := make([]float64, s.duration().Round(time.Second)/time.Second)
 	middle := s[0].elapsed + time.Second/2

@@ -17,7 +17,7 @@ import (
 // This file contains the code that the rwlock and batching experiments share. Both experiments run short measurements
 // on many configurations of deliberately slow produce paths (engine/variants), and report the ratios between the paths.
 
-// SlowConfig is one produce path.
+// SlowConfig describes one variant of the broker's produce path, typically a deliberately slow one.
 type SlowConfig struct {
 	Name   string
 	Config variants.Config
@@ -28,21 +28,21 @@ const (
 	// confidence interval for the median.
 	SlowReps   = 10
 	SlowWarmup = 500 * time.Millisecond
-	// slowProbe is the duration of the generator's capacity probe in each configuration.
+	// slowProbe is the time spent measuring the load generator's maximum rate in each configuration.
 	slowProbe = 300 * time.Millisecond
-	// FamilyHeadline is the family of the configurations from which the experiment's conclusion is computed.
+	// FamilyHeadline is the name prefix of the configurations from which the experiment's conclusion is computed.
 	FamilyHeadline = "headline"
 )
 
-// slowColumns lists the table columns of an experiment on slow configurations.
+// slowColumns lists the table columns of an experiment on deliberately slow produce paths.
 var slowColumns = conclusion.ColumnsOf(
 	"throughput", "response_p50", "response_p99", "response_p999", "fsyncs", "entries_per_proposal",
 	"proposals_per_batch", "polls", "mutex_wait", "broker_cpu:%.1f", "broker_cpu_1", "broker_cpu_2", "broker_cpu_3",
 	"client_cpu:%.1f", "lost", "lookup", "lookup_writes",
 )
 
-// NewSlowPlan is like NewPlan, but uses short windows because there are many configurations. It also compares the
-// replicas after each window.
+// NewSlowPlan is like NewPlan, but uses short measurement windows because there are many configurations. The plan also
+// compares the replicas' checksums after each measurement.
 func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	p := NewPlan(cfg)
 	p.window, p.Warmup, p.compare, p.probe, p.reps = lab.WindowMin, SlowWarmup, true, slowProbe, SlowReps
@@ -57,7 +57,7 @@ func NewSlowPlan(cfg lab.ExperimentConfig) *Plan {
 	return p
 }
 
-// SlowHeadline adds one measurement of each produce path to FamilyHeadline, using the load s.
+// SlowHeadline adds the experiment's main comparison, which measures each produce path under the workload s.
 func (p *Plan) SlowHeadline(s Shape, configs ...SlowConfig) {
 	p.headline = s
 	for _, a := range configs {
@@ -65,13 +65,13 @@ func (p *Plan) SlowHeadline(s Shape, configs ...SlowConfig) {
 	}
 }
 
-// LockedMost is the maximum number of clients per partition in a configuration that handles one request at a time. With
-// more clients, requests would exceed the client timeout of 10 s and be retried.
+// LockedMost is the maximum number of clients per partition if the broker handles one request at a time. With more
+// clients, requests would exceed the client timeout of 10 s and be retried.
 const LockedMost = 64
 
 // SlowFamily adds a configuration for each combination of produce path, record size and number of clients. It skips the
-// load that SlowHeadline already measures. Configurations with the same load form a block. A quick run adds nothing,
-// because SlowHeadline already exercises every produce path.
+// workload that SlowHeadline already measures. Configurations with the same workload run consecutively. In a quick run
+// SlowFamily adds nothing, because SlowHeadline already exercises every produce path.
 func (p *Plan) SlowFamily(family string, configs []SlowConfig, s Shape, clients []int) {
 	if p.Cfg.Quick {
 		return
@@ -90,7 +90,7 @@ func (p *Plan) SlowFamily(family string, configs []SlowConfig, s Shape, clients 
 	}
 }
 
-// HeadlineName returns the name of a produce path's configuration in FamilyHeadline.
+// HeadlineName returns the name of a produce path's configuration in the experiment's main comparison.
 func HeadlineName(a SlowConfig) string { return FamilyHeadline + "/" + a.Name }
 
 // addSlow adds a configuration that applies the settings of a produce path to every node.
@@ -137,12 +137,12 @@ func slowArgs(dir string, c variants.Config) ([]string, error) {
 	return process.SettingsArgs(dir, text)
 }
 
-// findDeviation checks that the measured values match the behaviour that c configures. It describes the first mismatch,
-// or returns "" if there is none. The bounds have at least 5 % of slack for the edges of the window and for unrelated
-// writes. Values that the brokers do not report are skipped.
+// findDeviation checks that the measured values match the behaviour expected of the produce path c. It describes the
+// first mismatch, or returns "" if there is none. The bounds have at least 5 % of slack for requests that straddle the
+// ends of the measurement window and for unrelated writes. Values that the brokers do not report are skipped.
 func findDeviation(c variants.Config, nodes int, did map[string]float64) string {
 	perRecord, perRequest := float64(nodes), 1.0
-	if c.Nested { // Each request adds a second entry, in the metadata group.
+	if c.Nested { // Each request also appends an entry to the metadata Raft group.
 		perRecord, perRequest = 2*perRecord, 2
 	}
 	polls, entries, requests, syncs := [2]float64{0, 0}, [2]float64{1, math.Inf(1)}, [2]float64{0, 1.1 * perRequest},

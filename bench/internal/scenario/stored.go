@@ -18,12 +18,12 @@ import (
 // This file measures how stored data affects dyno's latency, cold reads, disk space and restarts.
 
 // emptyShare is the share of the WAL budget that a load can write without triggering WAL reclaim. The share is below 1,
-// because reclaim begins somewhat below the budget and the WAL adds overhead of its own.
+// because reclaim begins shortly before the WAL reaches the budget, and the WAL adds overhead of its own.
 const emptyShare = 0.6
 
-// Latency compares the p99 before and after WAL reclaim and retention begin. Both are measured at half of the sustained
-// rate. That rate is known only after a cluster has been loaded to its steady state, so the "before" value is measured
-// on a second, empty cluster.
+// Latency compares the p99 before and after WAL reclaim and retention begin. Both values are measured at half of the
+// sustained rate. That rate is known only after a cluster has reached its steady state under load, so the "before"
+// value is measured on a second, empty cluster.
 func (s Sustained) Latency(ctx context.Context, b *lab.CellEnv) error {
 	v := b.Rep.Values
 	err := s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
@@ -46,7 +46,8 @@ func (s Sustained) Latency(ctx context.Context, b *lab.CellEnv) error {
 	})
 }
 
-// findHalfRate saturates the cluster until its steady state is known, and stores half of that rate as "offered".
+// findHalfRate saturates the cluster to measure its steady-state throughput, and stores half of that throughput as the
+// value "offered".
 func (s Sustained) findHalfRate(ctx context.Context, t *testbed) error {
 	t.env.Observe(ObservedClient, s.Clients[0].String())
 	rate, err := s.saturate(ctx, t, s.Clients[0], 0, nil)
@@ -55,8 +56,8 @@ func (s Sustained) findHalfRate(ctx context.Context, t *testbed) error {
 }
 
 // p99 runs a load at the rate that findHalfRate stored, and returns the p99 response time in ns. The load runs for the
-// given length of time, and the first tenth is warm-up. If the beside callback is set, it runs after the warm-up, and
-// the load ends when the callback returns.
+// given length of time, and the first tenth is warm-up. If the beside callback is set, the callback runs after the
+// warm-up, and the load ends when the callback returns.
 func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length time.Duration,
 	beside func() error) (float64, error) {
 	// Use the default buffer size of a fixed-rate load, so that a broker stall does not block the generator.
@@ -116,7 +117,7 @@ func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) err
 		if err := s.fill(ctx, t, topic, bytes); err != nil {
 			return err
 		}
-		if err := s.findHalfRate(ctx, t); err != nil { // This load also makes the WAL offload the backlog.
+		if err := s.findHalfRate(ctx, t); err != nil { // This also moves the backlog out of the WAL.
 			return err
 		}
 		if err := evictFromPageCache(t.dir); err != nil {
@@ -154,22 +155,22 @@ func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes in
 	if raw := v[conclusion.ValueDiskRead]; raw > 0 {
 		v["drain_of_raw"] = v["drain_rate"] / raw
 	}
-	if after, ok := machine.DiskRead(t.dir); ok { // A figure below 1 shows that some of the backlog was cached.
+	if after, ok := machine.DiskRead(t.dir); ok { // A ratio below 1 means that part of the backlog was cached.
 		v["drain_reads"] = float64(after-before) / float64(bytes)
 	}
 	return nil
 }
 
-// LongLived is a topic that keeps every record, written at a fixed rate.
+// LongLived describes a topic with unlimited retention that is written at a fixed rate.
 type LongLived struct {
 	Topic  string
 	Rate   float64 // records/s
 	Client Client
 }
 
-// MixedRetention saturates a topic that has a retention limit, and writes the long-lived topics at the same time. The
-// records of all topics therefore share WAL segments. It measures the write amplification, and the disk use before the
-// load stops.
+// MixedRetention saturates a topic that has a retention limit, and writes topics with unlimited retention at the same
+// time. The records of all topics therefore share WAL segments. MixedRetention measures the write amplification, and
+// the disk use before the load stops.
 func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []LongLived) error {
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) error {
 		if err := s.measureDisk(ctx, t); err != nil {
@@ -220,7 +221,7 @@ func (s Sustained) measureSpace(ctx context.Context, t *testbed, topics []string
 }
 
 // Restart stores the given number of bytes, stops the nodes and starts them with a cold page cache. It measures the
-// time until the nodes are ready, and their memory before the stop and after the start.
+// time until the nodes are ready, and their memory use before the stop and after the start.
 func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) error {
 	const topic = "stored"
 	v := b.Rep.Values

@@ -15,34 +15,35 @@ import (
 	"dyno/bench/stats"
 )
 
-// Sustained is a load on a cluster whose WAL has reached its size budget and whose retention is deleting records. Its
-// methods measure one repetition each.
+// Sustained describes a workload for a cluster whose WAL has reached its size budget and whose retention is deleting
+// records. Each of its methods takes one measurement.
 type Sustained struct {
 	Setup
 	Timing
-	// Clients lists the producer settings that Saturate tries before it measures. The other methods use the first
-	// entry.
+	// Clients lists the producer settings that Saturate tries in order to find the fastest. The other methods of
+	// Sustained use the first entry.
 	Clients []Client
 }
 
 // Timing holds the lengths of the phases of a Sustained load.
 type Timing struct {
-	Duration time.Duration // length of a saturating load, from its first record
-	// Settle is the time between the start of retention and the start of the steady state.
+	Duration time.Duration // how long the cluster is saturated, counted from the first send
+	// Settle is how long to wait after retention first deletes records before the cluster counts as steady.
 	Settle time.Duration
-	// SteadyMin is the minimum time that is measured after Settle. If necessary, the load runs longer than Duration.
+	// SteadyMin is the minimum time for which the steady state is measured. If necessary, the load runs longer than
+	// Duration.
 	SteadyMin time.Duration
-	// First and Last are the lengths of the opening and the closing part of a saturating load, whose rates are
-	// compared.
+	// First and Last are the durations of the periods at the start and at the end of a saturating load. The throughputs
+	// of the two periods are compared.
 	First, Last time.Duration
 	// WarmupDyno and WarmupKafka are the warm-up times before the client settings are tried. Trial is how long each
 	// setting is tried.
 	WarmupDyno, WarmupKafka, Trial time.Duration
 	// KafkaRounds is the number of times that each client setting is tried on Kafka.
 	KafkaRounds int
-	// FixedRate is the length of a load whose p99 is measured.
+	// FixedRate is the duration of the fixed-rate load that is used to measure the p99 latency.
 	FixedRate time.Duration
-	// RawBytes is the size of the file with which the raw rates of the disk are measured.
+	// RawBytes is the size of the file that is used to measure the disk's raw rates.
 	RawBytes int64
 }
 
@@ -59,10 +60,10 @@ const (
 	// trialBudgetMax is dyno's WAL budget while the client settings are tried. It is small, so that WAL reclaim is
 	// active for every setting.
 	trialBudgetMax = 256 << 20
-	readers        = 2 // clients that read a topic
+	readers        = 2 // number of consumers that read a topic
 )
 
-// measure runs the work callback on a fresh cluster. If the load cannot be measured, only the repetition becomes
+// measure runs the work callback on a fresh cluster. If the load cannot be measured, only this measurement is marked
 // invalid, and the experiment continues.
 func (s Sustained) measure(ctx context.Context, b *lab.CellEnv, setup Setup,
 	work func(context.Context, *testbed) error) error {
@@ -78,7 +79,7 @@ func (s Sustained) measure(ctx context.Context, b *lab.CellEnv, setup Setup,
 // the steady state.
 func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 	var client Client
-	if !s.Kafka { // Try the settings on a separate cluster, because the measured load needs an empty WAL.
+	if !s.Kafka { // Try the client settings on a separate cluster, to keep the measured WAL empty.
 		trial := s.Setup
 		trial.BudgetBytes = min(trial.BudgetBytes, trialBudgetMax)
 		err := s.measure(ctx, b, trial, func(ctx context.Context, t *testbed) (err error) {
@@ -90,7 +91,7 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 		}
 	}
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) (err error) {
-		if s.Kafka { // Try the settings on the measured cluster, so that the JVMs have compiled their hot code.
+		if s.Kafka { // Try the client settings on the measured cluster, which also warms up the JVMs.
 			if client, err = s.chooseClient(ctx, t, s.WarmupKafka); err != nil {
 				return err
 			}
@@ -112,12 +113,12 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 // entry.
 func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Duration) (best Client, err error) {
 	// Warm up with one producer, because many producers would overload a cold JVM until their requests time out. Ignore
-	// a warm-up that gets no responses, because the loads that follow show whether the problem persists.
+	// a warm-up that gets no responses, because the following measurements show whether the problem persists.
 	_, err = t.run(ctx, "warm up", t.spec(process.LoadTopic, Client{Producers: 1}, warmup))
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return best, err
 	}
-	rates := make([]float64, len(s.Clients)) // the mean over the rounds; negative if a round got no response
+	rates := make([]float64, len(s.Clients)) // mean rate per setting; negative if a round got no response
 	rounds := 1
 	if s.Kafka { // Kafka's rate varies widely from second to second, and rises while the JVM warms up.
 		rounds = s.KafkaRounds
@@ -131,7 +132,7 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 		spec.Load.Warmup = s.Trial / 4
 		res, err := t.run(ctx, fmt.Sprintf("try client %d of %d", i+1, len(s.Clients)), spec)
 		switch {
-		case errors.Is(err, process.ErrInvalid): // These settings overload the system; other settings may not.
+		case errors.Is(err, process.ErrInvalid): // These client settings overload the system; try the others.
 			rates[i] = -1
 		case err != nil:
 			return best, err
@@ -176,9 +177,9 @@ func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 	return machine.SyncFS(t.dir)
 }
 
-// saturate loads the topic for at least the given duration, and until the steady state has lasted for s.SteadyMin. It
-// stores the figures of the load in the repetition and returns the sustained records/s. atEnd, if set, is called before
-// the load stops.
+// saturate writes to the topic at full speed for at least the given duration, and until the steady state has lasted for
+// s.SteadyMin. It stores the measured values in the repetition and returns the sustained records/s. The atEnd callback,
+// if set, is called before the load stops.
 func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, duration time.Duration,
 	atEnd func() error) (float64, error) {
 	g := t.start(ctx, "saturate", t.spec(process.LoadTopic, client, duration+overtime))
@@ -206,8 +207,8 @@ func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, dura
 	return t.env.Rep.Values["throughput"], nil
 }
 
-// summarize stores the figures of a saturating load in the repetition. The argument grown holds the samples that were
-// taken before retention began.
+// summarize stores the values measured under a saturating load in the repetition's result. The argument grown holds the
+// samples that were taken before retention began.
 func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 	steady, level := steadyState(all.since(grown.last().elapsed + s.Settle))
 	if steady.records() == 0 {
@@ -230,7 +231,7 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 	if v["first_rate"] > 0 {
 		v["last_of_first"] = v["last_rate"] / v["first_rate"]
 	}
-	if raw := v[conclusion.ValueDiskWrite]; raw > 0 { // All replicas write to the one disk.
+	if raw := v[conclusion.ValueDiskWrite]; raw > 0 { // All replicas share one disk.
 		v["payload_of_raw"] = v["bandwidth"] * float64(s.Nodes) / raw
 	}
 	if written, read, ok := steady.traffic(s.RecordBytes * s.Nodes); ok {
@@ -249,8 +250,8 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 const atLevelRate, notLevel = "at a level rate", "but the rate was NOT level"
 
 // steadyState returns the samples that count as the steady state, and a phrase that describes whether their rate is
-// stable. If the rate changed, it returns the final stable phase, provided that this phase covers at least half of the
-// samples. A shorter phase may be a fluctuation, so in that case it returns all samples.
+// stable. If the rate changed, it returns the final period with a stable rate, provided that this period covers at
+// least half of the samples. A shorter period could be a fluctuation, so in that case steadyState returns all samples.
 func steadyState(s samples) (_ samples, level string) {
 	rates := s.rates()
 	start := func(p stats.Phase) time.Duration { return s[0].elapsed + time.Duration(p.From)*time.Second }
@@ -280,7 +281,8 @@ func noteErrors(b *lab.CellEnv, res *lab.LoadResult) {
 // checkOldest reads the oldest retained records for about two seconds and verifies their checksums. WAL reclaim has
 // already processed these records. Error: ErrViolation.
 func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
-	// Retention still deletes records after the load has ended, and a reader fails if retention overtakes it.
+	// Retention still deletes records after the load has ended, and a reader fails if retention deletes records that it
+	// has not read yet.
 	for range checkAttempts {
 		if err := pause(ctx, 2*RetentionEvery); err != nil {
 			return err
@@ -293,7 +295,7 @@ func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
 	if ctx.Err() != nil {
 		return err
 	}
-	// The measurement is complete and stays valid.
+	// Only warn, because the throughput measurement is already complete and stays valid.
 	t.env.Lab.Caution(fmt.Sprintf("%s: the oldest records could not be checked: %v", t.env.Name, err))
 	return nil
 }
@@ -313,7 +315,7 @@ func readOldest(ctx context.Context, t *testbed) (*lab.LoadResult, error) {
 func noteRead(b *lab.CellEnv, res *lab.LoadResult) error {
 	v := res.Detail.Verification
 	b.Rep.Values["checked"], b.Rep.Values["corrupted"] = float64(v.Read), float64(v.Corrupted+v.Foreign)
-	if v.Corrupted+v.Foreign > 0 { // This load is the only writer, so a foreign record must be corrupt.
+	if v.Corrupted+v.Foreign > 0 { // There is no other writer, so an unrecognized record is corrupt.
 		return fmt.Errorf("%w: read %d corrupted and %d intact records",
 			process.ErrViolation, v.Corrupted+v.Foreign, v.Read)
 	}

@@ -20,30 +20,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Setup describes a cluster and a topic with retention. Every partition has a replica on every node.
+// Setup describes a cluster and a topic with a retention limit. Every partition has a replica on every node.
 type Setup struct {
 	Kafka       bool // Apache Kafka instead of dyno
 	Nodes       int
 	Partitions  int
 	RecordBytes int
 	Keyed       bool
-	// BudgetBytes is the WAL budget of a dyno node. It determines the retention of both systems.
+	// BudgetBytes is the size limit of a dyno node's WAL. Both dyno's and Kafka's topic retention are derived from it.
 	BudgetBytes  int64
 	SegmentBytes int64 // segment.bytes of the topic
 }
 
 const (
-	// RetainedBudgets is a node's retention as a multiple of its WAL budget. It is large enough that records do not
-	// expire while they are still in the WAL.
+	// RetainedBudgets is the amount of data that a node retains, as a multiple of its WAL size budget. The multiple is
+	// large enough that records do not expire while they are still in the WAL.
 	RetainedBudgets = 3
-	// RetentionEvery is the interval between two retention checks of both systems.
+	// RetentionEvery is the interval between retention checks, in both dyno and Kafka.
 	RetentionEvery = time.Second
 
-	walSegmentBytes = 64 << 20 // dyno's default
-	walSegmentsMin  = 8        // minimum segments per budget; a small budget gets smaller segments
+	walSegmentBytes = 64 << 20 // dyno's default WAL segment size
+	walSegmentsMin  = 8        // minimum number of WAL segments; a small WAL gets smaller segments
 
 	adminTimeout = 2 * time.Minute // Kafka takes many seconds to create 1,000 partitions.
-	freeBytesMin = 1 << 30         // A load is cancelled before it fills the disk.
+	freeBytesMin = 1 << 30         // A load is cancelled if less disk space than this is free.
 )
 
 // RetentionBytes returns the topic's retention.bytes, which applies to each partition. Retention deletes a file only if
@@ -53,7 +53,7 @@ func (s Setup) RetentionBytes() int64 {
 	return (RetainedBudgets*s.BudgetBytes + int64(s.Partitions) - 1) / int64(s.Partitions)
 }
 
-// testbed is a running cluster with the topic of a Setup.
+// testbed is a running cluster, together with the topic that a Setup describes.
 type testbed struct {
 	Setup
 	env     *lab.CellEnv
@@ -62,8 +62,8 @@ type testbed struct {
 	dir     string // the brokers' data directory
 
 	acked     atomic.Int64 // records acknowledged to all generators
-	freeAtRun int64        // free bytes of the disk before the brokers started
-	freeLeast atomic.Int64 // the fewest free bytes that a sample has seen
+	freeAtRun int64        // free disk space before the brokers started, in bytes
+	freeLeast atomic.Int64 // lowest free disk space in any sample, in bytes
 }
 
 // withTestbed starts a cluster on a fresh directory, creates the topic and calls the work callback. It then stops the
@@ -141,7 +141,7 @@ func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes i
 	return nil
 }
 
-// spec returns a load that saturates a topic for at most the given time.
+// spec returns the load generator settings that saturate a topic for at most the given time.
 func (t *testbed) spec(topic string, client Client, window time.Duration) generatorSpec {
 	return generatorSpec{Client: client, Keyed: t.Keyed, Load: lab.LoadSpec{
 		Brokers: strings.Split(t.cluster.Bootstrap, ","), Topic: topic, Partitions: t.Partitions, RF: t.Nodes,
