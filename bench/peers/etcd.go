@@ -16,9 +16,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcdWAL adapts etcd's WAL, whose Save encodes and syncs under one mutex. Its normal caller is a single Raft loop that
-// saves all entries of a Ready at once, which corresponds to the Batched mode. In the Usual mode each appender saves
-// its own record. A background pipeline in etcd fallocates the 64 MiB segments.
+// etcdWAL adapts etcd's WAL, whose Save encodes and syncs under one mutex. Save is normally called by a single Raft
+// loop that saves all entries of a Ready at once, which corresponds to the benchmark mode cell.Batched. In the mode
+// cell.Usual, each appender saves its own record. A background pipeline in etcd fallocates the 64 MiB segments.
 var etcdWAL = cell.System{
 	Open: func(_ context.Context, dir string, streams int, _ int64) (cell.Log, error) {
 		if streams != 1 {

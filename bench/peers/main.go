@@ -18,10 +18,10 @@ import (
 	"dyno/loadgen"
 )
 
-// systems are the logs this program can drive.
+// systems lists the third-party log implementations that this program can benchmark.
 var systems = map[string]cell.System{"etcd-wal": etcdWAL, "raft-wal": raftWAL}
 
-// modules maps each peer to its Go module, for the versions command.
+// modules maps each third-party system to its Go module, for the versions command.
 var modules = map[string]string{"etcd-wal": "go.etcd.io/etcd/server/v3", "raft-wal": "github.com/hashicorp/raft-wal",
 	"nats": "github.com/nats-io/nats-server/v2", "nats-client": "github.com/nats-io/nats.go",
 	"raft": "go.etcd.io/raft/v3"}
@@ -78,7 +78,7 @@ func printVersions() error {
 	return json.NewEncoder(os.Stdout).Encode(versions)
 }
 
-// upFlags returns the flags that the up commands share with `dyno up`.
+// upFlags returns the flags that `nats up` and `kafka up` share with `dyno up`.
 func upFlags(dir *string, nodes, port *int, usualPort int) *flag.FlagSet {
 	f := flag.NewFlagSet("up", flag.ContinueOnError)
 	f.StringVar(dir, "data", "", "")

@@ -20,9 +20,9 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// raftWAL adapts hashicorp/raft-wal, whose StoreLogs encodes, writes and syncs for one writer at a time. Its normal
-// caller is a single Raft loop that stores a batch, which corresponds to the Batched mode. In the Usual mode each
-// appender stores its own record. The 64 MiB segments are preallocated.
+// raftWAL adapts hashicorp/raft-wal, whose StoreLogs encodes, writes and syncs for one writer at a time. StoreLogs is
+// normally called by a single Raft loop that stores a batch, which corresponds to the benchmark mode cell.Batched. In
+// the mode cell.Usual, each appender stores its own record. The 64 MiB segments are preallocated.
 var raftWAL = cell.System{
 	Open: func(_ context.Context, dir string, streams int, _ int64) (cell.Log, error) {
 		if streams != 1 {
@@ -42,7 +42,7 @@ var raftWAL = cell.System{
 func raftWALDir(dir string) string { return filepath.Join(dir, "raftwal") }
 
 // opened is a raft-wal together with its meta store. In v0.4.0 the WAL's Close does not close the meta store, whose
-// file lock would then block the read-back.
+// file lock would then prevent reopening the log for verification.
 type opened struct {
 	*wal.WAL
 	meta *metadb.BoltMetaDB
@@ -109,8 +109,8 @@ func readRaftWAL(dir string, _ int, yield func(int, []byte) error) (err error) {
 	return nil
 }
 
-// countingFS counts the syncs of newly created segment files; existing files are only read. All other calls pass
-// through.
+// countingFS counts the syncs of newly created segment files. Existing files need no counting, because they are only
+// read. All other calls go to the wrapped file system.
 type countingFS struct {
 	types.VFS
 	syncs *atomic.Int64

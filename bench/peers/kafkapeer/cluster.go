@@ -46,7 +46,7 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return err
 	}
-	// run returns the command for one of Kafka's Java programs. The kernel kills it if this process dies.
+	// run returns the command for one of Kafka's Java programs. The kernel kills the Java process if its parent dies.
 	run := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, java, append([]string{"-cp", filepath.Join(cfg.Home, "libs", "*")}, args...)...)
 		cmd.Stderr = diagnostics

@@ -10,10 +10,10 @@ import (
 	"dyno/loadgen"
 )
 
-// The flush policies, which determine when a broker's data is durable.
+// These flush policies determine when a broker's data is durable.
 const (
 	FlushAlways  = "always"  // durable before each acknowledgement, with flush.messages=1
-	FlushDefault = "default" // durable once the kernel writes the data back, as is Kafka's default
+	FlushDefault = "default" // Kafka's default: durable after the kernel's write-back
 )
 
 // Config configures a Kafka cluster.
@@ -21,7 +21,7 @@ type Config struct {
 	Home  string // Kafka directory, which has the jars in libs/
 	Dir   string // new or empty directory; each node gets a subdirectory
 	Nodes int
-	Port  int // port of the first node; controller ports are 100 higher
+	Port  int // first node's client port; controller ports are 100 higher
 	Flush string
 	// Settings holds additional lines for each node's server.properties. Each line has the form KEY=VALUE and ends with
 	// a newline. These lines override the default lines.
@@ -84,7 +84,7 @@ const (
 )
 
 // settings returns the server.properties of a node. It has the settings that the cluster size and the durability policy
-// require, followed by c.Settings. Nothing else is tuned.
+// require, followed by c.Settings. All other settings keep Kafka's defaults.
 func (c *Config) settings(id int) string {
 	var voters []string
 	for n := range c.Nodes {

@@ -1,5 +1,5 @@
-// Package launch runs the servers of a peer in the same way as `dyno up` runs dyno nodes. The processes start and stop
-// together, and one line of JSON reports their listen addresses.
+// Package launch runs the servers of a third-party system in the same way as `dyno up` runs dyno nodes. The processes
+// start and stop together, and one line of JSON reports their listen addresses.
 package launch
 
 import (

@@ -24,7 +24,7 @@ func Attach(cfg *loadgen.Config) error {
 	for _, s := range sys.servers {
 		u, err := url.Parse(s)
 		if err != nil {
-			// Unwrap the error, because the text of the outer error contains the URL and its password.
+			// Unwrap the error, because the text of the outer error contains the URL, including the password.
 			return fmt.Errorf("%w: invalid server address: %v", loadgen.ErrUsage, errors.Unwrap(err))
 		}
 		cfg.Brokers = append(cfg.Brokers, u.Host)
@@ -40,11 +40,11 @@ func Attach(cfg *loadgen.Config) error {
 
 // system adapts NATS JetStream to the load generator.
 type system struct {
-	servers []string // URLs, in the order of the nodes' names
-	connect string   // ConnectSpread, or any other value to connect to the leader
+	servers []string // server URLs, sorted by node name
+	connect string   // ConnectSpread, or any other value to connect to the stream's leader
 	control *nats.Conn
 	js      jetstream.JetStream
-	leaders []int // index of the leading server, by stream
+	leaders []int // for each stream, the index of the server that leads it
 	streams []acknowledged
 	held    []jetstream.StreamState // state of each stream at the last call of Ends
 }
@@ -106,8 +106,8 @@ func dial(server, name string, closed nats.ConnHandler) (*nats.Conn, error) {
 	return conn, nil
 }
 
-// sender is the client of one producer. The library holds each message until it is acknowledged, and calls the ack
-// handler on the goroutine that read the acknowledgement. Waiting on the library's futures instead would add a
+// sender is the NATS client of one producer. The NATS library holds each message until it is acknowledged, and calls
+// the ack handler on the goroutine that read the acknowledgement. Waiting on the library's futures instead would add a
 // goroutine wake-up to every response time.
 type sender struct {
 	conn    interface{ Close() }
@@ -119,13 +119,13 @@ type sender struct {
 
 	mu     sync.Mutex
 	made   map[*nats.Msg]*message // guarded by mu; all allocated messages
-	free   []*message             // guarded by mu; LIFO, to reuse cache-warm messages
-	idle   chan struct{}          // guarded by mu; if not nil, closed when all messages are free
+	free   []*message             // guarded by mu; unused messages, in LIFO order for cache locality
+	idle   chan struct{}          // guarded by mu; if not nil, closed once no message is in flight
 	closed bool                   // guarded by mu
 }
 
-// message carries one in-flight record, between the calls of the acquire and release methods. Messages are pooled,
-// because allocating one per record would cost several times as much as pooling and would penalize NATS.
+// message holds one record while it is in flight. Messages are pooled, because allocating one per record is several
+// times as expensive and would be unfair to NATS.
 type message struct {
 	nats.Msg
 	rec     *kgo.Record // nil if the message is free
@@ -133,8 +133,8 @@ type message struct {
 	err     error // publish error, reported when the client is closed
 }
 
-// pendingLimit is the library's limit on pending messages, at which a publish would block or fail. It is set higher
-// than the number of messages that any producer can have pending.
+// pendingLimit is the NATS library's limit on pending messages, at which a publish would block or fail. The limit is
+// set higher than the number of messages that any producer can have pending.
 const pendingLimit = 2 * pendingMax
 
 func newSender(server, name string, streams []acknowledged) (*sender, error) {
@@ -159,7 +159,7 @@ func newSender(server, name string, streams []acknowledged) (*sender, error) {
 }
 
 // TryProduce publishes a record. If a broken connection rejects the record, the record stays pending until the client
-// is closed. Failing it at once would only make the producer send more records on the same connection.
+// is closed. Failing the record at once would only make the producer send more records on the same connection.
 func (s *sender) TryProduce(_ context.Context, r *kgo.Record, promise func(*kgo.Record, error)) {
 	m := s.acquire(r, promise)
 	if m == nil {
@@ -204,7 +204,7 @@ func (s *sender) release(msg *nats.Msg) (r *kgo.Record, promise func(*kgo.Record
 	return r, promise
 }
 
-// complete calls the promise callback of a message, unless the message is already complete.
+// complete reports a message's outcome through its promise callback, unless the outcome was already reported.
 func (s *sender) complete(m *nats.Msg, ack *jetstream.PubAck, err error) {
 	s.answering.Lock()
 	defer s.answering.Unlock()
@@ -267,15 +267,15 @@ func (s *sender) Close() {
 	}
 }
 
-// errNoAnswer is the error for a record that is still unacknowledged when the generator stops waiting after the load.
+// errNoAnswer is the error for a record that is still unacknowledged when the load generator's final wait times out.
 var errNoAnswer = errors.New("timed out waiting for an acknowledgement after the load ended")
 
-// refusal wraps an error response, which means that the server did not store the message.
+// refusal wraps an error response from the server. Such a response means that the message was not stored.
 type refusal struct{ error }
 
 func (refusal) Is(target error) bool { return target == loadgen.ErrRefused }
 
-// unanswered reports whether err is ambiguous, so that the message might or might not have been stored.
+// unanswered reports whether err leaves it unknown whether the server stored the message.
 func unanswered(err error) bool {
 	return errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrConnectionClosed) ||
 		errors.Is(err, nats.ErrTimeout) || errors.Is(err, jetstream.ErrAsyncPublishTimeout) ||

@@ -20,11 +20,11 @@ const (
 
 const (
 	streamsMax = 256
-	pendingMax = 32 << 10 // a stream rejects messages once 100,000 are queued
-	sizeMax    = 1 << 20  // the default max_payload
+	pendingMax = 32 << 10 // limit on unacknowledged messages; a stream rejects more once 100,000 are queued
+	sizeMax    = 1 << 20  // largest message; the default max_payload of NATS
 )
 
-// Config configures one run. A zero field selects the default.
+// Config configures one NATS benchmark run. A zero field selects the default.
 type Config struct {
 	Dir       string `json:"dir,omitempty"` // new or empty directory for the servers' data; required
 	Keep      bool   `json:"keep"`          // keep the data in Dir after the run
@@ -34,15 +34,16 @@ type Config struct {
 	// Publishers is the number of pipelined clients, each with one connection. The default is one per stream.
 	Publishers int           `json:"publishers"`
 	Pending    int           `json:"pending"`     // maximum unacknowledged messages per publisher; see defaultPending
-	ClosedLoop int           `json:"closed_loop"` // replaces Publishers: clients with one message in flight each
+	ClosedLoop int           `json:"closed_loop"` // clients with one message in flight each; overrides Publishers
 	Rate       float64       `json:"rate"`        // total messages/s; 0 saturates the servers
 	Connect    string        `json:"connect"`     // default ConnectLeader
 	Warmup     time.Duration `json:"warmup_ns"`
-	Window     time.Duration `json:"window_ns"` // timed window; default 5 s
+	Window     time.Duration `json:"window_ns"` // measurement window; default 5 s
 	Verify     string        `json:"verify"`    // default VerifyCounts
 	Seed       uint64        `json:"seed"`      // payload seed; default 1
 
-	// Port is the loopback port of the first server. The other servers use the following ports. 0 selects free ports.
+	// Port is the loopback port of the first server. The other servers use the next consecutive ports. If Port is 0,
+	// free ports are chosen.
 	Port int `json:"-"`
 	// Progress, if set, is called about once a second, from one goroutine at a time.
 	Progress func(loadgen.Progress) `json:"-"`

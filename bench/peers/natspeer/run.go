@@ -21,9 +21,9 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// Run measures one load. Before it returns, it stops the servers and, unless Config.Keep is set, removes their data. A
-// violation is reported in Result.Violation, not as an error. Errors: loadgen.ErrUsage and the errors of launch.While
-// and loadgen.Run.
+// Run starts a NATS cluster and measures it under one workload. Before it returns, it stops the servers and, unless
+// Config.Keep is set, removes their data. A correctness violation is reported in Result.Violation, not as an error.
+// Errors: loadgen.ErrUsage and the errors of launch.While and loadgen.Run.
 func Run(ctx context.Context, cfg Config) (res Result, err error) {
 	err = serve(ctx, &cfg, func(ctx context.Context, s *servers, up []process.Node) (err error) {
 		res, err = s.load(ctx, up)

@@ -34,7 +34,7 @@ const (
 // keeps the password secret.
 type servers struct {
 	Config   *Config
-	Made     bool // the data directory was created for this run
+	Made     bool // whether the data directory was created for this run
 	Password string
 	Port     int // client port of the first server; its route port is Port + process.RaftOffset
 	Node     int // index of the server that receives the struct
@@ -45,7 +45,8 @@ func nodeName(i int) string { return fmt.Sprintf(nodeNames, i+1) }
 
 func (s *servers) dir(i int) string { return filepath.Join(s.Config.Dir, nodeName(i)) }
 
-// url returns the URL of server i. The offset is 0 for clients and process.RaftOffset for routes.
+// url returns the URL of server i. The port offset is 0 for clients and process.RaftOffset for routes, the connections
+// between servers.
 func (s *servers) url(scheme string, i, offset int) *url.URL {
 	return &url.URL{Scheme: scheme, User: url.UserPassword(user, s.Password),
 		Host: fmt.Sprintf("%s:%d", host, s.Port+offset+i)}
@@ -60,7 +61,7 @@ func (s *servers) urls() (all []string) {
 }
 
 // options returns the options of server s.Node. The server listens only on loopback and requires a password for clients
-// and routes. Nothing is tuned.
+// and routes. Performance settings keep their defaults.
 func (s *servers) options() *server.Options {
 	o := &server.Options{
 		ServerName: nodeName(s.Node), Host: host, Port: s.Port + s.Node, Username: user, Password: s.Password,

@@ -35,7 +35,7 @@ func streamName(i int) string { return fmt.Sprintf("dyno-%d", i) }
 // replica has caught up, and returns the index of the leading server of each stream. It retries, because a newly formed
 // cluster may reject requests for a while. Error: process.ErrStart.
 func makeStreams(ctx context.Context, js jetstream.JetStream, streams int) (leaders []int, err error) {
-	// Requests get no response until the metadata group has a leader.
+	// Requests get no response until JetStream's metadata Raft group has a leader.
 	err = retry(ctx, electionAttemptTimeout, "the servers have formed a cluster", func(ctx context.Context) error {
 		_, err := js.AccountInfo(ctx)
 		return err
@@ -43,7 +43,7 @@ func makeStreams(ctx context.Context, js jetstream.JetStream, streams int) (lead
 	leaders = make([]int, streams)
 	for i := 0; i < streams && err == nil; i++ {
 		err = retry(ctx, attemptTimeout, "stream "+streamName(i)+" is ready", func(ctx context.Context) error {
-			_, err := js.CreateStream(ctx, jetstream.StreamConfig{ // idempotent
+			_, err := js.CreateStream(ctx, jetstream.StreamConfig{ // safe to retry
 				Name: streamName(i), Replicas: serverCount, Storage: jetstream.FileStorage,
 			})
 			if err == nil || errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
