@@ -46,9 +46,9 @@ type Append struct {
 	Reserve bool
 	// Done is called exactly once, on the flusher goroutine and in submission order. It is called with nil when the
 	// records and all earlier records are durable, or with an error if the Append was rejected or the log has failed.
-	// If Sync is false, nil means only that the records are written and that any sync requested by another submission
-	// has finished. Done must not block. The log references Records and their Data until Done is called. Afterwards the
-	// Append may be reused.
+	// If Sync is false, nil means only that the records are written and that any sync requested by an earlier
+	// submission has finished. Done must not block. The log references Records and their Data until Done is called.
+	// Afterwards the Append may be reused.
 	Done func(error)
 
 	sums     []uint32             // crc32c of each record's Data; set by Submit
@@ -92,9 +92,9 @@ type Options struct {
 	// RecycleMax is the number of released segment files that are kept for reuse. More files are kept if they fit
 	// within the log's size limit; see SetLimit. Default: 4.
 	RecycleMax int
-	// QueueBytesMax bounds the bytes that are submitted but not yet written. The bound ensures that, when the disk
-	// fills up, all queued records fit into the segment reserved for a full disk. Default: half a segment, at most 64
-	// MiB.
+	// QueueBytesMax bounds the bytes that are submitted but not yet written. It must be small enough that, when the
+	// disk fills up, all queued records fit into the segment reserved for a full disk. Default: half a segment, at most
+	// 64 MiB.
 	QueueBytesMax int64
 	// WriteBytesMax bounds the size of a frame, the unit that is written and synced together. Default: 4 MiB.
 	WriteBytesMax int64

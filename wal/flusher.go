@@ -55,7 +55,7 @@ type flusher struct {
 	payload     int64         // payload bytes in the frame
 	overlapped  overlapped    // the part of the frame whose write has already started, if any
 
-	overlaps bool // the frame is written while it is being encoded, because it holds one large record
+	overlaps bool // the only submission is one large record, so its frame may be written while it is being encoded
 
 	vote  [voteBytes]byte // scratch buffer for encoding the vote of a state record
 	stall *time.Timer     // fires when a sync has taken longer than stallAfter
@@ -65,7 +65,8 @@ type flusher struct {
 	page []byte
 }
 
-// frameRecord is a record in the frame being encoded. It is added to the index once the frame is written.
+// frameRecord is a record in the frame being encoded. It is added to the index once the frame is written and, if
+// requested, synced.
 type frameRecord struct {
 	st *stream
 	change

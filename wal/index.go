@@ -39,8 +39,8 @@ type stream struct {
 	truncateSeg uint64 // segment of the latest KindTruncateBefore record that took effect, 0 for none
 	runs        []run
 
-	// Owned by the flusher: the values that the fields first, last and live will have once all records that were
-	// accepted for writing are applied.
+	// Owned by the flusher: the values that first, last and !live will have once all records that were accepted for
+	// writing are applied.
 	nextFirst   uint64
 	nextLast    uint64
 	nextRemoved bool

@@ -112,8 +112,8 @@ func (l *Log) Submit(a *Append) error {
 }
 
 // check validates an Append and computes the checksums of its payloads. It runs on the submitter's goroutine rather
-// than on the flusher, because submitters run in parallel and have to wait anyway. As an exception, the flusher
-// computes the checksum if the Append consists of one large record; see defersChecksum.
+// than on the flusher, because submitters run in parallel and have to wait anyway. As an exception, an idle flusher
+// computes the checksum of an Append's single large record; see defersChecksum.
 func (l *Log) check(a *Append) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly

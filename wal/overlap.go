@@ -21,6 +21,7 @@ const (
 )
 
 // overlapped is the range of the frame buffer, flusher.arena[from:to], whose write began before the frame was complete.
+// The range consists of whole pages.
 type overlapped struct{ from, to int }
 
 // singleLarge reports whether an Append consists of one large record followed by at most a few small records, such as

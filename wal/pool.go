@@ -12,7 +12,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// diskFullRetry is the interval between attempts to create a segment while the disk is full.
+// diskFullRetry is the interval between attempts to create a segment while the disk is full and no segment is released.
 const diskFullRetry = time.Second
 
 // pool creates segments before they are needed. Its goroutine allocates files, zero-fills them if time permits
@@ -46,7 +46,7 @@ type pool struct {
 	zeroPolicy zeroPolicy
 }
 
-// spare is a preallocated file that will become a segment.
+// spare is a prepared file that will become a segment.
 type spare struct {
 	name string   // base name; ends in tmpSuffix until the file is zeroed
 	file vfs.File // nil if the file is not open

@@ -11,16 +11,17 @@ import (
 	"dyno/wal"
 )
 
-// Dead space is the space of deleted batches in a shared segment. It is not freed immediately, for two reasons. First,
-// a segment with holes cannot be reused without zero-filling. Second, if all topics have the same retention, the
-// segment's remaining batches soon expire too. These constants bound the dead space.
+// Dead space is space in a shared segment that no log refers to, such as that of deleted batches and of copied entries.
+// It is not freed immediately, for two reasons. First, a segment with holes cannot be reused without zero-filling.
+// Second, if all topics have the same retention, the segment's remaining batches soon expire too. These constants bound
+// the dead space.
 const (
-	// deadMaxPunching is the tolerated ratio of deleted bytes to live bytes if the file system can punch holes.
+	// deadMaxPunching is the tolerated ratio of dead bytes to live bytes if the file system can punch holes.
 	// Otherwise the higher ratio deadMaxPacking applies, because freeing space then requires copying the live bytes.
 	deadMaxPunching = 0.2
 	deadMaxPacking  = 0.9
-	// deadShareMin is the fraction of a segment that deleted batches must occupy before Collect(true) frees their
-	// space. The same minimum applies to packing (compacting) a segment after a log that used it was removed.
+	// deadShareMin is the fraction of a segment that must be dead space before Collect(true) frees that space. The same
+	// minimum applies to packing (compacting) a segment after a log that used it was removed.
 	deadShareMin = 0.125
 	// trimsMax bounds how many segments one call of Collect trims (by punching holes or compacting), so that Collect
 	// does not delay the caller's other work for long.
@@ -70,7 +71,7 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 // Collect frees space in the shared segments that the WAL has released:
 //
 //   - A segment that no log refers to is discarded. Its file is kept for reuse unless that would exceed the bound on
-//     dead space (space that holds only deleted batches).
+//     dead space (space that no log refers to).
 //   - If the dead space exceeds its bound, the emptiest segments are trimmed by punching holes. If the file system
 //     cannot punch holes or the batches are too small, the segments are packed instead. A segment whose live bytes are
 //     still decreasing is skipped; see SettleTime.
@@ -109,7 +110,7 @@ type collection struct {
 
 	stats        SharedStats
 	partly       []partlyDead
-	dead         int64 // bytes of deleted batches in the segments of c.partly
+	dead         int64 // dead space in the segments of c.partly, in bytes
 	afterRemoval bool  // segments of a removed log were discarded
 	more         bool  // more segments are waiting to be trimmed
 	again        bool  // the next Collect must run even if no log changes
@@ -154,7 +155,7 @@ func (c *collection) updateTrim(seq uint64, change func(*trimState)) {
 	c.trims[seq] = t
 }
 
-// deadMax returns the tolerated number of bytes of deleted batches in shared segments.
+// deadMax returns the tolerated number of bytes of dead space in shared segments.
 func (c *collection) deadMax() int64 {
 	if forced().has(mutNoBound) {
 		return c.stats.SpaceBytes
@@ -166,7 +167,7 @@ func (c *collection) deadMax() int64 {
 }
 
 // settled returns the segments that may be trimmed now, because their live bytes have stopped decreasing or trimming
-// them is urgent. The result waiting is the size of the deleted batches in all other segments.
+// them is urgent. The result waiting is the total dead space in all other segments.
 func (c *collection) settled() (list []partlyDead, waiting int64) {
 	now := c.now()
 	for _, p := range c.partly {
@@ -181,9 +182,9 @@ func (c *collection) settled() (list []partlyDead, waiting int64) {
 	return list, waiting
 }
 
-// choose picks the segments to trim, emptiest first, until the space of deleted batches is within its bound. Segments
-// whose live bytes are still decreasing (see the settled method) normally do not count against the bound. They count
-// only when deciding whether to trim a segment that consists mostly of deleted batches.
+// choose picks the segments to trim, emptiest first, until the dead space is within its bound. Segments whose live
+// bytes are still decreasing (see the settled method) normally do not count against the bound. They count only when
+// deciding whether to trim a segment that consists mostly of dead space.
 func (c *collection) choose() (chosen []partlyDead) {
 	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
 	settled, waiting := c.settled()
@@ -225,7 +226,7 @@ func (c *collection) trim() error {
 	extents, first := c.refs.extents(wanted)
 	unreadable, couldPunch := first != nil, !c.cannotPunch
 	for _, p := range chosen {
-		if couldPunch && c.cannotPunch { // compacting tolerates more deleted bytes, so choose the segments again
+		if couldPunch && c.cannotPunch { // compacting tolerates more dead space, so choose the segments again
 			break
 		}
 		var sum int64

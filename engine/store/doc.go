@@ -108,9 +108,9 @@
 //  4. A segment is trimmed only if the extents read from the indexes add up to the byte count in the views.
 //  5. After each read, a reader checks that its file is still part of the log (see readShared).
 //
-// The bytes of deleted batches stay below 0.2 times the live bytes, or below 0.9 times the live bytes if the file
-// system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still decreasing. Each file
-// uses 16 bytes of memory for each segment that it refers to.
+// Dead space (space that no log refers to) stays below 0.2 times the live bytes, or below 0.9 times the live bytes if
+// the file system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still decreasing.
+// Each file uses 16 bytes of memory for each segment that it refers to.
 //
 // # Invariants
 //

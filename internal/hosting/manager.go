@@ -56,7 +56,7 @@ type Manager struct {
 	// Only the Manager changes it.
 	Directory *multiraft.Directory[Replica]
 
-	parkedFull   atomic.Uint64 // counts refused duplicate batches of all replicas; see ParkedFull
+	parkedFull   atomic.Uint64 // refused duplicate batches of all replicas, even removed ones; see ParkedFull
 	damaged      map[ids.GroupID]damagedReplica
 	damagedCount atomic.Int64 // len(damaged), readable from any goroutine
 

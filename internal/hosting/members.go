@@ -95,7 +95,7 @@ func (r *Replica) inSyncCount() int {
 	return len(r.Nodes())
 }
 
-// WasInSync returns the nodes that were in sync when the leader last checked in the current term. Before the term's
+// WasInSync returns the nodes that were in sync at the leader's previous check in the current term. During the term's
 // first check, it returns the in-sync set from the cluster metadata, or all nodes if that set is empty.
 func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
 	switch {

@@ -32,7 +32,7 @@ type Retention struct {
 
 // RetentionStats counts the work of a Retention since it was created.
 type RetentionStats struct {
-	Commands   int64 // retention commands replicated through Raft
+	Commands   int64 // commands from Partition.Housekeep replicated through Raft
 	FreedBytes int64 // bytes of batches deleted
 }
 

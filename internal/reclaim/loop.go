@@ -48,7 +48,7 @@ type Loop struct {
 
 const (
 	retryPause        = time.Second // the pause after offloading has failed
-	failedWithRoomMax = 5           // limit on Loop.failedWithRoom before the node restarts
+	failedWithRoomMax = 5           // above this value of Loop.failedWithRoom, the loop calls Node.Fail
 	growthMax         = 1           // the fastest assumed growth of the WAL, in bytes per nanosecond
 )
 

@@ -123,7 +123,8 @@ func newAsyncContext() (*asyncContext, error) {
 	return a, nil
 }
 
-// probe checks that a goroutine can wait on the context's eventfd. It runs before any operation is submitted.
+// probe checks that a goroutine can wait on the context's eventfd and collect completions. It runs before any operation
+// is submitted.
 func (a *asyncContext) probe() error {
 	if err := a.event.SetReadDeadline(time.Time{}); err != nil {
 		return err // os.ErrNoDeadline means that Go's poller does not watch the eventfd

@@ -156,8 +156,8 @@ func (o *osFile) writeDirect(p []byte, off int64, pwrite func(fd int, p []byte, 
 	return done + c, err
 }
 
-// ReadDirect falls back to the page cache if a direct read returns no data. One such case is a read at the end of a
-// file whose size is not a multiple of DirectAlign.
+// ReadDirect falls back to the page cache if a direct read is rejected, returns no data or returns a partial page. One
+// such case is a read at the end of a file whose size is not a multiple of DirectAlign.
 func (o *osFile) ReadDirect(p []byte, off int64) (int, error) {
 	mustBeAligned(p, off)
 	fd := o.directFD()
