@@ -117,7 +117,7 @@ type MemberChanged struct {
 // DrainPhase is emitted when a graceful shutdown enters a new phase.
 type DrainPhase struct {
 	Phase string // "fence", "wait", "transfer", "leave", "linger"
-	Left  int    // number of Raft groups that this phase is still waiting for
+	Left  int    // number of Raft groups that remain to be handled
 }
 
 func (BecameLeader) Name() string    { return "became_leader" }

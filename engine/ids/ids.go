@@ -97,6 +97,6 @@ func Site(rack string) string {
 	return site
 }
 
-// Majority returns the smallest number that is more than half of the given number of voters. All code outside the Raft
-// library uses this function to compute a majority.
+// Majority returns the smallest number that is more than half of the given number of voters. It is the engine's only
+// definition of a majority outside the Raft library.
 func Majority(voters int) int { return voters/2 + 1 }

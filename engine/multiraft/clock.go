@@ -20,9 +20,9 @@ import (
 //
 // Consensus does not use wall clocks. It only counts ticks.
 
-// ClockSlack is how far this node's wall clock may differ from the median of all nodes' clocks and still be trusted.
-// Synchronized clocks differ by far less, but the estimate of another node's clock is only as recent as that node's
-// last heartbeat.
+// ClockSlack is how far this node's wall clock may be outside the median range of all nodes' clocks and still be used
+// unchanged. Synchronized clocks differ by far less, but the estimate of another node's clock is only as recent as that
+// node's last heartbeat.
 const ClockSlack = 10 * time.Second
 
 // Clock is an estimate of the current time from all nodes' wall clocks. Times are in milliseconds since the Unix epoch.
@@ -33,8 +33,8 @@ type Clock struct {
 	// Past is a time that has certainly passed, provided that a majority of the clocks is correct. It is the minimum of
 	// the field Now and the lower median of all nodes' clocks.
 	Past int64
-	// Off is how far this node's clock is ahead of the median of all nodes' clocks. It is negative if the clock is
-	// behind.
+	// Off is how far this node's clock is ahead of the median range. It is negative if the clock is behind the range,
+	// and 0 if the clock is within the range.
 	Off time.Duration
 	// Sure is true if this node has recent clock readings from a majority of the nodes, so that the Past field is
 	// reliable. It is always true in a single-node cluster.

@@ -85,7 +85,7 @@ func (c *catchUp) Allow() bool { return c.m.catchUpLimiter.Allow() }
 
 // Clip implements replica.Limiter.
 func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
-	if lo < c.log.first { // entries in the Cold store are contiguous on disk, so the read needs no limit
+	if lo < c.log.first { // entries in the Cold store are contiguous on disk, so their number needs no limit
 		return hi
 	}
 	return min(hi, lo+scatteredMax)

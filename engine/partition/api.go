@@ -83,8 +83,8 @@ type TimedOffset struct {
 
 // Settings are the topic configs that apply to a partition.
 type Settings struct {
-	RetentionMS       int64 // maximum age of a record; -1 for no limit
-	RetentionBytes    int64 // maximum size of the partition; -1 for no limit
+	RetentionMS       int64 // age after which records may be deleted; -1 for no limit
+	RetentionBytes    int64 // size-based retention keeps at least this many bytes; -1 for no limit
 	SegmentBytes      int64 // size of a cold-tier file, the unit that retention deletes
 	SegmentMS         int64 // maximum time span of a cold-tier file; 0 means no limit
 	MaxMessageBytes   int

@@ -106,8 +106,8 @@ func (s *inflated) run(use func(io.Reader) error) error {
 
 // inflateZstd first decompresses src with a small zstd window, regardless of the frame header. The highest compression
 // levels declare a window of 128 MiB even for a few bytes, and a decoder would allocate all of it. If a back-reference
-// reaches beyond the small window, the frame is decoded again with a larger window. This retry also handles a second
-// frame that declares a larger window, although no known client sends a second frame.
+// reaches beyond the small window, the frame really has that much data, and it is decoded again with a larger window.
+// This retry also handles a second frame that declares a larger window, although no known client sends a second frame.
 func inflateZstd(src []byte, limit int64, use func(io.Reader) error) error {
 	for window := uint64(initialDecoderBytes); ; window = min(4*window, windowBytesMax) {
 		head, rest, claimed := narrowZstd(src, window)

@@ -113,7 +113,7 @@ const (
 	plainShape = 0x00_80_01_00_00_00_00_80
 	plainAlike = 0xff_ff_ff_80_80_00_ff_ff
 
-	plainFields = 7 // bytes in a keyless, headerless record, excluding its size field and value
+	plainFields = 7 // bytes in a plain record (defined above), excluding its size field and value
 )
 
 // shortHeaders skips a record's headers, starting with the header count at position p, and returns the position of

@@ -50,7 +50,8 @@ func (p *Partition) showUpTo(upTo ids.LogIndex) (advanced bool) {
 	return p.highWatermark() > before
 }
 
-// hold keeps an applied batch hidden from readers until enough sites store it. The caller holds Partition.mu.
+// hold records an applied batch, and hides the batch from readers if its index is above s.upTo. The caller holds
+// Partition.mu.
 func (s *visibility) hold(index ids.LogIndex, end ids.Offset, size int) {
 	switch {
 	case s.upTo == replica.ShowAll:

@@ -43,8 +43,8 @@ func (r *Replica) Heartbeat() {
 // append or nothing, does not advance the peer's progress, and retries on the peer's next heartbeat response.
 // TestCatchUpPaused in multiraft checks this behaviour.
 //
-// Raft reads entries both to apply them and to send them. Reads for applying must never be throttled. They are easy to
-// recognize, because they are the only reads that happen inside RawNode.Ready.
+// All other storage reads must succeed, so they are never throttled. A leader reads entries either to send them or to
+// apply them. The two cases can be told apart because the reads for applying happen only inside RawNode.Ready.
 
 // catchUpPaused reports whether the rate limit for lagging peers delays sending the entries that start at index lo.
 func (s *storage) catchUpPaused(lo ids.LogIndex) bool {

@@ -79,6 +79,7 @@ type Config struct {
 	Clock func() time.Duration
 
 	// ReadSeed makes ReadIndex contexts unique across restarts of this replica, so it must differ after each restart.
+	// The start time is a suitable value.
 	ReadSeed uint64
 }
 

@@ -22,8 +22,8 @@
 //	   WaitDurable answered  <-  Stored  <----+
 //	   WaitCommit answered   <-  Process: commit -> Apply
 //
-// The replica passes all queued proposals to Raft in one MsgProp. So a batch consists of the proposals that arrived
-// while the replica's goroutine was busy. There is no batching timer.
+// The replica passes the queued proposals to Raft in one MsgProp, as far as the size limits allow. So a batch consists
+// of the proposals that arrived while the replica's goroutine was busy. There is no batching timer.
 //
 // A leader that is the only member of its group follows the same steps but bypasses Raft, because Raft would allocate 4
 // to 5 objects for each batch.

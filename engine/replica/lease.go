@@ -94,7 +94,7 @@ func (r *Replica) votePromised() bool {
 }
 
 // onHeartbeatRound makes this replica promise not to vote, provided that m is a ReadIndex heartbeat from the current
-// leader. It is called just after Raft has responded to m.
+// leader. It is called just after Raft has responded to m. The response carries the context of the ReadIndex round.
 func (r *Replica) onHeartbeatRound(m *raftpb.Message) {
 	if !r.leases() || len(m.Context) == 0 || r.err != nil {
 		return

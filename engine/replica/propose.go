@@ -23,6 +23,7 @@ func (r *Replica) Propose(drain []*Proposal) {
 	r.Wake()
 	r.observe()
 	// After a proposal is rejected for overload, r.afterRefused stays set until the end of the next Propose call.
+	// Rejections during that next call do not keep it set any longer.
 	carried, refused := r.afterRefused, false
 	for _, p := range drain {
 		if r.enqueue(p) {

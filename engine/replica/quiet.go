@@ -24,7 +24,7 @@ import (
 // had just heard from the leader. This is correct as long as the leader's node is up. Package multiraft monitors the
 // nodes for all groups at once and calls PeerDown when a node fails.
 //
-// A read on an idle leader restarts the group's heartbeats only for the duration of the read. The leader confirms its
+// A read on a quiet leader restarts the group's heartbeats only for the duration of the read. The leader confirms its
 // leadership with a majority as usual, and then tells all members to stop their ticks (go quiet) again:
 //
 //	quiet leader                             quiet follower
@@ -50,14 +50,14 @@ func (r *Replica) Quiet() bool { return r.quiet }
 // Wake makes an idle replica that has stopped its ticks and heartbeats resume them.
 func (r *Replica) Wake() { r.quiet, r.readWake, r.idle = false, false, 0 }
 
-// wakeToRead is like Wake, but an idle leader resumes its heartbeats only until the read completes.
+// wakeToRead is like Wake, but a leader that was quiet resumes its heartbeats only until the read completes.
 func (r *Replica) wakeToRead() {
 	woke := (r.quiet || r.readWake) && r.role.State == Leader
 	r.Wake()
 	r.readWake = woke
 }
 
-// readDone reports whether an idle leader resumed its heartbeats only to serve reads, and these reads have completed.
+// readDone reports whether a quiet leader resumed its heartbeats only to serve reads, and these reads have completed.
 func (r *Replica) readDone() bool {
 	return r.readWake && r.Pending() == 0 && len(r.reads.attempts) == 0
 }

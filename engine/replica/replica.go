@@ -128,7 +128,7 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	r.reads.seed, r.reads.replica = cfg.ReadSeed, uint64(cfg.ID)
 	r.observe()
 	if cfg.Sites.Min > 1 {
-		r.setVisibleIndex(max(r.applied, r.commit)) // these entries were visible to readers before the restart
+		r.setVisibleIndex(max(r.applied, r.commit)) // visible before the restart; see visibility.go
 	}
 	r.SetSites(cfg.Sites)
 	r.promiseVote()
