@@ -218,7 +218,7 @@ func (s *Shard) rebalance(g *group, now time.Time) {
 		g.initial = g.phase == empty
 		g.phase, g.planned = joining, nil
 		g.delayLeft = g.rebalanceTimeout()
-		if g.initial { // more members are likely to join a new group, so wait; see handleDeadlines
+		if g.initial { // more members are likely to join an empty group, so wait; see handleDeadlines
 			wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
 			g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
 		} else {

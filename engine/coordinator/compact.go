@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// The log is compacted once it has at least compactBytesMin bytes and is compactRatio times as large as the records
-	// that have not been superseded.
+	// The log is compacted once it has at least compactBytesMin bytes and is at least compactRatio times as large as it
+	// was after the last compaction.
 	compactRatio    = 4
 	compactBytesMin = 1 << 20
 	// compactBatch is the approximate number of bytes that one compaction step rewrites. Each step blocks requests.

@@ -99,7 +99,7 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 		for at, o := range list {
 			k := g.offsets[at]
 			if k == nil {
-				continue // the topic was deleted concurrently
+				continue // the offset was deleted concurrently
 			}
 			if err == nil {
 				k.committed = o
@@ -410,7 +410,7 @@ func (s *Shard) expire() {
 }
 
 // drop deletes the listed offsets. If orGroup is true, it also deletes the group if no offsets and no members are left.
-// Unless drop returns an error, it later sends the result to the given channel, which must have a capacity of 1.
+// Unless drop returns an error, it always sends the result to the given channel, which must have a capacity of 1.
 func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- int16) error {
 	last := orGroup && g.vacant() && len(list) == len(g.offsets)
 	whole := last && (g.stored != nil || g.savedEpoch != 0)

@@ -101,7 +101,7 @@ func (s *Sim) faultDuration() int {
 	case 1, 2:
 		return 1 + s.rng.IntN(100)
 	case 3:
-		if s.cfg.Files { // make the fault last until the other nodes have deleted the entries that this node missed
+		if s.cfg.Files { // make the fault long enough for the other nodes to delete entries that this node missed
 			return 1000 + s.rng.IntN(3000)
 		}
 	}

@@ -119,8 +119,8 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 	return g.Manager.Get(id)
 }
 
-// sharedBatchBytes is the mean batch size at or above which a partition's batches stay in a shared WAL segment instead
-// of being copied to its files. It is a little below a simulation's mean batch size, so both cases occur.
+// sharedBatchBytes is the value of reclaim.Config.SharedBatchBytes. It is a little below a simulation's mean batch
+// size, so most partitions keep their batches in a shared WAL segment, while some copy them to their files.
 const sharedBatchBytes = 400
 
 // ShareSegments lets all nodes keep batches in shared WAL segments from now on, as a real cluster does after the

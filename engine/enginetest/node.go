@@ -51,7 +51,7 @@ type Node struct {
 	image    *metadata.Image  // latest metadata that the node has seen
 	leaving  map[int]*machine // replicas that are being removed, by partition
 
-	// Start also replaces the following fields, which files.go uses.
+	// The following fields, which files.go uses, also belong to the current incarnation.
 	gate       *gate
 	offloader  *reclaim.Offloader
 	retention  *reclaim.Retention

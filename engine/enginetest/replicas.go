@@ -50,7 +50,7 @@ func (n *Node) open(p int) error {
 }
 
 // checkedGroups sits between a node's hosting.Manager and its multiraft.Manager. It connects each replica to the
-// invariant checker, and makes the replica's file writes wait for Node.Grant.
+// invariant checker, and makes snapshot installations and the removal of the replica's files wait for Node.Grant.
 type checkedGroups struct {
 	n   *Node
 	mgr *multiraft.Manager

@@ -45,7 +45,7 @@ type conn struct {
 	killed   atomic.Bool
 	answered atomic.Int64 // when the last response was written, measured from server start; 0 if never
 
-	rd struct { // only the reader goroutine uses these fields
+	rd struct { // the reader goroutine owns these fields until it exits
 		slab
 		at       time.Duration // time of the last read that returned bytes
 		begun    time.Duration // time when the first byte of the incomplete frame arrived

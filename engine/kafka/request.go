@@ -104,7 +104,7 @@ func (c *conn) request(f []byte) bool {
 	case !ok:
 	case h.key == keyProduce:
 		if e.prod, ok = c.produce(h, body, bytes); ok {
-			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // stays reserved until the response is written
+			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // counted until the response is written
 		}
 	case h.key == keyFetch:
 		e.call = &call{header: h}

@@ -7,7 +7,7 @@ import "sync"
 type entry struct {
 	prod  *produce
 	call  *call
-	bytes int // memory reserved for the request, including the overhead per Produce partition
+	bytes int // bytes counted against InflightBytesMax, including each Produce partition after the first
 }
 
 // ring is a connection's queue of unanswered requests, in arrival order. Only the reader goroutine pushes, and only the

@@ -28,7 +28,7 @@ type Produce struct {
 	mu           sync.Mutex     // guards interceptors and closed
 	interceptors []*Interceptor // the interceptors that buffer requests, which Close must flush
 	closed       bool
-	work         sync.WaitGroup // tracks the goroutines that commit in the metadata group (Config.Nested)
+	work         sync.WaitGroup // one goroutine per commit for Config.Nested, so at most one per request in flight
 	ctx          context.Context
 	cancel       context.CancelFunc // cancels pending commits in the metadata group; called by Close
 }
