@@ -11,8 +11,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// This file applies the settings of Config.Experiment that affect more than a partition's appends. See package
-// variants.
+// This file applies the settings of Config.Experiment that act outside a partition's Append. See package variants.
 
 // raftLog returns the log that the Raft groups write to.
 func (n *Node) raftLog() multiraft.Log {

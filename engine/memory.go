@@ -18,7 +18,7 @@ type memoryTrimmer struct {
 	appends   uint64 // total WAL appends of the Raft workers, as of the last check
 	quiet     int    // consecutive checks without a new WAL append
 	done      bool
-	trimLists func() // asks the Raft workers and the transport to shrink their buffers
+	trimLists func() // asks the Raft workers and the transport to shrink their buffers, without waiting
 	free      func() // runs the garbage collection
 }
 

@@ -169,7 +169,7 @@ func (n *Node) openLog() error {
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Notice:    walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
-		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // borrows the idle tail cache's memory
+		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is empty during startup
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
 		n.logDamage = fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir)
@@ -204,7 +204,7 @@ func (n *Node) startPeers() error {
 	return nil
 }
 
-// rejoin handles a lost WAL: it asks the cluster to readmit this node, and then opens the new WAL.
+// rejoin asks the cluster to readmit this node if the node has lost its WAL, and then opens the new WAL.
 func (n *Node) rejoin() error {
 	old := n.dir.Meta().Directory
 	reopen, err := n.members.Rejoin(n.log, n.logDamage)

@@ -44,7 +44,8 @@ type Cluster struct {
 	Leaving []Replica `json:"leaving,omitempty"`
 	// Voters lists the nodes that vote in the metadata group. If it is nil, all nodes vote.
 	Voters []ids.NodeID `json:"voters,omitempty"`
-	// Since is the first replica id that the group used after a forced recovery; see NodesLost.
+	// Since is the first replica id that the group used after it lost its majority and a forced recovery recreated it.
+	// See NodesLost.
 	Since ids.ReplicaID `json:"since,omitempty"`
 }
 
@@ -131,9 +132,9 @@ type Partition struct {
 	Term     ids.Term     `json:"term,omitempty"`
 	ISR      []ids.NodeID `json:"isr,omitempty"` // in-sync nodes, in ascending order
 	ISREpoch int32        `json:"isr_epoch,omitempty"`
-	// Since is the first replica id that the group used after a forced recovery. Wanted is the number of
-	// replicas that the partition had before nodes were lost. Wanted is cleared when the partition has that many
-	// replicas again. See NodesLost.
+	// Since is the first replica id that the group used after it lost its majority and a forced recovery recreated it.
+	// Wanted is the number of replicas that the partition had before nodes were lost. Wanted is cleared when the
+	// partition has that many replicas again. See NodesLost.
 	Since  ids.ReplicaID `json:"since,omitempty"`
 	Wanted int           `json:"wanted,omitempty"`
 }

@@ -205,8 +205,8 @@ func (r *NodesLost) renew(d *draft, p Partition, wanted int) Partition {
 // NextReplica returns an id that is greater than every replica id allocated so far.
 func (m *Image) NextReplica() ids.ReplicaID { return m.nextReplica }
 
-// Short returns the number of nodes that accept replicas, if some partition has lost replicas and could get
-// replacements now. Otherwise it returns 0.
+// Short returns the number of nodes that accept replicas, if some partition is still missing replicas after a forced
+// recovery and could get more replicas now. Otherwise it returns 0.
 func (m *Image) Short() (taking int) {
 	for _, b := range m.Brokers() {
 		if b.Taking() {

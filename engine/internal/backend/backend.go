@@ -215,7 +215,7 @@ type producerIDs struct {
 // DiskFull implements kafka.Backend.
 func (b *Backend) DiskFull() bool { return b.WAL.Full() }
 
-// change commits a metadata record, and converts any error to an error of package kafka.
+// change commits a metadata record. If the error is listed in metaErrors, it also matches an error of package kafka.
 func (b *Backend) change(ctx context.Context, r metadata.Record) (metadata.Result, error) {
 	res, err := b.Meta.Change(ctx, r)
 	return res, kafkaError(err)

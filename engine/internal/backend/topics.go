@@ -91,7 +91,8 @@ func (b *Backend) createTopic(ctx context.Context, t kafka.NewTopic, validate bo
 	return res
 }
 
-// newTopic builds the metadata record that creates a topic. It places the partitions and validates the record.
+// newTopic builds the metadata record that creates a topic. It places the partitions, and makes every check that is
+// possible before the record is proposed.
 func (b *Backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
 	if hosting.KeepsGroups(t.Name) {
 		rec, err := b.groupsTopic()

@@ -27,10 +27,10 @@ type balancer struct {
 	*Rebalancer
 	// fencedSince holds, for each fenced node, the time at which this controller first saw that the node was fenced.
 	fencedSince map[ids.NodeID]time.Time
-	// evacuatedWith holds, for each dead node, the number of nodes that accepted replicas at the last attempt to move
-	// the dead node's replicas away. Another attempt is useful only after that number has grown.
+	// evacuatedWith holds, for each dead node, the number of nodes that accepted replicas at the last successful
+	// rebalance for that dead node. Its remaining replicas have no target until that number grows.
 	evacuatedWith map[ids.NodeID]int
-	// refilledWith is the number of nodes that accepted replicas at the last attempt to recreate missing replicas.
+	// refilledWith is the number of nodes that accepted replicas when the balancer last recreated missing replicas.
 	refilledWith int
 	// tried is the metadata log index at which the last rebalance plan was computed.
 	tried ids.LogIndex

@@ -16,7 +16,8 @@
 //   - Leadership goes only to a voter that answers and has nearly caught up, because a transfer blocks proposals
 //     until the target has the whole log.
 //   - A damaged replica stops only if the other replicas are a majority without it.
-//   - Before each step of a reassignment, the leader confirms with a quorum read that the target nodes are current.
+//   - Before each step of a reassignment, the leader confirms with a quorum read of the metadata that the target nodes
+//     are current.
 //
 // # Goroutines
 //

@@ -12,8 +12,9 @@ import (
 	"dyno/engine/metadata"
 )
 
-// Lags tracks the lagging followers of the partitions that a node leads. Changes of the in-sync sets are logged as one
-// line per node and reason, however many partitions are affected. Any goroutine may read the exported fields.
+// Lags tracks the lagging followers of the partitions that a node leads. Each round of the leadership loop logs the
+// changes of the in-sync sets as one line per node and reason, however many partitions are affected. Any goroutine may
+// read the exported fields.
 type Lags struct {
 	Shrinks [Reasons]atomic.Int64     // number of times a replica left an in-sync set
 	Expands atomic.Int64              // number of times a replica joined an in-sync set

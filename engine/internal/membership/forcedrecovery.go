@@ -194,7 +194,7 @@ type leaderCheck struct {
 	rounds int // checks since the last successful quorum read
 }
 
-// observerRounds is how many leader checks a non-voting replica skips before it verifies that its leader still exists.
+// observerRounds is how often, counted in leader checks, a non-voting replica verifies that its leader still exists.
 // Such a replica has no election timeout, so it would otherwise never notice that the leader is gone.
 const observerRounds = 10
 

@@ -26,7 +26,7 @@ const saveLevelTimeout = 30 * time.Second
 
 // storedSnapshot is the content of SnapshotFile.
 type storedSnapshot struct {
-	Term    ids.Term         `json:"term"`              // term of the last entry in the snapshot
+	Term    ids.Term         `json:"term"`              // term of the last covered entry, which the WAL may lack
 	Members *replica.Members `json:"members,omitempty"` // nil if the membership has never changed
 	Image   json.RawMessage  `json:"image"`
 }
