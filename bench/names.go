@@ -69,8 +69,8 @@ const (
 	// TrialBegun is recorded as the verdict of a gate trial that is still running or never finished.
 	TrialBegun = history.TrialBegun
 	// TrialError is recorded as the verdict of a gate trial that ended in an error, because the base commit failed a
-	// correctness check or the harness detected an internal error. Such a trial is counted together with the FAIL
-	// verdicts, although the gate does not report a FAIL.
+	// correctness check or the harness detected an internal error. Such a trial counts as an alarm, although the gate
+	// does not report a FAIL. CountTrials counts it separately from the FAIL verdicts.
 	TrialError = history.TrialError
 	// TrialsFile names the file in the results directory that lists every trial of the regression gate, oldest first.
 	TrialsFile = history.TrialsFile
@@ -117,11 +117,12 @@ func BisectStep(ctx context.Context, opt Options, cfg BisectConfig) (Judged, err
 }
 
 // Compare builds two commits and runs them against each other, in blocks of four runs, until the decision rule reaches
-// a verdict. It writes the result and prints it. The measurement code runs in the calling process. The two builds
-// supply only the code under test.
+// a verdict. It writes the result and prints it. The calling program supplies the measurement code for both commits,
+// and the two builds supply only the code under test. The exception is the micro benchmark, in which each commit
+// supplies its own benchmark code.
 //
 // Compare takes minutes. Even if ctx is cancelled, it stops every process and removes its builds before it returns.
-// Finished blocks are saved in a journal file, so an identical call resumes an interrupted comparison. Errors:
+// Finished blocks are saved in a ledger file, so an identical call resumes an interrupted comparison. Errors:
 // ErrUsage, ErrBusy, ErrNoSpace, ErrStart, *Fault, *Interrupted, and the errors of bench/build and bench/paired.
 func Compare(ctx context.Context, opt Options, cfg CompareConfig) (_ *Verdict, err error) {
 	return compare.Run(ctx, opt, compare.Comparison{Request: cfg})
@@ -139,7 +140,7 @@ func Experiments() []string {
 }
 
 // ForgetVerdict removes the verdict files of an earlier comparison from the results directory. If the next comparison
-// ends in an error, the old files then cannot be mistaken for its verdict. Stored results and the journals of
+// ends in an error, the old files then cannot be mistaken for its verdict. Stored results and the ledgers of
 // unfinished comparisons are kept. Compare calls ForgetVerdict itself. A caller that rejects a comparison without
 // calling Compare must call ForgetVerdict.
 func ForgetVerdict(opt Options) error {
@@ -186,9 +187,9 @@ func RecordHistory(ctx context.Context, opt Options, cfg CompareConfig, root str
 	return history.Record(ctx, opt, compare.Comparison{Request: cfg}, root)
 }
 
-// ResampleTrials simulates the given number of comparisons by resampling recorded blocks of runs, and prints the
-// distribution of the verdicts. It first simulates identical binaries. It then simulates a regression of each metric,
-// whose relative size is the parameter worse. Each comparison takes about 50 ms. Error: ErrTrials.
+// ResampleTrials simulates the given number of comparisons by resampling the recorded blocks of runs of one benchmark,
+// and prints the distribution of the verdicts. It first simulates identical binaries. It then simulates a regression of
+// each metric, whose relative size is the parameter worse. Each comparison takes about 50 ms. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64,
 	count int) error {
 	return history.ResampleTrials(ctx, w, root, micro, taken, worse, count)

@@ -27,7 +27,7 @@ type Metric struct {
 	Name  string // the last part of Counter.Name
 	Unit  string
 	Kind  Kind
-	Core  bool   // if true, the gate reaches no verdict when this count differs between identical runs
+	Core  bool   // if true, the verdict is UNMEASURABLE when this count differs between identical runs
 	Blind string // what the metric does not capture; shown when the metric fails the gate
 }
 

@@ -15,7 +15,8 @@ type Strip struct {
 	Wanted      string // legend label for the target values (Row.Wanted)
 }
 
-// Row holds the values of one item in a Strip chart, and their median (Mid) with its interval. Low <= Mid <= High.
+// Row holds the values of one item in a Strip chart, and a central estimate (Mid), usually the median, with its
+// interval. Low <= Mid <= High.
 type Row struct {
 	Name           string
 	Hue            int

@@ -172,7 +172,7 @@ func (j *judge) analyse(d *Decision, blocks int) {
 	}
 }
 
-// firstValues returns each metric's log(head/base) ratios in the first blocks of runs, multiplied by the given sign.
+// firstValues returns each metric's log ratios (see logRatio) in the first blocks, multiplied by the given sign.
 func (j *judge) firstValues(blocks int, sign float64) [][]float64 {
 	out := make([][]float64, len(j.compared))
 	for i, y := range j.compared {

@@ -31,7 +31,7 @@ type Run struct {
 	Invalid string
 }
 
-// Block is one attempt to measure a block of four runs: two of each commit, listed in the order in which they ran.
+// Block is one attempt to measure a block of four runs: two of each binary, listed in the order in which they ran.
 type Block struct {
 	Number int
 	AA     bool
@@ -223,8 +223,8 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 	return nil
 }
 
-// sample holds the validated measurements in the form that the statistical tests use: log(head/base) for each metric
-// and each accepted block of runs.
+// sample holds the validated measurements in the form that the statistical tests use: a log ratio (see logRatio) for
+// each metric and each accepted block of runs.
 type sample struct {
 	*attempts
 	compared, aa, confirm [][]float64

@@ -8,7 +8,7 @@ type Verdict string
 const (
 	Pass         Verdict = "PASS"         // no metric regressed beyond its limit
 	Fail         Verdict = "FAIL"         // a metric regressed, and a retest confirmed the regression
-	Inconclusive Verdict = "INCONCLUSIVE" // the maximum number of runs was reached without PASS or FAIL
+	Inconclusive Verdict = "INCONCLUSIVE" // the runs that the rule allows were not enough for PASS or FAIL
 	Unmeasurable Verdict = "UNMEASURABLE" // the measurements are not usable
 	Continue     Verdict = "CONTINUE"     // no verdict yet, see Decision.Need
 

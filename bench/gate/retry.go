@@ -69,7 +69,7 @@ func countInvalid(rejected []*Block, slots int) (base, head int) {
 // threshold in 0.9 % of comparisons, no matter how common invalid runs are.
 func behindThreshold(base int) int { return 7 + 5*base }
 
-// interruptedMax is the maximum number of times that a block of runs may be interrupted during one comparison.
+// interruptedMax is the maximum number of interrupted attempts in one comparison, summed over all blocks of runs.
 const interruptedMax = 4
 
 // unmeasurableReason explains why too many blocks were disturbed or interrupted for a verdict. Otherwise it returns "".

@@ -95,10 +95,10 @@ func (r Rule) IntervalConfidence() float64 {
 	return 1 - (1-r.PassConfidence)/float64(len(r.Looks))
 }
 
-// Reachable returns ErrRule unless the rule has enough blocks of runs to reach every verdict. With n blocks, the
-// sign-flip test has 2^n combinations of signs. Each of m metrics can reach its maximum statistic at a different
-// combination, so the smallest guaranteed p-value is m/2^n. For example, a rule with four metrics, an Alpha of 1 % and
-// three analyses needs 11 blocks.
+// Reachable returns ErrRule unless the rule is valid and has enough blocks of runs to reach every verdict. With n
+// blocks, the sign-flip test has 2^n combinations of signs. Each of m metrics can reach its maximum statistic at a
+// different combination, so the smallest guaranteed p-value is m/2^n. For example, a rule with four metrics, an Alpha
+// of 1 % and three analyses needs 11 blocks.
 func (r Rule) Reachable() error {
 	if err := r.validate(); err != nil {
 		return err

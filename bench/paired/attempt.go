@@ -10,7 +10,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// attempt holds the journal lines of one attempt to measure a block of four runs.
+// attempt holds the ledger lines of one attempt to measure a block of four runs.
 type attempt struct {
 	Slot
 	number int // attempt number, starting at 1
@@ -19,7 +19,7 @@ type attempt struct {
 	closed *Closed // nil if the attempt was interrupted or is still running
 }
 
-// attempts groups the journal's lines by attempt at a block of runs, in chronological order. A line that does not
+// attempts groups the ledger's lines by attempt at a block of runs, in chronological order. A line that does not
 // belong to the latest attempt starts a new attempt.
 func (l *Ledger) attempts() (attempts []*attempt) {
 	at := func(s Slot, number int) *attempt {
@@ -95,9 +95,9 @@ func (l *Ledger) Stored() (runs []*Run) {
 	return runs
 }
 
-// audit converts the journal of runs into gate.Evidence, including rejected blocks, and validates the evidence. Package
+// audit converts the ledger into gate.Evidence, including rejected blocks, and validates the evidence. Package
 // gate checks the evidence against the plan and the random run order. In addition, audit checks the link orders and the
-// measurements of machine disturbance, which only the journal contains. If so many blocks were rejected that the
+// measurements of machine disturbance, which only the ledger contains. If so many blocks were rejected that the
 // comparison must end, the returned End has the reason. The first violation is returned as ErrHarness.
 func (l *Ledger) audit(p *Plan, limits *Limits) (e *gate.Evidence, end End, err error) {
 	if e, err = l.evidence(p, limits); err == nil {
@@ -147,7 +147,7 @@ func (t *attempt) check(assigned Assignment, number int, limits *Limits) error {
 	}
 	signals := t.closed.Signals
 	rejected, disturbed := len(t.closed.Redo) > 0, len(limits.exceeded(signals)) > 0
-	// The journal may have been written by a version of dyno that rejects a block of runs if the clock jumps forward.
+	// The ledger may have been written by a version of dyno that rejects a block of runs if the clock jumps forward.
 	// Treat such a rejection as valid.
 	if forward := signals.Step > limits.Step; rejected != disturbed && !(rejected && forward) {
 		return fmt.Errorf("the ledger has rejected=%v, but the measured machine noise implies rejected=%v", rejected,

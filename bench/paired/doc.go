@@ -1,5 +1,5 @@
 // Package paired compares two programs by running them in blocks of four runs in random order. It records every run in
-// a journal file, called the ledger.
+// a file called the ledger.
 //
 // The package neither executes nor judges runs. An Environment builds and runs the programs. Package gate provides the
 // random order and defines the terms used here. After each block, gate validates the evidence, enforces the retry

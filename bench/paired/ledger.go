@@ -19,14 +19,14 @@ var (
 	// ErrHarness means that the recorded runs do not match the plan and its random run order. The comparison is then
 	// invalid, whatever it measured.
 	ErrHarness = errors.New("benchmark harness error")
-	// ErrOther means that an existing journal of runs (Ledger) belongs to another comparison, machine or seed.
+	// ErrOther means that an existing ledger belongs to another comparison, machine or seed.
 	ErrOther = errors.New("the ledger belongs to another comparison")
 )
 
-// Schema identifies the format of a comparison's journal: one line of JSON for the Header, then one for each Line.
+// Schema identifies the format of a comparison's ledger: one line of JSON for the Header, then one for each Line.
 const Schema = "dyno.paired/1"
 
-// Header is the first line of a journal of runs (Ledger). It identifies the comparison that the journal belongs to.
+// Header is the first line of a ledger. It identifies the comparison that the ledger belongs to.
 type Header struct {
 	Schema      string          `json:"schema"`
 	Lane        string          `json:"lane"`
@@ -40,7 +40,7 @@ type Header struct {
 	Began       time.Time       `json:"began"`
 }
 
-// key returns a hash of the fields that identify the comparison. The hash is part of the journal's file name.
+// key returns a hash of the fields that identify the comparison. The hash is part of the ledger's file name.
 func (h Header) key() string {
 	h.Schema, h.Fingerprint, h.Seed, h.Began = Schema, "", 0, time.Time{}
 	raw, err := json.Marshal(h)
@@ -50,8 +50,8 @@ func (h Header) key() string {
 	return fmt.Sprintf("%x", sha256.Sum256(raw))[:12]
 }
 
-// Elsewhere returns the paths of the journals in the directory root that have runs of the wanted comparison but were
-// written by a different build of dyno (Header.Lab). OpenLedger does not resume these journals.
+// Elsewhere returns the paths of the ledgers in the directory root that have accepted blocks of the wanted comparison
+// but were written by a different build of dyno (Header.Lab). OpenLedger does not resume these ledgers.
 func Elsewhere(root string, want Header) (paths []string) {
 	found, _ := filepath.Glob(ledgerPath(root, "*")) // the pattern is valid
 	mine := want.key()
@@ -59,7 +59,7 @@ func Elsewhere(root string, want Header) (paths []string) {
 	for _, path := range found {
 		raw, err := os.ReadFile(path)
 		if err != nil {
-			continue // treat an unreadable journal as missing
+			continue // treat an unreadable ledger as missing
 		}
 		l, err := ReadLedger(raw)
 		if err != nil || l.Kept() == 0 || l.Header.key() == mine {
@@ -74,7 +74,7 @@ func Elsewhere(root string, want Header) (paths []string) {
 
 func ledgerPath(root, key string) string { return filepath.Join(root, ".paired-"+key+".jsonl") }
 
-// Line is one entry in the journal of a comparison. Exactly one field is set.
+// Line is one entry in the ledger of a comparison. Exactly one field is set.
 type Line struct {
 	Load   map[string]float64 `json:"load,omitempty"` // workload parameters for all runs, from Environment.Probe
 	Linked *Linked            `json:"linked,omitempty"`
@@ -83,7 +83,7 @@ type Line struct {
 	Note   string             `json:"note,omitempty"`
 }
 
-// Linked records that the binaries for a block of runs were linked. It precedes the block's runs in the journal.
+// Linked records that the binaries for a block of runs were linked. It precedes the block's runs in the ledger.
 type Linked struct {
 	Slot
 	Try      int             `json:"try"` // attempt number, from 1
@@ -98,7 +98,7 @@ const (
 	Invalid = "invalid" // the run produced no usable measurement
 )
 
-// Run is the journal entry for one finished benchmark run.
+// Run is the ledger entry for one finished benchmark run.
 type Run struct {
 	Slot
 	Try   int  `json:"try"`
@@ -130,21 +130,21 @@ type Closed struct {
 	At        time.Time  `json:"at"`
 }
 
-// Ledger is the journal file that records the runs of one comparison. It is used by one goroutine, which must hold the
+// Ledger is the file that records the runs of one comparison. It is used by one goroutine, which must hold the
 // machine-wide benchmark lock.
 type Ledger struct {
 	Header Header
 	Lines  []Line
-	// Resumed is the number of accepted blocks of runs that were already in the journal when it was opened.
+	// Resumed is the number of accepted blocks of runs that were already in the ledger when it was opened.
 	Resumed int
 
 	file *record.Journal
 }
 
-// OpenLedger resumes the journal of the wanted comparison in the directory root, or creates a new journal. If want.Seed
-// is 0, a new journal gets a random seed. OpenLedger returns ErrOther if the existing journal has a different seed.
-// Unless force is true, it also returns ErrOther if the journal was started on a different machine. It returns
-// ErrHarness if the journal cannot be parsed.
+// OpenLedger resumes the ledger of the wanted comparison in the directory root, or creates a new ledger. If want.Seed
+// is 0, a new ledger gets a random seed. OpenLedger returns ErrOther if the existing ledger has a different seed.
+// Unless force is true, it also returns ErrOther if the ledger was started on a different machine. It returns
+// ErrHarness if the ledger cannot be parsed.
 func OpenLedger(root string, want Header, force bool) (*Ledger, error) {
 	l := &Ledger{Header: want}
 	l.Header.Schema = Schema
@@ -192,7 +192,7 @@ func (l *Ledger) resume(where string, old []byte, want Header, force bool) error
 	return nil
 }
 
-// ReadLedger parses a comparison's journal. It ignores an incomplete last line left by a crash. Error: ErrHarness.
+// ReadLedger parses a comparison's ledger. It ignores an incomplete last line left by a crash. Error: ErrHarness.
 func ReadLedger(raw []byte) (*Ledger, error) {
 	l := &Ledger{}
 	var err error
@@ -205,7 +205,7 @@ func ReadLedger(raw []byte) (*Ledger, error) {
 	return l, nil
 }
 
-// add appends a line to the journal and syncs the file.
+// add appends a line to the ledger and syncs the file.
 func (l *Ledger) add(line Line) error {
 	if err := l.file.Add(line); err != nil {
 		return fmt.Errorf("append to ledger: %w", err)
@@ -214,7 +214,7 @@ func (l *Ledger) add(line Line) error {
 	return nil
 }
 
-// Announce makes the Close method keep the journal file even if nothing was measured. Call Announce once the seed has
+// Announce makes the Close method keep the ledger file even if nothing was measured. Call Announce once the seed has
 // been shown to the user, so that repeating the command resumes with the same seed.
 func (l *Ledger) Announce() error {
 	if len(l.Lines) > 0 {
@@ -223,16 +223,16 @@ func (l *Ledger) Announce() error {
 	return l.add(Line{Note: "announced"})
 }
 
-// Path returns the path of the journal file.
+// Path returns the path of the ledger file.
 func (l *Ledger) Path() string { return l.file.Name() }
 
-// Close closes the journal file. It removes the file if the journal has no lines, because there is nothing to resume.
+// Close closes the ledger file. It removes the file if the ledger has no lines, because there is nothing to resume.
 func (l *Ledger) Close() error { return l.file.End(len(l.Lines) > 0) }
 
-// Done closes and removes the journal file. Call Done after the journal's contents have been stored in a result.
+// Done closes and removes the ledger file. Call Done after the ledger's contents have been stored in a result.
 func (l *Ledger) Done() error { return l.file.End(false) }
 
-// Text returns the contents of the journal file.
+// Text returns the contents of the ledger file.
 func (l *Ledger) Text() ([]byte, error) { return os.ReadFile(l.Path()) }
 
 // Load returns the workload parameters that Environment.Probe chose for all runs, or nil if none are recorded yet.

@@ -15,7 +15,7 @@ var ErrViolation = errors.New("the base commit violated a guarantee")
 
 // Environment builds and runs the two binaries for each block of runs. Its methods are called from a single goroutine.
 type Environment interface {
-	// Probe chooses the workload parameters for all runs. They are stored in the journal and used for the whole
+	// Probe chooses the workload parameters for all runs. They are stored in the ledger and used for the whole
 	// comparison, even after an interruption.
 	Probe(ctx context.Context, seed uint64) (map[string]float64, error)
 	// Link links the binaries for a block of runs and returns their hashes. In an A/A block, both are built from the
@@ -67,7 +67,7 @@ type End struct {
 }
 
 // Run measures blocks of runs until the judge reaches a verdict or the comparison ends early. It usually takes minutes.
-// If ctx is cancelled or the environment fails, the current block is lost and the journal keeps the earlier blocks.
+// If ctx is cancelled or the environment fails, the current block is lost and the ledger keeps the earlier blocks.
 // Errors: ErrHarness, ErrViolation, and errors from ctx, the environment and the judge.
 func (c *Comparison) Run(ctx context.Context) (End, error) {
 	c.Limits.SetDefaults()
@@ -137,7 +137,7 @@ func (c *Comparison) checkViolations(end *End) error {
 	return nil
 }
 
-// load returns the workload parameters for all runs. It calls Environment.Probe only if the journal has none yet.
+// load returns the workload parameters for all runs. It calls Environment.Probe only if the ledger has none yet.
 func (c *Comparison) load(ctx context.Context) (map[string]float64, error) {
 	if load := c.Ledger.Load(); load != nil {
 		return load, nil

@@ -86,7 +86,8 @@ type Repetition struct {
 	Status  string             `json:"status"`            // OK, Failed or Invalid
 	Problem string             `json:"problem,omitempty"` // the reason if Status is not OK
 	Values  map[string]float64 `json:"values"`
-	// Series holds a time series for each Unit.Name, with one value per second of the workload, including the warm-up.
+	// Series holds time series, keyed by Unit.Name. Each has one value per second of the workload, including the
+	// warm-up.
 	Series map[string][]float64 `json:"series,omitempty"`
 }
 

@@ -8,7 +8,8 @@ import (
 
 const (
 	changeDraws = 1_999
-	// A change point is reported only if its p-value is at most changeP and its relative size is at least changeSize.
+	// A change point is reported only if its p-value is at most changeP and the medians on its two sides differ by a
+	// factor of at least changeSize.
 	changeP    = 0.001
 	changeSize = 1.02
 	// changeSide is the minimum number of points on each side of a change point.
