@@ -196,8 +196,8 @@ func (s *session) scheduledRate(unsent int64) float64 {
 	return s.cfg.Rate
 }
 
-// backlogDelay returns how much longer than scheduled the cluster took to accept the records of the timed window, minus
-// the usual response time. The usual response time is estimated as the 10th percentile, because a backlog does not
+// backlogDelay returns how much longer than scheduled the cluster took to accept the records in Detail.Confirmed, minus
+// the usual response time. The usual response time is estimated as the 10th percentile, because a backlog does not yet
 // affect the fastest responses.
 func (s *session) backlogDelay(r *Result) time.Duration {
 	asked := s.scheduledRate(r.Detail.Unsent)

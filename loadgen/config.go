@@ -183,7 +183,7 @@ var (
 	ErrUsage = errors.New("usage")
 	// ErrUnreachable means that no broker responded, or that the topic could not be used.
 	ErrUnreachable = client.ErrUnreachable
-	// ErrRefused is the error that a Sender returns to say that a record was not stored.
+	// ErrRefused is the error that a Sender passes to the promise callback if a record was not stored.
 	ErrRefused = errors.New("refused")
 	// ErrNothingAcked means that records were sent but none was acknowledged.
 	ErrNothingAcked = errors.New("no record was acknowledged")

@@ -87,7 +87,7 @@ type recorder struct {
 	mu     sync.Mutex
 	active *epoch // guarded by mu
 	acked  int64  // guarded by mu: records acknowledged since the start of the run
-	idle   *epoch // read by the collector goroutine between swaps
+	idle   *epoch // owned by the collector goroutine between swaps
 }
 
 // newRecorder returns a recorder for the given kinds of latency.

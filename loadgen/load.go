@@ -333,7 +333,7 @@ func (l *load) finish(drain context.Context) error {
 }
 
 // catchUp waits up to Config.DrainTimeout for the live consumers to read all records. A timeout is recorded as an error
-// in the result, but does not fail the run.
+// in the result. With Config.VerifyLive, the timeout also makes the verification fail with ErrIncomplete.
 func (l *load) catchUp(ctx context.Context) {
 	listing, cancel := context.WithTimeout(context.Background(), l.cfg.DrainTimeout)
 	defer cancel()

@@ -105,7 +105,7 @@ type lag struct {
 	lateFor int64 // ns for which the sender was late
 	blocked int64 // ns spent waiting for a free record buffer
 	final   int64 // ns by which the last record was late
-	unsent  int64 // number of records scheduled in the timed window but never sent
+	unsent  int64 // number of records that were scheduled but never sent, including the warm-up
 }
 
 func newProducer(l *load, id int, rec *recorder) *producer {
@@ -374,7 +374,7 @@ func (p *producer) followSchedule(ctx context.Context) (err error) {
 
 // countUnsent accounts for the rest of the schedule when a sender stops early. Every record that is due before
 // l.horizon counts as unsent. For each unsent record in the timed window, a lower bound is recorded as its response
-// time. If Config.Records limits the run, the argument named quota caps the number of unsent records.
+// time. If Config.Records limits the run, the argument named quota caps the timed window's unsent records.
 func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	l := p.load
 	end := l.horizon(l.clk.now())

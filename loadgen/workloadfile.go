@@ -9,9 +9,9 @@ import (
 	"dyno/internal/textfile"
 )
 
-// workloadFile is the YAML form of a workload. Each key means the same as the flag of the same name. All keys
-// are optional, except that either the file or a flag must set the pace: rate, closed-loop or saturate. To saturate the
-// cluster, the file must say `saturate: true`. A rate of 0 is rejected.
+// workloadFile is the YAML form of a workload. If a key has the name of a flag, it means the same as that flag. All
+// keys are optional, except that either the file or a flag must set the pace: rate, closed-loop or saturate. To
+// saturate the cluster, the file must say `saturate: true`. A rate of 0 is rejected.
 type workloadFile struct {
 	Rate       float64 `yaml:"rate" doc:"the rate in records per second, summed over all producers"`
 	ClosedLoop int     `yaml:"closed-loop" doc:"the number of closed-loop clients, each with one record in flight; replaces rate"`
@@ -60,8 +60,8 @@ func ApplyWorkloadFile(path string, cfg *Config, given func(flag string) bool) e
 
 // ReadWorkload reads a YAML workload into cfg. It skips the settings that a flag overrides, and uses the callback to
 // ask whether a flag was given. It also accepts OpenMessaging Benchmark workloads. Each returned note is a sentence
-// about a setting in the file that the load generator ignores. Errors wrap ErrUsage and include the file, line and
-// column. The file, a flag or cfg must set the pace (rate, closed-loop or saturate).
+// about a setting in the file that the load generator cannot apply as written. Errors wrap ErrUsage and include the
+// file, line and column. The file, a flag or cfg must set the pace (rate, closed-loop or saturate).
 func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes []string, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {

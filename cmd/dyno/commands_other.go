@@ -4,7 +4,7 @@ package main
 
 import "github.com/spf13/cobra"
 
-// subcommands lists the commands that need no broker. Brokers, and the benchmarks that starts them, run only on Linux.
+// subcommands lists the commands that need no broker. Brokers, and the benchmarks that start them, run only on Linux.
 var subcommands = []func() *cobra.Command{newLoadCommand, newReportCommand}
 
 // noResults is the output of `dyno report` if there are no results.

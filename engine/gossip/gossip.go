@@ -44,8 +44,8 @@ type Config struct {
 	ProbeInterval time.Duration
 	// NewsInterval is the time between two rounds of gossiping updates (500 ms).
 	NewsInterval time.Duration
-	// MembersMax bounds the number of members, including members that recently died or left (1024). ConnectionsMax
-	// bounds the number of accepted connections (256).
+	// MembersMax bounds the number of members (1024). Each incarnation (process start) of a node counts as a member,
+	// even if it recently ended. ConnectionsMax bounds the number of accepted connections (256).
 	MembersMax, ConnectionsMax int
 
 	Log *slog.Logger // default: slog.Default()

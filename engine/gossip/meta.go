@@ -24,7 +24,7 @@ type Info struct {
 	Directory   string `json:"directory"` // id of the node's data directory
 	Version     uint8  `json:"version"`   // version of the gossiped metadata format
 	Peer        string `json:"peer"`      // host:port for other nodes
-	Kafka       string `json:"kafka"`     // Kafka address; empty until it is known
+	Kafka       string `json:"kafka"`     // advertised Kafka address; empty until it is known
 	Admin       string `json:"admin"`
 	Rack        string `json:"rack,omitempty"`
 	Load        Load   `json:"load"`

@@ -86,7 +86,8 @@ func LaneOf(m *raftpb.Message) Lane {
 	case m.Type == raftpb.MsgSnap:
 		return Snapshot
 	case m.Type == raftpb.MsgApp && (len(m.Entries) > 0 || m.Index != m.Commit):
-		// On the control lane, an empty MsgApp could overtake the entries that precede it.
+		// This case includes an empty MsgApp with Index != Commit. On the control lane, such a message could overtake
+		// the entries that precede it.
 		return Bulk
 	}
 	return Control

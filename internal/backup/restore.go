@@ -33,7 +33,7 @@ type Restored struct {
 	Backup     string
 	Topics     []string
 	Partitions int
-	Records    int64 // records restored, including those of an earlier, interrupted attempt
+	Records    int64 // computed from offsets; includes records written by an earlier, interrupted restore
 	Bytes      int64 // bytes written by this call of Restore
 	Groups     int
 	Notes      []string // messages for the user about individual topics
@@ -185,8 +185,8 @@ type restoreJob struct {
 }
 
 // findUnfinished finds the topics that an interrupted restore of this backup left unavailable to clients. If any other
-// topic of the backup exists in the cluster, that is a conflict, unless the interrupted restore had completed the
-// topic.
+// topic of the backup exists in the cluster, that is a conflict, unless the interrupted restore had already opened the
+// topic to clients.
 func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) error {
 	r.created = map[string]bool{}
 	var there, whole []string

@@ -19,7 +19,7 @@ type check struct {
 	run  func(ctx context.Context, dyno, dir string) (tally, error)
 }
 
-// tally is the summary of the passed and skipped tests in one group of tests (a check).
+// tally is the summary of the passed, skipped and failed tests in one group of tests (a check).
 type tally struct {
 	Subject  string         // the client and its version
 	Passed   int            // number of tests, calls or scenarios

@@ -136,7 +136,7 @@ func readRefusal(trailer metadata.MD, err error) error {
 }
 
 // Refuse registers a service on s that rejects every gRPC transport with ErrOtherTransport. A node that uses a
-// different Raft transport calls Refuse before its server starts serving.
+// different Raft transport must call Refuse before its server starts serving.
 func Refuse(s *grpc.Server) {
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: serviceName, HandlerType: (*any)(nil), Streams: []grpc.StreamDesc{{
 		StreamName: streamDesc.StreamName, ClientStreams: true, ServerStreams: true,

@@ -21,7 +21,7 @@ type Transport struct {
 	cfg     Config
 	ctx     context.Context // cancelled by Close; the parent context of all outbound streams
 	cancel  context.CancelFunc
-	wg      sync.WaitGroup // counts this package's goroutines and the stream handlers
+	wg      sync.WaitGroup // counts the stream handlers, and the writer, reader and report goroutines
 	reports *reports
 	scratch scratch
 	counts  counters

@@ -30,7 +30,7 @@ type encoder struct {
 	frames   []frame
 	cutBytes int // total size of the uncopied slices
 
-	refused []int    // indexes of the messages that are too large for any frame
+	refused []int    // indexes of this round's messages that are too large for any frame
 	pieces  [][]byte // the buffers that the seal method returns
 }
 

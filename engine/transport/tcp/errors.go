@@ -31,7 +31,7 @@ var (
 	ErrFrameTooLarge = errors.New("frame too large")
 )
 
-// These errors explain why a connection is closed without a reply to the peer's handshake.
+// These errors explain failures that are not reported to the peer.
 var (
 	errUnknownProtocol  = errors.New("unknown protocol")
 	errHandshakeTimeout = errors.New("handshake timed out")

@@ -11,7 +11,7 @@ import "fmt"
 // A retained entry pins the whole buffer. Buffers are therefore limited to slabBytesMax, and start small on a quiet
 // connection. A frame larger than half of slabBytesMax gets a dedicated buffer of exactly its size.
 //
-// Two rules minimize copying. First, if a frame of typical size would no longer fit into the rest of the buffer, a read
+// Two rules reduce copying. First, if a frame of typical size would no longer fit into the rest of the buffer, a read
 // stops at the end of the current frame. Second, while typical frames are large enough to need dedicated buffers, each
 // frame header is read separately.
 type slab struct {
