@@ -46,7 +46,7 @@ type Run struct {
 	Turn    paired.Turn
 	Profile *Profiling // nil if the run is not profiled
 
-	pastBudget bool // run Macro's phase that exceeds the WAL size budget
+	pastBudget bool // run Macro's phase that exceeds the WAL size budget, which starts its own brokers
 }
 
 // RunsPerBlock is the number of runs in a block, the group of runs that yields one comparison of the two commits.

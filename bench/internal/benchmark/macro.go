@@ -33,7 +33,8 @@ import (
 // because sync latency varies from minute to minute. Sync latency determines how many records share a sync, and thus
 // the cost per record. In the other phases the two clusters take turns.
 type Macro struct {
-	// PastBudget adds a last phase to each run, which measures throughput after the WAL has exceeded its size budget.
+	// PastBudget adds a last phase to each run, which measures throughput after the WAL has exceeded its size budget
+	// (gate.Sustained). See pastbudget.go.
 	PastBudget bool
 
 	lab            *lab.Lab

@@ -32,7 +32,7 @@ const (
 // AttributeBlocks is the number of four-run blocks that are profiled to find the functions that got slower.
 const AttributeBlocks = 12
 
-// attributionResult names the functions that got slower. It also holds the CPU profiles and the log of the profiled
+// attributionResult names the functions that got slower. It also holds the CPU profiles and the ledger of the profiled
 // runs, which the save method stores. A nil pointer means that no profiles were analyzed.
 type attributionResult struct {
 	*attribute.Attribution
@@ -173,9 +173,9 @@ func readRun(p *benchmark.Profiling, run string) (list []*profile.Profile, err e
 	}
 }
 
-// save writes the CPU profiles and the log of the profiled runs to dir. It writes one merged profile for each commit in
-// each block of runs. It also writes one overall profile per commit, for `go tool pprof -diff_base`. On an error, save
-// removes dir.
+// save writes the CPU profiles and the ledger of the profiled runs to dir. It writes one merged profile for each commit
+// in each block of runs. It also writes one overall profile per commit, for `go tool pprof -diff_base`. On an error,
+// save removes dir.
 func (a *attributionResult) save(dir string) (err error) {
 	a.Profiles = dir
 	defer func() {

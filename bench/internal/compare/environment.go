@@ -97,7 +97,7 @@ func (c *execution) check(ctx context.Context, side paired.Side) error {
 }
 
 // checkPastBudget drops the benchmark phase that exceeds the WAL budget if the base commit is too old to run it. The
-// head commit is not checked. If only the head commit cannot run the phase, its runs count as failures.
+// head commit is not checked. If only the head commit cannot run the phase, its unsuccessful runs count against it.
 func (c *execution) checkPastBudget(ctx context.Context) error {
 	m, ok := c.benchmark.(*benchmark.Macro)
 	if !ok || !m.PastBudget {
@@ -287,8 +287,8 @@ func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outc
 	return outs, nil
 }
 
-// Look reads the machine's CPU counters. It first waits for any background linker, whose CPU time would otherwise count
-// as interference from other processes.
+// Look reads the machine's clocks and its CPU and pressure counters. It first waits for any background linker, whose
+// CPU time would otherwise count as interference from other processes.
 func (c *execution) Look() paired.Reading {
 	c.next.Wait()
 	return paired.Look()

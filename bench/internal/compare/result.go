@@ -56,8 +56,7 @@ func (c *execution) described() map[string]any {
 // foreignCautionShare is a share of CPU time. If other processes use more than this share, the result gets a warning.
 const foreignCautionShare = 0.10
 
-// publish writes the result directory and prints the result. It moves the log of finished runs (the ledger) into that
-// directory.
+// publish writes the result directory and prints the result. It moves the ledger of finished runs into that directory.
 func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Verdict,
 	found *attributionResult) (*conclusion.Verdict, error) {
 	v.Decision = end.Decision
@@ -105,7 +104,7 @@ func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Ve
 	return v, c.print(run, v, dir.Path(), report)
 }
 
-// writeAttachments writes the files that accompany the run: the log of finished runs, the CPU profiles, the timing
+// writeAttachments writes the files that accompany the run: the ledger of finished runs, the CPU profiles, the timing
 // verdict, and the verdict on deterministic counters if the caller supplied one.
 func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *conclusion.Verdict,
 	found *attributionResult) error {
@@ -130,8 +129,8 @@ func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *con
 	return err
 }
 
-// record converts the log of finished runs to a record.Run. It groups the runs into one record.Arm for each combination
-// of commit (base or head) and block type. Failed and invalid runs are included.
+// record converts the ledger of finished runs to a record.Run. It groups the runs into one record.Arm for each
+// combination of commit (base or head) and block type. Failed and invalid runs are included.
 func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
 	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.benchmark.Units(),
 		Config:      c.described(),

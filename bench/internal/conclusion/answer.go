@@ -276,8 +276,8 @@ func speedOf(run *record.Run) Judgement {
 const comparable = ", so compare it with other runs with the same settings on this machine. " +
 	"A difference within the range of the repetitions is noise"
 
-// A run's speed counts as comparable if other processes disturbed at most 1/hitShare of its repetitions. The median
-// tolerates that many outliers.
+// A run's speed is not comparable if other processes disturbed more than 1/hitShare of its repetitions. The median
+// tolerates up to that many outliers.
 const hitShare = 40
 
 // disturbances counts the repetitions during which other work took too much CPU time. It also returns the largest share

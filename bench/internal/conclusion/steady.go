@@ -15,7 +15,8 @@ const ConfigWALBudget = "wal_budget_bytes"
 // BurstNote is added to the result of a benchmark that measured a short burst on empty brokers.
 const BurstNote = "a burst on empty brokers: a cluster past its WAL budget may be slower"
 
-// AimsAtSteadyState reports whether a benchmark was set up to measure with WAL reclaim and retention both active.
+// AimsAtSteadyState reports whether a run is a benchmark suite that was set up to measure with WAL reclaim and
+// retention both active.
 func AimsAtSteadyState(run *record.Run) bool {
 	return run.Kind == record.KindSuite && run.Config[ConfigWALBudget] != nil
 }

@@ -39,11 +39,12 @@ func rowsOf(names ...string) (list []Column) {
 	return list
 }
 
-// Counts lists the fault counters. They are summed over a run's repetitions, because a median would hide a single loss.
+// Counts lists the counts of faults, records and kills. They are summed over a configuration's repetitions, because a
+// median would hide a single loss.
 var Counts = map[string]bool{"lost": true, "duplicated": true, "reordered": true, "corrupted": true, "acked": true,
 	"errors": true, "kills": true, ValueUnchecked: true}
 
-// Middle formats the median of the column's quantity over a configuration's valid repetitions. For a fault counter
+// Middle formats the median of the column's quantity over a configuration's valid repetitions. For a quantity
 // listed in Counts, it formats the sum over all repetitions. It returns "-" if the quantity was not measured.
 func (c Column) Middle(arm *record.Arm) string {
 	if Counts[c.Name] {

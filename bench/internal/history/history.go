@@ -29,7 +29,7 @@ const (
 const schema = "dyno.history/1"
 
 // Line is one entry of the performance history, which compares a commit with the reference commit. Both commits are
-// measured at the same time on the same machine, so the history does not depend on the machine's speed.
+// measured at the same time on the same machine, so a slower machine affects both of them.
 type Line struct {
 	Schema      string    `json:"schema"`
 	At          time.Time `json:"at"`
@@ -118,8 +118,7 @@ func (l *Line) commitTime() time.Time {
 	return l.Committed
 }
 
-// Behind returns a message for each commit that has no measurements because it could not keep up with the reference
-// commit's workload.
+// Behind returns a message for each commit that has no ratios because it could not run the reference commit's workload.
 func Behind(lines []Line) (said []string) {
 	for _, l := range slices.SortedStableFunc(slices.Values(lines), byCommit) {
 		if l.Behind {

@@ -26,7 +26,8 @@ const (
 	// multiple, records would expire while they are still in the WAL, so WAL reclaim would never have to preserve any
 	// records.
 	retainedBudgets = 3
-	// retentionEvery is the interval between retention checks. It is short, so that nodes barely exceed their limit.
+	// retentionEvery is the interval between retention checks. It is short, so that a node exceeds its retention limit
+	// by only one second of load.
 	retentionEvery = time.Second
 )
 

@@ -213,7 +213,7 @@ func cellOf(u record.Unit, arm *record.Arm) string {
 	return r.CellText(arm)
 }
 
-// factors plots the measured speedups next to the claimed speedups.
+// factors plots the measured ratios, such as speedups, next to the claimed values.
 func (p *page) factors() (section, error) {
 	if len(p.Run.Verdict.Factors) == 0 {
 		return section{}, nil

@@ -131,8 +131,8 @@ func newPage(run *record.Run, dir, other string) (*page, error) {
 	return p, nil
 }
 
-// noteExpectationMismatch sets p.Misfit if the expected outcome stored in a benchmark result assumes a different number
-// of brokers than the run used.
+// noteExpectationMismatch sets p.Misfit if the expected outcome stored in a benchmark suite's result assumes a
+// different number of brokers than the run used.
 func (p *page) noteExpectationMismatch() {
 	nodes := fmt.Sprint(p.Run.Config["nodes"])
 	if nodes != "1" && strings.Contains(p.Run.Expectation, "one broker") { // Older results use this wording.
@@ -156,7 +156,7 @@ func previousRun(run *record.Run, root string) (*record.Run, error) {
 	return last.Run, err
 }
 
-// change compares a benchmark result with the previous result for the same settings and machine.
+// change compares a benchmark suite's result with the previous result for the same settings and machine.
 func (p *page) change() (section, error) {
 	if p.last == nil {
 		return section{}, nil

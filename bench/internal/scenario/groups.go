@@ -28,9 +28,11 @@ import (
 // library's own overhead would dominate the measurement.
 
 const (
-	groupName     = "measured"
-	groupRetry    = 50 * time.Millisecond  // backoff while the coordinator is unavailable
-	groupBeat     = 200 * time.Millisecond // heartbeat interval in the classic group protocol
+	groupName  = "measured"
+	groupRetry = 50 * time.Millisecond // backoff while the coordinator is unavailable
+	// groupBeat is the heartbeat interval in the classic group protocol, in which a member learns of a rebalance by
+	// heartbeat.
+	groupBeat     = 200 * time.Millisecond
 	groupSession  = 45 * time.Second
 	groupsReaders = 8
 )
