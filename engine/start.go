@@ -70,7 +70,7 @@ func Open(c Config) (*Node, error) {
 	report := lifecycle.Every(progressInterval, func(context.Context) {
 		n.logger.Info("starting", "now", n.life.Progress())
 	})
-	defer report.Close()
+	defer func() { _ = report.Close() }()
 	for _, step := range []func() error{
 		n.lock, n.listenAdmin, n.openLog, n.startPeers, n.rejoin, n.openRaft,
 		n.openMetadata, n.register, n.openReplicas, n.startLoops, n.serve,
