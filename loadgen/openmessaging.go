@@ -12,19 +12,19 @@ import (
 // openMessagingFile is a workload file of OpenMessaging Benchmark (openmessaging/benchmark, workloads/*.yaml). The doc
 // tags describe how each key is translated.
 type openMessagingFile struct {
-	ProducerRate float64 `yaml:"producerRate" doc:"rate; 0 (search for the maximum) is rejected: use dyno maxrate"`
+	ProducerRate float64 `yaml:"producerRate" doc:"sets the rate; to search for the maximum, use dyno maxrate instead of the value 0"`
 	Duration     int     `yaml:"testDurationMinutes" doc:"duration"`
 	Warmup       int     `yaml:"warmupDurationMinutes" doc:"warmup; none if omitted"`
 
-	Topics        int `yaml:"topics" doc:"a load uses one topic; with --create it gets the partitions of all topics"`
+	Topics        int `yaml:"topics" doc:"dyno uses a single topic, which --create gives as many partitions as these topics have in total"`
 	Partitions    int `yaml:"partitionsPerTopic" doc:"--partitions, with --create"`
 	Producers     int `yaml:"producersPerTopic" doc:"producers"`
 	Subscriptions int `yaml:"subscriptionsPerTopic" doc:"any value above 0 means one subscription"`
 	Consumers     int `yaml:"consumerPerSubscription" doc:"consumers"`
 
 	Size        int     `yaml:"messageSize" doc:"size, at least 40"`
-	Keys        string  `yaml:"keyDistributor" doc:"keys: none for NO_KEY, otherwise uniform:10000"`
-	Random      bool    `yaml:"useRandomizedPayloads" doc:"with randomBytesRatio: compressibility"`
+	Keys        string  `yaml:"keyDistributor" doc:"NO_KEY sends no keys; any other value sends 10,000 evenly distributed keys"`
+	Random      bool    `yaml:"useRandomizedPayloads" doc:"if true, randomBytesRatio sets how compressible the values are"`
 	RandomBytes float64 `yaml:"randomBytesRatio" doc:"1 - compressibility"`
 
 	PoolSize    int     `yaml:"randomizedPayloadPoolSize" doc:"ignored: each record has its own value"`

@@ -22,19 +22,19 @@ type workloadFile struct {
 	Warmup   time.Duration `yaml:"warmup" doc:"duration of the unmeasured load before the timed window (default none)"`
 
 	UntilSteady bool          `yaml:"until-steady" doc:"if true, end the window early once the load is steady"`
-	SteadyFor   time.Duration `yaml:"steady-for" doc:"how long the load must be steady for until-steady (default 60s)"`
+	SteadyFor   time.Duration `yaml:"steady-for" doc:"how long the load must be steady before the window ends early (default 60s)"`
 
 	Size            string  `yaml:"size" doc:"value size in bytes, or lognormal:MEAN[:SIGMA[:MAX]] (default 1024)"`
 	Keys            string  `yaml:"keys" doc:"none, uniform[:COUNT], zipf[:COUNT[:SKEW]] or hot[:COUNT[:HOT[:SHARE]]]"`
 	Compressibility float64 `yaml:"compressibility" doc:"fraction of a value that compression can remove, 0 to 1 (default 0)"`
 	Compression     string  `yaml:"compression" doc:"none, gzip, snappy, lz4 or zstd (default none)"`
 
-	Arrivals string `yaml:"arrivals" doc:"the arrival pattern for rate: uniform, poisson, burst or step (default uniform)"`
+	Arrivals string `yaml:"arrivals" doc:"the arrival pattern at a fixed rate: uniform, poisson, burst or step (default uniform)"`
 	Burst    struct {
 		Period time.Duration `yaml:"period" doc:"the time from the start of one burst to the next (default 1s)"`
 		Duty   float64       `yaml:"duty" doc:"the fraction of a period that a burst lasts, up to 1 (default 0.2)"`
 	} `yaml:"burst"`
-	Steps int `yaml:"steps" doc:"the number of steps in which step arrivals reach the full rate (default 5)"`
+	Steps int `yaml:"steps" doc:"the number of steps up to the full rate, if arrivals is step (default 5)"`
 
 	Acks      string        `yaml:"acks" doc:"all, 1 or 0 (default all)"`
 	Linger    time.Duration `yaml:"linger" doc:"how long a client waits to fill a batch (default 0)"`

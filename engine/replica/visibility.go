@@ -113,7 +113,7 @@ func (r *Replica) siteReplicatedIndex() ids.LogIndex {
 	return held[len(held)-r.sites.Min]
 }
 
-// attachVisibleIndex adds the index of the last entry that readers may see to m, if m goes from a leader to a follower.
+// attachVisibleIndex stores in m the index of the last readable entry, if m goes from a leader to a follower.
 func (r *Replica) attachVisibleIndex(m *raftpb.Message) {
 	if r.visibleIndex != ShowAll && fromLeader(m) {
 		m.RejectHint = uint64(r.visibleIndex) + 1

@@ -15,7 +15,7 @@ import (
 
 // A pass offloads a series of the oldest WAL segments to the partitions' files, in these steps:
 //
-//  1. Share the segments that consist mostly of large batches.
+//  1. Turn the segments that consist mostly of large batches into shared segments.
 //  2. Segment by segment, stage the entries in their partitions' files. A batch that stays in a shared segment is
 //     staged as a reference, an expired batch is skipped, and every other entry is copied.
 //  3. Checkpoint the files of each partition, once.

@@ -169,7 +169,7 @@ func (c *Cluster) Stop() error {
 	for _, n := range c.Nodes {
 		if n.running() && n.PID != c.Up.Cmd.Process.Pid {
 			err = errors.Join(err,
-				fmt.Errorf("node %d (pid %d) did not exit with the cluster and was killed", n.ID, n.PID),
+				fmt.Errorf("node %d (pid %d) was killed because it outlived the cluster", n.ID, n.PID),
 				syscall.Kill(n.PID, syscall.SIGKILL))
 		}
 	}
