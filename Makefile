@@ -12,7 +12,7 @@ SEEDS    ?= 1000
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
-SLOW     ?= ./bench/... ./cmd/dyno ./internal/compat/upgrade
+SLOW     ?= ./bench/... ./cmd/dyno ./engine/enginetest ./internal/clients ./internal/compat/upgrade ./internal/timeseries ./wal
 # Flags for one run of `make bench`, such as ARGS=--record.
 ARGS     ?=
 # Experiments run in full only if their results are recorded.
@@ -73,11 +73,12 @@ package: ## build archives and Debian packages of HEAD in bin/package
 build-peers: ## build bin/dyno-peers, a separate module that runs the systems that dyno is compared with
 	cd bench/peers && $(GO) build -o ../../bin/dyno-peers .
 
-# The slowest packages start first, and a third package runs while others wait for timers. Collecting garbage less often
+# The packages that wait longest start first, and a third package runs while others wait for timers. Collecting garbage less often
 # saves CPU time in the compiler, the linker and the tests.
+FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./internal/... ./bench/internal/... ./wal
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); under 5 minutes on 2 cores with a cold cache
-	GOGC=400 $(GO) test -p $$(($(PROCS) + 1)) -parallel 6 -vet=off -timeout 10m ./engine ./cmd/dyno ./wal ./engine/gossip ./...
+	GOGC=400 $(GO) test -p $$(($(PROCS) + 1)) -parallel 6 -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
 test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log

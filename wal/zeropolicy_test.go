@@ -1,6 +1,7 @@
 package wal_test
 
 import (
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,9 +84,12 @@ func (f *timedFile) WriteDirect(p []byte, off int64) (int, error) {
 	return f.File.WriteDirect(p, off)
 }
 
-// TestZeroPolicy checks that under a disk-bound load, the log finds the zero-filling mode that is faster for its frame
-// size and disk.
-func TestZeroPolicy(t *testing.T) {
+// TestLongZeroPolicy checks that under a disk-bound load, the log finds the zero-filling mode that is faster for its
+// frame size and disk.
+func TestLongZeroPolicy(t *testing.T) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("uses many seconds of CPU time; make test-slow runs it")
+	}
 	const segment, segments, payload = 4 << 20, 60, 8 << 10
 	for name, c := range map[string]struct {
 		speeds

@@ -58,7 +58,7 @@
 // fails, prints the last 300 lines of its trace. Add DYNO_SIM_ONLY='p3 .*voters|plan|wipe' to limit the trace to
 // matching lines. The fourth command checks that the simulation detects deliberate bugs.
 //
-// TestSimVariants reads the same environment variables as TestSim. Its variants cover other cluster sizes, small
+// TestLongSimVariants reads the same environment variables as TestSim. Its variants cover other cluster sizes, small
 // queues, offloading to files, shared segments (enabled at the start or midway), record deletion and snapshots, replica
 // moves, min.insync.replicas above the majority, and leases with the maximum clock drift.
 //

@@ -129,8 +129,12 @@ var narrow = replica.Config{
 	QueueBytesMax: 1500, ApplyBytesMax: 800,
 }
 
-// TestSimVariants runs the simulation on each of the variants. DYNO_SIM_SEEDS and DYNO_SIM_SEED apply to it as well.
-func TestSimVariants(t *testing.T) {
+// TestLongSimVariants runs the simulation on each of the variants. DYNO_SIM_SEEDS and DYNO_SIM_SEED apply to it as
+// well.
+func TestLongSimVariants(t *testing.T) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("uses many seconds of CPU time; make test-slow runs it")
+	}
 	for name, cfg := range variants {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && !cfg.Files {

@@ -19,8 +19,11 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// TestFranzGo needs only Go. make clients runs the other clients.
-func TestFranzGo(t *testing.T) {
+// TestLongFranzGo needs only Go. make clients runs the other clients.
+func TestLongFranzGo(t *testing.T) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("uses many seconds of CPU time; make test-slow runs it")
+	}
 	if testing.Short() {
 		t.Skip("runs processes")
 	}

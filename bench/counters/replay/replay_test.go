@@ -47,9 +47,12 @@ func TestMain(m *testing.M) {
 	Main(os.Stdout)
 }
 
-// TestRepeats checks that two processes produce the same counts, and that every metric is counted. A third process runs
-// goroutines in parallel, and must produce the same counts except for allocations.
-func TestRepeats(t *testing.T) {
+// TestLongRepeats checks that two processes produce the same counts, and that every metric is counted. A third process
+// runs goroutines in parallel, and must produce the same counts except for allocations.
+func TestLongRepeats(t *testing.T) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("uses many seconds of CPU time; make test-slow runs it")
+	}
 	t.Setenv(ChildEnv, "")
 	play := func() *counters.Set {
 		s, err := counters.Run(t.Context(), []string{os.Args[0]})
