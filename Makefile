@@ -77,7 +77,7 @@ build-peers: ## build bin/dyno-peers, a separate module that runs the systems th
 # saves CPU time in the compiler, the linker and the tests.
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./internal/... ./bench/internal/... ./wal
 .PHONY: test
-test: ## run all but the long tests, without vet (see make lint); under 5 minutes on 2 cores with a cold cache
+test: ## run all but the long tests, without vet (see make lint); about 5 minutes on 2 cores on a fresh clone
 	GOGC=400 $(GO) test -p $$(($(PROCS) + 1)) -parallel 6 -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
