@@ -380,7 +380,7 @@ func importName(i *ast.ImportSpec, p string) string {
 // The patterns are split so that this file does not match them.
 var (
 	unfinishedMarks = []string{"TO" + "DO", "FIX" + "ME"}
-	machineRoots    = []string{"/work/", "/root/", "/home/", "/tmp/", "/Users/"}
+	machineRoots    = rootDirs("work", "root", "home", "tmp", "Users")
 	unfinished      = regexp.MustCompile(`\b(` + strings.Join(unfinishedMarks, "|") + `)\b`)
 	machinePath     = regexp.MustCompile(`(^|[\s"'` + "`" + `=(:,])(` + strings.Join(machineRoots, "|") + `)[\w.]`)
 )
@@ -423,6 +423,14 @@ func TestTexts(t *testing.T) {
 		}
 		check(name, text)
 	}
+}
+
+// rootDirs returns the absolute paths of top-level directories, each with a trailing slash.
+func rootDirs(names ...string) (paths []string) {
+	for _, name := range names {
+		paths = append(paths, "/"+name+"/")
+	}
+	return paths
 }
 
 // distinctiveHost reports whether a host name is unlikely to appear in a text by chance.
