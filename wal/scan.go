@@ -48,7 +48,7 @@ func (w *window) at(pos int64, n int) ([]byte, error) {
 		want = int(max(0, rest))
 	}
 	if cap(w.buf) < want {
-		b := make([]byte, want, max(want, 2*scanChunkBytes))
+		b := make([]byte, want, max(want, int(min(2*scanChunkBytes, w.size))))
 		copy(b, w.buf[w.have-left:w.have])
 		w.buf = b
 	} else {
