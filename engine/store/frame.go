@@ -119,7 +119,7 @@ func frameAt(f io.ReaderAt, pos, length int64) (frame, error) {
 // scanFrames calls the visit callback for each frame of a file in order, until the callback fails or no valid frame
 // follows. It returns the position after the last frame that was visited successfully.
 func scanFrames(f io.ReaderAt, size int64, visit func(frame) error) (end int64, err error) {
-	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, size), 256<<10)
+	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, size), int(min(256<<10, size)))
 	for {
 		fr, err := readFrame(r, end)
 		if err == io.EOF || errors.Is(err, errFrame) {
@@ -138,7 +138,7 @@ func scanFrames(f io.ReaderAt, size int64, visit func(frame) error) (end int64, 
 // durableBeyond reports whether the invalid frame at pos was once durable, and is therefore corrupt rather than torn.
 // It searches the rest of the file for a valid frame whose durable watermark is beyond pos.
 func durableBeyond(f io.ReaderAt, pos, size int64) (bool, error) {
-	window := make([]byte, 64<<10)
+	window := make([]byte, min(64<<10, size))
 	for at := align(pos); at+frameHeaderBytes <= size; {
 		n, err := f.ReadAt(window, at)
 		if err != nil && err != io.EOF {
