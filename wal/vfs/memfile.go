@@ -40,23 +40,27 @@ func page(pages []*memPage, i int) *memPage {
 	return pages[i]
 }
 
-// own returns page i for modification, copying it if it is shared, and marks it as unsynced.
-func (n *memInode) own(i int) *memPage {
+// markDirty marks page i as unsynced, and keeps its current version if that version is unsynced too.
+func (n *memInode) markDirty(i int) {
 	for len(n.pages) <= i {
 		n.pages = append(n.pages, nil)
 	}
 	if n.owned == nil {
 		n.owned, n.dirty = map[int]bool{}, map[int][]*memPage{}
 	}
-	p := n.pages[i]
 	older, wasDirty := n.dirty[i]
 	if wasDirty && len(older) < olderMax {
-		older = append(older, p)
+		older = append(older, n.pages[i])
 		n.owned[i] = false
 	}
 	n.dirty[i] = older
 	delete(n.lost, i)
-	if !n.owned[i] || p == nil {
+}
+
+// own returns page i for modification, copying it if it is shared, and marks it as unsynced.
+func (n *memInode) own(i int) *memPage {
+	n.markDirty(i)
+	if p := n.pages[i]; !n.owned[i] || p == nil {
 		c := new(memPage)
 		if p != nil {
 			*c = *p
@@ -66,10 +70,21 @@ func (n *memInode) own(i int) *memPage {
 	return n.pages[i]
 }
 
+// zero overwrites page i with zeros. It allocates no page, because most zero-filled segments of a test stay unused.
+func (n *memInode) zero(i int) {
+	n.markDirty(i)
+	n.pages[i] = nil
+}
+
 func (n *memInode) write(p []byte, off int64) {
 	for len(p) > 0 {
 		i, at := int(off/pageBytes), int(off%pageBytes)
-		c := copy(n.own(i)[at:], p)
+		c := pageBytes
+		if at == 0 && len(p) >= pageBytes && *(*memPage)(p) == (memPage{}) {
+			n.zero(i)
+		} else {
+			c = copy(n.own(i)[at:], p)
+		}
 		p, off = p[c:], off+int64(c)
 	}
 	n.size = max(n.size, off)

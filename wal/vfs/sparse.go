@@ -69,7 +69,7 @@ func (f *memFile) Punch(off, n int64) error {
 	before := f.n.space()
 	for i := int(off / pageBytes); int64(i+1)*pageBytes <= min(off+n, f.n.size); i++ {
 		if !f.n.holes[i] {
-			clear(f.n.own(i)[:])
+			f.n.zero(i)
 			f.n.holes[i] = true
 		}
 	}
