@@ -36,7 +36,7 @@ const (
 
 // DurableByte picks a byte of a record below the durable watermark of the log in dir.
 func DurableByte(fsys vfs.FS, dir string, pick uint64) (name string, pos int64, ok bool) {
-	o := Options{FS: fsys, Dir: dir, ReadOnly: true}
+	o := Options{FS: fsys, Dir: dir, ReadOnly: true, WriteBytesMax: writeBytesMin}
 	o.setDefaults()
 	l := &Log{opts: o, streams: map[uint64]*stream{}, queue: newQueue(1)}
 	l.pool = newPool(l)

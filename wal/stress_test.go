@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -41,12 +42,14 @@ func testConcurrent(t *testing.T, fs vfs.FS, dir string, buffered bool) {
 			rng := rand.New(rand.NewPCG(id, 1))
 			for running.Load() > 0 {
 				readSome(t, l, id, rng)
+				runtime.Gosched() // otherwise the appenders run only when a reader is preempted
 			}
 		})
 	}
 	wg.Go(func() {
 		for running.Load() > 0 {
 			reclaimOne(t, l)
+			runtime.Gosched()
 		}
 	})
 	wg.Wait()

@@ -45,7 +45,7 @@ func must(t testing.TB, err error) {
 }
 
 func payload(stream, index, term uint64, n int) []byte {
-	b := fmt.Appendf(nil, "stream %d index %d term %d ", stream, index, term)
+	b := fmt.Appendf(make([]byte, 0, n+2), "stream %d index %d term %d ", stream, index, term)
 	for len(b) < n {
 		b = append(b, byte(index), byte(len(b)))
 	}
