@@ -221,20 +221,19 @@ func (c *cluster) check() (acked int) {
 }
 
 func TestClusterUnderFaults(t *testing.T) {
-	seeds := uint64(2)
+	seeds, groups := uint64(2), 4
 	if os.Getenv("DYNO_LONG") != "" {
-		seeds = 8
+		seeds, groups = 8, 12
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
-			synctest.Test(t, func(t *testing.T) { clusterUnderFaults(t, seed) })
+			synctest.Test(t, func(t *testing.T) { clusterUnderFaults(t, seed, groups) })
 		})
 	}
 }
 
-func clusterUnderFaults(t *testing.T, seed uint64) {
-	const groups = 12
+func clusterUnderFaults(t *testing.T, seed uint64, groups int) {
 	c := newCluster(t, seed, groups, 10*int(seed%2)) // with and without quiet groups
 	rng := rand.New(rand.NewPCG(seed, 9))
 	lossy := transport.Link{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, Loss: 0.02, Duplicate: 0.01,
