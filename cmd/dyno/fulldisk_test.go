@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -66,10 +65,7 @@ const leads = `dyno_raft_groups{role="leader"}`
 // tmpfs.
 func newFullDiskCluster(t *testing.T) *killedCluster {
 	dir := t.TempDir()
-	bin, err := exec.LookPath("dyno") // this binary, see TestMain
-	if err != nil {
-		t.Fatal(err)
-	}
+	bin := selfAsDyno(t)
 	c := &killedCluster{}
 	var peers []nodeconfig.Peer
 	for i := 1; i <= 3; i++ {

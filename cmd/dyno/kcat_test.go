@@ -29,7 +29,7 @@ func TestKcat(t *testing.T) {
 		t.Skip("no kcat here")
 	}
 	dir := t.TempDir()
-	b := newKilledBroker(t, buildDyno(t, dir), dir, 1)
+	b := newKilledBroker(t, selfAsDyno(t), dir, 1)
 	b.start()
 	b.awaitReady()
 	k := &kcat{t: t, bin: bin, broker: b.kafka}

@@ -33,7 +33,7 @@ func TestCrashKill(t *testing.T) {
 	}
 	kills := killsWanted(t)
 	dir := t.TempDir()
-	b := newKilledBroker(t, buildDyno(t, dir), dir, 1)
+	b := newKilledBroker(t, selfAsDyno(t), dir, 1)
 	b.start()
 	b.awaitReady()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute+time.Duration(kills)*5*time.Second)
@@ -77,10 +77,22 @@ type killedBroker struct {
 	cmd               *exec.Cmd
 }
 
+// selfAsDyno returns the path under which this test binary acts as dyno (see TestMain). Linking another binary takes
+// seconds.
+func selfAsDyno(t *testing.T) string {
+	t.Helper()
+	bin, err := exec.LookPath("dyno")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return bin
+}
+
+// buildDyno builds dyno in dir. It omits the debug information, which takes much of the linker's time.
 func buildDyno(t *testing.T, dir string) string {
 	t.Helper()
 	bin := filepath.Join(dir, "dyno")
-	if out, err := exec.Command("go", "build", "-o", bin, ".").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", bin, ".").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
 	return bin

@@ -29,7 +29,7 @@ func TestLongFranzGo(t *testing.T) {
 	}
 	dir := t.TempDir()
 	dyno := filepath.Join(dir, "dyno")
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", dyno, "dyno/cmd/dyno")
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", "-o", dyno, "dyno/cmd/dyno")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
