@@ -61,7 +61,8 @@ func testLog() WALConfig {
 		return WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 1 << 20, SpareSegments: 1, MoveEvery: time.Millisecond,
 			TailBytes: 64 << 10}
 	}
-	return WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 1 << 30}
+	// With segments of 2 MiB or more, each start of a node allocates 6 MiB to get a write buffer in huge pages.
+	return WALConfig{SegmentBytes: 2<<20 - 64<<10, BudgetBytes: 1 << 30}
 }
 
 // smallLog makes the WAL so small that its segments are offloaded constantly.
