@@ -1,4 +1,4 @@
-package lab_test
+package scenario_test
 
 import (
 	"context"
@@ -10,11 +10,7 @@ import (
 
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
-
-	"go.uber.org/goleak"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A partition has recovered at the first acknowledgement of a record sent after the kill. Records that were already in
 // flight prove nothing.

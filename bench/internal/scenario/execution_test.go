@@ -1,4 +1,4 @@
-package lab_test
+package scenario_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package process_test
+package scenario_test
 
 import (
 	"context"
@@ -10,17 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"dyno/bench"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
-
-	"go.uber.org/goleak"
 )
-
-func TestMain(m *testing.M) {
-	labtest.PlayDyno(bench.ServeChild)
-	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
-}
 
 // A node has caught up only when it has reached the cluster's commit indexes and is in every ISR.
 func TestCaughtUpIsCommittedAndInSync(t *testing.T) {
