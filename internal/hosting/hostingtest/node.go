@@ -158,10 +158,11 @@ func (r reply) Appended(a *partition.Append) { r <- a.Err }
 func encode(value []byte) []byte {
 	const lengthEnd, crcAt, attributesAt = 12, 17, 21
 	record := kmsg.Record{Value: value}
-	record.Length = int32(len(record.AppendTo(nil)) - 1) // a length of 0 takes one byte
+	buf := record.AppendTo(make([]byte, 0, len(value)+32))
+	record.Length = int32(len(buf) - 1) // a length of 0 takes one byte
 	b := (&kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: TimeMS, MaxTimestamp: TimeMS,
-		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: record.AppendTo(nil),
+		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: record.AppendTo(buf[:0]),
 	}).AppendTo(nil)
 	binary.BigEndian.PutUint32(b[lengthEnd-4:], uint32(len(b)-lengthEnd))
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], crc32.MakeTable(crc32.Castagnoli)))
