@@ -2,7 +2,6 @@ package tcp
 
 import (
 	"bytes"
-	"fmt"
 	"log/slog"
 	"net"
 	"runtime"
@@ -236,5 +235,3 @@ func ended(t testing.TB, nc net.Conn) {
 		t.Fatal("the connection was not closed")
 	}
 }
-
-func (n *node) String() string { return fmt.Sprintf("node %d", n.cfg.Node) }
