@@ -13,6 +13,10 @@ PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
 SLOW     ?= ./bench/... ./cmd/dyno ./engine/enginetest ./internal/clients ./internal/compat/upgrade ./internal/timeseries ./wal
+# The number of packages that make test-slow runs at a time. Tests that start clusters need the machine to themselves.
+SLOWPROCS ?= 1
+# Extra build tags for the simulation of whole nodes. With SIMTAGS=mutants, make sim reuses the build of make mutants.
+SIMTAGS  ?=
 # Flags for one run of `make bench`, such as ARGS=--record.
 ARGS     ?=
 # Experiments run in full only if their results are recorded.
@@ -34,8 +38,9 @@ S3SERVER    := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 CONCURRENT := ./wal/... ./engine/... ./internal/hosting ./internal/reclaim ./internal/localcluster ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \
 	$(addprefix ./bench/internal/,benchmark compare lab machine process scenario)
 
-# Packages with tests that need the build tag mutants. The names of these tests contain "Mutants".
-MUTATED := ./wal/ ./engine/ ./engine/store/ ./internal/reclaim/ ./engine/enginetest/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./bench/counters/replay/
+# Packages with tests that need the build tag mutants. The names of these tests contain "Mutants". The slowest
+# packages come first, so that they run while the other packages compile.
+MUTATED := ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/
 
 # An overlay that makes the Go runtime deterministic, for the simulation of whole nodes.
 SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay
@@ -87,7 +92,7 @@ test-long: ## run all tests with their long settings, then the engine tests with
 
 .PHONY: test-slow
 test-slow: ## run the tests of ten seconds or more, which make test skips; LONG=regexp selects tests
-	DYNO_LONG=1 $(GO) test -p 1 -count 1 -timeout 15m -run '^TestLong($(LONG))' $(SLOW)
+	DYNO_LONG=1 $(GO) test -p $(SLOWPROCS) -vet=off -count 1 -timeout 15m -run '^TestLong($(LONG))' $(SLOW)
 
 .PHONY: stress
 stress: ## repeat the tests for TIME (10m) next to BUSY busy loops (one per core); PKGS and RUN select tests
@@ -113,7 +118,7 @@ conformance: build-peers ## compare dyno's responses with Apache Kafka's on one 
 
 .PHONY: race
 race: ## run the tests of the concurrent packages under the race detector; RUN=regexp selects tests
-	$(GO) test -race -short -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
+	$(GO) test -race -short -vet=off -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
 
 .PHONY: lint
 lint: ## run gofmt, go vet (also on the macOS build), staticcheck, errcheck and ineffassign
@@ -137,7 +142,7 @@ fuzz: ## run every fuzz target for FUZZTIME (60s) each
 sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed: SEED=n
 	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/
 	$(SEEDED)
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -count 1 -timeout 12h -v -tags seeded $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED)
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED)
 
 .PHONY: crash
 crash: mutants ## simulate CUTS (200) power cuts, kill a broker KILLS (50) times, and run the mutants
