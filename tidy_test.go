@@ -393,7 +393,10 @@ func TestTexts(t *testing.T) {
 		t.Fatal(err)
 	}
 	hostName := regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `\b`)
-	suspects := slices.Concat(machineRoots, unfinishedMarks, []string{host})
+	suspects := slices.Concat(machineRoots, unfinishedMarks)
+	if distinctiveHost(host) {
+		suspects = append(suspects, host)
+	}
 	check := func(name string, text []byte) {
 		if bytes.IndexByte(text, 0) >= 0 {
 			return // binary
