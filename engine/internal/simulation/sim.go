@@ -20,6 +20,8 @@ type Config struct {
 	Length time.Duration
 	// Messages, if true, adds the network traffic and the clients' debug logs to the trace.
 	Messages bool
+	// OnViolation, if set, is called with each violation as soon as it is found.
+	OnViolation func(string) `json:"-"`
 }
 
 // Result is the outcome of a run.
@@ -54,7 +56,7 @@ func Simulate(cfg Config) *Result {
 	}
 	seedRuntime(cfg.Seed + 1)
 	t := newTrace()
-	t.messages = cfg.Messages
+	t.messages, t.onViolation = cfg.Messages, cfg.OnViolation
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
 	if restores(cfg.Seed) {
 		r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}

@@ -100,6 +100,9 @@ func TestOne(t *testing.T) {
 	if err := json.Unmarshal([]byte(args), &cfg); err != nil {
 		t.Fatal(err)
 	}
+	if os.Getenv("DYNO_SIM_MUTANT") != "" { // the first violation detects the mutant
+		cfg.OnViolation = func(line string) { exitWith(t, &Result{Violations: []string{line}}) }
+	}
 	runtime.MemProfileRate = 0 // the profiler samples at random
 	cryptotest.SetGlobalRandom(t, cfg.Seed)
 	normalizeHeap()
@@ -115,6 +118,11 @@ func TestOne(t *testing.T) {
 		}
 	}
 	r.Trace = nil
+	exitWith(t, r)
+}
+
+// exitWith prints the result for replay and ends the child process.
+func exitWith(t *testing.T, r *Result) {
 	out, err := json.Marshal(r)
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 
 // trace records the events of a run. Its hash covers the whole run, so two runs with the same hash behaved identically.
 type trace struct {
+	onViolation func(string) // may be nil
+
 	mu         sync.Mutex // guards the fields below
 	hash       hash.Hash64
 	lines      []string // the most recent lines
@@ -67,6 +69,9 @@ func (t *trace) violation(format string, args ...any) {
 	t.put("VIOLATION " + line)
 	if len(t.violations) < violationsMax {
 		t.violations = append(t.violations, line)
+	}
+	if t.onViolation != nil {
+		t.onViolation(line)
 	}
 }
 
