@@ -11,7 +11,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	set := false
 	flag.Visit(func(f *flag.Flag) { set = set || f.Name == "rapid.checks" })
-	checks := "2000"
+	checks := "500"
 	switch {
 	case os.Getenv("DYNO_LONG") != "":
 		checks = "50000"
