@@ -57,13 +57,18 @@ const (
 // ClosedLoop is set, the run saturates the cluster.
 type Config struct {
 	Brokers []string // host:port; required
-	Topic   string   // default dyno-load
+	Topic   string   // one name, or several names separated by commas; default dyno-load
+	// Topics, if above 1, replaces each name in Topic with that many topics: NAME-0, NAME-1 and so on. Each producer
+	// writes to one topic. If there are fewer producers than topics, the topics are divided among the producers.
+	Topics int
 	// Create creates a missing topic, using the fields Partitions (default 8) and RF (default 1).
 	Create bool
 	// Delete deletes the topic after the run if this run created it.
 	Delete     bool
 	Partitions int
 	RF         int
+	// TopicConfigs holds the configs of the topics that the run creates, such as retention.ms.
+	TopicConfigs map[string]string
 
 	Acks       Acks
 	Rate       float64 // total records/s of all producers; setting it selects an open loop
@@ -74,13 +79,34 @@ type Config struct {
 	Records   int64         // if set, the timed window ends after this many records
 	Warmup    time.Duration // unmeasured load before the timed window
 	Producers int           // default 2; ignored in a closed loop
-	Consumers int           // number of consumers that read during the run
 	Seed      uint64        // random seed; default 1
+
+	// Consumers is the number of consumers that read during the run. With Groups, it is the number of members of each
+	// group, and defaults to 1.
+	Consumers int
+	// Groups is the number of consumer groups that read each topic. Each group receives every record of its topic.
+	Groups int
+	// GroupPrefix starts the id of each group; default dyno-load. The rest of the id is unique to the run.
+	GroupPrefix string
+	// RebalanceEvery, if set, makes each group rebalance at this interval.
+	RebalanceEvery time.Duration
+	// Backlog, if set, pauses the consumers at the start of the timed window, until they are this many bytes behind.
+	// Each group's unread bytes count separately. The consumers then drain the backlog, and Duration counts from the
+	// moment at which the backlog is drained.
+	Backlog int64
+	// BacklogDrain is the share of the backlog that the consumers must read for it to count as drained; default 1.
+	BacklogDrain float64
 
 	Workload    Workload
 	Linger      time.Duration
 	Compression string // none (default), gzip, snappy, lz4, zstd
 	Inflight    int    // produce requests per connection; default 5; must be 5 for an idempotent producer
+	// BatchBytes limits the size of a batch before compression. The default is 1,000,000 bytes, or the topics'
+	// max.message.bytes if that is lower. The limit is raised if the largest record would not fit.
+	BatchBytes int
+	// ClientID is the client id of the producers, which quotas can refer to; default dyno-load. If ClientID is set, the
+	// consumers use it too.
+	ClientID string
 
 	// Spread is how many bytes of keyless records go to one partition before the producer moves to the next. The
 	// default is StickyBytes. A value of 1 changes the partition after every record.
@@ -134,6 +160,13 @@ type Config struct {
 	// Capacity, if positive, is the load generator's maximum rate in records/s, as measured earlier for the same
 	// workload. The run then does not measure that rate again.
 	Capacity float64
+
+	// Events makes the run record stalls, errors, leader changes and rebalances in Detail.Events. The run then requests
+	// the topics' metadata about once a second.
+	Events bool
+
+	// Agents, if set, send and consume the records instead of this process. Run closes their connections.
+	Agents []Agent
 
 	// Acked, if set, is called for every acknowledged record, with the time since the record was passed to the client.
 	// Calls for one producer are serialised. It must not block.

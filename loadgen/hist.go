@@ -121,6 +121,7 @@ type interval struct {
 	Unknown      int64      `json:"unknown"`
 	Consumed     int64      `json:"consumed"`
 	Backpressure int64      `json:"backpressure"`
+	Lag          *int64     `json:"lag,omitempty"` // acknowledged records that the live consumers have yet to read
 	Response     *Quantiles `json:"response_ns"`
 	Service      *Quantiles `json:"service_ns"`
 	Delay        *Quantiles `json:"delay_ns"`

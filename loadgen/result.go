@@ -96,6 +96,18 @@ type Detail struct {
 	Interrupted  bool             `json:"interrupted"`
 	// Kept is true if the topic was kept for diagnosis despite Config.Delete.
 	Kept bool `json:"topic_kept,omitempty"`
+	// Begun is the wall time at which the warm-up began. The times in series.jsonl and in Events count from it.
+	Begun time.Time `json:"begun,omitzero"`
+	// Failure says why the run ended early, for example because an agent was lost. It is empty if the run completed.
+	Failure string `json:"failure,omitempty"`
+	// Events lists what the clients noticed, in the order of their start. It is empty without Config.Events.
+	Events []Event `json:"events,omitempty"`
+	// EventsDropped counts the events that did not fit into Events.
+	EventsDropped int64 `json:"events_dropped,omitempty"`
+	// Consumption describes the live consumers. It is nil if the run had none.
+	Consumption *Consumption `json:"consumption,omitempty"`
+	// Fleet describes the agents. It is nil if this process sent the load.
+	Fleet *Fleet `json:"fleet,omitempty"`
 }
 
 // JSON returns the object that `dyno load --json` prints, with a final newline.

@@ -20,6 +20,8 @@ type Workload struct {
 	// Compressibility is the share of a value's body that a codec can remove. The default of 0 is incompressible, and
 	// 0.75 compresses to about a quarter.
 	Compressibility float64
+	// Samples, if set, supplies the user's own values, keys or headers.
+	Samples *Samples
 }
 
 // Size is the distribution of value sizes in bytes, including the header.

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"errors"
+	"context"
 	"fmt"
-	"os"
 	"strings"
 
-	"dyno/bench/record"
 	"dyno/internal/exitcode"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
@@ -40,9 +38,11 @@ const loadExamples = `  dyno load --brokers a:9092,b:9092 --topic t --create --p
 // loadFlags holds the flags that do not map directly to a field of loadgen.Config.
 type loadFlags struct {
 	acks, size, keys, arrivals string
-	workload, out              string
-	saturate, read, json       bool
+	workload                   string
+	saturate, read             bool
 	cluster                    clusterFlags
+	result                     loadResultFlags
+	agents                     agentFlags
 }
 
 // newLoadCommand returns `dyno load`.
@@ -67,11 +67,14 @@ OpenMessaging Benchmark workloads are accepted too. A workload file has these ke
 			if err := fl.apply(cmd, &cfg); err != nil {
 				return exitcode.Wrap(exitcode.Usage, err)
 			}
-			return runLoad(cmd, cfg, &fl)
+			if fl.agents.printsManifest() {
+				return fl.agents.printManifest(cmd, cfg)
+			}
+			return fl.result.run(cmd, cfg, fl.generator(cmd))
 		},
 	}
 	addLoadFlags(cmd, &cfg, &fl)
-	removeStaleOutputFirst(cmd, fl.removeStaleOutput)
+	removeStaleOutputFirst(cmd, fl.result.removeStaleOutput)
 	return cmd
 }
 
@@ -117,9 +120,8 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.BoolVar(&cfg.VerifyLive, "verify-live", false,
 		"verify every record during the load, so that retention can delete records before the run ends")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload")
-	f.StringVar(&fl.out, "out", "",
-		"directory for the histograms, the time series, and the result in JSON and Prometheus format")
-	f.BoolVar(&fl.json, "json", false, "print one JSON object (dyno.load/1) on standard output")
+	fl.result.add(cmd)
+	fl.agents.add(cmd)
 }
 
 // apply parses the flags into cfg. Settings that no flag specifies are taken from the workload file, if there is one.
@@ -181,78 +183,15 @@ func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 	return nil
 }
 
-// removeStaleOutput removes the files of an earlier load run from the --out directory.
-func (fl *loadFlags) removeStaleOutput() error {
-	if fl.out == "" {
-		return nil
-	}
-	return record.Forget(fl.out, loadgen.Files()...)
-}
+// generator runs a load: in this process, on agents, or as a read.
+type generator func(context.Context, loadgen.Config) (*loadgen.Result, error)
 
-// runLoad runs the load generator and reports the result.
-func runLoad(cmd *cobra.Command, cfg loadgen.Config, fl *loadFlags) error {
-	if fl.out != "" {
-		if err := ensureWritable(fl.out); err != nil {
-			return exitcode.Wrap(exitcode.Usage, err)
-		}
-	}
-	report, done := loadgen.NewProgress(cmd.ErrOrStderr(), stderrIsTerminal())
-	cfg.Progress = report
-	run := loadgen.Run
+// generator returns the function that runs the load that the flags describe.
+func (fl *loadFlags) generator(cmd *cobra.Command) generator {
 	if fl.read {
-		run = loadgen.Read
+		return loadgen.Read
 	}
-	r, err := run(cmd.Context(), cfg)
-	done()
-	var werr error
-	if r != nil {
-		werr = writeLoad(cmd, r, fl)
-		if v := r.Violation(); v != "" { // a violated guarantee takes precedence over all other errors
-			return exitcode.Wrap(exitcode.Violation, errors.Join(fmt.Errorf("violation: %s", v), err, werr))
-		}
-		if missing := r.Incomplete(); missing != "" {
-			err = errors.Join(err,
-				fmt.Errorf("%s; add --consumers, lower the rate, or increase the retention", missing))
-		}
-	}
-	if errors.Is(err, loadgen.ErrUsage) {
-		return exitcode.Wrap(exitcode.Usage, err)
-	}
-	return exitcode.Wrap(exitcode.Unavailable, errors.Join(err, werr))
-}
-
-// ensureWritable creates dir and checks that it is writable. Otherwise a bad directory would be noticed only at the end
-// of the run, when the results are saved.
-func ensureWritable(dir string) error {
-	err := os.MkdirAll(dir, 0o755)
-	if err != nil {
-		return usageError("--out: %v", err)
-	}
-	f, err := os.CreateTemp(dir, ".probe-*")
-	if err != nil {
-		return usageError("--out: %v", err)
-	}
-	return errors.Join(f.Close(), os.Remove(f.Name()))
-}
-
-// writeLoad prints the result before it writes the files, so that a full disk does not lose the verdict.
-func writeLoad(cmd *cobra.Command, r *loadgen.Result, fl *loadFlags) error {
-	err := printLoad(cmd, r, fl)
-	if fl.out != "" {
-		err = errors.Join(err, r.WriteDir(fl.out))
-	}
-	return err
-}
-
-func printLoad(cmd *cobra.Command, r *loadgen.Result, fl *loadFlags) error {
-	if !fl.json {
-		return r.WriteText(cmd.OutOrStdout())
-	}
-	raw, err := r.JSON()
-	if err == nil {
-		_, err = cmd.OutOrStdout().Write(raw)
-	}
-	return err
+	return fl.agents.generator(cmd)
 }
 
 // keyList formats the keys of a configuration file for a help text.

@@ -1,0 +1,29 @@
+package loadgen
+
+import "time"
+
+// Consumption describes how the live consumers kept up with the producers.
+type Consumption struct {
+	Groups int `json:"groups"` // consumer groups per topic; 0 if the consumers formed no group
+	// LagMax is the highest number of acknowledged records that were unread, summed over all groups. It is sampled once
+	// a second.
+	LagMax int64 `json:"lag_max"`
+	// Redelivered counts the records that a group received again after a rebalance.
+	Redelivered int64 `json:"redelivered"`
+	// Pauses counts how often a member stopped consuming for a rebalance, and PauseMax is the longest such pause.
+	Pauses   int64         `json:"rebalance_pauses"`
+	PauseMax time.Duration `json:"rebalance_pause_max_ns"`
+	// Backlog is nil without Config.Backlog.
+	Backlog *Backlog `json:"backlog,omitempty"`
+}
+
+// Backlog describes how a backlog was built and drained.
+type Backlog struct {
+	Records int64         `json:"records"`  // unread records when the consumers resumed
+	Build   time.Duration `json:"build_ns"` // how long the consumers were paused
+	Drain   time.Duration `json:"drain_ns"` // how long the consumers worked on the backlog
+	// Drained is false if the run ended before the consumers had caught up.
+	Drained bool `json:"drained"`
+	// ReadPerS is the number of records that the consumers read per second while they drained the backlog.
+	ReadPerS float64 `json:"read_per_s"`
+}
