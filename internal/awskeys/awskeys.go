@@ -15,6 +15,10 @@ import (
 	"dyno/internal/textfile"
 )
 
+// ErrNoKeys means that the environment has no keys, and that the default credentials file or its default profile does
+// not exist.
+var ErrNoKeys = errors.New("no AWS keys")
+
 // Keys are a user's AWS credentials. They must never be printed.
 type Keys struct{ Access, Secret, Token string }
 
@@ -35,24 +39,24 @@ func readProfile(profile, file string) (Keys, error) {
 	if name == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return Keys{}, err
+			return Keys{}, fmt.Errorf("%w: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", ErrNoKeys, err)
 		}
 		name = filepath.Join(home, ".aws", "credentials")
 	}
 	profile = cmp.Or(profile, os.Getenv("AWS_PROFILE"), "default")
 	const way = "`aws configure export-credentials --format env` prints the keys of a role or a single sign-on session"
 	text, err := textfile.Read(name)
+	values := section([]byte(text), profile)
 	var at *os.PathError
 	switch {
 	case errors.As(err, &at) && file != "":
 		return Keys{}, fmt.Errorf("cannot read the given AWS credentials file: %w", at.Err)
-	case errors.Is(err, os.ErrNotExist):
+	case errors.Is(err, os.ErrNotExist), err == nil && file == "" && profile == "default" && len(values) == 0:
 		return Keys{},
-			fmt.Errorf("no AWS keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or write %s; %s", name, way)
+			fmt.Errorf("%w: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or write %s; %s", ErrNoKeys, name, way)
 	case err != nil:
 		return Keys{}, fmt.Errorf("AWS credentials: %w", err)
 	}
-	values := section([]byte(text), profile)
 	keys := Keys{values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"]}
 	if keys.Access == "" || keys.Secret == "" {
 		return Keys{},

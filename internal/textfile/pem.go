@@ -11,27 +11,22 @@ import (
 // Certificates reads CA certificates from a PEM file.
 func Certificates(path string) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
-	return pool, AddCertificates(pool, path)
-}
-
-// AddCertificates adds the certificates of a PEM file to pool.
-func AddCertificates(pool *x509.CertPool, path string) error {
-	b, err := readPEM(path)
+	b, err := ReadPEM(path)
 	if err == nil && !pool.AppendCertsFromPEM(b) {
 		err = fmt.Errorf("%s contains no PEM certificate: want a block that begins with -----BEGIN CERTIFICATE-----",
 			path)
 	}
-	return err
+	return pool, err
 }
 
 // KeyPair reads a certificate and its private key from PEM files. Intermediate certificates may follow the certificate
 // in its file. The two paths may be the same.
 func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
-	cert, err := readPEM(certPath)
+	cert, err := ReadPEM(certPath)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := readPEM(keyPath)
+	key, err := ReadPEM(keyPath)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -46,9 +41,9 @@ func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// readPEM returns the contents of a PEM file with the white space around each line removed. Text between the blocks may
+// ReadPEM returns the contents of a PEM file with the white space around each line removed. Text between the blocks may
 // be in any encoding, because openssl writes subject names there.
-func readPEM(path string) ([]byte, error) {
+func ReadPEM(path string) ([]byte, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err

@@ -8,10 +8,11 @@
 // # Invariants
 //
 //   - The types TLS and SASL contain only the locations of secrets, so their values can be printed, compared and passed
-//     to another process.
+//     to another process on this machine. For another machine, Pack reads the secrets, and Unpack keeps them in memory.
 //   - Errors never contain a secret. They also omit the path of a secret file, in case the user gave the secret itself
 //     instead of a path.
-//   - Tokens and AWS keys are reloaded for later logins, so they can be replaced during a run.
+//   - Tokens and AWS keys are reloaded for later logins, so they can be replaced during a run. Packed tokens and keys
+//     cannot be replaced.
 //
-// Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), properties.go.
+// Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), properties.go, pack.go.
 package login

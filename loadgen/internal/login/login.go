@@ -23,7 +23,7 @@ const (
 	AWSMSKIAM   = "AWS_MSK_IAM"
 )
 
-// SASL configures client authentication. It contains the locations of secrets, never the secrets themselves.
+// SASL configures client authentication. Its exported fields contain the locations of secrets, never the secrets.
 type SASL struct {
 	Mechanism string // one of the mechanism constants; empty disables authentication
 	// User is the user name. For AWS_MSK_IAM it is the AWS profile. For OAUTHBEARER it is the client id, or empty if
@@ -36,6 +36,8 @@ type SASL struct {
 	TokenURL   string // OAUTHBEARER: the endpoint that issues tokens for User and its secret
 	Scope      string // OAUTHBEARER: space-separated scopes to request
 	Extensions string // OAUTHBEARER: key=value,… pairs sent to the broker with the token
+
+	packed *sealed // set by Unpack; replaces PassFile
 }
 
 // Parse parses mechanism:user:secret, in which secret is a file or env:NAME. The mechanism is case-insensitive, and
@@ -141,6 +143,9 @@ const (
 // the user may have given the password instead of a path.
 func (s *SASL) secret() (string, error) {
 	const where = "the third part of mechanism:user:passfile"
+	if s.packed != nil {
+		return string(s.packed.Secret), nil
+	}
 	if name, ok := strings.CutPrefix(s.PassFile, fromEnv); ok {
 		if v := os.Getenv(name); v != "" {
 			return v, nil

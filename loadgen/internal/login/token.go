@@ -19,8 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials" // handles the endpoints' authentication styles and response formats
-
-	"dyno/internal/textfile"
 )
 
 const (
@@ -115,11 +113,11 @@ func newTokenSource(s *SASL, secret string, t *TLS) (*tokenSource, error) {
 	if err != nil || roots == nil {
 		roots = x509.NewCertPool()
 	}
-	if t.CA != "" {
-		if err := textfile.AddCertificates(roots, t.CA); err != nil {
-			return nil, fmt.Errorf("failed to load the TLS CA: %w", err)
-		}
+	c, err := t.read()
+	if err != nil {
+		return nil, err
 	}
+	roots.AppendCertsFromPEM(c.CAs)
 	at, err := url.Parse(s.TokenURL)
 	if err != nil {
 		return nil, errors.New("token endpoint: want a URL, https://HOST/PATH")
