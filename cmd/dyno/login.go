@@ -26,7 +26,8 @@ func (fl *clusterFlags) add(cmd *cobra.Command) {
 		"client.properties file as for Kafka's tools, with brokers, TLS and SASL; flags override it")
 	f.BoolVar(&fl.tls.Enable, "tls", false,
 		"use TLS and trust the system's CAs; the other --tls-* flags also enable TLS")
-	f.StringVar(&fl.tls.CA, "tls-ca", "", "PEM file of the CA that signed the brokers' certificates; enables TLS")
+	f.StringVar(&fl.tls.CA, "tls-ca", "",
+		"PEM file, trust store or directory with the CA that signed the brokers' certificates; enables TLS")
 	f.StringVar(&fl.tls.Cert, "tls-cert", "", "PEM file of the client's certificate")
 	f.StringVar(&fl.tls.Key, "tls-key", "", "PEM file of the client's private key")
 	f.StringVar(&fl.tls.ServerName, "tls-server-name", "",
@@ -44,7 +45,9 @@ aws-msk-iam[:PROFILE]`)
 func (fl *clusterFlags) apply(brokers *[]string, t *loadgen.TLSConfig, s *loadgen.SASLConfig) (err error) {
 	if fl.config != "" {
 		var found []string
-		if found, *t, *s, err = loadgen.ReadClientProperties(fl.config); err != nil {
+		found, *t, *s, err = loadgen.ReadClientProperties(fl.config)
+		// After an error, the SASL settings are set only if they caused the error. --sasl replaces them.
+		if err != nil && (fl.sasl == "" || *s == loadgen.SASLConfig{}) {
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		if len(*brokers) == 0 {

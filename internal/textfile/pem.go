@@ -6,12 +6,13 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"regexp"
 )
 
 // Certificates reads CA certificates from a PEM file.
 func Certificates(path string) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
-	b, err := ReadPEM(path)
+	b, err := readPEM(path)
 	if err == nil && !pool.AppendCertsFromPEM(b) {
 		err = fmt.Errorf("%s contains no PEM certificate: want a block that begins with -----BEGIN CERTIFICATE-----",
 			path)
@@ -22,11 +23,11 @@ func Certificates(path string) (*x509.CertPool, error) {
 // KeyPair reads a certificate and its private key from PEM files. Intermediate certificates may follow the certificate
 // in its file. The two paths may be the same.
 func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
-	cert, err := ReadPEM(certPath)
+	cert, err := readPEM(certPath)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := ReadPEM(keyPath)
+	key, err := readPEM(keyPath)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -41,9 +42,8 @@ func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// ReadPEM returns the contents of a PEM file with the white space around each line removed. Text between the blocks may
-// be in any encoding, because openssl writes subject names there.
-func ReadPEM(path string) ([]byte, error) {
+// readPEM reads a PEM file and normalises it with PEM.
+func readPEM(path string) ([]byte, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -56,20 +56,31 @@ func ReadPEM(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is a Java keystore: export its certificates as PEM with keytool -exportcert -rfc",
 			path)
 	}
+	if raw, err = PEM(raw); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return raw, nil
+}
+
+// pemBoundary matches the line that begins or ends a PEM block, with the white space around it.
+var pemBoundary = regexp.MustCompile(`\s*(-----(?:BEGIN|END) [A-Z0-9 ]+-----)\s*`)
+
+// PEM normalises text for package encoding/pem. It removes the white space around each line, and it restores the line
+// breaks around a block, which are lost if files are concatenated or if the block is a value in a properties file. Text
+// between the blocks may be in any encoding, because openssl writes subject names there.
+func PEM(raw []byte) ([]byte, error) {
 	if order := detectUTF16(raw); order != nil {
 		text, err := fromUTF16(raw, order)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
+			return nil, err
 		}
 		raw = []byte(text)
 	}
 	raw = bytes.ReplaceAll(raw, []byte(byteOrderMark), nil)
 	raw = bytes.ReplaceAll(bytes.ReplaceAll(raw, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
-	// If two PEM files were concatenated without a newline between them, insert the newline.
-	raw = bytes.ReplaceAll(raw, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
-	lines := bytes.Split(raw, []byte("\n"))
+	lines := bytes.Split(pemBoundary.ReplaceAll(raw, []byte("\n$1\n")), []byte("\n"))
 	for i := range lines {
 		lines[i] = bytes.TrimSpace(lines[i])
 	}
-	return append(bytes.Join(lines, []byte("\n")), '\n'), nil
+	return bytes.Join(lines, []byte("\n")), nil
 }

@@ -43,6 +43,7 @@ func TestPEM(t *testing.T) {
 		"old Mac":  func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r")) },
 		"UTF-16":   func(b []byte) []byte { return wideBytes(byteOrderMark+string(b), true) },
 		"indented": func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte(" \n  ")) },
+		"one line": func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte(" ")) },
 		"titled":   func(b []byte) []byte { return append([]byte("friendlyName: Jos\xe9\n"), b...) },
 	} {
 		path := write(t, saved(cert))

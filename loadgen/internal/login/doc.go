@@ -1,5 +1,5 @@
 // Package login builds the TLS configuration and the SASL mechanism that all clients of the load generator share. It
-// reads them from files, environment variables or a Java client.properties file.
+// reads them from files, environment variables or a Java or librdkafka client.properties file.
 //
 // It does not connect to brokers. The only address that it contacts is the OAuth token endpoint that the user
 // configured, which must use HTTPS or be on this machine. It never queries a cloud metadata service for instance or
@@ -14,5 +14,6 @@
 //   - Tokens and AWS keys are reloaded for later logins, so they can be replaced during a run. Packed tokens and keys
 //     cannot be replaced.
 //
-// Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), properties.go, pack.go.
+// Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), tls.go, keystore.go, properties.go
+// and pack.go.
 package login

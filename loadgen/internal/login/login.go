@@ -23,6 +23,9 @@ const (
 	AWSMSKIAM   = "AWS_MSK_IAM"
 )
 
+// delegationToken is the only extension of SCRAM. It means that the user and password are a Kafka delegation token.
+const delegationToken = "tokenauth=true"
+
 // SASL configures client authentication. Its exported fields contain the locations of secrets, never the secrets.
 type SASL struct {
 	Mechanism string // one of the mechanism constants; empty disables authentication
@@ -35,7 +38,7 @@ type SASL struct {
 
 	TokenURL   string // OAUTHBEARER: the endpoint that issues tokens for User and its secret
 	Scope      string // OAUTHBEARER: space-separated scopes to request
-	Extensions string // OAUTHBEARER: key=value,… pairs sent to the broker with the token
+	Extensions string // OAUTHBEARER: key=value,… pairs sent to the broker with the token; SCRAM: tokenauth=true
 
 	packed *sealed // set by Unpack; replaces PassFile
 }
@@ -93,7 +96,7 @@ func (s *SASL) Validate(overTLS bool) error {
 	switch {
 	case s.Mechanism == AWSMSKIAM && !overTLS:
 		return errors.New("sasl: AWS_MSK_IAM requires TLS: add --tls")
-	case s.Mechanism != OAuthBearer && (s.TokenURL != "" || s.Scope != "" || s.Extensions != ""):
+	case s.Mechanism != OAuthBearer && (s.TokenURL != "" || s.Scope != "" || s.Extensions != "" && !s.delegated()):
 		return errors.New("sasl: a token endpoint, scope or extensions require OAUTHBEARER: " +
 			"give --sasl oauthbearer:client-id:secretfile")
 	case s.Mechanism != OAuthBearer:
@@ -108,6 +111,10 @@ func (s *SASL) Validate(overTLS bool) error {
 		return err
 	}
 	return checkEndpoint(s.TokenURL)
+}
+
+func (s *SASL) delegated() bool {
+	return s.Extensions == delegationToken && (s.Mechanism == Scram256 || s.Mechanism == Scram512)
 }
 
 // Load reads the secret and returns the mechanism. If there is a token endpoint, Load fetches the first token, so that
@@ -126,9 +133,9 @@ func (s *SASL) Load(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	}
 	switch s.Mechanism {
 	case Scram256:
-		return scram.Auth{User: s.User, Pass: pass}.AsSha256Mechanism(), nil
+		return scram.Auth{User: s.User, Pass: pass, IsToken: s.delegated()}.AsSha256Mechanism(), nil
 	case Scram512:
-		return scram.Auth{User: s.User, Pass: pass}.AsSha512Mechanism(), nil
+		return scram.Auth{User: s.User, Pass: pass, IsToken: s.delegated()}.AsSha512Mechanism(), nil
 	}
 	return plain.Auth{User: s.User, Pass: pass}.AsMechanism(), nil
 }

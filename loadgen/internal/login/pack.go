@@ -37,6 +37,7 @@ type sealed struct{ *bundle }
 // trusts the CAs of its own system.
 func Pack(t TLS, s SASL) ([]byte, error) {
 	b := bundle{TLS: t, SASL: s}
+	b.TLS.Properties = ""
 	err := s.Validate(t.On())
 	if err == nil {
 		b.Certificates, err = t.read()

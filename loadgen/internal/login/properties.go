@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	javaprops "github.com/magiconair/properties" // handles escapes, continuation lines and all three separators
 
@@ -16,147 +18,214 @@ import (
 )
 
 // properties is a parsed client.properties file. Only the broker, TLS and SASL settings are used, under their Java or
-// librdkafka names. Producer and consumer settings are ignored.
+// librdkafka names. A setting is checked only when it is used, so a leftover line never makes the file invalid. The
+// zero value has no settings.
 type properties struct {
-	path string
-	all  *javaprops.Properties
-	jaas map[string]string // options of sasl.jaas.config
+	path   string
+	values map[string]string // placeholders are not yet resolved
+	err    error             // the first error in a setting that was used
 }
 
-// unsupportedSettings maps the TLS and authentication settings that are not supported to advice for the user.
-var unsupportedSettings = map[string]string{
-	"ssl.truststore.certificates":         "write the certificates to a file and set ssl.truststore.location",
-	"ssl.keystore.certificate.chain":      "write the certificate and key to a file and set ssl.keystore.location",
-	"ssl.keystore.key":                    "write the certificate and key to a file and set ssl.keystore.location",
-	"ssl.key.password":                    "remove the password with `openssl pkey -in KEY -out PLAINKEY`",
-	"sasl.kerberos.service.name":          "Kerberos is not supported",
-	"enable.ssl.certificate.verification": "certificates are always verified: set ssl.ca.location to their CA file",
-}
+var (
+	// literalLine matches librdkafka's credentials. librdkafka has no escapes, so a backslash there is a character.
+	literalLine = regexp.MustCompile(`(?m)^[ \t]*sasl\.(username|password|oauthbearer\.client\.secret)[ \t]*=.*`)
+	// keylessLine matches the start of a line such as =====, which Java accepts and the parser rejects.
+	keylessLine = regexp.MustCompile(`(^|[^\\]\n|^\n)[ \t]*[=:]`)
+)
 
 func readProperties(path string) (*properties, error) {
-	text, err := textfile.Read(path)
-	if errors.Is(err, textfile.ErrEncoding) { // the full error may contain a byte of a secret
-		return nil, fmt.Errorf("%s: %w: write non-ASCII characters as escapes such as \\u00e4, which Java also accepts",
-			path, textfile.ErrEncoding)
-	}
+	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	loader := javaprops.Loader{Encoding: javaprops.UTF8, DisableExpansion: true}
-	all, err := loader.LoadBytes([]byte(text))
-	if err != nil {
-		return nil, fmt.Errorf("%s is not a valid properties file", path) // the parser's error may quote a secret
-	}
-	p := &properties{path: path, all: all}
-	if p.jaas, err = parseJAAS(p.first("sasl.jaas.config")); err != nil {
-		return nil, p.bad("sasl.jaas.config: %w", err)
-	}
-	for key, way := range unsupportedSettings {
-		if p.first(key) != "" {
-			return nil, p.bad("%s: %s", key, way)
+	text, err := textfile.Text(raw)
+	if err != nil { // Java reads properties files as ISO 8859-1
+		runes := make([]rune, len(raw))
+		for i, b := range raw {
+			runes[i] = rune(b)
+		}
+		if text, err = textfile.Text([]byte(string(runes))); err != nil || slices.Contains(raw, 0) {
+			return nil, fmt.Errorf("%s: %w: want a text file", path, textfile.ErrEncoding)
 		}
 	}
-	if v, ok := all.Get("ssl.endpoint.identification.algorithm"); ok && !strings.EqualFold(v, "https") {
-		return nil, p.bad("ssl.endpoint.identification.algorithm: host names are always verified; remove the line, " +
-			"and give --tls-server-name if the certificate's name differs from the brokers' address")
+	text = literalLine.ReplaceAllStringFunc(text, strings.NewReplacer(`\`, `\\`).Replace)
+	loader := javaprops.Loader{Encoding: javaprops.UTF8, DisableExpansion: true}
+	all, err := loader.LoadBytes([]byte(keylessLine.ReplaceAllString(text, "$1#") + "\n\n"))
+	if err != nil { // the parser's error may quote a secret
+		return nil, fmt.Errorf(`%s is not a valid properties file: write a backslash as \\`, path)
 	}
-	return p, nil
+	return &properties{path: path, values: all.Map()}, nil
 }
 
-func (p *properties) bad(format string, args ...any) error {
-	return fmt.Errorf("%s: %w", p.path, fmt.Errorf(format, args...))
+// fail records an error, unless p already has an error.
+func (p *properties) fail(format string, args ...any) {
+	if p.err == nil {
+		p.err = fmt.Errorf("%s: %w", p.path, fmt.Errorf(format, args...))
+	}
 }
 
-// first returns the value of the first of the given keys that is set. It returns "" if none is set.
-func (p *properties) first(keys ...string) string {
+// firstSet returns the first of the given keys that has a value, or "".
+func (p *properties) firstSet(keys ...string) string {
 	for _, key := range keys {
-		if v := strings.TrimSpace(p.all.GetString(key, "")); v != "" {
-			return v
+		if strings.TrimSpace(p.values[key]) != "" {
+			return key
 		}
 	}
 	return ""
 }
 
-// ReadProperties reads a Java client.properties file. The returned SASL refers to the file and contains no secret.
+// first returns the resolved value of the first of the given keys that has a value, or "".
+func (p *properties) first(keys ...string) string {
+	key := p.firstSet(keys...)
+	v, err := p.resolve(p.values[key])
+	if err != nil {
+		p.fail("%s: %w", key, err)
+	}
+	return strings.TrimSpace(v)
+}
+
+// password returns the value of a key that holds a password.
+func (p *properties) password(key string) string { return p.checkSecret(key, p.first(key)) }
+
+// checkSecret returns v, and records an error if v is still a placeholder.
+func (p *properties) checkSecret(name, v string) string {
+	if unresolved.MatchString(v) {
+		p.fail("%s is an unresolved placeholder: want ${env:NAME}, ${file:PATH:KEY} or ${dir:PATH:FILE}", name)
+	}
+	return v
+}
+
+// ReadProperties reads a Java or librdkafka client.properties file. The returned settings refer to the file and contain
+// no secret. After an error, s is zero unless only the SASL settings are invalid. In that case brokers and t are valid,
+// and the caller may replace s.
 func ReadProperties(path string) (brokers []string, t TLS, s SASL, err error) {
 	p, err := readProperties(path)
 	if err != nil {
 		return nil, t, s, err
 	}
-	for b := range strings.SplitSeq(p.first("bootstrap.servers", "metadata.broker.list"), ",") {
-		b = strings.TrimSpace(b)
-		if b != "" {
-			brokers = append(brokers, b)
+	separator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
+	for b := range strings.FieldsFuncSeq(p.first("bootstrap.servers", "metadata.broker.list"), separator) {
+		if _, address, ok := strings.Cut(b, "://"); ok { // as in SASL_SSL://host:9092
+			b = address
 		}
+		brokers = append(brokers, b)
 	}
 	protocol := strings.ToUpper(cmp.Or(p.first("security.protocol"), "PLAINTEXT"))
 	if !slices.Contains([]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
-		return nil, t, s, p.bad("security.protocol: want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+		p.fail("security.protocol: want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
 	}
 	if strings.HasSuffix(protocol, "SSL") {
 		t = p.tls()
 	}
-	if strings.HasPrefix(protocol, "SASL") {
-		s, err = p.sasl()
-	} else if p.first("sasl.mechanism", "sasl.mechanisms", "sasl.jaas.config") != "" {
-		err = p.bad("the file has SASL settings, but security.protocol=%s ignores them: want SASL_SSL", protocol)
+	if strings.HasPrefix(protocol, "SASL") && p.err == nil {
+		s = p.sasl()
 	}
-	return brokers, t, s, err
+	return brokers, t, s, p.err
 }
 
+// tls returns the TLS settings. It opens no store and resolves no password, because flags may replace the stores.
 func (p *properties) tls() TLS {
-	store := p.first("ssl.keystore.location")
-	return TLS{
-		Enable: true, CA: p.first("ssl.truststore.location", "ssl.ca.location"),
-		Cert: cmp.Or(store, p.first("ssl.certificate.location")), Key: cmp.Or(store, p.first("ssl.key.location")),
+	t := TLS{Enable: true}
+	locate := func(inline []string, files ...string) string {
+		if key := p.firstSet(inline...); key != "" {
+			t.Properties = p.path
+			return fromProperties + key
+		}
+		return p.first(files...)
 	}
+	t.CA = locate([]string{"ssl.truststore.certificates", "ssl.ca.pem"}, "ssl.truststore.location", "ssl.ca.location")
+	t.Cert = locate([]string{"ssl.keystore.certificate.chain", "ssl.certificate.pem"},
+		"ssl.keystore.location", "ssl.certificate.location")
+	t.Key = locate([]string{"ssl.keystore.key", "ssl.key.pem"}, "ssl.keystore.location", "ssl.key.location")
+	if t.CA == "probe" { // librdkafka's name for the system's CAs
+		t.CA = ""
+	}
+	if p.firstSet(trustStorePassword, keyStorePassword, keyPassword) != "" {
+		t.Properties = p.path
+	}
+	const hostCheck = "ssl.endpoint.identification.algorithm"
+	if _, ok := p.values[hostCheck]; ok {
+		t.AnyName = strings.EqualFold(cmp.Or(p.first(hostCheck), "none"), "none")
+	}
+	return t
 }
 
-func (p *properties) sasl() (SASL, error) {
+// sasl returns the SASL settings, which are never zero. The JAAS options that begin with "oauth." are Strimzi's.
+func (p *properties) sasl() SASL {
 	s := SASL{Mechanism: strings.ToUpper(p.first("sasl.mechanism", "sasl.mechanisms")),
 		PassFile: fromProperties + p.path}
-	switch s.Mechanism {
+	switch jaas := p.jaas(); s.Mechanism {
 	case "", "GSSAPI":
-		return s, p.bad("sasl.mechanism: want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM; " +
+		p.fail("sasl.mechanism: want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM; " +
 			"Kerberos is not supported")
 	case AWSMSKIAM:
-		if p.jaas["awsRoleArn"] != "" {
-			return s, p.bad("awsRoleArn: assuming a role is not supported: put the keys that " +
+		if jaas["awsRoleArn"] != "" {
+			p.fail("awsRoleArn: assuming a role is not supported: put the keys that " +
 				"`aws configure export-credentials --format env` prints into the environment, and remove the option")
 		}
-		return SASL{Mechanism: AWSMSKIAM, User: p.jaas["awsProfileName"]}, nil
+		return SASL{Mechanism: AWSMSKIAM, User: jaas["awsProfileName"]}
 	case OAuthBearer:
-		s.User = cmp.Or(p.jaas["clientId"],
-			p.first("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"))
-		s.TokenURL = p.first("sasl.oauthbearer.token.endpoint.url")
-		s.Scope = cmp.Or(p.jaas["scope"], p.first("sasl.oauthbearer.scope"))
+		s.TokenURL = cmp.Or(jaas["oauth.token.endpoint.uri"], p.first("sasl.oauthbearer.token.endpoint.url"))
+		if path, ok := strings.CutPrefix(s.TokenURL, "file:"); ok { // Java reads a token from this file
+			s.TokenURL, s.PassFile = "", strings.TrimPrefix(path, "//")
+		} else {
+			s.User = cmp.Or(jaas["clientId"], jaas["oauth.client.id"],
+				p.first("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"))
+			s.Scope = cmp.Or(jaas["scope"], jaas["oauth.scope"], p.first("sasl.oauthbearer.scope"))
+		}
 		s.Extensions = p.first("sasl.oauthbearer.extensions")
-		for _, key := range slices.Sorted(maps.Keys(p.jaas)) {
+		for _, key := range slices.Sorted(maps.Keys(jaas)) {
 			if name, ok := strings.CutPrefix(key, "extension_"); ok {
-				s.Extensions = strings.TrimPrefix(s.Extensions+","+name+"="+p.jaas[key], ",")
+				s.Extensions = strings.TrimPrefix(s.Extensions+","+name+"="+jaas[key], ",")
 			}
 		}
 	default:
-		s.User = cmp.Or(p.jaas["username"], p.first("sasl.username"))
+		if s.User = p.option("username", "sasl.username"); s.User == "" {
+			p.fail("no user name: set username in sasl.jaas.config, or set sasl.username")
+		}
+		if strings.EqualFold(jaas["tokenauth"], "true") && s.Mechanism != Plain {
+			s.Extensions = delegationToken
+		}
 	}
-	return s, nil
+	return s
 }
 
-// secret returns the password or client secret for a mechanism.
-func (p *properties) secret(mechanism string) (string, error) {
-	v := cmp.Or(p.jaas["password"], p.first("sasl.password"))
-	if mechanism == OAuthBearer {
-		v = cmp.Or(p.jaas["clientSecret"],
-			p.first("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"))
+// option returns a JAAS option or, if that option is not set, the first of the keys that has a value.
+func (p *properties) option(name string, keys ...string) string {
+	if v := p.jaas()[name]; v != "" {
+		return v
 	}
-	if v == "" {
-		return "", p.bad("sasl.jaas.config has no secret for %s", mechanism)
-	}
-	return v, nil
+	return p.first(keys...)
 }
 
-// option matches one JAAS option, key="value". The value may be double-quoted, single-quoted or unquoted.
-var option = regexp.MustCompile(`^\s*([\w$.-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;"']+)`)
+// secret returns the password, client secret or token for a mechanism.
+func (p *properties) secret(mechanism string) (v string, err error) {
+	if jaas := p.jaas(); mechanism != OAuthBearer {
+		v = p.option("password", "sasl.password")
+	} else if v = cmp.Or(jaas["oauth.client.secret"], jaas["oauth.access.token"]); v == "" {
+		v = p.option("clientSecret",
+			"sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret")
+	}
+	if p.checkSecret("the SASL secret", v) == "" {
+		p.fail("sasl.jaas.config has no secret for %s", mechanism)
+	}
+	return v, p.err
+}
+
+// jaas returns the options of sasl.jaas.config.
+func (p *properties) jaas() map[string]string {
+	options, err := parseJAAS(p.first("sasl.jaas.config"))
+	if err != nil {
+		p.fail("sasl.jaas.config: %w", err)
+	}
+	return options
+}
+
+// jaasComment matches a comment, or a value in its first group so that a comment cannot begin inside a value.
+var jaasComment = regexp.MustCompile(`("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|=[^\s;"']+)|//.*|/\*(?s:.*?)\*/`)
+
+// jaasOption matches one JAAS option, key="value". The value may be double-quoted, single-quoted or unquoted.
+var jaasOption = regexp.MustCompile(`^\s*([\w$.-]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;"']+)`)
 
 // parseJAAS reads the options of `CLASS required key="value" …;`.
 func parseJAAS(text string) (map[string]string, error) {
@@ -165,6 +234,7 @@ func parseJAAS(text string) (map[string]string, error) {
 		return options, nil
 	}
 	const form = `want CLASS required key="value" …;`
+	text = jaasComment.ReplaceAllString(text, "$1 ")
 	f := strings.Fields(text)
 	if len(f) < 2 {
 		return nil, errors.New(form)
@@ -172,7 +242,7 @@ func parseJAAS(text string) (map[string]string, error) {
 	_, rest, _ := strings.Cut(text, f[0])
 	_, rest, _ = strings.Cut(rest, strings.TrimSuffix(f[1], ";"))
 	for {
-		m := option.FindStringSubmatch(rest)
+		m := jaasOption.FindStringSubmatch(rest)
 		if m == nil {
 			break
 		}

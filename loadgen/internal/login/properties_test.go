@@ -1,7 +1,9 @@
 package login_test
 
 import (
+	"cmp"
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -80,29 +82,91 @@ func TestClientPropertiesRefused(t *testing.T) {
 	const (
 		login = "sasl.jaas.config=x.PlainLoginModule required username=ann password=s3cret;\n"
 		plain = "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config="
-		ssl   = "security.protocol=SSL\nssl."
 	)
 	for text, want := range map[string]string{
-		login + "sasl.mechanism=PLAIN\n":             "security.protocol=PLAINTEXT ignores them",
-		"security.protocol=TLS\n":                    "want PLAINTEXT, SSL",
-		"security.protocol=SASL_SSL\n" + login:       "Kerberos is not supported",
-		plain + "x required username=a s3cret\n":     "CLASS required",
-		plain + "x required password='s3cret\n":      "CLASS required",
-		ssl + "endpoint.identification.algorithm=\n": "--tls-server-name",
-		ssl + "key.password=s3cret\n":                "openssl pkey",
-		ssl + "truststore.certificates=-----BEGIN\n": "ssl.truststore.location",
-		"a=\\u00\n": "not a valid properties file",
-		"a=\xe9\n":  "UTF-8",
+		"security.protocol=TLS\n":                                          "want PLAINTEXT, SSL",
+		"security.protocol=SASL_SSL\n" + login:                             "Kerberos is not supported",
+		plain + "x required username=a s3cret\n":                           "CLASS required",
+		plain + "x required password='s3cret\n":                            "CLASS required",
+		"a=\\u00\n":                                                        "not a valid properties file",
+		"a=\xe9\x00\n":                                                     "UTF-8",
+		plain + "x required password='s3cret';\n":                          "no user name",
+		plain + "x required username=a password='${env:TEST_UNSET}';\n":    `"TEST_UNSET" is empty or not set`,
+		plain + "x required username=a password='${file:/no/such:key}';\n": "no such file",
+		plain + "x required username=a password='${file:key}';\n":          "want ${file:PATH:KEY}",
+		plain + "${file:" + file(t, "f", "a=s3cret") + ":b}\n":             `has no key "b"`,
+		plain + "x required username=a password='${dir:/no/such:key}';\n":  "no such file",
+		plain + "x required username=a password='${vault:s3cret}';\n":      "unsupported config provider",
 	} {
 		_, _, _, err := loadgen.ReadClientProperties(file(t, "client.properties", text))
 		if !errors.Is(err, loadgen.ErrUsage) || !says(err, want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
-	cfg := loadgen.Config{Brokers: []string{"a:1"},
-		TLS: loadgen.TLSConfig{CA: file(t, "trust.jks", "\xfe\xed\xfe\xed")}}
-	if _, err := cfg.TLS.Load(); err == nil || !strings.Contains(err.Error(), "keytool") {
-		t.Errorf("a Java keystore: %v", err)
+}
+
+// sent returns the first SASL message that the settings in a properties file produce.
+func sent(t *testing.T, text string) (string, error) {
+	t.Helper()
+	_, trust, who, err := loadgen.ReadClientProperties(file(t, "client.properties", text))
+	if err = cmp.Or(err, who.Validate(trust.On())); err != nil {
+		return "", err
+	}
+	m, err := who.Load(t.Context(), &trust)
+	if err != nil {
+		return "", err
+	}
+	_, first, err := m.Authenticate(t.Context(), host+":9092") // only builds the message
+	return string(first), err
+}
+
+func TestClientPropertiesCredentials(t *testing.T) {
+	t.Setenv("TEST_PASSWORD", "s3cret")
+	secrets, mounted := file(t, "secrets.properties", "user=ann\npass = s3cret \n"), file(t, "pass", "s3cret\r\n")
+	const (
+		start = "security.protocol=SASL_PLAINTEXT \nsasl.mechanism=PLAIN\t\n"
+		jaas  = start + "sasl.jaas.config=x.PlainLoginModule required "
+		short = start + "sasl.username=ann\nsasl.password="
+		oauth = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n"
+		ann   = "\x00ann\x00s3cret"
+	)
+	for text, want := range map[string]string{
+		jaas + `username="${file:` + secrets + `:user}" password="${env:TEST_PASSWORD}";`: ann,
+		jaas + `/* it's ann */ username=ann password="s3cret/*a*/ //"; // comment`:        ann + "/*a*/ //",
+		short + "${file:" + secrets + ":pass}":                                            ann,
+		short + "${dir:" + filepath.Dir(mounted) + ":pass}":                               ann,
+		short + "${e:TEST_PASSWORD}\nconfig.providers.e.class=a.EnvVarConfigProvider ":    ann,
+		short + "s3cret\nschema.registry.password=${vault:a:b}":                           ann,
+		short + "s3cret\nsasl.kerberos.service.name=kafka\n=====\n[a]\nb=\\":              ann,
+		short + "s3cret\xe9\n# K\xf6ln":                                                   ann + "é",
+		short + `s3cret\u\`:                                                               ann + `\u\`,
+		oauth + "sasl.oauthbearer.token.endpoint.url=file://" + mounted:                   "Bearer s3cret\x01\x01",
+		oauth + `sasl.jaas.config=x required oauth.access.token="s3cret";`:                "Bearer s3cret\x01\x01",
+		jaas + "username=a password=b tokenauth=true;\nsasl.mechanism=SCRAM-SHA-256":      ",tokenauth=true",
+	} {
+		if got, err := sent(t, text); err != nil || !strings.HasSuffix(got, want) {
+			t.Errorf("%q: sent %q, %v; want %q", text, got, err, want)
+		}
+	}
+	for _, password := range []string{"${PASSWORD}", "${env:TEST_PASSWORD", "${env:TEST_UNSET}", "a${vault:b}"} {
+		if got, err := sent(t, short+password); err == nil {
+			t.Errorf("%s: sent %q", password, got)
+		}
+	}
+}
+
+// Settings that security.protocol does not enable are ignored, as in Kafka's clients.
+func TestClientPropertiesLeftovers(t *testing.T) {
+	t.Parallel()
+	brokers, trust, who, err := loadgen.ReadClientProperties(file(t, "client.properties", `
+bootstrap.servers=PLAINTEXT://a:1, b:2 c:3,
+sasl.mechanism=GSSAPI
+sasl.jaas.config=${env:TEST_UNSET}
+ssl.endpoint.identification.algorithm=
+ssl.truststore.location=/no/such
+`))
+	if err != nil || !slices.Equal(brokers, []string{"a:1", "b:2", "c:3"}) || trust.On() || who.Mechanism != "" {
+		t.Errorf("%v, %v, %v, %v", brokers, trust, who, err)
 	}
 }
 
