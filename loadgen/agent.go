@@ -3,8 +3,15 @@ package loadgen
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
+
+	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/login"
+	"dyno/loadgen/internal/rpc"
+	"dyno/loadgen/internal/timeline"
 )
 
 // Agent is a connection to a process that runs ServeAgent. The cluster's secrets travel over the connection, so the
@@ -14,35 +21,6 @@ type Agent struct {
 	Conn io.ReadWriteCloser
 }
 
-// Fleet describes the agents of a run.
-type Fleet struct {
-	Agents []AgentResult `json:"agents"`
-	// StartSkew is the time between the first and the last agent's start.
-	StartSkew time.Duration `json:"start_skew_ns"`
-	// ClockError bounds the error of an end-to-end latency whose record was sent and consumed on different agents.
-	ClockError time.Duration `json:"clock_error_ns"`
-}
-
-// AgentResult is one agent's share of a run.
-type AgentResult struct {
-	Name       string     `json:"name"`
-	Producers  int        `json:"producers"`
-	Consumers  int        `json:"consumers"`
-	Sent       int64      `json:"sent"`
-	Acked      int64      `json:"acked"`
-	Failed     int64      `json:"failed"`
-	Unknown    int64      `json:"unknown"`
-	Consumed   int64      `json:"consumed"`
-	MsgsPerS   float64    `json:"msgs_per_s"`
-	Response   *Quantiles `json:"response_ns"`
-	ClientCPUS float64    `json:"client_cpu_s"`
-	Capacity   float64    `json:"generator_capacity_per_s"` // 0 if not measured
-	// WallOffset is how far the agent's wall clock is ahead of the coordinator's. It affects no measurement.
-	WallOffset time.Duration `json:"wall_offset_ns"`
-	// Failure says why the agent was lost. It is empty if the agent completed the run.
-	Failure string `json:"failure,omitempty"`
-}
-
 // ErrAgent means that an agent failed or was lost. The error names the agent.
 var ErrAgent = errors.New("agent failed")
 
@@ -50,5 +28,104 @@ var ErrAgent = errors.New("agent failed")
 // the coordinator has finished the run, and an error if ctx ends or the coordinator is lost first. In every case it has
 // stopped the load and closed conn. The optional callback receives this agent's progress about once a second.
 func ServeAgent(ctx context.Context, conn io.ReadWriteCloser, progress func(Progress)) error {
-	return errors.Join(ErrAgent, conn.Close())
+	l := &load{clk: newClock()}
+	var finished atomic.Bool
+	var sampled, acked int64 // the time of the last sample, and the records acknowledged until then
+	err := rpc.Serve(ctx, conn, coordinatorTimeout, sentinels, func(ctx context.Context, request any) (any, error) {
+		reply, err := request.(step).apply(ctx, l)
+		if _, last := request.(finishStep); last {
+			finished.Store(true)
+		}
+		if s, ok := reply.(*sample); ok && progress != nil {
+			now := l.clk.now()
+			acked += s.Counts.Acked
+			p := Progress{Phase: "measure", Elapsed: time.Duration(now - l.win.start), Sent: s.Totals.Sent, Acked: acked,
+				Rate: float64(s.Counts.Acked) / float64(now-max(sampled, l.win.start)) * 1e9}
+			if q := QuantilesOf(s.Hists[seriesResponse].h); q != nil {
+				p.P99 = q.P99
+			}
+			sampled = now
+			progress(p)
+		}
+		return reply, err
+	})
+	l.close()
+	if l.topics != nil {
+		l.topics.Close()
+	}
+	switch {
+	case finished.Load():
+		return nil
+	case ctx.Err() != nil:
+		return ErrInterrupted
+	}
+	return fmt.Errorf("lost the coordinator: %w", err)
+}
+
+// coordinatorTimeout is how long an agent keeps sending without a message from the coordinator.
+const coordinatorTimeout = 30 * time.Second
+
+// sentinels lists the errors that keep their identity between an agent and the coordinator.
+var sentinels = []error{ErrUsage, ErrUnreachable, ErrIncomplete, context.Canceled}
+
+// pingStep sets the shift of an agent's clock, and reads the clock. The reply is a pong.
+type pingStep struct{ Shift int64 }
+
+type pong struct {
+	Now  int64     // on the run's clock
+	Wall time.Time // on the agent's wall clock
+}
+
+func (p pingStep) apply(_ context.Context, l *load) (any, error) {
+	l.clk.shift.Store(p.Shift)
+	return pong{l.clk.now(), time.Now().Round(0)}, nil
+}
+
+// planStep gives an agent everything that a load in the coordinator's process takes from the session.
+type planStep struct {
+	Config     Config // without the login and the agents
+	Login      []byte // from login.Pack
+	Part       part
+	Partitions []int // of each topic
+	WallOffset time.Duration
+}
+
+// wallErrorMin is the offset from the coordinator's wall clock above which an agent's wall clock counts as wrong.
+const wallErrorMin = time.Second
+
+func (p planStep) apply(ctx context.Context, l *load) (_ any, err error) {
+	cfg := &p.Config
+	if cfg.TLS, cfg.SASL, err = login.Unpack(p.Login); err != nil {
+		return nil, usage("%w", err)
+	}
+	cfg.sizes = cfg.Workload.recordSizes()
+	if p.WallOffset.Abs() > wallErrorMin {
+		// The client compares a record's timestamp with the agent's wall clock to find the record's age.
+		l.clk.wallError, cfg.DeliveryTimeout = p.WallOffset, max(cfg.DeliveryTimeout+p.WallOffset, time.Second)
+	}
+	l.cfg, l.part, l.witness = cfg, p.Part, client.NewWitness()
+	if cfg.Events {
+		l.witness.Events = timeline.NewLog(l.clk.now)
+	}
+	// The options outlive this step, because a client may renew a token at any time.
+	if l.shared, err = clientOpts(context.WithoutCancel(ctx), cfg, l.witness); err != nil {
+		return nil, err
+	}
+	if err := client.DialAny(ctx, cfg.Brokers, cfg.ConnectTimeout); err != nil {
+		return nil, err
+	}
+	l.layout = client.NewLayout(cfg.TopicNames(), p.Partitions)
+	if l.topics, err = client.NewTopics(l.layout.Names, l.shared, l.witness); err != nil {
+		return nil, usage("%w", err)
+	}
+	l.topics.Layout = l.layout
+	return nil, nil
+}
+
+// finishStep ends the run. It closes the clients, so that the coordinator can delete the groups and the topics.
+type finishStep struct{}
+
+func (finishStep) apply(_ context.Context, l *load) (any, error) {
+	l.close()
+	return nil, nil
 }

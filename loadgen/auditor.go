@@ -13,58 +13,73 @@ import (
 // A live consumer may read a record before its producer has received the acknowledgement. During live verification, the
 // auditor therefore reads the ledgers only in its finish method, which is called after the producers have stopped.
 type auditor struct {
-	load  *load
-	made  bool              // true if this run created the topic, so a record without a valid header is corrupt
-	parts []*partitionAudit // state of each partition; nil if another auditor checks the partition
-	v     Verification
+	load    *load
+	indexes []int32 // the partitions that this auditor checks, in ascending order
+	parts   map[int32]*partitionAudit
+	v       Verification
 }
 
+// partitionAudit holds what an auditor has read from one partition.
 type partitionAudit struct {
-	seen    []proof.Sightings // the records that were read, by producer
+	index   int32
+	topic   int
+	seen    []proof.Sightings // the records that were read, by the producer's seat
+	next    int64             // the offset after the last record that was read or skipped
 	skipped int64             // offsets that retention deleted before they were read
+	holes   int64             // offsets without a record, which compaction leaves behind
 }
 
-func newAuditor(l *load, made bool, partitions []int32) *auditor {
-	a := &auditor{load: l, made: made, parts: make([]*partitionAudit, l.partitions)}
-	for _, p := range partitions {
-		a.parts[p] = &partitionAudit{seen: make([]proof.Sightings, len(l.producers))}
+// newAuditor returns an auditor of the partitions with the given indexes. The last argument holds the offset of every
+// partition at which reading starts.
+func newAuditor(l *load, indexes []int32, from []int64) *auditor {
+	a := &auditor{load: l, indexes: indexes, parts: map[int32]*partitionAudit{}}
+	for _, index := range indexes {
+		topic := l.layout.TopicOf(index)
+		a.parts[index] = &partitionAudit{index: index, topic: topic, next: from[index],
+			seen: make([]proof.Sightings, l.roster().writers(topic))}
 	}
 	return a
 }
 
-// The records method verifies fetched records, in the order in which they were read.
-func (a *auditor) records(records []*kgo.Record) {
+// The records method verifies the records fetched from one partition, in the order in which they were read.
+func (a *auditor) records(index int32, records []*kgo.Record) {
+	l, p, roster := a.load, a.parts[index], a.load.roster()
+	o := l.offence(index, 0)
 	// A producer's count of sent records changes constantly, so we load it only when the next record comes from a
 	// different producer.
-	producer, sent := -1, uint64(0)
+	producer, seat, sent := -1, 0, uint64(0)
 	for _, r := range records {
+		p.holes, p.next = p.holes+max(0, r.Offset-p.next), r.Offset+1
 		if r.Attrs.IsControl() {
 			continue
 		}
-		h, verdict := proof.Decode(r.Value, r.Key)
-		if verdict == proof.Foreign && !a.made || verdict == proof.Intact && h.Run != a.load.run {
+		h, verdict := proof.Decode(r)
+		if verdict == proof.Foreign && !l.facts[p.topic].Made || verdict == proof.Intact && h.Run != l.run {
 			a.v.Foreign++
 			continue
 		}
-		o := Offence{Partition: r.Partition, Offset: r.Offset, Producer: h.Producer, Seq: h.Seq}
-		// An intact record in the wrong partition counts as corrupted.
-		valid := verdict == proof.Intact && int32(h.Partition) == r.Partition && int(h.Producer) < len(a.load.producers)
+		o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
+		// An intact record in the wrong partition or topic counts as corrupted.
+		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition
 		if valid && int(h.Producer) != producer {
-			producer, sent = int(h.Producer), uint64(a.load.producers[h.Producer].sent.Load())
+			producer, seat, sent = int(h.Producer), roster.seat(int(h.Producer)), 0
+			if seat < len(p.seen) && roster.writer(p.topic, seat) == producer {
+				sent = l.sentBy(producer)
+			}
 		}
 		if !valid || h.Seq >= sent {
 			a.v.found(&a.v.Corrupted, "corrupted", o)
 			continue
 		}
-		a.see(o)
+		a.see(p, seat, o)
 	}
 }
 
 // The see method notes that an intact record of this run was read.
-func (a *auditor) see(o Offence) {
+func (a *auditor) see(p *partitionAudit, seat int, o Offence) {
 	v := &a.v
 	v.Read++
-	switch a.parts[o.Partition].seen[o.Producer].See(o.Seq, o.Offset) {
+	switch p.seen[seat].See(o.Seq, o.Offset) {
 	case proof.Duplicate:
 		v.found(&v.Duplicated, "duplicated", o)
 		return
@@ -72,14 +87,14 @@ func (a *auditor) see(o Offence) {
 		v.found(&v.Reordered, "reordered", o)
 	}
 	if !a.load.cfg.VerifyLive {
-		a.compare(o)
+		a.compare(a.load.ledgerOf(int(o.Producer), p.index), o)
 	}
 }
 
 // compare checks a record against its produce response. If the record was read more than once, it checks the first
 // copy.
-func (a *auditor) compare(o Offence) {
-	v, p := &a.v, &a.load.producers[o.Producer].ledger.Parts[o.Partition]
+func (a *auditor) compare(p *proof.Partition, o Offence) {
+	v := &a.v
 	switch fate := p.FateOf(o.Seq); {
 	case o.Seq >= p.Sent(): // the producer never sent this sequence number, so the header is corrupt
 		v.Read--
@@ -96,7 +111,7 @@ func (a *auditor) compare(o Offence) {
 // skip notes that retention deleted the given number of offsets of a partition before the consumer reached them.
 func (a *auditor) skip(partition int32, offsets int64) {
 	p := a.parts[partition]
-	p.skipped += offsets
+	p.skipped, p.next = p.skipped+offsets, p.next+offsets
 	for i := range p.seen {
 		p.seen[i].Skip()
 	}
@@ -104,17 +119,15 @@ func (a *auditor) skip(partition int32, offsets int64) {
 
 // truncated registers that a partition was truncated at the given offset, and lost records that were already read.
 func (a *auditor) truncated(partition int32, offset, records int64) {
-	a.v.found(&a.v.Truncated, "truncated", Offence{Partition: partition, Offset: offset})
+	a.v.found(&a.v.Truncated, "truncated", a.load.offence(partition, offset))
 	a.v.Truncated += records - 1
 	a.v.Lost += records
 }
 
 // finish compares the records that were read with the outcomes that the producers recorded, and returns the result.
 func (a *auditor) finish() *Verification {
-	for partition, p := range a.parts {
-		if p != nil {
-			a.finishPartition(int32(partition), p)
-		}
+	for _, index := range a.indexes {
+		a.finishPartition(a.parts[index])
 	}
 	return &a.v
 }
@@ -123,21 +136,31 @@ func (a *auditor) finish() *Verification {
 // retention could have deleted it before the consumer reached it. Each deleted offset accounts for at most one record.
 // An idempotent producer's records keep their order, so their sequence numbers limit which records can have been at the
 // deleted offsets. Without idempotence, a retry can put any record at a deleted offset.
-func (a *auditor) finishPartition(partition int32, p *partitionAudit) {
-	v, cfg, room := &a.v, a.load.cfg, p.skipped
-	for id := range p.seen {
-		ledger := &a.load.producers[id].ledger.Parts[partition]
+//
+// If the topic might be compacted, each hole in the offsets likewise accounts for one record.
+func (a *auditor) finishPartition(p *partitionAudit) {
+	l, v, room := a.load, &a.v, p.skipped
+	for seat := range p.seen {
+		id := l.roster().writer(p.topic, seat)
+		ledger := l.ledgerOf(id, p.index)
 		place := func(seq uint64, offset int64) Offence {
-			return Offence{Partition: partition, Offset: offset, Producer: uint32(id), Seq: seq}
+			o := l.offence(p.index, offset)
+			o.Producer, o.Seq = uint32(id), seq
+			return o
 		}
-		if cfg.VerifyLive {
-			p.seen[id].Suspects(ledger, func(seq uint64, offset int64) { a.compare(place(seq, offset)) })
+		if l.cfg.VerifyLive {
+			p.seen[seat].Suspects(ledger, func(seq uint64, offset int64) { a.compare(ledger, place(seq, offset)) })
 		}
-		p.seen[id].Missing(ledger, func(seq uint64, skipped bool) {
-			if room > 0 && (skipped || cfg.Acks != AcksAll) {
+		p.seen[seat].Missing(ledger, func(seq uint64, skipped bool) {
+			switch {
+			case room > 0 && (skipped || l.cfg.Acks != AcksAll):
 				room--
 				v.Unchecked++
-			} else {
+			case p.holes > 0 && l.facts[p.topic].MayCompact:
+				p.holes--
+				v.Unchecked++
+				v.Compacted++
+			default:
 				v.found(&v.Lost, "lost", place(seq, -1))
 			}
 		})

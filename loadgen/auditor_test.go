@@ -1,12 +1,14 @@
 package loadgen
 
 import (
-	"errors"
+	"context"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
 )
 
@@ -18,7 +20,10 @@ func auditorOf(cfg Config, sent int) (*auditor, *proof.Ledger) {
 	for range sent {
 		p.ledger.Next(0)
 	}
-	return newAuditor(&load{cfg: &cfg, run: 1, partitions: 1, producers: []*producer{p}}, true, []int32{0}), p.ledger
+	cfg.Producers = 1
+	l := &load{run: 1, part: part{0, 1}, producers: []*producer{p}, facts: []topicFacts{{Made: true}}}
+	l.target = target{cfg: &cfg, layout: client.NewLayout([]string{"t"}, []int{1})}
+	return newAuditor(l, []int32{0}, []int64{11}), p.ledger
 }
 
 // stamped returns records with the sequences given, at the offsets from 11 on.
@@ -40,14 +45,14 @@ func TestAnswersAreHeldToTheirWord(t *testing.T) {
 		a.load.producers[0].sent.Add(1) // a record to another partition
 		records := stamped(0, 1, 2, 3, 1<<60)
 		if live {
-			a.records(records)
+			a.records(0, records)
 		}
 		for seq, f := range []proof.Fate{proof.Acked, proof.Failed, proof.Unknown} {
 			ledger.Settle(0, uint64(seq), f)
 		}
 		ledger.Place(0, 0, 10, true)
 		if !live {
-			a.records(records)
+			a.records(0, records)
 		}
 		v := a.finish()
 		if v.Misplaced != 1 || v.Refused != 1 || v.Unacked != 1 || v.Corrupted != 2 || v.Read != 3 ||
@@ -78,9 +83,9 @@ func TestSkippedOffsetsExcuseOnlyWhatFitsThere(t *testing.T) {
 		for seq := range uint64(10) {
 			ledger.Settle(0, seq, proof.Acked)
 		}
-		a.records(stamped(c.before...))
+		a.records(0, stamped(c.before...))
 		a.skip(0, c.skipped)
-		a.records(stamped(c.after...))
+		a.records(0, stamped(c.after...))
 		if v := a.finish(); v.Lost != c.lost || v.Unchecked != c.unchecked {
 			t.Errorf("%s: %d lost and %d unchecked, want %d and %d", name, v.Lost, v.Unchecked, c.lost, c.unchecked)
 		}
@@ -96,16 +101,61 @@ func TestLateRecordsAreNoLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	s := &session{cfg: Config{Brokers: c.ListenAddrs(), Topic: "t", Records: 100, VerifyLive: true}, io: -1}
+	s := newSession(Config{Brokers: c.ListenAddrs(), Topic: "t", Records: 100, VerifyLive: true, ProbeDuration: -1})
+	s.crew = newCrew(s, func() {})
 	defer s.close()
-	if err := s.open(t.Context()); err != nil {
-		t.Fatal(err)
+	defer s.crew.close()
+	for _, step := range []func(context.Context) error{s.open, s.preflight, s.prepare, s.startConsumers, s.drive} {
+		if err := step(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if err := errors.Join(s.run(t.Context()), s.load.cons.catchUp(t.Context(), []int64{100})); err != nil {
+	if err := s.catchUp(t.Context(), []int64{100}); err != nil {
 		t.Fatal(err)
 	}
 	s.final = []int64{90}
 	if v, err := s.verify(t.Context()); err != nil || v.Read != 100 || v.Lost != 0 {
 		t.Errorf("got %+v, %v", v, err)
+	}
+}
+
+// If a topic might be compacted, a record that left a hole in the offsets is unchecked. Any other missing record is lost.
+func TestHolesExcuseOnlyPossibleCompaction(t *testing.T) {
+	for mayCompact, want := range map[bool]Verification{true: {Lost: 1, Compacted: 2}, false: {Lost: 3}} {
+		a, ledger := auditorOf(Config{}, 5)
+		a.load.facts[0].MayCompact = mayCompact
+		for seq := range uint64(5) {
+			ledger.Settle(0, seq, proof.Acked)
+		}
+		records := stamped(0, 3)
+		records[1].Offset += 2
+		a.records(0, records)
+		v := a.finish()
+		said := (&Result{Detail: Detail{Verification: v}}).Incomplete()
+		if v.Lost != want.Lost || v.Unchecked != want.Compacted || strings.Contains(said, "compacted") != mayCompact {
+			t.Errorf("may compact %t: %+v, %q", mayCompact, v, said)
+		}
+	}
+}
+
+func TestRosterIsConsistent(t *testing.T) {
+	for producers := 1; producers < 12; producers++ {
+		for topics := 1; topics < 12; topics++ {
+			r, writers := roster{producers, topics}, make([]int, topics)
+			for id := range producers {
+				first, n := r.topicsOf(id)
+				for topic := first; topic < first+n; topic++ {
+					writers[topic]++
+					if got := r.writer(topic, r.seat(id)); got != id {
+						t.Fatalf("%+v: producer %d writes to topic %d, but its seat belongs to %d", r, id, topic, got)
+					}
+				}
+			}
+			for topic, n := range writers {
+				if n != r.writers(topic) {
+					t.Fatalf("%+v: topic %d has %d writers, want %d", r, topic, n, r.writers(topic))
+				}
+			}
+		}
 	}
 }

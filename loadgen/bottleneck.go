@@ -55,8 +55,10 @@ type evidence struct {
 	throttled     time.Duration // time within the window during which the cluster throttled the load
 	capacity      float64       // the load generator's maximum records/s; 0 if not measured
 	sent          int64
-	lag           lag // how far the senders fell behind, combined by sumLag
+	lag           lag // how far the senders fell behind
 	storageErrors bool
+	rejected      int64         // records that the brokers rejected, or did not store at acks 0
+	tooLarge      bool          // a batch or a record exceeded a broker's limit
 	ioShare       float64       // share of the window spent waiting for I/O; -1 if unknown or brokers are remote
 	senders       time.Duration // total running time of all senders; set only if Config.System is set
 }
@@ -76,7 +78,26 @@ type evidence struct {
 //     time. In a closed loop, the cluster is the bottleneck if a quota throttles the load.
 //  5. The disk is reported instead of the cluster if brokers returned storage errors, or if all brokers are on this
 //     machine and its tasks waited for I/O for at least half of the window.
+//
+// Rejected records say nothing about speed. If more than 1 % of the records were rejected, the reason says so. If their
+// batches were too large, the generator is at fault.
 func (e *evidence) bottleneck() (Bottleneck, string) {
+	if float64(e.rejected) <= missedShareMin*float64(e.sent) {
+		return e.speedLimit()
+	}
+	why := fmt.Sprintf("%d of %d records were rejected or not stored, so the rate is not the cluster's limit",
+		e.rejected, e.sent)
+	switch {
+	case e.tooLarge:
+		return BottleneckGenerator, why + "; they exceeded max.message.bytes: lower --batch-bytes or --size"
+	case e.storageErrors:
+		return BottleneckDisk, why + "; brokers returned storage errors"
+	}
+	return BottleneckCluster, why
+}
+
+// speedLimit applies the five rules of the bottleneck method.
+func (e *evidence) speedLimit() (Bottleneck, string) {
 	share := capacityShareMax
 	if e.mode == "closed" {
 		share = closedShareMax
@@ -95,7 +116,7 @@ func (e *evidence) bottleneck() (Bottleneck, string) {
 	switch e.mode {
 	case "open":
 		why = e.behind()
-		if why != "" && 2*e.lag.blocked < e.lag.lateFor && !e.missed() {
+		if why != "" && 2*e.lag.Blocked < e.lag.LateFor && !e.missed() {
 			return BottleneckGenerator, why + "; the generator had free buffers most of that time"
 		}
 		if e.missed() {
@@ -113,7 +134,7 @@ func (e *evidence) bottleneck() (Bottleneck, string) {
 	default:
 		why = "saturating"
 		if e.senders > 0 {
-			share := float64(e.lag.blocked) / float64(e.senders)
+			share := float64(e.lag.Blocked) / float64(e.senders)
 			why += fmt.Sprintf("; the producers waited for responses %.0f %% of the time", 100*share)
 			if share < blockedShareMin {
 				return BottleneckGenerator, why
@@ -135,9 +156,9 @@ func (e *evidence) bottleneck() (Bottleneck, string) {
 // missed reports whether the cluster accepted records more slowly than scheduled. It ignores the part of the delay that
 // comes from records that the generator sent late or never sent.
 func (e *evidence) missed() bool {
-	late := e.late - time.Duration(e.lag.final)
-	if e.lag.unsent > 0 && e.scheduled > 0 {
-		late -= time.Duration(float64(e.lag.unsent) / e.scheduled * 1e9)
+	late := e.late - time.Duration(e.lag.Final)
+	if e.lag.Unsent > 0 && e.scheduled > 0 {
+		late -= time.Duration(float64(e.lag.Unsent) / e.scheduled * 1e9)
 	}
 	return late > finalLagMax && float64(late) > missedShareMin*float64(e.window)
 }
@@ -145,52 +166,42 @@ func (e *evidence) missed() bool {
 // behind describes how an open-loop run fell behind its schedule, or returns "" if it kept up.
 func (e *evidence) behind() string {
 	var why []string
-	if e.lag.unsent > 0 {
-		why = append(why, fmt.Sprintf("%d scheduled records were never sent", e.lag.unsent))
+	if e.lag.Unsent > 0 {
+		why = append(why, fmt.Sprintf("%d scheduled records were never sent", e.lag.Unsent))
 	}
-	if float64(e.lag.late) > lateShareMax*float64(e.sent) {
+	if float64(e.lag.Late) > lateShareMax*float64(e.sent) {
 		why = append(why,
-			fmt.Sprintf("%.0f %% of the records were sent over 10 ms late", 100*float64(e.lag.late)/float64(e.sent)))
+			fmt.Sprintf("%.0f %% of the records were sent over 10 ms late", 100*float64(e.lag.Late)/float64(e.sent)))
 	}
-	if e.lag.final > finalLagMax {
-		why = append(why, fmt.Sprintf("the last record was %.0f ms late", float64(e.lag.final)/1e6))
+	if e.lag.Final > finalLagMax {
+		why = append(why, fmt.Sprintf("the last record was %.0f ms late", float64(e.lag.Final)/1e6))
 	}
 	return strings.Join(why, ", ")
 }
 
-// sumLag combines the senders' lags behind the schedule. It takes the maximum of lag.final, and sums the other fields.
-func sumLag(producers []*producer) (sum lag) {
-	for _, p := range producers {
-		sum.late += p.lag.late
-		sum.lateFor += p.lag.lateFor
-		sum.blocked += p.lag.blocked
-		sum.unsent += p.lag.unsent
-		sum.final = max(sum.final, p.lag.final)
-	}
-	return sum
-}
-
 // setBottleneck determines the bottleneck and stores it in r, whose other fields must already be set.
-func (s *session) setBottleneck(r *Result, lag lag) {
+func (s *session) setBottleneck(r *Result) {
+	lag, errs := s.outcome.Lag, fmt.Sprint(r.Detail.Errors)
 	e := evidence{
-		scheduled: s.scheduledRate(lag.unsent), late: s.backlogDelay(r), throttled: r.Throttled,
-		window: r.Detail.Window, mode: r.Detail.Mode, rate: r.MsgsPerS, capacity: s.capacity, sent: r.Sent, lag: lag,
-		storageErrors: strings.Contains(fmt.Sprint(r.Detail.Errors), "KAFKA_STORAGE_ERROR"), ioShare: s.io,
+		scheduled: s.scheduledRate(lag.Unsent), late: s.backlogDelay(r), throttled: r.Throttled,
+		window: r.Detail.Window, mode: r.Detail.Mode, rate: r.MsgsPerS, capacity: r.Detail.Capacity, sent: r.Sent, lag: lag,
+		storageErrors: strings.Contains(errs, "KAFKA_STORAGE_ERROR"), ioShare: s.io, rejected: r.Failed + s.unstored(),
+		tooLarge: strings.Contains(errs, "MESSAGE_TOO_LARGE") || strings.Contains(errs, "RECORD_LIST_TOO_LARGE"),
 	}
-	if l := s.load; s.cfg.System != nil && l.until > 0 {
-		e.senders = time.Duration(s.cfg.Producers) * time.Duration(l.until-l.win.start)
+	if s.cfg.System != nil && s.until > 0 {
+		e.senders = time.Duration(s.cfg.Producers) * time.Duration(s.until-s.start)
 	}
 	r.Saturated, r.Detail.Why = e.bottleneck()
 }
 
 // scheduledRate returns the scheduled records/s in the timed window, or 0 if there is no schedule.
 func (s *session) scheduledRate(unsent int64) float64 {
-	sum, l := &s.load.tally.sum, s.load
-	due := sum.timed + sum.censored
+	sum := &s.tally.sum
+	due := sum.Timed + sum.Censored
 	if s.cfg.Acks == AcksNone { // at acks 0, unsent records are not included in Detail.Censored
-		due = sum.timed + unsent
+		due = sum.Timed + unsent
 	}
-	if long := l.until - l.win.warmEnd; s.cfg.Rate > 0 && long > 0 && due > 0 {
+	if long := s.until - s.warmEnd; s.cfg.Rate > 0 && long > 0 && due > 0 {
 		return float64(due) / float64(long) * 1e9
 	}
 	return s.cfg.Rate
@@ -206,7 +217,7 @@ func (s *session) backlogDelay(r *Result) time.Duration {
 	}
 	took := r.Detail.Window
 	if h := r.hists[seriesResponse]; h != nil {
-		over := s.ended.Sub(s.load.clk.wallAt(s.load.until))
+		over := s.ended.Sub(s.clk.wallAt(s.until))
 		took -= min(max(over, 0), time.Duration(h.ValueAtPercentile(10)))
 	}
 	return took - time.Duration(float64(r.Detail.Confirmed)/asked*1e9)

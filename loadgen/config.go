@@ -5,7 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"reflect"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -42,9 +43,13 @@ func (a Acks) String() string { return [...]string{"all", "1", "0"}[a] }
 
 // Limits of the load generator.
 const (
-	producersMax       = 1024
+	producersMax       = 10_000 // per process
+	consumersMax       = 100_000
+	topicsMax          = 100_000
 	closedLoopMax      = 10_000
 	recordBytesMax     = 16 << 20
+	batchBytesMin      = 512     // the minimum that franz-go accepts
+	nameBytesMax       = 200     // of a client id or a group prefix
 	saturatingBytesMax = 4 << 20 // default buffer size of a saturating producer
 	slotBytes          = 256     // approximate size of a record buffer (slot), excluding the value
 	bufferedMax        = 1 << 30 // limit on the total bytes that all producers buffer
@@ -177,6 +182,8 @@ type Config struct {
 
 	// Progress, if set, is called about once a second from the run's collector goroutine; it must not block.
 	Progress func(Progress)
+
+	sizes recordSizes // derived from Workload by setDefaults
 }
 
 // System is a system other than Kafka that a run can send records to; see Config.System. A partition is any ordered
@@ -244,7 +251,15 @@ func (c *Config) setDefaults() {
 	if c.Records == 0 {
 		c.Duration = cmp.Or(c.Duration, 30*time.Second)
 	}
-	c.Producers = cmp.Or(c.Producers, 2)
+	// By default, each agent has a producer, and all topics have equally many producers.
+	topics := max(c.topicCount(), 1)
+	c.Producers = cmp.Or(c.Producers, (max(2, len(c.Agents))+topics-1)/topics*topics)
+	if c.Groups > 0 {
+		c.Consumers, c.GroupPrefix = cmp.Or(c.Consumers, 1), cmp.Or(c.GroupPrefix, client.ID)
+	}
+	if c.Backlog > 0 {
+		c.BacklogDrain = cmp.Or(c.BacklogDrain, 1)
+	}
 	if c.ClosedLoop > 0 {
 		c.Producers = c.ClosedLoop
 	}
@@ -255,119 +270,41 @@ func (c *Config) setDefaults() {
 	c.DeliveryTimeout = cmp.Or(c.DeliveryTimeout, time.Minute)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 30*time.Second)
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, 10*time.Second)
-	c.ProbeDuration = cmp.Or(c.ProbeDuration, max(time.Second, time.Duration(c.ClosedLoop)*time.Millisecond))
+	c.ProbeDuration = cmp.Or(c.ProbeDuration, max(time.Second, time.Duration(c.producersEach())*time.Millisecond))
 	c.Workload.setDefaults()
 	c.Profile.setDefaults()
+	c.sizes = c.Workload.recordSizes()
 	if c.BufferedBytesMax == 0 {
-		c.BufferedBytesMax = 32 << 20
+		c.BufferedBytesMax = max(32<<20, c.sizes.most)
 		if c.Rate == 0 {
-			c.BufferedBytesMax = max(saturatingBytesMax, c.Workload.Size.max())
+			c.BufferedBytesMax = max(saturatingBytesMax, c.sizes.most)
 		}
-		// Shrink each producer's buffer if all producers together would exceed bufferedMax.
-		if mean := c.Workload.Size.mean(); c.Producers > 0 && c.Producers*c.slots()*(mean+slotBytes) > bufferedMax {
-			c.BufferedBytesMax = max(bufferedMax/c.Producers*mean/(mean+slotBytes), c.Workload.Size.max())
+		// Shrink each producer's buffer if all producers of a process together would exceed bufferedMax.
+		if n, each := c.producersEach(), c.sizes.buffer; n > 0 && n*c.slots()*(each+slotBytes) > bufferedMax {
+			c.BufferedBytesMax = max(bufferedMax/n*each/(each+slotBytes), c.sizes.most)
 		}
 	}
 }
 
-// Validate returns ErrUsage if Run would reject the configuration.
-func (c Config) Validate() error {
-	c.setDefaults()
-	return c.validate()
+// producersEach returns the highest number of producers in one process.
+func (c *Config) producersEach() int { return part{Of: max(len(c.Agents), 1)}.count(c.Producers) }
+
+func (c *Config) topicCount() int {
+	return (strings.Count(c.Topic, ",") + 1) * max(min(c.Topics, topicsMax+1), 1)
 }
 
-// validate returns an error for the first invalid setting. It must be called after setDefaults.
-func (c *Config) validate() error {
-	switch {
-	case len(c.Brokers) == 0:
-		return usage("no brokers: give --brokers host:port,…")
-	case c.Rate < 0 || math.IsNaN(c.Rate) || math.IsInf(c.Rate, 0):
-		return usage("rate %v: want a positive number of records per second", c.Rate)
-	case c.ClosedLoop < 0 || c.ClosedLoop > closedLoopMax:
-		return usage("closed-loop %d: want 1 to %d clients", c.ClosedLoop, closedLoopMax)
-	case c.Rate > 0 && c.ClosedLoop > 0:
-		return usage("the settings rate and closed-loop exclude each other")
-	case c.ClosedLoop == 0 && (c.Producers < 1 || c.Producers > producersMax):
-		return usage("producers %d: want 1 to %d", c.Producers, producersMax)
-	case c.Consumers < 0 || c.Consumers > producersMax:
-		return usage("consumers %d: want 0 to %d", c.Consumers, producersMax)
-	case c.VerifyLive && c.System != nil:
-		return usage("live verification needs the Kafka protocol: use Verify for a non-Kafka system")
-	case c.Partitions < 1 || c.RF < 1:
-		return usage("the number of partitions (%d) and the replication factor (%d) must both be at least 1",
-			c.Partitions, c.RF)
-	case c.Delete && !c.Create:
-		return usage("--delete applies only to a topic that the run creates: add --create")
-	case c.Pending < 0 || c.Pending > slotsMax:
-		return usage("pending %d: want 1 to %d records", c.Pending, slotsMax)
-	case c.Records < 0:
-		return usage("records %d: want a positive number", c.Records)
-	case c.Records > 0 && c.Duration != 0:
-		return usage("the settings duration and records exclude each other")
-	case c.Spread < 1:
-		return usage("invalid spread %d: want at least 1 byte per partition", c.Spread)
-	case c.RetryEvery != 0 && (c.RetryEvery < retryEveryMin || c.RetryEvery > time.Minute):
-		return usage("retry interval %v: want %v to 1m", c.RetryEvery, retryEveryMin)
-	case c.Duration < 0 || c.Warmup < 0 || c.Linger < 0 || c.ConnectTimeout < 0:
-		return usage("duration, warmup, linger and connect timeout must not be negative")
-	case c.Duration > 0 && c.Duration < 10*time.Millisecond:
-		return usage("duration %v is too short to measure: want at least 10ms", c.Duration)
-	case c.DeliveryTimeout < time.Second:
-		return usage("delivery timeout %v: want at least 1s", c.DeliveryTimeout)
-	case c.Linger > time.Minute:
-		return usage("linger %v: want at most 1m", c.Linger)
-	case c.Inflight < 1 || c.Inflight > 1000:
-		return usage("inflight %d: want 1 to 1000", c.Inflight)
-	case c.Acks == AcksAll && c.Inflight != 5:
-		return usage("inflight %d: an idempotent producer (acks all) always has 5 requests in flight", c.Inflight)
+// TopicNames returns the names of the topics that the fields Topic and Topics describe.
+func (c Config) TopicNames() (names []string) {
+	for name := range strings.SplitSeq(cmp.Or(c.Topic, client.ID), ",") {
+		if c.Topics <= 1 {
+			names = append(names, name)
+			continue
+		}
+		for i := range min(c.Topics, topicsMax) {
+			names = append(names, fmt.Sprintf("%s-%d", name, i))
+		}
 	}
-	return c.validateParts()
-}
-
-// validateParts checks the nested settings, and the constraints that involve several settings.
-func (c *Config) validateParts() error {
-	if err := cmp.Or(c.Workload.validate(), c.Profile.validate(), checkLogin(&c.TLS, &c.SASL)); err != nil {
-		return err
-	}
-	_, compresses := codecs[c.Compression]
-	size, arrivals := &c.Workload.Size, c.Profile.Arrivals
-	total := c.Producers * c.slots() * (size.mean() + slotBytes)
-	switch {
-	case !compresses:
-		return usage("compression %q: want none, gzip, snappy, lz4 or zstd", c.Compression)
-	case c.BufferedBytesMax < size.max():
-		return usage("a buffer of %d bytes cannot hold one record of %d bytes", c.BufferedBytesMax, size.max())
-	case arrivals != Uniform && c.Rate == 0:
-		return usage("the arrival pattern %s requires a rate", arrivals)
-	case arrivals == Step && c.Records > 0:
-		return usage("the arrival pattern step requires a duration: give --duration instead of --records")
-	case total > bufferedMax:
-		return usage("%d producers x %d records of %d bytes would buffer %d MiB, more than the limit of %d MiB: use "+
-			"fewer producers or smaller records",
-			c.Producers, c.slots(), size.mean(), total>>20, bufferedMax>>20)
-	}
-	return c.validateUntilSteady()
-}
-
-func (c *Config) validateUntilSteady() error {
-	switch {
-	case !c.UntilSteady && c.SteadyFor != 0:
-		return usage("--steady-for has no effect without --until-steady")
-	case !c.UntilSteady:
-		return nil
-	case c.Records > 0:
-		return usage("until-steady and records exclude each other: give --duration as the limit")
-	case c.SteadyFor < timeseries.SteadyMin:
-		return usage("steady-for %v is too short to judge steadiness: want at least %v", c.SteadyFor,
-			timeseries.SteadyMin)
-	case c.Duration < c.SteadyFor+2*collectEvery:
-		return usage("duration %v is too short for a steady period of %v: want a duration of at least %v",
-			c.Duration, c.SteadyFor, c.SteadyFor+2*collectEvery)
-	case !c.levelSchedule():
-		return usage("until-steady needs the same rate in every second, but the arrival pattern %s varies the rate",
-			c.Profile.Arrivals)
-	}
-	return nil
+	return names
 }
 
 // slots returns how many records one producer may buffer. By default it divides the buffer size by the mean record
@@ -379,11 +316,25 @@ func (c *Config) slots() int {
 	if c.Pending > 0 {
 		return c.Pending
 	}
-	return min(max(c.BufferedBytesMax/max(c.Workload.Size.mean(), 64), 16), slotsMax)
+	return min(max(c.BufferedBytesMax/max(c.sizes.buffer, 64), 16), slotsMax)
 }
 
 // consumes reports whether consumers read during the run.
 func (c *Config) consumes() bool { return c.Consumers > 0 || c.VerifyLive }
+
+// members returns the number of members of all groups of all topics.
+func (c *Config) members() int { return c.topicCount() * c.Groups * c.Consumers }
+
+// consumerCount returns the number of consumers that measure latency, given the number of partitions of all topics.
+func (c *Config) consumerCount(partitions int) int {
+	if c.Groups > 0 {
+		return c.members()
+	}
+	return min(c.Consumers, partitions)
+}
+
+// readsEach returns how often the consumers that measure latency read each record.
+func (c *Config) readsEach() int64 { return int64(max(c.Groups, min(c.Consumers, 1))) }
 
 // mode returns how the run is paced: open, closed or saturating.
 func (c *Config) mode() string {
@@ -422,6 +373,24 @@ func (c *Config) effective() map[string]any {
 	}
 	if c.RetryEvery > 0 {
 		m["retry_every_ns"] = c.RetryEvery
+	}
+	optional := map[string]any{
+		"topics": c.Topics, "topic_configs": c.TopicConfigs, "groups": c.Groups, "rebalance_every_ns": c.RebalanceEvery,
+		"backlog_bytes": c.Backlog, "backlog_drain": c.BacklogDrain, "batch_bytes": c.BatchBytes,
+		"client_id": c.ClientID, "agents": len(c.Agents),
+	}
+	if s := c.Workload.Samples; s != nil {
+		optional["sample_values"], optional["sample_keys"] = len(s.values()), len(s.Keys)
+		optional["sample_headers"] = len(s.Headers)
+		if list := s.values(); len(list) > 0 {
+			m["size"] = fmt.Sprintf("samples of %d to %d bytes", c.sizes.least, c.sizes.most)
+			delete(m, "compressibility")
+		}
+	}
+	for name, value := range optional {
+		if !reflect.ValueOf(value).IsZero() {
+			m[name] = value
+		}
 	}
 	return m
 }

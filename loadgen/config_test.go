@@ -154,13 +154,15 @@ func filled(w Workload) Workload {
 	return w
 }
 
+const drawCount = 1 << 16
+
 func TestSizes(t *testing.T) {
 	w := filled(Workload{Size: Size{Mean: 1000, Sigma: 0.5}})
 	d := newDraws(&w, 1, 0)
 	sum, large := 0.0, 0
-	for range drawsPerRing {
-		size, _ := d.next()
-		if size < proof.HeaderBytes || int(size) > w.Size.Max {
+	for range drawCount {
+		size := d.size()
+		if size < proof.HeaderBytes || size > w.Size.Max {
 			t.Fatalf("size %d outside %d..%d", size, proof.HeaderBytes, w.Size.Max)
 		}
 		sum += float64(size)
@@ -168,32 +170,32 @@ func TestSizes(t *testing.T) {
 			large++
 		}
 	}
-	if mean := sum / drawsPerRing; math.Abs(mean-1000) > 20 {
+	if mean := sum / drawCount; math.Abs(mean-1000) > 20 {
 		t.Errorf("mean %v, want 1000", mean)
 	}
 	// A log-normal's share above its mean is Phi(-sigma/2) = 0.401.
-	if s := float64(large) / drawsPerRing; math.Abs(s-0.401) > 0.02 {
+	if s := float64(large) / drawCount; math.Abs(s-0.401) > 0.02 {
 		t.Errorf("share above the mean %v, want 0.401", s)
 	}
 }
 
 func TestKeys(t *testing.T) {
-	share := func(k Keys, below int32) float64 {
+	share := func(k Keys, below int) float64 {
 		w := filled(Workload{Keys: k})
 		d, n := newDraws(&w, 3, 0), 0
-		for range drawsPerRing {
-			if _, key := d.next(); key < below {
-				if key < 0 || int(key) >= w.Keys.Count {
+		for range drawCount {
+			if key := d.key(); key < below {
+				if key < 0 || key >= w.Keys.Count {
 					t.Fatalf("key %d outside the set", key)
 				}
 				n++
 			}
 		}
-		return float64(n) / drawsPerRing
+		return float64(n) / drawCount
 	}
 	for _, c := range []struct {
 		keys  Keys
-		below int32
+		below int
 		want  float64
 	}{
 		{Keys{Kind: "uniform", Count: 1000}, 100, 0.1},
@@ -205,8 +207,8 @@ func TestKeys(t *testing.T) {
 		}
 	}
 	w := filled(Workload{})
-	if _, key := newDraws(&w, 1, 0).next(); key != -1 {
-		t.Errorf("key %d without keys", key)
+	if newDraws(&w, 1, 0).key != nil {
+		t.Error("a workload without keys draws keys")
 	}
 	var b [keyBytes]byte
 	putKey(b[:], 12345)

@@ -28,15 +28,56 @@ const (
 	abandoned = math.MaxInt64
 )
 
-// consumers is the set of live consumers, which read the topic while it is being written. Each partition belongs to one
-// consumer. They do not form a consumer group, so the brokers need no group coordinator.
+// positions holds the next offset to consume in each partition.
+type positions []atomic.Int64
+
+// newPositions returns the given number of rows, each of which starts at the given offsets.
+func newPositions(rows int, from []int64) positions {
+	next := make(positions, rows*len(from))
+	for i := range next {
+		next[i].Store(from[i%len(from)])
+	}
+	return next
+}
+
+func (p positions) appendTo(list []int64) []int64 {
+	for i := range p {
+		list = append(list, p[i].Load())
+	}
+	return list
+}
+
+// gate pauses consumers. The zero value is open. Only one goroutine may call the set method at a time.
+type gate struct {
+	closed atomic.Pointer[chan struct{}] // the channel is closed when the gate opens
+}
+
+func (g *gate) set(closed bool) {
+	if closed {
+		g.closed.CompareAndSwap(nil, new(make(chan struct{})))
+	} else if opened := g.closed.Swap(nil); opened != nil {
+		close(*opened)
+	}
+}
+
+// pass blocks while the gate is closed, or until ctx ends.
+func (g *gate) pass(ctx context.Context) {
+	if opened := g.closed.Load(); opened != nil {
+		select {
+		case <-*opened:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// consumers is the set of a process's live consumers that form no group, so the brokers need no group coordinator. Each
+// partition belongs to one consumer. The methods identify a partition by its index.
 type consumers struct {
 	load   *load
 	list   []*consumer
-	next   []atomic.Int64 // next offset to consume in each partition; written by the partition's consumer
+	next   positions // written by each partition's consumer
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	errs   client.Errors
 }
 
 // consumer is one Kafka client and the goroutine that polls it.
@@ -47,25 +88,36 @@ type consumer struct {
 	audit *auditor  // verifies records; nil without Config.VerifyLive
 }
 
-// startConsumers starts the consumers at the offsets of the run's first records.
-func startConsumers(l *load) (*consumers, error) {
+// directConsumers returns the number of consumers without a group in all processes together, and whether they measure
+// latency. If they only verify, each process has one.
+func (l *load) directConsumers() (n int, measure bool) {
+	if l.cfg.Groups == 0 && l.cfg.Consumers > 0 {
+		return l.cfg.consumerCount(l.layout.Len()), true
+	}
+	return min(l.part.Of, l.layout.Len()), false
+}
+
+// startConsumers starts the consumers at the given offsets. It returns nil if the run has only groups.
+func startConsumers(l *load, from []int64) (*consumers, error) {
+	n, measure := l.directConsumers()
+	if !measure && !l.cfg.VerifyLive {
+		return nil, nil
+	}
 	ctx, cancel := context.WithCancel(context.Background())
-	all := &consumers{load: l, next: make([]atomic.Int64, len(l.from)), cancel: cancel}
-	n := min(max(l.cfg.Consumers, 1), len(l.from))
-	for i := range n {
-		at, partitions := map[int32]kgo.Offset{}, []int32{}
-		for p := i; p < len(l.from); p += n {
-			all.next[p].Store(l.from[p])
-			at[int32(p)], partitions = kgo.NewOffset().At(l.from[p]), append(partitions, int32(p))
-		}
-		c, opts := &consumer{consumers: all}, readerOpts(l.cfg, l.shared, at)
+	all := &consumers{load: l, next: newPositions(1, from), cancel: cancel}
+	var recorders []*recorder
+	if measure {
+		recorders = l.addRecorders(l.part.count(n), seriesE2E)
+	}
+	for i, id := range every(l.part.Index, l.part.Of, n) {
+		partitions := every(int(id), n, len(from))
+		c, opts := &consumer{consumers: all}, l.readerOpts(partitions, from)
 		if l.cfg.VerifyLive {
-			c.audit = newAuditor(l, l.topic.Made, partitions)
-			opts = append(opts, kgo.DisableFetchCRCValidation()) // see session.readBack
+			c.audit = newAuditor(l, partitions, from)
+			opts = append(opts, kgo.DisableFetchCRCValidation()) // see load.readBack
 		}
-		if l.cfg.Consumers > 0 {
-			c.rec = newRecorder(seriesE2E)
-			l.tally.recorders = append(l.tally.recorders, c.rec)
+		if measure {
+			c.rec = recorders[i%len(recorders)]
 		} else {
 			opts = append(opts, kgo.FetchMinBytes(verifierFetchMin), kgo.FetchMaxWait(verifierFetchWait))
 		}
@@ -83,6 +135,9 @@ func startConsumers(l *load) (*consumers, error) {
 // consume runs one consumer until ctx ends.
 func (c *consumer) consume(ctx context.Context) {
 	for {
+		if c.rec != nil {
+			c.load.gate.pass(ctx)
+		}
 		fetches := c.cl.PollFetches(ctx)
 		if ctx.Err() != nil {
 			return
@@ -90,14 +145,18 @@ func (c *consumer) consume(ctx context.Context) {
 		now := c.load.clk.now()
 		var outOfRange []int32
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-			if len(p.Records) > 0 {
-				c.checkJump(ctx, p.Partition, p.Records[0].Offset)
-				c.process(p.Partition, p.Records, now)
+			index, ours := c.load.layout.Index(p.Topic, p.Partition)
+			if ours && len(p.Records) > 0 {
+				c.checkJump(ctx, index, p.Records[0].Offset)
+				c.process(index, p.Records, now)
 			}
-			if errors.Is(p.Err, kerr.OffsetOutOfRange) {
-				outOfRange = append(outOfRange, p.Partition)
+			if ours && errors.Is(p.Err, kerr.OffsetOutOfRange) {
+				outOfRange = append(outOfRange, index)
 			} else if p.Err != nil {
-				c.handleError(p)
+				c.load.fetchErr.Note(fmt.Errorf("failed to consume partition %d: %w", p.Partition, p.Err))
+				if ours {
+					c.handleError(index, p)
+				}
 			}
 		})
 		if len(outOfRange) > 0 {
@@ -116,7 +175,7 @@ func (c *consumer) checkJump(ctx context.Context, partition int32, offset int64)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.load.cfg.ConnectTimeout)
 	defer cancel()
-	if begins, err := c.load.topic.Begins(ctx); err == nil && begins[partition] > next {
+	if begins, err := c.load.topics.Begins(ctx); err == nil && begins[partition] > next {
 		c.moveTo(partition, min(offset, begins[partition]))
 	}
 }
@@ -127,46 +186,46 @@ func (c *consumer) process(partition int32, records []*kgo.Record, now int64) {
 		return
 	}
 	if c.audit != nil {
-		c.audit.records(records)
+		c.audit.records(partition, records)
 	}
 	if c.rec != nil {
-		c.measure(records, now)
+		c.load.measure(c.rec, records, 0, now)
 	}
 	c.next[partition].Store(records[len(records)-1].Offset + 1)
 }
 
-// measure records the end-to-end latencies. Its lock is contended only when the collector goroutine swaps the
-// histograms.
-func (c *consumer) measure(records []*kgo.Record, now int64) {
-	c.rec.mu.Lock()
-	defer c.rec.mu.Unlock()
-	e := c.rec.active
+// measure counts the run's records and records their end-to-end latencies. Records below the given offset have been
+// consumed before.
+func (l *load) measure(rec *recorder, records []*kgo.Record, seen, now int64) {
+	timedFrom := l.timedFrom.Load()
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	e := rec.active
 	for _, r := range records {
-		if len(r.Value) < proof.HeaderBytes || r.Attrs.IsControl() {
-			continue
-		}
-		h := proof.Peek(r.Value)
-		if h.Run != c.load.run {
-			continue
-		}
-		e.consumed++
-		if h.Intended >= c.load.win.warmEnd && h.Intended <= now {
-			e.record(seriesE2E, now-h.Intended)
+		switch h := proof.Peek(r); {
+		case h.Run != l.run || r.Attrs.IsControl():
+		case r.Offset < seen:
+			e.Redelivered++
+		default:
+			e.Consumed++
+			// Between two agents, an error of the clocks can make a latency slightly negative. It then counts as 0.
+			if h.Intended >= timedFrom && h.Intended <= now+int64(time.Second) {
+				e.record(seriesE2E, now-h.Intended)
+			}
 		}
 	}
 }
 
 // handleError handles a partition's fetch error other than OFFSET_OUT_OF_RANGE.
-func (c *consumer) handleError(p kgo.FetchTopicPartition) {
-	c.errs.Note(fmt.Errorf("failed to consume partition %d: %w", p.Partition, p.Err))
+func (c *consumer) handleError(index int32, p kgo.FetchTopicPartition) {
 	if loss, ok := errors.AsType[*kgo.ErrDataLoss](p.Err); ok { // the client has already moved to ResetTo
-		c.moveTo(p.Partition, loss.ResetTo)
+		c.moveTo(index, loss.ResetTo)
 	}
-	if c.audit == nil || !isUndecodable(c.load.cfg.Topic, p.Topic, p.Partition, p.Err) {
+	if c.audit == nil || !isUndecodable(p.Err) {
 		return
 	}
-	if offset := c.next[p.Partition].Swap(abandoned); offset != abandoned {
-		c.audit.v.undecodable(p.Partition, offset)
+	if offset := c.next[index].Swap(abandoned); offset != abandoned {
+		c.audit.v.undecodable(c.load.offence(index, offset))
 		c.cl.PauseFetchPartitions(map[string][]int32{p.Topic: {p.Partition}})
 	}
 }
@@ -176,24 +235,29 @@ func (c *consumer) handleError(p kgo.FetchTopicPartition) {
 func (c *consumer) resume(ctx context.Context, partitions []int32) {
 	ctx, cancel := context.WithTimeout(ctx, c.load.cfg.ConnectTimeout)
 	defer cancel()
-	begins, beginsErr := c.load.topic.Begins(ctx)
-	ends, endsErr := c.load.topic.Ends(ctx)
-	at := map[int32]kgo.EpochOffset{}
+	begins, beginsErr := c.load.topics.Begins(ctx)
+	ends, endsErr := c.load.topics.Ends(ctx)
+	at := map[string]map[int32]kgo.EpochOffset{}
 	for _, p := range partitions {
 		next := c.next[p].Load()
 		if beginsErr == nil && endsErr == nil && next != abandoned && (next < begins[p] || next > ends[p]) {
-			at[p] = kgo.EpochOffset{Epoch: -1, Offset: min(max(next, begins[p]), ends[p])}
-			c.moveTo(p, at[p].Offset)
+			topic, partition := c.load.layout.Locate(p)
+			if at[topic] == nil {
+				at[topic] = map[int32]kgo.EpochOffset{}
+			}
+			to := min(max(next, begins[p]), ends[p])
+			at[topic][partition] = kgo.EpochOffset{Epoch: -1, Offset: to}
+			c.moveTo(p, to)
 		}
 	}
 	if len(at) == 0 || c.audit == nil { // a verifying consumer reports skipped offsets in its findings instead
-		c.errs.Note(errors.Join(fmt.Errorf("fetch failed: %w", kerr.OffsetOutOfRange), beginsErr, endsErr))
+		c.load.fetchErr.Note(errors.Join(fmt.Errorf("fetch failed: %w", kerr.OffsetOutOfRange), beginsErr, endsErr))
 	}
 	if len(at) == 0 {
 		client.Sleep(ctx, refetchPause)
 		return
 	}
-	c.cl.SetOffsets(map[string]map[int32]kgo.EpochOffset{c.load.cfg.Topic: at})
+	c.cl.SetOffsets(at)
 }
 
 // moveTo records that the consumer continues at a different offset. The new offset is higher if retention deleted
@@ -214,44 +278,19 @@ func (c *consumer) moveTo(partition int32, to int64) {
 // checkEnds detects truncations that the consumer had not noticed when it stopped. A partition was truncated if its end
 // offset is now below an acknowledged record that the consumer has read.
 func (c *consumer) checkEnds(final, acknowledged []int64) {
-	for p, audited := range c.audit.parts {
+	for _, p := range c.audit.indexes {
 		next := c.next[p].Load()
-		if read := min(next, acknowledged[p]); audited != nil && next != abandoned && read > final[p] {
-			c.audit.truncated(int32(p), final[p], read-final[p])
+		if read := min(next, acknowledged[p]); next != abandoned && read > final[p] {
+			c.audit.truncated(p, final[p], read-final[p])
 		}
 	}
-}
-
-// behind returns how many offsets the consumers must still read to reach the given end offsets.
-func (c *consumers) behind(ends []int64) (n int64) {
-	for p, end := range ends {
-		n += max(0, end-c.next[p].Load())
-	}
-	return n
-}
-
-// catchUp waits until every partition is consumed up to the given end offsets, for at most Config.DrainTimeout. With
-// live verification, the timeout restarts whenever the consumers advance, unless ctx has ended.
-func (c *consumers) catchUp(ctx context.Context, ends []int64) error {
-	cfg := c.load.cfg
-	left, since := c.behind(ends), time.Now()
-	for left > 0 {
-		if time.Since(since) > cfg.DrainTimeout {
-			return fmt.Errorf("live consumers stopped %d records short of the end offsets: %w", left,
-				context.DeadlineExceeded)
-		}
-		client.Sleep(context.Background(), 5*time.Millisecond)
-		before := left
-		left = c.behind(ends)
-		if left < before && cfg.VerifyLive && ctx.Err() == nil {
-			since = time.Now()
-		}
-	}
-	return nil
 }
 
 // close stops the consumers and waits for their goroutines. It may be called more than once.
 func (c *consumers) close() {
+	if c == nil {
+		return
+	}
 	c.cancel()
 	c.wg.Wait()
 	for _, one := range c.list {

@@ -1,6 +1,10 @@
 package loadgen
 
-import "time"
+import (
+	"fmt"
+	"io"
+	"time"
+)
 
 // Consumption describes how the live consumers kept up with the producers.
 type Consumption struct {
@@ -26,4 +30,24 @@ type Backlog struct {
 	Drained bool `json:"drained"`
 	// ReadPerS is the number of records that the consumers read per second while they drained the backlog.
 	ReadPerS float64 `json:"read_per_s"`
+}
+
+// write writes the lines of the result table that describe the consumers.
+func (c *Consumption) write(w io.Writer) {
+	if c == nil {
+		return
+	}
+	fmt.Fprintf(w, "consumer lag\tat most %d records\n", c.LagMax)
+	if c.Groups > 0 {
+		fmt.Fprintf(w, "groups\t%d per topic; %d pauses for a rebalance, the longest %v; %d records redelivered\n",
+			c.Groups, c.Pauses, c.PauseMax.Round(time.Millisecond), c.Redelivered)
+	}
+	if b := c.Backlog; b != nil {
+		outcome := "drained in"
+		if !b.Drained {
+			outcome = "NOT drained after"
+		}
+		fmt.Fprintf(w, "backlog\t%d records built up in %.0f s, %s %.0f s at %s msg/s\n", b.Records, b.Build.Seconds(),
+			outcome, b.Drain.Seconds(), formatRate(b.ReadPerS, 0))
+	}
 }

@@ -1,6 +1,165 @@
 package loadgen
 
-import "dyno/loadgen/internal/timeline"
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/timeline"
+)
 
 // Event is a stall, an error, a leader change or another incident that the clients noticed; see Config.Events.
 type Event = timeline.Event
+
+// watchedPerSecond limits how many partitions' metadata a run requests per second.
+const watchedPerSecond = 2000
+
+// events combines the events of all processes, and adds the changes in the cluster's metadata. The methods add and note
+// of a nil *events do nothing.
+type events struct {
+	clk     *clock
+	layout  *client.Layout
+	log     *timeline.Log
+	dropped int64 // owned by the collector goroutine
+
+	mu      sync.Mutex
+	leaders []leadership // guarded by mu; by partition index
+}
+
+// leadership holds the last change of a partition's leader.
+type leadership struct {
+	leader, former, epoch int32
+	since                 int64 // when the change was noticed
+}
+
+func newEvents(clk *clock, layout *client.Layout, leaders []int32) *events {
+	e := &events{clk: clk, layout: layout, log: timeline.NewLog(clk.now)}
+	for _, leader := range leaders {
+		e.leaders = append(e.leaders, leadership{leader: leader, former: leader, epoch: -1})
+	}
+	return e
+}
+
+// add adds the entries of a process. It replaces a partition with the broker that led it when the event began.
+func (e *events) add(entries []timeline.Entry, dropped int64) {
+	if e == nil {
+		return
+	}
+	e.dropped += dropped
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, entry := range entries {
+		if entry.OfLeader {
+			l := &e.leaders[entry.Broker]
+			entry.Broker, entry.OfLeader = l.leader, false
+			if int64(entry.From) < l.since {
+				entry.Broker = l.former
+			}
+		}
+		e.log.Add(entry)
+	}
+}
+
+func (e *events) note(kind timeline.Kind, from, to int64, broker int32, text string, count int64) {
+	if e != nil {
+		e.log.Add(timeline.Entry{Event: Event{Kind: kind, From: time.Duration(from), To: time.Duration(to),
+			Broker: broker, Text: text, Count: count}})
+	}
+}
+
+// watch polls the metadata until ctx ends, and notes leader changes and absent brokers. It ignores failed requests,
+// because the clients report the same failures.
+func (e *events) watch(ctx context.Context, topics *client.Topics) {
+	pause := collectEvery * time.Duration(1+e.layout.Len()/watchedPerSecond)
+	absentSince := map[int32]int64{} // every broker seen so far; 0 while it is present
+	for ok := true; ok; ok = client.Sleep(ctx, pause) {
+		request, cancel := context.WithTimeout(ctx, 2*pause)
+		brokers, states, err := topics.Describe(request)
+		cancel()
+		if err != nil {
+			continue
+		}
+		now := e.clk.now()
+		e.noteLeaders(states, now)
+		for broker, since := range absentSince {
+			if since != 0 {
+				e.note(timeline.Absent, since, now, broker, "", 0)
+			} else if !slices.Contains(brokers, broker) {
+				absentSince[broker] = now
+				e.note(timeline.Absent, now, now, broker, "", 1)
+			}
+		}
+		for _, broker := range brokers {
+			absentSince[broker] = 0
+		}
+	}
+}
+
+// noteLeaders compares the topics' metadata with the known leaders. It ignores the stale view of a broker that is
+// behind, and the time during which a partition has no leader.
+func (e *events) noteLeaders(states []client.State, now int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for t, state := range states {
+		from, to := e.layout.Range(t)
+		for p, leader := range state.Leaders[:min(len(state.Leaders), int(to-from))] {
+			l := &e.leaders[int(from)+p]
+			if leader < 0 || state.Epochs[p] < l.epoch {
+				continue
+			}
+			if l.epoch = state.Epochs[p]; leader != l.leader {
+				e.note(timeline.Leader, now, now, l.leader, fmt.Sprintf("to broker %d", leader), 1)
+				l.leader, l.former, l.since = leader, l.leader, now
+			}
+		}
+	}
+}
+
+// result returns the events with times relative to the given start, and the number of dropped events. It omits the
+// events that ended before the start.
+func (e *events) result(start int64) (list []Event, dropped int64) {
+	entries, dropped := e.log.Take()
+	for _, entry := range entries {
+		event := entry.Event
+		event.From, event.To = max(0, event.From-time.Duration(start)), event.To-time.Duration(start)
+		if event.Count = max(event.Count, 1); event.To >= 0 {
+			list = append(list, event)
+		}
+	}
+	return list, dropped + e.dropped
+}
+
+// writeEvents writes one line of the result table that sums up the stalls and the changes in the cluster.
+func writeEvents(w io.Writer, list []Event) {
+	var longest Event
+	count := map[timeline.Kind]int64{}
+	for _, e := range list {
+		if e.Kind == timeline.Leader {
+			count[e.Kind] += e.Count
+		} else {
+			count[e.Kind]++
+		}
+		if e.Kind == timeline.Stall && e.To-e.From > longest.To-longest.From {
+			longest = e
+		}
+	}
+	var parts []string
+	if n := count[timeline.Stall]; n > 0 {
+		parts = append(parts, fmt.Sprintf("stalls: %d, the longest %.1f s on broker %d at %.0f s", n,
+			(longest.To-longest.From).Seconds(), longest.Broker, longest.From.Seconds()))
+	}
+	if n := count[timeline.Leader]; n > 0 {
+		parts = append(parts, fmt.Sprintf("leader changes: %d", n))
+	}
+	if n := count[timeline.Absent]; n > 0 {
+		parts = append(parts, fmt.Sprintf("absences of a broker: %d", n))
+	}
+	if len(parts) > 0 {
+		fmt.Fprintf(w, "events\t%s\n", strings.Join(parts, "; "))
+	}
+}

@@ -42,7 +42,7 @@ func (r *Result) WriteCSV(w io.Writer) error {
 	for _, name := range seriesNames {
 		fmt.Fprintf(&b, ",%[1]s_p50_ns,%[1]s_p99_ns,%[1]s_p999_ns,%[1]s_max_ns", name)
 	}
-	b.WriteByte('\n')
+	b.WriteString(",lag\n")
 	for _, l := range r.seconds() {
 		fmt.Fprintf(&b, "%.3f,%.3f,%t,%d,%d,%d,%d,%d,%d", float64(l.StartNs)/1e9, float64(l.EndNs)/1e9, l.Warmup,
 			l.Sent, l.Acked, l.Failed, l.Unknown, l.Consumed, l.Backpressure)
@@ -52,6 +52,9 @@ func (r *Result) WriteCSV(w io.Writer) error {
 				continue
 			}
 			fmt.Fprintf(&b, ",%d,%d,%d,%d", q.P50, q.P99, q.P999, q.Max)
+		}
+		if b.WriteByte(','); l.Lag != nil {
+			fmt.Fprint(&b, *l.Lag)
 		}
 		b.WriteByte('\n')
 	}
@@ -67,7 +70,7 @@ func (r *Result) WriteDir(dir string) error {
 		return fmt.Errorf("failed to write results: %w", err)
 	}
 	files := map[string]func(io.Writer) error{
-		"load.json": func(w io.Writer) error { return json.NewEncoder(w).Encode(&r.Report) },
+		"load.json": func(w io.Writer) error { return json.NewEncoder(w).Encode(r.document()) },
 		"detail.json": func(w io.Writer) error {
 			enc := json.NewEncoder(w)
 			enc.SetIndent("", "  ")
@@ -133,16 +136,16 @@ func (r *Result) WriteLog(w io.Writer) error {
 	alias := r.hists[seriesService] != nil && r.hists[seriesService] == r.hists[seriesResponse]
 	begun := r.begun.UnixMilli()
 	for _, iv := range r.seconds() {
-		for s, enc := range iv.encoded {
-			if series(s) == seriesService && alias {
-				enc = iv.encoded[seriesResponse]
+		for s := range seriesCount {
+			from := s
+			if s == seriesService && alias {
+				from = seriesResponse
 			}
-			if enc == nil {
-				continue
-			}
-			h, err := hdr.Decode(enc)
+			h, err := iv.histogram(from)
 			if err != nil {
-				return fmt.Errorf("failed to decode the %s histogram of an interval: %w", seriesNames[s], err)
+				return err
+			} else if h == nil {
+				continue
 			}
 			h.SetTag(seriesNames[s])
 			h.SetStartTimeMs(begun + iv.StartNs/1e6)

@@ -32,16 +32,24 @@ func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 
 // epoch holds the measurements that a recorder takes between two swaps of its histograms, normally one second apart.
 type epoch struct {
-	hist     [seriesCount]*hdr.Histogram // nil for latencies that are not measured
-	overflow int64                       // values above histHigh, which are recorded as histHigh
-	acked    int64
-	bytes    int64 // key and value bytes of acknowledged records
-	failed   int64
-	unknown  int64
-	timed    int64 // acknowledged records of the timed window
-	after    int64 // records of the timed window that were acknowledged after it ended
-	censored int64 // unacknowledged records whose response time was recorded as a lower bound
-	consumed int64
+	hist [seriesCount]*hdr.Histogram // nil for latencies that are not measured
+	counts
+}
+
+// counts holds the counters of a period.
+type counts struct {
+	Overflow    int64 // values above histHigh, which are recorded as histHigh
+	Acked       int64
+	Bytes       int64 // key and value bytes of acknowledged records
+	Failed      int64
+	Unknown     int64
+	Timed       int64 // acknowledged records of the timed window
+	After       int64 // records of the timed window that were acknowledged after it ended
+	Censored    int64 // unacknowledged records whose response time was recorded as a lower bound
+	Consumed    int64
+	Redelivered int64 // records that a group received again; Consumed does not include them
+	Pauses      int64 // pauses of group members for a rebalance
+	PauseMax    int64 // the longest such pause, in ns
 }
 
 func (e *epoch) reset() {
@@ -59,7 +67,7 @@ func (e *epoch) record(s series, v int64) {
 		return
 	}
 	if v > histHigh {
-		e.overflow++
+		e.Overflow++
 		v = histHigh
 	}
 	if e.hist[s].RecordValue(max(v, 0)) != nil {
@@ -70,7 +78,7 @@ func (e *epoch) record(s series, v int64) {
 // censor records a lower bound for the response time of an unacknowledged record, if response times are measured.
 func (e *epoch) censor(atLeast int64) {
 	if e.hist[seriesResponse] != nil {
-		e.censored++
+		e.Censored++
 		e.record(seriesResponse, atLeast)
 	}
 }
@@ -127,7 +135,8 @@ type interval struct {
 	Delay        *Quantiles `json:"delay_ns"`
 	E2E          *Quantiles `json:"e2e_ns"`
 
-	encoded [seriesCount][]byte // histograms as V2 payloads, nil when empty
+	encoded [seriesCount][]byte // histograms as V2 payloads; nil if empty, or if they are in a spool
+	spooled spooled
 }
 
 // Quantiles are latencies in ns. A nil *Quantiles means that the latency was not measured.
@@ -148,42 +157,76 @@ func QuantilesOf(h *hdr.Histogram) *Quantiles {
 	return &Quantiles{P50: v[0], P90: v[1], P99: v[2], P999: v[3], Max: h.Max()}
 }
 
-// tally merges the measurements of all latency recorders into one-second intervals. The collector goroutine owns it.
-type tally struct {
-	recorders []*recorder
-	scratch   [seriesCount]*hdr.Histogram
-	total     [seriesCount]*hdr.Histogram
-	sum       epoch
-	intervals []interval
+// histogram is a histogram that encoding/gob can transfer.
+type histogram struct{ h *hdr.Histogram }
+
+// GobEncode implements gob.GobEncoder.
+func (h histogram) GobEncode() ([]byte, error) { return h.h.EncodeV2() }
+
+// GobDecode implements gob.GobDecoder.
+func (h *histogram) GobDecode(encoded []byte) (err error) {
+	h.h, err = hdr.Decode(encoded)
+	return err
 }
 
-func newTally(recorders []*recorder) *tally {
-	t := &tally{recorders: recorders}
-	for s := range seriesCount {
-		t.scratch[s], t.total[s] = newHist(), newHist()
+// histograms holds one histogram for each kind of latency.
+type histograms [seriesCount]*hdr.Histogram
+
+// clear empties the histograms, and creates them on its first call.
+func (all *histograms) clear() {
+	for s, h := range all {
+		if h == nil {
+			all[s] = newHist()
+		} else {
+			h.Reset()
+		}
 	}
-	return t
 }
 
-// collect takes the latest measurements from every recorder and appends them as the interval [start, end).
-func (t *tally) collect(start, end int64, warmup bool) (*interval, error) {
-	for _, h := range t.scratch {
-		h.Reset()
-	}
-	var count epoch
-	for _, r := range t.recorders {
+// gather takes the latest measurements from the recorders of one process. The histograms in the result are those of the
+// scratch argument.
+func gather(recorders []*recorder, scratch *histograms) *sample {
+	scratch.clear()
+	out := &sample{Hists: map[series]histogram{}}
+	for _, r := range recorders {
 		e := r.swap()
 		for s, h := range e.hist {
 			if h != nil && h.TotalCount() > 0 {
-				t.scratch[s].Merge(h)
+				scratch[s].Merge(h)
+				out.Hists[series(s)] = histogram{scratch[s]}
 			}
 		}
-		count.add(e)
+		out.Counts.add(&e.counts)
+	}
+	return out
+}
+
+// tally merges the samples of all processes into one-second intervals and into totals. The collector goroutine owns it.
+type tally struct {
+	scratch, total histograms
+	sum            counts
+	history
+}
+
+func newTally() *tally {
+	t := &tally{}
+	t.total.clear()
+	return t
+}
+
+// merge adds samples to the totals, and returns them as one interval without its times.
+func (t *tally) merge(samples ...*sample) (iv interval, err error) {
+	t.scratch.clear()
+	var count counts
+	for _, one := range samples {
+		for s, h := range one.Hists {
+			t.scratch[s].Merge(h.h)
+		}
+		count.add(&one.Counts)
 	}
 	t.sum.add(&count)
-	iv := interval{
-		StartNs: start, EndNs: end, Warmup: warmup,
-		Acked: count.acked, Failed: count.failed, Unknown: count.unknown, Consumed: count.consumed,
+	iv = interval{
+		Acked: count.Acked, Failed: count.Failed, Unknown: count.Unknown, Consumed: count.Consumed,
 		Response: QuantilesOf(t.scratch[seriesResponse]), Service: QuantilesOf(t.scratch[seriesService]),
 		Delay: QuantilesOf(t.scratch[seriesDelay]), E2E: QuantilesOf(t.scratch[seriesE2E]),
 	}
@@ -192,24 +235,28 @@ func (t *tally) collect(start, end int64, warmup bool) (*interval, error) {
 			continue
 		}
 		t.total[s].Merge(h)
-		var err error
 		if iv.encoded[s], err = h.EncodeV2(); err != nil {
-			return nil, fmt.Errorf("failed to encode %s of interval %d: %w", seriesNames[s], len(t.intervals), err)
+			return iv, fmt.Errorf("failed to encode the %s histogram of an interval: %w", seriesNames[s], err)
 		}
 	}
-	t.intervals = append(t.intervals, iv)
-	return &t.intervals[len(t.intervals)-1], nil
+	return iv, nil
 }
 
-// add adds the counters of o to e. It does not merge the histograms.
-func (e *epoch) add(o *epoch) {
-	e.overflow += o.overflow
-	e.acked += o.acked
-	e.bytes += o.bytes
-	e.failed += o.failed
-	e.unknown += o.unknown
-	e.timed += o.timed
-	e.after += o.after
-	e.censored += o.censored
-	e.consumed += o.consumed
+// add adds the counters of o to c.
+func (c *counts) add(o *counts) {
+	c.Overflow += o.Overflow
+	c.Acked += o.Acked
+	c.Bytes += o.Bytes
+	c.Failed += o.Failed
+	c.Unknown += o.Unknown
+	c.Timed += o.Timed
+	c.After += o.After
+	c.Censored += o.Censored
+	c.Consumed += o.Consumed
+	c.Redelivered += o.Redelivered
+	c.Pauses += o.Pauses
+	c.PauseMax = max(c.PauseMax, o.PauseMax)
 }
+
+// answered returns the number of records that have an outcome.
+func (c *counts) answered() int64 { return c.Acked + c.Failed + c.Unknown }

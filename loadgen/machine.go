@@ -20,6 +20,10 @@ type clock struct {
 	wall   time.Time // the start time without its monotonic reading; wall times are computed from it
 	manual *int64
 	ahead  atomic.Int64 // ns by which the wall clock was stepped since the start; see adjust
+	// On an agent, shift is added to the time so that the clock agrees with the coordinator's. If the agent's wall clock
+	// is wrong, wallError is subtracted from the records' timestamps, which brokers check and use for retention.
+	shift     atomic.Int64
+	wallError time.Duration
 }
 
 func newClock() *clock {
@@ -31,7 +35,7 @@ func (c *clock) now() int64 {
 	if c.manual != nil {
 		return *c.manual
 	}
-	return int64(time.Since(c.base))
+	return int64(time.Since(c.base)) + c.shift.Load()
 }
 
 // adjust detects jumps of the wall clock, so that record timestamps keep matching the wall clock. The client computes a
@@ -43,7 +47,7 @@ func (c *clock) adjust(ns int64) {
 }
 
 // stamp returns the timestamp for a record sent at the monotonic time ns, including any wall clock steps.
-func (c *clock) stamp(ns int64) time.Time { return c.wallAt(ns + c.ahead.Load()) }
+func (c *clock) stamp(ns int64) time.Time { return c.wallAt(ns + c.ahead.Load() - int64(c.wallError)) }
 
 // wallAt returns the wall time for the monotonic time ns, ignoring any wall clock steps since the start.
 func (c *clock) wallAt(ns int64) time.Time { return c.wall.Add(time.Duration(ns)) }

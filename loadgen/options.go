@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -136,7 +137,7 @@ func (c *Config) advise(err error) error {
 }
 
 const (
-	// batchBytes is the client's limit on the size of a batch. A topic's default max.message.bytes is slightly higher.
+	// batchBytes is the client's default limit on the size of a batch. A topic's default max.message.bytes is slightly higher.
 	// A batch above the topic's limit fails, together with all records queued after it.
 	batchBytes = 1_000_000
 	batchRoom  = keyBytes + 1024 // size of a single-record batch, excluding the value
@@ -157,7 +158,7 @@ var codecs = map[string]kgo.CompressionCodec{
 // produce callback, but decrements its count of buffered records only after that callback has returned.
 func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	opts := append(slices.Clip(shared),
-		kgo.ClientID(client.ID),
+		kgo.ClientID(cmp.Or(cfg.ClientID, client.ID)),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(codecs[cfg.Compression]),
 		kgo.ProducerLinger(cfg.Linger),
@@ -171,8 +172,8 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	if cfg.ClosedLoop > 0 {
 		opts = append(opts, kgo.MetadataMaxAge(time.Hour))
 	}
-	if most := cfg.Workload.Size.max() + batchRoom; most > batchBytes {
-		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(most)))
+	if limit := cmp.Or(cfg.BatchBytes, max(batchBytes, cfg.sizes.batch)); limit != batchBytes {
+		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(limit)))
 	}
 	switch cfg.Acks {
 	case AcksAll:
@@ -185,15 +186,27 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	return append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(cfg.Inflight))
 }
 
-// readerOpts returns the options of a client that reads the topic from the given offsets. It keeps control records, so
-// that the position reaches the end offset even if the log ends with a control record.
-func readerOpts(cfg *Config, shared []kgo.Opt, from map[int32]kgo.Offset) []kgo.Opt {
-	return append(slices.Clip(shared),
-		kgo.ClientID(client.ID+"-reader"),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{cfg.Topic: from}),
-		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+// fetchOpts returns the options common to all consumers. They keep control records, so that the position reaches the
+// end offset even if the log ends with a control record.
+func (t *target) fetchOpts() []kgo.Opt {
+	return append(slices.Clip(t.shared),
+		kgo.ClientID(cmp.Or(t.cfg.ClientID, client.ID+"-reader")),
 		kgo.KeepControlRecords(),
 		kgo.FetchMaxBytes(16<<20),
 		kgo.FetchMaxPartitionBytes(4<<20),
 	)
+}
+
+// readerOpts returns the options of a client that reads the partitions with the given indexes, without a group. The
+// last argument holds the offset of every partition at which reading starts.
+func (t *target) readerOpts(indexes []int32, from []int64) []kgo.Opt {
+	at := map[string]map[int32]kgo.Offset{}
+	for _, index := range indexes {
+		topic, partition := t.layout.Locate(index)
+		if at[topic] == nil {
+			at[topic] = map[int32]kgo.Offset{}
+		}
+		at[topic][partition] = kgo.NewOffset().At(from[index])
+	}
+	return append(t.fetchOpts(), kgo.ConsumePartitions(at), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
 }

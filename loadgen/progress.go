@@ -17,7 +17,10 @@ type Progress struct {
 	Sent    int64         `json:"sent"`
 	Acked   int64         `json:"acked"`
 	Rate    float64       `json:"acked_per_s"` // acknowledged records/s in the last interval
-	P99     int64         `json:"response_p99_ns"`
+	// P99 is the p99 response time of the last interval. It is 0 if none was measured, as in the warm-up. The progress
+	// output then shows null.
+	P99 int64 `json:"response_p99_ns"`
+	Lag int64 `json:"lag,omitempty"` // acknowledged records that the live consumers have yet to read
 }
 
 // NewProgress returns a function for Config.Progress that writes to w. On a terminal, the function updates one line in
@@ -27,7 +30,16 @@ func NewProgress(w io.Writer, terminal bool) (report func(Progress), done func()
 	if !terminal {
 		enc := json.NewEncoder(w)
 		// A failure to write progress must not end the measurement.
-		return func(p Progress) { _ = enc.Encode(&p) }, func() {}
+		return func(p Progress) {
+			line := struct {
+				*Progress
+				P99 *int64 `json:"response_p99_ns"`
+			}{Progress: &p}
+			if p.P99 > 0 {
+				line.P99 = &p.P99
+			}
+			_ = enc.Encode(&line)
+		}, func() {}
 	}
 	bar := progressbar.NewOptions64(1000,
 		progressbar.OptionSetWriter(w),
@@ -63,7 +75,12 @@ func (p *Progress) line() string {
 	case modeRead:
 		return fmt.Sprintf("read %d of %d  %9s msg/s", p.Acked, p.Sent, formatRate(p.Rate, 0))
 	}
-	return fmt.Sprintf("%-7s %5.0fs  %9s msg/s  p99 %s  %d acked", p.Phase, p.Elapsed.Round(time.Second).Seconds(),
-		formatRate(p.Rate, 0),
-		ms(p.P99), p.Acked)
+	line := fmt.Sprintf("%-7s %5.0fs  %9s msg/s", p.Phase, p.Elapsed.Round(time.Second).Seconds(), formatRate(p.Rate, 0))
+	if p.P99 > 0 {
+		line += "  p99 " + ms(p.P99)
+	}
+	if p.Lag > 0 {
+		line += fmt.Sprintf("  lag %d", p.Lag)
+	}
+	return fmt.Sprintf("%s  %d acked", line, p.Acked)
 }

@@ -397,7 +397,7 @@ func TestReadFails(t *testing.T) {
 			"topic missing does not exist"},
 		{"fewer than no consumers", func(c *loadgen.Config) { c.Consumers = -1 }, loadgen.ErrUsage, "consumers -1"},
 		{"a topic to be made", func(c *loadgen.Config) { c.Create = true }, loadgen.ErrUsage,
-			"cannot be combined with --create or --delete"},
+			"cannot be combined with --create, --delete"},
 	} {
 		bad := loadtest.Config(cluster)
 		c.with(&bad)

@@ -8,8 +8,10 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
@@ -110,9 +112,22 @@ type Detail struct {
 	Fleet *Fleet `json:"fleet,omitempty"`
 }
 
+// document returns the object dyno.load/1, which consists of the Report and some fields of the Detail.
+func (r *Result) document() any {
+	d := &r.Detail
+	return struct {
+		*Report
+		Errors      map[string]int64 `json:"errors"`
+		Interrupted bool             `json:"interrupted"`
+		Failure     string           `json:"failure,omitempty"`
+		Consumption *Consumption     `json:"consumption,omitempty"`
+		Fleet       *Fleet           `json:"fleet,omitempty"`
+	}{&r.Report, addCounts(map[string]int64{}, "", d.Errors), d.Interrupted, d.Failure, d.Consumption, d.Fleet}
+}
+
 // JSON returns the object that `dyno load --json` prints, with a final newline.
 func (r *Result) JSON() ([]byte, error) {
-	raw, err := json.Marshal(&r.Report)
+	raw, err := json.Marshal(r.document())
 	if err != nil {
 		return nil, fmt.Errorf("failed to encode the report: %w", err)
 	}
@@ -146,9 +161,12 @@ func (r *Result) Violation() string {
 	return ""
 }
 
-// Incomplete describes how many records a live verification could not check, or returns "" if it checked all.
+// Incomplete describes how many records the verification could not check, or returns "" if it checked all.
 func (r *Result) Incomplete() string {
-	if v := r.Detail.Verification; v != nil && v.Unchecked > 0 {
+	if v := r.Detail.Verification; v != nil && v.Compacted > 0 {
+		return fmt.Sprintf("%d records not checked: they are gone, and the topic may be compacted, but its configs "+
+			"cannot be read without the right DescribeConfigs", v.Unchecked)
+	} else if v != nil && v.Unchecked > 0 {
 		return fmt.Sprintf("%d records not checked: retention deleted them before the consumer read them", v.Unchecked)
 	}
 	return ""
@@ -211,12 +229,17 @@ func (r *Result) writeLoad(w io.Writer) {
 	if d.Live != nil {
 		fmt.Fprintf(w, "live consumers\t%d records\n", *d.Live)
 	}
+	d.Consumption.write(w)
 	r.writeVerification(w)
 	if d.Kept {
 		fmt.Fprintln(w, "topic\tkept despite --delete, so that its records can be inspected")
 	}
 	r.writeCPU(w, d.Confirmed)
 	r.writeLimits(w)
+	writeEvents(w, d.Events)
+	if d.Failure != "" {
+		fmt.Fprintf(w, "failed\t%s\n", printable(d.Failure))
+	}
 	fmt.Fprintln(w, "\nlatency\tp50\tp90\tp99\tp99.9\tmax")
 	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E} {
 		if q != nil {
@@ -224,6 +247,7 @@ func (r *Result) writeLoad(w io.Writer) {
 				ms(q.Max))
 		}
 	}
+	d.Fleet.write(w, r.E2E != nil)
 }
 
 // writeRead writes the table for the result of a Read.
@@ -241,6 +265,9 @@ func (r *Result) writeRead(w io.Writer) {
 			v.Foreign)
 	}
 	r.writeCPU(w, *r.Consumed)
+	if r.Throttled > 0 {
+		r.writeLimits(w)
+	}
 }
 
 func (r *Result) writeCPU(w io.Writer, records int64) {
@@ -272,17 +299,20 @@ func (r *Result) writeVerification(w io.Writer) {
 
 func writeOffences(w io.Writer, v *Verification) {
 	for _, o := range v.Offences {
-		at := fmt.Sprintf("offset %d", o.Offset)
+		at, kind := fmt.Sprintf("offset %d", o.Offset), o.Kind+"\t"
+		if o.Topic != "" {
+			kind += "topic " + o.Topic + ", "
+		}
 		switch {
 		case o.Kind == "truncated":
-			fmt.Fprintf(w, "  %s\tpartition %d, from %s\n", o.Kind, o.Partition, at)
+			fmt.Fprintf(w, "  %spartition %d, from %s\n", kind, o.Partition, at)
 			continue
 		case o.Kind == "lost":
 			at = "acknowledged, absent"
 		case o.Offset < 0:
 			at = "offset unknown"
 		}
-		fmt.Fprintf(w, "  %s\tpartition %d, %s, producer %d, sequence %d\n", o.Kind, o.Partition, at, o.Producer, o.Seq)
+		fmt.Fprintf(w, "  %spartition %d, %s, producer %d, sequence %d\n", kind, o.Partition, at, o.Producer, o.Seq)
 	}
 }
 
@@ -311,8 +341,18 @@ func (r *Result) writeLimits(w io.Writer) {
 		fmt.Fprintf(w, "overflow\t%d values above %v\n", d.Overflow, time.Duration(histHigh))
 	}
 	for _, m := range slices.Sorted(maps.Keys(d.Errors)) {
-		fmt.Fprintf(w, "error\t%d x %s\n", d.Errors[m], m)
+		fmt.Fprintf(w, "error\t%d x %s\n", d.Errors[m], printable(m))
 	}
+}
+
+// printable replaces the control characters in text from a broker or an agent, which could manipulate a terminal.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, text)
 }
 
 // formatRate formats a rate with the given number of decimals, or with three significant digits if it is below 100.

@@ -15,8 +15,6 @@ import (
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
-
-	"dyno/loadgen/internal/proof"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
@@ -58,8 +56,8 @@ func TestSteadyState(t *testing.T) {
 
 func TestBottleneck(t *testing.T) {
 	onTime := lag{}
-	blocked := lag{late: 900, lateFor: 10e9, blocked: 8e9, unsent: 5}
-	lazy := lag{late: 900, lateFor: 10e9, blocked: 1e9, final: 200e6}
+	blocked := lag{Late: 900, LateFor: 10e9, Blocked: 8e9, Unsent: 5}
+	lazy := lag{Late: 900, LateFor: 10e9, Blocked: 1e9, Final: 200e6}
 	for _, c := range []struct {
 		name string
 		e    evidence
@@ -74,7 +72,7 @@ func TestBottleneck(t *testing.T) {
 			BottleneckCluster, "never sent"},
 		{"open, late with free slots", evidence{mode: "open", rate: 100, sent: 1000, lag: lazy, ioShare: -1},
 			BottleneckGenerator, "free buffers"},
-		{"open, few late", evidence{mode: "open", rate: 100, sent: 1000, lag: lag{late: 40}, ioShare: -1},
+		{"open, few late", evidence{mode: "open", rate: 100, sent: 1000, lag: lag{Late: 40}, ioShare: -1},
 			BottleneckNone, ""},
 		{"open, disk busy", evidence{mode: "open", rate: 100, sent: 1000, lag: blocked, ioShare: 0.9}, BottleneckDisk,
 			"disk"},
@@ -92,9 +90,9 @@ func TestBottleneck(t *testing.T) {
 		{"closed, all of it the client's", evidence{mode: "closed", rate: 901, capacity: 1000, ioShare: -1},
 			BottleneckGenerator, "null sink"},
 		{"saturating", evidence{rate: 100, capacity: 1000, ioShare: 0.1}, BottleneckCluster, "saturating"},
-		{"saturating unprobed, waiting", evidence{senders: 2e9, lag: lag{blocked: 1.5e9}, ioShare: -1},
+		{"saturating unprobed, waiting", evidence{senders: 2e9, lag: lag{Blocked: 1.5e9}, ioShare: -1},
 			BottleneckCluster, "75 %"},
-		{"saturating unprobed, busy", evidence{senders: 2e9, lag: lag{blocked: 0.5e9}, ioShare: -1},
+		{"saturating unprobed, busy", evidence{senders: 2e9, lag: lag{Blocked: 0.5e9}, ioShare: -1},
 			BottleneckGenerator, "25 %"},
 		{"saturating, disk full", evidence{rate: 100, capacity: 1000, storageErrors: true, ioShare: -1}, BottleneckDisk,
 			"storage"},
@@ -120,11 +118,8 @@ func TestPerSecondIsTheWindows(t *testing.T) {
 // Records of other writers must not be mistaken for acknowledged records that are not visible yet.
 func TestHidden(t *testing.T) {
 	cfg := &Config{Acks: AcksLeader}
-	p := &producer{ledger: proof.NewLedger(2)}
-	s := &session{cfg: *cfg, load: &load{producers: []*producer{p}, tally: &tally{}}, first: []int64{0, 0}}
-	s.load.tally.sum.acked = 2
-	p.ledger.Place(0, 0, 40, false)
-	p.ledger.Place(1, 0, 7, false)
+	s := newSession(*cfg)
+	s.first, s.outcome.Ends, s.tally = []int64{0, 0}, []int64{41, 8}, &tally{sum: counts{Acked: 2}}
 	for _, c := range []struct{ a, b, want int64 }{{100, 8, 0}, {41, 8, 0}, {40, 8, 1}, {100, 5, 3}} {
 		if got := s.hidden([]int64{c.a, c.b}); got != c.want {
 			t.Errorf("ends %d and %d hide %d, want %d", c.a, c.b, got, c.want)
@@ -179,20 +174,23 @@ func readLog(t *testing.T, raw []byte) map[string]*hdr.Histogram {
 func fixed(t *testing.T) *Result {
 	t.Helper()
 	rec := newRecorder(seriesResponse, seriesDelay, seriesService)
-	tl := newTally([]*recorder{rec})
+	tl := newTally()
 	for sec := range int64(2) {
-		rec.active.acked = 100
+		rec.active.Acked = 100
 		for i := range int64(100) {
 			rec.active.record(seriesResponse, (sec+1)*(i+1)*1_000_000)
 			rec.active.record(seriesService, (i+1)*500_000)
 			rec.active.record(seriesDelay, i*1_000)
 		}
-		if _, err := tl.collect(sec*1e9, (sec+1)*1e9, false); err != nil {
+		iv, err := tl.merge(gather([]*recorder{rec}, new(histograms)))
+		if err != nil {
 			t.Fatal(err)
 		}
+		iv.StartNs, iv.EndNs, iv.Warmup = sec*1e9, (sec+1)*1e9, false
+		tl.add(iv)
 	}
 	r := &Result{intervals: tl.intervals, begun: time.UnixMilli(1_441_812_279_474)}
-	r.Acked, r.Lost, r.Response, r.Detail.Mode = tl.sum.acked, new(int64), QuantilesOf(tl.total[seriesResponse]), "open"
+	r.Acked, r.Lost, r.Response, r.Detail.Mode = tl.sum.Acked, new(int64), QuantilesOf(tl.total[seriesResponse]), "open"
 	for s := range seriesE2E {
 		r.hists[s] = tl.total[s]
 	}

@@ -176,7 +176,7 @@ func TestReportContract(t *testing.T) {
 	want := []string{"schema", "sent", "acked", "failed", "unknown", "consumed", "lost", "duplicated", "reordered",
 		"corrupted",
 		"msgs_per_s", "bytes_per_s", "response_ns", "service_ns", "delay_ns", "e2e_ns", "saturated",
-		"client_cpu_s", "throttled_ns", "unchecked", "steady", "phases", "steady_reached"}
+		"client_cpu_s", "throttled_ns", "unchecked", "steady", "phases", "steady_reached", "errors", "interrupted"}
 	for _, k := range want {
 		if _, ok := m[k]; !ok {
 			t.Errorf("%s is missing", k)

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/loadgen/internal/proof"
+	"dyno/loadgen/internal/timeline"
 )
 
 // The hot path, per record:
@@ -50,7 +51,7 @@ func WakeEvery(rate float64) time.Duration {
 const StickyBytes = 64 << 10
 
 // window holds the boundaries of the warm-up and the timed window, in ns on the run's clock. They are fixed before
-// sending begins, except that Config.UntilSteady may shorten the timed window once.
+// sending begins, except that Config.UntilSteady and Config.Backlog move the end.
 type window struct {
 	start, warmEnd int64
 	end            atomic.Int64 // 0 if Config.Records ends the run
@@ -83,6 +84,12 @@ type producer struct {
 	draws   *draws
 	rec     *recorder
 
+	// The producer writes to the topics [firstTopic, firstTopic+topics), whose partitions have the indexes
+	// [first, first+partitions). The other fields, the slots and the ledger number these partitions from 0.
+	firstTopic, topics int
+	first, partitions  int32
+
+	turn   int   // counts the records, to select samples and topics in turn
 	part   int32 // current partition for records without a key
 	pinned bool
 	step   int32 // amount added to the partition number when the producer switches partitions
@@ -97,31 +104,41 @@ type producer struct {
 	lag  lag           // owned by the sender; read after the sender has exited
 	_    [64]byte      // keeps the next field, which callbacks write, off the sender's cache lines
 	last int64         // time of the last acknowledgement; owned by the produce callbacks
+	// heard holds the time of the last outcome in each partition. It is nil without Config.Events. The produce callbacks
+	// own it.
+	heard []int64
 }
 
 // lag measures how far a sender fell behind its schedule.
 type lag struct {
-	late    int64 // number of records that were delayed by more than lateNs
-	lateFor int64 // ns for which the sender was late
-	blocked int64 // ns spent waiting for a free record buffer
-	final   int64 // ns by which the last record was late
-	unsent  int64 // number of records that were scheduled but never sent, including the warm-up
+	Late    int64 // number of records that were delayed by more than lateNs
+	LateFor int64 // ns for which the sender was late
+	Blocked int64 // ns spent waiting for a free record buffer
+	Final   int64 // ns by which the last record was late
+	Unsent  int64 // number of records that were scheduled but never sent, including the warm-up
 }
 
 func newProducer(l *load, id int, rec *recorder) *producer {
-	cfg := l.cfg
+	cfg, roster := l.cfg, l.roster()
 	p := &producer{
-		load: l, id: uint32(id), rec: rec, ctx: context.Background(),
-		slots:  newSlots(cfg.slots(), &cfg.Workload, cfg.Seed, uint64(id)),
-		ledger: proof.NewLedger(l.partitions),
-		draws:  newDraws(&cfg.Workload, cfg.Seed, uint64(id)),
-		done:   make(chan struct{}),
-		part:   int32(id % l.partitions),
-		step:   1,
-		room:   cfg.Spread,
-		every:  int64(WakeEvery(cfg.Rate / float64(cfg.Producers))),
-		// If there are enough closed-loop clients to cover all partitions, each client sends to only one partition.
-		pinned: cfg.ClosedLoop >= l.partitions,
+		load: l, id: uint32(id), rec: rec, ctx: context.Background(), turn: id,
+		slots: newSlots(cfg.slots(), &cfg.Workload, cfg.Seed, uint64(id)),
+		draws: newDraws(&cfg.Workload, cfg.Seed, uint64(id)),
+		done:  make(chan struct{}),
+		step:  1,
+		room:  cfg.Spread,
+		every: int64(WakeEvery(cfg.Rate / float64(cfg.Producers))),
+	}
+	p.firstTopic, p.topics = roster.topicsOf(id)
+	p.first, _ = l.layout.Range(p.firstTopic)
+	_, end := l.layout.Range(p.firstTopic + p.topics - 1)
+	p.partitions = end - p.first
+	p.ledger = proof.NewLedger(int(p.partitions))
+	p.part = int32(roster.seat(id)) % p.partitions
+	// If there are enough closed-loop clients to cover all partitions, each client sends to only one partition.
+	p.pinned = cfg.ClosedLoop > 0 && roster.writers(p.firstTopic) >= int(p.partitions)
+	if cfg.Events {
+		p.heard = make([]int64, p.partitions)
 	}
 	if cfg.System != nil { // each client of a System connects only to the server that leads its partitions
 		p.step = int32(cfg.Producers)
@@ -145,27 +162,19 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 // emit writes a record's header into the buffer s, and sends the record. The sender goroutine calls it, except in a
 // closed loop, where the previous record's callback calls it.
 func (p *producer) emit(s *slot, intended, now int64) {
-	size, key := p.draws.next()
-	if len(p.slots) == 1 && size != 0 {
-		s.size = int(size)
-		s.body = proof.BodyCRC(s.value[:size])
+	l := p.load
+	s.rec = kgo.Record{Timestamp: l.clk.stamp(now), Context: p.ctx}
+	header, crc := p.setContents(s)
+	if s.rec.Key == nil {
+		s.part = p.nextPartition(len(s.rec.Value))
 	}
-	value := s.value[:s.size]
-	var k []byte
-	if key >= 0 {
-		k = s.key[:]
-		putKey(k, key)
-		s.part = keyPartition(key, p.load.partitions)
-	} else {
-		s.part = p.nextPartition(s.size)
-	}
+	s.rec.Topic, s.rec.Partition = l.layout.Locate(p.first + s.part)
 	s.seq = p.ledger.Next(s.part)
 	s.intended, s.sent = intended, now
-	h := proof.Header{Run: p.load.run, Producer: p.id, Partition: uint32(s.part), Seq: s.seq, Intended: intended}
-	h.Stamp(value, k, s.body)
+	h := proof.Header{Run: l.run, Producer: p.id, Partition: uint32(s.rec.Partition), Seq: s.seq, Intended: intended,
+		Covered: s.covered}
+	h.Stamp(header, s.rec.Key, crc)
 	p.sent.Add(1)
-	s.rec = kgo.Record{Key: k, Value: value, Topic: p.load.cfg.Topic, Partition: s.part,
-		Timestamp: p.load.clk.stamp(now), Context: p.ctx}
 	p.cl.TryProduce(p.ctx, &s.rec, s.promise)
 }
 
@@ -180,7 +189,7 @@ func (p *producer) nextPartition(size int) int32 {
 	if p.room <= 0 || p.load.cfg.ClosedLoop > 0 {
 		p.room = p.load.cfg.Spread
 		p.part += p.step
-		if int(p.part) >= p.load.partitions {
+		if p.part >= p.partitions {
 			p.part %= p.step
 		}
 	}
@@ -207,6 +216,9 @@ func (p *producer) settle(s *slot, err error) int64 {
 		fate = fateOf(err)
 		p.load.errs.Note(err)
 	}
+	if p.heard != nil {
+		p.noteEvents(s, now, err)
+	}
 	p.ledger.Settle(s.part, s.seq, fate)
 	p.rec.mu.Lock()
 	e := p.rec.active
@@ -219,13 +231,13 @@ func (p *producer) settle(s *slot, err error) int64 {
 		if p.load.cfg.Acks != AcksNone {
 			p.ledger.Place(s.part, s.seq, s.rec.Offset, p.load.cfg.Verify)
 		}
-		e.acked++
+		e.Acked++
 		p.rec.acked++
-		e.bytes += int64(s.size + len(s.rec.Key))
+		e.Bytes += int64(len(s.rec.Value) + len(s.rec.Key))
 		if s.intended >= p.load.win.warmEnd {
-			e.timed++
+			e.Timed++
 			if end := p.load.win.end.Load(); end > 0 && now > end {
-				e.after++
+				e.After++
 			}
 			e.record(seriesResponse, now-s.intended)
 			e.record(seriesDelay, s.sent-s.intended)
@@ -236,15 +248,33 @@ func (p *producer) settle(s *slot, err error) int64 {
 			e.record(seriesResponse, now-s.intended)
 		}
 	case proof.Failed:
-		e.failed++
+		e.Failed++
 	default:
-		e.unknown++
+		e.Unknown++
 	}
 	p.rec.mu.Unlock()
 	if fate == proof.Acked && p.load.cfg.Acked != nil {
-		p.load.cfg.Acked(s.part, time.Duration(now-s.sent))
+		p.load.cfg.Acked(p.first+s.part, time.Duration(now-s.sent))
 	}
 	return now
+}
+
+// stallMin is how long a partition must acknowledge nothing, while a record is waiting, to count as stalled.
+const stallMin = 500 * time.Millisecond
+
+// noteEvents records a failed record, and a stall that ends with the record's outcome.
+func (p *producer) noteEvents(s *slot, now int64, err error) {
+	note := func(kind timeline.Kind, from int64, text string) {
+		p.load.witness.Events.Add(timeline.Entry{OfLeader: true, Event: Event{Kind: kind, From: time.Duration(from),
+			To: time.Duration(now), Broker: p.first + s.part, Text: text, Count: 1}})
+	}
+	if since := max(s.sent+int64(p.load.cfg.Linger), p.heard[s.part]); now-since >= int64(stallMin) {
+		note(timeline.Stall, since, "")
+	}
+	if err != nil {
+		note(timeline.Error, now, err.Error())
+	}
+	p.heard[s.part] = now
 }
 
 // fateOf returns the outcome of a record whose produce callback received err. A record is Failed only if the error
@@ -316,7 +346,7 @@ func (p *producer) waitSlot(ctx context.Context) *slot {
 	p.full.Add(1)
 	from := p.load.clk.now()
 	err := p.free.wait(ctx, min(max(len(p.slots)/8, 1), refillMax))
-	p.lag.blocked += p.load.clk.now() - from
+	p.lag.Blocked += p.load.clk.now() - from
 	if err != nil {
 		return nil
 	}
@@ -391,7 +421,7 @@ func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 				p.rec.mu.Unlock()
 				return
 			}
-			p.lag.unsent++
+			p.lag.Unsent++
 			if at >= l.win.warmEnd {
 				quota--
 				p.rec.active.censor(end - at)
@@ -421,10 +451,10 @@ func (p *producer) awaitDue(at int64, sl *sleeper) (int64, error) {
 // The note method updates the statistics of late sends. The first argument is how late the send was, and the second is
 // the time since the previous send, both in ns.
 func (l *lag) note(behind, since int64) {
-	l.final = behind
+	l.Final = behind
 	if behind > lateNs {
-		l.late++
-		l.lateFor += min(since, behind)
+		l.Late++
+		l.LateFor += min(since, behind)
 	}
 }
 

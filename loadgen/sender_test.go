@@ -32,6 +32,8 @@ type sim struct {
 	serve server
 }
 
+var fourPartitions = client.NewLayout([]string{"t"}, []int{4})
+
 func newSim(t testing.TB, cfg Config, serve server) *sim {
 	t.Helper()
 	cfg.Brokers, cfg.Producers = []string{"unused:1"}, 1
@@ -40,7 +42,8 @@ func newSim(t testing.TB, cfg Config, serve server) *sim {
 		t.Fatal(err)
 	}
 	s := &sim{serve: serve}
-	l := &load{cfg: &cfg, clk: &clock{manual: &s.now}, run: 1, partitions: 4}
+	l := &load{target: target{cfg: &cfg, layout: fourPartitions}, clk: &clock{manual: &s.now}, run: 1,
+		contents: newContents(cfg.Workload.Samples)}
 	l.win.warmEnd = int64(cfg.Warmup)
 	l.win.end.Store(int64(cfg.Warmup + cfg.Duration))
 	s.producer = newProducer(l, 0, newRecorder(measuredSeries(&cfg)...))
@@ -57,11 +60,16 @@ func (s *sim) Close()                      {}
 // sum returns the producer's measurements.
 func (s *sim) sum(t *testing.T) *tally {
 	t.Helper()
-	tl := newTally([]*recorder{s.rec})
-	if _, err := tl.collect(0, s.now, false); err != nil {
+	tl := newTally()
+	collect(t, tl, s.rec)
+	return tl
+}
+
+func collect(t *testing.T, tl *tally, recorders ...*recorder) {
+	t.Helper()
+	if _, err := tl.merge(gather(recorders, new(histograms))); err != nil {
 		t.Fatal(err)
 	}
-	return tl
 }
 
 // run sends on schedule to the end.
@@ -139,8 +147,8 @@ func TestWakeUps(t *testing.T) {
 		every int64 // ns
 	}{{1_000, 0}, {10_000, 0}, {25_000, 200_000}, {50_000, 400_000}, {125_000, 1_000_000}, {400_000, 1_000_000}} {
 		tl := newSim(t, Config{Rate: c.rate, Duration: 200 * time.Millisecond}, stall{service: 50_000}.serve).run(t)
-		if tl.sum.acked != int64(c.rate)/5 {
-			t.Errorf("%.0f/s: %d records in a fifth of a second", c.rate, tl.sum.acked)
+		if tl.sum.Acked != int64(c.rate)/5 {
+			t.Errorf("%.0f/s: %d records in a fifth of a second", c.rate, tl.sum.Acked)
 		}
 		late, response := QuantilesOf(tl.total[seriesDelay]), QuantilesOf(tl.total[seriesResponse])
 		most := max(c.every-int64(1e9/c.rate), 0)
@@ -161,8 +169,8 @@ func TestDebtIsNeverForgiven(t *testing.T) {
 		answer(r, nil)
 	})
 	tl := s.run(t)
-	if tl.sum.acked != 30_000 || s.lag.unsent != 0 {
-		t.Fatalf("%d acked, %d unsent, want all 30,000", tl.sum.acked, s.lag.unsent)
+	if tl.sum.Acked != 30_000 || s.lag.Unsent != 0 {
+		t.Fatalf("%d acked, %d unsent, want all 30,000", tl.sum.Acked, s.lag.Unsent)
 	}
 	// 10,000 of 30,000 records are up to 1 s late. 300 are above the p99, so it is 0.97 s for response and delay.
 	near(t, "response p99", QuantilesOf(tl.total[seriesResponse]).P99, 0.97e9, 0.02)
@@ -170,7 +178,7 @@ func TestDebtIsNeverForgiven(t *testing.T) {
 	if q := QuantilesOf(tl.total[seriesService]); q.P99 > 10_000 {
 		t.Errorf("service p99 %d ns, want about 1 us: the stall belongs to the delay of all records but one", q.P99)
 	}
-	if s.lag.late < 9_000 || s.lag.lateFor < 5e8 {
+	if s.lag.Late < 9_000 || s.lag.LateFor < 5e8 {
 		t.Errorf("lag %+v does not show the stall", s.lag)
 	}
 }
@@ -182,8 +190,8 @@ func TestUnsentIsCounted(t *testing.T) {
 		answer(r, nil)
 	})
 	s.run(t)
-	if total := s.sent.Load() + s.lag.unsent; total != 100_000 || s.lag.unsent < 88_000 {
-		t.Fatalf("sent %d and unsent %d, want 100,000 together, about 11,000 of them sent", s.sent.Load(), s.lag.unsent)
+	if total := s.sent.Load() + s.lag.Unsent; total != 100_000 || s.lag.Unsent < 88_000 {
+		t.Fatalf("sent %d and unsent %d, want 100,000 together, about 11,000 of them sent", s.sent.Load(), s.lag.Unsent)
 	}
 	e := evidence{mode: "open", lag: s.lag, sent: s.sent.Load(), ioShare: -1}
 	if b, why := e.bottleneck(); b != BottleneckGenerator {
@@ -219,9 +227,9 @@ func TestCensoredRecordsAreInTheResponse(t *testing.T) {
 		cutOff()
 	}
 	tl := s.sum(t)
-	if tl.sum.acked != 25_000 || s.lag.unsent != 2_500 || tl.sum.censored != 5_000 || s.last != lastAcked {
-		t.Fatalf("%d acked, %d unsent, %d censored, last answer moved by %d", tl.sum.acked, s.lag.unsent,
-			tl.sum.censored, s.last-lastAcked)
+	if tl.sum.Acked != 25_000 || s.lag.Unsent != 2_500 || tl.sum.Censored != 5_000 || s.last != lastAcked {
+		t.Fatalf("%d acked, %d unsent, %d censored, last answer moved by %d", tl.sum.Acked, s.lag.Unsent,
+			tl.sum.Censored, s.last-lastAcked)
 	}
 	near(t, "response p99", QuantilesOf(tl.total[seriesResponse]).P99, 0.47e9, 0.02)
 }
@@ -237,12 +245,15 @@ func near(t *testing.T, what string, got int64, want, tolerance float64) {
 func prompt(_ *sim, r *kgo.Record, answer answer) { answer(r, nil) }
 
 func TestGeneratorAllocatesNothing(t *testing.T) {
-	s := newSim(t, Config{Rate: 1000, Workload: Workload{Keys: Keys{Kind: "hot"}}}, prompt)
-	for range 10_000 { // warm up, so that one-time allocations are not counted
-		s.emit(s.free.pop(), 0, 1)
-	}
-	if n := testing.AllocsPerRun(5000, func() { s.emit(s.free.pop(), 0, 1) }); n > 0.01 {
-		t.Fatalf("%v allocations per record", n)
+	samples := &Samples{Values: [][]byte{{1}, {2, 3}}, Keys: [][]byte{{4}}, Headers: [][]kgo.RecordHeader{{{Key: "h"}}}}
+	for _, w := range []Workload{{Keys: Keys{Kind: "hot"}}, {Samples: samples}} {
+		s := newSim(t, Config{Rate: 1000, Pending: 100, Workload: w}, prompt)
+		for range 10_000 { // warm up, so that one-time allocations are not counted
+			s.emit(s.free.pop(), 0, 1)
+		}
+		if n := testing.AllocsPerRun(5000, func() { s.emit(s.free.pop(), 0, 1) }); n > 0.01 {
+			t.Errorf("%+v: %v allocations per record", w, n)
+		}
 	}
 }
 
@@ -251,12 +262,10 @@ func TestOverflowIsCounted(t *testing.T) {
 	r.active.record(seriesResponse, histHigh+1)
 	r.active.record(seriesResponse, -5)
 	r.active.record(seriesResponse, histHigh)
-	tl := newTally([]*recorder{r})
-	if _, err := tl.collect(0, 1, false); err != nil {
-		t.Fatal(err)
-	}
-	if tl.sum.overflow != 1 || tl.total[seriesResponse].TotalCount() != 3 {
-		t.Fatalf("overflow %d, count %d; want 1 and 3", tl.sum.overflow, tl.total[seriesResponse].TotalCount())
+	tl := newTally()
+	collect(t, tl, r)
+	if tl.sum.Overflow != 1 || tl.total[seriesResponse].TotalCount() != 3 {
+		t.Fatalf("overflow %d, count %d; want 1 and 3", tl.sum.Overflow, tl.total[seriesResponse].TotalCount())
 	}
 }
 
@@ -277,7 +286,7 @@ func TestMergeIsUnion(t *testing.T) {
 				rec := recs[w%2]
 				rec.mu.Lock()
 				rec.active.record(seriesResponse, v)
-				rec.active.acked++
+				rec.active.Acked++
 				rec.mu.Unlock()
 				_ = own.RecordValue(v)
 			}
@@ -286,7 +295,7 @@ func TestMergeIsUnion(t *testing.T) {
 			mu.Unlock()
 		})
 	}
-	tl := newTally(recs)
+	tl := newTally()
 	done := make(chan struct{})
 	go func() { wg.Wait(); close(done) }()
 	for running := true; running; {
@@ -295,15 +304,13 @@ func TestMergeIsUnion(t *testing.T) {
 			running = false
 		default:
 		}
-		if _, err := tl.collect(0, 1, false); err != nil {
-			t.Fatal(err)
-		}
+		collect(t, tl, recs...)
 	}
 	if !tl.total[seriesResponse].Equals(union) {
 		t.Fatalf("merged %d values, union %d", tl.total[seriesResponse].TotalCount(), union.TotalCount())
 	}
-	if tl.sum.acked != writers*each {
-		t.Fatalf("counted %d, want %d", tl.sum.acked, writers*each)
+	if tl.sum.Acked != writers*each {
+		t.Fatalf("counted %d, want %d", tl.sum.Acked, writers*each)
 	}
 }
 
@@ -395,7 +402,8 @@ func TestManyClients(t *testing.T) {
 	cfg := Config{Topic: "t", ClosedLoop: 100, Duration: 300 * time.Millisecond}
 	cfg.setDefaults()
 	opts := []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.DisableClientMetrics(), dial}
-	l := newLoad(&cfg, opts, client.NewWitness(), 4)
+	l := &load{target: target{cfg: &cfg, shared: opts, layout: fourPartitions}, clk: newClock(), part: part{0, 1}}
+	l.createProducers()
 	defer l.close()
 	if err := l.connect(t.Context(), make([]int32, 4)); err != nil {
 		t.Fatal(err)
@@ -403,11 +411,11 @@ func TestManyClients(t *testing.T) {
 	if n := open.Load(); n != 100 {
 		t.Errorf("100 clients have %d connections", n)
 	}
-	if err := l.drive(t.Context()); err != nil {
+	if _, err := l.saturateFor(t.Context(), cfg.Duration); err != nil {
 		t.Fatal(err)
 	}
-	if sum := &l.tally.sum; sum.acked == 0 || sum.failed+sum.unknown != 0 {
-		t.Errorf("%d acked, %d failed, %d unknown", sum.acked, sum.failed, sum.unknown)
+	if sum := gather(l.recorders, &l.scratch).Counts; sum.Acked == 0 || sum.Failed+sum.Unknown != 0 {
+		t.Errorf("%d acked, %d failed, %d unknown", sum.Acked, sum.Failed, sum.Unknown)
 	}
 }
 
@@ -464,7 +472,7 @@ func BenchmarkCapacity(b *testing.B) {
 			cpu := cpuSeconds()
 			rate, n := 0.0, 0
 			for b.Loop() {
-				r, err := probeCapacity(context.Background(), &cfg, 8)
+				r, err := probeCapacity(context.Background(), &cfg, client.NewLayout([]string{"t"}, []int{8}), part{0, 1})
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -485,8 +493,8 @@ func TestWindowThatEndsEarlyLeavesNothingUnsent(t *testing.T) {
 		}
 		answer(r, nil)
 	})
-	if sum := s.run(t).sum; sum.acked != 201 || sum.censored != 0 || s.lag.unsent != 0 {
-		t.Errorf("%d acknowledged, %d censored, %d unsent", sum.acked, sum.censored, s.lag.unsent)
+	if sum := s.run(t).sum; sum.Acked != 201 || sum.Censored != 0 || s.lag.Unsent != 0 {
+		t.Errorf("%d acknowledged, %d censored, %d unsent", sum.Acked, sum.Censored, s.lag.Unsent)
 	}
 }
 

@@ -18,6 +18,8 @@ type slot struct {
 	size     int    // length of the used part of the value buffer
 	body     uint32 // proof.BodyCRC of value[:size]
 	key      [keyBytes]byte
+	headers  []kgo.RecordHeader // reused for the record headers; nil without samples
+	covered  uint8              // how many of the record headers are the user's
 	part     int32
 	seq      uint64
 	intended int64
@@ -105,14 +107,20 @@ func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 		key[i], key[8+i] = byte(seed>>(8*i)), byte(producer>>(8*i))
 	}
 	rng := rand.NewChaCha8(key)
-	d := newDraws(w, seed, producer)
-	sizes, total := make([]int, n), 0
+	d, cell := newDraws(w, seed, producer), bodyCell
+	if n == 1 && !w.Size.fixed() { // every prefix of the value must be equally compressible
+		cell = min(max(w.Size.Mean/8, 16), bodyCell)
+	}
+	sizes, total, sampled := make([]int, n), 0, w.Samples.bufferBytes()
 	for i := range sizes {
-		size, _ := d.next()
-		if n == 1 || size == 0 {
-			size = int32(w.Size.max())
+		switch {
+		case sampled > 0:
+			sizes[i] = sampled
+		case n == 1:
+			sizes[i] = w.Size.max()
+		default:
+			sizes[i] = d.size()
 		}
-		sizes[i] = int(size)
 		total += sizes[i]
 	}
 	slab := make([]byte, total)
@@ -121,7 +129,7 @@ func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 		s := &slots[i]
 		s.value, slab = slab[:sizes[i]:sizes[i]], slab[sizes[i]:]
 		s.size = sizes[i]
-		fillBody(s.value, w.Compressibility, rng)
+		fillBody(s.value, cell, w.Compressibility, rng)
 		s.body = proof.BodyCRC(s.value)
 	}
 	return slots

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	hdr "github.com/HdrHistogram/hdrhistogram-go"
-
 	"dyno/internal/timeseries"
 )
 
@@ -194,11 +192,10 @@ func (s seconds) steadiness(origin int64, recordBytes float64) (*bool, *Steadine
 func (s seconds) response() *Quantiles {
 	all := newHist()
 	for i := range s {
-		if encoded := s[i].encoded[seriesResponse]; encoded != nil {
-			h, err := hdr.Decode(encoded)
-			if err != nil {
-				panic("BUG: failed to decode a histogram that this run encoded: " + err.Error())
-			}
+		h, err := s[i].histogram(seriesResponse)
+		if err != nil { // WriteDir reads the same histogram and reports the error
+			return nil
+		} else if h != nil {
 			all.Merge(h)
 		}
 	}
@@ -213,17 +210,16 @@ func (c *Config) levelSchedule() bool {
 
 // testSteadiness tests whether throughput and latency were steady in the timed window, and stores the outcome in r.
 func (s *session) testSteadiness(r *Result) {
-	l := s.load
-	r.timed = l.tally.timed(l.win.warmEnd, l.sentUntil)
+	r.timed = s.tally.timed(s.warmEnd, s.sentUntil)
 	if s.cfg.UntilSteady {
-		r.SteadyReached = new(l.reachedSteady.Load())
+		r.SteadyReached = new(s.reachedSteady)
 	}
 	r.varies = !s.cfg.levelSchedule()
 	if r.varies {
 		return
 	}
 	r.Detail.Steady = steadyState(r.timed.rates())
-	r.Steady, r.Steadiness = r.timed.steadiness(l.win.warmEnd, float64(l.tally.sum.bytes)/float64(max(r.Acked, 1)))
+	r.Steady, r.Steadiness = r.timed.steadiness(s.warmEnd, float64(s.tally.sum.Bytes)/float64(max(r.Acked, 1)))
 }
 
 // Rates returns the acknowledged records/s of each whole second of the timed window.

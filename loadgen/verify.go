@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/loadgen/internal/client"
 )
 
 // Offence identifies one record that failed verification.
@@ -17,6 +20,16 @@ type Offence struct {
 	Offset    int64  `json:"offset"` // -1 if the record is lost or a live consumer did not sample its offset
 	Producer  uint32 `json:"producer"`
 	Seq       uint64 `json:"seq"`
+	Topic     string `json:"topic,omitempty"` // empty if the run has only one topic
+}
+
+// offence returns an Offence at an offset of the partition with the given index.
+func (t *target) offence(index int32, offset int64) Offence {
+	topic, partition := t.layout.Locate(index)
+	if len(t.layout.Names) == 1 {
+		topic = ""
+	}
+	return Offence{Topic: topic, Partition: partition, Offset: offset}
 }
 
 // offencesMax limits how many example records are stored for each kind of verification failure.
@@ -45,6 +58,9 @@ type Verification struct {
 	// Unchecked counts acknowledged records that retention deleted before the live consumer could read them. They are
 	// neither lost nor verified.
 	Unchecked int64 `json:"unchecked"`
+	// Compacted counts the unchecked records that were missing from the middle of a topic which might be compacted. That
+	// is the case if the records have keys and the topic's configs could not be read.
+	Compacted int64 `json:"maybe_compacted,omitempty"`
 	// Truncated counts records that a live consumer read and that were then dropped from the end of their partition,
 	// for example after the election of a leader that lacked them. They are also counted in Lost.
 	Truncated int64     `json:"truncated"`
@@ -76,10 +92,10 @@ func (v *Verification) keep(o Offence) {
 	}
 }
 
-// undecodable counts a batch that could not be decoded when it was fetched from the given offset.
-func (v *Verification) undecodable(partition int32, offset int64) {
+// undecodable counts a batch that could not be decoded when it was fetched from the given place.
+func (v *Verification) undecodable(o Offence) {
 	v.Undecodable++
-	v.found(&v.Corrupted, "corrupted", Offence{Partition: partition, Offset: offset})
+	v.found(&v.Corrupted, "corrupted", o)
 }
 
 // add adds the findings of o to v.
@@ -95,6 +111,7 @@ func (v *Verification) add(o *Verification) {
 	v.Foreign += o.Foreign
 	v.Unacked += o.Unacked
 	v.Unchecked += o.Unchecked
+	v.Compacted += o.Compacted
 	v.Truncated += o.Truncated
 	for _, offence := range o.Offences {
 		v.keep(offence)
@@ -103,85 +120,127 @@ func (v *Verification) add(o *Verification) {
 
 // verify checks every record of the run if verification is enabled.
 func (s *session) verify(ctx context.Context) (*Verification, error) {
-	switch {
-	case s.cfg.VerifyLive:
-		return s.finishLive(ctx)
-	case s.cfg.Verify:
-		return s.readBack(ctx)
+	if !s.cfg.Verify {
+		return nil, nil
 	}
-	return nil, nil
-}
-
-// finishLive waits until the live consumers have reached the final offsets, stops them and sums up their findings.
-func (s *session) finishLive(ctx context.Context) (*Verification, error) {
-	l := s.load
-	err := l.behind
-	if err == nil { // at acks 1 and 0, the end offsets may have grown since the consumers last caught up
-		err = l.cons.catchUp(ctx, s.final)
-	}
-	l.cons.close()
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrIncomplete, err)
-	}
-	v, named := &Verification{}, s.ackedEnds()
-	ends, err := s.endsAfterReading(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("%w: failed to list the end offsets: %w", ErrIncomplete, err)
-	}
-	for _, c := range l.cons.list {
-		c.checkEnds(ends, named)
-		v.add(c.audit.finish())
-	}
-	return v, nil
-}
-
-// endsAfterReading returns the end offsets to use once the consumers have stopped. Unless a partition was truncated,
-// these offsets cover every acknowledged record that the consumers read. s.final may not cover them all, because at
-// acks=1 a record can become visible after the final offsets were listed.
-func (s *session) endsAfterReading(ctx context.Context) ([]int64, error) {
-	if s.hidden(s.final) == 0 {
-		return s.final, nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), visibleWaitMax)
-	defer cancel()
-	return s.loaded.Ends(ctx)
-}
-
-// readBack reads this run's records after the window and checks each of them.
-//
-// The client's validation of batch checksums is disabled, because a fetch error would hide which records are damaged.
-// The checksum in each record detects the damage instead. A batch that cannot be decoded still causes a fetch error,
-// and no client can read past it. Such a batch counts as corrupted, and the acknowledged records from there to the end
-// of the partition count as lost.
-func (s *session) readBack(ctx context.Context) (*Verification, error) {
-	// An interrupted run is still verified, but with a time limit. The limit can be shorter than the run, because
-	// reading is faster than writing.
-	if ctx.Err() != nil {
-		most := max(s.cfg.DrainTimeout, time.Duration(s.load.clk.now())/4)
+	step := verifyStep{From: s.first, To: s.final}
+	if s.cfg.VerifyLive {
+		// At acks 1 and 0, the end offsets may have grown since the consumers last caught up.
+		if s.behind == nil {
+			s.behind = s.catchUp(ctx, s.final)
+		}
+		if s.behind != nil {
+			return nil, fmt.Errorf("%w: %w", ErrIncomplete, s.behind)
+		}
+		ctx, step.Acked = context.WithoutCancel(ctx), s.outcome.Ends
+	} else if ctx.Err() != nil {
+		// An interrupted run is still verified, but with a time limit. The limit can be shorter than the run, because
+		// reading is faster than writing.
+		most := max(s.cfg.DrainTimeout, time.Duration(s.clk.now())/4)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), most,
 			fmt.Errorf("the run was interrupted, and reading back took longer than %v", most.Round(time.Second)))
 		defer cancel()
 	}
-	partitions := make([]int32, len(s.lead))
-	for i := range partitions {
-		partitions[i] = int32(i)
+	defer s.reportVerified(ctx)()
+	v := &Verification{}
+	err := s.relayLedgers(ctx)
+	if err == nil {
+		err = ask(ctx, s.crew, step, func(_ *member, found *Verification) { v.add(found) })
 	}
-	a := newAuditor(s.load, s.topic == nil || s.topic.Made, partitions)
-	total, begun, told, read := span(s.first, s.final), time.Now(), time.Now(), int64(0)
-	take := func(records []*kgo.Record) {
-		a.records(records)
-		read += int64(len(records))
-		if s.cfg.Progress != nil && time.Since(told) > time.Second {
-			told = time.Now()
-			s.cfg.Progress(Progress{Phase: "verify", Elapsed: time.Since(begun), Sent: total, Acked: read})
+	switch {
+	case errors.Is(ctx.Err(), context.DeadlineExceeded) && err != nil:
+		return nil, fmt.Errorf("%w: %w", ErrIncomplete, context.Cause(ctx))
+	case err != nil || s.crew.failure() != nil:
+		return nil, err
+	}
+	return v, nil
+}
+
+// reportVerified reports the progress of reading back, until the returned function is called.
+func (s *session) reportVerified(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
+		for begun := time.Now(); s.cfg.Progress != nil && !s.cfg.VerifyLive && client.Sleep(ctx, collectEvery); {
+			p := Progress{Phase: "verify", Elapsed: time.Since(begun), Sent: span(s.first, s.final)}
+			if ask(ctx, s.crew, countersStep{}, func(_ *member, c counters) { p.Acked += c.Verified }) == nil {
+				s.cfg.Progress(p)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		reporter.Wait()
+	}
+}
+
+// verifyStep verifies the partitions that belong to a process, between two lists of offsets. The reply is a
+// *Verification.
+type verifyStep struct {
+	From, To []int64
+	Acked    []int64 // the end offsets according to the acknowledgements; set only for a live verification
+}
+
+func (v verifyStep) apply(ctx context.Context, l *load) (found any, err error) {
+	if l.cfg.VerifyLive {
+		found, err = l.finishLive(ctx, v.To, v.Acked)
+	} else {
+		found, err = l.readBack(ctx, v.From, v.To)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return found, nil
+}
+
+// verifierOf returns the index of the process that verifies a partition.
+func (l *load) verifierOf(index int32) int {
+	if n, _ := l.directConsumers(); l.cfg.VerifyLive {
+		return int(index) % n % l.part.Of
+	}
+	return int(index) % l.part.Of
+}
+
+// finishLive stops the live consumers, which have reached the final offsets, and sums up their findings.
+func (l *load) finishLive(ctx context.Context, final, acked []int64) (_ *Verification, err error) {
+	l.cons.close()
+	// Unless a partition was truncated, the end offsets must cover every acknowledged record that the consumers read.
+	// At acks=1 a record can become visible after the final offsets were listed, so list them again if necessary.
+	if beyond(acked, final) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, visibleWaitMax)
+		defer cancel()
+		if final, err = l.topics.Ends(ctx); err != nil {
+			return nil, fmt.Errorf("%w: failed to list the end offsets: %w", ErrIncomplete, err)
 		}
 	}
-	broken := func(partition int32, offset int64) error {
-		a.v.undecodable(partition, offset)
+	v := &Verification{}
+	for _, c := range l.cons.list {
+		c.checkEnds(final, acked)
+		v.add(c.audit.finish())
+	}
+	return v, nil
+}
+
+// readBack reads this process's partitions after the window, and checks each record.
+//
+// The client's validation of batch checksums is disabled, because a fetch error would hide which records are damaged.
+// The checksum in each record detects the damage instead. A batch that cannot be decoded still causes a fetch error,
+// and no client can read past it. Such a batch counts as corrupted, and the acknowledged records from there to the end
+// of the partition count as lost.
+func (l *load) readBack(ctx context.Context, from, to []int64) (*Verification, error) {
+	indexes := every(l.part.Index, l.part.Of, len(from))
+	a := newAuditor(l, indexes, from)
+	r := reading{indexes: indexes, from: from, to: to}
+	r.take = func(index int32, records []*kgo.Record) {
+		a.records(index, records)
+		l.verified.Add(int64(len(records)))
+	}
+	r.broken = func(o Offence) error {
+		a.v.undecodable(o)
 		return nil
 	}
-	if err := s.read(ctx, 0, 1, take, broken, kgo.DisableFetchCRCValidation()); err != nil {
+	if err := l.read(ctx, r, kgo.DisableFetchCRCValidation()); err != nil {
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			err = fmt.Errorf("%w (if retention deleted the records, verify during the run with --verify-live)", err)
 		}

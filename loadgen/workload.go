@@ -44,10 +44,9 @@ type Keys struct {
 }
 
 const (
-	keyBytes     = 16
-	keyCountMax  = 1 << 24
-	drawsPerRing = 1 << 16 // number of sizes and keys drawn in advance per producer; the sequence then repeats
-	bodyCell     = 256     // size of the chunks of a value, each partly random and partly constant; see fillBody
+	keyBytes    = 16
+	keyCountMax = 1 << 24
+	bodyCell    = 256 // size of the chunks of a value, each partly random and partly constant; see fillBody
 )
 
 func (w *Workload) setDefaults() {
@@ -59,6 +58,9 @@ func (w *Workload) setDefaults() {
 		s.Fixed = cmp.Or(s.Fixed, 1024)
 	}
 	k.Kind = cmp.Or(k.Kind, "none")
+	if w.Samples != nil && len(w.Samples.Keys) > 0 {
+		k.Count = len(w.Samples.Keys)
+	}
 	k.Count = cmp.Or(k.Count, 100_000)
 	k.Skew = cmp.Or(k.Skew, 1.1)
 	k.Hot = cmp.Or(k.Hot, max(k.Count/100, 1))
@@ -87,7 +89,7 @@ func (w *Workload) validate() error {
 		return usage("keys: %d hot keys of %d with share %v: want 1 to COUNT hot keys and a share of 0 to 1", k.Hot,
 			k.Count, k.Share)
 	}
-	return nil
+	return w.Samples.validate()
 }
 
 func (s *Size) fixed() bool { return s.Mean == 0 }
@@ -171,35 +173,30 @@ func (k *Keys) String() string {
 	return "none"
 }
 
-// The draws type holds one producer's precomputed record sizes and keys in a ring, so that each record costs a lookup
-// instead of a random draw. The producer's sender owns it.
+// The draws type draws one producer's record sizes and keys. The producer's sender owns it.
 type draws struct {
-	sizes []int32 // nil if the size is fixed
-	keys  []int32 // nil without keys
-	at    uint32
+	sizes Size
+	mu    float64 // the mean of the logarithm of a log-normal size
+	rng   *rand.Rand
+	key   func() int // draws the id of a key; nil if keys are not drawn
 }
 
 func newDraws(w *Workload, seed, producer uint64) *draws {
-	rng := rand.New(rand.NewPCG(seed, 0xd1b54a32d192ed03^producer))
-	d := &draws{}
-	if !w.Size.fixed() {
-		d.sizes = make([]int32, drawsPerRing)
-		// A log-normal has mean exp(mu + sigma²/2).
-		mu := math.Log(float64(w.Size.Mean)) - w.Size.Sigma*w.Size.Sigma/2
-		for i := range d.sizes {
-			v := math.Exp(mu + w.Size.Sigma*rng.NormFloat64())
-			d.sizes[i] = int32(min(max(int(v), proof.HeaderBytes), w.Size.Max))
-		}
-	}
-	if w.Keys.Kind == "none" {
-		return d
-	}
-	d.keys = make([]int32, drawsPerRing)
-	draw := keyDraw(&w.Keys, rng)
-	for i := range d.keys {
-		d.keys[i] = int32(draw())
+	d := &draws{sizes: w.Size, rng: rand.New(rand.NewPCG(seed, 0xd1b54a32d192ed03^producer))}
+	d.mu = math.Log(float64(w.Size.Mean)) - w.Size.Sigma*w.Size.Sigma/2 // a log-normal has mean exp(mu + sigma²/2)
+	if w.Keys.Kind != "none" {
+		d.key = keyDraw(&w.Keys, d.rng)
 	}
 	return d
+}
+
+// size draws the size of a value.
+func (d *draws) size() int {
+	if d.sizes.fixed() {
+		return d.sizes.Fixed
+	}
+	v := math.Exp(d.mu + d.sizes.Sigma*d.rng.NormFloat64())
+	return int(min(max(v, proof.HeaderBytes), float64(d.sizes.Max)))
 }
 
 func keyDraw(k *Keys, rng *rand.Rand) func() int {
@@ -218,20 +215,6 @@ func keyDraw(k *Keys, rng *rand.Rand) func() int {
 	return func() int { return rng.IntN(k.Count) }
 }
 
-// next returns the size and key of the next record. It returns a size of 0 if sizes are fixed, and a key of -1 if there
-// are no keys.
-func (d *draws) next() (size, key int32) {
-	key = -1
-	if d.keys != nil {
-		key = d.keys[d.at%drawsPerRing]
-	}
-	if d.sizes != nil {
-		size = d.sizes[d.at%drawsPerRing]
-	}
-	d.at++
-	return size, key
-}
-
 // putKey writes the key with the given id as 16 printable characters, so that keys stay readable in other tools.
 func putKey(dst []byte, id int32) {
 	copy(dst, "key-000000000000")
@@ -247,13 +230,11 @@ func keyPartition(id int32, partitions int) int32 {
 	return int32((h >> 32) % uint64(partitions))
 }
 
-// fillBody fills the part of a value after its header. Each 256-byte chunk starts with random bytes and ends with a
-// repeated byte. The compressibility sets the share of repeated bytes.
-func fillBody(value []byte, compressibility float64, rng *rand.ChaCha8) {
-	random := int(math.Round((1 - compressibility) * bodyCell))
-	for off := proof.HeaderBytes; off < len(value); off += bodyCell {
-		cell := value[off:min(off+bodyCell, len(value))]
-		cut := min(random, len(cell))
+// fillBody fills the part of a value after its header. Each chunk of the given size, and the shorter last chunk, starts
+// with random bytes and ends with a repeated byte. The compressibility sets the share of repeated bytes.
+func fillBody(value []byte, chunk int, compressibility float64, rng *rand.ChaCha8) {
+	for cell := range slices.Chunk(value[proof.HeaderBytes:], chunk) {
+		cut := int(math.Round((1 - compressibility) * float64(len(cell))))
 		_, _ = rng.Read(cell[:cut]) // ChaCha8's Read never fails
 		for i := range cell[cut:] {
 			cell[cut+i] = 'd'

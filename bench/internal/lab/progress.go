@@ -121,6 +121,8 @@ func (l *Lab) Live(name string) func(loadgen.Progress) {
 		switch {
 		case p.Phase == "verify":
 			text = fmt.Sprintf("%d of %d records read back", p.Acked, p.Sent)
+		case p.Rate > 0 && p.P99 == 0:
+			text = fmt.Sprintf("%.0f records/s", p.Rate)
 		case p.Rate > 0:
 			text = fmt.Sprintf("%.0f records/s, p99 %.1f ms", p.Rate, float64(p.P99)/1e6)
 		}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/loadgen/internal/timeline"
 )
 
 // ErrUnreachable means that no broker responded, or that the topic could not be used.
@@ -30,6 +34,8 @@ var ErrUnreachable = errors.New("cannot reach the cluster")
 // after a retry.
 type Witness struct {
 	Refused Errors // errors of retried batches and failed connections
+	// Events, if set before the first client is created, receives each error and throttle with its time and broker.
+	Events *timeline.Log
 
 	until     atomic.Int64 // Unix time in ns until which debug logging is on; 0 if it is off
 	creations atomic.Int32 // number of CreateTopics requests written
@@ -56,16 +62,40 @@ func NewWitness() *Witness {
 func (w *Witness) Listen() { w.until.Store(time.Now().Add(listenFor).UnixNano()) }
 
 // OnBrokerConnect records the error if a connection failed during the dial, the TLS handshake or authentication.
-func (w *Witness) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
-		errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, net.ErrClosed) {
-		return
+func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	if isFailure(err) {
+		w.Refused.Note(err)
+		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
 	}
-	w.Refused.Note(err)
+}
+
+// OnBrokerE2E records an event if a connection broke while a request was in flight.
+func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, _ int16, e2e kgo.BrokerE2E) {
+	if err := e2e.Err(); w.Events != nil && isFailure(err) {
+		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
+	}
+}
+
+// isFailure reports whether err is an error that the client did not cause by closing or cancelling something.
+func isFailure(err error) bool {
+	return err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) &&
+		!errors.Is(err, kgo.ErrClientClosed) && !errors.Is(err, net.ErrClosed)
+}
+
+// withoutAddress describes a connection's error without its port numbers, so that equal errors have equal texts.
+func withoutAddress(err error) string {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return "the broker closed the connection"
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Err.Error()
+	}
+	return err.Error()
 }
 
 // OnBrokerThrottle accumulates the time for which quotas throttle the clients.
-func (w *Witness) OnBrokerThrottle(_ kgo.BrokerMetadata, d time.Duration, _ bool) {
+func (w *Witness) OnBrokerThrottle(b kgo.BrokerMetadata, d time.Duration, _ bool) {
+	w.Events.Note(timeline.Throttle, b.NodeID, d, "")
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	from := time.Now()
@@ -112,19 +142,25 @@ func (w *Witness) Log(_ kgo.LogLevel, msg string, keyvals ...any) {
 	switch {
 	case !ok:
 	case msg == "produced":
-		w.answered(text)
+		id, _ := keyvals[1].(string)
+		broker, err := strconv.ParseInt(id, 10, 32)
+		if err != nil {
+			broker = timeline.NoBroker
+		}
+		w.answered(int32(broker), text)
 	case msg == "metadata update triggered" && strings.Contains(text, "retry batches") && w.until.Load() == 0:
 		w.Listen()
 	}
 }
 
-func (w *Witness) answered(text string) {
+func (w *Witness) answered(broker int32, text string) {
 	taken := true
 	for _, part := range strings.Split(text, retriedMark)[1:] {
 		taken = false
 		_, reason, _ := strings.Cut(part, "(")
 		reason, _, _ = strings.Cut(reason, ")}")
 		w.Refused.Add(reason, 1)
+		w.Events.Note(timeline.Error, broker, 0, reason)
 	}
 	if until := w.until.Load(); until == untilAccepted && taken || until < time.Now().UnixNano() {
 		w.until.CompareAndSwap(until, 0)
@@ -172,6 +208,9 @@ type refusal struct{ err error }
 func (r refusal) Error() string        { return r.err.Error() }
 func (r refusal) Is(target error) bool { return target == ErrUnreachable }
 func (r refusal) Unwrap() error        { return r.err }
+
+// Refusal returns an error that matches ErrUnreachable, but has only the text of err.
+func Refusal(err error) error { return refusal{err} }
 
 // topicError wraps the error of a failed topic operation. The optional last argument is the broker's error message.
 func topicError(what string, err error, words ...string) error {

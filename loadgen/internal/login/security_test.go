@@ -143,8 +143,14 @@ func TestNotAuthorized(t *testing.T) {
 	cfg := loadtest.Records(c, 100)
 	for user, want := range map[string]string{"ann": "TOPIC_AUTHORIZATION_FAILED", "bob": "needs write permission"} {
 		cfg.SASL = loadgen.SASLConfig{Mechanism: "PLAIN", User: user, PassFile: file(t, "pass", "s3cret")}
+		cfg.Verify = false
 		if _, err := loadgen.Run(t.Context(), cfg); !says(err, want) || strings.Contains(err.Error(), "--tls") {
 			t.Errorf("%s: %v, want %q", user, err, want)
 		}
+	}
+	// A verification that cannot work is refused before anything is sent.
+	cfg.Verify, cfg.SASL.User = true, "bob"
+	if _, err := loadgen.Run(t.Context(), cfg); !says(err, "may not read topic t") {
+		t.Errorf("a verified load without the right to read: %v", err)
 	}
 }

@@ -26,19 +26,18 @@ var versions = map[kmsg.Key]int16{kmsg.Produce: 8, kmsg.Metadata: 8, kmsg.InitPr
 // Server is a fake broker that acknowledges all records and stores nothing.
 type Server struct {
 	lis        net.Listener
-	topic      string
-	partitions int
-	buffer     int // read buffer size of each connection, in bytes
+	partitions map[string]int // by topic
+	buffer     int            // read buffer size of each connection, in bytes
 	wg         sync.WaitGroup
 }
 
-// Start starts a fake broker with one topic.
-func Start(topic string, partitions, buffer int) (*Server, error) {
+// Start starts a fake broker whose topics have the given numbers of partitions.
+func Start(partitions map[string]int, buffer int) (*Server, error) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("failed to start the null sink: %w", err)
 	}
-	s := &Server{lis: lis, topic: topic, partitions: partitions, buffer: buffer}
+	s := &Server{lis: lis, partitions: partitions, buffer: buffer}
 	s.wg.Go(func() {
 		for {
 			c, err := lis.Accept()
@@ -164,13 +163,17 @@ func (s *Server) metadata(q *kmsg.MetadataRequest) kmsg.Response {
 	b := kmsg.NewMetadataResponseBroker()
 	b.NodeID, b.Host, b.Port = 0, addr.IP.String(), int32(addr.Port)
 	v.Brokers, v.ControllerID = append(v.Brokers, b), 0
-	t := kmsg.NewMetadataResponseTopic()
-	t.Topic = kmsg.StringPtr(s.topic)
-	for i := range s.partitions {
-		p := kmsg.NewMetadataResponseTopicPartition()
-		p.Partition, p.Replicas, p.ISR = int32(i), []int32{0}, []int32{0}
-		t.Partitions = append(t.Partitions, p)
+	for _, asked := range q.Topics {
+		t := kmsg.NewMetadataResponseTopic()
+		if t.Topic = asked.Topic; t.Topic == nil {
+			continue
+		}
+		for i := range s.partitions[*t.Topic] {
+			p := kmsg.NewMetadataResponseTopicPartition()
+			p.Partition, p.Replicas, p.ISR = int32(i), []int32{0}, []int32{0}
+			t.Partitions = append(t.Partitions, p)
+		}
+		v.Topics = append(v.Topics, t)
 	}
-	v.Topics = append(v.Topics, t)
 	return v
 }

@@ -5,12 +5,14 @@ package proof
 import (
 	"encoding/binary"
 	"hash/crc32"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // A record's value starts with this little-endian header, which is HeaderBytes long:
 //
-//	 0  u32 magic "dyL1"
-//	 4  u32 crc32c: the body after the header, then header bytes 8..40, then the key
+//	 0  u32 magic "dyL1", or "dyH" and the number of record headers that the checksum covers
+//	 4  u32 crc32c: the body after the header, then the covered record headers, then header bytes 8..40, then the key
 //	 8  u64 run id
 //	16  u32 producer
 //	20  u32 partition the producer chose
@@ -18,8 +20,15 @@ import (
 //	32  i64 intended start, ns on the run's clock
 //
 // The checksum covers the body first. The body's checksum can therefore be computed once, and each reuse of the buffer
-// hashes only 32 header bytes and the key.
+// hashes only 32 header bytes and the key. A record header that a proxy appends is not covered.
+//
+// If the value must stay unchanged, the header is detached: it is the value of a record header named Detached, and the
+// whole value is the body.
 const (
+	Detached    = "dyno"
+	CoveredMax  = 255
+	coversMagic = 0x487964 // "dyH"
+
 	HeaderBytes = 40
 	headerMagic = 0x314c7964 // "dyL1"
 )
@@ -33,19 +42,33 @@ type Header struct {
 	Partition uint32
 	Seq       uint64
 	Intended  int64
+	Covered   uint8 // how many of the record's first record headers the checksum covers
 }
 
 // BodyCRC returns the checksum of the part of a value after the header. That part stays the same when the header is
 // rewritten.
-func BodyCRC(value []byte) uint32 {
-	return crc32.Update(0, castagnoli, value[HeaderBytes:])
+func BodyCRC(value []byte) uint32 { return Checksum(0, value[HeaderBytes:]) }
+
+// Checksum extends a checksum, which starts at 0, by the given bytes.
+func Checksum(crc uint32, b []byte) uint32 { return crc32.Update(crc, castagnoli, b) }
+
+// Flatten returns the bytes by which a checksum covers the given record headers.
+func Flatten(headers []kgo.RecordHeader) (b []byte) {
+	for _, h := range headers {
+		b = append(binary.AppendUvarint(b, uint64(len(h.Key))), h.Key...)
+		b = append(binary.AppendUvarint(b, uint64(len(h.Value))), h.Value...)
+	}
+	return b
 }
 
-// Stamp writes the header over value[:HeaderBytes]. The last argument must be BodyCRC(value). Stamp does not retain
+// Stamp writes the header over value[:HeaderBytes]. The last argument must be the checksum of the body and the covered record headers. Stamp does not retain
 // its arguments.
 func (h *Header) Stamp(value, key []byte, body uint32) {
 	b := value[:HeaderBytes]
 	binary.LittleEndian.PutUint32(b, headerMagic)
+	if h.Covered > 0 {
+		binary.LittleEndian.PutUint32(b, coversMagic|uint32(h.Covered)<<24)
+	}
 	binary.LittleEndian.PutUint64(b[8:], h.Run)
 	binary.LittleEndian.PutUint32(b[16:], h.Producer)
 	binary.LittleEndian.PutUint32(b[20:], h.Partition)
@@ -67,30 +90,63 @@ const (
 	Intact
 )
 
-// Decode parses the header of a value and verifies the whole record. It accepts any input. If the verdict is Corrupt,
+// Decode parses the header of a record and verifies the whole record. It accepts any input. If the verdict is Corrupt,
 // the header's fields are arbitrary and must not be used as indexes.
-func Decode(value, key []byte) (h Header, v Verdict) {
-	if len(value) < HeaderBytes || binary.LittleEndian.Uint32(value) != headerMagic {
+func Decode(r *kgo.Record) (h Header, v Verdict) {
+	header, body := split(r)
+	if header == nil {
 		return Header{}, Foreign
 	}
-	h = Peek(value)
-	crc := crc32.Update(BodyCRC(value), castagnoli, value[8:HeaderBytes])
-	if len(key) > 0 {
-		crc = crc32.Update(crc, castagnoli, key)
+	h = parse(header)
+	if int(h.Covered) > len(r.Headers) {
+		return h, Corrupt
 	}
-	if crc != binary.LittleEndian.Uint32(value[4:]) {
+	crc := Checksum(0, body)
+	if h.Covered > 0 {
+		crc = Checksum(crc, Flatten(r.Headers[:h.Covered]))
+	}
+	if Checksum(Checksum(crc, header[8:]), r.Key) != binary.LittleEndian.Uint32(header[4:]) {
 		return h, Corrupt
 	}
 	return h, Intact
 }
 
-// Peek reads the header's fields without checking them. The value must contain a whole header.
-func Peek(value []byte) Header {
-	return Header{
-		Run:       binary.LittleEndian.Uint64(value[8:]),
-		Producer:  binary.LittleEndian.Uint32(value[16:]),
-		Partition: binary.LittleEndian.Uint32(value[20:]),
-		Seq:       binary.LittleEndian.Uint64(value[24:]),
-		Intended:  int64(binary.LittleEndian.Uint64(value[32:])),
+// Peek reads the header's fields without checking them. It returns the zero value if the record has no header.
+func Peek(r *kgo.Record) Header {
+	if header, _ := split(r); header != nil {
+		return parse(header)
 	}
+	return Header{}
+}
+
+// split returns the header and the body of a record, or nil if no load generator wrote the record.
+func split(r *kgo.Record) (header, body []byte) {
+	for i := len(r.Headers) - 1; i >= 0; i-- { // the user's own record headers come first, and may have the same name
+		if h := &r.Headers[i]; h.Key == Detached && len(h.Value) == HeaderBytes && hasMagic(h.Value) {
+			return h.Value, r.Value
+		}
+	}
+	if len(r.Value) >= HeaderBytes && hasMagic(r.Value) {
+		return r.Value[:HeaderBytes], r.Value[HeaderBytes:]
+	}
+	return nil, nil
+}
+
+func hasMagic(header []byte) bool {
+	magic := binary.LittleEndian.Uint32(header)
+	return magic == headerMagic || magic&0xffffff == coversMagic && header[3] > 0
+}
+
+func parse(header []byte) Header {
+	h := Header{
+		Run:       binary.LittleEndian.Uint64(header[8:]),
+		Producer:  binary.LittleEndian.Uint32(header[16:]),
+		Partition: binary.LittleEndian.Uint32(header[20:]),
+		Seq:       binary.LittleEndian.Uint64(header[24:]),
+		Intended:  int64(binary.LittleEndian.Uint64(header[32:])),
+	}
+	if binary.LittleEndian.Uint32(header) != headerMagic {
+		h.Covered = header[3]
+	}
+	return h
 }

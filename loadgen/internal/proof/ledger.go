@@ -118,6 +118,7 @@ func (l *Ledger) unfold(c *chunk) {
 	for i := range uint64(c.settled) {
 		c.bits[i/32] |= uint64(c.uniform) << (i % 32 * 2)
 	}
+	c.uniform = Sent
 }
 
 // fold releases the bitmap of a full chunk if all its records have the same outcome.

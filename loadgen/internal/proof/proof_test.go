@@ -2,9 +2,11 @@ package proof
 
 import (
 	"bytes"
+	"reflect"
 	"runtime"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"pgregory.net/rapid"
 )
 
@@ -149,7 +151,7 @@ func TestHeaderRoundTrip(t *testing.T) {
 			Intended: rapid.Int64().Draw(rt, "intended"),
 		}
 		want.Stamp(value, key, BodyCRC(value))
-		got, v := Decode(value, key)
+		got, v := Decode(&kgo.Record{Value: value, Key: key})
 		if v != Intact || got != want {
 			rt.Fatalf("got %+v, verdict %d; want %+v", got, v, want)
 		}
@@ -160,7 +162,7 @@ func TestHeaderRoundTrip(t *testing.T) {
 		} else {
 			key[i-len(value)] ^= 1 << (bit % 8)
 		}
-		if _, v := Decode(value, key); v != Corrupt {
+		if _, v := Decode(&kgo.Record{Value: value, Key: key}); v != Corrupt {
 			rt.Fatalf("flipped bit %d: verdict %d", bit, v)
 		}
 	})
@@ -175,7 +177,7 @@ func FuzzHeader(f *testing.F) {
 	f.Add(value[:HeaderBytes], []byte(nil))
 	f.Add(value[:HeaderBytes-1], []byte(nil))
 	f.Fuzz(func(t *testing.T, value, key []byte) {
-		h, v := Decode(value, key)
+		h, v := Decode(&kgo.Record{Value: value, Key: key})
 		if v != Intact {
 			return
 		}
@@ -199,5 +201,49 @@ func TestSightingsMemory(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	if got := after.TotalAlloc - before.TotalAlloc; got > bytesMax {
 		t.Errorf("%d bytes for %d records, want at most %d", got, records, bytesMax)
+	}
+}
+
+// A detached header covers the whole value and the user's record headers, but not a record header that a proxy adds.
+func TestDetachedHeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*kgo.Record)
+		want   Verdict
+	}{
+		"unchanged":      {func(*kgo.Record) {}, Intact},
+		"header added":   {func(r *kgo.Record) { r.Headers = append(r.Headers, kgo.RecordHeader{Key: "trace"}) }, Intact},
+		"value changed":  {func(r *kgo.Record) { r.Value[0]++ }, Corrupt},
+		"header changed": {func(r *kgo.Record) { r.Headers[0].Value = []byte("w") }, Corrupt},
+		"header removed": {func(r *kgo.Record) { r.Headers = r.Headers[1:] }, Corrupt},
+		"all removed":    {func(r *kgo.Record) { r.Headers = nil }, Foreign},
+	} {
+		own, header := kgo.RecordHeader{Key: "k", Value: []byte("v")}, make([]byte, HeaderBytes)
+		r := &kgo.Record{Value: []byte("{}"), Headers: []kgo.RecordHeader{own, {Key: Detached, Value: header}}}
+		h := Header{Run: 7, Covered: 1}
+		h.Stamp(header, nil, Checksum(Checksum(0, r.Value), Flatten(r.Headers[:1])))
+		c.change(r)
+		if _, got := Decode(r); got != c.want {
+			t.Errorf("%s: verdict %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestLedgerSurvivesATransfer(t *testing.T) {
+	l := NewLedger(1)
+	for seq := range uint64(3000) {
+		fate := Acked
+		if seq == 1500 || seq == 1501 {
+			fate = Fate(seq - 1498)
+		}
+		l.Settle(0, l.Next(0), fate)
+		l.Place(0, seq, int64(seq)+10, true)
+	}
+	encoded, err := l.Parts[0].MarshalBinary()
+	var got Partition
+	if err != nil || got.UnmarshalBinary(encoded) != nil || !reflect.DeepEqual(got, l.Parts[0]) {
+		t.Errorf("got %+v (%v), want %+v", got, err, l.Parts[0])
+	}
+	if got.UnmarshalBinary(encoded[:len(encoded)-1]) == nil {
+		t.Error("a truncated ledger was accepted")
 	}
 }

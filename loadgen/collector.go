@@ -1,0 +1,311 @@
+package loadgen
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dyno/loadgen/internal/client"
+)
+
+const (
+	collectEvery = time.Second
+	// startDelay is how long the first record is delayed so that live consumers can connect, and so that all agents
+	// learn the start time before it arrives.
+	startDelay = 300 * time.Millisecond
+	// rejectedDrainTimeout limits the wait for outstanding responses if the brokers have rejected every record so far.
+	rejectedDrainTimeout = time.Second
+)
+
+// collector is the part of a session that follows the running load. Its goroutine owns the fields below the times until
+// the drive method returns. All times are on the run's clock.
+type collector struct {
+	start, warmEnd int64
+	end            atomic.Int64       // of the timed window; 0 if Config.Records ends the run
+	until          int64              // when the timed window ended or was interrupted; 0 with Config.Records
+	sentUntil      int64              // equals the field until, or the time of the last send with Config.Records
+	stop           context.CancelFunc // stops the senders
+	sending        context.Context    // ends when the senders are stopped
+	draining       atomic.Bool        // the senders have returned
+	onlyRefusals   atomic.Bool        // a batch or connection was rejected, and no record has been acknowledged yet
+	errs           client.Errors
+
+	tally         *tally
+	steered       steerStep // what the crew was last told
+	heard         int64     // the time of the last response
+	lagMax        int64
+	reachedSteady bool
+	backlog       *backlog // nil without Config.Backlog
+	events        *events  // nil without Config.Events
+}
+
+// drive runs the warm-up and the timed window, and then waits for the outstanding responses (the drain). It returns
+// when every record has an outcome. If ctx is cancelled, sending stops and the drain begins.
+func (s *session) drive(ctx context.Context) error {
+	background := context.WithoutCancel(ctx)
+	if err := s.openWindow(background); err != nil {
+		return err
+	}
+	s.sending, s.stop = context.WithCancel(ctx)
+	defer s.stop()
+	collecting, quit := context.WithCancel(background)
+	var side sync.WaitGroup
+	var collectErr error
+	side.Go(func() { collectErr = s.collect(collecting) })
+	if s.events != nil && s.topics != nil {
+		side.Go(func() { s.events.watch(collecting, s.topics) })
+	}
+	if s.cfg.Warmup > 0 {
+		side.Go(s.markAfterWarmup)
+	}
+	sendErr := ask(s.sending, s.crew, sendStep{}, func(m *member, began int64) { m.began = began })
+	io := s.markIO()
+	if s.until = s.end.Load(); ctx.Err() != nil {
+		s.until = min(s.until, s.clk.now())
+	}
+	s.sentUntil = cmp.Or(s.until, s.clk.now())
+	s.draining.Store(true)
+	drainErr := s.drain(background)
+	if s.cfg.consumes() && s.crew.failure() == nil {
+		s.awaitConsumers(ctx)
+	}
+	quit()
+	side.Wait()
+	if s.cfg.Warmup == 0 {
+		s.warm.at = s.clk.wallAt(s.start) // exclude the time in which the live consumers connected
+	}
+	if from := s.warm.io; from.at > 0 && io.at > from.at {
+		s.io = min(1, float64(io.stalled-from.stalled)*1e3/float64(io.at-from.at))
+	}
+	return errors.Join(sendErr, drainErr, collectErr, s.tally.restore())
+}
+
+// openWindow fixes the start and the end of the timed window, and tells the crew.
+func (s *session) openWindow(ctx context.Context) error {
+	cfg := s.cfg
+	s.tally = newTally()
+	if len(cfg.Agents) > 0 {
+		if err := s.tally.spool(cfg.UntilSteady); err != nil {
+			return err
+		}
+	}
+	if cfg.Warmup == 0 {
+		s.warm = s.takeMark()
+	}
+	s.start = s.clk.now()
+	if cfg.consumes() || len(cfg.Agents) > 0 {
+		s.start += int64(startDelay) + s.crew.startMargin()
+	}
+	s.warmEnd, s.heard = s.start+int64(cfg.Warmup), s.start
+	if cfg.Duration > 0 {
+		s.steered.End = s.warmEnd + int64(cfg.Duration)
+	}
+	if cfg.Events {
+		s.events = newEvents(s.clk, s.layout, s.lead)
+	}
+	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End}); err != nil {
+		return err
+	}
+	s.end.Store(s.steered.End)
+	if cfg.Backlog == 0 {
+		return nil
+	}
+	s.backlog = &backlog{cfg: cfg, from: s.warmEnd, events: s.events}
+	return s.steer(s.backlog.next(s.start, 0, &s.tally.sum))
+}
+
+func (s *session) markAfterWarmup() {
+	if !client.Sleep(s.sending, time.Duration(s.warmEnd-s.clk.now())) {
+		return
+	}
+	if s.warm = s.takeMark(); s.warm.err != nil {
+		s.stop() // throughput cannot be computed without the starting offsets
+	}
+}
+
+// drain waits for the outstanding responses, and sets s.outcome.
+func (s *session) drain(ctx context.Context) error {
+	step := drainStep{s.cfg.DrainTimeout}
+	if s.onlyRefusals.Load() {
+		step.Timeout = min(step.Timeout, rejectedDrainTimeout)
+	}
+	s.outcome.Ends = append(s.outcome.Ends, s.first...)
+	return ask(ctx, s.crew, step, func(_ *member, o *outcome) {
+		s.outcome.add(o.Lag, o.Last)
+		for i, end := range o.Ends {
+			s.outcome.Ends[i] = max(s.outcome.Ends[i], end)
+		}
+	})
+}
+
+// awaitConsumers waits for the live consumers to read all records. A timeout is recorded as an error in the result.
+// With Config.VerifyLive, the timeout also makes the verification fail with ErrIncomplete.
+func (s *session) awaitConsumers(ctx context.Context) {
+	listing, cancel := context.WithTimeout(context.Background(), s.cfg.DrainTimeout)
+	defer cancel()
+	ends, err := s.loaded.Ends(listing)
+	if err == nil {
+		err = s.catchUp(ctx, ends)
+		s.behind = err
+	}
+	if err != nil {
+		s.errs.Note(fmt.Errorf("live consumers: %w", err))
+	}
+}
+
+// catchUp waits until every partition is consumed up to the given end offsets, for at most Config.DrainTimeout. With a
+// live verification or a backlog, the timeout restarts whenever the consumers advance, unless ctx has ended.
+func (s *session) catchUp(ctx context.Context, ends []int64) error {
+	poll := 5 * time.Millisecond * time.Duration(1+min(len(s.cfg.Agents), 20))
+	for since, before := time.Now(), int64(0); ; client.Sleep(context.Background(), poll) {
+		var next []int64 // a group's partition can move between agents, so the highest position counts
+		err := ask(context.Background(), s.crew, positionsStep{}, func(_ *member, positions []int64) {
+			next = append(next, positions[len(next):]...)
+			for i, at := range positions {
+				next[i] = max(next[i], at)
+			}
+		})
+		var left int64
+		for i, at := range next {
+			left += max(0, ends[i%len(ends)]-at)
+		}
+		if left < before && (s.cfg.VerifyLive || s.cfg.Backlog > 0) && ctx.Err() == nil {
+			since = time.Now()
+		}
+		before = left
+		switch {
+		case err != nil || left == 0 || s.crew.failure() != nil:
+			return cmp.Or(s.crew.failure(), err)
+		case time.Since(since) > s.cfg.DrainTimeout:
+			return fmt.Errorf("live consumers stopped %d records short of the end offsets: %w", left,
+				context.DeadlineExceeded)
+		}
+	}
+}
+
+// collect gathers the crew's measurements once a second, and a last time when ctx ends.
+func (s *session) collect(ctx context.Context) error {
+	tick := time.NewTicker(collectEvery)
+	defer tick.Stop()
+	for from, over := s.start, false; !over; {
+		select {
+		case <-ctx.Done():
+			over = true
+		case <-tick.C:
+		}
+		now := s.clk.now()
+		if now <= from { // the load has not started, because the consumers are still connecting
+			continue
+		}
+		iv, err := s.sample(from, now)
+		if err == nil {
+			err = s.decide(iv)
+		}
+		if err != nil {
+			s.stop()
+			return err
+		}
+		if s.cfg.Progress != nil {
+			s.cfg.Progress(s.progress(iv))
+		}
+		from = now
+	}
+	return nil
+}
+
+// sample takes the crew's latest measurements, and adds them to the history as the interval [from, to).
+func (s *session) sample(from, to int64) (*interval, error) {
+	before := s.crew.totals()
+	var samples []*sample
+	err := ask(context.Background(), s.crew, sampleStep{}, func(m *member, one *sample) {
+		samples = append(samples, one)
+		m.note(one)
+		s.events.add(one.Events, one.Dropped)
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.events.add(s.witness.Events.Take())
+	iv, err := s.tally.merge(samples...)
+	if err != nil {
+		return nil, err
+	}
+	after := s.crew.totals()
+	iv.StartNs, iv.EndNs, iv.Warmup = from, to, to <= s.warmEnd
+	iv.Sent, iv.Backpressure = after.Sent-before.Sent, after.Full-before.Full
+	if s.cfg.Consumers > 0 {
+		iv.Lag = new(s.lag())
+		if !iv.Warmup {
+			s.lagMax = max(s.lagMax, *iv.Lag)
+		}
+	}
+	s.tally.add(iv)
+	return &iv, nil
+}
+
+// lag returns how many acknowledged records the consumers have yet to read, summed over all groups.
+func (s *session) lag() int64 {
+	return max(0, s.cfg.readsEach()*s.tally.sum.Acked-s.tally.sum.Consumed)
+}
+
+// decide steers or stops the load after an interval.
+func (s *session) decide(iv *interval) error {
+	cfg, now, totals, sum := s.cfg, iv.EndNs, s.crew.totals(), &s.tally.sum
+	s.onlyRefusals.Store(totals.FirstRetried != "" && sum.Acked == 0)
+	next := steerStep{End: s.steered.End, Silent: s.steered.Silent}
+	running := s.sending.Err() == nil && !s.draining.Load()
+	switch {
+	case s.backlog != nil && running:
+		next = s.backlog.next(now, s.lag(), sum)
+	case cfg.UntilSteady && running && now < next.End && s.tally.timed(s.warmEnd, next.End).levelFor(cfg.SteadyFor):
+		s.reachedSteady, next.End = true, min(next.End, s.clk.now())
+	}
+	if iv.Acked+iv.Failed+iv.Unknown > 0 || sum.answered() == totals.Sent {
+		s.heard = now
+		return s.steer(next)
+	}
+	next.Listen = true
+	// If the cluster is silent, stop only a run that is limited by a record count. A run with a duration ends by itself,
+	// and the cluster may recover before then.
+	refused := s.onlyRefusals.Load() && now-s.start > int64(cfg.ConnectTimeout)
+	next.Silent = !refused && next.End == 0 && now-s.heard > int64(cfg.DrainTimeout)
+	err := s.steer(next)
+	if refused || next.Silent {
+		s.stop()
+	}
+	return err
+}
+
+// steer tells the crew about a change, if there is one.
+func (s *session) steer(next steerStep) error {
+	if next == s.steered && !next.Listen {
+		return nil
+	}
+	s.steered = next
+	s.end.Store(next.End)
+	return s.crew.tell(context.Background(), next)
+}
+
+func (s *session) progress(iv *interval) Progress {
+	p := Progress{
+		Phase: "measure", Elapsed: time.Duration(iv.EndNs - s.start), Sent: s.crew.totals().Sent,
+		Acked: s.tally.sum.Acked, Rate: float64(iv.Acked) / float64(iv.EndNs-iv.StartNs) * 1e9, Lag: s.lag(),
+	}
+	end := s.end.Load()
+	if end > 0 {
+		p.Of = max(s.cfg.Warmup+s.cfg.Duration, time.Duration(end-s.start))
+	}
+	if iv.Response != nil {
+		p.P99 = iv.Response.P99
+	}
+	if s.sending.Err() != nil || s.draining.Load() || end > 0 && iv.EndNs > end {
+		p.Phase = "drain"
+	} else if iv.Warmup {
+		p.Phase = "warmup"
+	}
+	return p
+}

@@ -1,0 +1,235 @@
+package loadgen
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/timeline"
+)
+
+const (
+	// joinTimeout is the extra time that the members get to join their groups. A new cluster first creates its offsets
+	// topic, and Kafka delays the first rebalance of a group by several seconds.
+	joinTimeout = 30 * time.Second
+	// leaveTimeout limits the commit before a rebalance, and leaving the groups at the end of the run.
+	leaveTimeout = 5 * time.Second
+)
+
+// groupIDs returns the ids of all groups of a run, topic by topic.
+func groupIDs(cfg *Config, run uint64) (ids []string) {
+	for topic := range cfg.topicCount() {
+		for group := range cfg.Groups {
+			ids = append(ids, fmt.Sprintf("%s-%08x-%d-%d", cfg.GroupPrefix, uint32(run), topic, group))
+		}
+	}
+	return ids
+}
+
+// groups is the set of a process's group members. They behave like Java consumers with default settings: they use the
+// classic protocol with the range assignor, give up all partitions in a rebalance, and commit every 5 s and before a
+// rebalance.
+type groups struct {
+	load    *load
+	from    []int64   // the offset at which a group starts in each partition
+	next    positions // one row for each group of a topic; the highest position that a member in this process reached
+	members []*groupMember
+	joined  chan error // receives once from each member: nil after its first assignment, or why it cannot join
+
+	stop   context.CancelFunc // stops the goroutines
+	abort  context.CancelFunc // cancels the clients' requests
+	wg     sync.WaitGroup
+	closed sync.Once
+}
+
+// groupMember is one Kafka client and the goroutine that polls it.
+type groupMember struct {
+	*groups
+	cl          *kgo.Client
+	id          string
+	row         positions
+	rec         *recorder
+	report      sync.Once    // sends to groups.joined
+	coordinator atomic.Int32 // the broker that received the last JoinGroup request
+	revoked     atomic.Int64 // when the member gave up its partitions; 0 while it consumes
+}
+
+// startGroups starts the members that belong to this process.
+func startGroups(l *load, from []int64) (*groups, error) {
+	cfg, ids := l.cfg, groupIDs(l.cfg, l.run)
+	mine := every(l.part.Index, l.part.Of, cfg.members())
+	g := &groups{load: l, from: from, next: newPositions(cfg.Groups, from), joined: make(chan error, len(mine))}
+	var running, requests context.Context
+	running, g.stop = context.WithCancel(context.Background())
+	requests, g.abort = context.WithCancel(context.Background())
+	recorders := l.addRecorders(len(mine), seriesE2E)
+	for i, number := range mine {
+		group := int(number) / cfg.Consumers
+		m := &groupMember{groups: g, id: ids[group], row: g.next[group%cfg.Groups*len(from):][:len(from)],
+			rec: recorders[i%len(recorders)]}
+		var err error
+		m.cl, err = kgo.NewClient(append(l.fetchOpts(), kgo.WithContext(requests), kgo.WithHooks(m),
+			kgo.ConsumerGroup(m.id), kgo.ConsumeTopics(l.layout.Names[group/cfg.Groups]),
+			kgo.Balancers(kgo.RangeBalancer()), kgo.BlockRebalanceOnPoll(), kgo.AdjustFetchOffsetsFn(m.startOffsets),
+			kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.commit), kgo.OnPartitionsLost(m.lost))...)
+		if err != nil {
+			g.close()
+			return nil, usage("consumer: %w", err)
+		}
+		g.members = append(g.members, m)
+		g.wg.Go(func() { m.consume(running) })
+	}
+	if cfg.RebalanceEvery > 0 {
+		g.wg.Go(func() { g.forceRebalances(running) })
+	}
+	return g, nil
+}
+
+// awaitJoined waits until each member has received its first assignment.
+func (g *groups) awaitJoined(ctx context.Context) error {
+	timeout := g.load.cfg.ConnectTimeout + joinTimeout + time.Duration(len(g.members))*connectEach
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for n := range g.members {
+		select {
+		case err := <-g.joined:
+			if errors.Is(err, kerr.GroupAuthorizationFailed) {
+				err = fmt.Errorf("%w (set --group-prefix to a prefix that this user may read)", err)
+			}
+			if err != nil {
+				return fmt.Errorf("%w: %w", ErrUnreachable, err)
+			}
+		case <-ctx.Done():
+			return fmt.Errorf("%w: only %d of %d consumers joined their group: %w", ErrUnreachable, n, len(g.members),
+				g.load.witness.Explain(ctx.Err()))
+		}
+	}
+	return nil
+}
+
+// forceRebalances makes every member rejoin its group periodically during the timed window. The rejoin of a group's
+// leader starts a rebalance. The times are on the run's clock, so all agents act together.
+func (g *groups) forceRebalances(ctx context.Context) {
+	l, every := g.load, int64(g.load.cfg.RebalanceEvery)
+	for client.Sleep(ctx, time.Duration(every-l.clk.now()%every)) {
+		if l.clk.now() < l.timedFrom.Load() || l.stopped.Load() {
+			continue
+		}
+		for _, m := range g.members {
+			m.cl.ForceRebalance()
+		}
+	}
+}
+
+// close makes the members leave their groups, and waits for their goroutines. It is idempotent.
+func (g *groups) close() {
+	if g == nil {
+		return
+	}
+	g.closed.Do(func() {
+		g.stop()
+		g.wg.Wait()
+		defer g.abort()
+		defer time.AfterFunc(leaveTimeout, g.abort).Stop()
+		for _, m := range g.members {
+			g.wg.Go(m.cl.CloseAllowingRebalance)
+		}
+		g.wg.Wait()
+	})
+}
+
+// consume runs one member until ctx ends. No rebalance happens while the member processes records, so only one member
+// at a time writes a partition's position.
+func (m *groupMember) consume(ctx context.Context) {
+	l := m.load
+	for {
+		l.gate.pass(ctx)
+		fetches := m.cl.PollFetches(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		now := l.clk.now()
+		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+			if index, ours := l.layout.Index(p.Topic, p.Partition); ours && len(p.Records) > 0 {
+				seen := m.row[index].Load()
+				l.measure(m.rec, p.Records, seen, now)
+				m.row[index].Store(max(seen, p.Records[len(p.Records)-1].Offset+1))
+			}
+			if p.Err != nil {
+				m.failed(p.Err)
+			}
+		})
+		m.cl.AllowRebalance()
+	}
+}
+
+// failed counts an error. If the member has not joined yet, an error that no retry can fix ends the run.
+func (m *groupMember) failed(err error) {
+	m.load.fetchErr.Note(fmt.Errorf("consumer group: %w", err))
+	for _, permanent := range []error{kerr.GroupAuthorizationFailed, kerr.TopicAuthorizationFailed,
+		kerr.GroupMaxSizeReached, kerr.InvalidGroupID, kerr.InvalidSessionTimeout} {
+		if errors.Is(err, permanent) {
+			m.report.Do(func() { m.joined <- fmt.Errorf("group %s: %w", m.id, err) })
+		}
+	}
+}
+
+// startOffsets makes the member start at the run's first record in each partition that has no committed offset.
+func (m *groupMember) startOffsets(_ context.Context, offsets map[string]map[int32]kgo.Offset) (
+	map[string]map[int32]kgo.Offset, error) {
+	for topic, partitions := range offsets {
+		for partition, offset := range partitions {
+			if index, ours := m.load.layout.Index(topic, partition); ours && offset.EpochOffset().Offset < 0 {
+				partitions[partition] = kgo.NewOffset().At(m.from[index])
+			}
+		}
+	}
+	return offsets, nil
+}
+
+// OnBrokerWrite notes the group's coordinator. It implements kgo.HookBrokerWrite.
+func (m *groupMember) OnBrokerWrite(b kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == int16(kmsg.JoinGroup) {
+		m.coordinator.Store(b.NodeID)
+	}
+}
+
+// lost begins a pause.
+func (m *groupMember) lost(context.Context, *kgo.Client, map[string][]int32) {
+	m.revoked.CompareAndSwap(0, m.load.clk.now())
+}
+
+// commit begins a pause, and commits the member's positions for the partitions' next owners.
+func (m *groupMember) commit(ctx context.Context, cl *kgo.Client, partitions map[string][]int32) {
+	m.lost(ctx, cl, partitions)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	if err := cl.CommitUncommittedOffsets(ctx); err != nil && !errors.Is(err, context.Canceled) {
+		m.load.fetchErr.Note(fmt.Errorf("failed to commit before a rebalance: %w", err))
+	}
+}
+
+// assigned ends a pause. Only a pause that ends in the timed window or later is counted.
+func (m *groupMember) assigned(context.Context, *kgo.Client, map[string][]int32) {
+	m.report.Do(func() { m.joined <- nil })
+	l := m.load
+	since, now := m.revoked.Swap(0), l.clk.now()
+	if since == 0 {
+		return
+	}
+	l.witness.Events.Add(timeline.Entry{Event: Event{Kind: timeline.Rebalance, From: time.Duration(since),
+		To: time.Duration(now), Broker: m.coordinator.Load(), Text: m.id, Count: 1}})
+	if now >= l.timedFrom.Load() {
+		m.rec.mu.Lock()
+		defer m.rec.mu.Unlock()
+		m.rec.active.add(&counts{Pauses: 1, PauseMax: now - since})
+	}
+}

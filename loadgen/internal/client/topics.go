@@ -1,0 +1,297 @@
+// Package client provides the Kafka operations that the load generator needs apart from producing: creating and
+// deleting topics, waiting for their leaders, and listing their offsets. It also captures the errors that franz-go retries
+// silently.
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// ID is the default Kafka client id of the load generator.
+const ID = "dyno-load"
+
+const (
+	// pollInterval is the pause between two requests for leaders or offsets.
+	pollInterval = 50 * time.Millisecond
+	// permanentErrorsMax is the number of consecutive permanent failures after which the wait for partition leaders is
+	// abandoned. Only failures without a Kafka error code count, such as a certificate mismatch or missing credentials.
+	permanentErrorsMax = 3
+)
+
+// DialAny checks that at least one broker accepts a TCP connection, so that a wrong address fails quickly and clearly.
+func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	errs := make(chan error, len(brokers))
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, b := range brokers {
+		wg.Go(func() {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", b)
+			if err == nil {
+				err = conn.Close()
+			}
+			errs <- err
+		})
+	}
+	var all []string
+	for range brokers {
+		err := <-errs
+		if err == nil {
+			cancel()
+			return nil
+		}
+		all = append(all, err.Error())
+	}
+	return fmt.Errorf("%w: %s", ErrUnreachable, strings.Join(all, "; "))
+}
+
+// Topics creates, inspects and deletes the topics of a load.
+type Topics struct {
+	// Layout and Leaders are set by Await. Leaders holds the leader of each partition, by index.
+	Layout  *Layout
+	Leaders []int32
+	// List describes each topic, as of the last call of Create or Await.
+	List []Topic
+
+	cl      *kgo.Client
+	adm     *kadm.Client
+	witness *Witness
+}
+
+// Topic describes one topic of a load.
+type Topic struct {
+	Name string
+	Made bool // true if this run created the topic, which then has no earlier records
+	State
+
+	unconfirmed bool // CreateTopics had an unknown outcome, so Made is only assumed
+}
+
+// State is a topic's metadata.
+type State struct {
+	Leaders  []int32 // the leader of each partition; -1 if it has none
+	Epochs   []int32 // the leader epoch of each partition
+	Replicas int     // the smallest replica count of any partition
+	// Unreadable is true if the broker said that this user may not read the topic.
+	Unreadable bool
+
+	err error // why the topic cannot be used yet
+}
+
+// NewTopics returns a Topics with its own client. The options must install the given Witness as a hook. The topics need
+// not exist.
+func NewTopics(names []string, opts []kgo.Opt, witness *Witness) (*Topics, error) {
+	// The client normally retries a request for 30 s. Disable that for ListOffsets, because we retry only the missing
+	// partitions, and for Metadata, because the wait for leaders needs to see each error.
+	timeout := func(key int16) time.Duration {
+		if key == int16(kmsg.ListOffsets) || key == int16(kmsg.Metadata) {
+			return time.Nanosecond
+		}
+		return 30 * time.Second
+	}
+	cl, err := kgo.NewClient(append(slices.Clip(opts), kgo.ClientID(ID+"-admin"), kgo.MetadataMinAge(pollInterval),
+		kgo.RetryTimeoutFn(timeout))...)
+	if err != nil {
+		return nil, err
+	}
+	t := &Topics{cl: cl, adm: kadm.NewClient(cl), witness: witness}
+	for _, name := range names {
+		t.List = append(t.List, Topic{Name: name})
+	}
+	return t, nil
+}
+
+// Close closes the client.
+func (t *Topics) Close() { t.cl.Close() }
+
+// Made returns the names of the topics that this run created.
+func (t *Topics) Made() (names []string) {
+	for i := range t.List {
+		if t.List[i].Made {
+			names = append(names, t.List[i].Name)
+		}
+	}
+	return names
+}
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Await waits until every partition has a leader. The boolean argument says that the topics are still being created, so
+// Await waits for them to appear. Otherwise a missing topic is an error.
+func (t *Topics) Await(ctx context.Context, coming bool) error {
+	absent := func(err error) bool { return !coming && errors.Is(err, kerr.UnknownTopicOrPartition) }
+	name, err := t.await(ctx, absent)
+	if absent(err) {
+		return fmt.Errorf("%w: create it, or give --create", refusal{fmt.Errorf("topic %s does not exist", name)})
+	}
+	if err != nil {
+		return err
+	}
+	var names []string
+	var counts []int
+	for i := range t.List {
+		topic := &t.List[i]
+		names, counts = append(names, topic.Name), append(counts, len(topic.Leaders))
+		t.Leaders = append(t.Leaders, topic.Leaders...)
+	}
+	t.Layout = NewLayout(names, counts)
+	return nil
+}
+
+// await polls the metadata until every partition has a leader. It passes each error to the callback, and returns the
+// error unchanged if the callback returns true. Permanent errors also end the wait early. The name is that of the topic
+// which the error concerns.
+func (t *Topics) await(ctx context.Context, enough func(error) bool) (name string, err error) {
+	var last error // the most informative error so far; a timeout does not replace it
+	for failures := 0; ; {
+		failing, err := t.refresh(ctx)
+		if err == nil || enough(err) {
+			return failing, err
+		}
+		if last == nil || !isTimeout(err) {
+			name, last = failing, err
+		}
+		var answered *kerr.Error
+		switch {
+		case isTransient(err):
+			failures = 0
+		case errors.As(err, &answered), failures == permanentErrorsMax-1:
+			if err == io.EOF { // io.EOF is the only client error that needs an explanation
+				err = errors.New("a broker closed the connection during authentication: are the user, the password " +
+					"and the TLS settings right?")
+			}
+			return name, topicError("topic "+name, HandshakeError{err})
+		default:
+			failures++
+		}
+		if Sleep(ctx, pollInterval) {
+			continue
+		}
+		// DialAny succeeded, so a timeout means that the broker is running but does not respond.
+		last = t.witness.Explain(last)
+		if isTimeout(last) {
+			last = fmt.Errorf("a broker accepts connections but does not respond; do the TLS and SASL settings match "+
+				"the broker's? (%w)", last)
+		}
+		return name, topicError("topic "+name, last)
+	}
+}
+
+// refresh updates the states in t.List. It returns the first topic that cannot be used yet, and the reason.
+func (t *Topics) refresh(ctx context.Context) (name string, err error) {
+	_, states, err := t.describe(ctx, true)
+	if err != nil {
+		return t.List[0].Name, err
+	}
+	for i, state := range slices.Backward(states) {
+		t.List[i].State = state
+		if state.err != nil {
+			name, err = t.List[i].Name, state.err
+		}
+	}
+	return name, err
+}
+
+// Describe returns the ids of the cluster's brokers, and the current state of each topic. It changes nothing in t.
+func (t *Topics) Describe(ctx context.Context) (brokers []int32, states []State, err error) {
+	return t.describe(ctx, false)
+}
+
+// describe implements Describe. The boolean argument also asks for the user's rights on each topic.
+func (t *Topics) describe(ctx context.Context, rights bool) (brokers []int32, states []State, err error) {
+	req, position := kmsg.NewPtrMetadataRequest(), map[string]int{}
+	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, rights
+	for i := range t.List {
+		topic := kmsg.NewMetadataRequestTopic()
+		topic.Topic, position[t.List[i].Name] = &t.List[i].Name, i
+		req.Topics, states = append(req.Topics, topic), append(states, State{err: kerr.UnknownTopicOrPartition})
+	}
+	resp, err := req.RequestWith(ctx, t.cl)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, b := range resp.Brokers {
+		brokers = append(brokers, b.NodeID)
+	}
+	for _, topic := range resp.Topics {
+		if topic.Topic == nil {
+			continue
+		}
+		if i, ours := position[*topic.Topic]; ours {
+			states[i] = stateOf(&topic)
+		}
+	}
+	return brokers, states, nil
+}
+
+func stateOf(topic *kmsg.MetadataResponseTopic) State {
+	n := len(topic.Partitions)
+	s := State{Leaders: slices.Repeat([]int32{-1}, n), Epochs: make([]int32, n)}
+	// A broker that reports rights includes Describe, or it would have refused the request.
+	may := func(op kmsg.ACLOperation) bool { return topic.AuthorizedOperations>>op&1 == 1 }
+	s.Unreadable = may(kmsg.ACLOperationDescribe) && !may(kmsg.ACLOperationRead)
+	for i, p := range topic.Partitions {
+		if p.Partition >= 0 && int(p.Partition) < n {
+			s.Leaders[p.Partition], s.Epochs[p.Partition] = max(p.Leader, -1), p.LeaderEpoch
+		}
+		if i == 0 || len(p.Replicas) < s.Replicas {
+			s.Replicas = len(p.Replicas)
+		}
+	}
+	switch leaderless := slices.Index(s.Leaders, -1); {
+	case topic.ErrorCode != 0:
+		s.err = kerr.ErrorForCode(topic.ErrorCode)
+	case n == 0:
+		s.err = kerr.UnknownTopicOrPartition
+	case leaderless >= 0:
+		s.err = fmt.Errorf("partition %d: %w", leaderless, kerr.LeaderNotAvailable)
+	}
+	return s
+}
+
+// Configs returns the configs of each topic by the topic's name. A topic is missing if its configs cannot be read, for
+// example without the right DescribeConfigs.
+func (t *Topics) Configs(ctx context.Context) map[string]map[string]string {
+	all, _ := t.adm.DescribeTopicConfigs(ctx, t.Layout.Names...)
+	configs := map[string]map[string]string{}
+	for _, topic := range all {
+		if topic.Err != nil {
+			continue
+		}
+		configs[topic.Name] = map[string]string{}
+		for _, kv := range topic.Configs {
+			configs[topic.Name][kv.Key] = kv.MaybeValue()
+		}
+	}
+	return configs
+}
+
+// DeleteGroups deletes consumer groups that have no members. It ignores failures, because a cluster also deletes an
+// unused group by itself once the group's offsets expire.
+func (t *Topics) DeleteGroups(ctx context.Context, groups []string) {
+	_, _ = t.adm.DeleteGroups(ctx, groups...)
+}

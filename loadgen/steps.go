@@ -1,0 +1,191 @@
+package loadgen
+
+import (
+	"context"
+	"encoding/gob"
+	"fmt"
+	"time"
+
+	"dyno/loadgen/internal/timeline"
+)
+
+// step is a request from a session to a load. In one process, the session calls the step's method directly. With
+// agents, the step and its reply travel over a connection, which is why their fields are exported.
+//
+// A session uses the steps in the order of this file. From windowStep on, it also uses sampleStep, steerStep and
+// countersStep concurrently with the other steps.
+type step interface {
+	apply(ctx context.Context, l *load) (reply any, err error)
+}
+
+func init() {
+	for _, v := range []any{
+		planStep{}, pingStep{}, finishStep{}, prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
+		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
+		pong{}, &sample{}, counters{}, &outcome{}, &Verification{},
+	} {
+		gob.Register(v)
+	}
+}
+
+// prepareStep measures the capacity of the process, and connects its producers. The reply is the capacity in records/s,
+// or 0 if it was not measured.
+type prepareStep struct {
+	Run     uint64
+	Leaders []int32 // of each partition
+	Facts   []topicFacts
+	Probe   bool
+}
+
+func (p prepareStep) apply(ctx context.Context, l *load) (_ any, err error) {
+	if err := l.checkFiles(p.Leaders); err != nil {
+		return nil, err
+	}
+	var capacity float64
+	if p.Probe {
+		if capacity, err = probeCapacity(ctx, l.cfg, l.layout, l.part); err != nil {
+			return nil, err
+		}
+	}
+	l.run, l.facts = p.Run, p.Facts
+	l.createProducers()
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.ConnectTimeout+time.Duration(len(l.producers))*connectEach)
+	defer cancel()
+	if err := l.connect(ctx, p.Leaders); err != nil {
+		return nil, l.cfg.advise(fmt.Errorf("%w: %w", ErrUnreachable, l.witness.Explain(err)))
+	}
+	return capacity, nil
+}
+
+// consumeStep starts the live consumers at the given offsets, and waits until the members of groups have joined.
+type consumeStep struct{ From []int64 }
+
+func (c consumeStep) apply(ctx context.Context, l *load) (_ any, err error) {
+	if l.cons, err = startConsumers(l, c.From); err != nil || l.cfg.Groups == 0 {
+		return nil, err
+	}
+	if l.groups, err = startGroups(l, c.From); err != nil {
+		return nil, err
+	}
+	return nil, l.groups.awaitJoined(ctx)
+}
+
+// windowStep fixes the times of the warm-up and the timed window on the run's clock. End is 0 if Config.Records ends
+// the run.
+type windowStep struct{ Start, WarmEnd, End int64 }
+
+func (w windowStep) apply(_ context.Context, l *load) (any, error) {
+	l.openWindow(w)
+	return nil, nil
+}
+
+// sendStep sends records until the timed window ends or the step is cancelled. The reply is the time at which sending
+// began.
+type sendStep struct{}
+
+func (sendStep) apply(ctx context.Context, l *load) (any, error) {
+	err := l.send(ctx)
+	return l.began, err
+}
+
+// sampleStep takes the measurements since the previous sampleStep. The reply is a *sample, which is valid until the
+// next sampleStep.
+type sampleStep struct{}
+
+// sample holds a process's measurements of about one second.
+type sample struct {
+	Counts  counts
+	Hists   map[series]histogram // the histograms that are not empty
+	Events  []timeline.Entry
+	Dropped int64 // events that did not fit into Events
+	Totals  totals
+}
+
+// totals holds what a process has counted since the start of the run.
+type totals struct {
+	Sent, Full int64 // records sent, and how often a sender found no free record buffer
+	// Errors counts the errors of records and consumers. Retried counts the errors of retried batches and of
+	// connections. The two strings are the first error of a record and the first retried error.
+	Errors, Retried          map[string]int64
+	FirstError, FirstRetried string
+}
+
+func (sampleStep) apply(_ context.Context, l *load) (any, error) {
+	l.clk.adjust(l.clk.now())
+	s := gather(l.recorders, &l.scratch)
+	t := &s.Totals
+	for _, p := range l.producers {
+		t.Sent += p.sent.Load()
+		t.Full += p.full.Load()
+	}
+	t.Errors, t.FirstError = l.errs.Snapshot()
+	t.Retried, t.FirstRetried = l.witness.Refused.Snapshot()
+	fetches, _ := l.fetchErr.Snapshot()
+	t.Errors = addCounts(t.Errors, "", fetches)
+	s.Events, s.Dropped = l.witness.Events.Take()
+	return s, nil
+}
+
+// addCounts adds the counts of a map to the counts in sum, with a prefix before each key. It returns sum.
+func addCounts(sum map[string]int64, prefix string, counts map[string]int64) map[string]int64 {
+	for key, n := range counts {
+		if sum == nil {
+			sum = map[string]int64{}
+		}
+		sum[prefix+key] += n
+	}
+	return sum
+}
+
+// steerStep changes a running load.
+type steerStep struct {
+	End    int64 // the end of the timed window
+	Paused bool  // the consumers must not read
+	Silent bool  // the run is about to stop because the cluster does not respond
+	Listen bool  // no response arrived in the last second, so capture the errors of retried batches
+}
+
+func (s steerStep) apply(_ context.Context, l *load) (any, error) {
+	if s.End != l.win.end.Load() {
+		l.setEnd(s.End)
+	}
+	l.gate.set(s.Paused)
+	l.silent.Store(s.Silent)
+	if s.Listen {
+		l.witness.Listen()
+	}
+	return nil, nil
+}
+
+// countersStep reads the counters that the session compares between two moments. The reply is of the type counters.
+type countersStep struct{}
+
+type counters struct {
+	Acked, Verified int64
+	CPU             float64 // seconds
+	Throttled       time.Duration
+}
+
+func (countersStep) apply(_ context.Context, l *load) (any, error) {
+	return counters{l.acked(), l.verified.Load(), cpuSeconds(), l.witness.Throttled()}, nil
+}
+
+// drainStep waits for the outstanding responses. The reply is an *outcome.
+type drainStep struct{ Timeout time.Duration }
+
+func (d drainStep) apply(ctx context.Context, l *load) (any, error) { return l.drain(ctx, d.Timeout) }
+
+// positionsStep returns the next offset of this process's consumers in each partition, as a []int64. It holds one row
+// of all partitions for the consumers without a group, if the run has any, and one row for each group of a topic.
+type positionsStep struct{}
+
+func (positionsStep) apply(_ context.Context, l *load) (any, error) {
+	var all []int64
+	if l.cons != nil {
+		all = l.cons.next.appendTo(all)
+	}
+	if l.groups != nil {
+		all = l.groups.next.appendTo(all)
+	}
+	return all, nil
+}

@@ -1,0 +1,96 @@
+package loadgen
+
+import (
+	"fmt"
+	"time"
+)
+
+// result builds the result of the run.
+func (s *session) result(v *Verification) *Result {
+	cfg, sum, totals := s.cfg, &s.tally.sum, s.crew.totals()
+	lag, window := s.outcome.Lag, s.ended.Sub(s.warm.at)
+	r := &Result{acks: cfg.Acks, system: cfg.System, intervals: s.tally.intervals, begun: s.clk.wallAt(s.start)}
+	// The outcomes of a lost agent's last records are unknown.
+	r.Report = Report{Schema: JSONSchema, Acked: sum.Acked, Failed: sum.Failed,
+		Unknown: max(sum.Unknown, totals.Sent-sum.Acked-sum.Failed)}
+	r.Sent = r.Acked + r.Failed + r.Unknown
+	for _, m := range s.crew.members {
+		r.ClientCPUS += m.cpu()
+		r.Throttled = max(r.Throttled, min(m.final.Throttled-m.warm.Throttled, window))
+	}
+	r.Detail = Detail{
+		Schema: detailSchema, Mode: cfg.mode(), Config: cfg.effective(), Partitions: len(s.lead), Capacity: s.capacity(),
+		Window: window, Confirmed: s.confirmed(), After: sum.After, Censored: sum.Censored, Overflow: sum.Overflow,
+		Backpressure: totals.Full, Unsent: lag.Unsent, Late: lag.Late, Errors: s.errors(totals), Verification: v,
+	}
+	if window > 0 && sum.Acked > 0 {
+		r.MsgsPerS = float64(r.Detail.Confirmed) / window.Seconds()
+		r.BytesPerS = r.MsgsPerS * float64(sum.Bytes) / float64(sum.Acked)
+	}
+	s.setLatencies(r)
+	if v != nil {
+		r.Consumed, r.Lost, r.Corrupted = &v.Read, &v.Lost, &v.Corrupted
+		r.Duplicated, r.Reordered, r.Unchecked = &v.Duplicated, &v.Reordered, &v.Unchecked
+	}
+	if cfg.Consumers > 0 { // report the live consumers' count instead of the verifier's
+		r.Detail.Live, r.Consumed = &sum.Consumed, &sum.Consumed
+		r.Detail.Consumption = &Consumption{Groups: cfg.Groups, LagMax: s.lagMax, Redelivered: sum.Redelivered,
+			Pauses: sum.Pauses, PauseMax: time.Duration(sum.PauseMax), Backlog: s.backlog.result()}
+	}
+	if cfg.Events {
+		r.Detail.Begun = r.begun
+		r.Detail.Events, r.Detail.EventsDropped = s.events.result(s.start)
+	}
+	if len(cfg.Agents) > 0 {
+		r.Detail.Fleet = s.fleet(r)
+	}
+	s.setBottleneck(r)
+	s.testSteadiness(r)
+	return r
+}
+
+func (s *session) setLatencies(r *Result) {
+	for i, h := range s.tally.total {
+		if h.TotalCount() > 0 {
+			r.hists[i] = h
+		}
+	}
+	if s.cfg.Rate == 0 { // without a schedule, the service time equals the response time
+		r.hists[seriesService] = r.hists[seriesResponse]
+	}
+	r.Response, r.Service = QuantilesOf(r.hists[seriesResponse]), QuantilesOf(r.hists[seriesService])
+	r.Delay = QuantilesOf(r.hists[seriesDelay])
+	if s.cfg.Consumers > 0 && s.lag() == 0 { // missing records would make the latency look too low
+		r.E2E = QuantilesOf(r.hists[seriesE2E])
+	}
+}
+
+// capacity returns the total rate at which the first process would reach its own maximum rate, or 0 if it is unknown.
+func (s *session) capacity() (least float64) {
+	if s.cfg.Capacity > 0 {
+		return s.cfg.Capacity
+	}
+	for i, m := range s.crew.members {
+		total := m.capacity * float64(s.cfg.Producers) / float64(m.part.count(s.cfg.Producers))
+		if i == 0 || total < least {
+			least = total
+		}
+	}
+	return least
+}
+
+// errors returns the counts of all errors: failed records, retried batches and connections, and consumer errors.
+func (s *session) errors(t totals) map[string]int64 {
+	all, sum := addCounts(t.Errors, "tried again: ", t.Retried), &s.tally.sum
+	own, _ := s.errs.Snapshot()
+	all = addCounts(all, "", own)
+	// A live verification reports missing records itself, unless they are missing in a group.
+	if s.lag() > 0 && (!s.cfg.VerifyLive || s.cfg.Groups > 0) && s.crew.failure() == nil {
+		all = addCounts(all, "", map[string]int64{fmt.Sprintf(
+			"live consumers stalled: %d records consumed of %d acknowledged", sum.Consumed, sum.Consumed+s.lag()): 1})
+	}
+	if n := s.unstored(); n > 0 {
+		all = addCounts(all, "", map[string]int64{"a record was written at acks 0, but was not stored": n})
+	}
+	return all
+}
