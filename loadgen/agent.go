@@ -39,8 +39,9 @@ func ServeAgent(ctx context.Context, conn io.ReadWriteCloser, progress func(Prog
 		if s, ok := reply.(*sample); ok && progress != nil {
 			now := l.clk.now()
 			acked += s.Counts.Acked
-			p := Progress{Phase: "measure", Elapsed: time.Duration(now - l.win.start), Sent: s.Totals.Sent, Acked: acked,
-				Rate: float64(s.Counts.Acked) / float64(now-max(sampled, l.win.start)) * 1e9}
+			p := Progress{Phase: "measure", Elapsed: time.Duration(now - l.win.start), Sent: s.Totals.Sent,
+				Acked: acked,
+				Rate:  float64(s.Counts.Acked) / float64(now-max(sampled, l.win.start)) * 1e9}
 			if q := QuantilesOf(s.Hists[seriesResponse].h); q != nil {
 				p.P99 = q.P99
 			}

@@ -119,7 +119,8 @@ func TestLateRecordsAreNoLoss(t *testing.T) {
 	}
 }
 
-// If a topic might be compacted, a record that left a hole in the offsets is unchecked. Any other missing record is lost.
+// If a topic might be compacted, a record that left a hole in the offsets is unchecked. Any other missing record is
+// lost.
 func TestHolesExcuseOnlyPossibleCompaction(t *testing.T) {
 	for mayCompact, want := range map[bool]Verification{true: {Lost: 1, Compacted: 2}, false: {Lost: 3}} {
 		a, ledger := auditorOf(Config{}, 5)

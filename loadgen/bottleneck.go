@@ -184,7 +184,8 @@ func (s *session) setBottleneck(r *Result) {
 	lag, errs := s.outcome.Lag, fmt.Sprint(r.Detail.Errors)
 	e := evidence{
 		scheduled: s.scheduledRate(lag.Unsent), late: s.backlogDelay(r), throttled: r.Throttled,
-		window: r.Detail.Window, mode: r.Detail.Mode, rate: r.MsgsPerS, capacity: r.Detail.Capacity, sent: r.Sent, lag: lag,
+		window: r.Detail.Window, mode: r.Detail.Mode, rate: r.MsgsPerS, capacity: r.Detail.Capacity, sent: r.Sent,
+		lag:           lag,
 		storageErrors: strings.Contains(errs, "KAFKA_STORAGE_ERROR"), ioShare: s.io, rejected: r.Failed + s.unstored(),
 		tooLarge: strings.Contains(errs, "MESSAGE_TOO_LARGE") || strings.Contains(errs, "RECORD_LIST_TOO_LARGE"),
 	}

@@ -269,8 +269,8 @@ func (s *session) decide(iv *interval) error {
 		return s.steer(next)
 	}
 	next.Listen = true
-	// If the cluster is silent, stop only a run that is limited by a record count. A run with a duration ends by itself,
-	// and the cluster may recover before then.
+	// If the cluster is silent, stop only a run that is limited by a record count. A run with a duration ends by
+	// itself, and the cluster may recover before then.
 	refused := s.onlyRefusals.Load() && now-s.start > int64(cfg.ConnectTimeout)
 	next.Silent = !refused && next.End == 0 && now-s.heard > int64(cfg.DrainTimeout)
 	err := s.steer(next)

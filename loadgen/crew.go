@@ -63,7 +63,8 @@ func newCrew(s *session, abort func()) *crew {
 		c.members = []*member{{part: whole, local: &load{clk: s.clk, part: whole}}}
 	}
 	for i, agent := range s.cfg.Agents {
-		m := &member{name: agent.Name, part: part{i, len(s.cfg.Agents)}, synced: make(chan struct{}), response: newHist()}
+		m := &member{name: agent.Name, part: part{i, len(s.cfg.Agents)}, synced: make(chan struct{}),
+			response: newHist()}
 		m.remote = rpc.NewClient(agent.Conn, agentTimeout, sentinels, func(cause error) {
 			m.lost.Store(&cause)
 			c.lost.CompareAndSwap(nil, new(fmt.Errorf("%w: lost %s: %w", ErrAgent, m.name, cause)))
@@ -180,7 +181,8 @@ func (c *crew) totals() (sum totals) {
 		t := &m.totals
 		sum.Sent, sum.Full = sum.Sent+t.Sent, sum.Full+t.Full
 		sum.Errors, sum.Retried = addCounts(sum.Errors, "", t.Errors), addCounts(sum.Retried, "", t.Retried)
-		sum.FirstError, sum.FirstRetried = cmp.Or(sum.FirstError, t.FirstError), cmp.Or(sum.FirstRetried, t.FirstRetried)
+		sum.FirstError, sum.FirstRetried = cmp.Or(sum.FirstError, t.FirstError),
+			cmp.Or(sum.FirstRetried, t.FirstRetried)
 	}
 	return sum
 }

@@ -15,16 +15,28 @@
 //  3. Call Result.Violation for the verdict, Result.JSON for the dyno.load/1 object, Result.WriteText for a readable
 //     table, and Result.WriteDir for the files that other tools read.
 //
+// # Structure
+//
+// A session prepares the topics, makes all decisions and builds the result. A load sends and consumes records, and
+// makes no decisions. The session drives its loads through steps. Without Config.Agents, there is one load, in the same
+// process, and a step is a function call. With agents, each agent runs one load (ServeAgent), and a step is a call over
+// the agent's connection. Producers, consumers and partitions are numbered across all loads and dealt to them in turn,
+// so both arrangements have the same clients and give the same result. Once a second, the session takes a sample from
+// each load: counts, events and whole histograms.
+//
+// The partitions of all topics are numbered consecutively. This number is called the partition's index.
+//
 // # Time
 //
-// All times are nanoseconds on one monotonic clock that starts with the run. Each record has three timestamps. The
+// All times are nanoseconds on one monotonic clock that starts with the run. The session keeps each agent's clock in
+// step with its own, and bounds the remaining error; see agentClock. Each record has three timestamps. The
 // intended time comes from the schedule, which a seed fixes before the run. The sent time is when the record was passed
 // to the client library, and the answered time is when the client reported the outcome.
 //
 //	response = answered - intended     latency as a user sees it, including server and generator stalls
 //	service  = answered - sent         time in the client library and the cluster
 //	delay    = sent - intended         time lost in the generator or waiting for a free buffer
-//	e2e      = consumed - intended     measured by a live consumer in this process, on the same clock
+//	e2e      = consumed - intended     measured by a live consumer, on the same clock
 //
 // A sender goroutine wakes at most once every 100 us. Above a mean rate of 12,500 records/s, that interval grows in
 // proportion to the rate, up to 1 ms at 125,000 records/s (see WakeEvery). Records that become due between two wake-ups
@@ -58,25 +70,38 @@
 //     have finished. A live verifier tracks what it has read separately, and compares that with the ledger at the end.
 //   - Recording a latency does not allocate. Its lock is contended only once a second, when the histograms are swapped.
 //   - Record buffers (slots) and histograms have a fixed size. The ledger grows by about 0.125 bits per completed
-//     record, or 0.44 bits with verification. Each second adds a few kilobytes of encoded histograms.
+//     record, or 0.44 bits with verification. Each second adds a few kilobytes of encoded histograms. With
+//     agents, the session writes these to a temporary file and holds no ledger.
 //
 // # Files
 //
 // In the order in which a run uses them:
 //
-//	config.go, workload.go     the configuration and the record distributions
-//	workloadfile.go            YAML workloads; openmessaging.go translates OpenMessaging Benchmark files
-//	options.go                 client options, and hints for failed connections
-//	schedule.go, machine.go    intended times; the clock and this machine's resource usage
-//	slots.go, sender.go        one producer and its hot path
-//	hist.go, load.go           histograms; running all producers from connect to drain
-//	read.go, consumers.go      reading after the window and during it
-//	auditor.go, verify.go      checking the records that were read; the findings
-//	steady.go                  the steadiness test, phases, and ending the window once it is steady
-//	run.go                     Run, which combines these parts
-//	bottleneck.go, result.go   finding the bottleneck; the report
-//	export.go, progress.go     result files; progress output
+//	config.go, validate.go       the configuration and its rules
+//	workload.go, samples.go      the record distributions; the user's own values, keys and headers
+//	workloadfile.go              YAML workloads; openmessaging.go translates OpenMessaging Benchmark files
+//	options.go                   client options, and hints for failed connections
+//	run.go, preflight.go         Run and the session; the checks before anything is sent
+//	crew.go, steps.go            the session's loads; the requests that it makes of them
+//	agent.go, agentclock.go      the agent's side of the connection; keeping its clock in step
+//	load.go, roster.go           one process's share of the run; which producer writes to which topic
+//	probe.go, connect.go         measuring the generator's capacity; connecting the producers
+//	schedule.go, machine.go      intended times; the clock and this machine's resource usage
+//	slots.go, sender.go          one producer and its hot path
+//	consumers.go, groups.go      reading during the run, without and with consumer groups
+//	collector.go, window.go      following the running load; the start and the end of the timed window
+//	hist.go, history.go          histograms and counts; the per-second series
+//	backlog.go, events.go        building and draining a backlog; stalls and changes in the cluster
+//	steady.go                    the steadiness test and its phases
+//	reader.go, read.go           reading between fixed offsets; Read and Reread
+//	auditor.go, verify.go        checking the records that were read; the findings
+//	ledgers.go                   moving the producers' ledgers to the agents that verify
+//	summary.go, bottleneck.go    building the result; finding the bottleneck
+//	result.go, export.go         the result and its table; result files
+//	consumption.go, fleet.go     the parts of the result that describe consumers and agents
+//	progress.go                  progress output
 //
 // The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
-// (the record header and the ledger of outcomes) and nullsink (the fake broker that measures the generator's capacity).
+// (the record header and the ledger of outcomes), timeline (the log of events), rpc (calls to an agent) and nullsink
+// (the fake broker that measures the generator's capacity).
 package loadgen

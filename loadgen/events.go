@@ -72,13 +72,14 @@ func (e *events) note(kind timeline.Kind, from, to int64, broker int32, text str
 	}
 }
 
-// watch polls the metadata until ctx ends, and notes leader changes and absent brokers. It ignores failed requests,
-// because the clients report the same failures.
+// watch polls the metadata until ctx ends, and once more afterwards. It notes leader changes and absent brokers. It
+// ignores failed requests, because the clients report the same failures.
 func (e *events) watch(ctx context.Context, topics *client.Topics) {
 	pause := collectEvery * time.Duration(1+e.layout.Len()/watchedPerSecond)
 	absentSince := map[int32]int64{} // every broker seen so far; 0 while it is present
-	for ok := true; ok; ok = client.Sleep(ctx, pause) {
-		request, cancel := context.WithTimeout(ctx, 2*pause)
+	for last := false; !last; client.Sleep(ctx, pause) {
+		last = ctx.Err() != nil
+		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pause)
 		brokers, states, err := topics.Describe(request)
 		cancel()
 		if err != nil {

@@ -43,8 +43,9 @@ func (s *session) fleet(r *Result) *Fleet {
 	for _, m := range s.crew.members {
 		wallOffset, clockError := m.clock.result()
 		a := AgentResult{
-			Name: m.name, Producers: m.part.count(cfg.Producers), Consumers: m.part.count(cfg.consumerCount(len(s.lead))),
-			Sent: max(m.totals.Sent, m.sum.answered()), Acked: m.sum.Acked, Failed: m.sum.Failed,
+			Name: m.name, Producers: m.part.count(cfg.Producers),
+			Consumers: m.part.count(cfg.consumerCount(len(s.lead))),
+			Sent:      max(m.totals.Sent, m.sum.answered()), Acked: m.sum.Acked, Failed: m.sum.Failed,
 			Consumed: m.sum.Consumed, Response: QuantilesOf(m.response), ClientCPUS: m.cpu(), Capacity: m.capacity,
 			WallOffset: wallOffset,
 		}

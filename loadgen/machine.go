@@ -20,8 +20,8 @@ type clock struct {
 	wall   time.Time // the start time without its monotonic reading; wall times are computed from it
 	manual *int64
 	ahead  atomic.Int64 // ns by which the wall clock was stepped since the start; see adjust
-	// On an agent, shift is added to the time so that the clock agrees with the coordinator's. If the agent's wall clock
-	// is wrong, wallError is subtracted from the records' timestamps, which brokers check and use for retention.
+	// On an agent, shift is added to the time so that the clock agrees with the coordinator's. If the agent's wall
+	// clock is wrong, wallError is subtracted from the records' timestamps, which brokers check and use for retention.
 	shift     atomic.Int64
 	wallError time.Duration
 }

@@ -137,8 +137,8 @@ func (c *Config) advise(err error) error {
 }
 
 const (
-	// batchBytes is the client's default limit on the size of a batch. A topic's default max.message.bytes is slightly higher.
-	// A batch above the topic's limit fails, together with all records queued after it.
+	// batchBytes is the client's default limit on the size of a batch. A topic's default max.message.bytes is slightly
+	// higher. A batch above the topic's limit fails, together with all records queued after it.
 	batchBytes = 1_000_000
 	batchRoom  = keyBytes + 1024 // size of a single-record batch, excluding the value
 )

@@ -113,7 +113,8 @@ func (c *Config) checkReadable(topic *client.Topic, configs topicConfigs) error 
 	default:
 		return nil
 	}
-	return usage("topic %s has %s=%.0f, so retention would delete records before --verify reads them: use --verify-live",
+	return usage(
+		"topic %s has %s=%.0f, so retention would delete records before --verify reads them: use --verify-live",
 		topic.Name, limit, configs.number(limit))
 }
 

@@ -11,7 +11,8 @@ import (
 	"dyno/loadgen/internal/nullsink"
 )
 
-// nullSinkBuffer is the size of the fake broker's read buffer for each connection. A load with many clients uses a smaller buffer.
+// nullSinkBuffer is the size of the fake broker's read buffer for each connection. A load with many clients uses a
+// smaller buffer.
 const nullSinkBuffer = 256 << 10
 
 // probeCapacity runs the load generator against a fake broker (the null sink), and returns its maximum rate in

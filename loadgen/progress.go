@@ -75,7 +75,8 @@ func (p *Progress) line() string {
 	case modeRead:
 		return fmt.Sprintf("read %d of %d  %9s msg/s", p.Acked, p.Sent, formatRate(p.Rate, 0))
 	}
-	line := fmt.Sprintf("%-7s %5.0fs  %9s msg/s", p.Phase, p.Elapsed.Round(time.Second).Seconds(), formatRate(p.Rate, 0))
+	line := fmt.Sprintf("%-7s %5.0fs  %9s msg/s", p.Phase, p.Elapsed.Round(time.Second).Seconds(),
+		formatRate(p.Rate, 0))
 	if p.P99 > 0 {
 		line += "  p99 " + ms(p.P99)
 	}

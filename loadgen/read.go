@@ -21,7 +21,8 @@ const modeRead = "read"
 //
 // Read verifies the checksum of every batch, and the checksum in every record that a load generator wrote. Other
 // records are counted in Verification.Foreign. A batch that cannot be decoded counts as corrupted, and the rest of its
-// partition is skipped. The result has no send counts or latencies. Its bottleneck is the cluster if a quota throttled the read.
+// partition is skipped. The result has no send counts or latencies. Its bottleneck is the cluster if a quota throttled
+// the read.
 //
 // If ctx is cancelled, Read returns the partial result and ErrInterrupted. It returns ErrIncomplete if no record
 // arrives for cfg.DrainTimeout or 10 s, whichever is longer. It may also fail with ErrUsage or ErrUnreachable.
@@ -195,7 +196,8 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 		}
 	}
 	broken := func(o Offence) error {
-		return fmt.Errorf("%w: partition %d: cannot decode the batch at offset %d", ErrIncomplete, o.Partition, o.Offset)
+		return fmt.Errorf("%w: partition %d: cannot decode the batch at offset %d", ErrIncomplete, o.Partition,
+			o.Offset)
 	}
 	for range passes {
 		if err := s.read(ctx, reading{every(0, 1, len(s.lead)), s.first, s.final, count, broken}); err != nil {

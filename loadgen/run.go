@@ -52,16 +52,16 @@ func newSession(cfg Config) *session {
 // has been read back. If ctx is cancelled, Run stops sending, waits for the outcomes of the sent records, and returns
 // the partial result with ErrInterrupted.
 //
-// Run fails with ErrUsage, ErrUnreachable, ErrNothingAcked, ErrIncomplete, ErrAgent or ErrInterrupted. It returns a result
-// together with an error in these cases:
+// Run fails with ErrUsage, ErrUnreachable, ErrNothingAcked, ErrIncomplete, ErrAgent or ErrInterrupted. It returns a
+// result together with an error in these cases:
 //
 //   - The error is ErrInterrupted.
 //   - The error is ErrIncomplete, or the cluster became unreachable at the end. The result then has no verification.
 //   - An agent was lost after sending began. The other agents stop, and the result has no verification.
 //   - Only the deletion of the topic failed.
 //
-// A violation is not an error; see Result.Violation. Despite cfg.Delete, the topics are kept if they have lost, duplicated,
-// reordered or corrupted records, or if they could not be read back.
+// A violation is not an error; see Result.Violation. Despite cfg.Delete, the topics are kept if they have lost,
+// duplicated, reordered or corrupted records, or if they could not be read back.
 func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	ctx, abort := context.WithCancel(ctx)
 	defer abort()

@@ -104,8 +104,8 @@ type producer struct {
 	lag  lag           // owned by the sender; read after the sender has exited
 	_    [64]byte      // keeps the next field, which callbacks write, off the sender's cache lines
 	last int64         // time of the last acknowledgement; owned by the produce callbacks
-	// heard holds the time of the last outcome in each partition. It is nil without Config.Events. The produce callbacks
-	// own it.
+	// heard holds the time of the last outcome in each partition. It is nil without Config.Events. The produce
+	// callbacks own it.
 	heard []int64
 }
 

@@ -472,7 +472,8 @@ func BenchmarkCapacity(b *testing.B) {
 			cpu := cpuSeconds()
 			rate, n := 0.0, 0
 			for b.Loop() {
-				r, err := probeCapacity(context.Background(), &cfg, client.NewLayout([]string{"t"}, []int{8}), part{0, 1})
+				r, err := probeCapacity(context.Background(), &cfg, client.NewLayout([]string{"t"}, []int{8}),
+					part{0, 1})
 				if err != nil {
 					b.Fatal(err)
 				}

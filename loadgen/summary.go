@@ -19,8 +19,9 @@ func (s *session) result(v *Verification) *Result {
 		r.Throttled = max(r.Throttled, min(m.final.Throttled-m.warm.Throttled, window))
 	}
 	r.Detail = Detail{
-		Schema: detailSchema, Mode: cfg.mode(), Config: cfg.effective(), Partitions: len(s.lead), Capacity: s.capacity(),
-		Window: window, Confirmed: s.confirmed(), After: sum.After, Censored: sum.Censored, Overflow: sum.Overflow,
+		Schema: detailSchema, Mode: cfg.mode(), Config: cfg.effective(), Partitions: len(s.lead),
+		Capacity: s.capacity(),
+		Window:   window, Confirmed: s.confirmed(), After: sum.After, Censored: sum.Censored, Overflow: sum.Overflow,
 		Backpressure: totals.Full, Unsent: lag.Unsent, Late: lag.Late, Errors: s.errors(totals), Verification: v,
 	}
 	if window > 0 && sum.Acked > 0 {

@@ -58,8 +58,8 @@ type Verification struct {
 	// Unchecked counts acknowledged records that retention deleted before the live consumer could read them. They are
 	// neither lost nor verified.
 	Unchecked int64 `json:"unchecked"`
-	// Compacted counts the unchecked records that were missing from the middle of a topic which might be compacted. That
-	// is the case if the records have keys and the topic's configs could not be read.
+	// Compacted counts the unchecked records that were missing from the middle of a topic which might be compacted.
+	// That is the case if the records have keys and the topic's configs could not be read.
 	Compacted int64 `json:"maybe_compacted,omitempty"`
 	// Truncated counts records that a live consumer read and that were then dropped from the end of their partition,
 	// for example after the election of a leader that lacked them. They are also counted in Lost.

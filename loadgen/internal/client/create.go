@@ -59,7 +59,8 @@ func (t *Topics) Create(ctx context.Context, partitions, rf int, configs map[str
 // create creates one topic. A request whose outcome is unknown might have taken effect, or might take effect later.
 // After such a request, create sets both topic.Made and topic.unconfirmed if the topic did not exist before.
 func (t *Topics) create(ctx context.Context, topic *Topic, want kmsg.CreateTopicsRequestTopic) error {
-	what := fmt.Sprintf("create topic %s (%d partitions, rf %d)", topic.Name, want.NumPartitions, want.ReplicationFactor)
+	what := fmt.Sprintf("create topic %s (%d partitions, rf %d)", topic.Name, want.NumPartitions,
+		want.ReplicationFactor)
 	absent := errors.Is(topic.err, kerr.UnknownTopicOrPartition)
 	for {
 		before := t.witness.creations.Load()

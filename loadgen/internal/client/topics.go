@@ -1,6 +1,6 @@
 // Package client provides the Kafka operations that the load generator needs apart from producing: creating and
-// deleting topics, waiting for their leaders, and listing their offsets. It also captures the errors that franz-go retries
-// silently.
+// deleting topics, waiting for their leaders, and listing their offsets. It also captures the errors that franz-go
+// retries silently.
 package client
 
 import (

@@ -61,8 +61,8 @@ func Flatten(headers []kgo.RecordHeader) (b []byte) {
 	return b
 }
 
-// Stamp writes the header over value[:HeaderBytes]. The last argument must be the checksum of the body and the covered record headers. Stamp does not retain
-// its arguments.
+// Stamp writes the header over value[:HeaderBytes]. The last argument must be the checksum of the body and the covered
+// record headers. Stamp does not retain its arguments.
 func (h *Header) Stamp(value, key []byte, body uint32) {
 	b := value[:HeaderBytes]
 	binary.LittleEndian.PutUint32(b, headerMagic)

@@ -210,8 +210,10 @@ func TestDetachedHeader(t *testing.T) {
 		change func(*kgo.Record)
 		want   Verdict
 	}{
-		"unchanged":      {func(*kgo.Record) {}, Intact},
-		"header added":   {func(r *kgo.Record) { r.Headers = append(r.Headers, kgo.RecordHeader{Key: "trace"}) }, Intact},
+		"unchanged": {func(*kgo.Record) {}, Intact},
+		"header added": {func(r *kgo.Record) {
+			r.Headers = append(r.Headers, kgo.RecordHeader{Key: "trace"})
+		}, Intact},
 		"value changed":  {func(r *kgo.Record) { r.Value[0]++ }, Corrupt},
 		"header changed": {func(r *kgo.Record) { r.Headers[0].Value = []byte("w") }, Corrupt},
 		"header removed": {func(r *kgo.Record) { r.Headers = r.Headers[1:] }, Corrupt},
