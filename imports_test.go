@@ -49,7 +49,7 @@ var imports = map[string][]string{
 		"internal/reclaim", "wal", "wal/..."},
 	"bench/gate":             {"bench/stats", "bench/counters", "internal/textfile"},
 	"bench/internal/machine": {"wal/vfs"},
-	"bench/record":           {"bench/internal/machine"},
+	"bench/record":           {"bench/internal/machine", "internal/textfile"},
 	"bench/internal/process": {"bench/cell"},
 	"bench/internal/conclusion": {"bench/attribute", "bench/draw", "bench/gate", "bench/record",
 		"bench/stats"},

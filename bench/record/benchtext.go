@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"dyno/internal/textfile"
 )
 
 // WriteBench writes the run in the Go benchmark format for benchstat, with one line for each measurement whose status
@@ -18,20 +20,22 @@ import (
 func WriteBench(w io.Writer, run *Run) error {
 	b := bufio.NewWriter(w)
 	env := &run.Environment
-	for _, line := range [][2]string{
-		{"pkg", "dyno/bench"}, {"goos", "linux"}, {"goarch", env.Facts.Arch},
-		{"cpu", env.Facts.CPU}, {"fingerprint", env.Fingerprint}, {"go", env.Go.Version},
-		{"# result", run.ID}, {"# commit", run.Commit.Hash}, {"# dirty", fmt.Sprint(run.Commit.Dirty)},
-	} {
+	config := [][2]string{{"pkg", "dyno/bench"}}
+	if run.Kind != "" { // The run of `dyno load` has no kind, and describes neither a machine nor a commit.
+		config = append(config, [][2]string{{"goos", "linux"}, {"goarch", env.Facts.Arch},
+			{"cpu", env.Facts.CPU}, {"fingerprint", env.Fingerprint}, {"go", env.Go.Version},
+			{"# result", run.ID}, {"# commit", run.Commit.Hash}, {"# dirty", fmt.Sprint(run.Commit.Dirty)}}...)
+	}
+	for _, line := range config {
 		if line[1] != "" {
-			fmt.Fprintf(b, "%s: %s\n", line[0], line[1])
+			fmt.Fprintf(b, "%s: %s\n", line[0], oneLine(line[1], " "))
 		}
 	}
 	for _, u := range run.Units {
 		writeUnit(b, u)
 	}
 	for _, line := range benchLines(run) {
-		fmt.Fprintln(b, line.text)
+		fmt.Fprintln(b, line)
 	}
 	return b.Flush()
 }
@@ -57,29 +61,30 @@ func benchUnit(u Unit) string {
 	return u.Name + "-" + u.Unit
 }
 
-type benchLine struct {
-	order int
-	text  string
+// oneLine makes text printable, and replaces each run of white space with the given separator.
+func oneLine(text, separator string) string {
+	return strings.Join(strings.Fields(textfile.Printable(text)), separator)
 }
 
-// benchLines returns a benchmark line for each measurement whose status is OK, in chronological order.
-func benchLines(run *Run) []benchLine {
-	var lines []benchLine
+// benchLines returns a benchmark line for each measurement whose status is OK. The lines are in the order of run.Arms,
+// and in chronological order within each configuration. benchstat takes the first configuration as its base, so the
+// order must not depend on which configuration happened to run first.
+func benchLines(run *Run) (lines []string) {
 	for i := range run.Arms {
-		for _, rep := range run.Arms[i].Repetitions {
+		byOrder := func(a, b Repetition) int { return cmp.Compare(a.Order, b.Order) }
+		for _, rep := range slices.SortedStableFunc(slices.Values(run.Arms[i].Repetitions), byOrder) {
 			if rep.Status != OK {
 				continue
 			}
-			text := "Benchmark" + benchName(run.ID, &run.Arms[i]) + " 1"
+			text := "Benchmark" + oneLine(benchName(run.ID, &run.Arms[i]), "_") + " 1"
 			for _, u := range run.Units {
 				if v, ok := rep.Values[u.Name]; ok {
 					text += fmt.Sprintf(" %.9g %s", v, benchUnit(u))
 				}
 			}
-			lines = append(lines, benchLine{rep.Order, text})
+			lines = append(lines, text)
 		}
 	}
-	slices.SortStableFunc(lines, func(a, b benchLine) int { return cmp.Compare(a.order, b.order) })
 	return lines
 }
 

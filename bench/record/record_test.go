@@ -111,6 +111,18 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
+// benchstat takes the first configuration in the file as its base.
+func TestBenchTextStartsWithTheBase(t *testing.T) {
+	run := &Run{ID: "20260102.03-compare", Arms: []Arm{
+		{Name: "base", Repetitions: []Repetition{{Order: 2, Status: OK}}},
+		{Name: "head", Repetitions: []Repetition{{Order: 1, Status: OK}}}}}
+	var b bytes.Buffer
+	if err := WriteBench(&b, run); err != nil ||
+		!strings.HasSuffix(b.String(), "BenchmarkCompare/arm=base 1\nBenchmarkCompare/arm=head 1\n") {
+		t.Errorf("%v:\n%s", err, &b)
+	}
+}
+
 func TestBenchTextIsReadByBenchfmt(t *testing.T) {
 	run := sample(t)
 	var b bytes.Buffer

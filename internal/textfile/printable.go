@@ -1,0 +1,18 @@
+package textfile
+
+import (
+	"strings"
+	"unicode"
+)
+
+// Printable makes text from a file or a broker safe to display. It replaces invalid UTF-8, control characters other
+// than newline and tab, characters that change the writing direction, and the code points that XML forbids. The
+// replacement is U+FFFD. Printable does not escape markup.
+func Printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if r != '\n' && r != '\t' && unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Noncharacter_Code_Point) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, text)
+}
