@@ -6,9 +6,12 @@ import (
 	"encoding/xml"
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"text/tabwriter"
+
+	"dyno/internal/textfile"
 )
 
 // Table renders the report for a terminal, with the verdict as the last line. Rows that are unchanged and have no note
@@ -101,9 +104,19 @@ func markdownRows(b *bytes.Buffer, rows []*Row) {
 	}
 }
 
-// escapeCell escapes s for use in a cell of a Markdown table.
+// markup matches the characters that Markdown could read as formatting, as a link or as a mention. An underscore
+// between two letters or digits is no markup.
+var markup = regexp.MustCompile("[\\\\|`*\\[\\]~&$@]|\\b_+|_+\\b|://|www\\.")
+
+// escapeCell escapes s, so that it stays plain text in a paragraph or a table cell of Markdown.
 func escapeCell(s string) string {
-	return strings.NewReplacer("|", `\|`, "\n", " ", "<", "&lt;").Replace(s)
+	s = markup.ReplaceAllStringFunc(textfile.Printable(s), func(found string) string {
+		if found == "www." {
+			return `www\.`
+		}
+		return `\` + strings.Join(strings.Split(found, ""), `\`)
+	})
+	return strings.NewReplacer("\n", " ", "<", "&lt;").Replace(s)
 }
 
 // These types model the subset of JUnit XML that CI systems display.
@@ -149,8 +162,12 @@ func (r *Report) JUnit() ([]byte, error) {
 	for i := range s.Cases {
 		s.Cases[i].Class = "gate." + kind
 	}
-	out, err := xml.MarshalIndent(&s, "", "  ")
-	return fmt.Appendf(nil, "%s%s\n", xml.Header, out), err
+	return s.encode()
+}
+
+func (s *junitSuite) encode() ([]byte, error) {
+	out, err := xml.MarshalIndent(s, "", "  ")
+	return []byte(xml.Header + textfile.Printable(string(out)) + "\n"), err
 }
 
 func (s *junitSuite) add(c junitCase, v Verdict, why string) {
