@@ -29,17 +29,26 @@ const (
 
 // Document draws the plot as a stand-alone SVG file with its title, legend and text, in light and dark colours.
 func (p *Plot) Document() []byte {
+	const legend = 3 * documentLine
+	return document(p.Title, p.Text, legend+documentPlot, func(s *sheet) {
+		s.legend(p.Series, s.top+documentLine)
+		s.top += legend
+		s.plot(p)
+	})
+}
+
+// document returns a stand-alone SVG file. The callback draws the chart into a plot area of the given height.
+func document(heading, words string, area float64, chart func(*sheet)) []byte {
 	const textWidth = documentWidth - 2*documentMargin
-	title, text := wrap(p.Title, textWidth/(1.35*letterWidth)), wrap(p.Text, textWidth/letterWidth)
-	legend := float64(documentMargin + documentLine*(len(title)+1))
-	top := legend + 2*documentLine
-	s := sheet{frame: frame{left: 62, right: documentWidth - 24, top: top, bottom: top + documentPlot},
+	title, text := wrap(heading, textWidth/(1.35*letterWidth)), wrap(words, textWidth/letterWidth)
+	top := float64(documentMargin + documentLine*len(title))
+	s := sheet{frame: frame{left: 62, right: documentWidth - 24, top: top, bottom: top + area},
 		width: documentWidth, margin: documentMargin}
 	height := s.bottom + 2*documentLine + float64(documentLine*len(text)) + documentMargin
 	s.add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %.0f" width="%[1]d" height="%.0f" role="img">`,
 		documentWidth, height)
 	s.add(`<title>%s</title><desc>%s</desc>%s<style>`,
-		html.EscapeString(p.Title), html.EscapeString(p.Text), documentStyle)
+		html.EscapeString(heading), html.EscapeString(words), documentStyle)
 	for hue := range hues {
 		s.add(`.c%d{stroke:var(--s%[1]d)}.f%[1]d{fill:var(--s%[1]d)}`, hue)
 	}
@@ -47,11 +56,10 @@ func (p *Plot) Document() []byte {
 	for i, line := range title {
 		s.text(documentMargin, float64(documentMargin+documentLine*i+14), "start", "title", line)
 	}
-	s.legend(p.Series, legend)
-	s.plot(p)
 	for i, line := range text {
 		s.text(documentMargin, s.bottom+float64(documentLine*(i+3)), "start", "label", line)
 	}
+	chart(&s)
 	return []byte(s.end() + "\n")
 }
 
@@ -62,7 +70,7 @@ func (s *sheet) legend(series []Series, y float64) {
 	for _, line := range series {
 		if line.Name != "" {
 			s.add(`<g transform="translate(%.1f %.1f)">%s</g>`, x, y-10, keyShapes(line))
-			s.text(x+keyWidth, y, "start", "name", line.Name)
+			s.text(x+keyWidth, y, "start", "", line.Name)
 			x += keyWidth + letterWidth*float64(len(line.Name)) + gap
 		}
 	}

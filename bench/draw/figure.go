@@ -37,6 +37,7 @@ type Table struct {
 	Head  []string
 	Rows  [][]string
 	About map[string]string // optional explanations, by row or column name
+	Words int               // the index of a column that holds sentences; 0 if there is none
 }
 
 // Terms returns the name and the explanation of each column that has an entry in About.
@@ -137,9 +138,8 @@ func (s *sheet) text(x, y float64, anchor, class, words string) {
 
 // begin opens an SVG element that is keyboard-focusable and has a title and description for screen readers.
 func (s *sheet) begin(title, words string, height float64) {
-	s.add(`<svg class="chart" viewBox="0 0 %d %.0f" role="img" tabindex="0"><title>%s</title><desc>%s</desc>`, Width,
-		height,
-		html.EscapeString(title), html.EscapeString(words))
+	s.add(`<svg class="chart" viewBox="0 0 %.0f %.0f" role="img" tabindex="0"><title>%s</title><desc>%s</desc>`,
+		s.width, height, html.EscapeString(title), html.EscapeString(words))
 	s.add(`<rect class="plot" x="%.1f" y="%.1f" width="%.1f" height="%.1f"/>`, s.left, s.top, s.right-s.left,
 		s.bottom-s.top)
 }
