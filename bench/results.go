@@ -7,6 +7,7 @@ import (
 	"dyno/bench/internal/history"
 	"dyno/bench/internal/report"
 	"dyno/bench/record"
+	"dyno/loadgen"
 )
 
 type (
@@ -89,7 +90,8 @@ func BriefOf(e record.Entry) (Brief, error) {
 
 // WriteReport renders report.html for the result in dir and returns its path. It uses the result's files and any
 // profiles with the same ID. The report is self-contained and needs no network or scripts. It can be regenerated at any
-// time. Errors: record.ErrNotResult, ErrSchema, ErrInvalid.
+// time. For the directory of a load, WriteReport also renders bench.txt, junit.xml and summary.md. Errors:
+// record.ErrNotResult, ErrSchema, ErrInvalid.
 func WriteReport(dir string) (string, error) {
 	return report.Write(dir)
 }
@@ -101,6 +103,32 @@ func WriteReport(dir string) (string, error) {
 func WriteReportAgainst(dir string, other string) (string, error) {
 	return report.WriteReportAgainst(dir, other)
 }
+
+type (
+	// LoadLimit is one condition of the SLO of `dyno load`.
+	LoadLimit = conclusion.Limit
+	// LoadOutcome holds the violation, the failure and the judged limits of a load.
+	LoadOutcome = conclusion.LoadOutcome
+)
+
+// ParseLoadLimit parses a condition such as p99=10ms, e2e-p99=50ms, rate=0.99, errors=0 or lag=1000. It rejects a
+// condition that a load with the given configuration cannot measure.
+func ParseLoadLimit(text string, cfg *loadgen.Config) (LoadLimit, error) {
+	return conclusion.ParseLimit(text, cfg)
+}
+
+// JudgeLoad judges the result of a load against the limits. err is the error that ended the run, or nil.
+func JudgeLoad(r *loadgen.Result, limits []LoadLimit, err error) *LoadOutcome {
+	return conclusion.JudgeLoad(r, limits, err)
+}
+
+// WriteLoad writes the measurements of a load, its outcome and its reports to dir.
+func WriteLoad(dir string, r *loadgen.Result, outcome *LoadOutcome) error {
+	return report.SaveLoad(dir, r, outcome)
+}
+
+// LoadFiles returns the names of all files that WriteLoad may write.
+func LoadFiles() []string { return append(loadgen.Files(), report.LoadFiles...) }
 
 // ErrNoChart means that a result does not have the chart that was asked for.
 var ErrNoChart = report.ErrNoChart

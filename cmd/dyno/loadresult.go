@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 
+	"dyno/bench"
 	"dyno/bench/record"
 	"dyno/internal/exitcode"
 	"dyno/loadgen"
@@ -16,12 +18,22 @@ import (
 type loadResultFlags struct {
 	out  string
 	json bool
+	slo  []string
 }
+
+// exitSLO is the exit code of a load that missed a limit of --slo.
+const exitSLO = 4
 
 func (fl *loadResultFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&fl.out, "out", "",
-		"directory for the histograms, the time series, and the result in JSON and Prometheus format")
+		"directory for report.html, summary.md, junit.xml, bench.txt, the histograms and the time series")
+	f.StringArrayVar(&fl.slo, "slo", nil, `exit with code 4 if this limit is missed; repeatable:
+  p99=10ms      response time: p50, p90, p99, p999 or max
+  e2e-p99=50ms  end-to-end latency, with the same quantiles
+  rate=0.99     lowest share of the requested rate
+  errors=0      failed and unknown records; an error that a retry overcame does not count
+  lag=1000      highest consumer lag, in records`)
 	f.BoolVar(&fl.json, "json", false, "print one JSON object (dyno.load/1) on standard output")
 }
 
@@ -30,11 +42,30 @@ func (fl *loadResultFlags) removeStaleOutput() error {
 	if fl.out == "" {
 		return nil
 	}
-	return record.Forget(fl.out, loadgen.Files()...)
+	return record.Forget(fl.out, bench.LoadFiles()...)
+}
+
+// limits parses --slo, and rejects a limit that the load cannot measure.
+func (fl *loadResultFlags) limits(cmd *cobra.Command, cfg *loadgen.Config) (limits []bench.LoadLimit, _ error) {
+	if len(fl.slo) > 0 && cmd.Flags().Lookup("read").Value.String() == "true" {
+		return nil, usageError("--read sends nothing: omit --slo")
+	}
+	for _, text := range fl.slo {
+		limit, err := bench.ParseLoadLimit(text, cfg)
+		if err != nil {
+			return nil, exitcode.Wrap(exitcode.Usage, err)
+		}
+		limits = append(limits, limit)
+	}
+	return limits, nil
 }
 
 // run runs the load generator and reports the result.
 func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate generator) error {
+	limits, err := fl.limits(cmd, &cfg)
+	if err != nil {
+		return err
+	}
 	if fl.out != "" {
 		if err := ensureWritable(fl.out); err != nil {
 			return exitcode.Wrap(exitcode.Usage, err)
@@ -45,21 +76,34 @@ func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate 
 	cfg.Events = true
 	r, err := generate(cmd.Context(), cfg)
 	done()
-	var werr error
-	if r != nil {
-		werr = writeLoad(cmd, r, fl)
-		if v := r.Violation(); v != "" { // a violated guarantee takes precedence over all other errors
-			return exitcode.Wrap(exitcode.Violation, errors.Join(fmt.Errorf("violation: %s", v), err, werr))
-		}
-		if missing := r.Incomplete(); missing != "" {
-			err = errors.Join(err,
-				fmt.Errorf("%s; add --consumers, lower the rate, or increase the retention", missing))
-		}
+	if r == nil {
+		return loadError(&bench.LoadOutcome{}, err)
 	}
-	if errors.Is(err, loadgen.ErrUsage) {
+	if missing := r.Incomplete(); missing != "" {
+		err = errors.Join(err, fmt.Errorf("%s; add --consumers, lower the rate, or increase the retention", missing))
+	}
+	outcome := bench.JudgeLoad(r, limits, err)
+	// The result is printed before the files are written, so that a full disk does not lose the verdict.
+	err = errors.Join(err, fl.print(cmd, r, outcome))
+	if fl.out != "" {
+		err = errors.Join(err, bench.WriteLoad(fl.out, r, outcome))
+	}
+	return loadError(outcome, err)
+}
+
+// loadError returns the error and the exit code of a load. The cases are in the order of their precedence.
+func loadError(outcome *bench.LoadOutcome, err error) error {
+	switch {
+	case outcome.Violation != "":
+		return exitcode.Wrap(exitcode.Violation, errors.Join(fmt.Errorf("violation: %s", outcome.Violation), err))
+	case errors.Is(err, loadgen.ErrUsage):
 		return exitcode.Wrap(exitcode.Usage, err)
+	case err != nil:
+		return exitcode.Wrap(exitcode.Unavailable, err)
+	case outcome.Missed() != "":
+		return exitcode.Errorf(exitSLO, "SLO missed: %s", outcome.Missed())
 	}
-	return exitcode.Wrap(exitcode.Unavailable, errors.Join(err, werr))
+	return nil
 }
 
 // ensureWritable creates dir and checks that it is writable. Otherwise a bad directory would be noticed only at the end
@@ -76,18 +120,9 @@ func ensureWritable(dir string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// writeLoad prints the result before it writes the files, so that a full disk does not lose the verdict.
-func writeLoad(cmd *cobra.Command, r *loadgen.Result, fl *loadResultFlags) error {
-	err := printLoad(cmd, r, fl)
-	if fl.out != "" {
-		err = errors.Join(err, r.WriteDir(fl.out))
-	}
-	return err
-}
-
-func printLoad(cmd *cobra.Command, r *loadgen.Result, fl *loadResultFlags) error {
+func (fl *loadResultFlags) print(cmd *cobra.Command, r *loadgen.Result, outcome *bench.LoadOutcome) error {
 	if !fl.json {
-		return r.WriteText(cmd.OutOrStdout())
+		return cmp.Or(r.WriteText(cmd.OutOrStdout()), outcome.WriteLimits(cmd.OutOrStdout()))
 	}
 	raw, err := r.JSON()
 	if err == nil {

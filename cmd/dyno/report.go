@@ -22,12 +22,16 @@ func newReportCommand() *cobra.Command {
 verified, whether the speed is comparable with runs on other days, and all underlying measurements.
 With --against, it also shows how the settings, the machine and the CPU time differ from another result.
 With --svg, a chart of throughput over time is written instead. The chart is legible on light and dark backgrounds.
+DIR can also be a directory of "dyno load --out". Its bench.txt, junit.xml and summary.md are then regenerated too,
+--against shows two loads in the same charts, and --svg draws the timeline of the load with its events.
 Without DIR, list the results in results and results/local, oldest first, and generate any missing reports. The list is
 also written to results/local/index.html, with links, and results/INDEX.jsonl is rebuilt.`,
 		Example: `  dyno report
   dyno report results/local/20261123.01-produce
   dyno report results/local/20261123.02-produce --against results/local/20261123.01-produce
-  dyno report results/local/20261123.02-produce --svg throughput.svg`,
+  dyno report results/local/20261123.02-produce --svg throughput.svg
+  dyno report after-upgrade --against before-upgrade
+  dyno report after-upgrade --svg latency.svg --chart percentiles`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if svg != "" || chart != "" {
@@ -48,7 +52,8 @@ also written to results/local/index.html, with links, and results/INDEX.jsonl is
 	}
 	cmd.Flags().StringVar(&against, "against", "", "directory of another result to compare with")
 	cmd.Flags().StringVar(&svg, "svg", "", "write a chart of throughput over time to this SVG file")
-	cmd.Flags().StringVar(&chart, "chart", "", "with --svg: the row of an experiment to draw (default the first)")
+	cmd.Flags().StringVar(&chart, "chart", "",
+		"with --svg: the row of an experiment (default the first), or for a load timeline (default) or percentiles")
 	return cmd
 }
 

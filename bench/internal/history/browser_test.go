@@ -128,6 +128,10 @@ func pages(t *testing.T) map[string]page {
 	draw("comparison", 4, path, err)
 	path, err = report.Write(labtest.Sustained(t, root))
 	draw("sustained", 2, path, err)
+	path, err = report.Write(copyOfUpgrade(t))
+	draw("upgrade", 2, path, err)
+	path, err = report.WriteReportAgainst(copyOfUpgrade(t), copyOfUpgrade(t))
+	draw("two loads", 2, path, err)
 	path, err = WritePage(root, madeTrends(), nil)
 	draw("history", 2, path, err)
 	entries, err := record.List(filepath.Join(root, "results"))
@@ -137,6 +141,16 @@ func pages(t *testing.T) map[string]page {
 	path, err = WriteIndex(filepath.Join(root, "results", "local"), entries, madeTrends())
 	draw("index", 2, path, err)
 	return out
+}
+
+// copyOfUpgrade copies the result of a `dyno load` during which a broker was killed and started again.
+func copyOfUpgrade(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("testdata/upgrade")); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
 func TestReportInABrowser(t *testing.T) {

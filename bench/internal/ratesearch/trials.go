@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch/maxrate"
@@ -158,23 +158,11 @@ type Bound struct {
 	AtMost   time.Duration
 }
 
-// quantileOf maps the name of a quantile to its accessor.
-var quantileOf = map[string]func(*loadgen.Quantiles) int64{
-	"p50":  func(q *loadgen.Quantiles) int64 { return q.P50 },
-	"p90":  func(q *loadgen.Quantiles) int64 { return q.P90 },
-	"p99":  func(q *loadgen.Quantiles) int64 { return q.P99 },
-	"p999": func(q *loadgen.Quantiles) int64 { return q.P999 },
-	"max":  func(q *loadgen.Quantiles) int64 { return q.Max },
-}
-
 // ParseBound parses an SLO condition such as p99=10ms. Error: ErrUsage.
 func ParseBound(text string) (Bound, error) {
-	name, value, _ := strings.Cut(text, "=")
-	name = strings.ReplaceAll(strings.ToLower(name), ".", "") // p99.9 is p999
-	d, err := time.ParseDuration(value)
-	if quantileOf[name] == nil || err != nil || d <= 0 {
-		return Bound{}, fmt.Errorf("%w: SLO %q: want QUANTILE=TIME, such as p99=10ms; quantiles are %s",
-			process.ErrUsage, text, strings.Join(slices.Sorted(maps.Keys(quantileOf)), ", "))
+	name, d, err := conclusion.ParseQuantileLimit(text)
+	if err != nil {
+		return Bound{}, fmt.Errorf("%w: SLO %q: %w", process.ErrUsage, text, err)
 	}
 	return Bound{name, d}, nil
 }
@@ -220,7 +208,7 @@ func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 			res.Detail.After, res.Detail.Confirmed), false
 	}
 	for _, b := range slo {
-		if v := time.Duration(quantileOf[b.Quantile](r.Response)); v > b.AtMost {
+		if v := time.Duration(conclusion.Quantile(r.Response, b.Quantile)); v > b.AtMost {
 			return fmt.Sprintf("%s is %v", b.Quantile, v.Round(10*time.Microsecond)), false
 		}
 	}

@@ -11,16 +11,17 @@ import (
 	"dyno/bench/draw"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/record"
+	"dyno/loadgen"
 )
+
+const latencyWords = "Response time runs from a record's scheduled send time to its acknowledgement. Service time " +
+	"runs from the actual send time. Delay is the difference between the two."
 
 // load builds the report section that shows one measurement in detail. It plots the latency by percentile and over
 // time, and the offered, sent and acknowledged rates. It also shows the combined percentiles of all repetitions of the
 // suite. The section is empty if the result has no latency.hlog.
 func (p *page) load() (section, error) {
-	s := section{ID: "load", Title: "One repetition in detail", Words: []string{
-		"Response time runs from a record's scheduled send time to its acknowledgement. Service time runs from the " +
-			"actual send time. Delay is the difference between the two.",
-	}}
+	s := section{ID: "load", Title: "One repetition in detail", Words: []string{latencyWords}}
 	log, err := readLog(filepath.Join(p.dir, "latency.hlog"))
 	if err != nil || log == nil {
 		return s, err
@@ -79,13 +80,16 @@ func (s *section) overTime(plot draw.Plot, end float64, unit string, up draw.Sca
 
 // second contains the fields of one line of series.jsonl that the report uses.
 type second struct {
-	StartNs      int64 `json:"start_ns"`
-	EndNs        int64 `json:"end_ns"`
-	Sent         int64 `json:"sent"`
-	Acked        int64 `json:"acked"`
-	Backpressure int64 `json:"backpressure"`
+	StartNs      int64  `json:"start_ns"`
+	EndNs        int64  `json:"end_ns"`
+	Sent         int64  `json:"sent"`
+	Acked        int64  `json:"acked"`
+	Consumed     int64  `json:"consumed"`
+	Backpressure int64  `json:"backpressure"`
+	Lag          *int64 `json:"lag"`
 	// Response is set if this sample belongs to the measurement window, which the latency log also covers.
-	Response *struct{} `json:"response_ns"`
+	Response *loadgen.Quantiles `json:"response_ns"`
+	E2E      *loadgen.Quantiles `json:"e2e_ns"`
 }
 
 func (s *second) middle() float64   { return float64(s.StartNs+s.EndNs) / 2e9 }

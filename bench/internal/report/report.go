@@ -11,6 +11,7 @@ import (
 	"dyno/bench/draw"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/record"
+	"dyno/internal/textfile"
 )
 
 //go:embed report.html.tmpl
@@ -49,6 +50,7 @@ type section struct {
 	ID, Title string
 	Words     []string
 	Figures   []draw.Figure
+	Facts     [][2]string // name-value pairs
 	Tables    []draw.Table
 	Folds     []section
 }
@@ -71,6 +73,9 @@ func Write(dir string) (string, error) { return WriteReportAgainst(dir, "") }
 // function's cost per record. This comparison helps to locate a change. Use `dyno compare` to test whether a change is
 // real. If other is empty, WriteReportAgainst is the same as Write.
 func WriteReportAgainst(dir, other string) (string, error) {
+	if isLoad(dir) {
+		return writeLoad(dir, other)
+	}
 	run, err := record.Open(dir)
 	if err != nil {
 		return "", err
@@ -98,7 +103,7 @@ func DrawPage(path string, t *template.Template, data any) error {
 	if err := t.Execute(&b, data); err != nil {
 		return err
 	}
-	return record.WriteWhole(path, b.Bytes())
+	return record.WriteWhole(path, []byte(textfile.Printable(b.String())))
 }
 
 func newPage(run *record.Run, dir, other string) (*page, error) {

@@ -47,6 +47,9 @@ func (p *page) throughput() (section, error) {
 // WriteChart writes the named throughput chart of the result in dir to path, as a stand-alone SVG file. An empty name
 // selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error {
+	if isLoad(dir) {
+		return writeLoadChart(dir, name, path)
+	}
 	run, err := record.Open(dir)
 	if err != nil {
 		return err
@@ -55,10 +58,7 @@ func WriteChart(dir, name, path string) error {
 	for _, c := range throughputCharts(run) {
 		if name == "" || name == c.name {
 			c.plot.Text += fmt.Sprintf(" Result %s.", run.ID)
-			if err := record.WriteWhole(path, c.plot.Document()); err != nil {
-				return fmt.Errorf("write the chart to %s: %w", path, err)
-			}
-			return nil
+			return writeSVG(path, c.plot.Document())
 		}
 		names = append(names, c.name)
 	}
@@ -67,6 +67,13 @@ func WriteChart(dir, name, path string) error {
 			ErrNoChart, run.ID)
 	}
 	return fmt.Errorf("%w: %q; the charts of result %s are %s", ErrNoChart, name, run.ID, strings.Join(names, ", "))
+}
+
+func writeSVG(path string, svg []byte) error {
+	if err := record.WriteWhole(path, svg); err != nil {
+		return fmt.Errorf("write the chart to %s: %w", path, err)
+	}
+	return nil
 }
 
 // throughputCharts makes a chart for each group of configurations that recorded throughput over time. For an

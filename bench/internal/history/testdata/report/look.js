@@ -29,7 +29,7 @@
 	};
 	const style = (e) => getComputedStyle(e);
 
-	const charts = document.querySelectorAll("svg.chart, svg.small");
+	const charts = [...document.querySelectorAll("svg.chart, svg.small")].filter((e) => e.checkVisibility());
 	for (const svg of charts) {
 		const title = svg.querySelector("title")?.textContent ?? "";
 		const box = svg.getBoundingClientRect();
