@@ -80,7 +80,10 @@ func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate 
 		return loadError(&bench.LoadOutcome{}, err)
 	}
 	if missing := r.Incomplete(); missing != "" {
-		err = errors.Join(err, fmt.Errorf("%s; add --consumers, lower the rate, or increase the retention", missing))
+		if r.Detail.Verification.Compacted == 0 {
+			missing += "; add --consumers, lower the rate, or increase the retention"
+		}
+		err = errors.Join(err, errors.New(missing))
 	}
 	outcome := bench.JudgeLoad(r, limits, err)
 	// The result is printed before the files are written, so that a full disk does not lose the verdict.

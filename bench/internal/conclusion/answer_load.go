@@ -94,7 +94,7 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 		if p99, ok := FindFigure(figures, name+"_p99"); ok {
 			slowest, _ := FindFigure(figures, name+"_max")
 			a.Figures = append(a.Figures, Headline{Value: Grouped(p99.Value / 1e6), Unit: "ms",
-				About: fmt.Sprintf("%s; the maximum is %s", p99.Title, slowest)})
+				About: fmt.Sprintf("%s; max %s", p99.Title, slowest)})
 		}
 	}
 	if missed := o.Missed(); missed != "" {
@@ -113,7 +113,7 @@ func (o *LoadOutcome) safety(r *loadgen.Result) Judgement {
 	case o.Violation != "":
 		return Judgement{record.Failed, "Records not safe", o.Violation}
 	case v == nil:
-		return Judgement{record.Unclear, "Records not checked", "the records were not read back; see --verify"}
+		return Judgement{record.Unclear, "Records not checked", "the run did not verify its records"}
 	case v.Unchecked > 0:
 		return Judgement{record.Unclear, "Records not all checked", r.Incomplete()}
 	case r.Detail.Mode == ModeRead:

@@ -97,7 +97,7 @@ func LoadSettings(r *loadgen.Result) map[string]any {
 
 // requestedRate returns the records/s that were due in the measurement window, or 0 if the load had no schedule. If the
 // arrivals are random, come in bursts or ramp up, that rate differs from the configured rate. The due records are then
-// counted, provided that the configured duration is the length of the schedule.
+// counted, provided that the length of the schedule is known.
 func requestedRate(r *loadgen.Result) float64 {
 	var c struct {
 		Rate        float64
@@ -113,9 +113,12 @@ func requestedRate(r *loadgen.Result) float64 {
 	if r.Response == nil { // At acks 0, no record is censored.
 		due += d.Unsent + r.Failed + r.Unknown
 	}
-	if c.Rate == 0 || c.Profile.Arrivals == loadgen.Uniform || c.Duration == 0 || c.UntilSteady || due == 0 ||
-		d.Interrupted ||
-		d.Failure != "" || d.Consumption != nil && d.Consumption.Backlog != nil {
+	switch {
+	case c.Rate == 0 || c.Profile.Arrivals == loadgen.Uniform || due == 0:
+		return c.Rate
+	case (d.Interrupted || d.Failure != "") && d.Window > 0:
+		return float64(due) / d.Window.Seconds()
+	case c.Duration == 0 || c.UntilSteady || d.Consumption != nil && d.Consumption.Backlog != nil:
 		return c.Rate
 	}
 	return float64(due) / c.Duration.Seconds()

@@ -63,9 +63,14 @@ func TestRateOfARamp(t *testing.T) {
 	r := loadResult()
 	r.Detail.Config = map[string]any{"rate": 1000.0, "duration_ns": 10e9, "profile": loadgen.Profile{Arrivals: "step"}}
 	r.MsgsPerS, r.Detail.Confirmed, r.Detail.Censored = 540, 5400, 600
-	if got := judged(t, r, nil, "rate=0.9",
-		"rate=0.91").Missed(); got != "rate=0.91 (share of the requested rate: 0.9)" {
+	const want = "rate=0.91 (share of the requested rate: 0.9)"
+	if got := judged(t, r, nil, "rate=0.9", "rate=0.91").Missed(); got != want {
 		t.Errorf("missed %q", got)
+	}
+	r.Detail.Interrupted, r.Detail.Window = true, 2e9
+	r.MsgsPerS, r.Detail.Confirmed, r.Detail.Censored = 180, 360, 40
+	if got := judged(t, r, nil, "rate=0.9", "rate=0.91").Missed(); got != want {
+		t.Errorf("interrupted in the first step: missed %q", got)
 	}
 }
 

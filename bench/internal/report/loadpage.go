@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -45,7 +46,7 @@ func againstLoad(loads []*loadDir) section {
 		return section{}
 	}
 	now, then := loads[0], loads[1]
-	s := section{ID: "against", Title: "Compared with " + then.dir, Words: []string{
+	s := section{ID: "against", Title: "Compared with " + filepath.Base(then.dir), Words: []string{
 		"Two single runs give no verdict: even runs with the same settings on the same cluster differ, and one pair " +
 			"does not show by how much. `dyno compare` repeats both loads in random order and gives a verdict."}}
 	if why := conclusion.Join(then.outcome.Violation, then.outcome.Problem); why != "" {
@@ -79,7 +80,7 @@ func (l *loadDir) settings() [][2]string {
 }
 
 func (l *loadDir) limits() section {
-	s, t := section{ID: "slo", Title: "SLO"}, draw.Table{Head: []string{"limit", "result", "found"}}
+	s, t := section{ID: "slo", Title: "SLO"}, draw.Table{Head: []string{"limit", "result", "found"}, Words: 2}
 	for _, limit := range l.outcome.Limits {
 		t.Rows = append(t.Rows, []string{limit.Text, limit.Word(), limit.Found})
 	}

@@ -34,19 +34,22 @@ var panels = []struct {
 	lows   bool // the lowest values are kept in addition to the highest values
 	traces []trace
 }{
-	{"Throughput in records/s", fromZero, true, []trace{
+	{"Throughput in records/s", countAxis, true, []trace{
 		{"acknowledged", func(s *second) float64 { return s.rate(s.Acked) }},
 		{"consumed", func(s *second) float64 { return s.rate(s.Consumed) }}}},
 	{"Response time in ms", draw.Log, false, []trace{latencyTrace("p99", false), latencyTrace("p50", false),
 		latencyTrace("max", false)}},
 	{"End-to-end latency in ms", draw.Log, false, []trace{latencyTrace("p99", true), latencyTrace("p50", true)}},
-	{"Consumer lag in records", fromZero, false, []trace{{"lag", func(s *second) float64 {
+	{"Consumer lag in records", countAxis, false, []trace{{"lag", func(s *second) float64 {
 		if s.Lag == nil {
 			return math.NaN()
 		}
 		return float64(*s.Lag)
 	}}}},
 }
+
+// countAxis is an axis from zero that has no fractional ticks.
+func countAxis(label string, _, high float64) draw.Axis { return draw.Linear(label, 0, max(high, 4)) }
 
 func latencyTrace(quantile string, e2e bool) trace {
 	return trace{quantile, func(s *second) float64 {
@@ -242,8 +245,9 @@ func (l *loadDir) events() section {
 	for _, lane := range lanes {
 		sums.Rows = append(sums.Rows, []string{lane.name})
 		for _, e := range lane.events {
-			if names[e] = lane.name; lane.name == "others" && e.Kind != "rebalance" {
-				names[e] = fmt.Sprint("broker ", e.Broker)
+			names[e] = lane.name
+			if broker := fmt.Sprint("broker ", e.Broker); e.Broker >= 0 && broker != lane.name {
+				names[e] += ", " + broker // for a group, this broker is its coordinator
 			}
 		}
 	}
@@ -265,13 +269,13 @@ func (l *loadDir) events() section {
 	slices.SortStableFunc(listed, func(a, b loadgen.Event) int { return cmp.Compare(a.From, b.From) })
 	for _, e := range listed {
 		length := ""
-		if e.To > e.From {
+		if e.To-e.From >= time.Millisecond {
 			length = lengthOf(e)
 		}
 		list.Rows = append(list.Rows, []string{clock(e.From.Seconds()),
 			l.Detail.Begun.Add(e.From).Round(clockStep).UTC().Format("15:04:05.0"), length, clip(string(e.Kind)),
 			names[e],
-			whole(e.Count), clip(e.Text)})
+			whole(max(e.Count, 1)), clip(e.Text)})
 	}
 	list.Title = "All events"
 	if len(listed) < len(l.Detail.Events) {
@@ -303,7 +307,7 @@ func eventSum(events []loadgen.Event) string {
 		return ""
 	}
 	text := whole(int64(len(events)))
-	if longest := slices.MaxFunc(events, byLength); longest.To > longest.From {
+	if longest := slices.MaxFunc(events, byLength); longest.To-longest.From >= time.Millisecond {
 		text += ", up to " + lengthOf(longest)
 	}
 	return text
