@@ -119,6 +119,11 @@ func (d *Document) Keys() []string {
 	return names
 }
 
+// Drop removes a top-level key, so that Decode does not see it.
+func (d *Document) Drop(key string) {
+	d.entries = slices.DeleteFunc(d.entries, func(e entry) bool { return e.name == key })
+}
+
 // Empty reports whether a top-level key is present and has no value.
 func (d *Document) Empty(key string) bool {
 	for _, e := range d.entries {
