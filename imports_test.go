@@ -83,7 +83,7 @@ var imports = map[string][]string{
 	"bench/...":             {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/..."},
 	"cmd/dyno": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench", "bench/...",
 		"internal/backup", "internal/textfile", "internal/clusterctl", "internal/countergate", "internal/exitcode",
-		"internal/localcluster", "internal/nodeconfig"},
+		"internal/fleet", "internal/localcluster", "internal/nodeconfig"},
 	"internal/clusterctl": {"engine", "engine/admin", "engine/ids", "engine/metadata",
 		"internal/exitcode"},
 	"internal/countergate": {"bench", "bench/build", "bench/counters", "bench/gate", "bench/record",
@@ -96,6 +96,7 @@ var imports = map[string][]string{
 	"internal/hosting/hostingtest": {"engine/...", "internal/hosting", "wal", "wal/vfs"},
 	"internal/reclaim":             {"engine/...", "internal/hosting", "wal", "wal/vfs"},
 	"internal/awskeys":             {"internal/textfile"},
+	"internal/fleet":               {"internal/textfile", "loadgen"},
 	"internal/backup":              {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys"},
 }
 
