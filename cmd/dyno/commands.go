@@ -8,6 +8,7 @@ import "github.com/spf13/cobra"
 var subcommands = []func() *cobra.Command{
 	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newTrialsCommand,
 	newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
+	newAgentCommand, newUnpackCommand,
 	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand,
 	newRestoreCommand, newWALCommand,
 }
