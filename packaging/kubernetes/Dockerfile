@@ -1,6 +1,8 @@
-# The image for dyno.yaml. To build it, run make package, then:
+# The image for dyno.yaml and for dyno load --kubernetes. To build it, run make package, then:
 # docker build -t dyno -f packaging/kubernetes/Dockerfile bin/package
 FROM debian:bookworm-slim
+# dyno load --tls trusts the system's CAs, which the base image lacks.
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists
 ARG TARGETARCH=amd64
 COPY dyno_*_${TARGETARCH}.deb /dyno.deb
 RUN dpkg --unpack /dyno.deb && rm /dyno.deb
