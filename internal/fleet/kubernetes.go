@@ -191,6 +191,6 @@ func (m *manifest) instructions() []string {
 		"3. Once the pods have started, fetch the result. This waits for the load, and exits with its exit code:",
 		fmt.Sprintf("     kubectl logs --follow job/%s | dyno unpack --out %s", m.Name, shellQuote(m.Out)),
 		"4. Remove the load and its result from the cluster. Do this before the next load with the same name:",
-		"     kubectl delete job,service,configmap --selector app.kubernetes.io/instance=" + m.Name,
+		"     kubectl delete job,service,configmap --selector dyno-load=" + m.Name,
 	}
 }
