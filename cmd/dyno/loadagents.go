@@ -15,6 +15,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
+const agentExamples = `
+
+  # Load from several machines: over ssh, or on Kubernetes
+  dyno load --brokers a:9092 --topic t --rate 500000 --agents-ssh lab-1,lab-2
+  dyno load --brokers a:9092 --topic t --rate 500000 --agents 3 --kubernetes | kubectl apply -f -`
+
 // agentFlags holds the flags of `dyno load` that spread the load over several machines.
 type agentFlags struct {
 	count                   int
@@ -42,6 +48,7 @@ func (fl *agentFlags) add(cmd *cobra.Command) {
 	f.StringVar(&fl.name, "kubernetes-name", "dyno-load", "with --kubernetes: name of the Job, Service and Secret")
 	f.BoolVar(&fl.pack, "pack", false, "print the --out directory after the run, for dyno unpack")
 	f.Lookup("pack").Hidden = true
+	cmd.Example += agentExamples
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := fl.check(cmd)
