@@ -48,6 +48,11 @@ func kinds(t *testing.T) []inputKind {
 				_, err := loadgen.ReadWorkload(path, &cfg, nil)
 				return fmt.Sprintf("%+v", cfg), err
 			}, "Rate:10000 "},
+		{"values, keys and headers", "{\"city\": \"Köln\"}\n{\"zip\": \"0123\"}\n", func(path string) (string, error) {
+			var w loadgen.Workload
+			err := loadgen.SampleFiles{Values: path, Keys: path, Headers: path}.AddTo(&w)
+			return strings.ReplaceAll(fmt.Sprintf("%s", *w.Samples), " \t", ""), err // a value keeps its blanks
+		}, `[{"city": "Köln"} {"zip": "0123"}] [[{city Köln}] [{zip 0123}]]`},
 		{"waivers", "waivers:\n- metric: fsyncs\n  allow: 03%\n  reason: für Köln\n  expires: 2027-01-31\n",
 			func(path string) (string, error) {
 				raw, err := os.ReadFile(path)
