@@ -1,118 +1,298 @@
 package loadgen
 
 import (
+	"cmp"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
 	"fmt"
+	"io/fs"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"dyno/internal/textfile"
+	"dyno/loadgen/internal/proof"
 )
 
-// openMessagingFile is a workload file of OpenMessaging Benchmark (openmessaging/benchmark, workloads/*.yaml). The doc
-// tags describe how each key is translated.
+// openMessagingFile is a workload file of OpenMessaging Benchmark (openmessaging/benchmark, workloads/*.yaml) or of
+// Redpanda's fork. The doc tags describe how each key is translated. The meanings come from the classes Workload,
+// WorkloadGenerator, LocalWorker and KeyDistributor.
 type openMessagingFile struct {
-	ProducerRate float64 `yaml:"producerRate" doc:"sets the rate; to search for the maximum, use dyno maxrate instead of the value 0"`
+	ProducerRate float64 `yaml:"producerRate" doc:"rate; 10000000 or more means saturate; for the value 0, use dyno maxrate --workload"`
 	Duration     int     `yaml:"testDurationMinutes" doc:"duration"`
-	Warmup       int     `yaml:"warmupDurationMinutes" doc:"warmup; none if omitted"`
+	Warmup       int     `yaml:"warmupDurationMinutes" doc:"warmup; if omitted, 1 minute, or the duration if that is shorter"`
 
-	Topics        int `yaml:"topics" doc:"dyno uses a single topic, which --create gives as many partitions as these topics have in total"`
-	Partitions    int `yaml:"partitionsPerTopic" doc:"--partitions, with --create"`
-	Producers     int `yaml:"producersPerTopic" doc:"producers"`
-	Subscriptions int `yaml:"subscriptionsPerTopic" doc:"any value above 0 means one subscription"`
-	Consumers     int `yaml:"consumerPerSubscription" doc:"consumers"`
+	Topics        int `yaml:"topics" doc:"topics"`
+	Partitions    int `yaml:"partitionsPerTopic" doc:"partitions, with --create"`
+	Producers     int `yaml:"producersPerTopic" doc:"producers, multiplied by the number of topics"`
+	Subscriptions int `yaml:"subscriptionsPerTopic" doc:"groups"`
+	Consumers     int `yaml:"consumerPerSubscription" doc:"consumers, the members of each group"`
 
-	Size        int     `yaml:"messageSize" doc:"size, at least 40"`
-	Keys        string  `yaml:"keyDistributor" doc:"NO_KEY sends no keys; any other value sends 10,000 evenly distributed keys"`
-	Random      bool    `yaml:"useRandomizedPayloads" doc:"if true, randomBytesRatio sets how compressible the values are"`
-	RandomBytes float64 `yaml:"randomBytesRatio" doc:"1 - compressibility"`
+	Size        int     `yaml:"messageSize" doc:"size"`
+	Keys        string  `yaml:"keyDistributor" doc:"NO_KEY, or 10,000 keys of 10 bytes: in turn (KEY_ROUND_ROBIN) or at random (RANDOM_NANO)"`
+	PayloadFile string  `yaml:"payloadFile" doc:"a file that holds the value, or a directory of such files"`
+	Random      bool    `yaml:"useRandomizedPayloads" doc:"if true, values are drawn at random from a pool instead of payloadFile"`
+	RandomBytes float64 `yaml:"randomBytesRatio" doc:"the share of random bytes in each value of the pool; the other bytes are zero"`
+	PoolSize    int     `yaml:"randomizedPayloadPoolSize" doc:"the number of values in the pool"`
 
-	PoolSize    int     `yaml:"randomizedPayloadPoolSize" doc:"ignored: each record has its own value"`
-	PayloadFile string  `yaml:"payloadFile" doc:"ignored: values are generated so that they can be verified"`
-	BacklogGB   float64 `yaml:"consumerBacklogSizeGB" doc:"ignored: consumers start reading immediately"`
-	DrainRatio  float64 `yaml:"backlogDrainRatio" doc:"ignored: no backlog is built"`
-	Name        string  `yaml:"name" doc:"ignored"`
+	BacklogGB  float64 `yaml:"consumerBacklogSizeGB" doc:"backlog, in GiB"`
+	DrainRatio float64 `yaml:"backlogDrainRatio" doc:"backlog-drain"`
+
+	Existing     []string `yaml:"existingTopicList" doc:"requires --topic, with which you name these topics"`
+	ProduceOnly  []string `yaml:"existingProduceTopicList" doc:"refused, because dyno consumes the topics that it writes to"`
+	ConsumeOnly  []string `yaml:"existingConsumeTopicList" doc:"refused for the same reason"`
+	SampleMillis string   `yaml:"sampleRateMillis" doc:"ignored: dyno records its measurements every second"`
+	Name         string   `yaml:"name" doc:"ignored"`
 }
+
+const (
+	// saturatingRate is the producerRate with which OpenMessaging's max-rate workloads ask for saturation.
+	saturatingRate = 10_000_000
+
+	openMessagingKeyCount    = 10_000
+	openMessagingKeyEntropy  = 7 // random bytes per key, which is their base64 encoding
+	openMessagingPoolDefault = 1000
+	// poolDrawBytes is the size of the values that are drawn from a pool in advance. The sequence then repeats. It is
+	// longer than a batch, so a codec finds as many repeated values as if each record had its own draw.
+	poolDrawBytes = 4 << 20
+	poolDrawsMax  = 1 << 16
+)
 
 // OpenMessagingKeys lists the keys of an OpenMessaging Benchmark workload and how each is translated.
 func OpenMessagingKeys() []textfile.Key { return textfile.Keys(openMessagingFile{}) }
 
-// isOpenMessaging reports whether keys include an OpenMessaging Benchmark key and no dyno workload key.
+func keyNames(keys []textfile.Key) (names []string) {
+	for _, k := range keys {
+		names = append(names, k.Name)
+	}
+	return names
+}
+
+// isOpenMessaging reports whether keys include an OpenMessaging Benchmark key and no dyno workload key. The key topics
+// exists in both formats, and does not count.
 func isOpenMessaging(keys []string) bool {
 	among := func(known []textfile.Key) bool {
-		return slices.ContainsFunc(known, func(k textfile.Key) bool { return slices.Contains(keys, k.Name) })
+		return slices.ContainsFunc(known, func(k textfile.Key) bool {
+			section, _, _ := strings.Cut(k.Name, ".")
+			return k.Name != "topics" && slices.Contains(keys, section)
+		})
 	}
 	return among(OpenMessagingKeys()) && !among(WorkloadKeys())
 }
 
-// translate converts an OpenMessaging Benchmark workload to a workloadFile.
+// translate converts an OpenMessaging Benchmark workload to a workloadFile. It adds the samples directly to cfg.
 func (w *workloadReader) translate(cfg *Config) error {
-	var o openMessagingFile
+	// OpenMessaging ignores unknown keys. A key that resembles a known key is still refused, as a typing error.
+	for _, key := range w.keys {
+		if textfile.Nearest(key, keyNames(OpenMessagingKeys())) == "" {
+			w.note("the unknown key %q is ignored", key)
+			w.doc.Drop(key)
+		}
+	}
+	o := openMessagingFile{DrainRatio: 1}
 	if err := w.doc.Decode(&o); err != nil {
 		return err
 	}
-	theirs := w.keys
 	w.keys, w.from = nil, map[string]string{}
-	has := func(key, their string) bool {
-		for _, k := range theirs {
-			if k == their && !w.doc.Empty(k) {
-				w.keys, w.from[key] = append(w.keys, key), their
-				return true
-			}
-		}
-		return false
+	rng := rand.NewChaCha8([32]byte{}) // every run gets the same samples
+	if err := cmp.Or(w.translatePace(&o, cfg), w.translateClients(&o, cfg), w.translateKeys(&o, cfg, rng)); err != nil {
+		return err
 	}
+	return w.translateValues(&o, cfg, rng)
+}
+
+// translated adds a key to the workload if the file has a value for the OpenMessaging key, and reports whether it has.
+func (w *workloadReader) translated(key, original string) bool {
+	present := slices.Contains(w.doc.Keys(), original) && !w.doc.Empty(original)
+	if present {
+		w.keys, w.from[key] = append(w.keys, key), original
+	}
+	return present
+}
+
+// translatePace translates the rate and the durations.
+func (w *workloadReader) translatePace(o *openMessagingFile, cfg *Config) error {
 	f := &w.file
-	if has("rate", "producerRate") && o.ProducerRate == 0 && !w.overridden("rate") {
-		return w.doc.Errorf("producerRate",
-			"producerRate: 0 requests a search for the maximum rate: use dyno maxrate, or give --rate")
+	switch {
+	case w.overridden("rate"):
+	case o.ProducerRate >= saturatingRate:
+		f.Saturate = w.translated("saturate", "producerRate")
+		w.note("producerRate: %.0f means no limit: the load saturates the cluster", o.ProducerRate)
+	case w.translated("rate", "producerRate") && o.ProducerRate == 0:
+		return w.doc.Errorf("producerRate", "producerRate: 0 requests a search for the maximum rate: use dyno "+
+			"maxrate --workload, or give --rate or --saturate")
+	default:
+		f.Rate = o.ProducerRate
 	}
-	f.Rate = o.ProducerRate
-	if has("duration", "testDurationMinutes") {
-		f.Duration = time.Duration(o.Duration) * time.Minute
-	}
-	if has("warmup", "warmupDurationMinutes") {
-		f.Warmup = time.Duration(o.Warmup) * time.Minute
-	}
-	if has("size", "messageSize") {
-		f.Size = strconv.Itoa(o.Size)
-	}
-	if has("producers", "producersPerTopic") {
-		f.Producers = o.Producers
-	}
-	if has("consumers", "consumerPerSubscription") && o.Subscriptions > 0 {
-		f.Consumers = o.Consumers
-	}
-	if has("compressibility", "randomBytesRatio") && o.Random {
-		f.Compressibility = 1 - o.RandomBytes
-	}
-	if has("keys", "keyDistributor") {
-		switch o.Keys {
-		case "NO_KEY":
-			f.Keys = "none"
-		case "KEY_ROUND_ROBIN", "RANDOM_NANO":
-			f.Keys = "uniform:10000"
-		default:
-			return w.doc.Errorf("keyDistributor", "keyDistributor %q: want NO_KEY, KEY_ROUND_ROBIN or RANDOM_NANO",
-				o.Keys)
+	w.translated("duration", "testDurationMinutes")
+	f.Duration, f.Warmup = time.Duration(o.Duration)*time.Minute, time.Duration(o.Warmup)*time.Minute
+	if !w.translated("warmup", "warmupDurationMinutes") {
+		w.keys, f.Warmup = append(w.keys, "warmup"), min(time.Minute, f.Duration)
+		if w.overridden("duration") {
+			f.Warmup = min(time.Minute, cfg.Duration)
 		}
 	}
-	if n := max(o.Topics, 1) * o.Partitions; n > 0 && cfg.Create && !w.given("partitions") {
-		cfg.Partitions = n
+	if o.BacklogGB != 0 {
+		w.translated("backlog", "consumerBacklogSizeGB")
+		w.translated("backlog-drain", "backlogDrainRatio")
+		// A ratio of 0 does not wait for the consumers, but a BacklogDrain of 0 would select the default.
+		f.Backlog = strconv.FormatFloat(o.BacklogGB, 'f', -1, 64) + "GiB"
+		f.BacklogDrain = cmp.Or(o.DrainRatio, math.SmallestNonzeroFloat32)
 	}
-	w.noteOpenMessaging(&o)
 	return nil
 }
 
-// noteOpenMessaging adds a note for each setting in the file that the load generator cannot apply.
-func (w *workloadReader) noteOpenMessaging(o *openMessagingFile) {
-	note := func(lost bool, format string, args ...any) {
-		if lost {
-			w.notes = append(w.notes, fmt.Sprintf(format, args...))
+// translateClients translates the topics, the producers and the consumers. OpenMessaging counts clients per topic.
+func (w *workloadReader) translateClients(o *openMessagingFile, cfg *Config) error {
+	if len(o.ProduceOnly)+len(o.ConsumeOnly) > 0 {
+		return w.doc.Errorf("existingProduceTopicList", "existingProduceTopicList and existingConsumeTopicList are "+
+			"not supported: dyno consumes the topics that it writes to")
+	}
+	if len(o.Existing) > 0 && !w.given("topic") {
+		return w.doc.Errorf("existingTopicList", "existingTopicList: to write to these topics, give --topic %q",
+			strings.Join(o.Existing, ","))
+	}
+	f := &w.file
+	if len(o.Existing) == 0 {
+		w.translated("topics", "topics")
+		w.translated("partitions", "partitionsPerTopic")
+	}
+	f.Topics, f.Partitions = o.Topics, o.Partitions
+	topics := o.Topics
+	if w.given("topics") {
+		topics = cfg.Topics
+	}
+	topics = max(topics, 1) * (strings.Count(cfg.Topic, ",") + 1)
+	w.translated("producers", "producersPerTopic")
+	f.Producers = topics * o.Producers
+	if o.Subscriptions != 0 && o.Consumers != 0 {
+		w.translated("groups", "subscriptionsPerTopic")
+		w.translated("consumers", "consumerPerSubscription")
+		f.Groups, f.Consumers = o.Subscriptions, o.Consumers
+	}
+	if topics > 1 && !slices.ContainsFunc([]string{"producers", "closed-loop", "groups", "consumers"}, w.given) {
+		w.note("clients are counted per topic: %d topics have %d producers and %d consumers in total", topics,
+			f.Producers, topics*f.Groups*f.Consumers)
+	}
+	return nil
+}
+
+// translateKeys generates the record keys.
+func (w *workloadReader) translateKeys(o *openMessagingFile, cfg *Config, rng *rand.ChaCha8) error {
+	if !slices.Contains([]string{"", "NO_KEY", "KEY_ROUND_ROBIN", "RANDOM_NANO"}, o.Keys) {
+		return w.doc.Errorf("keyDistributor", "keyDistributor %q: want NO_KEY, KEY_ROUND_ROBIN or RANDOM_NANO", o.Keys)
+	}
+	if o.Keys == "" || o.Keys == "NO_KEY" || w.given("keys") {
+		return nil
+	}
+	if o.Keys == "RANDOM_NANO" {
+		cfg.Workload.Keys = Keys{Kind: "uniform"}
+	}
+	if w.given("keys-from") {
+		return nil
+	}
+	keys := make([][]byte, openMessagingKeyCount)
+	for i := range keys {
+		keys[i] = base64.RawURLEncoding.AppendEncode(nil, randomPrefix(rng, openMessagingKeyEntropy, 1))
+	}
+	cfg.Workload.ownSamples().Keys = keys
+	return nil
+}
+
+// randomPrefix returns size bytes, of which the given share is random and the rest is zero.
+func randomPrefix(rng *rand.ChaCha8, size int, share float64) []byte {
+	value := make([]byte, size)
+	_, _ = rng.Read(value[:int(float64(size)*share)]) // ChaCha8's Read never fails
+	return value
+}
+
+// translateValues generates the pool of values or reads the payload file. If a flag selects generated values, the
+// file's size and share of random bytes apply to the generated values instead.
+func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng *rand.ChaCha8) (err error) {
+	if !w.translated("size", "messageSize") {
+		o.Size = 1024
+	}
+	w.file.Size = strconv.Itoa(o.Size)
+	var values [][]byte
+	switch {
+	case o.Size < 1 || o.Size > recordBytesMax:
+		return w.doc.Errorf("messageSize", "messageSize %d: want 1 to %d bytes", o.Size, recordBytesMax)
+	case o.Random && (o.RandomBytes < 0 || o.RandomBytes > 1 || o.PoolSize < 0):
+		return w.doc.Errorf("useRandomizedPayloads", "want a randomBytesRatio of 0 to 1 and a positive pool size")
+	case w.overridden("values-from") || !o.Random && o.PayloadFile == "":
+		if o.Random && w.translated("compressibility", "randomBytesRatio") {
+			w.file.Compressibility = 1 - o.RandomBytes
+		}
+		return nil
+	case o.Random:
+		values = o.drawFromPool(rng)
+	default:
+		if values, err = w.readPayload(o, rng); err != nil {
+			return w.doc.Errorf("payloadFile", "payloadFile: %w", err)
 		}
 	}
-	note(o.Topics > 1, "topics: %d: a load uses one topic; --create gives it the partitions of all topics", o.Topics)
-	note(o.Subscriptions > 1, "subscriptionsPerTopic: %d: consumers read each record once", o.Subscriptions)
-	note(o.PayloadFile != "", "payloadFile: values are generated instead, so that they can be verified")
-	note(o.BacklogGB > 0, "consumerBacklogSizeGB: no backlog is built: consumers start reading immediately")
+	if s := cfg.Workload.ownSamples(); o.Size >= proof.HeaderBytes {
+		s.Bodies = values
+	} else {
+		s.Values = values
+		w.note("messageSize: %d is too small for the verification data, which is sent in a record header", o.Size)
+	}
+	return nil
+}
+
+// drawFromPool returns a sequence of values that are drawn at random from the pool.
+func (o *openMessagingFile) drawFromPool(rng *rand.ChaCha8) [][]byte {
+	pool, pick := map[int][]byte{}, rand.New(rng)
+	values := make([][]byte, min(poolDrawBytes/o.Size+1, poolDrawsMax))
+	for i := range values {
+		n := pick.IntN(cmp.Or(o.PoolSize, openMessagingPoolDefault))
+		if pool[n] == nil {
+			pool[n] = randomPrefix(rng, o.Size, o.RandomBytes)
+		}
+		values[i] = pool[n]
+	}
+	return values
+}
+
+// readPayload reads the payload file or directory. If there is none, it returns one value of random hexadecimal digits,
+// like the payloads of OpenMessaging's own workloads.
+func (w *workloadReader) readPayload(o *openMessagingFile, rng *rand.ChaCha8) (values [][]byte, err error) {
+	switch path := w.findPayload(o.PayloadFile); {
+	case path == "":
+		w.note("payloadFile %q was not found: every record gets the same %d random hexadecimal digits instead",
+			o.PayloadFile, o.Size)
+		return [][]byte{hex.AppendEncode(nil, randomPrefix(rng, o.Size/2+1, 1))[:o.Size]}, nil
+	case isDirectory(path):
+		values, err = readSampleDirectory(path)
+	default:
+		values = make([][]byte, 1)
+		values[0], err = readSampleFile(path)
+	}
+	for _, v := range values {
+		if err == nil && len(v) != o.Size {
+			err = fmt.Errorf("the payload has %d bytes, but messageSize is %d", len(v), o.Size)
+		}
+	}
+	return values, err
+}
+
+// findPayload returns the path of the payload, or "" if it does not exist. OpenMessaging looks in its working
+// directory, which is the root of its checkout. That root is also a parent of the workload file's directory.
+func (w *workloadReader) findPayload(name string) string {
+	paths := []string{name}
+	for dir, _ := filepath.Abs(w.dir); !filepath.IsAbs(name) && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		paths = append(paths, filepath.Join(dir, name))
+	}
+	for _, path := range paths {
+		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+			return path
+		}
+	}
+	return ""
 }

@@ -1,10 +1,17 @@
 package loadgen
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	"dyno/internal/textfile"
 )
@@ -29,6 +36,10 @@ type workloadFile struct {
 	Compressibility float64 `yaml:"compressibility" doc:"fraction of a value that compression can remove, 0 to 1 (default 0)"`
 	Compression     string  `yaml:"compression" doc:"none, gzip, snappy, lz4 or zstd (default none)"`
 
+	ValuesFrom  string `yaml:"values-from" doc:"text file with one value per line, or directory with one value per file; replaces size"`
+	KeysFrom    string `yaml:"keys-from" doc:"text file with one key per line, or directory with one key per file"`
+	HeadersFrom string `yaml:"headers-from" doc:"text file with one JSON object of record headers per line"`
+
 	Arrivals string `yaml:"arrivals" doc:"the arrival pattern at a fixed rate: uniform, poisson, burst or step (default uniform)"`
 	Burst    struct {
 		Period time.Duration `yaml:"period" doc:"the time from the start of one burst to the next (default 1s)"`
@@ -39,8 +50,20 @@ type workloadFile struct {
 	Acks      string        `yaml:"acks" doc:"all, 1 or 0 (default all)"`
 	Linger    time.Duration `yaml:"linger" doc:"how long a client waits to fill a batch (default 0)"`
 	Producers int           `yaml:"producers" doc:"number of producers (default 2)"`
-	Consumers int           `yaml:"consumers" doc:"number of consumers that measure end-to-end latency (default 0)"`
 	Seed      uint64        `yaml:"seed" doc:"random seed for schedule, sizes, keys and payload (default 1)"`
+
+	BatchBytes string `yaml:"batch-bytes" doc:"maximum size of a batch before compression, such as 16KiB (default 1MB)"`
+	ClientID   string `yaml:"client-id" doc:"the client id, which quotas can refer to (default dyno-load)"`
+
+	Topics       int               `yaml:"topics" doc:"number of topics; above 1, they are named TOPIC-0, TOPIC-1 and so on (default 1)"`
+	Partitions   int               `yaml:"partitions" doc:"with --create: number of partitions of each topic (default 8)"`
+	TopicConfigs map[string]string `yaml:"topic-config" doc:"with --create: a map of topic configs, such as retention.ms: 600000"`
+
+	Consumers      int           `yaml:"consumers" doc:"number of consumers (default 0); with groups, the members of each group (default 1)"`
+	Groups         int           `yaml:"groups" doc:"number of consumer groups per topic; each group receives every record (default 0)"`
+	RebalanceEvery time.Duration `yaml:"rebalance-every" doc:"make each group rebalance at this interval (default never)"`
+	Backlog        string        `yaml:"backlog" doc:"pause the consumers until they are this far behind, such as 10GiB, then drain the backlog"`
+	BacklogDrain   float64       `yaml:"backlog-drain" doc:"the share of the backlog that must be read before duration starts to count (default 1)"`
 }
 
 // WorkloadKeys lists the keys of a workload file and what they mean.
@@ -52,6 +75,15 @@ var (
 	ends  = []string{"duration", "records"}
 )
 
+// ParseBytes parses a number of bytes with an optional unit, such as 16384, 500MB or 1.5GiB. Errors wrap ErrUsage.
+func ParseBytes(setting, text string) (int64, error) {
+	n, err := humanize.ParseBytes(strings.ReplaceAll(text, "_", ""))
+	if err != nil || n > math.MaxInt64 || strings.Contains(text, ",") { // 1,500 is ambiguous
+		return 0, usage("%s %q: want bytes with an optional unit, such as 16384, 500MB or 1.5GiB", setting, text)
+	}
+	return int64(n), nil
+}
+
 // ApplyWorkloadFile is like ReadWorkload, but discards the notes about ignored settings.
 func ApplyWorkloadFile(path string, cfg *Config, given func(flag string) bool) error {
 	_, err := ReadWorkload(path, cfg, given)
@@ -61,7 +93,8 @@ func ApplyWorkloadFile(path string, cfg *Config, given func(flag string) bool) e
 // ReadWorkload reads a YAML workload into cfg. It skips the settings that a flag overrides, and uses the callback to
 // ask whether a flag was given. It also accepts OpenMessaging Benchmark workloads. Each returned note is a sentence
 // about a setting in the file that the load generator cannot apply as written. Errors wrap ErrUsage and include the
-// file, line and column. The file, a flag or cfg must set the pace (rate, closed-loop or saturate).
+// file, line and column. The file, a flag or cfg must set the pace (rate, closed-loop or saturate). Paths in the
+// file are relative to the file's directory. The partition count and the topic configs apply only if cfg.Create is set.
 func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes []string, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -71,10 +104,12 @@ func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes
 	if err != nil {
 		return nil, usage("workload %w", err)
 	}
-	w := workloadReader{doc: doc, given: given, keys: doc.Keys()}
+	w := workloadReader{doc: doc, dir: filepath.Dir(path), given: given, keys: doc.Keys()}
 	if w.given == nil {
 		w.given = func(string) bool { return false }
 	}
+	w.noConsumers = w.given("consumers") && cfg.Consumers == 0
+	w.flagEndsWindow = w.given("records") || w.given("until-steady") && cfg.UntilSteady
 	if isOpenMessaging(w.keys) {
 		err = w.translate(cfg)
 	} else {
@@ -94,17 +129,28 @@ func ReadWorkload(path string, cfg *Config, given func(flag string) bool) (notes
 	if err := w.checkPace(cfg); err != nil {
 		return nil, err
 	}
-	return w.notes, w.checkUnused(cfg)
+	if err := cmp.Or(w.checkUnused(cfg), w.checkValues()); err != nil {
+		return nil, err
+	}
+	return w.notes, nil
 }
 
 // workloadReader holds the state for reading one workload file.
 type workloadReader struct {
 	doc   *textfile.Document
+	dir   string // the directory of the file
 	file  workloadFile
 	given func(flag string) bool
 	keys  []string          // the keys present in the file
 	from  map[string]string // original name of each translated key; nil if the file was not translated
 	notes []string
+
+	noConsumers    bool // whether the flag --consumers 0 was given
+	flagEndsWindow bool // whether --records or --until-steady was given; both exclude a backlog
+}
+
+func (w *workloadReader) note(format string, args ...any) {
+	w.notes = append(w.notes, fmt.Sprintf(format, args...))
 }
 
 func (w *workloadReader) has(key string) bool { return slices.Contains(w.keys, key) }
@@ -128,6 +174,14 @@ func (w *workloadReader) overridden(key string) bool {
 		return w.given(key) || w.given("records")
 	case key == "arrivals":
 		return w.given("arrivals") || w.given("closed-loop") || w.given("saturate")
+	case key == "size" || key == "compressibility":
+		return w.given(key) || w.given("values-from")
+	case key == "values-from":
+		return w.given(key) || w.given("size") || w.given("compressibility")
+	case key == "topic-config": // a flag overrides only the config that it names
+		return false
+	case key == "groups" || key == "rebalance-every" || key == "backlog" || key == "backlog-drain":
+		return w.given(key) || w.noConsumers
 	}
 	return w.given(key)
 }
@@ -180,8 +234,90 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 		cfg.Linger = f.Linger
 	case "seed":
 		cfg.Seed = f.Seed
+	default:
+		return w.applyApplication(cfg, key)
 	}
 	return err
+}
+
+// applyApplication is the part of apply that handles topics, groups, samples and client settings.
+func (w *workloadReader) applyApplication(cfg *Config, key string) (err error) {
+	f := &w.file
+	if (key == "partitions" || key == "topic-config") && !cfg.Create {
+		w.note("%s is ignored without --create", cmp.Or(w.from[key], key))
+		return nil
+	}
+	switch key {
+	case "topics":
+		cfg.Topics, err = f.Topics, positive(key, f.Topics)
+	case "partitions":
+		cfg.Partitions, err = f.Partitions, positive(key, f.Partitions)
+	case "topic-config":
+		maps.Copy(f.TopicConfigs, cfg.TopicConfigs)
+		cfg.TopicConfigs = f.TopicConfigs
+	case "groups":
+		cfg.Groups = f.Groups
+	case "rebalance-every":
+		if cfg.Groups > 0 || !w.given("groups") {
+			cfg.RebalanceEvery = f.RebalanceEvery
+		}
+	case "backlog":
+		if w.flagEndsWindow {
+			w.note("the backlog is ignored, because --records or --until-steady ends the window")
+			return nil
+		}
+		cfg.Backlog, err = ParseBytes(key, f.Backlog)
+	case "backlog-drain":
+		if cfg.Backlog > 0 || !w.given("backlog") && !w.flagEndsWindow {
+			cfg.BacklogDrain, err = f.BacklogDrain, positive(key, f.BacklogDrain)
+		}
+	case "batch-bytes":
+		n, err := ParseBytes(key, f.BatchBytes)
+		cfg.BatchBytes = int(n)
+		return cmp.Or(err, positive(key, n))
+	case "client-id":
+		cfg.ClientID = f.ClientID
+	case "values-from", "keys-from", "headers-from":
+		files := map[string]SampleFiles{"values-from": {Values: w.path(f.ValuesFrom)},
+			"keys-from": {Keys: w.path(f.KeysFrom)}, "headers-from": {Headers: w.path(f.HeadersFrom)}}[key]
+		if files == (SampleFiles{}) {
+			return usage("%s is empty: name a file", key)
+		}
+		err = files.AddTo(&cfg.Workload)
+	}
+	return err
+}
+
+// positive rejects a zero, which would silently select the default, and negative values.
+func positive[T int | int64 | float64](key string, value T) error {
+	if value <= 0 {
+		return usage("%s: want a value above 0", key)
+	}
+	return nil
+}
+
+// path resolves a path in the file. An empty path stays empty.
+func (w *workloadReader) path(name string) string {
+	if name == "" || filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(w.dir, name)
+}
+
+// checkValues rejects a file that asks for both generated values and the user's own values.
+func (w *workloadReader) checkValues() error {
+	if w.file.ValuesFrom == "" {
+		return nil
+	}
+	for _, key := range []string{"size", "compressibility"} {
+		if w.has(key) && !w.doc.Empty(key) {
+			return w.keyError(key, "%s does nothing with values-from, whose values are sent unchanged", key)
+		}
+		if w.given(key) {
+			w.note("values-from is ignored, because --%s selects generated values", key)
+		}
+	}
+	return nil
 }
 
 // checkPace rejects a workload that sets none of rate, closed-loop and saturate, because it would saturate the cluster
@@ -231,7 +367,7 @@ func (w *workloadReader) checkUnused(cfg *Config) error {
 		return w.keyError("arrivals", "arrivals: %s does nothing without rate", a)
 	}
 	if w.has("producers") && cfg.ClosedLoop > 0 && w.file.Producers > 0 && !w.given("closed-loop") {
-		w.notes = append(w.notes, "producers is ignored, because closed-loop sets the number of clients")
+		w.note("producers is ignored, because closed-loop sets the number of clients")
 	}
 	return nil
 }

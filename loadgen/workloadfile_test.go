@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -134,68 +135,59 @@ func TestIdleKeys(t *testing.T) {
 	}
 }
 
-// openMessaging has every key of a workload of OpenMessaging Benchmark.
-const openMessaging = `
-name: three topics, halves at random
-topics: 3
-partitionsPerTopic: 4
-keyDistributor: "KEY_ROUND_ROBIN"
-messageSize: 200
-payloadFile: "payload/payload-200b.data"
-useRandomizedPayloads: true
-randomBytesRatio: 0.25
-randomizedPayloadPoolSize: 100
-subscriptionsPerTopic: 2
-consumerPerSubscription: 5
-producersPerTopic: 6
-producerRate: 7000
-consumerBacklogSizeGB: 8
-backlogDrainRatio: 0.9
-testDurationMinutes: 10
-warmupDurationMinutes: 1
-`
-
-func TestOpenMessaging(t *testing.T) {
-	cfg := Config{Create: true}
-	notes, err := read(t, openMessaging, &cfg)
-	want := Config{
-		Create: true, Partitions: 12, Rate: 7000, Duration: 10 * time.Minute, Warmup: time.Minute, Producers: 6,
-		Consumers: 5,
-		Workload:  Workload{Size: Size{Fixed: 200}, Keys: Keys{Kind: "uniform", Count: 10_000}, Compressibility: 0.75},
-	}
-	if fmt.Sprintf("%+v", cfg) != fmt.Sprintf("%+v", want) || err != nil {
-		t.Errorf("got  %+v, %v\nwant %+v", cfg, err, want)
-	}
-	if got := strings.Join(notes, "\n"); len(notes) != 4 || !strings.Contains(got, "topics: 3") ||
-		!strings.Contains(got, "subscriptionsPerTopic: 2") || !strings.Contains(got, "payloadFile") ||
-		!strings.Contains(got, "consumerBacklogSizeGB") {
-		t.Errorf("not named: %s", got)
-	}
-	for _, k := range OpenMessagingKeys() {
-		if !strings.Contains(openMessaging, "\n"+k.Name+": ") {
-			t.Errorf("the sample lacks %s", k.Name)
+func TestApplicationKeys(t *testing.T) {
+	path := filepath.Join(writeFiles(t, map[string]string{"v": "value\n", "k/1": "key", "h": `{"a": "b"}`, "w.yaml": `
+rate: 5
+topics: 2
+partitions: 3
+topic-config: {retention.ms: 600_000, cleanup.policy: "compact,delete"}
+groups: 4
+rebalance-every: 5s
+backlog: 1.5 GiB
+backlog-drain: 0.5
+batch-bytes: 16_384
+client-id: shop
+values-from: v
+keys-from: k
+headers-from: ./h
+`}), "w.yaml")
+	load := func(cfg Config, flags ...string) (Config, string) {
+		notes, err := ReadWorkload(path, &cfg, func(f string) bool { return slices.Contains(flags, f) })
+		if err != nil {
+			t.Fatal(err)
 		}
+		return cfg, strings.Join(notes, "\n")
 	}
-	cfg = Config{Rate: 5, Partitions: 2, Create: true}
-	if _, err := read(t, openMessaging, &cfg, "rate", "duration", "partitions"); err != nil || cfg.Rate != 5 ||
-		cfg.Duration != 0 || cfg.Partitions != 2 {
-		t.Errorf("flags do not override: %+v, %v", cfg, err)
+	cfg, notes := load(Config{Create: true, TopicConfigs: map[string]string{"retention.ms": "1"}}, "topic-config")
+	want := Config{Create: true, Rate: 5, Topics: 2, Partitions: 3, Groups: 4, RebalanceEvery: 5 * time.Second,
+		TopicConfigs: map[string]string{"retention.ms": "1", "cleanup.policy": "compact,delete"}, Backlog: 3 << 29,
+		BacklogDrain: 0.5, BatchBytes: 16384, ClientID: "shop", Workload: Workload{Samples: cfg.Workload.Samples}}
+	if samples := fmt.Sprintf("%s", *cfg.Workload.Samples); !reflect.DeepEqual(cfg, want) || notes != "" ||
+		samples != "{[value] [] [key] [[{a b}]]}" {
+		t.Errorf("got  %+v, %s, %q\nwant %+v", cfg, samples, notes, want)
 	}
+	cfg, notes = load(Config{}, "size", "groups", "backlog")
+	if cfg.Partitions != 0 || cfg.TopicConfigs != nil || cfg.Workload.Samples.Values != nil ||
+		cfg.RebalanceEvery != 0 ||
+		cfg.BacklogDrain != 0 || strings.Count(notes, "is ignored") != 3 {
+		t.Errorf("without --create, and with --size, --groups 0 and --backlog 0: %+v, %q", cfg, notes)
+	}
+	self := "rate: 5\nvalues-from: w.yaml\n"
 	for text, part := range map[string]string{
-		"messageSize: 100\nproducerRate: 0\n": "w.yaml:2:1: producerRate: 0 requests a search for " +
-			"the maximum rate: use dyno maxrate",
-		"messageSize: 100\n":                                     "sets no pace",
-		"producerRate: 5\nkeyDistributor: ROUND\n":               "want NO_KEY, KEY_ROUND_ROBIN or RANDOM_NANO",
-		"producerRate: 5\ntestDurationMinutes: ${minutes:-15}\n": "want a whole number",
-		"producerRate: 5\nmesageSize: 5\n":                       "did you mean messageSize?",
-		"rate: 5\nmessageSize: 5\n":                              `unknown key "messageSize"`,
+		self + "size: 100\n":             "w.yaml:3:1: size does nothing with values-from",
+		self + "compressibility: 0.5\n":  "compressibility does nothing with values-from",
+		"rate: 5\nkeys-from: none\n":     "w.yaml:2:1: keys-from: stat ",
+		"rate: 5\nvalues-from: ''\n":     "values-from is empty",
+		"rate: 5\ntopics: 0\n":           "topics: want a value above 0",
+		"rate: 5\nbatch-bytes: 0\n":      "batch-bytes: want a value above 0",
+		"rate: 5\nbacklog: 1,5GB\n":      `backlog "1,5GB": want bytes`,
+		"rate: 5\nbacklog: -1\n":         "want bytes",
+		"rate: 5\nbacklog: 9EiB\n":       "want bytes",
+		"rate: 5\ntopic-config: [a=b]\n": "want keys and values",
 	} {
-		if _, err := read(t, text, &Config{}); !errors.Is(err, ErrUsage) || !strings.Contains(fmt.Sprint(err), part) {
+		if err := apply(t, text, &Config{}); !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), part) {
 			t.Errorf("%q: %v, want %s", text, err, part)
 		}
-	}
-	if _, err := read(t, "producerRate: 0\n", &Config{Rate: 5}, "rate"); err != nil {
-		t.Errorf("a search below --rate: %v", err)
 	}
 }
 

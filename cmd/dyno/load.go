@@ -19,6 +19,10 @@ const loadExamples = `  dyno load --brokers a:9092,b:9092 --topic t --create --p
   dyno load --brokers a:9092 --topic t --closed-loop 64 --records 1000000 --json
   dyno load --brokers a:9092 --topic t --saturate --until-steady --duration 20m --verify-live
   dyno load --brokers a:9092 --topic t --read --consumers 3
+  dyno load --brokers a:9092 --topic t --topics 10 --create --topic-config retention.ms=600000 --rate 5000
+  dyno load --brokers a:9092 --topic orders,payments --rate 5000 --groups 3 --consumers 4 --rebalance-every 20s
+  dyno load --brokers a:9092 --topic t --rate 50000 --groups 1 --backlog 10GiB
+  dyno load --brokers a:9092 --topic t --rate 5000 --values-from orders.jsonl --keys-from customers.txt --verify
   dyno load --command-config client.properties --topic t --rate 5000
   dyno load --brokers a:9093 --topic t --tls-ca ca.pem --sasl scram-512:alice:password.txt --workload shop.yaml
 
@@ -40,6 +44,7 @@ type loadFlags struct {
 	acks, size, keys, arrivals string
 	workload                   string
 	saturate, read             bool
+	application                applicationFlags
 	cluster                    clusterFlags
 	result                     loadResultFlags
 	agents                     agentFlags
@@ -57,7 +62,8 @@ record back. Without --rate or --closed-loop, the load saturates the cluster, as
 measured from the intended send time, so a stall affects every record that was due during the stall. With --read,
 nothing is sent: the topic is read from its beginning to its current end. Flags override the workload file.
 If throughput or latency shifts or drifts during the window, the result says "not steady" and names the phases.
-Exit codes: 0 success, 1 verification failed, 64 usage error, 69 could not connect, run or check every record.
+Exit codes: 0 success, 1 verification failed, 4 a limit of --slo was missed, 64 usage error, 69 could not connect, run
+or check every record.
 OpenMessaging Benchmark workloads are accepted too. A workload file has these keys (a.b is key b in section a):
 
 ` + keyList(loadgen.WorkloadKeys()),
@@ -82,10 +88,10 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringSliceVar(&cfg.Brokers, "brokers", nil, "bootstrap brokers, host:port,…")
-	f.StringVar(&cfg.Topic, "topic", "dyno-load", "topic to write to")
+	f.StringVar(&cfg.Topic, "topic", "dyno-load", "topic to write to, or several topics separated by commas")
 	f.BoolVar(&cfg.Create, "create", false, "create the topic if it is missing")
 	f.BoolVar(&cfg.Delete, "delete", false, "delete the topic after the run, if the run created it")
-	f.IntVar(&cfg.Partitions, "partitions", 8, "with --create: number of partitions")
+	f.IntVar(&cfg.Partitions, "partitions", 8, "with --create: number of partitions of each topic")
 	f.IntVar(&cfg.RF, "rf", 1, "with --create: replication factor")
 	f.StringVar(&fl.acks, "acks", "all", "required acknowledgements: all (idempotent), 1 or 0")
 	f.StringVar(&fl.size, "size", "1024", "size of a record value in bytes, or lognormal:MEAN[:SIGMA[:MAX]]")
@@ -104,7 +110,8 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before the measurement window")
 	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")
 	f.IntVar(&cfg.Consumers, "consumers", 0,
-		"number of consumers that measure end-to-end latency, or that share the topic with --read (default 1)")
+		"number of consumers that measure end-to-end latency; per group with --groups (default 1 with --groups or "+
+			"--read)")
 	f.BoolVar(&fl.read, "read", false, "read the topic instead of producing")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the schedule, sizes, keys and payloads")
 	f.StringVar(&fl.keys, "keys", "none",
@@ -113,6 +120,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.StringVar(&cfg.Compression, "compression", "none", "codec: none, gzip, snappy, lz4 or zstd")
 	f.DurationVar(&cfg.Linger, "linger", 0, "how long the client waits to fill a batch")
 	f.IntVar(&cfg.Inflight, "inflight", 5, "produce requests in flight per connection (always 5 with --acks all)")
+	fl.application.add(cmd, cfg)
 	fl.cluster.add(cmd)
 	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0,
 		"timeout for connecting, and for every partition to have a leader (default 10s)")
@@ -140,11 +148,13 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 		return err
 	}
 	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers",
-		"inflight", "steady-for"); err != nil {
+		"inflight", "steady-for", "topics", "backlog-drain"); err != nil {
 		return err
 	}
-	if cmd.Flags().Changed("topic") && cfg.Topic == "" {
-		return usageError("--topic is empty: name a topic")
+	for _, name := range []string{"topic", "group-prefix", "client-id", "values-from", "keys-from", "headers-from"} {
+		if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
+			return usageError("--%s is empty: give a name", name)
+		}
 	}
 	if fl.read {
 		return fl.checkRead(cmd)
@@ -153,10 +163,13 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	if cmd.Flags().Changed("saturate") && fl.saturate == paced {
 		return usageError("want one of --rate, --closed-loop and --saturate")
 	}
-	for _, name := range []string{"partitions", "rf"} {
+	for _, name := range []string{"partitions", "rf", "topic-config"} {
 		if cmd.Flags().Changed(name) && !cfg.Create {
 			return usageError("--%s applies only to a new topic: add --create", name)
 		}
+	}
+	if err := fl.application.apply(cmd, cfg); err != nil {
+		return err
 	}
 	if fl.workload == "" {
 		if cmd.Flags().Changed("workload") && !paced && !fl.saturate {
@@ -165,17 +178,23 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 		return nil
 	}
 	notes, err := loadgen.ReadWorkload(fl.workload, cfg, cmd.Flags().Changed)
-	for _, note := range notes {
-		fmt.Fprintf(cmd.ErrOrStderr(), "workload %s: %s\n", fl.workload, note)
-	}
+	printWorkloadNotes(cmd, fl.workload, notes)
 	return err
+}
+
+func printWorkloadNotes(cmd *cobra.Command, path string, notes []string) {
+	for _, note := range notes {
+		fmt.Fprintf(cmd.ErrOrStderr(), "workload %s: %s\n", path, note)
+	}
 }
 
 // checkRead rejects flags that only apply to producing, because --read would silently ignore them.
 func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 	for _, name := range []string{"create", "delete", "partitions", "rf", "acks", "size", "rate", "closed-loop",
 		"saturate", "arrivals", "duration", "records", "warmup", "producers", "seed", "keys", "compressibility",
-		"compression", "linger", "inflight", "verify", "workload", "verify-live", "until-steady", "steady-for"} {
+		"compression", "linger", "inflight", "verify", "workload", "verify-live", "until-steady", "steady-for",
+		"topic-config", "groups", "group-prefix", "rebalance-every", "backlog", "backlog-drain", "batch-bytes",
+		"values-from", "keys-from", "headers-from"} {
 		if cmd.Flags().Changed(name) {
 			return usageError("--read sends nothing: omit --%s", name)
 		}
