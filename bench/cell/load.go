@@ -46,8 +46,32 @@ type LoadSpec struct {
 	Live        bool `json:"live,omitempty"`         // consume and verify the records while producing
 	UntilSteady bool `json:"until_steady,omitempty"` // end the measurement early once it reaches a steady state
 
+	Shape *LoadShape `json:"shape,omitempty"` // if set, it replaces SizeBytes
+
 	TLS  loadgen.TLSConfig  `json:"tls"`
 	SASL loadgen.SASLConfig `json:"sasl"` // names a credentials file and contains no secret itself
+}
+
+// LoadShape holds the settings of a workload file that LoadSpec has no fields for. The fields have the same meaning as
+// in loadgen.Config.
+type LoadShape struct {
+	Workload       loadgen.Workload  `json:"workload"`
+	Profile        loadgen.Profile   `json:"profile"`
+	Compression    string            `json:"compression"`
+	Linger         time.Duration     `json:"linger_ns"`
+	BatchBytes     int               `json:"batch_bytes"`
+	ClientID       string            `json:"client_id"`
+	Topics         int               `json:"topics"`
+	TopicConfigs   map[string]string `json:"topic_configs"`
+	Consumers      int               `json:"consumers"`
+	Groups         int               `json:"groups"`
+	RebalanceEvery time.Duration     `json:"rebalance_every_ns"`
+}
+
+// ShapeOf returns the shape of a load. The shape shares the samples and the topic configs with c.
+func ShapeOf(c *loadgen.Config) *LoadShape {
+	return &LoadShape{c.Workload, c.Profile, c.Compression, c.Linger, c.BatchBytes, c.ClientID, c.Topics,
+		c.TopicConfigs, c.Consumers, c.Groups, c.RebalanceEvery}
 }
 
 // LoadResult is what the load generator process reports after it has received all responses and verified the records.
@@ -60,14 +84,20 @@ type LoadResult struct {
 // Config returns the load generator's configuration for the spec.
 func (s *LoadSpec) Config() (loadgen.Config, error) {
 	acks, err := loadgen.ParseAcks(s.Acks)
-	return loadgen.Config{
+	c := loadgen.Config{
 		Brokers: s.Brokers, Topic: cmp.Or(s.Topic, LoadTopic), Create: !s.Existing, Partitions: s.Partitions, RF: s.RF,
 		Acks: acks, Rate: s.Rate, ClosedLoop: s.ClosedLoop, Duration: s.Window, Records: s.Records, Warmup: s.Warmup,
 		Producers: s.Producers, Spread: s.Spread, TLS: s.TLS, SASL: s.SASL,
 		Seed: s.Seed, Workload: loadgen.Workload{Size: loadgen.Size{Fixed: s.SizeBytes}},
 		Capacity: s.Capacity, ProbeDuration: s.Probe, ConnectTimeout: s.Connect, Verify: true,
 		VerifyLive: s.Live, UntilSteady: s.UntilSteady,
-	}, err
+	}
+	if h := s.Shape; h != nil {
+		c.Workload, c.Profile, c.Compression, c.Linger = h.Workload, h.Profile, h.Compression, h.Linger
+		c.BatchBytes, c.ClientID, c.Topics, c.TopicConfigs = h.BatchBytes, h.ClientID, h.Topics, h.TopicConfigs
+		c.Consumers, c.Groups, c.RebalanceEvery = h.Consumers, h.Groups, h.RebalanceEvery
+	}
+	return c, err
 }
 
 // Load returns a Work function that runs the load generator for a LoadSpec. The optional attach callback adapts the

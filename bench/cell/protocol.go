@@ -58,8 +58,8 @@ const (
 	StopLine = "stop"
 )
 
-// requestMax is the maximum length of a request line, in bytes.
-const requestMax = 1 << 20
+// requestMax is the maximum length of a request line, in bytes. The largest requests carry a workload's samples.
+const requestMax = 1 << 30
 
 // Session is a child process's connection to its parent during one request.
 type Session struct {

@@ -16,6 +16,7 @@ const maxrateExamples = `  dyno maxrate --slo p99=10ms --nodes 3
   dyno maxrate --slo p99=5ms --bad 10% --width 5% --start 50000 --trial 5s --confirm 60s --json
   dyno maxrate --slo p99=20ms --brokers a:9093 --topic mine --tls-ca ca.pem --sasl scram-512:alice:password.txt
   dyno maxrate --slo p99=20ms --command-config client.properties --topic mine --highest 20000
+  dyno maxrate --slo p99=20ms --brokers a:9092 --topic shop --create --workload shop.yaml
 
 For authentication with managed clusters, see: dyno load --help`
 
@@ -23,6 +24,7 @@ For authentication with managed clusters, see: dyno load --help`
 type maxrateFlags struct {
 	slo        []string
 	bad, width string
+	workload   string
 	cluster    clusterFlags
 }
 
@@ -38,6 +40,9 @@ func newMaxrateCommand() *cobra.Command {
 time exceeds its limit, if a record is not acknowledged and read back once and in order, if a backlog remains, or if the
 load generator is the bottleneck. Response times count from the intended send time. With --brokers, all trials write to
 --topic on a running Kafka-protocol cluster. Without --brokers, each trial starts fresh brokers of this dyno.
+
+With --workload, the trials use the records, topics, consumers and client settings of a workload file, as in dyno load.
+The search sets the rate and the durations, and flags override the file. A trial is also bad if consumers fall behind.
 
 The search works like MLRsearch (IETF draft-ietf-bmwg-mlrsearch). It doubles the rate, then tries nearby rates in random
 order (--seed). A rate passes if the share of its trials that are bad is at most --bad. This takes at least 20 trials
@@ -82,6 +87,7 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 	f.BoolVar(&cfg.Create, "create", false, "create the topic if it is missing")
 	f.IntVar(&cfg.Partitions, "partitions", 8, "number of partitions of a new topic")
 	f.IntVar(&cfg.RF, "rf", 0, "replication factor of a new topic (default 3; at most --nodes for fresh brokers)")
+	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload of the trials; see: dyno load --help")
 	f.StringVar(&cfg.Acks, "acks", "all", "required acknowledgements: all (idempotent) or 1")
 	f.IntVar(&cfg.RecordBytes, "size", 1024, "size of a record value in bytes")
 	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")
@@ -136,5 +142,10 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 	if cfg.Search.Width == 0 {
 		return usageError("--width 0: want 1%% to 90%%")
 	}
-	return nil
+	if !cmd.Flags().Changed("workload") {
+		return nil
+	}
+	notes, err := cfg.ReadWorkload(fl.workload, cmd.Flags().Changed)
+	printWorkloadNotes(cmd, fl.workload, notes)
+	return exitcode.Wrap(exitcode.Usage, err)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"dyno/bench/cell"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
@@ -53,7 +54,8 @@ type Config struct {
 	Confirm time.Duration // measured duration of the confirmation trial; default 5 * Trial
 	JSON    bool          // print one JSON object instead of the table
 
-	load loader // overridden by tests
+	shape *cell.LoadShape // set by ReadWorkload
+	load  loader          // overridden by tests
 }
 
 func (c *Config) setDefaults() {
@@ -90,7 +92,7 @@ func (c *Config) validate() error {
 	case c.Trial < SearchTrialMin || c.Confirm < c.Trial:
 		return bad("trial duration %v, confirmation %v: want a trial of at least %v and a confirmation at least "+
 			"as long", c.Trial, c.Confirm, SearchTrialMin)
-	case c.RecordBytes < 64 || c.RecordBytes > conclusion.Mib:
+	case c.shape == nil && (c.RecordBytes < 64 || c.RecordBytes > conclusion.Mib):
 		return bad("records of %d bytes: want 64 to %d", c.RecordBytes, conclusion.Mib)
 	case c.Nodes < 1 || c.Nodes > process.PortStep:
 		return bad("%d nodes: want 1 to %d", c.Nodes, process.PortStep)
@@ -112,6 +114,7 @@ func (c *Config) described() map[string]any {
 		"trial_s": c.Trial.Seconds(), "confirm_s": c.Confirm.Seconds(), "linger_ms": 0, "compression": "none",
 		"inflight": 5, "sticky_bytes": loadgen.StickyBytes,
 	}
+	c.describeShape(m)
 	if len(c.Brokers) == 0 {
 		m["nodes"], m["fsync"] = c.Nodes, true
 		return m
@@ -134,7 +137,7 @@ func (c *Config) spec() lab.LoadSpec {
 	return lab.LoadSpec{
 		Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
 		SizeBytes: c.RecordBytes, Producers: c.Producers, Warmup: c.Warmup, Window: c.Trial, Seed: c.Search.Seed,
-		TLS: c.TLS, SASL: c.SASL,
+		TLS: c.TLS, SASL: c.SASL, Shape: c.shape,
 	}
 }
 
@@ -148,7 +151,7 @@ const externalLedgerAge = 10 * time.Minute
 // ErrStart, ErrViolation, and ErrInvalid if no rate was confirmed or the generator was the bottleneck.
 func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err error) {
 	cfg.setDefaults()
-	if err := cfg.validate(); err != nil {
+	if err := cmp.Or(cfg.validate(), cfg.validateShape()); err != nil {
 		return nil, err
 	}
 	plan, err := maxrate.New(cfg.Search)

@@ -268,9 +268,13 @@ func TestJudgeOfARate(t *testing.T) {
 			r.Detail.After, r.Report.Response.P50 = 90, int64(50*time.Millisecond)
 		}, "", false},
 		"one late": {func(r *lab.LoadResult) { r.Report.MsgsPerS, r.Detail.After = 900, 1 }, "", false},
-		"failed":   {func(r *lab.LoadResult) { r.Report.Failed = 1 }, "1 failed", false},
-		"unknown":  {func(r *lab.LoadResult) { r.Report.Unknown = 2 }, "2 with unknown outcome", false},
-		"unsent":   {func(r *lab.LoadResult) { r.Detail.Unsent = 3 }, "3 not sent", false},
+		"consumers keep up": {func(r *lab.LoadResult) { r.Report.E2E = &loadgen.Quantiles{P50: 50e6, P99: 1e9} }, "",
+			false},
+		"slow consumers": {func(r *lab.LoadResult) { r.Report.E2E = &loadgen.Quantiles{P50: 51e6} }, "fall behind",
+			false},
+		"failed":  {func(r *lab.LoadResult) { r.Report.Failed = 1 }, "1 failed", false},
+		"unknown": {func(r *lab.LoadResult) { r.Report.Unknown = 2 }, "2 with unknown outcome", false},
+		"unsent":  {func(r *lab.LoadResult) { r.Detail.Unsent = 3 }, "3 not sent", false},
 	} {
 		res := &lab.LoadResult{}
 		res.Detail.Confirmed, res.Detail.After, res.Report.Saturated = 1000, 50, loadgen.BottleneckNone

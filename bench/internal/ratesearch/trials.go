@@ -191,9 +191,9 @@ func expectedInFlight(res *lab.LoadResult) float64 {
 }
 
 // judgeRate returns the reason why a fixed-rate load missed the SLO, or "" if it met the SLO. Every bound must be met,
-// every record must be acknowledged, the backlog must not grow, and the generator must not be the bottleneck. The
-// second result is true if the generator was the bottleneck, in which case the trial says nothing about the cluster.
-// Verification failures are not handled here, because they end the search.
+// every record must be acknowledged, the backlog must not grow, any consumers must keep up, and the generator must not
+// be the bottleneck. The second result is true if the generator was the bottleneck, in which case the trial says
+// nothing about the cluster. Verification failures are not handled here, because they end the search.
 func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 	r := &res.Report
 	switch behind := lab.DescribeAnomalies(res); {
@@ -206,6 +206,10 @@ func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 	case float64(res.Detail.After)-expectedInFlight(res) > backlogShareMax*float64(res.Detail.Confirmed):
 		return fmt.Sprintf("the backlog grows: %d of %d records were answered after the window",
 			res.Detail.After, res.Detail.Confirmed), false
+	case r.E2E != nil && float64(r.E2E.P50-r.Response.P50) > backlogShareMax*float64(res.Detail.Window):
+		// The median ignores a short pause, but it grows with the window if the consumers are too slow.
+		return fmt.Sprintf("the consumers fall behind: the median end-to-end latency is %v",
+			time.Duration(r.E2E.P50).Round(time.Millisecond)), false
 	}
 	for _, b := range slo {
 		if v := time.Duration(conclusion.Quantile(r.Response, b.Quantile)); v > b.AtMost {

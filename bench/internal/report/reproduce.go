@@ -160,7 +160,11 @@ func repeatSearch(run *record.Run) string {
 	if run.Config["create"] == true {
 		line += " --create"
 	}
-	return line + producers(run) + flags(run.Config, "nodes", "partitions", "rf", "acks", "size=record_bytes", "bad",
+	size := "size=record_bytes"
+	if run.Config["workload"] != nil { // --size would replace the workload's values
+		line, size = line+" --workload FILE", ""
+	}
+	return line + producers(run) + flags(run.Config, "nodes", "partitions", "rf", "acks", size, "bad",
 		"width", "start", "lowest", "highest", "trial=trial_s", "confirm=confirm_s", "warmup=warmup_s",
 		"trials-max=trials_max", "seed")
 }

@@ -164,6 +164,9 @@ func TestRepeat(t *testing.T) {
 			ID: "20260101.02-maxrate", Kind: record.KindExperiment, Commit: record.Commit{Hash: record.Unknown},
 			Config: map[string]any{"slo": "max<=1s", "brokers": 2.0, "topic": "01234567", "create": true, "rf": 1.0,
 				"producers": 4.0}},
+		"make build; bin/dyno maxrate --workload FILE --nodes 1": {
+			ID: "20260101.03-maxrate", Kind: record.KindExperiment, Commit: record.Commit{Hash: record.Unknown},
+			Config: map[string]any{"workload": "0123", "nodes": 1.0, "record_bytes": 77.0, "producers": 0.0}},
 		"make build; bin/dyno bench produce --nodes 1 --producers 4": {ID: "20260101.01-produce",
 			Kind: record.KindSuite, Commit: record.Commit{Hash: record.Unknown},
 			Config: map[string]any{"nodes": 1.0, "producers": 4.0}},
