@@ -62,7 +62,7 @@ func (s *session) drive(ctx context.Context) error {
 	if s.cfg.Warmup > 0 {
 		side.Go(s.markAfterWarmup)
 	}
-	sendErr := ask(s.sending, s.crew, sendStep{}, func(m *member, began int64) { m.began = began })
+	sendErr := s.crew.tell(s.sending, sendStep{})
 	io := s.markIO()
 	if s.until = s.end.Load(); ctx.Err() != nil {
 		s.until = min(s.until, s.clk.now())

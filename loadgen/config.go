@@ -43,9 +43,9 @@ func (a Acks) String() string { return [...]string{"all", "1", "0"}[a] }
 
 // Limits of the load generator.
 const (
-	producersMax       = 10_000 // per process
-	consumersMax       = 100_000
-	topicsMax          = 100_000
+	producersMax       = 10_000  // per process
+	consumersMax       = 100_000 // per process
+	topicsMax          = 1_000_000
 	closedLoopMax      = 10_000
 	recordBytesMax     = 16 << 20
 	batchBytesMin      = 512     // the minimum that franz-go accepts

@@ -45,7 +45,6 @@ type member struct {
 	synced chan struct{} // closed once an agent's clock agrees with the run's clock, or the agent is lost
 
 	capacity    float64
-	began       int64
 	warm, final counters // at the start of the timed window, and after the last response
 
 	// The collector goroutine owns these fields.

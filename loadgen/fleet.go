@@ -56,8 +56,8 @@ func (s *session) fleet(r *Result) *Fleet {
 		if lost := m.lost.Load(); lost != nil {
 			a.Failure = (*lost).Error()
 		}
-		if m.began != 0 {
-			starts = append(starts, m.began)
+		if m.totals.Began != 0 {
+			starts = append(starts, m.totals.Began)
 		}
 		f.Agents, clockErrors = append(f.Agents, a), append(clockErrors, clockError)
 	}
@@ -77,18 +77,18 @@ func (f *Fleet) write(w io.Writer, e2e bool) {
 	}
 	fmt.Fprintln(w, "\nagent\tproducers\tconsumers\tmsg/s\tp99\tacked\tCPU\t")
 	for _, a := range f.Agents {
-		p99, note := "-", ""
+		p99, cpu, note := "-", fmt.Sprintf("%.2f s", a.ClientCPUS), ""
 		if a.Response != nil {
 			p99 = ms(a.Response.P99)
 		}
 		if a.Failure != "" {
-			note = "lost: " + printable(a.Failure)
+			cpu, note = "-", "lost: "+printable(a.Failure)
 		} else if a.WallOffset.Abs() > wallErrorMin {
 			note = fmt.Sprintf("its wall clock is off by %v; the coordinator's clock was used",
 				a.WallOffset.Round(time.Second))
 		}
-		fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%.2f s\t%s\n", printable(a.Name), a.Producers, a.Consumers,
-			formatRate(a.MsgsPerS, 0), p99, a.Acked, a.ClientCPUS, note)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\t%s\n", printable(a.Name), a.Producers, a.Consumers,
+			formatRate(a.MsgsPerS, 0), p99, a.Acked, cpu, note)
 	}
 	fmt.Fprintf(w, "The agents started within %s.", ms(int64(f.StartSkew)))
 	if e2e {

@@ -38,7 +38,7 @@ type load struct {
 	contents *contents // nil without samples
 
 	win       window
-	began     int64        // when the senders started
+	began     atomic.Int64 // when the senders started
 	timedFrom atomic.Int64 // win.warmEnd, for the consumers, which start before the window is known
 	budget    atomic.Int64 // records left in the timed window, if Config.Records is set and there is no schedule
 	stopped   atomic.Bool
@@ -145,7 +145,7 @@ func (l *load) send(ctx context.Context) error {
 	if !client.Sleep(ctx, time.Duration(l.win.start-l.clk.now())) {
 		return nil
 	}
-	l.began = l.clk.now()
+	l.began.Store(l.clk.now())
 	var wg sync.WaitGroup
 	errs := make([]error, len(l.producers))
 	for i, p := range l.producers {

@@ -186,11 +186,19 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	return append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(cfg.Inflight))
 }
 
+// javaBackoffMin is the default retry.backoff.ms of Java clients. Their backoff grows to 1 s.
+const javaBackoffMin = 100 * time.Millisecond
+
 // fetchOpts returns the options common to all consumers. They keep control records, so that the position reaches the
 // end offset even if the log ends with a control record.
+//
+// The consumers look for a new leader as quickly as Java consumers do. With franz-go's default pauses of up to 5 s, the
+// end-to-end latency after a failover would mostly measure the client.
 func (t *target) fetchOpts() []kgo.Opt {
 	return append(slices.Clip(t.shared),
 		kgo.ClientID(cmp.Or(t.cfg.ClientID, client.ID+"-reader")),
+		kgo.MetadataMinAge(javaBackoffMin),
+		kgo.RetryBackoffFn(func(tries int) time.Duration { return min(javaBackoffMin<<min(tries/2, 4), time.Second) }),
 		kgo.KeepControlRecords(),
 		kgo.FetchMaxBytes(16<<20),
 		kgo.FetchMaxPartitionBytes(4<<20),

@@ -185,6 +185,9 @@ func (s *session) prepare(ctx context.Context) error {
 	if err := s.crew.brief(ctx, s); err != nil {
 		return err
 	}
+	if err := s.crew.tell(ctx, checkStep{s.lead}); err != nil {
+		return err
+	}
 	probe := cfg.Capacity <= 0 && cfg.ProbeDuration >= 0 && cfg.System == nil
 	if probe && cfg.Progress != nil {
 		cfg.Progress(Progress{Phase: "probe", Of: cfg.ProbeDuration})

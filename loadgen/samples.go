@@ -156,7 +156,7 @@ func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
 	}
 	s.rec.Value, crc = s.value[:s.size], s.body
 	if c != nil {
-		crc = c.apply(s, p.turn, crc)
+		crc = c.apply(s, p.turn/p.topics, crc)
 	}
 	if p.draws.key != nil || c != nil && len(c.Keys) > 0 {
 		p.setKey(s)
@@ -191,7 +191,7 @@ func (c *contents) apply(s *slot, turn int, crc uint32) uint32 {
 
 // setKey sets the key of the record in s, and the partition that belongs to the key.
 func (p *producer) setKey(s *slot) {
-	id, c := p.turn, p.load.contents
+	id, c := p.turn/p.topics, p.load.contents
 	if p.draws.key != nil {
 		id = p.draws.key()
 	}

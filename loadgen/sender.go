@@ -89,7 +89,7 @@ type producer struct {
 	firstTopic, topics int
 	first, partitions  int32
 
-	turn   int   // counts the records, to select samples and topics in turn
+	turn   int   // counts the records; the topics take turns, and each round over them has the next samples
 	part   int32 // current partition for records without a key
 	pinned bool
 	step   int32 // amount added to the partition number when the producer switches partitions
@@ -121,7 +121,7 @@ type lag struct {
 func newProducer(l *load, id int, rec *recorder) *producer {
 	cfg, roster := l.cfg, l.roster()
 	p := &producer{
-		load: l, id: uint32(id), rec: rec, ctx: context.Background(), turn: id,
+		load: l, id: uint32(id), rec: rec, ctx: context.Background(),
 		slots: newSlots(cfg.slots(), &cfg.Workload, cfg.Seed, uint64(id)),
 		draws: newDraws(&cfg.Workload, cfg.Seed, uint64(id)),
 		done:  make(chan struct{}),
@@ -130,6 +130,7 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 		every: int64(WakeEvery(cfg.Rate / float64(cfg.Producers))),
 	}
 	p.firstTopic, p.topics = roster.topicsOf(id)
+	p.turn = id * p.topics
 	p.first, _ = l.layout.Range(p.firstTopic)
 	_, end := l.layout.Range(p.firstTopic + p.topics - 1)
 	p.partitions = end - p.first
@@ -408,6 +409,9 @@ func (p *producer) followSchedule(ctx context.Context) (err error) {
 func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
 	l := p.load
 	end := l.horizon(l.clk.now())
+	if l.stopped.Load() && !l.silent.Load() && end-due[0]-l.win.start < finalLagMax {
+		return // the sender was on schedule when it was stopped
+	}
 	until := end
 	if l.win.end.Load() > 0 {
 		until = min(end, l.win.end.Load())

@@ -20,12 +20,20 @@ type step interface {
 
 func init() {
 	for _, v := range []any{
-		planStep{}, pingStep{}, finishStep{}, prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
+		planStep{}, pingStep{}, finishStep{}, checkStep{},
+		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
 		pong{}, &sample{}, counters{}, &outcome{}, &Verification{},
 	} {
 		gob.Register(v)
 	}
+}
+
+// checkStep checks that the process may open enough connections, given the leader of each partition.
+type checkStep struct{ Leaders []int32 }
+
+func (c checkStep) apply(_ context.Context, l *load) (any, error) {
+	return nil, l.checkFiles(c.Leaders)
 }
 
 // prepareStep measures the capacity of the process, and connects its producers. The reply is the capacity in records/s,
@@ -38,9 +46,6 @@ type prepareStep struct {
 }
 
 func (p prepareStep) apply(ctx context.Context, l *load) (_ any, err error) {
-	if err := l.checkFiles(p.Leaders); err != nil {
-		return nil, err
-	}
 	var capacity float64
 	if p.Probe {
 		if capacity, err = probeCapacity(ctx, l.cfg, l.layout, l.part); err != nil {
@@ -79,13 +84,11 @@ func (w windowStep) apply(_ context.Context, l *load) (any, error) {
 	return nil, nil
 }
 
-// sendStep sends records until the timed window ends or the step is cancelled. The reply is the time at which sending
-// began.
+// sendStep sends records until the timed window ends or the step is cancelled.
 type sendStep struct{}
 
 func (sendStep) apply(ctx context.Context, l *load) (any, error) {
-	err := l.send(ctx)
-	return l.began, err
+	return nil, l.send(ctx)
 }
 
 // sampleStep takes the measurements since the previous sampleStep. The reply is a *sample, which is valid until the
@@ -103,6 +106,7 @@ type sample struct {
 
 // totals holds what a process has counted since the start of the run.
 type totals struct {
+	Began      int64 // when the senders started; 0 until then
 	Sent, Full int64 // records sent, and how often a sender found no free record buffer
 	// Errors counts the errors of records and consumers. Retried counts the errors of retried batches and of
 	// connections. The two strings are the first error of a record and the first retried error.
@@ -114,6 +118,7 @@ func (sampleStep) apply(_ context.Context, l *load) (any, error) {
 	l.clk.adjust(l.clk.now())
 	s := gather(l.recorders, &l.scratch)
 	t := &s.Totals
+	t.Began = l.began.Load()
 	for _, p := range l.producers {
 		t.Sent += p.sent.Load()
 		t.Full += p.full.Load()

@@ -115,8 +115,8 @@ func (c *Config) validateTopics() error {
 
 func (c *Config) validateConsumers() error {
 	switch {
-	case c.Groups < 0 || c.Groups > consumersMax || c.members() > consumersMax:
-		return usage("groups %d: want 0 or more, and at most %d members in all groups of all topics", c.Groups,
+	case c.Groups < 0 || c.Groups > consumersMax || c.members() > consumersMax*max(len(c.Agents), 1):
+		return usage("groups %d: want 0 or more, and at most %d group members per process", c.Groups,
 			consumersMax)
 	case c.Groups == 0 && (c.RebalanceEvery != 0 || c.GroupPrefix != ""):
 		return usage("a group prefix or a rebalance interval needs consumer groups: add --groups")

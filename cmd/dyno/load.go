@@ -74,6 +74,9 @@ OpenMessaging Benchmark workloads are accepted too. A workload file has these ke
 				return exitcode.Wrap(exitcode.Usage, err)
 			}
 			if fl.agents.printsManifest() {
+				if _, err := fl.result.limits(cmd, &cfg); err != nil {
+					return err
+				}
 				return fl.agents.printManifest(cmd, cfg)
 			}
 			return fl.result.run(cmd, cfg, fl.generator(cmd))

@@ -66,12 +66,15 @@ func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.C
 	if isFailure(err) {
 		w.Refused.Note(err)
 		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
+	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Timeout() {
+		w.Events.Note(timeline.Error, b.NodeID, 0, "connecting timed out")
 	}
 }
 
-// OnBrokerE2E records an event if a connection broke while a request was in flight.
+// OnBrokerE2E records an event if a connection broke while a request was in flight. It ignores the error that the
+// client gives to the other requests on a connection that it has closed itself, for example to cancel a fetch.
 func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, _ int16, e2e kgo.BrokerE2E) {
-	if err := e2e.Err(); w.Events != nil && isFailure(err) {
+	if err := e2e.Err(); w.Events != nil && isFailure(err) && !strings.Contains(err.Error(), "connection has died") {
 		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
 	}
 }
