@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -82,9 +83,18 @@ func (p pingStep) apply(_ context.Context, l *load) (any, error) {
 	return pong{l.clk.now(), time.Now().Round(0)}, nil
 }
 
+// samplesStep delivers a piece of the samples. They are encoded as JSON, because gob turns an empty header value into
+// null. The pieces keep the buffer of each connection small.
+type samplesStep struct{ Piece []byte }
+
+func (s samplesStep) apply(_ context.Context, l *load) (any, error) {
+	l.samples = append(l.samples, s.Piece...)
+	return nil, nil
+}
+
 // planStep gives an agent everything that a load in the coordinator's process takes from the session.
 type planStep struct {
-	Config     Config // without the login and the agents
+	Config     Config // without the login, the samples and the agents
 	Login      []byte // from login.Pack
 	Part       part
 	Partitions []int // of each topic
@@ -98,6 +108,12 @@ func (p planStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	cfg := &p.Config
 	if cfg.TLS, cfg.SASL, err = login.Unpack(p.Login); err != nil {
 		return nil, usage("%w", err)
+	}
+	if len(l.samples) > 0 {
+		if err := json.Unmarshal(l.samples, &cfg.Workload.Samples); err != nil {
+			return nil, fmt.Errorf("failed to decode the samples: %w", err)
+		}
+		l.samples = nil
 	}
 	cfg.sizes = cfg.Workload.recordSizes()
 	if p.WallOffset.Abs() > wallErrorMin {

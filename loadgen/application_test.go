@@ -292,6 +292,54 @@ func TestExistingTopicNeedsNoRightToCreate(t *testing.T) {
 	loadtest.RunClean(t, cfg)
 }
 
+// A producer with several topics sends every sample to each of them, also through an agent.
+func TestEachTopicGetsEverySample(t *testing.T) {
+	t.Parallel()
+	c := loadtest.Cluster(t)
+	cfg := loadtest.Records(c, 8)
+	cfg.Topics, cfg.Create, cfg.Partitions, cfg.Producers = 2, true, 1, 1
+	cfg.Workload.Samples = &loadgen.Samples{Keys: [][]byte{[]byte("a"), []byte("b")},
+		Headers: [][]kgo.RecordHeader{{{Key: "empty", Value: []byte{}}, {Key: "null"}}}}
+	startAgents(t, &cfg, 1)
+	loadtest.RunClean(t, cfg)
+	for _, topic := range cfg.TopicNames() {
+		if r := stored(t, c, topic, 4); bytes.Equal(r[0].Key, r[1].Key) || r[0].Headers[0].Value == nil ||
+			r[0].Headers[1].Value != nil {
+			t.Errorf("topic %s: keys %s and %s, headers %#v", topic, r[0].Key, r[1].Key, r[0].Headers)
+		}
+	}
+}
+
+// A group cannot get past a damaged batch. The verification still reports the damage.
+func TestStuckGroupHidesNoViolation(t *testing.T) {
+	t.Parallel()
+	c := loadtest.Cluster(t)
+	mislabel(c)
+	cfg := loadtest.Records(c, 2000)
+	cfg.VerifyLive, cfg.Groups, cfg.DrainTimeout, cfg.Pending = true, 1, 5*time.Second, 100
+	if r := loadtest.Run(t, cfg); r.Violation() == "" {
+		t.Errorf("%+v, errors %v", r.Detail.Verification, r.Detail.Errors)
+	}
+}
+
+func TestInterruptedWhileJoining(t *testing.T) {
+	t.Parallel()
+	c := loadtest.Cluster(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	loadtest.Watch(c, kmsg.FindCoordinator, func(kmsg.Request) { cancel() })
+	loadtest.On(c, kmsg.JoinGroup, func(kmsg.Request) (kmsg.Response, error, bool) {
+		return nil, errors.New("the connection broke"), true
+	})
+	cfg := loadtest.Config(c)
+	cfg.Topic, cfg.Create, cfg.Delete, cfg.Groups = "made", true, true, 1
+	_, err := loadgen.Run(ctx, cfg)
+	if !errors.Is(err, loadgen.ErrInterrupted) || strings.Contains(err.Error(), "cluster") ||
+		c.TopicInfo("made") != nil {
+		t.Errorf("%v, topic %v", err, c.TopicInfo("made"))
+	}
+}
+
 func TestNothingStoredAtAcksZero(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)

@@ -59,7 +59,8 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 			continue
 		}
 		o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
-		// An intact record in the wrong partition or topic counts as corrupted.
+		// An intact record in the wrong partition, or in a topic that its producer does not write to, counts as
+		// corrupted.
 		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition
 		if valid && int(h.Producer) != producer {
 			producer, seat, sent = int(h.Producer), roster.seat(int(h.Producer)), 0

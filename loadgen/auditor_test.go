@@ -110,7 +110,7 @@ func TestLateRecordsAreNoLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.catchUp(t.Context(), []int64{100}); err != nil {
+	if err := s.catchUp(t.Context(), []int64{100}, false); err != nil {
 		t.Fatal(err)
 	}
 	s.final = []int64{90}

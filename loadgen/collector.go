@@ -17,8 +17,6 @@ const (
 	// startDelay is how long the first record is delayed so that live consumers can connect, and so that all agents
 	// learn the start time before it arrives.
 	startDelay = 300 * time.Millisecond
-	// rejectedDrainTimeout limits the wait for outstanding responses if the brokers have rejected every record so far.
-	rejectedDrainTimeout = time.Second
 )
 
 // collector is the part of a session that follows the running load. Its goroutine owns the fields below the times until
@@ -31,7 +29,6 @@ type collector struct {
 	stop           context.CancelFunc // stops the senders
 	sending        context.Context    // ends when the senders are stopped
 	draining       atomic.Bool        // the senders have returned
-	onlyRefusals   atomic.Bool        // a batch or connection was rejected, and no record has been acknowledged yet
 	errs           client.Errors
 
 	tally         *tally
@@ -63,6 +60,9 @@ func (s *session) drive(ctx context.Context) error {
 		side.Go(s.markAfterWarmup)
 	}
 	sendErr := s.crew.tell(s.sending, sendStep{})
+	if sendErr != nil {
+		s.stop()
+	}
 	io := s.markIO()
 	if s.until = s.end.Load(); ctx.Err() != nil {
 		s.until = min(s.until, s.clk.now())
@@ -129,12 +129,8 @@ func (s *session) markAfterWarmup() {
 
 // drain waits for the outstanding responses, and sets s.outcome.
 func (s *session) drain(ctx context.Context) error {
-	step := drainStep{s.cfg.DrainTimeout}
-	if s.onlyRefusals.Load() {
-		step.Timeout = min(step.Timeout, rejectedDrainTimeout)
-	}
 	s.outcome.Ends = append(s.outcome.Ends, s.first...)
-	return ask(ctx, s.crew, step, func(_ *member, o *outcome) {
+	return ask(ctx, s.crew, drainStep{}, func(_ *member, o *outcome) {
 		s.outcome.add(o.Lag, o.Last)
 		for i, end := range o.Ends {
 			s.outcome.Ends[i] = max(s.outcome.Ends[i], end)
@@ -143,27 +139,31 @@ func (s *session) drain(ctx context.Context) error {
 }
 
 // awaitConsumers waits for the live consumers to read all records. A timeout is recorded as an error in the result.
-// With Config.VerifyLive, the timeout also makes the verification fail with ErrIncomplete.
+// If the consumers of Config.VerifyLive time out, the verification also fails with ErrIncomplete.
 func (s *session) awaitConsumers(ctx context.Context) {
 	listing, cancel := context.WithTimeout(context.Background(), s.cfg.DrainTimeout)
 	defer cancel()
 	ends, err := s.loaded.Ends(listing)
-	if err == nil {
-		err = s.catchUp(ctx, ends)
-		s.behind = err
+	if err == nil && (s.cfg.Groups == 0 || s.cfg.VerifyLive) {
+		s.behind = s.catchUp(ctx, ends, false)
+		err = s.behind
+	}
+	if err == nil && s.cfg.Groups > 0 {
+		err = s.catchUp(ctx, ends, true)
 	}
 	if err != nil {
 		s.errs.Note(fmt.Errorf("live consumers: %w", err))
 	}
 }
 
-// catchUp waits until every partition is consumed up to the given end offsets, for at most Config.DrainTimeout. With a
-// live verification or a backlog, the timeout restarts whenever the consumers advance, unless ctx has ended.
-func (s *session) catchUp(ctx context.Context, ends []int64) error {
+// catchUp waits until the groups, or else the consumers without a group, have reached the given end offsets, for at
+// most Config.DrainTimeout. With a live verification or a backlog, the timeout restarts whenever the consumers advance,
+// unless ctx has ended.
+func (s *session) catchUp(ctx context.Context, ends []int64, groups bool) error {
 	poll := 5 * time.Millisecond * time.Duration(1+min(len(s.cfg.Agents), 20))
 	for since, before := time.Now(), int64(0); ; client.Sleep(context.Background(), poll) {
 		var next []int64 // a group's partition can move between agents, so the highest position counts
-		err := ask(context.Background(), s.crew, positionsStep{}, func(_ *member, positions []int64) {
+		err := ask(context.Background(), s.crew, positionsStep{groups}, func(_ *member, positions []int64) {
 			next = append(next, positions[len(next):]...)
 			for i, at := range positions {
 				next[i] = max(next[i], at)
@@ -255,7 +255,6 @@ func (s *session) lag() int64 {
 // decide steers or stops the load after an interval.
 func (s *session) decide(iv *interval) error {
 	cfg, now, totals, sum := s.cfg, iv.EndNs, s.crew.totals(), &s.tally.sum
-	s.onlyRefusals.Store(totals.FirstRetried != "" && sum.Acked == 0)
 	next := steerStep{End: s.steered.End, Silent: s.steered.Silent}
 	running := s.sending.Err() == nil && !s.draining.Load()
 	switch {
@@ -271,7 +270,7 @@ func (s *session) decide(iv *interval) error {
 	next.Listen = true
 	// If the cluster is silent, stop only a run that is limited by a record count. A run with a duration ends by
 	// itself, and the cluster may recover before then.
-	refused := s.onlyRefusals.Load() && now-s.start > int64(cfg.ConnectTimeout)
+	refused := totals.FirstRetried != "" && sum.Acked == 0 && now-s.start > int64(cfg.ConnectTimeout)
 	next.Silent = !refused && next.End == 0 && now-s.heard > int64(cfg.DrainTimeout)
 	err := s.steer(next)
 	if refused || next.Silent {

@@ -40,7 +40,7 @@ func newPositions(rows int, from []int64) positions {
 	return next
 }
 
-func (p positions) appendTo(list []int64) []int64 {
+func (p positions) snapshot() (list []int64) {
 	for i := range p {
 		list = append(list, p[i].Load())
 	}

@@ -3,8 +3,10 @@ package loadgen
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +25,8 @@ const (
 	pingEvery = 250 * time.Millisecond
 	// firstPings is the number of comparisons before an agent's clock is first used.
 	firstPings = 16
+	// pieceBytes is the size of the pieces in which samples and ledgers are transferred.
+	pieceBytes = 256 << 10
 )
 
 // crew is the set of processes that send the records of a run: one load in this process, or the agents. It owns one
@@ -94,8 +98,20 @@ func (c *crew) brief(ctx context.Context, s *session) (err error) {
 	if plan.Login, err = login.Pack(s.cfg.TLS, s.cfg.SASL); err != nil {
 		return usage("%w", err)
 	}
+	var samples []byte
+	if w := &plan.Config.Workload; w.Samples != nil {
+		if samples, err = json.Marshal(w.Samples); err != nil {
+			return fmt.Errorf("failed to encode the samples: %w", err)
+		}
+		w.Samples = nil
+	}
 	return c.each(ctx, func(ctx context.Context, m *member) error {
 		<-m.synced
+		for piece := range slices.Chunk(samples, pieceBytes) {
+			if _, err := m.apply(ctx, samplesStep{piece}); err != nil || ctx.Err() != nil {
+				return cmp.Or(err, ctx.Err())
+			}
+		}
 		plan := plan
 		plan.Part = m.part
 		plan.WallOffset, _ = m.clock.result()

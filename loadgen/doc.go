@@ -68,7 +68,8 @@
 //   - A producer's ledger of record outcomes needs no lock. One sender goroutine numbers the records, and the client
 //     library reports their outcomes through serial callbacks (promises). The verifier reads the ledger only after both
 //     have finished. A live verifier tracks what it has read separately, and compares that with the ledger at the end.
-//   - Recording a latency does not allocate. Its lock is contended only once a second, when the histograms are swapped.
+//   - Recording a latency does not allocate. With few clients, its lock is contended only once a second, when the
+//     histograms are swapped.
 //   - Record buffers (slots) and histograms have a fixed size. The ledger grows by about 0.125 bits per completed
 //     record, or 0.44 bits with verification. Each second adds a few kilobytes of encoded histograms. With
 //     agents, the session writes these to a temporary file and holds no ledger.
@@ -79,6 +80,7 @@
 //
 //	config.go, validate.go       the configuration and its rules
 //	workload.go, samples.go      the record distributions; the user's own values, keys and headers
+//	samplefiles.go               reading samples from the user's files
 //	workloadfile.go              YAML workloads; openmessaging.go translates OpenMessaging Benchmark files
 //	options.go                   client options, and hints for failed connections
 //	run.go, preflight.go         Run and the session; the checks before anything is sent

@@ -30,7 +30,8 @@ type AgentResult struct {
 	Response   *Quantiles `json:"response_ns"`
 	ClientCPUS float64    `json:"client_cpu_s"`
 	Capacity   float64    `json:"generator_capacity_per_s"` // 0 if not measured
-	// WallOffset is how far the agent's wall clock is ahead of the coordinator's. It affects no measurement.
+	// WallOffset is how far the agent's wall clock is ahead of the coordinator's. Latencies and timestamps
+	// use the coordinator's clock. If the agent's wall clock is behind, its records time out later by that much.
 	WallOffset time.Duration `json:"wall_offset_ns"`
 	// Failure says why the agent was lost. It is empty if the agent completed the run.
 	Failure string `json:"failure,omitempty"`

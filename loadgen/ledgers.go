@@ -14,9 +14,6 @@ import (
 // agent therefore sends every other agent the outcomes of the records that it wrote to that agent's partitions. The
 // coordinator relays these ledgers in small pieces, so its memory does not depend on their size.
 
-// ledgerPieceBytes is the size of the pieces in which ledgers are relayed.
-const ledgerPieceBytes = 256 << 10
-
 // ledgerKey identifies the records that one producer wrote to one partition.
 type ledgerKey struct {
 	Producer int
@@ -66,7 +63,7 @@ func (s *session) relayLedgers(ctx context.Context) error {
 					return err
 				}
 				piece := reply.([]byte)
-				more = len(piece) == ledgerPieceBytes
+				more = len(piece) == pieceBytes
 				if _, err := to.apply(ctx, importStep{From: from.part.Index, Piece: piece, More: more}); err != nil {
 					return err
 				}
@@ -77,7 +74,7 @@ func (s *session) relayLedgers(ctx context.Context) error {
 }
 
 // exportStep returns the next piece of the ledgers that another agent needs, as a []byte. The last piece is shorter
-// than ledgerPieceBytes.
+// than pieceBytes.
 type exportStep struct {
 	For   int
 	First bool
@@ -99,7 +96,7 @@ func (e exportStep) apply(_ context.Context, l *load) (any, error) {
 		}
 		l.ledgers.outgoing = b.Bytes()
 	}
-	piece := l.ledgers.outgoing[:min(len(l.ledgers.outgoing), ledgerPieceBytes)]
+	piece := l.ledgers.outgoing[:min(len(l.ledgers.outgoing), pieceBytes)]
 	l.ledgers.outgoing = l.ledgers.outgoing[len(piece):]
 	return piece, nil
 }

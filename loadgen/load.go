@@ -58,6 +58,7 @@ type load struct {
 	gate     gate       // pauses the consumers while a backlog is built
 	fetchErr client.Errors
 
+	samples  []byte // on an agent, the encoded samples until the plan arrives
 	ledgers  importedLedgers
 	verified atomic.Int64 // records read back so far
 }
@@ -112,6 +113,7 @@ func (l *load) close() {
 func (l *load) openWindow(w windowStep) {
 	l.win.start, l.win.warmEnd, l.win.records = w.Start, w.WarmEnd, l.cfg.Records
 	l.timedFrom.Store(w.WarmEnd)
+	l.clk.adjust(l.clk.now())
 	l.budget.Store(share(l.cfg.Records, l.part.Index, l.part.Of))
 	l.sending, l.endSend = context.WithCancel(context.Background())
 	l.deadline = time.AfterFunc(math.MaxInt64, l.endSend)
@@ -142,8 +144,10 @@ func (l *load) stop() {
 func (l *load) send(ctx context.Context) error {
 	defer context.AfterFunc(ctx, l.stop)()
 	ctx = l.sending
-	if !client.Sleep(ctx, time.Duration(l.win.start-l.clk.now())) {
-		return nil
+	for l.clk.now() < l.win.start { // an agent's clock may be set back during the sleep
+		if !client.Sleep(ctx, time.Duration(l.win.start-l.clk.now())) {
+			return nil
+		}
 	}
 	l.began.Store(l.clk.now())
 	var wg sync.WaitGroup

@@ -38,8 +38,9 @@ func (c *clock) now() int64 {
 	return int64(time.Since(c.base)) + c.shift.Load()
 }
 
-// adjust detects jumps of the wall clock, so that record timestamps keep matching the wall clock. The client computes a
-// record's age from its timestamp, and would time out records with stale timestamps.
+// adjust detects jumps of the wall clock, and the shift of an agent's clock, so that record timestamps keep matching
+// the wall clock. The client computes a record's age from its timestamp, and would time out records with stale
+// timestamps.
 func (c *clock) adjust(ns int64) {
 	if c.manual == nil {
 		c.ahead.Store(int64(time.Now().Round(0).Sub(c.wallAt(ns))))

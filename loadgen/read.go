@@ -53,7 +53,7 @@ func Read(ctx context.Context, cfg Config) (*Result, error) {
 
 // partitionBounds fetches the start and end offset of every partition.
 func (s *session) partitionBounds(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ConnectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.adminTimeout())
 	defer cancel()
 	if s.first, err = s.topics.Begins(ctx); err == nil {
 		s.final, err = s.topics.Ends(ctx)

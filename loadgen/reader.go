@@ -72,12 +72,9 @@ func (t *target) fetch(ctx context.Context, r reading, more []kgo.Opt) error {
 		return usage("reader: %w", err)
 	}
 	defer cl.Close()
-	ended := func(index int32) { // stop fetching the partition, because other clients might keep appending
-		delete(next, index)
-		topic, partition := t.layout.Locate(index)
-		cl.PauseFetchPartitions(map[string][]int32{topic: {partition}})
-	}
 	for len(next) > 0 {
+		// A pause costs time in proportion to all paused partitions, so pause only those that would keep delivering.
+		pause := map[string][]int32{}
 		fetches := cl.PollFetches(ctx)
 		damaged, err := t.undecodable(fetches)
 		if err = cmp.Or(context.Cause(ctx), err); err != nil {
@@ -88,17 +85,23 @@ func (t *target) fetch(ctx context.Context, r reading, more []kgo.Opt) error {
 		}
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			index, ours := t.layout.Index(p.Topic, p.Partition)
-			if _, unfinished := next[index]; !ours || !unfinished || len(p.Records) == 0 {
+			if !ours || len(p.Records) == 0 {
 				return
 			}
 			end, list := r.to[index], p.Records
+			if list[len(list)-1].Offset >= end { // another client keeps appending
+				pause[p.Topic] = append(pause[p.Topic], p.Partition)
+			}
+			if _, unfinished := next[index]; !unfinished {
+				return
+			}
 			next[index] = list[len(list)-1].Offset + 1
 			for len(list) > 0 && list[len(list)-1].Offset >= end {
 				list = list[:len(list)-1]
 			}
 			r.take(index, list)
 			if next[index] >= end {
-				ended(index)
+				delete(next, index)
 			}
 		})
 		for _, index := range damaged {
@@ -106,8 +109,13 @@ func (t *target) fetch(ctx context.Context, r reading, more []kgo.Opt) error {
 				if err := r.broken(t.offence(index, offset)); err != nil {
 					return err
 				}
-				ended(index)
+				delete(next, index)
 			}
+			topic, partition := t.layout.Locate(index)
+			pause[topic] = append(pause[topic], partition)
+		}
+		if len(pause) > 0 {
+			cl.PauseFetchPartitions(pause)
 		}
 	}
 	return nil

@@ -1,7 +1,6 @@
 package loadgen
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +54,7 @@ func newSession(cfg Config) *session {
 // Run fails with ErrUsage, ErrUnreachable, ErrNothingAcked, ErrIncomplete, ErrAgent or ErrInterrupted. It returns a
 // result together with an error in these cases:
 //
-//   - The error is ErrInterrupted.
+//   - The error is ErrInterrupted, and sending had begun.
 //   - The error is ErrIncomplete, or the cluster became unreachable at the end. The result then has no verification.
 //   - An agent was lost after sending began. The other agents stop, and the result has no verification.
 //   - Only the deletion of the topic failed.
@@ -71,7 +70,11 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	defer func() { err = s.cleanUp(context.WithoutCancel(ctx), r, err) }()
 	for _, step := range []func(context.Context) error{s.open, s.preflight, s.prepare, s.startConsumers} {
 		err := step(ctx)
-		if err = cmp.Or(s.crew.failure(), err); err != nil {
+		if lost := s.crew.failure(); lost != nil {
+			return nil, lost
+		} else if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+			return nil, interruptedSetup{err}
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -97,6 +100,20 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	return r, err
 }
 
+// interruptedSetup is the error of a run that was interrupted before it sent a record. It matches both ErrInterrupted
+// and the error of the cancelled step, but its text does not blame the cluster.
+type interruptedSetup struct{ cause error }
+
+func (e interruptedSetup) Error() string   { return "interrupted before the load began" }
+func (e interruptedSetup) Unwrap() []error { return []error{ErrInterrupted, e.cause} }
+
+// announce reports the start of a phase of the preparation or the clean-up that takes a noticeable time.
+func (s *session) announce(phase string) {
+	if s.cfg.Progress != nil {
+		s.cfg.Progress(Progress{Phase: phase})
+	}
+}
+
 // cleanUp stops all clients, deletes the run's groups, and deletes the topics that the run created if the configuration
 // asks for it. The arguments are the run's outcome, and the result is the run's new error.
 func (s *session) cleanUp(ctx context.Context, r *Result, err error) error {
@@ -118,6 +135,9 @@ func (s *session) cleanUp(ctx context.Context, r *Result, err error) error {
 		return fmt.Errorf("%w; topic %s is kept: its records were not verified", err,
 			strings.Join(made[:min(len(made), 10)], ", "))
 	default:
+		if len(made) >= manyTopics {
+			s.announce("delete")
+		}
 		return errors.Join(err, s.topics.Remove(ctx, s.cfg.ConnectTimeout))
 	}
 	return err
@@ -129,8 +149,12 @@ func (s *session) close() {
 	}
 }
 
-// topicEach is the extra time that each topic gets for being created or described.
-const topicEach = 50 * time.Millisecond
+const (
+	// topicEach is the extra time that each topic gets for being created or described.
+	topicEach = 50 * time.Millisecond
+	// manyTopics is the number of topics from which creating and deleting them are reported as phases.
+	manyTopics = 20
+)
 
 // adminTimeout limits an operation that concerns all topics.
 func (s *session) adminTimeout() time.Duration {
@@ -167,6 +191,9 @@ func (s *session) open(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.adminTimeout())
 	defer cancel()
 	if cfg.Create {
+		if cfg.topicCount() >= manyTopics {
+			s.announce("create")
+		}
 		if err := s.topics.Create(ctx, cfg.Partitions, cfg.RF, cfg.TopicConfigs); err != nil {
 			return cfg.advise(err)
 		}
@@ -205,6 +232,9 @@ func (s *session) startConsumers(ctx context.Context) (err error) {
 	}
 	if !s.cfg.consumes() {
 		return nil
+	}
+	if s.cfg.Groups > 0 {
+		s.announce("join")
 	}
 	return s.crew.tell(ctx, consumeStep{s.first})
 }

@@ -320,7 +320,7 @@ func (p *producer) finished(now int64) bool {
 	if end := l.win.end.Load(); end > 0 {
 		return now >= end
 	}
-	return now >= l.win.warmEnd && l.budget.Add(-1) < 0
+	return (now >= l.win.warmEnd || l.cfg.Warmup == 0) && l.budget.Add(-1) < 0
 }
 
 // saturate sends a record whenever a record buffer is free.

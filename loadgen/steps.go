@@ -20,7 +20,7 @@ type step interface {
 
 func init() {
 	for _, v := range []any{
-		planStep{}, pingStep{}, finishStep{}, checkStep{},
+		samplesStep{}, planStep{}, pingStep{}, finishStep{}, checkStep{},
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
 		pong{}, &sample{}, counters{}, &outcome{}, &Verification{},
@@ -176,21 +176,26 @@ func (countersStep) apply(_ context.Context, l *load) (any, error) {
 }
 
 // drainStep waits for the outstanding responses. The reply is an *outcome.
-type drainStep struct{ Timeout time.Duration }
+type drainStep struct{}
 
-func (d drainStep) apply(ctx context.Context, l *load) (any, error) { return l.drain(ctx, d.Timeout) }
+// rejectedDrainTimeout limits the wait for outstanding responses if the brokers have rejected every record so far.
+const rejectedDrainTimeout = time.Second
 
-// positionsStep returns the next offset of this process's consumers in each partition, as a []int64. It holds one row
-// of all partitions for the consumers without a group, if the run has any, and one row for each group of a topic.
-type positionsStep struct{}
-
-func (positionsStep) apply(_ context.Context, l *load) (any, error) {
-	var all []int64
-	if l.cons != nil {
-		all = l.cons.next.appendTo(all)
+func (drainStep) apply(ctx context.Context, l *load) (any, error) {
+	if _, refused := l.witness.Refused.Snapshot(); refused != "" && l.acked() == 0 {
+		return l.drain(ctx, min(l.cfg.DrainTimeout, rejectedDrainTimeout))
 	}
-	if l.groups != nil {
-		all = l.groups.next.appendTo(all)
+	return l.drain(ctx, l.cfg.DrainTimeout)
+}
+
+// positionsStep returns the next offset of this process's consumers in each partition, as a []int64. With Groups, the
+// reply has one row of all partitions for each group of a topic. Otherwise it has one row, for the consumers without a
+// group.
+type positionsStep struct{ Groups bool }
+
+func (p positionsStep) apply(_ context.Context, l *load) (any, error) {
+	if p.Groups {
+		return l.groups.next.snapshot(), nil
 	}
-	return all, nil
+	return l.cons.next.snapshot(), nil
 }

@@ -127,7 +127,7 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 	if s.cfg.VerifyLive {
 		// At acks 1 and 0, the end offsets may have grown since the consumers last caught up.
 		if s.behind == nil {
-			s.behind = s.catchUp(ctx, s.final)
+			s.behind = s.catchUp(ctx, s.final, false)
 		}
 		if s.behind != nil {
 			return nil, fmt.Errorf("%w: %w", ErrIncomplete, s.behind)

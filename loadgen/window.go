@@ -47,7 +47,7 @@ func (s *session) takeMark() (m mark) {
 	if s.cfg.Warmup == 0 || s.cfg.System != nil || m.err != nil {
 		return m
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ConnectTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), s.adminTimeout())
 	defer cancel()
 	m.ends, m.err = s.loaded.Ends(ctx)
 	m.at = s.clk.wallAt((asked + s.clk.now()) / 2)
