@@ -272,6 +272,8 @@ func TestJudgeOfARate(t *testing.T) {
 			false},
 		"slow consumers": {func(r *lab.LoadResult) { r.Report.E2E = &loadgen.Quantiles{P50: 51e6} }, "fall behind",
 			false},
+		"stuck consumers": {func(r *lab.LoadResult) { r.Detail.Consumption = &loadgen.Consumption{} }, "fall behind",
+			false},
 		"failed":  {func(r *lab.LoadResult) { r.Report.Failed = 1 }, "1 failed", false},
 		"unknown": {func(r *lab.LoadResult) { r.Report.Unknown = 2 }, "2 with unknown outcome", false},
 		"unsent":  {func(r *lab.LoadResult) { r.Detail.Unsent = 3 }, "3 not sent", false},

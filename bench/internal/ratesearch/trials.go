@@ -206,6 +206,8 @@ func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 	case float64(res.Detail.After)-expectedInFlight(res) > backlogShareMax*float64(res.Detail.Confirmed):
 		return fmt.Sprintf("the backlog grows: %d of %d records were answered after the window",
 			res.Detail.After, res.Detail.Confirmed), false
+	case r.E2E == nil && res.Detail.Consumption != nil:
+		return "the consumers fall behind: they did not receive every record", false
 	case r.E2E != nil && float64(r.E2E.P50-r.Response.P50) > backlogShareMax*float64(res.Detail.Window):
 		// The median ignores a short pause, but it grows with the window if the consumers are too slow.
 		return fmt.Sprintf("the consumers fall behind: the median end-to-end latency is %v",
