@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"dyno/internal/exitcode"
+	"dyno/internal/textfile"
 
 	"github.com/spf13/cobra"
 )
@@ -17,9 +18,11 @@ func usageError(format string, args ...any) error {
 	return exitcode.Errorf(exitcode.Usage, format, args...)
 }
 
-// oneLine formats err as a single line. Joined errors would otherwise span several lines.
+// oneLine formats err as a single line. Joined errors would otherwise span several lines. The error may quote a
+// broker or an agent, so control characters are replaced.
 func oneLine(err error) string {
-	return strings.Join(strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
+	lines := strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' })
+	return textfile.Printable(strings.Join(lines, "; "))
 }
 
 func noArgs(cmd *cobra.Command, args []string) error {

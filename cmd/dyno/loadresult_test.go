@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -55,5 +56,11 @@ func TestLoadExitCodes(t *testing.T) {
 		if left, err := os.ReadDir(fl.out); err != nil || len(left) > 0 {
 			t.Errorf("stale files: %v, %v", left, err)
 		}
+	}
+}
+
+func TestErrorLineIsPrintable(t *testing.T) {
+	if got := oneLine(errors.New("denied\x1b[2J\r\nagain")); got != "denied\ufffd[2J; again" {
+		t.Errorf("the line is %q", got)
 	}
 }
