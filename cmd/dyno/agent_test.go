@@ -3,6 +3,8 @@ package main
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -108,5 +110,22 @@ func TestLongInterruptKeepsAgentResults(t *testing.T) {
 	}
 	if d := result(); !d.Interrupted || d.Fleet.Agents[0].Failure != "" || d.Fleet.Agents[1].Failure != "" {
 		t.Errorf("interrupted: %v, agents: %+v", d.Interrupted, d.Fleet.Agents)
+	}
+}
+
+func TestSignalEndsUnpack(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "dyno", "unpack", "--out", t.TempDir())
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	_, inErr = io.WriteString(in, "progress\n")
+	_, outErr = bufio.NewReader(out).ReadString('\n') // the command is now waiting for the next line
+	if err := errors.Join(inErr, outErr, cmd.Process.Signal(syscall.SIGTERM)); err != nil {
+		t.Error(err)
+	}
+	if cmd.Wait() == nil {
+		t.Error("the command succeeded without a result")
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"os/signal"
 
 	"dyno/internal/exitcode"
 	"dyno/internal/fleet"
@@ -26,6 +27,7 @@ The exit code is the exit code of the load, or 69 if the log contains no complet
 			if err := ensureWritable(result.out); err != nil {
 				return err
 			}
+			signal.Reset(shutdownSignals()...) // the context cannot interrupt a read of standard input
 			code, err := fleet.Unpack(cmd.InOrStdin(), cmd.OutOrStdout(), result.out)
 			if err == nil && code != 0 {
 				return exitcode.Errorf(code, "the load exited with code %d; its result is in %s", code, result.out)

@@ -16,11 +16,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"dyno/internal/textfile"
 )
 
 const (
 	// archiveBytesMax keeps the encoded archive below the 10 MiB at which the kubelet rotates a log by default.
 	archiveBytesMax = 6 << 20
+	// unpackedBytesMax limits the total size of the files that Unpack writes.
+	unpackedBytesMax = 1 << 30
 	// archivePrefix starts each line of an archive in a log.
 	archivePrefix    = "dyno-result "
 	archiveLineBytes = 3000
@@ -83,7 +87,7 @@ func Unpack(log io.Reader, rest io.Writer, dir string) (code int, err error) {
 	lines.Buffer(nil, logLineBytesMax)
 	for lines.Scan() {
 		if text, ok := strings.CutPrefix(lines.Text(), archivePrefix); !ok {
-			fmt.Fprintln(rest, lines.Text())
+			fmt.Fprintln(rest, textfile.Printable(lines.Text()))
 		} else if len(encoded) < 2*archiveBytesMax {
 			encoded = append(encoded, text...)
 		}
@@ -99,11 +103,31 @@ func Unpack(log io.Reader, rest io.Writer, dir string) (code int, err error) {
 	if err == nil {
 		archive, err = zip.NewReader(bytes.NewReader(raw), int64(len(raw)))
 	}
+	if err == nil {
+		code, err = checkArchive(archive)
+	}
 	if err != nil {
 		return 0, fmt.Errorf("the result in the log is incomplete or damaged: %w", err)
 	}
 	if err := os.CopyFS(dir, archive); err != nil {
 		return 0, fmt.Errorf("failed to save the result: %w", err)
 	}
-	return strconv.Atoi(archive.Comment)
+	return code, nil
+}
+
+// checkArchive returns the exit code in an archive, or an error if the archive is not a small directory of regular
+// files. Package zip reads no more of a file than the size that the archive declares.
+func checkArchive(archive *zip.Reader) (code int, err error) {
+	room := uint64(unpackedBytesMax)
+	for _, f := range archive.File {
+		if !f.Mode().IsRegular() || strings.ContainsAny(f.Name, `/\`) {
+			return 0, fmt.Errorf("%q is not a file of a result", f.Name)
+		}
+		if f.UncompressedSize64 > room {
+			return 0, fmt.Errorf("the files exceed %d MiB", unpackedBytesMax>>20)
+		}
+		room -= f.UncompressedSize64
+	}
+	n, err := strconv.ParseUint(archive.Comment, 10, 8) // the exit code 256 would count as success
+	return int(n), err
 }

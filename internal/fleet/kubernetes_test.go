@@ -1,9 +1,11 @@
 package fleet
 
 import (
+	"archive/zip"
 	"bytes"
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"io"
 	"maps"
 	"os"
@@ -150,6 +152,34 @@ func TestArchive(t *testing.T) {
 	wantError(t, err, "the log contains no result")
 	if code, err := Unpack(strings.NewReader(pack(t, filepath.Join(dir, "none"), 64)), io.Discard, dir); code != 64 {
 		t.Errorf("a load without a directory gives the code %d: %v", code, err)
+	}
+}
+
+func TestUnpackRejectsForeignArchives(t *testing.T) {
+	const half = unpackedBytesMax/2 + 1
+	for _, c := range []struct {
+		text, code string
+		files      []zip.FileHeader
+	}{
+		{"not a file of a result", "0", []zip.FileHeader{{Name: "../a"}}},
+		{"not a file of a result", "0", []zip.FileHeader{{Name: "link/a"}}},
+		{"exceed 1024 MiB", "0", []zip.FileHeader{{Name: "a", UncompressedSize64: half},
+			{Name: "b", UncompressedSize64: half}}},
+		{"out of range", "256", []zip.FileHeader{{Name: "a"}}},
+	} {
+		var archive, rest bytes.Buffer
+		w, dir := zip.NewWriter(&archive), t.TempDir()
+		for _, f := range c.files {
+			must(w.CreateRaw(&f))
+		}
+		if err := errors.Join(w.SetComment(c.code), w.Close()); err != nil {
+			t.Fatal(err)
+		}
+		log := "\x1b[2J\n" + archivePrefix + base64.StdEncoding.EncodeToString(archive.Bytes())
+		_, err := Unpack(strings.NewReader(log), &rest, dir)
+		if wantError(t, err, c.text); len(must(os.ReadDir(dir))) > 0 || rest.String() != "\ufffd[2J\n" {
+			t.Errorf("%s: a file was written, or the rest of the log is %q", c.text, &rest)
+		}
 	}
 }
 
