@@ -240,7 +240,7 @@ func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng 
 	if s := cfg.Workload.ownSamples(); o.Size >= proof.HeaderBytes {
 		s.Bodies = values
 	} else {
-		s.Values = values
+		s.Values, w.file.Size = values, strconv.Itoa(proof.HeaderBytes) // Values replace the size, which must be valid
 		w.note("messageSize: %d is too small for the verification data, which is sent in a record header", o.Size)
 	}
 	return nil

@@ -105,7 +105,9 @@ func TestOpenMessagingSettings(t *testing.T) {
 				return c.Workload.Keys.Kind == "uniform" && len(c.Workload.Samples.Keys) == 1e4
 			}, ""},
 		{rate + "messageSize: 8\nuseRandomizedPayloads: true\n", "", Config{},
-			func(c *Config) bool { return len(c.Workload.Samples.Values[0]) == 8 }, "record header"},
+			func(c *Config) bool {
+				return len(c.Workload.Samples.Values[0]) == 8 && c.Workload.Size.Fixed >= 40
+			}, "record header"},
 		{rate + "existingTopicList: [a, b]\ntopics: 0\nproducersPerTopic: 2\n", "topic", Config{Topic: "a,b"},
 			func(c *Config) bool { return c.Producers == 4 && c.Topics == 0 }, "2 topics"},
 		{strings.Replace(openMessaging, "Ratio: 0.9", "Ratio: 0", 1), "", Config{},
