@@ -233,7 +233,7 @@ func (w *workloadReader) translateValues(o *openMessagingFile, cfg *Config, rng 
 	case o.Random:
 		values = o.drawFromPool(rng)
 	default:
-		if values, err = w.readPayload(o, rng); err != nil {
+		if values, err = w.readPayload(o, cfg, rng); err != nil {
 			return w.doc.Errorf("payloadFile", "payloadFile: %w", err)
 		}
 	}
@@ -262,8 +262,10 @@ func (o *openMessagingFile) drawFromPool(rng *rand.ChaCha8) [][]byte {
 
 // readPayload reads the payload file or directory. If there is none, it returns one value of random hexadecimal digits,
 // like the payloads of OpenMessaging's own workloads.
-func (w *workloadReader) readPayload(o *openMessagingFile, rng *rand.ChaCha8) (values [][]byte, err error) {
-	switch path := w.findPayload(o.PayloadFile); {
+func (w *workloadReader) readPayload(o *openMessagingFile, cfg *Config, rng *rand.ChaCha8) (values [][]byte,
+	err error) {
+	path := w.findPayload(o.PayloadFile)
+	switch {
 	case path == "":
 		w.note("payloadFile %q was not found: every record gets the same %d random hexadecimal digits instead",
 			o.PayloadFile, o.Size)
@@ -274,6 +276,7 @@ func (w *workloadReader) readPayload(o *openMessagingFile, rng *rand.ChaCha8) (v
 		values = make([][]byte, 1)
 		values[0], err = readSampleFile(path)
 	}
+	cfg.Workload.ownSamples().Sources[o.PayloadFile] = path
 	for _, v := range values {
 		if err == nil && len(v) != o.Size {
 			err = fmt.Errorf("the payload has %d bytes, but messageSize is %d", len(v), o.Size)

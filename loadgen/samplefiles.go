@@ -2,9 +2,11 @@ package loadgen
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,6 +40,8 @@ func (f SampleFiles) AddTo(w *Workload) (err error) {
 		return nil
 	}
 	s := w.ownSamples()
+	maps.Copy(s.Sources, map[string]string{f.Values: f.Values, f.Keys: f.Keys, f.Headers: f.Headers})
+	delete(s.Sources, "")
 	if f.Values != "" {
 		if s.Values, err = readSamples(f.Values); err != nil {
 			return usage("values-from: %w", err)
@@ -58,10 +62,8 @@ func (f SampleFiles) AddTo(w *Workload) (err error) {
 
 // ownSamples replaces w.Samples with a copy that the caller may change, because copies of a Config share the pointer.
 func (w *Workload) ownSamples() *Samples {
-	var s Samples
-	if w.Samples != nil {
-		s = *w.Samples
-	}
+	s := *cmp.Or(w.Samples, new(Samples))
+	s.Sources = maps.Collect(maps.All(s.Sources))
 	w.Samples = &s
 	return &s
 }

@@ -42,7 +42,8 @@ func TestSampleFiles(t *testing.T) {
 		t.Fatalf("a copy of the workload got the headers %v: %v", earlier.Samples.Headers, err)
 	}
 	const want = `{["{\"a\": \"ö\"}" " b " "c"] [] ["\ufeffx\n" "\xff\x00\r\n"] ` +
-		`[[{"b" "x,\"y\""} {"a" "1.50"} {"b" "true"} {"n" ""} {"e" ""}] []]}`
+		`[[{"b" "x,\"y\""} {"a" "1.50"} {"b" "true"} {"n" ""} {"e" ""}] []] ` +
+		`map["binary":"binary" "headers":"headers" "lines":"lines"]}`
 	if got := fmt.Sprintf("%q", *w.Samples); got != want {
 		t.Fatalf("got  %s\nwant %s", got, want)
 	}

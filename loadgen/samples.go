@@ -23,6 +23,9 @@ type Samples struct {
 	Keys [][]byte
 	// Headers holds sets of record headers. Each record carries one set.
 	Headers [][]kgo.RecordHeader
+	// Sources lists the files and directories that SampleFiles.AddTo and ReadWorkload read the samples from. Each key
+	// is the first path that they tried, and its value is the path at which they found the samples.
+	Sources map[string]string `json:"-"`
 }
 
 // ProofHeader is the name of the record header that holds the verification data if the value is the user's own.

@@ -162,8 +162,9 @@ headers-from: ./h
 	want := Config{Create: true, Rate: 5, Topics: 2, Partitions: 3, Groups: 4, RebalanceEvery: 5 * time.Second,
 		TopicConfigs: map[string]string{"retention.ms": "1", "cleanup.policy": "compact,delete"}, Backlog: 3 << 29,
 		BacklogDrain: 0.5, BatchBytes: 16384, ClientID: "shop", Workload: Workload{Samples: cfg.Workload.Samples}}
+	cfg.Workload.Samples.Sources = nil
 	if samples := fmt.Sprintf("%s", *cfg.Workload.Samples); !reflect.DeepEqual(cfg, want) || notes != "" ||
-		samples != "{[value] [] [key] [[{a b}]]}" {
+		samples != "{[value] [] [key] [[{a b}]] map[]}" {
 		t.Errorf("got  %+v, %s, %q\nwant %+v", cfg, samples, notes, want)
 	}
 	cfg, notes = load(Config{}, "size", "groups", "backlog")

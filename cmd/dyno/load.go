@@ -73,7 +73,7 @@ OpenMessaging Benchmark workloads are accepted too. A workload file has these ke
 			if err := fl.apply(cmd, &cfg); err != nil {
 				return exitcode.Wrap(exitcode.Usage, err)
 			}
-			if fl.agents.printsManifest() {
+			if fl.agents.kubernetes {
 				if _, err := fl.result.limits(cmd, &cfg); err != nil {
 					return err
 				}

@@ -3,8 +3,8 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
-	"slices"
 	"strings"
 
 	"dyno/internal/exitcode"
@@ -15,23 +15,19 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func (fl *agentFlags) printsManifest() bool { return fl.kubernetes }
-
 // printManifest prints the manifest on standard output, and the instructions on standard error.
 func (fl *agentFlags) printManifest(cmd *cobra.Command, cfg loadgen.Config) error {
 	value := func(flag string) string { return cmd.Flag(flag).Value.String() }
 	job := fleet.Job{Name: fl.name, Image: fl.image, Agents: fl.count, Timeout: fl.timeout,
-		Out: cmp.Or(value("out"), "load-result")}
+		Out: cmp.Or(value("out"), "load-result"), Files: map[string]string{}}
 	if file := value("workload"); file != "" {
-		if err := job.AddWorkload(file); err != nil {
-			return exitcode.Wrap(exitcode.Usage, err)
-		}
+		job.Files[file] = file
+	}
+	if samples := cfg.Workload.Samples; samples != nil {
+		maps.Copy(job.Files, samples.Sources)
 	}
 	// Parsing the command line again yields each value as it was typed.
 	err := cmd.Flags().ParseAll(os.Args[1:], func(f *pflag.Flag, value string) error {
-		if slices.Contains([]string{"values-from", "keys-from", "headers-from"}, f.Name) {
-			job.Files = append(job.Files, value)
-		}
 		if f.Name != "out" && !strings.HasPrefix(f.Name, "agents") && !strings.HasPrefix(f.Name, "kubernetes") {
 			job.Args = append(job.Args, "--"+f.Name+"="+value)
 		}

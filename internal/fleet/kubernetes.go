@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -40,11 +41,11 @@ type Job struct {
 	Timeout     time.Duration // see Coordinator.Timeout
 	Args        []string      // the flags of `dyno load` that describe the load
 	Out         string        // the directory that the instructions fetch the result to
-	Files       []string      // files and directories that the manifest contains
 	SecretFiles []string      // files and directories that the manifest only refers to
 	SecretEnv   []string      // environment variables that the manifest only refers to
-
-	payload, payloadSource string // the path of a workload's payloadFile in the pod, and on this machine
+	// Files lists the files and directories that the manifest contains. Each key is a path in the pod, and its value is
+	// the path on this machine.
+	Files map[string]string
 }
 
 // manifest is the input of the template.
@@ -116,13 +117,8 @@ func (m *manifest) addInputs() error {
 			return fmt.Errorf("failed to read a login file: %w", err)
 		}
 	}
-	for _, path := range m.Files {
-		if err := m.addFile(path, path, false); err != nil {
-			return err
-		}
-	}
-	if m.payload != "" {
-		if err := m.addFile(m.payloadSource, m.payload, false); err != nil {
+	for _, target := range slices.Sorted(maps.Keys(m.Files)) {
+		if err := m.addFile(m.Files[target], target, false); err != nil {
 			return err
 		}
 	}

@@ -51,7 +51,7 @@ func TestManifest(t *testing.T) {
 	j := testJob()
 	j.Args = []string{"--topic=$(HOME) $$ \"a\": #b\n---\n\\ \u0085\u2028\U0001F600\x7f"}
 	j.SecretFiles = []string{writeFile(t, "it's", secret), writeFile(t, filepath.Join(dir, "a,b"), secret)}
-	j.Files = []string{"load.yaml", "./load.yaml", "it's", filepath.Dir(writeFile(t, "../samples/1", "one"))}
+	j.Files = samePaths("load.yaml", "./load.yaml", "it's", filepath.Dir(writeFile(t, "../samples/1", "one")))
 	j.SecretEnv = []string{"PASSWORD"}
 	text, steps, err := j.Render()
 	if err != nil {
@@ -86,7 +86,7 @@ func TestManifest(t *testing.T) {
 		strings.Contains(steps, "server-side") {
 		t.Errorf("the instructions are:\n%s", steps)
 	}
-	j.Files = []string{writeFile(t, "large", strings.Repeat("x", configMapBytesMax))}
+	j.Files = samePaths(writeFile(t, "large", strings.Repeat("x", configMapBytesMax)))
 	if _, steps, err = j.Render(); !strings.Contains(steps, "apply --server-side") {
 		t.Errorf("a large ConfigMap needs a server-side apply: %v\n%s", err, steps)
 	}
@@ -99,8 +99,8 @@ func TestManifestErrors(t *testing.T) {
 		"invalid name":          func(j *Job) { j.Name = "a\nb" },
 		"invalid image":         func(j *Job) { j.Image = "" },
 		"not UTF-8":             func(j *Job) { j.Args = []string{"\xe4"} },
-		"exceed the 1 MiB":      func(j *Job) { j.Files = []string{writeFile(t, "a", half), writeFile(t, "b", half)} },
-		"not a regular file":    func(j *Job) { j.Files = []string{os.DevNull} },
+		"exceed the 1 MiB":      func(j *Job) { j.Files = samePaths(writeFile(t, "a", half), writeFile(t, "b", half)) },
+		"not a regular file":    func(j *Job) { j.Files = samePaths(os.DevNull) },
 		"login file: no such":   func(j *Job) { j.SecretFiles = []string{secret} },
 		"unprintable character": func(j *Job) { j.SecretFiles = []string{writeFile(t, "a\nkind: Pod", "")} },
 		"environment variable":  func(j *Job) { j.SecretEnv = []string{secret + "!"} },
@@ -210,21 +210,11 @@ func TestAddLogin(t *testing.T) {
 	wantError(t, err, "AWS profiles")
 }
 
-func TestAddWorkload(t *testing.T) {
-	t.Chdir(filepath.Dir(writeFile(t, filepath.Join(t.TempDir(), "a", "unused"), "")))
-	writeFile(t, "../payload/1.data", "payload")
-	writeFile(t, "w/keys", "keys")
-	for content, want := range map[string]string{
-		"rate: 5\r\nburst: {duty: 1}\r\nkeys-from: keys\r\nvalues-from: overridden\r\n": "w/keys",
-		"producerRate: 5\npayloadFile: payload/1.data\n":                                "payload/1.data",
-	} {
-		j := testJob()
-		if err := j.AddWorkload(writeFile(t, "w/load.yaml", content)); err != nil {
-			t.Fatal(err)
-		}
-		text, _, err := j.Render()
-		if bytes.Count(text, []byte("name: files, subPath")) != 2 || !bytes.Contains(text, []byte(workDir+"/"+want)) {
-			t.Errorf("want the workload and %s: %v\n%s", want, err, text)
-		}
+// samePaths returns files that have the same path in the pod and on this machine.
+func samePaths(paths ...string) map[string]string {
+	files := map[string]string{}
+	for _, path := range paths {
+		files[path] = path
 	}
+	return files
 }

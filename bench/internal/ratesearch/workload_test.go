@@ -48,6 +48,7 @@ func TestTrialsUseTheWorkload(t *testing.T) {
 		func(flag string) bool { return flag == "rate" }); err != nil {
 		t.Fatal(err)
 	}
+	want.Workload.Samples.Sources = nil
 	want.Rate, want.Records, want.Backlog, want.Producers, want.Duration, want.Warmup = 0, 0, 0, 8, cfg.Trial,
 		cfg.Warmup
 	if got, err := spec.Config(); err != nil || !reflect.DeepEqual(got, want) || cfg.Warmup != time.Second/2 {
