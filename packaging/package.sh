@@ -81,7 +81,8 @@ for target in $targets; do
 	if [ "$os" = linux ]; then
 		debian "$arch"
 	else # macOS has only the commands that need no broker, so delete the other man pages
-		find "$os-$arch/share/man" -type f ! -name dyno-load.1 ! -name dyno-report.1 ! -name dyno-version.1 -delete
+		find "$os-$arch/share/man" -type f ! -name dyno-load.1 ! -name dyno-report.1 ! -name dyno-version.1 \
+			! -name dyno-agent.1 ! -name dyno-unpack.1 -delete
 	fi
 	archive "$os" "$arch"
 done

@@ -83,7 +83,12 @@ OpenMessaging Benchmark workloads are accepted too. A workload file has these ke
 		},
 	}
 	addLoadFlags(cmd, &cfg, &fl)
-	removeStaleOutputFirst(cmd, fl.result.removeStaleOutput)
+	removeStaleOutputFirst(cmd, func() error {
+		if fl.agents.kubernetes {
+			return nil
+		}
+		return fl.result.removeStaleOutput()
+	})
 	return cmd
 }
 
