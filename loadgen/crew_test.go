@@ -13,6 +13,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/timeline"
 )
 
 // Fifty agents with very different latencies send their histograms. The merged percentiles are within 1 % of the
@@ -154,5 +157,20 @@ func TestProgressShowsNoUnmeasuredLatency(t *testing.T) {
 	report(p)
 	if !strings.Contains(out.String(), `"response_p99_ns":null`) || strings.Contains(p.line(), "p99") {
 		t.Errorf("%s%s", &out, p.line())
+	}
+}
+
+// A producer that has not heard from a partition since its leader left waits for that leader, not for its successors.
+func TestStallBelongsToTheLastKnownLeader(t *testing.T) {
+	e := newEvents(newClock(), client.NewLayout([]string{"t"}, []int{1}), []int32{3})
+	for epoch, leader := range []int32{1, 2} {
+		e.noteLeaders([]client.State{{Leaders: []int32{leader}, Epochs: []int32{int32(epoch)}}}, int64(10+10*epoch))
+	}
+	for known, want := range map[time.Duration]int32{5: 3, 15: 1, 25: 2} {
+		e.log.Take()
+		e.add([]timeline.Entry{{Event: Event{Kind: timeline.Stall, From: 30, To: 40}, OfLeader: true, Known: known}}, 0)
+		if got, _ := e.result(0); got[0].Broker != want {
+			t.Errorf("last heard at %d: broker %d, want %d", known, got[0].Broker, want)
+		}
 	}
 }

@@ -31,21 +31,39 @@ type events struct {
 	leaders []leadership // guarded by mu; by partition index
 }
 
-// leadership holds the last change of a partition's leader.
+// leadership holds a partition's leader and its latest changes.
 type leadership struct {
-	leader, former, epoch int32
-	since                 int64 // when the change was noticed
+	leader, epoch int32
+	changes       []leaderChange // oldest first; at most changesMax
+}
+
+type leaderChange struct {
+	former  int32
+	noticed int64
+}
+
+const changesMax = 8
+
+// at returns the leader at the given time.
+func (l *leadership) at(ns int64) int32 {
+	for _, c := range l.changes {
+		if ns < c.noticed {
+			return c.former
+		}
+	}
+	return l.leader
 }
 
 func newEvents(clk *clock, layout *client.Layout, leaders []int32) *events {
 	e := &events{clk: clk, layout: layout, log: timeline.NewLog(clk.now)}
 	for _, leader := range leaders {
-		e.leaders = append(e.leaders, leadership{leader: leader, former: leader, epoch: -1})
+		e.leaders = append(e.leaders, leadership{leader: leader, epoch: -1})
 	}
 	return e
 }
 
-// add adds the entries of a process. It replaces a partition with the broker that led it when the event began.
+// add adds the entries of a process. It replaces a partition with the broker that led it when the producer last heard
+// from it.
 func (e *events) add(entries []timeline.Entry, dropped int64) {
 	if e == nil {
 		return
@@ -55,11 +73,7 @@ func (e *events) add(entries []timeline.Entry, dropped int64) {
 	defer e.mu.Unlock()
 	for _, entry := range entries {
 		if entry.OfLeader {
-			l := &e.leaders[entry.Broker]
-			entry.Broker, entry.OfLeader = l.leader, false
-			if int64(entry.From) < l.since {
-				entry.Broker = l.former
-			}
+			entry.Broker, entry.OfLeader = e.leaders[entry.Broker].at(int64(entry.Known)), false
 		}
 		e.log.Add(entry)
 	}
@@ -115,7 +129,8 @@ func (e *events) noteLeaders(states []client.State, now int64) {
 			}
 			if l.epoch = state.Epochs[p]; leader != l.leader {
 				e.note(timeline.Leader, now, now, l.leader, fmt.Sprintf("to broker %d", leader), 1)
-				l.leader, l.former, l.since = leader, l.leader, now
+				l.changes = append(l.changes[max(0, len(l.changes)+1-changesMax):], leaderChange{l.leader, now})
+				l.leader = leader
 			}
 		}
 	}

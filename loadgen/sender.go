@@ -266,8 +266,9 @@ const stallMin = 500 * time.Millisecond
 // noteEvents records a failed record, and a stall that ends with the record's outcome.
 func (p *producer) noteEvents(s *slot, now int64, err error) {
 	note := func(kind timeline.Kind, from int64, text string) {
-		p.load.witness.Events.Add(timeline.Entry{OfLeader: true, Event: Event{Kind: kind, From: time.Duration(from),
-			To: time.Duration(now), Broker: p.first + s.part, Text: text, Count: 1}})
+		p.load.witness.Events.Add(timeline.Entry{OfLeader: true, Known: time.Duration(p.heard[s.part]),
+			Event: Event{Kind: kind, From: time.Duration(from), To: time.Duration(now), Broker: p.first + s.part,
+				Text: text, Count: 1}})
 	}
 	if since := max(s.sent+int64(p.load.cfg.Linger), p.heard[s.part]); now-since >= int64(stallMin) {
 		note(timeline.Stall, since, "")

@@ -24,6 +24,9 @@ type Entry struct {
 	// OfLeader says that the field Broker holds the index of a partition, whose leader is the broker involved. A
 	// producer knows only the partition. The coordinator of the run follows the leaders.
 	OfLeader bool
+	// Known is when the producer last heard from the partition. The producer sends to the leader of that time until it
+	// learns of a change.
+	Known time.Duration
 }
 
 // Log collects events, and combines the occurrences that belong together. It is safe for concurrent use. The methods
@@ -61,7 +64,7 @@ func (l *Log) Add(e Entry) {
 		gap = 0
 	}
 	key := e
-	key.From, key.To, key.Count = 0, 0, 0
+	key.From, key.To, key.Count, key.Known = 0, 0, 0, 0
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i, ok := l.latest[key]; ok {
