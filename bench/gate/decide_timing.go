@@ -25,6 +25,8 @@ import (
 // An invalid run yields no measurement, so its block is retried. A PASS requires that the head commit has few invalid
 // runs, because discarding those runs could hide its worst results.
 //
+// With Rule.Control, the A/A blocks can keep a metric from counting as worse or as bounded.
+//
 // FAIL is tested before PASS. For example, a statistically significant regression of 3 % fails even if a PASS allows up
 // to 5 %. If the additional runs that retest a suspected regression do not reproduce it, the comparison ends as
 // INCONCLUSIVE. The suspected regression was then caused by the machine or by chance, which does not justify a PASS.
@@ -112,8 +114,11 @@ type Finding struct {
 	ConfirmChange float64 `json:"confirm_change,omitempty"`
 	// Nulls holds the log ratio of each A/A block, which compares the base commit with itself to show the noise.
 	Nulls []float64 `json:"nulls,omitempty"`
-	// NullRange is kept only for compatibility with scripts that read the JSON. It is always an unlimited range,
-	// because the values in Nulls do not affect the verdict.
+	// Control is the size of the median change in the A/A blocks, as a fraction. It is 0 without Rule.Control. Withheld
+	// is true if that change was too large for the metric to count as worse or as bounded.
+	Control  float64 `json:"control,omitempty"`
+	Withheld bool    `json:"withheld,omitempty"`
+	// NullRange is kept only for compatibility with scripts that read the JSON. It is always an unlimited range.
 	NullRange *[2]float64 `json:"null_range,omitempty"`
 }
 
@@ -152,6 +157,9 @@ func (j *judge) decide(d *Decision) {
 		}
 		d.Verdict, d.Reason = Inconclusive,
 			fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", n, open)
+		if noisy := d.metricNames(func(f *Finding) bool { return f.Withheld }); noisy != "" {
+			d.Reason += "; in the control, base differs too much from itself in " + noisy
+		}
 		if open == "" {
 			d.Reason = fmt.Sprintf("every metric is within its bound after %d blocks, but head had too many invalid "+
 				"runs: more than base in %d attempts, fewer in %d", n, head, base)
@@ -169,7 +177,19 @@ func (j *judge) analyse(d *Decision, blocks int) {
 		f.P, f.Change, f.Upper = p[i], math.Expm1(estimate), math.Expm1(upper)
 		f.Candidate = f.P <= j.LookAlpha() && estimate >= math.Log1p(m.Effect)
 		f.Bounded = upper < math.Log1p(m.Bound)
+		if j.Control {
+			f.applyControl(m)
+		}
 	}
+}
+
+// applyControl withdraws the conclusions about a metric that the change in the A/A blocks puts in doubt.
+func (f *Finding) applyControl(m Metric) {
+	f.Control = math.Expm1(math.Abs(stats.Median(f.Nulls)))
+	candidate := f.Candidate && f.Change > f.Control
+	bounded := f.Bounded && (1+f.Change)*(1+f.Control) < 1+m.Bound
+	f.Withheld = candidate != f.Candidate || bounded != f.Bounded
+	f.Candidate, f.Bounded = candidate, bounded
 }
 
 // firstValues returns each metric's log ratios (see logRatio) in the first blocks, multiplied by the given sign.
@@ -228,7 +248,7 @@ func (j *judge) describe(d *Decision) {
 		_, f.Sigma = stats.MeanDeviation(y)
 		f.Low, f.High, f.PBetter = math.Expm1(low), math.Expm1(high), better[i]
 		f.Detectable = j.Detectable(m, f.Sigma, d.Look)
-		f.Improved = f.PBetter <= j.LookAlpha() && stats.HodgesLehmann(y) <= -math.Log1p(m.Effect)
+		f.Improved = f.PBetter <= j.LookAlpha() && stats.HodgesLehmann(y) <= -math.Log1p(max(m.Effect, f.Control))
 	}
 }
 

@@ -195,3 +195,35 @@ func TestAHeadWithInvalidRunsDoesNotPass(t *testing.T) {
 		}
 	}
 }
+
+// The A/A blocks withhold a conclusion only if they are a control, and only if their change could explain it.
+func TestTheControlWithholdsAVerdict(t *testing.T) {
+	for _, c := range []struct {
+		control       bool
+		worse, itself float64 // the changes in the first metric, between the commits and in the A/A blocks
+		want          Verdict
+	}{
+		{true, 0.08, 0.01, Fail}, {true, 0.08, 0.2, Inconclusive}, {true, 0.08, -0.2, Inconclusive},
+		{true, 0, 0.01, Pass}, {true, 0, 0.2, Inconclusive}, {true, -0.5, 0.2, Pass},
+		{false, 0.08, 0.2, Fail}, {false, 0, 0.2, Pass},
+	} {
+		rule, e := sequential(), measured(0.005, c.worse, 0, 0, 0)
+		rule.Control = c.control
+		for _, b := range e.Blocks {
+			for i, run := range b.Runs {
+				if b.AA && b.side(i) == 1 {
+					run.Values[rule.Metrics[0].Name] *= 1 + c.itself
+				}
+			}
+		}
+		d := judged(t, rule, e)
+		if withheld := c.want == Inconclusive; d.Verdict != c.want || d.Findings[0].Withheld != withheld ||
+			strings.Contains(d.Reason, "base differs too much from itself") != withheld {
+			t.Errorf("%+v: %s: %s; %+v", c, d.Verdict, d.Reason, d.Findings[0])
+		}
+	}
+	rule := Default()
+	if rule.Control = true; rule.Reachable() == nil {
+		t.Error("a control without A/A blocks was accepted")
+	}
+}

@@ -39,9 +39,13 @@ type Rule struct {
 	// significance level of that retest.
 	Confirm      int     `json:"confirm"`
 	ConfirmAlpha float64 `json:"confirm_alpha"`
-	// Nulls is the number of A/A blocks, which compare base with itself. They show the machine's noise and do not
-	// affect the verdict.
+	// Nulls is the number of A/A blocks, which compare base with itself. They show the machine's noise, and affect
+	// the verdict only if Control is true.
 	Nulls int `json:"nulls"`
+	// Control makes the A/A blocks a control. A metric cannot fail unless its regression exceeds its change in the A/A
+	// blocks, and cannot pass unless both changes together are below Metric.Bound. The control can only
+	// withhold a conclusion.
+	Control bool `json:"control,omitempty"`
 	// NullChance is kept only for compatibility with scripts that read the JSON. It is the probability that an A/A
 	// result lies within Finding.NullRange, and is always 1.
 	NullChance float64 `json:"null_chance"`
@@ -162,6 +166,9 @@ func (r Rule) validate() error {
 	if r.Confirm < 2 || r.Nulls < 0 {
 		return fmt.Errorf("%w: want at least 2 confirmation blocks (got %d) and at least 0 A/A blocks (got %d)",
 			ErrRule, r.Confirm, r.Nulls)
+	}
+	if r.Control && r.Nulls == 0 {
+		return fmt.Errorf("%w: a control needs at least one A/A block", ErrRule)
 	}
 	return nil
 }
