@@ -1,6 +1,6 @@
 // Package process starts, monitors and stops the child processes of a measurement. A Process is any child. A Job is
 // one measurement that a child performs on request. A Cluster is a set of broker processes, which can be stopped
-// together or one at a time.
+// together or one at a time. A Family is a user's shell command and all processes that the command started.
 //
 // Each Process has one goroutine, which waits for the child to exit. Calls that address several children use one
 // goroutine for each child and wait for them.

@@ -108,18 +108,22 @@ func Launch(name string, cmd *exec.Cmd) (*Process, error) {
 func (p *Process) reap() {
 	defer close(p.Exited)
 	pid := p.Cmd.Process.Pid
-	for {
-		err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		if !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
+	awaitExit(pid)
 	_ = syscall.Kill(-pid, syscall.SIGKILL) // usually fails because no process is left
 	err := p.Cmd.Wait()
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil
 	}
 	p.Err = err
+}
+
+// awaitExit waits until a child has exited, without reaping it.
+func awaitExit(pid int) {
+	for {
+		if err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil); !errors.Is(err, unix.EINTR) {
+			return
+		}
+	}
 }
 
 // Stop sends SIGTERM to the child, and kills its process group if the grace period expires. It is idempotent. It
