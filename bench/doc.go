@@ -22,6 +22,8 @@
 //
 // Other topics:
 //
+//	comparing running clusters     internal/compare/clusters.go; topics and settings are in internal/anybroker
+//	commits of another broker      internal/compare/project.go; dyno.yaml is read in internal/anybroker
 //	exact counters                 counters/replay; their verdict is in gate/decide_counters.go
 //	faults that test the gate      internal/compare/mutants.go, and the mutants_* files of each package
 //	history of main, gate trials   internal/history
@@ -38,7 +40,7 @@
 //	checks for every change        /.ci/run
 //
 // The internal packages are layered. Each may import only the packages before it in this list: machine, process,
-// conclusion, report, lab, benchmark, scenario, ratesearch, experiments, compare, history.
+// conclusion, report, lab, benchmark, scenario, ratesearch, experiments, anybroker, compare, history.
 //
 // # Measurement design
 //

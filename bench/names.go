@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"dyno/bench/bisect"
+	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/experiments"
@@ -15,6 +16,7 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch"
 	"dyno/bench/record"
+	"dyno/internal/textfile"
 )
 
 type (
@@ -29,8 +31,12 @@ type (
 	// Cell is one configuration of an experiment. It is measured either by child processes that each do a fixed amount
 	// of work, or by calling its Measure function.
 	Cell = lab.Cell
+	// ClustersConfig makes Compare compare two running clusters, or two settings of one cluster.
+	ClustersConfig = compare.Clusters
 	// CompareConfig configures a comparison of two commits.
 	CompareConfig = compare.Request
+	// Endpoint says how to reach a running cluster.
+	Endpoint = anybroker.Endpoint
 	// Experiment defines a benchmark that tests a hypothesis: the configurations to measure, the performance targets
 	// that they must meet, and the expected outcome.
 	Experiment = lab.Experiment
@@ -139,6 +145,12 @@ func Experiments() []string {
 	return experiments.Experiments()
 }
 
+// FindProject returns the value for CompareConfig.Project: the path of dyno.yaml in the repository that contains dir.
+// It returns "" in a checkout of dyno and outside any repository. Error: ErrUsage if another repository lacks the file.
+func FindProject(ctx context.Context, dir string) (string, error) {
+	return anybroker.FindProject(ctx, dir)
+}
+
 // ForgetVerdict removes the verdict files of an earlier comparison from the results directory. If the next comparison
 // ends in an error, the old files then cannot be mistaken for its verdict. Stored results and the ledgers of
 // unfinished comparisons are kept. Compare calls ForgetVerdict itself. A caller that rejects a comparison without
@@ -152,6 +164,12 @@ func Gate(base string, head string) CompareConfig {
 	return CompareConfig{Base: base, Head: head}
 }
 
+// InitProject writes dyno.yaml, a workload and a GitHub workflow to the repository that contains dir. It keeps the
+// files that exist, and returns a line about each file.
+func InitProject(ctx context.Context, dir string) ([]string, error) {
+	return anybroker.WriteStarter(ctx, dir)
+}
+
 // ParseBound parses an SLO condition such as p99=10ms. Error: ErrUsage.
 func ParseBound(text string) (Bound, error) {
 	return ratesearch.ParseBound(text)
@@ -160,6 +178,11 @@ func ParseBound(text string) (Bound, error) {
 // ParseShare parses a fraction such as 5% or 0.05. Error: ErrUsage.
 func ParseShare(text string) (float64, error) {
 	return ratesearch.ParseShare(text)
+}
+
+// ProjectKeys lists the keys of dyno.yaml and what they mean.
+func ProjectKeys() []textfile.Key {
+	return anybroker.ProjectKeys()
 }
 
 // Purpose returns a one-line description of the named experiment.
@@ -185,6 +208,12 @@ func ReadTrials(root string) ([]TrialLine, error) {
 // Compare.
 func RecordHistory(ctx context.Context, opt Options, cfg CompareConfig, root string) (*HistoryLine, error) {
 	return history.Record(ctx, opt, compare.Comparison{Request: cfg}, root)
+}
+
+// ResampleResult is like ResampleTrials, but draws the blocks of runs from the result directory of a comparison of a
+// cluster with itself. If the argument blocks is 0, the noise determines the number of blocks. Error: ErrTrials.
+func ResampleResult(ctx context.Context, w io.Writer, dir string, blocks int, worse float64, count int) error {
+	return history.ResampleResult(ctx, w, dir, blocks, worse, count)
 }
 
 // ResampleTrials simulates the given number of comparisons by resampling the recorded blocks of runs of one benchmark,

@@ -37,6 +37,8 @@ type Config struct {
 	Config string // file with broker settings, as in compare.Request; implies byTime
 	Blocks int    // initial number of benchmark blocks, of four runs each; default 12
 	Limits paired.Limits
+	// Project is the file that describes a broker other than dyno, as in compare.Request. It implies byTime.
+	Project string
 
 	pkg    string                 // the package to build; tests replace it
 	judges map[string]commitJudge // the function that judges a commit, by check; tests replace these functions
@@ -90,6 +92,12 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 		return nil, fmt.Errorf(
 			"%w: %d blocks is out of range: bisect can double the count %d times, so the maximum is %d",
 			process.ErrUsage, cfg.Blocks, effortMax, stats.FlipsMax>>effortMax)
+	}
+	if cfg.Project != "" {
+		if cfg.Lane == byCounters {
+			return nil, fmt.Errorf("%w: only dyno itself has counters: omit --check counters", process.ErrUsage)
+		}
+		cfg.Lane = byTime
 	}
 	if cfg.Lane == "" && (cfg.Metric != "" || cfg.Config != "") {
 		cfg.Lane = byTime

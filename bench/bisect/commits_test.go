@@ -265,3 +265,16 @@ func TestJudgedTime(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestANoisyCommitIsGoodIfTheRegressionIsRuledOut(t *testing.T) {
+	for _, c := range []struct {
+		upper, loss float64
+		was, want   Answer
+	}{{0.15, 0.4, Unclear, Good}, {0.25, 0.4, Unclear, Unclear}, {0.15, 0, Unclear, Unclear}, {0.15, 0.4, Bad, Bad}} {
+		v := &conclusion.Verdict{Decision: &gate.Decision{Look: 12, Rule: gate.Rule{Metrics: []gate.Metric{{}}},
+			Findings: []gate.Finding{{Metric: "cpu", Upper: c.upper}}}}
+		if j := goodIfRuledOut(Judged{Answer: c.was, Metric: "cpu"}, v, c.loss); j.Answer != c.want {
+			t.Errorf("%+v: %+v", c, j)
+		}
+	}
+}

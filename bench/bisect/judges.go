@@ -19,13 +19,26 @@ import (
 // judgeByTime benchmarks the commit against the base commit on the given metric.
 func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error) {
 	v, err := compare.Run(ctx, *b.opt, compare.Comparison{Request: compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash,
-		Head: c.Hash, Micro: b.cfg.Micro,
+		Head: c.Hash, Micro: b.cfg.Micro, Project: b.cfg.Project,
 		Config: b.cfg.Config, Metric: metric, Looks: []int{b.cfg.Blocks << effort}, Limits: b.cfg.Limits,
 		Attribute: compare.AttributeNever}})
 	if err != nil {
 		return Judged{}, err
 	}
-	return judgedTime(v, metric, b.loss, effort), nil
+	j := judgedTime(v, metric, b.loss, effort)
+	if b.cfg.Project != "" {
+		j = goodIfRuledOut(j, v, b.loss)
+	}
+	return j, nil
+}
+
+// goodIfRuledOut changes Unclear to Good if the commit is confidently less than half as much worse as the head commit.
+// Another broker is noisier than dyno's own benchmarks, and may never be measured precisely enough for a PASS.
+func goodIfRuledOut(j Judged, v *conclusion.Verdict, loss float64) Judged {
+	if f, _, ok := v.Found(j.Metric); ok && j.Answer == Unclear && f.Upper < loss/2 {
+		j.Answer, j.Text = Good, fmt.Sprintf("%s is at most %+.1f %% worse", j.Metric, 100*f.Upper)
+	}
+	return j
 }
 
 // judgedTime converts the verdict of a benchmark comparison into a bisection verdict. The parameter loss is the size of

@@ -31,8 +31,11 @@ var (
 	ErrTool = errors.New("could not prepare the build")
 )
 
-// Repo is a git repository with a Go module at its root.
+// Repo is a git repository. A Builder needs a Go module at its root.
 type Repo struct{ root string }
+
+// Root returns the top directory of the working tree.
+func (r *Repo) Root() string { return r.root }
 
 // Commit is one commit of a Repo.
 type Commit struct {
@@ -56,7 +59,8 @@ func Open(ctx context.Context, dir string) (*Repo, error) {
 	root, err := runGit(ctx, dir, offline, "rev-parse", "--show-toplevel")
 	var said *toolError
 	if errors.As(err, &said) {
-		return nil, fmt.Errorf("%w: run this in a checkout of dyno (%v)", ErrNoRepository, said)
+		return nil, fmt.Errorf("%w: run this in a checkout of dyno, or of a broker with a dyno.yaml (%v)",
+			ErrNoRepository, said)
 	}
 	if err != nil {
 		return nil, err

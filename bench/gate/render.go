@@ -61,7 +61,11 @@ func (r *Report) JSON() ([]byte, error) {
 // section.
 func (r *Report) Markdown() []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "### Gate, %s: %s\n\n%s\n\nBase: %s. Head: %s.\n",
+	form := "### Gate, %s: %s\n\n%s\n\nBase: %s. Head: %s.\n"
+	if r.Base.Cluster != "" {
+		form = "### Comparison of %s: %s\n\n%s\n\n%s. %s.\n"
+	}
+	fmt.Fprintf(&b, form,
 		CheckName(r.Lane), r.Verdict, escapeCell(r.Text), escapeCell(r.Base.String()), escapeCell(r.Head.String()))
 	var moved, still []*Row
 	for i := range r.Rows {
@@ -71,7 +75,7 @@ func (r *Report) Markdown() []byte {
 			moved = append(moved, x)
 		}
 	}
-	markdownRows(&b, moved)
+	r.markdownRows(&b, moved)
 	for _, n := range r.Notes {
 		fmt.Fprintf(&b, "\n- %s", escapeCell(n))
 	}
@@ -80,17 +84,21 @@ func (r *Report) Markdown() []byte {
 	}
 	if len(still) > 0 {
 		fmt.Fprintf(&b, "\n<details><summary>%d of %d metrics are unchanged</summary>\n", len(still), len(r.Rows))
-		markdownRows(&b, still)
+		r.markdownRows(&b, still)
 		b.WriteString("\n</details>\n")
 	}
 	return b.Bytes()
 }
 
-func markdownRows(b *bytes.Buffer, rows []*Row) {
+func (r *Report) markdownRows(b *bytes.Buffer, rows []*Row) {
 	if len(rows) == 0 {
 		return
 	}
-	b.WriteString("\n| metric | base | head | change | verdict |\n|---|---:|---:|---:|---|\n")
+	sides := "base | head"
+	if r.Base.Cluster != "" {
+		sides = "A | B"
+	}
+	fmt.Fprintf(b, "\n| metric | %s | change | verdict |\n|---|---:|---:|---:|---|\n", sides)
 	for _, x := range rows {
 		verdict := string(x.Verdict)
 		if x.Verdict == Fail {
@@ -187,8 +195,12 @@ func (s *junitSuite) add(c junitCase, v Verdict, why string) {
 	s.Cases = append(s.Cases, c)
 }
 
-// String returns the name, commit hash and Go version of base or head.
+// String returns the name, commit hash and Go version of base or head. For a cluster, it returns the name and the
+// description.
 func (s Side) String() string {
+	if s.Cluster != "" {
+		return s.Name + ": " + s.Cluster
+	}
 	commit := s.Commit
 	if len(commit) > shortHash {
 		commit = commit[:shortHash]

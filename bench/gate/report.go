@@ -59,16 +59,20 @@ func CheckName(lane string) string {
 		return "time"
 	case "micro":
 		return "time (--micro)"
+	case "broker":
+		return "time (dyno.yaml)"
 	}
 	return lane
 }
 
-// Side describes one of the two compared commits, base or head.
+// Side describes one of the two compared commits, base or head, or one of two compared clusters.
 type Side struct {
 	Name   string `json:"name"`   // a file, a revision or "this program"
 	Commit string `json:"commit"` // "unknown" if the commit is not known
 	Dirty  bool   `json:"dirty"`
 	Go     string `json:"go,omitempty"`
+	// Cluster describes the cluster in a comparison of clusters. Name is then A or B, and Commit is empty.
+	Cluster string `json:"cluster,omitempty"`
 }
 
 // Row is the result for one metric. A pointer field is nil if the value is not available.

@@ -27,6 +27,7 @@ The search first looks for a counter that increased, which takes a build and a f
 no counter increased, it compares speed, which takes at least 10 minutes per commit, or 3 with --micro.
 Each step halves the range, so 100 commits need about seven steps. The working tree is not modified. A commit
 that does not build is skipped. An inconclusive comparison is repeated up to two times, each time with twice the runs.
+In the repository of another broker or proxy, the search compares speed as dyno.yaml describes; see dyno init --help.
 
 The command prints each step, and finally the first bad commit.
 Exit codes: 0 one commit was found, 125 several candidates remain or head is not measurably worse,
@@ -57,7 +58,7 @@ func newBisectCommand() *cobra.Command {
 				err = labOptions(cmd, &opt)
 			}
 			if err == nil {
-				err = checkSettings(cfg.Config)
+				err = cmp.Or(checkSettings(cfg.Config), findProject(cmd, &cfg.Project))
 			}
 			if step {
 				return bisectStep(cmd, opt, cfg, err)
@@ -72,6 +73,7 @@ func newBisectCommand() *cobra.Command {
 	f.SortFlags = false
 	f.StringVar(&cfg.Base, "base", "", "a good commit; required")
 	f.StringVar(&cfg.Head, "head", "", "a later, bad commit (default HEAD)")
+	addProjectFlag(cmd, &cfg.Project)
 	addCheckFlag(cmd, &cfg.Lane, "check to run (default counters, then time)", "counters", "time")
 	f.StringVar(&cfg.Metric, "metric", "", "counter or metric to track (default the first that is worse in --head)")
 	f.IntVar(&cfg.Blocks, "blocks", 0, "initial number of blocks of four runs per commit (default 12)")

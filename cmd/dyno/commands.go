@@ -6,7 +6,8 @@ import "github.com/spf13/cobra"
 
 // subcommands lists the constructors of the subcommands, in the order of the help text.
 var subcommands = []func() *cobra.Command{
-	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newTrialsCommand,
+	newBenchCommand, newHistoryCommand, newBisectCommand, newCompareCommand, newGateCommand, newInitCommand,
+	newTrialsCommand,
 	newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
 	newAgentCommand, newUnpackCommand,
 	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand,

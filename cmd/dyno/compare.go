@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"dyno/bench"
 	"dyno/bench/gate"
@@ -17,7 +18,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const compareLong = `Decide whether one commit is slower than another. Both commits are built and run in random order.
+const compareLong = `Decide whether one commit, or one running cluster, is slower than another.
+
+With --base, two commits of dyno are built and run in random order.
 Each run loads three brokers, both before and after their WAL reaches its size limit. With --micro, each run executes
 microbenchmarks instead. A block is two runs of each commit, and a verdict needs at least ten blocks.
 
@@ -27,11 +30,24 @@ prints a time estimate first. After Ctrl-C, the same command resumes and loses a
 The output lists each metric for both commits and how much worse head is. The last line is the verdict.
 After a FAIL, or with --attribute, twelve more blocks run with CPU profiling to identify the functions that became
 slower. These blocks double the duration. docs/compare.md describes the method.
+
+In the repository of another broker or proxy, --base compares its commits as its dyno.yaml describes. See
+dyno init --help and docs/gate-any-broker.md.
+
+With --a and --b, two running clusters are compared: is B slower than A? The command lists their unequal settings,
+creates a topic on each, loads each until it is steady, measures blocks in random order with A against A as a control,
+and deletes the topics. With --switch instead of --b, it compares two settings of cluster A. The clusters may be live,
+so the load needs a rate or --saturate. docs/compare-clusters.md has the details.
+
 Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
 const compareExamples = `  dyno compare --base main                       # the checked-out commit against main
   dyno compare --base HEAD~1 --micro             # the last commit, in minutes
-  dyno compare --base v1.2 --head v1.3 --blocks 24`
+  dyno compare --base v1.2 --head v1.3 --blocks 24
+  dyno compare --a old:9092 --b new:9092 --workload shop.yaml
+  dyno compare --a-config old.properties --b-config new.properties --saturate
+  dyno compare --a host:9092 --switch ./set-flush.sh --rate 20000
+  dyno compare --a old:9092 --b new:9092 --rate 5000 --settle 30s --window 1s --blocks 12   # about 4 minutes`
 
 // compareFlags holds the flags of the commands that compare commits.
 type compareFlags struct {
@@ -43,14 +59,24 @@ type compareFlags struct {
 // newCompareCommand returns `dyno compare`.
 func newCompareCommand() *cobra.Command {
 	var fl compareFlags
+	var clusters clusterPairFlags
 	cmd := &cobra.Command{
-		Use:     "compare --base REV [--head REV]",
-		Short:   "Decide whether one commit is slower than another",
+		Use:     "compare (--base REV [--head REV] | --a BROKERS --b BROKERS)",
+		Short:   "Decide whether one commit or cluster is slower than another",
 		Long:    compareLong,
 		Example: compareExamples,
 		Args:    onlyFlags,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := noZeros(cmd, "blocks"); err != nil {
+				return err
+			}
+			var err error
+			if slices.ContainsFunc(clusterPairNames, cmd.Flags().Changed) {
+				fl.cfg.Clusters, err = &clusters.cfg, clusters.apply(cmd)
+			} else {
+				err = findProject(cmd, &fl.cfg.Project)
+			}
+			if err != nil {
 				return err
 			}
 			if fl.blocks > 0 {
@@ -60,10 +86,11 @@ func newCompareCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().SortFlags = false
-	addCommitFlags(cmd, &fl, "required")
+	addCommitFlags(cmd, &fl, "required unless clusters are compared")
 	cmd.Flags().IntVar(&fl.blocks, "blocks", 0, "number of blocks, four runs each; more blocks detect smaller changes "+
-		"(default depends on the noise: 10 to 17, or 12 to 20 with --micro)")
+		"(default depends on the noise: 10 to 17, 12 to 20 with --micro, 12 to 48 for clusters or another broker)")
 	addCompareFlags(cmd, &fl)
+	clusters.add(cmd)
 	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(true) })
 	return cmd
 }
@@ -71,6 +98,7 @@ func newCompareCommand() *cobra.Command {
 func addCommitFlags(cmd *cobra.Command, fl *compareFlags, need string) {
 	cmd.Flags().StringVar(&fl.cfg.Base, "base", "", "commit to compare with; "+need)
 	cmd.Flags().StringVar(&fl.cfg.Head, "head", "", "commit to test (default HEAD, which needs a clean working tree)")
+	addProjectFlag(cmd, &fl.cfg.Project)
 }
 
 // onlyFlags rejects positional arguments of a command that takes its commits as flags.
@@ -85,8 +113,8 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	f := cmd.Flags()
 	f.BoolVar(&fl.cfg.Micro, "micro", false,
 		"measure the CPU time of microbenchmarks, without brokers: faster and less noisy")
-	f.DurationVar(&fl.cfg.Window, "window", 0, "measurement window of a fixed-rate run (default 4s)")
-	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "warm-up before each measurement window (default 3s)")
+	f.DurationVar(&fl.cfg.Window, "window", 0, "measurement window of a fixed-rate run (default 4s, for clusters 5s)")
+	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "warm-up before each measurement window (default 3s, for clusters 1s)")
 	addConfigFlag(cmd, &fl.cfg.Config)
 	f.Uint64Var(&fl.cfg.Seed, "seed", 0, "seed for the order of the runs (default random, and printed)")
 	addLimitFlags(cmd, &fl.cfg.Limits)
@@ -147,7 +175,7 @@ func checkLimits(cmd *cobra.Command) error {
 	return nil
 }
 
-// compareCommits compares the performance of two commits. If the verdict is not PASS, it returns an error with the
+// compareCommits compares two commits or clusters. If the verdict is not PASS, it returns an error with the
 // verdict's exit code.
 func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
 	if err := cmp.Or(noZeros(cmd, "window", "warmup", "seed"), checkLimits(cmd)); err != nil {
@@ -160,6 +188,9 @@ func compareCommits(cmd *cobra.Command, fl *compareFlags) error {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
 	v, err := bench.Compare(cmd.Context(), fl.opt, fl.cfg)
+	if err != nil && fl.cfg.Clusters != nil {
+		return exitcode.Wrap(exitcode.Usage, err) // the error says what was kept
+	}
 	if err != nil {
 		return compareError(err)
 	}

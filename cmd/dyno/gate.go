@@ -24,6 +24,7 @@ const gateLong = `Decide whether a commit may pass, in CI or before a merge. The
             needs 21 to 36 minutes and 14 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro.
 
 Without --base, only the counters are checked. With --base, the time check runs after the counters pass.
+In the repository of another broker or proxy, only the time check runs, as dyno.yaml describes; see dyno init --help.
 
 The command prints the changes, and the verdict as the last line. It also writes verdict.json, summary.md
 (for a pull request) and junit.xml: to --out for the counter check, and to --results for the time check.
@@ -74,6 +75,9 @@ func newGateCommand() *cobra.Command {
 // run runs the checks that --check selects. If a check cannot run, the error has no exit code attached, so dyno exits
 // with 64.
 func (f *gateFlags) run(cmd *cobra.Command) error {
+	if err := f.selectProject(cmd); err != nil {
+		return err
+	}
 	if err := f.validate(cmd); err != nil {
 		return err
 	}
@@ -96,6 +100,26 @@ func (f *gateFlags) run(cmd *cobra.Command) error {
 		}
 	}
 	return compareCommits(cmd, &f.time)
+}
+
+// selectProject restricts the gate to the time check in the repository of another broker, which has no counters.
+func (f *gateFlags) selectProject(cmd *cobra.Command) error {
+	project := &f.time.cfg.Project
+	if *project == "" && (f.check == checkCounters || f.write || f.counters.Counters != "" ||
+		cmd.Flags().Changed("baseline")) {
+		return nil // the counter check works in any directory
+	}
+	if err := findProject(cmd, project); err != nil || *project == "" {
+		return err
+	}
+	if f.check == checkCounters || f.write {
+		return usageError("only dyno itself has counters: omit --project")
+	}
+	if !cmd.Flags().Changed("base") {
+		return usageError("name the commit to compare with: --base REV")
+	}
+	f.check = checkTime
+	return nil
 }
 
 // validate applies the default of --check, and rejects invalid combinations of flags.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"dyno/bench"
 	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
@@ -23,6 +24,7 @@ func TestKeyTables(t *testing.T) {
 	}{
 		{"../../docs/workloads.md", "workload keys", loadgen.WorkloadKeys()},
 		{"../../docs/workloads.md", "OpenMessaging keys", loadgen.OpenMessagingKeys()},
+		{"../../docs/gate-any-broker.md", "project keys", bench.ProjectKeys()},
 		{"../../docs/node.md", "node keys", textfile.Keys(nodeconfig.File{})},
 	} {
 		table := "| key | |\n|---|---|\n"

@@ -19,13 +19,18 @@ func FileHash(path string) (string, error) {
 	return fmt.Sprintf("%.8x", sha256.Sum256(b)), err
 }
 
-// Benchmark defines the workload and the measurements of each run in a comparison of two commits.
-type Benchmark interface {
+// Measures describes the workload and the measured values of each run in a comparison.
+type Measures interface {
 	Name() string
 	Described() map[string]any
 	Metrics() []gate.Metric       // metrics that decide the verdict of the comparison
 	Columns() []conclusion.Column // table columns: the deciding metrics, then informational values
 	Units() []record.Unit         // units of all measured values
+}
+
+// Benchmark performs the runs of a comparison of two commits of dyno.
+type Benchmark interface {
+	Measures
 	// Check returns an ErrUsage error if the binary does not support the benchmark.
 	Check(ctx context.Context, p *Program, dir string) error
 	// Probe measures the base commit and returns the workload parameters, such as the rate, that all runs will use.

@@ -1,5 +1,7 @@
-// Package compare compares the performance of two commits. It builds both, runs them in the order that package gate
-// prescribes, and writes the verdict.
+// Package compare compares the performance of two commits or of two clusters. It runs both in the order that package
+// gate prescribes, and writes the verdict. All kinds of comparison share session.go and result.go. They differ in their
+// paired.Environment: environment.go for commits of dyno, project.go for commits of another broker, and clusters.go for
+// running clusters.
 package compare
 
 import (
@@ -8,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -48,6 +49,13 @@ type Request struct {
 	// Counters, if set, is an encoded gate.Report on the deterministic cost counters. The report is stored in the
 	// result and shown in the HTML page.
 	Counters []byte
+	// Project, if set, is the path of a file that says how to build and start a broker other than dyno. Both commits
+	// are measured as that file describes. Micro, Config, Mutant and AttributeAlways are then not allowed.
+	Project string
+	// Clusters, if set, selects a comparison of clusters. Base, Head and Project must then be empty. Warmup defaults to
+	// 1 s and Window to 5 s. Even if the comparison is cancelled, it deletes its topics and writes the finished runs as
+	// a result. If a cluster throttles the load or loses a broker, the verdict is UNMEASURABLE.
+	Clusters *Clusters
 }
 
 // Comparison is a Request plus the options that are not exposed to users.
@@ -86,19 +94,13 @@ func (c *Comparison) prepare() (err error) {
 	c.Warmup = cmp.Or(c.Warmup, 3*time.Second) // the brokers' CPU usage is stable after this time
 	c.Window = cmp.Or(c.Window, 4*time.Second)
 	c.Attribute = cmp.Or(c.Attribute, AttributeFail)
-	c.Limits.SetDefaults()
 	if c.Benchmark == nil {
 		c.Benchmark = c.defaultBenchmark
 	}
-	if c.Judge == nil {
-		c.Judge = gate.Judge
+	if err := c.prepareBlocks(); err != nil {
+		return err
 	}
 	switch {
-	case c.Base == "":
-		return fmt.Errorf("%w: no base commit: specify it with --base REV", process.ErrUsage)
-	case len(c.Looks) > 0 && slices.Max(c.Looks) > stats.FlipsMax || c.Nulls > paired.BlocksMax-stats.FlipsMax:
-		return fmt.Errorf("%w: too many blocks of runs (%v): want at most %d", process.ErrUsage, c.Looks,
-			stats.FlipsMax)
 	case c.Attribute != AttributeFail && c.Attribute != AttributeAlways && c.Attribute != AttributeNever:
 		return fmt.Errorf("%w: --attribute %s: want %s, %s or %s", process.ErrUsage, c.Attribute, AttributeFail,
 			AttributeAlways, AttributeNever)
@@ -118,6 +120,22 @@ func (c *Comparison) prepare() (err error) {
 	return err
 }
 
+// prepareBlocks fills in and checks the options that every kind of comparison has. Error: ErrUsage.
+func (c *Comparison) prepareBlocks() error {
+	c.Limits.SetDefaults()
+	if c.Judge == nil {
+		c.Judge = gate.Judge
+	}
+	switch {
+	case c.Base == "":
+		return fmt.Errorf("%w: no base commit: specify it with --base REV", process.ErrUsage)
+	case len(c.Looks) > 0 && slices.Max(c.Looks) > stats.FlipsMax || c.Nulls > paired.BlocksMax-stats.FlipsMax:
+		return fmt.Errorf("%w: too many blocks of runs (%v): want at most %d", process.ErrUsage, c.Looks,
+			stats.FlipsMax)
+	}
+	return nil
+}
+
 // ReadSettings reads the broker settings for a comparison. It rejects an empty file. It also rejects settings that
 // cannot be published in a result, so that the comparison fails before it measures anything. Error: ErrUsage.
 func ReadSettings(file string) (string, error) {
@@ -135,14 +153,19 @@ func ReadSettings(file string) (string, error) {
 	return text, nil
 }
 
-// rule returns the benchmark's decision rule, restricted to the requested metric and block counts. It calls c.Judge to
-// check that the rule can reach a verdict. Error: ErrUsage.
+// rule returns the benchmark's decision rule, restricted to the requested metric and block counts. Error: ErrUsage.
 func (c *Comparison) rule() (gate.Rule, error) {
 	r := gate.Default()
 	if !c.Micro {
 		r.Looks, r.Confirm = []int{benchmark.MacroBlocks, benchmark.MacroBlocksMax}, benchmark.MacroConfirm
 	}
 	r.Metrics, r.Nulls = c.Benchmark(nil).Metrics(), c.Nulls
+	return c.restrict(r)
+}
+
+// restrict limits a rule to the requested metric and block counts. It calls c.Judge to check that the rule can reach a
+// verdict. Error: ErrUsage.
+func (c *Comparison) restrict(r gate.Rule) (gate.Rule, error) {
 	if c.Metric != "" {
 		var names []string
 		for _, m := range r.Metrics {
@@ -184,26 +207,31 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	if err := ForgetVerdict(opt); err != nil {
 		return nil, err
 	}
+	if cfg.Clusters != nil {
+		return runClusters(ctx, opt, &cfg)
+	}
+	if cfg.Project != "" {
+		return runProject(ctx, opt, &cfg)
+	}
 	if err := cfg.prepare(); err != nil {
 		return nil, err
 	}
-	repo, base, head, err := build.Find(ctx, cfg.Repo, cfg.Base, cmp.Or(cfg.Head, "HEAD"))
-	if err == nil && cfg.Head == "" {
-		err = repo.RequireClean(ctx)
-	}
+	repo, base, head, err := cfg.findCommits(ctx)
 	if err != nil {
 		return nil, err
 	}
 	opt.SetDefaults()
 	fmt.Fprintln(opt.Err, cfg.duration())
 	opt.Source = record.Commit{Hash: head.Hash}
-	c := &execution{cfg: &cfg, base: base, head: head, programs: map[paired.Side]*benchmark.Program{},
-		next: &pendingLink{}}
+	c := &execution{session: session{cfg: &cfg, base: base, head: head},
+		programs: map[paired.Side]*benchmark.Program{}, next: &pendingLink{}}
 	if c.lab, err = lab.Open(ctx, &opt, cfg.diskNeed(), 0); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.lab.Close()) }()
+	defer c.close()
 	c.benchmark = cfg.Benchmark(c.lab)
+	c.measures = c.benchmark
 	same, err := c.build(ctx, repo)
 	switch {
 	case err != nil:
@@ -213,21 +241,35 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 			process.ErrUsage,
 			cfg.Mutant)
 	case same && !cfg.Anyway:
-		return c.identical()
+		return c.identical("both commits make the same instructions, data and symbols")
 	}
 	return c.measure(ctx)
 }
 
+// findCommits resolves both revisions. If the head commit stands for the working tree, the working tree must be clean.
+func (c *Comparison) findCommits(ctx context.Context) (repo *build.Repo, base, head build.Commit, err error) {
+	repo, base, head, err = build.Find(ctx, cmp.Or(c.Repo, "."), c.Base, cmp.Or(c.Head, "HEAD"))
+	if err == nil && c.Head == "" {
+		err = repo.RequireClean(ctx)
+	}
+	return repo, base, head, err
+}
+
 // duration returns a message that estimates how long the comparison takes on two cores.
 func (c *Comparison) duration() string {
+	return "once both commits are built, " + c.estimate(c.minutes)
+}
+
+// estimate says how long a verdict takes. The callback returns the minutes that a number of blocks takes.
+func (c *Comparison) estimate(minutes func(blocks int) int) string {
 	rule := &c.plan.Rule
-	least, most := c.minutes(rule.Slots(rule.Looks[0])), c.minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
+	least, most := minutes(rule.Slots(rule.Looks[0])), minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
 	span := fmt.Sprint(least)
 	if most > least {
 		span = fmt.Sprintf("%d to %d", least, most)
 	}
-	return fmt.Sprintf("once both commits are built, a verdict takes about %s min, and %d more if a slowdown has to "+
-		"be confirmed", span, c.minutes(rule.Confirm))
+	return fmt.Sprintf("a verdict takes about %s min, and %d more if a slowdown has to be confirmed", span,
+		minutes(rule.Confirm))
 }
 
 // minutes estimates the duration of the given number of four-run blocks, rounded up to whole minutes.
@@ -269,18 +311,8 @@ func (c *Comparison) diskNeed() int64 {
 	return programs + lab.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
 }
 
-// identical writes the verdict PASS, without measuring, for two commits that build the same binary.
-func (c *execution) identical() (*conclusion.Verdict, error) {
-	v := c.verdict()
-	v.Verdict, v.Identical = gate.Pass, true
-	v.Text = "identical: nothing was run, both commits make the same instructions, data and symbols"
-	c.lab.Progress.Clear()
-	fmt.Fprintf(c.lab.Opt.Out, "\nbase %s\nhead %s\n%s: %s\n", c.base.Short(), c.head.Short(), v.Verdict, v.Text)
-	return v, v.Write(filepath.Join(c.lab.Opt.Results, conclusion.VerdictFile))
-}
-
 // measure runs the benchmark on both commits and publishes the verdict.
-func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err error) {
+func (c *execution) measure(ctx context.Context) (*conclusion.Verdict, error) {
 	for _, side := range sides {
 		if err := c.check(ctx, side); err != nil {
 			return nil, err
@@ -289,45 +321,8 @@ func (c *execution) measure(ctx context.Context) (_ *conclusion.Verdict, err err
 	if err := c.checkPastBudget(ctx); err != nil {
 		return nil, err
 	}
-	led, err := c.openLedger(c.lab.Opt.Results, "", c.described(), c.cfg.Seed)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, led.Close()) }()
-	if led.Resumed == 0 {
-		for _, path := range paired.Elsewhere(c.lab.Opt.Results, led.Header) {
-			c.lab.Caution(fmt.Sprintf("ignoring ledger %s in the results directory, because another build of dyno "+
-				"measured its blocks: starting from the beginning", filepath.Base(path)))
-		}
-	}
-	if c.cfg.Begun != nil {
-		v := c.verdict()
-		v.Seed = led.Header.Seed
-		if err = led.Announce(); err == nil {
-			err = c.cfg.Begun(v)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	run := &paired.Comparison{Plan: c.cfg.plan, Limits: c.cfg.Limits, Ledger: led, Environment: c, Judge: c.cfg.Judge}
-	end, err := run.Run(ctx)
-	c.close() // Wait for any background linker, because profiling reuses the same binary paths.
-	v := c.verdict()
-	v.Seed, v.Blocks, v.Redone = led.Header.Seed, led.Kept(), led.Redone()
-	if errors.Is(err, paired.ErrViolation) || errors.Is(err, paired.ErrHarness) || errors.Is(err, gate.ErrEvidence) {
-		v.Text = err.Error()
-		return nil, &Fault{v, fmt.Errorf("%w (the measurements are in %s; the same command will fail the same way "+
-			"until that file is removed)", err, led.Path())}
-	}
-	if err != nil {
-		rule := &run.Plan.Rule
-		return nil, &lab.Interrupted{What: "blocks", Kept: v.Blocks, Of: max(v.Blocks, rule.Slots(rule.Looks[0])),
-			Err: err}
-	}
-	found, err := c.attribute(ctx, led, end)
-	if err != nil {
-		return nil, err
-	}
-	return c.publish(led, end, v, found)
+	return c.compareCommits(ctx, c, func(led *paired.Ledger, end paired.End) (*attributionResult, error) {
+		c.close() // Wait for any background linker, because profiling reuses the same binary paths.
+		return c.attribute(ctx, led, end)
+	})
 }

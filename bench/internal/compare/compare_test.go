@@ -130,7 +130,8 @@ func TestAnOldBaseIsComparedBelowTheBudget(t *testing.T) {
 		if err := cfg.prepare(); err != nil {
 			t.Fatal(err)
 		}
-		x := &execution{cfg: cfg, lab: l, benchmark: cfg.Benchmark(l),
+		b := cfg.Benchmark(l)
+		x := &execution{session: session{cfg: cfg, lab: l, measures: b}, benchmark: b,
 			programs: map[paired.Side]*benchmark.Program{paired.Base: {Path: "/bin/false"}}}
 		measured := func() bool { return x.described()["past_budget"] != nil }
 		decides := func() bool { return slices.Contains(cfg.plan.Rule.Metrics, gate.Sustained()) }

@@ -2,7 +2,6 @@ package compare
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
@@ -10,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -22,17 +20,14 @@ import (
 	"dyno/bench/paired"
 )
 
-// execution is a comparison in progress. It implements paired.Environment for this machine by linking binaries with
-// bench/build and running them with a benchmark. It is not safe for concurrent use.
+// execution is a comparison of two commits of dyno in progress. It implements paired.Environment for this machine by
+// linking binaries with bench/build and running them with a benchmark. It is not safe for concurrent use.
 type execution struct {
-	cfg        *Comparison
-	lab        *lab.Lab
-	benchmark  benchmark.Benchmark
-	base, head build.Commit
-	toolchain  string // Go toolchain that builds both commits
-	programs   map[paired.Side]*benchmark.Program
-	next       *pendingLink         // linker job for the next block of runs; initially empty
-	profile    *benchmark.Profiling // profiling settings for every run, or nil
+	session
+	benchmark benchmark.Benchmark
+	programs  map[paired.Side]*benchmark.Program
+	next      *pendingLink         // linker job for the next block of runs; initially empty
+	profile   *benchmark.Profiling // profiling settings for every run, or nil
 }
 
 var _ paired.Environment = (*execution)(nil)
@@ -121,33 +116,6 @@ func (c *execution) checkPastBudget(ctx context.Context) error {
 		c.cfg.plan.Rule, err = c.cfg.rule()
 	}
 	return errors.Join(err, c.lab.Work.Settle(dir))
-}
-
-// openLedger opens or creates the file in root that logs the finished runs of the given kind. It also makes sure that
-// new data directories do not reuse the names from earlier invocations.
-func (c *execution) openLedger(root, kind string, config map[string]any, seed uint64) (*paired.Ledger, error) {
-	text, err := json.Marshal(config)
-	if err != nil {
-		return nil, fmt.Errorf("open ledger: %w", err)
-	}
-	program, err := benchmark.FileHash(c.lab.Child[0])
-	if err != nil {
-		return nil, fmt.Errorf("open ledger: %w", err)
-	}
-	led, err := paired.OpenLedger(root, paired.Header{
-		Lane: c.benchmark.Name() + kind, Base: c.base.Hash, Head: c.head.Hash, Lab: program, Toolchain: c.toolchain,
-		Config: text, Fingerprint: c.lab.Env.Fingerprint, Seed: seed, Began: time.Now().UTC().Truncate(time.Second),
-	}, c.cfg.Force)
-	if err != nil {
-		return nil, err
-	}
-	for _, line := range led.Lines {
-		if line.Run != nil {
-			n, _ := strconv.Atoi(line.Run.Dir) // lab.Work.Fresh uses numbers as directory names
-			c.lab.Work.Next = max(c.lab.Work.Next, n)
-		}
-	}
-	return led, nil
 }
 
 // Probe runs the base commit once to choose the workload parameters. Profiled runs skip this step and reuse the

@@ -30,23 +30,28 @@ func ForgetVerdict(opt lab.Options) error {
 }
 
 // verdict returns a Verdict that identifies the comparison but has no outcome yet.
-func (c *execution) verdict() *conclusion.Verdict {
-	work, err := json.Marshal(c.benchmark.Described())
+func (c *session) verdict() *conclusion.Verdict {
+	work, err := json.Marshal(c.measures.Described())
 	if err != nil {
 		panic(fmt.Sprintf("BUG: encode benchmark description: %v", err))
 	}
 	return &conclusion.Verdict{
-		Schema: conclusion.VerdictSchema, Lane: c.benchmark.Name(), Base: c.base.Hash, Head: c.head.Hash,
-		Fingerprint: c.lab.Env.Fingerprint, Work: string(work), Committed: c.head.At,
+		Schema: conclusion.VerdictSchema, Lane: c.measures.Name(), Base: c.base.Hash, Head: c.head.Hash,
+		Fingerprint: c.lab.Env.Fingerprint, Work: string(work), Committed: c.head.At, Clusters: c.clusters,
 	}
 }
 
 // described returns the effective configuration that is stored in the result. An interrupted comparison is resumed only
 // if its configuration is the same.
-func (c *execution) described() map[string]any {
-	d := map[string]any{"lane": c.benchmark.Name(), "rule": c.cfg.plan.Rule, "base": c.base.Hash, "head": c.head.Hash,
-		"limits": c.cfg.Limits, "build": "-trimpath -buildvcs=false -ldflags='-w -buildid= -randlayout=SEED'"}
-	maps.Copy(d, c.benchmark.Described())
+func (c *session) described() map[string]any {
+	d := map[string]any{"lane": c.measures.Name(), "rule": c.cfg.plan.Rule, "limits": c.cfg.Limits}
+	if c.clusters == nil {
+		d["base"], d["head"] = c.base.Hash, c.head.Hash
+	}
+	if c.toolchain != "" {
+		d["build"] = "-trimpath -buildvcs=false -ldflags='-w -buildid= -randlayout=SEED'"
+	}
+	maps.Copy(d, c.measures.Described())
 	if c.cfg.Mutant != "" {
 		d["mutant"] = c.cfg.Mutant
 	}
@@ -57,7 +62,7 @@ func (c *execution) described() map[string]any {
 const foreignCautionShare = 0.10
 
 // publish writes the result directory and prints the result. It moves the ledger of finished runs into that directory.
-func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Verdict,
+func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verdict,
 	found *attributionResult) (*conclusion.Verdict, error) {
 	v.Decision = end.Decision
 	switch {
@@ -70,11 +75,13 @@ func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Ve
 	default:
 		v.Verdict, v.Text = end.Decision.Verdict, end.Decision.Reason
 	}
+	v.Text = v.Named(v.Text)
 	if base, head := led.InvalidRuns(&c.cfg.plan); base+head > 0 {
-		c.lab.CautionLast(fmt.Sprintf("%d runs of base and %d of head were invalid: blocks with an invalid run are "+
-			"excluded, and too many invalid runs of head prevent a PASS", base, head))
+		c.lab.CautionLast(v.Named(fmt.Sprintf("%d runs of base and %d of head were invalid: blocks with an invalid "+
+			"run are excluded, and too many invalid runs of head prevent a PASS", base, head)))
 	}
-	if foreign := led.Foreign(); foreign > foreignCautionShare {
+	// Only the brokers that dyno builds with Go are reaped by this process. Any others would count as other processes.
+	if foreign := led.Foreign(); foreign > foreignCautionShare && c.toolchain != "" {
 		c.lab.CautionLast(fmt.Sprintf("other processes used %.0f %% of the CPU time, which widened the intervals but "+
 			"favoured neither side", 100*foreign))
 	}
@@ -88,7 +95,7 @@ func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Ve
 	run := c.record(led, v)
 	c.lab.Finish(run)
 	v.Notes = run.Notes
-	dir, report, err := c.lab.Seal(run, "compare-"+c.benchmark.Name(), func(dir *record.Dir) error {
+	dir, report, err := c.lab.Seal(run, "compare-"+c.measures.Name(), func(dir *record.Dir) error {
 		return c.writeAttachments(dir, led, v, found)
 	})
 	if err != nil {
@@ -106,7 +113,7 @@ func (c *execution) publish(led *paired.Ledger, end paired.End, v *conclusion.Ve
 
 // writeAttachments writes the files that accompany the run: the ledger of finished runs, the CPU profiles, the timing
 // verdict, and the verdict on deterministic counters if the caller supplied one.
-func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *conclusion.Verdict,
+func (c *session) writeAttachments(dir *record.Dir, led *paired.Ledger, v *conclusion.Verdict,
 	found *attributionResult) error {
 	v.Result = dir.ID()
 	text, err := led.Text()
@@ -131,28 +138,34 @@ func (c *execution) writeAttachments(dir *record.Dir, led *paired.Ledger, v *con
 
 // record converts the ledger of finished runs to a record.Run. It groups the runs into one record.Arm for each
 // combination of commit (base or head) and block type. Failed and invalid runs are included.
-func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
-	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.benchmark.Units(),
+func (c *session) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
+	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.measures.Units(),
 		Config:      c.described(),
 		Question:    fmt.Sprintf("Is %.10s slower than %.10s?", c.head.Hash, c.base.Hash),
 		Expectation: "No metric is worse by its bound or more.",
 		Verdict:     record.Verdict{Text: string(v.Verdict) + ": " + v.Text}}
+	if c.clusters != nil {
+		run.Question = "Is cluster B slower than cluster A?"
+	}
 	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed,
 		gate.Inconclusive: record.Unclear}
 	run.Verdict.Result = cmp.Or(results[v.Verdict], record.Invalid)
 	run.Config["seed"] = fmt.Sprint(led.Header.Seed) // a JSON number cannot hold every uint64
-	run.Config["toolchain"], run.Config["lab"] = led.Header.Toolchain, led.Header.Lab
+	run.Config["lab"] = led.Header.Lab
+	if c.toolchain != "" {
+		run.Config["toolchain"] = c.toolchain
+	}
 	if load := led.Load(); load != nil {
 		run.Config["load"] = load
 	}
 	arm := func(name string) *record.Arm {
 		if run.Arm(name) == nil {
-			run.Arms = append(run.Arms, record.Arm{Name: name, Params: map[string]string{"lane": c.benchmark.Name()}})
+			run.Arms = append(run.Arms, record.Arm{Name: name, Params: map[string]string{"lane": c.measures.Name()}})
 		}
 		return run.Arm(name)
 	}
 	for _, side := range sides { // each commit gets an entry even if it has no runs
-		arm(string(side))
+		arm(v.Named(string(side)))
 	}
 	for i, r := range led.Stored() {
 		name := string(r.Side)
@@ -162,12 +175,12 @@ func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Ru
 		case r.Stage == paired.Confirm:
 			name = "confirm-" + name
 		}
-		a := arm(name)
+		a := arm(v.Named(name))
 		a.Repetitions = append(a.Repetitions,
 			record.Repetition{Number: r.Number*4 + r.Place, Order: i + 1, Seed: uint64(r.Number) + 1,
 				Seconds: r.Seconds, Status: r.Status, Problem: r.Problem, Values: r.Values})
 	}
-	base, head := run.Arm("base"), run.Arm("head")
+	base, head := run.Arm(v.Named("base")), run.Arm(v.Named("head"))
 	for _, u := range run.Units {
 		if b, h := base.Values(u.Name), head.Values(u.Name); len(b) > 0 && len(h) > 0 {
 			v.Metrics = append(v.Metrics,
@@ -178,14 +191,18 @@ func (c *execution) record(led *paired.Ledger, v *conclusion.Verdict) *record.Ru
 }
 
 // print writes the human-readable result. The last line is the verdict.
-func (c *execution) print(run *record.Run, v *conclusion.Verdict, dir, report string) error {
+func (c *session) print(run *record.Run, v *conclusion.Verdict, dir, report string) error {
 	w := c.lab.Opt.Out
-	fmt.Fprintf(w, "\n%s\nbase %s\nhead %s\n%d blocks of four runs, %d more discarded and run again; seed %d\n\n",
-		run.ID, c.base.Short(), c.head.Short(), v.Blocks, v.Redone, v.Seed)
+	compared := fmt.Sprintf("base %s\nhead %s", c.base.Short(), c.head.Short())
+	if c.clusters != nil {
+		compared = fmt.Sprintf("A: %s\nB: %s\n%s", c.clusters.A, c.clusters.B, strings.Join(v.Conditions(), "\n"))
+	}
+	fmt.Fprintf(w, "\n%s\n%s\n%d blocks of four runs, %d more discarded and run again; seed %d\n\n",
+		run.ID, compared, v.Blocks, v.Redone, v.Seed)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(t, "metric\tbase\thead\tworse by\tinterval\tdetectable\t\t\n")
-	for _, col := range c.benchmark.Columns() {
-		base, head := col.Middle(run.Arm("base")), col.Middle(run.Arm("head"))
+	fmt.Fprint(t, v.Named("metric\tbase\thead\tworse by\tinterval\tdetectable\t\t\n"))
+	for _, col := range c.measures.Columns() {
+		base, head := col.Middle(run.Arm(v.Named("base"))), col.Middle(run.Arm(v.Named("head")))
 		if base == "-" && head == "-" {
 			continue
 		}
@@ -225,20 +242,23 @@ func findingText(v *conclusion.Verdict, name string) string {
 }
 
 // explain prints the legend of the table and the probabilities that the verdict is wrong.
-func (c *execution) explain(w io.Writer, v *conclusion.Verdict) {
+func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 	if v.Decision == nil || v.Decision.Look == 0 {
 		return
 	}
-	rule := v.Decision.Rule
-	fmt.Fprintf(w,
+	rule, subject := v.Decision.Rule, "commit"
+	if c.clusters != nil {
+		subject = "cluster"
+	}
+	fmt.Fprintf(w, v.Named(
 		"\nbase and head are medians. worse by: median regression of head over %d blocks; negative is better. "+
 			"interval: contains the true change with %.0f %% confidence.\n"+
 			"detectable: the smallest change that 95 of 100 such comparisons detect. Rows without a change are "+
 			"informational.\n"+
-			"Two identical commits look worse in at most %.1f %% of comparisons, before the confirmation; "+
-			"a commit that is worse by its bound passes in at most %.1f %%.\n",
-		v.Decision.Look, 100*rule.PassConfidence, 100*rule.Alpha, 100*v.Decision.FalsePass)
-	if rule.Confirm > 0 && len(v.Decision.Findings) > 0 {
+			"Two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation; "+
+			"a %s that is worse by its bound passes in at most %.1f %%.\n"),
+		v.Decision.Look, 100*rule.PassConfidence, subject, 100*rule.Alpha, subject, 100*v.Decision.FalsePass)
+	if c.toolchain != "" && rule.Confirm > 0 && len(v.Decision.Findings) > 0 {
 		fmt.Fprintf(w, "Findings are confirmed on the same machine with relinked programs, so effects specific to "+
 			"this machine are not ruled out.\n")
 	}

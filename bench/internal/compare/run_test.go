@@ -27,6 +27,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	playBroker()
 	labtest.PlayDyno(bench.ServeChild)
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }

@@ -18,7 +18,9 @@ const (
 	// ConfigAsked is the config key for the number of repetitions that the user requested. The key is absent if the
 	// experiment's default was used.
 	ConfigAsked = "repetitions_asked"
-	VersionOf   = "version_" // prefix of the config keys that record the versions of other systems
+	// ConfigCommand is the config key for the command that repeats a comparison of clusters.
+	ConfigCommand = "command"
+	VersionOf     = "version_" // prefix of the config keys that record the versions of other systems
 
 	ValueRateLow  = "rate_low" // the highest rate that passed in a rate search
 	ValueRateHigh = "rate_high"

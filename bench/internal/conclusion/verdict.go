@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"dyno/bench/attribute"
@@ -27,13 +28,13 @@ const (
 // VerdictSchema identifies the format version of VerdictFile.
 const VerdictSchema = "dyno.verdict/1"
 
-// Verdict is the outcome of a comparison of two commits.
+// Verdict is the outcome of a comparison of two commits, or of two clusters.
 type Verdict struct {
 	Schema  string       `json:"schema"`
 	Verdict gate.Verdict `json:"verdict"`
 	Text    string       `json:"text"` // one sentence
 	Lane    string       `json:"lane"`
-	Base    string       `json:"base"` // Base and Head are commit hashes
+	Base    string       `json:"base"` // Base and Head are commit hashes, or A and B if Clusters is set
 	Head    string       `json:"head"`
 	// Fingerprint identifies the machine.
 	Fingerprint string `json:"fingerprint"`
@@ -51,6 +52,8 @@ type Verdict struct {
 	Notes    []string       `json:"notes,omitempty"`
 	// Attribution names the functions that got slower. It is nil unless the profiles were analyzed.
 	Attribution *attribute.Attribution `json:"attribution,omitempty"`
+	// Clusters describes the compared clusters. It is nil in a comparison of commits.
+	Clusters *Clusters `json:"clusters,omitempty"`
 
 	Committed time.Time `json:"-"` // the timestamp of the head commit
 }
@@ -93,6 +96,10 @@ func (v *Verdict) Write(path string) error {
 func (v *Verdict) Report() *gate.Report {
 	r := &gate.Report{Schema: gate.ReportSchema, Lane: v.Lane, Verdict: v.Verdict, Text: v.Text,
 		Base: gate.Side{Name: "base", Commit: v.Base}, Head: gate.Side{Name: "head", Commit: v.Head}, Notes: v.Notes}
+	if c := v.Clusters; c != nil {
+		r.Base, r.Head = gate.Side{Name: "A", Cluster: c.A}, gate.Side{Name: "B", Cluster: c.B}
+		r.Notes = slices.Concat(v.Conditions(), v.Notes)
+	}
 	for i := range v.Metrics {
 		r.Rows = append(r.Rows, v.row(&v.Metrics[i]))
 	}

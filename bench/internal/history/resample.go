@@ -46,6 +46,9 @@ type trialBlock struct {
 func countedBlocks(led *paired.Ledger, metrics []gate.Metric) (blocks []trialBlock) {
 	runs := map[paired.Slot][]map[string]float64{}
 	for _, r := range led.Stored() {
+		if r.Status != paired.OK {
+			continue // the run belongs to a discarded attempt
+		}
 		values := map[string]float64{}
 		for _, m := range metrics {
 			values[m.Name], _ = strconv.ParseFloat(strconv.FormatFloat(r.Values[m.Name], 'g', 5, 64), 64)
@@ -153,6 +156,15 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	}
 	fmt.Fprintf(w, "%d comparisons each, drawn from %d recorded blocks of equivalent binaries%s\n", count, len(blocks),
 		busy)
+	return simulate(ctx, w, rule, worse, count, func(worse map[string]float64, seed uint64) (*gate.Decision, error) {
+		return resample(blocks, rule, worse, seed)
+	})
+}
+
+// simulate prints the verdicts of count simulated comparisons without a regression, and of count comparisons with a
+// regression in each metric. The callback judges one comparison.
+func simulate(ctx context.Context, w io.Writer, rule gate.Rule, worse float64, count int,
+	judge func(worse map[string]float64, seed uint64) (*gate.Decision, error)) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(t, "worse\tby\tPASS\tFAIL\tINCONCLUSIVE\tchance of FAIL, 95 %%\tblocks, mean\n")
 	for i, m := range append([]gate.Metric{{Name: "nothing"}}, rule.Metrics...) {
@@ -164,7 +176,7 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			d, err := resample(blocks, rule, map[string]float64{m.Name: by}, seed)
+			d, err := judge(map[string]float64{m.Name: by}, seed)
 			if err != nil {
 				return err
 			}

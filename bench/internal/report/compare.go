@@ -62,15 +62,20 @@ func readFile(path string) ([]byte, error) {
 	return raw, nil
 }
 
-// comparison builds the report section for a comparison of two commits. It shows the change in each timing metric,
-// overall and in each block of runs. It also shows the counters of a deterministic replay.
+// comparison builds the report section for a comparison of two commits or clusters. It shows the change in each timing
+// metric, overall and in each block of runs. It also shows the counters of a deterministic replay.
 func (p *page) comparison() (section, error) {
 	s := section{ID: "comparison", Title: "Base vs. head"}
 	if v := p.compared; v != nil {
-		s.Words = append(s.Words,
-			fmt.Sprintf("%s: %s. Base %.12s, head %.12s.", v.Verdict, strings.TrimSuffix(v.Text, "."), v.Base, v.Head),
+		verdict := fmt.Sprintf("%s: %s.", v.Verdict, strings.TrimSuffix(v.Text, "."))
+		if v.Clusters == nil {
+			verdict += fmt.Sprintf(" Base %.12s, head %.12s.", v.Base, v.Head)
+		} else {
+			s.Title = "A vs. B"
+		}
+		s.Words = append(s.Words, verdict,
 			fmt.Sprintf("%d blocks are valid; %d were discarded and repeated. ", v.Blocks, v.Redone)+
-				"A block is two runs of base and two of head, in random order.")
+				v.Named("A block is two runs of base and two of head, in random order."))
 		s.blocks(p.Run, v)
 	}
 	var counters gate.Report
@@ -84,7 +89,28 @@ func (p *page) comparison() (section, error) {
 	return s, err
 }
 
-// blocks adds the charts and the table that compare the timings of two commits.
+// settings builds the section that lists the settings of two compared clusters, with the unequal settings first.
+func (p *page) settings() (section, error) {
+	s := section{ID: "settings", Title: "Settings of A and B", Words: []string{
+		"A difference in speed can come from any setting that is not equal. The clusters do not report their " +
+			"hardware."}}
+	if !p.Clusters() {
+		return s, nil
+	}
+	for _, state := range conclusion.SettingStates {
+		t := draw.Table{Title: strings.ToUpper(state[:1]) + state[1:], Head: []string{"setting", "A", "B"}}
+		for _, x := range p.compared.Clusters.With(state) {
+			t.Rows = append(t.Rows, []string{x.Name, x.A, x.B})
+		}
+		s.table(t)
+	}
+	return s, nil
+}
+
+// Clusters reports whether the page shows a comparison of clusters.
+func (p *page) Clusters() bool { return p.compared != nil && p.compared.Clusters != nil }
+
+// blocks adds the charts and the table that compare the timings of two commits or clusters.
 func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 	if d := v.Decision; d != nil {
 		if d.Look > 0 {
@@ -93,11 +119,11 @@ func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 				d.Look, 100*d.FalsePass))
 		}
 		for i := range d.Findings {
-			s.finding(run, d, i)
+			s.finding(run, v, i)
 		}
 	}
 	t := draw.Table{Title: "All quantities, medians of the valid runs",
-		Head: []string{"metric", "base", "head", "change"}}
+		Head: []string{"metric", v.Named("base"), v.Named("head"), "change"}}
 	for _, m := range v.Metrics {
 		unit, _ := run.Unit(m.Name)
 		scale := conclusion.ScaleOf(unit)
@@ -113,18 +139,20 @@ func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 
 // finding adds the chart of one metric: the change in each block of runs, the overall estimate with its confidence
 // interval, and the verdict thresholds. All values are percentages by which the head commit is worse.
-func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
+func (s *section) finding(run *record.Run, v *conclusion.Verdict, i int) {
+	d := v.Decision
 	f, by := d.Findings[i], d.Rule.Metrics[i]
 	unit, _ := run.Unit(f.Metric)
-	if len(blockChanges(run, "", unit)) == 0 {
+	if len(blockChanges(run, v, "", unit)) == 0 {
 		return
 	}
 	st := draw.Strip{Title: conclusion.NameOf(f.Metric), Rules: []draw.Rule{{At: 0, Label: "no change"},
 		{At: 100 * by.Effect, Label: fmt.Sprintf("fails from %.0f %% if confirmed", 100*by.Effect)},
 		{At: 100 * by.Bound, Label: fmt.Sprintf("passes below %.0f %%", 100*by.Bound)}}}
 	for _, of := range [][2]string{{"blocks", ""}, {"confirmation", "confirm-"}, {"base vs. base", "null-"}} {
-		if vs := blockChanges(run, of[1], unit); len(vs) > 0 {
-			r := draw.Row{Name: of[0], Hue: len(st.Rows), Dots: vs, Note: fmt.Sprintf("%+.1f %%", stats.Median(vs))}
+		if vs := blockChanges(run, v, of[1], unit); len(vs) > 0 {
+			r := draw.Row{Name: v.Named(of[0]), Hue: len(st.Rows), Dots: vs,
+				Note: fmt.Sprintf("%+.1f %%", stats.Median(vs))}
 			r.Low, r.Mid, r.High = slices.Min(vs), stats.Median(vs), slices.Max(vs)
 			st.Rows = append(st.Rows, r)
 		}
@@ -146,18 +174,18 @@ func (s *section) finding(run *record.Run, d *gate.Decision, i int) {
 
 // blockChanges returns the percentage by which the head commit was worse in each block of four runs. Repetitions 4k+1
 // to 4k+4, counted across both commits, belong to block k. Repetitions whose status is not OK are skipped.
-func blockChanges(run *record.Run, prefix string, unit record.Unit) []float64 {
+func blockChanges(run *record.Run, v *conclusion.Verdict, prefix string, unit record.Unit) []float64 {
 	var logs [2]map[int][]float64
 	for side, name := range []string{"base", "head"} {
 		logs[side] = map[int][]float64{}
-		arm := run.Arm(prefix + name)
+		arm := run.Arm(v.Named(prefix + name))
 		if arm == nil {
 			return nil
 		}
 		for _, rep := range arm.Repetitions {
-			if v := rep.Values[unit.Name]; rep.Status == record.OK && v > 0 {
+			if value := rep.Values[unit.Name]; rep.Status == record.OK && value > 0 {
 				k := (rep.Number - 1) / 4
-				logs[side][k] = append(logs[side][k], math.Log(v))
+				logs[side][k] = append(logs[side][k], math.Log(value))
 			}
 		}
 	}

@@ -14,6 +14,12 @@ import (
 
 // reproduceCommands returns the shell commands that reproduce a run, as far as its recorded configuration allows.
 func reproduceCommands(run *record.Run) []string {
+	if command, ok := run.Config[conclusion.ConfigCommand].(string); ok {
+		return []string{command + flags(run.Config, "seed")}
+	}
+	if run.Config["lane"] == "broker" { // the commits are not those of dyno, so the command needs no build
+		return []string{strings.TrimPrefix(strings.Join(repeatComparison(run), ""), "bin/")}
+	}
 	var lines []string
 	if run.Commit.Hash != record.Unknown {
 		lines = append(lines, "git checkout "+run.Commit.Hash)

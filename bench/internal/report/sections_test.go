@@ -127,12 +127,12 @@ func TestBlockChanges(t *testing.T) {
 			rep(38, 200, record.OK), rep(39, 200, record.OK), rep(42, 5, record.Invalid)}},
 	}}
 	for better, want := range map[string][]float64{"higher": {25, 0}, "lower": {-20, 0}} {
-		got := blockChanges(run, "", record.Unit{Name: "rate", Better: better})
+		got := blockChanges(run, &conclusion.Verdict{}, "", record.Unit{Name: "rate", Better: better})
 		if !slices.EqualFunc(got, want, func(a, b float64) bool { return math.Abs(a-b) < 1e-9 }) {
 			t.Errorf("%s is better: %v, want %v", better, got, want)
 		}
 	}
-	if got := blockChanges(run, "confirm-", record.Unit{Name: "rate"}); got != nil {
+	if got := blockChanges(run, &conclusion.Verdict{}, "confirm-", record.Unit{Name: "rate"}); got != nil {
 		t.Errorf("no confirmation: %v", got)
 	}
 }

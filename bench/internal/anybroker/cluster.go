@@ -1,0 +1,211 @@
+package anybroker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"dyno/bench/internal/process"
+	"dyno/loadgen"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Endpoint says how to reach a running cluster.
+type Endpoint struct {
+	Brokers []string // bootstrap brokers, as host:port
+	TLS     loadgen.TLSConfig
+	SASL    loadgen.SASLConfig
+}
+
+// Cluster is a connection to running brokers. It is not safe for concurrent use.
+type Cluster struct {
+	ID string // the cluster id that the brokers report; may be empty
+	// Config is the workload, directed at this cluster and its topics. It is set by CreateTopics.
+	Config loadgen.Config
+
+	endpoint Endpoint
+	client   *kgo.Client
+	admin    *kadm.Client
+	brokers  kadm.BrokerDetails // the brokers at the time of Connect
+	created  []string           // the topics that this Cluster has created
+}
+
+// retryInterval is the pause between two attempts of a step that waits for a cluster.
+const retryInterval = 50 * time.Millisecond
+
+// Connect connects to a cluster and lists its brokers. The caller must call Close.
+func Connect(ctx context.Context, e Endpoint) (*Cluster, error) {
+	// The client must be able to log in after ctx has ended, in order to delete the topics.
+	login, err := loadgen.LoginOpts(context.WithoutCancel(ctx), e.TLS, e.SASL)
+	if err != nil {
+		return nil, asUsage(err)
+	}
+	c := &Cluster{endpoint: e}
+	c.client, err = kgo.NewClient(append(login, kgo.SeedBrokers(e.Brokers...), kgo.ClientID("dyno-compare"),
+		kgo.DisableClientMetrics(), kgo.MetadataMinAge(10*time.Millisecond), kgo.RequestRetries(len(e.Brokers)+1),
+		kgo.RetryBackoffFn(func(int) time.Duration { return retryInterval }))...)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", process.ErrUsage, err)
+	}
+	c.admin = kadm.NewClient(c.client)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	m, err := c.admin.BrokerMetadata(ctx)
+	if err == nil && len(m.Brokers) == 0 {
+		err = errors.New("the cluster lists no brokers")
+	}
+	if err != nil {
+		c.Close()
+		return nil, fmt.Errorf("connect to %s: %w", strings.Join(e.Brokers, ","), err)
+	}
+	c.ID, c.brokers = m.Cluster, m.Brokers
+	return c, nil
+}
+
+// Close closes the connection. It does not delete the topics.
+func (c *Cluster) Close() { c.client.Close() }
+
+// retry calls the attempt callback until it succeeds, returns a Kafka error that is not retriable, or the timeout
+// expires. If ctx ends first, retry returns the cause.
+func retry(ctx context.Context, timeout time.Duration, attempt func(context.Context) error) (last error) {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		err := attempt(limited)
+		if refusal := new(kerr.Error); err == nil || errors.As(err, &refusal) && !refusal.Retriable {
+			return err
+		}
+		if last == nil || limited.Err() == nil { // an earlier error says more than the timeout
+			last = err
+		}
+		select {
+		case <-limited.Done():
+			return cmp.Or(context.Cause(ctx), last)
+		case <-time.After(retryInterval):
+		}
+	}
+}
+
+// replicasDefault is the replication factor of the topics, unless the cluster has fewer brokers.
+const replicasDefault = 3
+
+// CreateTopics creates the topics of a workload, and waits until all their partitions have leaders. It returns ErrUsage
+// if one of the topics exists. The caller must call DeleteTopics even after an error.
+func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
+	configs, names := map[string]*string{}, cfg.TopicNames()
+	for key, value := range cfg.TopicConfigs {
+		configs[key] = &value
+	}
+	cfg.Brokers, cfg.TLS, cfg.SASL, cfg.TopicConfigs = c.endpoint.Brokers, c.endpoint.TLS, c.endpoint.SASL, nil
+	cfg.RF = cmp.Or(cfg.RF, min(replicasDefault, len(c.brokers)))
+	c.Config = cfg
+	// The request is not cancelled with ctx, because its response says which topics must be deleted.
+	request, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	resps, err := c.admin.CreateTopics(request, int32(cfg.Partitions), int16(cfg.RF), configs, names...)
+	if err != nil {
+		return fmt.Errorf("create topic %s, which may be left behind: %w", cfg.Topic, err)
+	}
+	for _, name := range names {
+		switch resp := resps[name]; {
+		case resp.Err == nil, errors.Is(resp.Err, kerr.RequestTimedOut): // after a timeout, the creation continues
+			c.created = append(c.created, name)
+		case errors.Is(resp.Err, kerr.TopicAlreadyExists):
+			err = fmt.Errorf(
+				"%w: topic %s already exists and may hold records, but dyno loads only topics that it has "+
+					"created: choose another --topic, or omit it", process.ErrUsage, name)
+		default:
+			err = fmt.Errorf("create topic %s (%d partitions, %d replicas): %w %s", name, cfg.Partitions, cfg.RF,
+				resp.Err, plain(resp.ErrMessage))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.AwaitWhole(ctx, requestTimeout)
+}
+
+// DeleteTopics deletes the topics that CreateTopics created, even if ctx has ended. The error names the topics that are
+// left behind.
+func (c *Cluster) DeleteTopics(ctx context.Context) error {
+	err := retry(context.WithoutCancel(ctx), requestTimeout, func(ctx context.Context) error {
+		resps, err := c.admin.DeleteTopics(ctx, c.created...)
+		for name, resp := range resps {
+			if resp.Err == nil || errors.Is(resp.Err, kerr.UnknownTopicOrPartition) {
+				c.created = slices.DeleteFunc(c.created, func(made string) bool { return made == name })
+			} else {
+				err = resp.Err
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("could not delete topic %s, so please delete it yourself: %s", strings.Join(c.created, ", "),
+			plain(err.Error()))
+	}
+	return nil
+}
+
+// Lost returns an error that names a broker which was part of the cluster at the time of Connect, but is no longer
+// listed or does not answer.
+func (c *Cluster) Lost(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	refresh := kmsg.NewPtrMetadataRequest() // package kadm would use the client's cached list of brokers
+	refresh.Topics = []kmsg.MetadataRequestTopic{}
+	if _, err := refresh.RequestWith(ctx, c.client); err != nil {
+		return fmt.Errorf("no broker answers: %s", plain(err.Error()))
+	}
+	answers, _ := c.admin.ApiVersions(ctx) // after an error, no broker is listed
+	for _, b := range c.brokers {
+		if answer, listed := answers[b.NodeID]; !listed {
+			return fmt.Errorf("broker %d is no longer listed", b.NodeID)
+		} else if answer.Err != nil {
+			return fmt.Errorf("broker %d does not answer: %s", b.NodeID, plain(answer.Err.Error()))
+		}
+	}
+	return nil
+}
+
+// AwaitWhole waits until all brokers answer, and every partition has a leader and all its replicas in sync.
+func (c *Cluster) AwaitWhole(ctx context.Context, timeout time.Duration) error {
+	return retry(ctx, timeout, func(ctx context.Context) error {
+		topics, err := c.admin.ListTopics(ctx, c.created...)
+		err = cmp.Or(err, topics.Error())
+		topics.EachPartition(func(p kadm.PartitionDetail) {
+			if p.Leader < 0 || len(p.ISR) < len(p.Replicas) {
+				err = fmt.Errorf("partition %d of topic %s has no leader, or replicas out of sync", p.Partition,
+					p.Topic)
+			}
+		})
+		return cmp.Or(c.Lost(ctx), err)
+	})
+}
+
+// ThisMachine stands for the machine that runs dyno in the result of Machines.
+const ThisMachine = "this machine"
+
+// Machines returns the IP addresses of the brokers. The addresses of this machine are replaced with ThisMachine.
+func (c *Cluster) Machines(ctx context.Context) (found []string) {
+	own, _ := net.InterfaceAddrs() // without the list, only loopback addresses are recognized
+	for _, b := range c.brokers {
+		ips, _ := net.DefaultResolver.LookupIP(ctx, "ip", b.Host) // the load reports a name that does not resolve
+		for _, ip := range ips {
+			found = append(found, ip.String())
+			isOwn := func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip.String()+"/") }
+			if ip.IsLoopback() || slices.ContainsFunc(own, isOwn) {
+				found[len(found)-1] = ThisMachine
+			}
+		}
+	}
+	return found
+}

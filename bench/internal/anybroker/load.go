@@ -1,0 +1,240 @@
+package anybroker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dyno/bench/gate"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
+	"dyno/bench/paired"
+	"dyno/bench/record"
+	"dyno/internal/textfile"
+	"dyno/loadgen"
+)
+
+// These are the names of the two kinds of comparison in results.
+const (
+	LaneClusters = "clusters"
+	LaneBroker   = "broker"
+)
+
+// These are the names of the values that a run measures.
+const (
+	valueCPU       = "broker_cpu"
+	valueSaturated = "records_per_s"
+	valueRate      = "throughput" // at a fixed rate; it only shows whether the cluster kept up
+	valueP50       = "response_p50_ms"
+	valueP99       = "response_p99_ms"
+	valueP999      = "response_p999_ms"
+	valueEndToEnd  = "e2e_p99_ms"
+	valueClientCPU = "client_cpu"
+)
+
+var units = []record.Unit{
+	{Name: valueCPU, Unit: "cpu-s/Mrecord", Better: "lower"},
+	{Name: valueSaturated, Unit: "records/s", Better: "higher"},
+	{Name: valueP50, Unit: "ms", Better: "lower"}, {Name: valueP99, Unit: "ms", Better: "lower"},
+	{Name: valueEndToEnd, Unit: "ms", Better: "lower"}, {Name: valueP999, Unit: "ms", Better: "lower"},
+	{Name: valueRate, Unit: "records/s", Better: "higher"},
+	{Name: valueClientCPU, Unit: "cpu-s/Mrecord", Better: "lower"},
+}
+
+const (
+	windowMin = 100 * time.Millisecond
+	// requestTimeout limits connecting to a cluster and each administrative step. drainTimeout limits the wait for
+	// responses after a run, and so the time that Ctrl-C takes if a broker hangs.
+	requestTimeout = 30 * time.Second
+	drainTimeout   = 15 * time.Second
+)
+
+// Load is the workload of each run of a comparison. It implements benchmark.Measures.
+type Load struct {
+	// Config describes the records and their pace. Its brokers, login and topics are replaced for each run.
+	Config loadgen.Config
+	Lane   string         // LaneClusters or LaneBroker; only the latter measures the brokers' CPU time
+	Facts  map[string]any // additional entries for the result's configuration
+	// Deciding holds the metrics that decide the verdict. Prepare sets it, and the caller may then remove metrics.
+	Deciding []gate.Metric
+}
+
+// Prepare sets the length of a run, validates the workload, and selects the metrics that decide the verdict. It writes
+// a note if it overrides the workload's own duration. Error: ErrUsage.
+func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
+	c := &l.Config
+	if c.Duration != 0 || c.Records != 0 || c.Warmup != 0 || c.UntilSteady {
+		fmt.Fprintf(notes,
+			"note: the workload's duration and warm-up are ignored: each run warms up for %v (--warmup) "+
+				"and is measured for %v (--window)\n", warmup, window)
+	}
+	c.Warmup, c.Duration, c.Records, c.UntilSteady, c.SteadyFor = warmup, window, 0, false, 0
+	c.Create, c.Delete, c.VerifyLive, c.ProbeDuration = false, false, true, -1
+	c.Partitions, c.ConnectTimeout, c.DrainTimeout = cmp.Or(c.Partitions, 8), requestTimeout, drainTimeout
+	if l.Lane == LaneBroker { // the nodes are local, and each crash of a node would cost several timeouts
+		c.DrainTimeout /= 3
+	}
+	l.selectMetrics()
+	switch {
+	case window < windowMin:
+		return fmt.Errorf("%w: timed window %v is too short: want at least %v", process.ErrUsage, window, windowMin)
+	case c.Backlog > 0:
+		return fmt.Errorf("%w: a comparison needs runs of equal length, so it cannot build a backlog", process.ErrUsage)
+	case len(l.Deciding) == 0:
+		return fmt.Errorf("%w: a fixed rate at acks 0 measures nothing: add consumers, or saturate", process.ErrUsage)
+	}
+	return Validate(*c)
+}
+
+// Validate checks a workload that has no brokers yet. Error: ErrUsage.
+func Validate(c loadgen.Config) error {
+	c.Brokers, c.Create = []string{"unset:9092"}, true
+	return asUsage(c.Validate())
+}
+
+// asUsage converts a usage error of the load generator to the lab's ErrUsage.
+func asUsage(err error) error {
+	if !errors.Is(err, loadgen.ErrUsage) {
+		return err
+	}
+	return fmt.Errorf("%w: %s", process.ErrUsage, strings.TrimPrefix(err.Error(), loadgen.ErrUsage.Error()+": "))
+}
+
+// selectMetrics chooses the metrics that can carry a verdict. At a fixed rate, both sides have the same throughput, so
+// latency decides. At saturation, latency only reflects the size of the producers' buffers, so throughput decides. In a
+// closed loop, the median latency is the inverse of the throughput, so the throughput and the tail decide.
+//
+// The thresholds for CPU time and throughput are twice as wide as those for dyno's own commits. dyno cannot relink
+// another broker for each block, or move a cluster to other hardware, so a few percent of luck can favour one side in
+// every block.
+func (l *Load) selectMetrics() {
+	c := &l.Config
+	timed, paced := c.Acks != loadgen.AcksNone, c.Rate > 0 || c.ClosedLoop > 0
+	for _, m := range []struct {
+		gate.Metric
+		applies bool
+	}{
+		{gate.Metric{Name: valueCPU, Effect: 0.05, Bound: 0.10}, l.Lane == LaneBroker},
+		{gate.Metric{Name: valueSaturated, Higher: true, Effect: 0.05, Bound: 0.10}, c.Rate == 0},
+		{gate.Metric{Name: valueP50, Effect: 0.05, Bound: 0.10}, timed && c.Rate > 0},
+		{gate.Metric{Name: valueP99, Effect: 0.10, Bound: 0.25}, timed && paced},
+		{gate.Metric{Name: valueEndToEnd, Effect: 0.10, Bound: 0.25}, paced && c.Consumers+c.Groups > 0},
+	} {
+		if m.applies {
+			l.Deciding = append(l.Deciding, m.Metric)
+		}
+	}
+}
+
+func (l *Load) Name() string           { return l.Lane }
+func (l *Load) Metrics() []gate.Metric { return l.Deciding }
+
+// Units returns the units of the values that this workload measures.
+func (l *Load) Units() []record.Unit {
+	return slices.DeleteFunc(slices.Clone(units), func(u record.Unit) bool {
+		c := &l.Config
+		return u.Name == valueCPU && l.Lane != LaneBroker || u.Name == valueEndToEnd && c.Consumers+c.Groups == 0 ||
+			u.Name == valueSaturated && c.Rate > 0 || u.Name == valueRate && c.Rate == 0
+	})
+}
+
+func (l *Load) Columns() (columns []conclusion.Column) {
+	for _, u := range l.Units() {
+		form := map[string]string{"records/s": "%.0f", "ms": "%.3f"}[u.Unit]
+		columns = append(columns,
+			conclusion.Column{Name: u.Name, Label: conclusion.TitleOf(u), Scale: 1, Form: cmp.Or(form, "%.2f")})
+	}
+	return columns
+}
+
+func (l *Load) Described() map[string]any {
+	c := &l.Config
+	d := map[string]any{"rate": c.Rate, "closed_loop": c.ClosedLoop, "acks": c.Acks.String(),
+		"topics": len(c.TopicNames()), "partitions": c.Partitions, "warmup_s": c.Warmup.Seconds(),
+		"window_s": c.Duration.Seconds()}
+	maps.Copy(d, l.Facts)
+	return d
+}
+
+// Run performs one run against a cluster. The optional callback returns the CPU seconds that the brokers have used. If
+// the cluster makes the run fail, the outcome says so. An error means that ctx ended or that the workload is invalid.
+// The load generator's result may be nil.
+func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Config,
+	cpu func() float64) (out paired.Outcome, r *loadgen.Result, err error) {
+	var marks []float64
+	if cpu != nil {
+		cfg.Marked = func() { marks = append(marks, cpu()) }
+	}
+	cfg.Progress = in.Live(name)
+	r, err = loadgen.Run(ctx, cfg)
+	switch {
+	case r != nil && r.Violation() != "":
+		return paired.Outcome{Status: paired.Failed, Problem: r.Violation()}, r, nil
+	case ctx.Err() != nil:
+		return out, r, context.Cause(ctx)
+	case errors.Is(err, loadgen.ErrUsage):
+		return out, r, asUsage(err)
+	case err != nil:
+		return paired.Outcome{Status: paired.Invalid, Problem: plain(err.Error())}, r, nil
+	}
+	out.Values = l.values(r, marks)
+	out.Status, out.Problem = l.validity(r, out.Values)
+	if cfg.Rate > 0 && (r.Saturated == loadgen.BottleneckCluster || r.Saturated == loadgen.BottleneckDisk) {
+		in.CautionOnce(
+			"the brokers fell behind the rate in some runs, whose latency grows with the length of the window")
+	}
+	if r.Incomplete() != "" {
+		in.CautionOnce("retention deleted some records before they were verified")
+	}
+	return out, r, nil
+}
+
+// values extracts the measured values of a run. The marks are the brokers' CPU seconds at both ends of the window.
+func (l *Load) values(r *loadgen.Result, marks []float64) map[string]float64 {
+	v := map[string]float64{valueSaturated: r.MsgsPerS}
+	if l.Config.Rate > 0 {
+		v = map[string]float64{valueRate: r.MsgsPerS}
+	}
+	if q := r.Response; q != nil {
+		v[valueP50], v[valueP99], v[valueP999] = float64(q.P50)/1e6, float64(q.P99)/1e6, float64(q.P999)/1e6
+	}
+	if q := r.E2E; q != nil {
+		v[valueEndToEnd] = float64(q.P99) / 1e6
+	}
+	if millions := float64(r.Detail.Confirmed) / 1e6; millions > 0 {
+		v[valueClientCPU] = r.ClientCPUS / millions
+		if len(marks) == 2 {
+			v[valueCPU] = (marks[1] - marks[0]) / millions
+		}
+	}
+	return v
+}
+
+// validity returns the status of a run that ended without an error. A cluster that cannot keep up with a fixed rate
+// does not invalidate the run, because the latency of its late and unsent records counts against it.
+func (l *Load) validity(r *loadgen.Result, values map[string]float64) (status, problem string) {
+	res := lab.LoadResult{Report: r.Report, Detail: r.Detail}
+	res.Detail.Unsent = 0
+	if status, problem = lab.JudgeLoad(&res); status != record.OK {
+		return status, problem
+	}
+	for _, m := range l.Deciding {
+		if m.Name != valueCPU && l.Config.Rate > 0 && r.Saturated == loadgen.BottleneckGenerator {
+			return paired.Invalid, "the generator was the bottleneck: " + r.Detail.Why // its delays count as latency
+		}
+		if !(values[m.Name] > 0) {
+			return paired.Invalid, m.Name + " could not be measured: lengthen --window"
+		}
+	}
+	return paired.OK, ""
+}
+
+// plain makes text from a broker fit for one line of a terminal or a result.
+func plain(text string) string { return strings.Join(strings.Fields(textfile.Printable(text)), " ") }

@@ -1,0 +1,140 @@
+package anybroker
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"embed"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"dyno/bench/build"
+	"dyno/bench/internal/process"
+	"dyno/internal/textfile"
+	"dyno/loadgen"
+)
+
+// ProjectFile is the name of the file, in the top directory of a repository, that describes the repository's broker.
+const ProjectFile = "dyno.yaml"
+
+// nodesMax limits the nodes of a project, which all run on one machine.
+const nodesMax = 16
+
+// Project describes how to build, start and load a broker or a proxy. It is the YAML form of ProjectFile.
+type Project struct {
+	Build        string        `yaml:"build" doc:"shell commands that build a commit (default none)"`
+	Start        string        `yaml:"start" doc:"shell commands that run one node in the foreground; required"`
+	Nodes        int           `yaml:"nodes" doc:"the number of nodes (default 1)"`
+	Ready        string        `yaml:"ready" doc:"shell commands that exit with 0 once a node is ready (default: the node lists all brokers)"`
+	ReadyTimeout time.Duration `yaml:"ready-timeout" doc:"how long the nodes may take to become ready (default 60s)"`
+	Workload     string        `yaml:"workload" doc:"path of the workload file, relative to this file; required"`
+	RF           int           `yaml:"rf" doc:"the replication factor of the topics (default 3, or the number of brokers if that is lower)"`
+	Warmup       time.Duration `yaml:"warmup" doc:"unmeasured load at the start of each run (default 3s)"`
+	Window       time.Duration `yaml:"window" doc:"measured load of each run (default 4s)"`
+}
+
+// ProjectKeys lists the keys of ProjectFile and what they mean.
+func ProjectKeys() []textfile.Key { return textfile.Keys(Project{}) }
+
+// FindProject returns the path of ProjectFile in the repository that contains dir. It returns "" if dir is in a
+// checkout of dyno or in no repository. It returns ErrUsage if dir is in another repository that lacks the file.
+func FindProject(ctx context.Context, dir string) (string, error) {
+	repo, err := build.Open(ctx, dir)
+	if err != nil {
+		return "", nil // the comparison reports this error itself
+	}
+	if _, err := os.Stat(filepath.Join(repo.Root(), "cmd", "dyno")); err == nil {
+		return "", nil
+	}
+	path := filepath.Join(repo.Root(), ProjectFile)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("%w: this repository has no %s that says how to build and start its broker: "+
+			"run `dyno init` to write one", process.ErrUsage, ProjectFile)
+	}
+	return path, nil
+}
+
+// ReadProject reads a project file and its workload. It writes a note about each setting of the workload that has no
+// effect. The caller must call the Prepare method of the load. Error: ErrUsage.
+func ReadProject(path string, notes io.Writer) (p *Project, load *Load, err error) {
+	raw, err := os.ReadFile(path)
+	if err == nil {
+		p, err = parseProject(path, raw)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", process.ErrUsage, err)
+	}
+	workload := p.Workload
+	if !filepath.IsAbs(workload) {
+		workload = filepath.Join(filepath.Dir(path), workload)
+	}
+	load = &Load{Lane: LaneBroker, Config: loadgen.Config{Create: true, RF: p.RF}}
+	ignored, err := loadgen.ReadWorkload(workload, &load.Config, nil)
+	if err != nil {
+		return nil, nil, asUsage(err)
+	}
+	for _, note := range ignored {
+		fmt.Fprintf(notes, "workload %s: %s\n", p.Workload, note)
+	}
+	text, err := os.ReadFile(workload)
+	// A result holds only a hash of the files, because commands can contain paths and secrets.
+	load.Facts = map[string]any{"nodes": p.Nodes, "workload": filepath.Base(workload),
+		"files_sha256": fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(text, "%#v", *p)))}
+	return p, load, err
+}
+
+func parseProject(path string, raw []byte) (*Project, error) {
+	p := &Project{Nodes: 1, ReadyTimeout: time.Minute, Warmup: 3 * time.Second, Window: 4 * time.Second}
+	doc, err := textfile.Parse(path, raw)
+	if err == nil {
+		err = doc.Decode(p)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case strings.TrimSpace(p.Start) == "":
+		return nil, doc.Errorf("start", "start is missing: give the command that runs one node on $DYNO_PORT")
+	case p.Workload == "":
+		return nil, doc.Errorf("workload", "workload is missing: name a workload file")
+	case p.Nodes < 1 || p.Nodes > nodesMax:
+		return nil, doc.Errorf("nodes", "nodes %d: want 1 to %d", p.Nodes, nodesMax)
+	case p.ReadyTimeout <= 0:
+		return nil, doc.Errorf("ready-timeout", "ready-timeout %v: want more than 0", p.ReadyTimeout)
+	}
+	return p, nil
+}
+
+//go:embed starter
+var starter embed.FS
+
+// WriteStarter writes a project file, a workload and a GitHub workflow to the repository that contains dir. It keeps
+// the files that exist, and returns a line about each file.
+func WriteStarter(ctx context.Context, dir string) (lines []string, err error) {
+	repo, err := build.Open(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, file := range [][2]string{{"project.yaml", ProjectFile}, {"workload.yaml", "dyno-workload.yaml"},
+		{"workflow.yml", ".github/workflows/dyno.yml"}} {
+		path := filepath.Join(repo.Root(), file[1])
+		if _, err := os.Lstat(path); err == nil {
+			lines = append(lines, "kept "+file[1]+", which exists")
+			continue
+		}
+		text, err := starter.ReadFile("starter/" + file[0])
+		if err = cmp.Or(err, os.MkdirAll(filepath.Dir(path), 0o755)); err == nil {
+			err = os.WriteFile(path, text, 0o644)
+		}
+		if err != nil {
+			return lines, err
+		}
+		lines = append(lines, "wrote "+file[1])
+	}
+	return lines, nil
+}

@@ -1,0 +1,142 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"dyno/bench/build"
+	"dyno/bench/internal/anybroker"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
+	"dyno/bench/paired"
+	"dyno/loadgen"
+)
+
+// Clusters selects a comparison of two running clusters, or of two settings of one cluster. A zero field selects the
+// default.
+type Clusters struct {
+	A, B anybroker.Endpoint // with Switch, B must be empty
+	// Switch, if set, is a shell command that changes a setting of cluster A. The word a or b is appended to it. The
+	// two settings are then compared, and setting a is restored at the end.
+	Switch string
+	// Load describes the records, their pace and the topics. Without a rate or a closed loop, it saturates the
+	// clusters. Its brokers, login and duration are ignored. The default name of the topic is random.
+	Load loadgen.Config
+	// Settle limits how long each cluster is loaded until it is steady. The default is 5 min. A negative value skips
+	// that load.
+	Settle time.Duration
+	// Pause is the idle time before each run. The default is 35 s if the clusters share a machine other than this one,
+	// and otherwise none. A negative value means none.
+	Pause time.Duration
+	// Command is stored in the result as the command that repeats the comparison. It must not contain absolute paths.
+	Command string
+}
+
+// runClusters is the part of Run that compares two clusters. It lists their settings, creates topics, loads each
+// cluster until it is steady, and then runs the blocks. It never resumes, because the clusters may have changed.
+func runClusters(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *conclusion.Verdict, err error) {
+	runs, err := newClusterRuns(&opt, cfg)
+	if err != nil {
+		return nil, err
+	}
+	s := &session{cfg: cfg, measures: runs.load, base: build.Commit{Hash: "A"}, head: build.Commit{Hash: "B"},
+		clusters: runs.described}
+	if s.lab, err = lab.Open(ctx, &opt, 0, 0); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, s.lab.Close()) }()
+	runs.sequence = sequence{lab: s.lab, measure: runs.measure}
+	config := s.described()
+	config["unique"] = rand.Text() // prevents resuming
+	led, err := s.openLedger(opt.Results, "", config, cfg.Seed)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, led.Close()) }()
+	if err = runs.open(ctx); err == nil {
+		s.lab.Progress.Clear()
+		fmt.Fprintf(opt.Err, "%s\nonce both sides are steady, %s\n", strings.Join(s.clusters.Differences(), "\n"),
+			cfg.loadDuration(runs.pause))
+		err = runs.settle(ctx)
+	}
+	var end paired.End
+	if err == nil {
+		end, err = s.runBlocks(ctx, led, runs)
+	}
+	if early := (earlyEnd{}); err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("interrupted (%w)", ctx.Err())
+	} else if errors.As(err, &early) {
+		end, err = early.End, nil
+	}
+	return s.publishClusters(led, end, errors.Join(err, runs.close(ctx)))
+}
+
+// publishClusters writes the result. After a failure, it keeps the finished runs but leaves no latest verdict.
+func (c *session) publishClusters(led *paired.Ledger, end paired.End, failure error) (*conclusion.Verdict, error) {
+	if failure != nil && !slices.ContainsFunc(led.Lines, func(l paired.Line) bool { return l.Run != nil }) {
+		return nil, errors.Join(failure, led.Done())
+	}
+	if end == (paired.End{}) {
+		end.Unfit = fmt.Sprintf("the comparison was cut short after %d blocks", led.Kept())
+	}
+	v, err := c.publish(led, end, c.progress(led), nil)
+	if err != nil || failure == nil {
+		return v, errors.Join(failure, err)
+	}
+	return nil, errors.Join(failure,
+		fmt.Errorf("the measurements are in %s", filepath.Join(c.lab.Opt.Results, v.Result)),
+		ForgetVerdict(*c.lab.Opt))
+}
+
+// newClusterRuns fills in the defaults and rejects an invalid request before any cluster is contacted. Error: ErrUsage.
+func newClusterRuns(opt *lab.Options, cfg *Comparison) (*clusterRuns, error) {
+	req := *cfg.Clusters
+	a, b := strings.Join(req.A.Brokers, ","), strings.Join(req.B.Brokers, ",")
+	switch {
+	case cfg.Base != "" || cfg.Head != "" || cfg.Project != "":
+		return nil, fmt.Errorf(
+			"%w: compare either commits or clusters: --base, --head and --project cannot be combined "+
+				"with --a, --workload or another flag for clusters", process.ErrUsage)
+	case a == "" || (b == "") == (req.Switch == ""):
+		return nil, fmt.Errorf(
+			"%w: name cluster A with --a, and either cluster B with --b or a command that changes a "+
+				"setting of A with --switch", process.ErrUsage)
+	case req.Switch != "":
+		a, b = a+" with setting a", a+" with setting b"
+	}
+	cfg.Base, cfg.Head, req.Settle = "A", "B", cmp.Or(req.Settle, 5*time.Minute)
+	cfg.Warmup, cfg.Window = cmp.Or(cfg.Warmup, time.Second), cmp.Or(cfg.Window, 5*time.Second)
+	load := &anybroker.Load{Lane: anybroker.LaneClusters, Config: req.Load,
+		Facts: map[string]any{conclusion.ConfigCommand: req.Command}}
+	if err := cfg.prepareLoad(opt, load); err != nil {
+		return nil, err
+	}
+	if err := anybroker.Validate(settling(load.Config, req.Settle)); err != nil && req.Settle > 0 {
+		return nil, fmt.Errorf("%w (in the load that --settle %v limits; --settle 0 skips that load)", err, req.Settle)
+	}
+	load.Config.TopicConfigs = topicConfigs(&load.Config)
+	return &clusterRuns{req: &req, load: load, described: &conclusion.Clusters{A: a, B: b}}, nil
+}
+
+// topicConfigs returns the configs of the topics, which limit their size. The workload's own configs take precedence.
+func topicConfigs(load *loadgen.Config) map[string]string {
+	// Retention deletes whole segments, so a partition needs several. Very small segments would distort the results.
+	const retentionBytes, segments, segmentBytesMin = 2 << 30, 4, 16 << 20
+	each := int64(retentionBytes) / int64(load.Partitions*len(load.TopicNames()))
+	configs := map[string]string{"cleanup.policy": "delete", // compaction would look like lost records
+		"retention.bytes": fmt.Sprint(each), "segment.bytes": fmt.Sprint(max(each/segments, segmentBytesMin))}
+	maps.Copy(configs, load.TopicConfigs)
+	return configs
+}
+
+// newTopicName returns a name that no existing topic has.
+func newTopicName() string { return "dyno-compare-" + strings.ToLower(rand.Text()[:10]) }
