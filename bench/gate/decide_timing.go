@@ -187,7 +187,7 @@ func (j *judge) analyse(d *Decision, blocks int) {
 func (f *Finding) applyControl(m Metric) {
 	f.Control = math.Expm1(math.Abs(stats.Median(f.Nulls)))
 	candidate := f.Candidate && f.Change > f.Control
-	bounded := f.Bounded && (1+f.Change)*(1+f.Control) < 1+m.Bound
+	bounded := f.Bounded && candidate == f.Candidate && (1+f.Change)*(1+f.Control) < 1+m.Bound
 	f.Withheld = candidate != f.Candidate || bounded != f.Bounded
 	f.Candidate, f.Bounded = candidate, bounded
 }

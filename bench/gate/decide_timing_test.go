@@ -227,3 +227,11 @@ func TestTheControlWithholdsAVerdict(t *testing.T) {
 		t.Error("a control without A/A blocks was accepted")
 	}
 }
+
+// A regression that the control puts in doubt does not pass instead.
+func TestTheControlGrantsNoPass(t *testing.T) {
+	f := Finding{Change: 0.11, Candidate: true, Bounded: true, Nulls: []float64{0.11, 0.11, 0}}
+	if f.applyControl(Metric{Effect: 0.10, Bound: 0.25}); f.Candidate || f.Bounded || !f.Withheld {
+		t.Errorf("%+v", f)
+	}
+}

@@ -12,8 +12,8 @@
 //     and Dir.Abandon removes it.
 //
 // Invariants: a sealed directory is never changed, except that report.html may be regenerated from the other files.
-// Every measured value has a declared unit. No file contains a host name or an absolute path. Readers reject
-// unknown fields and other schema versions.
+// Every measured value has a declared unit. No file contains an absolute path, or a host name other than the addresses
+// of clusters that the user compares. Readers reject unknown fields and other schema versions.
 //
 // Read next: run.go for the schema, and bench/internal/machine/environment.go for the description of the machine.
 package record

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
-	"dyno/bench/internal/process"
-	"dyno/loadgen"
-
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/bench/internal/process"
+	"dyno/loadgen"
 )
 
 // Endpoint says how to reach a running cluster.
@@ -108,6 +108,9 @@ func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
 	cfg.Brokers, cfg.TLS, cfg.SASL, cfg.TopicConfigs = c.endpoint.Brokers, c.endpoint.TLS, c.endpoint.SASL, nil
 	cfg.RF = cmp.Or(cfg.RF, min(replicasDefault, len(c.brokers)))
 	c.Config = cfg
+	if err := c.requireAbsent(ctx, names); err != nil {
+		return err
+	}
 	// The request is not cancelled with ctx, because its response says which topics must be deleted.
 	request, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
@@ -116,13 +119,13 @@ func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
 		return fmt.Errorf("create topic %s, which may be left behind: %w", cfg.Topic, err)
 	}
 	for _, name := range names {
-		switch resp := resps[name]; {
+		switch resp, answered := resps[name]; {
+		case !answered:
+			err = fmt.Errorf("create topic %s, which may be left behind: the response omits it", name)
 		case resp.Err == nil, errors.Is(resp.Err, kerr.RequestTimedOut): // after a timeout, the creation continues
 			c.created = append(c.created, name)
 		case errors.Is(resp.Err, kerr.TopicAlreadyExists):
-			err = fmt.Errorf(
-				"%w: topic %s already exists and may hold records, but dyno loads only topics that it has "+
-					"created: choose another --topic, or omit it", process.ErrUsage, name)
+			err = existsError(name)
 		default:
 			err = fmt.Errorf("create topic %s (%d partitions, %d replicas): %w %s", name, cfg.Partitions, cfg.RF,
 				resp.Err, plain(resp.ErrMessage))
@@ -132,6 +135,28 @@ func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
 		return err
 	}
 	return c.AwaitWhole(ctx, requestTimeout)
+}
+
+// requireAbsent checks that none of the topics exists. CreateTopics alone cannot tell, because an overloaded controller
+// can time out before it looks for the topic.
+func (c *Cluster) requireAbsent(ctx context.Context, names []string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	topics, err := c.admin.ListTopics(ctx, names...)
+	if err != nil {
+		return fmt.Errorf("look for topic %s: %w", names[0], err)
+	}
+	for name, topic := range topics {
+		if !errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {
+			return existsError(name)
+		}
+	}
+	return nil
+}
+
+func existsError(name string) error {
+	return fmt.Errorf("%w: topic %s already exists and may hold records, but dyno loads only topics that it has "+
+		"created: choose another --topic, or omit it", process.ErrUsage, name)
 }
 
 // DeleteTopics deletes the topics that CreateTopics created, even if ctx has ended. The error names the topics that are

@@ -82,11 +82,16 @@ func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 		c.DrainTimeout /= 3
 	}
 	l.selectMetrics()
+	period := cmp.Or(c.Profile.BurstPeriod, time.Second)
 	switch {
 	case window < windowMin:
 		return fmt.Errorf("%w: timed window %v is too short: want at least %v", process.ErrUsage, window, windowMin)
 	case c.Backlog > 0:
 		return fmt.Errorf("%w: a comparison needs runs of equal length, so it cannot build a backlog", process.ErrUsage)
+	case c.Profile.Arrivals == loadgen.Burst && (window%period != 0 || warmup%period != 0):
+		// Each run starts with a burst, so a part of a period would exceed the workload's rate.
+		return fmt.Errorf("%w: the burst period %v must divide both the warm-up %v and the window %v", process.ErrUsage,
+			period, warmup, window)
 	case len(l.Deciding) == 0:
 		return fmt.Errorf("%w: a fixed rate at acks 0 measures nothing: add consumers, or saturate", process.ErrUsage)
 	}

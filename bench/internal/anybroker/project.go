@@ -34,7 +34,7 @@ type Project struct {
 	Ready        string        `yaml:"ready" doc:"shell commands that exit with 0 once a node is ready (default: the node lists all brokers)"`
 	ReadyTimeout time.Duration `yaml:"ready-timeout" doc:"how long the nodes may take to become ready (default 60s)"`
 	Workload     string        `yaml:"workload" doc:"path of the workload file, relative to this file; required"`
-	RF           int           `yaml:"rf" doc:"the replication factor of the topics (default 3, or the number of brokers if that is lower)"`
+	RF           int           `yaml:"rf" doc:"the replication factor of the topics (default 3, or the number of brokers if that is lower); required with ready and several nodes"`
 	Warmup       time.Duration `yaml:"warmup" doc:"unmeasured load at the start of each run (default 3s)"`
 	Window       time.Duration `yaml:"window" doc:"measured load of each run (default 4s)"`
 }
@@ -104,6 +104,8 @@ func parseProject(path string, raw []byte) (*Project, error) {
 		return nil, doc.Errorf("workload", "workload is missing: name a workload file")
 	case p.Nodes < 1 || p.Nodes > nodesMax:
 		return nil, doc.Errorf("nodes", "nodes %d: want 1 to %d", p.Nodes, nodesMax)
+	case p.Ready != "" && p.Nodes > 1 && p.RF == 0: // the default would depend on how many brokers have started
+		return nil, doc.Errorf("ready", "rf is missing: with a ready command and several nodes, give rf")
 	case p.ReadyTimeout <= 0:
 		return nil, doc.Errorf("ready-timeout", "ready-timeout %v: want more than 0", p.ReadyTimeout)
 	}

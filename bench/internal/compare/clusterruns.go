@@ -10,14 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/loadgen"
-
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -39,6 +39,7 @@ type clusterRuns struct {
 	described *conclusion.Clusters
 	clusters  []*anybroker.Cluster // A and B, or only A with a switch command
 	switched  bool                 // whether the switch command has been started
+	broken    bool                 // whether a broker was lost, so that waiting for it is futile
 	sync      bool                 // whether both sides have brokers on this machine
 	pause     time.Duration
 }
@@ -86,6 +87,7 @@ func (c *clusterRuns) open(ctx context.Context) error {
 		if err := cluster.CreateTopics(ctx, cfg); err != nil {
 			return fmt.Errorf("cluster %s: %w", letters[sides[i]], err)
 		}
+		fmt.Fprintf(c.lab.Opt.Err, "created topic %s on cluster %s\n", cfg.Topic, letters[sides[i]])
 	}
 	var settings [2]anybroker.Settings
 	for i, side := range sides {
@@ -120,9 +122,17 @@ func (c *clusterRuns) planWriteback(ctx context.Context) {
 // close restores the setting and deletes the topics, even if ctx has ended. A topic that cannot be deleted is only a
 // warning, so that the verdict on a failed cluster is not lost.
 func (c *clusterRuns) close(ctx context.Context) (err error) {
+	if ctx.Err() != nil {
+		c.lab.Progress.Clear()
+		fmt.Fprintln(c.lab.Opt.Err,
+			"cleaning up; another Ctrl-C would leave the topics and any switched setting behind")
+	}
 	if c.switched {
-		if err = c.runSwitch(context.WithoutCancel(ctx), paired.Base); err != nil {
+		ctx := context.WithoutCancel(ctx)
+		if err = c.runSwitch(ctx, paired.Base); err != nil {
 			err = fmt.Errorf("setting a was not restored: %w", err)
+		} else if !c.broken { // the command may have restarted brokers; if they stay down, the deletion reports it
+			_ = c.clusters[0].AwaitWhole(ctx, switchTimeout)
 		}
 	}
 	for i, cluster := range c.clusters {
@@ -149,6 +159,7 @@ func (c *clusterRuns) switchTo(ctx context.Context, side paired.Side) error {
 	}
 	c.lab.Progress.Say(letters[side], "wait for all brokers", "")
 	if err := c.clusters[0].AwaitWhole(ctx, switchTimeout); err != nil {
+		c.broken = ctx.Err() == nil
 		return unmeasurable("the cluster did not recover from the switch to %s: %v", letters[side], err)
 	}
 	return nil
@@ -242,6 +253,7 @@ func (c *clusterRuns) run(ctx context.Context, name string, side paired.Side,
 	case out.Status == paired.Failed:
 		err = unmeasurable("cluster A broke a promise, so it cannot be the reference: %s", out.Problem)
 	case lost != nil:
+		c.broken = ctx.Err() == nil
 		err = unmeasurable("cluster %s lost a broker: %v", letter, lost)
 	case r != nil && r.Throttled > 0:
 		err = unmeasurable(

@@ -12,6 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"dyno/bench/gate"
 	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/compare"
@@ -23,11 +29,6 @@ import (
 	"dyno/bench/record"
 	"dyno/engine/metadata"
 	"dyno/loadgen"
-
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kfake"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // fakeCluster is an in-process cluster that already has the user's topic "orders".
@@ -278,6 +279,10 @@ func TestClustersThatCannotBeCompared(t *testing.T) {
 		"topic orders already exists": func(c *compare.Comparison) {
 			c.Clusters.Load.Topic = "new,orders"
 		},
+		"burst period 1m0s must divide": func(c *compare.Comparison) {
+			c.Clusters.Load = loadgen.Config{Rate: 1}
+			c.Clusters.Load.Profile = loadgen.Profile{Arrivals: loadgen.Burst, BurstPeriod: time.Minute}
+		},
 		"3 replicas":                                 func(c *compare.Comparison) { c.Clusters.Load.RF = 3 },
 		"cluster B: connect to":                      func(c *compare.Comparison) { c.Clusters.B = hangsUp(t) },
 		"either cluster B":                           func(c *compare.Comparison) { c.Clusters.Switch = "true" },
@@ -302,6 +307,18 @@ func TestClustersThatCannotBeCompared(t *testing.T) {
 		a.wantOnlyOrders()
 		b.wantOnlyOrders()
 	}
+}
+
+// A controller that times out does not say whether the topic exists. The user's topic must survive.
+func TestExistingTopicSurvivesATimeout(t *testing.T) {
+	a, b := newFakeCluster(t, 1, "a"), newFakeCluster(t, 1, "b")
+	a.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.CreateTopics}, Err: kerr.RequestTimedOut, Count: -1})
+	opt, cfg, _ := clusterComparison(t, a.endpoint(), b.endpoint())
+	cfg.Clusters.Load.Topic = "orders"
+	if _, err := compare.Run(t.Context(), opt, cfg); !errors.Is(err, process.ErrUsage) {
+		t.Error(err)
+	}
+	a.wantOnlyOrders()
 }
 
 // hangsUp returns a cluster that closes every connection without an answer.

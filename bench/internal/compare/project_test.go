@@ -170,7 +170,7 @@ func TestProjectFiles(t *testing.T) {
 	for text, says := range map[string]string{
 		"": "start is missing", "start: x": "workload is missing", "strat: x": `unknown key "strat"`,
 		"start: x\nworkload: none.yaml": "none.yaml", "start: x\nworkload: w\nnodes: 0": "dyno.yaml:3:1: nodes 0",
-		"start: caf\xe9": "UTF-8",
+		"start: caf\xe9": "UTF-8", "start: x\nworkload: w\nnodes: 3\nready: x": "rf is missing",
 	} {
 		r.Write("dyno.yaml", text)
 		if _, _, err := anybroker.ReadProject(path, nil); !errors.Is(err, process.ErrUsage) ||

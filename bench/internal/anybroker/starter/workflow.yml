@@ -49,6 +49,8 @@ jobs:
           dyno gate --base "$base" --results "$results" || code=$?
           if [ -f "$results/summary.md" ]; then
             cat "$results/summary.md" >> "$GITHUB_STEP_SUMMARY"
+          elif [ "$code" = 2 ] || [ "$code" = 3 ]; then
+            code=64 # a verdict always has a summary, so dyno has crashed
           fi
           case "$code" in
             0) ;;
