@@ -201,6 +201,9 @@ func Serve(ctx context.Context, conn io.ReadWriteCloser, idle time.Duration, sen
 			body, err := handle(ctx, m.Body)
 			running.Delete(m.ID)
 			cancel()
+			if l.ctx.Err() != nil { // the caller must see a lost connection, not the error of a cancelled handler
+				return
+			}
 			reply := &message{ID: m.ID, Body: body}
 			if err != nil {
 				reply.Error = err.Error()
