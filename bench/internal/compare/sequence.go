@@ -28,13 +28,18 @@ func LoadRule(metrics []gate.Metric, looks []int, control bool) gate.Rule {
 	}
 	r.Confirm = max(r.Confirm, r.Looks[len(r.Looks)-1]/3) // noise that needs many blocks also needs a longer retest
 	if control {
-		r.Nulls, r.Control = controlBlocks, true
+		r.Nulls, r.Control = max(controlBlocksMin, r.Looks[len(r.Looks)-1]/blocksPerControl), true
 	}
 	return r
 }
 
-// controlBlocks is the number of A/A blocks. The median of three blocks is not affected by one disturbed block.
-const controlBlocks = 3
+const (
+	// controlBlocksMin is the lowest number of A/A blocks. Their median is then not affected by one disturbed block.
+	controlBlocksMin = 3
+	// blocksPerControl gives a long comparison more A/A blocks. The median of three blocks is so noisy that it
+	// withheld one in six findings of a 10 % regression (resampled from 20261226.17-compare-clusters).
+	blocksPerControl = 5
+)
 
 // prepareLoad validates a user's workload and builds the decision rule for it. Error: ErrUsage.
 func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load) (err error) {
