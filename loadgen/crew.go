@@ -131,7 +131,7 @@ func (c *crew) startMargin() (margin int64) {
 
 // close closes all clients of all members, and the connections to the agents. No step may be running.
 func (c *crew) close() {
-	// An agent that is lost now no longer affects the result.
+	// The result is complete, so the loss of an agent from here on is not a failure.
 	first := c.lost.Load()
 	_ = c.tell(context.Background(), finishStep{})
 	c.stop()

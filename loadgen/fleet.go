@@ -5,6 +5,8 @@ import (
 	"io"
 	"slices"
 	"time"
+
+	"dyno/internal/textfile"
 )
 
 // Fleet describes the agents of a run.
@@ -83,12 +85,12 @@ func (f *Fleet) write(w io.Writer, e2e bool) {
 			p99 = ms(a.Response.P99)
 		}
 		if a.Failure != "" {
-			cpu, note = "-", "lost: "+printable(a.Failure)
+			cpu, note = "-", "lost: "+textfile.PrintableLine(a.Failure)
 		} else if a.WallOffset.Abs() > wallErrorMin {
 			note = fmt.Sprintf("its wall clock is off by %v; the coordinator's clock was used",
 				a.WallOffset.Round(time.Second))
 		}
-		fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\t%s\n", printable(a.Name), a.Producers, a.Consumers,
+		fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\t%s\n", textfile.PrintableLine(a.Name), a.Producers, a.Consumers,
 			formatRate(a.MsgsPerS, 0), p99, a.Acked, cpu, note)
 	}
 	fmt.Fprintf(w, "The agents started within %s.", ms(int64(f.StartSkew)))

@@ -42,10 +42,10 @@ type load struct {
 	timedFrom atomic.Int64 // win.warmEnd, for the consumers, which start before the window is known
 	budget    atomic.Int64 // records left in the timed window, if Config.Records is set and there is no schedule
 	stopped   atomic.Bool
-	silent    atomic.Bool // set if the run stopped because the cluster no longer responded
+	silent    atomic.Bool // set if the run stopped because the cluster did not respond
 	errs      client.Errors
 
-	sending  context.Context // ends when the senders may no longer wait for a free record buffer
+	sending  context.Context // its end stops the senders that wait for a free record buffer
 	endSend  context.CancelFunc
 	deadline *time.Timer // ends sending after the timed window
 

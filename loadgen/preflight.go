@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"dyno/internal/textfile"
 	"dyno/loadgen/internal/client"
 )
 
@@ -72,7 +73,8 @@ func (c *Config) checkExisting(topic *client.Topic, configs topicConfigs) error 
 	for _, name := range slices.Sorted(maps.Keys(c.TopicConfigs)) {
 		if !topic.Made && configs[name] != c.TopicConfigs[name] {
 			return usage("topic %s exists, and its config %s is %s instead of %s: choose another topic, or leave out "+
-				"the config", topic.Name, name, printable(cmp.Or(configs[name], "unknown")), c.TopicConfigs[name])
+				"the config", topic.Name, name, textfile.PrintableLine(cmp.Or(configs[name], "unknown")),
+				c.TopicConfigs[name])
 		}
 	}
 	return nil

@@ -8,12 +8,12 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
+
+	"dyno/internal/textfile"
 )
 
 // JSONSchema is the schema name of the object that Result.JSON returns.
@@ -238,7 +238,7 @@ func (r *Result) writeLoad(w io.Writer) {
 	r.writeLimits(w)
 	writeEvents(w, d.Events)
 	if d.Failure != "" {
-		fmt.Fprintf(w, "failed\t%s\n", printable(d.Failure))
+		fmt.Fprintf(w, "failed\t%s\n", textfile.PrintableLine(d.Failure))
 	}
 	fmt.Fprintln(w, "\nlatency\tp50\tp90\tp99\tp99.9\tmax")
 	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E} {
@@ -341,18 +341,8 @@ func (r *Result) writeLimits(w io.Writer) {
 		fmt.Fprintf(w, "overflow\t%d values above %v\n", d.Overflow, time.Duration(histHigh))
 	}
 	for _, m := range slices.Sorted(maps.Keys(d.Errors)) {
-		fmt.Fprintf(w, "error\t%d x %s\n", d.Errors[m], printable(m))
+		fmt.Fprintf(w, "error\t%d x %s\n", d.Errors[m], textfile.PrintableLine(m))
 	}
-}
-
-// printable replaces the control characters in text from a broker or an agent, which could manipulate a terminal.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return ' '
-		}
-		return r
-	}, text)
 }
 
 // formatRate formats a rate with the given number of decimals, or with three significant digits if it is below 100.

@@ -16,8 +16,8 @@ func newUnpackCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unpack --out DIR",
 		Short: "Save the result of `dyno load --kubernetes` from the log of its Job",
-		Long: `Read the log of a load on Kubernetes from standard input, print it, and save the result directory that it contains.
-The exit code is the exit code of the load, or 69 if the log contains no complete result.`,
+		Long: `Read the log of a load on Kubernetes from standard input, print it, and save the result directory that
+it contains. The exit code is the exit code of the load, or 69 if the log contains no complete result.`,
 		Example: "  kubectl logs --follow job/dyno-load | dyno unpack --out load-result",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -16,3 +16,7 @@ func Printable(text string) string {
 		return r
 	}, text)
 }
+
+// PrintableLine is like Printable, but also replaces each run of white space with one space. The result fits into one
+// line or one cell of a table.
+func PrintableLine(text string) string { return strings.Join(strings.Fields(Printable(text)), " ") }

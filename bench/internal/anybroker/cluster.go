@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench/internal/process"
+	"dyno/internal/textfile"
 	"dyno/loadgen"
 )
 
@@ -128,7 +129,7 @@ func (c *Cluster) CreateTopics(ctx context.Context, cfg loadgen.Config) error {
 			err = existsError(name)
 		default:
 			err = fmt.Errorf("create topic %s (%d partitions, %d replicas): %w %s", name, cfg.Partitions, cfg.RF,
-				resp.Err, plain(resp.ErrMessage))
+				resp.Err, textfile.PrintableLine(resp.ErrMessage))
 		}
 	}
 	if err != nil {
@@ -175,27 +176,27 @@ func (c *Cluster) DeleteTopics(ctx context.Context) error {
 	})
 	if err != nil {
 		return fmt.Errorf("could not delete topic %s, so please delete it yourself: %s", strings.Join(c.created, ", "),
-			plain(err.Error()))
+			textfile.PrintableLine(err.Error()))
 	}
 	return nil
 }
 
-// Lost returns an error that names a broker which was part of the cluster at the time of Connect, but is no longer
-// listed or does not answer.
+// Lost returns an error that names a broker which was part of the cluster at the time of Connect, but is missing
+// from the metadata or does not answer.
 func (c *Cluster) Lost(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	refresh := kmsg.NewPtrMetadataRequest() // package kadm would use the client's cached list of brokers
 	refresh.Topics = []kmsg.MetadataRequestTopic{}
 	if _, err := refresh.RequestWith(ctx, c.client); err != nil {
-		return fmt.Errorf("no broker answers: %s", plain(err.Error()))
+		return fmt.Errorf("no broker answers: %s", textfile.PrintableLine(err.Error()))
 	}
 	answers, _ := c.admin.ApiVersions(ctx) // after an error, no broker is listed
 	for _, b := range c.brokers {
 		if answer, listed := answers[b.NodeID]; !listed {
-			return fmt.Errorf("broker %d is no longer listed", b.NodeID)
+			return fmt.Errorf("broker %d is missing from the metadata", b.NodeID)
 		} else if answer.Err != nil {
-			return fmt.Errorf("broker %d does not answer: %s", b.NodeID, plain(answer.Err.Error()))
+			return fmt.Errorf("broker %d does not answer: %s", b.NodeID, textfile.PrintableLine(answer.Err.Error()))
 		}
 	}
 	return nil

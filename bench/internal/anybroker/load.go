@@ -187,7 +187,7 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 	case errors.Is(err, loadgen.ErrUsage):
 		return out, r, asUsage(err)
 	case err != nil:
-		return paired.Outcome{Status: paired.Invalid, Problem: plain(err.Error())}, r, nil
+		return paired.Outcome{Status: paired.Invalid, Problem: textfile.PrintableLine(err.Error())}, r, nil
 	}
 	out.Values = l.values(r, marks)
 	out.Status, out.Problem = l.validity(r, out.Values)
@@ -240,6 +240,3 @@ func (l *Load) validity(r *loadgen.Result, values map[string]float64) (status, p
 	}
 	return paired.OK, ""
 }
-
-// plain makes text from a broker fit for one line of a terminal or a result.
-func plain(text string) string { return strings.Join(strings.Fields(textfile.Printable(text)), " ") }

@@ -50,7 +50,7 @@ type exitedNode int
 
 func (e exitedNode) Error() string { return fmt.Sprintf("node %d exited", e+1) }
 
-// portsPerNode is the number of ports that each node gets: one for clients, and the others for its own purposes.
+// portsPerNode is the number of ports that each node gets: one for clients, and spare ports for its own use.
 const portsPerNode = 4
 
 // StartNodes starts the nodes of a checkout with their data below the absolute path dir, and waits until they are

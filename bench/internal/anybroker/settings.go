@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"dyno/bench/internal/conclusion"
+	"dyno/internal/textfile"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -22,8 +23,8 @@ type Settings map[string]string
 func CompareSettings(a, b Settings) (list []conclusion.Setting) {
 	for _, name := range []string{"version", "brokers", "replicas", "min.insync.replicas", "flushing",
 		"compression.type", "quotas", "retention.bytes", "retention.ms", "segment.bytes", "TLS"} {
-		s := conclusion.Setting{Name: name, A: cmp.Or(plain(a[name]), conclusion.Unknown),
-			B: cmp.Or(plain(b[name]), conclusion.Unknown), State: conclusion.Unequal}
+		s := conclusion.Setting{Name: name, A: cmp.Or(textfile.PrintableLine(a[name]), conclusion.Unknown),
+			B: cmp.Or(textfile.PrintableLine(b[name]), conclusion.Unknown), State: conclusion.Unequal}
 		if s.A == conclusion.Unknown || s.B == conclusion.Unknown {
 			s.State = conclusion.Unknown
 		} else if s.A == s.B {

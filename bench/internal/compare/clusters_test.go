@@ -198,7 +198,7 @@ func TestClustersInTrouble(t *testing.T) {
 	}
 	for says, cause := range map[string]func(b fakeCluster, cancel context.CancelFunc){
 		"cluster B throttled the load": throttle,
-		"cluster B lost a broker: broker 1 is no longer listed": func(b fakeCluster, _ context.CancelFunc) {
+		"cluster B lost a broker: broker 1 is missing from the metadata": func(b fakeCluster, _ context.CancelFunc) {
 			if err := b.RemoveNode(1); err != nil {
 				t.Error(err)
 			}

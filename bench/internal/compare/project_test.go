@@ -45,7 +45,8 @@ func playBroker() {
 		// All modes use CPU time, so that this time outweighs the noise of the rest of the broker.
 		cost := map[bool]float64{false: 0.004, true: 0.012}[os.Args[2] == "slow"]
 		begun, _ := process.ReadUsage(os.Getpid())
-		for now := begun; now.Cpu < begun.Cpu+cost; now, _ = process.ReadUsage(os.Getpid()) {
+		for now := begun; now.Cpu < begun.Cpu+cost; {
+			now, _ = process.ReadUsage(os.Getpid())
 		}
 		return nil, nil, false
 	})
