@@ -106,6 +106,9 @@ type Options struct {
 	// ReadOnly opens the log without taking the lock, modifying files or starting goroutines. Every write fails with
 	// ErrReadOnly.
 	ReadOnly bool
+	// Salvage lets Open recover a damaged log if it can still tell which entries and which hard state each stream has.
+	// Log.Damaged then lists the entries that have lost their data. It cannot be combined with ReadOnly.
+	Salvage bool
 	// HeadBytes is how many leading bytes of each entry Open caches in memory. Log.Heads returns these bytes until
 	// DropHeads is called. Default: 0; maximum: 255. HeadsBytesMax bounds the cache's size. Default: 128 MiB.
 	HeadBytes     int
@@ -127,7 +130,9 @@ type Options struct {
 
 // Notice describes a rare event in the log.
 type Notice struct {
-	Kind string // "sync_stall", "disk_full", "disk_room", "no_reserve", "no_descriptor", "torn_tail", "failed"
+	// Kind is "sync_stall", "disk_full", "disk_room", "no_reserve", "no_descriptor", "torn_tail", "salvaged" or
+	// "failed".
+	Kind string
 	Text string
 	Err  error
 }

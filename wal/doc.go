@@ -2,12 +2,12 @@
 // The log uses group commit: each fdatasync covers all records that arrived during the previous fdatasync.
 //
 // The package does not know what a stream is (in dyno, a Raft group), what an entry means, or which entries may be
-// deleted. It does not retry, repair or replicate, and it offers no atomic unit larger than a record.
+// deleted. It does not retry or replicate, and it offers no atomic unit larger than a record.
 //
 // # The caller's duties, in order
 //
 //  1. Call Open. On ErrCorrupt (a *DamageError), do not start: durable data was lost, and only other replicas can
-//     restore it. On ErrFormat, leave the directory untouched.
+//     restore it (but see "Damage"). On ErrFormat, leave the directory untouched.
 //  2. Call Submit from any goroutine. An Append is complete only after Done(nil). After Done with ErrFailed, its
 //     outcome is unknown.
 //  3. Watch Log.Failed and Log.Full. Once the log has failed, stop everything that relies on it. While the disk is
@@ -32,6 +32,7 @@
 //	0000000000000001.wal   segment 1: the name is the sequence number in hex
 //	0000000000000001.shared  segment 1 after Share has renamed it
 //	0000000000000001.packed  the live extents of segment 1 after Pack
+//	CATALOG-0, CATALOG-1   what the log held at a recent position; see "Damage"
 //	spare-00000001         a fully written file that will become a segment
 //	*.tmp                  incomplete; removed by Open
 //
@@ -219,6 +220,36 @@
 // sequence number); the number of extents u32; for each extent, in ascending order, its position u32 and its size u32;
 // zeros to the end of the page; the extents back to back.
 //
+// # Damage
+//
+// A damaged byte need not cost the whole log. The caller calls SaveCatalog regularly and opens the log with
+// Options.Salvage. Open then succeeds if it can still tell exactly which entries (index and term) and which hard state
+// each stream has. Entries that have lost their data stay in their streams, and reading them fails. The caller finds
+// them with Damaged and Verify, gets copies elsewhere, and passes the copies to Restore. This assumes, as Raft
+// guarantees, that a stream never has two different entries with the same index and term.
+//
+//	damage                                      Open
+//	the payload of an entry                     keeps the entry, because its header identifies it
+//	anything before the catalog's position,     takes the streams from the catalog, and uses the
+//	  including whole segments                    valid records only to locate their entries
+//	anything else after that position           fails: a vote or an entry may be lost unnoticed
+//	the end of the log, up to that position     fails: later frames may be lost too
+//
+// The catalog keeps the identity of each entry physically apart from the entry, as proposed in "Protocol-Aware Recovery
+// for Consensus-Based Storage" (Alagappan et al., FAST 2018). It is written in the background, so it costs an append
+// nothing, and it lags behind the log. It stays true however old it is, because durable bytes never change (I5). A
+// program that does not know the catalog ignores it.
+//
+// Restore never writes to the damaged place. It writes a moved record, and each later Open salvages the log again until
+// the damaged segment is released. If an entry is still damaged when its segment is released, Rewrite copies the entry
+// with its damage, so the log itself always knows the entry.
+//
+// A catalog is little endian: magic "dyno-cat"; crc32c u32 of the log id and the rest of the catalog; version u32 (1);
+// the catalog's size u32; then unsigned varints. The varints are the number of segments and, for each segment, its
+// sequence number, end and size; the number of streams and, for each stream, its id, first index, last index, previous
+// term, hard state (term, vote, commit), the segments of its latest state and truncate-before records, the number of
+// its terms, and each term's first index and number. The end of the last segment is the catalog's position.
+//
 // # Failure
 //
 // After a failed write or fdatasync the content of the disk is unknown, and the kernel reports the error only once. The
@@ -251,5 +282,5 @@
 // BenchmarkRecovery.
 //
 // Read next: flusher.go (the loop), frame.go (the format), zeros.go, index.go, recover.go,
-// share.go, and crash_test.go and share_test.go, which cut the power at every call.
+// share.go, salvage.go, and crash_test.go and share_test.go, which cut the power at every call.
 package wal

@@ -274,6 +274,9 @@ func (w *flusher) rotate(reserve bool) error {
 	}
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
+	if n := len(w.l.segs); n > 0 {
+		w.l.segs[n-1].end = w.prev.off
+	}
 	w.l.segs = append(w.l.segs, w.seg)
 	return nil
 }

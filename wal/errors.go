@@ -42,6 +42,10 @@ type DamageError struct {
 	File   string // path of the segment
 	Pos    int64  // byte position of the first bad record
 	Reason string
+	// Stream and Index identify the entry that could not be read. They are 0 if the damage is not in a known entry.
+	Stream, Index uint64
+	// BadSector means that the disk has refused the read. Unlike wrong bytes, that may be temporary.
+	BadSector bool
 }
 
 func (e *DamageError) Error() string {
@@ -52,7 +56,7 @@ func (e *DamageError) Error() string {
 // unchanged.
 func badSector(file string, pos int64, err error) error {
 	if errors.Is(err, syscall.EIO) {
-		return &DamageError{File: file, Pos: pos, Reason: err.Error()}
+		return &DamageError{File: file, Pos: pos, Reason: err.Error(), BadSector: true}
 	}
 	return err
 }

@@ -32,6 +32,10 @@ const (
 	MutNoSeq       = mutNoSeq
 	MutFreshNoSync = mutFreshNoSync
 	MutZerosBehind = mutZerosBehind
+
+	MutSkipUncovered = mutSkipUncovered
+	MutAnyCopy       = mutAnyCopy
+	MutIgnoreCatalog = mutIgnoreCatalog
 )
 
 // DurableByte picks a byte of a record below the durable watermark of the log in dir.

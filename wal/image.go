@@ -104,8 +104,13 @@ func (m *Image) readSegment(id uint64, locs []loc) ([]Record, error) {
 	if err == nil {
 		return out, nil
 	}
-	if out, cacheErr := m.log.readAll(id, locs); cacheErr == nil {
+	out, cacheErr := m.log.readAll(id, locs)
+	if cacheErr == nil {
 		return out, nil
+	}
+	onDisk, _ := errors.AsType[*DamageError](err)
+	if cached, ok := errors.AsType[*DamageError](cacheErr); ok && onDisk != nil {
+		onDisk.Stream, onDisk.Index = cached.Stream, cached.Index // the first entry of which no good copy is left
 	}
 	return nil, err
 }
@@ -125,6 +130,9 @@ func (m *Image) readRecords(id uint64, locs []loc) ([]Record, error) {
 	out := make([]Record, len(locs))
 	for i := range locs {
 		w := &locs[i]
+		if w.at.pos()+w.at.bytes() > m.size { // Open has salvaged a truncated file
+			return nil, w.damage(id, "the file ends before the record")
+		}
 		for k := w.at.pos() / imagePieceBytes; k*imagePieceBytes < w.at.pos()+w.at.bytes(); k++ {
 			if err := m.loadPiece(buf, k); err != nil {
 				return nil, fmt.Errorf("wal: cannot read stream %d: %w", id, err)

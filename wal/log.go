@@ -40,7 +40,12 @@ type Log struct {
 
 	heads atomic.Pointer[heads] // cached entry prefixes, or nil; immutable after Open
 
-	reclaim sync.Mutex // serializes Release, Rewrite and Share
+	badSegment atomic.Pointer[badSegment] // see Permanent
+	damaged    []Run                      // the entries that Open found damaged; immutable after Open
+
+	// reclaim serializes the operations that change or replace the files of sealed segments, and guards catalogs.
+	reclaim  sync.Mutex
+	catalogs catalogWriter
 
 	// Only the flusher writes the fields below, so it may read them without mu.
 	mu      sync.RWMutex
@@ -49,13 +54,28 @@ type Log struct {
 }
 
 // Open recovers the log in opts.Dir, creating it if necessary, and starts the flusher and pool goroutines. It reads
-// every record once and blocks on I/O. It returns a *DamageError (ErrCorrupt) if durable bytes fail their checksum,
-// ErrFormat if the directory has another format, and vfs.ErrLocked if the directory is in use.
+// every record once and blocks on I/O. It returns a *DamageError (ErrCorrupt) if durable bytes fail their checksum
+// (but see Options.Salvage), ErrFormat if the directory has another format, and vfs.ErrLocked if the directory is in
+// use.
 func Open(opts Options) (*Log, error) {
 	opts.setDefaults()
 	if err := opts.validate(); err != nil {
 		return nil, err
 	}
+	l, damage := openLog(opts, false)
+	if !opts.Salvage || !errors.Is(damage, ErrCorrupt) {
+		return l, damage
+	}
+	l, err := openLog(opts, true)
+	if err == nil {
+		opts.Notice(Notice{Kind: "salvaged", Err: damage,
+			Text: "the WAL is damaged, but every stream still has its hard state and knows its entries"})
+	}
+	return l, err
+}
+
+// openLog makes one attempt to open the log.
+func openLog(opts Options, salvage bool) (*Log, error) {
 	l := &Log{
 		opts:        opts,
 		queue:       newQueue(opts.QueueBytesMax),
@@ -66,7 +86,7 @@ func Open(opts Options) (*Log, error) {
 	}
 	l.pool = newPool(l)
 	w := newFlusher(l)
-	if err := l.open(w); err != nil {
+	if err := l.open(w, salvage); err != nil {
 		return nil, errors.Join(fmt.Errorf("wal: cannot open %s: %w", opts.Dir, err), l.closeFiles())
 	}
 	if opts.ReadOnly {
@@ -80,7 +100,7 @@ func Open(opts Options) (*Log, error) {
 }
 
 // open locks the directory and recovers the log.
-func (l *Log) open(w *flusher) (err error) {
+func (l *Log) open(w *flusher, salvage bool) (err error) {
 	o := &l.opts
 	if !o.ReadOnly {
 		if err := o.FS.MkdirAll(o.Dir); err != nil {
@@ -90,7 +110,7 @@ func (l *Log) open(w *flusher) (err error) {
 			return err
 		}
 	}
-	r := &recovery{l: l, w: w, win: window{disk: &vfs.OnDisk{}}}
+	r := &recovery{l: l, w: w, win: window{disk: &vfs.OnDisk{}}, salvaging: salvage}
 	return r.run()
 }
 

@@ -22,6 +22,10 @@ const (
 	mutPackMoves      // positions are not translated in a packed segment
 	mutPackNoDirSync  // Pack removes the original file before the packed file is durably renamed
 
+	mutSkipUncovered // a salvage skips damaged records that no catalog describes
+	mutAnyCopy       // Restore accepts any data as the copy of an entry
+	mutIgnoreCatalog // recovery accepts a log that ends before the catalog's position
+
 	// These mutants only waste resources. The performance gate must detect them by counting syncs and writes.
 	mutTwoSyncs  // each fdatasync is called twice
 	mutTwoWrites // a frame takes two writes, unless it is written while being encoded

@@ -29,6 +29,10 @@ var mutantNames = map[mutant]string{
 	mutTrimInLog:      "trim-in-log",
 	mutPackMoves:      "pack-moves",
 
+	mutSkipUncovered: "skip-uncovered",
+	mutAnyCopy:       "any-copy",
+	mutIgnoreCatalog: "ignore-catalog",
+
 	mutLockedSync: "locked-sync",
 }
 

@@ -60,6 +60,8 @@ func (o *Options) validate() error {
 	switch {
 	case o.Dir == "":
 		return fmt.Errorf("wal: Options.Dir is required")
+	case o.Salvage && o.ReadOnly:
+		return fmt.Errorf("wal: Options.Salvage cannot be combined with Options.ReadOnly")
 	case o.SegmentBytes < segmentBytesMin || o.SegmentBytes > segmentBytesMax || o.SegmentBytes%pageBytes != 0:
 		return fmt.Errorf("wal: SegmentBytes is %d, but must be a multiple of %d and between %d and %d",
 			o.SegmentBytes, pageBytes, segmentBytesMin, segmentBytesMax)

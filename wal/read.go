@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 )
 
 const (
@@ -94,17 +95,24 @@ func (l *Log) unpin(locs []loc) {
 // readAll reads the records at locs, combining nearby records into one read.
 func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
 	out := make([]Record, 0, len(locs))
-	for len(locs) > 0 {
+	for singly := false; len(locs) > 0; {
 		n := countNearby(locs)
+		if singly {
+			n = 1
+		}
 		start := locs[0].at.pos()
 		last := &locs[n-1].at
 		buf := make([]byte, last.pos()+headerBytes+int64(last.size)-start)
 		seg := locs[0].seg
 		if _, err := seg.file.ReadAt(buf, start); err != nil {
-			if errors.Is(err, io.EOF) {
-				err = &DamageError{File: seg.name, Pos: start, Reason: "file ends inside a record"}
+			if errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO) {
+				if singly = n > 1; singly { // find out which record cannot be read
+					continue
+				}
+				damage := locs[0].damage(id, "the record cannot be read: "+err.Error())
+				damage.BadSector, err = errors.Is(err, syscall.EIO), damage
 			}
-			return nil, fmt.Errorf("wal: cannot read stream %d: %w", id, badSector(seg.name, start, err))
+			return nil, fmt.Errorf("wal: cannot read stream %d: %w", id, err)
 		}
 		for i := range locs[:n] {
 			r, err := decodeRecord(id, &locs[i], buf, start)
@@ -137,19 +145,28 @@ func decodeRecord(id uint64, w *loc, buf []byte, start int64) (Record, error) {
 	b := buf[pos-start:]
 	var h header
 	if !h.get(b, w.seg.segKey, pos) {
-		return Record{}, &DamageError{File: w.seg.name, Pos: pos, Reason: "checksum of the header does not match"}
+		return Record{}, w.damage(id, "checksum of the header does not match")
 	}
-	if h.stream != id || h.index != w.index || h.term != w.term || h.size != w.at.size {
-		return Record{}, &DamageError{File: w.seg.name, Pos: pos,
-			Reason: fmt.Sprintf("found stream %d index %d, expected stream %d index %d",
-				h.stream, h.index, id, w.index)}
+	if !h.describes(id, w) {
+		return Record{}, w.damage(id, fmt.Sprintf("found stream %d index %d, expected stream %d index %d",
+			h.stream, h.index, id, w.index))
 	}
 	end := headerBytes + int(h.size)
 	data := b[headerBytes:end:end]
 	if sum(data) != h.dataSum {
-		return Record{}, &DamageError{File: w.seg.name, Pos: pos, Reason: "checksum of the payload does not match"}
+		return Record{}, w.damage(id, "checksum of the payload does not match")
 	}
 	return Record{Stream: id, Kind: KindEntry, Type: h.typ, Index: h.index, Term: h.term, Data: data}, nil
+}
+
+// describes reports whether h is the header of the entry at location w.
+func (h *header) describes(id uint64, w *loc) bool {
+	return h.stream == id && h.index == w.index && h.term == w.term && h.size == w.at.size
+}
+
+// damage returns a *DamageError for the entry at location w.
+func (w *loc) damage(id uint64, reason string) *DamageError {
+	return &DamageError{File: w.seg.name, Pos: w.at.pos(), Reason: reason, Stream: id, Index: w.index}
 }
 
 // Term returns the term of an entry. It also works for the entry just before the stream's first entry. It returns

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"sort"
 
 	"dyno/wal/vfs"
@@ -69,7 +70,8 @@ func (l *Log) submitInternal(op func(*flusher) error) error {
 
 // Rewrite durably copies the entries [first, last] of a stream to the end of the log, so that their old segment can be
 // released. The entries keep their index, term and type, so concurrent reads are not affected. Rewrite skips entries
-// that do not exist or that are truncated or overwritten during the call. It blocks on I/O.
+// that do not exist or that are truncated or overwritten during the call. A damaged entry is an error, unless
+// Options.Salvage is set and the damage is Permanent. The copy is then damaged in the same way. Rewrite blocks on I/O.
 func (l *Log) Rewrite(id, first, last uint64) error {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
@@ -98,29 +100,58 @@ func (l *Log) Rewrite(id, first, last uint64) error {
 	return nil
 }
 
+// movedEntry is the header and the data of a record that gives an entry a new location.
+type movedEntry struct {
+	header
+	data []byte
+}
+
+func newMovedEntry(r *Record) movedEntry {
+	return movedEntry{header{dataSum: sum(r.Data), typ: r.Type, stream: r.Stream, index: r.Index, term: r.Term}, r.Data}
+}
+
 // move copies the entries at locs to the end of the log.
 func (l *Log) move(id uint64, locs []loc) error {
+	moves := make([]movedEntry, len(locs))
 	recs, err := l.readAll(id, locs)
-	if err != nil {
+	damaged := l.opts.Salvage && l.Permanent(err)
+	if err != nil && !damaged {
 		return err
 	}
+	for i := range locs {
+		if !damaged {
+			moves[i] = newMovedEntry(&recs[i])
+		} else if moves[i].header, moves[i].data, err = remains(id, &locs[i]); err != nil {
+			return err
+		}
+	}
+	return l.writeMoved(locs, moves)
+}
+
+// writeMoved durably writes the new copies of the entries at locs.
+func (l *Log) writeMoved(locs []loc, moves []movedEntry) error {
+	damaged := slices.ContainsFunc(moves, func(m movedEntry) bool { return m.dataSum != sum(m.data) })
 	return l.submitInternal(func(w *flusher) error {
-		for i := range recs {
+		for i := range moves {
+			m := &moves[i]
 			// Skip an entry that was truncated or overwritten since it was read, because a copy would resurrect it. The
 			// stream cannot change between this check and the copy, because only the flusher changes streams and all
 			// earlier records are already in the index.
-			if !l.streams[id].isAt(&locs[i]) {
+			if !l.streams[m.stream].isAt(&locs[i]) {
 				continue
 			}
-			r := &recs[i]
-			h := header{dataSum: sum(r.Data), summed: true, kind: kindMoved, typ: r.Type, stream: id, index: r.Index,
-				term: r.Term}
-			if err := w.encode(&h, r.Data, 0, true); err != nil {
+			m.kind, m.summed = kindMoved, true
+			if err := w.encode(&m.header, m.data, 0, true); err != nil {
 				return err
 			}
 			l.counters.moved.Add(1)
 		}
 		w.sync = true
+		if damaged {
+			// In the last frame of the log, a damaged copy looks like a torn write, and recovery drops the rest of the
+			// frame. No acknowledged record may therefore follow in this frame.
+			w.flush()
+		}
 		return nil
 	})
 }

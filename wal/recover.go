@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -28,6 +27,7 @@ type recovery struct {
 	oldest uint64
 	win    window // uses direct I/O, so that the end of the log is found on the disk and not in the page cache
 
+	salvaging   bool     // an earlier attempt has found damage; see the type salvage
 	packedTwice []uint64 // segments that have both a packed file and the original file
 }
 
@@ -61,8 +61,22 @@ func (r *recovery) run() (err error) {
 	if err := r.list(); err != nil {
 		return err
 	}
+	c, err := r.l.loadCatalog()
+	if err != nil {
+		return err
+	}
+	if r.salvaging {
+		if err := (&salvage{recovery: r, catalog: c}).run(); err != nil {
+			return err
+		}
+		return r.finish()
+	}
 	if err := r.findTail(); err != nil {
 		return err
+	}
+	if r.endsBefore(c) && !r.l.opts.mut.has(mutIgnoreCatalog) {
+		return r.missing(c.at.seq,
+			fmt.Sprintf("the segment was durable up to byte %d, but has become shorter", c.at.off))
 	}
 	if err := r.linkSegments(); err != nil {
 		return err
@@ -71,6 +85,14 @@ func (r *recovery) run() (err error) {
 		return err
 	}
 	return r.finish()
+}
+
+// endsBefore reports whether the log has lost bytes at its end that were durable when c was saved.
+func (r *recovery) endsBefore(c *catalog) bool {
+	if r.tail < 0 {
+		return c.at != point{}
+	}
+	return c.at.after(point{r.all[r.tail].seq, r.end.end}) || c.wasTruncated(r.all[r.tail])
 }
 
 // closeAll closes the segment files after Open has failed.
@@ -161,12 +183,15 @@ func (r *recovery) add(seq uint64, name string) error {
 	}
 	s := l.newSegment(seq, f, 0)
 	s.name = name
-	i, _ := slices.BinarySearchFunc(r.all, seq, func(s *segment, seq uint64) int { return cmp.Compare(s.seq, seq) })
+	i, _ := r.find(seq)
 	r.all, r.first = slices.Insert(r.all, i, s), slices.Insert(r.first, i, firstFrame{})
 	if s.size, err = f.Size(); err != nil {
 		return err
 	}
 	l.pool.nextSeq = max(l.pool.nextSeq, seq+1)
+	if r.salvaging {
+		f = patchedFile{f}
+	}
 	r.win.reset(f, min(s.size, pageBytes)) // only the first page is needed
 	b, err := r.win.at(0, flushBytes)
 	if err != nil {
@@ -258,12 +283,9 @@ func (r *recovery) linkSegments() error {
 		if prev.seq == 0 || prev.seq < r.oldest {
 			break
 		}
-		k, ok := slices.BinarySearchFunc(r.all[:i], prev.seq, func(s *segment, seq uint64) int {
-			return cmp.Compare(s.seq, seq)
-		})
-		if !ok {
-			return &DamageError{File: path.Join(r.l.opts.Dir, segmentName(prev.seq)),
-				Reason: fmt.Sprintf("the segment is missing, but segment %d follows it", r.all[i].seq)}
+		k, ok := r.find(prev.seq)
+		if !ok || k >= i {
+			return r.missing(prev.seq, fmt.Sprintf("the segment is missing, but segment %d follows it", r.all[i].seq))
 		}
 		if !r.first[k].ok && !r.l.opts.mut.has(mutNoWatermark) {
 			return &DamageError{File: r.all[k].name,
@@ -435,7 +457,7 @@ func (r *recovery) finish() error {
 		}
 		return w.resume()
 	}
-	if r.end.torn {
+	if r.end.torn && !r.salvaging {
 		l.opts.Notice(Notice{Kind: "torn_tail", Text: fmt.Sprintf("%s ends at byte %d: %s", t.name, w.pos, r.end.why)})
 	}
 	// Appending to the last segment could make a record of its torn frame valid again. So continue in a new segment,
@@ -477,7 +499,8 @@ func (r *recovery) checkRoom() error {
 
 // clean reports whether the log was closed cleanly and can resume in its last segment.
 func (r *recovery) clean() bool {
-	return r.end.last.flags&flagClean != 0 && r.end.lastPos+flushBytes == r.end.end && !r.end.torn && r.fits()
+	return r.end.last.flags&flagClean != 0 && r.end.lastPos+flushBytes == r.end.end && !r.end.torn && r.fits() &&
+		!r.salvaging
 }
 
 // fits reports whether the last segment has space for the empty frame that flusher.resume writes.

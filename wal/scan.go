@@ -34,6 +34,9 @@ func (w *window) at(pos int64, n int) ([]byte, error) {
 	if rest := w.size - pos; int64(n) > rest {
 		n = int(max(0, rest))
 	}
+	if n == 0 {
+		return nil, nil
+	}
 	skip := pos - w.off
 	if skip+int64(n) <= int64(w.have) {
 		return w.buf[skip : skip+int64(n)], nil
@@ -70,7 +73,8 @@ func (w *window) at(pos int64, n int) ([]byte, error) {
 type scannedRecord struct {
 	stream uint64
 	change
-	typ uint8
+	typ     uint8
+	damaged bool // the payload does not match its checksum; only a salvage keeps such a record
 }
 
 // scanned holds the valid records found in a segment, and says where and why they end.
@@ -83,6 +87,8 @@ type scanned struct {
 	last    flushHeader // header of the last frame
 	lastPos int64
 	torn    bool // the invalid bytes are from a torn write, and not from an earlier use of the file
+
+	skippedTo int64 // the end of the last damaged range that a salvage has skipped
 }
 
 // frameInfo describes one frame of a scanned segment, so that Dump can print it.
@@ -96,24 +102,30 @@ type frameInfo struct {
 // only the records. With keepFrames, it also lists the frames. The argument heads is the number of leading bytes to
 // keep of each entry.
 func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err error) {
+	err = r.extend(s, win, limit, keep, heads)
+	return r, err
+}
+
+// extend continues a scan at the position r.end.
+func (r *scanned) extend(s *segment, win *window, limit int64, keep, heads int) error {
 	win.reset(s.file, min(limit, s.size))
 	for {
 		pos := r.end
 		b, err := win.at(pos, headerBytes)
 		if err != nil {
-			return r, fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
+			return fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
 		}
 		var h header
 		if len(b) < headerBytes || !h.get(b, s.segKey, pos) {
 			r.why, r.torn = describeInvalid(b, s.segKey)
-			return r, nil
+			return nil
 		}
 		if b, err = win.at(pos, headerBytes+int(h.size)); err != nil {
-			return r, fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
+			return fmt.Errorf("cannot read %s at byte %d: %w", s.name, pos, badSector(s.name, pos, err))
 		}
 		if len(b) < headerBytes+int(h.size) || sum(b[headerBytes:]) != h.dataSum {
 			r.why, r.torn = "the payload does not match its checksum", true
-			return r, nil
+			return nil
 		}
 		ok := r.end > 0 || h.kind == kindFlush
 		if h.kind == kindFlush {
@@ -126,14 +138,14 @@ func scan(s *segment, win *window, limit int64, keep, heads int) (r scanned, err
 				}
 			}
 		} else if c, good := h.change(b[headerBytes:], pos); good && ok {
-			r.records = append(r.records, scannedRecord{h.stream, c, h.typ})
+			r.records = append(r.records, scannedRecord{stream: h.stream, change: c, typ: h.typ})
 			r.heads = append(r.heads, c.head(b[headerBytes:], heads)...)
 		} else {
 			ok = false
 		}
 		if !ok {
 			r.why, r.torn = "a record with invalid fields", true
-			return r, nil
+			return nil
 		}
 		r.end = pos + recordBytes(int(h.size))
 	}

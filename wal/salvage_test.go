@@ -1,0 +1,263 @@
+package wal_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+// salvageRun damages one log again and again, and restores it from the model each time.
+type salvageRun struct {
+	rng  *rand.Rand
+	disk *vfs.Mem
+	want model
+	mut  func(wal.Options) wal.Options
+
+	salvaged, refused int
+}
+
+func (r *salvageRun) open() (*wal.Log, error) {
+	o := r.mut(small(r.disk, "/wal"))
+	o.Salvage = true
+	return wal.Open(o)
+}
+
+// write submits random records. Like Raft, it never reuses an index within one term.
+func (r *salvageRun) write(l *wal.Log, steps int) error {
+	d := newLoad(l, r.want, r.rng)
+	for id := range r.want {
+		d.term = max(d.term, r.want.termOf(id, r.want[id].last())) + 1
+	}
+	d.term += 1000 * uint64(r.salvaged+r.refused)
+	for range steps {
+		if err := d.run(1); err != nil {
+			return err
+		}
+		if n := len(d.history); n > 0 && d.history[n-1].Kind != wal.KindEntry {
+			d.term++
+		}
+	}
+	r.want = d.now
+	return nil
+}
+
+// damage flips a bit, zeroes a sector, or truncates or deletes a segment that holds records. If spareTail is set, it
+// does not damage the newest segment.
+func (r *salvageRun) damage(spareTail bool) {
+	names, _ := r.disk.List("/wal")
+	names = slices.DeleteFunc(names, func(name string) bool {
+		f, _ := r.disk.Open("/wal/" + name)
+		defer f.Close()
+		var b [48]byte
+		_, _ = f.ReadAt(b[:], 0)
+		return !strings.HasSuffix(name, ".wal") || fmt.Sprintf("%016x.wal", b[40]) != name
+	})
+	if spareTail {
+		names = names[:len(names)-1]
+	}
+	if len(names) == 0 {
+		return
+	}
+	name, pos := "/wal/"+names[r.rng.IntN(len(names))], r.rng.Int64N(64<<10)
+	f, _ := r.disk.Open(name)
+	defer f.Close()
+	switch size, _ := f.Size(); r.rng.IntN(8) {
+	case 0:
+		_ = r.disk.Remove(name)
+	case 1:
+		_ = f.Truncate(min(pos, size))
+	case 2, 3, 4:
+		_, _ = f.WriteAt(make([]byte, 512<<r.rng.IntN(4)), pos/4096*4096)
+	default:
+		flip(r.disk, name, pos%size, 1<<r.rng.IntN(8))
+	}
+}
+
+// restore checks that the log knows its streams and that Damaged is exact. It then restores the damaged entries.
+func (r *salvageRun) restore(l *wal.Log) error {
+	if got, want := slices.Sorted(slices.Values(l.Streams())),
+		slices.Sorted(maps.Keys(r.want)); !slices.Equal(got, want) {
+		return fmt.Errorf("streams %v, want %v", got, want)
+	}
+	for id, s := range r.want {
+		if in, _ := l.Info(id); in != s.info() {
+			return fmt.Errorf("stream %d is %+v, want %+v", id, in, s.info())
+		}
+	}
+	for _, run := range l.Damaged() {
+		var copies []wal.Record
+		for i := run.First; i <= run.Last; i++ {
+			if v, err := l.Verify(run.Stream, i, i+1, 0); err != nil || len(v.Damaged) != 1 || v.Damaged[0].Index != i {
+				return fmt.Errorf("entry %d of stream %d is listed as damaged, but Verify returns %+v, %v",
+					i, run.Stream, v, err)
+			}
+			e := r.want[run.Stream].entries[i-r.want[run.Stream].first]
+			copies = append(copies,
+				wal.Record{Stream: run.Stream, Type: e.typ, Index: i, Term: e.term, Data: []byte(e.data)})
+		}
+		if _, known, _ := l.Remains(run.Stream, run.First); known {
+			wrong := copies[0]
+			wrong.Data = append([]byte("x"), wrong.Data...)
+			if err := l.Restore([]wal.Record{wrong}); !errors.Is(err, wal.ErrWrongCopy) {
+				return fmt.Errorf("a wrong copy was answered with %v", err)
+			}
+		}
+		if err := l.Restore(copies); err != nil {
+			return err
+		}
+	}
+	got, err := modelOf(l)
+	if err == nil && got.diff(r.want) != "" {
+		err = errors.New(got.diff(r.want))
+	}
+	return err
+}
+
+// releaseAll rewrites all entries, whether they are damaged or not, and releases the segments that held them.
+func releaseAll(l *wal.Log) error {
+	for range l.Stats().Segments - 1 {
+		in, _ := l.Oldest()
+		for _, run := range in.Runs {
+			if err := l.Rewrite(run.Stream, run.First, run.Last); err != nil {
+				return err
+			}
+		}
+		if err := l.Release(in.Seq); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cycle writes to the log, damages it while it is closed, and returns the log after it has been restored. Damage that a
+// catalog covers must be salvaged. Other damage may be refused, in which case the cycle is undone.
+func (r *salvageRun) cycle(l *wal.Log) (*wal.Log, error) {
+	stale, spareTail := r.rng.IntN(3) == 0, r.rng.IntN(3) > 0
+	covered := !stale && spareTail
+	err := errors.Join(r.write(l, 20+r.rng.IntN(60)), l.SaveCatalog())
+	if stale {
+		// Without a current catalog, damage to the last frames cannot be told from a torn write.
+		err, spareTail = errors.Join(err, r.write(l, r.rng.IntN(80))), true
+	}
+	if err = errors.Join(err, l.Close()); err != nil {
+		return nil, err
+	}
+	intact := r.disk.Crash(0)
+	r.damage(spareTail)
+	l, err = r.open()
+	if errors.Is(err, wal.ErrCorrupt) && !covered {
+		r.refused++
+		r.disk = intact
+		return r.open()
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.salvaged++
+	if r.rng.IntN(3) == 0 { // the damaged entries must outlive their segments
+		if err = errors.Join(releaseAll(l), l.Close()); err != nil {
+			return nil, err
+		}
+		if l, err = r.open(); err != nil {
+			return nil, err
+		}
+	}
+	return l, r.restore(l)
+}
+
+func salvageCycles(seed uint64, mut func(wal.Options) wal.Options) (r *salvageRun, err error) {
+	r = &salvageRun{rng: rand.New(rand.NewPCG(seed, 1)), disk: vfs.NewMem(seed), want: model{}, mut: mut}
+	l, err := r.open()
+	for i := 0; i < 4 && err == nil; i++ {
+		l, err = r.cycle(l)
+	}
+	if l != nil {
+		err = errors.Join(err, l.Close())
+	}
+	return r, err
+}
+
+// TestSalvage checks that a salvaged log has exactly the streams, hard states and entries that were written.
+func TestSalvage(t *testing.T) {
+	t.Parallel()
+	refused := 0
+	for seed := range uint64(*crashSeeds / 10) {
+		r, err := salvageCycles(seed, unbroken)
+		if err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
+		refused += r.refused
+	}
+	if refused == 0 {
+		t.Error("no damage was beyond a salvage")
+	}
+}
+
+func TestSalvageMutants(t *testing.T) {
+	t.Parallel()
+	for name, mut := range map[string]func(wal.Options) wal.Options{
+		"skip-uncovered": func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutSkipUncovered) },
+		"any-copy":       func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutAnyCopy) },
+		"ignore-catalog": func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutIgnoreCatalog) },
+	} {
+		var err error
+		for seed := uint64(0); seed < 5000 && err == nil; seed++ {
+			if _, err = salvageCycles(seed, mut); err != nil {
+				t.Logf("seed %d detects %s: %v", seed, name, err)
+			}
+		}
+		if err == nil {
+			t.Errorf("no seed detects %s", name)
+		}
+	}
+}
+
+// A sector that the disk cannot read costs only the entries in its page.
+func TestSalvageBadSector(t *testing.T) {
+	t.Parallel()
+	disk := filled(t)
+	l := mustOpen(t, small(disk, "/wal"))
+	must(t, errors.Join(l.SaveCatalog(), l.Close()))
+	o := small(vfs.NewFaulty(disk, func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpRead && c.Name == segment(1) && c.Off <= 20_000 && 20_000 < c.Off+c.Len {
+			return vfs.Fault{Err: syscall.EIO}
+		}
+		return vfs.Fault{}
+	}), "/wal")
+	o.Salvage = true
+	if got := mustOpen(t, o).Damaged(); len(got) != 1 || got[0].Last-got[0].First > 5 {
+		t.Errorf("damaged entries: %+v", got)
+	}
+}
+
+// Files that are deleted while the log is open come back, including the segment that is being written.
+func TestCheckFiles(t *testing.T) {
+	t.Parallel()
+	disk := filled(t)
+	l := mustOpen(t, small(disk, "/wal"))
+	want, err := modelOf(l)
+	must(t, err)
+	names := []string{"/wal/FORMAT"}
+	for n := range int(l.Stats().Segments) {
+		names = append(names, segment(n+1))
+	}
+	for _, name := range names {
+		must(t, disk.Remove(name))
+	}
+	files, err := l.CheckFiles()
+	if must(t, err); len(files.Recreated) != len(names) {
+		t.Errorf("recreated %v, want %v", files.Recreated, names)
+	}
+	got, err := modelOf(mustOpen(t, small(disk.Crash(1), "/wal")))
+	if must(t, err); got.diff(want) != "" {
+		t.Error(got.diff(want))
+	}
+}
