@@ -295,6 +295,6 @@ func (c *collection) reportMissing(segments []wal.SharedSegment) error {
 		return nil
 	}
 	slices.Sort(missing)
-	return fmt.Errorf("%w: %d shared segments are missing from the WAL directory (the first is %016x.shared); %s",
-		ErrCorrupt, len(missing), missing[0], repairHint)
+	return fmt.Errorf("%w: %d shared segments are missing from the WAL directory (the first is %016x.shared)",
+		ErrCorrupt, len(missing), missing[0])
 }

@@ -12,7 +12,7 @@
 //  2. Call Append or Refer for each committed entry, once and in order. Then call Checkpoint with the matching state.
 //     Only then may the caller delete the entries from the WAL.
 //  3. Call TruncateBefore when the log start advances, and call Shared.Collect regularly.
-//  4. After ErrFailed, reopen the log. After ErrCorrupt, the replica is damaged.
+//  4. After ErrFailed, reopen the log. After ErrCorrupt, see "Damage".
 //
 // # Files
 //
@@ -112,9 +112,18 @@
 // the file system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still decreasing.
 // Each file uses 16 bytes of memory for each segment that it refers to.
 //
+// # Damage
+//
+// Verify reads stored entries from the disk and lists the damaged batches. Repair overwrites them with copies, which it
+// checks against the index. If an index is damaged or a file is missing, the caller rebuilds the log: Rebuild returns a
+// new log, the caller fills it with what Salvage can still read and with copies from elsewhere, and Replace swaps the
+// files. A batch for which there is no good copy keeps its place in the index (AppendDamaged), so all other batches
+// stay readable.
+//
 // # Invariants
 //
-//   - Readers see an immutable view of one checkpoint. The writer never changes bytes that the checkpoint covers.
+//   - Readers see an immutable view of one checkpoint. The writer never changes bytes that the checkpoint covers,
+//     except that Repair restores them.
 //   - Only the holder of Log.mu writes. Readers hold no lock during I/O.
 //   - After a failed sync the content of the files is unknown. The log rejects all writes and never syncs the same
 //     descriptor again.

@@ -21,6 +21,32 @@ type Entry struct {
 
 func (e *Entry) isBatch() bool { return e.Type == 0 && len(e.Data) > 0 && e.Data[0] < 0x80 }
 
+// Check returns ErrBadBatch if the entry holds a batch that does not match its checksum or the entry's term.
+func (e *Entry) Check() error {
+	if !e.isBatch() {
+		return nil
+	}
+	var base ids.Offset
+	if len(e.Data) >= batchHeaderBytes {
+		base = ids.Offset(binary.BigEndian.Uint64(e.Data))
+	}
+	if what := checkBatch(e.Data, base, e.Term); what != "" {
+		return fmt.Errorf("%w: entry %d: %s", ErrBadBatch, e.Index, what)
+	}
+	return nil
+}
+
+// HasConsistentHeader reports whether the entry holds a batch whose header agrees with itself and with the entry. Even
+// if the batch fails its checksum, such a header gives the number of offsets that the batch covers.
+func (e *Entry) HasConsistentHeader() bool {
+	if !e.isBatch() || len(e.Data) < batchHeaderBytes {
+		return false
+	}
+	field := func(pos int) int64 { return int64(binary.BigEndian.Uint32(e.Data[pos:])) }
+	return field(posLength)+posEpoch == int64(len(e.Data)) && field(posEpoch) == int64(e.Term) &&
+		e.Data[posMagic] == 2 && field(posLastDelta)+1 == field(posCount)
+}
+
 // The fields of a v2 record batch that the store uses. Source: Kafka's DefaultRecordBatch.
 const (
 	batchHeaderBytes = 61
@@ -32,6 +58,7 @@ const (
 	posLastDelta     = 23
 	posBaseTime      = 27
 	posMaxTime       = 35
+	posCount         = 57
 )
 
 // checkBatch validates a batch against its expected base offset and the term in which it was appended. It returns a

@@ -33,20 +33,17 @@ type CorruptError struct {
 	File string
 	Pos  int64
 	What string
-	// Entry is the log index of the corrupt batch, Bytes is its size, and [Base, End) are its offsets. To repair the
-	// batch, write a good copy of it to File at position Pos. These fields are 0 if the corruption is not in a batch.
+	// Entry is the log index of the corrupt batch, Bytes is its size, and [Base, End) are its offsets. Log.Repair
+	// replaces the batch with a good copy. These fields are 0 if the corruption is not in a batch.
 	Entry     ids.LogIndex
 	Base, End ids.Offset
 	Bytes     int64
 }
 
-// repairHint tells the operator how to recover from corrupt batches.
-const repairHint = "move the replica to another node (dyno cluster move), or restore the file from a copy"
-
 func (e *CorruptError) Error() string {
 	if e.Entry > 0 {
-		return fmt.Sprintf("store: corrupt: %s at byte %d: %s (entry %d, offsets %d to %d); %s",
-			e.File, e.Pos, e.What, e.Entry, e.Base, e.End-1, repairHint)
+		return fmt.Sprintf("store: corrupt: %s at byte %d: %s (entry %d, offsets %d to %d)",
+			e.File, e.Pos, e.What, e.Entry, e.Base, e.End-1)
 	}
 	return fmt.Sprintf("store: corrupt: %s at byte %d: %s", e.File, e.Pos, e.What)
 }

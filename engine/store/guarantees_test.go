@@ -174,6 +174,9 @@ var sharedGuarantees = map[string]struct {
 	"failed log":   {failedIsKept, mutForgetFailed},
 	"torn index":   {tornIndexIsKept, mutTrimIncomplete},
 	"reader":       {readerMeetsRetention, mutNoRecheck},
+	"wrong copy":   {repairIsDurable, mutAnyCopy},
+	"repair":       {repairIsDurable, mutRepairNoSync},
+	"replacement":  {replacementIsAtomic, mutReplaceUnmarked},
 }
 
 func TestSharedGuarantees(t *testing.T) {

@@ -80,7 +80,7 @@ type FileInfo struct {
 }
 
 func (l *Log) newFile(id fileID) *file {
-	return &file{id: id, key: &fileKey{fs: l.fs, path: path.Join(l.opt.Dir, id.name())},
+	return &file{id: id, key: &fileKey{fs: l.fs, path: path.Join(l.opt.Dir, l.opt.prefix+id.name())},
 		sum: summary{last: id.first - 1, lastTerm: id.prevTerm, end: id.base, maxMS: noTime}}
 }
 

@@ -26,6 +26,8 @@ type Options struct {
 	Cache *Cache
 	// Shared lets the log refer to shared segments of the WAL. It is required for reading batches in those segments.
 	Shared *Shared
+
+	prefix string // begins the name of each file; set only by Rebuild
 }
 
 func (o *Options) setDefaults() {

@@ -124,12 +124,21 @@ func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
 	if !ok || got != *sp {
 		return nil, &CorruptError{File: name, Pos: sp.pos, What: "invalid entries frame"}
 	}
-	ms, ok := decodeMetas(sp, fr.body)
+	items, ok := itemsOf(sp, fr.body)
 	if !ok {
 		return nil, &CorruptError{File: name, Pos: sp.pos,
 			What: "entries do not add up to the totals that their frame records"}
 	}
-	items := make([]item, len(ms))
+	return items, nil
+}
+
+// itemsOf decodes the entries in the body of the index frame that sp describes.
+func itemsOf(sp *span, body []byte) (items []item, ok bool) {
+	ms, ok := decodeMetas(sp, body)
+	if !ok {
+		return nil, false
+	}
+	items = make([]item, len(ms))
 	base := sp.base
 	for i, m := range ms {
 		items[i] = item{meta: m, index: sp.first + ids.LogIndex(i), base: base}
@@ -137,7 +146,7 @@ func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
 			base += ids.Offset(m.delta) + 1
 		}
 	}
-	return items, nil
+	return items, true
 }
 
 // readBatches reads and checks the batches among consecutive items, and returns them in order. Batches that follow each
@@ -173,7 +182,10 @@ func readLocal(f *file, h *handle, items []*item) ([][]byte, error) {
 	name, start, last := f.key.path+logSuffix, items[0].pos, items[len(items)-1]
 	buf := make([]byte, last.pos+last.bytes-start)
 	if got, err := h.log.ReadAt(buf, start); got < len(buf) {
-		return nil, readError(name, start+int64(got), "batches", err)
+		if err = readError(name, start+int64(got), "batches", err); isDamage(err) {
+			err = items[0].corrupt(name, start+int64(got), "the file is too short or has a bad sector")
+		}
+		return nil, err
 	}
 	out := make([][]byte, len(items))
 	for i, it := range items {
@@ -204,7 +216,7 @@ func (it *item) check(b []byte) string {
 func (it *item) end() ids.Offset { return it.base + ids.Offset(it.delta) + 1 }
 
 // corrupt returns a *CorruptError for the item's batch.
-func (it *item) corrupt(name string, pos int64, what string) error {
+func (it *item) corrupt(name string, pos int64, what string) *CorruptError {
 	return &CorruptError{File: name, Pos: pos, What: what, Entry: it.index, Base: it.base, End: it.end(),
 		Bytes: it.bytes}
 }
@@ -212,18 +224,26 @@ func (it *item) corrupt(name string, pos int64, what string) error {
 // Entries returns the entries [lo, hi) as they were appended. It stops at maxBytes of data or at the end of a file, but
 // always returns at least one entry. It reads the disk and is safe for concurrent use. The caller owns the returned
 // data. Errors: ErrCompacted, ErrUnavailable, ErrCorrupt.
-func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
+func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) (out []Entry, err error) {
+	err = l.withItems(lo, hi, maxBytes, func(f *file, h *handle, items []item) (err error) {
+		out, err = l.readEntries(f, h, items)
+		return err
+	})
+	return out, err
+}
+
+// withItems looks up the entries that Entries returns for the same arguments, and passes them to the callback.
+func (l *Log) withItems(lo, hi ids.LogIndex, maxBytes int64, do func(*file, *handle, []item) error) error {
 	v := l.view.Load()
 	before, last := v.bounds()
 	if lo <= before.Index {
-		return nil, ErrCompacted
+		return ErrCompacted
 	}
 	if lo >= hi || hi > last.Index+1 {
-		return nil, ErrUnavailable
+		return ErrUnavailable
 	}
 	f := v.at(lo)
-	var out []Entry
-	err := l.withFile(f, func(h *handle, spans []span) error {
+	return l.withFile(f, func(h *handle, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].last() >= lo })
 		var items []item
 		err := walk(f, h, spans[i:], func(it *item) bool {
@@ -240,21 +260,25 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
 		if err != nil {
 			return err
 		}
-		batches, err := l.readBatches(f, h, items)
-		if err != nil {
-			return err
-		}
-		for i := range items {
-			it := &items[i]
-			e := Entry{Index: it.index, Term: it.term, Type: it.typ, Data: it.payload}
-			if it.kind == entryBatch {
-				e.Data, batches = batches[0], batches[1:]
-			}
-			out = append(out, e)
-		}
-		return nil
+		return do(f, h, items)
 	})
-	return out, err
+}
+
+// readEntries returns consecutive items with their data.
+func (l *Log) readEntries(f *file, h *handle, items []item) ([]Entry, error) {
+	batches, err := l.readBatches(f, h, items)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]Entry, len(items))
+	for i := range items {
+		it := &items[i]
+		out[i] = Entry{Index: it.index, Term: it.term, Type: it.typ, Data: it.payload}
+		if it.kind == entryBatch {
+			out[i].Data, batches = batches[0], batches[1:]
+		}
+	}
+	return out, nil
 }
 
 // ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes or at the

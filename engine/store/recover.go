@@ -39,8 +39,8 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// recover implements Open. It first completes an interrupted removal, if there is one. It then does all reading and
-// checking before any modification, so that a corrupt log is left untouched:
+// recover implements Open. It first completes an interrupted removal or replacement, if there is one. It then does all
+// reading and checking before any modification, so that a corrupt log is left untouched:
 //
 //  1. Find the tail: the newest file with a checkpoint. Each index file is synced before it is read.
 //  2. Read the head and seal of the files between the checkpoint's first entry and the tail. Check the chain and
@@ -49,6 +49,9 @@ func Open(o Options) (*Log, error) {
 //  4. Remove the files after the tail and the files before the first entry.
 func (l *Log) recover() (*view, error) {
 	if err := l.finishRemoval(); err != nil {
+		return nil, err
+	}
+	if err := l.finishReplacement(); err != nil {
 		return nil, err
 	}
 	pairs, strays, err := l.list()
@@ -85,7 +88,7 @@ func (l *Log) recover() (*view, error) {
 }
 
 // list returns the ids of the log's files, ordered by first log index. It also returns the stray files: data files
-// without an index file, and index files without a data file.
+// without an index file, index files without a data file, and the files of an unfinished rebuild.
 func (l *Log) list() (pairs []fileID, strays []string, err error) {
 	names, err := l.fs.List(l.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -106,6 +109,8 @@ func (l *Log) list() (pairs []fileID, strays []string, err error) {
 		}
 		id, ok := parseName(stem)
 		switch {
+		case strings.HasPrefix(n, rebuiltPrefix):
+			strays = append(strays, n)
 		case !ok || !isIdx && !isLog:
 		case !have[stem+idxSuffix] || !have[stem+logSuffix]:
 			strays = append(strays, n)

@@ -33,20 +33,31 @@ func (l *Log) Refer(refs []Ref) error {
 
 // stageRef validates a reference to a batch in a shared segment, and adds it to the changes for the next checkpoint.
 func (l *Log) stageRef(r *Ref) error {
-	m := meta{kind: entryBatch, term: ids.Term(r.Term), bytes: r.Bytes, delta: int64(r.End-r.Base) - 1,
-		maxMS: r.MaxTimestampMS, segment: r.Segment, pos: r.Pos}
-	if err := l.w.checkNext(ids.LogIndex(r.Index), m.term); err != nil {
+	m, err := l.metaOf(r)
+	if err != nil {
 		return err
 	}
-	_, _, end := l.w.position()
-	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 ||
-		m.bytes < batchHeaderBytes || m.segment == 0 || m.pos < 0 {
-		return fmt.Errorf("%w: reference %+v is invalid (the next offset of the log is %d)", ErrBadBatch, *r, end)
+	if m.segment == 0 {
+		return fmt.Errorf("%w: reference %+v names no segment", ErrBadBatch, *r)
 	}
 	if !slices.Contains(l.staged(), r.Segment) {
 		l.stagedSegments = new(append(l.staged(), r.Segment))
 	}
 	return l.stageMeta(&m, nil)
+}
+
+// metaOf returns the index metadata of a batch, after checking that the batch can be appended next.
+func (l *Log) metaOf(r *Ref) (meta, error) {
+	m := meta{kind: entryBatch, term: ids.Term(r.Term), bytes: r.Bytes, delta: int64(r.End-r.Base) - 1,
+		maxMS: r.MaxTimestampMS, segment: r.Segment, pos: r.Pos}
+	if err := l.w.checkNext(ids.LogIndex(r.Index), m.term); err != nil {
+		return m, err
+	}
+	_, _, end := l.w.position()
+	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.pos < 0 {
+		return m, fmt.Errorf("%w: reference %+v is invalid (the next offset of the log is %d)", ErrBadBatch, *r, end)
+	}
+	return m, nil
 }
 
 // segmentUse is the number of bytes of a shared segment that one file refers to.

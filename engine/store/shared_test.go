@@ -383,7 +383,7 @@ func (n *sharedNode) flip(name string, pos int64) {
 }
 
 // TestDamagedBatchCanBeReplaced checks that the error identifies one batch and its location, even in a packed segment.
-// The other batches stay readable, and writing a good copy to that location repairs the log.
+// The other batches stay readable, and a good copy repairs the log.
 func TestDamagedBatchCanBeReplaced(t *testing.T) {
 	for _, suffix := range []string{".shared", ".packed"} {
 		n := newSharedNode(t, 2)
@@ -403,18 +403,15 @@ func TestDamagedBatchCanBeReplaced(t *testing.T) {
 				}
 			}
 		}
-		if good != len(n.models[0].entries)-1 || damage.End != damage.Base+3 ||
-			!strings.Contains(damage.Error(), repairHint) {
+		if good != len(n.models[0].entries)-1 || damage.End != damage.Base+3 {
 			t.Fatalf("%d good batches; damage: %v", good, damage)
 		}
-		f, err := n.mem.Open(damage.File)
-		n.must(err)
-		_, err = f.WriteAt(n.models[0].entries[damage.Entry-1].Data[:damage.Bytes], damage.Pos)
-		n.must(errors.Join(err, f.Close(), n.check(0)))
+		n.must(errors.Join(n.logs[0].Repair(n.models[0].entries[damage.Entry-1:damage.Entry]), n.check(0)))
 	}
 }
 
 // TestMissingSegment: Collect reports a missing segment once, a read names it, and the other segments are served.
+// Good copies bring the segment back.
 func TestMissingSegment(t *testing.T) {
 	n := newSharedNode(t, 1)
 	n.fill(3, 25_000)
@@ -422,13 +419,23 @@ func TestMissingSegment(t *testing.T) {
 	n.restart(1)
 	_, readErr := n.logs[0].ReadOffset(0, 1, true)
 	for _, err := range []error{n.collect(false), readErr} {
-		if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "01.shared") ||
-			!strings.Contains(err.Error(), repairHint) {
+		if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "01.shared") {
 			t.Errorf("got %v", err)
 		}
 	}
 	_, err := n.logs[0].ReadOffset(60, 1, true)
 	n.must(errors.Join(err, n.collect(true)))
+	files, err := n.wal.CheckFiles()
+	n.must(err)
+	suspect, err := n.logs[0].CheckFiles(files.Shared)
+	if n.must(err); len(suspect) == 0 {
+		t.Fatal("no file refers to the missing segment")
+	}
+	for _, e := range n.models[0].entries[suspect[0].First-1 : suspect[len(suspect)-1].Last] {
+		n.must(n.logs[0].Repair([]Entry{e}))
+	}
+	n.restart(1)
+	n.must(errors.Join(n.collect(true), n.check(0)))
 }
 
 func TestBadReferences(t *testing.T) {
