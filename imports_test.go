@@ -32,7 +32,7 @@ var imports = map[string][]string{
 	"engine/kafka":               {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica"},
 	"engine/enginetest": {"engine", "engine/...", "internal/hosting", "internal/reclaim", "wal",
 		"wal/..."},
-	"engine/internal/simulation":         {"engine", "engine/admin", "engine/ids", "internal/backup", "wal/vfs"},
+	"engine/internal/simulation":         {"engine", "engine/admin", "engine/ids", "internal/backup", "wal", "wal/vfs"},
 	"engine":                             {"engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/..."},
 	"engine/internal/metastore/metatest": {"engine/...", "internal/hosting/...", "internal/hosting", "wal/vfs"},
 	"loadgen": {"internal/timeseries", "internal/textfile", "loadgen/internal/client",
@@ -133,8 +133,8 @@ func imported(s *ast.ImportSpec) string {
 // may import the parts before it and the data path. It may not import a later part or package engine, not even in a
 // test.
 var controlPlane = []string{
-	"lifecycle", "datadir", "peers", "metastore", "membership", "controller", "leadership", "reconcile", "backend",
-	"adminhttp",
+	"lifecycle", "datadir", "peers", "metastore", "membership", "controller", "leadership", "reconcile", "repair",
+	"backend", "adminhttp",
 }
 
 // partLinesMax limits the size of each part of the control plane, without its tests.

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,6 +35,8 @@ type testCluster struct {
 	mem   []*vfs.Mem
 	cfg   []Config
 	nodes []*Node // nil while down
+
+	options []kgo.Opt // added to the options of every client
 }
 
 // newTestCluster formats and starts n nodes. The set functions first modify each node's configuration.
@@ -138,7 +141,7 @@ func (c *testCluster) bootstrap() []string {
 func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.bootstrap()...),
-		kgo.MetadataMinAge(50 * time.Millisecond), kgo.AlwaysRetryEOF()}, opts...)...)
+		kgo.MetadataMinAge(50 * time.Millisecond), kgo.AlwaysRetryEOF()}, slices.Concat(c.options, opts)...)...)
 	if err != nil {
 		c.t.Fatal(err)
 	}

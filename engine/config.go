@@ -52,6 +52,7 @@ type Config struct {
 	Gossip   GossipConfig
 	WAL      WALConfig
 	Limits   Limits
+	Scrub    ScrubConfig
 	// Broker holds Kafka broker configs by name, such as num.partitions. Dynamic configs override these values.
 	Broker map[string]string
 	// Backup supplies older records to new replicas. If it is nil, new replicas get all records from other nodes.
@@ -181,6 +182,8 @@ func (c *Config) setDefaults() {
 	orDefault(&c.Limits.ConnectionsMax, 10_000)
 	orDefault(&c.Limits.RetentionEvery, 30*time.Second)
 	orDefault(&c.Limits.CatchUpBytesPerSecond, 256<<20)
+	orDefault(&c.Scrub.BytesPerSecond, 4<<20)
+	orDefault(&c.Scrub.Every, time.Hour)
 	if c.FS == nil {
 		c.FS = vfs.OS()
 	}
@@ -238,6 +241,7 @@ func (c *Config) validate() error {
 		{"WAL shared batch bytes", c.WAL.SharedBatchBytes},
 		{"WAL move interval", int64(c.WAL.MoveEvery)}, {"request bytes", int64(c.Limits.RequestBytesMax)},
 		{"connections", int64(c.Limits.ConnectionsMax)}, {"retention interval", int64(c.Limits.RetentionEvery)},
+		{"scrub rate", c.Scrub.BytesPerSecond}, {"scrub interval", int64(c.Scrub.Every)},
 		{"catch-up bytes per second", c.Limits.CatchUpBytesPerSecond - NoLimit},
 	} {
 		if l.value < 0 {

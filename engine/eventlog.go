@@ -44,6 +44,7 @@ func (l eventLog) Event(e events.Event) {
 	switch e := e.(type) {
 	case events.ReplicaDamaged:
 		l.log.Error("replica damaged", "group", e.Group, "replica", e.Replica, "err", e.Err)
+		l.wake.reconciler.Notify() // closes the replica, if a repair can help
 		if e.Group == ids.MetadataGroup && errors.Is(e.Err, metadata.ErrNewer) {
 			l.life.Fail(e.Err) // this binary does not support the cluster's feature level
 		}

@@ -10,13 +10,15 @@ import (
 	"dyno/wal/vfs"
 )
 
-// An idle broker with many partitions and a connected client wakes no worker and does not use the disk. The test
-// watches for longer than the period of any loop.
+// An idle broker with many partitions and a connected client wakes no worker and does not use the disk, except for its
+// scrub. The test watches for longer than the period of any loop.
 func TestIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk *vfs.Faulty
 		var network memNetwork
-		b := newTestNode(t, faulty(nil, &disk), network.use, func(c *Config) { c.KafkaAddr = "127.0.0.1:9092" })
+		b := newTestNode(t, faulty(nil, &disk), network.use, func(c *Config) {
+			c.KafkaAddr, c.Scrub.Off = "127.0.0.1:9092", true
+		})
 		b.options = []kgo.Opt{network.dialer()}
 		b.topic("idle", 50)
 		b.produce("idle", 7, "a")

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"net"
+	"os"
 	"sync"
 	"syscall"
 
@@ -30,11 +31,12 @@ func (m *memNetwork) Listen(addr string) (net.Listener, error) {
 
 // Dial implements Network.
 func (m *memNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	l, ok := m.listeners.Load(addr)
-	if !ok {
-		return nil, syscall.ECONNREFUSED
+	if l, ok := m.listeners.Load(addr); ok {
+		if c, err := l.(*bufconn.Listener).DialContext(ctx); err == nil || ctx.Err() != nil {
+			return c, err
+		}
 	}
-	return l.(*bufconn.Listener).DialContext(ctx)
+	return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 }
 
 // use makes a node use the network.
@@ -42,7 +44,11 @@ func (m *memNetwork) use(cfg *Config) { cfg.Network = m }
 
 // dialer makes a client use the network.
 func (m *memNetwork) dialer() kgo.Opt {
-	return kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return m.Dial(ctx, addr) })
+	return kgo.Dialer(m.dial)
+}
+
+func (m *memNetwork) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	return m.Dial(ctx, addr)
 }
 
 // Accept reports a closed listener with the error of package net.

@@ -21,6 +21,7 @@ import (
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/peers"
 	"dyno/engine/internal/reconcile"
+	"dyno/engine/internal/repair"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
@@ -45,6 +46,7 @@ type Node struct {
 	members    *membership.Manager
 	rebalancer *controller.Rebalancer
 	elector    *leadership.Elector
+	repairer   *repair.Repairer
 
 	// Open creates the following components during startup.
 	admin       *adminhttp.Server

@@ -9,6 +9,7 @@ import (
 	"dyno/engine/internal/membership"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/reconcile"
+	"dyno/engine/internal/repair"
 	"dyno/internal/hosting"
 )
 
@@ -19,6 +20,7 @@ type peerService struct {
 	members    *membership.Manager
 	rebalancer *controller.Rebalancer
 	elector    *leadership.Elector
+	repairer   *repair.Repairer
 }
 
 func (s peerService) Hello(ctx context.Context, r admin.Hello) (admin.Welcome, error) {
@@ -51,4 +53,9 @@ func (s peerService) Sizes(context.Context) (admin.Sizes, error) {
 
 func (s peerService) Outline(ctx context.Context, r admin.Outline) (admin.Outlined, error) {
 	return reconcile.ServeOutline(ctx, s.meta.Node, s.replicas, r)
+}
+
+// Copy implements admin.Copier.
+func (s peerService) Copy(ctx context.Context, r admin.Copy) (admin.Copied, error) {
+	return s.repairer.Copy(ctx, r)
 }

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"path"
-	"slices"
 	"syscall"
 	"time"
 
@@ -10,7 +9,6 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
-	"dyno/engine/multiraft"
 	"dyno/internal/reclaim"
 )
 
@@ -46,7 +44,7 @@ func (n *Node) startRetention() {
 // startOffloader starts the goroutine that moves old data out of the WAL to keep the WAL within its size budget.
 func (n *Node) startOffloader() {
 	n.storage.Shared.SettleTime = settleTime
-	node := reclaimNode{n.life, n.dir, n.meta, n.raft, n.cfg.WAL.SegmentBytes, n.peers != nil}
+	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
 		CompactMetadata: n.meta.Compact,
@@ -67,9 +65,7 @@ type reclaimNode struct {
 	*lifecycle.State
 	dir          *datadir.Dir
 	meta         *metastore.Store
-	raft         *multiraft.Manager
 	segmentBytes int64
-	hasPeers     bool
 }
 
 // HasRoom implements reclaim.Node.
@@ -80,10 +76,4 @@ func (r reclaimNode) HasRoom() bool { return r.hasRoom(".", 1) }
 func (r reclaimNode) hasRoom(dir string, segments int64) bool {
 	free, err := r.dir.FS.Free(path.Join(r.dir.Home(), dir))
 	return err == nil && free >= segments*r.segmentBytes
-}
-
-// CanRejoin implements reclaim.Node. It requires that all other nodes are up, according to Raft and the metadata.
-func (r reclaimNode) CanRejoin() bool {
-	silent := func(o multiraft.Neighbor) bool { return o.Silent }
-	return r.hasPeers && !slices.ContainsFunc(r.raft.Neighbors(), silent) && r.meta.Image().CanSpare(r.dir.Node)
 }

@@ -19,7 +19,7 @@ import (
 	"dyno/wal/vfs"
 )
 
-// damage corrupts one byte near the start of a node's WAL, so that durable records follow the corruption.
+// damage corrupts a node's WAL beyond repair. It destroys a record header that durable records follow, and the catalog.
 func (c *testCluster) damage(id ids.NodeID) {
 	c.t.Helper()
 	fs := c.cfg[id-1].FS
@@ -32,28 +32,32 @@ func (c *testCluster) damage(id ids.NodeID) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	for _, name := range names {
+		if strings.HasPrefix(name, "CATALOG") {
+			_ = fs.Remove(path.Join(dir, name))
+		}
+	}
 	slices.Sort(names)
 	for _, name := range names {
 		b, err := datadir.ReadFile(fs, path.Join(dir, name))
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		const header = 1 << 10 // leave the first records alone
-		at := header + slices.IndexFunc(b[min(len(b), header):], func(x byte) bool { return x != 0 })
-		if at < header {
+		const at = 80 // the first record after the header of the first frame
+		if len(b) <= at || b[at+12] == 0 {
 			continue
 		}
 		f, err := fs.Open(path.Join(dir, name))
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		if _, err := f.WriteAt([]byte{^b[at]}, int64(at)); err != nil {
+		if _, err := f.WriteAt(make([]byte, 48), at); err != nil {
 			c.t.Fatal(err)
 		}
 		if err := f.Close(); err != nil {
 			c.t.Fatal(err)
 		}
-		if log, err := wal.Open(wal.Options{FS: fs, Dir: dir}); !errors.Is(err, wal.ErrCorrupt) {
+		if log, err := wal.Open(wal.Options{FS: fs, Dir: dir, Salvage: true}); !errors.Is(err, wal.ErrCorrupt) {
 			c.t.Fatalf("%s at byte %d of %d: the damaged log opens: %v", name, at, len(b),
 				errors.Join(err, log.Close()))
 		}

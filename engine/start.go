@@ -15,6 +15,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/events"
 	"dyno/engine/gossip"
+	"dyno/engine/ids"
 	"dyno/engine/internal/adminhttp"
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
@@ -72,7 +73,7 @@ func Open(c Config) (*Node, error) {
 	})
 	defer func() { _ = report.Close() }()
 	for _, step := range []func() error{
-		n.lock, n.listenAdmin, n.openLog, n.startPeers, n.rejoin, n.openRaft,
+		n.lock, n.listenAdmin, n.openLog, n.startPeers, n.repairMetadata, n.rejoin, n.openRaft,
 		n.openMetadata, n.register, n.openReplicas, n.startLoops, n.serve,
 	} {
 		if err := step(); err != nil {
@@ -93,7 +94,8 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
 		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.wake.metadataChanged}), Now: c.Now,
-		Static: map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
+		Static:   map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
+		OnDamage: func(err error) { n.repairer.Report(ids.MetadataGroup, err) },
 	}
 	maps.Copy(meta.Static, c.Broker)
 	raftAddr := c.RaftAddr // the address at which the other nodes reach this node
@@ -127,6 +129,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 		CancelMovesTo: n.rebalancer.CancelMovesTo, Now: c.Now, Log: n.logger,
 	})
 	n.elector = &leadership.Elector{Life: n.life, Meta: n.meta, Replicas: n.replicas, Client: n.client()}
+	n.repairer = n.newRepairer()
 	return n
 }
 
@@ -160,36 +163,34 @@ func (n *Node) listenAdmin() error {
 	return nil
 }
 
-// openLog opens the WAL. A damaged WAL is not an error if the node has peers, because the node can then rejoin the
-// cluster with an empty WAL.
+// openLog opens the WAL, and salvages it if it is damaged.
 func (n *Node) openLog() error {
 	life, dir := n.life, path.Join(n.dir.Home(), datadir.WALDir)
 	log, err := wal.Open(wal.Options{
 		FS: logDisk(&n.cfg), Dir: dir,
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
-		Notice:    walNotices(n.events),
+		Salvage: true, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is empty during startup
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
-		n.logDamage = fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir)
-		if n.peers != nil {
-			return nil
-		}
-		return fmt.Errorf("%w; a single node has no other replica to repair it from: restore the directory from a copy",
-			n.logDamage)
+		return n.loseLog(fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir))
 	}
 	if err != nil {
 		return err
 	}
 	n.life.SetProgress("waiting for a majority of the nodes")
 	n.log, n.logDamage = log, nil
-	n.onClose(log.Close)
+	n.onClose(func() error {
+		_ = log.SaveCatalog() // without a current catalog, only less damage can be salvaged
+		return log.Close()
+	})
 	n.storage = &hosting.Storage{
 		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir), Cache: store.NewCache(0),
 		Logger: n.logger,
 	}
 	n.storage.Shared, err = store.NewShared(log, n.storage.FS, n.storage.Dir)
+	n.repairer.Attach(n.storage)
 	return err
 }
 
@@ -197,7 +198,8 @@ func (n *Node) startPeers() error {
 	if n.peers == nil {
 		return nil
 	}
-	if err := n.peers.Start(peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector}); err != nil {
+	if err := n.peers.Start(peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector,
+		n.repairer}); err != nil {
 		return err
 	}
 	n.onClose(n.peers.Close)
@@ -307,7 +309,10 @@ func (n *Node) register() (err error) {
 }
 
 func (n *Node) openReplicas() (err error) {
-	cfg := hosting.Config{Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant}
+	cfg := hosting.Config{
+		Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant,
+		OnDamage: n.repairer.Report, CloseGroup: n.raft.CloseGroup,
+	}
 	if n.dir.Meta().Leases {
 		cfg.VotePromise = leasePromise
 	}
@@ -318,6 +323,8 @@ func (n *Node) openReplicas() (err error) {
 	})
 	if err == nil {
 		n.onClose(n.reconciler.Close)
+		n.repairer.Start()
+		n.onClose(n.repairer.Close)
 	}
 	return err
 }
@@ -379,7 +386,7 @@ func (n *Node) serve() (err error) {
 		Config: n.admin.Config, KafkaAddr: n.KafkaAddr(), AdminAddr: n.AdminAddr(),
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,
 		Leadership: n.leadership, Readiness: &leadership.Readiness{Config: n.leading},
-		Offloader: n.offloader, OffloadLoop: n.offloadLoop, Retention: n.retention,
+		Offloader: n.offloader, OffloadLoop: n.offloadLoop, Retention: n.retention, Repairer: n.repairer,
 		ClockJumps: &n.clock.jumps, Variant: n.variant, Experiment: !n.cfg.Experiment.Shipped(),
 	}
 	n.admin.Attach(n.pages)

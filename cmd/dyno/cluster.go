@@ -61,8 +61,11 @@ func newClusterVerify(c *clusterctl.Client) *cobra.Command {
 		Use:   "verify [--topic T]",
 		Short: "Check that all replicas of each partition contain the same bytes",
 		Long: `Have each node read its replicas up to the currently committed offset, and compare the checksums.
+The output lists all damaged data, and the nodes repair that data from other replicas. No replica is stopped.
+A replica that is still being copied is skipped.
 This reads all data on the nodes, so it competes with clients for disk and CPU.
-Exit codes: 0 all replicas match, 1 replicas differ or did not respond, 64 usage error, 69 the request failed.`,
+Exit codes: 0 all replicas match, 1 replicas are damaged, differ or did not respond, 64 usage error,
+69 the request failed.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.Verify(cmd.Context(), topic) },
 	}
 	cmd.Flags().StringVar(&topic, "topic", "", "topic to verify (default all)")

@@ -47,6 +47,7 @@ func Register(s *grpc.Server, n Node) {
 			method("Rebalance", Node.Rebalance),
 			method("Lose", Node.Lose),
 			method("Outline", Node.Outline),
+			method("Copy", serveCopy),
 			method("Sizes", func(n Node, ctx context.Context, _ struct{}) (Sizes, error) { return n.Sizes(ctx) }),
 		},
 	}, n)

@@ -165,6 +165,10 @@ type Spec struct {
 	// returns KindEntry records for a prefix of [lo, hi), with Data truncated to the part that StateMachine.Apply
 	// reads. If Heads returns no records, the entries are read from the log. If Heads is nil, Raft replays the log.
 	Heads func(lo, hi ids.LogIndex) []wal.Record
+	// Unreadable is called if entries cannot be read for a peer that is catching up. If it returns true, the replica
+	// keeps running, and Raft asks for the entries again later. If it returns false or is nil, the replica stops. It
+	// runs on the worker and must not block.
+	Unreadable func(error) bool
 	// Snapshots creates and installs snapshots for replicas that need entries that the leader has deleted. If it is
 	// nil, such replicas never catch up.
 	Snapshots Snapshots

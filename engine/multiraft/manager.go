@@ -22,7 +22,8 @@ import (
 // Manager runs all groups of one node. See the package comment.
 type Manager struct {
 	cfg     Config
-	started uint64 // start time, which identifies this run; see replica.Config.ReadSeed
+	started uint64        // start time, which identifies this run; see replica.Config.ReadSeed
+	reopens atomic.Uint64 // calls of CloseGroup, after which a replica may run again and needs a new ReadSeed
 	workers []*worker
 	ticker  *ticker
 
@@ -128,7 +129,7 @@ func (m *Manager) register(g *Group) (*Group, error) {
 // open creates the group's replica and hands the group over to its worker goroutine.
 func (g *Group) open(sm replica.StateMachine) error {
 	cfg := g.m.cfg.Replica
-	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started
+	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started^g.m.reopens.Load()<<48
 	cfg.Voters, cfg.Learners, cfg.Take, cfg.Members = nil, nil, nil, g.spec.Conf
 	cfg.Since, cfg.Term = g.spec.Since, g.spec.Term
 	cfg.CatchUp, cfg.VotePromise, cfg.Clock = (*catchUp)(g), g.spec.VotePromise, g.m.cfg.Clock
@@ -217,7 +218,16 @@ func (m *Manager) worker(id ids.GroupID) *worker {
 
 // Remove stops this node's replica of a group, deletes its log, and waits until the deletion is durable. Cancelling ctx
 // ends the wait but not the removal. Remove fails with ErrNoGroup if the group is not open.
-func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
+func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error { return m.remove(ctx, id, true) }
+
+// CloseGroup is like Remove, but keeps the group's log. When it returns nil, all of the group's records are durable,
+// and the group may be opened again, as after a restart of the node.
+func (m *Manager) CloseGroup(ctx context.Context, id ids.GroupID) error {
+	m.reopens.Add(1)
+	return m.remove(ctx, id, false)
+}
+
+func (m *Manager) remove(ctx context.Context, id ids.GroupID, deleteLog bool) error {
 	m.mu.Lock()
 	g := m.open[id]
 	if g == nil || g.removed {
@@ -231,7 +241,7 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 		return fmt.Errorf("cannot remove group %d: %w", id, ErrNoGroup)
 	}
 	done := make(chan error, 1)
-	if !g.w.box.call(func() { g.remove(done) }) {
+	if !g.w.box.call(func() { g.remove(done, deleteLog) }) {
 		return replica.ErrStopped
 	}
 	select {
@@ -242,9 +252,9 @@ func (m *Manager) Remove(ctx context.Context, id ids.GroupID) error {
 	}
 }
 
-// remove stops the group and deletes its log stream. It runs on the worker. The deletion record is written after all of
-// the group's records in flight, so none of those records can recreate the stream.
-func (g *Group) remove(done chan error) {
+// remove stops the group and, if asked to, deletes its log stream. It runs on the worker. The deletion record is
+// written after all of the group's records in flight, so none of those records can recreate the stream.
+func (g *Group) remove(done chan error, deleteLog bool) {
 	w := g.w
 	g.rep.Stop(replica.ErrStopped)
 	delete(w.groups, g.spec.Group)
@@ -253,7 +263,9 @@ func (g *Group) remove(done chan error) {
 		done <- cmp.Or(err, replica.ErrStopped)
 		return
 	}
-	w.out.Records = append(w.out.Records, wal.Record{Stream: uint64(g.spec.Group), Kind: wal.KindRemove})
+	if deleteLog {
+		w.out.Records = append(w.out.Records, wal.Record{Stream: uint64(g.spec.Group), Kind: wal.KindRemove})
+	}
 	w.current.calls = append(w.current.calls, func() {
 		g.m.forget(g)
 		done <- g.m.failure()

@@ -242,6 +242,8 @@ func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, e
 	case errors.Is(err, replica.ErrCompacted), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		// The entries were offloaded or deleted, or no file descriptor is free. Raft retries after its next heartbeat.
 		return
+	case err != nil && g.spec.Unreadable != nil && g.spec.Unreadable(err):
+		return
 	case len(entries) == 0 && err == nil: // the read was throttled, so the buffer stays first in the queue
 		win.queued, w.ahead.queue = true, slices.Insert(w.ahead.queue, 0, win)
 		return

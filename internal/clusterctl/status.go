@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -58,7 +60,7 @@ func printStatus(w io.Writer, s *engine.ClusterStatus) error {
 }
 
 // Verify compares the checksums of all replicas of a topic, or of all topics if topic is empty, and prints the result.
-// If replicas differ or do not respond, the error has the code exitcode.Violation.
+// If replicas are damaged, differ or do not respond, the error has the code exitcode.Violation.
 func (c *Client) Verify(ctx context.Context, topic string) error {
 	client := &http.Client{Transport: &http.Transport{
 		DialContext: (&net.Dialer{Timeout: verifyDialTimeout}).DialContext, ResponseHeaderTimeout: verifyReplicaTimeout,
@@ -88,7 +90,8 @@ func (c *Client) Verify(ctx context.Context, topic string) error {
 		}
 	}
 	if err == nil && differ > 0 {
-		err = exitcode.Errorf(exitcode.Violation, "%d of %d partitions have replicas that differ or did not respond",
+		err = exitcode.Errorf(exitcode.Violation,
+			"%d of %d partitions have replicas that are damaged, differ or did not respond",
 			differ, len(list))
 	}
 	return err
@@ -102,6 +105,9 @@ func printChecksums(w io.Writer, list []engine.Compared) error {
 		if !c.Same {
 			verdict = c.Problem
 		}
+		if len(c.Copying) > 0 {
+			verdict += "; still being copied to node " + formatNodes(c.Copying)
+		}
 		var r engine.Checksum
 		if len(c.Replicas) > 0 {
 			r = c.Replicas[0]
@@ -109,6 +115,32 @@ func printChecksums(w io.Writer, list []engine.Compared) error {
 		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%08x\t%s\n",
 			c.Topic, c.Partition, len(c.Replicas), r.From, r.To, r.Bytes, r.CRC32C, verdict)
 	}
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	return printFoundDamage(w, list)
+}
+
+// printFoundDamage lists each damaged range, if there are any.
+func printFoundDamage(w io.Writer, list []engine.Compared) error {
+	var rows strings.Builder
+	for _, c := range list {
+		for _, node := range slices.Sorted(maps.Keys(c.Damage)) {
+			for _, d := range c.Damage[node] {
+				offsets := "unknown"
+				if d.From >= 0 {
+					offsets = fmt.Sprintf("%d to %d", d.From, d.To-1)
+				}
+				fmt.Fprintf(&rows, "%d\t%s\t%d\t%s\t%s\n", node, c.Topic, c.Partition, offsets, d.Reason)
+			}
+		}
+	}
+	if rows.Len() == 0 {
+		return nil
+	}
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(t, "\nNODE\tTOPIC\tPARTITION\tOFFSETS\tDAMAGE\n%s\nThe nodes have begun to repair this damage. "+
+		"To follow the repair, run: dyno cluster status\n", &rows)
 	return t.Flush()
 }
 

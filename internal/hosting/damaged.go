@@ -1,61 +1,209 @@
 package hosting
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 
 	"dyno/engine/ids"
+	"dyno/engine/store"
+	"dyno/wal"
 )
 
-// damagedReplica is a replica whose files cannot be read. It stays closed, as if its node were down, while the node's
-// other replicas keep serving clients. Its entries stay in the WAL. The node tries to open it again after a restart.
-type damagedReplica struct {
-	id     ids.ReplicaID
-	topic  ids.TopicID
-	number ids.Partition
+// Damaged is a replica that is closed until its data has been repaired. It neither votes nor acknowledges entries, as
+// if its node were down, while the node's other replicas keep serving clients. Its entries stay in the WAL.
+type Damaged struct {
+	Spec
+	Cause error
+	// Before describes the files as they were when the replica was closed. It is nil if the replica never opened.
+	Before *Checkpoint
+
+	id ids.ReplicaID // guarded by Manager.mu
+
+	files   sync.Mutex // held while the replica's data is changed or deleted
+	removed bool       // guarded by files
+
+	// reopen is set when the replica may be opened again. It holds what is left of the entries without a good copy.
+	reopen atomic.Pointer[[]wal.Record]
 }
 
-// MarkDamaged records that the replica described by s could not be opened because its data is damaged. If the replica
-// is already marked, MarkDamaged updates the replica id.
-func (m *Manager) MarkDamaged(s Spec) {
-	m.damaged[s.Placement.Group] = damagedReplica{s.Placement.On(m.cfg.Node), s.Topic, s.Number}
-	m.damagedCount.Store(int64(len(m.damaged)))
+// Checkpoint holds what the files of a replica need apart from the entries.
+type Checkpoint struct {
+	Start store.Boundary // the position before the first entry
+	State []byte         // see Replica.CheckpointState
+	At    ids.LogIndex   // State includes at least the entries up to this index
 }
 
-// DamagedID returns the id of the group's damaged replica, or 0 if none is marked.
-func (m *Manager) DamagedID(g ids.GroupID) ids.ReplicaID { return m.damaged[g].id }
+// Checkpoint describes the replica's files without reading them.
+func (r *Replica) Checkpoint() *Checkpoint {
+	start, _ := r.Files.Bounds()
+	at := r.Group.Status().Applied
+	return &Checkpoint{start, r.CheckpointState(), at}
+}
 
-// DamagedCount returns the number of replicas that are marked as damaged. Any goroutine may call it.
-func (m *Manager) DamagedCount() int64 { return m.damagedCount.Load() }
+// ErrRemoved is returned for an attempt to repair a replica that was removed.
+var ErrRemoved = errors.New("the replica was removed")
 
-// RemoveDamaged deletes the data of each damaged replica that is no longer assigned to this node. The map argument
-// lists the assigned replicas. If a deletion fails, RemoveDamaged passes the error to the callback.
+// Change calls the callback, which may change the replica's files and its WAL stream. The replica is not removed while
+// the callback runs.
+func (d *Damaged) Change(change func() error) error {
+	d.files.Lock()
+	defer d.files.Unlock()
+	if d.removed {
+		return ErrRemoved
+	}
+	return change()
+}
+
+// Reopen allows the replica to be opened again. The argument lists, in order, the committed batches that are still
+// damaged, but whose headers can be applied.
+func (d *Damaged) Reopen(remains []wal.Record) { d.reopen.Store(&remains) }
+
+// MayReopen reports whether Reopen was called.
+func (d *Damaged) MayReopen() bool { return d.reopen.Load() != nil }
+
+// MarkDamaged records that the replica described by s is closed because its data is damaged.
+func (m *Manager) MarkDamaged(s Spec, cause error, before *Checkpoint) {
+	m.mu.Lock()
+	m.damaged[s.Placement.Group] = &Damaged{Spec: s, Cause: cause, Before: before, id: s.Placement.On(m.cfg.Node)}
+	m.mu.Unlock()
+	m.cfg.report(s.Placement.Group, cause)
+}
+
+// Damaged returns the group's closed replica, or nil.
+func (m *Manager) Damaged(g ids.GroupID) *Damaged {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.damaged[g]
+}
+
+// DamagedID returns the id of the group's closed replica, or 0 if there is none.
+func (m *Manager) DamagedID(g ids.GroupID) ids.ReplicaID {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if d := m.damaged[g]; d != nil {
+		return d.id
+	}
+	return 0
+}
+
+// RenewDamaged gives the group's closed replica the id that a forced recovery has assigned to it.
+func (m *Manager) RenewDamaged(g ids.GroupID, id ids.ReplicaID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.damaged[g].id = id
+}
+
+// DamagedCount returns the number of replicas that are closed because they are damaged.
+func (m *Manager) DamagedCount() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return int64(len(m.damaged))
+}
+
+// RemoveDamaged deletes the data of each closed replica that is no longer assigned to this node. The map argument lists
+// the assigned replicas. If a deletion fails, RemoveDamaged passes the error to the callback.
 func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed func(ids.TopicID, error)) {
-	for g, d := range m.damaged {
+	for g, d := range m.damaged { // only this goroutine changes the map
 		if wanted[g] == d.id {
 			continue
 		}
+		d.files.Lock()
+		d.removed = true
+		d.files.Unlock()
 		err := m.cfg.Storage.RemoveStream(g)
 		if err == nil {
-			err = m.cfg.Storage.RemoveFiles(d.topic, d.number)
+			err = m.cfg.Storage.RemoveFiles(d.Topic, d.Number)
 		}
 		if err != nil {
-			failed(d.topic, fmt.Errorf("cannot remove a damaged replica: %w", err))
+			failed(d.Topic, fmt.Errorf("cannot remove a damaged replica: %w", err))
 			continue
 		}
+		m.mu.Lock()
 		delete(m.damaged, g)
+		m.mu.Unlock()
 	}
-	m.damagedCount.Store(int64(len(m.damaged)))
 }
 
-// Unreadable returns the replicas in which a fetch has found damaged data, but whose Raft groups have not been stopped
-// yet.
-func (m *Manager) Unreadable() (list []*Replica) {
+// ReportDamage passes an error from reading or writing the replica's data to Config.OnDamage. It does not block.
+func (r *Replica) ReportDamage(err error) { r.report(err) }
+
+// unreadable reports damage that keeps a peer from catching up. The peer waits for the repair, and the replica runs on.
+func (r *Replica) unreadable(err error) bool {
+	if IsDamage(err) {
+		r.report(err)
+	}
+	return IsDamage(err)
+}
+
+func (c *Config) report(g ids.GroupID, err error) {
+	if c.OnDamage != nil {
+		c.OnDamage(g, err)
+	}
+}
+
+// RequestClose asks the goroutine that opens replicas to call CloseDamaged.
+func (r *Replica) RequestClose(cause error) { r.closeCause.Store(&cause) }
+
+// CloseCause returns why the replica must be closed for a repair, or nil. Either a repair has requested it, or Raft has
+// stopped because it could not read an entry that it had to apply.
+func (r *Replica) CloseCause() error {
+	if cause := r.closeCause.Load(); cause != nil {
+		return *cause
+	}
+	if err := r.Group.Status().Damage; IsDamage(err) {
+		return err
+	}
+	return nil
+}
+
+// CloseDamaged stops a replica without deleting its data, and marks it as damaged.
+func (m *Manager) CloseDamaged(r *Replica, s Spec) error {
+	cause := r.CloseCause()
+	r.removed.Store(true)
+	m.Directory.Remove(r.Topic, r.Number)
+	if err := m.cfg.CloseGroup(context.Background(), r.Group.ID()); err != nil {
+		return fmt.Errorf("cannot close replica %s-%d: %w", r.Name, r.Number, err)
+	}
+	r.FileLock.Lock()
+	_ = r.Files.Close() // nothing that was synced depends on the result
+	r.FileLock.Unlock()
+	m.MarkDamaged(s, cause, r.Checkpoint())
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, r := range m.byGroup {
-		if r.Damage() != nil && !r.Removed() && r.Group.Status().Damage == nil {
-			list = append(list, r)
-		}
+	delete(m.byGroup, r.Group.ID())
+	return nil
+}
+
+// checkLog returns an error the first time that it is called for a group whose WAL stream was found damaged at startup.
+// The replica must not vote or acknowledge on the strength of entries that it has lost.
+func (m *Manager) checkLog(g ids.GroupID) error {
+	run, found := m.damagedAtStart[g]
+	if !found || mutated("open-unrepaired") {
+		return nil
 	}
-	return list
+	delete(m.damagedAtStart, g)
+	return fmt.Errorf("%w: entry %d is damaged in the WAL", wal.ErrCorrupt, run.First)
+}
+
+// remainsReadBytes limits one read of the entries that precede a damaged entry.
+const remainsReadBytes = 4 << 20
+
+// heads returns the function that supplies a group's committed entries to the state machine while the group opens. If
+// an entry is among the given remains, the function returns that damaged entry.
+func (m *Manager) heads(g ids.GroupID, remains []wal.Record) func(lo, hi ids.LogIndex) []wal.Record {
+	log := m.cfg.Storage.WAL
+	return func(lo, hi ids.LogIndex) []wal.Record {
+		for i, r := range remains {
+			if r.Index == uint64(lo) {
+				return remains[i : i+1]
+			} else if r.Index > uint64(lo) { // if this read fails, the group repeats the read and reports the error
+				list, _ := log.Read(uint64(g), uint64(lo), min(r.Index, uint64(hi)), remainsReadBytes)
+				return list
+			}
+		}
+		return log.Heads(uint64(g), uint64(lo), uint64(hi))
+	}
 }

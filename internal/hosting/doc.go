@@ -16,6 +16,7 @@
 //     failed can be retried.
 //   - When a replica opens, the entries in its WAL stream must directly follow the entries in its files. If entries are
 //     missing between the files and the stream, the files count as damaged, and the replica does not open.
+//   - A replica whose WAL stream was damaged at startup does not open before package repair allows it.
 //   - Storage.OpenFiles is the only place that opens partition files.
 //   - Only the holder of Replica.FileLock writes to the files of an open replica.
 //   - If too few replicas or sites are in sync for an append, the append is refused before it is proposed to Raft.

@@ -3,6 +3,7 @@ package hosting
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"syscall"
 
 	"dyno/engine/replica"
@@ -15,6 +16,12 @@ import (
 // returns for a bad sector.
 func IsDamage(err error) bool {
 	return errors.Is(err, store.ErrCorrupt) || errors.Is(err, wal.ErrCorrupt) || errors.Is(err, syscall.EIO)
+}
+
+// NeedsRebuild reports whether a write to partition files has failed because a file is missing or too short. Unlike a
+// failed sync, this leaves no doubt about which data is durable.
+func NeedsRebuild(err error) bool {
+	return errors.Is(err, store.ErrCorrupt) || errors.Is(err, fs.ErrNotExist)
 }
 
 // IsDiskFull reports whether err means that the disk is full or the quota is used up.

@@ -34,6 +34,12 @@ type Config struct {
 	Raft        Groups
 	VotePromise time.Duration     // see multiraft.Spec
 	Variant     *variants.Produce // an experimental variant of the produce path; nil by default
+
+	// OnDamage, if set, is told when a group's data cannot be read, or its replica is closed because of damage. It must
+	// not block.
+	OnDamage func(ids.GroupID, error)
+	// CloseGroup stops a Raft group and keeps its log. Only CloseDamaged needs it.
+	CloseGroup func(context.Context, ids.GroupID) error
 }
 
 // Spec describes a replica as the cluster metadata defines it.
@@ -47,8 +53,8 @@ type Spec struct {
 }
 
 // Manager holds the replicas of one node. Any goroutine may look replicas up, at any time. Replicas may be opened,
-// updated and removed only after Attach, and each replica by only one goroutine at a time. The methods for damaged
-// replicas must not be called concurrently.
+// updated and removed only after Attach, and each replica by only one goroutine at a time. If there are damaged
+// replicas, that must be the same goroutine for all replicas.
 type Manager struct {
 	cfg Config
 
@@ -56,12 +62,13 @@ type Manager struct {
 	// Only the Manager changes it.
 	Directory *multiraft.Directory[Replica]
 
-	parkedFull   atomic.Uint64 // refused duplicate batches of all replicas, even removed ones; see ParkedFull
-	damaged      map[ids.GroupID]damagedReplica
-	damagedCount atomic.Int64 // len(damaged), readable from any goroutine
+	// refused duplicate batches of all replicas, even removed ones; see ParkedFull
+	parkedFull     atomic.Uint64
+	damagedAtStart map[ids.GroupID]wal.Run // the groups with damaged entries in the WAL that were not opened yet
 
-	mu      sync.Mutex // guards byGroup
+	mu      sync.Mutex // guards byGroup and damaged
 	byGroup map[ids.GroupID]*Replica
+	damaged map[ids.GroupID]*Damaged
 }
 
 // NewManager returns a Manager without replicas. The configuration is passed later, to Attach, because a starting node
@@ -69,26 +76,37 @@ type Manager struct {
 func NewManager() *Manager {
 	return &Manager{
 		Directory: multiraft.NewDirectory[Replica](),
-		damaged:   map[ids.GroupID]damagedReplica{},
+		damaged:   map[ids.GroupID]*Damaged{},
 		byGroup:   map[ids.GroupID]*Replica{},
 	}
 }
 
 // Attach sets the configuration. It is called once, before the first Open.
-func (m *Manager) Attach(cfg Config) { m.cfg = cfg }
+func (m *Manager) Attach(cfg Config) {
+	m.cfg, m.damagedAtStart = cfg, map[ids.GroupID]wal.Run{}
+	for _, run := range slices.Backward(cfg.Storage.WAL.Damaged()) {
+		m.damagedAtStart[ids.GroupID(run.Stream)] = run
+	}
+}
 
 // Open opens this node's replica of the partition that s describes. Lookups find the replica once it is ready for use.
 func (m *Manager) Open(s Spec) (*Replica, error) {
+	group := s.Placement.Group
+	if err := m.checkLog(group); err != nil {
+		return nil, err
+	}
 	files, err := m.cfg.Storage.OpenFiles(s.Topic, s.Number, s.Placement.Group, &s.Settings)
 	if err != nil {
 		return nil, err
 	}
 	r := &Replica{Name: s.Name, Topic: s.Topic, Number: s.Number, Files: files}
+	r.report = func(err error) { m.cfg.report(group, err) }
 	if err := m.start(r, &s); err != nil {
 		return nil, errors.Join(err, files.Close())
 	}
 	m.mu.Lock()
-	m.byGroup[s.Placement.Group] = r
+	m.byGroup[group] = r
+	delete(m.damaged, group)
 	m.mu.Unlock()
 	m.Directory.Put(s.Topic, s.Name, s.Number, r)
 	return r, nil
@@ -107,13 +125,17 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	if err != nil {
 		return err
 	}
-	sites, log, stream := s.Sites, m.cfg.Storage.WAL, uint64(p.Group)
+	var remains []wal.Record
+	if d := m.Damaged(p.Group); d != nil && d.MayReopen() {
+		remains = *d.reopen.Load()
+	}
+	sites := s.Sites
 	r.sites.Store(&sites)
 	spec := multiraft.Spec{
 		Group: p.Group, Replica: p.On(m.cfg.Node), Members: Members(p.Replicas),
 		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
 		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r},
-		Heads: func(lo, hi ids.LogIndex) []wal.Record { return log.Heads(stream, uint64(lo), uint64(hi)) },
+		Heads: m.heads(p.Group, remains), Unreadable: r.unreadable,
 	}
 	if spec.Since > 0 {
 		spec.Term = p.Term

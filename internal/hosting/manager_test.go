@@ -72,7 +72,7 @@ func TestLostFilesAreDamage(t *testing.T) {
 	if n.Get(group) != nil || n.Directory.ByID(s.Topic, s.Number) != nil {
 		t.Error("a replica that did not open can be found")
 	}
-	n.MarkDamaged(s)
+	n.MarkDamaged(s, errors.New("damaged"), nil)
 	for _, wanted := range []ids.ReplicaID{id, id + 1} {
 		n.RemoveDamaged(map[ids.GroupID]ids.ReplicaID{group: wanted}, func(_ ids.TopicID, err error) { t.Error(err) })
 		stream, _ := stored(n, 0)

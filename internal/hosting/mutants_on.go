@@ -13,8 +13,8 @@ import (
 var linked string
 
 var (
-	appendAllocates atomic.Bool
-	wasted          atomic.Pointer[[2]int64] // keeps the compiler from removing the allocation
+	mutant atomic.Value             // the name of the active mutant
+	wasted atomic.Pointer[[2]int64] // keeps the compiler from removing the allocation
 )
 
 func init() {
@@ -23,18 +23,23 @@ func init() {
 	}
 }
 
-// SetMutant injects the named fault into every Replica of the process, to show that the performance gate detects the
-// fault. "append-allocate" adds one allocation to Replica.Append, and "" removes the fault.
+// SetMutant injects the named fault into every Replica of the process, to show that the performance gate or the tests
+// detect the fault. An empty name removes the fault.
+//
+//	append-allocate  Replica.Append makes one more allocation
+//	open-unrepaired  a replica opens although it has lost entries
 func SetMutant(name string) error {
-	if name != "" && name != "append-allocate" {
+	if name != "" && name != "append-allocate" && name != "open-unrepaired" {
 		return fmt.Errorf("hosting: unknown mutant %q", name)
 	}
-	appendAllocates.Store(name != "")
+	mutant.Store(name)
 	return nil
 }
 
+func mutated(name string) bool { return mutant.Load() == name }
+
 func wasteAllocation() {
-	if appendAllocates.Load() {
+	if mutated("append-allocate") {
 		wasted.Store(new([2]int64))
 	}
 }

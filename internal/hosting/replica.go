@@ -37,8 +37,10 @@ type Replica struct {
 	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // the node of each replica, including joining and leaving ones
 	inSync  atomic.Pointer[[]ids.NodeID]                 // the nodes that are in sync; nil before SetInSync
 	sites   atomic.Pointer[replica.Sites]
-	damage  atomic.Pointer[error]
-	removed atomic.Bool // set before any data is deleted
+	removed atomic.Bool // set before any data is deleted, and before the replica is closed for a repair
+
+	report     func(error)           // see ReportDamage
+	closeCause atomic.Pointer[error] // see RequestClose
 
 	// The goroutine that calls Manager.Open and Manager.Remove owns the fields below.
 	replayed     bool // the replica is the only voter and has replayed its log
@@ -54,17 +56,9 @@ const GroupsReplicas = 3
 // coordinators write to it.
 func KeepsGroups(topic string) bool { return topic == coordinator.Topic }
 
-// Removed reports whether the removal of the replica has begun. From then on any operation on the
+// Removed reports whether the replica is being removed, or closed for a repair. From then on any operation on the
 // replica may fail.
 func (r *Replica) Removed() bool { return r.removed.Load() }
-
-// Damage returns the corruption error that a fetch has encountered, or nil.
-func (r *Replica) Damage() error {
-	if err := r.damage.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
 
 // Append implements kafka.Partition. If too few replicas are in sync, it rejects the batch without appending anything.
 func (r *Replica) Append(a *partition.Append) error {
@@ -112,9 +106,12 @@ func (r *Replica) CheckpointState() []byte {
 func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 	res, err := r.Partition.Read(args)
 	if IsDamage(err) && !r.Removed() {
-		// Retry the read before reporting damage, because a file deleted during the first read causes the same error.
-		if res, err = r.Partition.Read(args); IsDamage(err) {
-			r.damage.Store(new(err)) // &err would make every read allocate
+		r.report(err)
+		// The damage may be in a later batch, so try the first batch alone. Consumers then get every intact batch.
+		first := args
+		first.MaxBytes, first.One = 0, true
+		if res, err = r.Partition.Read(first); res.Bytes > args.MaxBytes && !args.One {
+			res.Batches, res.Bytes = nil, 0
 		}
 	}
 	return res, r.readError(err)
@@ -140,6 +137,7 @@ func (r *Replica) readError(err error) error {
 		return fmt.Errorf("%w: partition was deleted during the read: %v", kafka.ErrUnknownTopic, err)
 	}
 	if IsDamage(err) {
+		r.report(err)
 		return fmt.Errorf("%w: %w", replica.ErrDamaged, err)
 	}
 	return err

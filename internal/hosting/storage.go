@@ -30,15 +30,18 @@ func (s *Storage) PartitionDir(t ids.TopicID, p ids.Partition) string {
 	return path.Join(s.Dir, fmt.Sprintf("%s-%d", t, p))
 }
 
+// FileOptions locates the files of a partition.
+func (s *Storage) FileOptions(t ids.TopicID, p ids.Partition) store.Options {
+	return store.Options{FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Shared: s.Shared}
+}
+
 // OpenFiles opens the files of a partition whose Raft group is g. The files must hold every entry that was truncated
 // from the front of the group's WAL stream.
 func (s *Storage) OpenFiles(
 	t ids.TopicID, p ids.Partition, g ids.GroupID, settings *partition.Settings,
 ) (*store.Log, error) {
-	opts := store.Options{
-		FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Shared: s.Shared,
-		FileBytes: settings.SegmentBytes, FileMS: settings.FileMS(),
-	}
+	opts := s.FileOptions(t, p)
+	opts.FileBytes, opts.FileMS = settings.SegmentBytes, settings.FileMS()
 	if info, ok := s.WAL.Info(uint64(g)); ok && info.First > 0 {
 		opts.AtLeast = ids.LogIndex(info.First) - 1
 	}
@@ -58,10 +61,20 @@ func (s *Storage) Realign(g ids.GroupID, at ids.LogIndex, term ids.Term) error {
 		return err
 	}
 	s.Logger.Info("the log continues after a snapshot", "group", g, "index", at)
-	if err := s.appendDurably(records...); err != nil {
+	if err := s.AppendDurably(records...); err != nil {
 		return fmt.Errorf("cannot truncate the log of group %d after its snapshot: %w", g, err)
 	}
 	return nil
+}
+
+// SkipTo removes the entries up to the given index from the WAL stream of a group that is not open. A snapshot that
+// ends with that entry must already be durable.
+func (s *Storage) SkipTo(g ids.GroupID, at ids.LogIndex, term ids.Term) error {
+	if err := s.Realign(g, at, term); err != nil || at == 0 {
+		return err
+	}
+	return s.AppendDurably(
+		wal.Record{Stream: uint64(g), Kind: wal.KindTruncateBefore, Index: uint64(at) + 1, Term: uint64(term)})
 }
 
 // RemoveLeftovers deletes the WAL streams and the directories of replicas that img does not assign to the node. Such
@@ -102,14 +115,14 @@ func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
 
 // RemoveStream durably deletes the WAL stream of a group that is not open.
 func (s *Storage) RemoveStream(g ids.GroupID) error {
-	if err := s.appendDurably(wal.Record{Stream: uint64(g), Kind: wal.KindRemove}); err != nil {
+	if err := s.AppendDurably(wal.Record{Stream: uint64(g), Kind: wal.KindRemove}); err != nil {
 		return fmt.Errorf("cannot remove WAL stream %d: %w", g, err)
 	}
 	return nil
 }
 
-// appendDurably writes records to the WAL and waits until they are synced.
-func (s *Storage) appendDurably(records ...wal.Record) error {
+// AppendDurably writes records to the WAL and waits until they are synced.
+func (s *Storage) AppendDurably(records ...wal.Record) error {
 	done := make(chan error, 1)
 	a := &wal.Append{Records: records, Sync: true, Reserve: true, Done: func(err error) { done <- err }}
 	if err := s.WAL.Submit(a); err != nil {

@@ -38,7 +38,7 @@ func TestRealign(t *testing.T) {
 				records = append(records, entry)
 			}
 			if c.last > 0 {
-				if err := s.appendDurably(records...); err != nil {
+				if err := s.AppendDurably(records...); err != nil {
 					t.Fatal(err)
 				}
 			}

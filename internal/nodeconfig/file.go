@@ -45,6 +45,7 @@ type File struct {
 	Gossip  Gossip `yaml:"gossip,omitempty"`
 	WAL     WAL    `yaml:"wal,omitempty"`
 	Limits  Limits `yaml:"limits,omitempty"`
+	Scrub   Scrub  `yaml:"scrub,omitempty"`
 
 	Broker map[string]string `yaml:"broker,omitempty" doc:"Kafka broker configs, such as num.partitions: 3"`
 
@@ -121,6 +122,14 @@ type WAL struct {
 	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"minimum batch size for sharing (default 12 KiB)"`
 
 	Space wal.Space `yaml:"space,omitempty" doc:"space for new segments: written (zeroed), allocated or auto (default)"`
+}
+
+// Scrub configures the background check of all stored data; see engine.ScrubConfig.
+type Scrub struct {
+	BytesPerSecond int64 `yaml:"bytes_per_second,omitempty" doc:"rate at which the scrub reads (default 4 MiB)"`
+
+	Every time.Duration `yaml:"every,omitempty" doc:"shortest time between the starts of two passes (default 1h)"`
+	Off   bool          `yaml:"off,omitempty" doc:"if true, damage is found only by reads and by dyno cluster verify"`
 }
 
 // Limits bounds the resources of a node; see engine.Limits.
@@ -245,7 +254,7 @@ func (f *File) EngineConfig() (engine.Config, error) {
 			RequestBytesMax: f.Limits.RequestBytesMax, ConnectionsMax: f.Limits.ConnectionsMax,
 			RetentionEvery: f.Limits.RetentionEvery, CatchUpBytesPerSecond: f.Limits.catchUp(),
 		},
-		Broker: f.Broker,
+		Scrub: engine.ScrubConfig(f.Scrub), Broker: f.Broker,
 	}, nil
 }
 

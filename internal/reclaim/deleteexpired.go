@@ -84,7 +84,9 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 			freed, err = r.Files.TruncateBefore(start)
 		}
 	}
-	t.freed.Add(freed)
+	if t.freed.Add(freed); hosting.NeedsRebuild(err) {
+		r.ReportDamage(err)
+	}
 	return err
 }
 

@@ -20,6 +20,7 @@
 //   - A segment is read at most once, however many partitions have entries in it. A batch that
 //     stays in its segment, or that has expired, is not read at all.
 //   - Retention deletes only files that lie wholly below a log start that Raft has committed.
+//   - Damage never blocks the WAL. It is reported for repair, and only the damaged replica's entries may stay behind.
 //   - An error from a replica that is being removed is ignored.
 //
 // Read next: offloader.go, pass.go, stage.go, deleteexpired.go, loop.go.

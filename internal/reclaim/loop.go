@@ -10,16 +10,12 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
-	"dyno/wal"
 )
 
 // Node is the part of the broker that a Loop needs in order to handle an offloading failure.
 type Node interface {
 	// HasRoom reports whether the disk has room for another WAL segment.
 	HasRoom() bool
-	// CanRejoin reports whether the cluster stays available without this node, and whether the other nodes can restore
-	// this node's data.
-	CanRejoin() bool
 	// Fail makes the node stop serving.
 	Fail(error)
 }
@@ -98,13 +94,10 @@ func (l *Loop) run(ctx context.Context) {
 }
 
 // needsRestart reports whether the node must restart after err. If a sync of partition files has failed, only a restart
-// can determine which data is durable. If the WAL is corrupt, a restart lets the other nodes restore this node. On a
-// full disk the node keeps serving reads. It restarts only if the files keep failing after the disk has free space
-// again.
+// can determine which data is durable. On a full disk the node keeps serving reads. It restarts only if the files keep
+// failing after the disk has free space again.
 func (l *Loop) needsRestart(err error) bool {
 	switch {
-	case errors.Is(err, wal.ErrCorrupt):
-		return l.cfg.Node.CanRejoin()
 	case !errors.Is(err, store.ErrFailed):
 		return false
 	case !hosting.IsDiskFull(err):

@@ -13,11 +13,10 @@ import (
 )
 
 // testNode implements Node.
-type testNode struct{ room, rejoin bool }
+type testNode struct{ room bool }
 
-func (n testNode) HasRoom() bool   { return n.room }
-func (n testNode) CanRejoin() bool { return n.rejoin }
-func (n testNode) Fail(error)      {}
+func (n testNode) HasRoom() bool { return n.room }
+func (n testNode) Fail(error)    {}
 
 func TestNeedsRestart(t *testing.T) {
 	l := &Loop{offloader: newFixture(t, 64<<10).offloader}
@@ -34,11 +33,8 @@ func TestNeedsRestart(t *testing.T) {
 	if !l.needsRestart(fmt.Errorf("%w: %w", store.ErrFailed, syscall.EIO)) {
 		t.Error("no restart after a sync failed with EIO")
 	}
-	for _, rejoin := range []bool{false, true} {
-		l.cfg.Node = testNode{rejoin: rejoin}
-		if l.needsRestart(wal.ErrCorrupt) != rejoin {
-			t.Errorf("wrong decision on a damaged WAL, can rejoin: %v", rejoin)
-		}
+	if l.needsRestart(wal.ErrCorrupt) {
+		t.Error("a restart for damage that the node can repair")
 	}
 }
 

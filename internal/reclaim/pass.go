@@ -257,7 +257,9 @@ func (p *pass) cut() error {
 		if waits[i] != nil {
 			j.err = waits[i]()
 		}
-		if first == nil && j.err != nil && !j.replica.Removed() { // a concurrent removal can fail any step
+		if hosting.NeedsRebuild(j.err) || errors.Is(j.err, wal.ErrCorrupt) && !errors.Is(j.err, errUnreadable) {
+			j.replica.ReportDamage(j.err) // the entries wait in the WAL for the repair
+		} else if first == nil && j.err != nil && !j.replica.Removed() { // a concurrent removal can fail any step
 			first = fmt.Errorf("%s-%d: %w", j.replica.Name, j.replica.Number, j.err)
 		}
 	}
@@ -281,10 +283,14 @@ func (p *pass) rewriteRest(run wal.Run) error {
 	if j != nil && j.replica.Removed() {
 		return nil
 	}
-	if err := p.rewrite(run); err != nil && (j == nil || !j.replica.Removed()) {
-		return err
+	err := p.rewrite(run)
+	if j != nil && j.replica.Removed() {
+		return nil
 	}
-	return nil
+	if j != nil && hosting.IsDamage(err) {
+		j.replica.ReportDamage(err)
+	}
+	return err
 }
 
 // cutEarly is a deliberate bug for tests. It truncates entries from the WAL before they are checkpointed.

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"dyno/engine/ids"
+	"dyno/engine/store"
 	"dyno/internal/hosting"
 	"dyno/internal/hosting/hostingtest"
 	"dyno/wal/vfs"
@@ -295,7 +296,7 @@ func TestPinnedEntriesNeedLittleRoom(t *testing.T) {
 	before.fillTurns(200, largeBatch)
 	must(t, before.Stop())
 	f := startFixture(t, before.mem, testSegment)
-	f.MarkDamaged(hostingtest.Spec(0))
+	f.MarkDamaged(hostingtest.Spec(0), store.ErrCorrupt, nil)
 	healthy := f.Host(hostingtest.Spec(1))
 	free, err := f.mem.Free(".")
 	must(t, err)

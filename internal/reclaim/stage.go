@@ -7,6 +7,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/wal"
 )
 
 // This file contains the steps that write the files of one replica. They run under Replica.FileLock; see withFiles.
@@ -90,6 +91,18 @@ func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, sha
 func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) error {
 	for first <= last {
 		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
+		if damage, ok := errors.AsType[*wal.DamageError](err); ok && !o.cfg.WAL.Permanent(err) {
+			r.ReportDamage(err)
+			return fmt.Errorf("%w: %w", errUnreadable, err)
+		} else if ok && damage.Index > 0 {
+			bad := ids.LogIndex(damage.Index)
+			if err = o.copyEntries(r, first, bad-1); err == nil {
+				err = o.copyDamaged(r, bad, damage)
+			}
+			if first = bad + 1; err == nil {
+				continue
+			}
+		}
 		if err != nil {
 			return fmt.Errorf("cannot read WAL entries from index %d: %w", first, err)
 		}
@@ -108,6 +121,29 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) er
 		first += ids.LogIndex(len(list))
 	}
 	return nil
+}
+
+// errUnreadable means that the disk refuses to read entries, and may yet recover. The entries must stay where they are.
+var errUnreadable = errors.New("cannot read WAL entries")
+
+// copyDamaged handles an entry that is damaged in the WAL. A batch gets its place in the files without its data, and is
+// repaired there. Any other entry must be repaired in the WAL first, unless no other replica exists to supply it or to
+// need it. Its effect is then part of the next checkpoint's state, and an empty entry takes its place.
+func (o *Offloader) copyDamaged(r *hosting.Replica, index ids.LogIndex, damage error) error {
+	defer r.ReportDamage(damage)
+	term, err := o.cfg.WAL.Term(uint64(r.Group.ID()), uint64(index))
+	if err != nil {
+		return err
+	}
+	for _, b := range r.HotBatches(index, index) {
+		at := wal.Place{Index: uint64(index), Term: term, Extent: wal.Extent{Bytes: b.Bytes}}
+		return r.Files.AppendDamaged([]store.Ref{{Place: at, Base: b.Base, End: b.End,
+			MaxTimestampMS: b.MaxTimestampMS}})
+	}
+	if len(r.Nodes()) > 1 {
+		return damage
+	}
+	return r.Files.Append([]store.Entry{{Index: index, Term: ids.Term(term)}})
 }
 
 // skipExpired resets the files to start after the records that expired while they were in the WAL. The result is the

@@ -8,11 +8,13 @@ import (
 	"hash/crc32"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/repair"
 	"dyno/engine/partition"
 	"dyno/internal/hosting"
 )
@@ -81,7 +83,25 @@ const (
 	catchUpPoll    = 10 * time.Millisecond
 )
 
-// checksum handles GET /checksum?topic=T&partition=N[&from=O&to=O].
+// checked is the response of GET /checksum. If the replica is damaged, the response has no valid checksum.
+type checked struct {
+	Checksum
+	Damage []repair.Damage `json:"damage,omitempty"`
+}
+
+// findDamage lists all damage of a replica, which is nil if it is not open. An open replica is read from the disk.
+func (n *Parts) findDamage(ctx context.Context, h *hosting.Replica, topic string, p ids.Partition) ([]repair.Damage,
+	error) {
+	if h != nil {
+		return n.Repairer.Verify(ctx, h)
+	}
+	return slices.DeleteFunc(n.Repairer.Damage(), func(d repair.Damage) bool {
+		return d.Topic != topic || d.Partition != p
+	}), nil
+}
+
+// checksum handles GET /checksum?topic=T&partition=N[&from=O&to=O][&damage=1]. With the last parameter, the node first
+// looks for damage on its disk, and starts to repair what it finds.
 func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
 	number := func(name string, missing int64) int64 {
 		v := r.FormValue(name)
@@ -100,6 +120,16 @@ func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h := n.Replicas.Directory.ByName(r.FormValue("topic"), ids.Partition(p))
+	if r.FormValue("damage") == "1" {
+		damage, err := n.findDamage(r.Context(), h, r.FormValue("topic"), ids.Partition(p))
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		} else if len(damage) > 0 {
+			writeJSON(w, checked{Checksum{Node: n.Dir.Node}, damage})
+			return
+		}
+	}
 	if h == nil {
 		http.Error(w, fmt.Sprintf("node %d holds no replica of %s-%d", n.Dir.Node, r.FormValue("topic"), p),
 			http.StatusNotFound)

@@ -130,7 +130,9 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Leaders, "role", "leader")
 	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Followers, "role", "follower")
 	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Candidates, "role", "candidate")
-	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Damaged, "role", "damaged")
+	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Damaged+int(c.Replicas.DamagedCount()),
+		"role", "damaged")
+	c.collectRepair(ch)
 }
 
 func (c *collector) collectKafka(ch chan<- prometheus.Metric) {

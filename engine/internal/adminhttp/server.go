@@ -20,6 +20,7 @@ import (
 	"dyno/engine/internal/membership"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/peers"
+	"dyno/engine/internal/repair"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
@@ -53,6 +54,7 @@ type Parts struct {
 	Readiness   *leadership.Readiness
 	Offloader   *reclaim.Offloader
 	OffloadLoop *reclaim.Loop
+	Repairer    *repair.Repairer
 	Retention   *reclaim.Retention
 	ClockJumps  *atomic.Int64
 	Variant     *variants.Produce

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/repair"
 )
 
 // Compared is the result of CompareReplicas for one partition.
@@ -23,6 +24,10 @@ type Compared struct {
 	Replicas  []Checksum    `json:"replicas"` // the replicas that answered, sorted by node
 	Same      bool          `json:"same"`     // all replicas answered with the same checksum
 	Problem   string        `json:"problem,omitempty"`
+	// Damage lists all damaged data by node. The nodes have begun to repair it.
+	Damage map[ids.NodeID][]repair.Damage `json:"damage,omitempty"`
+	// Copying lists the nodes whose replicas were not compared, because they are still receiving the records.
+	Copying []ids.NodeID `json:"copying,omitempty"`
 }
 
 // CompareReplicas compares the checksums of each partition's replicas. See engine.CompareReplicas for details.
@@ -55,7 +60,7 @@ func CompareReplicas(ctx context.Context, client *http.Client, admin, topic stri
 // node cannot be reached, its address is cleared, so that the node is not asked again.
 func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout) Compared {
 	out := Compared{Topic: p.Topic, Partition: p.Partition}
-	query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
+	query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}, "damage": {"1"}}
 	// The leader is asked first, and its answer sets the offset range. A follower's log start is never later than the
 	// leader's.
 	order := slices.Clone(p.Replicas)
@@ -68,37 +73,64 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 		}
 		return int(a - b)
 	})
+	var problems []string
 	for _, node := range order {
 		if at[node] == "" {
-			out.Problem = fmt.Sprintf("node %d did not answer an earlier request", node)
+			problems = append(problems, fmt.Sprintf("node %d did not answer an earlier request", node))
 			continue
 		}
-		var sum Checksum
-		if err := getJSON(ctx, client, at[node], "/checksum", query, &sum); err != nil {
-			out.Problem = fmt.Sprintf("node %d: %v", node, err)
-			if netErr := (net.Error)(nil); errors.As(err, &netErr) {
-				at[node] = ""
+		var sum checked
+		err := getJSON(ctx, client, at[node], "/checksum", query, &sum)
+		if _, unreachable := errors.AsType[net.Error](err); unreachable {
+			at[node] = ""
+		}
+		switch refusal, _ := errors.AsType[*statusError](err); {
+		case refusal.lacksRecords() && !slices.Contains(p.ISR, node):
+			out.Copying = append(out.Copying, node)
+		case err != nil:
+			problems = append(problems, fmt.Sprintf("node %d: %v", node, err))
+		case sum.Node != node: // happens if nodes on different machines all use 127.0.0.1:9292
+			problems = append(problems,
+				fmt.Sprintf("cannot reach node %d: its admin address %s leads to node %d; start "+
+					"it with an --admin address that other machines can reach", node, at[node], sum.Node))
+		case len(sum.Damage) > 0:
+			if out.Damage == nil {
+				out.Damage = map[ids.NodeID][]repair.Damage{}
 			}
-			continue
+			out.Damage[node] = sum.Damage
+			problems = append(problems, fmt.Sprintf("node %d has damaged data", node))
+		default:
+			query.Set("from", strconv.FormatInt(int64(sum.From), 10))
+			query.Set("to", strconv.FormatInt(int64(sum.To), 10))
+			out.Replicas = append(out.Replicas, sum.Checksum)
 		}
-		if sum.Node != node { // happens if nodes on different machines all use 127.0.0.1:9292
-			out.Problem = fmt.Sprintf("cannot reach node %d: its admin address %s leads to node %d; start it with an "+
-				"--admin address that other machines can reach", node, at[node], sum.Node)
-			continue
-		}
-		query.Set("from", strconv.FormatInt(int64(sum.From), 10))
-		query.Set("to", strconv.FormatInt(int64(sum.To), 10))
-		out.Replicas = append(out.Replicas, sum)
 	}
 	slices.SortFunc(out.Replicas, func(a, b Checksum) int { return int(a.Node - b.Node) })
 	for _, r := range out.Replicas {
 		if first := out.Replicas[0]; r.CRC32C != first.CRC32C || r.Bytes != first.Bytes {
-			out.Problem = fmt.Sprintf("nodes %d and %d hold different bytes in [%d, %d)", first.Node, r.Node, r.From,
-				r.To)
+			problems = append(problems, fmt.Sprintf("nodes %d and %d hold different bytes in [%d, %d)",
+				first.Node, r.Node, r.From, r.To))
 		}
 	}
+	if len(problems)+len(out.Replicas) == 0 {
+		problems = append(problems, "no replica could be read")
+	}
+	out.Problem = strings.Join(problems, "; ")
 	out.Same = out.Problem == ""
 	return out
+}
+
+// statusError is a response whose HTTP status is not 200.
+type statusError struct {
+	code int
+	text string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+// lacksRecords reports whether a node has answered that it does not hold the requested records. e may be nil.
+func (e *statusError) lacksRecords() bool {
+	return e != nil && (e.code == http.StatusNotFound || e.code == http.StatusConflict)
 }
 
 // getJSON sends a GET request to a node's admin address and decodes the JSON response.
@@ -114,7 +146,7 @@ func getJSON(ctx context.Context, client *http.Client, admin, page string, query
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode != http.StatusOK {
-		return errors.New(strings.TrimSpace(string(b)))
+		return &statusError{resp.StatusCode, strings.TrimSpace(string(b))}
 	}
 	if err == nil {
 		err = json.Unmarshal(b, into)

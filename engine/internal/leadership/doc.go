@@ -3,7 +3,6 @@
 //	loop.go           runs the steps below in rounds; each round reads the state of all led groups once
 //	diskfull.go       transfers all leaderships while the disk is full
 //	isr.go            tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
-//	damaged.go        transfers the leadership of a replica that cannot read its files, and stops the replica
 //	preferred.go      returns leaderships to the preferred replicas
 //	executemoves.go   carries out reassignments, and with them the plan of a rebalance
 //
@@ -15,7 +14,6 @@
 //     to the metadata. A slow commit only means that nodes without a replica learn of a new leader later.
 //   - Leadership goes only to a voter that answers and has nearly caught up, because a transfer blocks proposals
 //     until the target has the whole log.
-//   - A damaged replica stops only if the other replicas are a majority without it.
 //   - Before each step of a reassignment, the leader confirms with a quorum read of the metadata that the target nodes
 //     are current.
 //

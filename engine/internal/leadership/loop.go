@@ -38,9 +38,8 @@ type Config struct {
 // Loop does the periodic leader work of one node in rounds. Only one goroutine at a time may call Round, and that
 // goroutine owns the unexported fields.
 type Loop struct {
-	Lags    Lags
-	Disk    DiskWatcher
-	Damaged DamageHandler
+	Lags Lags
+	Disk DiskWatcher
 
 	cfg       *Config
 	isr       isrTracker
@@ -52,7 +51,7 @@ type Loop struct {
 // NewLoop returns a Loop that is not running yet.
 func NewLoop(cfg *Config, registration Registration) *Loop {
 	l := &Loop{cfg: cfg}
-	l.Disk.cfg, l.Disk.registration, l.Damaged.cfg = cfg, registration, cfg
+	l.Disk.cfg, l.Disk.registration = cfg, registration
 	l.isr = isrTracker{cfg: cfg, lags: &l.Lags}
 	return l
 }
@@ -98,7 +97,6 @@ func (l *Loop) Round(ctx context.Context) (moving bool) {
 	}
 	l.Disk.check(ctx)
 	l.isr.publish(ctx, l.isr.update(l.cfg.Meta.Image(), l.led))
-	l.Damaged.check(l.led)
 	transferToPreferred(l.cfg.Meta.Image(), l.cfg.Meta.Node, l.led)
 	return reassigner{l.cfg}.advance(ctx, l.groups.find(ids.MetadataGroup), l.led)
 }

@@ -17,7 +17,8 @@ import (
 
 // The cluster readmits a node that has lost its WAL by replacing all replicas of the node:
 //
-//  1. The node finds its WAL damaged, or was formatted with --rejoin. It sends admin.Rejoin with a new directory id.
+//  1. The node finds its WAL damaged beyond repair, or was formatted with --rejoin. It sends admin.Rejoin with a new
+//     directory id.
 //  2. Any other node proposes metadata.Readmit, and a majority of the other nodes commits it. From then on the cluster
 //     refuses the old directory, and each group that had a replica on the node is assigned a new replica there.
 //   3. The node creates an empty WAL. One write of meta.json then records the new directory id, the location of the WAL
@@ -33,6 +34,13 @@ import (
 const (
 	rejoinInterval = 500 * time.Millisecond // pause before asking all nodes again for readmission
 	rejoinTimeout  = 5 * time.Second        // timeout of one readmission request
+)
+
+const (
+	recoverAdvice = "start the other nodes; if a majority of the nodes has lost its WAL, stop those nodes and run " +
+		"dyno cluster recover on a remaining node"
+	waitingForReadmission = "the node has no usable WAL, and waits until a majority of the other nodes admits it: " +
+		recoverAdvice
 )
 
 // Rejoin asks the cluster to admit this node if the node has lost its WAL or was added. Otherwise it does nothing. The
@@ -94,13 +102,14 @@ func (m *Manager) awaitReadmission(directory string) (*datadir.Membership, error
 			}
 			last = err
 		}
+		m.Life.SetProgress("%s", waitingForReadmission)
 		if last != nil && last.Error() != logged {
 			logged = last.Error()
-			m.Log.Warn("not readmitted yet; retrying", "err", last)
+			m.Log.Warn(waitingForReadmission, "err", last)
 		}
 		if !lifecycle.Sleep(ctx, rejoinInterval) {
-			return nil, fmt.Errorf("%w: no majority of the other nodes readmitted this node: %v",
-				lifecycle.ErrNotReady, last)
+			return nil, fmt.Errorf("%w: no majority of the other nodes readmitted this node: %v; %s",
+				lifecycle.ErrNotReady, last, recoverAdvice)
 		}
 	}
 }

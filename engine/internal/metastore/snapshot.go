@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"path"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/wal"
 )
 
 // SnapshotFile is the name of the file that holds the metadata snapshot, which replaces a prefix of the metadata log.
@@ -29,6 +31,83 @@ type storedSnapshot struct {
 	Term    ids.Term         `json:"term"`              // term of the last covered entry, which the WAL may lack
 	Members *replica.Members `json:"members,omitempty"` // nil if the membership has never changed
 	Image   json.RawMessage  `json:"image"`
+	Sum     uint32           `json:"crc32c,omitempty"` // see the method sum; files without a checksum are accepted
+}
+
+// sum returns the CRC32C of the file's content without its checksum.
+func (f storedSnapshot) sum() uint32 {
+	f.Sum = 0
+	b, _ := json.Marshal(f) // fails only for an invalid image, which Restore rejects
+	return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
+}
+
+// parseSnapshot decodes and verifies the content of SnapshotFile, and returns the last entry that the snapshot covers.
+// An error wraps wal.ErrCorrupt.
+func parseSnapshot(b []byte) (f storedSnapshot, index ids.LogIndex, err error) {
+	var image struct {
+		Index ids.LogIndex `json:"index"`
+	}
+	if err = json.Unmarshal(b, &f); err == nil {
+		err = json.Unmarshal(f.Image, &image)
+	}
+	if err == nil && f.Sum != 0 && f.Sum != f.sum() {
+		err = errors.New("the checksum does not match")
+	}
+	if err != nil {
+		return f, 0, fmt.Errorf("%w: the metadata snapshot %s is damaged: %v", wal.ErrCorrupt, SnapshotFile, err)
+	}
+	return f, image.Index, nil
+}
+
+// readSnapshotFile returns the verified content of SnapshotFile, or nil if there is no such file.
+func (s *Store) readSnapshotFile() (b []byte, f storedSnapshot, index ids.LogIndex, err error) {
+	b, err = datadir.ReadFile(s.cfg.Dir.FS, path.Join(s.snapshotDir(), SnapshotFile))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, f, 0, nil
+	case hosting.IsDamage(err):
+		return nil, f, 0, fmt.Errorf("%w: read the metadata snapshot: %v", wal.ErrCorrupt, err)
+	case err != nil:
+		return nil, f, 0, fmt.Errorf("read the metadata snapshot: %w", err)
+	}
+	f, index, err = parseSnapshot(b)
+	return b, f, index, err
+}
+
+// CheckSnapshot returns an error that wraps wal.ErrCorrupt if the snapshot file is damaged, or lacks entries that were
+// removed from the WAL. It may be called before Load.
+func (s *Store) CheckSnapshot(log *wal.Log) error {
+	info, _ := log.Info(uint64(ids.MetadataGroup)) // the file is written before the WAL is truncated
+	_, _, index, err := s.readSnapshotFile()
+	if err == nil && uint64(index)+1 < info.First {
+		return fmt.Errorf("%w: the metadata snapshot %s is missing or too old", wal.ErrCorrupt, SnapshotFile)
+	}
+	return err
+}
+
+// ExportSnapshot returns a snapshot for a node whose metadata is damaged, and the last entry that the snapshot covers.
+// It returns no snapshot if this node has no intact one. It may be called before Load.
+func (s *Store) ExportSnapshot(ctx context.Context) ([]byte, ids.LogIndex, error) {
+	if s.IsOpen() {
+		if _, err := s.SaveSnapshot(ctx); err != nil {
+			return nil, 0, err
+		}
+	}
+	b, _, index, err := s.readSnapshotFile()
+	if errors.Is(err, wal.ErrCorrupt) {
+		return nil, 0, nil
+	}
+	return b, index, err
+}
+
+// ImportSnapshot durably replaces the snapshot file with the result of another node's ExportSnapshot. It returns the
+// term of the last entry that the snapshot covers. It must be called before Load.
+func (s *Store) ImportSnapshot(b []byte) (ids.Term, error) {
+	f, _, err := parseSnapshot(b)
+	if err != nil {
+		return 0, err
+	}
+	return f.Term, datadir.WriteFile(s.cfg.Dir.FS, s.snapshotDir(), SnapshotFile, b)
 }
 
 // snapshotFile tracks what SnapshotFile contains. A local snapshot and one from the leader may be saved concurrently.
@@ -44,16 +123,9 @@ func (s *Store) snapshotDir() string { return path.Join(s.cfg.Dir.Home(), datadi
 
 // readSnapshot restores the metadata from the snapshot file, if that file exists.
 func (s *Store) readSnapshot() error {
-	b, err := datadir.ReadFile(s.cfg.Dir.FS, path.Join(s.snapshotDir(), SnapshotFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	var f storedSnapshot
-	if err == nil {
-		err = json.Unmarshal(b, &f)
-	}
-	if err != nil {
-		return fmt.Errorf("read the metadata snapshot: %w", err)
+	b, f, _, err := s.readSnapshotFile()
+	if b == nil || err != nil {
+		return err
 	}
 	if err := s.Restore(f.Image); err != nil {
 		return fmt.Errorf("restore the metadata snapshot: %w", err)
@@ -121,6 +193,7 @@ func (s *Store) writeSnapshot(snap replica.Snapshot) error {
 	if snap.Members.At != 0 {
 		f.Members = &snap.Members
 	}
+	f.Sum = f.sum()
 	b, err := json.Marshal(f)
 	if err != nil {
 		return fmt.Errorf("write the metadata snapshot: %w", err)

@@ -30,6 +30,7 @@ type Config struct {
 	Forwarder  Forwarder         // nil for a single node
 	Static     map[string]string // broker configs that cannot change at run time
 	Now        func() time.Time
+	OnDamage   func(error) // is told if entries for a lagging node are damaged; may be nil, and must not block
 }
 
 // Store is a node's replica of the metadata. It is safe for concurrent use.
@@ -75,7 +76,7 @@ func (s *Store) Open(raft *multiraft.Manager, storage *hosting.Storage) error {
 	}
 	spec := multiraft.Spec{
 		Group: ids.MetadataGroup, Snapshots: snapshots{s}, Members: hosting.Members(s.initialMembers()),
-		Since: s.Image().Cluster.Since,
+		Since: s.Image().Cluster.Since, Unreadable: s.unreadable,
 	}
 	for _, m := range spec.Members {
 		if m.Node == s.Node {
@@ -98,6 +99,15 @@ func (s *Store) Open(raft *multiraft.Manager, storage *hosting.Storage) error {
 	s.Group = g
 	s.open.Store(true)
 	return nil
+}
+
+// unreadable implements multiraft.Spec.Unreadable.
+func (s *Store) unreadable(err error) bool {
+	repairable := hosting.IsDamage(err) && s.cfg.OnDamage != nil
+	if repairable {
+		s.cfg.OnDamage(err)
+	}
+	return repairable
 }
 
 // IsOpen reports whether Open has succeeded.

@@ -17,6 +17,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/engine/store"
 	"dyno/internal/hosting"
 )
 
@@ -238,11 +239,14 @@ func (c *Reconciler) reconcileReplica(s hosting.Spec) error {
 		}
 		r = nil
 	}
+	if r != nil && r.CloseCause() != nil {
+		return c.Replicas.CloseDamaged(r, s)
+	}
 	if r != nil {
 		r.Update(s)
 		return nil
 	}
-	if c.Replicas.DamagedID(p.Group) != 0 || c.copier.delays(s, id) {
+	if d := c.Replicas.Damaged(p.Group); d != nil && !d.MayReopen() || d == nil && c.copier.delays(s, id) {
 		return nil
 	}
 	return c.open(s)
@@ -258,15 +262,13 @@ func isInitialMember(p *metadata.Partition, id ids.ReplicaID) bool {
 	return slices.Contains(hosting.ReplicaIDs(hosting.InitialMembers(p)), id)
 }
 
-// open opens one replica. If the replica is damaged, a node with peers leaves it closed and continues. A single node
-// returns the damage as an error, because it would otherwise serve only a part of its data.
+// open opens one replica. A damaged replica stays closed until package repair allows it to open.
 func (c *Reconciler) open(s hosting.Spec) error {
 	r, err := c.Replicas.Open(s)
-	if c.Client != nil && hosting.IsDamage(err) {
-		c.Replicas.MarkDamaged(s)
-		c.Log.Error("the files of a partition are damaged, so its replica stays closed; "+
-			"move the replica to another node, or restore its files and restart",
-			"topic", s.Name, "partition", s.Number, "err", err)
+	_, hasData := c.Storage.WAL.Info(uint64(s.Placement.Group)) // if not, a disk error is only retried
+	if hosting.IsDamage(err) && hasData || errors.Is(err, store.ErrCorrupt) ||
+		errors.Is(err, replica.ErrDamaged) && c.Replicas.Damaged(s.Placement.Group) != nil {
+		c.Replicas.MarkDamaged(s, err, nil)
 		return nil
 	}
 	if err != nil {
@@ -294,7 +296,7 @@ func (c *Reconciler) wanted(img *metadata.Image) map[ids.GroupID]ids.ReplicaID {
 			wanted[p.Group] = id
 			c.copier.stopIfRecovered(p, id)
 			if old := c.Replicas.DamagedID(p.Group); old != 0 && recovered(old, p, id) {
-				c.Replicas.MarkDamaged(hosting.Spec{Topic: t.ID, Number: ids.Partition(i), Placement: p})
+				c.Replicas.RenewDamaged(p.Group, id)
 			}
 		}
 	}
@@ -323,6 +325,8 @@ func (c *Reconciler) awaitSingleVoters(errs failures) {
 	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
 	defer cancel()
 	for _, r := range c.Replicas.List() {
-		errs.add(r.Topic, r.AwaitReplay(ctx))
+		if err := r.AwaitReplay(ctx); !hosting.IsDamage(err) { // the next reconciliation closes a damaged replica
+			errs.add(r.Topic, err)
+		}
 	}
 }

@@ -1,0 +1,79 @@
+package repair
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+)
+
+// Only proof may drop the damaged entry 10 of term 3.
+func TestDisprove(t *testing.T) {
+	lacks := admin.Copied{Committed: 8, CommittedTerm: 3}
+	with := func(change func(*admin.Copied)) admin.Copied { c := lacks; change(&c); return c }
+	for name, tt := range map[string]struct {
+		peers    []admin.Copied
+		silent   bool
+		unstable bool
+		want     bool
+	}{
+		"another entry is committed": {peers: []admin.Copied{{Committed: 12, Term: 4}}, silent: true, want: true},
+		"a later term is committed": {
+			peers: []admin.Copied{{Committed: 9, CommittedTerm: 4}}, silent: true, want: true,
+		},
+		"no other replica has it":     {peers: []admin.Copied{lacks, lacks}, want: true},
+		"no other replica exists":     {},
+		"a replica is silent":         {peers: []admin.Copied{lacks}, silent: true},
+		"a replica is being replaced": {peers: []admin.Copied{lacks, lacks}, unstable: true},
+		"a replica has an empty log":  {peers: []admin.Copied{lacks, {}}},
+		"a replica has it, damaged":   {peers: []admin.Copied{lacks, with(func(c *admin.Copied) { c.Term = 3 })}},
+		"a replica leads":             {peers: []admin.Copied{lacks, with(func(c *admin.Copied) { c.Leads = true })}},
+		"a replica has offloaded it":  {peers: []admin.Copied{lacks, {Committed: 12, CommittedTerm: 4}}},
+		"another entry is uncommitted": {
+			peers: []admin.Copied{with(func(c *admin.Copied) { c.Term = 4 })}, silent: true,
+		},
+	} {
+		a := answers{peers: tt.peers}
+		if tt.silent {
+			a.silent = errors.New("down")
+		}
+		if got := a.disprove(&target{stable: !tt.unstable}, 10, 3); got != tt.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestAddSpan(t *testing.T) {
+	var list []span
+	for _, s := range []span{{20, 21}, {5, 8}, {30, 40}, {8, 9}, {19, 31}, {1, 2}} {
+		list = addSpan(list, s)
+	}
+	if want := []span{{1, 2}, {5, 9}, {19, 40}}; !slices.Equal(list, want) {
+		t.Errorf("got %v, want %v", list, want)
+	}
+	var added []span
+	for i := range ids.LogIndex(3 * spansMax) {
+		s := span{100 + i*7919%50_000*2, 101 + i*7919%50_000*2}
+		list, added = addSpan(list, s), append(added, s)
+	}
+	for _, s := range added {
+		covers := func(k span) bool { return k.Lo <= s.Lo && s.Hi <= k.Hi }
+		if !slices.ContainsFunc(list, covers) || len(list) > spansMax {
+			t.Fatalf("%d spans do not cover %v", len(list), s)
+		}
+	}
+}
+
+func TestMergeFlaws(t *testing.T) {
+	at := func(index ids.LogIndex, state string) flaw {
+		from := ids.Offset(10 * index)
+		return flaw{span: span{index, index + 1}, from: from, to: from + 10, state: state}
+	}
+	got := mergeFlaws([]flaw{at(3, Lost), at(7, Lost), at(2, Lost), at(4, Waiting), at(3, Lost)})
+	want := []flaw{{span: span{2, 4}, from: 20, to: 40, state: Lost}, at(4, Waiting), at(7, Lost)}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

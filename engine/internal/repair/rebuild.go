@@ -1,0 +1,147 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/store"
+)
+
+// A rebuild writes new files for a partition, next to the old files. It takes each entry from the old files if they
+// still have it, and otherwise from another replica. A running replica keeps running until the new files have caught
+// up. It is then closed, the files are swapped, and it is opened again.
+
+// needsRebuild records that the partition's files must be rebuilt.
+func (j *job) needsRebuild(cause error) {
+	if j.rebuild == nil {
+		j.rebuild = &flaw{from: -1, to: -1, state: Repairing, reason: cause.Error()}
+		j.rebuildCause = cause
+	}
+}
+
+// abandonRebuild closes the new files. They are deleted when the partition is opened or rebuilt next.
+func (j *job) abandonRebuild() {
+	if j.files != nil {
+		_ = j.files.Close() // the files are garbage
+		j.files = nil
+	}
+}
+
+// rebuildSome continues a rebuild by one piece. It returns false if it cannot continue now or has finished.
+func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more bool, err error) {
+	s := r.storage.Load()
+	if j.files == nil {
+		opts := s.FileOptions(t.topic, t.number)
+		opts.FileBytes, opts.FileMS = j.settings.SegmentBytes, j.settings.FileMS()
+		if err := t.change(func() (err error) { j.files, err = store.Rebuild(opts); return err }); err != nil {
+			return false, err
+		}
+		j.begun = false
+	}
+	info, _ := s.WAL.Info(uint64(t.group))
+	next, end := j.files.Last()+1, ids.LogIndex(max(info.First, 1)) // the WAL holds the entries from end on
+	var a *answers
+	switch {
+	case !j.begun || next <= j.startAfter:
+		a, err = r.beginFiles(ctx, j, t)
+	case next < end:
+		a, err = r.copyPiece(ctx, j, t, span{next, end})
+	case t.open != nil:
+		t.open.RequestClose(j.rebuildCause)
+		r.Reconcile.Notify()
+		return false, nil
+	default:
+		a, err = r.finishFiles(ctx, j, t)
+	}
+	if a != nil {
+		_, j.rebuild.from = j.files.End()
+		j.rebuild.state, j.rebuild.reason = a.outcome(fmt.Sprintf(
+			"%v; the files can be rebuilt only up to offset %d", j.rebuildCause, j.rebuild.from))
+		j.rebuild.from = -1
+	}
+	return a == nil && err == nil && j.rebuild != nil, err
+}
+
+// beginFiles makes the new files start where the files of any replica start. All earlier entries have been deleted by
+// retention, which Raft has committed.
+func (r *Repairer) beginFiles(ctx context.Context, j *job, t *target) (*answers, error) {
+	return r.ask(ctx, t, admin.Copy{Checkpoint: true}, func(c *admin.Copied) error {
+		if c.Start == nil || c.Start.Index < j.startAfter {
+			return errNoCopy
+		}
+		j.begun = true
+		return j.files.TruncateAll(store.Boundary(*c.Start), nil)
+	})
+}
+
+// copyPiece appends a prefix of the entries in s to the new files.
+func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*answers, error) {
+	a, err := r.ask(ctx, t, admin.Copy{From: s.Lo, To: s.Hi}, func(c *admin.Copied) error {
+		var entries []store.Entry
+		for _, e := range c.Entries {
+			if e.Index <= c.Committed && e.Index < s.Hi {
+				entries = append(entries, store.Entry(e))
+			}
+		}
+		if len(entries) == 0 {
+			return errNoCopy
+		}
+		return j.files.Append(entries)
+	})
+	if a != nil && a.deleted() >= s.Lo {
+		j.startAfter = s.Lo
+		return nil, err
+	}
+	if a != nil && a.silent == nil && err == nil { // keep the place of each lost batch, so that the rest stays readable
+		var found store.Salvaged
+		found, err = store.Salvage(r.storage.Load().FileOptions(t.topic, t.number), s.Lo, s.Lo+ids.LogIndex(a.run),
+			pieceBytes)
+		if n := ids.LogIndex(len(found.Damaged)); n > 0 {
+			a, err = nil, j.files.AppendDamaged(found.Damaged)
+			j.later = addSpan(j.later, span{s.Lo, s.Lo + n})
+		}
+	}
+	if a != nil || err != nil {
+		return a, err
+	}
+	return nil, j.files.Checkpoint(nil)
+}
+
+// finishFiles stores the partition's state in the new files, and replaces the old files of a closed replica.
+func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers, error) {
+	s := r.storage.Load()
+	start, last := j.files.Bounds()
+	if info, _ := s.WAL.Info(uint64(t.group)); info.First == uint64(last.Index)+1 &&
+		info.PrevTerm != uint64(last.Term) &&
+		last.Index > start.Index {
+		j.abandonRebuild()
+		return nil, fmt.Errorf("the rebuilt files end with term %d, but the WAL expects %d", last.Term, info.PrevTerm)
+	}
+	a, err := r.ask(ctx, t, admin.Copy{Checkpoint: true}, func(c *admin.Copied) error {
+		if len(c.State) == 0 || c.StateAt < last.Index {
+			return errNoCopy
+		}
+		return j.files.Checkpoint(c.State)
+	})
+	if a != nil || err != nil {
+		return a, err
+	}
+	files := j.files
+	j.files = nil
+	err = t.change(func() error {
+		if err := files.Replace(); err != nil {
+			return err
+		}
+		return s.SkipTo(t.group, start.Index, start.Term)
+	})
+	if err != nil {
+		return nil, errors.Join(err, files.Close())
+	}
+	j.rebuild = nil
+	r.rebuilds.Add(1)
+	r.Log.Info("rebuilt the files of a partition", "topic", t.name, "partition", t.number)
+	return nil, nil
+}

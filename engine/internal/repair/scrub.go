@@ -1,0 +1,231 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"path"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+	"dyno/internal/hosting"
+	"dyno/wal"
+)
+
+const (
+	// readCost is the size that the scrub charges at least for each disk read, so that its rate also limits its seeks.
+	readCost = 32 << 10
+	// catalogEvery is how often the WAL's catalog is saved while the WAL changes. Damage to the headers of newer
+	// records makes the node lose its WAL if the node also crashes.
+	catalogEvery = 5 * time.Second
+	// checkEvery is how often the node looks for deleted files, and how long the scrub waits after a start. A shorter
+	// Config.ScrubEvery shortens both.
+	checkEvery = 30 * time.Second
+	// progressFile holds the scrub's position and the known damage. It only saves work, and may be deleted.
+	progressFile = "scrub.json"
+)
+
+// cursor is the position of the scrub.
+type cursor struct {
+	Began time.Time    `json:"began"`           // when the current pass or the last pass began
+	Group ids.GroupID  `json:"group,omitempty"` // 0 between two passes
+	Index ids.LogIndex `json:"index,omitempty"`
+}
+
+// progress is the content of progressFile.
+type progress struct {
+	cursor
+	Damaged map[ids.GroupID][]span `json:"damaged,omitempty"`
+}
+
+func (r *Repairer) position() cursor {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cursor
+}
+
+func (r *Repairer) setPosition(c cursor) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cursor = c
+}
+
+// scrub reads the entries of all replicas, group by group, again and again.
+func (r *Repairer) scrub(ctx context.Context) {
+	for pause := min(checkEvery, r.ScrubEvery); ; pause = 0 {
+		at := r.position()
+		if at.Group == 0 {
+			pause = max(pause, min(r.ScrubEvery-time.Since(at.Began), r.ScrubEvery))
+		}
+		if !lifecycle.Sleep(ctx, pause) {
+			return
+		}
+		if at.Group == 0 {
+			at = cursor{Began: time.Now(), Group: ids.MetadataGroup}
+		}
+		r.scrubMetadataSnapshot()
+		targets := []*target{r.metadataTarget()}
+		for _, open := range r.Replicas.List() {
+			targets = append(targets, &target{group: open.Group.ID(), open: open})
+		}
+		for _, t := range targets {
+			if t.group > at.Group {
+				at.Group, at.Index = t.group, 0
+			}
+			if t.group == at.Group && !mutated("no-scrub") && !r.scrubReplica(ctx, t, at) {
+				return
+			}
+		}
+		r.scrubPasses.Add(1)
+		r.setPosition(cursor{Began: at.Began})
+	}
+}
+
+// scrubReplica verifies a replica from the given position on, at the scrub's rate. It returns false if ctx is done.
+func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) bool {
+	_, err := r.inspect(ctx, t, at.Index, func(p *piece) {
+		at.Index = p.next
+		r.setPosition(at)
+		r.scrubbedBytes.Add(p.bytes)
+		cost := max(p.bytes, p.reads*readCost)
+		lifecycle.Sleep(ctx, time.Duration(cost*int64(time.Second)/r.ScrubBytesPerSecond))
+	})
+	if err != nil && ctx.Err() == nil && (t.open == nil || !t.open.Removed()) {
+		r.Log.Warn("the scrub could not read a replica", "group", t.group, "err", err)
+	}
+	return ctx.Err() == nil
+}
+
+// inspect verifies a replica's entries from the given index up to the current end of its log. It calls the callback
+// after each piece. It returns the damage that it has found, and schedules the repair.
+func (r *Repairer) inspect(ctx context.Context, t *target, from ids.LogIndex, each func(*piece)) ([]flaw, error) {
+	info, _ := r.storage.Load().WAL.Info(uint64(t.group))
+	var found []flaw
+	for s := (span{max(from, 1), ids.LogIndex(info.Last) + 1}); s.Lo < s.Hi && ctx.Err() == nil; {
+		p, err := r.verify(t, s)
+		if hosting.IsDamage(err) && t.open != nil {
+			r.rebuildFiles(t.group, err)
+			return append(found, flaw{from: -1, to: -1, state: Repairing, reason: err.Error()}), nil
+		} else if err != nil {
+			return found, err
+		}
+		for _, f := range p.flaws {
+			if !t.expired(f) {
+				r.suspect(t.group, f.span)
+				found = append(found, f)
+			}
+		}
+		s.Lo, found = p.next, mergeFlaws(found)
+		each(&p)
+	}
+	return found, ctx.Err()
+}
+
+// Verify reads all entries of a replica from the disk, as fast as possible. It returns all damage that it finds, and
+// schedules the repair.
+func (r *Repairer) Verify(ctx context.Context, open *hosting.Replica) ([]Damage, error) {
+	t := &target{group: open.Group.ID(), name: open.Name, number: open.Number, open: open}
+	found, err := r.inspect(ctx, t, 0, func(*piece) {})
+	if indexErr := open.Files.CheckIndex(); len(found) == 0 && hosting.IsDamage(indexErr) {
+		// the last file may be empty
+		r.rebuildFiles(t.group, indexErr)
+		found = append(found, flaw{from: -1, to: -1, state: Repairing, reason: indexErr.Error()})
+	}
+	return (&job{left: found}).describe(t, time.Now(), nil), err
+}
+
+// scrubMetadataSnapshot writes a new snapshot of the metadata if the stored snapshot is damaged or missing.
+func (r *Repairer) scrubMetadataSnapshot() {
+	if damage := r.Meta.CheckSnapshot(r.storage.Load().WAL); errors.Is(damage, wal.ErrCorrupt) {
+		r.Log.Warn("the snapshot of the metadata is damaged and is written again; check the disk",
+			"reason", damage, "err", r.Meta.Compact())
+	}
+}
+
+// watchFiles saves the WAL's catalog, looks for deleted and truncated files, and saves the scrub's progress.
+func (r *Repairer) watchFiles(ctx context.Context) {
+	every := min(checkEvery, r.ScrubEvery)
+	var saved []byte
+	var failing bool
+	for checked := time.Now(); lifecycle.Sleep(ctx, min(catalogEvery, every)); {
+		var err error
+		if time.Since(checked) >= every {
+			if r.ScrubBytesPerSecond > 0 {
+				err = r.checkFiles(ctx)
+			}
+			checked, saved = time.Now(), r.saveProgress(saved)
+		}
+		err = errors.Join(err, r.storage.Load().WAL.SaveCatalog())
+		if err != nil && !failing && !hosting.IsDiskFull(err) && r.Life.Err() == nil {
+			r.Log.Warn("could not check the node's files or save the WAL's catalog", "err", err)
+		}
+		failing = err != nil
+	}
+}
+
+func (r *Repairer) checkFiles(ctx context.Context) error {
+	log := r.storage.Load().WAL
+	files, err := log.CheckFiles()
+	for _, name := range files.Recreated {
+		r.Log.Warn("a file of the WAL was deleted or damaged, and has been written again", "file", name)
+	}
+	for _, run := range files.Truncated {
+		r.suspect(ids.GroupID(run.Stream), span{ids.LogIndex(run.First), ids.LogIndex(run.Last) + 1})
+	}
+	if err != nil {
+		return err
+	}
+	for _, open := range r.Replicas.List() {
+		suspect, fileErr := open.Files.CheckFiles(files.Shared)
+		if hosting.IsDamage(fileErr) && !open.Removed() {
+			r.rebuildFiles(open.Group.ID(), fileErr)
+		} else if !open.Removed() {
+			err = errors.Join(err, fileErr)
+		}
+		for _, f := range suspect {
+			r.suspect(open.Group.ID(), span{f.First, f.Last + 1})
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	return err
+}
+
+// loadProgress resumes the scrub, and schedules the repairs that were unfinished when the node stopped.
+func (r *Repairer) loadProgress() {
+	var p progress
+	b, err := datadir.ReadFile(r.Dir.FS, path.Join(r.Dir.Home(), progressFile))
+	if err != nil || json.Unmarshal(b, &p) != nil {
+		return
+	}
+	r.setPosition(p.cursor)
+	for g, spans := range p.Damaged {
+		for _, s := range spans {
+			if 0 < s.Lo && s.Lo < s.Hi {
+				r.suspect(g, s)
+			}
+		}
+	}
+}
+
+// saveProgress writes progressFile unless its content would equal the argument. It returns the file's content.
+func (r *Repairer) saveProgress(saved []byte) []byte {
+	r.mu.Lock()
+	p := progress{r.cursor, map[ids.GroupID][]span{}}
+	for g, q := range r.queue {
+		p.Damaged[g] = append(append([]span{}, q.known...), q.reported...)
+	}
+	r.mu.Unlock()
+	b, err := json.Marshal(p)
+	if err != nil || bytes.Equal(b, saved) || p.Began.IsZero() && len(p.Damaged) == 0 && saved == nil {
+		return saved
+	}
+	if datadir.WriteFile(r.Dir.FS, r.Dir.Home(), progressFile, b) != nil {
+		return saved // on a full disk, the next start only repeats some work
+	}
+	return b
+}
