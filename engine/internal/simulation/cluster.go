@@ -47,7 +47,10 @@ type process struct {
 	err   error
 }
 
-const dataDir = "data"
+const (
+	dataDir      = "data"
+	segmentBytes = 256 << 10
+)
 
 func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
 	c := &cluster{net: newNetwork(seed, t), trace: t, created: time.Now(), seed: seed}
@@ -112,7 +115,9 @@ func (n *node) start() {
 		Now:      func() time.Time { return time.Now().Add(n.skew()) },
 		BootTime: func() time.Duration { return time.Since(n.c.created) },
 		// Segments fill up within seconds, so that entries are offloaded to partition files.
-		WAL: engine.WALConfig{SegmentBytes: 256 << 10, BudgetBytes: 512 << 10, SpareSegments: 1, TailBytes: 64 << 10},
+		WAL: engine.WALConfig{SegmentBytes: segmentBytes, BudgetBytes: 512 << 10, SpareSegments: 1,
+			TailBytes: 64 << 10},
+		Scrub: engine.ScrubConfig{Every: 12 * time.Second, BytesPerSecond: 256 << 20},
 	}
 	if n.id%3 != 0 { // two out of three nodes keep even small batches in shared segments
 		cfg.WAL.SharedBatchBytes = 1
@@ -195,6 +200,16 @@ func (n *node) starting() bool {
 	default:
 		return true
 	}
+}
+
+// running returns the node's engine if the node has started, and otherwise nil.
+func (n *node) running() *engine.Node {
+	if n.checkReady() != nil {
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.proc.run
 }
 
 // checkReady returns nil if the node is serving. Otherwise it returns an error that says why the node is not serving.

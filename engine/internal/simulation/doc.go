@@ -1,10 +1,10 @@
 // Package simulation runs a cluster of unmodified nodes in one process. Each node is started by engine.Open on an
 // in-memory disk, network and clock, and the clients are franz-go clients.
 //
-// A seed determines the events of a run: power cuts, broken links, clock jumps, replica moves, a node that joins and
-// leaves, and group members that join, leave or are cut off. Then all faults are cleared, and the cluster's state must
-// agree with every response that clients received. The run ends in one of two ways: at least half of the nodes are
-// permanently lost, or a backup is restored into a second cluster under the same kinds of faults.
+// A seed determines the events of a run: power cuts, broken links, clock jumps, damaged disks, replica moves, a node
+// that joins and leaves, and group members that join, leave or are cut off. Then all faults are cleared, and the
+// cluster's state must agree with every response that clients received. The run ends in one of two ways: at least half
+// of the nodes are permanently lost, or a backup is restored into a second cluster under the same kinds of faults.
 //
 // The simulation covers the parts that package enginetest leaves out: the metadata group, in-sync replicas, replica
 // moves, the Kafka protocol, consumer groups and gossip. Unlike enginetest, it cannot stop a node between two steps of
@@ -26,6 +26,7 @@
 //   - Every record from an idempotent producer is eventually acknowledged. It is stored exactly once, at the
 //     acknowledged offset, and after the earlier records of its producer.
 //   - All replicas of a partition hold the same bytes.
+//   - Without an operator, the nodes find and repair all damage. damage.go has the limits of that damage.
 //   - Once the coordinator has accepted an offset commit, no client fetches a lower committed offset. See facts.commit
 //     for the exception.
 //   - In each generation of a group, only one member commits offsets for a partition.
@@ -41,5 +42,5 @@
 //	make sim                 # 1,000 seeds
 //	make sim SEED=7          # one seed; writes the trace to bin/sim-7.txt
 //
-// Read next: sim.go, clients.go, faults.go, verify.go, recovery.go, restore.go.
+// Read next: sim.go, clients.go, faults.go, damage.go, verify.go, recovery.go, restore.go.
 package simulation

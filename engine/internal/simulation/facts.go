@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"sync"
 )
 
@@ -12,6 +13,7 @@ type facts struct {
 
 	mu        sync.Mutex // guards the fields below
 	acked     map[position]string
+	ackOrder  []position
 	commits   map[groupPart]int64
 	newest    map[groupPart]int32 // the highest generation in which an offset was committed
 	rewinds   int                 // number of commits that legitimately lowered an offset; see facts.commit
@@ -69,11 +71,24 @@ func (f *facts) fault(name string) {
 	f.counts.Faults[name]++
 }
 
+// anyAcked returns a random acknowledged record, if there is one. It prefers recent records, which are still in the
+// WAL.
+func (f *facts) anyAcked(rng *rand.Rand) (p position, value string, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if n := len(f.ackOrder); n > 0 {
+		p = f.ackOrder[n-1-rng.IntN(1+rng.IntN(n))]
+	}
+	value, ok = f.acked[p]
+	return p, value, ok
+}
+
 // ack records that the cluster has acknowledged a record that was produced with acks=all.
 func (f *facts) ack(p position, value string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts.Acked++
+	f.ackOrder = append(f.ackOrder, p)
 	if was, ok := f.acked[p]; ok {
 		f.t.violation("position %v was acknowledged for two records, %q and %q", p, was, value)
 	}

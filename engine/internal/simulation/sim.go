@@ -164,6 +164,7 @@ func (r *run) runWorkload() {
 	last := r.c.founders[len(r.c.founders)-1]
 	r.later(ctx, time.Duration(r.newRand(3).Int64N(int64(r.cfg.Length))), last.start)
 	faults.Go(func() { r.injectFaults(ctx) })
+	faults.Go(func() { r.injectDamage(ctx) })
 	faults.Go(func() { r.operate(ctx) })
 	for _, g := range groups {
 		// A franz-go request may ignore ctx and block until the network heals. Run r.watch in the clients' wait group,

@@ -24,6 +24,9 @@ func (r *run) verify() error {
 	if err := eventually(ctx, func() error { return r.checkSettled(ctx) }); err != nil {
 		return fmt.Errorf("the cluster did not settle: %w", err)
 	}
+	if err := r.verifyRepaired(ctx); err != nil {
+		return err
+	}
 	if err := r.verifyRebalance(ctx); err != nil {
 		return fmt.Errorf("rebalance the cluster: %w", err)
 	}
