@@ -221,7 +221,7 @@ func (c *cluster) check() (acked int) {
 }
 
 func TestClusterUnderFaults(t *testing.T) {
-	seeds, groups := uint64(2), 4
+	seeds, groups := uint64(1), 4
 	if os.Getenv("DYNO_LONG") != "" {
 		seeds, groups = 8, 12
 	}

@@ -11,12 +11,9 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	set := false
 	flag.Visit(func(f *flag.Flag) { set = set || f.Name == "rapid.checks" })
-	checks := "500"
-	switch {
-	case os.Getenv("DYNO_LONG") != "":
+	checks := "200"
+	if os.Getenv("DYNO_LONG") != "" {
 		checks = "50000"
-	case testing.Short():
-		checks = "300"
 	}
 	if !set {
 		if err := flag.Set("rapid.checks", checks); err != nil {

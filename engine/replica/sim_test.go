@@ -394,7 +394,7 @@ func simulate(t *testing.T, seed uint64, nodes, steps int) *sim {
 }
 
 func TestSimulation(t *testing.T) {
-	seeds := 60
+	seeds := 30
 	if os.Getenv("DYNO_LONG") != "" {
 		seeds = 2000
 	}

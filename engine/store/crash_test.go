@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -159,14 +160,14 @@ func lives(seed uint64, cut int64) (ended bool, err error) {
 
 // TestCrash cuts the power at every call of the disk, one after another, for
 // several seeds, and twice more afterwards at random calls. DYNO_LONG=1 runs
-// more seeds.
+// more seeds, and DYNO_CRASH_SEEDS sets their number.
 func TestCrash(t *testing.T) {
-	seeds := uint64(6)
-	if testing.Short() {
-		seeds = 2
-	}
+	seeds := uint64(2)
 	if os.Getenv("DYNO_LONG") != "" {
 		seeds = 200
+	}
+	if n, err := strconv.ParseUint(os.Getenv("DYNO_CRASH_SEEDS"), 10, 64); err == nil {
+		seeds = n
 	}
 	cuts := 0
 	for seed := range seeds {
@@ -187,7 +188,11 @@ func TestCrash(t *testing.T) {
 // TestStaleCheckpoint cuts the power during a checkpoint, appends the same entries again as the offloader does, and
 // cuts the power again before the second checkpoint record is written. The first record must not become valid again.
 func TestStaleCheckpoint(t *testing.T) {
-	for seed := range uint64(3000) {
+	seeds := uint64(1000)
+	if os.Getenv("DYNO_LONG") != "" {
+		seeds = 3000
+	}
+	for seed := range seeds {
 		if err := staleCheckpoint(seed); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}

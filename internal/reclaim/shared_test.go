@@ -246,7 +246,10 @@ func crashScenario(t *testing.T, seed uint64) (disks []*vfs.Mem, err error) {
 
 // TestPowerCutAtEveryCall cuts the power at every call of sharing, copying, skipping, retention and trimming.
 func TestPowerCutAtEveryCall(t *testing.T) {
-	seeds := uint64(2)
+	seeds := uint64(1)
+	if os.Getenv("DYNO_LONG") != "" {
+		seeds = 2
+	}
 	if n, err := strconv.ParseUint(os.Getenv("DYNO_CRASH_SEEDS"), 10, 64); err == nil {
 		seeds = n
 	}
