@@ -173,16 +173,33 @@ func (s *suite) replay(t *testing.T, dyno *cluster, jobs []job) {
 
 // TestRecorded compares dyno with Kafka's recorded answers. It also checks that the scripts cover every API and version
 // that dyno serves, and that they show every difference that the list expects to see.
-func TestRecorded(t *testing.T) {
+//
+// A scenario that runs on both cluster sizes runs in every version on one node, but only in the newest version on
+// three nodes. TestLongRecorded runs every version on both sizes.
+func TestRecorded(t *testing.T) { testRecorded(t, *only != "") }
+
+func TestLongRecorded(t *testing.T) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("uses many seconds of CPU time; make test-slow runs it")
+	}
+	testRecorded(t, true)
+}
+
+func testRecorded(t *testing.T, everyVersion bool) {
 	s := load(t)
 	for _, nodes := range clusterSizes {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			dyno := startDyno(t, nodes)
 			jobs := s.jobs(nodes, served(t, dyno))
-			s.replay(t, dyno, jobs)
 			if *only == "" {
 				checkCoverage(t, jobs)
 			}
+			if nodes > 1 && !everyVersion {
+				jobs = slices.DeleteFunc(jobs, func(j job) bool {
+					return j.scenario.nodes == 0 && j.each != "" && j.version < j.served[j.each].MaxVersion
+				})
+			}
+			s.replay(t, dyno, jobs)
 		})
 	}
 	if *only != "" || strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
