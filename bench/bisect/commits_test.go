@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -79,9 +80,9 @@ func subjects(r *Result) (out []string) {
 }
 
 // TestBisect finds the regressing commit in a history that has a commit that does not build and a commit that is
-// unclear at first. The counters show no change.
+// unclear at first. The counters show no change. Only the first history is searched unless DYNO_LONG is set.
 func TestBisect(t *testing.T) {
-	for _, c := range []struct {
+	for i, c := range []struct {
 		first  int
 		broken []int
 		unsure map[string]int
@@ -92,6 +93,9 @@ func TestBisect(t *testing.T) {
 		{6, []int{4}, map[string]int{"c5": 1}, 1, []string{"c6"}},
 		{3, nil, map[string]int{"c2": effortMax + 1}, effortMax + 1, []string{"c2", "c3"}},
 	} {
+		if i > 0 && os.Getenv("DYNO_LONG") == "" {
+			break
+		}
 		repo := slowRepo(t, c.first, c.broken...)
 		repo.Write("toy/main.go", "not committed")
 		before := repo.Git("status", "--porcelain", "--branch")

@@ -238,7 +238,8 @@ func TestLongProfiledRuns(t *testing.T) {
 }
 
 // The micro benchmark profiles the part that measures the metric.
-func TestMicroProfiles(t *testing.T) {
+func TestLongMicroProfiles(t *testing.T) {
+	labtest.Long(t)
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	l, err := lab.Open(t.Context(), &opt, 0, 0)
 	if err != nil {
@@ -265,7 +266,8 @@ func TestMicroProfiles(t *testing.T) {
 }
 
 // Both sides are built from the same source, and only head has the mutant.
-func TestMutantBuilds(t *testing.T) {
+func TestLongMutantBuilds(t *testing.T) {
+	labtest.Long(t)
 	repo := labtest.ToyRepo(t)
 	repo.Write("toy/main.go", labtest.ToyMain)
 	repo.Write("toy/linked.go", "//go:build mutants\n\npackage main\n\nvar linked string\n\nfunc init() {\n\tif "+

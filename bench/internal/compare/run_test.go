@@ -190,7 +190,8 @@ func ofHead(status, problem string) func(int, paired.Turn, *paired.Outcome) erro
 }
 
 // The outcomes that package paired determines reach the verdict. The rules themselves are tested in that package.
-func TestHowComparisonsEnd(t *testing.T) {
+func TestLongHowComparisonsEnd(t *testing.T) {
+	labtest.Long(t)
 	repo := labtest.ToyRepo(t)
 	for name, c := range map[string]struct {
 		plant   func(*labtest.ToyBenchmark)

@@ -43,10 +43,8 @@ func measuredOnce(t *testing.T, run *record.Run, values map[string]string) {
 
 // The test runs one configuration of each kind end to end, with the test binary acting as the brokers. It also checks
 // that diverging replicas are reported as a violation.
-func TestExperimentsOnFakes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs four windows of 2.5 s")
-	}
+func TestLongExperimentsOnFakes(t *testing.T) {
+	labtest.Long(t)
 	addExperiment(t, "fakes", func(cfg lab.ExperimentConfig) lab.Experiment {
 		e := plan("rwlock", cfg) // rwlock has the units of all four cells.
 		e.Cells, e.Targets = nil, nil

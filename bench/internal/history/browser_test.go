@@ -153,10 +153,8 @@ func copyOfUpgrade(t *testing.T) string {
 	return dir
 }
 
-func TestReportInABrowser(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a browser")
-	}
+func TestLongReportInABrowser(t *testing.T) {
+	labtest.Long(t)
 	ctx, all := browser(t), pages(t)
 	checkPage(t, ctx, "comparison, light, 1280 wide", all["comparison"], "light", 1280)
 	checkPage(t, ctx, "load, dark, 400 wide", all["load"], "dark", 400)

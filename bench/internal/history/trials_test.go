@@ -14,8 +14,9 @@ import (
 	"dyno/bench/paired"
 )
 
-// TestTrialsAreKept runs A/A trials of the toy benchmark and checks that they are appended to the existing trials.
-func TestTrialsAreKept(t *testing.T) {
+// TestLongTrialsAreKept runs A/A trials of the toy benchmark and checks that they are appended to the existing trials.
+func TestLongTrialsAreKept(t *testing.T) {
+	labtest.Long(t)
 	repo, root := labtest.ToyRepo(t), t.TempDir()
 	opt, cfg, l := labtest.ToyCompare(t, repo, "slower")
 	var said bytes.Buffer
