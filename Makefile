@@ -78,12 +78,14 @@ package: ## build archives and Debian packages of HEAD in bin/package
 build-peers: ## build bin/dyno-peers, a separate module that runs the systems that dyno is compared with
 	cd bench/peers && $(GO) build -o ../../bin/dyno-peers .
 
-# The packages that wait longest start first, and a third package runs while others wait for timers. Collecting garbage less often
-# saves CPU time in the compiler, the linker and the tests.
+# Collecting garbage less often saves CPU time in the compiler, the linker, the linters and the tests.
+test race lint mutants: export GOGC = 400
+
+# The packages that wait longest start first, and a third package runs while others wait for timers.
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./internal/... ./bench/internal/... ./wal
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); about 5 minutes on 2 cores on a fresh clone
-	GOGC=400 $(GO) test -p $$(($(PROCS) + 1)) -parallel 6 -vet=off -timeout 10m $(FIRST) ./...
+	$(GO) test -p $$(($(PROCS) + 1)) -parallel 6 -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
 test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log

@@ -13,14 +13,12 @@ import (
 	"dyno/internal/nodeconfig"
 )
 
-// TestFullDisk fills the disk of one of three processes. That disk is a small tmpfs in the private mount namespace of
-// the process, so it disappears with the process. The node must transfer its leaderships while the other two nodes
+// TestLongFullDisk fills the disk of one of three processes. That disk is a small tmpfs in the private mount namespace
+// of the process, so it disappears with the process. The node must transfer its leaderships while the other two nodes
 // continue. Once space is freed, it must catch up and lead again. The idempotent producer must see no error, and every
 // record must be stored exactly once and in order.
-func TestFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs three processes for seconds")
-	}
+func TestLongFullDisk(t *testing.T) {
+	long(t)
 	if os.Geteuid() != 0 {
 		t.Skip("mounting a tmpfs requires root")
 	}
