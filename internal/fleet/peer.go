@@ -10,6 +10,7 @@ import (
 	"os"
 	"regexp"
 	"time"
+	"unicode/utf8"
 )
 
 const (
@@ -77,11 +78,16 @@ func (p *peer) refuse(reason error) {
 	_ = p.Close()
 }
 
-var agentName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:@-]{0,252}$`)
+// agentName leaves the length to CheckName. A counted repetition of Unicode classes would allocate 10 MB whenever dyno
+// starts.
+var agentName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:@-]*$`)
+
+// nameRunesMax is the length of the longest host name.
+const nameRunesMax = 253
 
 // CheckName returns an error if name cannot be the name of an agent.
 func CheckName(name string) error {
-	if !agentName.MatchString(name) {
+	if utf8.RuneCountInString(name) > nameRunesMax || !agentName.MatchString(name) {
 		return fmt.Errorf("invalid agent name %q: want letters, digits and the characters _ . : @ -", name)
 	}
 	return nil
