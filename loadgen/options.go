@@ -62,6 +62,35 @@ func clientOpts(ctx context.Context, cfg *Config, witness *client.Witness) ([]kg
 	return append(opts, in...), err
 }
 
+// Connect returns a client that has logged in to a broker. It uses only the fields Brokers, TLS, SASL and
+// ConnectTimeout of cfg. The client waits for one broker for a quarter of that timeout, so that a dead broker leaves
+// time for other requests. Connect fails with ErrUsage or ErrUnreachable. The caller must close the client.
+func Connect(ctx context.Context, cfg Config) (*kgo.Client, error) {
+	if len(cfg.Brokers) == 0 || slices.Contains(cfg.Brokers, "") {
+		return nil, usage("no brokers, or an empty address: give --brokers host:port,…")
+	}
+	cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, 10*time.Second)
+	opts, err := LoginOpts(ctx, cfg.TLS, cfg.SASL)
+	if err != nil {
+		return nil, err
+	}
+	each := min(max(cfg.ConnectTimeout/4, time.Second), 15*time.Minute) // the range that franz-go accepts
+	if err := client.DialAny(ctx, cfg.Brokers, each); err != nil {
+		return nil, err
+	}
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(cfg.Brokers...), kgo.ClientID("dyno"),
+		kgo.DisableClientMetrics(), kgo.MetadataMinAge(javaBackoffMin),
+		kgo.DialTimeout(each), kgo.RequestTimeoutOverhead(each), kgo.RetryTimeout(each))...)
+	if err != nil {
+		return nil, usage("%w", err)
+	}
+	if err := client.Ping(ctx, cl, cfg.ConnectTimeout); err != nil {
+		cl.Close()
+		return nil, cfg.advise(err)
+	}
+	return cl, nil
+}
+
 // LoginOpts returns the client options for TLS and SASL. Cancelling ctx aborts a request to a token endpoint. The
 // function fails with ErrUsage or ErrUnreachable.
 func LoginOpts(ctx context.Context, t TLSConfig, s SASLConfig) (opts []kgo.Opt, err error) {

@@ -10,6 +10,7 @@ var subcommands = []func() *cobra.Command{
 	newTrialsCommand,
 	newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
 	newAgentCommand, newUnpackCommand,
+	newTopicCommand, newGroupCommand,
 	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand,
 	newRestoreCommand, newWALCommand,
 }

@@ -5,7 +5,9 @@ package main
 import "github.com/spf13/cobra"
 
 // subcommands lists the commands that need no broker. Brokers, and the benchmarks that start them, run only on Linux.
-var subcommands = []func() *cobra.Command{newLoadCommand, newReportCommand, newAgentCommand, newUnpackCommand}
+var subcommands = []func() *cobra.Command{
+	newLoadCommand, newReportCommand, newAgentCommand, newUnpackCommand, newTopicCommand, newGroupCommand,
+}
 
 // noResults is the output of `dyno report` if there are no results.
 const noResults = "no results here: run `dyno bench` on Linux, then copy its results directory here"

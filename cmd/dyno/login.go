@@ -5,6 +5,7 @@ import (
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // clusterFlags holds the flags for connecting and authenticating to a running cluster. Secrets are read from files or
@@ -20,8 +21,9 @@ var loginFlags = []string{"command-config", "tls", "tls-ca", "tls-cert", "tls-ke
 	"sasl", "oauth-url", "oauth-scope", "oauth-extensions"}
 
 // add registers the flags with cmd. The help lists flags in the order of their registration.
-func (fl *clusterFlags) add(cmd *cobra.Command) {
-	f := cmd.Flags()
+func (fl *clusterFlags) add(cmd *cobra.Command) { fl.register(cmd.Flags()) }
+
+func (fl *clusterFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&fl.config, "command-config", "",
 		"client.properties file as for Kafka's tools, with brokers, TLS and SASL; flags override it")
 	f.BoolVar(&fl.tls.Enable, "tls", false,

@@ -59,6 +59,33 @@ func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error
 	return fmt.Errorf("%w: %s", ErrUnreachable, strings.Join(all, "; "))
 }
 
+// Ping sends one request, and explains a failure. DialAny must have succeeded.
+func Ping(ctx context.Context, cl *kgo.Client, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	switch err := cl.Ping(ctx); {
+	case err == nil:
+		return nil
+	case isTimeout(err):
+		return topicError("connect", silenceError(err))
+	default:
+		return topicError("connect", handshakeError(err))
+	}
+}
+
+func handshakeError(err error) error {
+	if err == io.EOF { // io.EOF is the only client error that needs an explanation
+		err = errors.New("a broker closed the connection during authentication: are the user, the password " +
+			"and the TLS settings right?")
+	}
+	return HandshakeError{err}
+}
+
+func silenceError(timeout error) error {
+	return fmt.Errorf("a broker accepts connections but does not respond; do the TLS and SASL settings match "+
+		"the broker's? (%w)", timeout)
+}
+
 // Topics creates, inspects and deletes the topics of a load.
 type Topics struct {
 	// Layout and Leaders are set by Await. Leaders holds the leader of each partition, by index.
@@ -180,11 +207,7 @@ func (t *Topics) await(ctx context.Context, enough func(error) bool) (name strin
 		case isTransient(err):
 			failures = 0
 		case errors.As(err, &answered), failures == permanentErrorsMax-1:
-			if err == io.EOF { // io.EOF is the only client error that needs an explanation
-				err = errors.New("a broker closed the connection during authentication: are the user, the password " +
-					"and the TLS settings right?")
-			}
-			return name, topicError("topic "+name, HandshakeError{err})
+			return name, topicError("topic "+name, handshakeError(err))
 		default:
 			failures++
 		}
@@ -194,8 +217,7 @@ func (t *Topics) await(ctx context.Context, enough func(error) bool) (name strin
 		// DialAny succeeded, so a timeout means that the broker is running but does not respond.
 		last = t.witness.Explain(last)
 		if isTimeout(last) {
-			last = fmt.Errorf("a broker accepts connections but does not respond; do the TLS and SASL settings match "+
-				"the broker's? (%w)", last)
+			last = silenceError(last)
 		}
 		return name, topicError("topic "+name, last)
 	}
