@@ -34,6 +34,7 @@ func (c *Client) Request(ctx context.Context, method, path string, query url.Val
 	if err != nil {
 		return nil, exitcode.Errorf(exitcode.Usage, "--admin %q: want host:port", c.Admin)
 	}
+	req.Close = true // leave no idle connection and no goroutine behind
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, exitcode.Errorf(exitcode.Unavailable, "failed to send request to %s: %w", c.Admin, err)

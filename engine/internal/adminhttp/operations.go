@@ -48,9 +48,12 @@ func (n *Parts) move(r *http.Request, topic string, p ids.Partition) error {
 	return n.Backend.Reassign(r.Context(), []kafka.Reassignment{{Topic: topic, Partition: p, Nodes: nodes}})[0]
 }
 
-// transfer makes the preferred replica the leader of a partition.
+// transfer makes the preferred replica the leader of a partition. It also succeeds if that replica already leads.
 func (n *Parts) transfer(r *http.Request, topic string, p ids.Partition) error {
-	return n.Backend.ElectLeader(r.Context(), topic, p)
+	if err := n.Backend.ElectLeader(r.Context(), topic, p); !errors.Is(err, kafka.ErrElectionNotNeeded) {
+		return err
+	}
+	return nil
 }
 
 // onNode runs an operation on the node given by the URL query node=N.
