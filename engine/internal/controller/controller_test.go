@@ -70,6 +70,24 @@ func TestLastNodeOfARack(t *testing.T) {
 	}
 }
 
+// A refusal names the topics that prevent emptying a node, and no topic whose replicas can move.
+func TestRefusalNamesTheTopics(t *testing.T) {
+	n := metatest.Start(t, "", "", "")
+	n.Topic("movable", []ids.NodeID{1, 3})
+	req := admin.Rebalance{Empty: []ids.NodeID{3}}
+	for i, name := range []string{"a", "b", "c", "d", "e", "f"} {
+		n.Topic(name, []ids.NodeID{1, 2, 3}, []ids.NodeID{3, 1, 2})
+		_, _, err := newLayout(n.Meta.Configs(), req.Empty).plan(req, sizes{}, false, 0)
+		want := "topic " + name + " (replication factor 3): each"
+		if i == namedTopicsMax {
+			want = "topic e (replication factor 3), and 1 more: each"
+		}
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "movable") {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
 func TestPlanCountsBytes(t *testing.T) {
 	n := metatest.Start(t, "", "")
 	topic := n.Topic("t", []ids.NodeID{1}, []ids.NodeID{2})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
@@ -120,12 +121,34 @@ func (l *layout) plan(req admin.Rebalance, s sizes, bestEffort bool, rate int64)
 				ErrRebalance, node.Node, more/1e6, free/1e6)
 		}
 		if !bestEffort && slices.Contains(req.Empty, node.Node) && node.After.Replicas > 0 {
-			return nil, plan, fmt.Errorf("%w: %d replicas of node %d have nowhere to go: each partition needs as many "+
-				"other nodes as it has replicas, and a majority of its replicas must be up",
-				ErrRebalance, node.After.Replicas, node.Node)
+			return nil, plan, fmt.Errorf("%w: %d replicas of node %d have nowhere to go, in %s: each partition needs "+
+				"as many other nodes as it has replicas, and a majority of its replicas must be up",
+				ErrRebalance, node.After.Replicas, node.Node, l.topicsLeftOn(node.Node, moves))
 		}
 	}
 	return moves, plan, nil
+}
+
+// namedTopicsMax limits the number of topics that an error names.
+const namedTopicsMax = 5
+
+// topicsLeftOn names the topics that still have a replica on a node after the moves.
+func (l *layout) topicsLeftOn(node ids.NodeID, moves []placement.Move) string {
+	placed := slices.Clone(l.parts)
+	for _, m := range moves {
+		placed[m.Partition].Nodes = m.Nodes
+	}
+	topics := map[string]string{}
+	for i, p := range placed {
+		if name := l.names[i].topic.Name; slices.Contains(p.Nodes, node) {
+			topics[name] = fmt.Sprintf("topic %s (replication factor %d)", name, len(p.Nodes))
+		}
+	}
+	list := slices.Sorted(maps.Values(topics))
+	if more := len(list) - namedTopicsMax; more > 0 {
+		list = append(list[:namedTopicsMax], fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(list, ", ")
 }
 
 // balance computes the moves of a rebalance. Each missing replica is presented to package placement as a replica on a
