@@ -18,6 +18,9 @@ import (
 // (n-1)/2 to the clock at position n/2. If n is odd, both positions are the same. As long as a majority of the clocks
 // is correct, every time in the median range lies between two correct clocks or equals a correct clock.
 //
+// If the process is paused, as by SIGSTOP or a suspend, no ticks are counted, and old heartbeats wait in the sockets.
+// The other clocks then appear to be behind. A large difference is therefore ignored during and just after a pause.
+//
 // Consensus does not use wall clocks. It only counts ticks.
 
 // ClockSlack is how far this node's wall clock may be outside the median range of all nodes' clocks and still be used
@@ -58,10 +61,39 @@ func (m *Manager) Clock() Clock {
 	near := min(max(own, low), high)
 	c.Off = time.Duration(own-near) * time.Millisecond
 	if c.Off.Abs() > ClockSlack {
+		if m.monitor.pausedRecently() {
+			return Clock{Now: own, Past: min(own, low)}
+		}
 		c.Now = near
 	}
 	c.Past = min(c.Now, low)
 	return c
+}
+
+const (
+	pauseMin    = ClockSlack / 2  // a tick that is this late means that the process was paused
+	pauseSettle = 3 * time.Second // time after a pause in which the node may still be reading old heartbeats
+)
+
+// late reports whether the next tick is overdue by pauseMin at the given reading of Config.Clock.
+func (a *nodeMonitor) late(now time.Duration) bool {
+	last := time.Duration(a.tickedAt.Load())
+	return last != 0 && now-last-pauseMin > time.Duration(a.m.cfg.heartbeatTicks())*a.m.cfg.Tick
+}
+
+// noteTick records the time of a tick, and detects the end of a pause.
+func (a *nodeMonitor) noteTick() {
+	now := a.m.cfg.Clock()
+	if a.late(now) {
+		a.settledAt.Store(int64(now + pauseSettle)) // before tickedAt, which pausedRecently reads first
+	}
+	a.tickedAt.Store(int64(now))
+}
+
+// pausedRecently reports whether the process has just resumed, whether or not a tick has followed.
+func (a *nodeMonitor) pausedRecently() bool {
+	now := a.m.cfg.Clock()
+	return a.late(now) || now < time.Duration(a.settledAt.Load())
 }
 
 // clockAt is a reading of another node's wall clock, with the local tick at which the reading arrived.

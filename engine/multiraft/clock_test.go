@@ -4,8 +4,51 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"dyno/engine/ids"
 )
+
+// idleLog is a log that is never stalled.
+type idleLog struct{ Log }
+
+func (idleLog) Stalled() time.Duration { return 0 }
+
+func clockManager(wall func() int64, monotonic func() time.Duration) *Manager {
+	m := &Manager{cfg: Config{NowMS: wall, Clock: monotonic, Tick: TickDefault, Log: idleLog{}}}
+	m.monitor.m = m
+	return m
+}
+
+// A node that was paused for a minute must not take its old readings of the other clocks for skew, but must still
+// detect real skew afterwards.
+func TestClockAfterAPause(t *testing.T) {
+	now := time.Hour
+	m := clockManager(func() int64 { return now.Milliseconds() }, func() time.Duration { return now })
+	m.monitor.nodes = []*neighbor{{id: 2}, {id: 3}}
+	hear := func(at time.Duration) {
+		m.monitor.tick(1)
+		for _, n := range m.monitor.nodes {
+			m.monitor.onHeartbeat(n.id, &raftpb.Message{Index: uint64(at.Milliseconds())})
+		}
+	}
+	check := func(when string, off time.Duration, sure bool) {
+		t.Helper()
+		if c := m.Clock(); c.Off != off || c.Now != (now-off).Milliseconds() || c.Sure != sure {
+			t.Errorf("%s: %+v, want off %v and sure %v", when, c, off, sure)
+		}
+	}
+	hear(now)
+	now += time.Minute
+	check("before the first tick", 0, false)
+	hear(now - time.Minute)
+	check("after an old heartbeat", 0, false)
+	hear(now)
+	check("after a new heartbeat", 0, true)
+	now += pauseSettle
+	hear(now - time.Minute)
+	check("with real skew", time.Minute, true)
+}
 
 // TestClock compares a node's clock, set to 100 hours, with the clocks of other nodes, given in hours. The value -1
 // means a node without a recent heartbeat.
@@ -34,8 +77,7 @@ func TestClock(t *testing.T) {
 		{[]int64{3, -1, -1, -1}, 100, 3, false},
 		{[]int64{3, 3, 100}, 100, 3, true},
 	} {
-		m := &Manager{cfg: Config{NowMS: func() int64 { return 100 * hour }, Tick: TickDefault}}
-		m.monitor.m = m
+		m := clockManager(func() int64 { return 100 * hour }, func() time.Duration { return 0 })
 		m.monitor.now.Store(1000)
 		for i, h := range c.others {
 			n := &neighbor{id: ids.NodeID(i + 2)}
@@ -61,7 +103,7 @@ func TestClock(t *testing.T) {
 // A clock that is off by no more than ClockSlack is used unchanged.
 func TestClockSlack(t *testing.T) {
 	for _, off := range []time.Duration{-ClockSlack - 1e6, -ClockSlack, 0, ClockSlack, ClockSlack + 1e6} {
-		m := &Manager{cfg: Config{NowMS: func() int64 { return 1e12 + off.Milliseconds() }, Tick: TickDefault}}
+		m := clockManager(func() int64 { return 1e12 + off.Milliseconds() }, func() time.Duration { return 0 })
 		for id := range ids.NodeID(2) {
 			n := &neighbor{id: id + 2}
 			n.clock.Store(&clockAt{ms: 1e12})

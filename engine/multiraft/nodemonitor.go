@@ -23,6 +23,8 @@ type nodeMonitor struct {
 	now               atomic.Uint64 // current time in ticks
 	watching          atomic.Bool   // there are other nodes to monitor
 	heartbeatsStopped atomic.Bool   // this node sends no messages; only the tick method writes it
+	tickedAt          atomic.Int64  // Config.Clock at the last tick; 0 before the first tick
+	settledAt         atomic.Int64  // Config.Clock at which the last pause of the process stops affecting Clock
 
 	mu    sync.Mutex // guards the nodes slice, which is copied on write
 	nodes []*neighbor
@@ -116,6 +118,7 @@ func (a *nodeMonitor) heardFrom(id ids.NodeID) {
 // nodes that have just gone down.
 func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 	a.checkDisk()
+	a.noteTick()
 	now := a.now.Add(uint64(ticks))
 	every := uint64(a.m.cfg.heartbeatTicks())
 	heartbeatDue := now/every != (now-uint64(ticks))/every
