@@ -17,6 +17,10 @@ var choices = map[string][]string{
 	"gate attribute":    {"fail", "always", "never"},
 	"compare attribute": {"fail", "always", "never"},
 	"up transport":      {"tcp", "grpc", "grpc-stock"},
+	"up log-level":      {"debug", "info", "warn", "error"},
+	"serve log-level":   {"debug", "info", "warn", "error"},
+	"up log-format":     {"text", "json"},
+	"serve log-format":  {"text", "json"},
 	"serve transport":   {"tcp", "grpc", "grpc-stock"},
 }
 

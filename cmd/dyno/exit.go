@@ -18,6 +18,11 @@ func usageError(format string, args ...any) error {
 	return exitcode.Errorf(exitcode.Usage, format, args...)
 }
 
+// loggedError is an error that the command has already written to its log, so it is not printed again.
+type loggedError struct{ error }
+
+func (e loggedError) Unwrap() error { return e.error }
+
 // oneLine formats err as a single line. Joined errors would otherwise span several lines. The error may quote a
 // broker or an agent, so control characters are replaced.
 func oneLine(err error) string {

@@ -1,9 +1,9 @@
 // Command dyno is a Kafka-compatible broker and a benchmark lab for replicated logs.
 //
 // Each subcommand parses its flags into a configuration and calls the package that implements it: engine, bench,
-// loadgen, or one of the internal packages backup, clusterctl, countergate and localcluster. Those packages never
-// handle flags or signals, and never call os.Exit. An error is printed as one line on standard error that says what
-// went wrong and what to do.
+// loadgen, or one of the internal packages backup, clusterctl, countergate, kafkactl and localcluster. Those packages
+// never handle flags or signals, and never call os.Exit. An error is printed as one line on standard error that says
+// what went wrong and what to do.
 package main
 
 import (
@@ -85,7 +85,9 @@ func run() int {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintln(os.Stderr, "dyno:", oneLine(err))
+	if _, logged := errors.AsType[loggedError](err); !logged {
+		fmt.Fprintln(os.Stderr, "dyno:", oneLine(err))
+	}
 	return exitCode(err, os.Args[1:])
 }
 

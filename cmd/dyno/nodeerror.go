@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"dyno/engine"
+	"dyno/engine/ids"
 	"dyno/internal/exitcode"
 	"dyno/wal/vfs"
 )
@@ -26,4 +27,15 @@ func nodeError(err error) error {
 		err = fmt.Errorf("%w; stop the dyno process that uses this directory first", err)
 	}
 	return exitcode.Wrap(exitcode.Unavailable, err)
+}
+
+// errRemoved ends a node that an operator has removed. Its exit code tells a supervisor not to restart the node.
+var errRemoved = usageError("it was removed from the cluster")
+
+// failureError returns the error of a node that has stopped by itself after it had started.
+func failureError(node ids.NodeID, cause error) error {
+	if errors.Is(cause, engine.ErrStranger) {
+		return fmt.Errorf("node %d has stopped: %w", node, errRemoved)
+	}
+	return nodeError(fmt.Errorf("node %d failed: %w", node, cause))
 }

@@ -43,25 +43,13 @@ Flags override the configuration file. The keys of the file (a.b means key b in 
   dyno serve --config node.yaml --from-backup s3://bucket/prefix`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			f, err := fl.merge(cmd.Flags().Changed)
-			if err != nil {
-				return err
-			}
-			c, err := f.EngineConfig()
-			if err != nil {
-				return err
-			}
-			c.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
-			if c.Backup, err = openRecords(cmd.Context(), fl.backup); errors.Is(err, backup.ErrUsage) {
-				return err
-			} else if err != nil {
-				c.Log.Warn("starting without the backup", "err", err)
-			}
-			err = runServe(cmd.Context(), c)
-			if errors.Is(err, engine.ErrConfig) && fl.config != "" {
-				return usageError("%s: %w", fl.config, err)
-			}
-			return err
+			f, invalid := fl.merge(cmd.Flags().Changed)
+			return withLogger(cmd, f.LogLevel, f.LogFormat, func(log *slog.Logger) error {
+				if invalid != nil {
+					return invalid
+				}
+				return fl.serve(cmd.Context(), f, log)
+			})
 		},
 	}
 	f := cmd.Flags()
@@ -82,7 +70,27 @@ Flags override the configuration file. The keys of the file (a.b means key b in 
 	f.StringVar(&fl.file.Transport, "transport", "", transportHelp)
 	f.StringVar(&fl.backup, "from-backup", "",
 		"location of this cluster's backup; new replicas on this node load their records from it first")
+	addLogFlags(cmd, &fl.file.LogLevel, &fl.file.LogFormat)
 	return cmd
+}
+
+// serve runs the node that f configures.
+func (fl *serveFlags) serve(ctx context.Context, f nodeconfig.File, log *slog.Logger) error {
+	c, err := f.EngineConfig()
+	if err != nil {
+		return err
+	}
+	c.Log = log
+	if c.Backup, err = openRecords(ctx, fl.backup); errors.Is(err, backup.ErrUsage) {
+		return err
+	} else if err != nil {
+		c.Log.Warn("starting without the backup", "err", err)
+	}
+	err = runServe(ctx, c)
+	if errors.Is(err, engine.ErrConfig) && fl.config != "" {
+		return usageError("%s: %w", fl.config, err)
+	}
+	return err
 }
 
 // backupOpenTimeout limits how long a starting node waits to open the backup that --from-backup names.
@@ -124,6 +132,7 @@ func (fl *serveFlags) merge(changed func(string) bool) (nodeconfig.File, error) 
 			{"data", &fl.file.Data, &f.Data}, {"kafka", &fl.file.Kafka, &f.Kafka}, {"raft", &fl.file.Raft, &f.Raft},
 			{"advertised-kafka", &fl.file.AdvertisedKafka, &f.AdvertisedKafka}, {"admin", &fl.file.Admin, &f.Admin},
 			{"transport", &fl.file.Transport, &f.Transport}, {"rack", &fl.file.Rack, &f.Rack},
+			{"log-level", &fl.file.LogLevel, &f.LogLevel}, {"log-format", &fl.file.LogFormat, &f.LogFormat},
 		} {
 			if changed(o.flag) {
 				*o.to = *o.from
@@ -190,6 +199,6 @@ func runServe(ctx context.Context, c engine.Config) error {
 		return nodeError(n.Close())
 	case <-n.Failed():
 		_ = n.Close() // report the node's failure rather than an error from Close
-		return nodeError(fmt.Errorf("node %d failed: %w", n.ID(), n.Err()))
+		return failureError(n.ID(), n.Err())
 	}
 }

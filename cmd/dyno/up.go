@@ -3,7 +3,10 @@
 package main
 
 import (
+	"log/slog"
+
 	"dyno/internal/localcluster"
+	"dyno/internal/nodeconfig"
 
 	"github.com/spf13/cobra"
 )
@@ -24,7 +27,13 @@ replication factor is 3, or the number of nodes if that is smaller.`,
 		Example: "  dyno up --nodes 3 --data ./cluster\n  dyno up --nodes 1 --data ./cluster --kafka-port 19092 --json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return nodeError(localcluster.Run(cmd.Context(), c, cmd.OutOrStdout(), cmd.ErrOrStderr()))
+			return withLogger(cmd, c.LogLevel, c.LogFormat, func(log *slog.Logger) error {
+				notices := cmd.ErrOrStderr()
+				if c.LogFormat == nodeconfig.FormatJSON {
+					notices = slog.NewLogLogger(log.Handler(), slog.LevelWarn).Writer()
+				}
+				return nodeError(localcluster.Run(cmd.Context(), c, cmd.OutOrStdout(), notices))
+			})
 		},
 	}
 	f := cmd.Flags()
@@ -37,5 +46,6 @@ replication factor is 3, or the number of nodes if that is smaller.`,
 		"node.yaml for all nodes; its IDs, data, addresses and peers are overridden (default the files in DIR)")
 	f.BoolVar(&c.Leases, "leases", false, leasesHelp)
 	f.BoolVar(&c.JSON, "json", false, "print one JSON object instead of the bootstrap line")
+	addLogFlags(cmd, &c.LogLevel, &c.LogFormat)
 	return cmd
 }

@@ -37,7 +37,7 @@ const logName = "dyno.log"
 
 // start runs `dyno serve` for one node. The child gets its own process group, so Ctrl-C reaches only this process,
 // which then stops the child gracefully. The kernel kills the child if this process dies first.
-func (c *children) start(exe string, n nodeDir) error {
+func (c *children) start(exe string, n nodeDir, flags ...string) error {
 	log, err := os.OpenFile(filepath.Join(n.dir, logName), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return fmt.Errorf("failed to open the log file of node %d: %w", n.file.NodeID, err)
@@ -48,7 +48,7 @@ func (c *children) start(exe string, n nodeDir) error {
 		return fmt.Errorf("failed to open the log file of node %d: %w", n.file.NodeID, err)
 	}
 	k := &child{node: n, logStart: info.Size(), ended: make(chan struct{})}
-	k.cmd = exec.Command(exe, "serve", "--config", n.config)
+	k.cmd = exec.Command(exe, append([]string{"serve", "--config", n.config}, flags...)...)
 	k.cmd.Stdout, k.cmd.Stderr = log, log
 	k.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := k.cmd.Start(); err != nil {

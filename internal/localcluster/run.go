@@ -34,6 +34,8 @@ type Config struct {
 	Transport  string // if set, overrides the transport of every node
 	Leases     bool   // format a new cluster with engine.Leases
 	JSON       bool   // print the addresses as a JSON object instead of a line of text
+	LogLevel   string // if set, overrides the log level of every node, for this run only
+	LogFormat  string // if set, overrides the log format of every node, for this run only
 }
 
 // Node describes a running node in the output of `dyno up --json`.
@@ -68,7 +70,7 @@ func Run(ctx context.Context, c Config, out, errs io.Writer) error {
 	procs := newChildren(len(nodes))
 	defer func() { _ = procs.stop() }() // the error that caused the early return takes precedence
 	for _, n := range nodes {
-		if err := procs.start(exe, n); err != nil {
+		if err := procs.start(exe, n, c.logFlags()...); err != nil {
 			return err
 		}
 	}
@@ -83,6 +85,17 @@ func Run(ctx context.Context, c Config, out, errs io.Writer) error {
 		return err
 	}
 	return procs.watch(ctx, errs)
+}
+
+// logFlags returns the flags of `dyno serve` that override the log settings in a node's file.
+func (c *Config) logFlags() (flags []string) {
+	if c.LogLevel != "" {
+		flags = append(flags, "--log-level", c.LogLevel)
+	}
+	if c.LogFormat != "" {
+		flags = append(flags, "--log-format", c.LogFormat)
+	}
+	return flags
 }
 
 func (c *Config) check() error {

@@ -41,6 +41,9 @@ type File struct {
 	Transport string `yaml:"transport,omitempty" doc:"Raft transport: tcp (default) or grpc; all nodes must agree"`
 	Timeouts  string `yaml:"timeouts,omitempty" doc:"Raft timeouts: lan (default) or wan; all nodes must agree"`
 
+	LogLevel  string `yaml:"log_level,omitempty" doc:"least severe messages to log: debug, info (default), warn or error"`
+	LogFormat string `yaml:"log_format,omitempty" doc:"format of the messages on standard error: text (default) or json"`
+
 	PeerTLS TLS    `yaml:"peer_tls,omitempty"`
 	Gossip  Gossip `yaml:"gossip,omitempty"`
 	WAL     WAL    `yaml:"wal,omitempty"`
@@ -206,6 +209,12 @@ func (f *File) check(doc *textfile.Document) error {
 	}
 	if err := engine.Timeouts(f.Timeouts).Check(); err != nil {
 		return doc.Errorf("timeouts", "%w", err)
+	}
+	if _, err := parseLogLevel(f.LogLevel); err != nil {
+		return doc.Errorf("log_level", "%w", err)
+	}
+	if err := checkLogFormat(f.LogFormat); err != nil {
+		return doc.Errorf("log_format", "%w", err)
 	}
 	for _, key := range slices.Sorted(maps.Keys(f.Broker)) {
 		if known := brokerConfigs(); !slices.Contains(known, key) {

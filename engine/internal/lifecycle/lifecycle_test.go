@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync/atomic"
@@ -26,6 +27,26 @@ func TestReadyFollowsThePhases(t *testing.T) {
 	s.Fail(errors.New("second"))
 	if s.Ready() != first || s.Err() != first || s.Context().Err() == nil {
 		t.Errorf("after two failures: Ready returned %v, Err %v", s.Ready(), s.Err())
+	}
+}
+
+func TestRemovalIsNotLoggedAsAFailure(t *testing.T) {
+	for _, c := range []struct {
+		serving bool
+		err     error
+		want    string
+	}{
+		{true, fmt.Errorf("%w: advice", ErrNotMember), `level=INFO msg="the node was removed`},
+		{false, ErrNotMember, `level=ERROR msg="node failed"`},
+		{true, errors.New("disk"), `level=ERROR msg="node failed"`},
+	} {
+		var log strings.Builder
+		s := NewState(slog.New(slog.NewTextHandler(&log, nil)))
+		s.SetServing(c.serving)
+		s.Fail(c.err)
+		if !strings.Contains(log.String(), c.want) || strings.Count(log.String(), "\n") != 1 || s.Err() != c.err {
+			t.Errorf("serving %v, %v: logged %q, want %q", c.serving, c.err, log.String(), c.want)
+		}
 	}
 }
 

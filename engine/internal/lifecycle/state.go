@@ -17,6 +17,8 @@ var (
 	ErrConfig = errors.New("bad configuration")
 	// ErrNotReady means that the node is starting or stopping.
 	ErrNotReady = errors.New("node is not ready")
+	// ErrNotMember means that the cluster does not include this node.
+	ErrNotMember = errors.New("node is not a member of the cluster")
 )
 
 // StartTimeout bounds each startup step that waits for the replay of the WAL or for other nodes.
@@ -62,11 +64,18 @@ func (s *State) SetDrainPhase(p events.DrainPhase) { s.drain.Store(&p) }
 // DrainPhase returns the progress of a graceful stop, or nil if none has begun.
 func (s *State) DrainPhase() *events.DrainPhase { return s.drain.Load() }
 
-// Fail marks the node as permanently failed. Only the first call has an effect.
+// Fail marks the node as permanently failed. Only the first call has an effect. If a serving node is not a member, an
+// operator has removed it, so Fail does not log an error.
 func (s *State) Fail(err error) {
 	s.fail.Do(func() {
+		// Read before the cancellation, which makes the node's owner close the node.
+		removed := s.Serving() && errors.Is(err, ErrNotMember)
 		s.cancel(err) // cancel before logging, because the logger may block on a failing disk
-		s.log.Error("node failed", "err", err)
+		if removed {
+			s.log.Info("the node was removed from the cluster; stopping")
+		} else {
+			s.log.Error("node failed", "err", err)
+		}
 	})
 }
 

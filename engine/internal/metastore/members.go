@@ -1,18 +1,18 @@
 package metastore
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/internal/hosting"
 )
 
 // ErrNotMember means that the cluster does not include this node.
-var ErrNotMember = errors.New("node is not a member of the cluster")
+var ErrNotMember = lifecycle.ErrNotMember
 
 // Membership describes this node's replica of the metadata group after a readmission or a forced recovery. It returns
 // nil if the node still has its initial replica.
