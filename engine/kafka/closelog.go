@@ -22,7 +22,7 @@ var closeCauses = [reasonCount]string{
 	closedVersion:   "the API or its version is not supported",
 	closedNoReader:  "the client does not read its responses",
 	closedUnacked:   "a Produce with acks=0 failed",
-	closedLimit:     "there are too many connections",
+	closedLimit:     "there are too many connections; see limits.connections_max",
 	closedHandshake: "the TLS handshake failed",
 }
 
@@ -50,6 +50,14 @@ func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request 
 		attrs = append(attrs, "not_logged", skipped)
 	}
 	log.Warn("closed a client's connection", attrs...)
+}
+
+// acceptFailed logs that a connection could not be accepted, for example because the process has no file descriptor
+// left. It shares the rate limit of refused connections.
+func (l *closeLog) acceptFailed(log *slog.Logger, err error) {
+	if _, due := l.due(closedLimit); due && log != nil {
+		log.Warn("cannot accept a client's connection; will retry", "err", err)
+	}
 }
 
 // due reports whether the rate limit allows a log line now, and returns the number of lines suppressed in the meantime.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime"
 	"time"
 )
 
@@ -53,12 +54,20 @@ type Config struct {
 	// queue overflows. This matters because an acks=0 client gets no response for a rejected batch.
 	Acks0BytesMax  int64
 	ConnectionsMax int // maximum number of open connections; any more are closed immediately (10,000)
+	// DecodersMax limits the batches that are decompressed at a time, separately for Produce and for searches by
+	// timestamp. The limit is never above GOMAXPROCS, which is also the default.
+	DecodersMax int
+	// UnsentBytesMax limits the bytes that the kernel buffers for one connection without being able to send them. These
+	// buffers count against the memory limit of a container. The default is the kernel's limit.
+	UnsentBytesMax int
 
 	IdleTimeout  time.Duration // how long a connection may go without a request before it is closed (10 min)
 	FrameTimeout time.Duration // time allowed for receiving a frame, from its first byte (30 s)
-	// WriteTimeout is the time allowed for sending each MiB of a response (30 s). The whole response must be sent
-	// within four times WriteTimeout.
-	WriteTimeout   time.Duration
+	// WriteTimeout is the time allowed for sending each step of a response, at most 1 MiB (30 s). The whole response
+	// must be sent within four times WriteTimeout.
+	WriteTimeout time.Duration
+	// StallTimeout replaces WriteTimeout while requests of other clients wait for a memory budget (2 s).
+	StallTimeout   time.Duration
 	RequestTimeout time.Duration // timeout of requests that do not specify their own (30 s)
 	TimeoutMax     time.Duration // upper limit for the timeout that a request specifies (5 min)
 	DrainTimeout   time.Duration // how long Close waits for pending responses (5 s)
@@ -87,6 +96,8 @@ func (c *Config) setDefaults() {
 	def(&c.IdleTimeout, 10*time.Minute)
 	def(&c.FrameTimeout, 30*time.Second)
 	def(&c.WriteTimeout, 30*time.Second)
+	def(&c.StallTimeout, 2*time.Second)
+	def(&c.DecodersMax, runtime.GOMAXPROCS(0))
 	def(&c.RequestTimeout, 30*time.Second)
 	def(&c.TimeoutMax, 5*time.Minute)
 	def(&c.DrainTimeout, 5*time.Second)
@@ -119,10 +130,10 @@ func (c *Config) validate() error {
 		return fmt.Errorf("%w: FetchBytesMax %d is not between 1 byte and 1 GiB", ErrConfig, c.FetchBytesMax)
 	case c.RequestPartitionsMax < 1 || c.InflightMax < 1 || c.InflightBytesMax < 1 ||
 		c.BrokerBytesMax < 1 || c.PartialBytesMax < 1 || c.Acks0BytesMax < 1 || c.FetchBrokerBytesMax < 1 ||
-		c.ConnectionsMax < 1:
+		c.ConnectionsMax < 1 || c.DecodersMax < 1 || c.UnsentBytesMax < 0:
 		return fmt.Errorf("%w: a limit is negative", ErrConfig)
 	case c.IdleTimeout < 0 || c.FrameTimeout < 0 || c.WriteTimeout < 0 || c.RequestTimeout < 0 ||
-		c.TimeoutMax < 0 || c.DrainTimeout < 0:
+		c.TimeoutMax < 0 || c.DrainTimeout < 0 || c.StallTimeout < 0:
 		return fmt.Errorf("%w: a timeout is negative", ErrConfig)
 	}
 	return nil

@@ -44,6 +44,7 @@ type conn struct {
 	cause    atomic.Int32 // 0 while the connection is open, then 1 + the reason for closing it
 	killed   atomic.Bool
 	answered atomic.Int64 // when the last response was written, measured from server start; 0 if never
+	sending  atomic.Int64 // 1 + when the write in progress began, measured from server start; 0 if there is none
 
 	rd struct { // the reader goroutine owns these fields until it exits
 		slab
@@ -367,6 +368,7 @@ func (c *conn) await(b *budget, n int64) bool {
 		}
 		select {
 		case <-c.rd.room:
+		case <-time.After(c.srv.evictStalled()):
 		case <-c.dead:
 			return false
 		}

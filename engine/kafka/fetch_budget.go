@@ -6,6 +6,14 @@ import "time"
 // reserves its maximum response size. It then shrinks the reservation to the bytes that it read, and releases those
 // bytes after the response is written. A connection must not wait for room in the budget while it holds a reservation.
 // It therefore first flushes its earlier responses, and a waiting Fetch discards its batches before it reads again.
+//
+// While the budget is exhausted, responses are limited to a fair share, so that many consumers get a turn, and so that
+// small reservations cannot keep a large reservation waiting forever. Clients that do not read their responses are
+// disconnected; see stalled.go.
+
+// fairShare returns the size limit of a response while the budget is exhausted. It is also the smallest reservation,
+// because a Fetch reads its first batch whole, however few bytes it asks for.
+func (s *Server) fairShare() int64 { return max(1, min(1<<20, s.cfg.FetchBrokerBytesMax/32)) }
 
 // maxReplyBytes returns the largest response size that f's limits allow. If the first batch exceeds these limits, the
 // excess is charged to the budget after the batch has been read.
@@ -25,10 +33,14 @@ func (f *fetch) maxReplyBytes() int64 {
 // records. The client then fetches again.
 func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 	c.releaseFetched()
-	n := f.maxReplyBytes()
-	f.noBudget = !c.reserveFetch(n, end)
-	if f.noBudget {
-		n = 0
+	share := c.srv.fairShare()
+	n := max(f.maxReplyBytes(), share)
+	f.noBudget = false
+	if b := &c.srv.fetches; b.waiting.Load() > 0 || !b.try(n) {
+		n, f.maxBytes = share, min(f.maxBytes, int(share))
+		if f.noBudget = !c.reserveFetch(n, end); f.noBudget {
+			n = 0
+		}
 	}
 	bytes, failed = f.read()
 	c.wr.fetched = int64(bytes)
@@ -57,13 +69,13 @@ func (c *conn) reserveFetch(n int64, end time.Duration) bool {
 	b.wait(c.wr.room)
 	defer b.cancelWait(c.wr.room)
 	for !b.try(n) {
-		left := end - c.srv.now()
+		left, next := end-c.srv.now(), c.srv.evictStalled()
 		if left <= 0 {
 			return false
 		}
 		select {
 		case <-c.wr.room:
-		case <-c.after(left):
+		case <-c.after(min(left, next)):
 		case <-c.eof:
 			return false
 		case <-c.dead:

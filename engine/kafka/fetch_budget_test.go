@@ -13,9 +13,9 @@ import (
 )
 
 // TestFetchBudget uses a client that reads its response late, so that its bytes stay reserved. A second fetch waits for
-// the budget until MaxWait and returns no batches. Once the budget is free, it returns batches.
+// the budget until MaxWait and returns no batches. Once the budget is free, it returns its fair share.
 func TestFetchBudget(t *testing.T) {
-	cfg := Config{FetchBrokerBytesMax: 4000}
+	cfg := Config{FetchBrokerBytesMax: 2900}
 	inTime(t, cfg, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
 		topic := n.add("t", 1)
 		fill(topic.parts[0], 20) // about 170 bytes each
@@ -43,7 +43,7 @@ func TestFetchBudget(t *testing.T) {
 		if p := part1(t, a.recv(ask(0), 1)); len(p.RecordBatches) != int(held) {
 			t.Errorf("got %d bytes, but %d were reserved", len(p.RecordBatches), held)
 		}
-		if p := part1(t, b.recv(ask(5000), 2)); len(p.RecordBatches) != int(held) {
+		if p := part1(t, b.recv(ask(5000), 2)); len(p.RecordBatches) != 170 {
 			t.Errorf("with a free budget: got %d bytes", len(p.RecordBatches))
 		}
 		synctest.Wait()

@@ -32,6 +32,7 @@ type Server struct {
 	cancel    context.CancelFunc
 	draining  atomic.Bool
 	lastNowMS atomic.Int64 // the last wall clock reading; see inFuture
+	evictAt   atomic.Int64 // the earliest time of the next search for stalled connections; see evictStalled
 
 	wg     sync.WaitGroup
 	mu     sync.Mutex
@@ -54,7 +55,8 @@ func Serve(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, self: cfg.Backend.Cluster().Self, start: time.Now(), conns: map[*conn]struct{}{}}
 	s.budget.max, s.fetches.max = cfg.BrokerBytesMax, cfg.FetchBrokerBytesMax
 	s.acks0.max, s.partial.max = cfg.Acks0BytesMax, cfg.PartialBytesMax
-	s.produceDecoders, s.searchDecoders = make(semaphore, runtime.GOMAXPROCS(0)), make(semaphore, runtime.GOMAXPROCS(0))
+	decoders := min(cfg.DecodersMax, runtime.GOMAXPROCS(0))
+	s.produceDecoders, s.searchDecoders = make(semaphore, decoders), make(semaphore, decoders)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.wg.Add(1)
 	go s.accept()
@@ -121,6 +123,7 @@ func (s *Server) accept() {
 		case s.draining.Load() || errors.Is(err, net.ErrClosed):
 			return
 		default:
+			s.closeLog.acceptFailed(s.cfg.Log, err)
 			select {
 			case <-time.After(pause):
 				pause = min(2*pause, time.Second)
@@ -137,6 +140,7 @@ func (s *Server) serve(nc net.Conn) {
 	s.count.accepted.Add(1)
 	if t, ok := nc.(*net.TCPConn); ok {
 		_ = t.SetNoDelay(true) // Go's default, set explicitly because latency depends on it
+		limitUnsent(t, s.cfg.UnsentBytesMax)
 	}
 	c := newConn(s, nc)
 	s.mu.Lock()

@@ -185,17 +185,22 @@ func (c *conn) flush() bool {
 // Each chunk of stepBytes bytes must be sent within WriteTimeout, or we assume that the client has stopped reading. A
 // timeout per chunk lets a client on a slow link receive a large response. The whole response must be sent within
 // sendTimeouts * WriteTimeout, because it occupies memory until then, and because clients do not wait for minutes
-// anyway.
+// anyway. If the memory budget for Fetch responses is small, the chunks are smaller too, so that a slow client is not
+// mistaken for a stalled client when the budget is exhausted.
 const (
-	stepBytes    = 1 << 20
-	sendTimeouts = 4
+	stepBytesMin   = 64 << 10
+	stepsPerBudget = 512
+	stepBytes      = 1 << 20
+	sendTimeouts   = 4
 )
 
 // send writes the buffers to the socket, at most stepBytes at a time.
 func (c *conn) send(bufs net.Buffers) error {
 	until := c.srv.now() + sendTimeouts*c.srv.cfg.WriteTimeout
+	step := int(min(stepBytes, max(stepBytesMin, c.srv.cfg.FetchBrokerBytesMax/stepsPerBudget)))
+	defer c.sending.Store(0)
 	for len(bufs) > 0 {
-		n, left := 0, stepBytes
+		n, left := 0, step
 		for ; n < len(bufs) && left > 0; n++ {
 			left -= len(bufs[n])
 		}
@@ -204,7 +209,9 @@ func (c *conn) send(bufs net.Buffers) error {
 			rest, bufs[n-1] = last[len(last)+left:], last[:len(last)+left]
 		}
 		c.wr.step = bufs[:n]
-		if now := c.srv.now(); c.wr.deadline < now+c.srv.cfg.WriteTimeout*7/8 {
+		now := c.srv.now()
+		c.sending.Store(1 + int64(now))
+		if c.wr.deadline < now+c.srv.cfg.WriteTimeout*7/8 {
 			c.wr.deadline = min(now+c.srv.cfg.WriteTimeout, until)
 			_ = c.nc.SetWriteDeadline(c.srv.start.Add(c.wr.deadline))
 		}
