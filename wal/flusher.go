@@ -127,7 +127,15 @@ func (w *flusher) flush() {
 	if err := w.commit(); err != nil {
 		w.resetFrame()
 	}
+	w.noteRoom()
 	w.acknowledge()
+}
+
+// noteRoom publishes the unused space of the current segment; see Log.Room.
+func (w *flusher) noteRoom() {
+	if w.seg != nil {
+		w.l.segmentRoom.Store(w.seg.size - w.pos)
+	}
 }
 
 // commit writes the frame, syncs it if requested, and makes its records visible.

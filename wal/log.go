@@ -26,6 +26,7 @@ type Log struct {
 	flusherDone chan struct{} // closed when the flusher exits
 	counters    counters
 	limit       atomic.Int64 // size in bytes above which writes are throttled; see SetLimit
+	segmentRoom atomic.Int64 // unused bytes of the current segment; see Room
 
 	failed   chan struct{}         // closed when the log fails
 	err      atomic.Pointer[error] // the permanent error; set before the failed channel is closed
@@ -94,6 +95,7 @@ func openLog(opts Options, salvage bool) (*Log, error) {
 		close(l.pool.done)
 		return l, nil
 	}
+	w.noteRoom()
 	go l.pool.run()
 	go w.run()
 	return l, nil
@@ -227,6 +229,12 @@ func (l *Log) size() (n int64) {
 // Full reports whether the disk has no space for another segment. The caller can use it to reject new work before
 // submissions start to fail.
 func (l *Log) Full() bool { return l.pool.isFull() }
+
+// Room returns about how many more bytes fit into the segments that exist, including the reserved segment. It subtracts
+// the submissions that are queued.
+func (l *Log) Room() int64 {
+	return l.pool.bytes() + l.segmentRoom.Load() - l.queue.size()
+}
 
 // Stalled returns how long the current write, sync or wait for a new segment has been running, or 0 if there is none.
 // It never blocks.

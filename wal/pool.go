@@ -138,10 +138,13 @@ func (p *pool) exhausted() bool {
 }
 
 // empty reports whether the pool has no usable segment.
-func (p *pool) empty() bool {
+func (p *pool) empty() bool { return p.bytes() == 0 }
+
+// bytes returns the total size of the pool's usable segments.
+func (p *pool) bytes() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.count() == 0
+	return int64(p.count()) * p.l.opts.SegmentBytes
 }
 
 // addReleased adds the file of a released segment to the pool, by base name.
@@ -352,8 +355,12 @@ func (p *pool) recycle(name string) error {
 	}
 	// Many segments may be released at once. Keep enough of them for the log to grow back to its size limit.
 	room := (p.l.limit.Load() - p.l.Size()) / o.SegmentBytes
+	most := max(int64(o.SpareSegments+o.RecycleMax), room-1)
 	p.mu.Lock()
-	keep := size == o.SegmentBytes && int64(len(p.spares)) < max(int64(o.SpareSegments+o.RecycleMax), room-1)
+	if p.full { // the caller needs the space for its own files
+		most = int64(o.SpareSegments) + 1
+	}
+	keep := size == o.SegmentBytes && int64(len(p.spares)) < most
 	kept := name
 	if p.ready != nil {
 		kept = spareName(p.nextNum)

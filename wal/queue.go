@@ -99,10 +99,13 @@ func (q *queue) wake() {
 }
 
 // idle reports whether all submissions have been written. It ignores internal operations, whose size counts as 0.
-func (q *queue) idle() bool {
+func (q *queue) idle() bool { return q.size() == 0 }
+
+// size returns the bytes of the submissions that are not yet written.
+func (q *queue) size() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.bytes == 0
+	return q.bytes
 }
 
 // written frees the queue space of submissions that have been written, and reports whether more submissions are queued.

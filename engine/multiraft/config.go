@@ -67,6 +67,13 @@ type Config struct {
 	// to entries from peers. DrainBytesMax plus the bytes queued inside the log must fit into the log's reserved space,
 	// because a worker checks for a full disk only once per iteration. Zero means no limit.
 	DrainBytesMax int64
+	// SpareBytes returns how many more bytes may be appended on a full disk, without using the space that is needed to
+	// free the disk. It is called only while the log is full, and must be safe for concurrent use. The default returns
+	// 0. See "Full disk" in the package documentation.
+	SpareBytes func() int64
+	// ReadAheadBytesMax limits the total size of a worker's read-ahead buffers. Above this limit, the worker reads only
+	// entries that Raft is already waiting for. The default is 32 MiB.
+	ReadAheadBytesMax int64
 	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
 	// is 32 MiB.
 	EntryBytesMax int
@@ -87,7 +94,13 @@ func (c *Config) setDefaults() {
 		c.Listener = events.Discard
 	}
 	if c.Workers == 0 {
-		c.Workers = min(max(1, runtime.GOMAXPROCS(0)/2), workersMax)
+		c.Workers = DefaultWorkers()
+	}
+	if c.SpareBytes == nil {
+		c.SpareBytes = func() int64 { return 0 }
+	}
+	if c.ReadAheadBytesMax == 0 {
+		c.ReadAheadBytesMax = aheadBytesMax
 	}
 	if c.Tick == 0 {
 		c.Tick = TickDefault
@@ -111,6 +124,9 @@ func (c *Config) setDefaults() {
 }
 
 const workersMax = 16
+
+// DefaultWorkers returns the default of Config.Workers.
+func DefaultWorkers() int { return min(max(1, runtime.GOMAXPROCS(0)/2), workersMax) }
 
 // TickDefault is the default length of a tick, Raft's unit of time.
 const TickDefault = 20 * time.Millisecond
@@ -172,6 +188,8 @@ type Spec struct {
 	// Snapshots creates and installs snapshots for replicas that need entries that the leader has deleted. If it is
 	// nil, such replicas never catch up.
 	Snapshots Snapshots
+	// Essential lets the group append entries on a full disk, as long as Config.SpareBytes allows it.
+	Essential bool
 }
 
 // Snapshots creates and installs the snapshots of one group.

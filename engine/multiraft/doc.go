@@ -47,6 +47,10 @@
 // metadata group, and a small allowance of entries from other groups. Without these exceptions a node with a full disk
 // could not start in a cluster, and no topic could be deleted to free space.
 //
+// The log usually has more reserved space than these exceptions need, and Config.SpareBytes reports the rest. Followers
+// use a part of it for the entries that their leaders have already accepted. Essential groups, which store consumer
+// groups, keep accepting proposals until it is used up.
+//
 // Every append is allowed to use the log's reserved space. So there is still space for entries that Raft has already
 // accepted, for votes, for a new leader's first entry and for deletions. Reads keep working. If the reserved space runs
 // out, the log fails. To prevent that, a worker checks Log.Full at the start of each pass over its mailbox and accepts

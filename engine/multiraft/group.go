@@ -68,7 +68,10 @@ func (g *Group) admit(p *replica.Proposal) error {
 		return fmt.Errorf("%w: the proposal has %d bytes, but the limit is %d bytes", ErrTooLarge, len(p.Data),
 			g.m.cfg.EntryBytesMax)
 	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // recheck the log if a worker found it full
-		return replica.ErrDiskFull
+		if size := int64(len(p.Data)); !g.spec.Essential || size > g.m.cfg.DrainBytesMax ||
+			size > g.m.cfg.SpareBytes() {
+			return replica.ErrDiskFull
+		}
 	}
 	return nil
 }

@@ -32,8 +32,7 @@ const (
 	// because Raft may only be probing the peer. The number doubles as long as the peer consumes the entries. A distant
 	// peer needs many reads in flight to saturate its connection.
 	windowReadsMax = 32
-	// aheadBytesMax limits the total size of a worker's read-ahead buffers. Above this limit, the worker reads only
-	// entries that Raft is already waiting for.
+	// aheadBytesMax is the default of Config.ReadAheadBytesMax.
 	aheadBytesMax = 32 << 20
 	// windowIdleTicks is the number of ticks after which an unused read-ahead buffer is dropped.
 	windowIdleTicks = 50
@@ -194,7 +193,7 @@ func (w *worker) shouldRead(win *window) bool {
 		win.end() >= min(win.limit, g.log.front()) {
 		return false
 	}
-	return win.waiting || win.bytes < win.depth*win.chunk && w.ahead.bytes < aheadBytesMax
+	return win.waiting || win.bytes < win.depth*win.chunk && w.ahead.bytes < w.m.cfg.ReadAheadBytesMax
 }
 
 // request queues a disk read for a read-ahead buffer that needs more entries.

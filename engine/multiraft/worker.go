@@ -58,6 +58,7 @@ type worker struct {
 	ahead readAhead
 
 	reserveUsed int64 // bytes accepted from leaders since the disk became full; see usesReserve
+	spare       int64 // Config.SpareBytes at the start of this loop iteration; valid only if the disk is full
 }
 
 func (m *Manager) newWorker() *worker {
@@ -120,7 +121,9 @@ func (w *worker) drain(in *inbox) {
 	if w.out.Full != w.m.full.Load() {
 		w.m.full.Store(w.out.Full)
 	}
-	if !w.out.Full {
+	if w.out.Full {
+		w.spare = w.m.cfg.SpareBytes()
+	} else {
 		w.reserveUsed = 0
 	}
 	now := w.m.cfg.NowMS()
@@ -207,13 +210,23 @@ func (w *worker) step(list []message) int {
 	return len(list)
 }
 
+// essentialDrains is the spare space that only essential groups may use, in units of Config.DrainBytesMax.
+const essentialDrains = 4
+
 // usesReserve reports whether a leader's entries of the given size are allowed into the log's reserved space when the
 // disk is full. The metadata group's entries are always allowed, because a starting node waits for them and because
 // deleting a topic frees space. A new leader's empty first entry is always allowed, because the group cannot serve
-// reads without it. All other entries share an allowance, which equals the worker's share of DrainBytesMax and is
+// reads without it. Other entries first use the spare bytes, of which the last essentialDrains * DrainBytesMax
+// are kept for essential groups. Then they share an allowance, which equals the worker's share of DrainBytesMax and is
 // renewed each time the disk becomes full. This allowance lets record deletions commit even if all disks are full.
 func (w *worker) usesReserve(g *Group, size int64) bool {
 	if g.spec.Group == ids.MetadataGroup || size == 0 {
+		return true
+	}
+	if g.spec.Essential {
+		return size <= w.spare
+	}
+	if size <= w.spare-essentialDrains*w.m.cfg.DrainBytesMax {
 		return true
 	}
 	if w.reserveUsed+size > w.out.ProposeMax {
@@ -271,7 +284,10 @@ func (w *worker) processGroup(g *Group, now int64) {
 		clear(g.waiting)
 		g.waiting = g.waiting[:0]
 	}
+	full := w.out.Full
+	w.out.Full = full && !(g.spec.Essential && w.spare > 0)
 	err := g.rep.Process(now, &w.out)
+	w.out.Full = full
 	if w.out.Later {
 		w.out.Later = false
 		w.deferred = append(w.deferred, g)
