@@ -26,6 +26,9 @@ type Retention struct {
 	// Workers is how many replicas Round handles at a time, so that their commands and their syncs overlap. If Workers
 	// is 0 or 1, Round starts no goroutine. Set it before the first round.
 	Workers int
+	// Reserve is the Offloader's Config.Reserve. If it is set, the Offloader deletes the files that Retention cannot
+	// delete on a full disk. Set it before the first round.
+	Reserve *Reserve
 
 	commands, freed atomic.Int64
 }
@@ -47,7 +50,11 @@ func NewRetention(replicas Replicas, clock Clock, logger *slog.Logger) *Retentio
 
 // Stats returns the counters.
 func (t *Retention) Stats() RetentionStats {
-	return RetentionStats{Commands: t.commands.Load(), FreedBytes: t.freed.Load()}
+	s := RetentionStats{Commands: t.commands.Load(), FreedBytes: t.freed.Load()}
+	if t.Reserve != nil {
+		s.FreedBytes += t.Reserve.freed.Load()
+	}
+	return s
 }
 
 // Round enforces retention once on all replicas. Failures are logged, and the next call retries them.
@@ -56,7 +63,9 @@ func (t *Retention) Round(ctx context.Context) {
 	inParallel(t.Workers, len(list), func(i int) {
 		r := list[i]
 		err := t.Enforce(ctx, r)
-		if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
+		if hosting.IsDiskFull(err) && t.Reserve != nil {
+			t.Reserve.wanted.Store(true)
+		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
 			t.logger.Warn("retention failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
 		}
 	})
@@ -84,7 +93,9 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 			freed, err = r.Files.TruncateBefore(start)
 		}
 	}
-	if t.freed.Add(freed); hosting.NeedsRebuild(err) {
+	if err == nil {
+		t.freed.Add(freed)
+	} else if hosting.NeedsRebuild(err) {
 		r.ReportDamage(err)
 	}
 	return err

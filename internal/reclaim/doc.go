@@ -21,7 +21,8 @@
 //     stays in its segment, or that has expired, is not read at all.
 //   - Retention deletes only files that lie wholly below a log start that Raft has committed.
 //   - Damage never blocks the WAL. It is reported for repair, and only the damaged replica's entries may stay behind.
+//   - The space of the Reserve is used only to delete expired records, and never for copies of records.
 //   - An error from a replica that is being removed is ignored.
 //
-// Read next: offloader.go, pass.go, stage.go, deleteexpired.go, loop.go.
+// Read next: offloader.go, pass.go, stage.go, deleteexpired.go, reserve.go, loop.go.
 package reclaim

@@ -40,12 +40,15 @@ type Loop struct {
 	// failedWithRoom counts the offloading rounds that failed with store.ErrFailed although the disk was no longer
 	// full. Only the loop's goroutine uses it.
 	failedWithRoom int
+	// These are the times of the last log lines about a full disk and about any other failure.
+	loggedFull, loggedError time.Time
 }
 
 const (
-	retryPause        = time.Second // the pause after offloading has failed
-	failedWithRoomMax = 5           // above this value of Loop.failedWithRoom, the loop calls Node.Fail
-	growthMax         = 1           // the fastest assumed growth of the WAL, in bytes per nanosecond
+	retryPause        = time.Second     // the pause after offloading has failed
+	failedWithRoomMax = 5               // above this value of Loop.failedWithRoom, the loop calls Node.Fail
+	logEvery          = 5 * time.Minute // the shortest interval between two log lines about the same kind of failure
+	growthMax         = 1               // the fastest assumed growth of the WAL, in bytes per nanosecond
 )
 
 // StartLoop starts a goroutine that calls o.Round repeatedly. Until Close returns, no other goroutine may call o.Round.
@@ -85,11 +88,25 @@ func (l *Loop) run(ctx context.Context) {
 				l.cfg.Node.Fail(err)
 				return
 			}
-			l.cfg.Logger.Error("failed to reclaim disk space; will retry", "err", err)
+			l.report(err, time.Now())
 			pause = retryPause
 		}
 		l.offloader.freeImage(time.Now())
 		timer.Reset(pause)
+	}
+}
+
+// report logs a failed round, unless the same kind of failure was logged recently. A full disk is only a warning here,
+// because the node logs an error when it begins to refuse records.
+func (l *Loop) report(err error, now time.Time) {
+	level, text, last := slog.LevelError, "failed to reclaim disk space; will retry", &l.loggedError
+	if hosting.IsDiskFull(err) || errors.Is(err, wal.ErrDiskFull) {
+		level, last = slog.LevelWarn, &l.loggedFull
+		text = "the disk is too full to offload the WAL: shorten retention, delete records or topics, or add space"
+	}
+	if now.Sub(*last) >= logEvery {
+		*last = now
+		l.cfg.Logger.Log(context.Background(), level, text, "err", err)
 	}
 }
 

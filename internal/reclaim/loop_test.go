@@ -3,6 +3,8 @@ package reclaim
 import (
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -51,5 +53,19 @@ func TestPause(t *testing.T) {
 	}
 	if got := l.pause(); !f.Storage.WAL.Full() || got != l.cfg.Every {
 		t.Errorf("on a full disk (%v): %v", f.Storage.WAL.Full(), got)
+	}
+}
+
+// A failure that lasts is logged rarely, and a full disk neither counts as an error nor hides one.
+func TestReport(t *testing.T) {
+	var out strings.Builder
+	l := &Loop{cfg: LoopConfig{Logger: slog.New(slog.NewTextHandler(&out, nil))}}
+	start := time.Now()
+	for after := time.Duration(0); after < 2*logEvery; after += retryPause {
+		l.report(syscall.ENOSPC, start.Add(after))
+		l.report(syscall.EIO, start.Add(after))
+	}
+	if got := out.String(); strings.Count(got, "level=WARN") != 2 || strings.Count(got, "level=ERROR") != 2 {
+		t.Errorf("got:\n%s", got)
 	}
 }

@@ -46,6 +46,11 @@ type Config struct {
 	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and the space of all
 	// deleted records is freed. LowOnSpace may be nil.
 	LowOnSpace func() bool
+	// Reserve lets the Offloader delete expired records on a full disk. It may be nil.
+	Reserve *Reserve
+	// ImageBytesMax is the size of the largest segment that may be cached in memory, or 0 for no limit. The entries of
+	// a larger segment are read individually.
+	ImageBytesMax int64
 
 	// Workers is how many partitions are written and synced at a time. If it is 0 or 1, no goroutine is started.
 	Workers int
@@ -132,6 +137,9 @@ func (o *Offloader) Stats() Stats {
 // useImage makes later copy operations read WAL segment seq through an in-memory cache (wal.Image). If seq is 0, each
 // entry is read from the disk individually.
 func (o *Offloader) useImage(seq uint64) {
+	if most := o.cfg.ImageBytesMax; most > 0 && o.cfg.SegmentBytes > most {
+		seq = 0
+	}
 	if o.image.Turn(seq) {
 		o.imageUsed = time.Now()
 	}
@@ -167,7 +175,8 @@ func (o *Offloader) Round(ctx context.Context) error {
 		o.damagedCount, o.pinned = n, 0
 	}
 	log.SetLimit(o.cfg.BudgetBytes + o.pinned)
-	collectErr := o.collect(ctx)
+	o.cfg.Reserve.restore()
+	collectErr := errors.Join(o.freeExpired(), o.collect(ctx))
 	for left := int(log.Size()/o.cfg.SegmentBytes) + 2; o.excess() > 0 || log.Full(); {
 		if left <= 0 && o.roundPinned == 0 {
 			break // leave the segments written during this round to the next round

@@ -104,6 +104,20 @@ func TestSegmentIsReadOnce(t *testing.T) {
 	}
 }
 
+// A segment that is too large for the memory limit is offloaded without a copy in memory.
+func TestLargeSegmentIsNotCached(t *testing.T) {
+	f := newFixture(t, 64<<10)
+	r := f.Host(hostingtest.Spec(0))
+	f.Fill(r, 100, 1000)
+	f.offloader.cfg.ImageBytesMax = 32 << 10
+	f.exceedBudget()
+	must(t, f.offloader.Round(t.Context()))
+	if f.offloader.Stats().Entries == 0 || !f.offloader.imageUsed.IsZero() {
+		t.Errorf("%+v, segment cached at %v", f.offloader.Stats(), f.offloader.imageUsed)
+	}
+	f.Verify(r, 0, 100)
+}
+
 // Closed files fail a round, unless their replica is being removed.
 func TestRemovedReplicaIsNoFailure(t *testing.T) {
 	f := newFixture(t, 64<<10)
