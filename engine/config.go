@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -124,10 +125,10 @@ func (t Timeouts) tick() time.Duration { return time.Duration(t.scale()) * multi
 
 // WALConfig configures the write-ahead log that all partitions of a node share.
 type WALConfig struct {
-	SegmentBytes int64 // size of one WAL segment file; default 64 MiB
-	// BudgetBytes is the target size of the WAL; the default is 4 GiB. When the WAL reaches three quarters of the
-	// budget, the offloader starts to move the oldest segments' data to the partitions. Above the budget, clients are
-	// slowed down, so the WAL does not grow much beyond twice the budget.
+	SegmentBytes int64 // size of one WAL segment file; default 64 MiB, or less on a disk below 4 GiB
+	// BudgetBytes is the target size of the WAL. The default is an eighth of the disk, and at most 4 GiB. When the WAL
+	// reaches three quarters of the budget, the offloader starts to move the oldest segments' data to the partitions.
+	// Above the budget, clients are slowed down, so the WAL does not grow much beyond twice the budget.
 	BudgetBytes int64
 	// SpareSegments is the number of empty WAL segments that are created in advance; the default is 2. They are filled
 	// with zeros when the disk is not busy.
@@ -138,7 +139,8 @@ type WALConfig struct {
 	// MoveEvery is how often the offloader checks the size of a WAL that is near its budget; the default is 100 ms.
 	// While the WAL is far below the budget, the interval grows to at most one second.
 	MoveEvery time.Duration
-	// TailBytes is the size of the in-memory cache of the newest WAL entries; the default is 128 MiB.
+	// TailBytes is the size of the in-memory cache of the newest WAL entries. The default is an eighth of
+	// Limits.MemoryBytes, and at most 128 MiB.
 	TailBytes int64
 	// SharedBatchBytes is a threshold for a partition's mean batch size; the default is 12 KiB. At or above it, batches
 	// stay in the WAL segment where they were written. Below it, they are copied to the partition's own files.
@@ -153,8 +155,11 @@ type GossipConfig struct {
 
 // Limits bound the resources that clients and background work may use.
 type Limits struct {
-	RequestBytesMax int // largest size of one request; default 100 MiB
-	ConnectionsMax  int // most client connections at a time; default 10,000
+	// MemoryBytes is the amount of memory from which the node derives its budgets; see sizing.go. The default is the
+	// memory limit of the Go runtime; see MemoryLimit.
+	MemoryBytes     int64
+	RequestBytesMax int // largest size of one request; default 100 MiB, or less with little memory
+	ConnectionsMax  int // most client connections at a time; default 10,000, or fewer with little memory
 	// RetentionEvery is how often retention runs; the default is 30 s.
 	RetentionEvery time.Duration
 	// CatchUpBytesPerSecond limits the total rate at which the node sends snapshots and entries that are no longer in
@@ -173,13 +178,15 @@ func (c *Config) setDefaults() {
 	orDefault(&c.PeerTransport, TransportTCP)
 	orDefault(&c.Gossip.ProbeInterval, time.Duration(c.Timeouts.scale())*time.Second)
 	orDefault(&c.Gossip.NewsInterval, 500*time.Millisecond)
-	orDefault(&c.WAL.SegmentBytes, 64<<20)
-	orDefault(&c.WAL.BudgetBytes, 4<<30)
+	orDefault(&c.WAL.SegmentBytes, segmentBytesDefault)
+	orDefault(&c.WAL.BudgetBytes, budgetBytesDefault)
 	orDefault(&c.WAL.SpareSegments, 2)
 	orDefault(&c.WAL.MoveEvery, 100*time.Millisecond)
-	orDefault(&c.WAL.TailBytes, 128<<20)
-	orDefault(&c.Limits.RequestBytesMax, 100<<20)
-	orDefault(&c.Limits.ConnectionsMax, 10_000)
+	orDefault(&c.Limits.MemoryBytes, debug.SetMemoryLimit(-1))
+	memory := c.memory()
+	orDefault(&c.WAL.TailBytes, memory.tail)
+	orDefault(&c.Limits.RequestBytesMax, memory.kafka.FrameBytesMax)
+	orDefault(&c.Limits.ConnectionsMax, memory.kafka.ConnectionsMax)
 	orDefault(&c.Limits.RetentionEvery, 30*time.Second)
 	orDefault(&c.Limits.CatchUpBytesPerSecond, 256<<20)
 	orDefault(&c.Scrub.BytesPerSecond, 4<<20)
@@ -200,6 +207,8 @@ func (c *Config) setDefaults() {
 		c.BootTime = bootTime
 	}
 }
+
+func (c *Config) memory() memoryBudgets { return divideMemory(c.Limits.MemoryBytes) }
 
 func orDefault[T comparable](p *T, v T) {
 	var zero T
@@ -235,7 +244,7 @@ func (c *Config) validate() error {
 		value int64
 	}{
 		{"WAL segment bytes", c.WAL.SegmentBytes}, {"WAL spare segments", int64(c.WAL.SpareSegments)},
-		{"WAL tail bytes", c.WAL.TailBytes},
+		{"WAL tail bytes", c.WAL.TailBytes}, {"memory bytes", c.Limits.MemoryBytes},
 		{"gossip probe interval", int64(c.Gossip.ProbeInterval)},
 		{"gossip news interval", int64(c.Gossip.NewsInterval)},
 		{"WAL shared batch bytes", c.WAL.SharedBatchBytes},

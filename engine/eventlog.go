@@ -20,7 +20,9 @@ func newWakeups() wakeups {
 }
 
 // metadataChanged is called after every change of the metadata. It must not block.
-func (w wakeups) metadataChanged(_ *metadata.Image, changes []metadata.Change) {
+func (n *Node) metadataChanged(img *metadata.Image, changes []metadata.Change) {
+	n.replicas.NoteDraining(img.Brokers(), n.dir.Node)
+	w := n.wake
 	w.reconciler.Notify()
 	for i := range changes {
 		if k := changes[i].Kind; k == metadata.ReplicasSet || k == metadata.MetaReplicasSet {

@@ -1,10 +1,12 @@
 package engine
 
 import (
+	"context"
 	"path"
 	"syscall"
 	"time"
 
+	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
@@ -22,6 +24,8 @@ const (
 	lowSpaceSegments = 16
 	// settleTime is how long a shared segment's live bytes must be unchanged before its unused ranges are freed.
 	settleTime = 3 * time.Second
+	// reserveDivisor divides the WAL segment size to give the size of reclaim.Reserve.
+	reserveDivisor = 4
 )
 
 // stagedMax returns how many partitions may keep their files open while data is offloaded from the WAL. Each partition
@@ -34,11 +38,47 @@ func stagedMax() int {
 	return int(min(max(files.Cur/16, 1), 4096))
 }
 
+// spareBytes implements multiraft.Config.SpareBytes. Three quarters of a segment are kept for freeing space: half a
+// segment for the entries that the offloader rewrites, and the rest for deletions, metadata and elections.
+func (n *Node) spareBytes() int64 { return n.log.Room() - n.cfg.WAL.SegmentBytes*3/4 }
+
 // startRetention starts the goroutine that enforces retention.
 func (n *Node) startRetention() {
 	n.retention = reclaim.NewRetention(n.replicas, n.raft, n.logger)
 	n.retention.Workers = reclaimWorkers
-	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, n.retention.Round).Close)
+	n.retention.Reserve = &reclaim.Reserve{FS: n.cfg.FS, Dir: n.dir.Path,
+		Bytes: n.cfg.WAL.SegmentBytes / reserveDivisor}
+	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, func(ctx context.Context) {
+		if n.peers != nil && n.log.Full() {
+			for _, peer := range n.meta.OtherNodes() {
+				n.adoptLogStarts(ctx, peer)
+			}
+		}
+		n.retention.Round(ctx)
+	}).Close)
+}
+
+// adoptTimeout bounds the time for adopting the log starts of one node.
+const adoptTimeout = 5 * time.Second
+
+// adoptLogStarts advances the log starts of the local replicas to those of their leader, if the given node leads them.
+// A follower with a full disk falls behind, so it never receives the commands that would let it free its disk. Errors
+// are ignored, because the next round of retention tries again.
+func (n *Node) adoptLogStarts(ctx context.Context, peer ids.NodeID) {
+	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
+	defer cancel()
+	sizes, _ := n.peers.Client.Sizes(ctx, peer)
+	for _, t := range sizes.Topics {
+		for p, start := range t.Starts {
+			r := n.replicas.Directory.ByID(t.Topic, ids.Partition(p))
+			if r == nil || start <= r.Offsets().LogStart {
+				continue
+			}
+			if leader, _ := r.Leader(); leader == peer {
+				_ = r.Group.Call(ctx, func() { r.AdoptStart(start) })
+			}
+		}
+	}
 }
 
 // startOffloader starts the goroutine that moves old data out of the WAL to keep the WAL within its size budget.
@@ -47,7 +87,7 @@ func (n *Node) startOffloader() {
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
-		CompactMetadata: n.meta.Compact,
+		CompactMetadata: n.meta.Compact, Reserve: n.retention.Reserve, ImageBytesMax: n.cfg.memory().image,
 
 		Shared: n.storage.Shared, SharedBatchBytes: n.cfg.WAL.SharedBatchBytes,
 		MayShare:   func() bool { return node.meta.Image().Level() >= metadata.LevelShared },

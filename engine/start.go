@@ -44,6 +44,8 @@ const (
 	quietTicks = 25
 	// inflightBytes limits the unacknowledged bytes that a leader sends to one replica on a LAN.
 	inflightBytes = 8 << 20
+	// messageBytes limits the total size of the entries in one Raft message, unless the message has only one entry.
+	messageBytes = 256 << 10
 	// entryBytesMax limits the size of one record batch, even if max.message.bytes is larger. Two batches of this size
 	// fit into one message to a peer.
 	entryBytesMax = 32 << 20
@@ -59,6 +61,7 @@ const (
 // so it may take seconds. If Open fails, it leaves no goroutine running. Errors: ErrConfig, ErrUnformatted, ErrForeign,
 // ErrNewer, ErrWiped, wal.ErrCorrupt, vfs.ErrLocked, and errors from listening on the configured addresses.
 func Open(c Config) (*Node, error) {
+	given := c.WAL
 	c.setDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -67,6 +70,7 @@ func Open(c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.fitDisk(given, dir)
 	n := newNode(c, dir)
 	report := lifecycle.Every(progressInterval, func(context.Context) {
 		n.logger.Info("starting", "now", n.life.Progress())
@@ -81,6 +85,7 @@ func Open(c Config) (*Node, error) {
 		}
 	}
 	n.life.SetServing(true)
+	n.logSizing()
 	n.logger.Info("serving", "cluster", dir.ClusterID, "kafka", n.KafkaAddr(), "admin", n.AdminAddr())
 	return n, nil
 }
@@ -93,7 +98,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n.life = lifecycle.NewState(n.logger)
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
-		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.wake.metadataChanged}), Now: c.Now,
+		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.metadataChanged}), Now: c.Now,
 		Static:   map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
 		OnDamage: func(err error) { n.repairer.Report(ids.MetadataGroup, err) },
 	}
@@ -114,7 +119,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 				Rack: c.Rack,
 			},
 			ProbeInterval: c.Gossip.ProbeInterval, NewsInterval: c.Gossip.NewsInterval,
-			Image: meta.State.Image, Events: n.events, Log: c.Log,
+			Image: meta.State.Image, Events: n.events, Log: c.Log, QueueBytesMax: c.memory().peerQueue,
 		})
 		meta.Forwarder = n.peers.Client
 	}
@@ -189,6 +194,7 @@ func (n *Node) openLog() error {
 		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir), Cache: store.NewCache(0),
 		Logger: n.logger,
 	}
+	n.storage.FileBytesMax = fileBytesMax(n.cfg.FS, n.storage.Dir)
 	n.storage.Shared, err = store.NewShared(log, n.storage.FS, n.storage.Dir)
 	n.repairer.Attach(n.storage)
 	return err
@@ -225,14 +231,18 @@ func (n *Node) batchBytesMax() int64 {
 }
 
 func (n *Node) openRaft() (err error) {
-	experiment, now := n.cfg.Experiment, n.cfg.Now
+	experiment, now, memory := n.cfg.Experiment, n.cfg.Now, n.cfg.memory()
 	cfg := multiraft.Config{
 		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.cfg.WAL.TailBytes,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
+		Workers: n.workers(), MailboxBytesMax: memory.mailbox, ReadAheadBytesMax: memory.readAhead,
+		SpareBytes: n.spareBytes,
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
 			// A network with a longer round-trip time needs more bytes in flight.
 			InflightBytesMax: int64(n.cfg.Timeouts.scale()) * inflightBytes,
+			// A message that arrives just before the disk is full must fit into the reserved segment.
+			MessageBytesMax: min(messageBytes, n.cfg.WAL.SegmentBytes/4),
 		},
 		// An entry that is larger than a segment would make the WAL fail.
 		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())),
@@ -372,13 +382,11 @@ func (n *Node) serve() (err error) {
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)
 	n.onClose(n.admin.Close) // registered a second time, to close before the components that it queries
-	raft := n.raft
-	n.front, err = kafka.Serve(kafka.Config{
-		Listener: n.listener, Backend: n.backend, Groups: n.groups, Log: n.logger,
-		FrameBytesMax: n.cfg.Limits.RequestBytesMax, ConnectionsMax: n.connectionsMax(),
-		NowMS: func() int64 { return raft.Clock().Now },
-	})
-	if err != nil {
+	raft, front := n.raft, n.cfg.memory().kafka
+	front.Listener, front.Backend, front.Groups, front.Log = n.listener, n.backend, n.groups, n.logger
+	front.FrameBytesMax, front.ConnectionsMax = n.cfg.Limits.RequestBytesMax, n.connectionsMax()
+	front.NowMS = func() int64 { return raft.Clock().Now }
+	if n.front, err = kafka.Serve(front); err != nil {
 		return fmt.Errorf("start the Kafka server: %w", err)
 	}
 	n.onClose(n.front.Close)

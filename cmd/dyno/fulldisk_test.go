@@ -40,6 +40,7 @@ func TestLongFullDisk(t *testing.T) {
 	w.mark()
 	w.awaitAll(ctx) // records that were produced while the disk was full
 	t.Logf("every partition took records again after %v", w.sinceMark().Round(time.Millisecond))
+	b.await(ctx, "it drops appends", func() bool { return b.metric(ctx, "dyno_raft_no_room_total") > 0 })
 	b.awaitReady() // it serves reads
 
 	if err := os.Remove(ballast); err != nil {

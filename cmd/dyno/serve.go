@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"time"
 
 	"dyno/engine"
@@ -86,6 +87,7 @@ func (fl *serveFlags) serve(ctx context.Context, f nodeconfig.File, log *slog.Lo
 	} else if err != nil {
 		c.Log.Warn("starting without the backup", "err", err)
 	}
+	debug.SetMemoryLimit(engine.MemoryLimit())
 	err = runServe(ctx, c)
 	if errors.Is(err, engine.ErrConfig) && fl.config != "" {
 		return usageError("%s: %w", fl.config, err)

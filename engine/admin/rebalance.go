@@ -58,4 +58,6 @@ type Sizes struct {
 type TopicSizes struct {
 	Topic ids.TopicID `json:"topic"`
 	Bytes []int64     `json:"bytes"` // indexed by partition; 0 if the node has no replica
+	// Starts holds the log start offsets, indexed like Bytes. A node with an older dyno omits them.
+	Starts []ids.Offset `json:"starts,omitempty"`
 }

@@ -44,6 +44,17 @@ func (x *hotIndex) after(p hotPos) ids.Offset {
 	return x.end
 }
 
+// AdoptStart advances the log start to an offset that another replica has reached by applying a committed command. It
+// lets a replica that cannot receive the command delete its expired records. The log start does not pass the end of the
+// applied records. Only the goroutine that calls Apply may call AdoptStart.
+func (p *Partition) AdoptStart(start ids.Offset) {
+	p.applying.Lock()
+	defer p.applying.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.setStart(min(start, p.index.end))
+}
+
 // Expired finds the applied entries whose records are all below the log start offset. These entries need not be kept.
 // It returns the index of the last such entry and the offset after their records. ok is false if the log start offset
 // lies within the cold tier. Expired is safe for concurrent use and waits for a running Apply.

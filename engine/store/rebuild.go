@@ -34,7 +34,10 @@ func Rebuild(o Options) (*Log, error) {
 	if err := firstError(l.makeDir(), l.finishReplacement()); err != nil {
 		return nil, err
 	}
-	return l, l.forEachName(true, l.fs.Remove)
+	if err := l.forEachName(true, l.fs.Remove); err != nil {
+		return nil, err
+	}
+	return l, nil
 }
 
 // Replace closes a log that Rebuild has returned, and durably puts its checkpointed files in the place of the old log.

@@ -128,12 +128,12 @@ func (m *Manager) RemoveDamaged(wanted map[ids.GroupID]ids.ReplicaID, failed fun
 }
 
 // ReportDamage passes an error from reading or writing the replica's data to Config.OnDamage. It does not block.
-func (r *Replica) ReportDamage(err error) { r.report(err) }
+func (r *Replica) ReportDamage(err error) { r.manager.cfg.report(r.group, err) }
 
 // unreadable reports damage that keeps a peer from catching up. The peer waits for the repair, and the replica runs on.
 func (r *Replica) unreadable(err error) bool {
 	if IsDamage(err) {
-		r.report(err)
+		r.ReportDamage(err)
 	}
 	return IsDamage(err)
 }

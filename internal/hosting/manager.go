@@ -66,6 +66,8 @@ type Manager struct {
 	parkedFull     atomic.Uint64
 	damagedAtStart map[ids.GroupID]wal.Run // the groups with damaged entries in the WAL that were not opened yet
 
+	draining atomic.Pointer[[]ids.NodeID] // nil unless another node is draining; see NoteDraining
+
 	mu      sync.Mutex // guards byGroup and damaged
 	byGroup map[ids.GroupID]*Replica
 	damaged map[ids.GroupID]*Damaged
@@ -99,8 +101,7 @@ func (m *Manager) Open(s Spec) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Replica{Name: s.Name, Topic: s.Topic, Number: s.Number, Files: files}
-	r.report = func(err error) { m.cfg.report(group, err) }
+	r := &Replica{Name: s.Name, Topic: s.Topic, Number: s.Number, Files: files, manager: m, group: group}
 	if err := m.start(r, &s); err != nil {
 		return nil, errors.Join(err, files.Close())
 	}
@@ -134,7 +135,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	spec := multiraft.Spec{
 		Group: p.Group, Replica: p.On(m.cfg.Node), Members: Members(p.Replicas),
 		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
-		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r},
+		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r}, Essential: KeepsGroups(s.Name),
 		Heads: m.heads(p.Group, remains), Unreadable: r.unreadable,
 	}
 	if spec.Since > 0 {
@@ -180,7 +181,7 @@ func (r *Replica) Update(s Spec) {
 	r.SetMembers(s.Placement.Replicas)
 	r.SetSites(s.Sites)
 	r.SetSettings(s.Settings)
-	r.Files.SetFileLimits(s.Settings.SegmentBytes, s.Settings.FileMS())
+	r.Files.SetFileLimits(r.manager.cfg.Storage.fileBytes(&s.Settings), s.Settings.FileMS())
 }
 
 // AwaitReplay waits until a replica without peers has become leader and has applied its log. Until then, the high

@@ -34,12 +34,13 @@ type Replica struct {
 	// Only the goroutine that tracks the in-sync replicas may use Leadership.
 	Leadership Leadership
 
+	manager *Manager
 	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // the node of each replica, including joining and leaving ones
 	inSync  atomic.Pointer[[]ids.NodeID]                 // the nodes that are in sync; nil before SetInSync
 	sites   atomic.Pointer[replica.Sites]
 	removed atomic.Bool // set before any data is deleted, and before the replica is closed for a repair
 
-	report     func(error)           // see ReportDamage
+	group      ids.GroupID           // the id of Group, which may report damage before the field Group is set
 	closeCause atomic.Pointer[error] // see RequestClose
 
 	// The goroutine that calls Manager.Open and Manager.Remove owns the fields below.
@@ -68,6 +69,9 @@ func (r *Replica) Append(a *partition.Append) error {
 	}
 	if err := r.checkSites(); err != nil {
 		return err
+	}
+	if draining := r.manager.draining.Load(); draining != nil && r.dependsOn(*draining) {
+		return errMajorityDraining
 	}
 	if a.Wait == replica.WaitCommit {
 		least := r.Settings().MinInsyncReplicas
@@ -106,7 +110,7 @@ func (r *Replica) CheckpointState() []byte {
 func (r *Replica) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 	res, err := r.Partition.Read(args)
 	if IsDamage(err) && !r.Removed() {
-		r.report(err)
+		r.ReportDamage(err)
 		// The damage may be in a later batch, so try the first batch alone. Consumers then get every intact batch.
 		first := args
 		first.MaxBytes, first.One = 0, true
@@ -137,7 +141,7 @@ func (r *Replica) readError(err error) error {
 		return fmt.Errorf("%w: partition was deleted during the read: %v", kafka.ErrUnknownTopic, err)
 	}
 	if IsDamage(err) {
-		r.report(err)
+		r.ReportDamage(err)
 		return fmt.Errorf("%w: %w", replica.ErrDamaged, err)
 	}
 	return err

@@ -23,6 +23,8 @@ type Storage struct {
 	Cache  *store.Cache  // the open files of all partitions
 	Shared *store.Shared // lets the files refer to shared segments of the WAL; may be nil
 	Logger *slog.Logger
+	// FileBytesMax limits the size of a partition's files, even if segment.bytes is larger. 0 means no limit.
+	FileBytesMax int64
 }
 
 // PartitionDir returns the directory of a partition's files.
@@ -35,17 +37,32 @@ func (s *Storage) FileOptions(t ids.TopicID, p ids.Partition) store.Options {
 	return store.Options{FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Shared: s.Shared}
 }
 
+// RebuildFiles returns empty files that can replace the files of a partition; see store.Rebuild.
+func (s *Storage) RebuildFiles(t ids.TopicID, p ids.Partition, settings *partition.Settings) (*store.Log, error) {
+	opts := s.FileOptions(t, p)
+	opts.FileBytes, opts.FileMS = s.fileBytes(settings), settings.FileMS()
+	return store.Rebuild(opts)
+}
+
 // OpenFiles opens the files of a partition whose Raft group is g. The files must hold every entry that was truncated
 // from the front of the group's WAL stream.
 func (s *Storage) OpenFiles(
 	t ids.TopicID, p ids.Partition, g ids.GroupID, settings *partition.Settings,
 ) (*store.Log, error) {
 	opts := s.FileOptions(t, p)
-	opts.FileBytes, opts.FileMS = settings.SegmentBytes, settings.FileMS()
+	opts.FileBytes, opts.FileMS = s.fileBytes(settings), settings.FileMS()
 	if info, ok := s.WAL.Info(uint64(g)); ok && info.First > 0 {
 		opts.AtLeast = ids.LogIndex(info.First) - 1
 	}
 	return store.Open(opts)
+}
+
+// fileBytes returns the size at which a partition begins a new file.
+func (s *Storage) fileBytes(settings *partition.Settings) int64 {
+	if s.FileBytesMax > 0 {
+		return min(settings.SegmentBytes, s.FileBytesMax)
+	}
+	return settings.SegmentBytes
 }
 
 // RemoveFiles deletes the files of a partition that is not open.

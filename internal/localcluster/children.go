@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 	"time"
 
+	"dyno/engine"
 	"dyno/internal/exitcode"
 )
 
@@ -49,6 +51,9 @@ func (c *children) start(exe string, n nodeDir, flags ...string) error {
 	}
 	k := &child{node: n, logStart: info.Size(), ended: make(chan struct{})}
 	k.cmd = exec.Command(exe, append([]string{"serve", "--config", n.config}, flags...)...)
+	if limit := engine.MemoryLimit(); limit < math.MaxInt64 { // the nodes share the limit
+		k.cmd.Env = append(os.Environ(), fmt.Sprint("GOMEMLIMIT=", limit/int64(cap(c.deaths))))
+	}
 	k.cmd.Stdout, k.cmd.Stderr = log, log
 	k.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := k.cmd.Start(); err != nil {

@@ -116,11 +116,11 @@ type Gossip struct {
 
 // WAL configures the write-ahead log; see engine.WALConfig.
 type WAL struct {
-	SegmentBytes int64 `yaml:"segment_bytes,omitempty" doc:"size of a WAL segment (default 64 MiB)"`
-	BudgetBytes  int64 `yaml:"budget_bytes,omitempty" doc:"target WAL size; overload can double it (default 4 GiB)"`
+	SegmentBytes int64 `yaml:"segment_bytes,omitempty" doc:"size of a WAL segment (default up to 64 MiB)"`
+	BudgetBytes  int64 `yaml:"budget_bytes,omitempty" doc:"target WAL size (default 1/8 of the disk, up to 4 GiB)"`
 
 	SpareSegments int   `yaml:"spare_segments,omitempty" doc:"number of preallocated segments (default 2)"`
-	TailBytes     int64 `yaml:"tail_bytes,omitempty" doc:"memory for caching the newest entries (default 128 MiB)"`
+	TailBytes     int64 `yaml:"tail_bytes,omitempty" doc:"cache of the newest entries (default up to 128 MiB)"`
 
 	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"minimum batch size for sharing (default 12 KiB)"`
 
@@ -137,8 +137,8 @@ type Scrub struct {
 
 // Limits bounds the resources of a node; see engine.Limits.
 type Limits struct {
-	RequestBytesMax int `yaml:"request_bytes_max,omitempty" doc:"largest client request (default 100 MiB)"`
-	ConnectionsMax  int `yaml:"connections_max,omitempty" doc:"limit on client connections (default 10000)"`
+	RequestBytesMax int `yaml:"request_bytes_max,omitempty" doc:"largest client request (default up to 100 MiB)"`
+	ConnectionsMax  int `yaml:"connections_max,omitempty" doc:"limit on client connections (default up to 10000)"`
 
 	RetentionEvery time.Duration `yaml:"retention_every,omitempty" doc:"retention check interval (default 30s)"`
 	// CatchUp is a pointer because 0 means unlimited, while an omitted key selects the default.

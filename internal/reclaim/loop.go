@@ -10,6 +10,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/wal"
 )
 
 // Node is the part of the broker that a Loop needs in order to handle an offloading failure.

@@ -63,13 +63,13 @@ func (r *Rebalancer) collectSizes(ctx context.Context) sizes {
 func (r *Rebalancer) LocalSizes() admin.Sizes {
 	s := admin.Sizes{Free: r.Dir.Free()}
 	for _, t := range r.Meta.Image().Topics() {
-		list := make([]int64, len(t.Partitions))
+		list, starts := make([]int64, len(t.Partitions)), make([]ids.Offset, len(t.Partitions))
 		for p := range list {
 			if local := r.Replicas.Directory.ByID(t.ID, ids.Partition(p)); local != nil {
-				list[p] = local.Bytes()
+				list[p], starts[p] = local.Bytes(), local.Offsets().LogStart
 			}
 		}
-		s.Topics = append(s.Topics, admin.TopicSizes{Topic: t.ID, Bytes: list})
+		s.Topics = append(s.Topics, admin.TopicSizes{Topic: t.ID, Bytes: list, Starts: starts})
 	}
 	return s
 }

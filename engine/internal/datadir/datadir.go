@@ -247,7 +247,8 @@ func createHome(disk vfs.FS, home string) error {
 			return err
 		}
 	}
-	log, err := wal.Open(wal.Options{FS: disk, Dir: path.Join(home, WALDir)})
+	// The node chooses its segment size when it starts, so any segment that this WAL prepares has the minimum size.
+	log, err := wal.Open(wal.Options{FS: disk, Dir: path.Join(home, WALDir), SegmentBytes: 64 << 10})
 	if err != nil {
 		return err
 	}

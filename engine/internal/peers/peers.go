@@ -41,6 +41,8 @@ type Config struct {
 	TLS     *tls.Config // nil for plain TCP
 	GRPC    bool        // Raft's messages use gRPC streams instead of TCP frames
 	Stock   bool        // gRPC uses the standard protobuf marshalling
+	// QueueBytesMax limits the messages that are queued for one peer. If it is 0, the transport's default applies.
+	QueueBytesMax int64
 
 	// Self holds the addresses, the rack and the incarnation that gossip publishes. Start adds the node's identity.
 	Self                        gossip.Info
@@ -124,7 +126,7 @@ func (p *Peers) startTCP(l net.Listener) error {
 	grpctransport.Refuse(p.rpc)
 	t, err := tcp.New(tcp.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Listener: p.mux.frames,
-		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log,
+		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log, QueueBytesMax: p.cfg.QueueBytesMax,
 	})
 	if err == nil {
 		p.Transport, p.stats = t, t.Stats
@@ -138,6 +140,7 @@ func (p *Peers) startGRPC(l net.Listener) error {
 	p.mux = newPortMux(l, p.cfg.Log, func(c net.Conn) { tcp.Refuse(c, dir.Node) })
 	cfg := grpctransport.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Addr: p.Addr, Dial: p.Dial, Stock: p.cfg.Stock, Log: p.cfg.Log,
+		QueueBytesMax: min(p.cfg.QueueBytesMax, transport.QueueBytesMax),
 	}
 	p.rpc = grpc.NewServer(grpctransport.ServerOptions(cfg)...)
 	t, err := grpctransport.New(cfg)

@@ -34,9 +34,11 @@ func (j *job) abandonRebuild() {
 func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more bool, err error) {
 	s := r.storage.Load()
 	if j.files == nil {
-		opts := s.FileOptions(t.topic, t.number)
-		opts.FileBytes, opts.FileMS = j.settings.SegmentBytes, j.settings.FileMS()
-		if err := t.change(func() (err error) { j.files, err = store.Rebuild(opts); return err }); err != nil {
+		err := t.change(func() (err error) {
+			j.files, err = s.RebuildFiles(t.topic, t.number, &j.settings)
+			return err
+		})
+		if err != nil {
 			return false, err
 		}
 		j.begun = false

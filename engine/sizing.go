@@ -1,0 +1,161 @@
+package engine
+
+import (
+	"math"
+	"math/bits"
+	"path"
+	"runtime/debug"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"dyno/engine/internal/datadir"
+	"dyno/engine/kafka"
+	"dyno/engine/multiraft"
+	"dyno/wal/vfs"
+)
+
+// This file derives a node's budgets from its memory limit and from the size of its disk. Each budget has a fixed
+// maximum, which applies on a large machine. docs/node.md lists the results.
+
+// heapPercent is the share of a cgroup's memory limit that the Go runtime may use. The cgroup is also charged for the
+// program's code, for socket buffers and for dirty pages.
+const heapPercent = 85
+
+// MemoryLimit returns the bytes of memory that the Go runtime of this process should use at most: GOMEMLIMIT or 85 % of
+// the limit of the process's cgroup, whichever is lower. It returns math.MaxInt64 if there is no limit. A program that
+// runs a node should pass the result to debug.SetMemoryLimit before it calls Open.
+func MemoryLimit() int64 { return memoryLimit(debug.SetMemoryLimit(-1), memlimit.FromCgroup) }
+
+func memoryLimit(runtimeLimit int64, cgroupLimit func() (uint64, error)) int64 {
+	bytes, err := cgroupLimit()
+	if err != nil { // the process is in no cgroup, or its cgroup has no limit
+		return runtimeLimit
+	}
+	return min(runtimeLimit, int64(min(bytes, math.MaxInt64)/100*heapPercent))
+}
+
+// memoryMin is the lowest memory limit from which budgets are derived. A node cannot keep to a lower limit.
+const memoryMin = 64 << 20
+
+// memoryBudgets divides a node's memory limit among the buffers that grow with the load. The shares add up to less than
+// the limit, because the garbage collector needs room, and because the memory for each partition has no budget.
+type memoryBudgets struct {
+	tail      int64 // the cache of the newest entries; during startup, the cache of entry heads
+	image     int64 // the offloader's copy of one segment
+	workers   int   // the number of Raft workers
+	mailbox   int64 // for each Raft worker
+	readAhead int64 // for each Raft worker
+	peerQueue int64 // for each peer
+	kafka     kafka.Config
+}
+
+func divideMemory(limit int64) memoryBudgets {
+	share := func(divisor, most int64) int64 { return max(1, min(max(limit, memoryMin)/divisor, most)) }
+	workers := share(256<<20, int64(multiraft.DefaultWorkers()))
+	b := memoryBudgets{
+		tail: share(8, 128<<20), image: share(6, math.MaxInt64), peerQueue: share(16, 64<<20),
+		workers: int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
+		kafka: kafka.Config{
+			BrokerBytesMax: share(8, 1<<30), InflightBytesMax: share(32, 64<<20), Acks0BytesMax: share(32, 16<<20),
+			FetchBrokerBytesMax: share(8, 1<<30), FetchBytesMax: int(share(64, 55<<20)),
+			FrameBytesMax: int(share(8, 100<<20)), DecodersMax: int(share(512<<20, math.MaxInt32)),
+			ConnectionsMax: int(share(256<<10, 10_000)), SlabBytes: int(max(16<<10, share(8<<10, 256<<10))),
+		},
+	}
+	if limit < math.MaxInt64 {
+		b.kafka.UnsentBytesMax = int(max(64<<10, share(4<<10, math.MaxInt32)))
+	}
+	return b
+}
+
+const (
+	segmentBytesDefault = 64 << 20
+	budgetBytesDefault  = 4 << 30
+	// A small disk is divided into budgetsPerDisk WAL budgets, into at least segmentsPerDisk segments of at least
+	// segmentBytesMin, and into filesPerDisk partition files of at least fileBytesMin.
+	budgetsPerDisk  = 8
+	segmentsPerDisk = 64
+	filesPerDisk    = 128
+	segmentBytesMin = 4 << 20
+	fileBytesMin    = 1 << 20
+)
+
+// fitDisk lowers the default segment size and WAL budget if the WAL's disk is small. The argument given holds the
+// values that the operator has set, which fitDisk does not change.
+func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
+	walDir := path.Join(dir.Home(), datadir.WALDir)
+	disk := diskBytes(c.FS, walDir)
+	if given.SegmentBytes == 0 {
+		fitting := int64(1) << (bits.Len64(uint64(max(disk/segmentsPerDisk, segmentBytesMin))) - 1)
+		// Segments never shrink by default, because the WAL may hold an entry that needs a segment of the old size.
+		for fitting < segmentBytesDefault && fitting < storedSegmentBytes(c.FS, walDir) {
+			fitting *= 2
+		}
+		c.WAL.SegmentBytes = min(c.WAL.SegmentBytes, fitting)
+	}
+	segment := c.WAL.SegmentBytes
+	fitting := min(budgetBytesDefault, max(2*segment, disk/budgetsPerDisk))
+	if given.BudgetBytes == 0 {
+		c.WAL.BudgetBytes = fitting
+	} else if given.BudgetBytes > max(fitting, disk/2) {
+		c.Log.Warn("wal.budget_bytes is too large for the disk: the WAL can fill the disk although its records have "+
+			"expired; lower the value, or remove the key to get the default",
+			"node", dir.Node, "budget_bytes", given.BudgetBytes, "disk_bytes", disk, "default", fitting)
+	}
+}
+
+// workers returns the number of Raft workers. When the disk becomes full, each worker may still append a batch to the
+// reserved segment, so the small segments of a small disk allow fewer workers.
+func (n *Node) workers() int {
+	workers := n.cfg.memory().workers
+	if n.storage.FileBytesMax > 0 {
+		return min(workers, int(max(1, n.cfg.WAL.SegmentBytes/segmentBytesMin)))
+	}
+	return workers
+}
+
+// fileBytesMax returns the limit on the size of a partition's files in dir, or 0 if the disk is large enough for any
+// segment.bytes. Retention deletes only whole files, so on a small disk large files would leave it nothing to delete.
+func fileBytesMax(fs vfs.FS, dir string) int64 {
+	disk := diskBytes(fs, dir)
+	if disk >= budgetsPerDisk*budgetBytesDefault {
+		return 0
+	}
+	return max(fileBytesMin, disk/filesPerDisk)
+}
+
+// diskBytes returns the capacity of the file system that holds dir, or math.MaxInt64 if the capacity is unknown.
+func diskBytes(fs vfs.FS, dir string) int64 {
+	if sizer, ok := fs.(vfs.Sizer); ok {
+		if size, err := sizer.Size(dir); err == nil && size > 0 {
+			return size
+		}
+	}
+	return math.MaxInt64
+}
+
+// storedSegmentBytes returns the size of the largest segment of the WAL in dir. It ignores errors, which opening the
+// WAL reports.
+func storedSegmentBytes(fs vfs.FS, dir string) (largest int64) {
+	names, _ := fs.List(dir)
+	for _, name := range names {
+		if path.Ext(name) == ".wal" {
+			size, _ := fs.Stat(path.Join(dir, name))
+			largest = max(largest, size)
+		}
+	}
+	return largest
+}
+
+// logSizing logs the budgets that the machine has lowered, so that an operator need not compute them.
+func (n *Node) logSizing() {
+	c := &n.cfg
+	if c.Limits.MemoryBytes < math.MaxInt64 {
+		n.logger.Info("sized for the memory limit", "limit_bytes", c.Limits.MemoryBytes, "tail_bytes", c.WAL.TailBytes,
+			"request_bytes_max", c.Limits.RequestBytesMax, "connections_max", c.Limits.ConnectionsMax)
+	}
+	if n.storage.FileBytesMax > 0 {
+		n.logger.Info("sized for a small disk", "budget_bytes", c.WAL.BudgetBytes, "segment_bytes", c.WAL.SegmentBytes,
+			"partition_file_bytes_max", n.storage.FileBytesMax)
+	}
+}
