@@ -170,3 +170,14 @@ func TestPatience(t *testing.T) {
 		t.Errorf("after Close: %v", err)
 	}
 }
+
+// The caller must be able to tell a node without the Report call from a node that is down.
+func TestReportOfAnOlderNode(t *testing.T) {
+	c := pair(t, fake{})
+	if _, err := c.Report(t.Context(), 7); !errors.Is(err, ErrNoReport) {
+		t.Errorf("an older node: %v", err)
+	}
+	if _, err := c.Report(t.Context(), 8); !errors.Is(err, ErrUnreachable) || errors.Is(err, ErrNoReport) {
+		t.Errorf("an unknown node: %v", err)
+	}
+}

@@ -1,6 +1,6 @@
 // Package admin implements the RPCs between nodes that are not Raft messages. It runs over gRPC on the peer port.
 //
-// There are eight calls:
+// These are the calls:
 //
 //   - Hello: a starting node introduces itself and learns whether the cluster knows its id. The response also carries
 //     the highest cluster feature level that the responder supports, so Hello also serves to probe nodes.
@@ -10,6 +10,7 @@
 //   - Elect: a node asks a node with a replica of a partition to transfer leadership to the preferred replica.
 //   - Rebalance: a node asks the controller to plan a rebalance and, unless it is a dry run, to start the rebalance.
 //   - Sizes: the controller asks a node for the sizes of its replicas and its free disk space, as input to a plan.
+//   - Report: a node asks another node for its state, in order to show the health of the cluster.
 //   - Lose: a node forwards an operator's request to recover from the permanent loss of nodes. The response lists the
 //     data that may be lost.
 //   - Outline: a node that restores a replica's record batches from a backup asks another replica for the remaining

@@ -37,7 +37,7 @@ func Register(s *grpc.Server, n Node) {
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: service,
 		HandlerType: (*Node)(nil),
-		Methods: []grpc.MethodDesc{
+		Methods: append(reportMethods(n),
 			method("Hello", Node.Hello),
 			method("Rejoin", Node.Rejoin),
 			method("Change", Node.Change),
@@ -49,7 +49,7 @@ func Register(s *grpc.Server, n Node) {
 			method("Outline", Node.Outline),
 			method("Copy", serveCopy),
 			method("Sizes", func(n Node, ctx context.Context, _ struct{}) (Sizes, error) { return n.Sizes(ctx) }),
-		},
+		),
 	}, n)
 }
 

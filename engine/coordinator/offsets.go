@@ -19,6 +19,7 @@ import (
 type offsetState struct {
 	committed *offset // nil before the first commit
 	pending   *offset // nil if no append is pending
+	changedMS int64   // when the committed offset last changed; 0 if nothing was committed since the shard loaded
 }
 
 // newest returns the offset that the log will hold once all pending appends complete.
@@ -102,7 +103,7 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 				continue // the offset was deleted concurrently
 			}
 			if err == nil {
-				k.committed = o
+				k.advance(o)
 			}
 			if k.pending == o {
 				k.pending = nil

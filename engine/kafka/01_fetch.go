@@ -403,6 +403,9 @@ func (f *fetch) encode(h header, o *out, b Backend, top code) {
 	o.end()
 }
 
+// sentCounter is a Partition that counts the bytes that consumers receive.
+type sentCounter interface{ CountSent(bytes int) }
+
 func (p *fetchPart) encode(f *fetch, v int16, flex bool, o *out, b Backend, lead *leaders) {
 	r := &p.res
 	if p.code != codeNone {
@@ -426,6 +429,9 @@ func (p *fetchPart) encode(f *fetch, v int16, flex bool, o *out, b Backend, lead
 	n := 0
 	for _, batch := range r.Batches {
 		n += len(batch)
+	}
+	if counter, ok := p.part.(sentCounter); ok && n > 0 {
+		counter.CountSent(n)
 	}
 	o.count(flex, n)
 	for _, batch := range r.Batches {

@@ -335,6 +335,10 @@ func (p *Partition) publish(e *replica.Entry) error {
 	base := p.index.end
 	p.index.add(e.Index, base, base+ids.Offset(in.LastOffsetDelta)+1, in.Bytes, latestKnown(e.Data))
 	p.visibility.hold(e.Index, p.index.end, in.Bytes)
+	if p.leading && e.Term == p.term {
+		p.recordsIn += int64(p.index.end - base)
+		p.bytesIn += int64(in.Bytes)
+	}
 	return nil
 }
 

@@ -99,6 +99,8 @@ type Partition struct {
 
 	// logEnd is a copy of p.next that other goroutines can read.
 	logEnd atomic.Int64
+	// bytesOut is the part of Traffic that readers count.
+	bytesOut atomic.Int64
 
 	// The applying mutex guards the three fields below, which other goroutines read only rarely. The worker holds it
 	// during Apply. If both mutexes are needed, lock p.applying before p.mu.
@@ -117,6 +119,8 @@ type Partition struct {
 	observations []observation // the log's end offset at past times, oldest first; see dateUntimed
 	start        ids.Offset
 	moved        ids.LogIndex
+
+	recordsIn, bytesIn int64 // see TakeTraffic
 }
 
 // New returns a partition that starts at the end of the cold tier. The caller must apply all later entries again, and

@@ -19,7 +19,6 @@ import (
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
 	"dyno/wal"
-	"dyno/wal/vfs"
 )
 
 // Config holds the node components that a Backend uses.
@@ -172,14 +171,7 @@ func notHosted(t *metadata.Topic, known bool, p ids.Partition) error {
 func (b *Backend) DataDir() (path string, free int64) { return b.Dir.Path, b.Dir.Free() }
 
 // DiskSize implements kafka.DiskSizer.
-func (b *Backend) DiskSize() int64 {
-	if fs, ok := b.Dir.FS.(vfs.Sizer); ok {
-		if size, err := fs.Size(b.Dir.Path); err == nil {
-			return size
-		}
-	}
-	return -1
-}
+func (b *Backend) DiskSize() int64 { return b.Dir.Size() }
 
 // NewProducerID implements kafka.Backend. The node allocates ids from the metadata in blocks. A block's unused ids are
 // discarded when the process ends, so no id is ever reused.

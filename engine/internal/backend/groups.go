@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -232,6 +233,17 @@ func (g *Groups) Stats() coordinator.Stats {
 		all.Add(s.Stats())
 	}
 	return all
+}
+
+// Positions returns the committed offsets of the groups that this node coordinates.
+func (g *Groups) Positions() (list []coordinator.Position) {
+	g.mu.Lock()
+	shards := maps.Clone(g.shards)
+	g.mu.Unlock()
+	for _, s := range shards {
+		list = append(list, s.Positions()...)
+	}
+	return list
 }
 
 // coordinatorPoll is how often Coordinator checks for a leader of the group's partition.

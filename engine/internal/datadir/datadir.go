@@ -189,6 +189,26 @@ func (d *Dir) Free() int64 {
 	return free
 }
 
+// Size returns the capacity in bytes of the directory's disk, or -1 if it is unknown.
+func (d *Dir) Size() int64 {
+	if fs, ok := d.FS.(vfs.Sizer); ok {
+		if size, err := fs.Size(d.Path); err == nil {
+			return size
+		}
+	}
+	return -1
+}
+
+// OldLogs returns how many of the damaged WALs that the node has abandoned are still in the directory.
+func (d *Dir) OldLogs() (count int) {
+	for life := range d.Meta().Life {
+		if names, _ := d.FS.List(path.Join(home(d.Path, life), WALDir)); len(names) > 0 {
+			count++
+		}
+	}
+	return count
+}
+
 // ClusterName returns the name that nodes compare when they connect. If leases are enabled, the name is the cluster id
 // plus a suffix, so nodes with and without leases refuse each other. This is needed because leases rely on every voter
 // keeping its promise not to vote (replica/lease.go). The suffix is unambiguous because a cluster id has no space.

@@ -75,3 +75,18 @@ func TestLeasesChangeTheClusterName(t *testing.T) {
 		t.Errorf("without leases: %s; with leases: %s", plain.RejoinCommand(), leases.RejoinCommand())
 	}
 }
+
+func TestOldLogs(t *testing.T) {
+	disk := vfs.NewMem(1)
+	d := formatted(t, disk, Meta{})
+	if err := d.Update(func(m *Meta) { m.Life++ }); err != nil || d.OldLogs() != 1 {
+		t.Fatalf("%d old logs after a new WAL was created: %v", d.OldLogs(), err)
+	}
+	names, _ := disk.List("d/wal")
+	for _, name := range names {
+		_ = disk.Remove("d/wal/" + name)
+	}
+	if d.OldLogs() != 0 {
+		t.Errorf("%d old logs after the files %v were deleted", d.OldLogs(), names)
+	}
+}

@@ -1,0 +1,110 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dyno/engine/ids"
+)
+
+// Reporter is a Node that can describe its own state.
+type Reporter interface {
+	Report(ctx context.Context) (Report, error)
+}
+
+// ErrNoReport means that a node is running, but its version of dyno has no Report call.
+var ErrNoReport = errors.New("node runs an older dyno, which does not report its state")
+
+// Report is a node's description of its own state. A node that does not serve reports no topics and no positions.
+type Report struct {
+	Cluster    string     `json:"cluster"`
+	Node       ids.NodeID `json:"node"`
+	NotServing string     `json:"not_serving,omitempty"` // the progress of the start; empty while the node serves
+	Controller ids.NodeID `json:"controller"`            // 0 if unknown
+	Disk       Disk       `json:"disk"`
+	OldLogs    int        `json:"old_logs,omitempty"` // damaged WALs that are still in the data directory
+
+	Topics    []TopicReport `json:"topics,omitempty"`
+	Positions []GroupOffset `json:"positions,omitempty"` // of the consumer groups that the node coordinates
+	// GroupsLeftOut is the number of consumer groups that did not fit into Positions.
+	GroupsLeftOut int      `json:"groups_left_out,omitempty"`
+	Damage        []Damage `json:"damage,omitempty"`
+}
+
+// Disk describes the file system of a data directory. A size is -1 if it is unknown.
+type Disk struct {
+	FreeBytes int64 `json:"free_bytes"`
+	SizeBytes int64 `json:"size_bytes"`
+	Full      bool  `json:"full"` // the node rejects writes
+}
+
+// TopicReport describes a node's replicas of one topic.
+type TopicReport struct {
+	ID    ids.TopicID `json:"id"`
+	Bytes int64       `json:"bytes"`
+	Rates Rates       `json:"rates"`
+	Led   []Led       `json:"led,omitempty"`
+}
+
+// Rates is the recent traffic with clients, per second.
+type Rates struct {
+	RecordsIn float64 `json:"records_in"`
+	BytesIn   float64 `json:"bytes_in"`
+	BytesOut  float64 `json:"bytes_out"`
+}
+
+// Led describes a partition that the reporting node leads.
+type Led struct {
+	Partition ids.Partition `json:"partition"`
+	End       ids.Offset    `json:"end"`     // the high watermark
+	OldEnd    ids.Offset    `json:"old_end"` // the high watermark about a minute ago; 0 if unknown
+}
+
+// GroupOffset has the fields of coordinator.Position.
+type GroupOffset struct {
+	Group     string        `json:"group"`
+	State     string        `json:"state"`
+	Members   int           `json:"members"`
+	Topic     string        `json:"topic"`
+	Partition ids.Partition `json:"partition"`
+	Offset    ids.Offset    `json:"offset"`
+	IdleMS    int64         `json:"idle_ms"`
+}
+
+// Damage describes stored records that a replica cannot read.
+type Damage struct {
+	Topic     string        `json:"topic"`
+	Partition ids.Partition `json:"partition"`
+	From      ids.Offset    `json:"from"` // From and To are -1 if the offsets are unknown
+	To        ids.Offset    `json:"to"`   // exclusive
+	// State is "repairing", "waiting" (for a node that does not answer) or "lost" (no replica has a good copy).
+	State   string    `json:"state"`
+	Stopped bool      `json:"stopped"` // the replica does not take part in its group until it is repaired
+	Reason  string    `json:"reason"`
+	Since   time.Time `json:"since"`
+}
+
+// Report asks a node for its state. Errors: ErrNoReport, ErrUnreachable.
+func (c *Client) Report(ctx context.Context, to ids.NodeID) (Report, error) {
+	r, err := call[Report](ctx, c, to, "Report", struct{}{})
+	if status.Code(err) == codes.Unimplemented {
+		err = ErrNoReport
+	}
+	return r, err
+}
+
+// reportMethods returns the method Report if n implements it.
+func reportMethods(n Node) []grpc.MethodDesc {
+	r, ok := n.(Reporter)
+	if !ok {
+		return nil
+	}
+	return []grpc.MethodDesc{
+		method("Report", func(_ Node, ctx context.Context, _ struct{}) (Report, error) { return r.Report(ctx) }),
+	}
+}

@@ -1,0 +1,57 @@
+package coordinator
+
+import (
+	"cmp"
+
+	"dyno/engine/ids"
+)
+
+// Position is a group's committed offset in one partition. A group without offsets has one Position with no Topic.
+type Position struct {
+	Group, State string
+	Members      int
+	Topic        string
+	Partition    ids.Partition
+	Offset       ids.Offset
+	IdleMS       int64 // time since the offset last changed; committing the same offset again is not a change
+}
+
+// Positions returns the positions of all groups, in no particular order. It omits the topics that a group's members
+// have stopped subscribing to. A shard that is loading or has stopped has no positions.
+func (s *Shard) Positions() (list []Position) {
+	nowMS := s.cfg.NowMS()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.state != nil {
+		return nil
+	}
+	for _, g := range s.groups {
+		before := len(list)
+		at := Position{Group: g.name, State: g.phase.String(), Members: len(g.members) + len(g.consumers)}
+		if g.usesConsumerProtocol() {
+			at.State = g.consumerState()
+		}
+		reads, all := g.subscribed()
+		for p, k := range g.offsets {
+			if o := s.offsetAt(g, p, true); o != nil && o.at >= 0 && (at.Members == 0 || all || reads[p.topic]) {
+				at.Topic, at.Partition, at.Offset = p.topic, ids.Partition(p.partition), ids.Offset(o.at)
+				at.IdleMS = nowMS - cmp.Or(k.changedMS, o.committedMS)
+				list = append(list, at)
+			}
+		}
+		if len(list) == before {
+			list = append(list, at)
+		}
+	}
+	return list
+}
+
+// advance makes o the committed offset.
+func (k *offsetState) advance(o *offset) {
+	if k.committed == nil || k.committed.at != o.at {
+		k.changedMS = o.committedMS
+	} else if k.changedMS == 0 {
+		k.changedMS = k.committed.committedMS
+	}
+	k.committed = o
+}
