@@ -89,7 +89,7 @@ var imports = map[string][]string{
 		"internal/backup", "internal/textfile", "internal/clusterctl", "internal/countergate", "internal/exitcode",
 		"internal/fleet", "internal/kafkactl", "internal/localcluster", "internal/nodeconfig"},
 	"internal/clusterctl": {"engine", "engine/admin", "engine/ids", "engine/metadata",
-		"internal/exitcode"},
+		"internal/exitcode", "internal/textfile"},
 	"internal/kafkactl": {"internal/exitcode", "internal/textfile"},
 	"internal/countergate": {"bench", "bench/build", "bench/counters", "bench/gate", "bench/record",
 		"internal/exitcode"},
@@ -187,7 +187,7 @@ func allowed(dir string) []string {
 		return list
 	}
 	if layer(dir) >= 0 { // TestControlPlane checks the order
-		return []string{"engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/vfs"}
+		return []string{"engine/...", "internal/hosting", "internal/reclaim", "internal/textfile", "wal", "wal/vfs"}
 	}
 	for pattern, list := range imports {
 		if root, all := strings.CutSuffix(pattern, "/..."); all && strings.HasPrefix(dir, root+"/") {

@@ -50,6 +50,8 @@ type (
 	PartitionStatus = adminhttp.PartitionStatus
 	// ClusterStatus is the response of GET /cluster: the cluster as one node sees it.
 	ClusterStatus = adminhttp.ClusterStatus
+	// Health is the response of GET /cluster/health: the problems of the whole cluster.
+	Health = adminhttp.Health
 	// BrokerStatus describes one node of the cluster.
 	BrokerStatus = adminhttp.BrokerStatus
 	// PartitionLayout lists the nodes that hold and lead one partition.
@@ -64,6 +66,8 @@ const (
 	// StateServing and StateEmptied are the values of BrokerStatus.State for a node that serves clients. An emptied
 	// node is marked to hold no replicas.
 	StateServing, StateEmptied = adminhttp.StateServing, adminhttp.StateEmptied
+	// StateDown is the state in Health.Nodes of a node that does not answer.
+	StateDown = adminhttp.StateDown
 	// HeaderNode and HeaderCluster are HTTP headers that identify the node in /healthz and /readyz responses.
 	HeaderNode, HeaderCluster = adminhttp.HeaderNode, adminhttp.HeaderCluster
 	// CatchingUp appears in the response of /readyz while a serving node's replicas are behind their leaders.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dyno/engine/admin"
+	"dyno/engine/internal/adminhttp"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/membership"
@@ -21,7 +22,10 @@ type peerService struct {
 	rebalancer *controller.Rebalancer
 	elector    *leadership.Elector
 	repairer   *repair.Repairer
+	pages      *adminhttp.Server
 }
+
+func (s peerService) Report(context.Context) (admin.Report, error) { return s.pages.Report(), nil }
 
 func (s peerService) Hello(ctx context.Context, r admin.Hello) (admin.Welcome, error) {
 	return s.members.ServeHello(ctx, r)

@@ -158,8 +158,9 @@ func TestClusterRejoin(t *testing.T) {
 				more(100)
 				c.awaitHealthy("t")
 				if m := (&testNode{t: t, node: c.nodes[gone-1]}).metrics(); name != "wiped" &&
-					m["dyno_logs_lost"] != float64(lost) {
-					t.Errorf("the metrics report %v lost logs, want %d", m["dyno_logs_lost"], lost)
+					(m["dyno_logs_lost"] != float64(lost) || m["dyno_logs_lost_on_disk"] != float64(lost)) {
+					t.Errorf("the metrics report %v lost logs and %v on disk, want %d", m["dyno_logs_lost"],
+						m["dyno_logs_lost_on_disk"], lost)
 				}
 				other := gone%3 + 1
 				c.stop(other)

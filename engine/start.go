@@ -204,10 +204,11 @@ func (n *Node) startPeers() error {
 	if n.peers == nil {
 		return nil
 	}
-	if err := n.peers.Start(peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector,
-		n.repairer}); err != nil {
+	service := peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector, n.repairer, n.admin}
+	if err := n.peers.Start(service); err != nil {
 		return err
 	}
+	n.admin.PeersStarted()
 	n.onClose(n.peers.Close)
 	return nil
 }

@@ -81,9 +81,14 @@ func TestHTTPWhileLogIsRead(t *testing.T) {
 	if code, body := ask("/healthz"); code != http.StatusOK || body != "ok\n" {
 		t.Errorf("/healthz: %d %q", code, body)
 	}
-	for _, page := range []string{"/readyz", "/status", "/metrics", "/cluster"} {
+	for _, page := range []string{"/readyz", "/status", "/cluster"} {
 		if code, body := ask(page); code != http.StatusServiceUnavailable ||
 			!regexp.MustCompile(`not ready: reading the log: \d+ of \d+ MB`).MatchString(body) {
+			t.Errorf("%s: %d %q", page, code, body)
+		}
+	}
+	for page, want := range map[string]string{"/": "reading the log", "/metrics": "\ndyno_raft_leaderless 0\n"} {
+		if code, body := ask(page); code != http.StatusOK || !strings.Contains(body, want) {
 			t.Errorf("%s: %d %q", page, code, body)
 		}
 	}

@@ -64,7 +64,7 @@ Flags override the configuration file. The keys of the file (a.b means key b in 
 		"address that clients connect to (default the address that --kafka is bound to)")
 	f.StringVar(&fl.file.Raft, "raft", "", "listen address for other nodes (default 127.0.0.1:9192)")
 	f.StringVar(&fl.file.Admin, "admin", "",
-		"listen address for HTTP: /metrics, /healthz, /readyz, /status (default 127.0.0.1:9292)")
+		"listen address for HTTP: the status page, /metrics, /healthz, /readyz (default 127.0.0.1:9292)")
 	f.StringVar(&fl.file.Rack, "rack", "",
 		"rack of the node; the replicas of a partition are placed on different racks")
 	f.StringVar(&fl.peers, "peers", "", "all nodes of the cluster, 1@raft-host:port,…")

@@ -3,6 +3,7 @@ package adminhttp
 import (
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
+	"dyno/engine/metadata"
 )
 
 // ClusterStatus is the response of GET /cluster: the cluster as this node sees it.
@@ -17,6 +18,10 @@ type ClusterStatus struct {
 	// Gossip is the member list that this node has learned by probing the other nodes. It may differ from Brokers,
 	// which comes from the metadata.
 	Gossip []gossip.Member `json:"gossip,omitempty"`
+	// Stale means that this node knows no controller, so Brokers and Partitions may be out of date.
+	Stale bool `json:"stale"`
+	// Health is set only by `dyno cluster status`, because it takes a request to every node.
+	Health *Health `json:"health,omitempty"`
 }
 
 // These are the states of a node that serves clients. An emptied node is one that is marked to hold no replicas.
@@ -24,6 +29,24 @@ const (
 	StateServing = "serving"
 	StateEmptied = "emptied"
 )
+
+// stateAdded is the state of a node that was added and has not started yet.
+const stateAdded = "added"
+
+// brokerState returns the state of a node according to the metadata.
+func brokerState(b *metadata.Broker) string {
+	switch {
+	case b.Kafka == "":
+		return stateAdded
+	case b.Fenced:
+		return "fenced"
+	case b.Draining:
+		return "draining"
+	case b.Emptied:
+		return StateEmptied
+	}
+	return StateServing
+}
 
 // BrokerStatus describes one node of the cluster.
 type BrokerStatus struct {
@@ -56,25 +79,18 @@ func (n *Parts) ClusterStatus() ClusterStatus {
 	img := n.Meta.Image()
 	s := ClusterStatus{ID: n.Dir.ClusterID, Seen: n.Dir.Node, Controller: n.Meta.Controller(), Level: img.Level(),
 		Upgrade: img.Upgrade(), Partitions: []PartitionLayout{}}
+	s.Stale = s.Controller == 0
 	if n.Peers != nil {
 		s.Gossip = n.Peers.Gossip.Members()
 	}
 	at := map[ids.NodeID]*BrokerStatus{}
 	for _, b := range img.Brokers() {
-		state := StateServing
-		switch {
-		case b.Fenced:
-			state = "fenced"
-		case b.Draining:
-			state = "draining"
-		case b.Emptied:
-			state = StateEmptied
-		}
-		s.Brokers = append(s.Brokers,
-			BrokerStatus{Node: b.Node, State: state, Kafka: b.Kafka, Raft: b.Raft, Admin: b.Admin, Rack: b.Rack})
+		s.Brokers = append(s.Brokers, BrokerStatus{
+			Node: b.Node, State: brokerState(b), Kafka: b.Kafka, Raft: b.Raft, Admin: b.Admin, Rack: b.Rack,
+		})
 	}
 	for _, b := range img.Expected() {
-		s.Brokers = append(s.Brokers, BrokerStatus{Node: b.Node, State: "added"})
+		s.Brokers = append(s.Brokers, BrokerStatus{Node: b.Node, State: stateAdded})
 	}
 	for i := range s.Brokers {
 		at[s.Brokers[i].Node] = &s.Brokers[i]

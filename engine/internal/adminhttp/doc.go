@@ -2,6 +2,12 @@
 // checksums, profiles, and the operations on the cluster. routes.go lists all routes. The package only queries and
 // calls the node's other parts. It decides nothing about the cluster.
 //
+// The status page, `dyno cluster status` and the health metrics all show one Health value:
+//
+//  1. Each node measures the traffic of its topics (meter.go), and describes itself in a report (report.go).
+//  2. The node that is asked gathers the reports of all nodes over the peer port (report.go).
+//  3. The function assess compares the reports with the metadata, and lists the problems (health.go, problems.go).
+//
 // The server starts before the node's other components, so that operators can watch a slow startup. The caller calls
 // Listen first, Attach once all components are open, and Close before it closes any component.
 //
@@ -9,9 +15,11 @@
 //
 //   - Only the POST routes under /cluster change the cluster.
 //   - Until Attach is called, a route that needs the node's other parts returns 503 with the startup progress.
+//     The status page, the health and the metrics are always available.
 //   - A forced recovery works before Attach is called, because a node without a majority never finishes starting.
 //
 // # Goroutines
 //
-// One goroutine accepts connections, and net/http runs one for each connection.
+// One goroutine accepts connections, and net/http runs one for each connection. One goroutine samples
+// the meter. A request that gathers reports starts one goroutine for each other node, and waits for them.
 package adminhttp

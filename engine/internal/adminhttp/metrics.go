@@ -84,12 +84,11 @@ func (c *collector) collectWAL(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_wal_queue_high_bytes", "Largest size that the queue has had, in bytes.", s.QueueBytesHigh)
 	gauge(ch, "dyno_wal_bytes", "Bytes of the segments that are in use.", s.SegmentBytes)
 	gauge(ch, "dyno_wal_streams", "Streams in the log.", s.Streams)
-	full := 0
-	if c.Storage.WAL.Full() {
-		full = 1
-	}
-	gauge(ch, "dyno_wal_full", "1 while no new segment can be created and produce is refused.", full)
+	gauge(ch, "dyno_wal_full", "1 while no new segment can be created and produce is refused.",
+		oneIf(c.Storage.WAL.Full()))
 }
+
+const leaderlessHelp = "Local replicas that know no leader of their partition."
 
 func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	s := c.Raft.Stats()
@@ -117,15 +116,13 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_raft_lost_messages_total", "Messages from peers dropped because a mailbox was full.", s.Lost)
 	count(ch, "dyno_raft_stray_messages_total",
 		"Messages from peers dropped because their group or replica is not on this node.", s.Strays)
-	gauge(ch, "dyno_raft_leaderless", "Local replicas that know no leader of their partition.",
-		c.Raft.Health().NoLeader)
+	gauge(ch, "dyno_raft_leaderless", leaderlessHelp, c.Raft.Health().NoLeader)
 	behind := c.Raft.CatchUp()
 	count(ch, "dyno_raft_catch_up_bytes_total", "Bytes of snapshots and entries sent to replicas that are further "+
 		"behind than the in-memory cache.", behind.Bytes)
 	count(ch, "dyno_raft_catch_up_waits_total", "Times limits.catch_up_bytes_per_second delayed a send.", behind.Waits)
 	count(ch, "dyno_raft_catch_up_wait_seconds_total", "Time for which limits.catch_up_bytes_per_second delayed sends.",
 		behind.Waited.Seconds())
-	gauge(ch, "dyno_logs_lost", "Damaged WALs that this node has left behind in its data directory.", c.Dir.Meta().Life)
 	h := c.Raft.Health()
 	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Leaders, "role", "leader")
 	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Followers, "role", "follower")

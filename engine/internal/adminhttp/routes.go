@@ -17,7 +17,9 @@ func (s *Server) routes() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", s.probe(s.Life.Err))
 	mux.HandleFunc("GET /readyz", s.probe(s.ready))
-	mux.HandleFunc("GET /metrics", s.started((*Parts).metrics))
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { writePage(w, r, s.Health()) })
+	mux.HandleFunc("GET /cluster/health", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, s.Health()) })
+	mux.Handle("GET /metrics", s.metricsHandler())
 	mux.HandleFunc("GET /status", s.started((*Parts).status))
 	mux.HandleFunc("GET /cluster", s.started((*Parts).cluster))
 	mux.HandleFunc("GET /checksum", s.started((*Parts).checksum))
@@ -89,15 +91,13 @@ func (n *Parts) cluster(w http.ResponseWriter, _ *http.Request) { writeJSON(w, n
 var mutexWait = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sync/mutex/wait/total:seconds$`)}
 
 // metricsHandler returns the handler of GET /metrics.
-func metricsHandler(n *Parts) http.Handler {
+func (s *Server) metricsHandler() http.Handler {
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(n.Collector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	reg.MustRegister(serverCollector{s}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		collectors.NewGoCollector(
 			collectors.WithGoCollectorRuntimeMetrics(collectors.MetricsGC, collectors.MetricsScheduler, mutexWait)))
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
 }
 
-// Collector returns the Prometheus collector for the dyno-specific metrics of the node.
+// Collector returns the Prometheus collector for the counters of a node that has started.
 func (n *Parts) Collector() prometheus.Collector { return &collector{n} }
-
-func (n *Parts) metrics(w http.ResponseWriter, r *http.Request) { n.scrape.ServeHTTP(w, r) }

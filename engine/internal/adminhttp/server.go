@@ -38,6 +38,8 @@ type Config struct {
 	Members    *membership.Manager
 	Rebalancer *controller.Rebalancer
 	Events     *events.Queue
+	// Damage lists the records that the node's replicas cannot read. It is also called during startup. Nil means none.
+	Damage func() []Damage
 }
 
 // Parts holds the node components that the HTTP endpoints report on. All fields are set only once the node has started.
@@ -59,8 +61,6 @@ type Parts struct {
 	ClockJumps  *atomic.Int64
 	Variant     *variants.Produce
 	Experiment  bool // the node runs with an experimental configuration
-
-	scrape http.Handler // handler of GET /metrics; set by Attach
 }
 
 // Server is the admin HTTP server of one node.
@@ -75,6 +75,14 @@ type Server struct {
 	flight   *trace.FlightRecorder
 	close    sync.Once
 	closeErr error
+
+	meter        meter
+	sampler      *lifecycle.Loop // samples the meter; set by Attach
+	peersStarted atomic.Bool
+
+	healthMu sync.Mutex     // guards the fields below
+	health   func() *Health // computes the result once, and makes other callers wait for it
+	healthAt time.Time
 }
 
 // Listen starts to serve on l, which the Server then owns.
@@ -90,7 +98,11 @@ func Listen(l net.Listener, cfg Config) *Server {
 
 // Attach enables the routes that depend on a fully started node.
 func (s *Server) Attach(p *Parts) {
-	p.scrape = metricsHandler(p)
+	last := time.Now()
+	s.sampler = lifecycle.Every(sampleInterval, func(context.Context) {
+		s.meter.sample(p, time.Since(last))
+		last = time.Now()
+	})
 	s.parts.Store(p)
 }
 
@@ -103,6 +115,9 @@ func (s *Server) Close() error {
 			s.closeErr = s.http.Close()
 		}
 		<-s.served
+		if s.sampler != nil {
+			_ = s.sampler.Close() // never fails
+		}
 		s.flightMu.Lock()
 		defer s.flightMu.Unlock()
 		if s.flight != nil {

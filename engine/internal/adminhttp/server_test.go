@@ -16,7 +16,9 @@ func TestRoutesDuringTheStart(t *testing.T) {
 	n := metatest.Start(t, "")
 	n.Life.SetProgress("step 3")
 	members := membership.NewManager(membership.Config{Dir: n.Dir, Meta: n.Meta})
-	routes := (&Server{Config: Config{Dir: n.Dir, Life: n.Life, Meta: n.Meta, Members: members}}).routes()
+	damage := func() []Damage { return []Damage{{Topic: "t", State: "lost"}} }
+	cfg := Config{Dir: n.Dir, Life: n.Life, Meta: n.Meta, Members: members, Damage: damage}
+	routes := (&Server{Config: cfg}).routes()
 	for _, c := range []struct {
 		method, url string
 		code        int
@@ -24,7 +26,10 @@ func TestRoutesDuringTheStart(t *testing.T) {
 	}{
 		{"GET", "/healthz", http.StatusOK, "ok"},
 		{"GET", "/readyz", http.StatusServiceUnavailable, "step 3"},
-		{"GET", "/metrics", http.StatusServiceUnavailable, "step 3"},
+		{"GET", "/metrics", http.StatusOK, "\ndyno_serving 0\n"},
+		{"GET", "/", http.StatusOK, "step 3"},
+		{"GET", "/cluster/health", http.StatusOK, "critical: records lost, node starting"},
+		{"GET", "/other", http.StatusNotFound, ""},
 		{"POST", "/cluster/add-node?node=2", http.StatusServiceUnavailable, "step 3"},
 		{"GET", "/cluster/add-node?node=2", http.StatusMethodNotAllowed, ""},
 		{"POST", "/cluster/recover?lost=x", http.StatusBadRequest, "want a number"},

@@ -23,6 +23,7 @@ type Status struct {
 	Replicas  []PartitionStatus `json:"partitions"`
 	KafkaAddr string            `json:"kafka"`
 	AdminAddr string            `json:"admin"`
+	Damage    []Damage          `json:"damage,omitempty"`
 }
 
 // GroupStatus is the state of the node's replica of one Raft group. Indexes are inclusive.
@@ -52,7 +53,7 @@ func (n *Parts) Status() Status {
 	s := Status{
 		Node: n.Dir.Node, Cluster: n.Dir.ClusterID, Ready: n.Life.Ready() == nil,
 		DiskFull: n.Storage.WAL.Full(), LogBytes: n.Storage.WAL.Size(), Metadata: groupStatus(n.Meta.Group.Status()),
-		KafkaAddr: n.KafkaAddr, AdminAddr: n.AdminAddr,
+		KafkaAddr: n.KafkaAddr, AdminAddr: n.AdminAddr, Damage: n.damage(),
 	}
 	if err := n.Life.Err(); err != nil {
 		s.Error = err.Error()

@@ -1,0 +1,228 @@
+package adminhttp
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dyno/engine/admin"
+	"dyno/engine/coordinator"
+	"dyno/engine/ids"
+	"dyno/engine/internal/metastore/metatest"
+	"dyno/engine/metadata"
+)
+
+// healthyFacts returns a function that describes a healthy cluster of three nodes. Node 2 leads the partitions of
+// topic t, and all of them end at offset 100.
+func healthyFacts(t *testing.T, partitions int, configs map[string]string) func() *facts {
+	n := metatest.Start(t, "", "", "")
+	id := ids.TopicID{1}
+	n.Change(&metadata.CreateTopic{Name: "t", ID: id, Configs: configs,
+		Partitions: slices.Repeat([][]ids.NodeID{{2, 3, 1}}, partitions)})
+	return func() *facts {
+		f := &facts{now: time.Now(), self: 1, image: n.Meta.Image(), configs: new(n.Meta.Configs()),
+			answers: map[ids.NodeID]*answer{}}
+		for node := range ids.NodeID(3) {
+			f.answers[node+1] = &answer{Report: admin.Report{Cluster: "test", Node: node + 1, Controller: 1,
+				Disk:   admin.Disk{FreeBytes: 150e9, SizeBytes: 1000e9},
+				Topics: []admin.TopicReport{{ID: id, Bytes: 700e9}}}}
+		}
+		led := &f.answers[2].Topics[0].Led
+		for p := range ids.Partition(partitions) {
+			*led = append(*led, admin.Led{Partition: p, End: 100, OldEnd: 80})
+		}
+		return f
+	}
+}
+
+func position(offset ids.Offset, idle time.Duration, members int) func(*facts) {
+	return func(f *facts) {
+		f.answers[3].Positions = []admin.GroupOffset{
+			{Group: "g", Members: members, Topic: "t", Offset: offset, IdleMS: idle.Milliseconds()},
+			{Group: "g", Members: members, Topic: "t", Partition: 1, Offset: 95},
+		}
+	}
+}
+
+func fail(err error, nodes ...ids.NodeID) func(*facts) {
+	return func(f *facts) {
+		for _, id := range nodes {
+			f.answers[id] = &answer{err: err}
+		}
+	}
+}
+
+func TestAssess(t *testing.T) {
+	const healthy = "healthy: no problems"
+	base := healthyFacts(t, 2, map[string]string{"min.insync.replicas": "2"})
+	for _, c := range []struct {
+		name            string
+		change          func(*facts)
+		summary, detail string
+	}{
+		{"nothing", func(*facts) {}, healthy, ""},
+		{"a follower is down", fail(admin.ErrUnreachable, 3), "degraded: node down", "Replicas on this node: 2"},
+		{"the leader is down", fail(admin.ErrUnreachable, 2), "critical: partitions without a leader, node down",
+			"2 of its 2 partitions"},
+		{"two are down", fail(admin.ErrUnreachable, 2, 3),
+			"critical: no majority, partitions without a leader, node down", "only 1 of the 3"},
+		{"a follower is older", fail(admin.ErrNoReport, 3), healthy, ""},
+		{"no controller", func(f *facts) {
+			for _, a := range f.answers {
+				a.Controller = 0
+			}
+		}, "critical: no majority", "have not elected"},
+		{"two start", func(f *facts) { f.answers[1].NotServing, f.answers[3].NotServing = "step 1", "step 3" },
+			"critical: too few replicas in sync, node starting", "step 3"},
+		{"low disk", func(f *facts) { f.answers[3].Disk.FreeBytes-- }, "degraded: disk nearly full",
+			"the largest is t with 700 GB"},
+		{"other programs fill a large disk", func(f *facts) {
+			f.answers[2].Disk.FreeBytes, f.answers[2].Topics[0].Bytes = 10e9, 1
+		}, healthy, ""},
+		{"other programs fill it further", func(f *facts) {
+			f.answers[2].Disk.FreeBytes, f.answers[2].Topics[0].Bytes = 9e9, 1
+		}, "degraded: disk nearly full", "reserved space take 991 GB"},
+		{"unknown disk", func(f *facts) { f.answers[3].Disk.FreeBytes = -1 }, healthy, ""},
+		{"full disk", func(f *facts) { f.answers[3].Disk.Full = true }, "critical: disk full", "Node 3 rejects"},
+		{"old WAL", func(f *facts) { f.answers[3].OldLogs = 1 }, "degraded: WAL replaced", "Node 3"},
+		{"damage", func(f *facts) {
+			f.answers[2].Disk.Full = true
+			f.answers[3].Damage = []Damage{{Topic: "t", From: -1, State: "waiting"},
+				{Topic: "t", From: 5, To: 9, State: "lost"}}
+		}, "critical: records lost, disk full, damaged records", "offsets 5 to 8 of t/0"},
+		{"one partition is stuck", position(79, time.Minute, 1), "degraded: consumer stuck",
+			"for 1m0s in partition 0 of topic t. Its lag in records is 26."},
+		{"a slow consumer", position(0, 59*time.Second, 1), healthy, ""},
+		{"new records in an idle topic", position(80, 5*time.Hour, 1), healthy, ""},
+		{"the application has stopped", position(0, 59*time.Minute, 0), "degraded: consumer stuck", "no members"},
+		{"an unused group", position(0, time.Hour, 0), healthy, ""},
+	} {
+		f := base()
+		c.change(f)
+		if h := assess(f); h.Summary != c.summary || !strings.Contains(fmt.Sprint(h.Problems), c.detail) {
+			t.Errorf("%s: %q, want %q with %q in %v", c.name, h.Summary, c.summary, c.detail, h.Problems)
+		}
+	}
+}
+
+// The metadata says which replicas are behind or moving, and who leads if the leader is too old to report.
+func TestAssessMetadata(t *testing.T) {
+	f := healthyFacts(t, 1, nil)()
+	topic, _ := f.image.Topic("t")
+	p := &topic.Partitions[0]
+	p.Leader, p.ISR, p.Target, p.Adding = 2, []ids.NodeID{2}, []ids.NodeID{2, 3, 1}, []ids.NodeID{1}
+	fail(admin.ErrNoReport, 2)(f)
+	position(0, time.Minute, 1)(f)
+	h := assess(f)
+	if h.Summary != "degraded: replicas out of sync" || h.Problems[0].Count != 1 || len(h.Moves) != 1 || !h.Partial ||
+		h.Groups[0].Lag != -1 {
+		t.Errorf("%+v", h)
+	}
+}
+
+func TestRunbookHasEveryProblem(t *testing.T) {
+	runbook, err := os.ReadFile("../../../docs/runbook.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range kinds {
+		if !strings.Contains(string(runbook), "\n### "+p.Title+"\n") {
+			t.Errorf("the runbook has no entry %q", p.Title)
+		}
+	}
+}
+
+func TestLimitPositions(t *testing.T) {
+	long := strings.Repeat("x", 30_000)
+	var all []coordinator.Position
+	for _, name := range []string{"\xff", "big", "\xfe", "big", `"\xff"`, long + "1", long + "2", ""} {
+		all = append(all, slices.Repeat([]coordinator.Position{{Group: name}}, 1+3*oneIf(name == "big"))...)
+	}
+	kept, leftOut := limitPositions(all, 7)
+	names := map[string]bool{}
+	for _, p := range kept {
+		names[strings.ToValidUTF8(p.Group, "")[:min(len(p.Group), 250)]] = true
+	}
+	if len(kept) != 6 || len(names) != 6 || names["big"] || leftOut != 1 {
+		t.Errorf("%d left out, kept %v", leftOut, names)
+	}
+}
+
+func TestMetricsAreBounded(t *testing.T) {
+	topics, h := make([]localTopic, metricTopicsMax+3), &Health{Seen: 1, ownGroupsLeftOut: 10}
+	for i := range topics {
+		topics[i].name, topics[i].Bytes = fmt.Sprint(i), int64(i)
+	}
+	for i := range 2 * (metricGroupsMax + 4) {
+		h.Groups = append(h.Groups, GroupHealth{Name: fmt.Sprint(i), Topic: "t", Coordinator: ids.NodeID(1 + i%2)})
+	}
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
+		collectTopics(ch, topics)
+		collectHealth(ch, h)
+	}))
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := map[string][]float64{}
+	for _, f := range families {
+		for _, m := range f.Metric {
+			values[f.GetName()] = append(values[f.GetName()], m.GetGauge().GetValue())
+		}
+	}
+	sizes, lags := values["dyno_topic_size_bytes"], values["dyno_group_lag_records"]
+	if leftOut := values["dyno_metrics_left_out"]; len(sizes) != metricTopicsMax || slices.Min(sizes) != 3 ||
+		len(lags) != metricGroupsMax || !slices.Equal(leftOut, []float64{14, 3}) {
+		t.Errorf("%d topics from size %v, %d groups, %v left out", len(sizes), slices.Min(sizes), len(lags), leftOut)
+	}
+}
+
+const hostile = `<img src=x onerror=alert(1)><script>alert(2)</script>`
+
+// troubledHealth returns a cluster with 10,000 partitions, many problems, and hostile names.
+func troubledHealth(t *testing.T) *Health {
+	f := healthyFacts(t, 10_000, nil)()
+	fail(admin.ErrUnreachable, 3)(f)
+	topic, _ := f.image.Topic("t")
+	topic.Partitions[7].Target, topic.Partitions[7].Adding = []ids.NodeID{2, 3, 1}, []ids.NodeID{1}
+	f.answers[1].Disk.FreeBytes = 2e9
+	f.answers[2].Topics[0].Led = f.answers[2].Topics[0].Led[:9000]
+	f.answers[2].Damage = []Damage{{Topic: "t", From: 5, To: 9, State: "lost", Stopped: true, Since: f.now,
+		Reason: hostile + "\x1b\u202e"}}
+	for i, name := range []string{hostile, "a\x1b[2J\u202e", strings.Repeat("long", 9000)} {
+		f.answers[2].Positions = append(f.answers[2].Positions,
+			admin.GroupOffset{Group: displayName(name), State: "Stable", Members: i, Topic: "t", IdleMS: 90_000})
+	}
+	for i := range 1000 {
+		f.answers[1].Positions = append(f.answers[1].Positions,
+			admin.GroupOffset{Group: fmt.Sprint("group-", i), State: "Stable", Members: 1, Topic: "t", Offset: 99})
+	}
+	return assess(f)
+}
+
+func TestPage(t *testing.T) {
+	h := troubledHealth(t)
+	for query, want := range map[string]string{
+		"":                "The first 50 of 1000 rows are shown",
+		"?q=GROUP-999":    "<bdi>group-999</bdi>",
+		"?q=t":            "The first 50 of 10000 rows are shown",
+		`?q="><img+src=x`: "None match the filter",
+	} {
+		w := httptest.NewRecorder()
+		writePage(w, httptest.NewRequest("GET", "/"+query, nil), h)
+		page := w.Body.String()
+		if !strings.Contains(page, want) || !strings.Contains(page, "</html>") || len(page) > 100_000 {
+			t.Errorf("%q: want a complete page with %q, got %d bytes:\n%s", query, want, len(page), page)
+		}
+		if strings.Contains(page, "<img") || strings.ContainsAny(page, "\x1b\u202e") {
+			t.Errorf("%q: a name is not shown as text", query)
+		}
+	}
+}

@@ -1,0 +1,223 @@
+package adminhttp
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/metadata"
+)
+
+// TopicHealth describes one topic. Its size and rates are sums over the nodes that have reported.
+type TopicHealth struct {
+	Name       string      `json:"name"`
+	Partitions int         `json:"partitions"`
+	Replicas   int         `json:"replicas"`
+	NoLeader   int         `json:"no_leader"`   // partitions without a leader
+	OutOfSync  int         `json:"out_of_sync"` // other partitions with a replica that is down or behind
+	Bytes      int64       `json:"bytes"`       // of all replicas
+	Rates      admin.Rates `json:"rates"`
+}
+
+// PartitionHealth describes one partition.
+type PartitionHealth struct {
+	Topic      string        `json:"topic"`
+	Partition  ids.Partition `json:"partition"`
+	Leader     ids.NodeID    `json:"leader"` // 0 if no node that answers leads the partition
+	Replicas   []ids.NodeID  `json:"replicas"`
+	OutOfSync  []ids.NodeID  `json:"out_of_sync,omitempty"` // down or behind
+	Adding     []ids.NodeID  `json:"adding,omitempty"`
+	Removing   []ids.NodeID  `json:"removing,omitempty"`
+	Rebuilding []ids.NodeID  `json:"rebuilding,omitempty"` // nodes that have lost their replica and copy it again
+}
+
+// GroupHealth describes how far a consumer group has read one topic. Topic is empty if the group has no offsets.
+type GroupHealth struct {
+	Name        string     `json:"name"` // see displayName
+	Topic       string     `json:"topic"`
+	State       string     `json:"state"` // Kafka's name for the group's state
+	Members     int        `json:"members"`
+	Coordinator ids.NodeID `json:"coordinator"`
+	Lag         int64      `json:"lag"` // records after the committed offsets; -1 if the end of a partition is unknown
+	// Stuck lists the partitions in which a record has waited for stuckAfter, while the offset has not changed.
+	Stuck []ids.Partition `json:"stuck,omitempty"`
+	// IdleSeconds is the time since an offset last changed, counting only the stuck partitions if there are any.
+	IdleSeconds int64 `json:"idle_seconds"`
+}
+
+// abandonedAfter is the idle time after which a group without members counts as unused instead of stuck.
+const abandonedAfter = time.Hour
+
+type partitionKey struct {
+	topic     string
+	partition ids.Partition
+}
+
+// replicaCounts holds the numbers of a node's replicas. The count behind is 0 for a node that does not serve.
+type replicaCounts struct{ holds, leads, behind int }
+
+func (a *assessment) checkTopics() {
+	reports := map[ids.TopicID]map[ids.NodeID]admin.TopicReport{}
+	for id, r := range a.answers {
+		for _, t := range r.Topics {
+			if reports[t.ID] == nil {
+				reports[t.ID] = map[ids.NodeID]admin.TopicReport{}
+			}
+			reports[t.ID][id] = t
+		}
+	}
+	for _, t := range a.image.Topics() {
+		out := TopicHealth{Name: t.Name, Partitions: len(t.Partitions), Replicas: t.RF()}
+		leaders := map[ids.Partition]ids.NodeID{}
+		for id, r := range reports[t.ID] {
+			out.Bytes += r.Bytes
+			out.Rates.RecordsIn += r.Rates.RecordsIn
+			out.Rates.BytesIn += r.Rates.BytesIn
+			out.Rates.BytesOut += r.Rates.BytesOut
+			for _, l := range r.Led {
+				leaders[l.Partition], a.led[partitionKey{t.Name, l.Partition}] = id, l
+			}
+		}
+		a.checkPartitions(t, &out, leaders)
+		a.Topics = append(a.Topics, out)
+	}
+}
+
+// checkPartitions checks the partitions of one topic. leaders holds the nodes that report leading them.
+func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leaders map[ids.Partition]ids.NodeID) {
+	minInSync, tooFew := 0, 0
+	if a.configs != nil {
+		minInSync = a.configs.TopicSettings(t).MinInsyncReplicas
+	}
+	for i := range t.Partitions {
+		p := a.checkPartition(&t.Partitions[i], leaders[ids.Partition(i)])
+		p.Topic, p.Partition = t.Name, ids.Partition(i)
+		if p.Leader == 0 {
+			out.NoLeader++
+		} else if len(p.OutOfSync) > 0 {
+			out.OutOfSync++
+		}
+		if p.Leader != 0 && len(p.Replicas)-len(p.OutOfSync) < minInSync {
+			tooFew++
+		}
+		if t.Partitions[i].Target != nil || len(p.Rebuilding) > 0 {
+			a.Moves = append(a.Moves, p)
+		}
+		a.partitions = append(a.partitions, p)
+	}
+	if out.NoLeader > 0 {
+		a.add(noLeader, "Topic %s has no leader for %d of its %d partitions.", t.Name, out.NoLeader, out.Partitions)
+	}
+	if tooFew > 0 {
+		a.add(tooFewReplicas, "Topic %s has fewer than %d replicas in sync in %d of its %d partitions.",
+			t.Name, minInSync, tooFew, out.Partitions)
+	}
+}
+
+func (a *assessment) checkPartition(p *metadata.Partition, leader ids.NodeID) PartitionHealth {
+	if leader == 0 && a.answers[p.Leader].older() { // an older node cannot report its leaderships
+		leader = p.Leader
+	}
+	out := PartitionHealth{Leader: leader, Replicas: metastore.NodesOf(p), Adding: p.Adding, Removing: p.Removing}
+	for _, lost := range p.Lost {
+		out.Rebuilding = append(out.Rebuilding, lost.Node)
+	}
+	for _, id := range out.Replicas {
+		c := a.counts[id]
+		c.holds++
+		switch {
+		case id == leader:
+			c.leads++
+		case !a.answers[id].serving():
+			out.OutOfSync = append(out.OutOfSync, id)
+		// The ISR is empty until the first leader publishes it. A new replica is expected to be behind.
+		case len(p.ISR) > 0 && !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id):
+			out.OutOfSync = append(out.OutOfSync, id)
+			c.behind++
+		}
+		a.counts[id] = c
+	}
+	return out
+}
+
+// checkGroups compares the offsets that the coordinators report with the log ends that the leaders report.
+func (a *assessment) checkGroups() {
+	coordinators, offsets := map[string]ids.NodeID{}, map[[2]string][]admin.GroupOffset{}
+	for _, id := range a.nodes {
+		a.GroupsLeftOut += a.answers[id].GroupsLeftOut
+		for _, p := range a.answers[id].Positions {
+			// Two nodes can report a group while its coordinator changes.
+			coordinators[p.Group] = cmp.Or(coordinators[p.Group], id)
+			if coordinators[p.Group] == id {
+				key := [2]string{p.Group, p.Topic}
+				offsets[key] = append(offsets[key], p)
+			}
+		}
+	}
+	for _, list := range offsets {
+		a.Groups = append(a.Groups, a.checkGroup(list, coordinators[list[0].Group]))
+	}
+	a.ownGroupsLeftOut = a.answers[a.self].GroupsLeftOut
+	slices.SortFunc(a.Groups, func(x, y GroupHealth) int {
+		return cmp.Or(cmp.Compare(min(len(y.Stuck), 1), min(len(x.Stuck), 1)), cmp.Compare(y.Lag, x.Lag),
+			cmp.Compare(x.Name, y.Name), cmp.Compare(x.Topic, y.Topic))
+	})
+	for _, g := range a.Groups {
+		if len(g.Stuck) == 0 {
+			break
+		}
+		who := "The group has members, so its application is running but does not make progress."
+		if g.Members == 0 {
+			who = "The group has no members, so its application has probably stopped."
+		}
+		a.add(consumerStuck, "Group %s has not advanced for %s in %s of topic %s. Its lag in records is %s. %s",
+			g.Name, formatSeconds(g.IdleSeconds), formatPartitions(g.Stuck), g.Topic, formatLag(g.Lag), who)
+	}
+}
+
+// checkGroup summarizes the offsets of one group in one topic.
+func (a *assessment) checkGroup(offsets []admin.GroupOffset, coordinator ids.NodeID) GroupHealth {
+	first := offsets[0]
+	g := GroupHealth{Name: first.Group, Topic: first.Topic, State: first.State, Members: first.Members,
+		Coordinator: coordinator}
+	var idle, stuckIdle []int64
+	for _, p := range offsets {
+		idle = append(idle, max(0, p.IdleMS/1000))
+		led, known := a.led[partitionKey{p.Topic, p.Partition}]
+		if !known {
+			g.Lag = -1
+		} else if g.Lag >= 0 {
+			g.Lag += int64(max(0, led.End-p.Offset))
+		}
+		if p.Offset < led.OldEnd && p.IdleMS >= stuckAfter.Milliseconds() &&
+			(p.Members > 0 || p.IdleMS < abandonedAfter.Milliseconds()) {
+			g.Stuck, stuckIdle = append(g.Stuck, p.Partition), append(stuckIdle, p.IdleMS/1000)
+		}
+	}
+	if len(stuckIdle) > 0 {
+		idle = stuckIdle
+	}
+	g.IdleSeconds = slices.Min(idle)
+	return g
+}
+
+func formatPartitions(list []ids.Partition) string {
+	if len(list) == 1 {
+		return "partition " + formatList(list)
+	}
+	return "partitions " + formatList(list)
+}
+
+func formatSeconds(seconds int64) string { return (time.Duration(seconds) * time.Second).String() }
+
+func formatLag(lag int64) string {
+	if lag < 0 {
+		return "unknown"
+	}
+	return humanize.Comma(lag)
+}

@@ -1,0 +1,93 @@
+package adminhttp
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Clients choose the names of topics and groups, so these limits bound a node's series. dyno_metrics_left_out counts
+// the rest.
+const (
+	metricTopicsMax = 500 // the largest topics on the node
+	metricGroupsMax = 500 // pairs of a group and a topic: the stuck ones first, then those with the largest lag
+)
+
+// serverCollector exports all dyno-specific metrics. It also works while the node starts.
+type serverCollector struct{ *Server }
+
+// Describe implements prometheus.Collector. It sends no descriptors, so each metric is declared only in Collect.
+func (c serverCollector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (c serverCollector) Collect(ch chan<- prometheus.Metric) {
+	n := c.parts.Load()
+	if n != nil { // before Health, which can wait for other nodes
+		n.Collector().Collect(ch)
+		collectTopics(ch, c.meter.read(n))
+	}
+	h := c.Health()
+	if n == nil { // A node without a majority never finishes starting. Its replica of the metadata has no leader.
+		gauge(ch, "dyno_raft_leaderless", leaderlessHelp, h.problemCount(noMajority))
+	}
+	gauge(ch, "dyno_serving", "1 while the node serves clients, and 0 while it starts.", oneIf(c.Life.Serving()))
+	gauge(ch, "dyno_logs_lost", "Damaged WALs that this node has left behind in its data directory.", c.Dir.Meta().Life)
+	gauge(ch, "dyno_logs_lost_on_disk", "Damaged WALs whose files have not been deleted yet.", c.Dir.OldLogs())
+	if d := c.disk(); d.FreeBytes >= 0 && d.SizeBytes > 0 {
+		gauge(ch, "dyno_disk_free_bytes", "Free space on the file system of the data directory.", d.FreeBytes)
+		gauge(ch, "dyno_disk_size_bytes", "Size of the file system of the data directory.", d.SizeBytes)
+	}
+	collectHealth(ch, h)
+}
+
+func oneIf(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
+}
+
+func collectLeftOut(ch chan<- prometheus.Metric, kind string, count int) {
+	gauge(ch, "dyno_metrics_left_out", "Topics, or groups by topic, that exceed the limit on series.",
+		count, "kind", kind)
+}
+
+func collectTopics(ch chan<- prometheus.Metric, topics []localTopic) {
+	slices.SortStableFunc(topics, func(a, b localTopic) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	for _, t := range topics[:min(len(topics), metricTopicsMax)] {
+		gauge(ch, "dyno_topic_size_bytes", "Size of the topic's replicas on this node.", t.Bytes, "topic", t.name)
+		count(ch, "dyno_topic_received_records_total", "Records that this node committed as a leader.",
+			t.total.RecordsIn, "topic", t.name)
+		count(ch, "dyno_topic_received_bytes_total", "Bytes of the batches that this node committed as a leader.",
+			t.total.BytesIn, "topic", t.name)
+		count(ch, "dyno_topic_sent_bytes_total", "Bytes of the batches that this node sent to consumers.",
+			t.total.BytesOut, "topic", t.name)
+	}
+	collectLeftOut(ch, "topics", max(0, len(topics)-metricTopicsMax))
+}
+
+// collectHealth exports this node's view of the cluster. Only a group's coordinator exports the group.
+func collectHealth(ch chan<- prometheus.Metric, h *Health) {
+	for k := range kindCount {
+		gauge(ch, "dyno_health_problems", "Cases of each problem in the whole cluster, as on the status page.",
+			h.problemCount(k), "kind", kinds[k].Kind)
+	}
+	for _, n := range h.Nodes {
+		gauge(ch, "dyno_node_down", "1 if a node of the cluster does not answer this node.",
+			oneIf(n.State == StateDown), "peer", strconv.Itoa(int(n.Node)))
+	}
+	groups := slices.DeleteFunc(slices.Clone(h.Groups), func(g GroupHealth) bool {
+		return g.Coordinator != h.Seen || g.Topic == ""
+	})
+	for _, g := range groups[:min(len(groups), metricGroupsMax)] {
+		if g.Lag >= 0 {
+			gauge(ch, "dyno_group_lag_records", "Records after the group's committed offsets.", g.Lag,
+				"group", g.Name, "topic", g.Topic)
+		}
+		gauge(ch, "dyno_group_stuck_partitions", "Partitions in which the group has left records unread for a minute "+
+			"without committing a new offset.", len(g.Stuck), "group", g.Name, "topic", g.Topic)
+	}
+	collectLeftOut(ch, "groups", max(0, len(groups)-metricGroupsMax)+h.ownGroupsLeftOut)
+}

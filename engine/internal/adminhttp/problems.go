@@ -1,0 +1,122 @@
+package adminhttp
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Problem is one kind of trouble that the cluster has. Its Title is also the heading of its entry in docs/runbook.md.
+type Problem struct {
+	Kind     string   `json:"kind"`
+	Title    string   `json:"title"`
+	Critical bool     `json:"critical"` // records are lost, or clients are refused
+	Count    int      `json:"count"`    // affected nodes, topics, groups or ranges of offsets
+	Details  []string `json:"details"`  // one for each of the first detailsMax
+	Action   string   `json:"action"`
+}
+
+const detailsMax = 5
+
+// More returns the number of cases that Details omits.
+func (p Problem) More() int { return p.Count - len(p.Details) }
+
+// kind is an index into kinds. The gravest kind comes first.
+type kind int
+
+const (
+	recordsLost kind = iota
+	noMajority
+	noLeader
+	tooFewReplicas
+	diskFull
+	nodeDown
+	nodeStarting
+	diskLow
+	damaged
+	outOfSync
+	consumerStuck
+	logLost
+	kindCount
+)
+
+const freeSpace = "If topics use the space, shorten their retention. If other files use it, remove those files, " +
+	"but never a file in dyno's data directory. Otherwise enlarge the disk."
+
+var kinds = [kindCount]Problem{
+	recordsLost: {Kind: "records_lost", Title: "Records lost", Critical: true,
+		Action: "No replica has a good copy of these records. Test the disks, and restore the topic from a backup."},
+	noMajority: {Kind: "no_majority", Title: "No majority", Critical: true,
+		Action: "Start the nodes that are down, or repair the network between the nodes."},
+	noLeader: {Kind: "no_leader", Title: "Partitions without a leader", Critical: true,
+		Action: "These partitions accept no writes. Start the nodes that hold their replicas."},
+	tooFewReplicas: {Kind: "too_few_replicas", Title: "Too few replicas in sync", Critical: true,
+		Action: "These partitions reject writes with acks=all. Start the nodes that are down, " +
+			"or lower min.insync.replicas."},
+	diskFull: {Kind: "disk_full", Title: "Disk full", Critical: true, Action: freeSpace},
+	nodeDown: {Kind: "node_down", Title: "Node down",
+		Action: "Read the end of the node's log, and start the node again. Do not stop another node in the meantime."},
+	nodeStarting: {Kind: "node_starting", Title: "Node starting",
+		Action: "Wait. If the progress does not change for minutes, read the node's log."},
+	diskLow: {Kind: "disk_low", Title: "Disk nearly full", Action: freeSpace},
+	damaged: {Kind: "damage", Title: "Damaged records",
+		Action: "The node copies the records from another replica. Start the nodes that are down, and test the disk."},
+	outOfSync: {Kind: "out_of_sync", Title: "Replicas out of sync",
+		Action: "This is normal after a restart. If the number does not fall, check the node's disk and network."},
+	consumerStuck: {Kind: "consumer_stuck", Title: "Consumer stuck",
+		Action: "Read the log of the consuming application, and restart the application. " +
+			"The command \"dyno group describe\" shows which member reads each partition."},
+	logLost: {Kind: "log_lost", Title: "WAL replaced",
+		Action: "Test the disk. When all replicas are in sync, delete the old files as the runbook describes."},
+}
+
+// add records one case of a problem.
+func (a *assessment) add(k kind, format string, args ...any) {
+	p := &a.found[k]
+	if p.Count == 0 {
+		*p = kinds[k]
+	}
+	p.Count++
+	if p.Count <= detailsMax {
+		p.Details = append(p.Details, fmt.Sprintf(format, args...))
+	}
+}
+
+// summarize lists the problems and derives the state from the gravest problem.
+func (a *assessment) summarize() {
+	a.State, a.Summary, a.Problems = "healthy", "healthy: no problems", []Problem{}
+	var titles []string
+	for _, p := range a.found {
+		if p.Count > 0 {
+			a.Problems = append(a.Problems, p)
+			titles = append(titles, strings.Replace(strings.ToLower(p.Title), "wal ", "WAL ", 1))
+		}
+	}
+	if len(titles) == 0 {
+		return
+	}
+	a.State = "degraded"
+	if a.Problems[0].Critical {
+		a.State = "critical"
+	}
+	a.Summary = a.State + ": " + strings.Join(titles, ", ")
+}
+
+// problemCount returns the number of cases of one kind of problem.
+func (h *Health) problemCount(k kind) int {
+	for _, p := range h.Problems {
+		if p.Kind == kinds[k].Kind {
+			return p.Count
+		}
+	}
+	return 0
+}
+
+// formatList formats the first few numbers of a list.
+func formatList[T ~int32](list []T) string {
+	const shown = 8
+	text := strings.ReplaceAll(strings.Trim(fmt.Sprint(list[:min(len(list), shown)]), "[]"), " ", ", ")
+	if len(list) > shown {
+		return fmt.Sprintf("%s and %d more", text, len(list)-shown)
+	}
+	return text
+}

@@ -1,0 +1,146 @@
+package adminhttp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/coordinator"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+)
+
+const (
+	// reportTimeout is how long a node may take to report its state before it counts as down.
+	reportTimeout = 2 * time.Second
+	// healthMaxAge is how long all viewers and scrapes share one Health.
+	healthMaxAge = 2 * time.Second
+	// positionsMax limits the committed offsets in one report; see Report.GroupsLeftOut.
+	positionsMax = 50_000
+	// groupNameBytesMax limits the displayed length of a group's name, which a client may make 32 KiB long.
+	groupNameBytesMax = 200
+)
+
+// Damage describes stored records that a replica cannot read.
+type Damage = admin.Damage
+
+func (c *Config) damage() []Damage {
+	if c.Damage == nil {
+		return nil
+	}
+	return c.Damage()
+}
+
+// Report returns this node's part of the cluster's health. It may be called at any time.
+func (s *Server) Report() admin.Report {
+	r := admin.Report{
+		Cluster: s.Dir.ClusterID, Node: s.Dir.Node, Disk: s.disk(), OldLogs: s.Dir.OldLogs(), Damage: s.damage(),
+	}
+	if s.Meta.IsOpen() {
+		r.Controller = s.Meta.Controller()
+	}
+	if err := s.Life.Ready(); errors.Is(err, lifecycle.ErrNotReady) {
+		r.NotServing = s.Life.Progress()
+	} else if err != nil {
+		r.NotServing = err.Error()
+	} else if n := s.parts.Load(); n != nil {
+		for _, t := range s.meter.read(n) {
+			r.Topics = append(r.Topics, t.TopicReport)
+		}
+		r.Positions, r.GroupsLeftOut = limitPositions(n.Groups.Positions(), positionsMax)
+	}
+	return r
+}
+
+func (s *Server) disk() admin.Disk {
+	n := s.parts.Load()
+	return admin.Disk{FreeBytes: s.Dir.Free(), SizeBytes: s.Dir.Size(), Full: n != nil && n.Storage.WAL.Full()}
+}
+
+// limitPositions returns the positions of as many whole groups as the limit allows, and the number of other groups.
+func limitPositions(all []coordinator.Position, limit int) (kept []admin.GroupOffset, leftOut int) {
+	slices.SortFunc(all, func(a, b coordinator.Position) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Partition, b.Partition))
+	})
+	for first, end := 0, 0; first < len(all); first = end {
+		for end < len(all) && all[end].Group == all[first].Group {
+			end++
+		}
+		if len(kept)+end-first > limit {
+			leftOut++
+			continue
+		}
+		name := displayName(all[first].Group)
+		for _, p := range all[first:end] {
+			p.Group = name
+			kept = append(kept, admin.GroupOffset(p))
+		}
+	}
+	return kept, leftOut
+}
+
+// displayName makes a group's name safe for JSON, metric labels and terminals. Clients may choose any bytes. An unusual
+// name is quoted as in Go instead of being cleaned, so that different groups keep different names.
+func displayName(name string) string {
+	quoted := strconv.Quote(name)
+	switch {
+	case len(quoted) > groupNameBytesMax:
+		return fmt.Sprintf("%.*s… (%08x)", groupNameBytesMax, quoted, crc32.ChecksumIEEE([]byte(name)))
+	case name == "" || quoted[1:len(quoted)-1] != name:
+		return quoted
+	}
+	return name
+}
+
+// PeersStarted tells the server that it may call the other nodes.
+func (s *Server) PeersStarted() { s.peersStarted.Store(true) }
+
+// Health returns the health of the cluster. It may wait for reportTimeout. The caller must not modify the result.
+func (s *Server) Health() *Health {
+	s.healthMu.Lock()
+	if s.health == nil || time.Since(s.healthAt) >= healthMaxAge {
+		s.health, s.healthAt = sync.OnceValue(func() *Health { return assess(s.gather()) }), time.Now()
+	}
+	health := s.health
+	s.healthMu.Unlock()
+	return health()
+}
+
+// gather asks all nodes for their reports at the same time. It uses the peer port, because the admin address of another
+// node is often a loopback address.
+func (s *Server) gather() *facts {
+	f := &facts{now: time.Now(), self: s.Dir.Node, image: s.Meta.Image(), answers: map[ids.NodeID]*answer{}}
+	if s.Meta.IsOpen() {
+		f.configs = new(s.Meta.Configs())
+	}
+	for _, m := range s.Meta.Members() {
+		f.answers[m.Node] = &answer{err: errNotAsked}
+	}
+	f.answers[f.self] = &answer{Report: s.Report()}
+	if !s.peersStarted.Load() {
+		return f
+	}
+	f.gossip = s.Peers.Gossip.Members()
+	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for node, a := range f.answers {
+		if node != f.self {
+			calls.Go(func() {
+				a.Report, a.err = s.Peers.Client.Report(ctx, node)
+				if a.err == nil && (a.Node != node || a.Cluster != s.Dir.ClusterID) {
+					*a = answer{err: admin.ErrUnreachable} // another node has taken the address
+				}
+			})
+		}
+	}
+	calls.Wait()
+	return f
+}
