@@ -45,12 +45,17 @@ Exit codes: 0 success, 1 replicas differ, 64 usage error, 69 the request failed 
 func newClusterStatus(c *clusterctl.Client) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the nodes and the placement of every partition",
-		Long: `Show the nodes, the placement of every partition, and the gossip state. The first two tables come from
-the cluster metadata and are authoritative. The last table shows what the queried node has learned by probing its peers.
-The gossip table is only informational: a node may be listed there as dead and still lead partitions.`,
+		Short: "Show the health of the cluster, its problems and its nodes",
+		Long: `Show the health of the cluster in the first line: healthy, degraded or critical. Then show each problem
+with what to do about it, the nodes, and the moves in progress. The gossip table shows what the queried node has learned
+by probing its peers, and is only informational. The status page at http://ADDR/ also shows topics and consumer groups.
+The exit code is 0 whatever the health is, and 69 if the node does not answer or is still starting.`,
+		Example: `  dyno cluster status --admin 127.0.0.1:9292
+  dyno cluster status --partitions
+  dyno cluster status --json | jq -r .health.state`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.Status(cmd.Context()) },
 	}
+	cmd.Flags().BoolVar(&c.Partitions, "partitions", false, "list the leader and the replicas of every partition")
 	cmd.Flags().BoolVar(&c.JSON, "json", false, "print JSON")
 	return cmd
 }

@@ -23,6 +23,7 @@ type Client struct {
 	Progress   io.Writer // receives progress messages
 	Terminal   bool      // true if Progress is a terminal, on which a line can be overwritten
 	JSON       bool      // print JSON instead of text
+	Partitions bool      // Status lists all partitions
 	FewerRacks bool      // allow a rebalance plan that leaves partitions on fewer racks or sites
 }
 

@@ -23,42 +23,6 @@ const (
 	verifyReplicaTimeout = 10 * time.Minute // how long a node may take to checksum one replica
 )
 
-// Status prints the nodes, the placement of every partition, and the gossip state of the queried node.
-func (c *Client) Status(ctx context.Context) error {
-	return show(ctx, c, http.MethodGet, "/cluster", nil, printStatus)
-}
-
-func printStatus(w io.Writer, s *engine.ClusterStatus) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "cluster %s, level %d, controller %s, seen by node %d\n",
-		s.ID, max(s.Level, 1), formatNode(s.Controller), s.Seen)
-	if s.Upgrade != "" {
-		fmt.Fprintln(t, s.Upgrade)
-	}
-	fmt.Fprintln(t, "\nNODE\tSTATE\tKAFKA\tADMIN\tRACK\tLEADS\tHOLDS")
-	for _, b := range s.Brokers {
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%d\t%d\n", b.Node, b.State, b.Kafka, b.Admin, b.Rack, b.Leads, b.Holds)
-	}
-	fmt.Fprintln(t, "\nTOPIC\tPARTITION\tLEADER\tEPOCH\tREPLICAS\tIN SYNC\tOFFLINE\tMOVING")
-	for _, p := range s.Partitions {
-		moving := ""
-		if len(p.Adding)+len(p.Removing) > 0 {
-			moving = fmt.Sprintf("+%s -%s", formatNodes(p.Adding), formatNodes(p.Removing))
-		}
-		fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatNode(p.Leader), p.Epoch,
-			formatNodes(p.Replicas), formatNodes(p.ISR), formatNodes(p.Offline), moving)
-	}
-	if len(s.Gossip) > 0 { // a single node has no gossip
-		fmt.Fprintln(t, "\nNODE (GOSSIP)\tSTATE\tFOR\tRAFT\tKAFKA\tRACK\tLEADS\tHOLDS\tBYTES IN/S\tDISK FREE GB")
-	}
-	for _, m := range s.Gossip {
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d\t%.1f\n",
-			m.Node, m.State, time.Since(m.Since).Round(time.Second), m.Peer, m.Kafka, m.Rack,
-			m.Load.Leaders, m.Load.Replicas, m.Load.InBytes, float64(m.Load.DiskFree)/1e9)
-	}
-	return t.Flush()
-}
-
 // Verify compares the checksums of all replicas of a topic, or of all topics if topic is empty, and prints the result.
 // If replicas are damaged, differ or do not respond, the error has the code exitcode.Violation.
 func (c *Client) Verify(ctx context.Context, topic string) error {

@@ -1,0 +1,172 @@
+package clusterctl
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"dyno/engine"
+	"dyno/engine/ids"
+	"dyno/internal/textfile"
+)
+
+// movesShownMax limits the moves that Status lists, unless it lists all partitions.
+const movesShownMax = 20
+
+// Status prints the health of the cluster, its problems, its nodes and the moves in progress. If c.Partitions is set,
+// it also lists all partitions. If the queried node is still starting, Status prints the health and returns an error.
+func (c *Client) Status(ctx context.Context) error {
+	s, err := fetch[engine.ClusterStatus](ctx, c, http.MethodGet, "/cluster", nil)
+	if errors.As(err, new(*url.Error)) { // the node cannot be reached
+		return err
+	}
+	health, _ := fetch[engine.Health](ctx, c, http.MethodGet, "/cluster/health", nil) // nil from an older node
+	if err != nil {
+		if health != nil && !c.JSON {
+			printHealth(c.Out, health)
+		}
+		return err
+	}
+	if health != nil {
+		addHealth(s, health)
+	}
+	if c.JSON {
+		enc := json.NewEncoder(c.Out)
+		enc.SetIndent("", "  ")
+		return enc.Encode(s)
+	}
+	if err := printStatus(c.Out, s); err != nil {
+		return err
+	}
+	return printPartitions(c.Out, s, c.Partitions)
+}
+
+// addHealth adds the health to s. Without a majority, the metadata still says that dead nodes serve, lead and are in
+// sync, so addHealth corrects these fields for the nodes that are down.
+func addHealth(s *engine.ClusterStatus, h *engine.Health) {
+	s.Health, s.Stale = h, s.Stale || h.Stale
+	down := map[ids.NodeID]bool{}
+	for _, n := range h.Nodes {
+		down[n.Node] = n.State == engine.StateDown
+	}
+	for i := range s.Brokers {
+		if b := &s.Brokers[i]; down[b.Node] && b.State != "fenced" {
+			b.State, b.Leads = engine.StateDown, 0
+		}
+	}
+	for i := range s.Partitions {
+		p := &s.Partitions[i]
+		if down[p.Leader] {
+			p.Leader = 0
+		}
+		p.ISR = slices.DeleteFunc(p.ISR, func(n ids.NodeID) bool { return down[n] })
+		p.Offline = slices.DeleteFunc(slices.Clone(p.Replicas), func(n ids.NodeID) bool {
+			return !down[n] && !slices.Contains(p.Offline, n)
+		})
+	}
+}
+
+// printHealth prints the summary and the problems.
+func printHealth(w io.Writer, h *engine.Health) {
+	text := textfile.PrintableLine
+	fmt.Fprintln(w, text(h.Summary))
+	for _, p := range h.Problems {
+		fmt.Fprintf(w, "\n%s\n", text(p.Title))
+		for _, detail := range p.Details {
+			fmt.Fprintf(w, "  %s\n", text(detail))
+		}
+		if p.More() > 0 {
+			fmt.Fprintf(w, "  There are %d more.\n", p.More())
+		}
+		fmt.Fprintf(w, "  What to do: %s See %q in docs/runbook.md.\n", text(p.Action), p.Title)
+	}
+	fmt.Fprintln(w)
+}
+
+// printStatus prints the health, the nodes, and the gossip state of the queried node.
+func printStatus(w io.Writer, s *engine.ClusterStatus) error {
+	t, text := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), textfile.PrintableLine
+	if s.Health != nil {
+		printHealth(t, s.Health)
+	} else if s.Controller == 0 {
+		fmt.Fprintf(t, "critical: no majority; node %d knows no controller\n", s.Seen)
+	}
+	fmt.Fprintf(t, "cluster %s, level %d, controller %s, seen by node %d\n",
+		text(s.ID), max(s.Level, 1), formatNode(s.Controller), s.Seen)
+	if s.Stale || s.Controller == 0 {
+		fmt.Fprintln(t, "This node has no current metadata, so its lists of nodes and replicas may be out of date.")
+	}
+	if s.Upgrade != "" {
+		fmt.Fprintln(t, text(s.Upgrade))
+	}
+	fmt.Fprintln(t, "\nNODE\tSTATE\tKAFKA\tADMIN\tRACK\tLEADS\tHOLDS\tDISK FREE")
+	for _, b := range s.Brokers {
+		disk := "unknown"
+		if s.Health != nil {
+			for _, n := range s.Health.Nodes {
+				if n.Node == b.Node {
+					b.State, b.Leads = n.State, n.Leads
+				}
+				if n.Node == b.Node && n.Disk.FreeBytes >= 0 && n.Disk.SizeBytes > 0 {
+					disk = FormatBytes(n.Disk.FreeBytes) + " of " + FormatBytes(n.Disk.SizeBytes)
+				}
+			}
+		}
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%d\t%d\t%s\n",
+			b.Node, text(b.State), text(b.Kafka), text(b.Admin), text(b.Rack), b.Leads, b.Holds, disk)
+	}
+	printGossip(t, s)
+	return t.Flush()
+}
+
+// printGossip prints what the queried node has learned by probing. A node's load in gossip may be old, so it is shown
+// only if the queried node is too old to report the health.
+func printGossip(w io.Writer, s *engine.ClusterStatus) {
+	text, loadHeader := textfile.PrintableLine, ""
+	if s.Health == nil {
+		loadHeader = "\tLEADS\tHOLDS\tBYTES IN/S\tDISK FREE GB"
+	}
+	if len(s.Gossip) > 0 { // a single node has no gossip
+		fmt.Fprintln(w, "\nNODE (GOSSIP)\tSTATE\tFOR\tRAFT\tKAFKA\tRACK"+loadHeader)
+	}
+	for _, m := range s.Gossip {
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s",
+			m.Node, m.State, time.Since(m.Since).Round(time.Second), text(m.Peer), text(m.Kafka), text(m.Rack))
+		if l := m.Load; s.Health == nil {
+			fmt.Fprintf(w, "\t%d\t%d\t%d\t%.1f", l.Leaders, l.Replicas, l.InBytes, float64(l.DiskFree)/1e9)
+		}
+		fmt.Fprintln(w)
+	}
+}
+
+// printPartitions prints all partitions, or only the first partitions that are being moved.
+func printPartitions(w io.Writer, s *engine.ClusterStatus, all bool) error {
+	t, shown, moves := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), 0, 0
+	for _, p := range s.Partitions {
+		moving := ""
+		if len(p.Adding)+len(p.Removing) > 0 {
+			moving = fmt.Sprintf("+%s -%s", formatNodes(p.Adding), formatNodes(p.Removing))
+			moves++
+		}
+		if !all && (moving == "" || moves > movesShownMax) {
+			continue
+		}
+		if shown == 0 {
+			fmt.Fprintln(t, "\nTOPIC\tPARTITION\tLEADER\tEPOCH\tREPLICAS\tIN SYNC\tOFFLINE\tMOVING")
+		}
+		shown++
+		fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", textfile.PrintableLine(p.Topic), p.Partition,
+			formatNode(p.Leader), p.Epoch, formatNodes(p.Replicas), formatNodes(p.ISR), formatNodes(p.Offline), moving)
+	}
+	if shown < len(s.Partitions) {
+		fmt.Fprintf(t, "\npartitions: %d, being moved: %d; --partitions lists them all\n", len(s.Partitions), moves)
+	}
+	return t.Flush()
+}
