@@ -12,7 +12,7 @@ SEEDS    ?= 1000
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
-SLOW     ?= ./bench/... ./cmd/dyno ./engine/enginetest ./internal/clients ./internal/compat/upgrade ./internal/conformance ./internal/timeseries ./wal
+SLOW     ?= ./bench/... ./cmd/dyno ./engine/enginetest ./engine/internal/adminhttp ./internal/clients ./internal/compat/upgrade ./internal/conformance ./internal/timeseries ./wal
 # The number of packages that make test-slow runs at a time. Tests that start clusters need the machine to themselves.
 SLOWPROCS ?= 1
 # Extra build tags for the simulation of whole nodes. With SIMTAGS=mutants, make sim reuses the build of make mutants.
@@ -105,6 +105,10 @@ stress: ## repeat the tests for TIME (10m) next to BUSY busy loops (one per core
 test-buckets: ## test backup and restore against an S3 server; the first run builds the server in 150 CPU-seconds
 	GOBIN="$(CURDIR)/bin" $(GO) install $(S3SERVER)
 	DYNO_S3_SERVER="$(CURDIR)/bin/versitygw" $(GO) test -count 1 -timeout 5m -run 'TestS3$$' ./internal/backup
+
+.PHONY: test-monitoring
+test-monitoring: build ## test the alerts and the dashboard against a real cluster; needs prometheus and promtool
+	cd packaging/check && DYNO="$(CURDIR)/$(DYNO)" $(GO) test -count 1 -timeout 10m -run 'TestOutages|TestPrometheus' .
 
 .PHONY: clients
 clients: build ## run Kafka clients and their own test suites; ARGS="java sarama-tests" selects clients

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -98,8 +99,11 @@ func TestAlerts(t *testing.T) {
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
-	known := string(read(t, "engine/internal/adminhttp/metrics.go")) +
-		string(read(t, "engine/internal/adminhttp/metrics_peers.go"))
+	files, _ := filepath.Glob("../../engine/internal/adminhttp/metrics*.go") // the pattern is valid
+	known := ""
+	for _, name := range files {
+		known += string(read(t, strings.TrimPrefix(name, "../../")))
+	}
 	runbook := string(read(t, "docs/runbook.md"))
 	for _, rule := range groups.Groups[0].Rules {
 		for _, name := range regexp.MustCompile(`dyno_\w+`).FindAllString(rule.Expr, -1) {

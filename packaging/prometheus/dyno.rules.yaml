@@ -1,5 +1,5 @@
 # Prometheus alerts for dyno. Add this file to rule_files, and scrape the admin addresses of the nodes in a job named
-# dyno. docs/runbook.md explains how to respond to each alert.
+# dyno. docs/runbook.md explains how to respond to each alert. The rules need Prometheus 2.42 or newer.
 groups:
   - name: dyno
     rules:
@@ -8,6 +8,26 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is not responding"}
+      # On Kubernetes, a pod that does not exist is not a target, so DynoDown does not fire for it.
+      - alert: DynoNodeUnreachable
+        expr: max by (job, peer) (dyno_node_down) == 1 unless on (job) up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "node {{ $labels.peer }} does not answer the other nodes"}
+      # A node exits if its start takes too long. The range bridges the gap until it runs again.
+      - alert: DynoNotServing
+        expr: max_over_time(dyno_serving[2m]) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} is running, but has not finished starting"}
+      - alert: DynoDiskFilling
+        expr: >-
+          dyno_disk_free_bytes / dyno_disk_size_bytes < 0.15
+          or dyno_disk_free_bytes / dyno_disk_size_bytes < 0.4 and predict_linear(dyno_disk_free_bytes[30m], 7200) < 0
+        for: 2m
+        keep_firing_for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free"}
       - alert: DynoDiskFull
         expr: dyno_wal_full == 1
         labels: {severity: critical}
@@ -15,6 +35,7 @@ groups:
       - alert: DynoNoMajority
         expr: dyno_raft_leaderless > 0
         for: 1m
+        keep_firing_for: 3m # while the node restarts and reads its WAL
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} replicas on {{ $labels.instance }} have no leader: their partitions have no quorum"}
       - alert: DynoReplicasBehind
@@ -27,9 +48,15 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and have stopped"}
       - alert: DynoLogLost
-        expr: increase(dyno_logs_lost[1h]) > 0
+        expr: dyno_logs_lost > 0 unless dyno_logs_lost_on_disk == 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} found its WAL corrupt and rejoined with an empty WAL"}
+      # The series moves to another node when the group's coordinator changes.
+      - alert: DynoConsumerStuck
+        expr: max by (job, group, topic) (max_over_time(dyno_group_stuck_partitions[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "group {{ $labels.group }} has stopped reading topic {{ $labels.topic }}"}
       - alert: DynoSlowDisk
         expr: rate(dyno_wal_fdatasync_seconds_total[5m]) / rate(dyno_wal_fdatasyncs_total[5m]) > 0.1
         for: 10m
