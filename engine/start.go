@@ -162,7 +162,7 @@ func (n *Node) listenAdmin() error {
 	}
 	n.admin = adminhttp.Listen(l, adminhttp.Config{
 		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Peers: n.peers, Members: n.members,
-		Rebalancer: n.rebalancer, Events: n.events,
+		Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage,
 	})
 	n.onClose(n.admin.Close)
 	return nil

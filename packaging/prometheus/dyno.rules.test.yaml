@@ -132,3 +132,24 @@ tests:
           - {labels: '{alertname="DynoClock", instance="bad"}', value: 1}
           - {labels: '{alertname="DynoElections", instance="bad"}', value: 1}
           - {labels: '{alertname="DynoReplicaDamaged", instance="bad"}', value: 1}
+
+  - name: node a repairs a batch at once, node b starts with damage that waits, and node c has lost records
+    interval: 1m
+    input_series:
+      - {series: 'dyno_repair_entries_total{job="dyno", instance="a"}', values: '0 0 1x80'}
+      - {series: 'dyno_repair_rebuilds_total{job="dyno", instance="a"}', values: '0x82'}
+      - {series: 'dyno_damaged_ranges{job="dyno", instance="a", state="repairing"}', values: '0 1 0x80'}
+      - {series: 'dyno_raft_groups{job="dyno", instance="b", role="damaged"}', values: '_x3 1x6 0x70'}
+      - {series: 'dyno_damaged_ranges{job="dyno", instance="b", state="waiting"}', values: '_x3 1x6 0x70'}
+      - {series: 'dyno_damaged_ranges{job="dyno", instance="c", state="lost"}', values: '0x4 1x3 stale _ 1x9 0x60'}
+    promql_expr_test:
+      - expr: &where count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="DynoDiskDamagesData", instance="a"}', value: 1}]
+      - expr: *where
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="DynoDiskDamagesData", instance="a"}', value: 1}
+          - {labels: '{alertname="DynoReplicaDamaged", instance="b"}', value: 1}
+          - {labels: '{alertname="DynoRecordsLost", instance="c"}', value: 1}
+      - {expr: *where, eval_time: 70m}

@@ -44,9 +44,24 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} replicas on node {{ $labels.peer }} are out of sync"}
       - alert: DynoReplicaDamaged
-        expr: dyno_raft_groups{role="damaged"} > 0
+        expr: >-
+          max by (job, instance) (min_over_time(dyno_raft_groups{role="damaged"}[1m]) > 0
+          or min_over_time(dyno_damaged_ranges{state!="lost"}[5m]) > 0)
+        for: 30s
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and have stopped"}
+        annotations: {summary: "{{ $labels.instance }} has damaged replicas that it has not been able to repair"}
+      - alert: DynoRecordsLost
+        expr: dyno_damaged_ranges{state="lost"} > 0
+        keep_firing_for: 3m # while the node restarts
+        labels: {severity: critical}
+        annotations: {summary: "no replica has a good copy of some records on {{ $labels.instance }}"}
+      # A repair at startup comes before the first scrape, so the counters of a new process count in full.
+      - alert: DynoDiskDamagesData
+        expr: >-
+          increase(dyno_repair_entries_total[1h]) + increase(dyno_repair_rebuilds_total[1h]) > 0
+          or dyno_repair_entries_total + dyno_repair_rebuilds_total > 0 and time() - process_start_time_seconds < 3600
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has repaired damaged data: test its disk"}
       - alert: DynoLogLost
         expr: dyno_logs_lost > 0 unless dyno_logs_lost_on_disk == 0
         labels: {severity: warning}

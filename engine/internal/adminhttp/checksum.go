@@ -14,7 +14,6 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
-	"dyno/engine/internal/repair"
 	"dyno/engine/partition"
 	"dyno/internal/hosting"
 )
@@ -86,16 +85,16 @@ const (
 // checked is the response of GET /checksum. If the replica is damaged, the response has no valid checksum.
 type checked struct {
 	Checksum
-	Damage []repair.Damage `json:"damage,omitempty"`
+	Damage []Damage `json:"damage,omitempty"`
 }
 
 // findDamage lists all damage of a replica, which is nil if it is not open. An open replica is read from the disk.
-func (n *Parts) findDamage(ctx context.Context, h *hosting.Replica, topic string, p ids.Partition) ([]repair.Damage,
+func (n *Parts) findDamage(ctx context.Context, h *hosting.Replica, topic string, p ids.Partition) ([]Damage,
 	error) {
 	if h != nil {
 		return n.Repairer.Verify(ctx, h)
 	}
-	return slices.DeleteFunc(n.Repairer.Damage(), func(d repair.Damage) bool {
+	return slices.DeleteFunc(n.Repairer.Damage(), func(d Damage) bool {
 		return d.Topic != topic || d.Partition != p
 	}), nil
 }

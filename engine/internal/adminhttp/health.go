@@ -13,6 +13,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
+	"dyno/engine/internal/repair"
 	"dyno/engine/metadata"
 )
 
@@ -237,7 +238,7 @@ func (a *assessment) checkDamage(id ids.NodeID) {
 	for _, d := range a.answers[id].Damage {
 		a.Damage = append(a.Damage, NodeDamage{id, d})
 		k := damaged
-		if d.State == "lost" {
+		if d.State == repair.Lost {
 			k = recordsLost
 		}
 		a.add(k, "Node %d cannot read %s of %s/%d (%s): %s", id, formatOffsets(d), d.Topic, d.Partition, d.State,

@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"dyno/engine/ids"
-	"dyno/engine/internal/repair"
 )
 
 // Compared is the result of CompareReplicas for one partition.
@@ -25,7 +24,7 @@ type Compared struct {
 	Same      bool          `json:"same"`     // all replicas answered with the same checksum
 	Problem   string        `json:"problem,omitempty"`
 	// Damage lists all damaged data by node. The nodes have begun to repair it.
-	Damage map[ids.NodeID][]repair.Damage `json:"damage,omitempty"`
+	Damage map[ids.NodeID][]Damage `json:"damage,omitempty"`
 	// Copying lists the nodes whose replicas were not compared, because they are still receiving the records.
 	Copying []ids.NodeID `json:"copying,omitempty"`
 }
@@ -95,7 +94,7 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 					"it with an --admin address that other machines can reach", node, at[node], sum.Node))
 		case len(sum.Damage) > 0:
 			if out.Damage == nil {
-				out.Damage = map[ids.NodeID][]repair.Damage{}
+				out.Damage = map[ids.NodeID][]Damage{}
 			}
 			out.Damage[node] = sum.Damage
 			problems = append(problems, fmt.Sprintf("node %d has damaged data", node))

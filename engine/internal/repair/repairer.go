@@ -47,17 +47,7 @@ const (
 )
 
 // Damage describes damaged data of one replica on this node.
-type Damage struct {
-	Topic     string        `json:"topic"`
-	Partition ids.Partition `json:"partition"`
-	// The damaged offsets are [From, To). Both are -1 if the offsets are unknown.
-	From    ids.Offset `json:"from"`
-	To      ids.Offset `json:"to"`
-	State   string     `json:"state"`   // Repairing, Waiting or Lost
-	Stopped bool       `json:"stopped"` // the replica does not take part in its group until it is repaired
-	Reason  string     `json:"reason"`
-	Since   time.Time  `json:"since"`
-}
+type Damage = admin.Damage
 
 // Repairer repairs the replicas of one node. It is safe for concurrent use.
 type Repairer struct {
@@ -351,7 +341,10 @@ func (j *job) describe(t *target, since time.Time, err error) (list []Damage) {
 		} else if f.state != Repairing && stopped {
 			f.reason += stoppedAdvice
 		}
-		list = append(list, Damage{t.name, t.number, f.from, f.to, f.state, stopped, f.reason, since})
+		list = append(list, Damage{
+			Topic: t.name, Partition: t.number, From: f.from, To: f.to, State: f.state, Stopped: stopped, Reason: f.reason,
+			Since: since,
+		})
 	}
 	return list
 }
