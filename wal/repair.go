@@ -172,7 +172,7 @@ func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 		}
 		return writeDurably(l.opts.FS, r.name, r.file, false, pieces)
 	}
-	if f, _ := l.shared.get(seq); f.inLog || !errors.Is(err, ErrCorrupt) {
+	if f, _ := l.shared.get(seq); f.inLog || !l.Permanent(err) {
 		return err // CheckFiles restores the file of a segment that is still in the log
 	}
 	if err := errors.Join(l.opts.FS.RemoveAll(l.sharedPath(seq, true)), l.syncNames()); err != nil {

@@ -38,6 +38,8 @@ type CorruptError struct {
 	Entry     ids.LogIndex
 	Base, End ids.Offset
 	Bytes     int64
+	// BadSector means that the disk has refused the read. Unlike wrong bytes, that may be temporary.
+	BadSector bool
 }
 
 func (e *CorruptError) Error() string {

@@ -183,7 +183,8 @@ func readLocal(f *file, h *handle, items []*item) ([][]byte, error) {
 	buf := make([]byte, last.pos+last.bytes-start)
 	if got, err := h.log.ReadAt(buf, start); got < len(buf) {
 		if err = readError(name, start+int64(got), "batches", err); isDamage(err) {
-			err = items[0].corrupt(name, start+int64(got), "the file is too short or has a bad sector")
+			damage := items[0].corrupt(name, start+int64(got), "the file is too short or has a bad sector")
+			damage.BadSector, err = !errors.Is(err, ErrCorrupt), damage
 		}
 		return nil, err
 	}

@@ -103,7 +103,9 @@ func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 		return nil, ErrCompacted
 	}
 	if damage := (*wal.DamageError)(nil); errors.As(err, &damage) {
-		return nil, items[0].corrupt(damage.File, damage.Pos, damage.Reason)
+		corrupt := items[0].corrupt(damage.File, damage.Pos, damage.Reason)
+		corrupt.BadSector = damage.BadSector
+		return nil, corrupt
 	} else if err != nil {
 		return nil, err
 	}

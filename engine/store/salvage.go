@@ -18,10 +18,12 @@ import (
 // are ever appended, so even a frame that no checkpoint covers is correct. The functions modify nothing, and may run
 // while the log is open.
 
-// Salvaged is the result of Salvage. At most one of its fields is not empty.
+// Salvaged is the result of Salvage. At most one of its lists is not empty.
 type Salvaged struct {
 	Entries []Entry // consecutive intact entries
 	Damaged []Ref   // consecutive batches that an index describes, but whose data is damaged
+	// BadSector means that the disk has refused to read one of the damaged batches, which may be temporary.
+	BadSector bool
 }
 
 // Salvage reads the entries [lo, hi) from the files in o.Dir. It stops at maxBytes of data, at the end of a file, and
@@ -128,6 +130,8 @@ func (l *Log) salvageItems(f *file, items []item) (out Salvaged, err error) {
 		case err == nil && out.Damaged == nil:
 			out.Entries = append(out.Entries, one[0])
 		case err != nil && out.Entries == nil:
+			corrupt, ok := errors.AsType[*CorruptError](err)
+			out.BadSector = out.BadSector || ok && corrupt.BadSector || !errors.Is(err, ErrCorrupt)
 			at := wal.Place{Index: uint64(it.index), Term: uint64(it.term), Extent: wal.Extent{Bytes: it.bytes}}
 			out.Damaged = append(out.Damaged, Ref{Place: at, Base: it.base, End: it.end(), MaxTimestampMS: it.maxMS})
 		default:

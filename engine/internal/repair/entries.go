@@ -110,6 +110,11 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 				return left, err
 			}
 		}
+		if t.open != nil && len(t.others) > 0 && first.Lo > t.open.Group.Status().Commit {
+			// A leader could never replicate this entry, and only a closed replica may drop it.
+			t.open.RequestClose(fmt.Errorf("%w: the uncommitted entry %d has no good copy", wal.ErrCorrupt, first.Lo))
+			r.Reconcile.Notify()
+		}
 		for _, f := range flaws[:a.run] {
 			f.state, f.reason = a.outcome(f.reason)
 			left = append(left, f)

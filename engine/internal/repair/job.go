@@ -3,7 +3,9 @@ package repair
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -33,6 +35,8 @@ type job struct {
 	files        *store.Log   // the new files of a rebuild
 	begun        bool         // the new files have their start
 	startAfter   ids.LogIndex // the new files must start after this entry
+	unreadable   time.Time    // since when the disk refuses to read batches that no other replica has
+	roomNeeded   int64        // the free disk space at which the rebuild may start
 
 	repaired int // entries that were replaced and have not been logged yet
 }
@@ -129,8 +133,9 @@ func (r *Repairer) repairPiece(ctx context.Context, j *job, t *target) error {
 	if err != nil {
 		return err
 	}
-	p.flaws = slices.DeleteFunc(p.flaws, func(f flaw) bool { return t.expired(f) })
+	// Expired batches are repaired too, because a new replica receives whole files. They are just not listed.
 	left, err := r.repairEntries(ctx, j, t, p.flaws)
+	left = slices.DeleteFunc(left, t.expired)
 	if err != nil && len(p.flaws) > 0 {
 		if j.left = mergeFlaws(slices.Concat(j.left, p.flaws)); p.flaws[0].cold && hosting.IsDamage(err) {
 			j.needsRebuild(err) // a bad sector may refuse the write
@@ -165,6 +170,9 @@ func (t *target) expired(f flaw) bool {
 	return t.open != nil && f.to >= 0 && f.to <= t.open.Offsets().LogStart
 }
 
+// producerIDPos is the position of the producer id in a batch's header. The value -1 means no producer.
+const producerIDPos = 43
+
 // reopen lets a closed replica open if its WAL holds no damaged entry. It also does so if the damaged entries are
 // committed batches that no replica has, and their headers still tell their offsets.
 func (r *Repairer) reopen(j *job, t *target) {
@@ -176,7 +184,9 @@ func (r *Repairer) reopen(j *job, t *target) {
 			if !ok || f.state != Lost || uint64(index) > info.State.Commit {
 				return
 			}
+			// Nothing confirms the producer's fields. A wrong sequence number would make a new batch look like a retry.
 			left.Data = slices.Clone(left.Data[:partition.HeadBytes])
+			binary.BigEndian.PutUint64(left.Data[producerIDPos:], math.MaxUint64)
 			remains = append(remains, left)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
@@ -33,6 +34,9 @@ func (j *job) abandonRebuild() {
 // rebuildSome continues a rebuild by one piece. It returns false if it cannot continue now or has finished.
 func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more bool, err error) {
 	s := r.storage.Load()
+	if err := r.checkRoom(j, t); err != nil {
+		return false, err
+	}
 	if j.files == nil {
 		err := t.change(func() (err error) {
 			j.files, err = s.RebuildFiles(t.topic, t.number, &j.settings)
@@ -58,6 +62,9 @@ func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more boo
 	default:
 		a, err = r.finishFiles(ctx, j, t)
 	}
+	if errors.Is(err, store.ErrFailed) {
+		j.abandonRebuild()
+	}
 	if a != nil {
 		_, j.rebuild.from = j.files.End()
 		j.rebuild.state, j.rebuild.reason = a.outcome(fmt.Sprintf(
@@ -65,6 +72,46 @@ func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more boo
 		j.rebuild.from = -1
 	}
 	return a == nil && err == nil && j.rebuild != nil, err
+}
+
+// spareSegments is the free disk space, in WAL segments, that a rebuild leaves for the rest of the node.
+const spareSegments = 4
+
+// checkRoom returns an error if the rebuild would fill the disk. It then deletes the new files, and the rebuild does
+// not start again before much more space is free than these files had used.
+func (r *Repairer) checkRoom(j *job, t *target) error {
+	s := r.storage.Load()
+	free, err := s.FS.Free(s.Dir)
+	needed := spareSegments * s.WAL.RecordBytesMax()
+	if j.files == nil && t.open != nil {
+		j.roomNeeded = filesBytes(t.open.Files)
+	}
+	if j.files == nil {
+		needed += j.roomNeeded
+	}
+	if err != nil || free >= needed {
+		return err
+	}
+	if j.files != nil {
+		j.roomNeeded = 2 * filesBytes(j.files)
+		j.abandonRebuild()
+		err = t.change(func() error {
+			empty, err := s.RebuildFiles(t.topic, t.number, &j.settings) // deletes the files of the earlier attempt
+			if err != nil {
+				return err
+			}
+			return empty.Close()
+		})
+	}
+	return errors.Join(fmt.Errorf("the rebuild needs %d MB of free disk space, and %d MB are free",
+		(spareSegments*s.WAL.RecordBytesMax()+j.roomNeeded)>>20+1, free>>20), err)
+}
+
+func filesBytes(files *store.Log) (bytes int64) {
+	for _, f := range files.Files() {
+		bytes += f.Bytes
+	}
+	return bytes
 }
 
 // beginFiles makes the new files start where the files of any replica start. All earlier entries have been deleted by
@@ -78,6 +125,9 @@ func (r *Repairer) beginFiles(ctx context.Context, j *job, t *target) (*answers,
 		return j.files.TruncateAll(store.Boundary(*c.Start), nil)
 	})
 }
+
+// badSectorPatience is how long a rebuild waits for the disk to recover before it gives up unreadable batches.
+const badSectorPatience = time.Minute
 
 // copyPiece appends a prefix of the entries in s to the new files.
 func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*answers, error) {
@@ -93,7 +143,7 @@ func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*a
 		}
 		return j.files.Append(entries)
 	})
-	if a != nil && a.deleted() >= s.Lo {
+	if a != nil && (a.deleted() >= s.Lo || t.open != nil && t.open.Files.First() > s.Lo) {
 		j.startAfter = s.Lo
 		return nil, err
 	}
@@ -101,6 +151,12 @@ func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*a
 		var found store.Salvaged
 		found, err = store.Salvage(r.storage.Load().FileOptions(t.topic, t.number), s.Lo, s.Lo+ids.LogIndex(a.run),
 			pieceBytes)
+		if found.BadSector && j.unreadable.IsZero() {
+			j.unreadable = time.Now()
+		}
+		if found.BadSector && time.Since(j.unreadable) < badSectorPatience {
+			return nil, errors.New("the disk refuses to read batches that no other replica has")
+		}
 		if n := ids.LogIndex(len(found.Damaged)); n > 0 {
 			a, err = nil, j.files.AppendDamaged(found.Damaged)
 			j.later = addSpan(j.later, span{s.Lo, s.Lo + n})
@@ -142,7 +198,7 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 	if err != nil {
 		return nil, errors.Join(err, files.Close())
 	}
-	j.rebuild = nil
+	j.rebuild, j.unreadable, j.roomNeeded = nil, time.Time{}, 0
 	r.rebuilds.Add(1)
 	r.Log.Info("rebuilt the files of a partition", "topic", t.name, "partition", t.number)
 	return nil, nil

@@ -113,8 +113,7 @@ func (r *Repairer) inspect(ctx context.Context, t *target, from ids.LogIndex, ea
 			return found, err
 		}
 		for _, f := range p.flaws {
-			if !t.expired(f) {
-				r.suspect(t.group, f.span)
+			if r.suspect(t.group, f.span); !t.expired(f) {
 				found = append(found, f)
 			}
 		}
