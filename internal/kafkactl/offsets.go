@@ -80,7 +80,7 @@ func (c *Client) listBounds(ctx context.Context, at Position, topics ...string) 
 // lookup returns a partition's offset from one of the lists in b, or nil and the reason why the offset is unknown.
 func (b *bounds) lookup(list kadm.ListedOffsets, topic string, partition int32) (*int64, error) {
 	o, ok := list.Lookup(topic, partition)
-	if ok && o.Err == nil {
+	if ok && o.Err == nil && o.Offset >= 0 { // kadm leaves -1 if its second request for a time has failed
 		return &o.Offset, nil
 	}
 	// kadm reports the error of a whole topic under partition -1.
