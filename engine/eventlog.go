@@ -13,16 +13,18 @@ import (
 )
 
 // wakeups holds the signals that wake the control loops after an event. The signals are created before the loops start.
-type wakeups struct{ reconciler, leadership, groups, offloader lifecycle.Signal }
+type wakeups struct{ reconciler, leadership, groups, offloader, fullPeers lifecycle.Signal }
 
 func newWakeups() wakeups {
-	return wakeups{lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal()}
+	return wakeups{
+		lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(),
+		lifecycle.NewSignal(),
+	}
 }
 
 // metadataChanged is called after every change of the metadata. It must not block.
-func (n *Node) metadataChanged(img *metadata.Image, changes []metadata.Change) {
-	n.replicas.NoteDraining(img.Brokers(), n.dir.Node)
-	w := n.wake
+func (w wakeups) metadataChanged(_ *metadata.Image, changes []metadata.Change) {
+	w.fullPeers.Notify()
 	w.reconciler.Notify()
 	for i := range changes {
 		if k := changes[i].Kind; k == metadata.ReplicasSet || k == metadata.MetaReplicasSet {

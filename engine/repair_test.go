@@ -11,181 +11,18 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
-	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/repair"
-	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/wal/vfs"
 )
-
-// repairBed is a cluster on a simulated clock, whose topic t has one partition with a replica on every node. Record i
-// is a batch of its own at offset i.
-type repairBed struct {
-	*testCluster
-	network *memNetwork
-	records int
-}
-
-// bedRecords is how many records a new repairBed has. The first half is in partition files, and the end is in the WAL.
-const bedRecords = 240
-
-// onRepairBed runs a scenario, and returns the first error that the scenario reports.
-func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set ...func(*Config)) (err error) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		b := &repairBed{network: new(memNetwork)}
-		b.testCluster = newTestCluster(t, nodes, append([]func(*Config){b.network.use, smallLog, func(c *Config) {
-			c.WAL.MoveEvery, c.Scrub = 50*time.Millisecond, ScrubConfig{Every: time.Second, Off: true}
-			c.Gossip.NewsInterval, c.WAL.TailBytes = 0, 1
-			if nodes == 1 {
-				c.Peers = nil
-			}
-		}}, set...)...)
-		b.options = []kgo.Opt{b.network.dialer()}
-		b.topic("t", 1, int16(nodes), "segment.bytes", "1048576")
-		b.write(bedRecords)
-		time.Sleep(3 * time.Second) // the offloader finishes, and the catalog is saved
-		err = scenario(b)
-	})
-	return err
-}
-
-func scrubbing(c *Config) { c.Scrub.Off = false }
-func sharing(c *Config)   { c.WAL.SharedBatchBytes = 1 }
-
-func recordValue(i int) []byte { return bytes.Repeat(fmt.Appendf(nil, "<record %d>", i), 80) }
-
-func (b *repairBed) write(n int) {
-	b.t.Helper()
-	cl := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
-	defer cl.Close()
-	for range n {
-		if err := cl.ProduceSync(b.ctx(),
-			&kgo.Record{Topic: "t", Value: recordValue(b.records)}).FirstErr(); err != nil {
-			b.t.Fatal(err)
-		}
-		b.records++
-	}
-}
-
-// edit calls the callback for each file of a node whose name has the given suffix.
-func (b *repairBed) edit(id ids.NodeID, suffix string, do func(name string, content []byte, f vfs.File)) {
-	disk := b.mem[id-1]
-	for line := range strings.Lines(disk.Tree()) {
-		name := strings.Fields(line)[0]
-		content, err := datadir.ReadFile(disk, name)
-		if f, openErr := disk.Open(name); err == nil && openErr == nil {
-			if strings.HasSuffix(name, suffix) {
-				do(name, content, f)
-			}
-			_ = errors.Join(f.Datasync(), f.Close())
-		}
-	}
-}
-
-// overwrite damages every stored copy of a record on a node. It writes junk at the given distance from the value.
-func (b *repairBed) overwrite(id ids.NodeID, record, distance int, junk []byte) {
-	b.t.Helper()
-	hits := 0
-	b.edit(id, "", func(_ string, content []byte, f vfs.File) {
-		if at := bytes.Index(content, recordValue(record)); at >= 0 {
-			_, _ = f.WriteAt(junk, int64(max(0, at+distance)))
-			hits++
-		}
-	})
-	if hits == 0 {
-		b.t.Fatalf("node %d does not store record %d", id, record)
-	}
-}
-
-// flip changes one byte of a record's value.
-func (b *repairBed) flip(id ids.NodeID, record int) { b.overwrite(id, record, 100, []byte{0}) }
-
-// zero writes a sector of zeros over the headers that precede a record's value.
-func (b *repairBed) zero(id ids.NodeID, record int) { b.overwrite(id, record, -400, make([]byte, 512)) }
-
-func (b *repairBed) remove(id ids.NodeID, suffix string) {
-	b.edit(id, suffix, func(name string, _ []byte, _ vfs.File) { _ = b.mem[id-1].Remove(name) })
-}
-
-// within polls a check for a simulated duration, and returns the check's last error.
-func within(d time.Duration, check func() error) (err error) {
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if err = check(); err == nil {
-			break
-		}
-	}
-	return err
-}
-
-// read checks one record of a node's replica.
-func (b *repairBed) read(id ids.NodeID, record int) error { return b.readRange(id, record, record+1) }
-
-// readRange checks the records [from, to) of a node's replica.
-func (b *repairBed) readRange(id ids.NodeID, from, to int) error {
-	h := b.nodes[id-1].replicas.Directory.ByName("t", 0)
-	if h == nil {
-		return fmt.Errorf("the replica on node %d is closed: %v", id, b.nodes[id-1].repairer.Damage())
-	}
-	for from < to {
-		res, err := h.Read(partition.ReadArgs{Offset: ids.Offset(from), MaxBytes: 1 << 20, One: true})
-		if err != nil || len(res.Batches) == 0 {
-			return errors.Join(err, fmt.Errorf("node %d does not return record %d", id, from))
-		}
-		for _, batch := range res.Batches {
-			if !bytes.Contains(batch, recordValue(from)) {
-				return fmt.Errorf("node %d returns wrong bytes for record %d", id, from)
-			}
-			from++
-		}
-	}
-	return nil
-}
-
-// healthy waits until no node knows of damage, and then checks all data on the disks. It also checks that no node has
-// given up its WAL, and that the partition accepts records.
-func (b *repairBed) healthy() error {
-	for _, n := range b.nodes {
-		err := within(20*time.Second, func() error {
-			if d := n.repairer.Damage(); len(d) > 0 {
-				return fmt.Errorf("node %d: %+v", n.ID(), d)
-			}
-			return b.read(n.ID(), b.records-1)
-		})
-		if err != nil {
-			return err
-		}
-		d, err := n.repairer.Verify(b.ctx(), b.localReplica(n.ID(), "t"))
-		if len(d) > 0 || err != nil || n.dir.Meta().Life > 0 {
-			return fmt.Errorf("node %d: damage %+v, %v; lost WALs: %d", n.ID(), d, err, n.dir.Meta().Life)
-		}
-		if err := b.readRange(n.ID(), 0, b.records); err != nil {
-			return err
-		}
-	}
-	b.write(1)
-	return nil
-}
-
-// awaitDamage waits until a node lists exactly one range of damage, which is in the given state.
-func (b *repairBed) awaitDamage(id ids.NodeID, state string) (d repair.Damage, err error) {
-	return d, within(20*time.Second, func() error {
-		list := b.nodes[id-1].repairer.Damage()
-		if len(list) != 1 || list[0].State != state {
-			return fmt.Errorf("node %d lists %+v, want one range in state %s", id, list, state)
-		}
-		d = list[0]
-		return nil
-	})
-}
 
 // damageKinds are ways to damage a node. Each node gets its damage in another place.
 var damageKinds = map[string]struct {
@@ -503,4 +340,105 @@ func TestLostWALsNameTheWayOut(t *testing.T) {
 		}
 		return nil
 	}, func(c *Config) { c.AdminAddr = fmt.Sprint("127.0.0.1:", port.Add(1)) })
+}
+
+// A disk that refuses all reads for a while starts a rebuild. The rebuild must not give up the only copy of any batch.
+func TestRebuildOutlastsReadErrors(t *testing.T) {
+	var failing atomic.Bool
+	wantOnRepairBed(t, 1, func(b *repairBed) error {
+		b.edit(1, ".idx", func(_ string, content []byte, f vfs.File) { _, _ = f.WriteAt([]byte{^content[40]}, 40) })
+		failing.Store(true)
+		_, _ = b.nodes[0].repairer.Verify(b.ctx(), b.localReplica(1, "t"))
+		time.Sleep(20 * time.Second)
+		failing.Store(false)
+		if err := b.healthy(); err != nil || b.nodes[0].repairer.Stats().Rebuilds != 1 {
+			return errors.Join(err, fmt.Errorf("stats %+v", b.nodes[0].repairer.Stats()))
+		}
+		return nil
+	}, faulty(func(c vfs.Call) vfs.Fault {
+		if failing.Load() && c.Op == vfs.OpRead && path.Ext(c.Name) == ".log" {
+			return vfs.Fault{Err: syscall.EIO}
+		}
+		return vfs.Fault{}
+	}, nil))
+}
+
+// A rebuild waits for disk space instead of filling the disk.
+func TestRebuildWaitsForSpace(t *testing.T) {
+	wantOnRepairBed(t, 1, func(b *repairBed) error {
+		const room = 1 << 30
+		b.mem[0].SetRoom(room)
+		free, _ := b.mem[0].Free(testDir)
+		b.mem[0].SetRoom(room - free + 300<<10)
+		b.edit(1, ".idx", func(_ string, content []byte, f vfs.File) { _, _ = f.WriteAt([]byte{^content[40]}, 40) })
+		_, _ = b.nodes[0].repairer.Verify(b.ctx(), b.localReplica(1, "t"))
+		d, err := b.awaitDamage(1, repair.Repairing)
+		if err != nil || !strings.Contains(d.Reason, "free disk space") ||
+			strings.Contains(b.mem[0].Tree(), "rebuilt") {
+			return fmt.Errorf("damage %+v, %v", d, err)
+		}
+		b.mem[0].SetRoom(room)
+		return b.healthy()
+	})
+}
+
+// A new replica receives whole files, so a damaged batch below the log start must be repaired too.
+func TestRepairBelowLogStart(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		h := b.localReplica(b.leader("t", 0), "t")
+		if _, err := h.DeleteRecords(b.ctx(), 50); err != nil {
+			return err
+		}
+		b.flip(b.leader("t", 0), 20)
+		return within(10*time.Second, func() error {
+			_, err := h.Files.ReadOffset(20, 1, true)
+			return err
+		})
+	}, scrubbing)
+}
+
+// The damaged sequence number of a lost batch must not make the producer's next batch look like a retry.
+func TestLostBatchHasNoProducer(t *testing.T) {
+	wantOnRepairBed(t, 1, func(b *repairBed) error {
+		cl := b.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+		produce := func() error {
+			r, err := cl.ProduceSync(b.ctx(), &kgo.Record{Topic: "t", Value: recordValue(b.records)}).First()
+			if b.records++; err == nil && int(r.Offset) != b.records-1 {
+				return fmt.Errorf("record %d was acknowledged at offset %d", b.records-1, r.Offset)
+			}
+			return err
+		}
+		if err := produce(); err != nil {
+			return err
+		}
+		b.stop(1)
+		b.overwrite(1, bedRecords, -13, []byte{1}) // the last byte of the base sequence, which was 0
+		b.start(1)
+		if _, err := b.awaitDamage(1, repair.Lost); err != nil {
+			return err
+		}
+		return errors.Join(produce(), b.read(1, b.records-1))
+	})
+}
+
+// A node that is stopping still stores records, so a leader that needs the node keeps accepting them.
+func TestStoppingNodeStillCounts(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.transferLeadership("t", 1)
+		b.stop(3)
+		time.Sleep(12 * time.Second) // node 3 is fenced
+		ctx, cancel := context.WithCancel(b.ctx())
+		drained := make(chan error)
+		go func() { drained <- b.nodes[1].Drain(ctx) }()
+		time.Sleep(2 * time.Second)
+		state, _ := b.nodes[0].meta.Image().Broker(2)
+		start := time.Now()
+		b.write(1)
+		took := time.Since(start)
+		cancel()
+		if <-drained; !state.Draining || took > time.Second {
+			return fmt.Errorf("node 2 is draining: %v; the write took %v", state.Draining, took)
+		}
+		return nil
+	})
 }

@@ -159,3 +159,18 @@ func (n *Node) logSizing() {
 			"partition_file_bytes_max", n.storage.FileBytesMax)
 	}
 }
+
+// checkBatchSizes warns if a topic allows batches that do not fit into this node's WAL segments. That happens if a node
+// with a small disk joins nodes that have larger segments. Such a batch stops the node's replica.
+func (n *Node) checkBatchSizes() {
+	view := n.meta.Configs()
+	view.BatchBytesMax = entryBytesMax
+	for _, t := range view.Image.Topics() {
+		if bytes := int64(view.TopicSettings(t).MaxMessageBytes); n.peers != nil && bytes > n.log.RecordBytesMax() {
+			n.logger.Warn("a topic allows batches that do not fit into this node's WAL segments: set "+
+				"wal.segment_bytes to the same value on all nodes",
+				"topic", t.Name, "max.message.bytes", bytes, "segment_bytes", n.cfg.WAL.SegmentBytes)
+			return
+		}
+	}
+}

@@ -98,7 +98,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n.life = lifecycle.NewState(n.logger)
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
-		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.metadataChanged}), Now: c.Now,
+		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.wake.metadataChanged}), Now: c.Now,
 		Static:   map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
 		OnDamage: func(err error) { n.repairer.Report(ids.MetadataGroup, err) },
 	}
@@ -328,6 +328,7 @@ func (n *Node) openReplicas() (err error) {
 		cfg.VotePromise = leasePromise
 	}
 	n.replicas.Attach(cfg)
+	n.checkBatchSizes()
 	n.reconciler, err = reconcile.Start(reconcile.Config{
 		Life: n.life, Meta: n.meta, Raft: n.raft, Storage: n.storage, Replicas: n.replicas, Client: n.client(),
 		Backup: n.cfg.Backup, Wake: n.wake.reconciler, Log: n.logger,
@@ -353,6 +354,7 @@ func (n *Node) startLoops() error {
 		n.onClose(n.members.StartRegistrationCheck().Close)
 		n.onClose(controller.StartFencing(n.meta, n.cfg.Timeouts.tick(), n.logger).Close)
 		n.onClose(n.rebalancer.StartBalancer().Close)
+		n.onClose(leadership.WatchFullPeers(n.leading, n.peers.Client, n.wake.fullPeers).Close)
 		n.onClose(startMemoryTrimmer(n.raft, n.peers.Transport).Close)
 	}
 	n.clock = newClockWatch(n.cfg.Now, n.raft, n.logger)
@@ -386,6 +388,8 @@ func (n *Node) serve() (err error) {
 	raft, front := n.raft, n.cfg.memory().kafka
 	front.Listener, front.Backend, front.Groups, front.Log = n.listener, n.backend, n.groups, n.logger
 	front.FrameBytesMax, front.ConnectionsMax = n.cfg.Limits.RequestBytesMax, n.connectionsMax()
+	// An explicit limit on requests may exceed the budget of a small machine. Such a request must still get its turn.
+	front.BrokerBytesMax = max(front.BrokerBytesMax, min(1<<30, int64(front.FrameBytesMax)*3/2))
 	front.NowMS = func() int64 { return raft.Clock().Now }
 	if n.front, err = kafka.Serve(front); err != nil {
 		return fmt.Errorf("start the Kafka server: %w", err)

@@ -366,9 +366,13 @@ func (c *conn) await(b *budget, n int64) bool {
 		if c.srv.draining.Load() {
 			return false
 		}
+		var evictAgain <-chan time.Time
+		if b == &c.srv.budget { // stalled connections hold nothing of the other budgets
+			evictAgain = time.After(c.srv.evictStalled())
+		}
 		select {
 		case <-c.rd.room:
-		case <-time.After(c.srv.evictStalled()):
+		case <-evictAgain:
 		case <-c.dead:
 			return false
 		}

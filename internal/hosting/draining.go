@@ -13,19 +13,19 @@ import (
 // needs such a node for its majority must therefore stop accepting records. Otherwise it would collect entries that
 // cannot commit, and the commands that free disk space would wait behind these entries forever.
 
-var errMajorityDraining = fmt.Errorf("%w: too many replicas are on nodes that have a full disk or are stopping",
+var errMajorityDraining = fmt.Errorf("%w: too many replicas are on nodes that have a full disk or are down",
 	partition.ErrNotEnoughReplicas)
 
-// NoteDraining records which of the other nodes will not store further records. It does not block.
-func (m *Manager) NoteDraining(brokers []*metadata.Broker, self ids.NodeID) {
-	var nodes []ids.NodeID
-	running := false // if all these nodes are fenced, Raft finds out by itself whether a majority is left
+// NoteFull records which of the other nodes will not store further records. These are the given nodes, whose disks are
+// full, and the fenced nodes. If no disk is full, Raft finds out by itself whether a majority is left.
+func (m *Manager) NoteFull(full []ids.NodeID, brokers []*metadata.Broker) {
+	nodes := slices.Clone(full)
 	for _, b := range brokers {
-		if b.Draining && b.Node != self {
-			nodes, running = append(nodes, b.Node), running || !b.Fenced
+		if b.Fenced && b.Node != m.cfg.Node {
+			nodes = append(nodes, b.Node)
 		}
 	}
-	if running {
+	if len(full) > 0 {
 		m.draining.Store(&nodes)
 	} else {
 		m.draining.Store(nil)

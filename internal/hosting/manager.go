@@ -66,7 +66,7 @@ type Manager struct {
 	parkedFull     atomic.Uint64
 	damagedAtStart map[ids.GroupID]wal.Run // the groups with damaged entries in the WAL that were not opened yet
 
-	draining atomic.Pointer[[]ids.NodeID] // nil unless another node is draining; see NoteDraining
+	draining atomic.Pointer[[]ids.NodeID] // nil unless another node's disk is full; see NoteFull
 
 	mu      sync.Mutex // guards byGroup and damaged
 	byGroup map[ids.GroupID]*Replica

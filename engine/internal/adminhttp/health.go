@@ -230,7 +230,8 @@ func (a *assessment) diskUse(r *answer) string {
 		return text
 	}
 	other := max(0, r.Disk.SizeBytes-r.Disk.FreeBytes-sum)
-	return fmt.Sprintf("%s Topics use %s; the largest is %s with %s. Other files and reserved space take %s.",
+	return fmt.Sprintf("%s Topics use %s; the largest is %s with %s. "+
+		"The WAL's spare space and files of other programs take %s.",
 		text, formatBytes(sum), largest, formatBytes(most), formatBytes(other))
 }
 

@@ -6,7 +6,8 @@
 //	preferred.go      returns leaderships to the preferred replicas
 //	executemoves.go   carries out reassignments, and with them the plan of a rebalance
 //
-// Outside the rounds, gracefulstop.go drains a node, and readiness.go decides when a restarted node is ready.
+// Outside the rounds, gracefulstop.go drains a node, readiness.go decides when a restarted node is ready, and
+// fullpeers.go finds the other nodes whose disks are full.
 //
 // # Invariants
 //
@@ -20,5 +21,5 @@
 // # Goroutines
 //
 // Loop has one goroutine. A round starts one more goroutine for each reassignment, at most movesMax at a time, and
-// waits for these goroutines.
+// waits for these goroutines. WatchFullPeers starts one goroutine.
 package leadership
