@@ -100,7 +100,8 @@ func TestMacHasPagesOfItsCommands(t *testing.T) {
 		want = append(want, strings.ToLower(string(m[1])))
 	}
 	var got []string
-	for _, m := range regexp.MustCompile(`! -name dyno-(\w+)\.1`).FindAllStringSubmatch(packaged(t, "package.sh"), -1) {
+	kept := regexp.MustCompile(`! -name '?dyno-(\w+)\*?\.1`) // a star keeps the pages of subcommands
+	for _, m := range kept.FindAllStringSubmatch(packaged(t, "package.sh"), -1) {
 		got = append(got, m[1])
 	}
 	slices.Sort(want)
