@@ -145,6 +145,9 @@ type WALConfig struct {
 	// SharedBatchBytes is a threshold for a partition's mean batch size; the default is 12 KiB. At or above it, batches
 	// stay in the WAL segment where they were written. Below it, they are copied to the partition's own files.
 	SharedBatchBytes int64
+	// Salvage lets a single node start with a damaged WAL, although nothing can repair the damaged batches. By default
+	// it refuses, so that the operator can restore a copy first. A node that has peers always salvages its WAL.
+	Salvage bool
 }
 
 // GossipConfig sets how often nodes probe each other, and thus how soon they detect a failure; see package gossip.

@@ -273,7 +273,7 @@ func (w *crashWorld) verifyLast() error {
 	return errors.Join(w.verify(node), node.Close())
 }
 
-// damage changes one durable byte of the log. The node must refuse to start, name or refuse to read
+// damage changes one durable byte of the log. The node must refuse to start, refuse to read
 // the damaged batch, or have lost nothing.
 func (w *crashWorld) damage() (ended bool, err error) {
 	dir := "d/n/" + datadir.WALDir
@@ -297,9 +297,6 @@ func (w *crashWorld) damage() (ended bool, err error) {
 	}
 	if err != nil {
 		return false, fmt.Errorf("open after damage of %s: %w", name, err)
-	}
-	if len(node.log.Damaged()) > 0 { // TestLostBatch shows what the node does next
-		return true, node.Close()
 	}
 	err = w.verifyDamaged(node)
 	if errors.Is(err, store.ErrCorrupt) && strings.Contains(err.Error(), name) {

@@ -53,6 +53,9 @@ func (n *Node) loseLog(damage error) error {
 	if n.logDamage = damage; n.peers != nil {
 		return nil
 	}
-	return fmt.Errorf("%w; a single node has no other replica to repair it from: restore the directory from a copy",
-		damage)
+	advice := "restore the directory from a copy"
+	if !n.cfg.WAL.Salvage {
+		advice += ", or set wal.salvage to start without the damaged batches"
+	}
+	return fmt.Errorf("%w; a single node has no other replica to repair it from: %s", damage, advice)
 }

@@ -78,7 +78,7 @@ func damageAll(t *testing.T, kind string, stopped bool) error {
 		if stopped {
 			b.start(b.all()...)
 		}
-		time.Sleep(6 * time.Second)
+		pass(6 * time.Second)
 		if err := b.healthy(); err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ func TestVerifyReportsAllDamage(t *testing.T) {
 			return fmt.Errorf("got %+v", list[0])
 		}
 		b.write(1)
-		time.Sleep(time.Second)
+		pass(time.Second)
 		return b.healthy()
 	}, func(c *Config) { c.AdminAddr = fmt.Sprint("127.0.0.1:", port.Add(1)) })
 }
@@ -162,7 +162,7 @@ func TestOffloadDamagedEntries(t *testing.T) {
 		b.flip(2, 230)
 		b.zero(3, 230)
 		b.write(bedRecords)
-		time.Sleep(2 * time.Second)
+		pass(2 * time.Second)
 		for _, n := range b.nodes {
 			if n.offloadLoop.Failures() > 0 || b.localReplica(n.ID(), "t").Files.Last() < bedRecords+10 {
 				return fmt.Errorf("the offloader of node %d is stuck", n.ID())
@@ -213,7 +213,7 @@ func keepsOnlyCopy(t *testing.T) error {
 		if err != nil || !d.Stopped || !strings.Contains(d.Reason, "dyno cluster recover") {
 			return fmt.Errorf("damage %+v, %v", d, err)
 		}
-		time.Sleep(5 * time.Second)
+		pass(5 * time.Second)
 		if s := b.localReplica(3, "t").Group.Status(); s.Leader != 0 || b.nodes[0].replicas.DamagedCount() != 1 {
 			return fmt.Errorf("a replica that has lost an entry takes part in its group: %+v", s)
 		}
@@ -250,7 +250,7 @@ func TestRepairDropsUncommitted(t *testing.T) {
 		}
 		err := produce()
 		b.records++
-		time.Sleep(time.Second)
+		pass(time.Second)
 		b.powerCut(2, 3)
 		if err = errors.Join(err, produce()); err != nil {
 			return err
@@ -290,7 +290,7 @@ func TestRepairRejectsWrongCopy(t *testing.T) {
 		if _, err := r.Verify(b.ctx(), b.localReplica(1, "t")); err != nil {
 			return err
 		}
-		if time.Sleep(time.Second); r.Stats().WrongCopies != 2 {
+		if pass(time.Second); r.Stats().WrongCopies != 2 {
 			return fmt.Errorf("stats %+v", r.Stats())
 		}
 		return b.healthy()
@@ -300,7 +300,7 @@ func TestRepairRejectsWrongCopy(t *testing.T) {
 // reassignInOrder makes a repair ask node 2 before node 3.
 func (b *repairBed) reassignInOrder() {
 	b.moveTo("t", 1, 2, 3)
-	time.Sleep(time.Second)
+	pass(time.Second)
 }
 
 // A follower that catches up waits for the repair of the leader's damaged entry, and the leader keeps running.
@@ -325,7 +325,7 @@ func TestLostWALsNameTheWayOut(t *testing.T) {
 		b.damage(2)
 		ended := make(chan error)
 		go func() { _, err := Open(b.cfg[1]); ended <- err }()
-		time.Sleep(10 * time.Second)
+		pass(10 * time.Second)
 		client := &http.Client{Transport: &http.Transport{DialContext: b.network.dial, DisableKeepAlives: true}}
 		var page bytes.Buffer
 		if resp, err := client.Get("http://" + path.Join(b.cfg[1].AdminAddr, "readyz")); err == nil {
@@ -349,7 +349,7 @@ func TestRebuildOutlastsReadErrors(t *testing.T) {
 		b.edit(1, ".idx", func(_ string, content []byte, f vfs.File) { _, _ = f.WriteAt([]byte{^content[40]}, 40) })
 		failing.Store(true)
 		_, _ = b.nodes[0].repairer.Verify(b.ctx(), b.localReplica(1, "t"))
-		time.Sleep(20 * time.Second)
+		pass(20 * time.Second)
 		failing.Store(false)
 		if err := b.healthy(); err != nil || b.nodes[0].repairer.Stats().Rebuilds != 1 {
 			return errors.Join(err, fmt.Errorf("stats %+v", b.nodes[0].repairer.Stats()))
@@ -426,11 +426,11 @@ func TestStoppingNodeStillCounts(t *testing.T) {
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
 		b.transferLeadership("t", 1)
 		b.stop(3)
-		time.Sleep(12 * time.Second) // node 3 is fenced
+		pass(12 * time.Second) // node 3 is fenced
 		ctx, cancel := context.WithCancel(b.ctx())
 		drained := make(chan error)
 		go func() { drained <- b.nodes[1].Drain(ctx) }()
-		time.Sleep(2 * time.Second)
+		pass(2 * time.Second)
 		state, _ := b.nodes[0].meta.Image().Broker(2)
 		start := time.Now()
 		b.write(1)

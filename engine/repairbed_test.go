@@ -38,7 +38,7 @@ func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set .
 			c.WAL.MoveEvery, c.Scrub = 50*time.Millisecond, ScrubConfig{Every: time.Second, Off: true}
 			c.Gossip.NewsInterval, c.WAL.TailBytes = 0, 1
 			if nodes == 1 {
-				c.Peers = nil
+				c.Peers, c.WAL.Salvage = nil, true
 			}
 		}}, set...)...)
 		b.options = []kgo.Opt{b.network.dialer()}
@@ -48,6 +48,12 @@ func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set .
 		err = scenario(b)
 	})
 	return err
+}
+
+// pass lets simulated time pass.
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
 }
 
 func scrubbing(c *Config) { c.Scrub.Off = false }

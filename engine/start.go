@@ -168,13 +168,13 @@ func (n *Node) listenAdmin() error {
 	return nil
 }
 
-// openLog opens the WAL, and salvages it if it is damaged.
+// openLog opens the WAL, and salvages it if it is damaged; see WALConfig.Salvage.
 func (n *Node) openLog() error {
 	life, dir := n.life, path.Join(n.dir.Home(), datadir.WALDir)
 	log, err := wal.Open(wal.Options{
 		FS: logDisk(&n.cfg), Dir: dir,
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
-		Salvage: true, Notice: walNotices(n.events),
+		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is empty during startup
 	})

@@ -16,7 +16,9 @@ import (
 // Damage that a read finds is reported as damage of the partition, whether the files or the WAL
 // found it. After the removal of the replica has begun, the same error means an unknown topic.
 func TestReadError(t *testing.T) {
-	open, removed := &Replica{}, &Replica{}
+	reports := 0
+	open, removed := &Replica{manager: &Manager{}}, &Replica{}
+	open.manager.cfg.OnDamage = func(ids.GroupID, error) { reports++ }
 	removed.removed.Store(true)
 	for _, cause := range []error{
 		fmt.Errorf("read: %w", &store.CorruptError{File: "f", What: "batch"}),
@@ -28,6 +30,9 @@ func TestReadError(t *testing.T) {
 		if err := removed.readError(cause); !errors.Is(err, kafka.ErrUnknownTopic) || IsDamage(err) {
 			t.Errorf("removed replica: %v", err)
 		}
+	}
+	if reports != 2 {
+		t.Errorf("%d errors were reported for repair, want 2", reports)
 	}
 	if err := open.readError(replica.ErrCompacted); errors.Is(err, replica.ErrDamaged) {
 		t.Errorf("compacted: %v", err)

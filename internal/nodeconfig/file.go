@@ -124,6 +124,8 @@ type WAL struct {
 
 	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"minimum batch size for sharing (default 12 KiB)"`
 
+	Salvage bool `yaml:"salvage,omitempty" doc:"if true, a single node starts although its WAL has damaged batches"`
+
 	Space wal.Space `yaml:"space,omitempty" doc:"space for new segments: written (zeroed), allocated or auto (default)"`
 }
 
@@ -257,7 +259,7 @@ func (f *File) EngineConfig() (engine.Config, error) {
 		WAL: engine.WALConfig{
 			SegmentBytes: f.WAL.SegmentBytes, BudgetBytes: f.WAL.BudgetBytes,
 			SpareSegments: f.WAL.SpareSegments, Space: f.WAL.Space, TailBytes: f.WAL.TailBytes,
-			SharedBatchBytes: f.WAL.SharedBatchBytes,
+			SharedBatchBytes: f.WAL.SharedBatchBytes, Salvage: f.WAL.Salvage,
 		},
 		Limits: engine.Limits{
 			RequestBytesMax: f.Limits.RequestBytesMax, ConnectionsMax: f.Limits.ConnectionsMax,

@@ -87,7 +87,7 @@ func TestAssess(t *testing.T) {
 		}, healthy, ""},
 		{"other programs fill it further", func(f *facts) {
 			f.answers[2].Disk.FreeBytes, f.answers[2].Topics[0].Bytes = 9e9, 1
-		}, "degraded: disk nearly full", "reserved space take 991 GB"},
+		}, "degraded: disk nearly full", "other programs take 991 GB"},
 		{"unknown disk", func(f *facts) { f.answers[3].Disk.FreeBytes = -1 }, healthy, ""},
 		{"full disk", func(f *facts) { f.answers[3].Disk.Full = true }, "critical: disk full", "Node 3 rejects"},
 		{"old WAL", func(f *facts) { f.answers[3].OldLogs = 1 }, "degraded: WAL replaced", "Node 3"},

@@ -342,8 +342,8 @@ func (j *job) describe(t *target, since time.Time, err error) (list []Damage) {
 			f.reason += stoppedAdvice
 		}
 		list = append(list, Damage{
-			Topic: t.name, Partition: t.number, From: f.from, To: f.to, State: f.state, Stopped: stopped, Reason: f.reason,
-			Since: since,
+			Topic: t.name, Partition: t.number, From: f.from, To: f.to, State: f.state, Stopped: stopped,
+			Reason: f.reason, Since: since,
 		})
 	}
 	return list
