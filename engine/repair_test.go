@@ -242,7 +242,7 @@ func TestRepairKeepsOnlyCopy(t *testing.T) {
 // A damaged entry that only the old leader has was never committed. The old leader drops the entry.
 func TestRepairDropsUncommitted(t *testing.T) {
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
-		b.transferLeadership("t", 1)
+		lead := b.leader("t", 0)
 		cl := b.client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(),
 			kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
 		produce := func() error {
@@ -251,12 +251,16 @@ func TestRepairDropsUncommitted(t *testing.T) {
 		err := produce()
 		b.records++
 		pass(time.Second)
-		b.powerCut(2, 3)
+		followers := b.nodes[lead-1].meta.OtherNodes()
+		for _, id := range followers {
+			b.mem[id-1].Freeze()
+		}
 		if err = errors.Join(err, produce()); err != nil {
 			return err
 		}
-		b.cutAfterConfirming(1)
-		b.flip(1, b.records)
+		b.cutAfterConfirming(lead)
+		b.powerCut(followers...)
+		b.flip(lead, b.records)
 		b.start(b.all()...)
 		return b.healthy()
 	})

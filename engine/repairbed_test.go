@@ -43,6 +43,7 @@ func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set .
 		}}, set...)...)
 		b.options = []kgo.Opt{b.network.dialer()}
 		b.topic("t", 1, int16(nodes), "segment.bytes", "1048576")
+		b.awaitPreferredLeader("t") // the leadership then stays where it is
 		b.write(bedRecords)
 		time.Sleep(3 * time.Second) // the offloader finishes, and the catalog is saved
 		err = scenario(b)
