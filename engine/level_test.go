@@ -5,12 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -205,4 +209,78 @@ func TestLevelAboveOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("in the snapshot")
+}
+
+// lateNames is a network on which no node can dial one address for a while, like a name that DNS does not resolve yet.
+type lateNames struct {
+	memNetwork
+	hidden atomic.Pointer[string]
+}
+
+func (l *lateNames) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if hidden := l.hidden.Load(); hidden != nil && *hidden == addr {
+		return nil, &net.DNSError{Name: addr, IsNotFound: true}
+	}
+	return l.memNetwork.Dial(ctx, addr)
+}
+
+// TestNewClusterWithLateNames checks that a new cluster reaches the newest level although the attempt of its last node
+// fails, because that node cannot reach one of the other nodes yet.
+func TestNewClusterWithLateNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := &lateNames{}
+		c := newFoundingCluster(t, network, 1, 2)
+		hidden := 3 - c.nodes[0].meta.Controller() // the follower, to which the controller is already connected
+		network.hidden.Store(&c.cfg[hidden-1].RaftAddr)
+		c.start(3)
+		c.awaitNewestLevel()
+	})
+}
+
+// newFoundingCluster configures three nodes on an in-memory network, and starts only the listed nodes.
+func newFoundingCluster(t *testing.T, network Network, started ...ids.NodeID) *testCluster {
+	c := &testCluster{t: t}
+	peers := []Peer{{Node: 1, Raft: "127.0.0.1:9192"}, {Node: 2, Raft: "127.0.0.2:9192"},
+		{Node: 3, Raft: "127.0.0.3:9192"}}
+	for range peers {
+		c.configureNode(network, peers)
+	}
+	t.Cleanup(func() { c.stop(c.all()...) })
+	c.start(started...)
+	return c
+}
+
+// configureNode formats the directory of the next node, which has the next id and the next loopback address.
+func (c *testCluster) configureNode(network Network, peers []Peer) {
+	id := ids.NodeID(len(c.nodes) + 1)
+	mem, host := vfs.NewMem(uint64(id)), fmt.Sprint("127.0.0.", id)
+	booted := time.Now().Add(-time.Hour)
+	if err := Format(mem, testDir, "bed", id); err != nil {
+		c.t.Fatal(err)
+	}
+	c.mem, c.nodes = append(c.mem, mem), append(c.nodes, nil)
+	c.cfg = append(c.cfg, Config{
+		DataDir: testDir, KafkaAddr: host + ":9092", RaftAddr: host + ":9192", AdminAddr: host + ":9292",
+		FS: mem, Network: network, Peers: peers, WAL: testLog(), Log: slog.New(slog.DiscardHandler),
+		BootTime: func() time.Duration { return time.Since(booted) }, // the clock of the synctest bubble
+	})
+}
+
+// TestNodeThatWasNotAdded checks that such a node is refused even while the cluster has level 1, and that it can join
+// with the same directory once it has been added.
+func TestNodeThatWasNotAdded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := &memNetwork{}
+		c := newFoundingCluster(t, network, 1, 2)
+		c.configureNode(network, append(slices.Clone(c.cfg[0].Peers), Peer{Node: 4, Raft: "127.0.0.4:9192"}))
+		if _, err := Open(c.cfg[3]); !errors.Is(err, metastore.ErrNotMember) {
+			t.Fatalf("got %v, want ErrNotMember", err)
+		}
+		c.start(3)
+		c.awaitNewestLevel()
+		if err := c.nodes[0].AddNode(c.ctx(), 4); err != nil {
+			t.Fatal(err)
+		}
+		c.start(4)
+	})
 }

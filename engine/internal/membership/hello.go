@@ -82,7 +82,7 @@ func (m *Manager) ServeHello(ctx context.Context, h admin.Hello) (admin.Welcome,
 		w.Place = new(describeMembers(img))
 	}
 	switch {
-	case img.Stranger(h.Node):
+	case img.Cluster.ID != "" && !known && !img.MetadataOn(h.Node): // unlike Image.Stranger, at every feature level
 		w.State = admin.Stranger
 	case known && b.Awaited():
 		w.State = admin.Added

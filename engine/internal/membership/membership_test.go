@@ -110,3 +110,14 @@ func TestFencedNodeRegistersUnlessItDrains(t *testing.T) {
 		}
 	}
 }
+
+// A cluster that an older version has created keeps its level, so that the operator can still downgrade.
+func TestOnlyANewClusterRaisesItsLevel(t *testing.T) {
+	for format, want := range map[int]int{1: 1, 2: 1, newClusterFormat: metadata.LevelNewest} {
+		n := metatest.StartFormat(t, format, "")
+		newManager(n, 0).CheckRegistration(t.Context())
+		if level := n.Meta.Image().Level(); level != want {
+			t.Errorf("a cluster with format %d has level %d, want %d", format, level, want)
+		}
+	}
+}

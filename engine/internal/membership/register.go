@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"dyno/engine/admin"
@@ -27,16 +28,24 @@ func (m *Manager) Register(kafkaAddr string) error {
 	defer cancel()
 	// Do not wait for the record to be applied locally. The wait would never end if the cluster has registered a
 	// different data directory for this node.
-	if _, err := m.Meta.ChangeNoWait(ctx, m.Meta.CreateCluster(levelsFormat)); err != nil {
+	if _, err := m.Meta.ChangeNoWait(ctx, m.Meta.CreateCluster(newClusterFormat)); err != nil {
 		return fmt.Errorf("join cluster %q: %w", m.Dir.ClusterID, err)
+	}
+	// A node that has started together with a new cluster was admitted before any node knew the members. If it is not
+	// one of them, no leader contacts it. It must not register, because add-node would then find its id in use.
+	if m.Peers != nil && m.Meta.Controller() == 0 && m.Meta.LogEmpty() {
+		stranger := func(a answer) bool { return a.State == admin.Stranger }
+		if slices.ContainsFunc(m.helloAll(ctx, m.Meta.OtherNodes()), stranger) {
+			return m.Meta.NotMemberError()
+		}
 	}
 	if err := m.Reregister(ctx); err != nil {
 		return fmt.Errorf("register node %d: %w", m.Dir.Node, err)
 	}
+	m.upgradeNewCluster(ctx)
 	// Save a first snapshot, because it stores the voters. Until then only the configuration names the voters, so a
 	// node that restarted without --peers would elect itself and commit alone.
 	if !m.Meta.HasSnapshot() {
-		m.upgradeNewCluster(ctx)
 		if _, err := m.Meta.SaveSnapshot(ctx); hosting.IsDiskFull(err) {
 			m.Log.Warn("no disk space to store the members of the cluster: do not change --peers", "err", err)
 		} else if err != nil {
@@ -74,7 +83,8 @@ func (m *Manager) StartRegistrationCheck() *lifecycle.Loop {
 }
 
 // CheckRegistration stops the node with an error if the cluster has removed or replaced it. If the node is fenced
-// although it is running, CheckRegistration registers it again.
+// although it is running, CheckRegistration registers it again. On the controller of a new cluster, it also
+// raises the feature level.
 func (m *Manager) CheckRegistration(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -89,6 +99,8 @@ func (m *Manager) CheckRegistration(ctx context.Context) {
 		if err := m.Reregister(ctx); err != nil {
 			m.Log.Warn("this node is fenced and could not register again; retrying", "err", err)
 		}
+	case m.Meta.Controller() == m.Dir.Node:
+		m.upgradeNewCluster(ctx)
 	}
 }
 

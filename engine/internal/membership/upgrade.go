@@ -9,17 +9,18 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 )
 
 // The cluster feature level (metadata/level.go) keeps nodes from writing data that an older dyno cannot read. An
-// operator raises the level. In a new cluster, the last node to start raises it.
+// operator raises the level. A new cluster raises its level itself, once all of its nodes have registered.
 
 const (
-	// levelsFormat is the value of metadata.ClusterCreated.Format for a cluster that starts at the newest feature
-	// level. That is safe for a new cluster, which has no older version to roll back to. The dyno binary built from
-	// commit c5677a4 writes format 1 and accepts any format.
-	levelsFormat = 2
+	// newClusterFormat is the value of metadata.ClusterCreated.Format that this version writes. It equals the newest
+	// feature level, so that a later version can tell its own new cluster from a cluster that it upgrades. Older
+	// versions have written 1 or 2, and all versions accept any format.
+	newClusterFormat = metadata.LevelNewest
 	// levelTimeout bounds the wait for a node to report its feature level. A node that has just started may not answer
 	// immediately.
 	levelTimeout = 5 * time.Second
@@ -79,18 +80,20 @@ func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 	}
 }
 
-// upgradeNewCluster tries to raise the feature level of a new cluster during a node's first start. Only the last node
-// to start can succeed. If its attempt fails, the cluster status tells the operator what to do.
+// upgradeNewCluster tries to raise the feature level of a cluster that this version has created. Such a cluster has no
+// older version to roll back to. The attempt fails if some node cannot be reached yet, so the controller repeats it.
 func (m *Manager) upgradeNewCluster(ctx context.Context) {
 	img := m.Meta.Image()
-	down := slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool { return b.Fenced })
-	if img.Cluster.Format < levelsFormat || img.Cluster.Level > 0 || down {
+	down := slices.ContainsFunc(img.Cluster.Replicas, func(r metadata.Replica) bool {
+		return metastore.Down(img, r.Node)
+	})
+	if img.Cluster.Format != newClusterFormat || img.Cluster.Level > 0 || down {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*levelTimeout)
 	defer cancel()
 	if level, err := m.Upgrade(ctx); err != nil {
-		m.Log.Debug("the new cluster stays at level 1 until dyno cluster upgrade is run", "err", err)
+		m.Log.Debug("could not raise the level of the new cluster yet", "err", err)
 	} else {
 		m.Log.Info("raised the level of the new cluster", "level", level)
 	}

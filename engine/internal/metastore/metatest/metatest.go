@@ -32,6 +32,12 @@ type Node struct {
 // Start starts node 1 and registers one broker for each rack, with the ids 1, 2 and so on.
 func Start(t testing.TB, racks ...string) *Node {
 	t.Helper()
+	return StartFormat(t, 1, racks...)
+}
+
+// StartFormat is like Start, for a cluster with the given metadata.ClusterCreated.Format.
+func StartFormat(t testing.TB, format int, racks ...string) *Node {
+	t.Helper()
 	disk := vfs.NewMem(1)
 	n := &Node{Node: hostingtest.Start(t, disk, 1<<20), Log: slog.New(slog.DiscardHandler), t: t}
 	n.Life = lifecycle.NewState(n.Log)
@@ -42,7 +48,7 @@ func Start(t testing.TB, racks ...string) *Node {
 	n.Meta = metastore.New(metastore.Config{Dir: n.Dir, State: metadata.New(metadata.Config{}), Now: time.Now})
 	n.must(n.Meta.Load(n.Storage.WAL, 1<<20))
 	n.must(n.Meta.Open(n.Raft, n.Storage))
-	created := &metadata.ClusterCreated{ClusterID: "test", Format: 1}
+	created := &metadata.ClusterCreated{ClusterID: "test", Format: format}
 	for i := range racks {
 		created.Replicas = append(created.Replicas, metadata.Replica{Node: ids.NodeID(i + 1), ID: ids.ReplicaID(i + 1)})
 	}
