@@ -68,13 +68,14 @@ func refuse(err error, format string, args ...any) outcome {
 // image. Each map is copied before its first change, so a batch of entries copies a map at most once.
 type draft struct {
 	*Image
-	ownTopics, ownBrokers, ownConfigs, ownGroups bool
-	changes                                      []Change
+	base                              *Image // the previous image
+	ownBrokers, ownConfigs, ownGroups bool
+	changes                           []Change
 }
 
 func newDraft(m *Image) *draft {
 	next := *m
-	return &draft{Image: &next}
+	return &draft{Image: &next, base: m}
 }
 
 func copyOnWrite[K comparable, V any](m *map[K]V, owned *bool) {
@@ -92,16 +93,12 @@ func (d *draft) emit(c Change) {
 	d.changes = append(d.changes, c)
 }
 
-// ownTopicMaps makes the two topic maps writable by copying them, unless they have already been copied for this draft.
-func (d *draft) ownTopicMaps() {
-	owned := d.ownTopics
-	copyOnWrite(&d.topics, &owned)
-	copyOnWrite(&d.names, &d.ownTopics)
-}
+func (d *draft) putTopic(t *Topic) { d.setTopic(t.ID, t.Name, t) }
 
-func (d *draft) putTopic(t *Topic) {
-	d.ownTopicMaps()
-	d.topics[t.ID], d.names[collisionKey(t.Name)] = t, t
+// setTopic stores a topic under its id and its name, or deletes the topic if t is nil.
+func (d *draft) setTopic(id ids.TopicID, name string, t *Topic) {
+	d.topics.set(&d.base.topics, id, t)
+	d.names.set(&d.base.names, collisionKey(name), t)
 }
 
 func (d *draft) putBroker(b *Broker) {
@@ -197,12 +194,12 @@ func (d *draft) newPartitions(assignment [][]ids.NodeID) ([]Partition, outcome) 
 }
 
 func (r *CreateTopic) apply(d *draft, atMS int64) outcome {
-	if old := d.names[collisionKey(r.Name)]; old != nil && old.Name == r.Name {
+	if old := d.names.get(collisionKey(r.Name)); old != nil && old.Name == r.Name {
 		return refuse(ErrTopicExists, "%q", r.Name)
 	} else if old != nil {
 		return refuse(ErrNameCollision, "%q and %q", r.Name, old.Name)
 	}
-	if d.topics[r.ID] != nil {
+	if d.topics.get(r.ID) != nil {
 		return refuse(ErrIDTaken, "%s", r.ID)
 	}
 	parts, out := d.newPartitions(r.Partitions)
@@ -216,20 +213,18 @@ func (r *CreateTopic) apply(d *draft, atMS int64) outcome {
 }
 
 func (r *DeleteTopic) apply(d *draft, _ int64) outcome {
-	t := d.topics[r.ID]
+	t := d.topics.get(r.ID)
 	if t == nil {
 		return refuse(ErrUnknownTopic, "%s", r.ID)
 	}
-	d.ownTopicMaps()
-	delete(d.topics, t.ID)
-	delete(d.names, collisionKey(t.Name))
+	d.setTopic(t.ID, t.Name, nil)
 	d.partitions -= len(t.Partitions)
 	d.emit(Change{Kind: TopicGone, Topic: t})
 	return outcome{}
 }
 
 func (r *AddPartitions) apply(d *draft, _ int64) outcome {
-	old := d.topics[r.ID]
+	old := d.topics.get(r.ID)
 	if old == nil {
 		return refuse(ErrUnknownTopic, "%s", r.ID)
 	}
@@ -248,7 +243,7 @@ func (r *AddPartitions) apply(d *draft, _ int64) outcome {
 }
 
 func (r *SetTopicConfigs) apply(d *draft, _ int64) outcome {
-	old := d.topics[r.ID]
+	old := d.topics.get(r.ID)
 	if old == nil {
 		return refuse(ErrUnknownTopic, "%s", r.ID)
 	}
@@ -292,7 +287,7 @@ func (r *SetISR) apply(d *draft, _ int64) outcome {
 		c := &r.Partitions[i]
 		t := fresh[c.Topic]
 		if t == nil {
-			t = d.topics[c.Topic]
+			t = d.topics.get(c.Topic)
 		}
 		if t == nil || int(c.Partition) >= len(t.Partitions) {
 			continue // the topic was deleted after the leader reported this ISR

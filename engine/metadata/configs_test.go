@@ -189,7 +189,8 @@ func TestOlderReaders(t *testing.T) {
 		}
 	}
 	img := emptyImage()
-	img.topics = map[ids.TopicID]*Topic{id: {Name: "t", ID: id, Partitions: make([]Partition, 1), Configs: set}}
+	newTopic := &Topic{Name: "t", ID: id, Partitions: make([]Partition, 1), Configs: set}
+	img.topics.set(&emptyImage().topics, id, newTopic)
 	b, err := img.encode(nil)
 	if err != nil {
 		t.Fatal(err)

@@ -17,8 +17,8 @@ type Image struct {
 	Index   ids.LogIndex // index of the last applied log entry
 	Cluster Cluster
 
-	topics  map[ids.TopicID]*Topic
-	names   map[string]*Topic // topics by the collisionKey of their names
+	topics  topicMap[ids.TopicID]
+	names   topicMap[string] // topics by the collisionKey of their names
 	brokers map[ids.NodeID]*Broker
 	configs map[ids.NodeID]map[string]string // dynamic broker configs; key 0 holds the cluster-wide ones
 	groups  map[string]map[string]string     // configs of consumer groups
@@ -155,7 +155,7 @@ func emptyImage() *Image {
 
 // Topic finds a topic by name.
 func (m *Image) Topic(name string) (*Topic, bool) {
-	t := m.names[collisionKey(name)]
+	t := m.names.get(collisionKey(name))
 	if t == nil || t.Name != name {
 		return nil, false
 	}
@@ -164,13 +164,13 @@ func (m *Image) Topic(name string) (*Topic, bool) {
 
 // TopicByID finds a topic by id.
 func (m *Image) TopicByID(id ids.TopicID) (*Topic, bool) {
-	t, ok := m.topics[id]
-	return t, ok
+	t := m.topics.get(id)
+	return t, t != nil
 }
 
 // Topics returns all topics, sorted by name. The caller owns the slice.
 func (m *Image) Topics() []*Topic {
-	return slices.SortedFunc(maps.Values(m.topics), func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(m.topics.all, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // Broker finds a registered node.
@@ -200,7 +200,7 @@ func (m *Image) BrokerConfigs(n ids.NodeID) map[string]string { return m.configs
 // CheckNewTopic checks whether a topic of that name could be created now. It returns ErrTopicExists, ErrNameCollision
 // or nil.
 func (m *Image) CheckNewTopic(name string) error {
-	old := m.names[collisionKey(name)]
+	old := m.names.get(collisionKey(name))
 	switch {
 	case old == nil:
 		return nil
@@ -289,12 +289,12 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 	for _, g := range s.Groups {
 		m.groups[g.Group] = g.Set
 	}
-	m.topics, m.names = make(map[ids.TopicID]*Topic, len(s.Topics)), make(map[string]*Topic, len(s.Topics))
+	d := draft{Image: m, base: emptyImage()}
 	for _, t := range s.Topics {
-		if t == nil || len(t.Partitions) == 0 || m.topics[t.ID] != nil || m.names[collisionKey(t.Name)] != nil {
+		if t == nil || len(t.Partitions) == 0 || m.topics.get(t.ID) != nil || m.names.get(collisionKey(t.Name)) != nil {
 			return nil, nil, fmt.Errorf("%w: the snapshot has an empty or duplicate topic", ErrCorrupt)
 		}
-		m.topics[t.ID], m.names[collisionKey(t.Name)] = t, t
+		d.putTopic(t)
 		m.partitions += len(t.Partitions)
 	}
 	return m, s.Remembered, nil

@@ -206,12 +206,12 @@ func TestImagesKeep(t *testing.T) {
 			}
 		}
 		m := s.Image()
-		if len(held) != len(m.topics) || len(brokers) != len(m.brokers) {
+		if len(held) != len(m.Topics()) || len(brokers) != len(m.brokers) {
 			t.Fatalf("changes add up to %d topics and %d brokers, the image has %d and %d", len(held), len(brokers),
-				len(m.topics), len(m.brokers))
+				len(m.Topics()), len(m.brokers))
 		}
 		for id, topic := range held {
-			if m.topics[id] != topic {
+			if m.topics.get(id) != topic {
 				t.Fatalf("topic %s differs from the last reported change", topic.Name)
 			}
 		}

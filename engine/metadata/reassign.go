@@ -37,7 +37,7 @@ type topicCopies struct {
 func (c *topicCopies) partition(d *draft, id ids.TopicID, p ids.Partition) *Partition {
 	t := c.byID[id]
 	if t == nil {
-		own := *d.topics[id]
+		own := *d.topics.get(id)
 		own.Partitions = slices.Clone(own.Partitions)
 		t = &own
 		if c.byID == nil {
@@ -56,7 +56,7 @@ func (c *topicCopies) put(d *draft) {
 }
 
 func (c *PartitionNodes) mayMove(d *draft) outcome {
-	t := d.topics[c.Topic]
+	t := d.topics.get(c.Topic)
 	switch {
 	case t == nil:
 		return refuse(ErrUnknownTopic, "%s", c.Topic)
@@ -173,7 +173,7 @@ func (r *ReassignedMany) check() error {
 func (r *ReassignedMany) apply(d *draft, _ int64) outcome {
 	var topics topicCopies
 	for _, c := range r.Partitions {
-		t := cmp.Or(topics.byID[c.Topic], d.topics[c.Topic])
+		t := cmp.Or(topics.byID[c.Topic], d.topics.get(c.Topic))
 		if t == nil || int(c.Partition) >= len(t.Partitions) ||
 			!slices.Equal(t.Partitions[c.Partition].Target, c.Nodes) || t.Partitions[c.Partition].Move != c.Move {
 			continue // the topic was deleted, or the partition has been reassigned again

@@ -213,7 +213,7 @@ func (m *Image) Short() (taking int) {
 			taking++
 		}
 	}
-	for _, t := range m.topics {
+	for t := range m.topics.all {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Target == nil && len(p.Replicas) < min(p.Wanted, taking) {
 				return taking

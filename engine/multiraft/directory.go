@@ -11,22 +11,22 @@ import (
 
 // Directory is a concurrent map from a topic partition to a value. The topic is identified by id or by name. Every
 // produce and fetch request looks up each of its partitions. Lookups take no lock, write no shared memory and do not
-// allocate. Writes are rare, so they take a mutex and copy the data.
+// allocate. Writes are rare, so they take a mutex.
 //
-// The index by id and the index by name point to the same topic object, whose slice of partitions is replaced as a
-// whole. The comment on the table type shows why the indexes are safe to read without a lock. The diagram below shows
+// The index by id and the index by name point to the same topic object, which has one atomic pointer for each
+// partition. The comment on the table type shows why the indexes are safe to read without a lock. The diagram shows
 // why a lookup is also safe while the topic is being removed:
 //
 //	Remove of the last partition (under mu)   lookup
-//	1  parts = empty                          a  t = table.Load()
+//	1  parts[p] = nil                         a  t = table.Load()
 //	2  table without the topic                b  topic found in t
-//	                                          c  topic.parts.Load()
+//	                                          c  load parts[p]
 //
-// Step c sees a complete slice however it interleaves with steps 1 and 2, because a slice is never modified after its
-// pointer is stored. If step a precedes step 2 and step c follows step 1, the lookup finds the topic but no partition.
-// It returns nil, as if it had run after Remove. If step c precedes step 1, the result is as if the lookup had run
-// before Remove. Topic objects are never reused: a topic that is recreated under its old name has a new id and a new
-// object. So a stale table from step a cannot lead to a partition of the new topic.
+// Put grows the slice by publishing a complete copy. Later writes go only to the copy, so a lookup that still has the
+// old slice behaves as if it had run before them. If step a precedes step 2 and step c follows step 1, the lookup finds
+// the topic but no partition. It returns nil, as if it had run after Remove. If step c precedes step 1, the result is
+// as if the lookup had run before Remove. Topic objects are never reused: a topic that is recreated under its old name
+// has a new id and a new object. So a stale table from step a cannot lead to a partition of the new topic.
 type Directory[T any] struct {
 	seed   maphash.Seed
 	byID   shards[topic[T]]
@@ -37,7 +37,7 @@ type Directory[T any] struct {
 
 type topic[T any] struct {
 	id    ids.TopicID
-	parts atomic.Pointer[[]*T] // indexed by partition; nil for partitions not on this node
+	parts atomic.Pointer[[]atomic.Pointer[T]] // indexed by partition; nil for partitions not on this node
 	name  string
 	live  int // number of non-nil entries in parts; guarded by Directory.mu
 }
@@ -104,7 +104,7 @@ func (t *topic[T]) part(p ids.Partition) *T {
 	if uint64(p) >= uint64(len(parts)) { // also rejects a negative p
 		return nil
 	}
-	return parts[p]
+	return parts[p].Load()
 }
 
 // hashID hashes both halves of a topic id. Topic ids are random, but the hash works for non-random ids too.
@@ -120,18 +120,22 @@ func (d *Directory[T]) Put(id ids.TopicID, name string, p ids.Partition, v *T) {
 	t := d.topicByID(id)
 	if t == nil {
 		t = &topic[T]{id: id, name: name}
-		t.parts.Store(&[]*T{})
+		t.parts.Store(&[]atomic.Pointer[T]{})
 		d.byID.insert(hashID(id), t)
 		d.byName.insert(maphash.String(d.seed, name), t)
 	}
-	old := *t.parts.Load()
-	parts := make([]*T, max(len(old), int(p)+1))
-	copy(parts, old)
-	if parts[p] == nil {
+	parts := *t.parts.Load()
+	if int(p) >= len(parts) {
+		grown := make([]atomic.Pointer[T], max(2*len(parts), int(p)+1)) // doubling keeps the total cost linear
+		for i := range parts {
+			grown[i].Store(parts[i].Load())
+		}
+		parts = grown
+		t.parts.Store(&grown)
+	}
+	if parts[p].Swap(v) == nil {
 		t.live++
 	}
-	parts[p] = v
-	t.parts.Store(&parts)
 }
 
 // Remove deletes a partition, and deletes its topic if that was the last partition. It does nothing if the partition is
@@ -143,9 +147,7 @@ func (d *Directory[T]) Remove(id ids.TopicID, p ids.Partition) {
 	if t.part(p) == nil {
 		return
 	}
-	parts := append([]*T(nil), *t.parts.Load()...)
-	parts[p] = nil
-	t.parts.Store(&parts)
+	(*t.parts.Load())[p].Store(nil)
 	if t.live--; t.live == 0 {
 		d.byID.remove(hashID(id), t)
 		d.byName.remove(maphash.String(d.seed, t.name), t)

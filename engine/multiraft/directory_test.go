@@ -154,3 +154,21 @@ func TestDirectoryLookupDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations per lookup, want 0", n)
 	}
 }
+
+// Adding or removing a partition must not copy the other partitions of its topic.
+func TestDirectoryWritesDoNotCopy(t *testing.T) {
+	const partitions = 10_000
+	v := new(int)
+	allocations := testing.AllocsPerRun(1, func() {
+		d := NewDirectory[int]()
+		for p := range ids.Partition(partitions) {
+			d.Put(topicID(1), "t", p, v)
+		}
+		for p := range ids.Partition(partitions) {
+			d.Remove(topicID(1), p)
+		}
+	})
+	if allocations > partitions/10 {
+		t.Errorf("%v allocations for %d partitions", allocations, partitions)
+	}
+}

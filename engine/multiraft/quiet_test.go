@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/engine/replica/replicatest"
 )
 
 // leads returns how many groups the node leads, and how many groups are quiet on it.
@@ -159,5 +160,27 @@ func TestQuietLeaderLost(t *testing.T) {
 				t.Errorf("node %d: %d of %d groups are quiet again", n.id, quiet, groups)
 			}
 		}
+	})
+}
+
+// A worker that visits its many groups less often must not slow down their time.
+func TestManyGroupsLoseNoTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := single(t, NewMemoryLog(), func(c *Config) { c.Workers = 1 })
+		const groups = 2*tickVisitsMax + 1
+		for id := range ids.GroupID(groups) {
+			s := spec(id + 1)
+			s.Members = append(s.Members, Member{Replica: 2, Node: 2}) // never answers
+			if _, err := m.Open(s, replicatest.NewMachine()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		const longestElectionTicks = 60
+		pause((longestElectionTicks + tickStrideMax) * TickDefault)
+		synctest.Wait()
+		if got := m.Health().Candidates; got != groups {
+			t.Errorf("%d of %d groups have started an election", got, groups)
+		}
+		m.Close()
 	})
 }

@@ -31,7 +31,7 @@ type slot[T any] struct {
 // select the shard, and the low bits select the slot.
 type shards[T any] [1 << shardBits]atomic.Pointer[table[T]]
 
-const shardBits = 6
+const shardBits = 8
 
 func (s *shards[T]) init() {
 	empty := &table[T]{slot: make([]slot[T], 1)}

@@ -236,18 +236,33 @@ func (w *worker) usesReserve(g *Group, size int64) bool {
 	return true
 }
 
+// tickVisitsMax is about how many replicas a worker visits in one tick. A visit costs several cache misses, so
+// thousands of groups that elect their leaders together would otherwise take most of the worker's time from these
+// elections. With more ticking groups, a replica is visited less often and receives several ticks at once. No tick is
+// lost, but a timeout may then be off by less than one heartbeat interval. Leases use the clock and are not affected.
+const tickVisitsMax = 2000
+
+// tickStrideMax is the most ticks that a replica receives at once. It is the default of replica.Config.HeartbeatTicks.
+const tickStrideMax = 5
+
 // tick sends a tick to each group that needs one, and removes the other groups from w.ticking.
 func (w *worker) tick() {
 	w.expireWindows()
-	keep := w.ticking[:0]
+	keep, stride := w.ticking[:0], min(1+len(w.ticking)/tickVisitsMax, tickStrideMax)
 	for _, g := range w.ticking {
+		if g.ticksDue++; g.ticksDue < stride {
+			keep = append(keep, g)
+			continue
+		}
 		if !g.rep.NeedsTick() {
-			g.ticking = false
+			g.ticking, g.ticksDue = false, 0
 			w.dropWindows(g)
 			continue
 		}
-		if g.rep.Tick() {
-			w.touch(g)
+		for ; g.ticksDue > 0; g.ticksDue-- {
+			if g.rep.Tick() {
+				w.touch(g)
+			}
 		}
 		keep = append(keep, g)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"dyno/engine/ids"
@@ -269,30 +270,43 @@ func (b *Backend) AutoCreate() (on bool, partitions int32, rf int16) {
 		int32(v.Broker("num.partitions").Int()), int16(v.Broker("default.replication.factor").Int())
 }
 
-// placementView counts the replicas and the preferred leaders of each broker.
-func (b *Backend) placementView() placement.View {
+// placementView returns the number of replicas and of preferred leaders of each broker.
+func (b *Backend) placementView() (v placement.View) {
+	h := &b.holdings
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	img := b.Meta.Image()
-	index := map[ids.NodeID]int{}
-	var v placement.View
-	for _, b := range img.Brokers() {
-		index[b.Node] = len(v.Nodes)
-		v.Nodes = append(v.Nodes, placement.Node{ID: b.Node, Rack: b.Rack, Fenced: !b.Taking()})
+	for before, after := range img.ChangedTopics(h.counted) {
+		h.add(before, -1)
+		h.add(after, 1)
 	}
-	for _, t := range img.Topics() {
-		for i := range t.Partitions {
-			for j, r := range t.Partitions[i].Replicas {
-				at, ok := index[r.Node]
-				if !ok {
-					continue
-				}
-				v.Nodes[at].Replicas++
-				if j == 0 {
-					v.Nodes[at].Leaders++
-				}
+	h.counted = img
+	for _, br := range img.Brokers() {
+		v.Nodes = append(v.Nodes, placement.Node{
+			ID: br.Node, Rack: br.Rack, Fenced: !br.Taking(),
+			Replicas: h.replicas[br.Node], Leaders: h.leaders[br.Node],
+		})
+	}
+	return v
+}
+
+// holdings keeps the counts of placementView, so that placing a topic does not count all other topics again.
+type holdings struct {
+	mu                sync.Mutex      // guards the fields below
+	counted           *metadata.Image // the metadata that the counts describe
+	replicas, leaders map[ids.NodeID]int
+}
+
+// add adds n to the counts for each replica of t, which may be nil.
+func (h *holdings) add(t *metadata.Topic, n int) {
+	for i := 0; t != nil && i < len(t.Partitions); i++ {
+		for j, r := range t.Partitions[i].Replicas {
+			h.replicas[r.Node] += n
+			if j == 0 {
+				h.leaders[r.Node] += n
 			}
 		}
 	}
-	return v
 }
 
 // checkSites refuses an assignment that places a partition of t on fewer sites than t requires.

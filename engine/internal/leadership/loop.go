@@ -21,6 +21,9 @@ const (
 	wakeDelay      = 20 * time.Millisecond  // lets one round handle several elections won in quick succession
 	movingInterval = 100 * time.Millisecond // time between rounds while replicas are moving
 	roundTimeout   = 5 * time.Second
+	// wakeDelayPerGroup lengthens wakeDelay, because a round visits every group that the node leads. Without it, each
+	// new topic would cause a visit to all other topics.
+	wakeDelayPerGroup = 50 * time.Microsecond
 )
 
 // Config holds the node components that this package uses.
@@ -61,6 +64,7 @@ func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
 		timer := time.NewTimer(roundInterval)
 		defer timer.Stop()
+		due := time.Now().Add(roundInterval) // notifications never postpone a round beyond this time
 		for {
 			select {
 			case <-timer.C:
@@ -69,8 +73,9 @@ func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
 				} else {
 					timer.Reset(roundInterval)
 				}
+				due = time.Now().Add(roundInterval)
 			case <-wake:
-				timer.Reset(wakeDelay)
+				timer.Reset(min(wakeDelay+time.Duration(len(l.led))*wakeDelayPerGroup, time.Until(due)))
 			case <-ctx.Done():
 				return
 			}

@@ -25,12 +25,15 @@ const (
 	// replica.
 	preferredAfterRounds = 5
 	// preferredMax limits the leadership transfers per round, because each transfer causes an election.
-	preferredMax = 50
-	electPoll    = 20 * time.Millisecond
+	// A node that leads many partitions may instead transfer one in preferredShare of them. Each round visits all
+	// partitions, so the number of rounds must not grow with the number of partitions.
+	preferredMax   = 50
+	preferredShare = 10
+	electPoll      = 20 * time.Millisecond
 )
 
 func transferToPreferred(img *metadata.Image, self ids.NodeID, led []ledReplica) {
-	budget := preferredMax
+	budget := max(preferredMax, len(led)/preferredShare)
 	for _, r := range led {
 		p := r.Placement(img)
 		if p == nil || p.Target != nil || r.Leadership.Rounds() < preferredAfterRounds || budget == 0 {

@@ -44,6 +44,8 @@ type Reconciler struct {
 	// These fields are used by Start, and afterwards only by the reconciler's goroutine.
 	newPartitions []newPartition
 	copier        copier
+	visited       *metadata.Image // the metadata of the last round
+	fullRoundDue  time.Time       // zero if the last round was full; see partial.go
 
 	mu      sync.Mutex    // guards the fields below
 	applied ids.LogIndex  // metadata log index that the last reconciliation acted on
@@ -111,6 +113,8 @@ func (c *Reconciler) run(ctx context.Context) {
 		if err := errors.Join(c.reconcile(), c.Meta.SaveLevel()); err != nil {
 			c.Log.Error("could not apply the metadata to the local replicas; retrying", "err", err)
 			retry.Reset(retryPause)
+		} else if !c.fullRoundDue.IsZero() {
+			retry.Reset(time.Until(c.fullRoundDue))
 		}
 	}
 }
@@ -172,15 +176,18 @@ func (c *Reconciler) reconcile() error {
 	}
 	members := hosting.Members(c.Meta.Members())
 	c.Meta.Group.SetMembers(members)
-	wanted, errs := c.wanted(view.Image), failures{}
-	for _, r := range c.Replicas.All() {
-		if wanted[r.Group.ID()] == 0 {
-			errs.add(r.Topic, c.Replicas.Remove(r))
+	topics, full := c.topicsToVisit(view.Image)
+	wanted, errs := c.wanted(topics), failures{}
+	if full {
+		for _, r := range c.Replicas.All() {
+			if wanted[r.Group.ID()] == 0 {
+				errs.add(r.Topic, c.Replicas.Remove(r))
+			}
 		}
+		c.Replicas.RemoveDamaged(wanted, errs.add)
+		c.copier.dropUnwanted(wanted, errs)
 	}
-	c.Replicas.RemoveDamaged(wanted, errs.add)
-	c.copier.dropUnwanted(wanted, errs)
-	for _, t := range view.Image.Topics() {
+	for _, t := range topics {
 		settings := partition.Settings(view.TopicSettings(t))
 		if hosting.KeepsGroups(t.Name) { // only the group coordinator knows which records can be deleted
 			settings.RetentionMS, settings.RetentionBytes, settings.Restoring = -1, -1, false
@@ -204,7 +211,7 @@ func (c *Reconciler) reconcile() error {
 	}
 	c.copier.start()
 	c.Raft.KeepNodes(members) // groups are opened with their initial members, which may have left the cluster
-	c.awaitSingleVoters(errs)
+	c.awaitSingleVoters(topics, errs)
 	c.mu.Lock()
 	c.applied, c.errs = view.Image.Index, errs
 	close(c.round)
@@ -284,9 +291,9 @@ func (c *Reconciler) open(s hosting.Spec) error {
 
 // wanted returns the ids of the replicas that the metadata assigns to this node, by group. After a forced recovery it
 // also gives damaged and partly copied replicas their new ids, so that the reconciler does not delete them.
-func (c *Reconciler) wanted(img *metadata.Image) map[ids.GroupID]ids.ReplicaID {
+func (c *Reconciler) wanted(topics []*metadata.Topic) map[ids.GroupID]ids.ReplicaID {
 	wanted := map[ids.GroupID]ids.ReplicaID{}
-	for _, t := range img.Topics() {
+	for _, t := range topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			id := p.On(c.Meta.Node)
@@ -320,13 +327,19 @@ func (f failures) join() error {
 	return errors.Join(all...)
 }
 
-// awaitSingleVoters waits until every single-replica partition has replayed its log.
-func (c *Reconciler) awaitSingleVoters(errs failures) {
+// awaitSingleVoters waits until every single-replica partition of the topics has replayed its log.
+func (c *Reconciler) awaitSingleVoters(topics []*metadata.Topic, errs failures) {
 	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
 	defer cancel()
-	for _, r := range c.Replicas.List() {
-		if err := r.AwaitReplay(ctx); !hosting.IsDamage(err) { // the next reconciliation closes a damaged replica
-			errs.add(r.Topic, err)
+	for _, t := range topics {
+		for i := range t.Partitions {
+			r := c.Replicas.Directory.ByID(t.ID, ids.Partition(i))
+			if r == nil {
+				continue
+			}
+			if err := r.AwaitReplay(ctx); !hosting.IsDamage(err) { // the next reconciliation closes a damaged replica
+				errs.add(t.ID, err)
+			}
 		}
 	}
 }

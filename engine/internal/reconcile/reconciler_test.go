@@ -4,6 +4,7 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
@@ -68,4 +69,47 @@ func TestCampaignEndsWithACommit(t *testing.T) {
 	if again := campaign([]newPartition{{unused, 3}}); len(again) != 1 {
 		t.Error("a partition between two attempts was dropped")
 	}
+}
+
+// A round visits only the changed topics, unless the change may affect other replicas or delete a replica.
+func TestTopicsToVisit(t *testing.T) {
+	n := metatest.Start(t, "", "")
+	n.Life.SetServing(true)
+	a := n.Topic("a", []ids.NodeID{1})
+	c := &Reconciler{Config: &Config{Life: n.Life, Replicas: n.Manager}}
+	visits := func(change, want string) {
+		t.Helper()
+		topics, full := c.topicsToVisit(n.Meta.Image())
+		got := ""
+		for _, topic := range topics {
+			got += topic.Name
+		}
+		if full {
+			got = "all"
+		}
+		if got != want {
+			t.Errorf("%s: the round visits %q, want %q", change, got, want)
+		}
+	}
+	visits("start", "all")
+	b := n.Topic("b", []ids.NodeID{1})
+	visits("new topic", "b")
+	elected := metadata.PartitionISR{Topic: a.ID, Term: 1, ISR: []ids.NodeID{1}}
+	n.Change(&metadata.SetISR{Node: 1, Partitions: []metadata.PartitionISR{elected}})
+	visits("new leader", "")
+	n.Change(&metadata.SetTopicConfigs{ID: a.ID, Set: map[string]string{"retention.ms": "1"}})
+	visits("topic config", "a")
+	visits("no change of the metadata", "all")
+	n.Change(&metadata.SetBrokerConfigs{Set: map[string]string{"log.retention.ms": "1"}})
+	visits("broker config", "all")
+	n.Change(&metadata.AddPartitions{ID: b.ID, From: 1, Partitions: [][]ids.NodeID{{2}}})
+	visits("new replicas", "all")
+	n.Change(&metadata.DeleteTopic{ID: b.ID})
+	visits("deleted topic", "all")
+	n.Topic("c", []ids.NodeID{1})
+	c.fullRoundDue = time.Now()
+	visits("new topic when a full round is due", "all")
+	n.Topic("d", []ids.NodeID{1})
+	c.errs = failures{a.ID: {syscall.EIO}}
+	visits("new topic after a failure", "all")
 }
