@@ -145,6 +145,17 @@ func (g *Group) ReadIndex(ctx context.Context) (ids.LogIndex, error) {
 	}
 }
 
+// BeginReadIndex is the non-blocking form of ReadIndex. It passes the outcome to w, and never times out.
+func (g *Group) BeginReadIndex(w replica.ReadWaiter) {
+	ok := g.w.box.call(func() {
+		g.rep.ReadIndex(w)
+		g.w.touch(g)
+	})
+	if !ok {
+		w.ReadReady(0, replica.ErrStopped)
+	}
+}
+
 type readCall struct{ answer chan readAnswer } // capacity 1
 
 type readAnswer struct {

@@ -5,29 +5,76 @@ import (
 	"iter"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
 )
 
 // CatchingUp appears in the response of /readyz while a serving node's replicas are behind their leaders.
 const CatchingUp = "catching up"
 
-// Readiness decides the answer of /readyz. A restarted node is ready only once its replicas are in sync again, so that
-// a rolling restart does not stop the next node too early. It is safe for concurrent use.
+const (
+	// catchUpMax is how old the leader's commit index may be when a replica reaches it. If catching up took longer,
+	// many more records may have been committed meanwhile, so the replica asks for the commit index again.
+	catchUpMax = 2 * time.Second
+	// electionWait is how long after its start a node waits for elections in its partitions.
+	electionWait = 10 * time.Second
+)
+
+// Readiness decides the answer of /readyz. A restarted node is ready only once its replicas have caught up, so that a
+// rolling restart does not stop the next node too early. The in-sync sets in the metadata do not prove that: they
+// tolerate thousands of missing entries of any size, and may date from before the restart. So each replica also asks
+// its leader for the commit index, and must apply its log up to that index. Readiness is safe for concurrent use.
 type Readiness struct {
 	*Config
-	caughtUp atomic.Bool // the replicas have been in sync at some time since startup
+	started  time.Time
+	catchUps map[ids.GroupID]*catchUp // for the replicas that the node has opened at its start; never changed
+	caughtUp atomic.Bool              // all replicas have been in sync at some time since startup
+}
+
+// NewReadiness makes each open replica ask its leader for the commit index. It does not wait for the answers.
+func NewReadiness(cfg *Config) *Readiness {
+	r := &Readiness{Config: cfg, started: time.Now(), catchUps: map[ids.GroupID]*catchUp{}}
+	for _, local := range cfg.Replicas.List() {
+		if len(local.Nodes()) > 1 {
+			c := &catchUp{group: local.Group}
+			r.catchUps[local.Group.ID()] = c
+			c.ask(local.Group.Status().Applied)
+		}
+	}
+	return r
+}
+
+// catchUp waits until one replica has applied a recent commit index of its leader.
+type catchUp struct {
+	group *multiraft.Group
+	done  atomic.Bool
+
+	// After the first request, only the group's worker uses these fields.
+	asked   time.Time
+	applied ids.LogIndex // the index that the replica had applied when it asked
+}
+
+func (c *catchUp) ask(applied ids.LogIndex) {
+	c.asked, c.applied = time.Now(), applied
+	c.group.BeginReadIndex(c)
+}
+
+// ReadReady implements replica.ReadWaiter. An error means that the replica has stopped, so it cannot catch up.
+func (c *catchUp) ReadReady(index ids.LogIndex, err error) {
+	if err == nil && index > c.applied && time.Since(c.asked) > catchUpMax {
+		c.ask(index)
+		return
+	}
+	c.done.Store(true)
 }
 
 // Check returns nil if the node serves, is not draining, and has caught up since its start. A node with a full disk
-// does not have to catch up. Check also ignores three kinds of replicas:
-//
-//   - replicas without a running leader, because their group may need this node for an election;
-//   - replicas that are being reassigned;
-//   - damaged replicas.
+// does not have to catch up.
 func (r *Readiness) Check() error {
 	if err := r.Life.Ready(); err != nil {
 		return err
@@ -38,10 +85,9 @@ func (r *Readiness) Check() error {
 	if r.caughtUp.Load() {
 		return nil
 	}
-	img, self, behind := r.Meta.Image(), r.Meta.Node, 0
-	for p := range replicatedOn(img, self) {
-		if !metastore.Down(img, p.Leader) && p.Target == nil && !slices.Contains(p.ISR, self) &&
-			r.Replicas.Get(p.Group) != nil {
+	img, behind := r.Meta.Image(), 0
+	for p := range replicatedOn(img, r.Meta.Node) {
+		if r.isBehind(img, p) {
 			behind++
 		}
 	}
@@ -50,6 +96,25 @@ func (r *Readiness) Check() error {
 	}
 	r.caughtUp.Store(true)
 	return nil
+}
+
+// isBehind reports whether the node must wait for its replica of p. The node does not wait for these replicas:
+//
+//   - a damaged replica;
+//   - a replica that a reassignment adds or removes;
+//   - a replica whose group cannot elect a leader, because the group may need a node that starts only after this node.
+func (r *Readiness) isBehind(img *metadata.Image, p *metadata.Partition) bool {
+	self, local := r.Meta.Node, r.Replicas.Get(p.Group)
+	if local == nil || slices.Contains(p.Adding, self) || slices.Contains(p.Removing, self) ||
+		metastore.CountUp(img, metastore.NodesOf(p), 0) < ids.Majority(len(p.Replicas)) {
+		return false
+	}
+	inSync := slices.Contains(p.ISR, self)
+	if local.Group.Status().Leader == 0 && time.Since(r.started) > electionWait {
+		return !inSync && !metastore.Down(img, p.Leader) // there may be a leader that this node cannot reach
+	}
+	c := r.catchUps[p.Group]
+	return !inSync || c != nil && !c.done.Load()
 }
 
 // replicatedOn yields the partitions that have a replica on node and at least one more replica.

@@ -1,0 +1,48 @@
+package engine
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// TestReadyOnceCaughtUp restarts a follower so quickly that it stays in the in-sync set. The leader throttles the
+// missing batches, and the follower must not be ready until it has them all.
+func TestReadyOnceCaughtUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := &memNetwork{}
+		c := newFoundingCluster(t, network)
+		for i := range c.cfg {
+			c.cfg[i].WAL.TailBytes, c.cfg[i].Limits.CatchUpBytesPerSecond = 64<<10, 1<<20
+		}
+		c.start(c.all()...)
+		until(t, "all nodes have registered", func() bool { return len(c.nodes[0].meta.Image().Brokers()) == 3 })
+		c.createTopicOn("t", 1, 2, 3)
+		until(t, "all replicas are in sync", func() bool { return inSyncReplicas(c.nodes[2]) == 3 })
+		c.powerCut(3)
+		const batches = 12
+		cl := c.client(network.dialer(), kgo.DefaultProduceTopic("t"),
+			kgo.ProducerBatchCompression(kgo.NoCompression()))
+		for range batches {
+			if err := cl.ProduceSync(c.ctx(), kgo.SliceRecord(make([]byte, 500<<10))).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.start(3)
+		ready := c.nodes[2].pages.Readiness
+		if err := ready.Check(); err == nil || !strings.Contains(err.Error(), CatchingUp) {
+			t.Errorf("after the start: got %v, want %q", err, CatchingUp)
+		}
+		for end := time.Now().Add(time.Minute); ready.Check() != nil; time.Sleep(50 * time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatal(ready.Check())
+			}
+		}
+		if got := c.localReplica(3, "t").Offsets().HighWatermark; got != batches {
+			t.Errorf("the node is ready with %d of %d batches", got, batches)
+		}
+	})
+}
