@@ -110,6 +110,10 @@ test-buckets: ## test backup and restore against an S3 server; the first run bui
 test-monitoring: build ## test the alerts and the dashboard against a real cluster; needs prometheus and promtool
 	cd packaging/check && DYNO="$(CURDIR)/$(DYNO)" $(GO) test -count 1 -timeout 10m -run 'TestOutages|TestPrometheus' .
 
+.PHONY: test-kubernetes
+test-kubernetes: build ## follow docs/kubernetes.md with IMAGE on the cluster of kubectl; SMALL=1 fits one machine, DEPLOYMENTS=n only deploys
+	IMAGE='$(IMAGE)' SMALL='$(SMALL)' DEPLOYMENTS='$(DEPLOYMENTS)' packaging/kubernetes/test.sh
+
 .PHONY: clients
 clients: build ## run Kafka clients and their own test suites; ARGS="java sarama-tests" selects clients
 	$(GO) run ./internal/clients $(DYNO) bin/clients $(ARGS)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -88,6 +89,33 @@ func TestKubernetes(t *testing.T) {
 	}
 	if config.Data["node.yaml"] == "" {
 		t.Error("the ConfigMap has no node.yaml")
+	}
+	if image := pod.Spec.Containers[0].Image; !strings.Contains(image, ":") {
+		t.Errorf("the image %q has no tag, so Kubernetes would pull it at every start", image)
+	}
+	checkAddresses(t, &pod.Spec.Containers[0])
+}
+
+// checkAddresses runs the container's script with a dyno that prints its arguments.
+func checkAddresses(t *testing.T, c *corev1.Container) {
+	dir := t.TempDir()
+	if err := os.Symlink("/bin/echo", filepath.Join(dir, "dyno")); err != nil {
+		t.Fatal(err)
+	}
+	for ip, want := range map[string]string{"10.0.0.7": "--raft 10.0.0.7:9192", "fd00::7": "--raft [fd00::7]:9192"} {
+		cmd := exec.Command(c.Command[0], slices.Concat(c.Command[1:], c.Args)...)
+		cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOSTNAME=dyno-1", "POD_IP=" + ip}
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("a pod with the address %s: %v: %s, want %q", ip, err, out, want)
+		}
+	}
+}
+
+// TestDockerfile checks that the image has CA certificates, and that BuildKit can choose the architecture.
+func TestDockerfile(t *testing.T) {
+	file := string(read(t, "packaging/kubernetes/Dockerfile"))
+	if !strings.Contains(file, "\nARG TARGETARCH\n") || !strings.Contains(file, " ca-certificates ") {
+		t.Error("want ARG TARGETARCH without a default value, and the package ca-certificates")
 	}
 }
 

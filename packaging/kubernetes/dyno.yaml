@@ -1,23 +1,6 @@
-# Runs three brokers, each on a separate machine with its own volume:
-#
-#   kubectl apply -n NAMESPACE -f dyno.yaml
-#
-# Clients in that namespace connect to dyno:9092. Pod dyno-N has the node id N+1. The steps below use this function:
-#
-#   dyno() { kubectl exec -n NAMESPACE dyno-0 -- dyno "$@" --admin dyno-0.dyno:9292; }
-#
-# To add a broker:
-#   1. dyno cluster add-node --node 4
-#   2. kubectl scale statefulset dyno --replicas 4
-#
-# To remove that broker:
-#   1. dyno cluster remove-node --node 4
-#   2. Scale the StatefulSet down, and delete the volume claim data-dyno-3.
-#
-# If pod dyno-2 (node 3) has lost its disk:
-#   1. Set lost to "3" in the ConfigMap below, and apply this file.
-#   2. Delete the volume claim data-dyno-2 and the pod.
-#   3. After the pod has been recreated, clear lost and apply this file again.
+# Runs three brokers, each on a separate machine with its own volume. Clients in the same namespace connect to dyno:9092.
+# Pod dyno-N has the node id N+1. docs/kubernetes.md describes how to deploy, restart and resize the cluster, and how to
+# replace a disk.
 apiVersion: v1
 kind: Service
 metadata:
@@ -43,6 +26,7 @@ data:
     data: /data/node
     broker:
       default.replication.factor: 3
+  # The id of a node that has lost its disk and may rejoin with an empty volume. The quotes are required: "3".
   lost: ""
 ---
 # None of the ports has authentication, so only other brokers may connect to the Raft and admin ports. Add your metrics
@@ -80,6 +64,7 @@ metadata:
   labels: {app: dyno}
 spec:
   serviceName: dyno
+  # To resize the cluster, change this number. After kubectl scale, applying this file would restore the old size.
   replicas: 3
   # Starting the pods in order would deadlock, because the first pod is not ready until a majority is running.
   podManagementPolicy: Parallel
@@ -107,7 +92,7 @@ spec:
                 matchLabels: {app: dyno}
       containers:
         - name: dyno
-          image: dyno
+          image: dyno:local
           command: [sh, -ec]
           args:
             - |
@@ -116,8 +101,9 @@ spec:
               [ "$id" -le 3 ] || peers=$peers,$id@$HOSTNAME.dyno:9192
               again=; if grep -qx "$id" /etc/dyno/lost; then again=--rejoin; fi
               [ -e /data/node/meta.json ] || dyno format $again --data /data/node --cluster-id "$CLUSTER_ID" --node-id "$id"
-              exec dyno serve --config /etc/dyno/node.yaml --peers "$peers" --raft "$POD_IP:9192" --admin "$POD_IP:9292" \
-                --kafka "$POD_IP:9092" --advertised-kafka "$HOSTNAME.dyno.$NAMESPACE.svc:9092"
+              case $POD_IP in *:*) ip="[$POD_IP]" ;; *) ip=$POD_IP ;; esac
+              exec dyno serve --config /etc/dyno/node.yaml --peers "$peers" --raft "$ip:9192" --admin "$ip:9292" \
+                --kafka "$ip:9092" --advertised-kafka "$HOSTNAME.dyno.$NAMESPACE.svc:9092"
           env:
             - {name: CLUSTER_ID, value: dyno}
             - name: POD_IP
