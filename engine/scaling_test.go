@@ -18,7 +18,7 @@ import (
 
 // BenchmarkPartitionScaling reports the CPU time that it takes to create 10,000 partitions and to restart a node that
 // has them, and how many times more that is than with 1,000 partitions. Linear costs give ratios of at most 10. Run it
-// with -benchtime 1x.
+// with -benchtime 1x on an idle machine: a group sends heartbeats while it waits, so its cost grows with the wall time.
 func BenchmarkPartitionScaling(b *testing.B) {
 	for _, s := range []scalingShape{
 		{nodes: 1}, {nodes: 1, topicsPerRequest: 100}, {nodes: 1, topicsPerRequest: 1},

@@ -23,13 +23,14 @@ type Group struct {
 	id   atomic.Uint64 // replica id: spec.Replica until Renew changes it
 
 	// Only the group's worker goroutine accesses these fields.
-	rep      *replica.Replica
-	waiting  []*replica.Proposal // proposals collected in the current iteration of the worker's loop
-	touched  bool
-	ticking  bool
-	ticksDue int           // ticks that the replica has not received yet; see tickVisitsMax
-	counted  replica.Stats // replica stats already added to the worker's counters
-	windows  []*window     // buffers of entries read ahead for lagging peers
+	rep       *replica.Replica
+	waiting   []*replica.Proposal // proposals collected in the current iteration of the worker's loop
+	touched   bool
+	unelected bool // at its last tick, the group still waited for its first leader
+	ticking   bool
+	ticksDue  int           // ticks that the replica has not received yet; see tickVisitsMax
+	counted   replica.Stats // replica stats already added to the worker's counters
+	windows   []*window     // buffers of entries read ahead for lagging peers
 
 	// The worker writes these fields after each iteration of its loop, and any goroutine may read them.
 	role            atomic.Pointer[replica.Role]

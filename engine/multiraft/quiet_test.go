@@ -163,23 +163,31 @@ func TestQuietLeaderLost(t *testing.T) {
 	})
 }
 
-// A worker that visits its many groups less often must not slow down their time.
-func TestManyGroupsLoseNoTicks(t *testing.T) {
+// A worker that visits its many groups less often must not delay their elections, unless the groups are new.
+func TestTicksOfManyGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := single(t, NewMemoryLog(), func(c *Config) { c.Workers = 1 })
-		const groups = 2*tickVisitsMax + 1
+		const absent, groups = 3, 2*tickVisitsMax + 1
+		used := open(t, m, groups+1, replicatest.NewMachine())
+		want(t, propose(t, used, "x", replica.WaitCommit), nil)
+		if err := used.Renew(2, 2, []ids.ReplicaID{2, absent}, 0); err != nil {
+			t.Fatal(err)
+		}
 		for id := range ids.GroupID(groups) {
 			s := spec(id + 1)
-			s.Members = append(s.Members, Member{Replica: 2, Node: 2}) // never answers
+			s.Members = append(s.Members, Member{Replica: absent, Node: 2})
 			if _, err := m.Open(s, replicatest.NewMachine()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		const longestElectionTicks = 60
-		pause((longestElectionTicks + tickStrideMax) * TickDefault)
-		synctest.Wait()
-		if got := m.Health().Candidates; got != groups {
-			t.Errorf("%d of %d groups have started an election", got, groups)
+		const longestElection = (60 + tickStrideMax) * TickDefault
+		pause(longestElection)
+		if got := m.Health().Candidates; got != 1 || used.Status().State != replica.PreCandidate {
+			t.Errorf("%d groups have started an election, want only the group that has had a leader", got)
+		}
+		pause(tickStrideMax * longestElection)
+		if got := m.Health().Candidates; got != groups+1 {
+			t.Errorf("%d of %d groups have started an election", got, groups+1)
 		}
 		m.Close()
 	})
