@@ -202,6 +202,8 @@ func TestLevelAboveOwn(t *testing.T) {
 	dir := path.Join(testDir, datadir.MetadataDir)
 	image, err := datadir.ReadFile(disk, path.Join(dir, metastore.SnapshotFile))
 	if err == nil {
+		// With its old checksum, the edited file would count as damaged, and the node would fetch another snapshot.
+		image = regexp.MustCompile(`,"crc32c":\d+`).ReplaceAll(image, nil)
 		err = datadir.WriteFile(disk, dir, metastore.SnapshotFile,
 			regexp.MustCompile(`"v":\d`).ReplaceAll(image, []byte(`"v":9`)))
 	}
