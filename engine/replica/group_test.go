@@ -13,6 +13,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/replica/replicatest"
+	"dyno/engine/transport"
 )
 
 var nullLog = log.New(io.Discard, "", 0)
@@ -358,4 +359,16 @@ func TestTickAsksForATurn(t *testing.T) {
 	s.net.Heal(f.id)
 	s.settle(60)
 	s.check()
+}
+
+// A follower's read takes two round trips, which here exceed the timeout of the first attempt.
+func TestFollowerReadsOnSlowLinks(t *testing.T) {
+	s := newSim(t, 5, 3)
+	s.settle(60)
+	follower := s.nodes[s.leader().id%3]
+	s.net.SetLinks(transport.Link{DelayMin: 2 * time.Millisecond, DelayMax: 2 * time.Millisecond}) // two ticks
+	r := follower.read()
+	if s.run(s.nodes, 100); r.n != 1 || r.err != nil {
+		t.Fatalf("%d answers, %v", r.n, r.err)
+	}
 }

@@ -21,6 +21,7 @@ type ReadWaiter interface {
 // Source: Raft thesis section 6.4.
 type reads struct {
 	replica, seed, seq uint64
+	timeouts           int // how often attempts have timed out since the last response or change of the leader
 
 	waiting       []ReadWaiter
 	attempts      []readAttempt
@@ -143,11 +144,25 @@ func (rd *reads) requeue() {
 	for i := range rd.attempts {
 		rd.waiting = append(rd.waiting, rd.attempts[i].waiters...)
 	}
-	rd.attempts = nil
+	rd.attempts, rd.timeouts = nil, 0
 }
 
-// tick requeues the reads of ReadIndex attempts that got no response within the given number of ticks.
+// requeueAll also moves the reads that have their read index back to the waiting list.
+func (rd *reads) requeueAll() {
+	rd.requeue()
+	for _, b := range rd.awaitingApply {
+		rd.waiting = append(rd.waiting, b.waiters...)
+	}
+	rd.awaitingApply = nil
+}
+
+// readTimeoutDoublingsMax limits how often the timeout of a ReadIndex attempt is doubled.
+const readTimeoutDoublingsMax = 3
+
+// tick requeues the reads of ReadIndex attempts that got no response within the given number of ticks. The timeout
+// doubles with each retry, because a follower's attempt takes two round trips, which may exceed the first timeout.
 func (rd *reads) tick(timeout int) {
+	timeout <<= min(rd.timeouts, readTimeoutDoublingsMax)
 	keep := rd.attempts[:0]
 	for _, a := range rd.attempts {
 		if a.age++; a.age < timeout {
@@ -155,6 +170,9 @@ func (rd *reads) tick(timeout int) {
 		} else {
 			rd.waiting = append(rd.waiting, a.waiters...)
 		}
+	}
+	if len(keep) < len(rd.attempts) {
+		rd.timeouts++
 	}
 	clear(rd.attempts[len(keep):])
 	rd.attempts = keep
@@ -171,7 +189,7 @@ func (rd *reads) confirmed(context []byte, index ids.LogIndex) (a readAttempt) {
 	seq := binary.BigEndian.Uint64(context[16:])
 	for i, a := range rd.attempts {
 		if a.seq == seq {
-			rd.attempts = append(rd.attempts[:i:i], rd.attempts[i+1:]...)
+			rd.attempts, rd.timeouts = append(rd.attempts[:i:i], rd.attempts[i+1:]...), 0
 			if len(a.waiters) > 0 {
 				rd.awaitingApply = append(rd.awaitingApply, confirmedRead{index, a.waiters})
 			}
@@ -200,12 +218,9 @@ func (rd *reads) applied(applied ids.LogIndex) {
 }
 
 func (rd *reads) failAll(err error) {
-	rd.requeue()
+	rd.requeueAll()
 	list := rd.waiting
-	for _, b := range rd.awaitingApply {
-		list = append(list, b.waiters...)
-	}
-	rd.waiting, rd.awaitingApply = nil, nil
+	rd.waiting = nil
 	for _, w := range list {
 		w.ReadReady(0, err)
 	}

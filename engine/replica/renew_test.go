@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/engine/transport"
 )
 
 // renewed is the base of the replica ids after the renewal. Node 1 gets id renewed+1.
@@ -81,5 +82,39 @@ func TestRenew(t *testing.T) {
 	s.run(left, 10)
 	if len(s.acked) <= acked {
 		t.Error("the renewed group acknowledges nothing")
+	}
+}
+
+// A follower has learned a read index that only the lost members have reached. After the renewal, it must not wait for
+// that index.
+func TestRenewRepeatsReads(t *testing.T) {
+	s := newSim(t, 24, 3)
+	s.settle(60)
+	leader := s.leader()
+	survivor := s.nodes[leader.id%3]
+	s.net.Isolate(survivor.id)
+	for range 20 {
+		leader.propose(1)
+	}
+	s.run(s.nodes, 3)
+	r := &readWaiter{}
+	survivor.rep.ReadIndex(r)
+	if err := survivor.rep.Process(0, &survivor.out); err != nil {
+		t.Fatal(err)
+	}
+	i := slices.IndexFunc(survivor.out.Messages, func(m raftpb.Message) bool { return m.Type == raftpb.MsgReadIndex })
+	request := survivor.out.Messages[i]
+	survivor.out.Reset()
+	survivor.Receive(leader.id, []transport.Envelope{{Message: raftpb.Message{
+		Type: raftpb.MsgReadIndexResp, From: request.To, To: request.From, Term: uint64(leader.rep.Role().Term),
+		Index: uint64(leader.sm.Applied()), Entries: request.Entries,
+	}}})
+	id := renewed + ids.ReplicaID(survivor.id)
+	if err := survivor.rep.Renew(id, renewed, []ids.ReplicaID{id}, 40); err != nil {
+		t.Fatal(err)
+	}
+	s.committed = s.committed[:survivor.sm.Applied()] // the later entries are lost
+	if s.run([]*simNode{survivor}, 60); r.n != 1 || r.err != nil {
+		t.Fatalf("%d answers, %v", r.n, r.err)
 	}
 }
