@@ -77,10 +77,17 @@ func (n *Parts) upgrade(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "the cluster has level %d\n", level)
 }
 
+// isSet reports whether a request switches an option on. Every value does so, except for an empty value and the
+// spellings of false that strconv.ParseBool knows.
+func isSet(r *http.Request, name string) bool {
+	on, err := strconv.ParseBool(r.FormValue(name))
+	return on || err != nil && r.FormValue(name) != ""
+}
+
 // rebalance handles POST /cluster/rebalance. The query holds the fields of admin.Rebalance, for example
 // empty=3,4&dry=true&join=5&fewer_racks=true. With cancel=true the request cancels all moves instead.
 func (n *Parts) rebalance(w http.ResponseWriter, r *http.Request) {
-	if r.FormValue("cancel") != "" {
+	if isSet(r, "cancel") {
 		count, err := n.Rebalancer.CancelMoves(r.Context())
 		if err != nil {
 			http.Error(w, fmt.Sprintf("canceled %d moves; the remaining moves continue: %v", count, err),
@@ -90,7 +97,7 @@ func (n *Parts) rebalance(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "canceled %d moves\n", count)
 		return
 	}
-	req := admin.Rebalance{DryRun: r.FormValue("dry") != "", FewerRacks: r.FormValue("fewer_racks") != ""}
+	req := admin.Rebalance{DryRun: isSet(r, "dry"), FewerRacks: isSet(r, "fewer_racks")}
 	var emptyErr, joinErr error
 	req.Empty, emptyErr = parseNodes(r.FormValue("empty"))
 	req.Join, joinErr = parseNodes(r.FormValue("join"))
@@ -121,7 +128,7 @@ func (s *Server) forceRecover(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	loss, err := s.Members.ForceRecover(r.Context(), admin.Lost{Nodes: nodes, DryRun: r.FormValue("dry") != ""})
+	loss, err := s.Members.ForceRecover(r.Context(), admin.Lost{Nodes: nodes, DryRun: isSet(r, "dry")})
 	if err != nil {
 		http.Error(w, strings.TrimSpace(err.Error()), http.StatusConflict)
 		return

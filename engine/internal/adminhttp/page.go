@@ -70,7 +70,7 @@ func newTable[T any](v *pageView, all []T, names func(T) string, rank func(T) fl
 // writePage responds with the status page. The query q=TEXT filters the tables, and all=1 removes their limit.
 func writePage(w http.ResponseWriter, r *http.Request, h *Health) {
 	v := &pageView{Health: h, Nonce: rand.Text(), Filter: strings.TrimSpace(r.FormValue("q")),
-		All: r.FormValue("all") != ""}
+		All: isSet(r, "all")}
 	v.Topics = newTable(v, h.Topics, func(t TopicHealth) string { return t.Name }, func(t TopicHealth) float64 {
 		return 1e15*float64(min(t.NoLeader, 1)) + t.Rates.BytesIn + t.Rates.BytesOut + float64(t.Bytes)/1e15
 	})

@@ -71,3 +71,12 @@ func TestOneNodeAtAllAddresses(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestIsSet(t *testing.T) {
+	for query, want := range map[string]bool{"": false, "x=": false, "x=false": false, "x=0": false, "x=true": true,
+		"x=yes": true} {
+		if got := isSet(httptest.NewRequest("POST", "/?"+query, nil), "x"); got != want {
+			t.Errorf("%q: got %v, want %v", query, got, want)
+		}
+	}
+}
