@@ -46,3 +46,19 @@ func TestReadyOnceCaughtUp(t *testing.T) {
 		}
 	})
 }
+
+// A node is not ready while a replica waits for its repair, because the replica does not vote.
+func TestReadyOnceRepaired(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.stop(3)
+		b.remove(3, ".log")
+		b.start(3)
+		ready := b.nodes[2].pages.Readiness
+		for end := time.Now().Add(time.Minute); ready.Check() != nil; time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				return ready.Check()
+			}
+		}
+		return b.readRange(3, 0, b.records)
+	})
+}

@@ -398,7 +398,7 @@ func (n *Node) serve() (err error) {
 	n.pages = &adminhttp.Parts{
 		Config: n.admin.Config, KafkaAddr: n.KafkaAddr(), AdminAddr: n.AdminAddr(),
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,
-		Leadership: n.leadership, Readiness: leadership.NewReadiness(n.leading),
+		Leadership: n.leadership, Readiness: leadership.NewReadiness(n.leading, n.repairer.Stalled),
 		Offloader: n.offloader, OffloadLoop: n.offloadLoop, Retention: n.retention, Repairer: n.repairer,
 		ClockJumps: &n.clock.jumps, Variant: n.variant, Experiment: !n.cfg.Experiment.Shipped(),
 	}

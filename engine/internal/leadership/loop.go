@@ -23,7 +23,7 @@ const (
 	roundTimeout   = 5 * time.Second
 	// wakeDelayPerGroup lengthens wakeDelay, because a round visits every group that the node leads. Without it, each
 	// new topic would cause a visit to all other topics.
-	wakeDelayPerGroup = 50 * time.Microsecond
+	wakeDelayPerGroup = 20 * time.Microsecond
 )
 
 // Config holds the node components that this package uses.
@@ -64,18 +64,21 @@ func (l *Loop) Start(wake lifecycle.Signal) *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
 		timer := time.NewTimer(roundInterval)
 		defer timer.Stop()
-		due := time.Now().Add(roundInterval) // notifications never postpone a round beyond this time
+		due := time.Now().Add(roundInterval)
+		runIn := func(d time.Duration) {
+			due = time.Now().Add(d)
+			timer.Reset(d)
+		}
 		for {
 			select {
 			case <-timer.C:
 				if l.Round(ctx) {
-					timer.Reset(movingInterval)
+					runIn(movingInterval)
 				} else {
-					timer.Reset(roundInterval)
+					runIn(roundInterval)
 				}
-				due = time.Now().Add(roundInterval)
-			case <-wake:
-				timer.Reset(min(wakeDelay+time.Duration(len(l.led))*wakeDelayPerGroup, time.Until(due)))
+			case <-wake: // never postpones a round
+				runIn(min(wakeDelay+time.Duration(len(l.led))*wakeDelayPerGroup, time.Until(due)))
 			case <-ctx.Done():
 				return
 			}

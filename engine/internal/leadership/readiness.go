@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,7 +22,7 @@ const (
 	// catchUpMax is how old the leader's commit index may be when a replica reaches it. If catching up took longer,
 	// many more records may have been committed meanwhile, so the replica asks for the commit index again.
 	catchUpMax = 2 * time.Second
-	// electionWait is how long after its start a node waits for elections in its partitions.
+	// electionWait is how long a node waits for a partition that has no leader.
 	electionWait = 10 * time.Second
 )
 
@@ -31,19 +32,21 @@ const (
 // its leader for the commit index, and must apply its log up to that index. Readiness is safe for concurrent use.
 type Readiness struct {
 	*Config
-	started  time.Time
-	catchUps map[ids.GroupID]*catchUp // for the replicas that the node has opened at its start; never changed
-	caughtUp atomic.Bool              // all replicas have been in sync at some time since startup
+	repairStalled func(ids.GroupID) bool
+	caughtUp      atomic.Bool // all replicas have been in sync at some time since startup
+
+	mu       sync.Mutex               // guards the map, and the field leaderless of its values
+	catchUps map[ids.GroupID]*catchUp // for the partitions that the node had at its start; nil until a replica opens
 }
 
-// NewReadiness makes each open replica ask its leader for the commit index. It does not wait for the answers.
-func NewReadiness(cfg *Config) *Readiness {
-	r := &Readiness{Config: cfg, started: time.Now(), catchUps: map[ids.GroupID]*catchUp{}}
-	for _, local := range cfg.Replicas.List() {
-		if len(local.Nodes()) > 1 {
-			c := &catchUp{group: local.Group}
-			r.catchUps[local.Group.ID()] = c
-			c.ask(local.Group.Status().Applied)
+// NewReadiness makes each open replica ask its leader for the commit index. It does not wait for the answers. The
+// callback reports whether the repair of a replica waits for another node, or has found no good copy.
+func NewReadiness(cfg *Config, repairStalled func(ids.GroupID) bool) *Readiness {
+	r := &Readiness{Config: cfg, repairStalled: repairStalled, catchUps: map[ids.GroupID]*catchUp{}}
+	for p := range replicatedOn(cfg.Meta.Image(), cfg.Meta.Node) {
+		r.catchUps[p.Group] = nil
+		if local := cfg.Replicas.Get(p.Group); local != nil {
+			r.catchUps[p.Group] = startCatchUp(local.Group)
 		}
 	}
 	return r
@@ -51,12 +54,19 @@ func NewReadiness(cfg *Config) *Readiness {
 
 // catchUp waits until one replica has applied a recent commit index of its leader.
 type catchUp struct {
-	group *multiraft.Group
-	done  atomic.Bool
+	group      *multiraft.Group
+	done       atomic.Bool
+	leaderless time.Time // since when every check has found no leader; zero if the last check found a leader
 
 	// After the first request, only the group's worker uses these fields.
 	asked   time.Time
 	applied ids.LogIndex // the index that the replica had applied when it asked
+}
+
+func startCatchUp(g *multiraft.Group) *catchUp {
+	c := &catchUp{group: g}
+	c.ask(g.Status().Applied)
+	return c
 }
 
 func (c *catchUp) ask(applied ids.LogIndex) {
@@ -85,6 +95,8 @@ func (r *Readiness) Check() error {
 	if r.caughtUp.Load() {
 		return nil
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	img, behind := r.Meta.Image(), 0
 	for p := range replicatedOn(img, r.Meta.Node) {
 		if r.isBehind(img, p) {
@@ -100,21 +112,36 @@ func (r *Readiness) Check() error {
 
 // isBehind reports whether the node must wait for its replica of p. The node does not wait for these replicas:
 //
-//   - a damaged replica;
 //   - a replica that a reassignment adds or removes;
-//   - a replica whose group cannot elect a leader, because the group may need a node that starts only after this node.
+//   - a replica whose group cannot elect a leader, or whose repair has stalled, because the replica may need a node
+//     that starts only after this node.
 func (r *Readiness) isBehind(img *metadata.Image, p *metadata.Partition) bool {
 	self, local := r.Meta.Node, r.Replicas.Get(p.Group)
-	if local == nil || slices.Contains(p.Adding, self) || slices.Contains(p.Removing, self) ||
+	if slices.Contains(p.Adding, self) || slices.Contains(p.Removing, self) ||
 		metastore.CountUp(img, metastore.NodesOf(p), 0) < ids.Majority(len(p.Replicas)) {
 		return false
 	}
+	if local == nil { // the replica is being repaired, or copied from a backup
+		return !r.repairStalled(p.Group)
+	}
 	inSync := slices.Contains(p.ISR, self)
-	if local.Group.Status().Leader == 0 && time.Since(r.started) > electionWait {
+	c, atStart := r.catchUps[p.Group]
+	if !atStart {
+		return !inSync && !metastore.Down(img, p.Leader)
+	}
+	if c == nil || c.group != local.Group { // the replica has opened, or was reopened after a repair
+		c = startCatchUp(local.Group)
+		r.catchUps[p.Group] = c
+	}
+	switch {
+	case local.Group.Status().Leader != 0:
+		c.leaderless = time.Time{}
+	case c.leaderless.IsZero():
+		c.leaderless = time.Now()
+	case time.Since(c.leaderless) > electionWait:
 		return !inSync && !metastore.Down(img, p.Leader) // there may be a leader that this node cannot reach
 	}
-	c := r.catchUps[p.Group]
-	return !inSync || c != nil && !c.done.Load()
+	return !inSync || !c.done.Load()
 }
 
 // replicatedOn yields the partitions that have a replica on node and at least one more replica.

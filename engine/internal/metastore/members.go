@@ -105,7 +105,7 @@ func (s *Store) CheckMember(img *metadata.Image) error {
 // NotMemberError returns ErrNotMember with advice for the operator.
 func (s *Store) NotMemberError() error {
 	return fmt.Errorf("%w: it was never added, or was removed; to add it, run \"dyno cluster add-node --node %d\" "+
-		"against the cluster, and start the node with an empty directory", ErrNotMember, s.Node)
+		"against the cluster, and start the node again; a removed node needs an empty directory", ErrNotMember, s.Node)
 }
 
 // ReplacedError returns the error that says that the cluster has registered a different data directory for this node.

@@ -380,6 +380,14 @@ func (r *Repairer) Damage() (list []Damage) {
 	return list
 }
 
+// Stalled reports whether a replica has damage for which no node that answers has a good copy.
+func (r *Repairer) Stalled(g ids.GroupID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	q := r.queue[g]
+	return q != nil && slices.ContainsFunc(q.damage, func(d Damage) bool { return d.State != Repairing })
+}
+
 // Stats counts the work of a Repairer since the node started.
 type Stats struct {
 	RepairedEntries int64 // entries that were replaced with good copies
