@@ -54,6 +54,10 @@ type Config struct {
 const (
 	// loadEvery is how often this node's load is sampled.
 	loadEvery = 10 * time.Second
+	// announceRepeats is how often an announcement is repeated, once per ProbeInterval. memberlist can drop a broadcast
+	// from its queue while it merges a member list. The other nodes would then learn the news only from the next full
+	// state exchange, and could not reach a joining node for half a minute.
+	announceRepeats = 3
 	// Close announces the node's departure until enough members have received the announcement. It gives up after 1.25
 	// × NewsInterval, clamped to [leaveMin, leaveMax]. It then flushes the queued packets for at most flushMax.
 	leaveMin = 500 * time.Millisecond
@@ -102,6 +106,7 @@ type Gossip struct {
 
 	members atomic.Pointer[[]Member] // sorted by node id; the slice is replaced, never modified
 	wake    chan struct{}            // capacity 1; Gossip.kick sends on it; never closed
+	repeat  chan struct{}            // capacity 1; Announce sends on it; never closed
 	stop    chan struct{}            // closed by Close
 	wg      sync.WaitGroup           // the run and joiner goroutines
 	once    sync.Once
@@ -127,7 +132,7 @@ func Start(c Config) (*Gossip, error) {
 	}
 	g := &Gossip{
 		cfg: c, self: c.Self, admitted: map[string]uint64{},
-		wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		wake: make(chan struct{}, 1), repeat: make(chan struct{}, 1), stop: make(chan struct{}),
 	}
 	g.self.Version = version
 	g.members.Store(&[]Member{{Info: g.self, State: Alive, Since: time.Now()}})
@@ -168,9 +173,17 @@ func (g *Gossip) run() {
 	load := time.NewTicker(loadEvery)
 	defer load.Stop()
 	table := map[ids.NodeID]Member{}
-	for {
+	var repeatDue <-chan time.Time
+	for repeats := 0; ; {
 		select {
 		case <-g.wake:
+		case <-g.repeat:
+			repeats, repeatDue = announceRepeats, time.After(g.cfg.ProbeInterval)
+		case <-repeatDue:
+			g.updateMetadata()
+			if repeats--; repeats > 0 {
+				repeatDue = time.After(g.cfg.ProbeInterval)
+			}
 		case <-load.C:
 			g.announceLoad(g.cfg.Load())
 		case <-g.stop:
@@ -191,10 +204,15 @@ func (g *Gossip) Announce(i Info) error {
 		g.self = next
 	}
 	g.mu.Unlock()
-	if err == nil {
-		g.updateMetadata()
+	if err != nil {
+		return err
 	}
-	return err
+	g.updateMetadata()
+	select {
+	case g.repeat <- struct{}{}:
+	default:
+	}
+	return nil
 }
 
 // announceLoad announces this node's load if it has changed. Byte values are first truncated to two significant digits.

@@ -510,3 +510,19 @@ func (l *lines) contain(parts ...string) bool {
 	}
 	return false
 }
+
+// The test changes the node's state without a broadcast, so only a repetition of the announcement can deliver it.
+func TestAnnouncementIsRepeated(t *testing.T) {
+	t.Parallel()
+	n := three(t)
+	if err := n[0].Announce(Info{Directory: "first", Admin: "127.0.0.1:1"}); err != nil {
+		t.Fatal(err)
+	}
+	n[0].Gossip.mu.Lock()
+	n[0].self.Directory = "second"
+	n[0].Gossip.mu.Unlock()
+	until(t, "another node knows the second directory", func() bool {
+		m, _ := n[1].Lookup(1)
+		return m.Directory == "second"
+	})
+}
