@@ -168,8 +168,18 @@ func (m *groupMember) consume(ctx context.Context) {
 			}
 		})
 		m.cl.AllowRebalance()
+		if fetches.Err() != nil && fetches.NumRecords() == 0 {
+			select {
+			case <-time.After(fetchRetryPause):
+			case <-ctx.Done():
+			}
+		}
 	}
 }
+
+// fetchRetryPause is how long a member waits after a fetch that has returned only errors. A member cannot get past a
+// damaged batch, and would otherwise fetch that batch again and again at full speed.
+const fetchRetryPause = 20 * time.Millisecond
 
 // failed counts an error. If the member has not joined yet, an error that no retry can fix ends the run.
 func (m *groupMember) failed(err error) {
