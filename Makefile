@@ -81,11 +81,12 @@ build-peers: ## build bin/dyno-peers, a separate module that runs the systems th
 # Collecting garbage less often saves CPU time in the compiler, the linker, the linters and the tests.
 test race lint mutants: export GOGC = 400
 
-# The packages that wait longest start first, and a third package runs while others wait for timers.
+# The packages that wait longest start first. More packages run than there are cores, because many tests wait for
+# timers. The compiler and the linker run at a lower priority, so they fill these gaps without delaying the tests.
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./internal/... ./bench/internal/... ./wal
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); about 5 minutes on 2 cores on a fresh clone
-	$(GO) test -p $$(($(PROCS) + 1)) -parallel 6 -vet=off -timeout 10m $(FIRST) ./...
+	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec nice -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
 test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -146,8 +147,9 @@ func (c *testCluster) startProducer(topic string, from int) *backgroundProducer 
 		kgo.MaxBufferedRecords(64), kgo.ProducerLinger(0))
 	ctx, pad := c.ctx(), bytes.Repeat([]byte("x"), 1000)
 	go func() {
-		n := from
-		for ; ; n++ {
+		pace := time.NewTicker(time.Millisecond) // the checks of a test then take little time, however long it runs
+		defer pace.Stop()
+		for n := from; ; n++ {
 			select {
 			case <-p.quit:
 				if err := cl.Flush(context.Background()); err != nil {
@@ -155,7 +157,7 @@ func (c *testCluster) startProducer(topic string, from int) *backgroundProducer 
 				}
 				p.ended <- n
 				return
-			default:
+			case <-pace.C:
 			}
 			cl.Produce(ctx, &kgo.Record{Key: pad, Value: fmt.Append(nil, n)}, func(r *kgo.Record, err error) {
 				if err != nil && ctx.Err() == nil {

@@ -24,7 +24,7 @@ func (l memListener) Addr() net.Addr { return l.addr }
 // Listen implements Network.
 func (m *memNetwork) Listen(addr string) (net.Listener, error) {
 	tcp, err := net.ResolveTCPAddr("tcp", addr)
-	l := bufconn.Listen(1 << 20)
+	l := bufconn.Listen(128 << 10)
 	m.listeners.Store(addr, l)
 	return memListener{l, tcp}, err
 }

@@ -80,9 +80,17 @@ func long(t *testing.T) {
 //
 // $K, $R and $A are the Kafka, Raft and admin ports for a node, and were free when the script started. $P is the port
 // of an open listener, and $N is a port that refuses connections. $TOMORROW is tomorrow's date.
-func TestScripts(t *testing.T) {
+func TestScripts(t *testing.T) { runScripts(t, "testdata/script") }
+
+// TestLongScripts runs the scripts that replay a workload or take long for another reason.
+func TestLongScripts(t *testing.T) {
+	long(t)
+	runScripts(t, "testdata/long")
+}
+
+func runScripts(t *testing.T, dir string) {
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 dir,
 		RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
 			port := freePorts(t)
