@@ -1,23 +1,32 @@
 package metadata
 
 import (
-	"hash/maphash"
 	"iter"
 	"maps"
 	"reflect"
+
+	"dyno/engine/ids"
 )
 
 // topicShards is the number of shards of a topicMap. It is near the square root of ClusterPartitionsMax, so the array
 // of shards and a single shard cost about the same to copy.
 const topicShards = 256
 
-var topicSeed = maphash.MakeSeed()
+// topicKey is a topic's id or name.
+type topicKey interface{ ids.TopicID | string }
 
 // topicMap is a map of topics that successive images share. Assignment copies it. A change copies only one shard, so
 // creating a topic does not copy all other topics. The zero value is an empty map.
-type topicMap[K comparable] [topicShards]*map[K]*Topic
+type topicMap[K topicKey] [topicShards]*map[K]*Topic
 
-func shardOf[K comparable](key K) uint64 { return maphash.Comparable(topicSeed, key) % topicShards }
+// shardOf uses FNV-1a. A hash with a random seed would make a simulation differ from run to run.
+func shardOf[K topicKey](key K) int {
+	h := uint32(2166136261)
+	for i := range len(key) {
+		h = (h ^ uint32(key[i])) * 16777619
+	}
+	return int((h ^ h>>16) % topicShards)
+}
 
 func (m *topicMap[K]) shard(i int) map[K]*Topic {
 	if m[i] == nil {
@@ -26,11 +35,11 @@ func (m *topicMap[K]) shard(i int) map[K]*Topic {
 	return *m[i]
 }
 
-func (m *topicMap[K]) get(key K) *Topic { return m.shard(int(shardOf(key)))[key] }
+func (m *topicMap[K]) get(key K) *Topic { return m.shard(shardOf(key))[key] }
 
 // set stores t, or deletes the key if t is nil. It does not modify the shards that m shares with the map base.
 func (m *topicMap[K]) set(base *topicMap[K], key K, t *Topic) {
-	i := int(shardOf(key))
+	i := shardOf(key)
 	if m[i] == base[i] {
 		own := make(map[K]*Topic, len(m.shard(i))+1)
 		maps.Copy(own, m.shard(i))
