@@ -24,6 +24,8 @@ type Status struct {
 	KafkaAddr string            `json:"kafka"`
 	AdminAddr string            `json:"admin"`
 	Damage    []Damage          `json:"damage,omitempty"`
+	// ScrubPasses is how often the scrub has read all replicas since the node started.
+	ScrubPasses int64 `json:"scrub_passes"`
 }
 
 // GroupStatus is the state of the node's replica of one Raft group. Indexes are inclusive.
@@ -53,7 +55,7 @@ func (n *Parts) Status() Status {
 	s := Status{
 		Node: n.Dir.Node, Cluster: n.Dir.ClusterID, Ready: n.Life.Ready() == nil,
 		DiskFull: n.Storage.WAL.Full(), LogBytes: n.Storage.WAL.Size(), Metadata: groupStatus(n.Meta.Group.Status()),
-		KafkaAddr: n.KafkaAddr, AdminAddr: n.AdminAddr, Damage: n.damage(),
+		KafkaAddr: n.KafkaAddr, AdminAddr: n.AdminAddr, Damage: n.damage(), ScrubPasses: n.Repairer.Stats().ScrubPasses,
 	}
 	if err := n.Life.Err(); err != nil {
 		s.Error = err.Error()

@@ -223,23 +223,23 @@ func describeWAL(disk vfs.FS, dir string) (streams string, salvaged bool) {
 // verifyRepaired waits until every node has completed two passes of its scrub and knows of no damage. No replica may
 // then have damage on its disk. Nothing that this function requests before its last step starts a repair.
 func (r *run) verifyRepaired(ctx context.Context) error {
-	passes := map[int]float64{}
+	passes := map[int]int64{}
 	for _, n := range r.c.nodes {
 		if n.isOut() {
 			continue
 		}
 		err := eventually(ctx, func() error {
-			text, err := r.request(ctx, http.MethodGet, n.id, "/metrics")
-			if err != nil {
-				return err
+			running := n.running()
+			if running == nil {
+				return errors.New("the node does not run")
 			}
-			now := sumOf(text, "dyno_scrub_passes_total")
+			s := running.Status() // the metrics would include real measurements of the process, which differ in each run
 			if _, ok := passes[n.id]; !ok {
-				passes[n.id] = now
+				passes[n.id] = s.ScrubPasses
 			}
-			if left := sumOf(text, "dyno_damaged_ranges{"); left > 0 || now < passes[n.id]+2 {
+			if done := s.ScrubPasses - passes[n.id]; len(s.Damage) > 0 || done < 2 {
 				pause(ctx, time.Second)
-				return fmt.Errorf("%v ranges are damaged after %v passes of the scrub", left, now-passes[n.id])
+				return fmt.Errorf("after %d passes of the scrub, this damage is left: %+v", done, s.Damage)
 			}
 			return nil
 		})
@@ -259,16 +259,4 @@ func (r *run) verifyRepaired(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// sumOf adds up the samples of a metrics page whose lines begin with the given prefix.
-func sumOf(page []byte, prefix string) (sum float64) {
-	for line := range strings.Lines(string(page)) {
-		var value float64
-		if strings.HasPrefix(line, prefix) {
-			_, _ = fmt.Sscan(line[strings.LastIndex(line, " "):], &value)
-		}
-		sum += value
-	}
-	return sum
 }
