@@ -209,6 +209,9 @@ func keepsOnlyCopy(t *testing.T) error {
 		b.cutAfterConfirming(1, 2)
 		b.flip(1, bedRecords)
 		b.start(1, 3)
+		if b.nodes[0].replicas.Directory.ByName("t", 0) != nil {
+			return errors.New("a replica that has lost an entry was opened")
+		}
 		d, err := b.awaitDamage(1, repair.Waiting)
 		if err != nil || !d.Stopped || !strings.Contains(d.Reason, "dyno cluster recover") {
 			return fmt.Errorf("damage %+v, %v", d, err)
