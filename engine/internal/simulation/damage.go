@@ -212,7 +212,7 @@ func describeWAL(disk vfs.FS, dir string) (streams string, salvaged bool) {
 	if err != nil {
 		return err.Error(), false
 	}
-	defer log.Close()
+	defer func() { _ = log.Close() }() // the disk is a copy
 	for _, id := range slices.Sorted(slices.Values(log.Streams())) {
 		info, _ := log.Info(id)
 		streams += fmt.Sprintln(id, info)
