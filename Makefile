@@ -85,7 +85,7 @@ test race lint mutants: export GOGC = 400
 # timers. The compiler and the linker run at a lower priority, so they fill these gaps without delaying the tests.
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./internal/... ./bench/internal/... ./wal
 .PHONY: test
-test: ## run all but the long tests, without vet (see make lint); about 5 minutes on 2 cores on a fresh clone
+test: ## run all but the long tests, without vet (see make lint); 5 to 6 minutes on 2 cores on a fresh clone
 	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec nice -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
@@ -151,9 +151,9 @@ fuzz: ## run every fuzz target for FUZZTIME (60s) each
 
 .PHONY: sim
 sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed: SEED=n
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -vet=off -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/
 	$(SEEDED)
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED)
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED)
 
 .PHONY: crash
 crash: mutants ## simulate CUTS (200) power cuts, kill a broker KILLS (50) times, and run the mutants
@@ -171,9 +171,9 @@ gate: build ## fail if the work per record grew or, with BASE=rev, if HEAD is sl
 
 .PHONY: mutants
 mutants: ## check that the tests and the gate catch injected bugs and injected extra work
-	$(GO) test -p $(PROCS) -count 1 -timeout 5m -run Mutants -tags mutants $(MUTATED)
+	$(GO) test -p $(PROCS) -vet=off -count 1 -timeout 5m -run Mutants -tags mutants $(MUTATED)
 	$(SEEDED)
-	$(GO) test -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
+	$(GO) test -vet=off -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
 
 .PHONY: bench
 bench: build ## benchmark a local cluster; with BASE=rev [HEAD=rev], compare two commits
