@@ -23,7 +23,7 @@ const (
 	roundTimeout   = 5 * time.Second
 	// wakeDelayPerGroup lengthens wakeDelay, because a round visits every group that the node leads. Without it, each
 	// new topic would cause a visit to all other topics.
-	wakeDelayPerGroup = 20 * time.Microsecond
+	wakeDelayPerGroup = 50 * time.Microsecond
 )
 
 // Config holds the node components that this package uses.

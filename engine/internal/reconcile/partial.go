@@ -13,16 +13,20 @@ import (
 // quadratic. So a partial round visits only the topics that have changed since the previous round. A partial round
 // never deletes a replica.
 
-// fullRoundDelay is the longest time between a partial round and the next full round. The full round serves the
-// notifications that did not come from the metadata, but arrived together with a change of the metadata.
-const fullRoundDelay = 5 * time.Second
+// A full round follows each partial round after fullRoundDelayPerReplica for each replica, and at most after
+// fullRoundDelayMax. The full round serves the notifications that have arrived meanwhile and did not come from the
+// metadata. They cannot be told from late notifications of changes that the partial round has already seen.
+const (
+	fullRoundDelayPerReplica = 5 * time.Millisecond
+	fullRoundDelayMax        = 5 * time.Second
+)
 
 // topicsToVisit returns the topics that the round for img must visit, sorted by name, and whether that round is full.
 func (c *Reconciler) topicsToVisit(img *metadata.Image) (topics []*metadata.Topic, full bool) {
 	old := c.visited
 	c.visited = img
-	full = old == nil || old.Index == img.Index || !img.SameNodes(old) || !c.Life.Serving() ||
-		len(c.errs) > 0 || len(c.copier.copies) > 0 || c.Replicas.DamagedCount() > 0 ||
+	full = old == nil || old.Index == img.Index && c.fullRoundDue.IsZero() || !img.SameNodes(old) ||
+		!c.Life.Serving() || len(c.errs) > 0 || len(c.copier.copies) > 0 || c.Replicas.DamagedCount() > 0 ||
 		!c.fullRoundDue.IsZero() && !time.Now().Before(c.fullRoundDue)
 	if !full {
 		topics, full = changedTopics(old, img)
@@ -32,7 +36,8 @@ func (c *Reconciler) topicsToVisit(img *metadata.Image) (topics []*metadata.Topi
 		return img.Topics(), true
 	}
 	if c.fullRoundDue.IsZero() {
-		c.fullRoundDue = time.Now().Add(fullRoundDelay)
+		delay := time.Duration(c.Replicas.Len()) * fullRoundDelayPerReplica
+		c.fullRoundDue = time.Now().Add(min(delay, fullRoundDelayMax))
 	}
 	return topics, false
 }
