@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/admin"
@@ -448,4 +449,29 @@ func TestStoppingNodeStillCounts(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// After all records are deleted, a partition has one file without entries, whose index holds the checkpoint.
+func TestScrubChecksEmptyFile(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		var all kadm.Offsets
+		all.AddOffset("t", 0, -1, -1)
+		if _, err := kadm.NewClient(b.client()).DeleteRecords(b.ctx(), all); err != nil {
+			return err
+		}
+		files := b.localReplica(2, "t").Files
+		err := within(time.Minute, func() error {
+			if files.First() <= files.Last() {
+				return fmt.Errorf("the files hold the entries %d to %d", files.First(), files.Last())
+			}
+			return nil
+		})
+		b.edit(2, ".idx", func(_ string, content []byte, f vfs.File) {
+			_, _ = f.WriteAt([]byte{^content[len(content)-20]}, int64(len(content)-20))
+		})
+		if pass(6 * time.Second); b.nodes[1].repairer.Stats().Rebuilds != 1 {
+			return errors.Join(err, errors.New("the files were not rebuilt"))
+		}
+		return err
+	}, scrubbing, func(c *Config) { c.Limits.RetentionEvery = time.Second })
 }

@@ -88,8 +88,20 @@ func checkIndex(f *file, h *handle) error {
 
 // CheckIndex reads the index of every file from the disk. ErrCorrupt means that the log must be rebuilt. CheckIndex is
 // safe for concurrent use.
-func (l *Log) CheckIndex() error {
-	for _, f := range l.view.Load().files {
+func (l *Log) CheckIndex() error { return l.checkIndexes(l.view.Load().files) }
+
+// CheckEmptyFile is CheckIndex for the last file, if that file has no entries. Verify never reads such a file, but its
+// index holds the checkpoint.
+func (l *Log) CheckEmptyFile() error {
+	files := l.view.Load().files
+	if len(files) == 0 || files[len(files)-1].id.first <= l.Last() {
+		return nil
+	}
+	return l.checkIndexes(files[len(files)-1:])
+}
+
+func (l *Log) checkIndexes(files []*file) error {
+	for _, f := range files {
 		h, err := l.open(f)
 		if err == nil {
 			err = checkIndex(f, &handle{idx: uncached{h.idx}})

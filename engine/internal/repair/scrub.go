@@ -93,6 +93,12 @@ func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) bool 
 		cost := max(p.bytes, p.reads*readCost)
 		lifecycle.Sleep(ctx, time.Duration(cost*int64(time.Second)/r.ScrubBytesPerSecond))
 	})
+	if err == nil && t.open != nil {
+		if err = t.open.Files.CheckEmptyFile(); hosting.IsDamage(err) {
+			r.rebuildFiles(t.group, err)
+			err = nil
+		}
+	}
 	if err != nil && ctx.Err() == nil && (t.open == nil || !t.open.Removed()) {
 		r.Log.Warn("the scrub could not read a replica", "group", t.group, "err", err)
 	}
