@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -249,6 +250,9 @@ func (r *run) verifyRepaired(ctx context.Context) error {
 	}
 	for _, n := range r.c.nodes {
 		if running := n.running(); running != nil {
+			if err := r.checkStoredLevel(n); err != nil {
+				return err
+			}
 			for _, p := range running.Status().Replicas {
 				text, _ := r.request(ctx, http.MethodGet, n.id,
 					fmt.Sprintf("/checksum?topic=%s&partition=%d&damage=1", p.Topic, p.Partition))
@@ -259,4 +263,17 @@ func (r *run) verifyRepaired(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// checkStoredLevel checks the feature level in a node's metadata snapshot. The status does not show a level that a
+// snapshot has lost, because a new cluster raises its level again.
+func (r *run) checkStoredLevel(n *node) error {
+	disk := n.currentDisk()
+	var stored struct{ Image struct{ V int64 } }
+	for _, name := range filesOf(disk, "image.json") {
+		if json.Unmarshal(contentOf(disk, name), &stored) == nil && stored.Image.V >= r.level.Load() {
+			return nil
+		}
+	}
+	return fmt.Errorf("node %d has stored feature level %d, want at least %d", n.id, stored.Image.V, r.level.Load())
 }

@@ -51,8 +51,8 @@ const seedsMax = 60
 // firstSeeds is the first seed to try for mutants that few seeds detect. It only saves time: if that seed no longer
 // detects the mutant, all other seeds are tried.
 var firstSeeds = map[string]uint64{
-	"coordinator early-commit": 13, "coordinator early-grant": 20, "coordinator zombies": 18,
-	"metadata forget-level": 15, "metadata remove-full": 12, "replica keep-suffix": 2,
+	"coordinator early-commit": 14, "coordinator early-grant": 21, "coordinator zombies": 27,
+	"metadata remove-full": 12, "replica keep-suffix": 2,
 }
 
 // TestMutants checks that a seed below seedsMax detects each mutant. Any change to the node's code can change which
