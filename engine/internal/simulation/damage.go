@@ -234,7 +234,7 @@ func (r *run) verifyRepaired(ctx context.Context) error {
 			if running == nil {
 				return errors.New("the node does not run")
 			}
-			s := running.Status() // the metrics would include real measurements of the process, which differ in each run
+			s := running.Status() // not the metrics, whose measurements of the process differ in each run
 			if _, ok := passes[n.id]; !ok {
 				passes[n.id] = s.ScrubPasses
 			}
