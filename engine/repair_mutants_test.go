@@ -23,7 +23,11 @@ func TestRepairMutants(t *testing.T) {
 		if err := m.set(name); err != nil {
 			t.Fatal(err)
 		}
-		err := m.scenario(t)
+		// Depending on the timing, a replica reads its damaged entry at once and stops, which hides a mutant.
+		var err error
+		for try := 0; err == nil && try < 40; try++ {
+			err = m.scenario(t)
+		}
 		if _ = m.set(""); err == nil {
 			t.Errorf("the scenario passes with the mutant %s", name)
 		}
