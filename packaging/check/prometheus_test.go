@@ -41,7 +41,8 @@ func TestPrometheus(t *testing.T) {
 	p := startPrometheus(t, c.admin)
 	load := start(t, c.dyno, "load", "--brokers", c.kafka[0], "--topic", "orders", "--rate", "50", "--duration", "10m",
 		"--groups", "1", "--group-prefix", "billing")
-	c.stop[2]() // some panels are empty while the cluster has no problem
+	p.await("dyno_group_lag_records") // a load refuses to begin while a broker is down
+	c.stop[2]()                       // some panels are empty while the cluster has no problem
 
 	p.checkDashboard()
 	p.checkOutageSeries()
