@@ -126,8 +126,8 @@ func (r *Repairer) beginFiles(ctx context.Context, j *job, t *target) (*answers,
 	})
 }
 
-// badSectorPatience is how long a rebuild waits for the disk to recover before it gives up unreadable batches.
-const badSectorPatience = time.Minute
+// badSectorTimeout is how long a rebuild waits for the disk to recover before it gives up unreadable batches.
+const badSectorTimeout = time.Minute
 
 // copyPiece appends a prefix of the entries in s to the new files.
 func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*answers, error) {
@@ -154,7 +154,7 @@ func (r *Repairer) copyPiece(ctx context.Context, j *job, t *target, s span) (*a
 		if found.BadSector && j.unreadable.IsZero() {
 			j.unreadable = time.Now()
 		}
-		if found.BadSector && time.Since(j.unreadable) < badSectorPatience {
+		if found.BadSector && time.Since(j.unreadable) < badSectorTimeout {
 			return nil, errors.New("the disk refuses to read batches that no other replica has")
 		}
 		if n := ids.LogIndex(len(found.Damaged)); n > 0 {
