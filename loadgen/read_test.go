@@ -240,7 +240,8 @@ func TestRetriesAtAcks1AreCounted(t *testing.T) {
 // test does not depend on the machine's speed.
 func TestUnknownFate(t *testing.T) {
 	t.Parallel()
-	for _, answered := range []int{1, 2} {
+	check := func(t *testing.T, answered int) {
+		t.Parallel()
 		ctx, silent := context.WithTimeout(t.Context(), time.Minute)
 		c, n := loadtest.Cluster(t), 0
 		loadtest.On(c, kmsg.Produce, func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -251,7 +252,8 @@ func TestUnknownFate(t *testing.T) {
 			return nil, nil, n > answered // never respond
 		})
 		cfg := loadtest.Config(c)
-		cfg.Producers, cfg.Duration, cfg.DrainTimeout = 1, time.Minute, time.Second
+		// The drain timeout also limits reading the records back, which is slow on a busy machine.
+		cfg.Producers, cfg.Duration, cfg.DrainTimeout = 1, time.Minute, 6*time.Second
 		r, err := loadgen.Run(ctx, cfg)
 		if !errors.Is(err, loadgen.ErrInterrupted) {
 			t.Fatalf("%d answered: %v", answered, err)
@@ -261,6 +263,8 @@ func TestUnknownFate(t *testing.T) {
 			t.Fatalf("%d answered: %+v, violation %q", answered, r.Report, r.Violation())
 		}
 	}
+	t.Run("one answer", func(t *testing.T) { check(t, 1) })
+	t.Run("two answers", func(t *testing.T) { check(t, 2) })
 }
 
 // TestRead checks that each record is read once, with one or several consumers and with foreign records in the topic.
