@@ -1,0 +1,207 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Operation and Resource are the types of an action and of its object. Their values are Kafka's codes.
+type (
+	Operation = kmsg.ACLOperation
+	Resource  = kmsg.ACLResourceType
+)
+
+// These are the operations that dyno checks.
+const (
+	Read            = kmsg.ACLOperationRead
+	Write           = kmsg.ACLOperationWrite
+	Create          = kmsg.ACLOperationCreate
+	Delete          = kmsg.ACLOperationDelete
+	Alter           = kmsg.ACLOperationAlter
+	Describe        = kmsg.ACLOperationDescribe
+	DescribeConfigs = kmsg.ACLOperationDescribeConfigs
+	AlterConfigs    = kmsg.ACLOperationAlterConfigs
+	IdempotentWrite = kmsg.ACLOperationIdempotentWrite
+)
+
+// These are the types of resources that dyno checks.
+const (
+	Topic           = kmsg.ACLResourceTypeTopic
+	Group           = kmsg.ACLResourceTypeGroup
+	Cluster         = kmsg.ACLResourceTypeCluster
+	TransactionalID = kmsg.ACLResourceTypeTransactionalId
+)
+
+const (
+	// ClusterName is the name of the only resource of type Cluster.
+	ClusterName = "kafka-cluster"
+
+	wildcard   = "*"
+	userPrefix = "User:"
+	literal    = kmsg.ACLResourcePatternTypeLiteral
+	prefixed   = kmsg.ACLResourcePatternTypePrefixed
+	allow      = kmsg.ACLPermissionTypeAllow
+	deny       = kmsg.ACLPermissionTypeDeny
+	// resourceLast is the highest resource type that an ACL may have.
+	resourceLast = kmsg.ACLResourceTypeUser
+)
+
+// ACL allows or denies one operation on the resources that match a pattern.
+type ACL struct {
+	Resource   Resource                    `json:"resource"`
+	Name       string                      `json:"name"` // the literal name * matches every resource of the type
+	Pattern    kmsg.ACLResourcePatternType `json:"pattern"`
+	Principal  string                      `json:"principal"` // User:NAME, or User:* for everyone
+	Host       string                      `json:"host"`      // an IP address, or * for every host
+	Operation  Operation                   `json:"operation"`
+	Permission kmsg.ACLPermissionType      `json:"permission"`
+}
+
+func compareACLs(a, b ACL) int {
+	return cmp.Or(cmp.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name),
+		cmp.Compare(a.Pattern, b.Pattern), strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host),
+		cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
+}
+
+// Check returns ErrInvalid if the ACL cannot be stored.
+func (a ACL) Check() error {
+	switch {
+	case a.Resource < Topic || a.Resource > resourceLast:
+		return fmt.Errorf("%w: an ACL cannot have the resource type %s", ErrInvalid, a.Resource)
+	case a.Pattern != literal && a.Pattern != prefixed:
+		return fmt.Errorf("%w: an ACL cannot have the pattern type %s", ErrInvalid, a.Pattern)
+	case a.Operation < kmsg.ACLOperationAll || a.Operation > kmsg.ACLOperationDescribeTokens:
+		return fmt.Errorf("%w: an ACL cannot have the operation %s", ErrInvalid, a.Operation)
+	case a.Permission != allow && a.Permission != deny:
+		return fmt.Errorf("%w: an ACL cannot have the permission type %s", ErrInvalid, a.Permission)
+	case a.Resource == Cluster && a.Name != ClusterName:
+		return fmt.Errorf("%w: the name of the cluster resource must be %s", ErrInvalid, ClusterName)
+	case !strings.Contains(a.Principal, ":"):
+		return fmt.Errorf("%w: the principal must have the form User:NAME", ErrInvalid)
+	}
+	return cmp.Or(checkText("resource name", a.Name), checkText("principal", a.Principal), checkText("host", a.Host))
+}
+
+// Filter selects ACLs. A nil string matches every value, as does the code ANY.
+type Filter struct {
+	Resource        Resource
+	Name            *string
+	Pattern         kmsg.ACLResourcePatternType // MATCH selects every pattern that applies to the resource Name
+	Principal, Host *string
+	Operation       Operation
+	Permission      kmsg.ACLPermissionType
+}
+
+// Matches reports whether the filter selects an ACL.
+func (f *Filter) Matches(a ACL) bool {
+	is := func(want *string, have string) bool { return want == nil || *want == have }
+	name := is(f.Name, a.Name)
+	switch f.Pattern {
+	case kmsg.ACLResourcePatternTypeAny:
+	case kmsg.ACLResourcePatternTypeMatch:
+		name = name || a.Pattern == literal && a.Name == wildcard ||
+			a.Pattern == prefixed && strings.HasPrefix(*f.Name, a.Name)
+	default:
+		name = name && f.Pattern == a.Pattern
+	}
+	return name && is(f.Principal, a.Principal) && is(f.Host, a.Host) &&
+		(f.Resource == kmsg.ACLResourceTypeAny || f.Resource == a.Resource) &&
+		(f.Operation == kmsg.ACLOperationAny || f.Operation == a.Operation) &&
+		(f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == a.Permission)
+}
+
+// Operations is a set of operations in Kafka's encoding, in which bit n stands for the operation with code n.
+type Operations int32
+
+const allOperations Operations = -1
+
+// Has reports whether the set contains an operation.
+func (s Operations) Has(op Operation) bool { return s&(1<<op) != 0 }
+
+// rule is the part of an ACL that remains to be checked after a lookup by principal and resource.
+type rule struct {
+	anyHost        bool
+	host           netip.Addr
+	allows, denies Operations
+}
+
+// ruleOf converts an ACL. As in Kafka, allowing an operation may imply a describe operation, but denying does not.
+func ruleOf(a ACL) rule {
+	host, _ := netip.ParseAddr(a.Host) // As in Kafka, a host name matches no client.
+	r, set := rule{anyHost: a.Host == wildcard, host: host.Unmap()}, Operations(1)<<a.Operation
+	switch {
+	case a.Operation == kmsg.ACLOperationAll:
+		set = allOperations
+	case a.Permission == deny:
+	case a.Operation == Read, a.Operation == Write, a.Operation == Delete, a.Operation == Alter:
+		set |= 1 << Describe
+	case a.Operation == AlterConfigs:
+		set |= 1 << DescribeConfigs
+	}
+	if a.Permission == allow {
+		r.allows = set
+	} else {
+		r.denies = set
+	}
+	return r
+}
+
+// patterns indexes the ACLs of one principal for one type of resource. A lookup takes one map access for each distinct
+// prefix length, however many ACLs there are. Verdicts therefore need no cache that could become stale.
+type patterns struct {
+	literal, prefixed map[string][]rule
+	lengths           []int // the distinct lengths of the prefixes
+}
+
+// grants indexes the ACLs of one principal by the type of resource.
+type grants [resourceLast + 1]patterns
+
+func indexACLs(acls []ACL) map[string]*grants {
+	index := map[string]*grants{}
+	for _, a := range acls {
+		user, ok := strings.CutPrefix(a.Principal, userPrefix)
+		if !ok {
+			continue // No client has a principal of another type.
+		}
+		if index[user] == nil {
+			index[user] = new(grants)
+		}
+		p := &index[user][a.Resource]
+		if p.literal == nil {
+			p.literal, p.prefixed = map[string][]rule{}, map[string][]rule{}
+		}
+		if a.Pattern == literal {
+			p.literal[a.Name] = append(p.literal[a.Name], ruleOf(a))
+			continue
+		}
+		p.prefixed[a.Name] = append(p.prefixed[a.Name], ruleOf(a))
+		if !slices.Contains(p.lengths, len(a.Name)) {
+			p.lengths = append(p.lengths, len(a.Name))
+		}
+	}
+	return index
+}
+
+// lookUp returns the operations that the patterns allow and deny on the named resource.
+func (p *patterns) lookUp(name string, host netip.Addr) (allows, denies Operations) {
+	add := func(rules []rule) {
+		for i := range rules {
+			if r := &rules[i]; r.anyHost || r.host == host && host.IsValid() {
+				allows, denies = allows|r.allows, denies|r.denies
+			}
+		}
+	}
+	add(p.literal[name])
+	add(p.literal[wildcard])
+	for _, n := range p.lengths {
+		if n <= len(name) {
+			add(p.prefixed[name[:n]])
+		}
+	}
+	return allows, denies
+}

@@ -1,0 +1,232 @@
+package access
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// Mode says whether a node checks ACLs.
+type Mode string
+
+const (
+	// Off allows everything, and disables Kafka's APIs for ACLs. The empty string also means Off.
+	Off Mode = "off"
+	// Audit allows everything, but counts and logs the requests that Enforce would deny.
+	Audit Mode = "audit"
+	// Enforce denies everything that no ACL allows, except to superusers.
+	Enforce Mode = "enforce"
+)
+
+// Check returns an error if the mode is unknown.
+func (m Mode) Check() error {
+	if m != "" && m != Off && m != Audit && m != Enforce {
+		return fmt.Errorf("authorization %q: want %s, %s or %s", m, Off, Audit, Enforce)
+	}
+	return nil
+}
+
+// Anonymous is the user name of a client that has neither logged in nor presented a certificate.
+const Anonymous = "ANONYMOUS"
+
+// Identity says who a client is.
+type Identity struct {
+	User string // the principal without the prefix "User:"
+	Host netip.Addr
+	// Stored is set if the client has logged in as a user of the Policy. Deleting that user revokes the identity.
+	Stored bool
+}
+
+// HostOf returns the IP address in a text of the form host:port or host. The result is invalid for any other text.
+func HostOf(addr string) netip.Addr {
+	if host, _, err := net.SplitHostPort(addr); err == nil {
+		addr = host
+	}
+	ip, _ := netip.ParseAddr(addr)
+	return ip.Unmap().WithZone("")
+}
+
+// Config configures a Guard.
+type Config struct {
+	Mode       Mode
+	SuperUsers []string       // principals of the form User:NAME, to which no ACL applies
+	Policy     func() *Policy // returns the current policy without blocking
+	Log        *slog.Logger
+}
+
+// CheckSuperUsers returns an error unless every principal has the form User:NAME.
+func CheckSuperUsers(principals []string) error {
+	for _, p := range principals {
+		if name, ok := strings.CutPrefix(p, userPrefix); !ok || name == "" || name == wildcard {
+			return fmt.Errorf("superuser %q: want User:NAME", p)
+		}
+	}
+	return nil
+}
+
+// Guard applies the cluster's policy on one node. It is safe for concurrent use.
+type Guard struct {
+	cfg        Config
+	superUsers []string      // user names
+	hashing    chan struct{} // capacity 1; held while a password is checked
+	buckets    buckets
+
+	failureLog, denialLog limitedLog
+	count                 struct{ logins, failedLogins, denials, throttles, throttled atomic.Int64 }
+}
+
+// NewGuard returns a Guard.
+func NewGuard(cfg Config) *Guard {
+	g := &Guard{cfg: cfg, hashing: make(chan struct{}, 1)}
+	for _, p := range cfg.SuperUsers {
+		g.superUsers = append(g.superUsers, strings.TrimPrefix(p, userPrefix))
+	}
+	return g
+}
+
+// Policy returns the current policy.
+func (g *Guard) Policy() *Policy { return g.cfg.Policy() }
+
+// Checks reports whether the mode is Audit or Enforce. Enforces reports whether the mode is Enforce.
+func (g *Guard) Checks() bool   { return g.cfg.Mode == Audit || g.Enforces() }
+func (g *Guard) Enforces() bool { return g.cfg.Mode == Enforce }
+
+// Revoked reports whether the user of an identity has been deleted.
+func (g *Guard) Revoked(who *Identity) bool { return who.Stored && !g.cfg.Policy().hasUser(who.User) }
+
+// LoginFailed counts and logs a failed login. The attributes must not contain a secret.
+func (g *Guard) LoginFailed(attrs ...any) {
+	g.count.failedLogins.Add(1)
+	if skipped, due := g.failureLog.due(); due {
+		g.cfg.Log.Warn("a login failed", append(attrs, "not_logged", skipped)...)
+	}
+}
+
+// Stats holds the counters of a Guard.
+type Stats struct {
+	Logins, FailedLogins int64
+	Denials              int64 // includes the denials that the mode Audit only reports
+	Throttles            int64 // responses with a throttle time
+	Throttled            time.Duration
+}
+
+// Stats returns the current counters.
+func (g *Guard) Stats() Stats {
+	c := &g.count
+	return Stats{c.logins.Load(), c.failedLogins.Load(), c.denials.Load(), c.throttles.Load(),
+		time.Duration(c.throttled.Load())}
+}
+
+// Rights says what one client may do under one policy. The zero value allows everything.
+type Rights struct {
+	guard  *Guard // nil if no ACL applies
+	who    *Identity
+	grants [2]*grants // the ACLs of the user and of all users; either may be nil
+}
+
+// Rights returns the current rights of a client. It does not allocate.
+func (g *Guard) Rights(who *Identity) Rights {
+	if !g.Checks() {
+		return Rights{}
+	}
+	p := g.cfg.Policy()
+	switch {
+	case who.Stored && !p.hasUser(who.User):
+		return Rights{guard: g, who: who}
+	case slices.Contains(g.superUsers, who.User):
+		return Rights{}
+	}
+	return Rights{g, who, [2]*grants{p.grantsOf(who.User), p.grantsOf(wildcard)}}
+}
+
+// Unlimited reports whether no ACL applies to the client. A caller can then skip looking up a resource's name.
+func (r *Rights) Unlimited() bool { return r.guard == nil }
+
+// granted returns the operations that an ACL allows and no ACL denies.
+func (r *Rights) granted(kind Resource, name string) Operations {
+	if r.Unlimited() {
+		return allOperations
+	}
+	var allows, denies Operations
+	for _, g := range r.grants {
+		if g != nil {
+			a, d := g[kind].lookUp(name, r.who.Host)
+			allows, denies = allows|a, denies|d
+		}
+	}
+	return allows &^ denies
+}
+
+// Operations returns the operations that the client may perform on a resource. It logs nothing, so it suits lists
+// from which forbidden resources are left out.
+func (r *Rights) Operations(kind Resource, name string) Operations {
+	if r.Unlimited() || !r.guard.Enforces() {
+		return allOperations
+	}
+	return r.granted(kind, name)
+}
+
+// Granted reports whether the ACLs allow an operation, even if the mode is Audit. It logs nothing. If either of two
+// permissions suffices for a request, the caller asks Granted for the first and Check for the second.
+func (r *Rights) Granted(op Operation, kind Resource, name string) bool {
+	return r.granted(kind, name).Has(op)
+}
+
+// GrantedOnAny is like Granted, but reports whether the operation is allowed on at least one possible resource.
+func (r *Rights) GrantedOnAny(op Operation, kind Resource) bool {
+	for _, g := range r.grants {
+		if g == nil {
+			continue
+		}
+		for name := range g[kind].literal {
+			if r.Granted(op, kind, name) {
+				return true
+			}
+		}
+		for prefix := range g[kind].prefixed {
+			if r.Granted(op, kind, prefix+"\x00") { // Only a prefix or the wildcard matches this name.
+				return true
+			}
+		}
+	}
+	return r.Unlimited()
+}
+
+// Check reports whether the client may perform an operation. It counts and logs a denial. It does not retain name.
+func (r *Rights) Check(op Operation, kind Resource, name string) bool {
+	if r.Granted(op, kind, name) {
+		return true
+	}
+	g := r.guard
+	g.count.denials.Add(1)
+	if skipped, due := g.denialLog.due(); due {
+		g.cfg.Log.Warn("no ACL allows a request", "principal", userPrefix+r.who.User, "host", r.who.Host,
+			"operation", op, "resource", kind, "name", strings.Clone(name[:min(len(name), textBytesMax)]),
+			"denied", g.Enforces(), "not_logged", skipped)
+	}
+	return !g.Enforces()
+}
+
+// A limitedLog allows logBurst lines at once, and then one line for each logInterval.
+const (
+	logBurst    = 10
+	logInterval = time.Second
+)
+
+// limitedLog limits the rate of one kind of log line, so that a client cannot flood the log.
+type limitedLog struct{ next, skipped atomic.Int64 }
+
+// due reports whether a line may be logged now, and returns the number of lines suppressed since the previous line.
+func (l *limitedLog) due() (skipped int64, due bool) {
+	now, next := time.Now().UnixNano(), l.next.Load()
+	if now < next || !l.next.CompareAndSwap(next, max(next, now-int64((logBurst-1)*logInterval))+int64(logInterval)) {
+		l.skipped.Add(1)
+		return 0, false
+	}
+	return l.skipped.Swap(0), true
+}
