@@ -24,16 +24,18 @@ var imports = map[string][]string{
 	"engine/multiraft":           {"engine/ids", "engine/events", "engine/replica", "engine/transport", "wal"},
 	"engine/partition":           {"engine/ids", "engine/replica"},
 	"engine/store":               {"engine/ids", "wal", "wal/vfs"},
-	"engine/metadata":            {"engine/ids", "engine/replica"},
+	"engine/metadata":            {"engine/ids", "engine/replica", "internal/access"},
 	"engine/placement":           {"engine/ids"},
 	"engine/variants":            {"engine/partition", "engine/replica", "wal"},
 	"engine/coordinator":         {"engine/ids", "engine/partition", "engine/replica"},
 	"engine/coordinator/...":     {"engine/ids", "engine/partition", "engine/replica"},
-	"engine/kafka":               {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica"},
+	"engine/kafka": {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica",
+		"internal/access", "internal/tlsconn"},
 	"engine/enginetest": {"engine", "engine/...", "internal/hosting", "internal/reclaim", "wal",
 		"wal/..."},
-	"engine/internal/simulation":         {"engine", "engine/admin", "engine/ids", "internal/backup", "wal", "wal/vfs"},
-	"engine":                             {"engine/...", "internal/hosting", "internal/reclaim", "wal", "wal/..."},
+	"engine/internal/simulation": {"engine", "engine/admin", "engine/ids", "internal/backup", "wal", "wal/vfs"},
+	"engine": {"engine/...", "internal/access", "internal/hosting", "internal/reclaim",
+		"internal/tlsconn", "wal", "wal/..."},
 	"engine/internal/metastore/metatest": {"engine/...", "internal/hosting/...", "internal/hosting", "wal/vfs"},
 	"loadgen": {"internal/timeseries", "internal/textfile", "loadgen/internal/client",
 		"loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof", "loadgen/internal/rpc",
@@ -94,9 +96,10 @@ var imports = map[string][]string{
 	"internal/countergate": {"bench", "bench/build", "bench/counters", "bench/gate", "bench/record",
 		"internal/exitcode"},
 	"internal/localcluster": {"bench/record", "engine", "engine/ids", "internal/exitcode",
-		"internal/nodeconfig", "internal/textfile", "wal/vfs"},
+		"internal/access", "internal/nodeconfig", "internal/textfile", "internal/tlsconn", "wal/vfs"},
 	"internal/nodeconfig": {"bench/record", "engine", "engine/ids", "engine/metadata", "engine/variants",
-		"internal/exitcode", "internal/textfile", "wal"},
+		"internal/access", "internal/exitcode", "internal/textfile", "internal/tlsconn", "wal"},
+	"internal/tlsconn":             {"internal/textfile"},
 	"internal/hosting":             {"engine/...", "wal", "wal/vfs"},
 	"internal/hosting/hostingtest": {"engine/...", "internal/hosting", "wal", "wal/vfs"},
 	"internal/reclaim":             {"engine/...", "internal/hosting", "wal", "wal/vfs"},
@@ -187,7 +190,8 @@ func allowed(dir string) []string {
 		return list
 	}
 	if layer(dir) >= 0 { // TestControlPlane checks the order
-		return []string{"engine/...", "internal/hosting", "internal/reclaim", "internal/textfile", "wal", "wal/vfs"}
+		return []string{"engine/...", "internal/access", "internal/hosting", "internal/reclaim", "internal/textfile",
+			"internal/tlsconn", "wal", "wal/vfs"}
 	}
 	for pattern, list := range imports {
 		if root, all := strings.CutSuffix(pattern, "/..."); all && strings.HasPrefix(dir, root+"/") {

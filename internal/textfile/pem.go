@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"regexp"
@@ -18,6 +19,17 @@ func Certificates(path string) (*x509.CertPool, error) {
 			path)
 	}
 	return pool, err
+}
+
+// CertificateList is like Certificates, but returns a list. It skips the blocks that are not valid certificates.
+func CertificateList(path string) (list []*x509.Certificate, err error) {
+	b, err := readPEM(path)
+	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			list = append(list, cert)
+		}
+	}
+	return list, err
 }
 
 // KeyPair reads a certificate and its private key from PEM files. Intermediate certificates may follow the certificate
