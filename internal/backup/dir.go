@@ -19,7 +19,7 @@ const partSuffix = ".part"
 
 func openDir(name string, write bool) (Place, error) {
 	if write {
-		if err := os.MkdirAll(name, 0o755); err != nil {
+		if err := os.MkdirAll(name, 0o750); err != nil {
 			return nil, usage("%w", err)
 		}
 	}
@@ -32,11 +32,11 @@ func openDir(name string, write bool) (Place, error) {
 
 // Put writes a temporary file and renames it, so a file with the final name is always complete.
 func (d dir) Put(_ context.Context, name string, data []byte) error {
-	if err := d.root.MkdirAll(path.Dir(name), 0o755); err != nil {
+	if err := d.root.MkdirAll(path.Dir(name), 0o750); err != nil {
 		return err
 	}
 	part := name + "." + rand.Text() + partSuffix // random, because a concurrent backup may store the same object
-	f, err := d.root.Create(part)
+	f, err := d.root.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
 	if err != nil {
 		return err
 	}

@@ -17,13 +17,16 @@ import (
 // iovecsMax is IOV_MAX on Linux, the largest number of buffers that one call of pwritev(2) accepts.
 const iovecsMax = 1024
 
+// Other users of the machine must not read the records or the SCRAM keys.
+const fileMode, dirMode = 0o640, 0o750
+
 // OS returns the operating system's file system.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
 
 func (osFS) Create(name string) (File, error) {
-	return wrapFile(os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644))
+	return wrapFile(os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, fileMode))
 }
 
 func (osFS) Open(name string) (File, error) {
@@ -45,7 +48,16 @@ func wrapFile(f *os.File, err error) (File, error) {
 func (osFS) Remove(name string) error             { return os.Remove(name) }
 func (osFS) RemoveAll(name string) error          { return os.RemoveAll(name) }
 func (osFS) Rename(oldname, newname string) error { return os.Rename(oldname, newname) }
-func (osFS) MkdirAll(dir string) error            { return os.MkdirAll(dir, 0o755) }
+func (osFS) MkdirAll(dir string) error            { return os.MkdirAll(dir, dirMode) }
+
+func (osFS) Protect(name string) error {
+	const others = 0o007
+	info, err := os.Stat(name)
+	if err != nil || info.Mode()&others == 0 {
+		return err
+	}
+	return os.Chmod(name, info.Mode()&^others)
+}
 
 func (osFS) List(dir string) ([]string, error) {
 	ents, err := os.ReadDir(dir)
@@ -77,7 +89,7 @@ func (osFS) SyncDir(dir string) error {
 }
 
 func (osFS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {
 		return nil, err
 	}

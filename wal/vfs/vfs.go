@@ -36,6 +36,12 @@ type FS interface {
 	Free(dir string) (int64, error)
 }
 
+// Protector is implemented by an FS that has permissions.
+type Protector interface {
+	// Protect takes all permissions for a file or directory from users other than its owner and its group.
+	Protect(name string) error
+}
+
 // Sizer is implemented by an FS that can report its total capacity.
 type Sizer interface {
 	// Size returns the capacity in bytes of the file system that holds dir.
