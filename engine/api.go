@@ -2,6 +2,8 @@ package engine
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 
 	"dyno/engine/ids"
@@ -14,6 +16,7 @@ import (
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/peers"
 	"dyno/engine/internal/reconcile"
+	"dyno/internal/access"
 	"dyno/wal/vfs"
 )
 
@@ -93,6 +96,26 @@ func Format(disk vfs.FS, dir, clusterID string, node ids.NodeID, options ...Form
 		o(&m)
 	}
 	return datadir.Format(disk, dir, m)
+}
+
+// FormatWithUser is like Format, and also stores the SCRAM keys of the cluster's first user. The cluster creates that
+// user when it starts, unless it has ever had a user.
+func FormatWithUser(disk vfs.FS, dir, clusterID string, node ids.NodeID, user, password string,
+	options ...FormatOption) error {
+	users := access.NewCredentials(user, password)
+	if err := users[0].Check(); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	if password == "" {
+		return fmt.Errorf("%w: the password is empty", ErrConfig)
+	}
+	// The user is written first, so that an interrupted call never leaves a formatted directory without the user.
+	if _, err := ReadMeta(disk, dir); errors.Is(err, ErrUnformatted) {
+		if err := datadir.WriteFirstUsers(disk, dir, users); err != nil {
+			return err
+		}
+	}
+	return Format(disk, dir, clusterID, node, options...)
 }
 
 // ReadMeta reads which node and cluster a data directory belongs to. Errors: ErrUnformatted, ErrNewer, ErrForeign.

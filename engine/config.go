@@ -32,7 +32,7 @@ type Config struct {
 	Peers []Peer
 
 	// The listen addresses have the form host:port, and port 0 picks a free port. A single node does not use RaftAddr.
-	KafkaAddr string // default 127.0.0.1:9092
+	KafkaAddr string // default 127.0.0.1:9092, unless Listeners is set
 	RaftAddr  string // default 127.0.0.1:9192
 	AdminAddr string // default 127.0.0.1:9292
 	// AdvertisedKafka is the address that clients are told to connect to. The default is the bound KafkaAddr.
@@ -43,6 +43,9 @@ type Config struct {
 	PeerTransport PeerTransport
 	// PeerTLS enables TLS between nodes. It configures both incoming and outgoing connections; see MutualTLS.
 	PeerTLS *tls.Config
+	// Listeners lists named ports for Kafka clients, which may use TLS and SASL.
+	Listeners []Listener
+	Security  SecurityConfig
 
 	// Experiment replaces parts of the produce path or slows down the WAL's disk, so that the cost of such a change can
 	// be measured. Open refuses an experiment unless variants.Config.OnlyToMeasure is set.
@@ -175,7 +178,9 @@ type Limits struct {
 const NoLimit = -1
 
 func (c *Config) setDefaults() {
-	orDefault(&c.KafkaAddr, "127.0.0.1:9092")
+	if len(c.Listeners) == 0 {
+		orDefault(&c.KafkaAddr, "127.0.0.1:9092")
+	}
 	orDefault(&c.RaftAddr, "127.0.0.1:9192")
 	orDefault(&c.AdminAddr, "127.0.0.1:9292")
 	orDefault(&c.PeerTransport, TransportTCP)
@@ -226,6 +231,9 @@ func (c *Config) validate() error {
 	}
 	if err := c.checkAddrs(); err != nil {
 		return err
+	}
+	if err := c.checkSecurity(); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if err := checkPeers(c.Peers); err != nil {
 		return err
@@ -292,7 +300,7 @@ func (c *Config) checkAddrs() error {
 		}
 	}
 	host, _, _ := net.SplitHostPort(c.KafkaAddr)
-	if ip := net.ParseIP(host); c.AdvertisedKafka == "" && (host == "" || ip != nil && ip.IsUnspecified()) {
+	if c.KafkaAddr != "" && c.AdvertisedKafka == "" && (host == "" || net.ParseIP(host).IsUnspecified()) {
 		return fmt.Errorf("%w: kafka address %q listens on all interfaces: set --advertised-kafka to the address "+
 			"that clients connect to", ErrConfig, c.KafkaAddr)
 	}

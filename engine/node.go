@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"net"
 	"slices"
 	"sync"
 
@@ -25,6 +24,7 @@ import (
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
+	"dyno/internal/access"
 	"dyno/internal/hosting"
 	"dyno/internal/reclaim"
 	"dyno/wal"
@@ -47,6 +47,8 @@ type Node struct {
 	rebalancer *controller.Rebalancer
 	elector    *leadership.Elector
 	repairer   *repair.Repairer
+	access     *backend.Access
+	guard      *access.Guard
 
 	// Open creates the following components during startup.
 	admin       *adminhttp.Server
@@ -55,7 +57,7 @@ type Node struct {
 	storage     *hosting.Storage
 	raft        *multiraft.Manager
 	variant     *variants.Produce // nil unless the node runs an experiment
-	listener    net.Listener      // accepts connections from Kafka clients
+	endpoints   []kafka.Endpoint  // the ports for Kafka clients
 	reconciler  *reconcile.Reconciler
 	leading     *leadership.Config
 	leadership  *leadership.Loop
@@ -116,8 +118,9 @@ func (n *Node) ID() ids.NodeID { return n.dir.Node }
 // ClusterID returns the id of the node's cluster.
 func (n *Node) ClusterID() string { return n.dir.ClusterID }
 
-// KafkaAddr returns the address on which the node listens for Kafka clients.
-func (n *Node) KafkaAddr() string { return n.listener.Addr().String() }
+// KafkaAddr returns the address on which the node listens for Kafka clients. If the node has several listeners,
+// KafkaAddr returns the address of the first.
+func (n *Node) KafkaAddr() string { return n.endpoints[0].Listener.Addr().String() }
 
 // AdminAddr returns the address on which the admin HTTP server listens.
 func (n *Node) AdminAddr() string { return n.admin.Addr.String() }

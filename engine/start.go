@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"path"
 	"strconv"
 	"syscall"
@@ -33,6 +32,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
+	"dyno/internal/access"
 	"dyno/internal/hosting"
 	"dyno/wal"
 )
@@ -78,7 +78,7 @@ func Open(c Config) (*Node, error) {
 	defer func() { _ = report.Close() }()
 	for _, step := range []func() error{
 		n.lock, n.listenAdmin, n.openLog, n.startPeers, n.repairMetadata, n.rejoin, n.openRaft,
-		n.openMetadata, n.register, n.openReplicas, n.startLoops, n.serve,
+		n.openMetadata, n.register, n.publishAccess, n.openReplicas, n.startLoops, n.serve,
 	} {
 		if err := step(); err != nil {
 			return nil, errors.Join(cmp.Or(n.Err(), err), n.Close()) // if the node has failed, err is only a symptom
@@ -113,7 +113,8 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	if len(c.Peers) > 0 {
 		n.peers = peers.New(peers.Config{
 			Dir: dir, Peers: c.Peers, Listen: c.RaftAddr, Network: c.Network, TLS: c.PeerTLS,
-			GRPC: c.PeerTransport != TransportTCP, Stock: c.PeerTransport == TransportGRPCStock,
+			Plaintext: c.Security.PeerPlaintext,
+			GRPC:      c.PeerTransport != TransportTCP, Stock: c.PeerTransport == TransportGRPCStock,
 			Self: gossip.Info{
 				Incarnation: uint64(c.Now().UnixNano()), Peer: raftAddr, Kafka: c.AdvertisedKafka, Admin: c.AdminAddr,
 				Rack: c.Rack,
@@ -124,6 +125,10 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 		meta.Forwarder = n.peers.Client
 	}
 	n.meta = metastore.New(meta)
+	n.access = backend.NewAccess(dir, n.meta)
+	n.guard = access.NewGuard(access.Config{
+		Mode: c.Security.Authorization, SuperUsers: c.Security.SuperUsers, Policy: n.access.Policy, Log: n.logger,
+	})
 	n.rebalancer = controller.NewRebalancer(controller.Config{
 		Dir: dir, Meta: n.meta, Client: n.client(), Replicas: n.replicas, Log: n.logger,
 		CatchUpBytesPerSecond: c.Limits.CatchUpBytesPerSecond,
@@ -162,7 +167,8 @@ func (n *Node) listenAdmin() error {
 	}
 	n.admin = adminhttp.Listen(l, adminhttp.Config{
 		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Peers: n.peers, Members: n.members,
-		Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage,
+		Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage, Guard: n.guard,
+		TLS: n.cfg.Security.AdminTLS,
 	})
 	n.onClose(n.admin.Close)
 	return nil
@@ -298,19 +304,12 @@ func (n *Node) openMetadata() error {
 	return err
 }
 
-// register listens on the Kafka address and publishes the address in the metadata. Connections are not accepted until
-// Node.serve has run.
-func (n *Node) register() (err error) {
-	if n.listener, err = n.cfg.Network.Listen(n.cfg.KafkaAddr); err != nil {
-		return fmt.Errorf("listen for Kafka clients: %w", err)
+// register listens for Kafka clients, and publishes the address of the first listener in the metadata.
+func (n *Node) register() error {
+	if err := n.listenKafka(); err != nil {
+		return err
 	}
-	n.onClose(func() error {
-		if err := n.listener.Close(); !errors.Is(err, net.ErrClosed) { // the Kafka server may have closed the listener
-			return err
-		}
-		return nil
-	})
-	n.cfg.AdvertisedKafka = cmp.Or(n.cfg.AdvertisedKafka, n.KafkaAddr())
+	n.cfg.AdvertisedKafka = n.endpoints[0].Advertised
 	if n.peers != nil {
 		if err := n.peers.Announce(n.cfg.AdvertisedKafka); err != nil {
 			return err
@@ -381,12 +380,14 @@ func (n *Node) connectionsMax() int {
 func (n *Node) serve() (err error) {
 	n.backend = backend.New(backend.Config{
 		Dir: n.dir, WAL: n.log, Meta: n.meta, Replicas: n.replicas, Reconciler: n.reconciler, Elector: n.elector,
+		Access: n.access, Guard: n.guard,
 	})
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)
 	n.onClose(n.admin.Close) // registered a second time, to close before the components that it queries
 	raft, front := n.raft, n.cfg.memory().kafka
-	front.Listener, front.Backend, front.Groups, front.Log = n.listener, n.backend, n.groups, n.logger
+	front.Guard, front.SessionLifetime = n.guard, n.cfg.Security.SessionLifetime
+	front.Endpoints, front.Backend, front.Groups, front.Log = n.endpoints, n.backend, n.groups, n.logger
 	front.FrameBytesMax, front.ConnectionsMax = n.cfg.Limits.RequestBytesMax, n.connectionsMax()
 	// An explicit limit on requests may exceed the budget of a small machine. Such a request must still get its turn.
 	front.BrokerBytesMax = max(front.BrokerBytesMax, min(1<<30, int64(front.FrameBytesMax)*3/2))

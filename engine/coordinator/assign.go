@@ -102,11 +102,11 @@ func assignUniform(g *group) {
 // subscriptions returns the topics that each member subscribes to, and whether all members subscribe to the same
 // topics. Each distinct subscription is resolved once; usually there is only one.
 func (g *group) subscriptions(members []*consumer) (reads map[*consumer]map[string]bool, alike bool) {
-	type subscription struct{ names, regex string }
+	type subscription struct{ names, regex, hidden string }
 	found := map[subscription]map[string]bool{}
 	reads, alike = make(map[*consumer]map[string]bool, len(members)), true
 	for _, m := range members {
-		key := subscription{strings.Join(m.names, "\x00"), m.regex}
+		key := subscription{strings.Join(m.names, "\x00"), m.regex, strings.Join(m.hidden, "\x00")}
 		if found[key] == nil {
 			found[key] = map[string]bool{}
 			for name := range g.topics {

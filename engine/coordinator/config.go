@@ -29,7 +29,9 @@ type Config struct {
 	Refresh func(ctx context.Context) error
 	// Names lists the names of the topics that a subscription by regular expression may match.
 	Names func() []string
-	// Version returns a number that changes whenever the results of the Topics or Names functions change.
+	// Visible reports whether a client's regular expression may match a topic. If it is nil, all topics are visible.
+	Visible func(c Client, topic string) bool
+	// Version returns a number that changes whenever the results of the Topics, Names or Visible functions change.
 	Version func() uint64
 	// NowMS returns the wall clock time for stored timestamps. Timeouts use the monotonic clock instead. PastMS returns
 	// a lower bound on the current time, or false if no bound is known. The shard uses PastMS to expire offsets.
@@ -108,4 +110,7 @@ func PartitionOf(group string, partitions int) ids.Partition {
 }
 
 // Client identifies the sender of a request.
-type Client struct{ ID, Host string }
+type Client struct {
+	ID, Host string
+	User     string `json:",omitempty"` // empty unless the node checks ACLs
+}

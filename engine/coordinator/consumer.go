@@ -35,6 +35,7 @@ type consumer struct {
 	names     []string // subscribed topic names, sorted
 	regex     string   // regular expression for the subscribed topics, or empty
 	match     *regexp.Regexp
+	hidden    []string      // sorted names of the topics that match the regex, but that the client may not describe
 	assignor  string        // name of the requested assignor; empty if the member has no preference
 	rebalance time.Duration // rebalance timeout: the time allowed for releasing partitions
 	classic   *classicState // nil unless the member uses the classic protocol

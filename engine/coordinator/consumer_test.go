@@ -41,7 +41,7 @@ func (r *reader) beat() {
 			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic, Partitions: list})
 		}
 	}
-	resp := r.b.ConsumerHeartbeat(r.b.t.Context(), req, Client{"c", "/127.0.0.1"})
+	resp := r.b.ConsumerHeartbeat(r.b.t.Context(), req, Client{ID: "c", Host: "/127.0.0.1"})
 	if r.code = resp.ErrorCode; r.code != codeNone {
 		if r.code == codeFencedMemberEpoch || r.code == codeUnknownMember {
 			r.epoch, r.has = epochJoin, partitionSet{}

@@ -303,7 +303,7 @@ func (g *group) restore(record []byte) error {
 	}
 	for i := range v.Members {
 		r := &v.Members[i]
-		m := &member{id: r.MemberID, instance: r.InstanceID, client: Client{r.ClientID, r.ClientHost},
+		m := &member{id: r.MemberID, instance: r.InstanceID, client: Client{ID: r.ClientID, Host: r.ClientHost},
 			assignment: r.Assignment, hasSynced: true,
 			session: millis(r.SessionTimeoutMillis), rebalance: millis(r.RebalanceTimeoutMillis),
 			protocols: []kmsg.JoinGroupRequestProtocol{{Name: g.protocol, Metadata: r.Subscription}}}

@@ -13,8 +13,8 @@ func (s *Shard) updateTargets(g *group) {
 	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch ||
 		g.epoch != g.assignedEpoch {
 		g.version = v
-		topics := s.subscribedTopics(g)
-		if !maps.Equal(topics, g.topics) {
+		topics, hiddenChanged := s.resolveSubscriptions(g)
+		if hiddenChanged || !maps.Equal(topics, g.topics) {
 			g.bump()
 		}
 		g.topics = topics
@@ -32,35 +32,56 @@ func (s *Shard) updateTargets(g *group) {
 
 // subscribedTopics returns the existing topics that the members subscribe to.
 func (s *Shard) subscribedTopics(g *group) map[string]TopicInfo {
-	out := map[string]TopicInfo{}
+	topics, _ := s.resolveSubscriptions(g)
+	return topics
+}
+
+// resolveSubscriptions is like subscribedTopics. It updates the topics that are hidden from each member, and also
+// reports whether such a list has changed.
+func (s *Shard) resolveSubscriptions(g *group) (out map[string]TopicInfo, hiddenChanged bool) {
+	out = map[string]TopicInfo{}
 	add := func(name string) {
 		if info, ok := s.cfg.Topics(name); ok {
 			out[name] = info
 		}
 	}
-	matched := map[string]bool{}
+	type search struct{ regex, user, host string }
+	hiddenFrom := map[search][]string{}
 	for _, m := range g.consumers {
 		for _, name := range m.names {
 			if _, ok := out[name]; !ok {
 				add(name)
 			}
 		}
-		if m.match != nil && !matched[m.regex] {
-			matched[m.regex] = true
+		key := search{regex: m.regex}
+		if m.client.User != "" {
+			key.user, key.host = m.client.User, m.client.Host
+		}
+		hidden, searched := hiddenFrom[key]
+		if m.match != nil && !searched {
 			for _, name := range s.cfg.Names() {
-				if m.match.MatchString(name) {
+				switch {
+				case !m.match.MatchString(name):
+				case s.cfg.Visible == nil || s.cfg.Visible(m.client, name):
 					add(name)
+				default:
+					hidden = append(hidden, name)
 				}
 			}
+			slices.Sort(hidden)
+			hiddenFrom[key] = hidden
 		}
+		hiddenChanged = hiddenChanged || !slices.Equal(m.hidden, hidden)
+		m.hidden = hidden
 	}
-	return out
+	return out, hiddenChanged
 }
 
 // subscribes reports whether the member subscribes to a topic.
 func (m *consumer) subscribes(name string) bool {
 	_, ok := slices.BinarySearch(m.names, name)
-	return ok || m.match != nil && m.match.MatchString(name)
+	_, hidden := slices.BinarySearch(m.hidden, name)
+	return ok || !hidden && m.match != nil && m.match.MatchString(name)
 }
 
 // reconcile moves the member one step towards its target assignment. The first argument is the set of partitions that

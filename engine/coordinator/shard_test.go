@@ -99,10 +99,10 @@ func (c *client) request() *kmsg.JoinGroupRequest {
 // join joins and syncs. As the leader, it uses each member's id as that member's assignment.
 func (c *client) join() {
 	gone := make(chan struct{})
-	resp := c.b.Join(gone, c.request(), Client{"c", "/127.0.0.1"})
+	resp := c.b.Join(gone, c.request(), Client{ID: "c", Host: "/127.0.0.1"})
 	if resp.ErrorCode == codeMemberIDRequired {
 		c.id = resp.MemberID
-		resp = c.b.Join(gone, c.request(), Client{"c", "/127.0.0.1"})
+		resp = c.b.Join(gone, c.request(), Client{ID: "c", Host: "/127.0.0.1"})
 	}
 	if c.code = resp.ErrorCode; c.code != codeNone {
 		return
@@ -280,7 +280,7 @@ func TestMemberToBe(t *testing.T) {
 		}
 		one.leave()
 		pass(20 * time.Minute)
-		got := b.Join(make(chan struct{}), b.client("t").request(), Client{"c", "/127.0.0.1"})
+		got := b.Join(make(chan struct{}), b.client("t").request(), Client{ID: "c", Host: "/127.0.0.1"})
 		if got.ErrorCode != codeMemberIDRequired {
 			t.Fatalf("join: code %d", got.ErrorCode)
 		}
@@ -307,8 +307,8 @@ func TestMemberWithoutItsPart(t *testing.T) {
 		synctest.Wait()
 		wait.Go(func() {
 			gone := make(chan struct{})
-			idle.id = b.Join(gone, idle.request(), Client{"c", "/127.0.0.1"}).MemberID
-			idle.generation = b.Join(gone, idle.request(), Client{"c", "/127.0.0.1"}).Generation
+			idle.id = b.Join(gone, idle.request(), Client{ID: "c", Host: "/127.0.0.1"}).MemberID
+			idle.generation = b.Join(gone, idle.request(), Client{ID: "c", Host: "/127.0.0.1"}).Generation
 		})
 		wait.Wait()
 		for range 40 {

@@ -68,10 +68,11 @@ import (
 // produce is a Produce request that the server has read from the socket and not yet answered.
 type produce struct {
 	header
-	c        *conn
-	acks     int16
-	deadline time.Duration // when the request times out, measured from the server's start
-	bytes    int64         // bytes reserved in the broker's memory budget
+	c          *conn
+	acks       int16
+	throttleMS int32
+	deadline   time.Duration // when the request times out, measured from the server's start
+	bytes      int64         // bytes reserved in the broker's memory budget
 
 	// pending counts the appends that have not completed, plus one while the reader is still submitting them.
 	pending atomic.Int32
@@ -195,18 +196,25 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	c.rd.kept = true
 	injectRequest()
 	p.pending.Store(1)
+	grant := c.grant(keyProduce)
+	var denied error
 	for i := range p.parts {
-		p.append(&p.parts[i])
+		d := &p.parts[i]
+		if d.first > 0 {
+			denied = c.checkTopic(&grant, h.version >= 13, d.topic, d.id)
+		}
+		p.append(d, denied)
 	}
 	p.partitionDone()
 	return p, true
 }
 
-// append validates one batch and submits it to its partition. On failure it stores the error in d.
-func (p *produce) append(d *producePart) {
+// append validates one batch and submits it to its partition, unless the second argument denies access to the topic. On
+// failure it stores the error in d.
+func (p *produce) append(d *producePart, denied error) {
 	d.req = p
 	d.AppendTimeMS = -1
-	d.code, d.reason = p.check(d)
+	d.code, d.reason = p.check(d, denied)
 	if d.code != codeNone {
 		d.refused(d.reason)
 		d.Data = nil
@@ -221,7 +229,10 @@ func (d *producePart) refused(err error) {
 	}
 }
 
-func (p *produce) check(d *producePart) (code, error) {
+func (p *produce) check(d *producePart, denied error) (code, error) {
+	if denied != nil { // The partition is not told, or any client could block the producer id of another client.
+		return codeOfTopic(denied, p.version >= 13), denied
+	}
 	if p.acks < -1 || p.acks > 1 {
 		return codeInvalidRequiredAcks, nil
 	}
@@ -378,8 +389,8 @@ func (p *produce) encode(o *out) {
 			o.tags(flex)
 		}
 	}
-	o.i32(0) // throttle time
-	lead.encode(o, flex, p.c.srv.cfg.Backend)
+	o.i32(p.throttleMS)
+	lead.encode(o, flex, p.c)
 	o.end()
 }
 

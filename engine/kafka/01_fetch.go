@@ -43,11 +43,13 @@ type fetch struct {
 	minBytes        int
 	maxBytes        int
 	committed       bool
+	byID            bool // topics are given by id
 	session, sepoch int32
 	noBudget        bool   // the memory budget for Fetch responses is exhausted, so no records are read
 	full            bool   // more records are available than fit into the response
 	anyReplica      bool   // the request comes from a consumer that can read from followers
 	rack            []byte // the consumer's rack; empty if the request names none
+	quota           quota
 
 	topics []fetchTopic
 	parts  []fetchPart // the partitions of all topics, in request order
@@ -169,10 +171,15 @@ func (c *conn) runFetch(k *call) {
 	if f.sepoch > 0 || f.sepoch < -1 {
 		c.srv.count.failed(codeSessionNotFound)
 		f.topics, f.parts = nil, nil
-		f.encode(k.header, &c.wr.out, c.srv.cfg.Backend, codeSessionNotFound)
+		f.encode(k.header, c, codeSessionNotFound)
 		return
 	}
 	f.maxBytes = min(max(f.maxBytes, 0), c.srv.cfg.FetchBytesMax)
+	if f.quota.Rate > 0 { // A larger response would be followed by a long pause.
+		f.maxBytes = int(min(int64(f.maxBytes), f.quota.Rate))
+	}
+	f.byID = k.version >= 13
+	c.authorizeFetch(f)
 	f.find(c.srv.cfg.Backend, c.srv.self, k.version)
 	end := c.srv.now() + min(max(f.maxWait, 0), c.srv.cfg.TimeoutMax)
 	if bytes, failed := c.readFetch(f, end); !f.enough(bytes, failed) && len(f.parts) > 0 {
@@ -181,13 +188,30 @@ func (c *conn) runFetch(k *call) {
 	for i := range f.parts {
 		c.srv.count.failed(f.parts[i].code)
 	}
-	f.encode(k.header, &c.wr.out, c.srv.cfg.Backend, codeNone)
+	f.encode(k.header, c, codeNone)
+}
+
+// authorizeFetch sets the error code of each partition that the client may not read.
+func (c *conn) authorizeFetch(f *fetch) {
+	grant, parts := c.grant(keyFetch), f.parts
+	for i := 0; i < len(f.topics) && !grant.Unlimited(); i++ {
+		t := &f.topics[i]
+		if err := c.checkTopic(&grant, f.byID, t.name, t.id); err != nil {
+			for j := range parts[:t.parts] {
+				parts[j].code, parts[j].delayError = codeOfTopic(err, f.byID), false
+			}
+		}
+		parts = parts[t.parts:]
+	}
 }
 
 // find looks up the requested partitions. The argument named self is this node's id.
 func (f *fetch) find(b Backend, self ids.NodeID, version int16) {
 	for i := range f.parts {
 		p := &f.parts[i]
+		if p.code != codeNone {
+			continue
+		}
 		var err error
 		if version >= 13 {
 			p.part, err = b.PartitionByID(p.topic.id, p.index)
@@ -330,6 +354,7 @@ func (c *conn) waitFetch(f *fetch, end time.Duration) {
 		for i := range f.parts { // leadership may have been lost during the wait
 			f.parts[i].check(f, c.srv.self)
 		}
+		c.authorizeFetch(f) // an ACL may have been deleted during the wait
 		f.dropBatches()
 		bytes, failed := c.readFetch(f, end)
 		left := end - c.srv.now()
@@ -378,10 +403,14 @@ func (f *fetch) distinct() []Partition {
 }
 
 // encode writes the Fetch response. The output buffer refers to the record batches instead of copying them.
-func (f *fetch) encode(h header, o *out, b Backend, top code) {
-	v, flex := h.version, h.flexible
+func (f *fetch) encode(h header, c *conn, top code) {
+	v, flex, o, b := h.version, h.flexible, &c.wr.out, c.srv.cfg.Backend
+	bytes := 0
+	for i := range f.parts {
+		bytes += f.parts[i].res.Bytes
+	}
 	o.begin(h.correlation, flex)
-	o.i32(0) // throttle time
+	o.i32(c.throttle(f.quota, bytes))
 	if v >= 7 {
 		o.i16(int16(top))
 		o.i32(0) // session id 0: no fetch session
@@ -399,7 +428,7 @@ func (f *fetch) encode(h header, o *out, b Backend, top code) {
 		parts = parts[t.parts:]
 		o.tags(flex)
 	}
-	lead.encode(o, flex, b)
+	lead.encode(o, flex, c)
 	o.end()
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/access"
 )
 
 // ListOffsets (2): versions 1-10.
@@ -70,6 +71,10 @@ func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 		for j := range t.Partitions {
 			p, rp := &t.Partitions[j], &rt.Partitions[j]
 			rp.Partition, rp.Timestamp, rp.Offset, rp.LeaderEpoch = p.Partition, -1, -1, -1
+			if !c.wr.grant.allows(access.Topic, t.Topic) {
+				rp.ErrorCode = c.fail(codeTopicDenied)
+				continue
+			}
 			if times[seenKey{t.Topic, p.Partition}] > 1 {
 				rp.ErrorCode = c.fail(codeInvalidRequest)
 				continue

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
 // Metadata (3): versions 0-13.
@@ -21,7 +22,8 @@ import (
 //   - A partition without a leader has LEADER_NOT_AVAILABLE and leader -1.
 //   - Fenced brokers are omitted unless all brokers are fenced, as happens when the cluster stops or starts. An empty
 //     broker list would make librdkafka forget all brokers and leave it with no broker to contact for minutes.
-//   - A request for authorized operations (from version 8) gets all operations, because there is no authorizer.
+//   - Brokers that lack the client's listener are omitted, and the partitions that they lead have LISTENER_NOT_FOUND.
+//   - A forbidden topic is TOPIC_AUTHORIZATION_FAILED, whether or not it exists. The list of all topics omits it.
 //
 // Differs from Kafka: a topic that this request creates is returned with its partitions, not with a retriable error.
 var shapeMetadata = []field{
@@ -42,14 +44,36 @@ func handleMetadata(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	resp.AuthorizedOperations = noOperations
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = clusterOperations
+		resp.AuthorizedOperations = c.wr.grant.operations(access.Cluster, access.ClusterName)
 	}
 	for i := range resp.Topics {
-		if t := &resp.Topics[i]; req.IncludeTopicAuthorizedOperations && t.Topic != nil {
-			t.AuthorizedOperations = topicOperations
+		t := &resp.Topics[i]
+		if req.IncludeTopicAuthorizedOperations && t.Topic != nil && t.ErrorCode != int16(codeTopicDenied) {
+			t.AuthorizedOperations = c.wr.grant.operations(access.Topic, *t.Topic)
 		}
 	}
+	c.hideUnreachableLeaders(resp)
 	return resp
+}
+
+// hideUnreachableLeaders marks the partitions whose leader lacks the listener of this connection.
+func (c *conn) hideUnreachableLeaders(resp *kmsg.MetadataResponse) {
+	e := codeListenerNotFound
+	if resp.Version < 6 {
+		e = codeLeaderNotAvailable
+	}
+	for _, b := range c.srv.cfg.Backend.Cluster().Brokers {
+		if c.readdress(&b) {
+			continue
+		}
+		for _, t := range resp.Topics {
+			for i := range t.Partitions {
+				if p := &t.Partitions[i]; p.Leader == int32(b.ID) {
+					p.Leader, p.ErrorCode = -1, int16(e)
+				}
+			}
+		}
+	}
 }
 
 func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
@@ -67,7 +91,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return !hasID(t) })
 	}
 	b := c.srv.cfg.Backend
-	cl := b.Cluster()
+	cl := c.cluster()
 	resp.ClusterID = kmsg.StringPtr(cl.ID)
 	resp.ControllerID = orNone(cl.Controller)
 	some := slices.ContainsFunc(cl.Brokers, func(br Broker) bool { return !br.Fenced })
@@ -81,7 +105,9 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	}
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		for _, t := range b.Topics() {
-			resp.Topics = append(resp.Topics, topicMetadata(t))
+			if c.wr.grant.shows(access.Topic, t.Name) {
+				resp.Topics = append(resp.Topics, topicMetadata(t))
+			}
 		}
 		return resp
 	}
@@ -91,7 +117,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		if !named.firstTopic(&req.Topics[i]) {
 			continue
 		}
-		rt, e := metadataOf(b, &req.Topics[i])
+		rt, e := c.metadataOf(&req.Topics[i])
 		if e == codeUnknownPartition && made[*req.Topics[i].Topic] != codeNone {
 			e = made[*rt.Topic]
 		}
@@ -113,7 +139,8 @@ func (s seen) firstTopic(t *kmsg.MetadataRequestTopic) bool {
 }
 
 // metadataOf returns the metadata of one requested topic.
-func metadataOf(b Backend, t *kmsg.MetadataRequestTopic) (kmsg.MetadataResponseTopic, code) {
+func (c *conn) metadataOf(t *kmsg.MetadataRequestTopic) (kmsg.MetadataResponseTopic, code) {
+	b := c.srv.cfg.Backend
 	none := kmsg.NewMetadataResponseTopic()
 	none.Topic, none.TopicID = t.Topic, t.TopicID
 	none.AuthorizedOperations = noOperations
@@ -122,11 +149,17 @@ func metadataOf(b Backend, t *kmsg.MetadataRequestTopic) (kmsg.MetadataResponseT
 		none.Topic = new("")
 		return none, codeInvalidRequest
 	case byID:
-		if found, ok := b.TopicByID(t.TopicID); ok {
-			return topicMetadata(found), codeNone
-		}
 		none.Topic = nil
-		return none, codeUnknownTopicID
+		found, ok := b.TopicByID(t.TopicID)
+		if !ok {
+			return none, codeUnknownTopicID
+		}
+		if !c.wr.grant.allows(access.Topic, found.Name) {
+			return none, codeTopicDenied
+		}
+		return topicMetadata(found), codeNone
+	case !c.wr.grant.allows(access.Topic, *t.Topic):
+		return none, codeTopicDenied
 	}
 	if found, ok := b.Topic(*t.Topic); ok {
 		return topicMetadata(found), codeNone
@@ -145,23 +178,27 @@ func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 		return nil
 	}
 	var missing []NewTopic
+	failed := map[string]code{}
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		if t.Topic == nil || t.TopicID != [16]byte{} || !validTopicName(*t.Topic) {
 			continue
 		}
-		if _, ok := c.srv.cfg.Backend.Topic(*t.Topic); !ok {
+		switch _, exists := c.srv.cfg.Backend.Topic(*t.Topic); {
+		case exists || !c.wr.grant.shows(access.Topic, *t.Topic):
+		case c.wr.grant.mayCreate(*t.Topic):
 			missing = append(missing, NewTopic{Name: *t.Topic, Partitions: partitions, RF: rf})
+		default:
+			failed[*t.Topic] = codeTopicDenied
 		}
 	}
 	if missing == nil {
-		return nil
+		return failed
 	}
 	slices.SortFunc(missing, func(a, b NewTopic) int { return cmp.Compare(a.Name, b.Name) })
 	missing = slices.CompactFunc(missing, func(a, b NewTopic) bool { return a.Name == b.Name })
 	ctx, cancel := c.deadline(-1)
 	defer cancel()
-	failed := map[string]code{}
 	for _, r := range c.srv.cfg.Backend.CreateTopics(ctx, missing, false) {
 		// A concurrent request may have created the topic. If the outcome is unknown, make the client retry.
 		switch e := codeOf(r.Err); e {

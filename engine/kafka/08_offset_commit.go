@@ -15,24 +15,34 @@ var shapeOffsetCommit = []field{
 func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.OffsetCommitRequest)
 	s, e := c.shard(req.Group)
-	if e != 0 {
-		return refusedCommit(c, req, e)
+	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
+	var denied []kmsg.OffsetCommitRequestTopic
+	if e != int16(codeGroupDenied) {
+		req.Topics, denied = splitTopics(&c.wr.grant, req.Topics,
+			func(t *kmsg.OffsetCommitRequestTopic) string { return t.Topic })
 	}
-	ctx, cancel := c.deadline(-1)
-	defer cancel()
-	resp := s.Commit(ctx, req)
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			c.countError(p.ErrorCode)
+	if e != 0 {
+		c.refuseCommit(resp, req.Topics, e)
+	} else if len(req.Topics) > 0 || len(denied) == 0 {
+		ctx, cancel := c.deadline(-1)
+		defer cancel()
+		resp = s.Commit(ctx, req)
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				c.countError(p.ErrorCode)
+			}
 		}
+	}
+	if len(denied) > 0 {
+		c.refuseCommit(resp, denied, int16(codeTopicDenied))
 	}
 	return resp
 }
 
-func refusedCommit(c *conn, req *kmsg.OffsetCommitRequest, e int16) kmsg.Response {
-	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
+// refuseCommit adds topics to a response, with the same error code for all of their partitions.
+func (c *conn) refuseCommit(resp *kmsg.OffsetCommitResponse, topics []kmsg.OffsetCommitRequestTopic, e int16) {
 	c.countError(e)
-	for _, t := range req.Topics {
+	for _, t := range topics {
 		rt := kmsg.NewOffsetCommitResponseTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
@@ -41,5 +51,4 @@ func refusedCommit(c *conn, req *kmsg.OffsetCommitRequest, e int16) kmsg.Respons
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return resp
 }

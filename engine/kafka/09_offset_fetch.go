@@ -1,6 +1,12 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
+)
 
 // OffsetFetch (9): versions 1-9.
 //
@@ -78,7 +84,17 @@ func (c *conn) offsets(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchRespon
 	if e == 0 {
 		ctx, cancel := c.deadline(-1)
 		defer cancel()
-		resp = s.Offsets(ctx, req)
+		allowed := *req
+		var denied []kmsg.OffsetFetchRequestGroupTopic
+		allowed.Topics, denied = splitTopics(&c.wr.grant, slices.Clone(req.Topics),
+			func(t *kmsg.OffsetFetchRequestGroupTopic) string { return t.Topic })
+		resp = s.Offsets(ctx, &allowed)
+		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
+			return !c.wr.grant.shows(access.Topic, t.Topic)
+		})
+		if resp.ErrorCode == 0 {
+			resp.Topics = append(resp.Topics, failedPartitions(denied, int16(codeTopicDenied))...)
+		}
 	}
 	c.countError(resp.ErrorCode)
 	return resp

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
 )
 
 // FindCoordinator (10): versions 0-6.
@@ -22,7 +24,11 @@ var shapeFindCoordinator = []field{is(kindString).until(4), is(kindI8).from(1), 
 // answer sooner this way, because after an error it would back off. A request for several groups does not wait.
 const coordinatorWait = time.Second
 
-const coordinatorOfGroup = 0 // the key type for groups. Source: Kafka's FindCoordinatorRequest.CoordinatorType
+// These are the types of keys. Source: Kafka's FindCoordinatorRequest.CoordinatorType.
+const (
+	coordinatorOfGroup       = 0
+	coordinatorOfTransaction = 1
+)
 
 func handleFindCoordinator(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.FindCoordinatorRequest)
@@ -54,6 +60,10 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string,
 		return one
 	}
 	switch {
+	case kind == coordinatorOfGroup && !c.wr.grant.allows(access.Group, key):
+		return refuse(codeGroupDenied, errGroupDenied.Error())
+	case kind == coordinatorOfTransaction && !c.wr.grant.allows(access.TransactionalID, key):
+		return refuse(codeTransactionDenied, "no ACL allows this operation on the transactional id")
 	case kind != coordinatorOfGroup:
 		return refuse(codeInvalidRequest, "this broker supports consumer groups, but not transactions or share groups")
 	case c.srv.cfg.Groups == nil:
@@ -62,6 +72,9 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string,
 	b, err := c.srv.cfg.Groups.Coordinator(ctx, key, maxWait)
 	if err != nil {
 		return refuse(codeCoordinatorNotAvailable, err.Error())
+	}
+	if !c.readdress(&b) {
+		return refuse(codeCoordinatorNotAvailable, "the group's coordinator has no listener "+c.endpoint.Name)
 	}
 	one.NodeID, one.Host, one.Port = int32(b.ID), b.Host, b.Port
 	return one

@@ -1,12 +1,15 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
+)
 
 // DescribeGroups (15): versions 0-6.
 //
 // Behaviour follows GroupMetadataManager.describeGroups of Kafka 4.0. An unknown group has the state "Dead". From
-// version 6, it also gets the error GROUP_ID_NOT_FOUND. Member subscriptions are returned only for a stable group. All
-// operations are authorized, because there is no authorizer.
+// version 6, it also gets the error GROUP_ID_NOT_FOUND. Member subscriptions are returned only for a stable group.
 var shapeDescribeGroups = []field{list(kindString), is(kindI8).from(3)}
 
 // groupOperations is the bit set of the operations on a group: READ, DESCRIBE, DELETE, DESCRIBE_CONFIGS and
@@ -28,7 +31,7 @@ func handleDescribeGroups(c *conn, r kmsg.Request) kmsg.Response {
 			g = s.Describe(name, req.Version)
 		}
 		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-			g.AuthorizedOperations = groupOperations
+			g.AuthorizedOperations = c.wr.grant.operations(access.Group, name)
 		}
 		c.countError(g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)

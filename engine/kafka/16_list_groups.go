@@ -2,10 +2,12 @@ package kafka
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/coordinator"
+	"dyno/internal/access"
 )
 
 // ListGroups (16): versions 0-5. Each broker lists only the groups that it coordinates, so clients query every broker.
@@ -26,6 +28,11 @@ func handleListGroups(c *conn, r kmsg.Request) kmsg.Response {
 			err = listErr
 		}
 		resp.Groups = append(resp.Groups, groups...)
+	}
+	if g := &c.wr.grant; !g.Granted(access.Describe, access.Cluster, access.ClusterName) {
+		resp.Groups = slices.DeleteFunc(resp.Groups, func(listed kmsg.ListGroupsResponseGroup) bool {
+			return !g.shows(access.Group, listed.Group)
+		})
 	}
 	resp.ErrorCode = coordinator.CodeOf(err)
 	if err != nil {

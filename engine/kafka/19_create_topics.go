@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
 // CreateTopics (19): versions 2-7.
@@ -44,6 +45,8 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 		t, err := newTopic(&topics[i])
 		if repeated[t.Name] {
 			err = fmt.Errorf("%w: topic %q is listed more than once", ErrInvalidRequest, t.Name)
+		} else if !c.wr.grant.mayCreate(t.Name) {
+			err = errTopicDenied
 		} else if err != nil && !errors.Is(err, ErrInvalidTopic) {
 			err = cmp.Or(c.checkNameAndConfigs(ctx, t), err)
 		}
@@ -142,6 +145,10 @@ func (c *conn) createdTopic(rt *kmsg.CreateTopicsResponseTopic, r *TopicResult) 
 	rt.ErrorCode, rt.ErrorMessage = c.fail(codeOf(r.Err)), message(r.Err)
 	if r.Err != nil {
 		rt.NumPartitions, rt.ReplicationFactor = -1, -1
+		return
+	}
+	if !c.wr.grant.Operations(access.Topic, r.Name).Has(access.DescribeConfigs) {
+		rt.ConfigErrorCode = int16(codeTopicDenied)
 		return
 	}
 	rt.NumPartitions, rt.ReplicationFactor = r.Partitions, r.RF

@@ -2,10 +2,13 @@ package kafka
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
 )
 
 // DeleteTopics (20): versions 1-6.
@@ -42,6 +45,7 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 	// A name and an id may refer to the same topic.
 	topics = slices.DeleteFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool {
 		found, ok := c.srv.cfg.Backend.TopicByID(t.TopicID)
+		ok = ok && c.wr.grant.Operations(access.Topic, found.Name).Has(access.Describe)
 		byName := key{name: found.Name, named: true}
 		_, twice := repeated[byName]
 		if twice = twice && ok && t.Topic == nil; twice {
@@ -57,10 +61,12 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		if k.named == withID || repeated[k] {
 			res.Err = fmt.Errorf("%w: each topic must be listed once, either by name or by id", ErrInvalidRequest)
 		} else {
-			res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
+			res = c.deleteTopic(ctx, k.name, t.TopicID)
 		}
 		if res.Err == nil {
 			rt.Topic, rt.TopicID = &res.Name, res.ID
+		} else if res.Err == errTopicDenied && res.Name != "" {
+			rt.Topic = &res.Name
 		}
 		rt.ErrorCode = c.fail(codeOfTopic(res.Err, withID))
 		rt.ErrorMessage = message(res.Err)
@@ -70,4 +76,29 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return resp
+}
+
+// deleteTopic deletes a topic, which is given by id if the name is empty, if the client has the permission. Only a
+// client that may describe the topic learns its name, or that it does not exist.
+func (c *conn) deleteTopic(ctx context.Context, name string, id [16]byte) TopicResult {
+	b, g := c.srv.cfg.Backend, &c.wr.grant
+	if g.Granted(access.Delete, access.Cluster, access.ClusterName) {
+		return b.DeleteTopic(ctx, name, id)
+	}
+	t, exists := b.TopicByID(id)
+	if name != "" {
+		_, exists = b.Topic(name)
+		t.Name = name
+	}
+	switch {
+	case t.Name == "":
+		return TopicResult{Err: ErrUnknownTopic}
+	case !g.Check(access.Describe, access.Topic, t.Name):
+		return TopicResult{Err: errTopicDenied}
+	case exists && !g.allows(access.Topic, t.Name):
+		return TopicResult{Name: t.Name, Err: errTopicDenied}
+	case !exists:
+		return TopicResult{Err: ErrUnknownTopic}
+	}
+	return b.DeleteTopic(ctx, name, id)
 }

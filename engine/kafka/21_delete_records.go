@@ -5,6 +5,7 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
 // DeleteRecords (21): versions 0-2.
@@ -32,6 +33,9 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 			part, e := c.leaderPartition(t.Topic, p.Partition, -1)
 			if t.Topic == coordinator.Topic && e != codeUnknownPartition {
 				e = codeInvalidTopic
+			}
+			if !c.wr.grant.allows(access.Topic, t.Topic) {
+				e = codeTopicDenied
 			}
 			if e == codeNone && p.Offset < -1 {
 				e = codeOffsetOutOfRange

@@ -1,6 +1,10 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
+)
 
 // InitProducerId (22): versions 0-5.
 //
@@ -18,7 +22,13 @@ func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.InitProducerIDRequest)
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	switch {
+	switch g := &c.wr.grant; {
+	case req.TransactionalID != nil && !g.allows(access.TransactionalID, *req.TransactionalID):
+		resp.ErrorCode = c.fail(codeTransactionDenied)
+		return resp
+	case req.TransactionalID == nil && !g.GrantedOnAny(access.Write, access.Topic) && g.onCluster() != nil:
+		resp.ErrorCode = c.fail(codeClusterDenied)
+		return resp
 	case req.TransactionalID != nil && *req.TransactionalID == "",
 		req.Version >= 3 && (req.ProducerID == -1) != (req.ProducerEpoch == -1):
 		resp.ErrorCode = c.fail(codeInvalidRequest)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
 // OffsetForLeaderEpoch (23): versions 2-4.
@@ -40,6 +41,9 @@ func handleEpochEnd(c *conn, r kmsg.Request) kmsg.Response {
 			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
 			part, e := c.leaderPartition(t.Topic, p.Partition, p.CurrentLeaderEpoch)
+			if !c.wr.grant.allows(access.Topic, t.Topic) {
+				e = codeTopicDenied
+			}
 			if e == codeNone && !settled(part) {
 				if _, err := part.Latest(ctx); err != nil || !settled(part) {
 					e = codeOffsetNotAvailable

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
 // DescribeConfigs (32): versions 1-4.
@@ -45,7 +46,11 @@ func handleDescribeConfigs(c *conn, r kmsg.Request) kmsg.Response {
 		}
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = q.ResourceType, q.ResourceName
-		entries, err := configsOf(c.srv.cfg.Backend, int8(q.ResourceType), q.ResourceName)
+		var entries []ConfigEntry
+		err := c.wr.grant.onResource(resource{int8(q.ResourceType), q.ResourceName})
+		if err == nil {
+			entries, err = configsOf(c.srv.cfg.Backend, int8(q.ResourceType), q.ResourceName)
+		}
 		rr.ErrorCode, rr.ErrorMessage = c.fail(codeOf(err)), message(err)
 		for j := range entries {
 			if len(q.ConfigNames) == 0 || slices.Contains(q.ConfigNames, entries[j].Name) {
@@ -55,6 +60,19 @@ func handleDescribeConfigs(c *conn, r kmsg.Request) kmsg.Response {
 		resp.Resources = append(resp.Resources, rr)
 	}
 	return resp
+}
+
+// onResource returns an error unless the request may use the configs of a resource.
+func (g *grant) onResource(r resource) error {
+	switch {
+	case r.kind == resourceTopic && !g.allows(access.Topic, r.name):
+		return errTopicDenied
+	case r.kind == resourceGroup && !g.allows(access.Group, r.name):
+		return errGroupDenied
+	case r.kind != resourceTopic && r.kind != resourceGroup:
+		return g.onCluster()
+	}
+	return nil
 }
 
 func configsOf(b Backend, kind int8, name string) ([]ConfigEntry, error) {

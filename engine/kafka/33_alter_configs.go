@@ -37,8 +37,7 @@ func handleAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 			ops[j] = ConfigOp{Name: q.Configs[j].Name, Op: opSet, Value: q.Configs[j].Value}
 		}
 		on := resource{int8(q.ResourceType), q.ResourceName}
-		err := on.alter(ctx, c.srv.cfg.Backend, append(ops, on.deleteOthers(c.srv.cfg.Backend, ops)...), times[on],
-			req.ValidateOnly)
+		err := on.alter(ctx, c, append(ops, on.deleteOthers(c.srv.cfg.Backend, ops)...), times[on], req.ValidateOnly)
 		rr.ErrorCode, rr.ErrorMessage = c.fail(codeOf(err)), message(err)
 		resp.Resources = append(resp.Resources, rr)
 	}

@@ -16,6 +16,10 @@ var shapeDescribeLogDirs = []field{nullArray(is(kindString), list(kindI32))}
 func handleDescribeLogDirs(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DescribeLogDirsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
+	if err := c.wr.grant.onCluster(); err != nil {
+		resp.ErrorCode, _ = c.failure(err)
+		return resp
+	}
 	b := c.srv.cfg.Backend
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir, dir.UsableBytes = b.DataDir()

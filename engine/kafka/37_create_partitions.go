@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
 // CreatePartitions (37): versions 0-3.
@@ -38,6 +39,8 @@ func handleCreatePartitions(c *conn, r kmsg.Request) kmsg.Response {
 		var err error
 		if repeated[t.Topic] {
 			err = fmt.Errorf("%w: topic %q is listed more than once", ErrInvalidRequest, t.Topic)
+		} else if !c.wr.grant.allows(access.Topic, t.Topic) {
+			err = errTopicDenied
 		} else {
 			err = c.srv.cfg.Backend.CreatePartitions(ctx, t.Topic, t.Count, to, req.ValidateOnly)
 		}

@@ -40,7 +40,11 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 		slices.ContainsFunc(req.Topics, named) {
 		resp.ErrorCode = c.fail(codeInvalidRequest)
 	}
-	all := req.Topics == nil
+	denied := c.wr.grant.onCluster()
+	if denied != nil {
+		resp.ErrorCode, _ = c.failure(denied)
+	}
+	all := req.Topics == nil && denied == nil
 	topics := req.Topics
 	if all {
 		topics = allPartitions(c.srv.cfg.Backend)
@@ -50,7 +54,10 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 		rt := kmsg.NewElectLeadersResponseTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
-			err := c.elect(ctx, req.ElectionType, t.Topic, ids.Partition(p))
+			err := denied
+			if err == nil {
+				err = c.elect(ctx, req.ElectionType, t.Topic, ids.Partition(p))
+			}
 			e := codeOf(err)
 			if all && e == codeElectionNotNeeded {
 				continue

@@ -39,7 +39,7 @@ func handleIncrementalAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 			ops[j] = ConfigOp{Name: q.Configs[j].Name, Op: int8(q.Configs[j].Op), Value: q.Configs[j].Value}
 		}
 		on := resource{int8(q.ResourceType), q.ResourceName}
-		err := on.alter(ctx, c.srv.cfg.Backend, ops, times[on], req.ValidateOnly)
+		err := on.alter(ctx, c, ops, times[on], req.ValidateOnly)
 		rr.ErrorCode, rr.ErrorMessage = c.fail(codeOf(err)), message(err)
 		resp.Resources = append(resp.Resources, rr)
 	}
@@ -53,7 +53,10 @@ type resource struct {
 }
 
 // alter applies the config changes to the resource. The integer argument is how often the request lists the resource.
-func (r resource) alter(ctx context.Context, b Backend, ops []ConfigOp, times int, validate bool) error {
+func (r resource) alter(ctx context.Context, c *conn, ops []ConfigOp, times int, validate bool) error {
+	if err := c.wr.grant.onResource(r); err != nil {
+		return err
+	}
 	if times > 1 {
 		return fmt.Errorf("%w: resource %q is listed more than once", ErrInvalidRequest, r.name)
 	}
@@ -70,7 +73,7 @@ func (r resource) alter(ctx context.Context, b Backend, ops []ConfigOp, times in
 	if len(names) < len(ops) {
 		return fmt.Errorf("%w: a config key is listed more than once", ErrInvalidRequest)
 	}
-	switch r.kind {
+	switch b := c.srv.cfg.Backend; r.kind {
 	case resourceTopic:
 		if r.name == "" {
 			return fmt.Errorf("%w: the topic name is empty; set defaults for all topics as broker configs",

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -32,6 +33,8 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	known := b.Cluster().Brokers
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	keep := req.Version >= 1 && !req.AllowReplicationFactorChange
+	denied := c.wr.grant.onCluster()
+	resp.ErrorCode, resp.ErrorMessage = c.failure(denied)
 	var errs []error
 	var ask []Reassignment
 	var slot []int // for each reassignment sent to the backend, the index of its result in errs
@@ -39,7 +42,7 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 		t := &req.Topics[i]
 		for j := range t.Partitions {
 			r, err := reassignment(b, known, t.Topic, &t.Partitions[j], keep)
-			if err == nil {
+			if err = cmp.Or(denied, err); err == nil {
 				ask, slot = append(ask, r), append(slot, len(errs))
 			}
 			errs = append(errs, err)

@@ -16,6 +16,10 @@ var shapeListReassignments = []field{
 func handleListReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ListPartitionReassignmentsRequest)
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
+	if err := c.wr.grant.onCluster(); err != nil {
+		resp.ErrorCode, resp.ErrorMessage = c.failure(err)
+		return resp
+	}
 	b := c.srv.cfg.Backend
 	if req.Topics == nil {
 		for _, t := range b.Topics() {

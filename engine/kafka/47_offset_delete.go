@@ -11,10 +11,21 @@ func handleOffsetDelete(c *conn, r kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	s, e := c.shard(req.Group)
 	resp.ErrorCode = e
+	var denied []kmsg.OffsetDeleteRequestTopic
 	if e == 0 {
 		ctx, cancel := c.deadline(-1)
 		defer cancel()
+		req.Topics, denied = splitTopics(&c.wr.grant, req.Topics,
+			func(t *kmsg.OffsetDeleteRequestTopic) string { return t.Topic })
 		resp = s.DeleteOffsets(ctx, req)
+	}
+	for i := 0; i < len(denied) && resp.ErrorCode == 0; i++ {
+		rt := kmsg.OffsetDeleteResponseTopic{Topic: denied[i].Topic}
+		for _, p := range denied[i].Partitions {
+			rt.Partitions = append(rt.Partitions,
+				kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: c.fail(codeTopicDenied)})
+		}
+		resp.Topics = append(resp.Topics, rt)
 	}
 	c.countError(resp.ErrorCode)
 	return resp

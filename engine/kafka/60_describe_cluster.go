@@ -1,13 +1,17 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
+)
 
 // DescribeCluster (60): versions 0-2.
 //
 // Behaviour follows KafkaApis.handleDescribeCluster of Kafka 4.0. The response has the cluster id, the controller and
-// the brokers. A client may ask for its authorized operations, and always gets all operations. From version 2, it may
-// also ask for the fenced brokers. A request for controller endpoints is MISMATCHED_ENDPOINT_TYPE, and an unknown
-// endpoint type is UNSUPPORTED_ENDPOINT_TYPE.
+// the brokers. A client may ask for its authorized operations. From version 2, it may also ask for the fenced brokers.
+// A request for controller endpoints is MISMATCHED_ENDPOINT_TYPE, and an unknown endpoint type is
+// UNSUPPORTED_ENDPOINT_TYPE.
 var shapeDescribeCluster = []field{is(kindI8), is(kindI8).from(1), is(kindI8).from(2)}
 
 // Endpoint types. Source: KIP-919.
@@ -21,7 +25,7 @@ func handleDescribeCluster(c *conn, r kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	resp.ClusterAuthorizedOperations = noOperations
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = clusterOperations
+		resp.ClusterAuthorizedOperations = c.wr.grant.operations(access.Cluster, access.ClusterName)
 	}
 	switch {
 	case req.Version == 0 || req.EndpointType == endpointBrokers:
@@ -32,7 +36,7 @@ func handleDescribeCluster(c *conn, r kmsg.Request) kmsg.Response {
 		resp.ErrorCode = c.fail(codeEndpointUnsupported)
 		return resp
 	}
-	cl := c.srv.cfg.Backend.Cluster()
+	cl := c.cluster()
 	resp.EndpointType = endpointBrokers
 	resp.ClusterID, resp.ControllerID = cl.ID, orNone(cl.Controller)
 	for _, b := range cl.Brokers {

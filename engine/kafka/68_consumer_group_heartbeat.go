@@ -1,9 +1,16 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
+)
 
 // ConsumerGroupHeartbeat (68): versions 0-1. The response is sent once a quorum has stored the changes that the
-// heartbeat caused. See coordinator/consumer.go.
+// heartbeat caused. See coordinator/consumer.go. Subscribing to a forbidden topic by name is
+// TOPIC_AUTHORIZATION_FAILED. A regular expression does not match forbidden topics.
 var shapeConsumerGroupHeartbeat = []field{
 	is(kindString), is(kindString), is(kindI32), is(kindNullString), is(kindNullString), is(kindI32),
 	nullList(kindString), is(kindNullString).from(1), is(kindNullString),
@@ -14,6 +21,10 @@ func handleConsumerGroupHeartbeat(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ConsumerGroupHeartbeatRequest)
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	s, e := c.shard(req.Group)
+	forbidden := func(topic string) bool { return !c.wr.grant.allows(access.Topic, topic) }
+	if e != int16(codeGroupDenied) && slices.ContainsFunc(req.SubscribedTopicNames, forbidden) {
+		e = int16(codeTopicDenied)
+	}
 	resp.ErrorCode = e
 	if e == 0 {
 		ctx, cancel := c.deadline(-1)

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
 )
 
 // DescribeTopicPartitions (75): version 0.
@@ -33,7 +35,9 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	if len(names) == 0 {
 		for _, t := range c.srv.cfg.Backend.Topics() {
-			names = append(names, t.Name)
+			if c.wr.grant.shows(access.Topic, t.Name) {
+				names = append(names, t.Name)
+			}
 		}
 	}
 	slices.Sort(names)
@@ -72,7 +76,12 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 func (c *conn) describeTopic(name string, from int32, limit int) (out kmsg.DescribeTopicPartitionsResponseTopic,
 	whole bool) {
 	out = kmsg.NewDescribeTopicPartitionsResponseTopic()
-	out.Topic, out.AuthorizedOperations = &name, topicOperations
+	out.Topic = &name
+	if !c.wr.grant.allows(access.Topic, name) {
+		out.ErrorCode = c.fail(codeTopicDenied)
+		return out, true
+	}
+	out.AuthorizedOperations = c.wr.grant.operations(access.Topic, name)
 	t, ok := c.srv.cfg.Backend.Topic(name)
 	if !validTopicName(name) {
 		out.ErrorCode = c.fail(codeInvalidTopic)

@@ -68,6 +68,13 @@ func requestsForDisabled() []kmsg.Request {
 		&kmsg.DescribeDelegationTokenRequest{Owners: []kmsg.DescribeDelegationTokenRequestOwner{{PrincipalName: "a"}}},
 		&kmsg.DescribeClientQuotasRequest{Components: []kmsg.DescribeClientQuotasRequestComponent{{Match: str("a")}}},
 		&kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "a"}}},
+		&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
+			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: str("a")}},
+			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1000}}}}},
+		&kmsg.AlterUserSCRAMCredentialsRequest{
+			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "a", Mechanism: 1}},
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+				{Name: "b", Mechanism: 2, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")}}},
 		&kmsg.ListTransactionsRequest{StateFilters: []string{"Empty"}, ProducerIDFilters: []int64{1}},
 	}
 }
@@ -242,7 +249,7 @@ func TestApiVersions(t *testing.T) {
 	}
 	req.Version = 0
 	resp = parse(t, req, b).(*kmsg.ApiVersionsResponse)
-	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 45 {
+	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 47 {
 		t.Errorf("unknown version: %+v", resp)
 	}
 }

@@ -122,6 +122,8 @@ type Broker struct {
 	Fenced bool
 	// Draining is true if the broker accepts no new data because its disk is full or it is about to leave the cluster.
 	Draining bool
+	// Listeners holds the addresses of the broker's named listeners, as NAME://host:port,… It may be empty.
+	Listeners string
 }
 
 // Topic describes a topic and its partitions, which are ordered by index.

@@ -24,6 +24,10 @@ var closeCauses = [reasonCount]string{
 	closedUnacked:   "a Produce with acks=0 failed",
 	closedLimit:     "there are too many connections; see limits.connections_max",
 	closedHandshake: "the TLS handshake failed",
+
+	closedNotLoggedIn:  "the client sent a request without logging in; this listener requires SASL",
+	closedLoginTimeout: "the client did not finish its TLS handshake or its login in time",
+	closedSessionEnded: "the session or the client's certificate has expired, or the user was deleted",
 }
 
 // closeLog logs why the broker closed connections. It is rate-limited, so a client that reconnects in a loop cannot

@@ -23,7 +23,11 @@ const (
 	codeInconsistentProtocol    code = 23
 	codeInvalidGroup            code = 24
 	codeRebalancing             code = 27
+	codeTopicDenied             code = 29
+	codeGroupDenied             code = 30
+	codeClusterDenied           code = 31
 	codeInvalidTimestamp        code = 32
+	codeUnsupportedMechanism    code = 33
 	codeIllegalSASLState        code = 34
 	codeUnsupportedVersion      code = 35
 	codeTopicExists             code = 36
@@ -36,10 +40,13 @@ const (
 	codeOutOfOrderSequence      code = 45
 	codeInvalidProdEpoch        code = 47
 	codeInvalidTxnState         code = 48
+	codeTransactionDenied       code = 53
 	codeSecurityDisabled        code = 54
 	codeKafkaStorage            code = 56
+	codeLoginFailed             code = 58
 	codeTokenNotAllowed         code = 64
 	codeSessionNotFound         code = 70
+	codeListenerNotFound        code = 72
 	codeFencedEpoch             code = 74
 	codeUnknownEpoch            code = 75
 	codeUnsupportedCodec        code = 76
@@ -51,6 +58,7 @@ const (
 	codeInvalidRecord           code = 87
 	codeResourceNotFound        code = 91
 	codeDuplicateResource       code = 92
+	codeBadCredential           code = 93
 	codeUnknownTopicID          code = 100
 	codeBrokerNotRegistered     code = 102
 	codeEndpointMismatch        code = 114

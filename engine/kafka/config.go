@@ -7,16 +7,28 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
+	"slices"
 	"time"
+
+	"dyno/internal/access"
 )
 
 // Config configures Serve. A field left at zero gets the default that its comment gives in parentheses.
 type Config struct {
-	Listener net.Listener // required; Serve owns and closes it
+	Listener net.Listener // required unless Endpoints is set; Serve owns and closes it
 	Backend  Backend      // required
 	Groups   Groups       // if nil, the consumer group APIs return errors
-	TLS      *tls.Config  // if nil, connections are plaintext
+	TLS      *tls.Config  // if nil, the connections of Listener are plaintext
 	Log      *slog.Logger // receives a line when the broker closes a connection; may be nil
+
+	// Endpoints lists further listeners, which Serve also owns and closes.
+	Endpoints []Endpoint
+	// Guard authenticates, authorizes and throttles the clients. If it is set, Backend must be an AccessBackend. By
+	// default there are no users, ACLs or quotas.
+	Guard *access.Guard
+	// LoginTimeout is the time allowed for the TLS handshake and the login (10 s, or FrameTimeout if that is shorter).
+	// SessionLifetime is how long a SASL login stays valid (connections.max.reauth.ms). By default it never expires.
+	LoginTimeout, SessionLifetime time.Duration
 
 	// FrameBytesMax limits the size of a Produce frame (socket.request.max.bytes, 100 MiB). PlainFrameBytesMax limits
 	// the frames of other requests (2 MiB), because these requests use many times their frame size in memory once
@@ -101,6 +113,11 @@ func (c *Config) setDefaults() {
 	def(&c.RequestTimeout, 30*time.Second)
 	def(&c.TimeoutMax, 5*time.Minute)
 	def(&c.DrainTimeout, 5*time.Second)
+	def(&c.LoginTimeout, min(10*time.Second, c.FrameTimeout))
+	c.Endpoints = slices.Clone(c.Endpoints)
+	if c.Listener != nil {
+		c.Endpoints = slices.Insert(c.Endpoints, 0, Endpoint{Name: DefaultListener, Listener: c.Listener, TLS: c.TLS})
+	}
 	if c.NowMS == nil {
 		c.NowMS = func() int64 { return time.Now().UnixMilli() }
 	}
@@ -114,11 +131,14 @@ func def[T comparable](v *T, d T) {
 }
 
 func (c *Config) validate() error {
+	_, hasAccess := c.Backend.(AccessBackend)
 	switch {
-	case c.Listener == nil:
+	case len(c.Endpoints) == 0 || slices.ContainsFunc(c.Endpoints, func(e Endpoint) bool { return e.Listener == nil }):
 		return fmt.Errorf("%w: Listener is nil", ErrConfig)
 	case c.Backend == nil:
 		return fmt.Errorf("%w: Backend is nil", ErrConfig)
+	case c.Guard != nil && !hasAccess:
+		return fmt.Errorf("%w: Guard is set, but Backend is not an AccessBackend", ErrConfig)
 	case c.FrameBytesMax < 1<<10 || c.FrameBytesMax > 1<<30:
 		return fmt.Errorf("%w: FrameBytesMax %d is not between 1 KiB and 1 GiB", ErrConfig, c.FrameBytesMax)
 	case c.PlainFrameBytesMax < 1<<10 || c.PlainFrameBytesMax > c.FrameBytesMax:
@@ -133,7 +153,7 @@ func (c *Config) validate() error {
 		c.ConnectionsMax < 1 || c.DecodersMax < 1 || c.UnsentBytesMax < 0:
 		return fmt.Errorf("%w: a limit is negative", ErrConfig)
 	case c.IdleTimeout < 0 || c.FrameTimeout < 0 || c.WriteTimeout < 0 || c.RequestTimeout < 0 ||
-		c.TimeoutMax < 0 || c.DrainTimeout < 0 || c.StallTimeout < 0:
+		c.TimeoutMax < 0 || c.DrainTimeout < 0 || c.StallTimeout < 0 || c.LoginTimeout < 0 || c.SessionLifetime < 0:
 		return fmt.Errorf("%w: a timeout is negative", ErrConfig)
 	}
 	return nil

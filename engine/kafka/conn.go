@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -10,6 +9,9 @@ import (
 	"runtime/pprof"
 	"sync/atomic"
 	"time"
+
+	"dyno/internal/access"
+	"dyno/internal/tlsconn"
 )
 
 // conn is one client connection. It has a reader goroutine and a writer goroutine.
@@ -27,6 +29,11 @@ import (
 type conn struct {
 	srv *Server
 	nc  net.Conn
+
+	endpoint    *Endpoint
+	who         atomic.Pointer[access.Identity] // anonymous until the client has logged in
+	wait        loginWait
+	pausedUntil atomic.Int64 // when the throttle time ends, measured from server start; 0 if there is none
 
 	ring *ring
 	eof  chan struct{} // closed when the reader exits; this ends any waiting Fetch
@@ -55,6 +62,7 @@ type conn struct {
 		taken    int           // bytes of the main memory budget reserved for the incomplete frame
 		claimed  int           // bytes counted against PartialBytesMax for the incomplete frame
 		refused  []byte        // the frame that could not be decoded
+		session  session
 	}
 	wr struct { // only the writer goroutine uses these fields
 		out
@@ -65,15 +73,20 @@ type conn struct {
 		deadline time.Duration // the socket's current write deadline
 		step     net.Buffers   // the buffers of the write in progress
 		client   string        // client id of the request that is being answered
+		grant    grant         // the rights for the request that is being answered
 	}
 }
 
-func newConn(s *Server, nc net.Conn) *conn {
+func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 	c := &conn{
-		srv: s, nc: s.wrap(nc),
+		srv: s, nc: nc, endpoint: e,
 		ring: newRing(s.cfg.InflightMax, s.cfg.InflightBytesMax),
 		eof:  make(chan struct{}), dead: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
+	if e.TLS != nil {
+		c.nc = tlsconn.Server(nc, e.TLS)
+	}
+	c.who.Store(&access.Identity{User: access.Anonymous, Host: access.HostOf(nc.RemoteAddr().String())})
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.rd.slab = slab{size: slabBytesMin, max: s.cfg.SlabBytes}
 	c.rd.room = make(chan struct{}, 1)
@@ -119,7 +132,7 @@ func (c *conn) isQuiet() bool {
 // client cannot know that the broker never read the request, so it must back off before retrying. After a reset the
 // write fails, and the client reconnects immediately.
 func reset(nc net.Conn) {
-	if t, ok := nc.(*tls.Conn); ok {
+	if t, ok := nc.(*tlsconn.Conn); ok {
 		nc = t.NetConn()
 	}
 	if t, ok := nc.(*net.TCPConn); ok {
@@ -142,6 +155,7 @@ func (c *conn) read() {
 	defer func() {
 		c.srv.budget.release(int64(c.rd.taken))
 		c.srv.partial.release(int64(c.rd.claimed))
+		c.endLoginWait()
 		close(c.eof)
 		c.ring.close()
 	}()
@@ -151,7 +165,7 @@ func (c *conn) read() {
 	for {
 		served := false
 		for ; ; served = true {
-			f, ok, err := c.rd.frame(c.srv.limit)
+			f, ok, err := c.rd.frame(c.limit)
 			if err != nil {
 				c.closeFor(frameCloseReason(err))
 				return
@@ -159,9 +173,10 @@ func (c *conn) read() {
 			if !ok {
 				break
 			}
-			if !c.request(f) {
+			if !c.request(f) || !c.bareLogin() {
 				return
 			}
+			c.pause()
 		}
 		if served {
 			c.rd.begun = c.srv.now() // start the next frame's timeout only after the earlier frames are handled
@@ -170,21 +185,6 @@ func (c *conn) read() {
 			return
 		}
 	}
-}
-
-// handshake performs the TLS handshake, which must complete within FrameTimeout.
-func (c *conn) handshake() bool {
-	t, ok := c.nc.(*tls.Conn)
-	if !ok {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, c.srv.cfg.FrameTimeout)
-	defer cancel()
-	if err := t.HandshakeContext(ctx); err != nil {
-		c.closeFor(closedHandshake)
-		return false
-	}
-	return true
 }
 
 const groupFrameBytesMax = 16 << 20
@@ -208,6 +208,8 @@ func frameCloseReason(err error) reason {
 	switch {
 	case errors.Is(err, errNotServed):
 		return closedVersion
+	case errors.Is(err, errNotLoggedIn):
+		return closedNotLoggedIn
 	case errors.Is(err, errFrameTooLarge):
 		return closedTooLarge
 	}

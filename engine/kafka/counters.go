@@ -8,22 +8,27 @@ type reason uint8
 const (
 	closedByClient reason = iota
 	closedIdle
-	closedSlow      // a frame did not arrive completely in time
-	closedTooLarge  // a frame exceeded its size limit
-	closedGarbage   // the client sent another protocol or an undecodable request
-	closedVersion   // unsupported API key or version
-	closedNoReader  // the client did not read its responses in time
-	closedUnacked   // a Produce with acks=0 failed
-	closedLimit     // too many connections
-	closedNetwork   // read or write error
-	closedDrain     // the server shut down
-	closedHandshake // the TLS handshake failed
+	closedSlow        // a frame did not arrive completely in time
+	closedTooLarge    // a frame exceeded its size limit
+	closedGarbage     // the client sent another protocol or an undecodable request
+	closedVersion     // unsupported API key or version
+	closedNoReader    // the client did not read its responses in time
+	closedUnacked     // a Produce with acks=0 failed
+	closedLimit       // too many connections
+	closedNetwork     // read or write error
+	closedDrain       // the server shut down
+	closedHandshake   // the TLS handshake failed
+	closedNotLoggedIn // a request arrived before the login
+	closedLoginFailed
+	closedLoginTimeout
+	closedSessionEnded // the session or the certificate expired, or the user was deleted
 	reasonCount
 )
 
 var reasonNames = [reasonCount]string{
 	"client", "idle", "slow_frame", "frame_too_large", "garbage", "unsupported_version",
 	"replies_not_read", "acks0_error", "connection_limit", "network", "drain", "tls_handshake",
+	"not_logged_in", "login_failed", "login_timeout", "session_ended",
 }
 
 // counters holds the live values from which Server.Snapshot builds a Stats.

@@ -1,4 +1,4 @@
-// Package kafka implements the server side of the Kafka protocol: a listener, its connections, and one file per API,
+// Package kafka implements the server side of the Kafka protocol: listeners, their connections, and one file per API,
 // named after the API key.
 //
 // The package knows nothing about Raft, logs, files or metadata. It reaches the node through the Backend and Partition
@@ -27,8 +27,14 @@
 // runs a call when the call reaches the head of the ring, so a waiting Fetch delays only the later responses on its own
 // connection.
 //
+// # Security
+//
+// A listener (endpoint.go) may require TLS and a SASL login, which the reader runs (login.go). permissions.go names the
+// permission of each API, and throttle.go applies quotas. Package access makes the decisions.
+//
 // # Invariants
 //
+//   - A request has no effect on a resource, and reveals nothing about it, unless the client has the permission.
 //   - A request has no effect until it has been decoded completely.
 //   - Every Backend error becomes a non-zero Kafka code, and only errors.go does this mapping.
 //   - A batch is not copied between read(2) and the log, except as described in slab.go. The log owns the bytes once
@@ -37,8 +43,8 @@
 //     stops reading from the connection, so TCP backpressure slows the client. A client that violates the protocol or
 //     misses a deadline is disconnected.
 //   - A connection has two goroutines, which Server owns and Close waits for. Only the ListOffsets handler starts more
-//     goroutines, at most listOffsetsConcurrency at a time, and it waits for them. Server itself has one goroutine that
-//     accepts connections. During Close, another goroutine waits for the connections to end.
+//     goroutines, at most listOffsetsConcurrency at a time, and it waits for them. Server itself has one goroutine for
+//     each listener. During Close, another goroutine waits for the connections to end.
 //
 // A batch counts against the limits for as long as it is in memory, even after its client has disconnected. All clients
 // share the limits. A partition that cannot commit therefore leaves less room for every client, until the partition's
@@ -46,8 +52,8 @@
 //
 // # Adding an API
 //
-// A new API needs a row in the table in versions.go, and a file named after its key. The file contains the request's
-// field layout (its shape) and a handler. CONTRIBUTING.md lists the steps.
+// A new API needs a row in versions.go, a row in permissions.go, and a file named after its key. The file contains the
+// request's field layout (its shape) and a handler. CONTRIBUTING.md lists the steps.
 //
 // Read next: 00_produce.go (the hot path in pseudo-code), conn.go, then versions.go for the table of APIs.
 package kafka

@@ -7,6 +7,7 @@ import (
 
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/access"
 )
 
 // Errors that a Backend returns. It may also return errors of the packages replica and partition.
@@ -93,6 +94,17 @@ var errorCodes = []struct {
 	{ErrPreferredNotAvailable, codePreferredUnavailable},
 	{ErrEligibleNotAvailable, codeEligibleUnavailable},
 
+	{errTopicDenied, codeTopicDenied},
+	{errGroupDenied, codeGroupDenied},
+	{errClusterDenied, codeClusterDenied},
+	{errAuthorizationOff, codeSecurityDisabled},
+	{errNoCredential, codeResourceNotFound},
+	{errUserRepeated, codeDuplicateResource},
+	{errBadCredential, codeBadCredential},
+	{errBadMechanism, codeUnsupportedMechanism},
+	{errEntityType, codeUnsupportedVersion},
+	{access.ErrInvalid, codeInvalidRequest},
+
 	{context.DeadlineExceeded, codeRequestTimedOut},
 	{context.Canceled, codeRequestTimedOut},
 	{os.ErrDeadlineExceeded, codeRequestTimedOut},
@@ -114,6 +126,9 @@ func codeOfTopic(err error, byID bool) code {
 	}
 	return codeOf(err)
 }
+
+// failure counts an error, which may be nil, and returns its code and message for a response.
+func (c *conn) failure(err error) (int16, *string) { return c.fail(codeOf(err)), message(err) }
 
 // message returns the text for a response's error message field, or nil if err is nil.
 func message(err error) *string {

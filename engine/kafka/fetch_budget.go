@@ -41,6 +41,7 @@ func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 		if f.noBudget = !c.reserveFetch(n, end); f.noBudget {
 			n = 0
 		}
+		c.authorizeFetch(f) // an ACL may have been deleted during the wait
 	}
 	bytes, failed = f.read()
 	c.wr.fetched = int64(bytes)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
 )
 
 // fuzzConn returns a connection without a socket. It accepts requests and sends no responses.
@@ -18,8 +20,12 @@ func fuzzConn(n *fakeNode) *conn {
 		searchDecoders: make(semaphore, 1)}
 	s.cfg.setDefaults()
 	s.budget.max, s.acks0.max = s.cfg.BrokerBytesMax, s.cfg.Acks0BytesMax
-	return &conn{srv: s, ring: newRing(4, 1<<30), wake: make(chan struct{}, 1), dead: make(chan struct{}),
-		eof: make(chan struct{})}
+	s.setGuard()
+	s.cfg.Endpoints = []Endpoint{{Name: DefaultListener}}
+	c := &conn{srv: s, endpoint: &s.cfg.Endpoints[0], ring: newRing(4, 1<<30), wake: make(chan struct{}, 1),
+		dead: make(chan struct{}), eof: make(chan struct{})}
+	c.who.Store(&access.Identity{User: access.Anonymous})
+	return c
 }
 
 // FuzzRequest handles arbitrary bytes as one frame. The frame must be answered or rejected without a panic, using

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dyno/engine/coordinator"
+	"dyno/internal/access"
 )
 
 // Groups locates the coordinators of consumer groups. It is safe for concurrent use.
@@ -20,8 +21,12 @@ type Groups interface {
 	Shards() ([]*coordinator.Shard, error)
 }
 
-// shard returns the coordinator shard on this node that manages a group, or a Kafka error code.
+// shard returns the coordinator shard on this node that manages a group, or a Kafka error code. It checks the
+// permission that the current request needs on the group.
 func (c *conn) shard(group string) (*coordinator.Shard, int16) {
+	if !c.wr.grant.allows(access.Group, group) {
+		return nil, int16(codeGroupDenied)
+	}
 	if c.srv.cfg.Groups == nil {
 		return nil, int16(codeNotCoordinator)
 	}
@@ -38,5 +43,9 @@ func (c *conn) client() coordinator.Client {
 	if err != nil {
 		host = c.nc.RemoteAddr().String()
 	}
-	return coordinator.Client{ID: c.wr.client, Host: "/" + host}
+	client := coordinator.Client{ID: c.wr.client, Host: "/" + host}
+	if c.srv.cfg.Guard.Checks() {
+		client.User = c.who.Load().User
+	}
+	return client
 }

@@ -59,14 +59,14 @@ func (l *leaders) tag(o *out, number uint32, at leaderAt) {
 
 // encode writes the tagged fields that end the response. If the response names any leader, they include the leaders'
 // addresses (NodeEndpoints).
-func (l *leaders) encode(o *out, flexible bool, b Backend) {
+func (l *leaders) encode(o *out, flexible bool, c *conn) {
 	if len(l.nodes) == 0 {
 		o.tags(flexible)
 		return
 	}
 	var body []byte
 	n := 0
-	for _, br := range b.Cluster().Brokers {
+	for _, br := range c.cluster().Brokers {
 		if slices.Contains(l.nodes, br.ID) {
 			body = appendEndpoint(body, br)
 			n++

@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"strings"
 	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
 )
 
 // header is a decoded Kafka request header (header version 1 or 2).
@@ -62,6 +65,10 @@ type call struct {
 	client string // client id from the header
 	req    kmsg.Request
 	fetch  *fetch // the decoded request if it is a Fetch; req is nil in that case
+
+	// The reader goroutine answers the requests of a login itself. It stores the response, or a whole bare frame.
+	resp kmsg.Response
+	bare []byte
 }
 
 // These factors estimate a decoded request's memory as a multiple of its frame size. A list element takes as little as
@@ -93,6 +100,12 @@ func weight(head []byte, n int) int {
 // that it no longer refers to the read buffer, and is queued for the writer. The method returns false if the connection
 // must close.
 func (c *conn) request(f []byte) bool {
+	c.pause()
+	if !c.sessionValid(int16(binary.BigEndian.Uint16(f))) {
+		c.rd.refused = f
+		c.closeFor(closedSessionEnded)
+		return false
+	}
 	bytes := weight(f, len(f))
 	if !c.admit(bytes) {
 		c.closeFor(closedDrain)
@@ -105,10 +118,14 @@ func (c *conn) request(f []byte) bool {
 	case h.key == keyProduce:
 		if e.prod, ok = c.produce(h, body, bytes); ok {
 			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // counted until the response is written
+			e.prod.throttleMS = c.throttle(c.quotaOf(access.ProduceRate, f), len(f))
 		}
 	case h.key == keyFetch:
 		e.call = &call{header: h}
-		e.call.fetch, ok = parseFetch(h, body, c.srv.cfg.RequestPartitionsMax)
+		if e.call.fetch, ok = parseFetch(h, body, c.srv.cfg.RequestPartitionsMax); ok {
+			q := c.quotaOf(access.FetchRate, f)
+			e.call.fetch.quota = quota{q.Quota, strings.Clone(q.client)}
+		}
 	default:
 		e.call = &call{header: h, client: clientOf(f)}
 		if e.call.req, ok = decode(h, body); ok {
@@ -122,8 +139,11 @@ func (c *conn) request(f []byte) bool {
 		return false
 	}
 	c.srv.count.requests[h.key].Add(1)
+	if h.key == keySASLHandshake || h.key == keySASLAuthenticate {
+		ok = c.login(e.call)
+	}
 	c.enqueue(e)
-	return true
+	return ok
 }
 
 // decode checks a request against its API's field layout, and then decodes it with kmsg.
@@ -138,7 +158,7 @@ func decode(h header, body []byte) (kmsg.Request, bool) {
 	if !ok {
 		return nil, false
 	}
-	if h.key == keyJoinGroup || h.key == keySyncGroup {
+	if h.key == keyJoinGroup || h.key == keySyncGroup || h.key == keyAlterUsers {
 		body = bytes.Clone(body) // kmsg copies strings, but its byte slices would alias the read buffer
 	}
 	return req, req.ReadFrom(body) == nil
@@ -147,12 +167,19 @@ func decode(h header, body []byte) (kmsg.Request, bool) {
 // run executes a queued request and writes its response to the output buffer. It runs on the writer goroutine and may
 // block.
 func (c *conn) run(k *call) {
-	if k.fetch != nil {
+	resp := k.resp
+	switch {
+	case k.fetch != nil:
 		c.runFetch(k)
 		return
+	case k.bare != nil:
+		c.wr.ref(k.bare)
+		return
+	case resp == nil:
+		c.wr.client, c.wr.grant = k.client, c.grant(k.key)
+		resp = apis[k.key].handle(c, k.req)
+		c.wr.grant.Rights = access.Rights{} // An idle connection must not keep old ACLs in memory.
 	}
-	c.wr.client = k.client
-	resp := apis[k.key].handle(c, k.req)
 	// ApiVersions always uses the non-flexible header, so that a client can read the response before it knows the
 	// broker's versions (KIP-511).
 	c.wr.begin(k.correlation, resp.IsFlexible() && k.key != keyApiVersions)

@@ -1,23 +1,30 @@
 package kafka
 
 import (
+	"cmp"
+	linked "container/list"
 	"context"
-	"crypto/tls"
 	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
-// Server serves the Kafka protocol on one listener. It owns one goroutine that accepts connections, and two goroutines
-// per connection.
+// Server serves the Kafka protocol. It owns one goroutine for each listener, which accepts connections, and two
+// goroutines for each connection.
 type Server struct {
 	cfg             Config
 	self            ids.NodeID
+	policies        AccessBackend
 	budget          budget    // memory budget for all requests
 	fetches         budget    // memory budget for Fetch responses
 	acks0           budget    // memory budget for acks=0 requests, which also count against the main budget
@@ -38,18 +45,18 @@ type Server struct {
 	mu     sync.Mutex
 	conns  map[*conn]struct{} // guarded by mu
 	closed bool               // guarded by mu
-	once   sync.Once
-	err    error // result of Close
+	// loggingIn lists the connections that have not logged in yet, oldest first. It is guarded by mu.
+	loggingIn linked.List
+
+	once sync.Once
+	err  error // result of Close
 }
 
-// Serve starts serving on cfg.Listener and returns immediately. It takes ownership of the listener, even if it returns
-// an error.
+// Serve starts serving and returns immediately. It takes ownership of the listeners, even if it returns an error.
 func Serve(cfg Config) (*Server, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
-		if cfg.Listener != nil {
-			_ = cfg.Listener.Close()
-		}
+		_ = cfg.closeListeners()
 		return nil, err
 	}
 	s := &Server{cfg: cfg, self: cfg.Backend.Cluster().Self, start: time.Now(), conns: map[*conn]struct{}{}}
@@ -58,13 +65,49 @@ func Serve(cfg Config) (*Server, error) {
 	decoders := min(cfg.DecodersMax, runtime.GOMAXPROCS(0))
 	s.produceDecoders, s.searchDecoders = make(semaphore, decoders), make(semaphore, decoders)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.wg.Add(1)
-	go s.accept()
+	s.setGuard()
+	for i := range s.cfg.Endpoints {
+		s.wg.Go(func() { s.accept(&s.cfg.Endpoints[i]) })
+	}
 	return s, nil
 }
 
-// Addr returns the address that the server listens on.
-func (s *Server) Addr() net.Addr { return s.cfg.Listener.Addr() }
+// setGuard gives a server without a Guard an empty policy.
+func (s *Server) setGuard() {
+	if s.cfg.Guard != nil {
+		s.policies = s.cfg.Backend.(AccessBackend)
+		return
+	}
+	empty := &access.Policy{}
+	s.policies = noPolicies{}
+	s.cfg.Guard = access.NewGuard(access.Config{
+		Policy: func() *access.Policy { return empty }, Log: cmp.Or(s.cfg.Log, slog.New(slog.DiscardHandler))})
+}
+
+// noPolicies is the AccessBackend of a server without a Guard.
+type noPolicies struct{}
+
+func (noPolicies) CatchUp(context.Context) error        { return nil }
+func (noPolicies) TopicName(ids.TopicID) (string, bool) { return "", false }
+func (noPolicies) ChangeAccess(context.Context, access.Change) error {
+	return fmt.Errorf("%w: this broker stores no users and no quotas", ErrPolicy)
+}
+
+// closeListeners closes all listeners and returns the first error.
+func (c *Config) closeListeners() (err error) {
+	for _, e := range c.Endpoints {
+		if e.Listener == nil {
+			continue
+		}
+		if closeErr := e.Listener.Close(); !errors.Is(closeErr, net.ErrClosed) {
+			err = cmp.Or(err, closeErr)
+		}
+	}
+	return err
+}
+
+// Addr returns the address of the server's first listener.
+func (s *Server) Addr() net.Addr { return s.cfg.Endpoints[0].Listener.Addr() }
 
 // Close stops accepting connections and reading requests. It waits up to DrainTimeout for pending responses, and
 // answers long polls immediately. It then closes all connections and waits for every goroutine. The Backend must keep
@@ -72,10 +115,7 @@ func (s *Server) Addr() net.Addr { return s.cfg.Listener.Addr() }
 func (s *Server) Close() error {
 	s.once.Do(func() {
 		s.draining.Store(true)
-		s.err = s.cfg.Listener.Close()
-		if errors.Is(s.err, net.ErrClosed) {
-			s.err = nil
-		}
+		s.err = s.cfg.closeListeners()
 		s.mu.Lock()
 		s.closed = true
 		for c := range s.conns {
@@ -95,10 +135,11 @@ func (s *Server) Close() error {
 		case <-timer.C:
 			s.cancel()
 			s.mu.Lock()
-			for c := range s.conns {
+			open := slices.Collect(maps.Keys(s.conns))
+			s.mu.Unlock()
+			for _, c := range open {
 				c.kill(closedDrain)
 			}
-			s.mu.Unlock()
 			<-drained
 		}
 		s.cancel()
@@ -111,15 +152,14 @@ func (s *Server) now() time.Duration { return time.Since(s.start) }
 
 // accept runs the accept loop. As in net/http, a failed Accept (for example, out of file descriptors) is retried with
 // exponential backoff of up to a second.
-func (s *Server) accept() {
-	defer s.wg.Done()
+func (s *Server) accept(e *Endpoint) {
 	pause := 5 * time.Millisecond
 	for {
-		nc, err := s.cfg.Listener.Accept()
+		nc, err := e.Listener.Accept()
 		switch {
 		case err == nil:
 			pause = 5 * time.Millisecond
-			s.serve(nc)
+			s.serve(nc, e)
 		case s.draining.Load() || errors.Is(err, net.ErrClosed):
 			return
 		default:
@@ -134,16 +174,22 @@ func (s *Server) accept() {
 	}
 }
 
-// serve starts a connection's reader and writer goroutines. It closes the connection instead if the server has too many
-// connections.
-func (s *Server) serve(nc net.Conn) {
+// serve starts a connection's reader and writer goroutines. If the server has too many connections, it closes the
+// connection that has been logging in for the longest time, so clients that never log in cannot lock out other clients.
+// If all clients have logged in, it closes the new connection.
+func (s *Server) serve(nc net.Conn, e *Endpoint) {
 	s.count.accepted.Add(1)
 	if t, ok := nc.(*net.TCPConn); ok {
 		_ = t.SetNoDelay(true) // Go's default, set explicitly because latency depends on it
 		limitUnsent(t, s.cfg.UnsentBytesMax)
 	}
-	c := newConn(s, nc)
+	c := newConn(s, nc, e)
 	s.mu.Lock()
+	if oldest := s.loggingIn.Front(); oldest != nil && len(s.conns) >= s.cfg.ConnectionsMax {
+		evicted := s.loggingIn.Remove(oldest).(*conn)
+		delete(s.conns, evicted)
+		defer evicted.kill(closedLimit)
+	}
 	if s.closed || len(s.conns) >= s.cfg.ConnectionsMax {
 		s.mu.Unlock()
 		s.count.closed[closedLimit].Add(1)
@@ -157,6 +203,7 @@ func (s *Server) serve(nc net.Conn) {
 		return
 	}
 	s.conns[c] = struct{}{}
+	s.awaitLogin(c)
 	s.count.connections.Add(1)
 	s.wg.Add(2)
 	s.mu.Unlock()
@@ -170,12 +217,4 @@ func (s *Server) unregister(c *conn) {
 	delete(s.conns, c)
 	s.mu.Unlock()
 	s.count.connections.Add(-1)
-}
-
-// wrap wraps a connection in TLS if TLS is configured.
-func (s *Server) wrap(nc net.Conn) net.Conn {
-	if s.cfg.TLS == nil {
-		return nc
-	}
-	return tls.Server(nc, s.cfg.TLS)
 }

@@ -82,6 +82,23 @@ func (s *slab) frame(limit func(key, version int16) (int, error)) (f []byte, ok 
 	return b[prefixBytes:end:end], true, nil
 }
 
+// bareFrame is like frame, for a frame that has no request header.
+func (s *slab) bareFrame(maxBytes int) (f []byte, ok bool, err error) {
+	b := s.buf[s.r:s.w]
+	if len(b) < prefixBytes {
+		return nil, false, nil
+	}
+	n := int64(binary.BigEndian.Uint32(b))
+	if n > int64(maxBytes) {
+		return nil, false, errFrameTooLarge
+	}
+	if f = b[prefixBytes:]; len(f) < int(n) {
+		return nil, false, nil
+	}
+	s.r += prefixBytes + int(n)
+	return f[:n], true, nil
+}
+
 // partial reports whether part of the next frame has arrived.
 func (s *slab) partial() bool { return s.r < s.w }
 

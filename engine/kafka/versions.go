@@ -4,11 +4,14 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // These are the Kafka API keys that the code refers to by name. The apis table lists all supported keys.
 const (
-	keyProduce     = 0
-	keyFetch       = 1
-	keyJoinGroup   = 11
-	keySyncGroup   = 14
-	keyApiVersions = 18
+	keyProduce          = 0
+	keyFetch            = 1
+	keyJoinGroup        = 11
+	keySyncGroup        = 14
+	keySASLHandshake    = 17
+	keyApiVersions      = 18
+	keySASLAuthenticate = 36
+	keyAlterUsers       = 51
 
 	apiKeyMax = 75
 )
@@ -21,7 +24,7 @@ type api struct {
 	flexible int16
 	// shape describes the request's field layout, so that the request can be checked before kmsg decodes it. handle
 	// answers the request on the connection's writer goroutine. Both fields are nil for Produce and Fetch, which have
-	// their own decoders and encoders.
+	// their own decoders and encoders. The SASL requests have no handle, because the reader goroutine answers them.
 	shape  []field
 	handle func(c *conn, req kmsg.Request) kmsg.Response
 }
@@ -70,18 +73,21 @@ func init() {
 		69: {"ConsumerGroupDescribe", 0, 1, 0, shapeConsumerGroupDescribe, handleConsumerGroupDescribe},
 		75: {"DescribeTopicPartitions", 0, 0, 0, shapeDescribeTopicPartitions, handleDescribeTopicPartitions},
 
+		17: {"SaslHandshake", 0, 1, 2, shapeHandshake, nil},
+		29: {"DescribeAcls", 1, 3, 2, aclFilter, handleDescribeACLs},
+		30: {"CreateAcls", 1, 3, 2, shapeCreateACLs, handleCreateACLs},
+		31: {"DeleteAcls", 1, 3, 2, shapeDeleteACLs, handleDeleteACLs},
+		36: {"SaslAuthenticate", 0, 2, 2, shapeLogin, nil},
+		48: {"DescribeClientQuotas", 0, 1, 1, shapeDescribeQuotas, handleDescribeQuotas},
+		49: {"AlterClientQuotas", 0, 1, 1, shapeAlterQuotas, handleAlterQuotas},
+		50: {"DescribeUserScramCredentials", 0, 0, 0, shapeDescribeUsers, handleDescribeUsers},
+		51: {"AlterUserScramCredentials", 0, 0, 0, shapeAlterUsers, handleAlterUsers},
+
 		// APIs of disabled features; see disabled.go.
-		17: {"SaslHandshake", 0, 1, 2, shapeHandshake, handleSASL},
-		29: {"DescribeAcls", 1, 3, 2, aclFilter, handleACLs},
-		30: {"CreateAcls", 1, 3, 2, shapeCreateACLs, handleACLs},
-		31: {"DeleteAcls", 1, 3, 2, shapeDeleteACLs, handleACLs},
-		36: {"SaslAuthenticate", 0, 2, 2, shapeLogin, handleSASL},
 		38: {"CreateDelegationToken", 1, 3, 2, shapeCreateToken, handleTokens},
 		39: {"RenewDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
 		40: {"ExpireDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
 		41: {"DescribeDelegationToken", 1, 3, 2, shapeListTokens, handleTokens},
-		48: {"DescribeClientQuotas", 0, 1, 1, shapeQuotas, handleQuotas},
-		50: {"DescribeUserScramCredentials", 0, 0, 0, shapeUsers, handleUsers},
 		66: {"ListTransactions", 0, 2, 0, shapeListTransactions, handleListTransactions},
 	}
 }

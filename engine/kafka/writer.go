@@ -1,11 +1,11 @@
 package kafka
 
 import (
-	"bufio"
-	"crypto/tls"
 	"net"
 	"runtime/pprof"
 	"time"
+
+	"dyno/internal/tlsconn"
 )
 
 // flushBytes is the amount of buffered output at which the writer goroutine flushes, even if more responses are ready.
@@ -74,6 +74,9 @@ func (c *conn) cleanup() {
 // request. The connection's reader goroutine must have exited.
 func (c *conn) offendingRequest() []byte {
 	why := c.closeReason()
+	if c.rd.session.bare { // The bytes may be a password.
+		return nil
+	}
 	if c.rd.refused != nil || why == closedNoReader || why == closedUnacked {
 		return c.rd.refused
 	}
@@ -227,20 +230,13 @@ func (c *conn) send(bufs net.Buffers) error {
 	return nil
 }
 
-// writeAll writes bufs. It uses writev on a TCP connection. On a TLS connection it copies the slices into one buffer
-// first, to avoid sending a separate TLS record for each slice.
+// writeAll writes bufs with as few system calls as possible.
 func writeAll(nc net.Conn, bufs *net.Buffers) error {
-	if _, ok := nc.(*tls.Conn); !ok {
-		_, err := bufs.WriteTo(nc)
-		return err
+	if t, ok := nc.(*tlsconn.Conn); ok {
+		return t.WriteBuffers(*bufs)
 	}
-	w := bufio.NewWriterSize(nc, 16<<10)
-	for _, b := range *bufs {
-		if _, err := w.Write(b); err != nil {
-			return err
-		}
-	}
-	return w.Flush()
+	_, err := bufs.WriteTo(nc)
+	return err
 }
 
 func writeCloseReason(err error) reason {

@@ -32,12 +32,13 @@ const (
 	MetaReplicasSet             // Node: the node that caused a change in the metadata group's members or voters
 	LevelRaised                 // the cluster feature level was raised
 	GroupConfigsSet             // the configs of a consumer group changed
+	AccessSet                   // users, ACLs or quotas changed
 )
 
 var changeNames = [...]string{
 	"", "cluster made", "broker changed", "broker configs set", "topic made", "topic gone", "partitions added",
 	"topic configs set", "image restored", "isr set", "replicas set", "metadata replicas set", "level raised",
-	"group configs set",
+	"group configs set", "access set",
 }
 
 func (k ChangeKind) String() string { return changeNames[k] }
@@ -138,12 +139,16 @@ func (r *RegisterBroker) apply(d *draft, atMS int64) outcome {
 			r.Directory)
 	}
 	joins, leaves := old != nil && !old.hasRegistered(), d.IsLeaving(r.Node)
-	d.putBroker(&Broker{
+	b := &Broker{
 		Node: r.Node, Kafka: r.Kafka, Raft: r.Raft, Admin: r.Admin, Rack: r.Rack,
 		Incarnation: r.Incarnation, Directory: r.Directory, RegisteredMS: atMS,
 		New: joins || old != nil && old.New, Emptied: old != nil && old.Emptied,
 		Fenced: leaves, Draining: leaves,
-	})
+	}
+	if old != nil {
+		b.Listeners = old.Listeners
+	}
+	d.putBroker(b)
 	if joins || old != nil && old.Fenced && d.mayChooseVoters() {
 		d.Cluster.Voters = d.chooseVoters(d.Cluster.Replicas)
 		d.emit(Change{Kind: MetaReplicasSet, Node: r.Node})

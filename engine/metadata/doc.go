@@ -1,5 +1,5 @@
 // Package metadata is the state machine of the cluster's metadata log, which Raft group 1 replicates. It holds the
-// topics, the replicas of their partitions, the brokers, the configs and the id counters.
+// topics, the replicas of their partitions, the brokers, the configs, the users, ACLs and quotas, and the id counters.
 //
 // The package does not place replicas; package placement does that. It does not open or remove replicas; package engine
 // does that when Config.OnChange notifies it. It does not elect leaders either. It uses no clock and no random numbers:

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dyno/engine/ids"
+	"dyno/internal/access"
 )
 
 // Image is the cluster metadata after a given log entry has been applied. An Image and everything reachable from it is
@@ -22,6 +23,7 @@ type Image struct {
 	brokers map[ids.NodeID]*Broker
 	configs map[ids.NodeID]map[string]string // dynamic broker configs; key 0 holds the cluster-wide ones
 	groups  map[string]map[string]string     // configs of consumer groups
+	access  *access.Policy                   // nil until the first ChangeAccess
 
 	partitions   int // number of partitions in all topics
 	nextGroup    ids.GroupID
@@ -65,6 +67,9 @@ type Broker struct {
 	New bool `json:"new,omitempty"`
 	// Emptied is set if the node is marked to hold no replicas, in preparation for its removal. See the Empty record.
 	Emptied bool `json:"emptied,omitempty"`
+	// Listeners holds the advertised address of each named listener, as NAME://host:port,NAME://host:port. It is empty
+	// if the node has only the address in Kafka.
+	Listeners string `json:"listeners,omitempty"`
 }
 
 // MayLead reports whether the node may take over the leadership of partitions. Taking reports whether the node may also
@@ -220,6 +225,7 @@ type snapshot struct {
 	Brokers      []*Broker        `json:"brokers"`
 	Configs      []nodeConfigs    `json:"broker_configs"`
 	Groups       []groupConfigs   `json:"group_configs,omitempty"`
+	Access       *access.Policy   `json:"access,omitempty"`
 	Topics       []*Topic         `json:"topics"`
 	NextGroup    ids.GroupID      `json:"next_group"`
 	NextReplica  ids.ReplicaID    `json:"next_replica"`
@@ -237,6 +243,7 @@ func (m *Image) encode(remembered []appliedRequest) ([]byte, error) {
 	s := snapshot{
 		V: m.Level(), Index: m.Index, Cluster: m.Cluster, Brokers: m.nodes(), Topics: m.Topics(), Groups: m.groupList(),
 		NextGroup: m.nextGroup, NextReplica: m.nextReplica, NextProducer: m.nextProducer, Remembered: remembered,
+		Access: m.access,
 	}
 	if forced().has(mutForgetLevel) {
 		s.V, s.Cluster.Level = LevelFirst, 0
@@ -268,7 +275,10 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
 	}
 	m := emptyImage()
-	m.Index, m.Cluster = s.Index, s.Cluster
+	m.Index, m.Cluster, m.access = s.Index, s.Cluster, s.Access
+	if err := m.Access().Check(); err != nil {
+		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
+	}
 	m.nextGroup, m.nextReplica, m.nextProducer = s.NextGroup, s.NextReplica, s.NextProducer
 	if s.V != m.Level() || m.nextGroup <= ids.MetadataGroup || m.nextReplica == 0 || m.nextProducer < 0 ||
 		len(s.Remembered) > RememberedMax {

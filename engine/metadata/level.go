@@ -22,7 +22,8 @@ const (
 	LevelSites   = 4
 	LevelShared  = 5 // lets large batches stay in WAL segments, where an older dyno cannot find them
 	LevelMixed   = 6 // lets a consumer group have members of both the classic and the consumer protocol
-	LevelNewest  = LevelMixed
+	LevelAccess  = 7 // adds ChangeAccess and SetListeners
+	LevelNewest  = LevelAccess
 	levelCommand = "dyno cluster upgrade"
 )
 

@@ -238,6 +238,10 @@ func newRecord(kind string) Record {
 		return new(Rebalanced)
 	case "remove_node":
 		return new(RemoveNode)
+	case "change_access":
+		return new(ChangeAccess)
+	case "set_listeners":
+		return new(SetListeners)
 	case "raise_level":
 		return new(RaiseLevel)
 	}

@@ -23,13 +23,6 @@
     - field: ApiVersions v\d ApiKeys/\w*Share\w*:.* dyno null
     - field: DescribeConfigs .*/Configs/(share|streams)\..* dyno null
 
-- what: quotas and SCRAM users
-  kafka: can be set
-  dyno: none exist; AlterClientQuotas and AlterUserScramCredentials are not advertised
-  reason: not built yet
-  seen:
-    - field: ApiVersions v\d ApiKeys/(AlterClientQuotas|AlterUserSCRAMCredentials):.* dyno null
-
 - what: metadata
   kafka: a quorum of controllers, with feature versions
   dyno: >-

@@ -14,6 +14,7 @@
 // # Invariants
 //
 //   - Only the POST routes under /cluster change the cluster.
+//   - If authorization is enforced, every route except the two probes needs a login and a permission (login.go).
 //   - Until Attach is called, a route that needs the node's other parts returns 503 with the startup progress.
 //     The status page, the health and the metrics are always available.
 //   - A forced recovery works before Attach is called, because a node without a majority never finishes starting.

@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"dyno/internal/access"
 )
 
 // Clients choose the names of topics and groups, so these limits bound a node's series. dyno_metrics_left_out counts
@@ -40,6 +42,17 @@ func (c serverCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(ch, "dyno_disk_size_bytes", "Size of the file system of the data directory.", d.SizeBytes)
 	}
 	collectHealth(ch, h)
+	if c.Guard != nil {
+		collectAccess(ch, c.Guard.Stats())
+	}
+}
+
+func collectAccess(ch chan<- prometheus.Metric, s access.Stats) {
+	count(ch, "dyno_logins_total", "Successful logins with a password.", s.Logins)
+	count(ch, "dyno_logins_failed_total", "Failed logins and failed TLS handshakes of clients.", s.FailedLogins)
+	count(ch, "dyno_access_denied_total", "Operations that no ACL allows, also in audit mode.", s.Denials)
+	count(ch, "dyno_quota_throttles_total", "Responses that told a client to pause because of a quota.", s.Throttles)
+	count(ch, "dyno_quota_throttle_seconds_total", "Sum of the pauses because of quotas.", s.Throttled.Seconds())
 }
 
 func oneIf(condition bool) int {

@@ -11,39 +11,59 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"dyno/internal/access"
 )
 
-func (s *Server) routes() *http.ServeMux {
+// route is one HTTP route, with the operation on the cluster that a client needs if authorization is on.
+type route struct {
+	pattern string
+	needs   access.Operation
+	handler http.HandlerFunc
+}
+
+// routes lists all routes. A user who may only describe the cluster sees its state, but no record, no checksum of
+// records and no profile.
+func (s *Server) routes() []route {
+	const read, change = access.Describe, access.Alter
+	return []route{
+		{"GET /healthz", anyone, s.probe(s.Life.Err)},
+		{"GET /readyz", anyone, s.probe(s.ready)},
+		{"GET /{$}", read, func(w http.ResponseWriter, r *http.Request) { writePage(w, r, s.Health()) }},
+		{"GET /cluster/health", read, func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, s.Health()) }},
+		{"GET /metrics", read, s.metricsHandler().ServeHTTP},
+		{"GET /status", read, s.started((*Parts).status)},
+		{"GET /cluster", read, s.started((*Parts).cluster)},
+		{"GET /checksum", change, s.started((*Parts).checksum)},
+		{"POST /cluster/move", change, withTimeout(s.started(onPartition((*Parts).move)))},
+		{"POST /cluster/transfer", change, withTimeout(s.started(onPartition((*Parts).transfer)))},
+		{"POST /cluster/upgrade", change, withTimeout(s.started((*Parts).upgrade))},
+		{"POST /cluster/rebalance", change, withTimeout(s.started((*Parts).rebalance))},
+		{"POST /cluster/recover", change, withTimeout(s.forceRecover)},
+		{"POST /cluster/add-node", change, withTimeout(s.started(onNode(s.Members.AddNode)))},
+		{"POST /cluster/remove-node", change, withTimeout(s.started(onNode(s.Members.RemoveNode)))},
+		{"/debug/pprof/", change, pprof.Index},
+		{"/debug/pprof/mutex", change, whileSampling(pprof.Handler("mutex"), func(on bool) {
+			runtime.SetMutexProfileFraction(rate(on, mutexFraction))
+		})},
+		{"/debug/pprof/block", change, whileSampling(pprof.Handler("block"), func(on bool) {
+			runtime.SetBlockProfileRate(rate(on, blockRateNS))
+		})},
+		{"/debug/pprof/cmdline", change, pprof.Cmdline},
+		{"/debug/pprof/profile", change, pprof.Profile},
+		{"/debug/pprof/symbol", change, pprof.Symbol},
+		{"/debug/pprof/trace", change, pprof.Trace},
+		{"/debug/fgprof", change, fgprof.Handler().ServeHTTP},
+		{"POST /debug/flight/start", change, s.flightStart},
+		{"GET /debug/flight", change, s.flightDump},
+	}
+}
+
+func (s *Server) mux() *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", s.probe(s.Life.Err))
-	mux.HandleFunc("GET /readyz", s.probe(s.ready))
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { writePage(w, r, s.Health()) })
-	mux.HandleFunc("GET /cluster/health", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, s.Health()) })
-	mux.Handle("GET /metrics", s.metricsHandler())
-	mux.HandleFunc("GET /status", s.started((*Parts).status))
-	mux.HandleFunc("GET /cluster", s.started((*Parts).cluster))
-	mux.HandleFunc("GET /checksum", s.started((*Parts).checksum))
-	mux.HandleFunc("POST /cluster/move", withTimeout(s.started(onPartition((*Parts).move))))
-	mux.HandleFunc("POST /cluster/transfer", withTimeout(s.started(onPartition((*Parts).transfer))))
-	mux.HandleFunc("POST /cluster/upgrade", withTimeout(s.started((*Parts).upgrade)))
-	mux.HandleFunc("POST /cluster/rebalance", withTimeout(s.started((*Parts).rebalance)))
-	mux.HandleFunc("POST /cluster/recover", withTimeout(s.forceRecover))
-	mux.HandleFunc("POST /cluster/add-node", withTimeout(s.started(onNode(s.Members.AddNode))))
-	mux.HandleFunc("POST /cluster/remove-node", withTimeout(s.started(onNode(s.Members.RemoveNode))))
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/mutex", whileSampling(pprof.Handler("mutex"), func(on bool) {
-		runtime.SetMutexProfileFraction(rate(on, mutexFraction))
-	}))
-	mux.HandleFunc("/debug/pprof/block", whileSampling(pprof.Handler("block"), func(on bool) {
-		runtime.SetBlockProfileRate(rate(on, blockRateNS))
-	}))
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	mux.Handle("/debug/fgprof", fgprof.Handler())
-	mux.HandleFunc("POST /debug/flight/start", s.flightStart)
-	mux.HandleFunc("GET /debug/flight", s.flightDump)
+	for _, r := range s.routes() {
+		mux.Handle(r.pattern, s.guarded(r.needs, r.handler))
+	}
 	return mux
 }
 

@@ -2,8 +2,11 @@ package adminhttp
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"runtime/trace"
@@ -24,6 +27,7 @@ import (
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
+	"dyno/internal/access"
 	"dyno/internal/hosting"
 	"dyno/internal/reclaim"
 )
@@ -40,6 +44,8 @@ type Config struct {
 	Events     *events.Queue
 	// Damage lists the records that the node's replicas cannot read. It is also called during startup. Nil means none.
 	Damage func() []Damage
+	Guard  *access.Guard // checks the logins and permissions of operators; nil allows everything
+	TLS    *tls.Config   // nil for plain HTTP
 }
 
 // Parts holds the node components that the HTTP endpoints report on. All fields are set only once the node has started.
@@ -88,7 +94,12 @@ type Server struct {
 // Listen starts to serve on l, which the Server then owns.
 func Listen(l net.Listener, cfg Config) *Server {
 	s := &Server{Config: cfg, Addr: l.Addr(), served: make(chan struct{})}
-	s.http = &http.Server{Handler: s.routes(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
+	s.http = &http.Server{Handler: s.mux(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
+		MaxHeaderBytes: 64 << 10}
+	if cfg.TLS != nil {
+		l = tls.NewListener(l, cfg.TLS)
+		s.http.ErrorLog = log.New(io.Discard, "", 0) // Each failed handshake would otherwise write a line.
+	}
 	go func() {
 		defer close(s.served)
 		_ = s.http.Serve(l) // returns ErrServerClosed after Close

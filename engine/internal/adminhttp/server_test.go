@@ -18,7 +18,7 @@ func TestRoutesDuringTheStart(t *testing.T) {
 	members := membership.NewManager(membership.Config{Dir: n.Dir, Meta: n.Meta})
 	damage := func() []Damage { return []Damage{{Topic: "t", State: "lost"}} }
 	cfg := Config{Dir: n.Dir, Life: n.Life, Meta: n.Meta, Members: members, Damage: damage}
-	routes := (&Server{Config: cfg}).routes()
+	routes := (&Server{Config: cfg}).mux()
 	for _, c := range []struct {
 		method, url string
 		code        int

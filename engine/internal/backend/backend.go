@@ -17,6 +17,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
+	"dyno/internal/access"
 	"dyno/internal/hosting"
 	"dyno/wal"
 )
@@ -28,7 +29,9 @@ type Config struct {
 	Meta       *metastore.Store
 	Replicas   *hosting.Manager
 	Reconciler *reconcile.Reconciler
+	Guard      *access.Guard
 	*leadership.Elector
+	*Access
 }
 
 // Backend implements kafka.Backend. It is safe for concurrent use.
@@ -54,8 +57,8 @@ func (b *Backend) Cluster() kafka.Cluster {
 	c := kafka.Cluster{ID: b.Dir.ClusterID, Self: b.Meta.Node, Controller: b.Meta.Controller()}
 	for _, br := range img.Brokers() {
 		host, port := splitAddr(br.Kafka)
-		c.Brokers = append(c.Brokers,
-			kafka.Broker{ID: br.Node, Host: host, Port: port, Rack: br.Rack, Fenced: br.Fenced, Draining: br.Draining})
+		c.Brokers = append(c.Brokers, kafka.Broker{ID: br.Node, Host: host, Port: port, Rack: br.Rack,
+			Fenced: br.Fenced, Draining: br.Draining, Listeners: br.Listeners})
 	}
 	return c
 }

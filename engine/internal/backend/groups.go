@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/placement"
 	"dyno/engine/replica"
+	"dyno/internal/access"
 	"dyno/internal/hosting"
 )
 
@@ -140,6 +142,7 @@ func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 			}
 			return names
 		},
+		Visible:  g.visible,
 		Own:      g.ApplyGroupConfigs,
 		Migrates: func() bool { return g.meta.Image().Level() >= metadata.LevelMixed },
 		Version:  func() uint64 { return uint64(g.meta.Image().Index) }, Barrier: barrier,
@@ -272,6 +275,17 @@ func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Dur
 		_ = g.meta.Await(step, seen+1)
 		stop()
 	}
+}
+
+// visible reports whether a member of a consumer group may describe a topic. A member that has joined before the nodes
+// checked ACLs has no user, and keeps its topics until it joins again. It still needs the permission to fetch them.
+func (g *Groups) visible(c coordinator.Client, topic string) bool {
+	if c.User == "" {
+		return true
+	}
+	host := access.HostOf(strings.TrimPrefix(c.Host, "/"))
+	rights := g.backend.Guard.Rights(&access.Identity{User: c.User, Host: host})
+	return rights.Operations(access.Topic, topic).Has(access.Describe)
 }
 
 // coordinator returns the broker that leads the partition in which the given consumer group is stored.

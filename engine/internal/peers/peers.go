@@ -1,7 +1,6 @@
 package peers
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -39,8 +38,10 @@ type Config struct {
 	Listen  string // the address of the peer port
 	Network Network
 	TLS     *tls.Config // nil for plain TCP
-	GRPC    bool        // Raft's messages use gRPC streams instead of TCP frames
-	Stock   bool        // gRPC uses the standard protobuf marshalling
+	// Plaintext allows connections without TLS although TLS is set.
+	Plaintext bool
+	GRPC      bool // Raft's messages use gRPC streams instead of TCP frames
+	Stock     bool // gRPC uses the standard protobuf marshalling
 	// QueueBytesMax limits the messages that are queued for one peer. If it is 0, the transport's default applies.
 	QueueBytesMax int64
 
@@ -82,9 +83,6 @@ func (p *Peers) Start(service admin.Node) error {
 	if err != nil {
 		return fmt.Errorf("listen for peers: %w", err)
 	}
-	if p.cfg.TLS != nil {
-		l = tls.NewListener(l, p.cfg.TLS)
-	}
 	if p.cfg.GRPC {
 		err = p.startGRPC(l)
 	} else {
@@ -121,7 +119,7 @@ const rpcIdleMax = 5 * time.Minute
 // startTCP starts the transport that uses TCP frames, and refuses Raft's messages on gRPC streams.
 func (p *Peers) startTCP(l net.Listener) error {
 	dir := p.cfg.Dir
-	p.mux = newPortMux(l, p.cfg.Log, nil)
+	p.mux = newPortMux(l, &p.cfg, nil)
 	p.rpc = grpc.NewServer(grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: rpcIdleMax}))
 	grpctransport.Refuse(p.rpc)
 	t, err := tcp.New(tcp.Config{
@@ -137,7 +135,7 @@ func (p *Peers) startTCP(l net.Listener) error {
 // startGRPC starts the transport that uses gRPC streams, and refuses Raft's messages in TCP frames.
 func (p *Peers) startGRPC(l net.Listener) error {
 	dir := p.cfg.Dir
-	p.mux = newPortMux(l, p.cfg.Log, func(c net.Conn) { tcp.Refuse(c, dir.Node) })
+	p.mux = newPortMux(l, &p.cfg, func(c net.Conn) { tcp.Refuse(c, dir.Node) })
 	cfg := grpctransport.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Addr: p.Addr, Dial: p.Dial, Stock: p.cfg.Stock, Log: p.cfg.Log,
 		QueueBytesMax: min(p.cfg.QueueBytesMax, transport.QueueBytesMax),
@@ -149,25 +147,6 @@ func (p *Peers) startGRPC(l net.Listener) error {
 		p.Transport, p.stats = t, func() tcp.Stats { return tcpStats(t.Stats()) }
 	}
 	return err
-}
-
-// Dial connects to the peer port of another node.
-func (p *Peers) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	nc, err := p.cfg.Network.Dial(ctx, addr)
-	if err != nil || p.cfg.TLS == nil {
-		return nc, err
-	}
-	config := p.cfg.TLS
-	if host, _, err := net.SplitHostPort(addr); err == nil && config.ServerName == "" {
-		config = config.Clone()
-		config.ServerName = host
-	}
-	c := tls.Client(nc, config)
-	if err := c.HandshakeContext(ctx); err != nil {
-		_ = nc.Close()
-		return nil, err
-	}
-	return c, nil
 }
 
 // Addr returns a node's peer address. It tries gossip, then the metadata, then the configuration. Gossip comes first

@@ -3,7 +3,6 @@ package peers
 import (
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -16,7 +15,7 @@ import (
 // connection, and closes a connection that starts with other bytes or stays silent.
 type portMux struct {
 	base   net.Listener
-	log    *slog.Logger
+	cfg    *Config
 	refuse func(net.Conn) // rejects a connection of the TCP transport; nil if this node uses that transport
 	frames *muxListener
 	gossip *muxListener
@@ -41,8 +40,8 @@ const prefixBytes = 4
 
 const http2Preface = "PRI "
 
-func newPortMux(base net.Listener, log *slog.Logger, refuse func(net.Conn)) *portMux {
-	m := &portMux{base: base, log: log, refuse: refuse, open: map[net.Conn]bool{}}
+func newPortMux(base net.Listener, cfg *Config, refuse func(net.Conn)) *portMux {
+	m := &portMux{base: base, cfg: cfg, refuse: refuse, open: map[net.Conn]bool{}}
 	m.frames, m.gossip, m.grpc = newMuxListener(base.Addr()), newMuxListener(base.Addr()), newMuxListener(base.Addr())
 	m.wg.Go(m.accept)
 	return m
@@ -78,7 +77,7 @@ func (m *portMux) accept() {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			m.log.Warn("accept on the peer port failed", "err", err)
+			m.cfg.Log.Warn("accept on the peer port failed", "err", err)
 			time.Sleep(acceptRetry)
 			continue
 		}
@@ -109,13 +108,20 @@ func (m *portMux) untrack(c net.Conn) {
 // route reads the first bytes of c and passes c, with those bytes, to the listener of its protocol.
 func (m *portMux) route(c net.Conn) {
 	defer m.untrack(c)
-	p := &peeked{Conn: c, left: make([]byte, prefixBytes)}
-	_ = c.SetReadDeadline(time.Now().Add(firstBytesTimeout))
-	if _, err := io.ReadFull(c, p.left); err != nil {
+	_ = c.SetDeadline(time.Now().Add(firstBytesTimeout))
+	p, err := peek(c)
+	if err == nil {
+		if inner := m.cfg.secure(p); inner == nil {
+			err = errors.New("the connection does not use TLS")
+		} else if inner != net.Conn(p) {
+			p, err = peek(inner)
+		}
+	}
+	if err != nil {
 		_ = c.Close()
 		return
 	}
-	_ = c.SetReadDeadline(time.Time{})
+	_ = c.SetDeadline(time.Time{})
 	to := m.grpc
 	switch first := string(p.left); {
 	case first == tcp.Magic && m.refuse != nil:
@@ -126,8 +132,13 @@ func (m *portMux) route(c net.Conn) {
 	case first == gossip.Magic:
 		to = m.gossip
 	case first == http2Preface:
+	case first[0] == tlsHandshake: // Nodes that are moving to TLS try TLS first.
+		m.cfg.Log.Debug("closed a connection to the peer port: it uses TLS, but this node does not",
+			"from", c.RemoteAddr())
+		_ = c.Close()
+		return
 	default:
-		m.log.Warn("closed a connection to the peer port: it is not Raft, gossip or gRPC", "from", c.RemoteAddr())
+		m.cfg.Log.Warn("closed a connection to the peer port: it is not Raft, gossip or gRPC", "from", c.RemoteAddr())
 		_ = c.Close()
 		return
 	}
@@ -140,6 +151,12 @@ func (m *portMux) route(c net.Conn) {
 type peeked struct {
 	net.Conn
 	left []byte
+}
+
+func peek(c net.Conn) (*peeked, error) {
+	p := &peeked{Conn: c, left: make([]byte, prefixBytes)}
+	_, err := io.ReadFull(c, p.left)
+	return p, err
 }
 
 func (p *peeked) Read(b []byte) (int, error) {

@@ -18,7 +18,7 @@ func TestPortMux(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := newPortMux(l, slog.New(slog.DiscardHandler), nil)
+	m := newPortMux(l, &Config{Log: slog.New(slog.DiscardHandler)}, nil)
 	dial := func(first string) net.Conn {
 		c, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {

@@ -140,7 +140,7 @@ func (l *lane) lost(c *outbound, err error) {
 // serve writes queued messages until the connection breaks or the transport is closed. It returns only write errors.
 func (l *lane) serve(c *outbound) error {
 	l.w.enc.frameMax, l.w.enc.inlineMax = c.frameMax, inlineBytesMax
-	if c.tcp == nil {
+	if c.writev == nil {
 		l.w.enc.inlineMax = inlineAll
 	}
 	for c.connected() && l.t.ctx.Err() == nil {

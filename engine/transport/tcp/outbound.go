@@ -17,8 +17,8 @@ import (
 type outbound struct {
 	t           *Transport
 	nc          net.Conn
-	tcp         *net.TCPConn // the same connection as nc if it supports writev, otherwise nil
-	frameMax    int          // the peer's FrameBytesMax
+	writev      func([][]byte) error // writes several slices to nc at once; nil if nc cannot do that
+	frameMax    int                  // the peer's FrameBytesMax
 	connectedAt time.Time
 	deadline    time.Time     // the write deadline currently set on the socket
 	broken      chan struct{} // closed when the watch goroutine exits
@@ -52,7 +52,16 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	}
 	_ = nc.SetDeadline(time.Time{})
 	c := &outbound{t: t, nc: nc, frameMax: frameMax, connectedAt: time.Now(), broken: make(chan struct{})}
-	c.tcp, _ = nc.(*net.TCPConn)
+	switch nc := nc.(type) {
+	case *net.TCPConn:
+		c.writev = func(pieces [][]byte) error {
+			c.bufs = pieces
+			_, err := c.bufs.WriteTo(nc)
+			return err
+		}
+	case interface{ WriteBuffers([][]byte) error }:
+		c.writev = nc.WriteBuffers
+	}
 	t.count.outbound.Add(1)
 	go c.watch()
 	return c, nil
@@ -96,21 +105,20 @@ func (c *outbound) connected() bool {
 	}
 }
 
-// write writes the encoded slices (pieces), about writeBytesMax bytes at a time. It uses writev on a TCP connection. On
-// other connections it writes the pieces one by one. There are few pieces in that case, because the encoder copies all
+// write writes the encoded slices (pieces), about writeBytesMax bytes at a time. If the connection cannot write several
+// slices at once, it writes the pieces one by one. There are few pieces in that case, because the encoder copies all
 // data into one buffer.
 func (c *outbound) write(pieces [][]byte) error {
 	for len(pieces) > 0 {
 		n, bytes := 1, len(pieces[0])
-		for c.tcp != nil && n < len(pieces) && bytes < writeBytesMax {
+		for c.writev != nil && n < len(pieces) && bytes < writeBytesMax {
 			bytes += len(pieces[n])
 			n++
 		}
 		c.extendDeadline()
 		var err error
-		if c.tcp != nil {
-			c.bufs = pieces[:n]
-			_, err = c.bufs.WriteTo(c.tcp)
+		if c.writev != nil {
+			err = c.writev(pieces[:n])
 		} else {
 			_, err = c.nc.Write(pieces[0])
 		}

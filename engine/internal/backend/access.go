@@ -1,0 +1,148 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/kafka"
+	"dyno/engine/metadata"
+	"dyno/internal/access"
+)
+
+// Access connects the node's access.Guard to the metadata, and implements kafka.AccessBackend. It also stores what the
+// node itself contributes: its listeners, and the first user from dyno format.
+type Access struct {
+	dir  *datadir.Dir
+	meta *metastore.Store
+	// first holds the user from dyno format, until the metadata has a user.
+	first atomic.Pointer[access.Policy]
+}
+
+var _ kafka.AccessBackend = (*Backend)(nil)
+
+// NewAccess returns an Access. It does no I/O.
+func NewAccess(dir *datadir.Dir, meta *metastore.Store) *Access { return &Access{dir: dir, meta: meta} }
+
+// Policy returns the current users, ACLs and quotas. A new cluster can store a user only once all of its nodes have
+// started and its level is raised. Until then, the user from dyno format can already log in.
+func (a *Access) Policy() *access.Policy {
+	p := a.meta.Image().Access()
+	if first := a.first.Load(); first != nil && !p.HadUsers() && len(p.ACLs)+len(p.Quotas) == 0 {
+		return first
+	}
+	return p
+}
+
+const (
+	publishRetry   = 100 * time.Millisecond
+	publishTimeout = 5 * time.Second
+)
+
+// Publish stores the node's listeners (see metadata.Broker.Listeners) and its first user in the metadata, which must be
+// current. If that is not possible yet, it returns a loop that retries. Otherwise the loop is nil.
+func (a *Access) Publish(listeners string, log *slog.Logger) (*lifecycle.Loop, error) {
+	users, err := a.dir.FirstUsers()
+	if err != nil {
+		return nil, err
+	}
+	if len(users) > 0 {
+		first, _ := new(access.Policy).Apply(&access.Change{SetCredentials: users}) // The file is far below the limit.
+		a.first.Store(first)
+	}
+	publish := func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+		defer cancel()
+		return cmp.Or(a.storeListeners(ctx, listeners), a.storeFirst(ctx))
+	}
+	if err = publish(context.Background()); err == nil {
+		return nil, nil
+	}
+	log.Info("will store the node's listeners and first user in the metadata later", "reason", err)
+	return lifecycle.Go(func(ctx context.Context) {
+		for lifecycle.Sleep(ctx, publishRetry) && publish(ctx) != nil {
+		}
+	}), nil
+}
+
+// commit commits a record of level metadata.LevelAccess. It checks the level locally, because the controller may run an
+// older dyno, which cannot read the record.
+func (a *Access) commit(ctx context.Context, r metadata.Record) error {
+	err := a.meta.Image().Allows(r)
+	if err == nil {
+		_, err = a.meta.Change(ctx, r)
+	}
+	return err
+}
+
+func (a *Access) storeListeners(ctx context.Context, listeners string) error {
+	if self, ok := a.meta.Image().Broker(a.dir.Node); ok && self.Listeners == listeners {
+		return nil
+	}
+	return a.commit(ctx, &metadata.SetListeners{Node: a.dir.Node, Listeners: listeners})
+}
+
+func (a *Access) storeFirst(ctx context.Context) error {
+	first := a.first.Load()
+	if first == nil {
+		return nil
+	}
+	if !a.meta.Image().Access().HadUsers() {
+		change := access.Change{SetCredentials: first.Credentials, First: true}
+		if err := a.commit(ctx, &metadata.ChangeAccess{Change: change}); err != nil {
+			return err
+		}
+	}
+	if err := a.dir.RemoveFirstUsers(); err != nil {
+		return err
+	}
+	a.first.Store(nil)
+	return nil
+}
+
+// aclsPerRecord keeps a metadata record below metadata.RecordBytesMax.
+const aclsPerRecord = 200
+
+// ChangeAccess implements kafka.AccessBackend. A change of many ACLs takes several records. ACLs that deny are added
+// first and removed last, so no intermediate state allows more than the states before and after the change.
+func (a *Access) ChangeAccess(ctx context.Context, c access.Change) error {
+	if err := a.storeFirst(ctx); err != nil { // Once the cluster has another user, the first user would be ignored.
+		return kafkaError(err)
+	}
+	denyFirst := func(a, b access.ACL) int { return cmp.Compare(a.Permission, b.Permission) }
+	add, remove := slices.SortedStableFunc(slices.Values(c.AddACLs), denyFirst),
+		slices.SortedStableFunc(slices.Values(c.RemoveACLs), denyFirst)
+	slices.Reverse(remove)
+	for {
+		n, m := min(len(add), aclsPerRecord), min(len(remove), aclsPerRecord)
+		c.AddACLs, add, c.RemoveACLs, remove = add[:n], add[n:], remove[:m], remove[m:]
+		if err := a.commit(ctx, &metadata.ChangeAccess{Change: c}); err != nil || len(add)+len(remove) == 0 {
+			return kafkaError(err)
+		}
+		c = access.Change{}
+	}
+}
+
+// CatchUp implements kafka.AccessBackend.
+func (a *Access) CatchUp(ctx context.Context) error {
+	if err := a.meta.CatchUp(ctx); err != nil {
+		return fmt.Errorf("%w: cannot confirm that this node's metadata is current: %v", context.DeadlineExceeded, err)
+	}
+	return nil
+}
+
+// TopicName implements kafka.AccessBackend.
+func (a *Access) TopicName(id ids.TopicID) (string, bool) {
+	if t, ok := a.meta.Image().TopicByID(id); ok {
+		return t.Name, true
+	}
+	return "", false
+}

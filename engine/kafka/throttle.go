@@ -1,0 +1,61 @@
+package kafka
+
+import (
+	"time"
+	"unsafe"
+
+	"dyno/internal/access"
+)
+
+// Quotas follow KIP-219. A request that exceeds the quota is still served. Its response tells the client how long to
+// pause, and the server reads nothing from the connection for that time. A paused connection holds no memory budget and
+// no lock, so it does not slow down other clients.
+
+// quota is the quota that applies to one request. The zero value means no limit.
+type quota struct {
+	access.Quota
+	client string
+}
+
+// quotaOf returns the quota for the request in a frame. The result aliases the frame.
+func (c *conn) quotaOf(key string, frame []byte) (q quota) {
+	if policy := c.srv.cfg.Guard.Policy(); len(policy.Quotas) > 0 {
+		d := dec{b: frame[8:]}
+		id := d.nullable(false)
+		q.client = unsafe.String(unsafe.SliceData(id), len(id))
+		q.Quota, _ = policy.QuotaOf(key, c.who.Load().User, q.client)
+	}
+	return q
+}
+
+// throttle counts bytes against a quota, and returns the throttle time in milliseconds for the response.
+func (c *conn) throttle(q quota, bytes int) int32 {
+	if q.Rate == 0 {
+		return 0
+	}
+	pause := c.srv.cfg.Guard.Throttle(q.Quota, c.who.Load().User, q.client, bytes)
+	if pause > 0 {
+		c.pausedUntil.Store(int64(c.srv.now() + pause))
+	}
+	return int32(pause.Milliseconds())
+}
+
+// pause blocks the connection's reader goroutine until the throttle time is over or the connection closes.
+func (c *conn) pause() {
+	until := time.Duration(c.pausedUntil.Load())
+	if until == 0 {
+		return
+	}
+	timer := time.NewTimer(until - c.srv.now())
+	defer timer.Stop()
+	for !c.srv.draining.Load() {
+		select {
+		case <-c.rd.room: // signalled when the server begins to drain
+		case <-timer.C:
+			c.pausedUntil.CompareAndSwap(int64(until), 0)
+			return
+		case <-c.dead:
+			return
+		}
+	}
+}
