@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"encoding/pem"
 	"fmt"
+	"log/slog"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -64,11 +65,13 @@ func kinds(t *testing.T) []inputKind {
 				return fmt.Sprintf("%+v", w), err
 			}, "Share:0.03"},
 		{"certificate and key", "friendlyName: Köln\n" + certificate + key, func(path string) (string, error) {
-			c, err := (&nodeconfig.File{PeerTLS: nodeconfig.TLS{CA: path, Cert: path, Key: path}}).EngineConfig()
+			f := nodeconfig.File{PeerTLS: nodeconfig.TLS{CA: path, Cert: path, Key: path}}
+			c, err := f.EngineConfig(slog.New(slog.DiscardHandler))
 			if err != nil {
 				return "", err
 			}
-			return fmt.Sprintf("%x", c.PeerTLS.Certificates[0].Certificate), nil
+			pair, err := c.PeerTLS.GetCertificate(nil)
+			return fmt.Sprintf("%x", pair.Certificate), err
 		}, "[30"},
 		{"password", "0123 Köln\n", textfile.Secret, "0123 Köln"},
 	}

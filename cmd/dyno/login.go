@@ -1,7 +1,11 @@
 package main
 
 import (
+	"os"
+	"strings"
+
 	"dyno/internal/exitcode"
+	"dyno/internal/textfile"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"
@@ -41,6 +45,22 @@ aws-msk-iam[:PROFILE]`)
 	f.StringVar(&fl.url, "oauth-url", "", "OAuth token endpoint for the client ID and secret, https://…")
 	f.StringVar(&fl.scope, "oauth-scope", "", "OAuth scope to request")
 	f.StringVar(&fl.extensions, "oauth-extensions", "", "SASL extensions to send with the token, key=value,…")
+}
+
+const passwordHelp = "file that holds the user's password, or env:NAME for an environment variable"
+
+// readPassword reads the password that --password-from names. An error does not quote the flag's value, because it may
+// be the password itself.
+func readPassword(from string) (password string, err error) {
+	if name, ok := strings.CutPrefix(from, "env:"); ok {
+		password = os.Getenv(name)
+	} else if password, err = textfile.Secret(from); err != nil {
+		return "", usageError("--password-from: %w", err)
+	}
+	if password == "" || strings.Contains(password, "\x00") {
+		return "", usageError("--password-from: the password is empty or contains a NUL character")
+	}
+	return password, nil
 }
 
 // apply reads --command-config, if given, and overrides that file's values with the other flags.

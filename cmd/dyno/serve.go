@@ -20,10 +20,11 @@ import (
 
 // serveFlags holds the flags of `dyno serve`.
 type serveFlags struct {
-	config string
-	peers  string
-	backup string
-	file   nodeconfig.File // the flags that correspond to keys of the configuration file
+	config     string
+	peers      string
+	backup     string
+	advertised map[string]string // advertised addresses by the name of the listener
+	file       nodeconfig.File   // the flags that correspond to keys of the configuration file
 }
 
 // newServeCommand returns `dyno serve`.
@@ -62,6 +63,8 @@ Flags override the configuration file. The keys of the file (a.b means key b in 
 	f.StringVar(&fl.file.Kafka, "kafka", "", "listen address for Kafka clients (default 127.0.0.1:9092)")
 	f.StringVar(&fl.file.AdvertisedKafka, "advertised-kafka", "",
 		"address that clients connect to (default the address that --kafka is bound to)")
+	f.StringToStringVar(&fl.advertised, "advertised-listener", nil,
+		"address that clients connect to for a listener of the configuration file, NAME=host:port,…")
 	f.StringVar(&fl.file.Raft, "raft", "", "listen address for other nodes (default 127.0.0.1:9192)")
 	f.StringVar(&fl.file.Admin, "admin", "",
 		"listen address for HTTP: the status page, /metrics, /healthz, /readyz (default 127.0.0.1:9292)")
@@ -77,11 +80,10 @@ Flags override the configuration file. The keys of the file (a.b means key b in 
 
 // serve runs the node that f configures.
 func (fl *serveFlags) serve(ctx context.Context, f nodeconfig.File, log *slog.Logger) error {
-	c, err := f.EngineConfig()
+	c, err := f.EngineConfig(log)
 	if err != nil {
 		return err
 	}
-	c.Log = log
 	if c.Backup, err = openRecords(ctx, fl.backup); errors.Is(err, backup.ErrUsage) {
 		return err
 	} else if err != nil {
@@ -150,8 +152,8 @@ func (fl *serveFlags) merge(changed func(string) bool) (nodeconfig.File, error) 
 	case f.NodeID < 0:
 		return f, usageError("invalid node ID %d: want 1 or higher", f.NodeID)
 	}
-	if fl.peers == "" {
-		return f, nil
+	if err := f.Advertise(fl.advertised); err != nil || fl.peers == "" {
+		return f, err
 	}
 	peers, err := nodeconfig.ParsePeers(fl.peers)
 	f.Peers = peers

@@ -39,6 +39,7 @@ type Manifest struct {
 	ClusterID string `yaml:"cluster_id"`
 	Nodes     int    `yaml:"nodes"`
 	Leases    bool   `yaml:"leases,omitempty"` // see engine.Leases
+	Secure    bool   `yaml:"secure,omitempty"` // see secure.go
 }
 
 // nodeDir is the subdirectory of one node.
@@ -75,9 +76,18 @@ func (c *Config) prepare() (clusterID string, nodes []nodeDir, err error) {
 	if err != nil {
 		return "", nil, err
 	}
+	var password string
+	if c.Secure = m.Secure; c.Secure {
+		if password, err = secretsOf(dir).create(); err == nil {
+			err = secretsOf(dir).writeClientFiles(c.bootstrap(), password)
+		}
+		if err != nil {
+			return "", nil, err
+		}
+	}
 	nodes = make([]nodeDir, c.Nodes)
 	for i := range nodes {
-		if nodes[i], err = c.prepareNode(dir, m, i+1, common); err != nil {
+		if nodes[i], err = c.prepareNode(dir, m, i+1, common, password); err != nil {
 			return "", nil, err
 		}
 	}
@@ -100,7 +110,7 @@ func (c *Config) openManifest(dir string) (m Manifest, err error) {
 	b, err := os.ReadFile(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		m = Manifest{ClusterID: NewClusterID(), Nodes: c.Nodes, Leases: c.Leases}
+		m = Manifest{ClusterID: NewClusterID(), Nodes: c.Nodes, Leases: c.Leases, Secure: c.Secure}
 		return m, m.create(dir)
 	case err != nil:
 		return m, fmt.Errorf("failed to read %s: %w", name, err)
@@ -119,6 +129,9 @@ func (c *Config) openManifest(dir string) (m Manifest, err error) {
 	case c.Leases && !m.Leases:
 		return m, exitcode.Errorf(exitcode.Usage,
 			"%s contains a cluster without leases, and leases cannot be enabled later; use another --data", dir)
+	case c.Secure && !m.Secure:
+		return m, exitcode.Errorf(exitcode.Usage, "%s contains a cluster without security; use another --data, or "+
+			"follow the steps for a running cluster in docs/security.md", dir)
 	}
 	return m, nil
 }
@@ -146,10 +159,19 @@ func (c *Config) addr(id, offset int) string {
 	return "127.0.0.1:" + strconv.Itoa(c.KafkaPort+id-1+offset)
 }
 
+// bootstrap returns the Kafka addresses of all nodes.
+func (c *Config) bootstrap() (addrs []string) {
+	for id := 1; id <= c.Nodes; id++ {
+		addrs = append(addrs, c.addr(id, 0))
+	}
+	return addrs
+}
+
 // prepareNode formats the data directory of a node if necessary, and writes the node's configuration. It keeps the
 // settings that the user added to node.yaml. If c.ConfigFile is set, the given common settings replace the user's
-// settings.
-func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodeconfig.File) (nodeDir, error) {
+// settings. The password is empty unless the cluster is secure.
+func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodeconfig.File, password string) (
+	nodeDir, error) {
 	n := nodeDir{dir: filepath.Join(clusterDir, "node-"+strconv.Itoa(id))}
 	n.config = filepath.Join(n.dir, "node.yaml")
 	data := filepath.Join(n.dir, "data")
@@ -162,7 +184,11 @@ func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodec
 		if m.Leases {
 			options = append(options, engine.Leases)
 		}
-		err = engine.Format(vfs.OS(), data, m.ClusterID, ids.NodeID(id), options...)
+		if m.Secure {
+			err = engine.FormatWithUser(vfs.OS(), data, m.ClusterID, ids.NodeID(id), AdminUser, password, options...)
+		} else {
+			err = engine.Format(vfs.OS(), data, m.ClusterID, ids.NodeID(id), options...)
+		}
 	}
 	if err != nil {
 		return n, err
@@ -175,6 +201,7 @@ func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodec
 	before := n.file
 	if c.ConfigFile != "" {
 		n.file = common
+		n.file.Listeners = shiftPorts(common.Listeners, id-1)
 	}
 	c.applyFlags(&n.file)
 	n.file.Peers = nil
@@ -183,6 +210,9 @@ func (c *Config) prepareNode(clusterDir string, m Manifest, id int, common nodec
 	}
 	n.file.NodeID, n.file.ClusterID, n.file.Data = int32(id), m.ClusterID, data
 	n.file.Kafka, n.file.Raft, n.file.Admin = c.addr(id, 0), c.addr(id, RaftPortOffset), c.addr(id, AdminPortOffset)
+	if m.Secure {
+		secretsOf(clusterDir).apply(&n.file)
+	}
 	if reflect.DeepEqual(before, n.file) {
 		return n, nil
 	}

@@ -6,7 +6,10 @@
 //
 // # The directory
 //
-//	cluster.yaml       the cluster ID, the number of nodes, and whether the cluster uses leases
+//	cluster.yaml       the cluster ID, the number of nodes, and whether the cluster uses leases and security
+//	client.properties  the login for Kafka's tools and dyno's commands, if the cluster is secure
+//	kcat.conf          the same login for librdkafka
+//	security/          the certificates, the keys and the password of a secure cluster
 //	node-N/node.yaml   the configuration of node N, for `dyno serve --config`
 //	node-N/data        the data directory of node N
 //	node-N/dyno.log    the standard output and standard error of node N

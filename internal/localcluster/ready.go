@@ -75,7 +75,11 @@ func (s startupProgress) Error() string { return string(s) }
 // probe returns nil if the node is ready for clients, and otherwise an error that says why not. It checks the cluster
 // and node IDs in the response, because an unrelated process might be listening on the node's port.
 func (k *child) probe(ctx context.Context, client *http.Client, clusterID string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+k.node.file.Admin+"/readyz", nil)
+	scheme := "http://"
+	if k.node.file.AdminTLS.Cert != "" {
+		scheme = "https://"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+k.node.file.Admin+"/readyz", nil)
 	if err != nil {
 		return err
 	}

@@ -2,11 +2,13 @@ package localcluster
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"time"
@@ -33,6 +35,7 @@ type Config struct {
 	ConfigFile string // if set, this file replaces the settings of every node
 	Transport  string // if set, overrides the transport of every node
 	Leases     bool   // format a new cluster with engine.Leases
+	Secure     bool   // create a new cluster with TLS, a user and ACLs
 	JSON       bool   // print the addresses as a JSON object instead of a line of text
 	LogLevel   string // if set, overrides the log level of every node, for this run only
 	LogFormat  string // if set, overrides the log format of every node, for this run only
@@ -74,7 +77,9 @@ func Run(ctx context.Context, c Config, out, errs io.Writer) error {
 			return err
 		}
 	}
-	client := &http.Client{Timeout: probeTimeout}
+	// The probe sends no secret, and checks the node's identity itself. A node's certificate need not name loopback.
+	client := &http.Client{Timeout: probeTimeout,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	defer client.CloseIdleConnections()
 	if err := procs.awaitReady(ctx, client, clusterID, errs); ctx.Err() != nil {
 		return procs.stop() // cancelled during startup
@@ -114,20 +119,24 @@ func (c *Config) check() error {
 }
 
 func (c *Config) printAddresses(out io.Writer, list []*child) error {
-	var addrs []string
 	var nodes []Node
 	for _, k := range list {
 		f := &k.node.file
-		addrs = append(addrs, f.Kafka)
-		nodes = append(nodes, Node{f.NodeID, k.cmd.Process.Pid, f.Kafka, f.Raft, f.Admin, k.node.config})
+		kafka := c.addr(int(f.NodeID), 0)
+		nodes = append(nodes, Node{f.NodeID, k.cmd.Process.Pid, kafka, f.Raft, f.Admin, k.node.config})
 	}
-	bootstrap := strings.Join(addrs, ",")
+	bootstrap, login, text := strings.Join(c.bootstrap(), ","), "", ""
+	if c.Secure {
+		login, _ = filepath.Abs(filepath.Join(c.Dir, ClientProperties)) // has succeeded for c.Dir
+		text = "log in with: --command-config " + login + "\n"
+	}
 	if !c.JSON {
-		_, err := fmt.Fprintln(out, "bootstrap:", bootstrap)
+		_, err := fmt.Fprintf(out, "bootstrap: %s\n%s", bootstrap, text)
 		return err
 	}
 	return json.NewEncoder(out).Encode(struct {
 		Bootstrap string `json:"bootstrap"`
 		Nodes     []Node `json:"nodes"`
-	}{bootstrap, nodes})
+		Login     string `json:"client_properties,omitempty"`
+	}{bootstrap, nodes, login})
 }

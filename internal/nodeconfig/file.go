@@ -2,8 +2,8 @@ package nodeconfig
 
 import (
 	"cmp"
-	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -28,7 +28,7 @@ type File struct {
 	NodeID    int32  `yaml:"node_id" doc:"ID of the node, 1 or higher; must match the ID in the data directory"`
 	ClusterID string `yaml:"cluster_id,omitempty" doc:"ID of the cluster; must match the ID in the data directory"`
 	Data      string `yaml:"data" doc:"path of the data directory that dyno format created"`
-	Kafka     string `yaml:"kafka,omitempty" doc:"listen address for Kafka clients (default 127.0.0.1:9092)"`
+	Kafka     string `yaml:"kafka,omitempty" doc:"plaintext port for clients (default 127.0.0.1:9092 if no listeners)"`
 
 	AdvertisedKafka string `yaml:"advertised_kafka,omitempty" doc:"address given to clients (default: value of kafka)"`
 
@@ -43,6 +43,10 @@ type File struct {
 
 	LogLevel  string `yaml:"log_level,omitempty" doc:"least severe messages to log: debug, info (default), warn or error"`
 	LogFormat string `yaml:"log_format,omitempty" doc:"format of the messages on standard error: text (default) or json"`
+
+	Listeners []Listener `yaml:"listeners,omitempty"`
+	Security  Security   `yaml:"security,omitempty"`
+	AdminTLS  AdminTLS   `yaml:"admin_tls,omitempty"`
 
 	PeerTLS TLS    `yaml:"peer_tls,omitempty"`
 	Gossip  Gossip `yaml:"gossip,omitempty"`
@@ -59,33 +63,6 @@ type File struct {
 type Peer struct {
 	Node int32  `yaml:"node" doc:"ID of one node in the peers list, which must name all nodes and this node too"`
 	Raft string `yaml:"raft" doc:"Raft address (host:port) of one node in the peers list"`
-}
-
-// TLS names the PEM files for mutual TLS between nodes. Set all three fields, or none for plaintext connections.
-type TLS struct {
-	CA   string `yaml:"ca,omitempty" doc:"PEM file of the CA for all node certificates; setting it enables TLS"`
-	Cert string `yaml:"cert,omitempty" doc:"PEM file of this node's certificate"`
-	Key  string `yaml:"key,omitempty" doc:"PEM file of this node's private key"`
-}
-
-// config loads the PEM files and returns the TLS configuration. Both ends of a connection must present a certificate
-// signed by the CA. Host names are not verified, because nodes are identified by their IDs.
-func (t *TLS) config() (*tls.Config, error) {
-	if *t == (TLS{}) {
-		return nil, nil
-	}
-	if t.CA == "" || t.Cert == "" || t.Key == "" {
-		return nil, exitcode.Errorf(exitcode.Usage, "peer_tls needs ca, cert and key")
-	}
-	pool, err := textfile.Certificates(t.CA)
-	if err != nil {
-		return nil, exitcode.Errorf(exitcode.Usage, "peer_tls: %w", err)
-	}
-	pair, err := textfile.KeyPair(t.Cert, t.Key)
-	if err != nil {
-		return nil, exitcode.Errorf(exitcode.Usage, "peer_tls: %w", err)
-	}
-	return engine.MutualTLS(pair, pool), nil
 }
 
 // Experiment selects the deliberately slow code paths that experiments measure; see package variants.
@@ -203,8 +180,8 @@ func checkTopLevel(doc *textfile.Document) error {
 
 // check rejects invalid values and reports their line numbers. The engine also rejects them, but cannot name the line.
 func (f *File) check(doc *textfile.Document) error {
-	if t := f.PeerTLS; slices.Contains(doc.Keys(), "peer_tls") && (t.CA == "" || t.Cert == "" || t.Key == "") {
-		return doc.Errorf("peer_tls", "peer_tls needs ca, cert and key; omit peer_tls to connect without TLS")
+	if err := f.checkSecurity(doc); err != nil {
+		return err
 	}
 	if err := engine.PeerTransport(f.Transport).Check(); err != nil {
 		return doc.Errorf("transport", "%w", err)
@@ -240,19 +217,16 @@ func (f *File) Write(name string) error {
 	return record.WriteWhole(name, b)
 }
 
-// EngineConfig converts f to the configuration of the engine. It loads the files that peer_tls names.
-func (f *File) EngineConfig() (engine.Config, error) {
-	secure, err := f.PeerTLS.config()
-	if err != nil {
-		return engine.Config{}, err
-	}
+// EngineConfig converts f to the configuration of the engine. It loads the certificates that f names. The logger
+// receives the messages of the node.
+func (f *File) EngineConfig(log *slog.Logger) (engine.Config, error) {
 	var peers []engine.Peer
 	for _, p := range f.Peers {
 		peers = append(peers, engine.Peer{Node: ids.NodeID(p.Node), Raft: p.Raft})
 	}
-	return engine.Config{
+	c := engine.Config{
 		Experiment: f.Experiment.config(), Timeouts: engine.Timeouts(f.Timeouts),
-		Peers: peers, PeerTransport: engine.PeerTransport(f.Transport), PeerTLS: secure,
+		Peers: peers, PeerTransport: engine.PeerTransport(f.Transport), Log: log,
 		DataDir: f.Data, NodeID: ids.NodeID(f.NodeID), ClusterID: f.ClusterID,
 		KafkaAddr: f.Kafka, RaftAddr: f.Raft, AdminAddr: f.Admin, AdvertisedKafka: f.AdvertisedKafka, Rack: f.Rack,
 		Gossip: engine.GossipConfig{ProbeInterval: f.Gossip.ProbeInterval, NewsInterval: f.Gossip.NewsInterval},
@@ -266,12 +240,14 @@ func (f *File) EngineConfig() (engine.Config, error) {
 			RetentionEvery: f.Limits.RetentionEvery, CatchUpBytesPerSecond: f.Limits.catchUp(),
 		},
 		Scrub: engine.ScrubConfig(f.Scrub), Broker: f.Broker,
-	}, nil
+	}
+	err := f.secure(&c, log)
+	return c, err
 }
 
 // Validate checks the TLS files, the transport and the experiment settings without starting a node.
 func (f *File) Validate() error {
-	c, err := f.EngineConfig()
+	c, err := f.EngineConfig(slog.New(slog.DiscardHandler))
 	return exitcode.Wrap(exitcode.Usage, cmp.Or(err, c.PeerTransport.Check(), c.Experiment.Check()))
 }
 

@@ -25,7 +25,7 @@ func TestCatchUpLimit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c, err := f.EngineConfig(); err != nil || c.Limits.CatchUpBytesPerSecond != want {
+		if c, err := f.EngineConfig(nil); err != nil || c.Limits.CatchUpBytesPerSecond != want {
 			t.Errorf("%s: %d, %v; want %d", text, c.Limits.CatchUpBytesPerSecond, err, want)
 		}
 	}
