@@ -10,7 +10,7 @@ var subcommands = []func() *cobra.Command{
 	newTrialsCommand,
 	newExperimentCommand, newLoadCommand, newMaxrateCommand, newReplayCommand, newReportCommand,
 	newAgentCommand, newUnpackCommand,
-	newTopicCommand, newGroupCommand,
+	newTopicCommand, newGroupCommand, newUserCommand, newACLCommand, newQuotaCommand,
 	newUpCommand, newFormatCommand, newServeCommand, newClusterCommand, newBackupCommand,
 	newRestoreCommand, newWALCommand,
 }

@@ -52,7 +52,9 @@ const passwordHelp = "file that holds the user's password, or env:NAME for an en
 // readPassword reads the password that --password-from names. An error does not quote the flag's value, because it may
 // be the password itself.
 func readPassword(from string) (password string, err error) {
-	if name, ok := strings.CutPrefix(from, "env:"); ok {
+	if from == "" {
+		return "", usageError("want --password-from with a file or env:NAME")
+	} else if name, ok := strings.CutPrefix(from, "env:"); ok {
 		password = os.Getenv(name)
 	} else if password, err = textfile.Secret(from); err != nil {
 		return "", usageError("--password-from: %w", err)

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/term"
 )
 
-// kafkaTool holds the flags that all subcommands of `dyno topic` and `dyno group` share. They can share one client,
-// because a process runs only one subcommand.
+// kafkaTool holds the flags that the subcommands of `dyno topic`, `group`, `user`, `acl` and `quota` share. They can
+// share one client, because a process runs only one subcommand.
 type kafkaTool struct {
 	kafkactl.Client
 	brokers []string
@@ -31,7 +31,7 @@ func (k *kafkaTool) parent(cmd *cobra.Command, subcommands ...*cobra.Command) *c
 	f := cmd.PersistentFlags()
 	f.StringSliceVar(&k.brokers, "brokers", nil, "bootstrap brokers, host:port,… (default "+localBroker+")")
 	f.BoolVar(&k.JSON, "json", false, "print JSON")
-	f.DurationVar(&k.Timeout, "timeout", 15*time.Second, "time limit for connecting, and for each topic or group")
+	f.DurationVar(&k.Timeout, "timeout", 15*time.Second, "time limit for connecting, and for each request")
 	k.login.register(f)
 	cmd.AddCommand(subcommands...)
 	return cmd

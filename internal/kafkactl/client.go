@@ -1,5 +1,5 @@
-// Package kafkactl implements `dyno topic` and `dyno group`. It uses only the Kafka protocol, so it works with any
-// Kafka cluster. It does not parse flags or log in: the caller passes a connected client.
+// Package kafkactl implements `dyno topic`, `group`, `user`, `acl` and `quota`. It uses only the Kafka protocol, so it
+// works with any Kafka cluster. It does not parse flags or log in: the caller passes a connected client.
 //
 // # Invariants
 //
@@ -7,7 +7,7 @@
 //   - Tables and JSON never contain a raw control character. Only Consume can write raw bytes, and never to a terminal.
 //   - An error without an exit code means that the cluster failed or rejected a request.
 //
-// Read next: topics.go, groups.go, reset.go, produce.go and consume.go.
+// Read next: topics.go, groups.go, reset.go, produce.go, consume.go, users.go, acls.go and quotas.go.
 package kafkactl
 
 import (
