@@ -282,6 +282,14 @@ func textOf(n ast.Node) (string, bool) {
 		return n.Value.Value, true
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode, *ast.NullNode:
 		return n.GetToken().Value, true
+	case *ast.MappingNode: // The parser mistakes the text b:c in {a: [b:c]} for a key and its value.
+		if len(n.Values) == 1 && n.Start.Value == ":" {
+			colon, value := n.Start.Position, n.Values[0].Value.GetToken()
+			if text, ok := textOf(n.Values[0].Value); ok && value.Position.Line == colon.Line &&
+				value.Position.Column == colon.Column+1 {
+				return n.Values[0].Key.GetToken().Value + ":" + text, true
+			}
+		}
 	}
 	return "", false
 }
