@@ -118,15 +118,18 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 		Authorization: engine.Authorization(f.Security.Authorization), SuperUsers: f.Security.SuperUsers,
 		SessionLifetime: f.Security.SessionLifetime, PeerPlaintext: f.PeerTLS.Transitional,
 	}
-	var peer *tlsconn.Files
+	if err := f.checkSeparateCAs(); err != nil {
+		return exitcode.Wrap(exitcode.Usage, err)
+	}
 	if t := f.PeerTLS; t != (TLS{}) {
-		if t.CA == "" || t.Cert == "" || t.Key == "" {
-			return exitcode.Errorf(exitcode.Usage, "peer_tls needs ca, cert and key")
+		if t.CA == "" { // An empty pool would stand for the CAs of the system.
+			return exitcode.Errorf(exitcode.Usage, "peer_tls needs ca")
 		}
-		var err error
-		if peer, err = tlsconn.Load(t.Cert, t.Key, t.CA, log); err != nil {
+		peer, err := tlsconn.Load(t.Cert, t.Key, t.CA, log)
+		if err != nil {
 			return exitcode.Errorf(exitcode.Usage, "peer_tls: %w", err)
 		}
+		peer.Vet = f.checkSeparateCAs
 		c.PeerTLS = tlsconn.Mutual(peer.Current)
 	}
 	if t := f.AdminTLS; t != (AdminTLS{}) {
@@ -137,7 +140,7 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 		c.Security.AdminTLS = files.Server(tls.NoClientCert)
 	}
 	for _, l := range f.Listeners {
-		listener, err := l.config(peer, log)
+		listener, err := l.config(f.checkSeparateCAs, log)
 		if err != nil {
 			return exitcode.Errorf(exitcode.Usage, "listener %q: %w", l.Name, err)
 		}
@@ -146,8 +149,8 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 	return nil
 }
 
-// config converts the listener. The first argument holds the files of peer_tls, and may be nil.
-func (l *Listener) config(peer *tlsconn.Files, log *slog.Logger) (engine.Listener, error) {
+// config converts the listener. The callback can refuse a reload of its certificates.
+func (l *Listener) config(vet func() error, log *slog.Logger) (engine.Listener, error) {
 	out := engine.Listener{Name: l.Name, Addr: l.Listen, Advertised: l.Advertised, Mechanisms: l.Mechanisms,
 		PrincipalRules: l.PrincipalRules}
 	if l.usesSASL() && len(l.Mechanisms) == 0 {
@@ -166,21 +169,24 @@ func (l *Listener) config(peer *tlsconn.Files, log *slog.Logger) (engine.Listene
 	} else if l.ClientCA != "" {
 		clientAuth = tls.RequireAndVerifyClientCert
 	}
-	out.TLS = files.Server(clientAuth)
-	if peer != nil && l.ClientCA != "" && sharesCA(peer, l.ClientCA) {
-		return out, errors.New("peer_tls trusts a CA of client_ca, so every client could connect as a node; " +
-			"give the nodes a CA of their own")
-	}
+	files.Vet, out.TLS = vet, files.Server(clientAuth)
 	return out, nil
 }
 
-// sharesCA reports whether the peer port would accept certificates from one of the CAs in a file.
-func sharesCA(peer *tlsconn.Files, clientCA string) bool {
-	_, trusted := peer.Current()
-	cas, _ := textfile.CertificateList(clientCA) // The listener has already loaded the file.
-	return slices.ContainsFunc(cas, func(ca *x509.Certificate) bool {
-		return tlsconn.Verify(append([]*x509.Certificate{ca}, cas...), trusted) == nil
-	})
+// checkSeparateCAs returns an error if the peer port would accept the certificates of clients. It ignores unreadable
+// files, because loading those files fails anyway.
+func (f *File) checkSeparateCAs() error {
+	trusted, _ := textfile.Certificates(f.PeerTLS.CA)
+	for _, l := range f.Listeners {
+		cas, _ := textfile.CertificateList(l.ClientCA)
+		if slices.ContainsFunc(cas, func(ca *x509.Certificate) bool {
+			return tlsconn.Verify(append([]*x509.Certificate{ca}, cas...), trusted) == nil
+		}) {
+			return fmt.Errorf("peer_tls trusts a CA in client_ca of listener %q, so every client could connect as a "+
+				"node; give the nodes a CA of their own", l.Name)
+		}
+	}
+	return nil
 }
 
 // Advertise overrides the advertised addresses of listeners. The map has the listeners' names as keys.

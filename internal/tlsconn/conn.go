@@ -3,7 +3,7 @@
 //
 // Package crypto/tls makes one system call for each record of 16 KiB, in both directions. A Conn puts buffers below the
 // TLS layer, so a large transfer needs about as few system calls as it does without TLS. The buffers are pooled, and an
-// idle connection holds none.
+// idle connection seldom holds one.
 //
 // The package starts no goroutines.
 package tlsconn
@@ -19,6 +19,8 @@ import (
 const (
 	recordBytes = 16 << 10  // the largest payload of a TLS record
 	bufferBytes = 256 << 10 // the most bytes of one system call
+	// readAheadAfter is more than a handshake and a login can take, so a stranger cannot make a node hold a buffer.
+	readAheadAfter = 512 << 10
 	// closeTimeout limits how long Close waits to send its alert to a peer that does not read.
 	closeTimeout = 100 * time.Millisecond
 )
@@ -112,6 +114,7 @@ type socket struct {
 	more   atomic.Bool // another record follows immediately
 	unsent []byte      // a pooled buffer, or nil
 
+	total  int64              // bytes read without the buffer
 	busy   bool               // the previous read suggests that more bytes have arrived
 	in     *[bufferBytes]byte // the pooled buffer that holds the unread bytes, or nil
 	unread []byte
@@ -138,7 +141,8 @@ func (s *socket) Write(b []byte) (n int, err error) {
 func (s *socket) Read(b []byte) (n int, err error) {
 	if s.in == nil && !s.busy {
 		n, err = s.Conn.Read(b)
-		s.busy = n == len(b) && n >= recordBytes/2
+		s.total += int64(n)
+		s.busy = n == len(b) && n >= recordBytes/2 && s.total > readAheadAfter
 		return n, err
 	}
 	if s.in == nil {
@@ -148,7 +152,7 @@ func (s *socket) Read(b []byte) (n int, err error) {
 	}
 	n = copy(b, s.unread)
 	if s.unread = s.unread[n:]; len(s.unread) > 0 {
-		return n, nil // A socket returns a lasting error again on the next read.
+		return n, nil // If the read has failed, the next read of the socket reports that.
 	}
 	buffers.Put(s.in)
 	s.in, s.unread = nil, nil

@@ -24,6 +24,9 @@ type Files struct {
 	cert, key, ca string
 	log           *slog.Logger
 
+	// Vet, if it is set before the first handshake, can refuse a reload.
+	Vet func() error
+
 	current atomic.Pointer[material]
 	checked atomic.Pointer[check]
 }
@@ -50,6 +53,11 @@ func Load(cert, key, ca string, log *slog.Logger) (*Files, error) {
 }
 
 func (f *Files) load() (err error) {
+	if f.Vet != nil {
+		if err := f.Vet(); err != nil {
+			return err
+		}
+	}
 	var m material
 	if f.ca != "" {
 		if m.cas, err = textfile.Certificates(f.ca); err != nil {
