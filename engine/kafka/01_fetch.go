@@ -174,6 +174,9 @@ func (c *conn) runFetch(k *call) {
 		f.encode(k.header, c, codeSessionNotFound)
 		return
 	}
+	if c.overdue(f.quota) > 0 { // As in Kafka, the response has only the throttle time.
+		f.topics, f.parts = nil, nil
+	}
 	f.maxBytes = min(max(f.maxBytes, 0), c.srv.cfg.FetchBytesMax)
 	if f.quota.Rate > 0 { // A larger response would be followed by a long pause.
 		f.maxBytes = int(min(int64(f.maxBytes), f.quota.Rate))

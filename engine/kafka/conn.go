@@ -219,6 +219,7 @@ func frameCloseReason(err error) reason {
 // fill reads once from the socket into the read buffer. It returns false if the reader goroutine must exit.
 func (c *conn) fill() bool {
 	if n := c.rd.claim(); n > 0 && c.rd.taken == 0 {
+		c.pauseBefore(c.rd.buf[c.rd.r+prefixBytes : c.rd.w])
 		n = weight(c.rd.buf[c.rd.r+prefixBytes:], n)
 		if !c.reservePartial(n) || !c.reserve(n) {
 			c.closeFor(closedDrain)

@@ -84,7 +84,7 @@ func (c *conn) handshake() bool {
 	session.pending = len(c.endpoint.Mechanisms) > 0
 	if t, ok := c.nc.(*tlsconn.Conn); ok {
 		if err := c.identify(t); err != nil {
-			if errors.Is(err, io.EOF) || c.srv.draining.Load() { // Probes connect and disconnect without a word.
+			if errors.Is(err, io.EOF) || c.srv.draining.Load() { // A TCP health check ends with EOF.
 				return false
 			}
 			c.closeFor(closedHandshake)
@@ -192,7 +192,7 @@ func (c *conn) login(k *call) bool {
 func (c *conn) step(message []byte) ([]byte, error) {
 	s := &c.rd.session
 	reply, who, err := s.exchange.Step(c.ctx, message)
-	if old := c.who.Load(); who != nil && old.Stored && old.User != who.User {
+	if old := c.who.Load(); who != nil && old.Serial != 0 && old.User != who.User {
 		err = errors.New("authentication failed: a session cannot be renewed as another user")
 	}
 	if err != nil {

@@ -100,13 +100,18 @@ func weight(head []byte, n int) int {
 // that it no longer refers to the read buffer, and is queued for the writer. The method returns false if the connection
 // must close.
 func (c *conn) request(f []byte) bool {
-	c.pause()
+	if c.rd.taken == 0 { // A large frame has already waited, before it reserved memory.
+		c.pauseBefore(f)
+	}
 	if !c.sessionValid(int16(binary.BigEndian.Uint16(f))) {
 		c.rd.refused = f
 		c.closeFor(closedSessionEnded)
 		return false
 	}
 	bytes := weight(f, len(f))
+	if c.rd.session.pending { // These requests have no lists, so decoding hardly enlarges them.
+		bytes = len(f)
+	}
 	if !c.admit(bytes) {
 		c.closeFor(closedDrain)
 		return false

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"encoding/binary"
 	"time"
 	"unsafe"
 
@@ -10,6 +11,9 @@ import (
 // Quotas follow KIP-219. A request that exceeds the quota is still served. Its response tells the client how long to
 // pause, and the server reads nothing from the connection for that time. A paused connection holds no memory budget and
 // no lock, so it does not slow down other clients.
+//
+// Differs from Kafka: a client cannot escape its quota by reconnecting instead of pausing. Once the client is far ahead
+// of its quota, a Produce waits before it is served, and a Fetch gets no records.
 
 // quota is the quota that applies to one request. The zero value means no limit.
 type quota struct {
@@ -17,10 +21,10 @@ type quota struct {
 	client string
 }
 
-// quotaOf returns the quota for the request in a frame. The result aliases the frame.
+// quotaOf returns the quota for the request in a frame, which may be incomplete. The result aliases the frame.
 func (c *conn) quotaOf(key string, frame []byte) (q quota) {
 	if policy := c.srv.cfg.Guard.Policy(); len(policy.Quotas) > 0 {
-		d := dec{b: frame[8:]}
+		d := dec{b: frame[min(8, len(frame)):]}
 		id := d.nullable(false)
 		q.client = unsafe.String(unsafe.SliceData(id), len(id))
 		q.Quota, _ = policy.QuotaOf(key, c.who.Load().User, q.client)
@@ -38,6 +42,26 @@ func (c *conn) throttle(q quota, bytes int) int32 {
 		c.pausedUntil.Store(int64(c.srv.now() + pause))
 	}
 	return int32(pause.Milliseconds())
+}
+
+// overdue returns how long a request must wait, because its client is far ahead of the quota.
+func (c *conn) overdue(q quota) time.Duration {
+	if q.Rate == 0 {
+		return 0
+	}
+	return c.srv.cfg.Guard.Overdue(q.Quota, c.who.Load().User, q.client)
+}
+
+// pauseBefore is like pause. If the frame is an overdue Produce request, it also waits until that request is due.
+func (c *conn) pauseBefore(frame []byte) {
+	c.pause()
+	if binary.BigEndian.Uint16(frame) != keyProduce {
+		return
+	}
+	if wait := c.overdue(c.quotaOf(access.ProduceRate, frame)); wait > 0 {
+		c.pausedUntil.Store(int64(c.srv.now() + wait))
+		c.pause()
+	}
 }
 
 // pause blocks the connection's reader goroutine until the throttle time is over or the connection closes.

@@ -18,6 +18,9 @@ func (r *ChangeAccess) check() error {
 	if err := r.Change.Check(); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalidRecord, err)
 	}
+	if len(r.SetCredentials) > 0 && len(r.Decoy) == 0 {
+		return fmt.Errorf("%w: a change that sets credentials has no decoy", ErrInvalidRecord)
+	}
 	return nil
 }
 

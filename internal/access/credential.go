@@ -49,6 +49,8 @@ type Credential struct {
 	Salt       []byte `json:"salt,omitempty"`
 	StoredKey  []byte `json:"stored_key,omitempty"`
 	ServerKey  []byte `json:"server_key,omitempty"`
+	// Serial tells a user from an earlier, deleted user of the same name. Policy.Apply assigns it, starting at 1.
+	Serial int64 `json:"serial,omitempty"`
 }
 
 // String describes the credential without its keys.
@@ -125,12 +127,15 @@ func (p *Policy) Credential(user, mechanism string) (Credential, bool) {
 	return p.Credentials[i], true
 }
 
-// hasUser reports whether a user has a credential for any mechanism.
-func (p *Policy) hasUser(user string) bool {
-	_, found := slices.BinarySearchFunc(p.Credentials, user, func(c Credential, user string) int {
+// serialOf returns the serial number of a user, or 0 if the user does not exist.
+func (p *Policy) serialOf(user string) int64 {
+	i, found := slices.BinarySearchFunc(p.Credentials, user, func(c Credential, user string) int {
 		return strings.Compare(c.User, user)
 	})
-	return found
+	if !found {
+		return 0
+	}
+	return p.Credentials[i].Serial
 }
 
 // credentialOrDecoy returns a user's credential. For an unknown user it returns a credential that no password matches.

@@ -38,8 +38,13 @@ const Anonymous = "ANONYMOUS"
 type Identity struct {
 	User string // the principal without the prefix "User:"
 	Host netip.Addr
-	// Stored is set if the client has logged in as a user of the Policy. Deleting that user revokes the identity.
-	Stored bool
+	// Serial is the user's Credential.Serial if the client has logged in with a password, and 0 otherwise.
+	Serial int64
+}
+
+// revoked reports whether the user who has logged in has since been deleted.
+func (who *Identity) revoked(p *Policy) bool {
+	return who.Serial != 0 && who.Serial != p.serialOf(who.User)
 }
 
 // HostOf returns the IP address in a text of the form host:port or host. The result is invalid for any other text.
@@ -72,8 +77,8 @@ func CheckSuperUsers(principals []string) error {
 // Guard applies the cluster's policy on one node. It is safe for concurrent use.
 type Guard struct {
 	cfg        Config
-	superUsers []string      // user names
-	hashing    chan struct{} // capacity 1; held while a password is checked
+	superUsers []string // user names
+	hashing    hashing
 	buckets    buckets
 
 	failureLog, denialLog limitedLog
@@ -82,7 +87,7 @@ type Guard struct {
 
 // NewGuard returns a Guard.
 func NewGuard(cfg Config) *Guard {
-	g := &Guard{cfg: cfg, hashing: make(chan struct{}, 1)}
+	g := &Guard{cfg: cfg, hashing: newHashing()}
 	for _, p := range cfg.SuperUsers {
 		g.superUsers = append(g.superUsers, strings.TrimPrefix(p, userPrefix))
 	}
@@ -97,7 +102,7 @@ func (g *Guard) Checks() bool   { return g.cfg.Mode == Audit || g.Enforces() }
 func (g *Guard) Enforces() bool { return g.cfg.Mode == Enforce }
 
 // Revoked reports whether the user of an identity has been deleted.
-func (g *Guard) Revoked(who *Identity) bool { return who.Stored && !g.cfg.Policy().hasUser(who.User) }
+func (g *Guard) Revoked(who *Identity) bool { return who.revoked(g.cfg.Policy()) }
 
 // LoginFailed counts and logs a failed login. The attributes must not contain a secret.
 func (g *Guard) LoginFailed(attrs ...any) {
@@ -136,7 +141,7 @@ func (g *Guard) Rights(who *Identity) Rights {
 	}
 	p := g.cfg.Policy()
 	switch {
-	case who.Stored && !p.hasUser(who.User):
+	case who.revoked(p):
 		return Rights{guard: g, who: who}
 	case slices.Contains(g.superUsers, who.User):
 		return Rights{}

@@ -2,7 +2,6 @@ package access
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -39,6 +38,8 @@ type Policy struct {
 	// Decoy is the secret from which all nodes derive the same salt for an unknown user. It is set when the first user
 	// is created, and never changes.
 	Decoy []byte `json:"decoy,omitempty"`
+	// Created is the number of users that have ever been created; see Credential.Serial.
+	Created int64 `json:"created,omitempty"`
 
 	indexOnce sync.Once // The index is built on first use, so replaying the metadata log does not build it.
 	index     map[string]*grants
@@ -57,6 +58,9 @@ type Change struct {
 	// First restricts the change to a cluster that has never had a user. The user from dyno format therefore cannot
 	// come back after an operator has deleted that user or changed the password.
 	First bool `json:"first,omitempty"`
+	// Decoy holds random bytes, which become Policy.Decoy if the change creates the first user. They must not be
+	// derived from a password, because anyone can check a guess against the salt of an unknown user.
+	Decoy []byte `json:"decoy,omitempty"`
 }
 
 // Check returns ErrInvalid if one of the new entries cannot be stored.
@@ -83,26 +87,35 @@ func (p *Policy) Check() error {
 }
 
 // HadUsers reports whether the cluster has ever had a user.
-func (p *Policy) HadUsers() bool { return len(p.Decoy) > 0 }
+func (p *Policy) HadUsers() bool { return p.Created > 0 }
 
 // Apply returns the policy that results from a valid change. Error: ErrTooMany.
 func (p *Policy) Apply(c *Change) (*Policy, error) {
 	if c.First && p.HadUsers() {
 		return p, nil
 	}
+	set, created := slices.SortedStableFunc(slices.Values(c.SetCredentials), compareCredentials), p.Created
+	for i := range set {
+		if set[i].Serial = p.serialOf(set[i].User); set[i].Serial > 0 {
+			continue
+		}
+		if i == 0 || set[i].User != set[i-1].User {
+			created++
+		}
+		set[i].Serial = created
+	}
 	next := &Policy{
 		ACLs:        edit(p.ACLs, c.RemoveACLs, c.AddACLs, compareACLs),
-		Credentials: edit(p.Credentials, c.RemoveCredentials, c.SetCredentials, compareCredentials),
+		Credentials: edit(p.Credentials, c.RemoveCredentials, set, compareCredentials),
 		Quotas:      edit(p.Quotas, c.RemoveQuotas, c.SetQuotas, compareQuotas),
 		Decoy:       p.Decoy,
+		Created:     created,
 	}
 	if max(len(next.ACLs), len(next.Credentials), len(next.Quotas)) > EntriesMax {
 		return nil, fmt.Errorf("%w: a cluster has at most %d of each", ErrTooMany, EntriesMax)
 	}
-	if !p.HadUsers() && len(next.Credentials) > 0 {
-		// The salt is public, so it is left out. The server key is secret, and depends on the salt anyway.
-		sum := sha256.Sum256(next.Credentials[0].ServerKey)
-		next.Decoy = sum[:]
+	if !p.HadUsers() && next.HadUsers() {
+		next.Decoy = c.Decoy
 	}
 	return next, nil
 }

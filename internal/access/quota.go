@@ -86,6 +86,9 @@ func (p *Policy) QuotaOf(key, user, client string) (Quota, bool) {
 const (
 	// burst is how much of its unused quota a client may save up.
 	burst = time.Second
+	// excessMax is how far a client may be ahead of its quota and still be served. Without this tolerance, the fastest
+	// of several clients that share a quota would get all of the quota.
+	excessMax = 10 * time.Second
 	// ThrottleMax limits the throttle time of one response. A larger excess is carried over to the next requests.
 	ThrottleMax = 5 * time.Minute
 	// bucketsMax limits the clients whose usage is tracked separately. Further clients share one bucket.
@@ -110,6 +113,21 @@ type bucket struct {
 // Throttle counts bytes against the quota q, which QuotaOf has returned for the same client. It returns how long the
 // client must pause in order to stay within the quota. It does not retain the client id.
 func (g *Guard) Throttle(q Quota, user, client string, bytes int) time.Duration {
+	pause := g.take(q, user, client, bytes)
+	if pause > 0 {
+		g.count.throttles.Add(1)
+		g.count.throttled.Add(int64(pause))
+	}
+	return pause
+}
+
+// Overdue returns how long a client's next request must wait before it is served. The result is 0 unless the client has
+// exceeded its quota by more than excessMax, for example by opening a new connection instead of pausing.
+func (g *Guard) Overdue(q Quota, user, client string) time.Duration {
+	return max(0, g.take(q, user, client, 0)-excessMax)
+}
+
+func (g *Guard) take(q Quota, user, client string, bytes int) time.Duration {
 	k := bucketKey{key: q.Key}
 	if q.User != (Name{}) {
 		k.user = user
@@ -117,13 +135,7 @@ func (g *Guard) Throttle(q Quota, user, client string, bytes int) time.Duration 
 	if q.Client != (Name{}) {
 		k.client = strings.Clone(client[:min(len(client), textBytesMax)])
 	}
-	pause := min(g.buckets.take(k, q.Rate, bytes), ThrottleMax).Truncate(time.Millisecond)
-	if pause <= 0 {
-		return 0
-	}
-	g.count.throttles.Add(1)
-	g.count.throttled.Add(int64(pause))
-	return pause
+	return max(0, min(g.buckets.take(k, q.Rate, bytes), ThrottleMax).Truncate(time.Millisecond))
 }
 
 // take returns the time until the quota has covered the bytes. The result is negative if the client has saved up.

@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -35,8 +36,9 @@ func NewAccess(dir *datadir.Dir, meta *metastore.Store) *Access { return &Access
 // Policy returns the current users, ACLs and quotas. A new cluster can store a user only once all of its nodes have
 // started and its level is raised. Until then, the user from dyno format can already log in.
 func (a *Access) Policy() *access.Policy {
+	first := a.first.Load() // before the image, because storeFirst clears it after the image has changed
 	p := a.meta.Image().Access()
-	if first := a.first.Load(); first != nil && !p.HadUsers() && len(p.ACLs)+len(p.Quotas) == 0 {
+	if first != nil && !p.HadUsers() && len(p.ACLs)+len(p.Quotas) == 0 {
 		return first
 	}
 	return p
@@ -55,7 +57,8 @@ func (a *Access) Publish(listeners string, log *slog.Logger) (*lifecycle.Loop, e
 		return nil, err
 	}
 	if len(users) > 0 {
-		first, _ := new(access.Policy).Apply(&access.Change{SetCredentials: users}) // The file is far below the limit.
+		change := access.Change{SetCredentials: users, Decoy: []byte(rand.Text())}
+		first, _ := new(access.Policy).Apply(&change) // The file is far below the limit.
 		a.first.Store(first)
 	}
 	publish := func(ctx context.Context) error {
@@ -96,7 +99,7 @@ func (a *Access) storeFirst(ctx context.Context) error {
 		return nil
 	}
 	if !a.meta.Image().Access().HadUsers() {
-		change := access.Change{SetCredentials: first.Credentials, First: true}
+		change := access.Change{SetCredentials: first.Credentials, Decoy: first.Decoy, First: true}
 		if err := a.commit(ctx, &metadata.ChangeAccess{Change: change}); err != nil {
 			return err
 		}
@@ -114,8 +117,12 @@ const aclsPerRecord = 200
 // ChangeAccess implements kafka.AccessBackend. A change of many ACLs takes several records. ACLs that deny are added
 // first and removed last, so no intermediate state allows more than the states before and after the change.
 func (a *Access) ChangeAccess(ctx context.Context, c access.Change) error {
-	if err := a.storeFirst(ctx); err != nil { // Once the cluster has another user, the first user would be ignored.
+	// Store the user from dyno format before any other user, because only a cluster without users accepts that user.
+	if err := a.storeFirst(ctx); err != nil {
 		return kafkaError(err)
+	}
+	if len(c.SetCredentials) > 0 {
+		c.Decoy = []byte(rand.Text())
 	}
 	denyFirst := func(a, b access.ACL) int { return cmp.Compare(a.Permission, b.Permission) }
 	add, remove := slices.SortedStableFunc(slices.Values(c.AddACLs), denyFirst),

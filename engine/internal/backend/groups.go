@@ -277,8 +277,8 @@ func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Dur
 	}
 }
 
-// visible reports whether a member of a consumer group may describe a topic. A member that has joined before the nodes
-// checked ACLs has no user, and keeps its topics until it joins again. It still needs the permission to fetch them.
+// visible reports whether a member of a consumer group may describe a topic. A member has no user if its last heartbeat
+// went to a node that does not check ACLs.
 func (g *Groups) visible(c coordinator.Client, topic string) bool {
 	if c.User == "" {
 		return true
