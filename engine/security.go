@@ -8,6 +8,7 @@ import (
 	"net"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -65,12 +66,13 @@ var listenerName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
 func (l *Listener) check() error {
 	host, _, err := net.SplitHostPort(l.Addr)
-	_, _, advertisedErr := net.SplitHostPort(cmp.Or(l.Advertised, l.Addr))
+	_, port, _ := net.SplitHostPort(cmp.Or(l.Advertised, l.Addr))
+	_, portErr := strconv.ParseUint(port, 10, 16)
 	_, rulesErr := access.ParsePrincipalRules(l.PrincipalRules)
 	switch {
 	case !listenerName.MatchString(l.Name):
 		return errors.New("the name must have 1 to 64 letters, digits, dashes or underscores")
-	case err != nil || advertisedErr != nil || strings.Contains(l.Advertised, ","):
+	case err != nil || portErr != nil || strings.Contains(l.Advertised, ","):
 		return errors.New("an address does not have the form host:port")
 	case l.Advertised == "" && (host == "" || net.ParseIP(host).IsUnspecified()):
 		return errors.New("it listens on all interfaces, so it needs an advertised address")
@@ -106,7 +108,7 @@ func (c *Config) checkSecurity() error {
 	case enforce && s.AdminTLS == nil:
 		return errors.New("authorization needs admin_tls, because operators log in on the admin port")
 	case enforce && len(c.Peers) > 0 && (c.PeerTLS == nil || s.PeerPlaintext):
-		return errors.New("authorization needs peer_tls without transitional, because a peer can change anything")
+		return errors.New("authorization needs peer_tls, and peer_tls.transitional must be false")
 	case enforce && len(s.SuperUsers) == 0:
 		return errors.New("authorization needs at least one superuser, who creates the ACLs")
 	}

@@ -207,7 +207,11 @@ func (s *Shard) step(g *group, m *consumer, b *heartbeat, w *batch) {
 	before, held, revoking := m.record(), m.held, m.revoking
 	lost := !m.heldSent || b.MemberEpoch != m.epoch // The client may have missed an assignment.
 	m.classic = nil
-	if m.subscribe(b.ConsumerGroupHeartbeatRequest) {
+	otherUser := m.client.User != b.client.User // The member may have joined before the node checked ACLs.
+	if otherUser {
+		m.client = b.client
+	}
+	if m.subscribe(b.ConsumerGroupHeartbeatRequest) || otherUser && m.regex != "" {
 		g.bump()
 	}
 	s.updateTargets(g)
