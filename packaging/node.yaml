@@ -4,7 +4,7 @@
 data: /var/lib/dyno/node
 
 # These addresses accept local connections only. To accept remote clients and other nodes, use a network address of
-# this machine. None of the three ports has authentication, so keep them on a private network.
+# this machine. Keep the ports on a private network, or add TLS and logins as docs/security.md describes.
 kafka: 127.0.0.1:9092
 raft: 127.0.0.1:9192
 admin: 127.0.0.1:9292
