@@ -88,3 +88,24 @@ func BenchmarkCreateTopic(b *testing.B) {
 	b.ReportMetric(times[len(times)/2].Seconds()*1000, "median-ms")
 	b.ReportMetric(times[len(times)-1].Seconds()*1000, "max-ms")
 }
+
+// The topics of one request are created together. They are spread as evenly as if they were created one at a time, and
+// of two colliding names the earlier name wins.
+func TestCreateManyTopics(t *testing.T) {
+	t.Parallel()
+	n := newTestCluster(t, 3).nodes[0]
+	var topics []kafka.NewTopic
+	for _, name := range []string{"a.b", "c", "d", "e", "a_b", "f", "g"} {
+		topics = append(topics, kafka.NewTopic{Name: name, Partitions: 1, RF: 2})
+	}
+	for i, res := range n.backend.CreateTopics(testCtx(t), topics, false) {
+		if res.Name != topics[i].Name || (res.Err != nil) != (res.Name == "a_b") {
+			t.Errorf("result %d: %s, %v", i, res.Name, res.Err)
+		}
+	}
+	for id, h := range n.holdings() {
+		if h.Replicas != 4 || h.Leaders != 2 {
+			t.Errorf("node %d has %+v", id, h)
+		}
+	}
+}

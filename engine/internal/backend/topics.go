@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,12 +24,8 @@ import (
 // partitions have leaders unless their election is slow.
 func (b *Backend) CreateTopics(ctx context.Context, topics []kafka.NewTopic, validate bool) []kafka.TopicResult {
 	out := make([]kafka.TopicResult, len(topics))
-	for i, t := range topics {
-		if err := context.Cause(ctx); err != nil {
-			out[i] = kafka.TopicResult{Name: t.Name, Err: fmt.Errorf("%w: %w", replica.ErrTimeout, err)}
-			continue
-		}
-		out[i] = b.createTopic(ctx, t, validate)
+	for done := 0; done < len(topics); {
+		done += b.createBatch(ctx, topics[done:], out[done:], validate)
 	}
 	// Wait only after all topics have been created, so that each node can open the replicas of many topics together.
 	for i, at := 0, b.Meta.Applied(); i < len(out) && !validate; i++ {
@@ -68,33 +65,82 @@ func (b *Backend) awaitLeaders(ctx context.Context, topic ids.TopicID, from int)
 	}
 }
 
-func (b *Backend) createTopic(ctx context.Context, t kafka.NewTopic, validate bool) kafka.TopicResult {
-	res := kafka.TopicResult{Name: t.Name}
-	if res.Err = kafkaError(b.Meta.Image().CheckNewTopic(t.Name)); res.Err != nil {
-		return res
-	}
-	rec, err := b.newTopic(t)
-	if err != nil {
-		res.Err = err
-		return res
-	}
-	res.Partitions, res.RF = int32(len(rec.Partitions)), int16(len(rec.Partitions[0]))
-	created := metadata.Topic{Configs: rec.Configs,
-		Partitions: []metadata.Partition{{Replicas: make([]metadata.Replica, res.RF)}}}
-	res.Configs = entries(b.Meta.Configs(), b.Meta.Configs().TopicConfigs(&created), &created)
-	if !validate {
-		if _, err := b.change(ctx, rec); err != nil {
-			res.Err = explainRemoteRefusal(err)
-			return res
+// topicsPerBatch limits the topics whose records are proposed at the same time, and thus share commits.
+const topicsPerBatch = 128
+
+// createBatch creates the first topics of a list together, stores their results, and returns their number. The batch
+// ends before a name that collides with an earlier name, so the earlier topic always wins.
+func (b *Backend) createBatch(ctx context.Context, topics []kafka.NewTopic, out []kafka.TopicResult,
+	validate bool) int {
+	var records []*metadata.CreateTopic
+	view, names := b.placementView(), map[string]bool{}
+	for i, t := range topics[:min(len(topics), topicsPerBatch)] {
+		name := strings.ReplaceAll(t.Name, ".", "_")
+		if names[name] {
+			break
+		}
+		var rec *metadata.CreateTopic
+		rec, out[i] = b.planTopic(ctx, t, view)
+		records, names[name] = append(records, rec), true
+		if rec != nil {
+			countPlanned(view, rec.Partitions)
 		}
 	}
-	res.ID = rec.ID
-	return res
+	var commits sync.WaitGroup
+	for i, rec := range records {
+		commit := func() {
+			if _, err := b.change(ctx, rec); err != nil {
+				out[i].ID, out[i].Err = ids.TopicID{}, explainRemoteRefusal(err)
+			}
+		}
+		switch {
+		case rec == nil || validate:
+		case i == len(records)-1:
+			commit()
+		default:
+			commits.Go(commit)
+		}
+	}
+	commits.Wait()
+	return len(records)
+}
+
+// countPlanned adds the replicas of partitions that do not exist yet to a view.
+func countPlanned(v placement.View, partitions [][]ids.NodeID) {
+	for _, replicas := range partitions {
+		for i := range v.Nodes {
+			if at := slices.Index(replicas, v.Nodes[i].ID); at >= 0 {
+				v.Nodes[i].Replicas++
+				v.Nodes[i].Leaders += 1 - min(at, 1) // The first replica is the preferred leader.
+			}
+		}
+	}
+}
+
+// planTopic returns the record that creates a topic, and the result if that record is committed. If the topic cannot be
+// created, the record is nil.
+func (b *Backend) planTopic(ctx context.Context, t kafka.NewTopic, view placement.View) (*metadata.CreateTopic,
+	kafka.TopicResult) {
+	if err := context.Cause(ctx); err != nil {
+		return nil, kafka.TopicResult{Name: t.Name, Err: fmt.Errorf("%w: %w", replica.ErrTimeout, err)}
+	}
+	if err := b.Meta.Image().CheckNewTopic(t.Name); err != nil {
+		return nil, kafka.TopicResult{Name: t.Name, Err: kafkaError(err)}
+	}
+	rec, err := b.newTopic(t, view)
+	if err != nil {
+		return nil, kafka.TopicResult{Name: t.Name, Err: err}
+	}
+	rf := len(rec.Partitions[0])
+	created := metadata.Topic{Configs: rec.Configs,
+		Partitions: []metadata.Partition{{Replicas: make([]metadata.Replica, rf)}}}
+	return rec, kafka.TopicResult{Name: t.Name, ID: rec.ID, Partitions: int32(len(rec.Partitions)), RF: int16(rf),
+		Configs: entries(b.Meta.Configs(), b.Meta.Configs().TopicConfigs(&created), &created)}
 }
 
 // newTopic builds the metadata record that creates a topic. It places the partitions, and makes every check that is
 // possible before the record is proposed.
-func (b *Backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
+func (b *Backend) newTopic(t kafka.NewTopic, nodes placement.View) (*metadata.CreateTopic, error) {
 	if hosting.KeepsGroups(t.Name) {
 		rec, err := b.groupsTopic()
 		if err == nil {
@@ -128,7 +174,7 @@ func (b *Backend) newTopic(t kafka.NewTopic) (*metadata.CreateTopic, error) {
 		rf = int32(view.Broker("default.replication.factor").Int())
 	}
 	if len(t.Assignment) == 0 {
-		parts, err := b.place(count, rf)
+		parts, err := place(nodes, count, rf)
 		if err != nil {
 			return nil, err
 		}
@@ -171,11 +217,11 @@ func (b *Backend) checkNodes(assignment [][]ids.NodeID) error {
 }
 
 // place assigns count new partitions to the live brokers.
-func (b *Backend) place(count, rf int32) ([][]ids.NodeID, error) {
+func place(nodes placement.View, count, rf int32) ([][]ids.NodeID, error) {
 	if count < 1 || count > metadata.PartitionsMax {
 		return nil, fmt.Errorf("%w: got %d, want 1 to %d", kafka.ErrInvalidCount, count, metadata.PartitionsMax)
 	}
-	parts, err := placement.Assign(b.placementView(), placement.Request{Partitions: int(count), RF: int(rf)})
+	parts, err := placement.Assign(nodes, placement.Request{Partitions: int(count), RF: int(rf)})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err)
 	}
@@ -244,7 +290,7 @@ func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int3
 func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, count int) (err error) {
 	want := min(t.RF(), len(b.Meta.Image().Brokers())) // lost nodes may leave fewer brokers than replicas
 	if rec.Partitions == nil {
-		rec.Partitions, err = b.place(int32(count), int32(want))
+		rec.Partitions, err = place(b.placementView(), int32(count), int32(want))
 		return err
 	}
 	if len(rec.Partitions) != count {
