@@ -53,7 +53,7 @@ var imports = map[string][]string{
 	"bench/gate":             {"bench/stats", "bench/counters", "internal/textfile"},
 	"bench/internal/machine": {"wal/vfs"},
 	"bench/record":           {"bench/internal/machine", "internal/textfile"},
-	"bench/internal/process": {"bench/cell", "internal/textfile"},
+	"bench/internal/process": {"bench/cell", "internal/textfile", "loadgen"},
 	"bench/internal/conclusion": {"bench/attribute", "bench/draw", "bench/gate", "bench/record",
 		"bench/stats", "loadgen"},
 	"bench/internal/report": {"bench/draw", "bench/flame", "bench/gate", "bench/internal/conclusion",

@@ -55,7 +55,7 @@ func (m *Macro) runProfiled(ctx context.Context, u *underTest, r Run) error {
 	take := func(ctx context.Context, c *process.Cluster) error { // profiles all brokers in parallel
 		return c.Each(func(i int) error {
 			url := process.AdminURL(c.Nodes[i].Admin, fmt.Sprintf("/debug/pprof/profile?seconds=%d", p.Seconds))
-			return process.FetchInto(ctx, m.http, http.MethodGet, url, p.File(r.Dir, i+1))
+			return process.FetchInto(ctx, c.AdminClient(m.http), http.MethodGet, url, p.File(r.Dir, i+1))
 		})
 	}
 	var err error

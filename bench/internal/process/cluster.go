@@ -26,6 +26,8 @@ import (
 type Cluster struct {
 	Bootstrap string `json:"bootstrap"`
 	Nodes     []Node `json:"nodes"`
+	// ClientProperties is the superuser's client.properties file. It is set only by `dyno up --secure`.
+	ClientProperties string `json:"client_properties,omitempty"`
 
 	dyno []string // executable and leading arguments
 	Up   *Process `json:"-"`
@@ -282,7 +284,7 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 		if n.Admin == "" {
 			continue // a broker other than dyno, which has no metrics endpoint
 		}
-		page, err := FetchPage(ctx, client, n.Admin, "/metrics")
+		page, err := FetchPage(ctx, c.AdminClient(client), n.Admin, "/metrics")
 		if err == nil {
 			err = t.Seen.add(page)
 		}

@@ -108,7 +108,7 @@ func (c *Cluster) AwaitReady(ctx context.Context, client *http.Client, i int) er
 		if p := c.Restarted[i]; p != nil && p.Ended() {
 			return false, c.Died()
 		}
-		_, err := FetchPage(ctx, client, c.Nodes[i].Admin, "/readyz")
+		_, err := FetchPage(ctx, c.AdminClient(client), c.Nodes[i].Admin, "/readyz")
 		return err == nil, nil
 	})
 }
@@ -179,7 +179,7 @@ type layout struct {
 }
 
 func (c *Cluster) Layout(ctx context.Context, client *http.Client, i int) (l layout, err error) {
-	err = readPage(ctx, client, c.Nodes[i].Admin, "/cluster", &l)
+	err = readPage(ctx, c.AdminClient(client), c.Nodes[i].Admin, "/cluster", &l)
 	return l, err
 }
 
@@ -216,7 +216,7 @@ type status struct {
 }
 
 func (c *Cluster) Status(ctx context.Context, client *http.Client, i int) (s status, err error) {
-	err = readPage(ctx, client, c.Nodes[i].Admin, "/status", &s)
+	err = readPage(ctx, c.AdminClient(client), c.Nodes[i].Admin, "/status", &s)
 	return s, err
 }
 

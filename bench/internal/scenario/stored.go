@@ -264,8 +264,9 @@ func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) err
 
 // memory returns the heap size and the resident memory, in bytes per node. It forces a garbage collection first.
 func (t *testbed) memory(ctx context.Context) (heap, resident float64, err error) {
+	client := t.cluster.AdminClient(t.env.Http)
 	for _, node := range t.cluster.Nodes {
-		if _, err := process.FetchPage(ctx, t.env.Http, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {
+		if _, err := process.FetchPage(ctx, client, node.Admin, "/debug/pprof/heap?gc=1"); err != nil {
 			return 0, 0, fmt.Errorf("could not trigger garbage collection on node %d: %w", node.ID, err)
 		}
 	}
