@@ -85,7 +85,7 @@ var imports = map[string][]string{
 	"bench/peers":           {"bench/cell", "bench/peers/...", "bench/raftcell", "loadgen"},
 	"bench/peers/launch":    {"bench/internal/process"},
 	"bench/peers/natspeer":  {"bench/internal/process", "bench/peers/launch", "loadgen"},
-	"bench/peers/kafkapeer": {"bench/internal/process", "bench/peers/launch", "loadgen"},
+	"bench/peers/kafkapeer": {"bench/internal/process", "bench/peers/launch", "internal/tlsconn", "loadgen"},
 	"bench/...":             {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/..."},
 	"cmd/dyno": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench", "bench/...",
 		"internal/backup", "internal/textfile", "internal/clusterctl", "internal/countergate", "internal/exitcode",

@@ -26,6 +26,8 @@ Flags:
   --data DIR         new or empty directory (required)
   --kafka-port P     port of the first broker; controller ports are 100 higher (9092)
   --flush POLICY     default: let the kernel flush; always: fsync before each ack (default)
+  --secure           SASL_SSL, TLS between brokers and ACLs, as with dyno up --secure; the CA and the
+                     password of the superuser admin are in DIR/security
   --set KEY=VALUE    a line for each broker's server.properties; may be repeated
   --json             ignored; the output is always one line of JSON
 
@@ -37,6 +39,7 @@ func runKafka(ctx context.Context, args []string, out, diagnostics io.Writer) in
 	cfg := kafkapeer.Config{Home: os.Getenv(kafkaHome)}
 	f := upFlags(&cfg.Dir, &cfg.Nodes, &cfg.Port, 9092)
 	f.StringVar(&cfg.Flush, "flush", kafkapeer.FlushDefault, "")
+	f.BoolVar(&cfg.Secure, "secure", false, "")
 	f.Func("set", "", func(line string) error {
 		cfg.Settings += line + "\n"
 		return nil

@@ -20,6 +20,7 @@ import (
 
 	"dyno/bench/internal/process"
 	"dyno/bench/peers/launch"
+	"dyno/loadgen"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -46,6 +47,12 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 	if cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return err
 	}
+	var superuser []string
+	if cfg.Secure {
+		if superuser, err = cfg.createSecrets(); err != nil {
+			return err
+		}
+	}
 	// run returns the command for one of Kafka's Java programs. The kernel kills the Java process if its parent dies.
 	run := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, java, append([]string{"-cp", filepath.Join(cfg.Home, "libs", "*")}, args...)...)
@@ -58,8 +65,8 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(cfg.settings(i+1)), 0o644))
 		if err == nil {
 			// The format tool runs for only a few seconds, so the JVM's optimizing compiler would not pay off.
-			err = run("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "kafka.tools.StorageTool", "format",
-				"--cluster-id", clusterID, "--config", file).Run()
+			err = run(append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "kafka.tools.StorageTool",
+				"format", "--cluster-id", clusterID, "--config", file}, superuser...)...).Run()
 		}
 		if err != nil {
 			return fmt.Errorf("format node %d: %w", i+1, err)
@@ -79,7 +86,7 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 			nodes[i].Kafka, nodes[i].Config = cfg.addr(i+1), cfg.file(i+1)
 			addrs = append(addrs, nodes[i].Kafka)
 		}
-		if err := await(ctx, addrs); err != nil {
+		if err := cfg.await(ctx, addrs); err != nil {
 			return err
 		}
 		return launch.Tell(ctx, out, addrs, nodes)
@@ -92,14 +99,21 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 
 // await blocks until every broker has joined the cluster. A starting broker may accept a request and never respond, so
 // each attempt uses a new client and a short timeout.
-func await(ctx context.Context, addrs []string) error {
+func (c *Config) await(ctx context.Context, addrs []string) (err error) {
+	var login []kgo.Opt
+	if c.Secure {
+		tls, sasl := process.Login(c.Dir, process.Superuser)
+		if login, err = loadgen.LoginOpts(ctx, tls, sasl); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout,
 		fmt.Errorf("the brokers did not form a cluster within %v", readyTimeout))
 	defer cancel()
 	return process.PollUntil(ctx, "all brokers have joined the cluster", func() (bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...))
+		cl, err := kgo.NewClient(append(login, kgo.SeedBrokers(addrs...))...)
 		if err != nil {
 			return false, err
 		}

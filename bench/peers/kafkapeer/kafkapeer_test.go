@@ -1,6 +1,7 @@
 package kafkapeer
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
 	"os"
@@ -69,6 +70,30 @@ func TestSettings(t *testing.T) {
 	}
 	if c.Flush = FlushDefault; strings.Contains(c.settings(2), "flush") {
 		t.Error("the default flush policy sets a flush interval")
+	}
+}
+
+// A secure node has no plaintext listener, and its settings name a key store but contain no password.
+func TestSecureSettings(t *testing.T) {
+	c := Config{Dir: t.TempDir(), Nodes: 3, Port: 9092, Flush: FlushDefault, Secure: true}
+	if _, err := c.createSecrets(); err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]string{} // As in Kafka, the last line with a key counts.
+	for line := range strings.Lines(c.settings(2)) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		got[key] = value
+	}
+	const want = "CLIENT://127.0.0.1:9093,CONTROLLER://127.0.0.1:9193,PEER://127.0.0.1:9293"
+	if got["listeners"] != want || strings.Contains(got["listener.security.protocol.map"], "PLAINTEXT") {
+		t.Errorf("listeners %s, protocols %s", got["listeners"], got["listener.security.protocol.map"])
+	}
+	if _, err := tls.LoadX509KeyPair(got["ssl.keystore.location"], got["ssl.keystore.location"]); err != nil {
+		t.Error(err)
+	}
+	password, err := os.ReadFile(c.secret("admin.password"))
+	if err != nil || strings.Contains(c.settings(2), strings.TrimSpace(string(password))) {
+		t.Errorf("the password is missing, or appears in the settings: %v", err)
 	}
 }
 

@@ -23,6 +23,8 @@ type Config struct {
 	Nodes int
 	Port  int // first node's client port; controller ports are 100 higher
 	Flush string
+	// Secure selects the security settings of `dyno up --secure`. The brokers then also use ports that are 200 higher.
+	Secure bool
 	// Settings holds additional lines for each node's server.properties. Each line has the form KEY=VALUE and ends with
 	// a newline. These lines override the default lines.
 	Settings string
@@ -104,6 +106,9 @@ func (c *Config) settings(id int) string {
 	}
 	if c.Flush == FlushAlways {
 		lines = append(lines, "log.flush.interval.messages=1")
+	}
+	if c.Secure {
+		lines = append(lines, c.secureSettings(port)...) // The later line "listeners" overrides the earlier line.
 	}
 	return strings.Join(lines, "\n") + "\n" + c.Settings
 }
