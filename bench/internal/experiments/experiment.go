@@ -31,7 +31,7 @@ var experiments = map[string]definition{
 	"acks": acks, "batching": batching, "fsync": fsync, "groups": groups, "growth": growth, "idle": idle,
 	"kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication,
-	"rwlock":    rwlock,
+	"rwlock": rwlock, "security": security,
 	"sustained": sustained, "transport": transport,
 }
 

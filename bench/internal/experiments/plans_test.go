@@ -21,7 +21,7 @@ var sizes = map[string][3]int{
 	"idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
-	"sustained": {15, 15, 15},
+	"security": {8, 8, 14}, "sustained": {15, 15, 15},
 }
 
 // wantTargets lists the targets of the cluster experiments.

@@ -97,9 +97,10 @@ var comparisons = []comparison{
 // result table. They share a name prefix and run consecutively.
 type sustainedPlan struct{ scenario.Plan }
 
-func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
+// newSustainedPlan returns a plan without rows.
+func newSustainedPlan(cfg lab.ExperimentConfig) *sustainedPlan {
 	p := &sustainedPlan{scenario.Plan{Cfg: cfg, E: lab.Experiment{Long: true, Peers: []string{"kafka"},
-		Alternatives: map[string]conclusion.Goal{}, Derive: describeLoads, Answer: restartFactors}}}
+		Alternatives: map[string]conclusion.Goal{}, Derive: describeLoads}}}
 	p.E.Units, p.E.Columns = sustainedQuantities()
 	reps := cfg.Once(1)
 	p.E.Config = map[string]any{"fsync": true, "acks": "all", "compression": "none", "batch_bytes_max": 1_000_000,
@@ -109,6 +110,12 @@ func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
 	if cfg.Duration > 0 {
 		p.E.Config["duration_s"] = cfg.Duration.Seconds()
 	}
+	return p
+}
+
+func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
+	p := newSustainedPlan(cfg)
+	p.E.Answer = restartFactors
 	for _, c := range comparisons {
 		p.compare(c)
 	}
@@ -163,6 +170,9 @@ func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes 
 		"retention-bytes": strconv.FormatInt(s.RetentionBytes(), 10), paramBudget: strconv.FormatInt(s.BudgetBytes, 10)}
 	if s.Duration > 0 {
 		params["duration"] = s.Duration.String()
+	}
+	if s.Secure {
+		params["protocol"], params["acls"] = "SASL_SSL", strconv.Itoa(scenario.ACLs)
 	}
 	if s.Kafka {
 		params[conclusion.ParamSystem], params["flush"] = "kafka", "default"

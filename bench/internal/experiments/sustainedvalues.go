@@ -26,13 +26,17 @@ var sustainedMeans = map[string]any{
 		"the same retention check, and no delete delay",
 }
 
-// sustainedOwn lists the quantities that only the sustained experiment measures. A quantity without a label has no
-// column in the printed table.
-var sustainedOwn = []struct {
+// ownQuantity is a quantity that package conclusion does not list. A quantity without a label has no column in the
+// printed table.
+type ownQuantity struct {
 	name, unit, better, label string
 	scale                     float64
 	form                      string
-}{
+}
+
+// sustainedOwn lists the quantities that only the loads of scenario.Sustained measure.
+var sustainedOwn = []ownQuantity{
+	{"cpu_busy", "share", "", "", 0, ""},
 	{"disk_synced_rate", "MB/s", "", "synced write MB/s", 1, "%.0f"},
 	{"first_rate", "records/s", "higher", "", 0, ""},
 	{"last_rate", "records/s", "higher", "", 0, ""},
@@ -58,15 +62,20 @@ var sustainedOwn = []struct {
 func sustainedQuantities() ([]record.Unit, []conclusion.Column) {
 	first := []string{"throughput", conclusion.ValueDiskWrite, conclusion.ValueDiskTraffic}
 	last := []string{"restart", "heap", "rss", conclusion.ValueSteady, "errors"}
-	units, columns := conclusion.UnitsOf(first...), conclusion.ColumnsOf(first...)
-	for _, q := range sustainedOwn {
+	units, columns := withOwn(conclusion.UnitsOf(first...), conclusion.ColumnsOf(first...), sustainedOwn)
+	units = append(units, conclusion.UnitsOf(last...)...)
+	units = append(units, conclusion.UnitsOf("bandwidth", conclusion.ValueDiskRead, "broker_cpu", "client_cpu",
+		"offered", "corrupted")...)
+	return units, append(columns, conclusion.ColumnsOf(last...)...)
+}
+
+// withOwn appends the units and the columns of the given quantities.
+func withOwn(units []record.Unit, columns []conclusion.Column, own []ownQuantity) ([]record.Unit, []conclusion.Column) {
+	for _, q := range own {
 		units = append(units, record.Unit{Name: q.name, Unit: q.unit, Better: q.better})
 		if q.label != "" {
 			columns = append(columns, conclusion.Column{Name: q.name, Label: q.label, Scale: q.scale, Form: q.form})
 		}
 	}
-	units = append(units, conclusion.UnitsOf(last...)...)
-	units = append(units, conclusion.UnitsOf("bandwidth", conclusion.ValueDiskRead, "broker_cpu", "client_cpu",
-		"offered", "corrupted")...)
-	return units, append(columns, conclusion.ColumnsOf(last...)...)
+	return units, columns
 }

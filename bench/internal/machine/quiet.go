@@ -59,14 +59,15 @@ func WaitQuiet(ctx context.Context, rule QuietRule) (float64, error) {
 			return 0, ctx.Err()
 		case <-time.After(rule.Window):
 		}
-		share := busyShare(before, ReadPressures())
+		share := BusyShare(before, ReadPressures())
 		if share <= rule.Share || time.Now().After(deadline) {
 			return share, nil
 		}
 	}
 }
 
-func busyShare(before, after Pressures) float64 {
+// BusyShare returns the share of the CPU time of all cores that was not idle between two readings.
+func BusyShare(before, after Pressures) float64 {
 	total := after.TotalTicks - before.TotalTicks
 	if total == 0 || after.TotalTicks < before.TotalTicks {
 		return 0

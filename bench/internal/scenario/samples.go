@@ -3,6 +3,8 @@ package scenario
 import (
 	"slices"
 	"time"
+
+	"dyno/bench/internal/machine"
 )
 
 // sample is the state of a load generator and of the machine at one progress report. All fields are cumulative.
@@ -13,6 +15,7 @@ type sample struct {
 	written, read uint64        // bytes that the block device wrote and read; 0 if it has no counters
 	brokerCPU     float64       // CPU time of the brokers, in seconds
 	clientCPU     float64       // CPU time of the load generator, in seconds
+	machine       machine.Pressures
 }
 
 // samples holds the progress reports of one load generator, which arrive about once a second.

@@ -43,6 +43,8 @@ type Timing struct {
 	KafkaRounds int
 	// FixedRate is the duration of the fixed-rate load that is used to measure the p99 latency.
 	FixedRate time.Duration
+	// Reread, if set, is how long Saturate measures consumers that read the retained records after the load.
+	Reread time.Duration
 	// RawBytes is the size of the file that is used to measure the disk's raw rates.
 	RawBytes int64
 }
@@ -78,8 +80,9 @@ func (s Sustained) measure(ctx context.Context, b *lab.CellEnv, setup Setup,
 // Saturate chooses the client settings that suit the system best, saturates an empty topic with them, and measures
 // the steady state.
 func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
-	var client Client
-	if !s.Kafka { // Try the client settings on a separate cluster, to keep the measured WAL empty.
+	client := s.Clients[0]
+	b.Observe(ObservedClient, client.String())
+	if !s.Kafka && len(s.Clients) > 1 { // Try the settings on a separate cluster, to keep the measured WAL empty.
 		trial := s.Setup
 		trial.BudgetBytes = min(trial.BudgetBytes, trialBudgetMax)
 		err := s.measure(ctx, b, trial, func(ctx context.Context, t *testbed) (err error) {
@@ -105,7 +108,10 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 		if _, err := s.saturate(ctx, t, client, s.Duration, nil); err != nil {
 			return err
 		}
-		return s.checkOldest(ctx, t)
+		if err := s.checkOldest(ctx, t); err != nil || s.Reread == 0 {
+			return err
+		}
+		return s.reread(ctx, t)
 	})
 }
 
@@ -226,6 +232,7 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
 	v["throughput"], v["bandwidth"] = steady.rate(), steady.rate()*float64(s.RecordBytes)/1e6
 	v["broker_cpu"] = 1e6 * (steady.last().brokerCPU - steady[0].brokerCPU) / steady.records()
 	v["client_cpu"] = 1e6 * (steady.last().clientCPU - steady[0].clientCPU) / steady.records()
+	v["cpu_busy"] = machine.BusyShare(steady[0].machine, steady.last().machine)
 	v["first_rate"] = whole[:len(whole)-len(whole.since(s.First))+1].rate()
 	v["last_rate"] = whole.since(whole.last().elapsed - s.Last).rate()
 	if v["first_rate"] > 0 {
@@ -319,5 +326,30 @@ func noteRead(b *lab.CellEnv, res *lab.LoadResult) error {
 		return fmt.Errorf("%w: read %d corrupted and %d intact records",
 			process.ErrViolation, v.Corrupted+v.Foreign, v.Read)
 	}
+	return nil
+}
+
+// reread reads the retained records repeatedly for s.Reread. The first pass fills the page cache and is not measured.
+func (s Sustained) reread(ctx context.Context, t *testbed) error {
+	spec := t.spec(process.LoadTopic, Client{}, 0)
+	spec.Readers = readers
+	var rates []float64
+	var before machine.Pressures
+	for spent := time.Duration(0); spent < s.Reread; {
+		res, err := t.run(ctx, "read the retained records", spec)
+		if err == nil {
+			err = noteRead(t.env, res)
+		}
+		if err != nil {
+			return err
+		}
+		if before.TotalTicks == 0 {
+			before = machine.ReadPressures()
+			continue
+		}
+		rates, spent = append(rates, res.Report.BytesPerS/1e6), spent+res.Detail.Window
+	}
+	v := t.env.Rep.Values
+	v["read_rate"], v["read_cpu_busy"] = stats.Median(rates), machine.BusyShare(before, machine.ReadPressures())
 	return nil
 }

@@ -17,12 +17,12 @@ import (
 	"dyno/loadgen"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Setup describes a cluster and a topic with a retention limit. Every partition has a replica on every node.
 type Setup struct {
 	Kafka       bool // Apache Kafka instead of dyno
+	Secure      bool // SASL_SSL, TLS between nodes, and ACLs; see secure.go
 	Nodes       int
 	Partitions  int
 	RecordBytes int
@@ -76,7 +76,7 @@ func withTestbed(ctx context.Context, b *lab.CellEnv, s Setup,
 		return err
 	}
 	err := t.cluster.WhileUp(ctx, func(ctx context.Context) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(t.cluster.Bootstrap, ",")...))
+		client, err := t.connect(ctx, process.Superuser)
 		if err != nil {
 			return err
 		}
@@ -85,6 +85,11 @@ func withTestbed(ctx context.Context, b *lab.CellEnv, s Setup,
 		t.admin.SetTimeoutMillis(int32(adminTimeout.Milliseconds()))
 		if err := t.createTopic(ctx, process.LoadTopic, s.RetentionBytes()); err != nil {
 			return err
+		}
+		if t.Secure {
+			if err := t.restrict(ctx, client); err != nil {
+				return err
+			}
 		}
 		return work(ctx, t)
 	})
@@ -119,6 +124,9 @@ func (t *testbed) startCluster(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if t.Secure {
+		args = append(args, "--secure")
+	}
 	t.cluster, err = process.StartCluster(ctx, program, t.Nodes, t.dir, args...)
 	return err
 }
@@ -143,10 +151,19 @@ func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes i
 
 // spec returns the load generator settings that saturate a topic for at most the given time.
 func (t *testbed) spec(topic string, client Client, window time.Duration) generatorSpec {
-	return generatorSpec{Client: client, Keyed: t.Keyed, Load: lab.LoadSpec{
+	spec := generatorSpec{Client: client, Keyed: t.Keyed, Load: lab.LoadSpec{
 		Brokers: strings.Split(t.cluster.Bootstrap, ","), Topic: topic, Partitions: t.Partitions, RF: t.Nodes,
 		Acks: "all", SizeBytes: t.RecordBytes, Window: window, Seed: t.env.Seed, Connect: adminTimeout,
 	}}
+	if t.Secure {
+		user := loadUser
+		if strings.HasPrefix(topic, greedyUser) {
+			user = greedyUser
+		}
+		spec.Load.Existing = true // The users may not create topics.
+		spec.Load.TLS, spec.Load.SASL = process.Login(t.dir, user)
+	}
+	return spec
 }
 
 func (t *testbed) say(phase, text string) { t.env.Lab.Progress.Say(t.env.Name, phase, text) }
@@ -154,7 +171,7 @@ func (t *testbed) say(phase, text string) { t.env.Lab.Progress.Say(t.env.Name, p
 // sample reads the kernel's counters when a progress report arrives. It does not query the brokers. It therefore has
 // the same overhead for dyno and Kafka, and does not fail if a saturated broker responds late.
 func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
-	s := sample{elapsed: p.Elapsed, acked: p.Acked, ackedByAll: t.acked.Load()}
+	s := sample{elapsed: p.Elapsed, acked: p.Acked, ackedByAll: t.acked.Load(), machine: machine.ReadPressures()}
 	s.written, _ = machine.DiskWritten(t.dir)
 	s.read, _ = machine.DiskRead(t.dir)
 	brokers, err := t.cluster.Used()
