@@ -178,8 +178,8 @@ func (c *conn) runFetch(k *call) {
 		f.topics, f.parts = nil, nil
 	}
 	f.maxBytes = min(max(f.maxBytes, 0), c.srv.cfg.FetchBytesMax)
-	if f.quota.Rate > 0 { // A larger response would be followed by a long pause.
-		f.maxBytes = int(min(int64(f.maxBytes), f.quota.Rate))
+	if f.quota.Rate > 0 {
+		f.maxBytes = int(min(int64(f.maxBytes), f.quota.Rate/fetchesPerSecond))
 	}
 	f.byID = k.version >= 13
 	c.authorizeFetch(f)

@@ -15,6 +15,10 @@ import (
 // Differs from Kafka: a client cannot escape its quota by reconnecting instead of pausing. Once the client is far ahead
 // of its quota, a Produce waits before it is served, and a Fetch gets no records.
 
+// fetchesPerSecond divides a fetch quota into responses. Small responses keep a client's bursts from delaying other
+// clients. With still smaller responses, a distant client could not use up its quota.
+const fetchesPerSecond = 8
+
 // quota is the quota that applies to one request. The zero value means no limit.
 type quota struct {
 	access.Quota
