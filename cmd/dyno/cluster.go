@@ -3,7 +3,11 @@
 package main
 
 import (
+	"errors"
+
 	"dyno/internal/clusterctl"
+	"dyno/internal/exitcode"
+	"dyno/loadgen"
 
 	"github.com/spf13/cobra"
 )
@@ -12,13 +16,16 @@ import (
 // subcommand.
 func newClusterCommand() *cobra.Command {
 	c := &clusterctl.Client{Terminal: stderrIsTerminal()}
+	var login clusterFlags
 	cmd := &cobra.Command{
 		Use: "cluster status|verify|add-node|remove-node|replace-node|rebalance|recover|move|transfer|upgrade " +
 			"--admin ADDR",
 		Short: "Inspect a running cluster, change its nodes, move replicas, or finish an upgrade",
 		Long: `Inspect or change a running cluster through the admin address of any of its nodes.
+The TLS flags select HTTPS, over which the user and the password of --sasl or --command-config log in.
 Exit codes: 0 success, 1 replicas differ, 64 usage error, 69 the request failed or was rejected.`,
 		Example: `  dyno cluster status --admin 127.0.0.1:9292
+  dyno cluster status --command-config client.properties
   dyno cluster verify --topic t
   dyno cluster add-node --node 4
   dyno cluster rebalance --dry-run
@@ -27,12 +34,14 @@ Exit codes: 0 success, 1 replicas differ, 64 usage error, 69 the request failed 
   dyno cluster transfer --topic t --partition 0
   dyno cluster upgrade`,
 		Args: noArgs,
-		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			c.Out, c.Progress = cmd.OutOrStdout(), cmd.ErrOrStderr()
+			return exitcode.Wrap(exitcode.Usage, adminLogin(&login, c))
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.PersistentFlags().StringVar(&c.Admin, "admin", "127.0.0.1:9292", "admin address of a node, host:port")
+	login.register(cmd.PersistentFlags())
 	cmd.AddCommand(newClusterStatus(c), newClusterVerify(c), newClusterMove(c), newClusterTransfer(c),
 		newClusterAddNode(c), newClusterRemoveNode(c), newClusterReplaceNode(c), newClusterRebalance(c),
 		newClusterRecover(c), newClusterUpgrade(c))
@@ -40,6 +49,24 @@ Exit codes: 0 success, 1 replicas differ, 64 usage error, 69 the request failed 
 		sub.Args = noArgs
 	}
 	return cmd
+}
+
+// adminLogin copies the TLS settings, the user and the password from the flags to c.
+func adminLogin(fl *clusterFlags, c *clusterctl.Client) (err error) {
+	var cfg loadgen.Config
+	if err := fl.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
+		return err
+	}
+	if c.User = cfg.SASL.User; cfg.SASL.Mechanism != "" {
+		if !cfg.TLS.On() {
+			return errors.New("a password is never sent over plain HTTP: add --tls-ca, or leave out the login flags")
+		}
+		c.Password, err = cfg.SASL.Password()
+	}
+	if err == nil && cfg.TLS.On() {
+		c.TLS, err = cfg.TLS.Load()
+	}
+	return err
 }
 
 func newClusterStatus(c *clusterctl.Client) *cobra.Command {

@@ -1,7 +1,9 @@
 package clusterctl
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -25,6 +27,9 @@ type Client struct {
 	JSON       bool      // print JSON instead of text
 	Partitions bool      // Status lists all partitions
 	FewerRacks bool      // allow a rebalance plan that leaves partitions on fewer racks or sites
+
+	TLS            *tls.Config // nil selects plain HTTP
+	User, Password string      // sent only if TLS is set
 }
 
 // Request sends one request and returns the response body. If the status is not 200, the body becomes the error text.
@@ -36,9 +41,11 @@ func (c *Client) Request(ctx context.Context, method, path string, query url.Val
 		return nil, exitcode.Errorf(exitcode.Usage, "--admin %q: want host:port", c.Admin)
 	}
 	req.Close = true // leave no idle connection and no goroutine behind
-	resp, err := http.DefaultClient.Do(req)
+	client, login := c.connect(&http.Transport{Proxy: http.ProxyFromEnvironment})
+	resp, err := client.Do(req)
 	if err != nil {
-		return nil, exitcode.Errorf(exitcode.Unavailable, "failed to send request to %s: %w", c.Admin, err)
+		err = cmp.Or(login.refused, fmt.Errorf("failed to send request to %s: %w", c.Admin, err))
+		return nil, exitcode.Wrap(exitcode.Unavailable, err)
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
@@ -50,7 +57,7 @@ func (c *Client) Request(ctx context.Context, method, path string, query url.Val
 	default:
 		err = fmt.Errorf("%s", text)
 	}
-	return b, exitcode.Wrap(exitcode.Unavailable, err)
+	return b, exitcode.Wrap(exitcode.Unavailable, cmp.Or(login.refused, err))
 }
 
 // post sends a request and discards the response body.

@@ -1,8 +1,8 @@
 // Package clusterctl is the client side of the `dyno cluster` commands. It sends requests to the admin HTTP address of
 // one node, waits for long operations, and prints the results. The cluster plans and performs every change.
 //
-// Each command is a method of Client. client.go has the requests, health.go and status.go the read-only commands,
-// replicas.go the commands that move replicas, and nodes.go the commands that change the set of nodes.
+// Each command is a method of Client. client.go and login.go have the requests, health.go and status.go the read-only
+// commands, replicas.go the commands that move replicas, and nodes.go the commands that change the set of nodes.
 //
 // # Invariants
 //

@@ -24,7 +24,7 @@ const movesShownMax = 20
 // it also lists all partitions. If the queried node is still starting, Status prints the health and returns an error.
 func (c *Client) Status(ctx context.Context) error {
 	s, err := fetch[engine.ClusterStatus](ctx, c, http.MethodGet, "/cluster", nil)
-	if errors.As(err, new(*url.Error)) { // the node cannot be reached
+	if errors.As(err, new(*url.Error)) || errors.Is(err, errLogin) { // the next request would fail too
 		return err
 	}
 	health, _ := fetch[engine.Health](ctx, c, http.MethodGet, "/cluster/health", nil) // nil from an older node

@@ -1,6 +1,7 @@
 package clusterctl
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -26,9 +27,10 @@ const (
 // Verify compares the checksums of all replicas of a topic, or of all topics if topic is empty, and prints the result.
 // If replicas are damaged, differ or do not respond, the error has the code exitcode.Violation.
 func (c *Client) Verify(ctx context.Context, topic string) error {
-	client := &http.Client{Transport: &http.Transport{
+	client, login := c.connect(&http.Transport{
 		DialContext: (&net.Dialer{Timeout: verifyDialTimeout}).DialContext, ResponseHeaderTimeout: verifyReplicaTimeout,
-	}}
+	})
+	defer login.base.CloseIdleConnections()
 	done := 0
 	list, err := engine.CompareReplicas(ctx, client, c.Admin, topic, func(*engine.Compared) {
 		done++
@@ -39,7 +41,7 @@ func (c *Client) Verify(ctx context.Context, topic string) error {
 	if c.Terminal {
 		fmt.Fprint(c.Progress, "\r\033[K")
 	}
-	if err != nil {
+	if err = cmp.Or(login.refused, err); err != nil { // A refused login says nothing about the replicas.
 		return exitcode.Wrap(exitcode.Unavailable, err)
 	}
 	if c.JSON {

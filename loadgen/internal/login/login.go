@@ -140,6 +140,14 @@ func (s *SASL) Load(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	return plain.Auth{User: s.User, Pass: pass}.AsMechanism(), nil
 }
 
+// Password reads the password of a PLAIN or SCRAM login, for a server that does not speak SASL.
+func (s *SASL) Password() (string, error) {
+	if s.Mechanism != Plain && s.Mechanism != Scram256 && s.Mechanism != Scram512 {
+		return "", fmt.Errorf("sasl: %s has no password: want PLAIN or SCRAM", s.Mechanism)
+	}
+	return s.secret()
+}
+
 // These prefixes in PassFile select a secret from an environment variable or from a properties file.
 const (
 	fromEnv        = "env:"
