@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -70,7 +71,7 @@ func long(t *testing.T) {
 // TestScripts runs the scripts in testdata/script. It adds these commands to testscript:
 //
 //	exits CODE dyno ARGS   run dyno and check its exit code; a failure must print exactly one line on stderr
-//	ready ADDR             wait until /readyz at ADDR succeeds
+//	ready ADDR [https]     wait until /readyz at ADDR succeeds
 //	term                   send SIGTERM to the background commands
 //	damage FILE POS        change one byte of a file
 //	produce ADDR N         write N numbered records
@@ -138,7 +139,11 @@ func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 func cmdReady(ts *testscript.TestScript, _ bool, args []string) {
-	ts.Check(awaitReady(context.Background(), args[0], 30*time.Second))
+	c := &clusterctl.Client{Admin: args[0]}
+	if len(args) > 1 {
+		c.TLS = &tls.Config{InsecureSkipVerify: true} // The node may not have written its CA yet.
+	}
+	ts.Check(pollReady(context.Background(), c, 30*time.Second))
 }
 
 func cmdTerm(ts *testscript.TestScript, _ bool, _ []string) {
@@ -190,18 +195,22 @@ func cmdNone(ts *testscript.TestScript, _ bool, dirs []string) {
 
 // awaitReady polls /readyz until it succeeds.
 func awaitReady(ctx context.Context, admin string, limit time.Duration) error {
+	return pollReady(ctx, &clusterctl.Client{Admin: admin}, limit)
+}
+
+func pollReady(ctx context.Context, c *clusterctl.Client, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		_, err := (&clusterctl.Client{Admin: admin}).Request(ctx, http.MethodGet, "/readyz", nil)
+		_, err := c.Request(ctx, http.MethodGet, "/readyz", nil)
 		if err == nil {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s is not ready after %v: %w", admin, limit, err)
+			return fmt.Errorf("%s is not ready after %v: %w", c.Admin, limit, err)
 		case <-tick.C:
 		}
 	}

@@ -1,7 +1,9 @@
 package clusterctl
 
 import (
+	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -45,6 +47,36 @@ func TestRemoveNodeFailures(t *testing.T) {
 		node.Close()
 		if exitcode.Of(err) != exitcode.Unavailable || !strings.Contains(err.Error(), c.want) || plans != c.plans {
 			t.Errorf("got %v after %d plans, want %q after %d", err, plans, c.want, c.plans)
+		}
+	}
+}
+
+// TestPasswordStaysPrivate checks that a password travels neither over plain HTTP nor to the target of a redirect.
+func TestPasswordStaysPrivate(t *testing.T) {
+	noPassword := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if _, _, sent := r.BasicAuth(); sent {
+			t.Errorf("%s has received the password", r.Host)
+		}
+	})
+	plain, other := httptest.NewServer(noPassword), httptest.NewTLSServer(noPassword)
+	defer plain.Close()
+	defer other.Close()
+	redirect := httptest.NewTLSServer(http.RedirectHandler(other.URL, http.StatusFound))
+	defer redirect.Close()
+	trusted := redirect.Client().Transport.(*http.Transport).TLSClientConfig
+	for _, c := range []struct {
+		node *httptest.Server
+		tls  *tls.Config
+		want string // a substring of the error
+	}{
+		{plain, nil, "<nil>"},
+		{plain, trusted, "the port does not use TLS"},
+		{redirect, trusted, "Found"},
+	} {
+		client := Client{Admin: c.node.Listener.Addr().String(), TLS: c.tls, User: "alice", Password: "secret"}
+		_, err := client.Request(t.Context(), http.MethodGet, "/cluster", nil)
+		if !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("got %v, want %q", err, c.want)
 		}
 	}
 }
