@@ -153,3 +153,18 @@ tests:
           - {labels: '{alertname="DynoReplicaDamaged", instance="b"}', value: 1}
           - {labels: '{alertname="DynoRecordsLost", instance="c"}', value: 1}
       - {expr: *where, eval_time: 70m}
+
+  - name: a short burst of failed logins, and later a client that retries a wrong password on two nodes
+    interval: 1m
+    input_series:
+      - {series: 'dyno_logins_failed_total{job="dyno", instance="a"}', values: '0 0 100x18 100+8x20 260x20'}
+      - {series: 'dyno_logins_failed_total{job="dyno", instance="b"}', values: '0x20 0+8x20 160x20'}
+    alert_rule_test:
+      - {alertname: DynoLoginsFailing, eval_time: 6m}
+      - {alertname: DynoLoginsFailing, eval_time: 14m}
+      - alertname: DynoLoginsFailing
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: dyno}
+            exp_annotations: {summary: 16 logins fail per minute}
+      - {alertname: DynoLoginsFailing, eval_time: 48m}

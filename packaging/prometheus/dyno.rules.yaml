@@ -86,3 +86,9 @@ groups:
         expr: increase(dyno_raft_elected_total[10m]) > 3 * sum without (role) (dyno_raft_groups)
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has frequent leader elections: check its network and CPU"}
+      # A person who mistypes a password stays below this limit. A client that retries in a loop does not.
+      - alert: DynoLoginsFailing
+        expr: sum by (job) (rate(dyno_logins_failed_total[5m])) * 60 > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: '{{ $value | printf "%.0f" }} logins fail per minute'}
