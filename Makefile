@@ -112,8 +112,8 @@ test-monitoring: build ## test the alerts and the dashboard against a real clust
 	cd packaging/check && DYNO="$(CURDIR)/$(DYNO)" $(GO) test -count 1 -timeout 10m -run 'TestOutages|TestPrometheus' .
 
 .PHONY: test-kubernetes
-test-kubernetes: build ## follow docs/kubernetes.md with IMAGE on the cluster of kubectl; SMALL=1 fits one machine, DEPLOYMENTS=n only deploys
-	IMAGE='$(IMAGE)' SMALL='$(SMALL)' DEPLOYMENTS='$(DEPLOYMENTS)' packaging/kubernetes/test.sh
+test-kubernetes: build ## follow docs/kubernetes.md with IMAGE on the cluster of kubectl; SMALL=1 fits one machine, SECURE=1 adds TLS and ACLs, DEPLOYMENTS=n only deploys
+	IMAGE='$(IMAGE)' SMALL='$(SMALL)' SECURE='$(SECURE)' DEPLOYMENTS='$(DEPLOYMENTS)' packaging/kubernetes/test.sh
 
 .PHONY: clients
 clients: build ## run Kafka clients and their own test suites; ARGS="java sarama-tests" selects clients

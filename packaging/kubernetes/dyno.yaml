@@ -29,8 +29,8 @@ data:
   # The id of a node that has lost its disk and may rejoin with an empty volume. The quotes are required: "3".
   lost: ""
 ---
-# None of the ports has authentication, so only other brokers may connect to the Raft and admin ports. Add your metrics
-# scraper to the last rule.
+# Without secure.yaml, no port has authentication, so only other brokers may connect to the Raft and admin ports. Add
+# your metrics scraper to the last rule.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -100,11 +100,14 @@ spec:
               peers=1@dyno-0.dyno:9192,2@dyno-1.dyno:9192,3@dyno-2.dyno:9192
               [ "$id" -le 3 ] || peers=$peers,$id@$HOSTNAME.dyno:9192
               again=; if grep -qx "$id" /etc/dyno/lost; then again=--rejoin; fi
-              [ -e /data/node/meta.json ] || dyno format $again --data /data/node --cluster-id "$CLUSTER_ID" --node-id "$id"
+              [ -e /data/node/meta.json ] ||
+                dyno format $again $FIRST_USER --data /data/node --cluster-id "$CLUSTER_ID" --node-id "$id"
               case $POD_IP in *:*) ip="[$POD_IP]" ;; *) ip=$POD_IP ;; esac
-              exec dyno serve --config /etc/dyno/node.yaml --peers "$peers" --raft "$ip:9192" --admin "$ip:9292" \
-                --kafka "$ip:9092" --advertised-kafka "$HOSTNAME.dyno.$NAMESPACE.svc:9092"
-          env:
+              address=$HOSTNAME.dyno.$NAMESPACE.svc:9092
+              set -- --kafka "$ip:9092" --advertised-kafka "$address"
+              [ -z "$LISTENER" ] || set -- --advertised-listener "$LISTENER=$address"
+              exec dyno serve --config /etc/dyno/node.yaml --peers "$peers" --raft "$ip:9192" --admin "$ip:9292" "$@"
+          env: # secure.yaml adds FIRST_USER and LISTENER
             - {name: CLUSTER_ID, value: dyno}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}

@@ -1,11 +1,13 @@
 #!/bin/bash
 # Runs the commands of docs/kubernetes.md in a temporary namespace, and checks the cluster after each step.
-# `make test-kubernetes` runs this script. The last section of that page describes IMAGE, SMALL and DEPLOYMENTS.
+# `make test-kubernetes` runs this script. The last section of that page describes its variables.
 set -euo pipefail
 
 [ -n "${IMAGE:-}" ] || { echo "name an image that the cluster can pull: make test-kubernetes IMAGE=NAME:TAG" >&2; exit 64; }
 root=$(cd "$(dirname "$0")/../.." && pwd)
 namespace=dyno-test-$$-$RANDOM
+# shellcheck disable=SC2034 # the commands of the page use it
+NAMESPACE=$namespace
 PATH=$root/bin:$PATH
 
 kubectl() { command kubectl --namespace "$namespace" "$@"; }
@@ -47,17 +49,55 @@ verify() { cluster verify >&2; }
 is_loaded() { kubectl logs job/dyno-load | grep '"phase":"measure"' >/dev/null; }
 volume() { kubectl get pvc "$1" --output 'jsonpath={.metadata.uid}'; }
 
+# refused checks that a dyno command in a broker's pod fails with the given text.
+refused() { # TEXT ARGUMENT...
+	local said
+	! said=$(kubectl exec -i dyno-0 -- dyno "${@:2}" 2>&1 <trial.password) || fail "dyno ${*:2} succeeded"
+	[[ $said == *"$1"* ]] || fail "dyno ${*:2}: $said"
+}
+
+check_refusals() {
+	local tls=(--tls-ca /etc/dyno-tls/ca.pem --tls-server-name dyno) trial=(--sasl scram-512:trial:/dev/stdin)
+	refused "expects HTTPS" cluster status --admin dyno-0:9292
+	refused "needs a user" cluster status --admin dyno-0:9292 "${tls[@]}"
+	refused "no ACL allows" cluster status --admin dyno-0:9292 "${tls[@]}" "${trial[@]}"
+	refused TOPIC_AUTHORIZATION_FAILED topic create other "${tls[@]}" "${trial[@]}"
+	say "requests without a login or an ACL are refused"
+}
+
+reloaded() {
+	local pod
+	for pod in dyno-0 dyno-1 dyno-2; do
+		kubectl logs $pod | grep 'reloaded a certificate' >/dev/null || return
+	done
+}
+
 deploy() {
-	follow "Deploy"
+	if [ -n "${SECURE:-}" ]; then
+		kubectl delete secret dyno-admin --ignore-not-found # from the previous deployment
+		follow "Deploy with the patch"
+	else
+		follow "Deploy"
+	fi
 	await "the cluster has the newest level" holds '.level > 1 and .upgrade == null'
 }
 
 operate() {
-	follow "Send load"
+	if [ -n "${SECURE:-}" ]; then
+		follow "Send load as a user"
+		check_refusals
+	else
+		follow "Send load"
+	fi
 	await "the load runs" is_loaded
 	follow "Restart"
 	follow "Fetch the result"
 	await "three brokers are in sync" settled 3
+
+	if [ -n "${SECURE:-}" ]; then
+		follow "Issue or renew the certificates"
+		await "the brokers have reloaded their certificates" reloaded
+	fi
 
 	follow "Add a broker"
 	await "four brokers are in sync" settled 4
@@ -98,6 +138,10 @@ ln -s "$root/packaging" .
 
 follow "Prepare the manifest"
 [ -z "${SMALL:-}" ] || follow "On a single machine"
+if [ -n "${SECURE:-}" ]; then
+	follow "Create the CAs"
+	follow "Issue or renew the certificates"
+fi
 for round in $(seq "${DEPLOYMENTS:-1}"); do
 	say "deployment $round"
 	deploy
