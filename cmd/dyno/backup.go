@@ -48,6 +48,10 @@ backup was interrupted.` + backupCodes,
 			if err != nil {
 				return backupError(err)
 			}
+			if len(m.Topics) == 0 {
+				fmt.Fprintln(cmd.ErrOrStderr(), "dyno: warning: the backup has no topics; "+
+					"the cluster has none, or no ACL lets this user describe them")
+			}
 			partitions, records, all := m.Totals()
 			_, err = fmt.Fprintf(cmd.OutOrStdout(),
 				"backup %s: topics %d, partitions %d, records %d, consumer groups %d, %s, of which %s new\n",
