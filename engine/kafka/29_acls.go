@@ -14,8 +14,8 @@ import (
 // DescribeAcls (29), CreateAcls (30) and DeleteAcls (31): versions 1-3.
 //
 // Behaviour follows AclApis and AclControlManager of Kafka 4.1. If authorization is off, the error is
-// SECURITY_DISABLED. An invalid ACL is INVALID_REQUEST. Creating an existing ACL succeeds. The response to a change is
-// sent once this node enforces the change.
+// SECURITY_DISABLED. An invalid ACL is INVALID_REQUEST, and so is an unknown code in a filter of DeleteAcls. Creating
+// an existing ACL succeeds. The response to a change is sent once this node enforces the change.
 var (
 	aclFilter = []field{
 		is(kindI8), is(kindNullString), is(kindI8), is(kindNullString), is(kindNullString), is(kindI8), is(kindI8),
@@ -114,6 +114,10 @@ func (c *conn) matchACLs(ctx context.Context, filters []kmsg.DeleteACLsRequestFi
 	for i, q := range filters {
 		filter := access.Filter{Resource: q.ResourceType, Name: q.ResourceName, Pattern: q.ResourcePatternType,
 			Principal: q.Principal, Host: q.Host, Operation: q.Operation, Permission: q.PermissionType}
+		if err := filter.Check(); err != nil {
+			results[i].ErrorCode, results[i].ErrorMessage = c.failure(err)
+			continue
+		}
 		for _, a := range acls {
 			if filter.Matches(a) {
 				matches = append(matches, a)

@@ -112,6 +112,8 @@ func (c *conn) alterUser(q *userChange) error {
 		return fmt.Errorf("%w: the user name is empty", errBadCredential)
 	case q.Mechanism < 1 || int(q.Mechanism) > len(scramMechanisms):
 		return errBadMechanism
+	case !q.remove && len(q.SaltedPassword) == 0:
+		return fmt.Errorf("%w: the salted password is empty", errBadCredential)
 	}
 	credential := access.Credential{User: q.Name, Mechanism: scramMechanisms[q.Mechanism-1]}
 	if !q.remove {

@@ -97,6 +97,18 @@ type Filter struct {
 	Permission      kmsg.ACLPermissionType
 }
 
+// Check returns ErrInvalid if the filter has an unknown code. Such a filter matches nothing.
+func (f *Filter) Check() error {
+	if f.Resource < kmsg.ACLResourceTypeAny || f.Resource > resourceLast ||
+		f.Pattern < kmsg.ACLResourcePatternTypeAny || f.Pattern > prefixed ||
+		f.Operation < kmsg.ACLOperationAny || f.Operation > kmsg.ACLOperationDescribeTokens ||
+		f.Permission < kmsg.ACLPermissionTypeAny || f.Permission > allow {
+		return fmt.Errorf("%w: a filter has an unknown resource type, pattern type, operation or permission type",
+			ErrInvalid)
+	}
+	return nil
+}
+
 // Matches reports whether the filter selects an ACL.
 func (f *Filter) Matches(a ACL) bool {
 	is := func(want *string, have string) bool { return want == nil || *want == have }
