@@ -118,7 +118,7 @@ func (c *conn) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 			continue
 		}
 		rt, e := c.metadataOf(&req.Topics[i])
-		if e == codeUnknownPartition && made[*req.Topics[i].Topic] != codeNone {
+		if (e == codeUnknownPartition || e == codeInvalidTopic) && made[*req.Topics[i].Topic] != codeNone {
 			e = made[*rt.Topic]
 		}
 		rt.ErrorCode = c.fail(e)
@@ -181,15 +181,15 @@ func (c *conn) autoCreate(req *kmsg.MetadataRequest) map[string]code {
 	failed := map[string]code{}
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		if t.Topic == nil || t.TopicID != [16]byte{} || !validTopicName(*t.Topic) {
+		if t.Topic == nil || t.TopicID != [16]byte{} {
 			continue
 		}
 		switch _, exists := c.srv.cfg.Backend.Topic(*t.Topic); {
 		case exists || !c.wr.grant.shows(access.Topic, *t.Topic):
-		case c.wr.grant.mayCreate(*t.Topic):
-			missing = append(missing, NewTopic{Name: *t.Topic, Partitions: partitions, RF: rf})
-		default:
+		case !c.wr.grant.mayCreate(*t.Topic):
 			failed[*t.Topic] = codeTopicDenied
+		case validTopicName(*t.Topic):
+			missing = append(missing, NewTopic{Name: *t.Topic, Partitions: partitions, RF: rf})
 		}
 	}
 	if missing == nil {

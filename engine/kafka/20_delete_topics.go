@@ -42,10 +42,11 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		return key{*cmp.Or(t.Topic, new("")), t.Topic != nil, t.TopicID}
 	}
 	topics, repeated := distinct(req.Topics, keyOf)
+	onCluster := c.wr.grant.Granted(access.Delete, access.Cluster, access.ClusterName)
 	// A name and an id may refer to the same topic.
 	topics = slices.DeleteFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool {
 		found, ok := c.srv.cfg.Backend.TopicByID(t.TopicID)
-		ok = ok && c.wr.grant.Operations(access.Topic, found.Name).Has(access.Describe)
+		ok = ok && (onCluster || c.wr.grant.shows(access.Topic, found.Name))
 		byName := key{name: found.Name, named: true}
 		_, twice := repeated[byName]
 		if twice = twice && ok && t.Topic == nil; twice {
@@ -60,6 +61,8 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		var res TopicResult
 		if k.named == withID || repeated[k] {
 			res.Err = fmt.Errorf("%w: each topic must be listed once, either by name or by id", ErrInvalidRequest)
+		} else if onCluster {
+			res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
 		} else {
 			res = c.deleteTopic(ctx, k.name, t.TopicID)
 		}
@@ -78,13 +81,10 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// deleteTopic deletes a topic, which is given by id if the name is empty, if the client has the permission. Only a
-// client that may describe the topic learns its name, or that it does not exist.
+// deleteTopic deletes a topic, which is given by id if the name is empty, if the client has the permission on the
+// topic. A denial shows the topic's name, or that it does not exist, only to a client that may describe the topic.
 func (c *conn) deleteTopic(ctx context.Context, name string, id [16]byte) TopicResult {
 	b, g := c.srv.cfg.Backend, &c.wr.grant
-	if g.Granted(access.Delete, access.Cluster, access.ClusterName) {
-		return b.DeleteTopic(ctx, name, id)
-	}
 	t, exists := b.TopicByID(id)
 	if name != "" {
 		_, exists = b.Topic(name)
@@ -93,6 +93,7 @@ func (c *conn) deleteTopic(ctx context.Context, name string, id [16]byte) TopicR
 	switch {
 	case t.Name == "":
 		return TopicResult{Err: ErrUnknownTopic}
+	case name == "" && g.Granted(access.Delete, access.Topic, t.Name): // As in Kafka, an id needs no Describe.
 	case !g.Check(access.Describe, access.Topic, t.Name):
 		return TopicResult{Err: errTopicDenied}
 	case exists && !g.allows(access.Topic, t.Name):

@@ -12,7 +12,8 @@ import (
 //
 // Behaviour follows DescribeTopicPartitionsRequestHandler of Kafka 4.0. Topics are returned sorted by name, and an
 // empty list requests all topics. A response has at most 2,000 partitions, or fewer if the client asks, and ends with a
-// cursor for the next page. The lists of eligible leader replicas are always empty.
+// cursor for the next page. The lists of eligible leader replicas are always empty. Forbidden topics come
+// last, and are reported even if the page is full.
 var shapeDescribeTopicPartitions = []field{array(is(kindString)), is(kindI32),
 	{kind: kindNullStruct, of: []field{is(kindString), is(kindI32)}}}
 
@@ -26,11 +27,7 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 		names = append(names, t.Topic)
 	}
 	if at := req.Cursor; at != nil && (at.Partition < 0 || len(names) > 0 && !slices.Contains(names, at.Topic)) {
-		for _, name := range names {
-			t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-			t.Topic, t.ErrorCode = &name, c.fail(codeInvalidRequest)
-			resp.Topics = append(resp.Topics, t)
-		}
+		c.refuseTopics(resp, names, codeInvalidRequest)
 		return resp
 	}
 	if len(names) == 0 {
@@ -41,11 +38,12 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 		}
 	}
 	slices.Sort(names)
+	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		return req.Cursor != nil && name < req.Cursor.Topic
+	})
+	names, denied := splitTopics(&c.wr.grant, names, func(name *string) string { return *name })
 	left, from := min(max(int(req.ResponsePartitionLimit), 1), describePartitionsMax), int32(0)
-	for _, name := range slices.Compact(names) {
-		if req.Cursor != nil && name < req.Cursor.Topic {
-			continue
-		}
+	for _, name := range names {
 		from = 0
 		if req.Cursor != nil && name == req.Cursor.Topic {
 			from = req.Cursor.Partition
@@ -62,7 +60,17 @@ func handleDescribeTopicPartitions(c *conn, r kmsg.Request) kmsg.Response {
 			break
 		}
 	}
+	c.refuseTopics(resp, denied, codeTopicDenied)
 	return resp
+}
+
+// refuseTopics adds topics to a response, all with the same error code.
+func (c *conn) refuseTopics(resp *kmsg.DescribeTopicPartitionsResponse, names []string, e code) {
+	for _, name := range names {
+		t := kmsg.NewDescribeTopicPartitionsResponseTopic()
+		t.Topic, t.ErrorCode = &name, c.fail(e)
+		resp.Topics = append(resp.Topics, t)
+	}
 }
 
 func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
@@ -77,10 +85,6 @@ func (c *conn) describeTopic(name string, from int32, limit int) (out kmsg.Descr
 	whole bool) {
 	out = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	out.Topic = &name
-	if !c.wr.grant.allows(access.Topic, name) {
-		out.ErrorCode = c.fail(codeTopicDenied)
-		return out, true
-	}
 	out.AuthorizedOperations = c.wr.grant.operations(access.Topic, name)
 	t, ok := c.srv.cfg.Backend.Topic(name)
 	if !validTopicName(name) {

@@ -44,6 +44,7 @@ const (
 	codeSecurityDisabled        code = 54
 	codeKafkaStorage            code = 56
 	codeLoginFailed             code = 58
+	codeTokensDisabled          code = 61
 	codeTokenNotAllowed         code = 64
 	codeSessionNotFound         code = 70
 	codeListenerNotFound        code = 72

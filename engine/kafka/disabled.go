@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
 )
 
 // This file serves the APIs of optional Kafka features that dyno lacks. Each API answers like a Kafka cluster on which
@@ -19,9 +21,14 @@ var (
 	shapeListTransactions = []field{list(kindString), list(kindI64), is(kindI64).from(1), is(kindNullString).from(2)}
 )
 
-// handleTokens rejects the delegation token APIs (keys 38 to 41), as Kafka does on an unauthenticated connection.
+// handleTokens rejects the delegation token APIs (keys 38 to 41). As in Kafka, only a client that has logged in
+// learns that tokens are disabled.
 func handleTokens(c *conn, req kmsg.Request) kmsg.Response {
-	resp, e := req.ResponseKind(), c.fail(codeTokenNotAllowed)
+	refusal := codeTokensDisabled
+	if c.who.Load().User == access.Anonymous {
+		refusal = codeTokenNotAllowed
+	}
+	resp, e := req.ResponseKind(), c.fail(refusal)
 	switch resp := resp.(type) {
 	case *kmsg.CreateDelegationTokenResponse:
 		resp.ErrorCode = e
