@@ -44,7 +44,7 @@ var (
 	// nodeLists names the fields that hold lists of nodes. A normalized response shows only the length of such a list.
 	nodeLists = set(`Brokers Replicas ISR OfflineReplicas`)
 	// identities lists the fields that identify an element of a list, in order of preference.
-	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset`)
+	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset User`)
 	// keptOnError lists the scalar fields that clients read even if there is an error code.
 	keptOnError = set(`ErrorCode State`)
 )
@@ -61,11 +61,13 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 	if f := v.FieldByName("ErrorCode"); f.IsValid() {
 		code = int16(f.Int())
 	}
+	// All fields of a denial are compared, because any of them could reveal something about the resource.
+	hidden := code != 0 && !strings.HasSuffix(kerr.TypedErrorForCode(code).Message, "_AUTHORIZATION_FAILED")
 	t := tree{}
 	for i := range v.NumField() {
 		name, field := v.Type().Field(i).Name, v.Field(i)
 		container := field.Kind() == reflect.Slice || field.Kind() == reflect.Struct
-		if ignored[name] || code != 0 && !container && !keptOnError[name] {
+		if ignored[name] || hidden && !container && !keptOnError[name] {
 			continue
 		}
 		value := s.reduce(v.Type().Name(), name, field)
@@ -100,6 +102,10 @@ func (s *session) reduce(owner, name string, v reflect.Value) any {
 		return s.reduceBytes(name, v.Bytes())
 	case v.Kind() == reflect.Slice:
 		return s.reduceList(owner, name, v)
+	case v.Kind() == reflect.String && strings.Contains(owner, "ACLs"): // The scripts choose the host of an ACL.
+		return s.alias(v.String())
+	case v.Kind() == reflect.Float64:
+		return strconv.FormatFloat(v.Float(), 'f', -1, 64)
 	case v.Kind() == reflect.String:
 		return s.reduceString(name, v.String())
 	case v.Kind() == reflect.Bool:
@@ -169,6 +175,9 @@ func (s *session) reduceList(owner, name string, v reflect.Value) any {
 	byKey := map[string][]tree{}
 	for i := range v.Len() {
 		key, element := s.reduceElement(v.Index(i))
+		if name == "Results" && strings.Contains(owner, "ACLs") { // Clients match these results by their position.
+			key = strconv.Itoa(i)
+		}
 		empty := len(element) == 0 && v.Index(i).FieldByName("Partitions").IsValid() // a topic without partitions
 		if !empty && s.concerns(owner, key, element) {
 			byKey[key] = append(byKey[key], element)

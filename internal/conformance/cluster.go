@@ -31,6 +31,7 @@ const (
 // cluster is a running Kafka or dyno cluster.
 type cluster struct {
 	brokers []string // Node n listens at brokers[n-1].
+	sasl    string   // the address of the SASL listener; empty unless the cluster is secured
 	runs    atomic.Int64
 }
 
@@ -41,8 +42,8 @@ type conn struct {
 	pending  kmsg.Request
 }
 
-func (c *cluster) dial(node int32, clientID string) (*conn, error) {
-	nc, err := net.DialTimeout("tcp", c.brokers[node-1], timeout)
+func dial(addr, clientID string) (*conn, error) {
+	nc, err := net.DialTimeout("tcp", addr, timeout)
 	return &conn{Conn: nc, clientID: clientID}, err
 }
 
@@ -114,8 +115,8 @@ type worker struct {
 
 func (c *cluster) newWorker(ctx context.Context) (*worker, error) {
 	w := &worker{cluster: c, marker: fmt.Sprintf("%s%d-marker", runPrefix, c.runs.Add(1))}
-	for i := range c.brokers {
-		nc, err := c.dial(int32(i+1), "setup")
+	for _, addr := range c.brokers {
+		nc, err := dial(addr, "setup")
 		if err != nil {
 			return nil, errors.Join(err, w.Close())
 		}
@@ -136,7 +137,10 @@ func (w *worker) Close() (err error) {
 }
 
 func ask[R kmsg.Response](w *worker, node int32, req kmsg.Request) (resp R, err error) {
-	c := w.conns[node-1]
+	return roundTrip[R](w.conns[node-1], req)
+}
+
+func roundTrip[R kmsg.Response](c *conn, req kmsg.Request) (resp R, err error) {
 	if err := c.send(req); err != nil {
 		return resp, err
 	}

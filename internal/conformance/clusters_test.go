@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"bufio"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,15 +18,37 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
+	"dyno/internal/access"
 	"dyno/wal/vfs"
 )
 
+// kind describes a cluster on which scenarios run.
+type kind struct {
+	nodes   int
+	secured bool
+}
+
+var kinds = []kind{{1, false}, {3, false}, {1, true}}
+
+func (k kind) String() string {
+	if k.secured {
+		return "secured"
+	}
+	return fmt.Sprint(k.nodes, " nodes")
+}
+
+// superUser is the principal of all clients of the plaintext listener, which include the workers and Kafka's own nodes.
+const superUser = "User:ANONYMOUS"
+
 // startDyno starts a cluster in this process, on memory disks.
-func startDyno(t *testing.T, nodes int) *cluster {
+func startDyno(t *testing.T, k kind) *cluster {
+	nodes := k.nodes
 	c, running, errs := &cluster{}, make([]*engine.Node, nodes), make([]error, nodes)
 	var peers []engine.Peer
 	for i := range nodes {
@@ -43,6 +66,10 @@ func startDyno(t *testing.T, nodes int) *cluster {
 				WAL:      engine.WALConfig{SegmentBytes: 8 << 20, BudgetBytes: 1 << 30},
 				Gossip:   engine.GossipConfig{NewsInterval: 20 * time.Millisecond},
 				Timeouts: engine.TimeoutsWAN, // A busy machine must not cause elections.
+			}
+			if k.secured {
+				c.sasl = transporttest.FreeAddr(t)
+				secureDyno(&cfg, c.sasl)
 			}
 			if errs[i] = engine.Format(cfg.FS, cfg.DataDir, "conformance", peer.Node); errs[i] == nil {
 				running[i], errs[i] = engine.Open(cfg)
@@ -69,14 +96,68 @@ func startDyno(t *testing.T, nodes int) *cluster {
 		}
 		return err
 	}))
+	createUsers(t, c)
 	return c
 }
 
+func secureDyno(cfg *engine.Config, sasl string) {
+	cfg.Peers, cfg.RaftAddr = nil, ""
+	cfg.Listeners = []engine.Listener{{Name: "SASL_PLAINTEXT", Addr: sasl, Mechanisms: access.Mechanisms}}
+	cfg.Security = engine.SecurityConfig{
+		Authorization: engine.AuthorizationEnforce, SuperUsers: []string{superUser}, SessionLifetime: time.Hour,
+		AdminTLS: &tls.Config{}, // No scenario uses the admin port, so it needs no certificate.
+	}
+}
+
+// securedKafka returns the settings of a secured Kafka node. The SASL listener has the port after the plaintext port.
+func securedKafka(port int) map[string]string {
+	const security, jaas = "org.apache.kafka.common.security.", "listener.name.sasl_plaintext.%s.sasl.jaas.config"
+	plain := security + "plain.PlainLoginModule required"
+	for user := range users {
+		plain += fmt.Sprintf(" user_%s=%q", user, password)
+	}
+	return map[string]string{
+		"listeners": fmt.Sprintf("PLAINTEXT://127.0.0.1:%d,SASL_PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d",
+			port, port+1, port+100),
+		"listener.security.protocol.map":   "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"authorizer.class.name":            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"connections.max.reauth.ms":        fmt.Sprint(time.Hour.Milliseconds()),
+		"super.users":                      superUser,
+		"sasl.enabled.mechanisms":          strings.Join(access.Mechanisms, ","),
+		fmt.Sprintf(jaas, "plain"):         plain + ";",
+		fmt.Sprintf(jaas, "scram-sha-256"): security + "scram.ScramLoginModule required;",
+		fmt.Sprintf(jaas, "scram-sha-512"): security + "scram.ScramLoginModule required;",
+	}
+}
+
+// createUsers gives each user of a secured cluster a SCRAM credential, against which dyno also checks a PLAIN login.
+func createUsers(t *testing.T, c *cluster) {
+	if c.sasl == "" {
+		return
+	}
+	w, err := c.newWorker(t.Context())
+	must(t, err)
+	defer w.Close()
+	req := &kmsg.AlterUserSCRAMCredentialsRequest{}
+	for user := range users {
+		cr := access.Credential{Mechanism: access.SCRAM256, Iterations: access.IterationsMin, Salt: []byte(user)}
+		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user,
+			Mechanism: 1, Iterations: access.IterationsMin, Salt: cr.Salt, SaltedPassword: cr.Salted(password)})
+	}
+	_, err = ask[*kmsg.AlterUserSCRAMCredentialsResponse](w, 1, req)
+	must(t, err)
+}
+
 // startKafka starts a cluster with dyno-peers, which takes Kafka from KAFKA_HOME.
-func startKafka(t *testing.T, nodes int) *cluster {
-	args := []string{"kafka", "up", "--nodes", strconv.Itoa(nodes), "--data", t.TempDir(), "--json",
-		"--kafka-port", strconv.Itoa(freePorts(t, nodes))}
-	for key, value := range settings {
+func startKafka(t *testing.T, k kind) *cluster {
+	c, port, all := &cluster{}, freePorts(t, k.nodes+1), maps.Clone(settings)
+	if k.secured {
+		c.sasl = fmt.Sprint("127.0.0.1:", port+1)
+		maps.Copy(all, securedKafka(port))
+	}
+	args := []string{"kafka", "up", "--nodes", strconv.Itoa(k.nodes), "--data", t.TempDir(), "--json",
+		"--kafka-port", strconv.Itoa(port)}
+	for key, value := range all {
 		args = append(args, "--set", key+"="+value)
 	}
 	log, err := os.Create(t.TempDir() + "/kafka.log")
@@ -97,7 +178,9 @@ func startKafka(t *testing.T, nodes int) *cluster {
 	}
 	var up struct{ Bootstrap string }
 	must(t, json.Unmarshal(line, &up))
-	return &cluster{brokers: strings.Split(up.Bootstrap, ",")}
+	c.brokers = strings.Split(up.Bootstrap, ",")
+	createUsers(t, c)
+	return c
 }
 
 // freePorts returns the first port of a Kafka cluster, whose controllers listen 100 ports higher.

@@ -62,11 +62,14 @@ func served(t *testing.T, dyno *cluster) map[string]kmsg.ApiVersionsResponseApiK
 	return versions
 }
 
-// jobs lists every run of the scripted scenarios on a cluster of that size.
-func (s *suite) jobs(nodes int, served map[string]kmsg.ApiVersionsResponseApiKey) (list []job) {
+// jobs lists every run of the scripted scenarios on a cluster of that kind.
+func (s *suite) jobs(k kind, served map[string]kmsg.ApiVersionsResponseApiKey) (list []job) {
 	wanted := regexp.MustCompile(*only)
 	for _, script := range s.scripts {
 		for _, sc := range script.scenarios {
+			if securedFiles[sc.file] != k.secured {
+				continue
+			}
 			from, to := int16(-1), int16(-1)
 			if sc.each != "" {
 				from, to = served[sc.each].MinVersion, served[sc.each].MaxVersion
@@ -74,8 +77,8 @@ func (s *suite) jobs(nodes int, served map[string]kmsg.ApiVersionsResponseApiKey
 			if sc.each == "Produce" {
 				from = 3 // Both systems advertise older versions and do not serve them.
 			}
-			for v := from; v <= to && (sc.nodes == 0 || sc.nodes == nodes); v++ {
-				if j := (job{sc, variant{nodes, v}, served, confirmWait}); wanted.MatchString(j.String()) {
+			for v := from; v <= to && (sc.nodes == 0 || sc.nodes == k.nodes); v++ {
+				if j := (job{sc, variant{k.nodes, v}, served, confirmWait}); wanted.MatchString(j.String()) {
 					list = append(list, j)
 				}
 			}
@@ -187,14 +190,16 @@ func TestLongRecorded(t *testing.T) {
 
 func testRecorded(t *testing.T, everyVersion bool) {
 	s := load(t)
-	for _, nodes := range clusterSizes {
-		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			dyno := startDyno(t, nodes)
-			jobs := s.jobs(nodes, served(t, dyno))
-			if *only == "" {
-				checkCoverage(t, jobs)
+	for _, k := range kinds {
+		t.Run(k.String(), func(t *testing.T) {
+			dyno := startDyno(t, k)
+			jobs := s.jobs(k, served(t, dyno))
+			if *only == "" && k.secured {
+				checkMatrix(t, jobs)
+			} else if *only == "" {
+				checkCoverage(t, jobs, "")
 			}
-			if nodes > 1 && !everyVersion {
+			if k.nodes > 1 && !everyVersion {
 				jobs = slices.DeleteFunc(jobs, func(j job) bool {
 					return j.scenario.nodes == 0 && j.each != "" && j.version < j.served[j.each].MaxVersion
 				})
@@ -214,17 +219,28 @@ func testRecorded(t *testing.T, everyVersion bool) {
 	}
 }
 
-func checkCoverage(t *testing.T, jobs []job) {
+// checkMatrix checks that rights.txt sends every API in every version with missing, partial and full rights.
+func checkMatrix(t *testing.T, jobs []job) {
+	matrix := slices.DeleteFunc(slices.Clone(jobs), func(j job) bool { return j.file != "rights" })
+	for user := range users {
+		checkCoverage(t, matrix, user+": ")
+	}
+}
+
+// checkCoverage checks that the steps whose text has the prefix send every API in every version.
+func checkCoverage(t *testing.T, jobs []job, prefix string) {
 	covered := map[string][]int16{}
 	for _, j := range jobs {
 		for _, st := range j.steps {
-			covered[st.api] = append(covered[st.api], j.versionOf(st))
+			if strings.HasPrefix(st.text, prefix) {
+				covered[st.api] = append(covered[st.api], j.versionOf(st))
+			}
 		}
 	}
 	for name, api := range jobs[0].served {
 		for v := api.MinVersion; v <= api.MaxVersion; v++ {
 			if !slices.Contains(covered[name], v) {
-				t.Errorf("no scenario sends %s v%d", name, v)
+				t.Errorf("no scenario sends %s%s v%d", prefix, name, v)
 			}
 		}
 	}
@@ -236,16 +252,18 @@ func TestLive(t *testing.T) {
 		t.Skip("make conformance runs this test")
 	}
 	s := load(t)
-	for _, nodes := range clusterSizes {
-		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			kafka, dyno := startKafka(t, nodes), startDyno(t, nodes)
+	for _, k := range kinds {
+		t.Run(k.String(), func(t *testing.T) {
+			kafka, dyno := startKafka(t, k), startDyno(t, k)
 			versions := served(t, dyno)
-			jobs := s.jobs(nodes, versions)
+			jobs := s.jobs(k, versions)
 			t.Logf("running %d scripted scenarios", len(jobs))
 			s.record(t, kafka, jobs)
 			s.replay(t, dyno, jobs)
-			t.Logf("running %d random scenarios from seed %d", *seeds, *firstSeed)
-			s.random(t, kafka, dyno, versions)
+			if !k.secured {
+				t.Logf("running %d random scenarios from seed %d", *seeds, *firstSeed)
+				s.random(t, kafka, dyno, versions)
+			}
 		})
 	}
 	for _, d := range s.differences {

@@ -242,6 +242,98 @@
     - step: brief|epoch-1
       field: ConsumerGroupHeartbeat v\d Assignment. Kafka null
 
+- what: the operation ClusterAction
+  kafka: allows the requests of replicas, and a Fetch with a replica id needs it
+  dyno: allows nothing; a Fetch with a replica id needs Read, as any other Fetch does
+  reason: nodes replicate over the peer port
+  seen:
+    - after: allow other ClusterAction cluster
+      step: '^(part: Fetch v12 \{ReplicaID: 2|other: (Fetch|OffsetForLeaderEpoch))'
+      field: (Fetch|OffsetForLeaderEpoch) .*ErrorCode.*TOPIC_AUTHORIZATION_FAILED
+
+- what: limits of ACLs and users
+  kafka: accepts an empty host or salt, a name of any length, and the operation TwoPhaseCommit
+  dyno: refuses these; a name has 1,024 bytes at most
+  reason: every node keeps all ACLs and users in memory, and there are no transactions
+  seen:
+    - step: 'Host: "".*\$long1025.*Operation: 15'
+      field: CreateACLs v\d Results/\d/ErrorCode. Kafka NONE, dyno INVALID_REQUEST
+    - step: 'Salt: ""'
+      field: AlterUserSCRAMCredentials .*ErrorCode. Kafka NONE, dyno UNACCEPTABLE_CREDENTIAL
+
+- what: the user names `ANONYMOUS` and `*`
+  kafka: accepted
+  dyno: refused
+  reason: they have a special meaning in ACLs
+  seen:
+    - field: AlterUserSCRAMCredentials v\d Results/(ANONYMOUS|\*)/ErrorCode. Kafka NONE
+
+- what: a user is deleted
+  kafka: the user's open connections keep working
+  dyno: the user's sessions end
+  reason: deleting a user must lock the user out
+
+- what: passwords for PLAIN
+  kafka: are listed in the broker's JAAS configuration
+  dyno: are checked against the user's SCRAM credential
+  reason: no password is stored
+
+- what: a request out of order during a SASL login
+  kafka: closes the connection; reports ILLEGAL_SASL_STATE first if the handshake is over
+  dyno: >-
+    always answers ApiVersions; reports ILLEGAL_SASL_STATE only for the two SASL requests, and closes the connection
+  reason: a client that has not logged in reaches the code of only three APIs
+  seen:
+    - step: '^raw: Metadata'
+      field: 'Metadata v\d+ Connection: Kafka \{ErrorCode: ILLEGAL_SASL_STATE\}, dyno \{Connection: closed\}'
+    - step: '^raw: ApiVersions'
+      field: ApiVersions v\d ErrorCode. Kafka ILLEGAL_SASL_STATE
+    - after: 'SASLHandshake.*\nraw: ApiVersions'
+      field: 'SASLAuthenticate v\d Connection: Kafka \{Connection: closed\}'
+    - field: 'SASLAuthenticate v\d Connection: Kafka \{Connection: closed\}, dyno \{ErrorCode: ILLEGAL_SASL_STATE\}'
+    - after: '^delete all ACLs\nraw: SASLHandshake.*\n$'
+      field: SASLHandshake v\d SupportedMechanisms. Kafka null
+
+- what: a second login on a connection
+  kafka: needs `connections.max.reauth.ms`; accepts a handshake in version 0 or with another mechanism
+  dyno: also works if sessions never expire; refuses such a handshake
+  reason: KIP-368 requires version 1 and the same mechanism
+  seen:
+    - step: '^(none|other|part|full): '
+      field: SASLHandshake v0 ErrorCode. Kafka NONE, dyno ILLEGAL_SASL_STATE
+    - after: SASLAuthenticate
+      step: SCRAM-SHA-256
+      field: SASLHandshake v1 ErrorCode. Kafka NONE, dyno UNSUPPORTED_SASL_MECHANISM
+
+- what: quotas
+  kafka: also `request_percentage`, `controller_mutation_rate`, and `connection_creation_rate` for an IP address
+  dyno: only `producer_byte_rate` and `consumer_byte_rate`, for users and client ids
+  reason: not built yet
+  seen:
+    - step: 'Key: (request_percentage|controller_mutation_rate|connection_creation_rate)'
+      field: AlterClientQuotas .*ErrorCode. Kafka NONE, dyno INVALID_REQUEST
+
+- what: an ambiguous change of quotas
+  kafka: accepts the rate NaN and an entity with two users; refuses the second entry for one entity
+  dyno: refuses the rate and the entity; applies both entries in order
+  reason: no part of a request is dropped silently
+  seen:
+    - step: 'Value: NaN|\{Type: user, Name: \$guser\}, \{Type: user,'
+      field: AlterClientQuotas .*ErrorCode. Kafka NONE, dyno INVALID_REQUEST
+    - step: 'Name: \$guser.*Name: \$guser'
+      field: AlterClientQuotas v\d Entries/_\+. Kafka .*INVALID_REQUEST
+
+- what: a request that is denied as a whole
+  kafka: ListPartitionReassignments repeats the partitions; OffsetFetch 2 to 7 omits them; SCRAM users have no names
+  dyno: ListPartitionReassignments omits the partitions; OffsetFetch repeats the error for each; SCRAM users have names
+  reason: the error code of the response is the same, and some clients read only the codes of partitions in OffsetFetch
+  seen:
+    - step: '^(none|other|part): '
+      field: 'ListPartitionReassignments v\d Topics: Kafka \{.*dyno null'
+    - step: '^(none|other): '
+      field: 'OffsetFetch v[2-7] Topics: Kafka null, dyno \{(\$\w+: \{Partitions: \{0: \{ErrorCode: GROUP_AUTHORIZATION_FAILED, Metadata: "", Offset: -1\}+(, )?)+$'
+    - field: 'DescribeUserSCRAMCredentials v\d Results/(_\+: Kafka .*CLUSTER_AUTH|\S+ Kafka null, dyno \{ErrorCode: CLUSTER_AUTH)'
+
 - what: a topic, partition, group or resource that a request names twice
   kafka: merges the entries of some APIs, and repeats those of others
   dyno: describes a group or resource once, and answers each entry of a partition; Produce appends both batches
@@ -259,19 +351,27 @@
 
 - what: a request with several faults
   kafka: checks in its own order; an unknown resource type fails a whole DescribeConfigs request
-  dyno: may report another of the faults in Produce; only the unknown resource fails
+  dyno: >-
+    may report another of the faults in Produce; only the unknown resource fails; a change of configs reports a missing
+    permission first
   reason: the cheap checks come first
   seen:
     - step: 'brief|Acks: 2'
       field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
     - step: 'ResourceType: (0|1|3|99)\b'
       field: DescribeConfigs .*ErrorCode. Kafka INVALID_REQUEST
+    - step: '^none: .*ResourceType: 99'
+      field: \w*AlterConfigs .*ErrorCode. Kafka INVALID_REQUEST, dyno \w+_AUTHORIZATION_FAILED
 
 - what: invalid requests on which Kafka fails internally
-  kafka: UNKNOWN_SERVER_ERROR, or no response
+  kafka: UNKNOWN_SERVER_ERROR, no response, or a closed connection
   dyno: an ordinary response, with a specific error if there is one
   reason: the client learns what is wrong
   seen:
     - field: \w+ .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR
     - step: 'Produce|AlterConfigs|Protocols: \[.*Name: .*Name: '
       field: '(Produce|AlterConfigs|JoinGroup) v\d+ Connection: Kafka \{Connection: waits\}'
+    - step: '^none: DescribeUserSCRAMCredentials brief \{\}'
+      field: '\w+ v\d Connection: Kafka \{Connection: waits\}, dyno \{ErrorCode: CLUSTER_AUTHORIZATION_FAILED\}'
+    - step: '(Type|Operation): 0\b'
+      field: '\w+ACLs v\d Connection: Kafka \{Connection: closed\}'

@@ -34,4 +34,18 @@
 //	until=TEXT  repeat the request until the answer contains TEXT, in which ":_" stands for ": "
 //
 // Consumer group requests go to the coordinator, and all other requests go to node 1.
+//
+// # The secured cluster
+//
+// The scripts rights.txt and security.txt run on a single node that enforces ACLs, which Kafka does with its
+// StandardAuthorizer. Their scenarios run one at a time, and each scenario begins without ACLs. The clients a to d are
+// superusers. The clients none, other, part and full log in as the users with these names. The client raw connects to
+// the SASL listener and does not log in. These scripts have three more kinds of steps:
+//
+//	allow USER[@HOST] OPERATION[,...] RESOURCE...  create ACLs that allow the operations
+//	deny USER[@HOST] OPERATION[,...] RESOURCE...   create ACLs that deny the operations
+//	CLIENT: again                                  send the latest request again, from this client
+//
+// A RESOURCE is cluster, topic:NAME, group:NAME or transactional_id:NAME. The name * is the wildcard, and any other
+// name that ends with * is a prefix.
 package conformance

@@ -111,7 +111,7 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 }
 
 // exclusive reports whether a scenario changes state that all scenarios share. Such scenarios run alone.
-func exclusive(sc *scenario) bool { return sc.file == "cluster" }
+func exclusive(sc *scenario) bool { return sc.file == "cluster" || securedFiles[sc.file] }
 
 func unsettled(steps []*step) bool { return len(steps) > 0 && steps[len(steps)-1].async }
 

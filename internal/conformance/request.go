@@ -39,6 +39,7 @@ var defaults = map[string]string{
 	"DeleteGroups":           "Groups: [$g]",
 	"ConsumerGroupDescribe":  "Groups: [$g]",
 	"ConsumerGroupHeartbeat": asMember + "MemberEpoch: $me.epoch",
+	"DescribeACLs":           "ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1",
 }
 
 // payloads maps the name of a bytes field to the struct that it encodes. Scripts give that struct instead of raw bytes.
@@ -170,6 +171,10 @@ func (b builder) fill(v reflect.Value, name string, value any) error {
 		v.SetString(text)
 	case v.Kind() == reflect.Bool:
 		v.SetBool(text == "true")
+	case v.Kind() == reflect.Float64:
+		f, err := strconv.ParseFloat(text, 64)
+		v.SetFloat(f)
+		return err
 	default:
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {

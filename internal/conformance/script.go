@@ -21,6 +21,7 @@ type scenario struct {
 	nodes      int    // the cluster size that the scenario requires, or 0 for any size
 	setup      []*step
 	steps      []*step
+	request    string // the latest request that was parsed, without its client
 }
 
 // step is one line of a scenario.
@@ -34,6 +35,7 @@ type step struct {
 	until   string
 
 	async, brief, elsewhere bool
+	quiet                   bool // the step has an answer only if it fails
 
 	recorded map[variant]string // Kafka's normalized responses to this step
 }
@@ -102,7 +104,13 @@ func (s *script) add(line string) error {
 		sc.setup = slices.Concat(s.scenarios[i].setup, s.scenarios[i].steps)
 		return nil
 	}
+	if client, ok := strings.CutSuffix(line, ": again"); ok && sc.request != "" {
+		line = client + ": " + sc.request
+	}
 	st, err := parseStep(line)
+	if err == nil && !st.quiet {
+		sc.request = strings.TrimPrefix(line, st.client+": ")
+	}
 	sc.steps, s.steps[len(s.lines)-1] = append(sc.steps, st), st
 	return err
 }
@@ -110,6 +118,9 @@ func (s *script) add(line string) error {
 func (s *script) begin(header []string) error {
 	sc := &scenario{file: strings.TrimSuffix(filepath.Base(s.path), ".txt"), name: header[0]}
 	s.scenarios = append(s.scenarios, sc)
+	if securedFiles[sc.file] {
+		sc.setup = []*step{deleteACLs}
+	}
 	for _, option := range header[1:] {
 		api, each := strings.CutPrefix(option, "each ")
 		switch _, known := keys[api]; {
@@ -128,6 +139,11 @@ func parseStep(line string) (*step, error) {
 	st := &step{text: line, client: "a", version: -1, recorded: map[variant]string{}}
 	if rest, ok := strings.CutPrefix(line, "config "); ok {
 		line = configStep(strings.Fields(rest))
+	}
+	if words := strings.Fields(line); len(words) > 3 && (words[0] == "allow" || words[0] == "deny") {
+		body, err := aclBody(words)
+		st.api, st.body, st.quiet = "CreateACLs", body, true
+		return st, err
 	}
 	head := line
 	if i := strings.Index(line, "{"); i >= 0 {

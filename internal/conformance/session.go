@@ -20,7 +20,7 @@ var (
 	// metadataAPIs lists the APIs that may change the metadata. After such a request, the session waits until all nodes
 	// have applied the change.
 	metadataAPIs = set(`CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs Metadata
-		AlterPartitionAssignments ElectLeaders`)
+		AlterPartitionAssignments ElectLeaders CreateACLs DeleteACLs AlterClientQuotas AlterUserSCRAMCredentials`)
 )
 
 // job describes one run of a test scenario.
@@ -144,6 +144,9 @@ func (s *session) take(ctx context.Context, st *step) (answer string, err error)
 		(st.api != "Metadata" || strings.Contains(answer, "ErrorCode")) {
 		err = s.barrier(ctx)
 	}
+	if st.quiet && !strings.Contains(answer, "ErrorCode") {
+		return "", err
+	}
 	return answer, err
 }
 
@@ -215,7 +218,7 @@ func (s *session) connect(ctx context.Context, st *step) (c *conn, err error) {
 	}
 	key := fmt.Sprint(st.client, node)
 	if s.clients[key] == nil || s.clients[key] == s.async[st.client] {
-		if c, err = s.cluster.dial(node, st.client); err != nil {
+		if c, err = s.cluster.dialAs(node, st.client); err != nil {
 			return nil, err
 		}
 		s.abandon(s.clients[key]) // The old connection stays open, so an "await" step can read its response.
