@@ -40,6 +40,9 @@ const (
 	loginFramesMax     = 8
 	// loginFailureDelay slows down the guessing of passwords (connection.failed.authentication.delay.ms).
 	loginFailureDelay = 100 * time.Millisecond
+	// loginCloseDelay keeps the connection open after the error. kafka-python discards a response that it reads
+	// together with the end of the connection, and would log a disconnect instead of a wrong password.
+	loginCloseDelay = 100 * time.Millisecond
 )
 
 // session is the state of a connection's login. Only the connection's reader goroutine uses it.
@@ -196,9 +199,7 @@ func (c *conn) step(message []byte) ([]byte, error) {
 		err = errors.New("authentication failed: a session cannot be renewed as another user")
 	}
 	if err != nil {
-		ctx, cancel := context.WithTimeout(c.ctx, loginFailureDelay)
-		defer cancel()
-		<-ctx.Done()
+		c.delay(loginFailureDelay)
 		return nil, err
 	}
 	if who != nil {
@@ -210,6 +211,13 @@ func (c *conn) step(message []byte) ([]byte, error) {
 		}
 	}
 	return reply, nil
+}
+
+// delay blocks until the time has passed or the connection has closed.
+func (c *conn) delay(d time.Duration) {
+	ctx, cancel := context.WithTimeout(c.ctx, d)
+	defer cancel()
+	<-ctx.Done()
 }
 
 // bareLogin runs the login that follows version 0 of the handshake. That protocol cannot report an error, so a failure

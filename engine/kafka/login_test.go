@@ -65,7 +65,7 @@ func TestFailedLogins(t *testing.T) {
 			if code(resp.ErrorCode) != codeLoginFailed || time.Since(start) != loginFailureDelay {
 				t.Errorf("%q: %+v after %v", login, resp, time.Since(start))
 			}
-			s.wantClosed(c, 0, closedLoginFailed)
+			s.wantClosed(c, loginCloseDelay, closedLoginFailed)
 			answers = append(answers, string(resp.AppendTo(nil)))
 		}
 		if answers[0] != answers[1] {
@@ -78,7 +78,7 @@ func TestFailedLogins(t *testing.T) {
 		}
 		c = s.dial()
 		c.want(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00secret")}, codeIllegalSASLState)
-		s.wantClosed(c, 0, closedLoginFailed)
+		s.wantClosed(c, loginCloseDelay, closedLoginFailed)
 	})
 }
 
@@ -96,7 +96,7 @@ func TestLoginIsBounded(t *testing.T) {
 			t.Errorf("a login holds %d bytes of the memory budget", s.server.Snapshot().BytesInFlight)
 		}
 		c.recv(slow, c.corr)
-		s.wantClosed(c, 0, closedLoginFailed)
+		s.wantClosed(c, loginCloseDelay, closedLoginFailed)
 
 		c = s.dial()
 		for range loginFramesMax {
@@ -163,7 +163,7 @@ func TestSessionEnds(t *testing.T) {
 		if resp := changed.logIn("root", "secret"); code(resp.ErrorCode) != codeLoginFailed {
 			t.Errorf("renewal as another user: %+v", resp)
 		}
-		s.wantClosed(changed, 0, closedLoginFailed)
+		s.wantClosed(changed, loginCloseDelay, closedLoginFailed)
 		time.Sleep(30 * time.Second)
 		renewed.want(metadataRequest())
 		renewed.want(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: access.Plain})

@@ -148,6 +148,9 @@ func (c *conn) request(f []byte) bool {
 		ok = c.login(e.call)
 	}
 	c.enqueue(e)
+	if !ok && h.key == keySASLAuthenticate {
+		c.delay(loginCloseDelay)
+	}
 	return ok
 }
 
