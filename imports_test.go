@@ -99,6 +99,7 @@ var imports = map[string][]string{
 		"internal/access", "internal/nodeconfig", "internal/textfile", "internal/tlsconn", "wal/vfs"},
 	"internal/nodeconfig": {"bench/record", "engine", "engine/ids", "engine/metadata", "engine/variants",
 		"internal/access", "internal/exitcode", "internal/textfile", "internal/tlsconn", "wal"},
+	"internal/clients":             {"internal/tlsconn", "loadgen"},
 	"internal/tlsconn":             {"internal/textfile"},
 	"internal/hosting":             {"engine/...", "wal", "wal/vfs"},
 	"internal/hosting/hostingtest": {"engine/...", "internal/hosting", "wal", "wal/vfs"},

@@ -1,4 +1,5 @@
 import java.io.*;
+import java.nio.file.*;
 import java.time.Duration;
 import java.util.*;
 import org.apache.kafka.clients.admin.*;
@@ -18,6 +19,10 @@ public class Client {
 			case "consume" -> consume(a[1], a[2], a[3], Arrays.asList(a).subList(4, a.length));
 			case "strict-consume" -> consumeStrictly(a[1], a[2], a[3], a[4]);
 			case "admin" -> admin(a[1], a[2], a[3]);
+			case "login" -> {
+				for (int i = 1; i < a.length; i += 3)
+					System.out.println(login(a[i], Integer.parseInt(a[i + 1]), Path.of(a[i + 2])));
+			}
 			default -> throw new IllegalArgumentException(a[0]);
 		}
 	}
@@ -105,6 +110,43 @@ public class Client {
 			c.commitSync(processed);
 			processed.clear();
 		}
+	}
+
+	static String login(String topic, int records, Path file) {
+		try {
+			var config = translate(file);
+			try (var p = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
+				for (int i = 0; i < records; i++, Thread.sleep(100))
+					p.send(new ProducerRecord<>(topic, "value")).get();
+			}
+			config.put("auto.offset.reset", "earliest");
+			try (var c = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+				c.subscribe(List.of(topic));
+				while (c.poll(Duration.ofSeconds(1)).isEmpty()) {}
+				c.commitSync();
+			}
+			return "ok";
+		} catch (Exception e) {
+			return e.toString().replace('\n', ' ');
+		}
+	}
+
+	/** Reads librdkafka's properties, and adds their equivalents for Java. */
+	static Properties translate(Path file) throws IOException {
+		var p = new Properties();
+		p.load(new StringReader(Files.readString(file)));
+		if (p.get("ssl.ca.location") instanceof String ca)
+			p.putAll(Map.of("ssl.truststore.type", "PEM", "ssl.truststore.location", ca));
+		if (p.get("ssl.key.location") instanceof String key)
+			p.putAll(Map.of("ssl.keystore.type", "PEM", "ssl.keystore.key", Files.readString(Path.of(key)),
+				"ssl.keystore.certificate.chain",
+				Files.readString(Path.of(p.getProperty("ssl.certificate.location")))));
+		if (p.get("sasl.mechanism") instanceof String mechanism)
+			p.put("sasl.jaas.config", String.format(
+				"org.apache.kafka.common.security.%sLoginModule required username=\"%s\" password=\"%s\";",
+				mechanism.equals("PLAIN") ? "plain.Plain" : "scram.Scram",
+				p.get("sasl.username"), p.get("sasl.password")));
+		return p;
 	}
 
 	static void admin(String brokers, String group, String topic) throws Exception {

@@ -63,6 +63,7 @@ func allChecks() []check {
 		adminCheck("confluent-kafka"),
 		{"rolling-commits", rollingCommits},
 		{"migration", migration},
+		{"security", security},
 	}
 	for _, s := range suites {
 		checks = append(checks, s.check(s.name))

@@ -1,6 +1,10 @@
 """kafka-python and confluent-kafka as main.go calls them: client.py LIBRARY JOB ARGUMENTS."""
+import io
+import json
+import logging
 import sys
 import threading
+import time
 
 
 def lines():
@@ -18,7 +22,18 @@ def tell(topic, partition, offset, key, value):
     print(topic, partition, offset, key.decode(), value.decode(), flush=True)
 
 
-class Confluent:
+class Library:
+    def login(self, *cases):
+        for topic, records, file in zip(cases[::3], cases[1::3], cases[2::3]):
+            try:
+                with open(file + ".json") as properties:
+                    self.login_once(topic, int(records), json.load(properties))
+                print("ok", flush=True)
+            except Exception as error:
+                print(repr(error), flush=True)
+
+
+class Confluent(Library):
     def version(self):
         import confluent_kafka as c
         print(f"confluent-kafka {c.__version__} (librdkafka {c.libversion()[0]})")
@@ -84,6 +99,24 @@ class Confluent:
         commit()
         c.close()
 
+    def login_once(self, topic, records, properties):
+        from confluent_kafka import Consumer, KafkaException, Producer
+        errors, group = [], properties.pop("group.id")
+        p = Producer({**properties, "error_cb": errors.append})
+        for _ in range(records):
+            p.produce(topic, "value", on_delivery=lambda error, _: error and errors.append(error))
+            while p.flush(0.1) and not errors:
+                pass
+            if errors:
+                raise KafkaException(errors[0])
+            time.sleep(0.1)
+        with Consumer({**properties, "group.id": group, "auto.offset.reset": "earliest"}) as c:
+            c.subscribe([topic])
+            m = c.poll()
+            if m.error():
+                raise KafkaException(m.error())
+            c.commit(m, asynchronous=False)
+
     def admin(self, brokers, group, topic):
         from confluent_kafka import ConsumerGroupTopicPartitions
         from confluent_kafka.admin import AdminClient, NewTopic
@@ -96,7 +129,7 @@ class Confluent:
         print(len(nodes), sum(p.offset for p in offsets.topic_partitions))
 
 
-class KafkaPython:
+class KafkaPython(Library):
     def version(self):
         import kafka
         print("kafka-python", kafka.__version__)
@@ -128,6 +161,31 @@ class KafkaPython:
             for r in (r for records in polled.values() for r in records):
                 tell(r.topic, r.partition, r.offset, r.key, r.value)
         c.close()
+
+    def login_once(self, topic, records, properties):
+        from contextlib import closing
+        from kafka import KafkaConsumer, KafkaProducer
+        from kafka.errors import KafkaTimeoutError
+        names = {"sasl.username": "sasl_plain_username", "sasl.password": "sasl_plain_password",
+                 "ssl.ca.location": "ssl_cafile", "ssl.certificate.location": "ssl_certfile",
+                 "ssl.key.location": "ssl_keyfile"}
+        config = {names.get(key, key.replace(".", "_")): value for key, value in properties.items()}
+        group = config.pop("group_id")
+        log = io.StringIO()
+        logging.basicConfig(stream=log, force=True)
+        try:
+            p = KafkaProducer(**config)
+        except KafkaTimeoutError as error:  # The client only logs a failed login, and retries until it times out.
+            raise RuntimeError(error, [line for line in log.getvalue().splitlines() if "Bootstrap conn" in line])
+        with closing(p):
+            for _ in range(records):
+                p.send(topic, b"value").get()
+                time.sleep(0.1)
+        with closing(KafkaConsumer(group_id=group, auto_offset_reset="earliest", **config)) as c:
+            c.partitions_for_topic(topic)  # see consume
+            c.subscribe([topic])
+            next(c)
+            c.commit()
 
     def admin(self, brokers, group, topic):
         from kafka.admin import KafkaAdminClient, NewTopic

@@ -2,16 +2,23 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log"
+	"os"
+	"path/filepath"
 	"runtime/debug"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/loadgen"
 )
 
 // codecs lists the compression codecs, indexed by their number in a batch's attributes.
@@ -22,6 +29,12 @@ func franz(ctx context.Context, job string, args []string, in io.Reader, out io.
 	if job == "version" {
 		_, err := fmt.Fprintln(out, "franz-go", franzVersion())
 		return err
+	}
+	if job == "login" {
+		for ; len(args) > 0; args = args[3:] {
+			fmt.Fprintln(os.Stdout, cmp.Or(login(ctx, args[0], args[1], args[2]), errors.New("ok")))
+		}
+		return nil
 	}
 	opts := []kgo.Opt{seeds(args[0])}
 	switch job {
@@ -44,6 +57,29 @@ func franz(ctx context.Context, job string, args []string, in io.Reader, out io.
 	}
 	defer cl.Close()
 	return administrate(ctx, kadm.NewClient(cl), args[1], args[2], out)
+}
+
+// login runs one case of the "login" job. The group is named after the file.
+func login(ctx context.Context, topic, records, file string) error {
+	brokers, tls, sasl, readErr := loadgen.ReadClientProperties(file)
+	opts, optsErr := loadgen.LoginOpts(ctx, tls, sasl)
+	count, countErr := strconv.Atoi(records)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(brokers...), kgo.ConsumerGroup("login-"+filepath.Base(file)),
+		kgo.ConsumeTopics(topic))...)
+	if err := errors.Join(readErr, optsErr, countErr, err); err != nil {
+		return err
+	}
+	defer cl.Close()
+	if err := cl.Ping(ctx); err != nil { // The producer would retry a failed login forever.
+		return err
+	}
+	for range count {
+		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr(); err != nil {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return cmp.Or(cl.PollFetches(ctx).Err(), cl.CommitUncommittedOffsets(ctx))
 }
 
 func seeds(brokers string) kgo.Opt { return kgo.SeedBrokers(strings.Split(brokers, ",")...) }

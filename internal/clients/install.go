@@ -9,12 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 )
 
 // files holds the clients' test programs and dependency lists.
 //
 //go:embed kcat.sh client.py admin_calls.py requirements.txt Client.java AdminCalls.java pom.xml
+//go:embed logins.py sarama.go sarama.mod Tools.java tools-pom.xml
 var files embed.FS
 
 // client describes a Kafka library, and the command that runs a small test program for it. The program uses the library
@@ -25,6 +25,8 @@ var files embed.FS
 //	                                         acknowledged; the codec "default" keeps all library defaults
 //	consume BROKERS GROUP PROTOCOL TOPIC...  print "TOPIC PARTITION OFFSET KEY VALUE" per record until the input ends
 //	admin BROKERS GROUP TOPIC                create the topic, print "NODES SUM-OF-OFFSETS", delete group and topic
+//	login [TOPIC RECORDS FILE]...            for each file of librdkafka properties: produce a record every 100 ms,
+//	                                         read a record in the file's group, commit, and print "ok" or the error
 //
 // The programs of strictClients have one more job:
 //
@@ -65,15 +67,7 @@ func knownClients(dir string) ([]*client, error) {
 		{"python3", "-m", "venv", python},
 		{python + "/bin/pip", "install", "--quiet", "--disable-pip-version-check", "-r", dir + "/requirements.txt"},
 	}}
-	copyJars := "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
-	javaFiles := []string{"pom.xml", "Client.java", "AdminCalls.java"}
-	maven := &dependencies{[]string{"java", "javac", "mvn"}, java, javaFiles, [][]string{
-		{"mvn", "-q", "-B", "-f", dir + "/pom.xml", copyJars, "-DoutputDirectory=" + java},
-		{"javac", "-d", java, "-cp", java + "/*", dir + "/Client.java", dir + "/AdminCalls.java"},
-	}}
 	script := []string{python + "/bin/python", dir + "/client.py"}
-	jvm := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m",
-		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", java + "/*:" + java}
 	return []*client{
 		{name: "franz-go", needs: &dependencies{}, command: []string{self, "franz-go"}},
 		{name: "kcat", needs: &dependencies{programs: []string{"kcat"}}, command: []string{"sh", dir + "/kcat.sh"},
@@ -83,9 +77,26 @@ func knownClients(dir string) ([]*client, error) {
 			noConsumer: "not supported by the client"},
 		{name: "confluent-kafka", needs: pip, command: append(script[:2:2], "confluent-kafka"), repeats: true,
 			adminCalls: []string{script[0], dir + "/admin_calls.py"}},
-		{name: "java", needs: maven, command: slices.Concat(jvm, []string{"Client"}),
-			adminCalls: slices.Concat(jvm, []string{"AdminCalls"})},
+		{name: "java", needs: maven(dir, java, "pom.xml", "Client.java", "AdminCalls.java"),
+			command: append(jvm(java), "Client"), adminCalls: append(jvm(java), "AdminCalls")},
 	}, nil
+}
+
+// maven returns the dependencies of Java programs, which are installed into target. The other files are in dir.
+func maven(dir, target, pom string, sources ...string) *dependencies {
+	copyJars := "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+	compile := []string{"javac", "-d", target, "-cp", target + "/*"}
+	for _, name := range sources {
+		compile = append(compile, dir+"/"+name)
+	}
+	return &dependencies{[]string{"java", "javac", "mvn"}, target, append(sources, pom), [][]string{
+		{"mvn", "-q", "-B", "-f", dir + "/" + pom, copyJars, "-DoutputDirectory=" + target}, compile}}
+}
+
+// jvm returns the command that runs a class from dir.
+func jvm(dir string) []string {
+	return []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m",
+		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", dir + "/*:" + dir}
 }
 
 // prepare installs the client's dependencies and queries its version.

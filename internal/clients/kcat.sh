@@ -15,4 +15,15 @@ consume) # ends with the standard input, which kcat does not read
 	kill $!
 	wait $!
 	;;
+login) # sends the records without pauses
+	for _ in $(seq $(($# / 3))); do
+		group=$(sed -n 's/^group.id=//p' "$3")
+		if answer=$({ seq "$2" | timeout 60 kcat -F "$3" -P -t "$1" &&
+			timeout 60 kcat -F "$3" -c 1 -X auto.offset.reset=earliest -G "$group" "$1"; } 2>&1); then
+			answer=ok
+		fi
+		printf '%s\n' "$answer" | paste -s -d ' '
+		shift 3
+	done
+	;;
 esac

@@ -100,6 +100,9 @@ func output(ctx context.Context, command ...string) (string, error) {
 // defaultSettings is the configuration of all nodes. A short heartbeat interval makes rebalances fast.
 const defaultSettings = "broker: {group.consumer.heartbeat.interval.ms: 1000}\n"
 
+// auditACLs is the setting that enables the calls for ACLs, but still allows everything.
+const auditACLs = "security: {authorization: audit}\n"
+
 // cluster is a test cluster that runs `dyno up` in its own directory. The directory is kept afterwards for debugging.
 type cluster struct {
 	command []string
@@ -108,16 +111,18 @@ type cluster struct {
 	nodes   []*node
 }
 
-func newCluster(ctx context.Context, dyno, dir string, nodes int) (*cluster, error) {
+func newCluster(ctx context.Context, dyno, dir string, nodes int, moreSettings ...string) (*cluster, error) {
 	port, err := freePort(nodes)
 	if err != nil {
 		return nil, err
 	}
-	return newClusterAt(ctx, dyno, dir, nodes, port, defaultSettings)
+	return newClusterAt(ctx, dyno, dir, nodes, port, defaultSettings+strings.Join(moreSettings, ""))
 }
 
-// newClusterAt starts a cluster whose first node listens at port. The settings are in the format of node.yaml.
-func newClusterAt(ctx context.Context, dyno, dir string, nodes, port int, settings string) (*cluster, error) {
+// newClusterAt starts a cluster whose first node listens at port. The settings are in the format of node.yaml, and
+// the flags are passed to `dyno up`.
+func newClusterAt(ctx context.Context, dyno, dir string, nodes, port int, settings string, flags ...string) (
+	*cluster, error) {
 	// Remove any files that an interrupted earlier run has left behind.
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		return nil, err
@@ -128,6 +133,7 @@ func newClusterAt(ctx context.Context, dyno, dir string, nodes, port int, settin
 	}
 	c := &cluster{command: []string{dyno, "up", "--nodes", strconv.Itoa(nodes), "--data", filepath.Join(dir, "cluster"),
 		"--kafka-port", strconv.Itoa(port), "--config", file, "--json"}}
+	c.command = append(c.command, flags...)
 	return c, c.start(ctx)
 }
 

@@ -1,0 +1,100 @@
+//go:build ignore
+
+// This is the test program for sarama. It has only the job "login" (see type client), and reads its settings
+// from the JSON copy of a properties file. It is built with sarama.mod, so that dyno does not depend on sarama.
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/IBM/sarama"
+	"github.com/xdg-go/scram"
+)
+
+func main() {
+	for args := os.Args[2:]; len(args) > 0; args = args[3:] {
+		records, _ := strconv.Atoi(args[1])
+		fmt.Fprintf(os.Stdout, "%q\n", cmp.Or(login(args[0], records, args[2]), errors.New("ok")))
+	}
+}
+
+func login(topic string, records int, file string) error {
+	var p map[string]string
+	text, err := os.ReadFile(file + ".json")
+	if err := errors.Join(err, json.Unmarshal(text, &p)); err != nil {
+		return err
+	}
+	c := sarama.NewConfig()
+	c.Producer.Return.Successes, c.Consumer.Return.Errors, c.Consumer.Offsets.Initial = true, true, sarama.OffsetOldest
+	ca, _ := os.ReadFile(p["ssl.ca.location"]) // The property is missing if the listener does not use TLS.
+	c.Net.TLS.Config = &tls.Config{RootCAs: x509.NewCertPool()}
+	c.Net.TLS.Enable = c.Net.TLS.Config.RootCAs.AppendCertsFromPEM(ca)
+	if pair, err := tls.LoadX509KeyPair(p["ssl.certificate.location"], p["ssl.key.location"]); err == nil {
+		c.Net.TLS.Config.Certificates = []tls.Certificate{pair}
+	}
+	s := &c.Net.SASL
+	s.Mechanism, s.User, s.Password = sarama.SASLMechanism(p["sasl.mechanism"]), p["sasl.username"], p["sasl.password"]
+	s.Enable = s.Mechanism != ""
+	s.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient { return &exchange{mechanism: p["sasl.mechanism"]} }
+	if os.Getenv("SASL_HANDSHAKE") == "0" {
+		s.Version, c.ApiVersionsRequest = sarama.SASLHandshakeV0, false
+	}
+	brokers := strings.Split(p["bootstrap.servers"], ",")
+	producer, err := sarama.NewSyncProducer(brokers, c)
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	for range records {
+		if _, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic}); err != nil {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	group, err := sarama.NewConsumerGroup(brokers, p["group.id"], c)
+	if err != nil {
+		return err
+	}
+	ctx, leave := context.WithCancel(context.Background())
+	defer leave()
+	return errors.Join(group.Consume(ctx, []string{topic}, member(leave)), group.Close())
+}
+
+// member leaves its group as soon as it has read a record.
+type member context.CancelFunc
+
+func (member) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (member) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+
+func (leave member) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for m := range claim.Messages() {
+		s.MarkMessage(m, "")
+		leave()
+	}
+	return nil
+}
+
+// exchange connects a SCRAM library to sarama, as sarama's example sasl_scram_client does.
+type exchange struct {
+	*scram.ClientConversation
+	mechanism string
+}
+
+func (e *exchange) Begin(user, password, authzID string) error {
+	hash := map[string]scram.HashGeneratorFcn{"SCRAM-SHA-256": scram.SHA256, "SCRAM-SHA-512": scram.SHA512}[e.mechanism]
+	client, err := hash.NewClient(user, password, authzID)
+	if err == nil {
+		e.ClientConversation = client.NewConversation()
+	}
+	return err
+}
