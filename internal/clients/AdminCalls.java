@@ -52,6 +52,7 @@ public class AdminCalls {
 		liveGroups();
 		emptyGroups();
 		emptyListings();
+		access();
 		refusals();
 		check("deleteTopics", () -> {
 			var other = admin.createTopics(List.of(new NewTopic(TOPIC + "-by-id", 1, (short) 1)));
@@ -339,14 +340,47 @@ public class AdminCalls {
 		check("listTransactions", () -> equal(0, admin.listTransactions().all().get().size()));
 	}
 
+	/** The cluster stores ACLs, but does not enforce them. */
+	static void access() {
+		var acl = new AclBinding(new ResourcePattern(ResourceType.TOPIC, "java-", PatternType.PREFIXED),
+			new AccessControlEntry("User:a", "*", AclOperation.READ, AclPermissionType.ALLOW));
+		Function<PatternType, Callable<Object>> acls = type -> () -> List.copyOf(admin.describeAcls(
+			new AclBindingFilter(new ResourcePatternFilter(ResourceType.TOPIC, TOPIC, type),
+				AccessControlEntryFilter.ANY)).values().get());
+		check("createAcls", () -> admin.createAcls(List.of(acl, acl)).all().get());
+		check("describeAcls", () -> {
+			eventually(List.of(acl), acls.apply(PatternType.MATCH));
+			equal(List.of(), acls.apply(PatternType.LITERAL).call());
+		});
+		check("deleteAcls", () -> {
+			equal(List.of(acl), List.copyOf(admin.deleteAcls(List.of(AclBindingFilter.ANY)).all().get()));
+			eventually(List.of(), acls.apply(PatternType.MATCH));
+		});
+		check("alterUserScramCredentials", () -> {
+			var info = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 8192);
+			admin.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion("a", info, "secret"))).all().get();
+			eventually(List.of(info),
+				() -> admin.describeUserScramCredentials().description("a").get().credentialInfos());
+			List<UserScramCredentialAlteration> delete =
+				List.of(new UserScramCredentialDeletion("a", info.mechanism()));
+			admin.alterUserScramCredentials(delete).all().get();
+			fails(ResourceNotFoundException.class, admin.alterUserScramCredentials(delete).all());
+		});
+		check("alterClientQuotas", () -> {
+			var user = new ClientQuotaEntity(Map.of(ClientQuotaEntity.USER, "a"));
+			Function<Double, Future<Void>> set = rate -> admin.alterClientQuotas(List.of(new ClientQuotaAlteration(user,
+				List.of(new ClientQuotaAlteration.Op("producer_byte_rate", rate))))).all();
+			Callable<Object> quotas = () -> admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get();
+			set.apply(1000.0).get();
+			eventually(Map.of(user, Map.of("producer_byte_rate", 1000.0)), quotas);
+			fails(InvalidRequestException.class, set.apply(-1.0));
+			set.apply(null).get();
+			eventually(Map.of(), quotas);
+		});
+	}
+
 	/** A call that needs a missing feature fails with an exception that says so, and does not time out. */
 	static void refusals() {
-		var acl = new AclBinding(new ResourcePattern(ResourceType.TOPIC, TOPIC, PatternType.LITERAL),
-			new AccessControlEntry("User:a", "*", AclOperation.READ, AclPermissionType.ALLOW));
-		var disabled = SecurityDisabledException.class;
-		refused("createAcls", disabled, () -> admin.createAcls(List.of(acl)).all());
-		refused("describeAcls", disabled, () -> admin.describeAcls(AclBindingFilter.ANY).values());
-		refused("deleteAcls", disabled, () -> admin.deleteAcls(List.of(AclBindingFilter.ANY)).all());
 		var plaintext = UnsupportedByAuthenticationException.class;
 		refused("createDelegationToken", plaintext, () -> admin.createDelegationToken().delegationToken());
 		refused("renewDelegationToken", plaintext, () -> admin.renewDelegationToken(new byte[1]).expiryTimestamp());

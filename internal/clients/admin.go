@@ -46,7 +46,7 @@ func adminCheck(clientName string) check {
 }
 
 func runAdminCalls(ctx context.Context, dyno, dir string, cl *client, nodes int) (string, error) {
-	c, err := newCluster(ctx, dyno, dir, nodes)
+	c, err := newCluster(ctx, dyno, dir, nodes, auditACLs)
 	if err != nil {
 		return "", err
 	}

@@ -10,7 +10,8 @@ from confluent_kafka import (Consumer, ConsumerGroupState, ConsumerGroupTopicPar
                              ElectionType, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition)
 from confluent_kafka.admin import (AclBinding, AclBindingFilter, AclOperation, AclPermissionType, AdminClient,
                                    AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource, NewPartitions,
-                                   NewTopic, OffsetSpec, ResourcePatternType, ResourceType)
+                                   NewTopic, OffsetSpec, ResourcePatternType, ResourceType, ScramCredentialInfo,
+                                   ScramMechanism, UserScramCredentialDeletion, UserScramCredentialUpsertion)
 
 warnings.simplefilter("ignore", DeprecationWarning)  # alter_configs and list_groups
 BROKERS, NODES = sys.argv[1], int(sys.argv[2])
@@ -20,18 +21,14 @@ FIRST_TIMESTAMP = int(time.time() * 1000) - 60_000
 admin = AdminClient({"bootstrap.servers": BROKERS})
 
 
-def check(body, verdict="ok"):
+def check(body):
     """Runs the decorated function at once. Its argument is the method of AdminClient that has the function's name."""
     try:
         body(getattr(admin, body.__name__))
-        print(verdict, body.__name__, flush=True)
+        print("ok", body.__name__, flush=True)
     except Exception as error:
         line = traceback.extract_tb(error.__traceback__)[1].lineno
         print("fail", body.__name__, f"admin_calls.py:{line}: {error!r}", flush=True)
-
-
-def refused(body):
-    check(body, "refused")
 
 
 def equal(want, got):
@@ -317,22 +314,34 @@ ACL = (ResourceType.TOPIC, TOPIC, ResourcePatternType.LITERAL, "User:a", "*", Ac
        AclPermissionType.ALLOW)
 
 
-@refused
+@check
 def create_acls(call):
-    fails(KafkaError.SECURITY_DISABLED, call([AclBinding(*ACL)]))
+    result(call([AclBinding(*ACL)]))
 
 
-@refused
+@check
 def describe_acls(call):
-    equal([], result(call(AclBindingFilter(*ACL))))  # librdkafka ignores SECURITY_DISABLED, from Apache Kafka too
+    eventually([AclBinding(*ACL)], lambda: result(call(AclBindingFilter(*ACL))))
 
 
-@refused
+@check
 def delete_acls(call):
-    fails(KafkaError.SECURITY_DISABLED, call([AclBindingFilter(*ACL)]))
+    equal([AclBinding(*ACL)], result(call([AclBindingFilter(*ACL)])))
+    eventually([], lambda: result(admin.describe_acls(AclBindingFilter(*ACL))))
 
 
 @check
 def describe_user_scram_credentials(call):
     equal({}, result(call()))
     fails(KafkaError.RESOURCE_NOT_FOUND, call(["a"]))
+
+
+@check
+def alter_user_scram_credentials(call):
+    mechanism = ScramMechanism.SCRAM_SHA_256
+    result(call([UserScramCredentialUpsertion("a", ScramCredentialInfo(mechanism, 8192), b"secret")]))
+    eventually([(mechanism, 8192)], lambda: [
+        (i.mechanism, i.iterations)
+        for i in result(admin.describe_user_scram_credentials(["a"])).scram_credential_infos])
+    result(call([UserScramCredentialDeletion("a", mechanism)]))
+    fails(KafkaError.RESOURCE_NOT_FOUND, call([UserScramCredentialDeletion("a", mechanism)]))

@@ -30,6 +30,7 @@ type suite struct {
 	nodes       int
 	settings    string              // broker settings for all nodes; they mirror the suite's own Kafka setup
 	nodeConfig  func(id int) string // returns extra configuration lines for a node; may be nil
+	users       []kadm.UpsertSCRAM  // credentials that the tests log in with
 	env         []string
 	preludes    map[string]string // maps a top-level test to a test that must run before it in the same process
 	concurrency int               // number of top-level tests that run at the same time
@@ -43,7 +44,10 @@ var suites = []*suite{
 	{
 		name: "franz-go-tests", module: "github.com/twmb/franz-go", version: franzVersion(),
 		packages: []string{"pkg/kgo"}, nodes: 3, settings: defaultSettings, concurrency: 4,
-		env: []string{"KGO_SEEDS=127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094", "KGO_TEST_RECORDS=50000"},
+		env: []string{"KGO_SEEDS=127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094", "KGO_TEST_RECORDS=50000",
+			"KGO_TEST_SCRAM_SEEDS=127.0.0.1:9401", "KGO_TEST_SCRAM=app:secret"},
+		nodeConfig: func(id int) string { return saslListener(9400 + id) },
+		users:      []kadm.UpsertSCRAM{{User: "app", Mechanism: kadm.ScramSha256, Password: "secret"}},
 		// TestGroupSimple skips its KIP-848 subtest unless an earlier test has asked the broker for its versions.
 		preludes: map[string]string{"TestGroupSimple": "TestClient_ProduceLargeMessages"},
 	},
@@ -66,10 +70,21 @@ func kafkaGoSuite(name, version string) *suite {
 	return &suite{
 		name: name, module: "github.com/segmentio/kafka-go", version: version,
 		packages: []string{".", "compress", "sasl", "topics"}, nodes: 1, concurrency: 4,
-		settings:   "broker: {message.max.bytes: 33554432, group.initial.rebalance.delay.ms: 0}\n",
-		nodeConfig: func(int) string { return "advertised_kafka: localhost:9092\n" },
+		settings:   "broker: {message.max.bytes: 33554432, group.initial.rebalance.delay.ms: 0}\n" + auditACLs,
+		nodeConfig: func(int) string { return "advertised_kafka: localhost:9092\n" + saslListener(9093) },
 		env:        []string{"KAFKA_VERSION=4.1.2"},
+		users: []kadm.UpsertSCRAM{
+			{User: "adminplain", Mechanism: kadm.ScramSha256, Password: "admin-secret"},
+			{User: "adminscram", Mechanism: kadm.ScramSha256, Password: "admin-secret-256"},
+			{User: "adminscram", Mechanism: kadm.ScramSha512, Password: "admin-secret-512"},
+			{User: "adminscram256", Mechanism: kadm.ScramSha256, Password: "admin-secret-256"},
+			{User: "adminscram512", Mechanism: kadm.ScramSha512, Password: "admin-secret-512"},
+		},
 	}
+}
+
+func saslListener(port int) string {
+	return fmt.Sprintf("listeners: [{name: sasl, protocol: SASL_PLAINTEXT, listen: 'localhost:%d'}]\n", port)
 }
 
 // findSuite looks up a selection of the form SUITE or SUITE/TEST. It returns a nil suite if no suite has that name.
@@ -222,7 +237,7 @@ func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 		runner.env, stop = append(runner.env, environment.pathVariable), environment.stop
 	}
 	var result tally
-	if err = loadCoordinators(ctx, c); err == nil {
+	if err = prepareCluster(ctx, c, s.users); err == nil {
 		result, err = runner.run(ctx, only)
 	}
 	if err := errors.Join(err, stop()); err != nil {
@@ -231,15 +246,22 @@ func runIsolated(ctx context.Context, selection, dyno, dir string) error {
 	return json.NewEncoder(os.Stdout).Encode(result)
 }
 
-// loadCoordinators makes the cluster create __consumer_offsets, and waits until the group coordinators respond. The
-// wait is needed because some tests do not retry COORDINATOR_LOAD_IN_PROGRESS, although even a new Apache Kafka cluster
-// returns that error.
-func loadCoordinators(ctx context.Context, c *cluster) error {
+// prepareCluster creates the users, makes the cluster create __consumer_offsets, and waits until the group coordinators
+// respond. The wait is needed because some tests do not retry COORDINATOR_LOAD_IN_PROGRESS, although even a new Apache
+// Kafka cluster returns that error.
+func prepareCluster(ctx context.Context, c *cluster, users []kadm.UpsertSCRAM) error {
 	cl, err := kgo.NewClient(seeds(c.brokers))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
+	for _, u := range users { // A request may name a user only once.
+		u.Iterations = 4096
+		altered, err := kadm.NewClient(cl).AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{u})
+		if err := errors.Join(err, altered.Error()); err != nil {
+			return fmt.Errorf("failed to create user %s: %w", u.User, err)
+		}
+	}
 	groups := make([]string, 500) // on average, ten groups for each partition of __consumer_offsets
 	for i := range groups {
 		groups[i] = fmt.Sprint("absent-", i)
