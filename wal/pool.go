@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
@@ -298,7 +299,12 @@ func (p *pool) prepare(sp *spare) error {
 	p.mu.Unlock()
 	s := p.l.newSegment(seq, nil, o.SegmentBytes)
 	if name != s.name { // the names are equal if an earlier attempt failed after the rename
-		if err := o.FS.Rename(name, s.name); err != nil {
+		if err := o.FS.Rename(name, s.name); errors.Is(err, fs.ErrNotExist) { // Someone has deleted the spare.
+			p.mu.Lock()
+			p.remove(sp)
+			p.mu.Unlock()
+			return p.discard(sp.file, sp.name, nil)
+		} else if err != nil {
 			return err
 		}
 		p.mu.Lock()
@@ -350,7 +356,7 @@ func (p *pool) recycle(name string) error {
 	o := &p.l.opts
 	full := path.Join(o.Dir, name)
 	size, err := o.FS.Stat(full)
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	// Many segments may be released at once. Keep enough of them for the log to grow back to its size limit.
@@ -373,7 +379,9 @@ func (p *pool) recycle(name string) error {
 	case kept != name:
 		err = o.FS.Rename(full, path.Join(o.Dir, kept))
 	}
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) { // Someone has deleted the file, whose records are no longer needed.
+		keep = false
+	} else if err != nil {
 		return err
 	}
 	p.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -260,4 +261,32 @@ func TestCheckFiles(t *testing.T) {
 	if must(t, err); got.diff(want) != "" {
 		t.Error(got.diff(want))
 	}
+}
+
+// A file may be deleted before CheckFiles notices. The log then still shares or releases the segment, and replaces a
+// deleted spare.
+func TestDeletedFilesDoNotStopTheLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMem(1)
+		l := mustOpen(t, small(disk, "/wal"))
+		must(t, do(l, entries(1, 1, 201, 1, 1000)...))
+		synctest.Wait()
+		names, err := disk.List("/wal")
+		spare := slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, "spare") })
+		if must(t, err); spare < 0 {
+			t.Fatalf("there is no spare among %v", names)
+		}
+		must(t, errors.Join(disk.Remove(segment(1)), disk.Remove(segment(2)), disk.Remove("/wal/"+names[spare])))
+		must(t, l.Share(1))
+		if size, err := disk.Stat(strings.TrimSuffix(segment(1), ".wal") + ".shared"); err != nil || size != 64<<10 {
+			t.Errorf("the shared segment has %d bytes: %v", size, err)
+		}
+		must(t, do(l, wal.Record{Stream: 1, Kind: wal.KindTruncateBefore, Index: 200, Term: 1}))
+		must(t, errors.Join(l.Release(1), l.Release(2)))
+		must(t, do(l, entries(1, 201, 501, 1, 1000)...))
+		synctest.Wait()
+		must(t, l.Err())
+		wantEntries(t, mustOpen(t, small(disk.Crash(1), "/wal")), 1, 200, 501, 1, 1000)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path"
 	"slices"
@@ -154,7 +155,11 @@ func (l *Log) share(seqs []uint64) error {
 		if _, done := l.shared.get(seq); done {
 			continue
 		}
-		if err := o.FS.Rename(path.Join(o.Dir, segmentName(seq)), l.sharedPath(seq, false)); err != nil {
+		err := o.FS.Rename(path.Join(o.Dir, segmentName(seq)), l.sharedPath(seq, false))
+		if errors.Is(err, fs.ErrNotExist) { // Someone has deleted the file, but the log still has it open.
+			err = l.recreate(l.sealed(seq), l.sharedPath(seq, false))
+		}
+		if err != nil {
 			return err
 		}
 		l.shared.put(seq, sharedFile{inLog: true})

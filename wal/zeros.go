@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
@@ -226,11 +227,15 @@ func (p *pool) fill() (worked bool, err error) {
 func (p *pool) finish(s *spare) error {
 	o := &p.l.opts
 	name := strings.TrimSuffix(s.name, tmpSuffix)
-	err := errors.Join(s.file.Close(), o.FS.Rename(path.Join(o.Dir, s.name), path.Join(o.Dir, name)))
+	closeErr := s.file.Close()
+	err := o.FS.Rename(path.Join(o.Dir, s.name), path.Join(o.Dir, name))
+	if errors.Is(err, fs.ErrNotExist) { // Someone has deleted the file. pool.prepare drops such a spare.
+		err = nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.name, s.file = name, nil
-	return err
+	return errors.Join(closeErr, err)
 }
 
 // piece returns how many zeros to write at once; p.mu is held.
