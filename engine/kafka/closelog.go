@@ -27,6 +27,7 @@ var closeCauses = [reasonCount]string{
 
 	closedNotLoggedIn:  "the client sent a request without logging in; this listener requires SASL",
 	closedLoginTimeout: "the client did not finish its TLS handshake or its login in time",
+	closedQuota:        "the client has exceeded its produce quota by more than five minutes",
 	closedSessionEnded: "the session or the client's certificate has expired, or the user was deleted",
 }
 

@@ -62,6 +62,7 @@ type conn struct {
 		taken    int           // bytes of the main memory budget reserved for the incomplete frame
 		claimed  int           // bytes counted against PartialBytesMax for the incomplete frame
 		refused  []byte        // the frame that could not be decoded
+		produced bool          // a Produce request has begun to arrive
 		session  session
 	}
 	wr struct { // only the writer goroutine uses these fields
@@ -219,7 +220,9 @@ func frameCloseReason(err error) reason {
 // fill reads once from the socket into the read buffer. It returns false if the reader goroutine must exit.
 func (c *conn) fill() bool {
 	if n := c.rd.claim(); n > 0 && c.rd.taken == 0 {
-		c.pauseBefore(c.rd.buf[c.rd.r+prefixBytes : c.rd.w])
+		if !c.pauseBefore(c.rd.buf[c.rd.r+prefixBytes : c.rd.w]) {
+			return false
+		}
 		n = weight(c.rd.buf[c.rd.r+prefixBytes:], n)
 		if !c.reservePartial(n) || !c.reserve(n) {
 			c.closeFor(closedDrain)

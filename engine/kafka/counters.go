@@ -22,13 +22,14 @@ const (
 	closedLoginFailed
 	closedLoginTimeout
 	closedSessionEnded // the session or the certificate expired, or the user was deleted
+	closedQuota        // the client has reconnected although it has far exceeded its quota
 	reasonCount
 )
 
 var reasonNames = [reasonCount]string{
 	"client", "idle", "slow_frame", "frame_too_large", "garbage", "unsupported_version",
 	"replies_not_read", "acks0_error", "connection_limit", "network", "drain", "tls_handshake",
-	"not_logged_in", "login_failed", "login_timeout", "session_ended",
+	"not_logged_in", "login_failed", "login_timeout", "session_ended", "quota",
 }
 
 // counters holds the live values from which Server.Snapshot builds a Stats.

@@ -100,8 +100,8 @@ func weight(head []byte, n int) int {
 // that it no longer refers to the read buffer, and is queued for the writer. The method returns false if the connection
 // must close.
 func (c *conn) request(f []byte) bool {
-	if c.rd.taken == 0 { // A large frame has already waited, before it reserved memory.
-		c.pauseBefore(f)
+	if c.rd.taken == 0 && !c.pauseBefore(f) { // A large frame has already waited, before it reserved memory.
+		return false
 	}
 	if !c.sessionValid(int16(binary.BigEndian.Uint16(f))) {
 		c.rd.refused = f

@@ -283,6 +283,21 @@ func TestQuotaAcrossConnections(t *testing.T) {
 	}
 }
 
+// A new connection is not served while its client is beyond the longest pause.
+func TestQuotaFarExceeded(t *testing.T) {
+	secure(t, nil, func(s *secured) {
+		s.allow(access.Write, "t")
+		s.setQuota(access.ProduceRate, 1)
+		topic := s.add("t", 1)
+		produce, second := produceTo(9, topic, 0, -1, batch(1, 1000, -1, -1, -1)), s.as("ann")
+		s.as("ann").want(produce)
+		second.send(produce)
+		if s.wantClosed(second, access.ThrottleMax, closedQuota); topic.parts[0].Offsets().LogEnd != 1 {
+			t.Error("the second batch was appended")
+		}
+	})
+}
+
 func TestCloseEndsAThrottle(t *testing.T) {
 	secure(t, nil, func(s *secured) {
 		s.allow(access.Write, "t")
@@ -293,5 +308,15 @@ func TestCloseEndsAThrottle(t *testing.T) {
 		if err := s.server.Close(); err != nil || time.Since(start) != 0 {
 			t.Errorf("Close took %v: %v", time.Since(start), err)
 		}
+	})
+}
+
+// An empty salted password would let anyone log in, because its keys are known.
+func TestEmptySaltedPassword(t *testing.T) {
+	secure(t, nil, func(s *secured) {
+		s.as("root").want(&kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+				{Name: "cat", Mechanism: 1, Iterations: access.IterationsMin, Salt: []byte("salt")}},
+		}, codeBadCredential)
 	})
 }

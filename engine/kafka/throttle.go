@@ -12,8 +12,8 @@ import (
 // pause, and the server reads nothing from the connection for that time. A paused connection holds no memory budget and
 // no lock, so it does not slow down other clients.
 //
-// Differs from Kafka: a client cannot escape its quota by reconnecting instead of pausing. Once the client is far ahead
-// of its quota, a Produce waits before it is served, and a Fetch gets no records.
+// Differs from Kafka: a client cannot escape its quota by reconnecting instead of pausing. Once the client has far
+// exceeded its quota, the first Produce of a connection waits before it is served, and a Fetch gets no records.
 
 // fetchesPerSecond divides a fetch quota into responses. Small responses keep a client's bursts from delaying other
 // clients. With still smaller responses, a distant client could not use up its quota.
@@ -48,7 +48,7 @@ func (c *conn) throttle(q quota, bytes int) int32 {
 	return int32(pause.Milliseconds())
 }
 
-// overdue returns how long a request must wait, because its client is far ahead of the quota.
+// overdue returns how long a request must wait, because its client has far exceeded the quota.
 func (c *conn) overdue(q quota) time.Duration {
 	if q.Rate == 0 {
 		return 0
@@ -56,16 +56,24 @@ func (c *conn) overdue(q quota) time.Duration {
 	return c.srv.cfg.Guard.Overdue(q.Quota, c.who.Load().User, q.client)
 }
 
-// pauseBefore is like pause. If the frame is an overdue Produce request, it also waits until that request is due.
-func (c *conn) pauseBefore(frame []byte) {
+// pauseBefore is like pause. If the frame is the connection's first Produce request, it also waits until that request
+// is due. Later requests need no such wait, because they follow a pause. pauseBefore returns false if the request is
+// still not due after the longest pause. The connection must then close.
+func (c *conn) pauseBefore(frame []byte) bool {
 	c.pause()
-	if binary.BigEndian.Uint16(frame) != keyProduce {
-		return
+	if c.rd.produced || binary.BigEndian.Uint16(frame) != keyProduce {
+		return true
 	}
-	if wait := c.overdue(c.quotaOf(access.ProduceRate, frame)); wait > 0 {
-		c.pausedUntil.Store(int64(c.srv.now() + wait))
+	c.rd.produced = true
+	wait := c.overdue(c.quotaOf(access.ProduceRate, frame))
+	if wait > 0 {
+		c.pausedUntil.Store(int64(c.srv.now() + min(wait, access.ThrottleMax)))
 		c.pause()
 	}
+	if wait > access.ThrottleMax {
+		c.closeFor(closedQuota)
+	}
+	return wait <= access.ThrottleMax
 }
 
 // pause blocks the connection's reader goroutine until the throttle time is over or the connection closes.

@@ -113,7 +113,7 @@ type bucket struct {
 // Throttle counts bytes against the quota q, which QuotaOf has returned for the same client. It returns how long the
 // client must pause in order to stay within the quota. It does not retain the client id.
 func (g *Guard) Throttle(q Quota, user, client string, bytes int) time.Duration {
-	pause := g.take(q, user, client, bytes)
+	pause := min(g.take(q, user, client, bytes), ThrottleMax)
 	if pause > 0 {
 		g.count.throttles.Add(1)
 		g.count.throttled.Add(int64(pause))
@@ -135,7 +135,7 @@ func (g *Guard) take(q Quota, user, client string, bytes int) time.Duration {
 	if q.Client != (Name{}) {
 		k.client = strings.Clone(client[:min(len(client), textBytesMax)])
 	}
-	return max(0, min(g.buckets.take(k, q.Rate, bytes), ThrottleMax).Truncate(time.Millisecond))
+	return max(0, g.buckets.take(k, q.Rate, bytes).Truncate(time.Millisecond))
 }
 
 // take returns the time until the quota has covered the bytes. The result is negative if the client has saved up.
