@@ -165,6 +165,26 @@ func TestAccessIsReplicated(t *testing.T) {
 	wantErr(t, "produce", ann.ProduceSync(c.ctx(), kgo.StringRecord("x")).FirstErr(), kerr.TopicAuthorizationFailed)
 }
 
+// A listener that only one node has still serves changes, as the recovery of a lost password needs. Its clients are
+// told neither the other nodes nor the leaders on those nodes.
+func TestListenerOfOneNode(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	c.awaitNewestLevel()
+	id := c.nodes[0].meta.Controller()%3 + 1
+	c.stop(id)
+	c.cfg[id-1].Listeners = []Listener{{Name: "rescue", Addr: transporttest.FreeAddr(t)}}
+	c.start(id)
+	c.createTopicOn("elsewhere", id%3+1)
+	rescue := kadm.NewClient(c.client(kgo.SeedBrokers(c.cfg[id-1].Listeners[0].Addr)))
+	until(t, "the leader on another node is hidden", func() bool {
+		m, err := rescue.Metadata(c.ctx(), "elsewhere")
+		return err == nil && len(m.Brokers) == 1 && m.Controller == int32(id) &&
+			errors.Is(m.Topics["elsewhere"].Partitions[0].Err, kerr.ListenerNotFound)
+	})
+	setUser(t, rescue, "root", "new")
+}
+
 // secureNode starts a single node that enforces ACLs. dyno format has given it the superuser root.
 func secureNode(t *testing.T, disk vfs.FS, dir string) (*Node, Config) {
 	t.Helper()

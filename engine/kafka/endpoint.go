@@ -47,6 +47,8 @@ func (c *conn) cluster() Cluster {
 	for _, b := range brokers {
 		if c.readdress(&b) {
 			cl.Brokers = append(cl.Brokers, b)
+		} else if b.ID == cl.Controller {
+			cl.Controller = cl.Self // Clients send changes to the controller, and every broker forwards them.
 		}
 	}
 	return cl
