@@ -7,6 +7,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/access"
 )
 
 // FuzzDecode checks that any log entry is either rejected with an expected error, or survives a round trip and applies
@@ -36,6 +37,14 @@ func FuzzDecode(f *testing.F) {
 		&Rebalanced{Nodes: []ids.NodeID{4}},
 		&Empty{Nodes: []ids.NodeID{4}},
 		&SetGroupConfigs{Group: "g", Set: map[string]string{"a": "b"}, Delete: []string{"c"}},
+		&SetListeners{Node: 1, Listeners: "a://h:1,b://[::1]:2"},
+		&ChangeAccess{access.Change{
+			AddACLs: []access.ACL{{Resource: access.Topic, Name: "t", Pattern: 3, Principal: "User:a", Host: "*",
+				Operation: access.Read, Permission: 3}},
+			SetCredentials: access.NewCredentials("a", "b"), Decoy: []byte("x"),
+			SetQuotas: []access.Quota{
+				{Entity: access.Entity{User: access.Name{Text: "a"}}, Key: access.FetchRate, Rate: 1}},
+		}},
 	}
 	for i, r := range records {
 		b, err := Encode(requestID(i+1), 1, r)

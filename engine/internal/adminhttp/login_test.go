@@ -76,7 +76,11 @@ func TestEveryRouteChecksItsPermission(t *testing.T) {
 				s.parts.Store(&Parts{})
 			}
 			got := statusOf(mux, r.pattern, c.login)
-			if s.parts.Store(nil); (got != c.refusal) != slices.Contains(c.allowed, r.pattern) {
+			want := []int{c.refusal}
+			if slices.Contains(c.allowed, r.pattern) {
+				want = []int{http.StatusOK, http.StatusServiceUnavailable}
+			}
+			if s.parts.Store(nil); !slices.Contains(want, got) {
 				t.Errorf("%s with the login %q: status %d", r.pattern, c.login, got)
 			}
 		}

@@ -1,14 +1,17 @@
 package peers
 
 import (
+	"crypto/x509/pkix"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"testing"
+	"time"
 
 	"dyno/engine/gossip"
 	"dyno/engine/transport/tcp"
+	"dyno/internal/tlsconn"
 )
 
 // TestPortMux: the first bytes choose the listener of a connection, which gets all of its
@@ -64,5 +67,48 @@ func TestPortMux(t *testing.T) {
 	}
 	if err := m.Close(); err != nil {
 		t.Errorf("a second Close: %v", err)
+	}
+}
+
+// A peer port with TLS accepts plaintext only in the transitional mode. In that mode, a node also reaches a peer
+// without TLS.
+func TestTLSModes(t *testing.T) {
+	dir, until := t.TempDir(), time.Now().Add(time.Hour)
+	ca := tlsconn.NewAuthority("ca", until)
+	err := errors.Join(ca.Write(dir+"/ca"), ca.Issue(pkix.Name{CommonName: "node"}, until).Write(dir+"/node"))
+	log := slog.New(slog.DiscardHandler)
+	files, loadErr := tlsconn.Load(dir+"/node.pem", dir+"/node.key", dir+"/ca.pem", log)
+	if err != nil || loadErr != nil {
+		t.Fatal(err, loadErr)
+	}
+	modes := map[string]Config{"plain": {}, "strict": {TLS: tlsconn.Mutual(files.Current)},
+		"transitional": {TLS: tlsconn.Mutual(files.Current), Plaintext: true}}
+	for to, server := range modes {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server.Log = log
+		m := newPortMux(l, &server, func(c net.Conn) {
+			_, _ = io.WriteString(c, "!")
+			_ = c.Close()
+		})
+		for from, client := range modes {
+			client.Network = SystemNetwork{}
+			c, err := (&Peers{cfg: client}).Dial(t.Context(), l.Addr().String())
+			if err == nil {
+				_, _ = io.WriteString(c, tcp.Magic)
+				_, err = c.Read(make([]byte, 1))
+				_ = c.Close()
+			}
+			_, encrypted := c.(*tlsconn.Conn)
+			refused := from == "plain" && to == "strict" || from == "strict" && to == "plain"
+			if (err != nil) != refused || encrypted != (from != "plain" && to != "plain") {
+				t.Errorf("from %s to %s: encrypted %t, error %v", from, to, encrypted, err)
+			}
+		}
+		if err := m.Close(); err != nil {
+			t.Error(err)
+		}
 	}
 }
