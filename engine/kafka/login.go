@@ -1,7 +1,7 @@
 package kafka
 
 import (
-	linked "container/list"
+	chain "container/list"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -59,8 +59,8 @@ type session struct {
 
 // loginWait tracks a connection that has not finished its TLS handshake or its first login.
 type loginWait struct {
-	timer   *time.Timer     // closes the connection after LoginTimeout
-	element *linked.Element // the connection's place in Server.loggingIn; guarded by Server.mu
+	timer   *time.Timer    // closes the connection after LoginTimeout
+	element *chain.Element // the connection's place in Server.loggingIn; guarded by Server.mu
 }
 
 // awaitLogin starts the timeout for the login of a new connection. Server.mu must be held.

@@ -2,7 +2,7 @@ package kafka
 
 import (
 	"cmp"
-	linked "container/list"
+	chain "container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -46,7 +46,7 @@ type Server struct {
 	conns  map[*conn]struct{} // guarded by mu
 	closed bool               // guarded by mu
 	// loggingIn lists the connections that have not logged in yet, oldest first. It is guarded by mu.
-	loggingIn linked.List
+	loggingIn chain.List
 
 	once sync.Once
 	err  error // result of Close
