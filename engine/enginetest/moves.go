@@ -231,6 +231,9 @@ func (n *Node) Step(p int) bool {
 	}
 	for _, node := range part.Target {
 		move.Want = append(move.Want, part.On(node))
+		if slices.Contains(part.Adding, node) {
+			move.Joining = append(move.Joining, part.On(node))
+		}
 	}
 	_ = n.mgr.Led(context.Background(), func(g *multiraft.Group, lead multiraft.Lead) { // cannot fail: the node is up
 		if g == m.Group {

@@ -12,9 +12,11 @@ import (
 // lost or repeated. The steps are:
 //
 //  1. Add the joining replicas as learners, which receive the log but do not vote.
-//  2. Wait until they are at most Lag entries behind.
+//  2. Wait until they have stored that change, and are at most Lag entries behind.
 //  3. Promote the learners and remove the leaving voters in one joint change (Raft thesis section 4.3).
 //  4. Commit a no-op entry, called a barrier, after that change.
+//  5. Wait until the joining replicas have stored that change too. A leaving replica may have the only intact copy of
+//     an earlier entry, so its data must not be deleted before then.
 //
 // No voter is removed until a majority of the target voters is responsive and caught up. A leader never proposes its
 // own removal. Instead it transfers leadership to a voter that stays in the group. If there is no such voter yet, the
@@ -23,6 +25,7 @@ type Move struct {
 	Self     ids.ReplicaID      // id of the leader that drives the reassignment
 	Have     *replica.Members   // current membership, as applied by the leader
 	Want     []ids.ReplicaID    // the voters that the group should have after the reassignment
+	Joining  []ids.ReplicaID    // the replicas in Want that the reassignment has added
 	Observe  []ids.ReplicaID    // the replicas that are to remain learners permanently
 	Progress []replica.Progress // progress of each member
 	Commit   ids.LogIndex
@@ -58,7 +61,7 @@ func (m *Move) Next() Step {
 		case slices.Contains(m.Have.Voters, id):
 		case !slices.Contains(m.Have.Learners, id):
 			c.Learn = append(c.Learn, id)
-		case m.CaughtUp(id) || activeMutant().has(mutEarlyPromote):
+		case m.CaughtUp(id) && m.hasMembers(id) || activeMutant().has(mutEarlyPromote):
 			c.Vote = append(c.Vote, id)
 		default:
 			waits = true // the learner is still catching up
@@ -85,7 +88,7 @@ func (m *Move) Next() Step {
 	}
 	c.Learn = demoted
 	if len(c.Vote)+len(c.Remove)+len(c.Learn) == 0 {
-		return Step{Done: true}
+		return Step{Done: !slices.ContainsFunc(m.Joining, func(id ids.ReplicaID) bool { return !m.hasMembers(id) })}
 	}
 	if slices.Contains(c.Remove, m.Self) || slices.Contains(c.Learn, m.Self) {
 		if to := m.successor(); to != 0 {
@@ -101,6 +104,13 @@ func (m *Move) Next() Step {
 		return Step{}
 	}
 	return Step{Change: &c}
+}
+
+// hasMembers reports whether a member has stored the current membership, and thus every earlier entry. A small lag does
+// not show this, because a member can be stuck before an entry that the leader cannot read.
+func (m *Move) hasMembers(id ids.ReplicaID) bool {
+	return id == m.Self ||
+		slices.ContainsFunc(m.Progress, func(p replica.Progress) bool { return p.ID == id && p.Match >= m.Have.At })
 }
 
 // canContinue reports whether a majority of the reassignment's target voters is caught up. The group then stays

@@ -2,6 +2,7 @@ package multiraft
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"dyno/engine/ids"
@@ -42,6 +43,12 @@ func TestMoveNext(t *testing.T) {
 		{"joint", 1, replica.Members{Voters: list{1, 2, 4}, Outgoing: list{1, 2, 3}}, list{1, 2, 4}, all(100, 0),
 			"barrier"},
 		{"there", 1, replica.Members{Voters: list{1, 2, 4}}, list{1, 2, 4}, all(100, 0), "done"},
+		{"is stuck before its own addition", 1, replica.Members{Voters: list{1, 2, 3}, Learners: list{4}, At: 96},
+			list{1, 2, 4}, all(95, 0), ""},
+		{"is stuck before its promotion", 1, replica.Members{Voters: list{1, 2, 4}, At: 96}, list{1, 2, 4}, all(95, 0),
+			""},
+		{"has stored its promotion", 1, replica.Members{Voters: list{1, 2, 4}, At: 96}, list{1, 2, 4}, all(96, 0),
+			"done"},
 		{"taken back", 1, replica.Members{Voters: list{1, 2, 3}, Learners: list{4}}, list{1, 2, 3}, all(100, 0),
 			"remove [4]"},
 		{"leader leaves", 3, replica.Members{Voters: list{1, 2, 3}, Learners: list{4}}, list{1, 2, 4}, all(100, 0),
@@ -54,6 +61,9 @@ func TestMoveNext(t *testing.T) {
 	} {
 		m := Move{Self: c.self, Have: &c.have, Want: c.want, Progress: c.know, Commit: 100, Lag: 10, Silence: 5,
 			Barred: list{9}}
+		if slices.Contains(c.want, 4) {
+			m.Joining = list{4}
+		}
 		if got := stepText(m.Next()); got != c.steps {
 			t.Errorf("%s: %q, want %q", c.name, got, c.steps)
 		}

@@ -134,6 +134,9 @@ func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Rea
 	move := r.view.newMove(r.Group)
 	for _, node := range p.Target {
 		move.Want = append(move.Want, p.On(node))
+		if slices.Contains(p.Adding, node) {
+			move.Joining = append(move.Joining, p.On(node))
+		}
 	}
 	move.Barred = barredFromLeading(img, p.Replicas)
 	next := move.Next()
