@@ -6,6 +6,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/access"
 )
 
 // Fetch (1): versions 4-18.
@@ -49,7 +50,6 @@ type fetch struct {
 	full            bool   // more records are available than fit into the response
 	anyReplica      bool   // the request comes from a consumer that can read from followers
 	rack            []byte // the consumer's rack; empty if the request names none
-	quota           quota
 
 	topics []fetchTopic
 	parts  []fetchPart // the partitions of all topics, in request order
@@ -167,19 +167,19 @@ func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 
 // runFetch answers a Fetch request. It may block while it waits for new records or reads from disk.
 func (c *conn) runFetch(k *call) {
-	f := k.fetch
+	f, q := k.fetch, c.quotaOf(access.FetchRate, k.client)
 	if f.sepoch > 0 || f.sepoch < -1 {
 		c.srv.count.failed(codeSessionNotFound)
 		f.topics, f.parts = nil, nil
-		f.encode(k.header, c, codeSessionNotFound)
+		f.encode(k.header, c, q, codeSessionNotFound)
 		return
 	}
-	if c.overdue(f.quota) > 0 { // As in Kafka, the response has only the throttle time.
+	if c.overdue(q) > 0 { // As in Kafka, the response has only the throttle time.
 		f.topics, f.parts = nil, nil
 	}
 	f.maxBytes = min(max(f.maxBytes, 0), c.srv.cfg.FetchBytesMax)
-	if f.quota.Rate > 0 {
-		f.maxBytes = int(min(int64(f.maxBytes), f.quota.Rate/fetchesPerSecond))
+	if q.Rate > 0 {
+		f.maxBytes = int(min(int64(f.maxBytes), q.Rate/fetchesPerSecond))
 	}
 	f.byID = k.version >= 13
 	c.authorizeFetch(f)
@@ -191,7 +191,7 @@ func (c *conn) runFetch(k *call) {
 	for i := range f.parts {
 		c.srv.count.failed(f.parts[i].code)
 	}
-	f.encode(k.header, c, codeNone)
+	f.encode(k.header, c, q, codeNone)
 }
 
 // authorizeFetch sets the error code of each partition that the client may not read.
@@ -406,14 +406,14 @@ func (f *fetch) distinct() []Partition {
 }
 
 // encode writes the Fetch response. The output buffer refers to the record batches instead of copying them.
-func (f *fetch) encode(h header, c *conn, top code) {
+func (f *fetch) encode(h header, c *conn, q quota, top code) {
 	v, flex, o, b := h.version, h.flexible, &c.wr.out, c.srv.cfg.Backend
 	bytes := 0
 	for i := range f.parts {
 		bytes += f.parts[i].res.Bytes
 	}
 	o.begin(h.correlation, flex)
-	o.i32(c.throttle(f.quota, bytes))
+	o.i32(c.throttle(q, bytes))
 	if v >= 7 {
 		o.i16(int16(top))
 		o.i32(0) // session id 0: no fetch session

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -87,7 +88,7 @@ func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 	if e.TLS != nil {
 		c.nc = tlsconn.Server(nc, e.TLS)
 	}
-	c.who.Store(&access.Identity{User: access.Anonymous, Host: access.HostOf(nc.RemoteAddr().String())})
+	c.who.Store(&access.Identity{User: access.Anonymous, Host: access.HostOf(fmt.Sprint(nc.RemoteAddr()))})
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.rd.slab = slab{size: slabBytesMin, max: s.cfg.SlabBytes}
 	c.rd.room = make(chan struct{}, 1)

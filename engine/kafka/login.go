@@ -57,6 +57,12 @@ type session struct {
 	ends, certificateEnds time.Duration
 }
 
+// loginReply is the answer to one message of a login: either a response, or a whole bare frame.
+type loginReply struct {
+	resp kmsg.Response
+	bare []byte
+}
+
 // loginWait tracks a connection that has not finished its TLS handshake or its first login.
 type loginWait struct {
 	timer   *time.Timer    // closes the connection after LoginTimeout
@@ -156,7 +162,7 @@ func (c *conn) login(k *call) bool {
 	switch req := k.req.(type) {
 	case *kmsg.SASLHandshakeRequest:
 		resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
-		k.resp, resp.SupportedMechanisms = resp, c.endpoint.Mechanisms
+		k.login, resp.SupportedMechanisms = &loginReply{resp: resp}, c.endpoint.Mechanisms
 		switch {
 		case len(c.endpoint.Mechanisms) == 0 || s.exchange != nil || !s.pending && req.Version == 0:
 			resp.ErrorCode, ok = c.fail(codeIllegalSASLState), !s.pending
@@ -173,7 +179,7 @@ func (c *conn) login(k *call) bool {
 		}
 	case *kmsg.SASLAuthenticateRequest:
 		resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
-		k.resp = resp
+		k.login = &loginReply{resp: resp}
 		var err error
 		if s.exchange == nil {
 			resp.ErrorCode, resp.ErrorMessage = c.fail(codeIllegalSASLState), new("no SASL login is in progress")
@@ -234,7 +240,7 @@ func (c *conn) bareLogin() bool {
 			return false
 		case ok && c.admit(0):
 			frame := binary.BigEndian.AppendUint32(nil, uint32(len(message)))
-			c.enqueue(entry{call: &call{bare: append(frame, message...)}})
+			c.enqueue(entry{call: &call{login: &loginReply{bare: append(frame, message...)}}})
 		case ok || !c.fill():
 			return false
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"strings"
 	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -64,11 +63,8 @@ type call struct {
 	header
 	client string // client id from the header
 	req    kmsg.Request
-	fetch  *fetch // the decoded request if it is a Fetch; req is nil in that case
-
-	// The reader goroutine answers the requests of a login itself. It stores the response, or a whole bare frame.
-	resp kmsg.Response
-	bare []byte
+	fetch  *fetch      // the decoded request if it is a Fetch; req is nil in that case
+	login  *loginReply // set if the reader goroutine has already answered the request
 }
 
 // These factors estimate a decoded request's memory as a multiple of its frame size. A list element takes as little as
@@ -123,13 +119,13 @@ func (c *conn) request(f []byte) bool {
 	case h.key == keyProduce:
 		if e.prod, ok = c.produce(h, body, bytes); ok {
 			e.bytes += max(0, len(e.prod.parts)-1) * producePartBytes // counted until the response is written
-			e.prod.throttleMS = c.throttle(c.quotaOf(access.ProduceRate, f), len(f))
+			e.prod.throttleMS = c.throttle(c.produceQuota(f), len(f))
 		}
 	case h.key == keyFetch:
 		e.call = &call{header: h}
-		if e.call.fetch, ok = parseFetch(h, body, c.srv.cfg.RequestPartitionsMax); ok {
-			q := c.quotaOf(access.FetchRate, f)
-			e.call.fetch.quota = quota{q.Quota, strings.Clone(q.client)}
+		e.call.fetch, ok = parseFetch(h, body, c.srv.cfg.RequestPartitionsMax)
+		if c.hasQuotas() {
+			e.call.client = clientOf(f)
 		}
 	default:
 		e.call = &call{header: h, client: clientOf(f)}
@@ -175,15 +171,17 @@ func decode(h header, body []byte) (kmsg.Request, bool) {
 // run executes a queued request and writes its response to the output buffer. It runs on the writer goroutine and may
 // block.
 func (c *conn) run(k *call) {
-	resp := k.resp
+	var resp kmsg.Response
 	switch {
 	case k.fetch != nil:
 		c.runFetch(k)
 		return
-	case k.bare != nil:
-		c.wr.ref(k.bare)
+	case k.login != nil && k.login.bare != nil:
+		c.wr.ref(k.login.bare)
 		return
-	case resp == nil:
+	case k.login != nil:
+		resp = k.login.resp
+	default:
 		c.wr.client, c.wr.grant = k.client, c.grant(k.key)
 		resp = apis[k.key].handle(c, k.req)
 		c.wr.grant.Rights = access.Rights{} // An idle connection must not keep old ACLs in memory.

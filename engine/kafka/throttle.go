@@ -25,15 +25,22 @@ type quota struct {
 	client string
 }
 
-// quotaOf returns the quota for the request in a frame, which may be incomplete. The result aliases the frame.
-func (c *conn) quotaOf(key string, frame []byte) (q quota) {
-	if policy := c.srv.cfg.Guard.Policy(); len(policy.Quotas) > 0 {
-		d := dec{b: frame[min(8, len(frame)):]}
-		id := d.nullable(false)
-		q.client = unsafe.String(unsafe.SliceData(id), len(id))
-		q.Quota, _ = policy.QuotaOf(key, c.who.Load().User, q.client)
+func (c *conn) hasQuotas() bool { return len(c.srv.cfg.Guard.Policy().Quotas) > 0 }
+
+// quotaOf returns the quota of this connection's user with a client id.
+func (c *conn) quotaOf(key, client string) quota {
+	if !c.hasQuotas() {
+		return quota{}
 	}
-	return q
+	q, _ := c.srv.cfg.Guard.Policy().QuotaOf(key, c.who.Load().User, client)
+	return quota{q, client}
+}
+
+// produceQuota returns the quota for the request in a frame, which may be incomplete. The result aliases the frame.
+func (c *conn) produceQuota(frame []byte) quota {
+	d := dec{b: frame[min(8, len(frame)):]}
+	id := d.nullable(false)
+	return c.quotaOf(access.ProduceRate, unsafe.String(unsafe.SliceData(id), len(id)))
 }
 
 // throttle counts bytes against a quota, and returns the throttle time in milliseconds for the response.
@@ -65,7 +72,7 @@ func (c *conn) pauseBefore(frame []byte) bool {
 		return true
 	}
 	c.rd.produced = true
-	wait := c.overdue(c.quotaOf(access.ProduceRate, frame))
+	wait := c.overdue(c.produceQuota(frame))
 	if wait > 0 {
 		c.pausedUntil.Store(int64(c.srv.now() + min(wait, access.ThrottleMax)))
 		c.pause()

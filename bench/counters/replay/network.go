@@ -92,6 +92,9 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	return c.stop(os.ErrDeadlineExceeded)
 }
 
+// RemoteAddr implements net.Conn.
+func (c *conn) RemoteAddr() net.Addr { return &net.TCPAddr{} }
+
 // SetWriteDeadline implements net.Conn. It does nothing, because writes never block.
 func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 
