@@ -155,7 +155,9 @@ func findBatch(b []byte, at int, offset int64) (start, end int, base int64) {
 	for start = at - 61; start >= 0; start-- {
 		base, end = int64(binary.BigEndian.Uint64(b[start:])), start+12+int(binary.BigEndian.Uint32(b[start+8:]))
 		last := base + int64(binary.BigEndian.Uint32(b[start+23:]))
-		if b[start+16] == 2 && 0 <= base && base <= offset && offset <= last && at < end && end <= len(b) {
+		// Without the record count, the bytes of a small producer id could pass for the start of a batch.
+		isHeader := b[start+16] == 2 && int64(binary.BigEndian.Uint32(b[start+57:])) == last-base+1
+		if isHeader && 0 <= base && base <= offset && offset <= last && at < end && end <= len(b) {
 			return start, end, base
 		}
 	}
