@@ -51,7 +51,7 @@ const seedsMax = 60
 // firstSeeds is the first seed to try for mutants that few seeds detect. It only saves time: if that seed no longer
 // detects the mutant, all other seeds are tried.
 var firstSeeds = map[string]uint64{
-	"coordinator early-commit": 17, "coordinator early-grant": 21, "coordinator zombies": 35,
+	"coordinator early-commit": 17, "coordinator early-grant": 21, "coordinator zombies": 59,
 	"metadata remove-full": 12, "replica keep-suffix": 2,
 }
 
