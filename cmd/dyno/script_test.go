@@ -193,11 +193,7 @@ func cmdNone(ts *testscript.TestScript, _ bool, dirs []string) {
 	}
 }
 
-// awaitReady polls /readyz until it succeeds.
-func awaitReady(ctx context.Context, admin string, limit time.Duration) error {
-	return pollReady(ctx, &clusterctl.Client{Admin: admin}, limit)
-}
-
+// pollReady polls /readyz until it succeeds.
 func pollReady(ctx context.Context, c *clusterctl.Client, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
