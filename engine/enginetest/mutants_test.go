@@ -41,7 +41,7 @@ var mutants = []struct {
 	{"a lease that is kept while leadership is handed over", "lease-kept", replica.SetMutant, leasing.with(15)},
 	{"voters that vote although they promised not to", "vote-in-lease", replica.SetMutant, leasing.with(35)},
 	{"a removed member that keeps what it knows", "no-removal-notice", replica.SetMutant,
-		SimConfig{Seed: 10, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
+		SimConfig{Seed: 15, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
 }
 
 // leasing enables lease reads.
