@@ -143,6 +143,15 @@ func TestPasswordWithEitherCredential(t *testing.T) {
 	}
 }
 
+// An administrator's client can store the keys of an empty password, but PLAIN and the admin port never accept it.
+func TestEmptyPassword(t *testing.T) {
+	g := newTestGuard(Enforce)
+	g.apply(Change{SetCredentials: NewCredentials("ann", "")})
+	if who, err := g.CheckPassword(t.Context(), "ann", "", near); err != ErrLogin {
+		t.Errorf("an empty password yields %v, %v", who, err)
+	}
+}
+
 // A host whose logins are waiting does not delay the login of another host.
 func TestHostsTakeTurns(t *testing.T) {
 	g := guardWithUser("ann")
