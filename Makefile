@@ -85,7 +85,7 @@ test race lint mutants: export GOGC = 400
 # timers. The compiler and the linker run at a lower priority, so they fill these gaps without delaying the tests.
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./internal/... ./bench/internal/... ./wal
 .PHONY: test
-test: ## run all but the long tests, without vet (see make lint); 5 to 6 minutes on 2 cores on a fresh clone
+test: ## run all but the long tests, without vet (see make lint); 4 to 6 minutes on 2 cores on a fresh clone
 	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec nice -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
