@@ -379,7 +379,7 @@ func (p *pool) recycle(name string) error {
 	case kept != name:
 		err = o.FS.Rename(full, path.Join(o.Dir, kept))
 	}
-	if errors.Is(err, fs.ErrNotExist) { // Someone has deleted the file, whose records are no longer needed.
+	if errors.Is(err, fs.ErrNotExist) { // A missing file is harmless, because its records are not needed.
 		keep = false
 	} else if err != nil {
 		return err

@@ -24,7 +24,7 @@ func TestPrincipalRules(t *testing.T) {
 		{[]string{`RULE:^CN=(.*?),O=Other$/$1/`, "DEFAULT"}, "CN=Ann/1,O=Lab"},
 		{[]string{`RULE:^CN=(.*?),O=(.*)$/$1@$2x/L`, "DEFAULT"}, "ann/1@labx"},
 		{[]string{`RULE:CN=(\w+)\/1,.*/$1\/\$/U`}, "ANN/$"},
-		{[]string{`RULE:CN=Ann/root/`}, ""}, // A pattern must match the whole subject.
+		{[]string{`RULE:CN=Ann/admin/`}, ""}, // A pattern must match the whole subject.
 		{[]string{`RULE:.*//`, "DEFAULT"}, ""},
 	} {
 		rules, err := ParsePrincipalRules(c.rules)

@@ -116,7 +116,7 @@ func (f *Files) Server(clientAuth tls.ClientAuthType) *tls.Config {
 }
 
 // Mutual returns a configuration for both ends of a connection between nodes. Each end presents its certificate, and
-// requires a certificate that one of the CAs has signed. Host names are not verified, because nodes change their
+// requires a certificate signed by a configured CA. Host names are not verified, because nodes change their
 // addresses.
 func Mutual(current func() (*tls.Certificate, *x509.CertPool)) *tls.Config {
 	own := func() (*tls.Certificate, error) {
