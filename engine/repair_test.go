@@ -497,3 +497,43 @@ func TestMoveKeepsOnlyCopy(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// countedCopies counts the requests for copies. Above a limit it blocks, because a repair that never pauses would stop
+// the simulated clock.
+type countedCopies struct {
+	repair.Client
+	requests *atomic.Int64
+}
+
+const copyRequestsMax = 200
+
+func (c countedCopies) Copy(ctx context.Context, to ids.NodeID, r admin.Copy) (admin.Copied, error) {
+	if c.requests.Add(1) > copyRequestsMax {
+		<-ctx.Done()
+	}
+	return c.Client.Copy(ctx, to, r)
+}
+
+// A request for a damaged batch reports the damage again. If the batch has expired and no replica has a good copy, the
+// repair must still pause between its attempts, and must not list the batch.
+func TestRepairPausesForExpiredBatch(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		if _, err := b.localReplica(b.leader("t", 0), "t").DeleteRecords(b.ctx(), 50); err != nil {
+			return err
+		}
+		var requests atomic.Int64
+		for i, id := range b.all() {
+			r := b.nodes[i].repairer
+			r.Client = countedCopies{r.Client, &requests}
+			b.flip(id, 20)
+		}
+		if _, err := b.nodes[0].repairer.Verify(b.ctx(), b.localReplica(1, "t")); err != nil {
+			return err
+		}
+		pass(time.Minute)
+		if n, listed := requests.Load(), b.nodes[0].repairer.Damage(); n == 0 || n > copyRequestsMax || listed != nil {
+			return fmt.Errorf("%d requests for copies in a minute, and listed damage %+v", n, listed)
+		}
+		return nil
+	})
+}

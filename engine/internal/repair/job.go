@@ -135,7 +135,6 @@ func (r *Repairer) repairPiece(ctx context.Context, j *job, t *target) error {
 	}
 	// Expired batches are repaired too, because a new replica receives whole files. They are just not listed.
 	left, err := r.repairEntries(ctx, j, t, p.flaws)
-	left = slices.DeleteFunc(left, t.expired)
 	if err != nil && len(p.flaws) > 0 {
 		if j.left = mergeFlaws(slices.Concat(j.left, p.flaws)); p.flaws[0].cold && hosting.IsDamage(err) {
 			j.needsRebuild(err) // a bad sector may refuse the write

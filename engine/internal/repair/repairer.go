@@ -78,6 +78,11 @@ type queued struct {
 	damage     []Damage
 }
 
+// knows reports whether the job already has to verify the entries, or has left them damaged.
+func (q *queued) knows(s span) bool {
+	return slices.ContainsFunc(q.known, func(k span) bool { return k.Lo <= s.Lo && s.Hi <= k.Hi })
+}
+
 // New returns a Repairer that collects reports, but does nothing until Start is called.
 func New(cfg Config) *Repairer {
 	return &Repairer{
@@ -131,7 +136,7 @@ func (r *Repairer) Report(g ids.GroupID, err error) {
 // suspect schedules the verification and repair of entries.
 func (r *Repairer) suspect(g ids.GroupID, s span) {
 	r.update(g, func(q *queued) bool {
-		if slices.ContainsFunc(q.known, func(k span) bool { return k.Lo <= s.Lo && s.Hi <= k.Hi }) {
+		if q.knows(s) {
 			return false
 		}
 		q.reported = addSpan(q.reported, s)
@@ -305,15 +310,20 @@ func (r *Repairer) end(q *queued, t *target, more bool, err error) time.Duration
 	for _, f := range q.left {
 		q.known = append(q.known, f.span)
 	}
+	q.reported = slices.DeleteFunc(q.reported, q.knows) // the job's own requests report the damage again
 	switch {
-	case more || len(q.reported) > 0:
+	case more:
 		return 0
+	case len(q.reported) > 0:
+		q.due = time.Now().Add(pauseMin)
+		return pauseMin
 	case len(damage) == 0 && len(q.known) == 0 && err == nil && !q.unlocated && q.filesCause == nil:
 		delete(r.queue, t.group)
 		return time.Hour
 	}
 	limit := lostPauseMax
-	if len(damage) == 0 || slices.ContainsFunc(damage, func(d Damage) bool { return d.State != Lost }) {
+	if len(damage)+len(q.left) == 0 || slices.ContainsFunc(q.left, func(f flaw) bool { return f.state != Lost }) ||
+		slices.ContainsFunc(damage, func(d Damage) bool { return d.State != Lost }) {
 		limit = pauseMax
 	}
 	wait := min(q.pause, limit)
@@ -327,7 +337,7 @@ const stoppedAdvice = "; the replica has stopped: restore its files from a copy,
 
 // describe lists the damage that the job knows of. The last argument is the error of the job's last turn.
 func (j *job) describe(t *target, since time.Time, err error) (list []Damage) {
-	flaws := slices.Clone(j.left)
+	flaws := slices.DeleteFunc(slices.Clone(j.left), t.expired)
 	if j.rebuild != nil {
 		flaws = append(flaws, *j.rebuild)
 	}
