@@ -156,6 +156,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	case c.closed:
 		return 0, c.opError("write", net.ErrClosed)
 	case c.out.err != nil:
+		// As in TCP, the reset that fails a write also ends reading. A gRPC client retries until its read fails.
+		c.in.fail(syscall.ECONNRESET)
 		return 0, c.opError("write", c.out.err)
 	case len(p) > 0:
 		c.out.send(append([]byte(nil), p...))
