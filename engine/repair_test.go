@@ -498,41 +498,50 @@ func TestMoveKeepsOnlyCopy(t *testing.T) {
 	}
 }
 
-// countedCopies counts the requests for copies. Above a limit it blocks, because a repair that never pauses would stop
-// the simulated clock.
-type countedCopies struct {
+// limitedCopies blocks once its budget of requests is used up, because a repair that never pauses would stop the
+// simulated clock.
+type limitedCopies struct {
 	repair.Client
-	requests *atomic.Int64
+	budget *atomic.Int64
 }
 
-const copyRequestsMax = 200
-
-func (c countedCopies) Copy(ctx context.Context, to ids.NodeID, r admin.Copy) (admin.Copied, error) {
-	if c.requests.Add(1) > copyRequestsMax {
+func (c limitedCopies) Copy(ctx context.Context, to ids.NodeID, r admin.Copy) (admin.Copied, error) {
+	if c.budget.Add(-1) < 0 {
 		<-ctx.Done()
 	}
 	return c.Client.Copy(ctx, to, r)
 }
 
-// A request for a damaged batch reports the damage again. If the batch has expired and no replica has a good copy, the
-// repair must still pause between its attempts, and must not list the batch.
-func TestRepairPausesForExpiredBatch(t *testing.T) {
+// A request for a damaged batch reports the damage again. If no replica has a good copy, the repair must still pause
+// between its attempts: if the batch has expired and is not listed, and if one attempt takes several turns.
+func TestRepairPauses(t *testing.T) {
+	t.Run("expired", func(t *testing.T) { repairPauses(t, 50, 1, 0) })
+	t.Run("many", func(t *testing.T) { repairPauses(t, 0, 20, 20) })
+}
+
+func repairPauses(t *testing.T, logStart ids.Offset, batches, wantListed int) {
+	const apart = 70 // further than the repair looks ahead
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
-		if _, err := b.localReplica(b.leader("t", 0), "t").DeleteRecords(b.ctx(), 50); err != nil {
+		b.write(batches * apart)
+		pass(3 * time.Second)
+		if _, err := b.localReplica(b.leader("t", 0), "t").DeleteRecords(b.ctx(), logStart); err != nil {
 			return err
 		}
-		var requests atomic.Int64
+		var budget atomic.Int64
+		budget.Store(int64(batches) * 200)
 		for i, id := range b.all() {
 			r := b.nodes[i].repairer
-			r.Client = countedCopies{r.Client, &requests}
-			b.flip(id, 20)
+			r.Client = limitedCopies{r.Client, &budget}
+			for k := range batches {
+				b.flip(id, 20+apart*k)
+			}
 		}
 		if _, err := b.nodes[0].repairer.Verify(b.ctx(), b.localReplica(1, "t")); err != nil {
 			return err
 		}
 		pass(time.Minute)
-		if n, listed := requests.Load(), b.nodes[0].repairer.Damage(); n == 0 || n > copyRequestsMax || listed != nil {
-			return fmt.Errorf("%d requests for copies in a minute, and listed damage %+v", n, listed)
+		if listed := b.nodes[0].repairer.Damage(); budget.Load() < 0 || len(listed) != wantListed {
+			return fmt.Errorf("%d requests are left in the budget, and %d ranges are listed", budget.Load(), len(listed))
 		}
 		return nil
 	})

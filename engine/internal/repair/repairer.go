@@ -307,7 +307,7 @@ func (r *Repairer) end(q *queued, t *target, more bool, err error) time.Duration
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q.damage, q.known = damage, slices.Concat(q.todo, q.later)
-	for _, f := range q.left {
+	for _, f := range slices.Concat(q.left, q.found) {
 		q.known = append(q.known, f.span)
 	}
 	q.reported = slices.DeleteFunc(q.reported, q.knows) // the job's own requests report the damage again
