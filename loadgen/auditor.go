@@ -27,6 +27,8 @@ type partitionAudit struct {
 	next    int64             // the offset after the last record that was read or skipped
 	skipped int64             // offsets that retention deleted before they were read
 	holes   int64             // offsets without a record, which compaction leaves behind
+
+	lastValues proof.LastValues // of the partition's topic; nil unless the topic is compacted
 }
 
 // newAuditor returns an auditor of the partitions with the given indexes. The last argument holds the offset of every
@@ -36,7 +38,7 @@ func newAuditor(l *load, indexes []int32, from []int64) *auditor {
 	for _, index := range indexes {
 		topic := l.layout.TopicOf(index)
 		a.parts[index] = &partitionAudit{index: index, topic: topic, next: from[index],
-			seen: make([]proof.Sightings, l.roster().writers(topic))}
+			seen: make([]proof.Sightings, l.roster().writers(topic)), lastValues: l.lastValuesOf(topic)}
 	}
 	return a
 }
@@ -56,6 +58,9 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 		h, verdict := proof.Decode(r)
 		if verdict == proof.Foreign && !l.facts[p.topic].Made || verdict == proof.Intact && h.Run != l.run {
 			a.v.Foreign++
+			if p.lastValues != nil {
+				a.seeKey(p, r, h, false)
+			}
 			continue
 		}
 		o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
@@ -73,6 +78,9 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 			continue
 		}
 		a.see(p, seat, o)
+		if p.lastValues != nil {
+			a.seeKey(p, r, h, true)
+		}
 	}
 }
 
@@ -130,6 +138,9 @@ func (a *auditor) finish() *Verification {
 	for _, index := range a.indexes {
 		a.finishPartition(a.parts[index])
 	}
+	for topic, table := range a.load.lastValues {
+		a.checkKeys(topic, table)
+	}
 	return &a.v
 }
 
@@ -138,7 +149,8 @@ func (a *auditor) finish() *Verification {
 // An idempotent producer's records keep their order, so their sequence numbers limit which records can have been at the
 // deleted offsets. Without idempotence, a retry can put any record at a deleted offset.
 //
-// If the topic might be compacted, each hole in the offsets likewise accounts for one record.
+// If the topic might be compacted, each hole in the offsets likewise accounts for one record. If the topic is known to
+// be compacted, any record may be missing, and the checkKeys method finds the losses.
 func (a *auditor) finishPartition(p *partitionAudit) {
 	l, v, room := a.load, &a.v, p.skipped
 	for seat := range p.seen {
@@ -152,8 +164,16 @@ func (a *auditor) finishPartition(p *partitionAudit) {
 		if l.cfg.VerifyLive {
 			p.seen[seat].Suspects(ledger, func(seq uint64, offset int64) { a.compare(ledger, place(seq, offset)) })
 		}
+		v.checkUncommitted(ledger, &p.seen[seat], place(0, -1))
+		if p.lastValues != nil {
+			continue
+		}
 		p.seen[seat].Missing(ledger, func(seq uint64, skipped bool) {
-			switch {
+			switch span := ledger.SpanOf(seq); {
+			case span != nil:
+				if !span.Aborted && !skipped && !(p.holes > 0 && l.facts[p.topic].MayCompact) {
+					v.noteUndecided(transactionID{uint32(id), span.Transaction}, visibility{Absent: 1})
+				}
 			case room > 0 && (skipped || l.cfg.Acks != AcksAll):
 				room--
 				v.Unchecked++

@@ -189,6 +189,9 @@ func (s *session) setBottleneck(r *Result) {
 		storageErrors: strings.Contains(errs, "KAFKA_STORAGE_ERROR"), ioShare: s.io, rejected: r.Failed + s.unstored(),
 		tooLarge: strings.Contains(errs, "MESSAGE_TOO_LARGE") || strings.Contains(errs, "RECORD_LIST_TOO_LARGE"),
 	}
+	if s.cfg.Transactions { // The records that are due while a transaction ends are always late.
+		e.lag.Late, e.rate = 0, r.acceptedRate()
+	}
 	if s.cfg.System != nil && s.until > 0 {
 		e.senders = time.Duration(s.cfg.Producers) * time.Duration(s.until-s.start)
 	}
@@ -221,7 +224,7 @@ func (s *session) backlogDelay(r *Result) time.Duration {
 		over := s.ended.Sub(s.clk.wallAt(s.until))
 		took -= min(max(over, 0), time.Duration(h.ValueAtPercentile(10)))
 	}
-	return took - time.Duration(float64(r.Detail.Confirmed)/asked*1e9)
+	return took - time.Duration(float64(r.Detail.Confirmed+s.tally.sum.TimedUncommitted)/asked*1e9)
 }
 
 // Steady says whether the throughput finished warming up in the first half of the timed window, according to the MSER

@@ -132,6 +132,11 @@ func (s *session) drain(ctx context.Context) error {
 	s.outcome.Ends = append(s.outcome.Ends, s.first...)
 	return ask(ctx, s.crew, drainStep{}, func(_ *member, o *outcome) {
 		s.outcome.add(o.Lag, o.Last)
+		if s.outcome.Commits == nil {
+			s.outcome.Commits = o.Commits
+		} else if o.Commits != nil {
+			s.outcome.Commits.h.Merge(o.Commits.h)
+		}
 		for i, end := range o.Ends {
 			s.outcome.Ends[i] = max(s.outcome.Ends[i], end)
 		}
@@ -249,7 +254,11 @@ func (s *session) sample(from, to int64) (*interval, error) {
 
 // lag returns how many acknowledged records the consumers have yet to read, summed over all groups.
 func (s *session) lag() int64 {
-	return max(0, s.cfg.readsEach()*s.tally.sum.Acked-s.tally.sum.Consumed)
+	readable := s.tally.sum.Acked
+	if s.cfg.readsCommitted() {
+		readable -= s.tally.sum.Uncommitted
+	}
+	return max(0, s.cfg.readsEach()*readable-s.tally.sum.Consumed)
 }
 
 // decide steers or stops the load after an interval.

@@ -102,6 +102,19 @@ type Config struct {
 	// BacklogDrain is the share of the backlog that the consumers must read for it to count as drained; default 1.
 	BacklogDrain float64
 
+	// Transactions makes every producer transactional. Throughput then counts only the records of committed
+	// transactions.
+	Transactions bool
+	// CommitEvery is the interval at which a transactional producer ends a transaction; default 100 ms.
+	CommitEvery time.Duration
+	// AbortShare is the share of the transactions that are aborted instead of committed.
+	AbortShare float64
+	// Isolation is the isolation level of the consumers. The default is ReadCommitted with Transactions, and
+	// ReadUncommitted otherwise. The verification of transactions always uses ReadCommitted.
+	Isolation string
+	// Tombstones is the share of the records that delete their key.
+	Tombstones float64
+
 	Workload    Workload
 	Linger      time.Duration
 	Compression string // none (default), gzip, snappy, lz4, zstd
@@ -118,13 +131,15 @@ type Config struct {
 	Spread int
 	// RetryEvery sets both the client's retry backoff and its minimum interval between metadata refreshes. By default,
 	// franz-go uses a backoff that grows from 250 ms to 2.5 s, and a refresh interval of 5 s. Use a low value to
-	// measure the length of an outage.
+	// measure the length of an outage. With Transactions, the defaults are those of Java clients: a backoff that grows
+	// from 100 ms to 1 s, and a refresh interval of 100 ms.
 	RetryEvery time.Duration
 
 	TLS  TLSConfig
 	SASL SASLConfig
 
-	// Verify reads every record back after the timed window.
+	// Verify reads every record back after the timed window. On a compacted topic, it checks the last value of every
+	// key.
 	Verify bool
 	// VerifyLive verifies the records during the run, with consumers that follow the producers. Verification then works
 	// even while retention deletes records. VerifyLive implies Verify. If the field Consumers is set, those consumers
@@ -263,6 +278,9 @@ func (c *Config) setDefaults() {
 	if c.ClosedLoop > 0 {
 		c.Producers = c.ClosedLoop
 	}
+	if c.Transactions {
+		c.CommitEvery = cmp.Or(c.CommitEvery, commitEveryDefault)
+	}
 	c.Seed = cmp.Or(c.Seed, 1)
 	c.Compression = cmp.Or(c.Compression, "none")
 	c.Inflight = cmp.Or(c.Inflight, 5)
@@ -377,7 +395,9 @@ func (c *Config) effective() map[string]any {
 	optional := map[string]any{
 		"topics": c.Topics, "topic_configs": c.TopicConfigs, "groups": c.Groups, "rebalance_every_ns": c.RebalanceEvery,
 		"backlog_bytes": c.Backlog, "backlog_drain": c.BacklogDrain, "batch_bytes": c.BatchBytes,
-		"client_id": c.ClientID, "agents": len(c.Agents),
+		"client_id": c.ClientID, "agents": len(c.Agents), "transactions": c.Transactions,
+		"commit_every_ns": c.CommitEvery, "abort_share": c.AbortShare, "isolation": c.Isolation,
+		"tombstones": c.Tombstones,
 	}
 	if s := c.Workload.Samples; s != nil {
 		optional["sample_values"], optional["sample_keys"] = len(s.values()), len(s.Keys)

@@ -75,11 +75,15 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		}
 		return err
 	}
-	cl, err := kgo.NewClient(append(producerOpts(cfg, p.load.shared), kgo.WithHooks(&p.dialled))...)
+	opts := append(producerOpts(cfg, p.load.shared), p.transactionOpts()...)
+	cl, err := kgo.NewClient(append(opts, kgo.WithHooks(&p.dialled))...)
 	if err != nil {
 		return err
 	}
 	p.cl = cl
+	if cfg.Transactions {
+		p.cl = newTransactor(p, cl)
+	}
 	if cfg.Acks == AcksAll {
 		if _, _, err := cl.ProducerID(ctx); err != nil {
 			return fmt.Errorf("failed to obtain a producer id: %w", err)

@@ -62,6 +62,16 @@
 // At acks 0 brokers do not respond, so "acked" means written to the socket, and response and service times are not
 // measured.
 //
+// # Transactions and compaction
+//
+// A record of a transaction counts as acked, and its latency ends, when its produce request is answered. Throughput
+// counts only the records of committed transactions. The ledger keeps the ranges of records whose transactions were
+// aborted or have an unknown outcome. The verifier requires that an aborted range is invisible, and that the ranges of
+// a transaction with an unknown outcome are all visible or all invisible.
+//
+// On a compacted topic, any record may be missing. The producers therefore note the last acknowledged record of every
+// key in a table of 8 bytes per key, and the verifier compares that record with the last record that it reads.
+//
 // # Invariants
 //
 //   - sent = acked + failed + unknown once Run has returned.
@@ -90,6 +100,7 @@
 //	probe.go, connect.go         measuring the generator's capacity; connecting the producers
 //	schedule.go, machine.go      intended times; the clock and this machine's resource usage
 //	slots.go, sender.go          one producer and its hot path
+//	transactor.go                a producer's transactions, and its recovery from errors
 //	consumers.go, groups.go      reading during the run, without and with consumer groups
 //	collector.go, window.go      following the running load; the start and the end of the timed window
 //	hist.go, history.go          histograms and counts; the per-second series
@@ -97,6 +108,8 @@
 //	steady.go                    the steadiness test and its phases
 //	reader.go, read.go           reading between fixed offsets; Read and Reread
 //	auditor.go, verify.go        checking the records that were read; the findings
+//	transactions.go              the settings, results and checks of transactions
+//	compaction.go                tombstones, and checking the last value of every key
 //	ledgers.go                   moving the producers' ledgers to the agents that verify
 //	summary.go, bottleneck.go    building the result; finding the bottleneck
 //	result.go, export.go         the result and its table; result files

@@ -50,6 +50,11 @@ type counts struct {
 	Redelivered int64 // records that a group received again; Consumed does not include them
 	Pauses      int64 // pauses of group members for a rebalance
 	PauseMax    int64 // the longest such pause, in ns
+
+	Transactions [undecided + 1]int64 // ended transactions, by outcome
+	Uncommitted  int64                // acknowledged records of transactions that were aborted or are undecided
+	// These fields count the records of ended transactions that were acknowledged after the warm-up.
+	TimedCommitted, TimedUncommitted int64
 }
 
 func (e *epoch) reset() {
@@ -134,6 +139,8 @@ type interval struct {
 	Service      *Quantiles `json:"service_ns"`
 	Delay        *Quantiles `json:"delay_ns"`
 	E2E          *Quantiles `json:"e2e_ns"`
+	// Uncommitted counts the acknowledged records of the transactions that ended in this second without a commit.
+	Uncommitted int64 `json:"uncommitted,omitempty"`
 
 	encoded [seriesCount][]byte // histograms as V2 payloads; nil if empty, or if they are in a spool
 	spooled spooled
@@ -229,6 +236,7 @@ func (t *tally) merge(samples ...*sample) (iv interval, err error) {
 		Acked: count.Acked, Failed: count.Failed, Unknown: count.Unknown, Consumed: count.Consumed,
 		Response: QuantilesOf(t.scratch[seriesResponse]), Service: QuantilesOf(t.scratch[seriesService]),
 		Delay: QuantilesOf(t.scratch[seriesDelay]), E2E: QuantilesOf(t.scratch[seriesE2E]),
+		Uncommitted: count.Uncommitted,
 	}
 	for s, h := range t.scratch {
 		if h.TotalCount() == 0 {
@@ -256,6 +264,12 @@ func (c *counts) add(o *counts) {
 	c.Redelivered += o.Redelivered
 	c.Pauses += o.Pauses
 	c.PauseMax = max(c.PauseMax, o.PauseMax)
+	for outcome, n := range o.Transactions {
+		c.Transactions[outcome] += n
+	}
+	c.Uncommitted += o.Uncommitted
+	c.TimedCommitted += o.TimedCommitted
+	c.TimedUncommitted += o.TimedUncommitted
 }
 
 // answered returns the number of records that have an outcome.

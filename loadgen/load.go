@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/proof"
 )
 
 // target is what every client of a run needs in order to reach the topics.
@@ -53,6 +54,9 @@ type load struct {
 	recorders []*recorder
 	scratch   histograms
 
+	commits    commitLatencies
+	lastValues []proof.LastValues // by topic; nil unless the run verifies a compacted topic
+
 	cons     *consumers // the consumers without a group; nil if there are none
 	groups   *groups    // nil without Config.Groups
 	gate     gate       // pauses the consumers while a backlog is built
@@ -84,6 +88,7 @@ func (l *load) createProducers() {
 	cfg := l.cfg
 	l.contents = newContents(cfg.Workload.Samples)
 	l.timedFrom.Store(math.MaxInt64)
+	l.trackLastValues()
 	n := l.part.count(cfg.Producers)
 	if cfg.ClosedLoop > 0 || cfg.System != nil {
 		n = min(n, closedRecordersMax)
@@ -187,6 +192,8 @@ type outcome struct {
 	Lag  lag
 	Last int64   // the time of the last acknowledgement; 0 if there was none
 	Ends []int64 // 1 + the highest acknowledged offset of each partition
+	// Commits holds the commit latencies. It is nil if there are none.
+	Commits *histogram
 }
 
 // add combines two outcomes. It takes the maximum of the times and of the offsets, and sums the other fields.
@@ -211,6 +218,9 @@ func (l *load) drain(ctx context.Context, timeout time.Duration) (*outcome, erro
 	}
 	wg.Wait()
 	o := &outcome{Ends: make([]int64, l.layout.Len())}
+	if l.commits.h != nil {
+		o.Commits = &l.commits.histogram
+	}
 	for _, p := range l.producers {
 		o.add(p.lag, p.last)
 		for i := range p.ledger.Parts {

@@ -145,6 +145,8 @@ func (c *Config) advise(err error) error {
 		hint = "this port may not use authentication: leave out --sasl"
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		hint = "the user needs write permission on the topic, and before Kafka 2.8 also IdempotentWrite on the cluster"
+	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
+		hint = "the user needs write permission on transactional ids that start with " + cmp.Or(c.ClientID, client.ID)
 	case errors.As(err, &answered) || !errors.As(err, &handshake) || errors.Is(err, login.ErrToken):
 		return err
 	case errors.As(err, &authority):
@@ -196,6 +198,10 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	)
 	if every := cfg.RetryEvery; every > 0 {
 		opts = append(opts, kgo.MetadataMinAge(every), kgo.RetryBackoffFn(func(int) time.Duration { return every }))
+	} else if cfg.Transactions {
+		// A busy broker often rejects the first batches of a transaction with CONCURRENT_TRANSACTIONS. franz-go retries
+		// a batch only after a metadata refresh, so its default refresh interval would stall the producer for 5 s.
+		opts = append(opts, kgo.MetadataMinAge(javaBackoffMin), kgo.RetryBackoffFn(javaBackoff))
 	}
 	// Avoid periodic metadata refreshes by thousands of clients. A leader change still triggers a refresh.
 	if cfg.ClosedLoop > 0 {
@@ -218,16 +224,22 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 // javaBackoffMin is the default retry.backoff.ms of Java clients. Their backoff grows to 1 s.
 const javaBackoffMin = 100 * time.Millisecond
 
+func javaBackoff(tries int) time.Duration { return min(javaBackoffMin<<min(tries/2, 4), time.Second) }
+
 // fetchOpts returns the options common to all consumers. They keep control records, so that the position reaches the
 // end offset even if the log ends with a control record.
 //
 // The consumers look for a new leader as quickly as Java consumers do. With franz-go's default pauses of up to 5 s, the
 // end-to-end latency after a failover would mostly measure the client.
 func (t *target) fetchOpts() []kgo.Opt {
-	return append(slices.Clip(t.shared),
+	opts := slices.Clip(t.shared)
+	if t.cfg.readsCommitted() {
+		opts = append(opts, readCommitted)
+	}
+	return append(opts,
 		kgo.ClientID(cmp.Or(t.cfg.ClientID, client.ID+"-reader")),
 		kgo.MetadataMinAge(javaBackoffMin),
-		kgo.RetryBackoffFn(func(tries int) time.Duration { return min(javaBackoffMin<<min(tries/2, 4), time.Second) }),
+		kgo.RetryBackoffFn(javaBackoff),
 		kgo.KeepControlRecords(),
 		kgo.FetchMaxBytes(16<<20),
 		kgo.FetchMaxPartitionBytes(4<<20),

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"dyno/internal/textfile"
@@ -18,6 +17,8 @@ import (
 type topicFacts struct {
 	Made       bool // this run created the topic, so a record without a valid header is corrupt
 	MayCompact bool // the records have keys, and the topic's configs could not be read
+	Compacted  bool // the topic's cleanup policy includes compaction
+	KeepsKeys  bool // the topic's cleanup policy is only compaction, so retention deletes nothing
 }
 
 // topicConfigs holds a topic's configs. It is nil if they could not be read.
@@ -42,7 +43,6 @@ func (s *session) preflight(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.adminTimeout())
 	defer cancel()
 	all := s.topics.Configs(ctx)
-	keyed := cfg.Workload.Keys.Kind != "none" || cfg.Workload.Samples != nil && len(cfg.Workload.Samples.Keys) > 0
 	if cfg.BatchBytes > 0 {
 		cfg.BatchBytes = max(cfg.BatchBytes, cfg.sizes.batch-batchRoom+batchHeaderBytes)
 	}
@@ -55,11 +55,12 @@ func (s *session) preflight(ctx context.Context) error {
 			maps.Copy(configs, cfg.TopicConfigs)
 		}
 		err := cmp.Or(cfg.checkExisting(topic, configs), cfg.checkReadable(topic, configs),
-			cfg.fitBatches(topic.Name, configs, explicit))
+			cfg.checkCompacted(topic.Name, configs), cfg.fitBatches(topic.Name, configs, explicit))
 		if err != nil {
 			return err
 		}
-		s.facts = append(s.facts, topicFacts{Made: topic.Made, MayCompact: configs == nil && keyed})
+		s.facts = append(s.facts, topicFacts{Made: topic.Made, MayCompact: configs == nil && cfg.Workload.keyed(),
+			Compacted: configs.compacts(), KeepsKeys: configs.keepsKeys()})
 	}
 	return nil
 }
@@ -86,10 +87,7 @@ func (c *Config) checkReadable(topic *client.Topic, configs topicConfigs) error 
 	case topic.Unreadable && (c.Verify || c.Consumers > 0):
 		return client.Refusal(fmt.Errorf("this user may not read topic %s: grant the right Read, or run without "+
 			"verification and consumers", topic.Name))
-	case c.Verify && strings.Contains(configs["cleanup.policy"], "compact"):
-		return usage("topic %s is compacted, so records may be removed: choose another topic, or leave out --verify",
-			topic.Name)
-	case !c.Verify || c.VerifyLive:
+	case !c.Verify || c.VerifyLive || configs.keepsKeys():
 		return nil
 	}
 	// The run lasts at least this long. Retention deletes only whole segments, so a segment must also fill or expire.
@@ -115,9 +113,12 @@ func (c *Config) checkReadable(topic *client.Topic, configs topicConfigs) error 
 	default:
 		return nil
 	}
-	return usage(
-		"topic %s has %s=%.0f, so retention would delete records before --verify reads them: use --verify-live",
-		topic.Name, limit, configs.number(limit))
+	advice := "use --verify-live"
+	if configs.compacts() {
+		advice = "raise that limit"
+	}
+	return usage("topic %s has %s=%.0f, so retention would delete records before --verify reads them: %s",
+		topic.Name, limit, configs.number(limit), advice)
 }
 
 // batchHeaderBytes bounds the size of a batch with one record, excluding the value and the user's keys and headers.

@@ -160,6 +160,9 @@ func (s *session) readResult(n *readCounts, begun time.Time, cpu float64) *Resul
 	}
 	config := map[string]any{"mode": modeRead, "brokers": cfg.Brokers, "topic": cfg.Topic, "consumers": cfg.Consumers,
 		"tls": cfg.TLS.On(), "sasl": cfg.SASL.Mechanism}
+	if cfg.Isolation != "" {
+		config["isolation"] = cfg.Isolation
+	}
 	r.Detail = Detail{Schema: detailSchema, Mode: modeRead, Config: config, Window: window,
 		Confirmed: span(s.first, s.final), Partitions: len(s.lead), Verification: v, Begun: begun}
 	if r.Throttled = min(s.witness.Throttled(), window); float64(r.Throttled) > missedShareMin*float64(window) {

@@ -76,6 +76,7 @@ type Detail struct {
 	Config any           `json:"config"` // the effective configuration, without secrets
 	Window time.Duration `json:"window_ns"`
 	// Confirmed counts the acknowledged records of the timed window that the partitions' end offsets also account for.
+	// With transactions, it counts the records of the timed window that were committed.
 	Confirmed  int64 `json:"confirmed"`
 	Partitions int   `json:"partitions"`
 	// Backpressure counts how often a sender was ready to send a record but had no free record buffer.
@@ -110,19 +111,28 @@ type Detail struct {
 	Consumption *Consumption `json:"consumption,omitempty"`
 	// Fleet describes the agents. It is nil if this process sent the load.
 	Fleet *Fleet `json:"fleet,omitempty"`
+	// Transactions is nil without Config.Transactions.
+	Transactions *Transactions `json:"transactions,omitempty"`
 }
 
-// document returns the object dyno.load/1, which consists of the Report and some fields of the Detail.
+// document returns the object dyno.load/1, which consists of the Report and some fields of the Detail. The object
+// includes the Verification if transactions or keys were verified, because the Report has no fields for their findings.
 func (r *Result) document() any {
-	d := &r.Detail
+	d, v := &r.Detail, r.Detail.Verification
+	if v != nil && v.Keys == 0 && d.Transactions == nil {
+		v = nil
+	}
 	return struct {
 		*Report
-		Errors      map[string]int64 `json:"errors"`
-		Interrupted bool             `json:"interrupted"`
-		Failure     string           `json:"failure,omitempty"`
-		Consumption *Consumption     `json:"consumption,omitempty"`
-		Fleet       *Fleet           `json:"fleet,omitempty"`
-	}{&r.Report, addCounts(map[string]int64{}, "", d.Errors), d.Interrupted, d.Failure, d.Consumption, d.Fleet}
+		Errors       map[string]int64 `json:"errors"`
+		Interrupted  bool             `json:"interrupted"`
+		Failure      string           `json:"failure,omitempty"`
+		Consumption  *Consumption     `json:"consumption,omitempty"`
+		Fleet        *Fleet           `json:"fleet,omitempty"`
+		Transactions *Transactions    `json:"transactions,omitempty"`
+		Verification *Verification    `json:"verification,omitempty"`
+	}{&r.Report, addCounts(map[string]int64{}, "", d.Errors), d.Interrupted, d.Failure, d.Consumption, d.Fleet,
+		d.Transactions, v}
 }
 
 // JSON returns the object that `dyno load --json` prints, with a final newline.
@@ -138,8 +148,9 @@ func (r *Result) JSON() ([]byte, error) {
 // was not verified.
 //
 // At acks=all the producer is idempotent, so any lost, duplicated, reordered or corrupted record is a violation. It is
-// also a violation if a rejected record is in the log, or if a record is not at its acknowledged offset. At acks 1 and
-// 0, and for the result of Read, only corruption is a violation.
+// also a violation if a rejected record is in the log, or if a record is not at its acknowledged offset. A visible
+// aborted record, a torn transaction, and a stale or resurrected key are violations too. At acks 1 and 0, and for the
+// result of Read, only corruption is a violation.
 func (r *Result) Violation() string {
 	v := r.Detail.Verification
 	switch {
@@ -152,7 +163,7 @@ func (r *Result) Violation() string {
 			return fmt.Sprintf("%d corrupted and %d good records", v.Corrupted, v.Read)
 		}
 		return ""
-	case r.acks == AcksAll && v.Lost+v.Duplicated+v.Reordered+v.Corrupted+v.Refused+v.Misplaced > 0:
+	case r.acks == AcksAll && (!v.clean() || v.Refused+v.Misplaced > 0):
 		return fmt.Sprintf("%d lost, %d duplicated, %d reordered, %d corrupted of %d acknowledged%s",
 			v.Lost, v.Duplicated, v.Reordered, v.Corrupted, r.Acked, v.rareOffences())
 	case v.Corrupted > 0:
@@ -182,6 +193,12 @@ func (v *Verification) rareOffences() (s string) {
 	}
 	if v.Misplaced > 0 {
 		s += fmt.Sprintf("; %d at a different offset than acknowledged", v.Misplaced)
+	}
+	if v.Aborted+v.Torn > 0 {
+		s += fmt.Sprintf("; %d aborted but visible, %d torn transactions", v.Aborted, v.Torn)
+	}
+	if v.Keys > 0 {
+		s += fmt.Sprintf("; last values of %d keys: %d stale, %d resurrected", v.Keys, v.Stale, v.Resurrected)
 	}
 	return s
 }
@@ -217,8 +234,12 @@ func (r *Result) writeLoad(w io.Writer) {
 	d := &r.Detail
 	fmt.Fprintf(w, "mode\t%s, acks %s, %d partitions, window %v\n", d.Mode, r.acks, d.Partitions,
 		d.Window.Round(time.Millisecond))
-	fmt.Fprintf(w, "throughput\t%s msg/s, %s MB/s (%d records confirmed by the end offsets)\n",
-		formatRate(r.MsgsPerS, 0), formatRate(r.BytesPerS/1e6, 1), d.Confirmed)
+	confirmed, commit := "confirmed by the end offsets", (*Quantiles)(nil)
+	if d.Transactions != nil {
+		confirmed, commit = "committed", d.Transactions.Commit
+	}
+	fmt.Fprintf(w, "throughput\t%s msg/s, %s MB/s (%d records %s)\n",
+		formatRate(r.MsgsPerS, 0), formatRate(r.BytesPerS/1e6, 1), d.Confirmed, confirmed)
 	r.writeStable(w)
 	r.writeSteadiness(w)
 	acked := "acked"
@@ -226,6 +247,7 @@ func (r *Result) writeLoad(w io.Writer) {
 		acked = "written"
 	}
 	fmt.Fprintf(w, "records\t%d sent, %d %s, %d failed, %d unknown\n", r.Sent, r.Acked, acked, r.Failed, r.Unknown)
+	d.Transactions.write(w)
 	if d.Live != nil {
 		fmt.Fprintf(w, "live consumers\t%d records\n", *d.Live)
 	}
@@ -241,9 +263,10 @@ func (r *Result) writeLoad(w io.Writer) {
 		fmt.Fprintf(w, "failed\t%s\n", textfile.PrintableLine(d.Failure))
 	}
 	fmt.Fprintln(w, "\nlatency\tp50\tp90\tp99\tp99.9\tmax")
-	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E} {
+	names := append(seriesNames[:], "commit")
+	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E, commit} {
 		if q != nil {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", seriesNames[i], ms(q.P50), ms(q.P90), ms(q.P99), ms(q.P999),
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", names[i], ms(q.P50), ms(q.P90), ms(q.P99), ms(q.P999),
 				ms(q.Max))
 		}
 	}
@@ -306,6 +329,12 @@ func writeOffences(w io.Writer, v *Verification) {
 		switch {
 		case o.Kind == "truncated":
 			fmt.Fprintf(w, "  %spartition %d, from %s\n", kind, o.Partition, at)
+			continue
+		case o.Kind == "torn":
+			fmt.Fprintf(w, "  %sproducer %d, transaction %d\n", kind, o.Producer, o.Seq)
+			continue
+		case o.Key != "":
+			fmt.Fprintf(w, "  %spartition %d, %s, last acknowledged at %s\n", kind, o.Partition, o.Key, at)
 			continue
 		case o.Kind == "lost":
 			at = "acknowledged, absent"

@@ -165,6 +165,9 @@ func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
 		p.setKey(s)
 	}
 	p.turn++
+	if share := p.load.cfg.Tombstones; share > 0 && p.draws.rng.Float64() < share {
+		return s.makeTombstone()
+	}
 	return s.value, crc
 }
 

@@ -221,6 +221,9 @@ func (p *producer) settle(s *slot, err error) int64 {
 		p.noteEvents(s, now, err)
 	}
 	p.ledger.Settle(s.part, s.seq, fate)
+	if p.load.lastValues != nil {
+		p.noteUpdate(s, fate)
+	}
 	p.rec.mu.Lock()
 	e := p.rec.active
 	if fate != proof.Acked && s.intended >= p.load.win.warmEnd {

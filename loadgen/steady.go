@@ -83,7 +83,7 @@ const tickSlack = int64(collectEvery) / 20
 func (s seconds) rates() []float64 {
 	rates := make([]float64, len(s))
 	for i := range s {
-		rates[i] = float64(s[i].Acked) / float64(s[i].EndNs-s[i].StartNs) * 1e9
+		rates[i] = float64(max(0, s[i].Acked-s[i].Uncommitted)) / float64(s[i].EndNs-s[i].StartNs) * 1e9
 	}
 	return rates
 }
@@ -179,7 +179,7 @@ func (s seconds) steadiness(origin int64, recordBytes float64) (*bool, *Steadine
 		p := &StablePhase{Final: to == len(s), Response: s[from:to].response()}
 		p.From, p.To = span(from, to)
 		for _, iv := range s[from:to] {
-			p.MsgsPerS += float64(iv.Acked)
+			p.MsgsPerS += float64(max(0, iv.Acked-iv.Uncommitted))
 		}
 		p.MsgsPerS /= (p.To - p.From).Seconds()
 		p.BytesPerS = p.MsgsPerS * recordBytes

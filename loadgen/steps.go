@@ -23,7 +23,7 @@ func init() {
 		samplesStep{}, planStep{}, pingStep{}, finishStep{}, checkStep{},
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
-		pong{}, &sample{}, counters{}, &outcome{}, &Verification{},
+		pong{}, &sample{}, counters{}, &outcome{}, findings{},
 	} {
 		gob.Register(v)
 	}

@@ -29,6 +29,13 @@ func (s *session) result(v *Verification) *Result {
 		r.BytesPerS = r.MsgsPerS * float64(sum.Bytes) / float64(sum.Acked)
 	}
 	s.setLatencies(r)
+	if n := sum.Transactions; cfg.Transactions {
+		r.Detail.Transactions = &Transactions{Committed: n[committed], Aborted: n[aborted], Unknown: n[undecided],
+			Excluded: sum.TimedUncommitted}
+		if commits := s.outcome.Commits; commits != nil {
+			r.Detail.Transactions.Commit = QuantilesOf(commits.h)
+		}
+	}
 	if v != nil {
 		r.Consumed, r.Lost, r.Corrupted = &v.Read, &v.Lost, &v.Corrupted
 		r.Duplicated, r.Reordered, r.Unchecked = &v.Duplicated, &v.Reordered, &v.Unchecked

@@ -15,12 +15,17 @@ import (
 
 // Offence identifies one record that failed verification.
 type Offence struct {
-	Kind      string `json:"kind"` // lost, duplicated, reordered, corrupted, refused, misplaced, truncated
+	// Kind is lost, duplicated, reordered, corrupted, refused, misplaced, truncated, aborted, torn, stale or
+	// resurrected. A torn transaction has no partition, and Seq is its number among the transactions of its producer.
+	Kind      string `json:"kind"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"` // -1 if the record is lost or a live consumer did not sample its offset
 	Producer  uint32 `json:"producer"`
 	Seq       uint64 `json:"seq"`
 	Topic     string `json:"topic,omitempty"` // empty if the run has only one topic
+	// Key is set if a key of a compacted topic failed verification. Offset then belongs to the key's last acknowledged
+	// record, and Producer and Seq are not set.
+	Key string `json:"key,omitempty"`
 }
 
 // offence returns an Offence at an offset of the partition with the given index.
@@ -63,16 +68,27 @@ type Verification struct {
 	Compacted int64 `json:"maybe_compacted,omitempty"`
 	// Truncated counts records that a live consumer read and that were then dropped from the end of their partition,
 	// for example after the election of a leader that lacked them. They are also counted in Lost.
-	Truncated int64     `json:"truncated"`
-	Offences  []Offence `json:"offences,omitempty"`
+	Truncated int64 `json:"truncated"`
+	// Aborted counts records of aborted transactions that were read with read_committed.
+	Aborted int64 `json:"aborted_present"`
+	// Torn counts transactions with an unknown outcome of which some records were read and some were missing.
+	Torn int64 `json:"torn"`
+	// Keys counts the keys of compacted topics whose last value was checked. A key without any record counts in Lost.
+	Keys int64 `json:"keys"`
+	// Stale counts keys whose last record is not their last acknowledged value.
+	Stale int64 `json:"stale"`
+	// Resurrected counts keys that have a value although their last acknowledged record is a tombstone.
+	Resurrected int64     `json:"resurrected"`
+	Offences    []Offence `json:"offences,omitempty"`
 
-	kept map[string]int
+	kept      map[string]int
+	undecided map[transactionID]visibility
 }
 
 // clean reports whether every record was read back intact, in order and exactly once. At acks 1 and 0 the result can be
 // false although no guarantee was violated.
 func (v *Verification) clean() bool {
-	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted == 0
+	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted+v.Aborted+v.Torn+v.Stale+v.Resurrected == 0
 }
 
 // found counts a record that failed verification. It also stores the details of the first offencesMax of each kind.
@@ -113,6 +129,13 @@ func (v *Verification) add(o *Verification) {
 	v.Unchecked += o.Unchecked
 	v.Compacted += o.Compacted
 	v.Truncated += o.Truncated
+	v.Aborted += o.Aborted
+	v.Keys += o.Keys
+	v.Stale += o.Stale
+	v.Resurrected += o.Resurrected
+	for id, n := range o.undecided {
+		v.noteUndecided(id, n)
+	}
 	for _, offence := range o.Offences {
 		v.keep(offence)
 	}
@@ -146,7 +169,11 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 	v := &Verification{}
 	err := s.relayLedgers(ctx)
 	if err == nil {
-		err = ask(ctx, s.crew, step, func(_ *member, found *Verification) { v.add(found) })
+		err = ask(ctx, s.crew, step, func(_ *member, found findings) {
+			found.Counts.undecided = found.Undecided
+			v.add(&found.Counts)
+		})
+		v.findTorn()
 	}
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded) && err != nil:
@@ -175,14 +202,21 @@ func (s *session) reportVerified(ctx context.Context) (stop func()) {
 	}
 }
 
-// verifyStep verifies the partitions that belong to a process, between two lists of offsets. The reply is a
-// *Verification.
+// verifyStep verifies the partitions that belong to a process, between two lists of offsets. The reply is of
+// the type findings.
 type verifyStep struct {
 	From, To []int64
 	Acked    []int64 // the end offsets according to the acknowledgements; set only for a live verification
 }
 
-func (v verifyStep) apply(ctx context.Context, l *load) (found any, err error) {
+// findings is a Verification in a form that an agent can send.
+type findings struct {
+	Counts    Verification
+	Undecided map[transactionID]visibility
+}
+
+func (v verifyStep) apply(ctx context.Context, l *load) (_ any, err error) {
+	var found *Verification
 	if l.cfg.VerifyLive {
 		found, err = l.finishLive(ctx, v.To, v.Acked)
 	} else {
@@ -191,7 +225,7 @@ func (v verifyStep) apply(ctx context.Context, l *load) (found any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return found, nil
+	return findings{*found, found.undecided}, nil
 }
 
 // verifierOf returns the index of the process that verifies a partition.
@@ -229,6 +263,17 @@ func (l *load) finishLive(ctx context.Context, final, acked []int64) (_ *Verific
 // and no client can read past it. Such a batch counts as corrupted, and the acknowledged records from there to the end
 // of the partition count as lost.
 func (l *load) readBack(ctx context.Context, from, to []int64) (*Verification, error) {
+	to, err := l.sealEnds(ctx, to)
+	if err == nil {
+		from, err = l.skipCleaned(ctx, from)
+	}
+	if err != nil {
+		return nil, err
+	}
+	opts := []kgo.Opt{kgo.DisableFetchCRCValidation()}
+	if l.cfg.Transactions {
+		opts = append(opts, readCommitted)
+	}
 	indexes := every(l.part.Index, l.part.Of, len(from))
 	a := newAuditor(l, indexes, from)
 	r := reading{indexes: indexes, from: from, to: to}
@@ -240,7 +285,7 @@ func (l *load) readBack(ctx context.Context, from, to []int64) (*Verification, e
 		a.v.undecodable(o)
 		return nil
 	}
-	if err := l.read(ctx, r, kgo.DisableFetchCRCValidation()); err != nil {
+	if err := l.read(ctx, r, opts...); err != nil {
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			err = fmt.Errorf("%w (if retention deleted the records, verify during the run with --verify-live)", err)
 		}

@@ -30,9 +30,9 @@ func (s *session) markIO() ioMark {
 }
 
 // takeMark records the offsets and counters at the start of the timed window. It dates the end offsets to the midpoint
-// between the request and its response. In two cases it instead reuses the offsets that were listed before sending
-// began. One case is a run without a warm-up. The other is a non-Kafka System, which has no other writer and can take
-// seconds to respond under load.
+// between the request and its response. In three cases it instead reuses the offsets that were listed before sending
+// began. A run without a warm-up needs no other offsets. A transactional run does not take its throughput from offsets.
+// A non-Kafka System has no other writer, and can take seconds to respond under load.
 func (s *session) takeMark() (m mark) {
 	s.marked()
 	m.io = s.markIO()
@@ -44,7 +44,7 @@ func (s *session) takeMark() (m mark) {
 	})
 	asked := s.clk.now()
 	m.ends, m.at = s.first, s.clk.wallAt(asked)
-	if s.cfg.Warmup == 0 || s.cfg.System != nil || m.err != nil {
+	if s.cfg.Warmup == 0 || s.cfg.System != nil || s.cfg.Transactions || m.err != nil {
 		return m
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), s.adminTimeout())
@@ -163,8 +163,12 @@ func span(before, after []int64) (n int64) {
 
 // confirmed returns how many records this run appended in the timed window, according to the end offsets. The end
 // offsets also include other writers' records. The count is therefore capped at this run's acknowledged records, minus
-// the records that were both acknowledged and visible before the window began.
+// the records that were both acknowledged and visible before the window began. With transactions, the end
+// offsets also include markers and aborted records, so the successful commits confirm the records instead.
 func (s *session) confirmed() int64 {
+	if s.cfg.Transactions {
+		return s.tally.sum.TimedCommitted
+	}
 	before := s.warm.acked
 	if s.cfg.System == nil {
 		before = min(before, span(s.first, s.warm.ends))

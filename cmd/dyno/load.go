@@ -23,6 +23,10 @@ const loadExamples = `  dyno load --brokers a:9092,b:9092 --topic t --create --p
   dyno load --brokers a:9092 --topic orders,payments --rate 5000 --groups 3 --consumers 4 --rebalance-every 20s
   dyno load --brokers a:9092 --topic t --rate 50000 --groups 1 --backlog 10GiB
   dyno load --brokers a:9092 --topic t --rate 5000 --values-from orders.jsonl --keys-from customers.txt --verify
+  dyno load --brokers a:9092 --topic t --rate 5000 --transactions --commit-every 100ms --abort-share 0.1 --verify
+  dyno load --brokers a:9092 --topic t --read --isolation read_committed
+  dyno load --brokers a:9092 --topic state --create --topic-config cleanup.policy=compact --rate 5000 \
+    --keys uniform:1000000 --tombstones 0.05 --verify
   dyno load --command-config client.properties --topic t --rate 5000
   dyno load --brokers a:9093 --topic t --tls-ca ca.pem --sasl scram-512:alice:password.txt --workload shop.yaml
 
@@ -132,7 +136,8 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	fl.cluster.add(cmd)
 	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0,
 		"timeout for connecting, and for every partition to have a leader (default 10s)")
-	f.BoolVar(&cfg.Verify, "verify", false, "read every record back after the window")
+	f.BoolVar(&cfg.Verify, "verify", false,
+		"read every record back after the window; on a compacted topic, check the last value of every key")
 	f.BoolVar(&cfg.VerifyLive, "verify-live", false,
 		"verify every record during the load, so that retention can delete records before the run ends")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload")
@@ -156,10 +161,11 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 		return err
 	}
 	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers",
-		"inflight", "steady-for", "topics", "backlog-drain"); err != nil {
+		"inflight", "steady-for", "topics", "backlog-drain", "commit-every"); err != nil {
 		return err
 	}
-	for _, name := range []string{"topic", "group-prefix", "client-id", "values-from", "keys-from", "headers-from"} {
+	for _, name := range []string{"topic", "group-prefix", "client-id", "values-from", "keys-from", "headers-from",
+		"isolation"} {
 		if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
 			return usageError("--%s is empty: give a name", name)
 		}
@@ -202,7 +208,7 @@ func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 		"saturate", "arrivals", "duration", "records", "warmup", "producers", "seed", "keys", "compressibility",
 		"compression", "linger", "inflight", "verify", "workload", "verify-live", "until-steady", "steady-for",
 		"topic-config", "groups", "group-prefix", "rebalance-every", "backlog", "backlog-drain", "batch-bytes",
-		"values-from", "keys-from", "headers-from"} {
+		"values-from", "keys-from", "headers-from", "transactions", "commit-every", "abort-share", "tombstones"} {
 		if cmd.Flags().Changed(name) {
 			return usageError("--read sends nothing: omit --%s", name)
 		}

@@ -38,6 +38,14 @@ func (fl *applicationFlags) add(cmd *cobra.Command, cfg *loadgen.Config) {
 		"pause the consumers until they are this far behind, such as 10GiB; --duration starts once they have caught up")
 	f.Float64Var(&cfg.BacklogDrain, "backlog-drain", 0,
 		"with --backlog: share of the backlog that the consumers must read to have caught up (default 1)")
+	f.BoolVar(&cfg.Transactions, "transactions", false,
+		"send the records in transactions; the throughput counts only committed records")
+	f.DurationVar(&cfg.CommitEvery, "commit-every", 0,
+		"with --transactions: interval at which each producer ends a transaction (default 100ms)")
+	f.Float64Var(&cfg.AbortShare, "abort-share", 0, "with --transactions: share of the transactions to abort, 0 to 1")
+	f.StringVar(&cfg.Isolation, "isolation", "",
+		"isolation level of the consumers: read_committed (default with --transactions) or read_uncommitted")
+	f.Float64Var(&cfg.Tombstones, "tombstones", 0, "with keys: share of the records that delete their key, 0 to 1")
 }
 
 // apply parses the flags into cfg, and reads the sample files.

@@ -41,12 +41,17 @@ func LoadFigures(r *loadgen.Result) (list []LoadFigure) {
 	add("throughput", "records/s", "higher", "throughput", r.MsgsPerS)
 	add("bandwidth", "MB/s", "higher", "keys and values", r.BytesPerS/1e6)
 	if requested := requestedRate(r); requested > 0 {
-		add("rate", "share", "higher", "share of the requested rate", r.MsgsPerS/requested)
+		add("rate", "share", "higher", "share of the requested rate", acceptedRate(r)/requested)
 	}
 	if r.Detail.Mode != ModeRead {
 		count("sent", "", "sent", &r.Sent)
 		count("acked", "", "acknowledged", &r.Acked)
 		count("errors", "lower", "failed or unknown", new(r.Failed+r.Unknown))
+	}
+	if t := r.Detail.Transactions; t != nil {
+		add("committed", "transactions", "", "committed", float64(t.Committed))
+		add("aborted", "transactions", "", "aborted", float64(t.Aborted))
+		add("undecided", "transactions", "lower", "commits with an unknown outcome", float64(t.Unknown))
 	}
 	count("consumed", "", "consumed", r.Consumed)
 	for i, n := range []*int64{r.Lost, r.Duplicated, r.Reordered, r.Corrupted} {
@@ -86,6 +91,14 @@ func LoadFigures(r *loadgen.Result) (list []LoadFigure) {
 	return list
 }
 
+// acceptedRate returns the throughput of a load, including the records of transactions that were not committed.
+func acceptedRate(r *loadgen.Result) float64 {
+	if t := r.Detail.Transactions; t != nil && r.Detail.Window > 0 {
+		return r.MsgsPerS + float64(t.Excluded)/r.Detail.Window.Seconds()
+	}
+	return r.MsgsPerS
+}
+
 // ModeRead is the value of loadgen.Detail.Mode for `dyno load --read`.
 const ModeRead = "read"
 
@@ -110,6 +123,9 @@ func requestedRate(r *loadgen.Result) float64 {
 		return 0
 	}
 	due := d.Confirmed + d.Censored
+	if d.Transactions != nil {
+		due += d.Transactions.Excluded
+	}
 	if r.Response == nil { // At acks 0, no record is censored.
 		due += d.Unsent + r.Failed + r.Unknown
 	}

@@ -33,7 +33,7 @@ func (t *Topics) Create(ctx context.Context, partitions, rf int, configs map[str
 	if !reached {
 		return err
 	}
-	// A cluster may compact topics by default, and records removed by compaction would be counted as lost.
+	// A cluster may compact topics by default, and would then refuse records without a key.
 	all := map[string]string{"cleanup.policy": "delete"}
 	maps.Copy(all, configs)
 	want := kmsg.NewCreateTopicsRequestTopic()

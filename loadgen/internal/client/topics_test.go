@@ -104,7 +104,7 @@ func TestTopicOfOthers(t *testing.T) {
 	}
 }
 
-// A compacted topic cannot be verified.
+// A compacted topic cannot be verified with records that have no keys.
 func TestCompactedTopicIsRefused(t *testing.T) {
 	t.Parallel()
 	c := loadtest.Cluster(t)

@@ -36,6 +36,9 @@ type Partition struct {
 	chunks []chunk
 	End    int64   // 1 + the highest acknowledged offset
 	placed []int64 // 1 + the acknowledged offset of each sampled record; 0 if unknown
+
+	// Uncommitted lists the records of transactions that were aborted or have an unknown outcome, in ascending order.
+	Uncommitted []Span
 }
 
 // Sent returns how many records were sent to the partition.

@@ -28,6 +28,17 @@ func (p *Partition) MarshalBinary() ([]byte, error) {
 	for _, offset := range p.placed {
 		put(uint64(offset))
 	}
+	put(uint64(len(p.Uncommitted)))
+	for _, span := range p.Uncommitted {
+		put(span.From)
+		put(span.To)
+		put(span.Transaction)
+		if span.Aborted {
+			put(1)
+		} else {
+			put(0)
+		}
+	}
 	return b, nil
 }
 
@@ -60,6 +71,9 @@ func (p *Partition) UnmarshalBinary(b []byte) (err error) {
 	}
 	for n := next(); n > 0 && err == nil; n-- {
 		p.placed = append(p.placed, int64(next()))
+	}
+	for n := next(); n > 0 && err == nil; n-- {
+		p.Uncommitted = append(p.Uncommitted, Span{next(), next(), next(), next() == 1})
 	}
 	return err
 }
