@@ -180,16 +180,18 @@ bench: build ## benchmark a local cluster; with BASE=rev [HEAD=rev], compare two
 	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
 	$(if $(BASE),$(DYNO) compare $(COMMITS) $(ARGS),$(DYNO) bench $(ARGS))
 
-# The experiments kafka, security and sustained need Apache Kafka, so they run last, and only if KAFKA_HOME is set.
+# The experiments that need Apache Kafka run last, and only if KAFKA_HOME is set.
 .PHONY: experiments
 experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--record runs them in full and writes to results/
 	names=$$($(DYNO) experiment --list) && for name in $$names; do \
-		case $$name in kafka | security | sustained) continue ;; esac; \
+		case $$name in compaction | kafka | security | sustained | transactions) continue ;; esac; \
 		$(DYNO) experiment $$name $(QUICK) $(ARGS) || exit 1; \
 	done
 	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) $(ARGS))
 	$(if $(KAFKA_HOME),$(DYNO) experiment security $(QUICK) $(ARGS))
 	$(if $(KAFKA_HOME),$(DYNO) experiment sustained $(QUICK) $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment transactions $(QUICK) $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment compaction $(QUICK) $(ARGS))
 
 .PHONY: report
 report: build ## list the results, or regenerate the report of DIR=results/…

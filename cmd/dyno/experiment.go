@@ -21,7 +21,8 @@ smoke test that takes a minute. After an interruption, the same command resumes.
 
 The experiment sustained is different. It consists of scenarios, called rows, that each run once for several minutes.
 All rows together take 80 minutes and 50 GB of disk, and need Java and KAFKA_HOME. You can run the rows one by one
-with --only, and combine their results with --with.
+with --only, and combine their results with --with. The experiments compaction, security and transactions are
+shorter, but work in the same way.
 
 The command prints a table, the expected and the actual outcome, and the path of an HTML report. A missed
 expectation is a valid result, so the exit code is still 0.

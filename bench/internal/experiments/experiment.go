@@ -28,11 +28,11 @@ type definition struct {
 
 // experiments contains all experiments by name.
 var experiments = map[string]definition{
-	"acks": acks, "batching": batching, "fsync": fsync, "groups": groups, "growth": growth, "idle": idle,
-	"kafka": kafka, "latency-throughput": latencyThroughput,
+	"acks": acks, "batching": batching, "compaction": compaction, "fsync": fsync, "groups": groups, "growth": growth,
+	"idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication,
 	"rwlock": rwlock, "security": security,
-	"sustained": sustained, "transport": transport,
+	"sustained": sustained, "transactions": transactions, "transport": transport,
 }
 
 // plan builds the named experiment and fills in the fields that all experiments share.

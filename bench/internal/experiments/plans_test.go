@@ -21,7 +21,7 @@ var sizes = map[string][3]int{
 	"idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
-	"security": {8, 8, 14}, "sustained": {15, 15, 15},
+	"security": {8, 8, 14}, "sustained": {15, 15, 15}, "compaction": {3, 3, 2}, "transactions": {3, 3, 3},
 }
 
 // wantTargets lists the targets of the cluster experiments.
@@ -31,6 +31,8 @@ acks: lost of kill-all/acks-all <= 0 always
 acks: lost of power/acks-all <= 0 always
 acks: throughput of saturate/acks-all >= 0.7 of saturate/acks-1
 acks: response_p99 of rate/acks-1 >= 0.5 of rate/acks-all
+compaction: use_of_live of updates/compacted <= 3
+compaction: response_p99 of updates/uncompacted >= 0.5 of updates/compacted
 groups: join of join/classic <= 5e+09 always
 groups: join of join/consumer <= 1.2e+10 always
 groups: commit of commit/offsets <= 1e+05
@@ -80,6 +82,9 @@ sustained: p99_of_before of latency/dyno <= 1.2
 sustained: drain_of_raw of backlog/dyno >= 0.5 of backlog/dyno
 sustained: p99_of_before of backlog/dyno <= 2
 sustained: use_of_live of mixed-retention/dyno <= 1.25
+transactions: throughput of three-nodes/transactional >= 0.8 of three-nodes/idempotent
+transactions: throughput of three-nodes/transactional >= 2 of three-nodes/kafka-transactional
+transactions: committed_of_uncommitted of three-nodes/transactional >= 0.95 of three-nodes/transactional
 transport: throughput of pipelined/tcp >= 1 of pipelined/grpc
 transport: broker_cpu of pipelined/grpc >= 1 of pipelined/tcp
 transport: throughput of pipelined/tcp-tls >= 1 of pipelined/grpc-tls

@@ -171,6 +171,15 @@ func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes 
 	if s.Duration > 0 {
 		params["duration"] = s.Duration.String()
 	}
+	if s.CommitEvery > 0 {
+		params["commit-every"] = s.CommitEvery.String()
+	}
+	if s.Compacted {
+		params["cleanup-policy"], params["retention-bytes"] = "compact", "-1"
+	}
+	if s.Keys > 0 {
+		params["keys"] = strconv.Itoa(s.Keys)
+	}
 	if s.Secure {
 		params["protocol"], params["acls"] = "SASL_SSL", strconv.Itoa(scenario.ACLs)
 	}

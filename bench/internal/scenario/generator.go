@@ -15,8 +15,8 @@ import (
 )
 
 // WorkGenerator names the child process job that writes or reads a topic with a retention limit. The child reports
-// progress once a second, and exits when it is stopped or its duration has elapsed. It does not verify the records that
-// it wrote, because retention has deleted most of them by then.
+// progress once a second, and exits when it is stopped or its duration has elapsed. By default it does not verify the
+// records that it wrote, because retention has deleted most of them by then.
 const WorkGenerator = "generator"
 
 // Client contains the producer settings that affect throughput.
@@ -42,6 +42,11 @@ type generatorSpec struct {
 	Client  Client       `json:"client"`
 	Keyed   bool         `json:"keyed"`
 	Readers int          `json:"readers"` // if positive, that many consumers read the topic and nothing is written
+
+	Keys        int           `json:"keys"`
+	CommitEvery time.Duration `json:"commit_every_ns"`
+	Isolation   string        `json:"isolation"`
+	Verify      bool          `json:"verify"`
 }
 
 // RunGenerator runs the WorkGenerator job in a child process.
@@ -54,17 +59,19 @@ func RunGenerator(ctx context.Context, raw json.RawMessage, s *cell.Session) (an
 	if err != nil {
 		return nil, err
 	}
-	cfg.Verify, cfg.ProbeDuration = false, -1
+	cfg.Verify, cfg.ProbeDuration = spec.Verify, -1
+	cfg.Transactions, cfg.CommitEvery, cfg.Isolation = spec.CommitEvery > 0, spec.CommitEvery, spec.Isolation
 	cfg.Producers, cfg.Pending, cfg.Linger = spec.Client.Producers, spec.Client.Buffered, spec.Client.Linger
 	if spec.Client.RoundRobin {
 		cfg.Spread = 1
 	}
 	if spec.Keyed {
-		cfg.Workload.Keys.Kind = "uniform"
+		cfg.Workload.Keys = loadgen.Keys{Kind: "uniform", Count: spec.Keys}
 	}
 	run := loadgen.Run
 	if spec.Readers > 0 {
 		run, cfg.Create, cfg.Consumers = loadgen.Read, false, spec.Readers
+		cfg.Transactions, cfg.CommitEvery = false, 0
 	}
 	cfg.Progress = func(p loadgen.Progress) { _ = s.Report(p) } // If the parent has exited, ctx is cancelled.
 	if err := s.Await(ctx); err != nil {
@@ -122,7 +129,7 @@ func (t *testbed) start(ctx context.Context, phase string, spec generatorSpec) *
 			cancel(fmt.Errorf("decode the generator's progress: %w", err))
 			return
 		}
-		if p.Phase == "drain" {
+		if p.Phase == "drain" || p.Phase == "verify" {
 			return
 		}
 		if spec.Readers == 0 {

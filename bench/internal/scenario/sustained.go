@@ -111,6 +111,9 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 		if err := s.checkOldest(ctx, t); err != nil || s.Reread == 0 {
 			return err
 		}
+		if s.CommitEvery > 0 {
+			return s.compareIsolation(ctx, t)
+		}
 		return s.reread(ctx, t)
 	})
 }
@@ -206,6 +209,7 @@ func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, dura
 		return 0, err
 	}
 	noteErrors(t.env, res)
+	noteTransactions(t.env, res)
 	t.env.Rep.Values["disk_peak"] = float64(t.freeAtRun - t.freeLeast.Load())
 	if err := s.summarize(t.env, grown, all); err != nil {
 		return 0, err

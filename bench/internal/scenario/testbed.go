@@ -27,6 +27,10 @@ type Setup struct {
 	Partitions  int
 	RecordBytes int
 	Keyed       bool
+	Keys        int  // the number of distinct keys if Keyed is set; 0 selects loadgen's default
+	Compacted   bool // the topic has cleanup.policy=compact, so its retention limit does not apply
+	// CommitEvery, if set, makes the producers transactional, and is the interval between their commits.
+	CommitEvery time.Duration
 	// BudgetBytes is the size limit of a dyno node's WAL. Both dyno's and Kafka's topic retention are derived from it.
 	BudgetBytes  int64
 	SegmentBytes int64 // segment.bytes of the topic
@@ -143,6 +147,9 @@ func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes i
 		"segment.bytes":        kadm.StringPtr(strconv.FormatInt(t.SegmentBytes, 10)),
 		"file.delete.delay.ms": kadm.StringPtr("0"),
 	}
+	if t.Compacted {
+		configs["cleanup.policy"] = kadm.StringPtr("compact")
+	}
 	if _, err := t.admin.CreateTopic(ctx, int32(t.Partitions), int16(t.Nodes), configs, name); err != nil {
 		return fmt.Errorf("create topic %s with %d partitions: %w", name, t.Partitions, err)
 	}
@@ -155,6 +162,7 @@ func (t *testbed) spec(topic string, client Client, window time.Duration) genera
 		Brokers: strings.Split(t.cluster.Bootstrap, ","), Topic: topic, Partitions: t.Partitions, RF: t.Nodes,
 		Acks: "all", SizeBytes: t.RecordBytes, Window: window, Seed: t.env.Seed, Connect: adminTimeout,
 	}}
+	spec.Keys, spec.CommitEvery = t.Keys, t.CommitEvery
 	if t.Secure {
 		user := loadUser
 		if strings.HasPrefix(topic, greedyUser) {
