@@ -30,7 +30,8 @@ var imports = map[string][]string{
 	"engine/coordinator":         {"engine/ids", "engine/partition", "engine/replica"},
 	"engine/coordinator/...":     {"engine/ids", "engine/partition", "engine/replica"},
 	"engine/kafka": {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica",
-		"internal/access", "internal/tlsconn"},
+		"internal/access", "internal/tlsconn", "internal/txn"},
+	"internal/txn": {"engine/coordinator", "engine/ids", "engine/partition"},
 	"engine/enginetest": {"engine", "engine/...", "internal/hosting", "internal/reclaim", "wal",
 		"wal/..."},
 	"engine/internal/simulation": {"engine", "engine/admin", "engine/ids", "internal/backup", "wal", "wal/vfs"},
@@ -101,7 +102,7 @@ var imports = map[string][]string{
 		"internal/access", "internal/exitcode", "internal/textfile", "internal/tlsconn", "wal"},
 	"internal/clients":             {"internal/tlsconn", "loadgen"},
 	"internal/tlsconn":             {"internal/textfile"},
-	"internal/hosting":             {"engine/...", "wal", "wal/vfs"},
+	"internal/hosting":             {"engine/...", "internal/txn", "wal", "wal/vfs"},
 	"internal/hosting/hostingtest": {"engine/...", "internal/hosting", "wal", "wal/vfs"},
 	"internal/reclaim":             {"engine/...", "internal/hosting", "wal", "wal/vfs"},
 	"internal/awskeys":             {"internal/textfile"},
@@ -192,7 +193,7 @@ func allowed(dir string) []string {
 	}
 	if layer(dir) >= 0 { // TestControlPlane checks the order
 		return []string{"engine/...", "internal/access", "internal/hosting", "internal/reclaim", "internal/textfile",
-			"internal/tlsconn", "wal", "wal/vfs"}
+			"internal/tlsconn", "internal/txn", "wal", "wal/vfs"}
 	}
 	for pattern, list := range imports {
 		if root, all := strings.CutSuffix(pattern, "/..."); all && strings.HasPrefix(dir, root+"/") {

@@ -13,12 +13,12 @@ import (
 )
 
 // wakeups holds the signals that wake the control loops after an event. The signals are created before the loops start.
-type wakeups struct{ reconciler, leadership, groups, offloader, fullPeers lifecycle.Signal }
+type wakeups struct{ reconciler, leadership, groups, transactions, offloader, fullPeers lifecycle.Signal }
 
 func newWakeups() wakeups {
 	return wakeups{
 		lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(),
-		lifecycle.NewSignal(),
+		lifecycle.NewSignal(), lifecycle.NewSignal(),
 	}
 }
 
@@ -55,6 +55,7 @@ func (l eventLog) Event(e events.Event) {
 	case events.BecameLeader:
 		l.wake.leadership.Notify()
 		l.wake.groups.Notify()
+		l.wake.transactions.Notify()
 		l.log.Debug("became the leader", "group", e.Group, "term", e.Term)
 	case events.LogFailed:
 		l.log.Error("log failed", "err", e.Err)

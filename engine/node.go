@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"dyno/engine/admin"
 	"dyno/engine/events"
@@ -51,25 +52,27 @@ type Node struct {
 	guard      *access.Guard
 
 	// Open creates the following components during startup.
-	admin       *adminhttp.Server
-	log         *wal.Log
-	logDamage   error // why the WAL could not be opened
-	storage     *hosting.Storage
-	raft        *multiraft.Manager
-	variant     *variants.Produce // nil unless the node runs an experiment
-	endpoints   []kafka.Endpoint  // the ports for Kafka clients
-	reconciler  *reconcile.Reconciler
-	leading     *leadership.Config
-	leadership  *leadership.Loop
-	leaderLoop  *lifecycle.Loop // runs the periodic work of partition leaders; nil for a single node
-	clock       *clockWatch
-	retention   *reclaim.Retention
-	offloader   *reclaim.Offloader
-	offloadLoop *reclaim.Loop
-	backend     *backend.Backend
-	groups      *backend.Groups
-	front       *kafka.Server
-	pages       *adminhttp.Parts
+	admin        *adminhttp.Server
+	log          *wal.Log
+	logDamage    error // why the WAL could not be opened
+	storage      *hosting.Storage
+	raft         *multiraft.Manager
+	variant      *variants.Produce // nil unless the node runs an experiment
+	endpoints    []kafka.Endpoint  // the ports for Kafka clients
+	reconciler   *reconcile.Reconciler
+	leading      *leadership.Config
+	leadership   *leadership.Loop
+	leaderLoop   *lifecycle.Loop // runs the periodic work of partition leaders; nil for a single node
+	clock        *clockWatch
+	retention    *reclaim.Retention
+	offloader    *reclaim.Offloader
+	offloadLoop  *reclaim.Loop
+	backend      *backend.Backend
+	groups       *backend.Groups
+	cleaner      *reclaim.Cleaner
+	transactions atomic.Pointer[backend.Transactions] // the peer port reads it before it is set
+	front        *kafka.Server
+	pages        *adminhttp.Parts
 
 	closers  []func() error // cleanup functions, in the order in which the components were started
 	close    sync.Once

@@ -2,9 +2,12 @@ package engine
 
 import (
 	"context"
+	"encoding/json"
+	"sync/atomic"
 
 	"dyno/engine/admin"
 	"dyno/engine/internal/adminhttp"
+	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/membership"
@@ -16,13 +19,14 @@ import (
 
 // peerService implements admin.Node. It dispatches each RPC from another node to the component that handles the RPC.
 type peerService struct {
-	meta       *metastore.Store
-	replicas   *hosting.Manager
-	members    *membership.Manager
-	rebalancer *controller.Rebalancer
-	elector    *leadership.Elector
-	repairer   *repair.Repairer
-	pages      *adminhttp.Server
+	meta         *metastore.Store
+	replicas     *hosting.Manager
+	members      *membership.Manager
+	rebalancer   *controller.Rebalancer
+	elector      *leadership.Elector
+	repairer     *repair.Repairer
+	pages        *adminhttp.Server
+	transactions *atomic.Pointer[backend.Transactions]
 }
 
 func (s peerService) Report(context.Context) (admin.Report, error) { return s.pages.Report(), nil }
@@ -57,6 +61,14 @@ func (s peerService) Sizes(context.Context) (admin.Sizes, error) {
 
 func (s peerService) Outline(ctx context.Context, r admin.Outline) (admin.Outlined, error) {
 	return reconcile.ServeOutline(ctx, s.meta.Node, s.replicas, r)
+}
+
+// Transact implements admin.Transactor.
+func (s peerService) Transact(ctx context.Context, r json.RawMessage) (any, error) {
+	if t := s.transactions.Load(); t != nil {
+		return t.Transact(ctx, r)
+	}
+	return nil, s.meta.StartingError()
 }
 
 // Copy implements admin.Copier.

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"math"
 	"path"
 	"syscall"
 	"time"
@@ -56,6 +57,35 @@ func (n *Node) startRetention() {
 		}
 		n.retention.Round(ctx)
 	}).Close)
+}
+
+const (
+	// cleanInterval is how often the node looks for partitions that need compaction, unless retention runs more often.
+	cleanInterval = 3 * time.Second
+	// pieceBytes is the size of the log entries that hold compacted records. A consumer's read fetches a whole entry.
+	pieceBytes = 512 << 10
+)
+
+// startCleaner starts the two goroutines of log compaction.
+func (n *Node) startCleaner() {
+	meta, dir, segmentBytes, keyBytesMax := n.meta, n.dir, n.cfg.WAL.SegmentBytes, n.cfg.memory().keys
+	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
+		Replicas: n.replicas, Clock: n.raft, PieceBytes: int(min(pieceBytes, n.batchBytesMax()/4)), Logger: n.logger,
+		Limits: func() (int64, float64) {
+			v := meta.Configs()
+			return min(keyBytesMax, v.Broker("log.cleaner.dedupe.buffer.size").Int()),
+				v.Broker("log.cleaner.io.max.bytes.per.second").Float()
+		},
+		Room: func() int64 {
+			if free := dir.Free(); free >= 0 {
+				return free - segmentBytes
+			}
+			return math.MaxInt64
+		},
+	})
+	every := min(cleanInterval, n.cfg.Limits.RetentionEvery)
+	n.onClose(lifecycle.Every(every, n.cleaner.Clean).Close)
+	n.onClose(lifecycle.Every(every, n.cleaner.Sweep).Close)
 }
 
 // adoptTimeout bounds the time for adopting the log starts of one node.

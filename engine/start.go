@@ -210,7 +210,7 @@ func (n *Node) startPeers() error {
 	if n.peers == nil {
 		return nil
 	}
-	service := peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector, n.repairer, n.admin}
+	service := peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector, n.repairer, n.admin, &n.transactions}
 	if err := n.peers.Start(service); err != nil {
 		return err
 	}
@@ -360,6 +360,7 @@ func (n *Node) startLoops() error {
 	n.onClose(lifecycle.Every(clockInterval, n.clock.sample).Close)
 	n.startRetention()
 	n.startOffloader()
+	n.startCleaner()
 	return nil
 }
 
@@ -384,10 +385,14 @@ func (n *Node) serve() (err error) {
 	})
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)
+	transactions := backend.StartTransactions(n.groups, n.client(), n.wake.transactions, n.logger)
+	n.transactions.Store(transactions)
+	n.onClose(transactions.Close)
 	n.onClose(n.admin.Close) // registered a second time, to close before the components that it queries
 	raft, front := n.raft, n.cfg.memory().kafka
 	front.Guard, front.SessionLifetime = n.guard, n.cfg.Security.SessionLifetime
 	front.Endpoints, front.Backend, front.Groups, front.Log = n.endpoints, n.backend, n.groups, n.logger
+	front.Transactions = transactions
 	front.FrameBytesMax, front.ConnectionsMax = n.cfg.Limits.RequestBytesMax, n.connectionsMax()
 	// An explicit limit on requests may exceed the budget of a small machine. Such a request must still get its turn.
 	front.BrokerBytesMax = max(front.BrokerBytesMax, min(1<<30, int64(front.FrameBytesMax)*3/2))
@@ -401,6 +406,7 @@ func (n *Node) serve() (err error) {
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,
 		Leadership: n.leadership, Readiness: leadership.NewReadiness(n.leading, n.repairer.Stalled),
 		Offloader: n.offloader, OffloadLoop: n.offloadLoop, Retention: n.retention, Repairer: n.repairer,
+		Cleaner: n.cleaner, Transactions: transactions,
 		ClockJumps: &n.clock.jumps, Variant: n.variant, Experiment: !n.cfg.Experiment.Shipped(),
 	}
 	n.admin.Attach(n.pages)

@@ -48,6 +48,7 @@ func Register(s *grpc.Server, n Node) {
 			method("Lose", Node.Lose),
 			method("Outline", Node.Outline),
 			method("Copy", serveCopy),
+			method("Transact", serveTransact),
 			method("Sizes", func(n Node, ctx context.Context, _ struct{}) (Sizes, error) { return n.Sizes(ctx) }),
 		),
 	}, n)

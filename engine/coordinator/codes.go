@@ -29,6 +29,9 @@ const (
 	codeGroupFull            = 81
 	codeFencedInstance       = 82
 	codeInvalidRequest       = 42
+	codeInvalidEpoch         = 47
+	codeInvalidTransaction   = 48
+	codeUnstableOffset       = 88
 	codeSubscribed           = 86
 	codeFencedMemberEpoch    = 110
 	codeUnreleasedInstance   = 111
@@ -48,6 +51,10 @@ func CodeOf(err error) int16 {
 	case errors.Is(err, ErrLost), errors.Is(err, replica.ErrNotLeader), errors.Is(err, replica.ErrStopped),
 		errors.Is(err, replica.ErrDropped):
 		return codeNotCoordinator
+	case errors.Is(err, partition.ErrProducerFenced):
+		return codeInvalidEpoch
+	case errors.Is(err, partition.ErrTransactionState):
+		return codeInvalidTransaction
 	case errors.Is(err, partition.ErrBatchTooLarge):
 		return codeInvalidCommitSize
 	}

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -19,13 +20,22 @@ const (
 	compactTimeout = 30 * time.Second
 )
 
+// mayRewrite reports whether the shard compacts its own log. It does so below cluster level 8. A rewrite would cut off
+// the offsets of an open transaction, or put an older offset after them. mu must be held.
+func (s *Shard) mayRewrite() bool {
+	log, ok := s.cfg.Log.(CompactedLog)
+	return !s.transactional && (!ok || !log.Compacted())
+}
+
+var errRewriteEnded = errors.New("the node now compacts the log by key")
+
 // compact appends the current value of every key and deletes the older records, if most of the log is superseded.
 //
 // Each key is rewritten with its latest value, including a value whose append is still pending. Requests may therefore
 // run between two steps: any record that they change or create is appended after the truncation point.
 func (s *Shard) compact() error {
 	s.mu.Lock()
-	due := s.state == nil && s.written >= max(compactBytesMin, compactRatio*s.liveBytes)
+	due := s.state == nil && s.mayRewrite() && s.written >= max(compactBytesMin, compactRatio*s.liveBytes)
 	before := s.written
 	s.mu.Unlock()
 	if !due {
@@ -43,7 +53,9 @@ func (s *Shard) compact() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.written += before
+		if s.written += before; errors.Is(err, errRewriteEnded) {
+			return nil
+		}
 		return err
 	}
 	s.liveBytes = s.written
@@ -58,6 +70,10 @@ func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, lef
 	if s.state != nil { // A stopped shard has dropped its groups, so truncating the log would lose them.
 		defer s.mu.Unlock()
 		return 0, nil, s.state
+	}
+	if !s.mayRewrite() {
+		defer s.mu.Unlock()
+		return 0, nil, errRewriteEnded
 	}
 	r := &rewriter{s: s, w: newBatch(s.cfg.NowMS()), written: make(chan error, 1)}
 	if names == nil {

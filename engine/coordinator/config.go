@@ -90,6 +90,14 @@ type Log interface {
 	Cut(ctx context.Context, before ids.Offset) error
 }
 
+// CompactedLog is a Log that the node can compact by key.
+type CompactedLog interface {
+	// Compacted reports whether compaction is on. The shard then does not rewrite the log itself.
+	Compacted() bool
+	// Horizon returns the offset below which the log has been compacted.
+	Horizon() ids.Offset
+}
+
 // ErrLost means that another node coordinates the group, or soon will.
 var ErrLost = errors.New("this node does not coordinate the group")
 

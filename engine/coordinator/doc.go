@@ -22,8 +22,9 @@
 //
 //	OffsetCommit, SyncGroup of the leader -> record -> Log.Append -> committed -> state, response
 //
-// When the log is several times as large as its live records, the shard rewrites the live records and truncates the log
-// before them (compact.go).
+// From cluster level 8 on, the node compacts the log by key, and transactions can commit offsets (transactions.go).
+// Below that level, the shard rewrites the live records and truncates the log before them, when the log is several
+// times as large as those records (compact.go).
 //
 // Each shard owns three goroutines. One handles session and rebalance deadlines, one delivers the results of appends,
 // and one expires offsets and compacts the log. Close waits for them.

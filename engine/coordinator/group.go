@@ -30,7 +30,9 @@ func (p phase) String() string {
 type group struct {
 	name     string
 	offsets  map[topicPartition]*offsetState
-	retained bool // keep the group until it is deleted or expires, even if it has no log record (as Kafka does)
+	staged   map[topicPartition][]stagedOffset // the offsets of open transactions, in log order
+	staging  int                               // the pending appends of such offsets
+	retained bool                              // keep the group until it is deleted or expires, even if it has no log record (as Kafka does)
 
 	phase      phase
 	kind       string // protocol type, such as "consumer" or "connect"; empty if the group only has offsets
@@ -338,7 +340,7 @@ func (g *group) dropMembers() {
 // blank reports whether the group has no state and can be dropped from memory.
 func (g *group) blank() bool {
 	return g.vacant() && len(g.pending) == 0 && len(g.offsets) == 0 && g.stored == nil && g.savedEpoch == 0 &&
-		!g.retained
+		!g.retained && len(g.staged)+g.staging == 0
 }
 
 // vacant reports whether the group has no members. Clients that got a member id but have not joined do not count.

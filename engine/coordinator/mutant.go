@@ -7,11 +7,13 @@ import "maps"
 type mutant uint32
 
 const (
-	mutEarlyCommit mutant = 1 << iota // an offset commit is acknowledged before it is in the log
-	mutUnread                         // a new coordinator does not load the log
-	mutZombies                        // offset commits from members of an old generation are accepted
-	mutEarlyGrant                     // a member gets a partition before its previous owner has released it
-	mutLeftOut                        // the last partition is not assigned to any member
+	mutEarlyCommit    mutant = 1 << iota // an offset commit is acknowledged before it is in the log
+	mutUnread                            // a new coordinator does not load the log
+	mutZombies                           // offset commits from members of an old generation are accepted
+	mutEarlyGrant                        // a member gets a partition before its previous owner has released it
+	mutLeftOut                           // the last partition is not assigned to any member
+	mutAbortedOffsets                    // the offsets of an aborted transaction are committed
+	mutUnstable                          // an offset fetch does not wait for open transactions
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

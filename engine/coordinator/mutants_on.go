@@ -11,7 +11,7 @@ var forcedMutant atomic.Uint32
 
 var mutantNames = map[string]mutant{
 	"early-commit": mutEarlyCommit, "unread": mutUnread, "zombies": mutZombies, "early-grant": mutEarlyGrant,
-	"left-out": mutLeftOut,
+	"left-out": mutLeftOut, "aborted-offsets": mutAbortedOffsets, "unstable-offsets": mutUnstable,
 }
 
 func forced() mutant { return mutant(forcedMutant.Load()) }

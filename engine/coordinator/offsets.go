@@ -34,9 +34,14 @@ const commitBytesMax = 8 << 20
 
 // Commit answers an OffsetCommit request once a quorum has stored the offsets.
 func (s *Shard) Commit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
+	return s.answerCommit(ctx, req, newBatch(s.cfg.NowMS()))
+}
+
+// answerCommit writes the offsets of a request into an empty batch, and appends that batch.
+func (s *Shard) answerCommit(ctx context.Context, req *kmsg.OffsetCommitRequest, w *batch) *kmsg.OffsetCommitResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	done := make(chan int16, 1)
-	list, code := s.commit(req, resp, done)
+	list, code := s.commit(req, resp, w, done)
 	refused := code != codeNone // A group-level error takes precedence over a partition's metadata error.
 	if code == codeNone && len(list) > 0 && !forced().has(mutEarlyCommit) {
 		code = s.await(ctx, done)
@@ -68,9 +73,8 @@ func (s *Shard) await(ctx context.Context, done <-chan int16) int16 {
 }
 
 // commit submits a request's offsets to the log and returns those offsets. It sets per-partition errors in resp.
-func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
+func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, w *batch,
 	done chan int16) (map[topicPartition]*offset, int16) {
-	w := newBatch(s.cfg.NowMS())
 	list := s.validOffsets(req, resp, w.nowMS)
 	bytes := 0
 	for at, o := range list {
@@ -84,7 +88,11 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g, code := s.committer(req)
+	committer := s.committer
+	if w.verifiedMS != 0 {
+		committer = s.transactionCommitter
+	}
+	g, code := committer(req)
 	if code != codeNone {
 		return nil, code
 	}
@@ -96,8 +104,19 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 		return nil, codeNone
 	}
 	defer s.schedule(g)
+	if w.verifiedMS != 0 {
+		return list, CodeOf(s.appendStaged(g, w, list, done))
+	}
+	return list, CodeOf(s.appendOffsets(g, w, list, done))
+}
+
+// appendOffsets submits offsets that belong to no transaction. mu must be held.
+func (s *Shard) appendOffsets(g *group, w *batch, list map[topicPartition]*offset, done chan<- int16) error {
 	err := s.append(w, func(_ ids.Offset, err error) {
 		for at, o := range list {
+			if err == nil {
+				delete(g.staged, at)
+			}
 			k := g.offsets[at]
 			if k == nil {
 				continue // the offset was deleted concurrently
@@ -119,7 +138,7 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 		done <- CodeOf(err)
 	})
 	if err != nil {
-		return nil, CodeOf(err)
+		return err
 	}
 	for at, o := range list {
 		if g.offsets[at] == nil {
@@ -127,7 +146,7 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 		}
 		g.offsets[at].pending = o
 	}
-	return list, codeNone
+	return nil
 }
 
 // namesPartition reports whether the request listed at least one partition that exists.
@@ -222,6 +241,11 @@ func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 // Offsets returns one group's part of an OffsetFetch response. It covers the requested topics, or all offsets of the
 // group if the topic list is nil.
 func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+	return s.offsets(ctx, req, false)
+}
+
+func (s *Shard) offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup,
+	stable bool) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = req.Group
 	if err := s.State(); err != nil {
@@ -268,19 +292,27 @@ func (s *Shard) Offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) 
 		topics = s.committed(g, current)
 	}
 	for _, t := range topics {
-		rt := kmsg.NewOffsetFetchResponseGroupTopic()
-		rt.Topic = t.Topic
-		for _, p := range t.Partitions {
-			rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-			rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = p, -1, -1, new(string)
-			if o := s.offsetAt(g, topicPartition{t.Topic, p}, current); o != nil {
-				rp.Offset, rp.LeaderEpoch, rp.Metadata = o.at, o.epoch, &o.metadata
-			}
-			rt.Partitions = append(rt.Partitions, rp)
-		}
-		resp.Topics = append(resp.Topics, rt)
+		resp.Topics = append(resp.Topics, s.topicOffsets(g, &t, current, stable))
 	}
 	return resp
+}
+
+// topicOffsets returns one topic's part of an OffsetFetch response. g may be nil.
+func (s *Shard) topicOffsets(g *group, t *kmsg.OffsetFetchRequestGroupTopic,
+	current, stable bool) kmsg.OffsetFetchResponseGroupTopic {
+	rt := kmsg.NewOffsetFetchResponseGroupTopic()
+	rt.Topic = t.Topic
+	for _, p := range t.Partitions {
+		rp, at := kmsg.NewOffsetFetchResponseGroupTopicPartition(), topicPartition{t.Topic, p}
+		rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = p, -1, -1, new(string)
+		if stable && g != nil && len(g.staged[at]) > 0 {
+			rp.ErrorCode = codeUnstableOffset
+		} else if o := s.offsetAt(g, at, current); o != nil {
+			rp.Offset, rp.LeaderEpoch, rp.Metadata = o.at, o.epoch, &o.metadata
+		}
+		rt.Partitions = append(rt.Partitions, rp)
+	}
+	return rt
 }
 
 // hasPendingOffsets reports whether an append of one of the group's offsets is pending. g may be nil.
@@ -292,7 +324,7 @@ func (g *group) hasPendingOffsets() bool {
 			}
 		}
 	}
-	return false
+	return g != nil && g.staging > 0
 }
 
 // offsetAt returns a committed offset, or nil if there is none or its topic was deleted. The boolean argument says
@@ -389,7 +421,7 @@ func (s *Shard) expire() {
 		reads, all := g.subscribed()
 		var old []topicPartition
 		for p, k := range g.offsets {
-			if k.committed == nil || k.pending != nil {
+			if k.committed == nil || k.pending != nil || len(g.staged[p])+g.staging > 0 {
 				continue
 			}
 			since := k.committed.committedMS
@@ -433,6 +465,9 @@ func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- 
 	}
 	err := s.append(w, func(_ ids.Offset, err error) {
 		for _, p := range list {
+			if err == nil {
+				delete(g.staged, p)
+			}
 			if k := g.offsets[p]; k != nil && k.pending == none {
 				k.pending = nil
 				if err == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/engine/partition"
 )
 
 // The records use the format of Kafka's __consumer_offsets topic, so that existing tools can read them. A key begins
@@ -36,6 +37,11 @@ type batch struct {
 	b     []byte
 	n     int32
 	nowMS int64
+
+	// These fields are set for a batch of a transaction.
+	producer   ids.ProducerID
+	epoch      int16
+	verifiedMS int64
 }
 
 const (
@@ -50,6 +56,8 @@ const (
 	posMaxTime     = 35
 	posProducer    = 43
 	posRecords     = 57
+
+	attrTransactional = 1 << 4
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -88,62 +96,32 @@ func (w *batch) bytes() []byte {
 	for i := posProducer; i < posRecords; i++ {
 		b[i] = 0xff // sets the producer id, epoch and sequence number to -1
 	}
+	if w.verifiedMS != 0 {
+		b[posAttributes+1] = attrTransactional
+		be.PutUint64(b[posProducer:], uint64(w.producer))
+		be.PutUint16(b[posProducer+8:], uint16(w.epoch))
+	}
 	be.PutUint32(b[posRecords:], uint32(w.n))
 	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
 	return b
 }
 
-// eachRecord calls the given function for each record of batch b. The key and value alias b.
-func eachRecord(b []byte, use func(key, value []byte) error) error {
+// eachRecord calls the given function for each record of batch b, until the function fails. The key and value alias b.
+func eachRecord(b []byte, use func(key, value []byte) error) (err error) {
 	if len(b) < batchHeadBytes || b[posAttributes+1]&7 != 0 {
 		return fmt.Errorf("%w: batch of %d bytes is truncated or compressed", errRecord, len(b))
 	}
-	d := decoder{b: b[batchHeadBytes:]}
-	for n := binary.BigEndian.Uint32(b[posRecords:]); n > 0; n-- {
-		r := decoder{b: d.span(d.varint())}
-		r.span(1)
-		r.varint()
-		r.varint()
-		key, value := r.span(r.varint()), r.span(r.varint())
-		if d.bad || r.bad || len(key) < 2 {
-			return errRecord
+	invalid := partition.EachRecord(b, func(r *partition.Record) {
+		if err == nil && len(r.Key) < 2 {
+			err = errRecord
+		} else if err == nil {
+			err = use(r.Key, r.Value)
 		}
-		if err := use(key, value); err != nil {
-			return err
-		}
+	})
+	if invalid != nil {
+		return fmt.Errorf("%w: %w", errRecord, invalid)
 	}
-	return nil
-}
-
-// decoder reads varints and length-prefixed bytes. After the first error it is marked as failed and returns only zero
-// values.
-type decoder struct {
-	b   []byte
-	bad bool
-}
-
-func (d *decoder) varint() int64 {
-	v, w := binary.Varint(d.b)
-	if w <= 0 {
-		d.bad, d.b = true, nil
-		return 0
-	}
-	d.b = d.b[w:]
-	return v
-}
-
-// span consumes and returns the next n bytes. A negative length encodes null, for which span returns nil.
-func (d *decoder) span(n int64) []byte {
-	switch {
-	case n < 0:
-		return nil
-	case n > int64(len(d.b)):
-		d.bad, d.b = true, nil
-		return nil
-	}
-	s := d.b[:n:n]
-	d.b = d.b[n:]
-	return s
+	return err
 }
 
 // topicPartition identifies a partition by topic name.
@@ -199,7 +177,34 @@ func groupKey(group string) []byte {
 	return (&kmsg.GroupMetadataKey{Version: kindGroup, Group: group}).AppendTo(nil)
 }
 
-// load applies one record from the log to the shard's groups and offsets.
+// loadBatch applies one batch from the log to the shard's groups and offsets.
+func (s *Shard) loadBatch(b []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.written += int64(len(b))
+	in := partition.Header(b)
+	if !in.Transactional() {
+		return eachRecord(b, s.load)
+	}
+	s.transactional = true
+	if m, ok := partition.ParseMarker(b); ok {
+		s.applyMarker(m)
+		return nil
+	}
+	return eachRecord(b, func(key, value []byte) error {
+		var k kmsg.OffsetCommitKey
+		if err := k.ReadFrom(key); err != nil {
+			return fmt.Errorf("%w: decode offset key: %w", errRecord, err)
+		}
+		o, err := readOffset(value)
+		if err == nil {
+			s.stage(s.group(k.Group), topicPartition{k.Topic, k.Partition}, stagedOffset{in.ProducerID, o})
+		}
+		return err
+	})
+}
+
+// load applies one record that belongs to no open transaction.
 func (s *Shard) load(key, value []byte) error {
 	switch kind := binary.BigEndian.Uint16(key); kind {
 	case kindOffsetOld, kindOffset:
@@ -208,7 +213,7 @@ func (s *Shard) load(key, value []byte) error {
 			return fmt.Errorf("%w: decode offset key: %w", errRecord, err)
 		}
 		g, p := s.group(k.Group), topicPartition{k.Topic, k.Partition}
-		if value == nil {
+		if delete(g.staged, p); value == nil {
 			g.forget(p)
 			return nil
 		}

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -23,14 +24,17 @@ type Shard struct {
 
 	topicsKnown atomic.Bool // this node's metadata covers every topic for which the shard has offsets
 
-	mu        sync.Mutex
-	state     error // ErrLoading while loading, nil while serving, and ErrLost once stopped
-	groups    map[string]*group
-	foreign   map[string][]byte // records that only a newer dyno understands, by key; compaction keeps them
-	due       deadlineHeap
-	written   int64 // size of the log in bytes
-	liveBytes int64 // bytes written by the last compaction
-	counts    Counts
+	mu       sync.Mutex
+	state    error // ErrLoading while loading, nil while serving, and ErrLost once stopped
+	groups   map[string]*group
+	foreign  map[string][]byte           // records that only a newer dyno understands, by key; compaction keeps them
+	stagedIn map[ids.ProducerID][]string // the groups in which each producer has staged offsets
+	// transactional is set once the log may hold a transaction. The shard then never rewrites its log.
+	transactional bool
+	due           deadlineHeap
+	written       int64 // size of the log in bytes
+	liveBytes     int64 // bytes written by the last compaction
+	counts        Counts
 	// sent counts the batches that the log has accepted, and completed counts the batches whose results were delivered.
 	// Whenever the completed count changes, the progress channel is closed and replaced.
 	sent, completed uint64
@@ -47,7 +51,8 @@ type Counts struct {
 // Open starts loading the log and returns immediately. Requests fail with ErrLoading until the log is loaded.
 func Open(cfg Config) *Shard {
 	s := &Shard{cfg: cfg, wake: make(chan struct{}, 1), progress: make(chan struct{}),
-		state: ErrLoading, groups: map[string]*group{}, foreign: map[string][]byte{}}
+		state: ErrLoading, groups: map[string]*group{}, foreign: map[string][]byte{},
+		stagedIn: map[ids.ProducerID][]string{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.results.wake = make(chan struct{}, 1)
 	s.work.Go(s.run)
@@ -145,26 +150,43 @@ func (s *Shard) read() error {
 			return err
 		}
 	}
-	at, end, err := s.cfg.Log.Bounds(s.ctx)
-	if err != nil {
-		return err
-	}
 	s.mu.Lock()
 	s.groups, s.foreign, s.written = map[string]*group{}, map[string][]byte{}, 0
+	clear(s.stagedIn)
 	s.mu.Unlock()
-	for at < end && !forced().has(mutUnread) {
-		batches, err := s.cfg.Log.Read(at)
-		if err != nil {
-			return err
-		}
-		if len(batches) == 0 {
-			return fmt.Errorf("cannot load groups: no batch at offset %d, although the log ends at %d", at, end)
-		}
-		if at, err = s.loadAll(batches, at); err != nil {
-			return err
-		}
+	load := s.loadBatch
+	if forced().has(mutUnread) {
+		load = func([]byte) error { return nil }
+	}
+	if err := Replay(s.ctx, s.cfg.Log, load); err != nil {
+		return err
 	}
 	return s.begin()
+}
+
+// Replay confirms that this node leads a log, and calls the callback for each committed batch.
+//
+// If log compaction passes the position meanwhile, Replay fails. Compaction may have removed a tombstone or a marker
+// that belongs to a record that the callback has already seen.
+func Replay(ctx context.Context, log Log, each func(batch []byte) error) error {
+	at, end, err := log.Bounds(ctx)
+	horizon := func() ids.Offset { return 0 }
+	if compacted, ok := log.(CompactedLog); ok {
+		horizon = compacted.Horizon
+	}
+	for before := horizon(); err == nil && at < end; {
+		var batches [][]byte
+		if batches, err = log.Read(at); err == nil && len(batches) == 0 {
+			err = fmt.Errorf("no batch at offset %d, although the log ends at %d", at, end)
+		} else if now := horizon(); err == nil && now != before && now > at {
+			err = errors.New("the log was compacted while it was being loaded")
+		}
+		for i := 0; i < len(batches) && err == nil; i++ {
+			err = each(batches[i])
+			_, at = partition.BatchRange(batches[i])
+		}
+	}
+	return err
 }
 
 // barrier appends a no-op record and waits for its commit, which implies that all earlier appends have completed.
@@ -180,19 +202,6 @@ func (s *Shard) barrier() error {
 	case <-s.ctx.Done():
 		return s.ctx.Err()
 	}
-}
-
-func (s *Shard) loadAll(batches [][]byte, at ids.Offset) (ids.Offset, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, b := range batches {
-		if err := eachRecord(b, s.load); err != nil {
-			return at, err
-		}
-		s.written += int64(len(b))
-		_, at = partition.BatchRange(b)
-	}
-	return at, nil
 }
 
 // begin marks the shard as loaded and starts the session timeouts of all group members.
@@ -234,12 +243,23 @@ func (s *Shard) group(name string) *group {
 // append submits a batch to the log. mu must be held. The done callback is later called with mu held, unless append
 // returns an error or the shard stops first. The shard stops if the log reports that this node is not the leader.
 func (s *Shard) append(w *batch, done func(base ids.Offset, err error)) error {
+	return s.submit(w.bytes(), w.verifiedMS, done)
+}
+
+// submit is like append, for an encoded batch.
+func (s *Shard) submit(b []byte, verifiedMS int64, done func(base ids.Offset, err error)) (err error) {
 	if s.state != nil {
 		return s.state
 	}
-	b := w.bytes()
 	s.written += int64(len(b))
-	err := s.cfg.Log.Append(b, func(base ids.Offset, err error) { s.results.add(appendResult{base, err, done}) })
+	report := func(base ids.Offset, err error) { s.results.add(appendResult{base, err, done}) }
+	if b[posAttributes+1]&attrTransactional == 0 {
+		err = s.cfg.Log.Append(b, report)
+	} else if log, ok := s.cfg.Log.(TransactionalLog); ok {
+		err = log.AppendVerified(b, verifiedMS, report)
+	} else {
+		err = errNoTransactions
+	}
 	s.check(err)
 	if err == nil {
 		s.sent++

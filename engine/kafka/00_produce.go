@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/access"
 )
 
 // Produce (0): versions 3-13, advertised from 0 (see versions.go).
@@ -37,6 +39,8 @@ import (
 //     the leader and its address (KIP-951).
 //   - A topic that is being restored accepts only batches from dyno restore (see partition.ParseRestored). Other
 //     batches get KAFKA_STORAGE_ERROR, which clients retry.
+//   - The first batch of a transaction in a partition is verified with the coordinator (KIP-890); see
+//     verifyTransaction. A transactional batch needs the request's transactional id and the right to write to it.
 //   - Once a batch from an idempotent producer is rejected for any reason, the producer's later batches are rejected
 //     too, until the producer resends the first rejected batch (Partition.Refused).
 //
@@ -44,7 +48,7 @@ import (
 //   - acks=1 is acknowledged when the batch is durable on the leader, not when it is in the page cache.
 //   - A frame that cannot be decoded closes the connection before any of its batches is appended.
 //   - If a request lists a partition twice, both batches are appended.
-//   - Transactional batches are INVALID_TXN_STATE, because transactions are not supported yet.
+//   - A transactional batch is always answered as with acks=all.
 //   - Produce is executed as soon as it is read, while other requests run when they reach the head of the connection's
 //     queue. A Produce pipelined behind a CreateTopics may therefore run before the topic exists.
 //
@@ -70,6 +74,7 @@ type produce struct {
 	header
 	c          *conn
 	acks       int16
+	txn        bool // the request names a transactional id that the client may use
 	throttleMS int32
 	deadline   time.Duration // when the request times out, measured from the server's start
 	bytes      int64         // bytes reserved in the broker's memory budget
@@ -129,8 +134,8 @@ type produceBody struct {
 	acks     int16
 	timeout  int32
 	parts    int
-	txn      bool
-	trailing int // number of bytes after the last field
+	txn      []byte // the transactional id, or nil
+	trailing int    // number of bytes after the last field
 }
 
 // walkProduce decodes the body of a Produce request. If the parts slice is nil, it only validates the body and counts
@@ -138,7 +143,7 @@ type produceBody struct {
 func walkProduce(h header, body []byte, parts []producePart) (out produceBody, ok bool) {
 	d := dec{b: body}
 	flex := h.flexible
-	out.txn = d.nullable(flex) != nil
+	out.txn = d.nullable(flex)
 	out.acks, out.timeout = d.i16(), d.i32()
 	topics := d.count(flex, 3) // the shortest topic has an empty name and no partitions
 	for ; topics > 0 && !d.bad; topics-- {
@@ -197,6 +202,12 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	injectRequest()
 	p.pending.Store(1)
 	grant := c.grant(keyProduce)
+	if in.txn != nil {
+		id := string(in.txn)
+		if p.txn = grant.allows(access.TransactionalID, id); p.txn && c.srv.noTransactions() == nil {
+			p.verifyTransaction(id, new(grant))
+		}
+	}
 	var denied error
 	for i := range p.parts {
 		d := &p.parts[i]
@@ -240,6 +251,9 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 	if err != nil {
 		return codeOfTopic(err, p.version >= 13), err
 	}
+	if d.part != nil && d.part != part { // the replica was replaced after the batch was verified
+		d.VerifiedMS = 0
+	}
 	d.part = part
 	set := part.Settings()
 	if len(d.Data) > set.MaxMessageBytes {
@@ -254,6 +268,11 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 	if d.Batch, err = partition.ParseBatch(d.Data); err != nil {
 		return codeOf(err), err
 	}
+	if d.Batch.Transactional() {
+		if err := p.checkTransactional(d); err != nil {
+			return codeOf(err), err
+		}
+	}
 	injectBatch(d.Batch.Records)
 	if p.c.srv.cfg.Backend.DiskFull() {
 		return codeOf(replica.ErrDiskFull), replica.ErrDiskFull
@@ -262,6 +281,18 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 		return c, err
 	}
 	return p.appendTo(part, d)
+}
+
+// checkTransactional returns the reason why a transactional batch is refused, or nil.
+func (p *produce) checkTransactional(d *producePart) error {
+	if err := p.c.srv.noTransactions(); err != nil {
+		return fmt.Errorf("%w: %w", partition.ErrTransactionState, err)
+	}
+	if !p.txn {
+		d.part = nil // The partition is not told, or this client could block the producer id of another client.
+		return errTransactionDenied
+	}
+	return d.Err
 }
 
 // restore appends a batch to a topic that is being restored from a backup. The batch stays exactly as the original
@@ -279,7 +310,7 @@ func (p *produce) restore(part Partition, d *producePart) (c code, err error) {
 // appendTo submits a validated batch to its partition.
 func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 	d.Wait = replica.WaitDurable
-	if p.acks == -1 {
+	if p.acks == -1 || d.Batch.Transactional() {
 		d.Wait = replica.WaitCommit
 	}
 	d.Reply = d
@@ -321,8 +352,6 @@ func checkVersion(b []byte, version int16) code {
 		return codeNone
 	case int(int32(binary.BigEndian.Uint32(b[posLength:]))) > len(b)-posLength-4:
 		return codeInvalidRecord // Kafka treats a truncated batch as a missing batch.
-	case b[posAttributes+1]&attrTxn != 0:
-		return codeInvalidTxnState
 	case b[posAttributes+1]&attrCodecMask == codecZstd && version < zstdMinVersion:
 		return codeUnsupportedCodec
 	}

@@ -326,7 +326,8 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 		}
 	}
 	p.code = codeOfRead(err)
-	p.delayError = p.code == codeKafkaStorage // Without a delay, the Java client would retry in a busy loop.
+	// Without a delay, the Java client would retry these errors in a busy loop.
+	p.delayError = p.code == codeKafkaStorage || p.code == codeOffsetNotAvailable
 }
 
 // dropBatches discards the batches that were read for the response.
@@ -451,7 +452,12 @@ func (p *fetchPart) encode(f *fetch, v int16, flex bool, o *out, b Backend, lead
 		o.i64(int64(r.LogStart))
 	}
 	if f.committed && p.code == codeNone {
-		o.count(flex, 0) // aborted transactions: none
+		o.count(flex, len(r.Aborted))
+		for _, a := range r.Aborted {
+			o.i64(int64(a.Producer))
+			o.i64(int64(a.First))
+			o.tags(flex)
+		}
 	} else {
 		o.count(flex, -1)
 	}

@@ -148,10 +148,15 @@ func (c *conn) offsetAt(ctx context.Context, part Partition, ts int64, committed
 		return partition.TimedOffset{}, err
 	}
 	defer release(c.srv.searchDecoders)
-	if ts == timeMax {
-		return part.MaxTime()
+	find := part.MaxTime
+	if ts != timeMax {
+		find = func() (partition.TimedOffset, error) { return part.ByTime(ts) }
 	}
-	return part.ByTime(ts)
+	t, err := find()
+	if committed && t.Offset >= part.Offsets().LastStable {
+		t = partition.TimedOffset{Offset: -1, TimestampMS: -1, Epoch: -1}
+	}
+	return t, err
 }
 
 // epochAt returns the leader epoch of the record at the given start offset, or -1 if the epoch is unknown. It searches

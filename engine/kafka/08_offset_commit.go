@@ -1,6 +1,12 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/coordinator"
+)
 
 // OffsetCommit (8): versions 2-9.
 //
@@ -14,6 +20,14 @@ var shapeOffsetCommit = []field{
 
 func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.OffsetCommitRequest)
+	return c.commitOffsets(req, func(ctx context.Context, s *coordinator.Shard) *kmsg.OffsetCommitResponse {
+		return s.Commit(ctx, req)
+	})
+}
+
+// commitOffsets removes the forbidden topics from a request, and calls the callback to commit the other topics.
+func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest,
+	commit func(context.Context, *coordinator.Shard) *kmsg.OffsetCommitResponse) *kmsg.OffsetCommitResponse {
 	s, e := c.shard(req.Group)
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	var denied []kmsg.OffsetCommitRequestTopic
@@ -26,7 +40,7 @@ func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
 	} else if len(req.Topics) > 0 || len(denied) == 0 {
 		ctx, cancel := c.deadline(-1)
 		defer cancel()
-		resp = s.Commit(ctx, req)
+		resp = commit(ctx, s)
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				c.countError(p.ErrorCode)
@@ -42,6 +56,10 @@ func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
 // refuseCommit adds topics to a response, with the same error code for all of their partitions.
 func (c *conn) refuseCommit(resp *kmsg.OffsetCommitResponse, topics []kmsg.OffsetCommitRequestTopic, e int16) {
 	c.countError(e)
+	resp.Topics = append(resp.Topics, refusedTopics(topics, e)...)
+}
+
+func refusedTopics(topics []kmsg.OffsetCommitRequestTopic, e int16) (list []kmsg.OffsetCommitResponseTopic) {
 	for _, t := range topics {
 		rt := kmsg.NewOffsetCommitResponseTopic()
 		rt.Topic = t.Topic
@@ -49,6 +67,7 @@ func (c *conn) refuseCommit(resp *kmsg.OffsetCommitResponse, topics []kmsg.Offse
 			rt.Partitions = append(rt.Partitions,
 				kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: e})
 		}
-		resp.Topics = append(resp.Topics, rt)
+		list = append(list, rt)
 	}
+	return list
 }

@@ -12,7 +12,8 @@ import (
 //
 // Behaviour follows GroupCoordinatorService.fetchOffsets of Kafka 4.0. The offset is -1 if none was committed or the
 // topic does not exist. A null topic list (from version 2) requests all offsets of the group. From version 8 a request
-// may list several groups.
+// may list several groups. With RequireStable, a partition whose offset is part of an open transaction gets
+// UNSTABLE_OFFSET_COMMIT (KIP-447).
 //
 // Differs from Kafka: the coordinator confirms its leadership before it responds, so an OffsetFetch never returns an
 // older committed offset than an earlier OffsetFetch did.
@@ -30,7 +31,7 @@ func handleOffsetFetch(c *conn, r kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
 		for i := range req.Groups {
-			resp.Groups = append(resp.Groups, c.offsets(&req.Groups[i]))
+			resp.Groups = append(resp.Groups, c.offsets(&req.Groups[i], req.RequireStable))
 		}
 		return resp
 	}
@@ -42,7 +43,7 @@ func handleOffsetFetch(c *conn, r kmsg.Request) kmsg.Response {
 	for _, t := range req.Topics {
 		one.Topics = append(one.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	g := c.offsets(&one)
+	g := c.offsets(&one, req.RequireStable)
 	resp.ErrorCode = g.ErrorCode
 	if g.ErrorCode != 0 {
 		g.Topics = failedPartitions(one.Topics, g.ErrorCode)
@@ -77,7 +78,7 @@ func failedPartitions(asked []kmsg.OffsetFetchRequestGroupTopic,
 	return out
 }
 
-func (c *conn) offsets(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (c *conn) offsets(req *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	s, e := c.shard(req.Group)
 	resp.Group, resp.ErrorCode = req.Group, e
@@ -88,7 +89,11 @@ func (c *conn) offsets(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchRespon
 		var denied []kmsg.OffsetFetchRequestGroupTopic
 		allowed.Topics, denied = splitTopics(&c.wr.grant, slices.Clone(req.Topics),
 			func(t *kmsg.OffsetFetchRequestGroupTopic) string { return t.Topic })
-		resp = s.Offsets(ctx, &allowed)
+		if stable {
+			resp = s.StableOffsets(ctx, &allowed)
+		} else {
+			resp = s.Offsets(ctx, &allowed)
+		}
 		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 			return !c.wr.grant.shows(access.Topic, t.Topic)
 		})

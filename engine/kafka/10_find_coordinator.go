@@ -12,12 +12,13 @@ import (
 // FindCoordinator (10): versions 0-6.
 //
 // Behaviour follows KafkaApis.handleFindCoordinatorRequest of Kafka 4.0. The coordinator is the leader of the partition
-// that stores the group. If that partition has no leader, the error is COORDINATOR_NOT_AVAILABLE. From version 4 a
-// request may list several groups. librdkafka enables lz4 only if the broker supports version 0.
+// that stores the group or the transactional id. If that partition has no leader, the error is
+// COORDINATOR_NOT_AVAILABLE. From version 4 a request may list several groups. librdkafka enables lz4 only if the
+// broker supports version 0.
 //
 // Differs from Kafka: a request for a single group waits up to a second while its coordinator is elected (see
-// coordinatorWait). Transactions and share groups are not supported yet. A request for their coordinator gets
-// INVALID_REQUEST, which clients do not retry.
+// coordinatorWait). A request for the coordinator of a share group gets INVALID_REQUEST, which clients do not retry.
+// So does a request for the coordinator of a transaction, as long as the cluster's level is too low.
 var shapeFindCoordinator = []field{is(kindString).until(4), is(kindI8).from(1), list(kindString).from(4)}
 
 // coordinatorWait is how long a request for a single group waits for a coordinator to be elected. The client gets its
@@ -63,18 +64,26 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string,
 	case kind == coordinatorOfGroup && !c.wr.grant.allows(access.Group, key):
 		return refuse(codeGroupDenied, errGroupDenied.Error())
 	case kind == coordinatorOfTransaction && !c.wr.grant.allows(access.TransactionalID, key):
-		return refuse(codeTransactionDenied, "no ACL allows this operation on the transactional id")
-	case kind != coordinatorOfGroup:
-		return refuse(codeInvalidRequest, "this broker supports consumer groups, but not transactions or share groups")
-	case c.srv.cfg.Groups == nil:
+		return refuse(codeTransactionDenied, errTransactionDenied.Error())
+	case kind == coordinatorOfTransaction && c.srv.noTransactions() != nil:
+		return refuse(codeInvalidRequest, c.srv.noTransactions().Error())
+	case kind != coordinatorOfGroup && kind != coordinatorOfTransaction:
+		return refuse(codeInvalidRequest, "this broker supports consumer groups and transactions, but not share groups")
+	case kind == coordinatorOfGroup && c.srv.cfg.Groups == nil:
 		return refuse(codeCoordinatorNotAvailable, "this broker has no group coordinator")
 	}
-	b, err := c.srv.cfg.Groups.Coordinator(ctx, key, maxWait)
+	var b Broker
+	var err error
+	if kind == coordinatorOfGroup {
+		b, err = c.srv.cfg.Groups.Coordinator(ctx, key, maxWait)
+	} else {
+		b, err = c.srv.cfg.Transactions.Coordinator(ctx, key, maxWait)
+	}
 	if err != nil {
 		return refuse(codeCoordinatorNotAvailable, err.Error())
 	}
 	if !c.readdress(&b) {
-		return refuse(codeCoordinatorNotAvailable, "the group's coordinator has no listener "+c.endpoint.Name)
+		return refuse(codeCoordinatorNotAvailable, "the coordinator has no listener "+c.endpoint.Name)
 	}
 	one.NodeID, one.Host, one.Port = int32(b.ID), b.Host, b.Port
 	return one

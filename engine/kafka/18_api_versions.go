@@ -12,7 +12,7 @@ import (
 // client's software name and version must be non-empty and consist of [a-zA-Z0-9.-], or the error is INVALID_REQUEST.
 // The response uses the non-flexible header in every version.
 //
-// Differs from Kafka: no features are listed, because there are none to negotiate.
+// The only feature is transaction.version. Clients that know KIP-890 use it to choose the protocol of transactions.
 var shapeApiVersions = []field{is(kindString).from(3), is(kindString).from(3)}
 
 func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
@@ -38,6 +38,16 @@ func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 			k.MinVersion = 0
 		}
 		resp.ApiKeys = append(resp.ApiKeys, k)
+	}
+	if c.srv.noTransactions() == nil {
+		const name, version = "transaction.version", 2
+		resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MaxVersion: version}}
+		if req.Version < 4 { // Older clients reject a minimum of 0 (KAFKA-17011).
+			resp.SupportedFeatures[0].MinVersion = 1
+		}
+		resp.FinalizedFeaturesEpoch, resp.FinalizedFeatures = 1, []kmsg.ApiVersionsResponseFinalizedFeature{
+			{Name: name, MinVersionLevel: version, MaxVersionLevel: version},
+		}
 	}
 	return resp
 }

@@ -1,9 +1,12 @@
 package kafka
 
 import (
+	"math"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/access"
+	"dyno/internal/txn"
 )
 
 // InitProducerId (22): versions 0-5.
@@ -12,8 +15,11 @@ import (
 // A request without a transactional id always gets a new producer id with epoch 0, even if it carries its current id. A
 // producer id without an epoch, an epoch without a producer id, and an empty transactional id are INVALID_REQUEST.
 //
-// Differs from Kafka: transactions are not supported yet, so a transactional id is UNSUPPORTED_VERSION, which clients
-// do not retry. A transactional client normally fails earlier, at FindCoordinator.
+// With a transactional id, the request goes to that id's coordinator; see txn.Shard.Init.
+//
+// Differs from Kafka: the request waits up to 2 s for the abort of an open transaction, before it fails with
+// CONCURRENT_TRANSACTIONS. A producer whose transaction has timed out may get a new epoch, unless another producer has
+// taken over the id.
 var shapeInitProducerID = []field{
 	is(kindNullString), is(kindI32), is(kindI64).from(3), is(kindI16).from(3),
 }
@@ -34,7 +40,7 @@ func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {
 		resp.ErrorCode = c.fail(codeInvalidRequest)
 		return resp
 	case req.TransactionalID != nil:
-		resp.ErrorCode = c.fail(codeUnsupportedVersion)
+		c.initTransactional(req, resp)
 		return resp
 	}
 	ctx, cancel := c.deadline(-1)
@@ -45,6 +51,29 @@ func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {
 		resp.ProducerID, resp.ProducerEpoch = int64(id), 0
 	}
 	return resp
+}
+
+// transactionalIDBytesMax is the longest string that all versions of the protocol can carry.
+const transactionalIDBytesMax = math.MaxInt16
+
+func (c *conn) initTransactional(req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
+	s, e := c.transactionShard(*req.TransactionalID)
+	if len(*req.TransactionalID) > transactionalIDBytesMax {
+		e = txn.Code(codeInvalidRequest)
+	}
+	if e == txn.OK {
+		var current *txn.Producer
+		if req.Version >= 3 && req.ProducerID != -1 {
+			current = new(producerOf(req.ProducerID, req.ProducerEpoch))
+		}
+		ctx, cancel := c.deadline(-1)
+		defer cancel()
+		var p txn.Producer
+		if p, e = s.Init(ctx, *req.TransactionalID, req.TransactionTimeoutMillis, current); e == txn.OK {
+			resp.ProducerID, resp.ProducerEpoch = int64(p.ID), p.Epoch
+		}
+	}
+	resp.ErrorCode = c.failTransaction(e, req.Version >= 4)
 }
 
 // retriable maps the errors caused by a missing controller to COORDINATOR_LOAD_IN_PROGRESS, which Kafka returns while

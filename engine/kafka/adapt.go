@@ -12,6 +12,7 @@ import (
 // adapt validates the records of a compressed batch and applies the topic's configs to d's batch:
 //   - If compression.type is not "producer" and the batch uses a different codec, the batch is recompressed into a new
 //     slice. A result that is too large is rejected, as in Kafka's UnifiedLog.
+//   - If cleanup.policy includes compact, every record must have a key.
 //   - If message.timestamp.type is LogAppendTime, the batch gets the current time. This takes a second pass over its
 //     bytes.
 //   - Otherwise the producer's timestamps are checked against message.timestamp.after.max.ms and
@@ -32,6 +33,11 @@ func (d *producePart) adapt(set *partition.Settings) (code, error) {
 		}
 		d.Data, d.Batch = b, in
 	}
+	if set.Compact {
+		if err := checkKeys(d); err != nil {
+			return codeOf(err), err
+		}
+	}
 	switch {
 	case set.AppendTime:
 		d.AppendTimeMS = d.req.c.srv.cfg.NowMS()
@@ -44,6 +50,22 @@ func (d *producePart) adapt(set *partition.Settings) (code, error) {
 		}
 	}
 	return codeNone, nil
+}
+
+// checkKeys checks that every record has a key.
+func checkKeys(d *producePart) error {
+	if c := d.req.c; d.Batch.Attributes&attrCodecMask != 0 {
+		if err := c.acquire(c.ctx, c.srv.produceDecoders); err != nil {
+			return err
+		}
+		defer release(c.srv.produceDecoders)
+	}
+	bad, err := partition.MissingKeys(d.Data, recordErrorsMax)
+	if len(bad) > 0 {
+		err = &recordErrors{bad, fmt.Errorf("%w: record %d in the batch has no key, which a compacted topic requires",
+			partition.ErrInvalidBatch, bad[0])}
+	}
+	return err
 }
 
 // checkTimestamps checks that every record's timestamp is within the topic's allowed distance from the current time.

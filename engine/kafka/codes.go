@@ -40,8 +40,10 @@ const (
 	codeOutOfOrderSequence      code = 45
 	codeInvalidProdEpoch        code = 47
 	codeInvalidTxnState         code = 48
+	codeProducerIDMapping       code = 49
 	codeTransactionDenied       code = 53
 	codeSecurityDisabled        code = 54
+	codeNotAttempted            code = 55
 	codeKafkaStorage            code = 56
 	codeLoginFailed             code = 58
 	codeTokensDisabled          code = 61
@@ -64,6 +66,8 @@ const (
 	codeBrokerNotRegistered     code = 102
 	codeEndpointMismatch        code = 114
 	codeEndpointUnsupported     code = 115
+	codeAbortable               code = 120
+	codeInvalidRegex            code = 128
 
 	codeMin, codeMax = codeUnknownServer, 133
 )

@@ -21,6 +21,8 @@ type Config struct {
 	TLS      *tls.Config  // if nil, the connections of Listener are plaintext
 	Log      *slog.Logger // receives a line when the broker closes a connection; may be nil
 
+	// Transactions may be nil, and the transaction APIs then return errors.
+	Transactions Transactions
 	// Endpoints lists further listeners, which Serve also owns and closes.
 	Endpoints []Endpoint
 	// Guard authenticates, authorizes and throttles the clients. If it is set, Backend must be an AccessBackend. By

@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/access"
@@ -17,8 +15,6 @@ var (
 	shapeCreateToken = []field{is(kindNullString).from(3), is(kindNullString).from(3), array(principal...), is(kindI64)}
 	shapeChangeToken = []field{is(kindBytes), is(kindI64)}
 	shapeListTokens  = []field{nullArray(principal...)}
-
-	shapeListTransactions = []field{list(kindString), list(kindI64), is(kindI64).from(1), is(kindNullString).from(2)}
 )
 
 // handleTokens rejects the delegation token APIs (keys 38 to 41). As in Kafka, only a client that has logged in
@@ -39,19 +35,5 @@ func handleTokens(c *conn, req kmsg.Request) kmsg.Response {
 	case *kmsg.DescribeDelegationTokenResponse:
 		resp.ErrorCode = e
 	}
-	return resp
-}
-
-var transactionStates = []string{
-	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence",
-}
-
-// handleListTransactions answers ListTransactions (66) with an empty list of transactions.
-func handleListTransactions(_ *conn, r kmsg.Request) kmsg.Response {
-	req := r.(*kmsg.ListTransactionsRequest)
-	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
-	resp.UnknownStateFilters = slices.DeleteFunc(req.StateFilters, func(state string) bool {
-		return slices.Contains(transactionStates, state)
-	})
 	return resp
 }

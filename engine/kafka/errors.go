@@ -71,6 +71,11 @@ var errorCodes = []struct {
 	{partition.ErrTimestamp, codeInvalidTimestamp},
 	{partition.ErrOutOfOrderSequence, codeOutOfOrderSequence},
 	{partition.ErrProducerFenced, codeInvalidProdEpoch},
+	{partition.ErrUnverified, codeNotEnoughReplicas}, // all clients retry this code
+	{partition.ErrTransactionState, codeInvalidTxnState},
+	{errAbortable, codeAbortable},
+	{errProducerID, codeProducerIDMapping},
+	{errTransactionDenied, codeTransactionDenied},
 	{partition.ErrFencedEpoch, codeFencedEpoch},
 	{partition.ErrUnknownEpoch, codeUnknownEpoch},
 	{partition.ErrNotEnoughReplicas, codeNotEnoughReplicas},

@@ -152,7 +152,7 @@ func same(t *testing.T, h header, body []byte, in produceBody, req *kmsg.Produce
 	t.Helper()
 	parts := make([]producePart, in.parts)
 	walkProduce(h, body, parts)
-	if in.acks != req.Acks || in.timeout != req.TimeoutMillis || in.txn != (req.TransactionID != nil) {
+	if in.acks != req.Acks || in.timeout != req.TimeoutMillis || (in.txn != nil) != (req.TransactionID != nil) {
 		t.Fatalf("%+v, kmsg %+v", in, req)
 	}
 	for i := range req.Topics {

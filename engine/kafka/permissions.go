@@ -20,7 +20,7 @@ var unrestricted = permission{}
 // grant.allows. The comments name the permissions that suffice instead, or that reveal more. Source: KafkaApis and
 // ControllerApis of Kafka 4.1.
 var permissions = [apiKeyMax + 1]permission{
-	kmsg.Produce:              {access.Topic: access.Write},
+	kmsg.Produce:              {access.Topic: access.Write, access.TransactionalID: access.Write},
 	kmsg.Fetch:                {access.Topic: access.Read},
 	kmsg.ListOffsets:          {access.Topic: access.Describe},
 	kmsg.OffsetForLeaderEpoch: {access.Topic: access.Describe},
@@ -51,6 +51,15 @@ var permissions = [apiKeyMax + 1]permission{
 	kmsg.ConsumerGroupDescribe:  {access.Group: access.Describe, access.Topic: access.Describe},
 	kmsg.DeleteGroups:           {access.Group: access.Delete},
 
+	kmsg.AddPartitionsToTxn:   {access.TransactionalID: access.Write, access.Topic: access.Write},
+	kmsg.AddOffsetsToTxn:      {access.TransactionalID: access.Write, access.Group: access.Read},
+	kmsg.EndTxn:               {access.TransactionalID: access.Write},
+	kmsg.TxnOffsetCommit:      {access.TransactionalID: access.Write, access.Group: access.Read, access.Topic: access.Read},
+	kmsg.WriteTxnMarkers:      {access.Cluster: access.Alter},
+	kmsg.DescribeProducers:    {access.Topic: access.Read},
+	kmsg.DescribeTransactions: {access.TransactionalID: access.Describe, access.Topic: access.Describe},
+	kmsg.ListTransactions:     {access.TransactionalID: access.Describe},
+
 	kmsg.DescribeLogDirs:              {access.Cluster: access.Describe},
 	kmsg.ElectLeaders:                 {access.Cluster: access.Alter},
 	kmsg.AlterPartitionAssignments:    {access.Cluster: access.Alter},
@@ -67,7 +76,6 @@ var permissions = [apiKeyMax + 1]permission{
 	kmsg.SASLHandshake:           unrestricted,
 	kmsg.SASLAuthenticate:        unrestricted,
 	kmsg.DescribeCluster:         unrestricted, // Describe on the cluster shows the authorized operations.
-	kmsg.ListTransactions:        unrestricted, // The list is always empty.
 	kmsg.CreateDelegationToken:   unrestricted, // The four token APIs are always refused.
 	kmsg.RenewDelegationToken:    unrestricted,
 	kmsg.ExpireDelegationToken:   unrestricted,

@@ -83,12 +83,20 @@ func init() {
 		50: {"DescribeUserScramCredentials", 0, 0, 0, shapeDescribeUsers, handleDescribeUsers},
 		51: {"AlterUserScramCredentials", 0, 0, 0, shapeAlterUsers, handleAlterUsers},
 
+		24: {"AddPartitionsToTxn", 0, 3, 3, shapeAddPartitions, handleAddPartitions},
+		25: {"AddOffsetsToTxn", 0, 4, 3, shapeAddOffsets, handleAddOffsets},
+		26: {"EndTxn", 0, 5, 3, shapeEndTxn, handleEndTxn},
+		27: {"WriteTxnMarkers", 1, 1, 1, shapeWriteMarkers, handleWriteMarkers},
+		28: {"TxnOffsetCommit", 0, 5, 3, shapeTxnOffsetCommit, handleTxnOffsetCommit},
+		61: {"DescribeProducers", 0, 0, 0, shapeDescribeProducers, handleDescribeProducers},
+		65: {"DescribeTransactions", 0, 0, 0, shapeDescribeTransactions, handleDescribeTransactions},
+		66: {"ListTransactions", 0, 2, 0, shapeListTransactions, handleListTransactions},
+
 		// APIs of disabled features; see disabled.go.
 		38: {"CreateDelegationToken", 1, 3, 2, shapeCreateToken, handleTokens},
 		39: {"RenewDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
 		40: {"ExpireDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
 		41: {"DescribeDelegationToken", 1, 3, 2, shapeListTokens, handleTokens},
-		66: {"ListTransactions", 0, 2, 0, shapeListTransactions, handleListTransactions},
 	}
 }
 

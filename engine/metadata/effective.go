@@ -96,6 +96,10 @@ func (v View) Layers(k *Key, t *Topic) []Value {
 
 func (v View) topicLayers(k *Key, t *Topic) iter.Seq[Value] {
 	return func(yield func(Value) bool) {
+		if k.Name == "cleanup.policy" && t.Name == groupsTopic && v.Image.Level() >= LevelTransactions {
+			yield(Value{k, "compact", SourceTopic}) // the topic may be older than the level
+			return
+		}
 		if s, ok := t.Configs[k.Name]; ok && checkValue(topicKeys, k.Name, s) == nil &&
 			!yield(v.clamp(Value{k, s, SourceTopic})) {
 			return
@@ -169,6 +173,21 @@ func (v Value) Int() int64 {
 	return n
 }
 
+// Float returns the value of a numeric config. It panics if the value is not a number.
+func (v Value) Float() float64 {
+	f, err := strconv.ParseFloat(strings.TrimSpace(v.Value), 64)
+	if err != nil {
+		panic("BUG: config " + v.Key.Name + " is not a number: " + v.Value)
+	}
+	return f
+}
+
+// groupsTopic is the name of the topic that stores consumer groups.
+const groupsTopic = "__consumer_offsets"
+
+// compacts reports whether a value of cleanup.policy includes compaction.
+func compacts(policy string) bool { return slices.Contains(splitList(policy), "compact") }
+
 // Bool reports whether the value is "true", ignoring case.
 func (v Value) Bool() bool { return strings.EqualFold(strings.TrimSpace(v.Value), "true") }
 
@@ -187,6 +206,13 @@ type Settings struct {
 	FutureMS          int64
 	PastMS            int64
 	Restoring         bool // a backup is being restored into the topic; see RestoreKey
+
+	Compact            bool // cleanup.policy includes compact, and the cluster's level allows compaction
+	CompactOnly        bool // cleanup.policy does not include delete
+	DeleteRetentionMS  int64
+	MinCompactionLagMS int64
+	MaxCompactionLagMS int64
+	MinDirtyRatio      float64
 }
 
 // TopicSettings returns the effective configs of topic t in parsed form.
@@ -210,7 +236,17 @@ func (v View) TopicSettings(t *Topic) Settings {
 		FutureMS:          max(get("message.timestamp.after.max.ms").Int(), 1), // 0 would mean no limit
 		PastMS:            max(get("message.timestamp.before.max.ms").Int(), 1),
 	}
+	policy := get("cleanup.policy").Value
+	if compacts(policy) && v.Image.Level() >= LevelTransactions {
+		s.Compact, s.MinDirtyRatio = true, get("min.cleanable.dirty.ratio").Float()
+		s.DeleteRetentionMS = get("delete.retention.ms").Int()
+		s.MinCompactionLagMS, s.MaxCompactionLagMS = get("min.compaction.lag.ms").Int(), get("max.compaction.lag.ms").Int()
+	}
+	if !slices.Contains(splitList(policy), "delete") {
+		s.CompactOnly, s.RetentionMS, s.RetentionBytes = true, -1, -1
+	}
 	if get(RestoreKey).Value != "" {
+		s.Compact, s.CompactOnly = false, false
 		// The restored records were accepted once already, so the topic's size limit does not apply to them. No record
 		// may expire before the restore is complete.
 		s.Restoring, s.RetentionMS, s.RetentionBytes = !forced().has(mutRestoreOpen), -1, -1

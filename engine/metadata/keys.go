@@ -44,15 +44,14 @@ var (
 	codecs     = []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}
 	timeKinds  = []string{"CreateTime", "LogAppendTime"}
 	gzipLevels = []string{"-1", "1", "2", "3", "4", "5", "6", "7", "8", "9"}
-	deleteOnly = []string{"delete"}
+	policies   = []string{"compact", "delete"}
 	falseOnly  = []string{"false"}
 	throttled  = regexp.MustCompile(`^(\*|[0-9]+:[0-9]+(,[0-9]+:[0-9]+)*)?$`)
 )
 
 const (
-	whyDelete = "dyno has no log compaction; records are deleted according to retention.ms and retention.bytes"
-	whyClean  = "a replica that lacks acknowledged records is never elected, because those records would be lost"
-	whyLocal  = "dyno has no remote storage"
+	whyClean = "a replica that lacks acknowledged records is never elected, because those records would be lost"
+	whyLocal = "dyno has no remote storage"
 
 	longMax = "9223372036854775807"
 )
@@ -77,9 +76,9 @@ const RestoreKey = "restore.source"
 // topicKeys defines the topic configs, sorted by name. The defaults are Kafka's (TopicConfig, LogConfig) unless the Doc
 // field states otherwise.
 var topicKeys = []Key{
-	{Name: "cleanup.policy", Broker: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly,
-		why: whyDelete,
-		Doc: "What happens to records past retention. Differs from Kafka: only delete is supported."},
+	{Name: "cleanup.policy", Broker: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: policies,
+		Doc: "How old records are removed: delete applies retention.ms and retention.bytes, and compact keeps the last " +
+			"record of each key. Both may be listed."},
 	{Name: "compression.gzip.level", Broker: "compression.gzip.level", Type: TypeInt, Default: "-1", oneOf: gzipLevels,
 		min: -1,
 		Doc: "Compression level for recompressing batches if compression.type is gzip."},
@@ -90,8 +89,8 @@ var topicKeys = []Key{
 	{Name: "compression.zstd.level", Broker: "compression.zstd.level", Type: TypeInt, Default: "3", min: -131072,
 		max: 22,
 		Doc: "Compression level for recompressing batches if compression.type is zstd."},
-	{Name: "delete.retention.ms", Type: TypeLong, Default: "86400000", NoEffect: true,
-		Doc: "dyno has no log compaction."},
+	{Name: "delete.retention.ms", Broker: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
+		Doc: "How long a tombstone is kept after compaction has first passed it, in milliseconds."},
 	{Name: "file.delete.delay.ms", Type: TypeLong, Default: "60000", NoEffect: true,
 		Doc: "A file is deleted as soon as it has no readers."},
 	{Name: "flush.messages", Type: TypeLong, Default: longMax, min: 1, NoEffect: true,
@@ -108,8 +107,9 @@ var topicKeys = []Key{
 		Doc: "dyno has no remote storage, so retention.bytes applies."},
 	{Name: "local.retention.ms", Type: TypeLong, Default: "-2", min: -2, NoEffect: true,
 		Doc: "dyno has no remote storage, so retention.ms applies."},
-	{Name: "max.compaction.lag.ms", Type: TypeLong, Default: longMax, min: 1, NoEffect: true,
-		Doc: "dyno has no log compaction."},
+	{Name: "max.compaction.lag.ms", Broker: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: longMax,
+		min: 1,
+		Doc: "Age of a record at which compaction runs regardless of min.cleanable.dirty.ratio, in milliseconds."},
 	{Name: "max.message.bytes", Broker: "message.max.bytes", Type: TypeInt, Default: "1048588", batch: true,
 		Doc: "Largest record batch accepted, in bytes; 32 MiB at most."},
 	// Time-based retention cannot delete past a record with a future timestamp. Without this limit, one producer that
@@ -123,10 +123,11 @@ var topicKeys = []Key{
 	{Name: "message.timestamp.type", Broker: "log.message.timestamp.type", Type: TypeString, Default: "CreateTime",
 		oneOf: timeKinds,
 		Doc:   "Whether records keep the producer's timestamp or get the time of the append."},
-	{Name: "min.cleanable.dirty.ratio", Type: TypeDouble, Default: "0.5", max: 1, NoEffect: true,
-		Doc: "dyno has no log compaction."},
-	{Name: "min.compaction.lag.ms", Type: TypeLong, Default: "0", NoEffect: true,
-		Doc: "dyno has no log compaction."},
+	{Name: "min.cleanable.dirty.ratio", Broker: "log.cleaner.min.cleanable.ratio", Type: TypeDouble, Default: "0.5",
+		max: 1,
+		Doc: "Share of a partition's bytes that must be uncleaned before compaction runs."},
+	{Name: "min.compaction.lag.ms", Broker: "log.cleaner.min.compaction.lag.ms", Type: TypeLong, Default: "0",
+		Doc: "Age below which compaction leaves a record alone, in milliseconds."},
 	{Name: MinInsyncKey, Broker: MinInsyncKey, Type: TypeInt, Default: "0", min: 1,
 		Doc: "Number of replicas that must store a record before acks=all is answered. It is capped at the " +
 			"replication factor. Differs from Kafka: the default is a majority of the replicas."},
@@ -199,7 +200,20 @@ var brokerKeys = []Key{
 		Doc: "The shortest session timeout that a member may request."},
 	{Name: "leader.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
-	{Name: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: deleteOnly, why: whyDelete,
+	{Name: "log.cleaner.dedupe.buffer.size", Type: TypeLong, Default: "268435456", min: 1 << 10,
+		Doc: "Memory for the keys of one compaction pass, in bytes. A key takes 20 bytes. The node uses at most a " +
+			"sixteenth of its memory limit."},
+	{Name: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
+		Doc: "Default for delete.retention.ms."},
+	{Name: "log.cleaner.io.max.bytes.per.second", Type: TypeDouble, Default: "268435456", min: 1, max: math.MaxInt64,
+		Doc: "Bytes per second that compaction may read and append on one node. Differs from Kafka: the default is " +
+			"not unlimited."},
+	{Name: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: longMax, min: 1,
+		Doc: "Default for max.compaction.lag.ms."},
+	{Name: "log.cleaner.min.cleanable.ratio", Type: TypeDouble, Default: "0.5", max: 1,
+		Doc: "Default for min.cleanable.dirty.ratio."},
+	{Name: "log.cleaner.min.compaction.lag.ms", Type: TypeLong, Default: "0", Doc: "Default for min.compaction.lag.ms."},
+	{Name: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: policies,
 		Doc: "Default for cleanup.policy."},
 	{Name: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000",
 		Doc: "Default for message.timestamp.after.max.ms."},
@@ -226,6 +240,12 @@ var brokerKeys = []Key{
 		Doc: "Number of partitions that store consumer groups. It takes effect when the first group is created."},
 	{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Has no effect, because a node has only one data directory."},
+	{Name: "transaction.max.timeout.ms", Type: TypeInt, Default: "900000", ReadOnly: true, min: 1,
+		Doc: "The longest transaction timeout that a producer may request."},
+	{Name: "transaction.state.log.num.partitions", Type: TypeInt, Default: "50", ReadOnly: true, min: 1,
+		Doc: "Number of partitions that store transactions. It takes effect when the first transaction begins."},
+	{Name: "transactional.id.expiration.ms", Type: TypeInt, Default: "604800000", ReadOnly: true, min: 1,
+		Doc: "How long an unused transactional id is kept, in milliseconds."},
 	{Name: "unclean.leader.election.enable", Type: TypeBool, Default: "false", oneOf: falseOnly, why: whyClean,
 		Doc: "Only false is supported; see the topic config."},
 }

@@ -3,6 +3,7 @@ package metadata
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"dyno/engine/ids"
 )
@@ -19,12 +20,15 @@ const (
 	LevelNodes  = 3 // adds AddNode, RemoveNode, NodeRemoved and Rebalanced
 	// LevelSites adds Empty, NodesLost, ReassignedMany, MinSitesKey and RestoreKey. It also changes how some older
 	// records are applied, so their apply methods check the level.
-	LevelSites   = 4
-	LevelShared  = 5 // lets large batches stay in WAL segments, where an older dyno cannot find them
-	LevelMixed   = 6 // lets a consumer group have members of both the classic and the consumer protocol
-	LevelAccess  = 7 // adds ChangeAccess and SetListeners
-	LevelNewest  = LevelAccess
-	levelCommand = "dyno cluster upgrade"
+	LevelSites  = 4
+	LevelShared = 5 // lets large batches stay in WAL segments, where an older dyno cannot find them
+	LevelMixed  = 6 // lets a consumer group have members of both the classic and the consumer protocol
+	LevelAccess = 7 // adds ChangeAccess and SetListeners
+	// LevelTransactions adds log compaction and transactions: their configs, their log entries, and version 2 of a
+	// partition's state.
+	LevelTransactions = 8
+	LevelNewest       = LevelTransactions
+	levelCommand      = "dyno cluster upgrade"
 )
 
 // leveled is implemented by records that may require a feature level above LevelFirst.
@@ -40,6 +44,11 @@ func levelOf(r Record) int {
 
 // levelOfConfigs returns the feature level that the given configs require.
 func levelOfConfigs(set map[string]string) int {
+	for key, value := range set {
+		if strings.HasPrefix(key, "log.cleaner.") || strings.HasSuffix(key, "cleanup.policy") && compacts(value) {
+			return LevelTransactions
+		}
+	}
 	for _, key := range []string{MinSitesKey, RestoreKey} {
 		if _, ok := set[key]; ok {
 			return LevelSites

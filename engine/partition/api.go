@@ -18,6 +18,9 @@ type Append struct {
 	Batch            BatchInfo // the header that ParseBatch returned for Data
 	Reply            Reply     // receives the outcome; nil for acks=0
 	OnlyTerm         ids.Term  // if not 0, only the leader of this term may accept the batch
+	// VerifiedMS is the start time of the batch's transaction, if the coordinator has confirmed that the partition is
+	// part of that transaction. It is 0 otherwise.
+	VerifiedMS int64
 
 	Base         ids.Offset // offset of the batch's first record
 	LogStart     ids.Offset
@@ -60,6 +63,8 @@ type ReadResult struct {
 	Batches [][]byte
 	Bytes   int
 	Offsets
+	// Aborted lists the aborted transactions among the batches. It is set only for a read with ReadArgs.Committed.
+	Aborted []Aborted
 }
 
 // Offsets holds the offsets that delimit a partition's records. LogStart is inclusive, and the others are exclusive.
@@ -96,6 +101,13 @@ type Settings struct {
 	FutureMS          int64  // how far in the future a record's timestamp may be; 0 means no limit
 	PastMS            int64  // how far in the past a timestamp may be; 0 or math.MaxInt64 means no limit
 	Restoring         bool   // the topic accepts only batches from a backup; see ParseRestored
+
+	Compact            bool // cleanup.policy includes compact
+	CompactOnly        bool // cleanup.policy does not include delete
+	DeleteRetentionMS  int64
+	MinCompactionLagMS int64
+	MaxCompactionLagMS int64
+	MinDirtyRatio      float64 // min.cleanable.dirty.ratio
 }
 
 var (
@@ -116,6 +128,11 @@ var (
 	ErrOutOfOrderSequence = errors.New("out of order sequence number")
 	// ErrProducerFenced means that a newer epoch of the producer has been seen.
 	ErrProducerFenced = errors.New("invalid producer epoch")
+	// ErrUnverified means that a transactional batch needs a new confirmation from the coordinator, or that the
+	// producer's transaction is ending. Nothing was written, and the request can be retried.
+	ErrUnverified = errors.New("the transaction must be verified again")
+	// ErrTransactionState means that a batch does not belong to the transaction that its producer has open.
+	ErrTransactionState = errors.New("the batch does not belong to the open transaction")
 	// ErrFencedEpoch means that the client's leader epoch is older than the partition's epoch. ErrUnknownEpoch means
 	// that the client's leader epoch is newer.
 	ErrFencedEpoch  = errors.New("fenced leader epoch")

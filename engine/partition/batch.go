@@ -47,10 +47,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //
 // It returns ErrOldMagic for a format before v2, and ErrCorruptBatch if bytes are missing or the checksum does not
 // match. It returns ErrInvalidBatch if b holds more than one batch, or if the batch has a base offset other than 0,
-// inconsistent counts, an unknown codec, a producer id without an epoch and a sequence, or the control, transactional
-// or log-append-time flag. Source: Kafka 4.0 LogValidator.validateBatch, UnifiedLog.analyzeAndValidateRecords.
-//
-// Differs from Kafka: transactional batches are rejected, because transactions are not supported.
+// inconsistent counts, an unknown codec, a producer id without an epoch and a sequence, or the control or
+// log-append-time flag. Source: Kafka 4.0 LogValidator.validateBatch, UnifiedLog.analyzeAndValidateRecords.
 func ParseBatch(b []byte) (BatchInfo, error) {
 	if err := checkFrame(b); err != nil {
 		return BatchInfo{}, err
@@ -121,8 +119,8 @@ func checkInfo(b []byte, in BatchInfo) error {
 		what = "record count does not match the last offset delta"
 	case in.Attributes&attrControl != 0:
 		what = "producers must not send control batches"
-	case in.Attributes&attrTransactional != 0:
-		what = "transactional batches are not supported"
+	case in.Transactional() && in.ProducerID < 0:
+		what = "transactional batch has no producer id"
 	case in.Attributes&attrAppendTime != 0:
 		what = "producers must not set the LogAppendTime flag"
 	case Codec(in.Attributes&attrCodec) > CodecZstd:
@@ -167,6 +165,12 @@ func readInfo(b []byte) BatchInfo {
 		Records:         int32(binary.BigEndian.Uint32(b[posRecords:])),
 	}
 }
+
+// HeaderBytes is the size of a batch's header.
+const HeaderBytes = headerBytes
+
+// Header decodes the header of a batch, without validating it. b must have at least HeaderBytes.
+func Header(b []byte) BatchInfo { return readInfo(b) }
 
 // BatchRange returns the offsets [base, end) of a complete stored batch.
 func BatchRange(b []byte) (base, end ids.Offset) { return baseOffset(b), endOffset(b) }

@@ -17,6 +17,8 @@ import (
 //	        base (8), max ms (8), first sequence (4), last offset delta (4)
 //	crc32c of the preceding bytes (4)
 //
+// extension.go describes version 2, which adds transactions and log compaction.
+//
 // The blob holds the state that cannot be recovered from the batches. The "seen index" is the last entry that had been
 // applied when State was called. The cold tier ends at or before that entry. After a restart, the entries between the
 // end of the cold tier and the seen index are therefore applied to a state that already includes them.
@@ -46,6 +48,9 @@ func (p *Partition) State() []byte {
 	b := make([]byte, 0,
 		stateHeader+8+len(p.epochs)*epochBytes+len(t.slots)*(producerBytes+rememberedBatches*memoBytes)+4)
 	b = append(b, stateVersion)
+	if p.extended {
+		b[0] = stateExtended
+	}
 	b = binary.BigEndian.AppendUint64(b, uint64(max(p.applied, p.seen)))
 	b = binary.BigEndian.AppendUint64(b, uint64(p.start))
 	b = binary.BigEndian.AppendUint64(b, uint64(t.clockMS))
@@ -54,11 +59,13 @@ func (p *Partition) State() []byte {
 		b = binary.BigEndian.AppendUint32(b, uint32(e.epoch))
 		b = binary.BigEndian.AppendUint64(b, uint64(e.start))
 	}
-	b = t.encode(b)
+	if b = t.encode(b, p.extended); p.extended {
+		b = p.appendExtension(b)
+	}
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-func (t *producers) encode(b []byte) []byte {
+func (t *producers) encode(b []byte, extended bool) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(len(t.slots)))
 	for s := t.oldest; s != none; s = t.all[s].newer {
 		p := &t.all[s]
@@ -73,6 +80,12 @@ func (t *producers) encode(b []byte) []byte {
 			b = binary.BigEndian.AppendUint32(b, uint32(m.firstSeq))
 			b = binary.BigEndian.AppendUint32(b, uint32(m.delta))
 		}
+		if extended {
+			b = append(appendVarints(b, p.markerMS, int64(p.coordinatorEpoch)), 0)
+			if p.open {
+				b[len(b)-1] = 1
+			}
+		}
 	}
 	return b
 }
@@ -86,6 +99,7 @@ func (p *Partition) restore(b []byte) error {
 	if err != nil {
 		return err
 	}
+	p.extended, p.transactional = b[0] == stateExtended, b[0] == stateExtended
 	p.seen = ids.LogIndex(d.u64())
 	p.start = ids.Offset(d.u64())
 	p.producers.clockMS = int64(d.u64())
@@ -100,7 +114,10 @@ func (p *Partition) restore(b []byte) error {
 		p.epochs = append(p.epochs, e)
 	}
 	for n := d.count(producerBytes); n > 0 && !d.short; n-- {
-		p.producers.decode(d)
+		p.producers.decode(d, p.extended)
+	}
+	if p.extended {
+		p.restoreExtension(d)
 	}
 	if d.short || len(d.b) > 0 || p.start < 0 || d.bad {
 		return fmt.Errorf("%w: the state has an out-of-range field or a wrong length", ErrCheckpoint)
@@ -109,7 +126,7 @@ func (p *Partition) restore(b []byte) error {
 }
 
 func openState(b []byte) (*decoder, error) {
-	if len(b) < stateHeader+12 || b[0] != stateVersion {
+	if len(b) < stateHeader+12 || b[0] != stateVersion && b[0] != stateExtended {
 		return nil, fmt.Errorf("%w: the state is too short (%d bytes) or has an unknown version (%d)",
 			ErrCheckpoint, len(b), b[0])
 	}
@@ -121,9 +138,9 @@ func openState(b []byte) (*decoder, error) {
 }
 
 // decode reads one producer from a checkpoint and adds it to the table as the most recently active producer.
-func (t *producers) decode(d *decoder) {
+func (t *producers) decode(d *decoder, extended bool) {
 	id, seen, epoch, n := ids.ProducerID(d.u64()), int64(d.u64()), int16(d.u16()), d.u8()
-	if _, known := t.slots[id]; known || id < 0 || epoch < 0 || n == 0 || n > rememberedBatches {
+	if _, known := t.slots[id]; known || id < 0 || epoch < 0 || n == 0 && !extended || n > rememberedBatches {
 		d.bad, d.b = true, nil
 		d.short = true
 		return
@@ -135,6 +152,10 @@ func (t *producers) decode(d *decoder) {
 			delta: int32(d.u32())}
 		d.bad = d.bad || m.base < 0 || m.firstSeq < 0 || m.delta < 0
 		p.add(m)
+	}
+	if extended {
+		p.markerMS, p.coordinatorEpoch = d.varint(), int32(d.varint())
+		t.setOpen(p, d.u8() == 1)
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 // Waiter. For a duplicate of an applied batch, Stamp returns replica.ErrAgain. For a duplicate of a batch that has
 // offsets but is not yet applied, it returns replica.ErrParked, and the duplicate completes together with the original.
 // Other errors: replica.ErrNotLeader, replica.ErrOverloaded, ErrProducerFenced, ErrOutOfOrderSequence, ErrInvalidBatch,
-// ErrOffsetOutOfRange. A successful Stamp allocates only when the queue of pending proposals has to grow.
+// ErrOffsetOutOfRange, ErrUnverified, ErrTransactionState. A successful Stamp allocates only when the queue of pending
+// proposals has to grow.
 func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) error {
 	if !p.leading || term != p.term {
 		return replica.ErrNotLeader
@@ -33,6 +34,9 @@ func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) erro
 	if a.OnlyTerm != 0 && a.OnlyTerm != term {
 		return replica.ErrNotLeader
 	}
+	if isCarrier(pr.Data) {
+		return p.stampCarrier(a, pr.Data)
+	}
 	return p.stampBatch(a, pr.Data, nowMS)
 }
 
@@ -46,25 +50,19 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 		return fmt.Errorf("%w: restored batch begins at offset %d, but the log ends at %d",
 			ErrOffsetOutOfRange, base, p.next)
 	}
-	if in.ProducerID >= 0 {
-		check, original, memo, err := checkSequence(&in, &p.pending, &p.producers)
-		if check == unknownProducer || errors.Is(err, ErrOutOfOrderSequence) {
-			err = p.checkGap(&in, nowMS, err)
-		}
-		switch {
-		case errors.Is(err, ErrOutOfOrderSequence):
-			return replica.Unconfirmed(err)
-		case err != nil:
-			return err
-		case check == duplicateApplied:
-			return p.answerDuplicate(a, memo)
-		case check == duplicatePending && (a.Copies > 1 || a.Shown):
-			return fmt.Errorf("%w: batch is a duplicate, and the original is still waiting for more replicas or sites",
-				replica.ErrOverloaded)
-		case check == duplicatePending:
-			return p.park(a, original)
-		}
+	var err error
+	switch {
+	case in.Attributes&attrControl != 0:
+		err = p.checkMarker(a, &in, data)
+	case in.ProducerID >= 0 && (in.Transactional() || p.transactional):
+		err = p.checkTransactional(a, &in, nowMS)
+	case in.ProducerID >= 0:
+		err = p.checkIdempotent(a, &in, nowMS)
 	}
+	if err != nil {
+		return err
+	}
+	p.transactional = p.transactional || in.Transactional()
 	if forced().has(mutAllocate) {
 		waste()
 	}
@@ -77,9 +75,46 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	stamp(data, p.next, p.term.Epoch())
 	a.Base, a.LogStart = p.next, p.start
 	p.pending.push(stamped{base: p.next, producer: in.ProducerID, firstSeq: in.BaseSequence,
-		delta: in.LastOffsetDelta, epoch: in.ProducerEpoch})
+		delta: in.LastOffsetDelta, epoch: in.ProducerEpoch, attrs: uint8(in.Attributes)})
 	p.setNext(p.next + ids.Offset(in.LastOffsetDelta) + 1)
 	return nil
+}
+
+// checkIdempotent checks the epoch and the sequence number of a batch.
+func (p *Partition) checkIdempotent(a *Append, in *BatchInfo, nowMS int64) error {
+	check, original, memo, err := checkSequence(in, &p.pending, &p.producers)
+	if check == unknownProducer || errors.Is(err, ErrOutOfOrderSequence) {
+		err = p.checkGap(in, nowMS, err)
+	}
+	switch {
+	case errors.Is(err, ErrOutOfOrderSequence):
+		return replica.Unconfirmed(err)
+	case err != nil:
+		return err
+	case check == duplicateApplied:
+		return p.answerDuplicate(a, memo)
+	case check == duplicatePending && (a.Copies > 1 || a.Shown):
+		return fmt.Errorf("%w: batch is a duplicate, and the original is still waiting for more replicas or sites",
+			replica.ErrOverloaded)
+	case check == duplicatePending:
+		return p.park(a, original)
+	}
+	return nil
+}
+
+// checkTransactional is like checkIdempotent, for a partition in which producers may have transactions.
+func (p *Partition) checkTransactional(a *Append, in *BatchInfo, nowMS int64) error {
+	v, err := p.viewOf(in)
+	if err == nil && in.BaseSequence >= 0 {
+		err = p.checkIdempotent(a, in, nowMS)
+	}
+	if err == nil {
+		err = v.admit(in, a.VerifiedMS)
+	}
+	if errors.Is(err, ErrTransactionState) { // a deposed leader may have missed the marker
+		return replica.Unconfirmed(err)
+	}
+	return err
 }
 
 // checkGap validates a batch whose sequence number is unexpected, or whose producer has no state. err is the sequence
@@ -191,6 +226,7 @@ func (p *Partition) Restore(state []byte) error {
 	}
 	p.producers, p.index, p.epochs = fresh.producers, fresh.index, fresh.epochs
 	p.applied, p.seen, p.start, p.moved = fresh.applied, fresh.seen, fresh.start, fresh.moved
+	p.extension, p.transactional = fresh.extension, fresh.transactional
 	p.visibility.end, p.visibility.held, p.visibility.size = p.index.end, nil, 0
 	p.setNext(p.index.end)
 	p.watch.wake()
@@ -202,7 +238,7 @@ func (p *Partition) Applied() ids.LogIndex { return p.applied }
 
 // HeadBytes is the number of bytes at the start of an entry's data that Apply reads. The caller may omit the rest of
 // the data.
-const HeadBytes = headerBytes
+const HeadBytes = markerBytes
 
 // applyChunk is the maximum number of entries that Apply processes each time it locks p.mu.
 const applyChunk = 256
@@ -289,12 +325,20 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 		return end, fmt.Errorf("%w: entry %d (%d bytes) is not a batch that begins at offset %d",
 			ErrDamaged, e.Index, len(e.Data), end)
 	}
+	if isCarrier(e.Data) {
+		c := readCarrier(e.Data)
+		if err := c.check(end); err != nil {
+			return end, fmt.Errorf("%w: entry %d: %w", ErrDamaged, e.Index, err)
+		}
+		return end, nil
+	}
 	in := readInfo(e.Data)
 	if in.LastOffsetDelta < 0 {
 		return end, fmt.Errorf("%w: entry %d has invalid last offset delta %d", ErrDamaged, e.Index, in.LastOffsetDelta)
 	}
 	if in.ProducerID >= 0 && e.Index > p.seen {
-		p.producers.apply(&in, end)
+		p.producers.apply(&in, e.Data, end)
+		p.transactional = p.transactional || in.Transactional()
 		p.refused.applied(&in)
 	}
 	return end + ids.Offset(in.LastOffsetDelta) + 1, nil
@@ -306,7 +350,7 @@ func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 		return fmt.Errorf("%w: entry %d of term %d was not proposed by this leader", ErrDamaged, e.Index, e.Term)
 	}
 	s := p.pending.popFront()
-	if s.base != end || (s.delta < 0) != isCommand(e.Data) {
+	if s.base != end || (s.delta < 0) != (isCommand(e.Data) || isCarrier(e.Data)) {
 		return fmt.Errorf("%w: entry %d was assigned offset %d by the leader but is applied at offset %d",
 			ErrDamaged, e.Index, s.base, end)
 	}
@@ -331,11 +375,21 @@ func (p *Partition) publish(e *replica.Entry) error {
 		}
 		return err
 	}
+	if isCarrier(e.Data) {
+		p.publishCarrier(e)
+		return nil
+	}
 	in := readInfo(e.Data)
 	base := p.index.end
 	p.index.add(e.Index, base, base+ids.Offset(in.LastOffsetDelta)+1, in.Bytes, latestKnown(e.Data))
 	p.visibility.hold(e.Index, p.index.end, in.Bytes)
-	if p.leading && e.Term == p.term {
+	if in.Transactional() && in.ProducerID >= 0 && e.Index > p.seen {
+		p.publishTransactional(&in, e.Data, base)
+	}
+	if p.generation.horizon > 0 && e.Index > p.seen {
+		p.dirtyBytes += int64(in.Bytes)
+	}
+	if p.leading && e.Term == p.term && in.Attributes&attrControl == 0 {
 		p.recordsIn += int64(p.index.end - base)
 		p.bytesIn += int64(in.Bytes)
 	}
@@ -348,5 +402,6 @@ func (p *Partition) setStart(start ids.Offset) {
 		p.start = start
 		p.epochs.cut(start)
 		p.index.cut(start)
+		p.aborted.cut(start)
 	}
 }

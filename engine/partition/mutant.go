@@ -11,6 +11,15 @@ const (
 	mutEmptyRestore                       // a snapshot is restored without its state
 	mutRestoreAnywhere                    // a restored batch is accepted regardless of its base offset
 
+	mutZombieWrites   // a batch of an older producer epoch is accepted
+	mutUnverified     // a transactional batch is accepted although its transaction has ended
+	mutLateMarker     // a repeated marker ends the producer's next transaction
+	mutShowAborted    // aborted transactions are not listed
+	mutShowOpen       // the last stable offset ignores open transactions
+	mutCleanOpen      // compaction passes the last stable offset
+	mutCleanAborted   // compaction keeps aborted records
+	mutDropTombstones // compaction removes tombstones at once
+
 	// These deliberate bugs only waste resources. The performance gate must detect them with deterministic counters.
 	mutAllocate  // Stamp makes one extra allocation per batch
 	mutLeak      // every batch that Stamp accepts is leaked

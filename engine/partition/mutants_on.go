@@ -18,6 +18,9 @@ var (
 var mutantNames = map[string]mutant{
 	"keep-producers": mutKeepProducers, "empty-restore": mutEmptyRestore, "restore-anywhere": mutRestoreAnywhere,
 	"allocate": mutAllocate, "leak": mutLeak, "drip": mutDrip, "copy-reads": mutCopyReads,
+	"zombie-writes": mutZombieWrites, "unverified": mutUnverified, "late-marker": mutLateMarker,
+	"show-aborted": mutShowAborted, "show-open": mutShowOpen, "clean-open": mutCleanOpen,
+	"clean-aborted": mutCleanAborted, "drop-tombstones": mutDropTombstones,
 }
 
 // wasted keeps the compiler from optimizing away the allocation in the waste function.

@@ -55,20 +55,24 @@ func (p *Partition) AdoptStart(start ids.Offset) {
 	p.setStart(min(start, p.index.end))
 }
 
-// Expired finds the applied entries whose records are all below the log start offset. These entries need not be kept.
-// It returns the index of the last such entry and the offset after their records. ok is false if the log start offset
-// lies within the cold tier. Expired is safe for concurrent use and waits for a running Apply.
+// Expired finds the applied entries that retention or compaction has made obsolete. These entries need not be kept. It
+// returns the index of the last such entry and the offset after their records. ok is false if the cold tier holds
+// batches that are still needed. Expired is safe for concurrent use and waits for a running Apply.
 func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
 	p.applying.Lock()
 	defer p.applying.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	last, start := p.applied, p.liveStart()
+	if start > p.start { // the entries of the generation may directly follow the last batch below its horizon
+		last = min(last, p.generation.pieces[0].index-1)
+	}
 	switch x := &p.index; {
-	case p.start >= x.end:
-		return p.applied, x.end, true
-	case p.start >= x.first():
-		at := x.find(p.start)
-		return x.index(at) - 1, x.offset(at), true
+	case start >= x.end:
+		return last, x.end, true
+	case start >= x.first():
+		at := x.find(start)
+		return min(last, x.index(at)-1), x.offset(at), true
 	}
 	return 0, 0, false
 }

@@ -56,6 +56,8 @@ type Config struct {
 	// ParkedFull counts the duplicate batches that were rejected with ErrOverloaded because ParkedMax was reached.
 	// Several partitions may share the counter, and it may outlive them. It may be nil.
 	ParkedFull *atomic.Uint64
+	// AbortedPerList is the number of aborted transactions that AbortedList moves into one log entry. Default: 2048.
+	AbortedPerList int
 }
 
 func (c *Config) setDefaults() {
@@ -68,13 +70,16 @@ func (c *Config) setDefaults() {
 	if c.ParkedMax == 0 {
 		c.ParkedMax = 1024
 	}
+	if c.AbortedPerList == 0 {
+		c.AbortedPerList = abortedPerList
+	}
 	if c.ParkedFull == nil {
 		c.ParkedFull = new(atomic.Uint64)
 	}
 }
 
 func (c *Config) validate() error {
-	if c.ProducersMax < 0 || c.ProducerExpiryMS < 0 || c.ParkedMax < 0 {
+	if c.ProducersMax < 0 || c.ProducerExpiryMS < 0 || c.ParkedMax < 0 || c.AbortedPerList < 0 {
 		return fmt.Errorf("partition: limits must not be negative in config %+v", *c)
 	}
 	return nil
@@ -90,12 +95,17 @@ type Partition struct {
 	watch      watchers
 	refused    refusals
 
+	abortedPerList int
+
 	// Only the Raft group's worker goroutine accesses these fields.
 	leading bool
 	term    ids.Term
 	next    ids.Offset // the offset that Stamp assigns next
 	pending pending
 	freed   []stamped // applied batches whose waiting duplicates still need a reply from Apply
+	// transactional is false as long as no producer can have a transaction. The checks for transactions are then
+	// skipped.
+	transactional bool
 
 	// logEnd is a copy of p.next that other goroutines can read.
 	logEnd atomic.Int64
@@ -121,7 +131,23 @@ type Partition struct {
 	moved        ids.LogIndex
 
 	recordsIn, bytesIn int64 // see TakeTraffic
+
+	extension
 }
+
+// extension is the replicated state of transactions and log compaction. It is guarded by Partition.mu.
+type extension struct {
+	extended bool       // the partition has applied a transactional batch or a carrier
+	unstable []unstable // ordered by first offset
+	aborted  abortedIndex
+
+	generation *generation
+	unfinished []piece
+	dirtyBytes int64 // an estimate of the size of the batches above the horizon; 0 if there is no horizon
+}
+
+// uncleaned is the generation of a partition that was never cleaned.
+var uncleaned = new(generation)
 
 // New returns a partition that starts at the end of the cold tier. The caller must apply all later entries again, and
 // must call Attach before the first Read. Errors: ErrCheckpoint.
@@ -133,6 +159,7 @@ func New(c Config) (*Partition, error) {
 	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: c.Cold, pending: newPending(),
 		visibility: visibility{upTo: replica.ShowAll},
 		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
+	p.generation, p.abortedPerList = uncleaned, c.AbortedPerList
 	p.producers.onForget = p.refused.expire
 	p.SetSettings(c.Settings)
 	if c.Cold != nil {
@@ -142,9 +169,10 @@ func New(c Config) (*Partition, error) {
 	if err := p.restore(c.State); err != nil {
 		return nil, err
 	}
-	if c.Cold != nil {
-		// Files may have been deleted after the state was saved. The command that advanced the log start will be
-		// applied again, but reads of the deleted offsets must fail even before then.
+	if c.Cold != nil && c.Cold.Start() > p.generation.horizon {
+		// Retention may have deleted files after the state was saved. The command that advanced the log start will be
+		// applied again, but reads of the deleted offsets must fail even before then. Compaction saves the state
+		// before it deletes files.
 		p.setStart(c.Cold.Start())
 	}
 	p.setNext(p.index.end)
@@ -174,11 +202,10 @@ func (p *Partition) Offsets() Offsets {
 }
 
 // offsets implements Offsets. The caller holds p.mu. After a restart, the restored log start can be ahead of the
-// entries replayed so far, so the log start is capped at the high watermark. There are no transactions, so the last
-// stable offset equals the high watermark.
+// entries replayed so far, so the log start is capped at the high watermark.
 func (p *Partition) offsets() Offsets {
 	hw := p.highWatermark()
-	return Offsets{LogStart: min(p.start, hw), LastStable: hw, HighWatermark: hw,
+	return Offsets{LogStart: min(p.start, hw), LastStable: p.lastStable(hw), HighWatermark: hw,
 		LogEnd: max(hw, ids.Offset(p.logEnd.Load()))}
 }
 

@@ -17,6 +17,7 @@ type stamped struct {
 	firstSeq int32
 	delta    int32 // last offset delta; -1 for a command, which takes no offsets
 	epoch    int16
+	attrs    uint8 // the lower byte of the batch's attributes
 }
 
 // pending is a leader's queue of the Raft proposals that have been assigned offsets but are not yet applied, in log
@@ -155,15 +156,15 @@ func checkSequence(in *BatchInfo, q *pending, t *producers) (sequenceCheck, *sta
 	case spec != nil:
 		epoch, lastSeq = spec.epoch, lastSequence(spec.firstSeq, spec.delta)
 	case done != nil:
-		epoch, lastSeq = done.epoch, lastSequence(done.last().firstSeq, done.last().delta)
+		epoch, lastSeq = done.epoch, done.lastSequence()
 	default:
 		return unknownProducer, nil, nil, nil
 	}
 	switch {
-	case in.ProducerEpoch < epoch:
+	case in.ProducerEpoch < epoch && !forced().has(mutZombieWrites):
 		return 0, nil, nil, fmt.Errorf("%w: producer %d has epoch %d, but the batch has epoch %d",
 			ErrProducerFenced, in.ProducerID, epoch, in.ProducerEpoch)
-	case in.ProducerEpoch > epoch:
+	case in.ProducerEpoch != epoch:
 		if in.BaseSequence == 0 {
 			return inSequence, nil, nil, nil
 		}

@@ -23,7 +23,7 @@ type batchMemo struct {
 }
 
 // producer is the state of one idempotent producer as of the applied entries. The memos field is a ring buffer that
-// describes its last n batches, where 1 <= n <= 5. The newest batch is at position (head+n-1)%5.
+// describes its last n batches, where 0 <= n <= 5. The newest batch is at position (head+n-1)%5.
 type producer struct {
 	id           ids.ProducerID
 	seenMS       int64 // first replicated clock value after the producer's last batch, or unticked
@@ -31,6 +31,10 @@ type producer struct {
 	epoch        int16
 	n, head      uint8
 	memos        [rememberedBatches]batchMemo
+
+	markerMS         int64 // the time of the coordinator's last marker, or 0
+	coordinatorEpoch int32 // the coordinator's epoch in that marker, or -1
+	open             bool  // the producer has an open transaction
 }
 
 const none = int32(-1)
@@ -39,7 +43,8 @@ const none = int32(-1)
 // the same on every replica.
 //
 // If the table exceeds its size limit, the producer that wrote least recently is evicted. A producer is also evicted
-// when the leader's clock, which is replicated through the log, shows that the producer has been idle for expiryMS.
+// when the leader's clock, which is replicated through the log, shows that the producer has been idle for expiryMS. A
+// producer with an open transaction is never evicted.
 //
 // This expiry differs from Kafka, where each broker compares its own clock with the timestamp of the last batch
 // (ProducerStateManager.isProducerExpired). With that rule replicas would disagree, and one wrong client timestamp
@@ -50,7 +55,7 @@ type producers struct {
 	free           []int32
 	newest, oldest int32
 	clockMS        int64
-	max            int
+	max, open      int // open is the number of producers with an open transaction
 	expiryMS       int64
 	onForget       func(ids.ProducerID) // called for each evicted producer; may be nil
 }
@@ -73,6 +78,14 @@ func (p *producer) last() *batchMemo {
 	return &p.memos[(p.head+p.n-1)%rememberedBatches]
 }
 
+// lastSequence returns the sequence number of the producer's last record, or -1 if it has none in its epoch.
+func (p *producer) lastSequence() int32 {
+	if p.n == 0 {
+		return -1
+	}
+	return lastSequence(p.last().firstSeq, p.last().delta)
+}
+
 // duplicate returns the producer's recent batch that has exactly the given range of sequence numbers, or nil. Source:
 // Kafka's ProducerStateEntry.findDuplicateBatch.
 func (p *producer) duplicate(firstSeq, delta int32) *batchMemo {
@@ -85,17 +98,43 @@ func (p *producer) duplicate(firstSeq, delta int32) *batchMemo {
 	return nil
 }
 
-// apply records an applied batch of an idempotent producer.
-func (t *producers) apply(in *BatchInfo, base ids.Offset) {
+// apply records an applied batch or marker of an idempotent producer. Markers and the batches of a group coordinator
+// have no sequence number.
+func (t *producers) apply(in *BatchInfo, data []byte, base ids.Offset) {
 	p := t.touch(in.ProducerID)
 	if p.epoch != in.ProducerEpoch {
 		p.epoch, p.n, p.head = in.ProducerEpoch, 0, 0
 	}
-	p.add(batchMemo{base: base, maxMS: in.MaxTimestampMS, firstSeq: in.BaseSequence, delta: in.LastOffsetDelta})
-	p.seenMS = unticked
-	if len(t.slots) > t.max {
-		t.forget(t.oldest)
+	if in.BaseSequence >= 0 {
+		p.add(batchMemo{base: base, maxMS: in.MaxTimestampMS, firstSeq: in.BaseSequence, delta: in.LastOffsetDelta})
 	}
+	if in.Transactional() {
+		m, ends := ParseMarker(data)
+		if t.setOpen(p, !ends); ends && m.CoordinatorEpoch >= 0 {
+			p.markerMS, p.coordinatorEpoch = m.DecidedMS, m.CoordinatorEpoch
+		}
+	}
+	p.seenMS = unticked
+	for s := t.oldest; len(t.slots)-t.open > t.max; {
+		s = t.evict(s)
+	}
+}
+
+func (t *producers) setOpen(p *producer, open bool) {
+	if open && !p.open {
+		t.open++
+	} else if !open && p.open {
+		t.open--
+	}
+	p.open = open
+}
+
+// evict forgets the producer in slot s, unless it has an open transaction. It returns the slot of the next producer.
+func (t *producers) evict(s int32) (newer int32) {
+	if newer = t.all[s].newer; !t.all[s].open {
+		t.forget(s)
+	}
+	return newer
 }
 
 // add records m as the producer's newest batch. If the ring buffer is full, the oldest batch is dropped.
@@ -115,8 +154,8 @@ func (t *producers) tick(ms int64) {
 	for s := t.newest; s != none && t.all[s].seenMS == unticked; s = t.all[s].older {
 		t.all[s].seenMS = t.clockMS
 	}
-	for t.oldest != none && t.clockMS-t.all[t.oldest].seenMS >= t.expiryMS {
-		t.forget(t.oldest)
+	for s := t.oldest; s != none && t.clockMS-t.all[s].seenMS >= t.expiryMS; {
+		s = t.evict(s)
 	}
 }
 
@@ -126,7 +165,7 @@ func (t *producers) touch(id ids.ProducerID) *producer {
 	switch {
 	case !ok:
 		s = t.slot()
-		t.all[s] = producer{id: id, epoch: -1}
+		t.all[s] = producer{id: id, epoch: -1, coordinatorEpoch: -1}
 		t.slots[id] = s
 	case s == t.newest:
 		return &t.all[s]

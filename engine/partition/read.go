@@ -12,20 +12,46 @@ import (
 const readRetryMax = 8
 
 // Read returns whole committed batches, starting with the batch that contains args.Offset and ending below the high
-// watermark (or the last stable offset). At the high watermark it returns no batches and no error. It may read the disk
+// watermark (or the last stable offset). If compaction has removed the offset, Read starts with the next batch. At the
+// high watermark it returns no batches and no error. It may read the disk
 // and is safe for concurrent use. The batches are shared with the log and must not be modified. The offsets in the
 // result are valid even if there is an error. Errors: ErrOffsetOutOfRange below the log start or above the high
 // watermark, and errors from Hot and Cold.
 func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
-	res := ReadResult{Offsets: p.Offsets()}
-	if args.Offset < res.LogStart || args.Offset > res.HighWatermark {
-		return res, fmt.Errorf("%w: %d, the log holds [%d, %d)",
-			ErrOffsetOutOfRange, args.Offset, res.LogStart, res.HighWatermark)
+	for {
+		p.mu.Lock()
+		res, g, extended := ReadResult{Offsets: p.offsets()}, p.generation, p.extended
+		p.mu.Unlock()
+		if args.Offset < res.LogStart || args.Offset > res.HighWatermark {
+			return res, fmt.Errorf("%w: %d, the log holds [%d, %d)",
+				ErrOffsetOutOfRange, args.Offset, res.LogStart, res.HighWatermark)
+		}
+		limit := res.HighWatermark
+		if args.Committed {
+			limit = res.LastStable
+		}
+		var err error
+		if args.Offset < min(g.horizon, limit) {
+			err = p.readCleaned(g, args, limit, &res)
+		} else if err = p.readLive(args, limit, &res); err == nil && args.Committed && extended && res.Bytes > 0 {
+			res.Aborted, err = p.abortedIn(args.Offset, endOffset(res.Batches[len(res.Batches)-1]))
+		}
+		if err == nil {
+			return res, nil
+		}
+		// A newer generation or log start explains the error. The next attempt then sees that change.
+		if res = (ReadResult{Offsets: p.Offsets()}); p.current() == g && args.Offset >= res.LogStart {
+			return res, fmt.Errorf("cannot read offset %d: %w", args.Offset, err)
+		}
 	}
-	limit := res.HighWatermark
-	if args.Committed {
-		limit = res.LastStable
-	}
+}
+
+// errMoved means that retention or compaction has passed the offsets of a read.
+var errMoved = fmt.Errorf("%w: the offsets were cleaned or deleted during the read", replica.ErrUnavailable)
+
+// readLive reads the batches that the producers have sent, up to the given offset. After an error it returns the
+// batches that were already read, and the next read runs into the error again.
+func (p *Partition) readLive(args ReadArgs, limit ids.Offset, res *ReadResult) error {
 	at, one := args.Offset, args.One
 	for try := 0; at < limit && (one || res.Bytes < args.MaxBytes); {
 		sp := p.plan(at, limit, args.MaxBytes-res.Bytes, one)
@@ -34,16 +60,19 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 			try++
 			continue
 		}
-		if err != nil {
-			return p.readFailed(res, at, err)
+		if err == nil && len(batches) == 0 && one {
+			err = fmt.Errorf("%w: no batch contains the offset", ErrDamaged)
 		}
-		if len(batches) == 0 {
-			if !one {
+		if len(batches) == 0 || err != nil {
+			if len(res.Batches) > 0 {
 				break
 			}
-			return p.readFailed(res, at, fmt.Errorf("%w: no batch contains the offset", ErrDamaged))
+			return err
 		}
 		for _, b := range batches {
+			if sp.cold && baseOffset(b) >= limit {
+				return nil
+			}
 			if forced().has(mutCopyReads) {
 				b = copied(b)
 			}
@@ -55,21 +84,7 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 			break // the read from the WAL has already returned all batches that fit
 		}
 	}
-	return res, nil
-}
-
-// readFailed handles an error from a read at the given offset. If some batches were already read, it returns them
-// without an error, and the next read runs into the error again. If the log start has advanced past that offset,
-// readFailed returns ErrOffsetOutOfRange.
-func (p *Partition) readFailed(res ReadResult, at ids.Offset, err error) (ReadResult, error) {
-	if len(res.Batches) > 0 {
-		return res, nil
-	}
-	if now := p.Offsets(); at < now.LogStart {
-		res.Offsets = now
-		return res, fmt.Errorf("%w: offset %d is below the log start %d", ErrOffsetOutOfRange, at, now.LogStart)
-	}
-	return res, fmt.Errorf("cannot read offset %d: %w", at, err)
+	return nil
 }
 
 // span describes where one read gets its batches: either from the cold tier or from the log entries [lo, hi).
@@ -135,7 +150,7 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 	}
 	batches := make([][]byte, 0, len(entries))
 	for i := range entries {
-		if d := entries[i].Data; len(d) > 0 && !isCommand(d) {
+		if d := entries[i].Data; len(d) > 0 && !isCommand(d) && !isCarrier(d) {
 			batches = append(batches, d)
 		}
 	}

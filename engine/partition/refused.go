@@ -142,7 +142,7 @@ func (r *refusals) forget(id ids.ProducerID) {
 // errors to mean that nothing was written and the batch can be resent.
 func isRetriable(err error) bool {
 	return errors.Is(err, replica.ErrOverloaded) || errors.Is(err, replica.ErrDiskFull) ||
-		errors.Is(err, ErrNotEnoughReplicas)
+		errors.Is(err, ErrNotEnoughReplicas) || errors.Is(err, ErrUnverified)
 }
 
 // seqAfter reports whether sequence a comes after b. Sequences wrap at 2^31.

@@ -222,11 +222,16 @@ func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	var out [][]byte
 	o := p.Offsets()
 	start := o.LogStart
-	cold = slices.Clone(cold)
+	onlyCarriers := func(f LogFile) bool { return f.Base == f.End && f.Bytes > 0 }
+	cold = slices.DeleteFunc(slices.Clone(cold), onlyCarriers)
 	p.fixTimestamps(cold, nowMS)
-	files := append(cold, p.hotFiles()...)
+	files := append(cold, slices.DeleteFunc(p.hotFiles(), onlyCarriers)...)
 	if p.dateUntimed(files, start, nowMS) { // More files may now expire, so check their timestamps too.
 		p.fixTimestamps(files[:len(cold)], nowMS)
+	}
+	if p.current().horizon > start {
+		files = p.withGeneration(files)
+		p.dateUntimed(files, start, nowMS)
 	}
 	if to := Retain(p.Settings(), start, files, nowMS); min(to, o.HighWatermark) > start {
 		out = append(out, LogStartCommand(min(to, o.HighWatermark))) // never delete records that are not visible yet

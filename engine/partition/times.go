@@ -13,7 +13,27 @@ var noOffset = TimedOffset{Offset: -1, TimestampMS: -1, Epoch: -1}
 // none. ByTime may read the disk and decompress a batch, and is safe for concurrent use. Source: Kafka's
 // LogSegment.findOffsetByTimestamp.
 func (p *Partition) ByTime(ms int64) (TimedOffset, error) {
-	from := p.Offsets().LogStart
+	return p.search(func(g *generation, start ids.Offset) (TimedOffset, error) {
+		if found, ok, err := p.cleanedByTime(g, ms, start); ok || err != nil {
+			return found, err
+		}
+		return p.liveByTime(ms, max(start, g.horizon))
+	})
+}
+
+// search calls the callback with the current generation and log start, again until compaction does not interfere.
+func (p *Partition) search(find func(*generation, ids.Offset) (TimedOffset, error)) (TimedOffset, error) {
+	for {
+		g, start := p.current(), p.Offsets().LogStart
+		found, err := find(g, start)
+		if p.current() == g && (err == nil || p.Offsets().LogStart == start) {
+			return found, err
+		}
+	}
+}
+
+// liveByTime implements ByTime for the batches from the given offset on, which must not be below the horizon.
+func (p *Partition) liveByTime(ms int64, from ids.Offset) (TimedOffset, error) {
 	for {
 		found, next, err := p.byTime(ms, from)
 		switch now := p.Offsets().LogStart; {
@@ -117,7 +137,18 @@ func (p *Partition) batchAt(offset ids.Offset) ([]byte, error) {
 // MaxTime returns the first record with the largest timestamp. Offset is -1 if the log is empty. MaxTime may read the
 // disk and decompress a batch, and is safe for concurrent use. Source: KIP-734.
 func (p *Partition) MaxTime() (TimedOffset, error) {
-	from := p.Offsets().LogStart
+	return p.search(func(g *generation, start ids.Offset) (TimedOffset, error) {
+		cleaned, err := p.cleanedMaxTime(g, start)
+		if err != nil {
+			return noOffset, err
+		}
+		live, err := p.liveMaxTime(max(start, g.horizon))
+		return later(cleaned, live), err
+	})
+}
+
+// liveMaxTime implements MaxTime for the batches from the given offset on, which must not be below the horizon.
+func (p *Partition) liveMaxTime(from ids.Offset) (TimedOffset, error) {
 	best := noOffset
 	for {
 		b, err := p.largest(from)
@@ -128,9 +159,7 @@ func (p *Partition) MaxTime() (TimedOffset, error) {
 		if b == nil || err != nil {
 			return best, err
 		}
-		if t := newest(b, from); t.Offset >= 0 && (best.Offset < 0 || t.TimestampMS > best.TimestampMS) {
-			best = t
-		}
+		best = later(best, newest(b, from))
 		if baseOffset(b) >= from {
 			return best, nil
 		}

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -385,5 +384,5 @@ func cutFile(disk vfs.FS, name string, size int64) (err error) {
 
 // batchEnd returns the offset after a batch that begins at base.
 func batchEnd(b []byte, base ids.Offset) ids.Offset {
-	return base + ids.Offset(binary.BigEndian.Uint32(b[posLastDelta:])) + 1
+	return base + ids.Offset(lastDelta(b)) + 1
 }

@@ -37,14 +37,15 @@ func (e *Entry) Check() error {
 }
 
 // HasConsistentHeader reports whether the entry holds a batch whose header agrees with itself and with the entry. Even
-// if the batch fails its checksum, such a header gives the number of offsets that the batch covers.
+// if the batch fails its checksum, such a header gives the number of offsets that the batch covers. The result is
+// false for a control batch, whose effect depends on more than its header.
 func (e *Entry) HasConsistentHeader() bool {
 	if !e.isBatch() || len(e.Data) < batchHeaderBytes {
 		return false
 	}
 	field := func(pos int) int64 { return int64(binary.BigEndian.Uint32(e.Data[pos:])) }
 	return field(posLength)+posEpoch == int64(len(e.Data)) && field(posEpoch) == int64(e.Term) &&
-		e.Data[posMagic] == 2 && field(posLastDelta)+1 == field(posCount)
+		e.Data[posMagic] == 2 && field(posLastDelta)+1 == field(posCount) && e.Data[posCovered+1]&attrControl == 0
 }
 
 // The fields of a v2 record batch that the store uses. Source: Kafka's DefaultRecordBatch.
@@ -59,6 +60,8 @@ const (
 	posBaseTime      = 27
 	posMaxTime       = 35
 	posCount         = 57
+
+	attrControl = 1 << 5
 )
 
 // checkBatch validates a batch against its expected base offset and the term in which it was appended. It returns a
@@ -76,13 +79,17 @@ func checkBatch(b []byte, base ids.Offset, term ids.Term) string {
 		return "leader epoch of the batch does not match the entry's term"
 	case b[posMagic] != 2:
 		return "batch magic is not 2"
-	case binary.BigEndian.Uint32(b[posLastDelta:]) > math.MaxInt32:
+	case lastDelta(b) < -1:
 		return "batch has a negative last offset delta"
 	case crc32.Checksum(b[posCovered:], castagnoli) != binary.BigEndian.Uint32(b[posCRC:]):
 		return "batch checksum mismatch"
 	}
 	return ""
 }
+
+// lastDelta returns the last offset delta of a batch. It is -1 for a batch that covers no offsets. Such a batch holds
+// data of the partition itself, and is found only by its log index.
+func lastDelta(b []byte) int64 { return int64(int32(binary.BigEndian.Uint32(b[posLastDelta:]))) }
 
 // meta is the metadata that the index file stores for one entry.
 type meta struct {
@@ -103,7 +110,7 @@ func (e *Entry) meta() meta {
 	switch {
 	case e.isBatch():
 		m.kind, m.bytes, m.maxMS = entryBatch, int64(len(e.Data)), batchMS(e.Data)
-		m.delta = int64(binary.BigEndian.Uint32(e.Data[posLastDelta:]))
+		m.delta = lastDelta(e.Data)
 	case len(e.Data) > 0:
 		m.kind, m.payload = entryPayload, e.Data
 	}
@@ -290,7 +297,7 @@ func decodeMetas(s *span, body []byte) (out []meta, ok bool) {
 				lastEnd = m.pos + m.bytes
 			}
 			d.bad = d.bad || m.pos < 0 || lastEnd < 0
-			d.bad = d.bad || m.bytes < batchHeaderBytes || m.bytes > s.bytes || m.delta < 0 || m.delta > math.MaxInt32
+			d.bad = d.bad || m.bytes < batchHeaderBytes || m.bytes > s.bytes || m.delta < -1 || m.delta > math.MaxInt32
 			end += ids.Offset(m.delta) + 1
 			bytes += m.bytes
 		case entryPayload:

@@ -233,6 +233,17 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) (out []Entry, err err
 	return out, err
 }
 
+// ReadEntry returns the data of one entry, or nil if the entry has been deleted. In other respects it is like Entries.
+func (l *Log) ReadEntry(index ids.LogIndex) ([]byte, error) {
+	list, err := l.Entries(index, index+1, 1)
+	if errors.Is(err, ErrCompacted) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return list[0].Data, nil
+}
+
 // withItems looks up the entries that Entries returns for the same arguments, and passes them to the callback.
 func (l *Log) withItems(lo, hi ids.LogIndex, maxBytes int64, do func(*file, *handle, []item) error) error {
 	v := l.view.Load()
@@ -282,10 +293,11 @@ func (l *Log) readEntries(f *file, h *handle, items []item) ([]Entry, error) {
 	return out, nil
 }
 
-// ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes or at the
-// end of a file. If the boolean argument is true, it returns the first batch even if that batch exceeds maxBytes. At
-// the end of the log it returns no batches and no error. It reads the disk and is safe for concurrent use. The caller
-// owns the returned batches. Errors: ErrCompacted if the offset is below the first file, and ErrCorrupt.
+// ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes, at the
+// end of a file, or at a batch without offsets. If the boolean argument is true, it returns the first batch even if
+// that batch exceeds maxBytes. At the end of the log it returns no batches and no error. It reads the disk and is safe
+// for concurrent use. The caller owns the returned batches. Errors: ErrCompacted if the offset is below the first file,
+// and ErrCorrupt.
 func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error) {
 	v := l.view.Load()
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })
@@ -306,7 +318,7 @@ func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, e
 				return true
 			}
 			left -= it.bytes
-			if left < 0 && (!one || len(items) > 0) {
+			if it.delta < 0 || left < 0 && (!one || len(items) > 0) {
 				return false
 			}
 			items = append(items, *it)

@@ -54,7 +54,7 @@ func (l *Log) metaOf(r *Ref) (meta, error) {
 		return m, err
 	}
 	_, _, end := l.w.position()
-	if r.Base != end || m.delta < 0 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.pos < 0 {
+	if r.Base != end || m.delta < -1 || m.delta > math.MaxInt32 || m.bytes < batchHeaderBytes || m.pos < 0 {
 		return m, fmt.Errorf("%w: reference %+v is invalid (the next offset of the log is %d)", ErrBadBatch, *r, end)
 	}
 	return m, nil

@@ -27,7 +27,7 @@ func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err erro
 			}
 			var hit *item
 			err := walk(f, h, spans[i:i+1], func(it *item) bool {
-				if it.kind != entryBatch {
+				if it.kind != entryBatch || it.delta < 0 {
 					return true
 				}
 				if it.maxMS >= ms && it.base+ids.Offset(it.delta) >= from {

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"dyno/engine/ids"
 )
@@ -15,6 +16,12 @@ var ErrStaged = errors.New("store: cannot truncate while entries are waiting for
 // returns the total size of the deleted batches. It writes to the disk. Readers of a deleted file get ErrCompacted.
 // Errors: ErrStaged, and the errors of Checkpoint.
 func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
+	return l.TruncateObsolete(offset, math.MaxUint64, nil)
+}
+
+// TruncateObsolete is like TruncateBefore, but keeps the entries from the given index on. If it deletes files, it first
+// replaces the state of the last checkpoint with the result of the callback, which may be nil.
+func (l *Log) TruncateObsolete(offset ids.Offset, keep ids.LogIndex, newState func() []byte) (freed int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.checkUsable(); err != nil {
@@ -22,7 +29,8 @@ func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	}
 	files := l.view.Load().files
 	n := 0
-	for n < len(files) && files[n].sum.end <= offset && files[n].sum.last >= files[n].id.first {
+	for n < len(files) && files[n].sum.end <= offset && files[n].sum.last >= files[n].id.first &&
+		files[n].sum.last < keep {
 		freed += files[n].sum.batchBytes()
 		n++
 	}
@@ -32,8 +40,10 @@ func (l *Log) TruncateBefore(offset ids.Offset) (freed int64, err error) {
 	if err := l.checkIdle(); err != nil {
 		return 0, err
 	}
-	state, err := l.State()
-	if err != nil {
+	var state []byte
+	if newState != nil {
+		state = newState()
+	} else if state, err = l.State(); err != nil {
 		return 0, err
 	}
 	if n == len(files) {

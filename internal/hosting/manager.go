@@ -135,7 +135,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	spec := multiraft.Spec{
 		Group: p.Group, Replica: p.On(m.cfg.Node), Members: Members(p.Replicas),
 		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
-		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r}, Essential: KeepsGroups(s.Name),
+		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r}, Essential: IsInternal(s.Name),
 		Heads: m.heads(p.Group, remains), Unreadable: r.unreadable,
 	}
 	if spec.Since > 0 {

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
+	"dyno/internal/txn"
 )
 
 // Replica is one partition replica on this node: its state machine, its Raft group, and the files
@@ -50,12 +51,14 @@ type Replica struct {
 
 var _ kafka.Partition = (*Replica)(nil)
 
-// GroupsReplicas is the replication factor of the topic that stores consumer groups, if the cluster has enough nodes.
+// GroupsReplicas is the replication factor of the internal topics, if the cluster has enough nodes.
 const GroupsReplicas = 3
 
-// KeepsGroups reports whether topic is the topic that stores consumer groups. Only group
-// coordinators write to it.
-func KeepsGroups(topic string) bool { return topic == coordinator.Topic }
+// IsInternal reports whether a topic stores consumer groups or transactions. Only coordinators write to such a topic.
+func IsInternal(topic string) bool { return topic == coordinator.Topic || topic == txn.Topic }
+
+// TopicOf returns the name and the id of the replica's topic.
+func (r *Replica) TopicOf() (string, ids.TopicID) { return r.Name, r.Topic }
 
 // Removed reports whether the replica is being removed, or closed for a repair. From then on any operation on the
 // replica may fail.
@@ -64,8 +67,8 @@ func (r *Replica) Removed() bool { return r.removed.Load() }
 // Append implements kafka.Partition. If too few replicas are in sync, it rejects the batch without appending anything.
 func (r *Replica) Append(a *partition.Append) error {
 	wasteAllocation()
-	if KeepsGroups(r.Name) {
-		return fmt.Errorf("%w: only group coordinators may write to %s", kafka.ErrInvalidTopic, r.Name)
+	if IsInternal(r.Name) {
+		return fmt.Errorf("%w: only coordinators may write to %s", kafka.ErrInvalidTopic, r.Name)
 	}
 	if err := r.checkSites(); err != nil {
 		return err
@@ -174,9 +177,11 @@ func (r *Replica) Latest(ctx context.Context) (partition.Offsets, error) {
 
 // DeleteRecords implements kafka.Partition.
 func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error) {
-	if KeepsGroups(r.Name) { // deleting records would make the next coordinator lose consumer groups
-		return 0, fmt.Errorf("%w: cannot delete records of %s, which stores consumer groups", kafka.ErrInvalidTopic,
-			r.Name)
+	if IsInternal(r.Name) { // deleting records would make the next coordinator lose its state
+		return 0, fmt.Errorf("%w: cannot delete records of the internal topic %s", kafka.ErrInvalidTopic, r.Name)
+	}
+	if r.Settings().CompactOnly {
+		return 0, fmt.Errorf("%w: the cleanup.policy of %s does not include delete", kafka.ErrPolicy, r.Name)
 	}
 	o, err := r.Latest(ctx)
 	if err != nil {

@@ -59,10 +59,14 @@ func (s *Storage) OpenFiles(
 
 // fileBytes returns the size at which a partition begins a new file.
 func (s *Storage) fileBytes(settings *partition.Settings) int64 {
-	if s.FileBytesMax > 0 {
-		return min(settings.SegmentBytes, s.FileBytesMax)
+	bytes := settings.SegmentBytes
+	if settings.Compact {
+		bytes = min(bytes, partition.CompactedFileBytes)
 	}
-	return settings.SegmentBytes
+	if s.FileBytesMax > 0 {
+		return min(bytes, s.FileBytesMax)
+	}
+	return bytes
 }
 
 // RemoveFiles deletes the files of a partition that is not open.

@@ -30,8 +30,9 @@ func init() {
 //	early-cut    entries are cut from the WAL before their checkpoint
 //	not-shared   references point into a segment that was not shared
 //	skip-live    records are skipped although they have not expired
+//	stale-generation  compaction deletes files without saving the partition's state
 func SetMutant(name string) error {
-	if !slices.Contains([]string{"", "three-reads", "early-cut", "not-shared", "skip-live"}, name) {
+	if !slices.Contains([]string{"", "three-reads", "early-cut", "not-shared", "skip-live", "stale-generation"}, name) {
 		return fmt.Errorf("reclaim: unknown mutant %q", name)
 	}
 	mutant.Store(name)

@@ -130,6 +130,7 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Damaged+int(c.Replicas.DamagedCount()),
 		"role", "damaged")
 	c.collectRepair(ch)
+	c.collectTransactions(ch)
 }
 
 func (c *collector) collectKafka(ch chan<- prometheus.Metric) {

@@ -53,20 +53,22 @@ type Parts struct {
 	Config
 	KafkaAddr, AdminAddr string
 
-	Storage     *hosting.Storage
-	Raft        *multiraft.Manager
-	Kafka       *kafka.Server
-	Backend     *backend.Backend
-	Groups      *backend.Groups
-	Leadership  *leadership.Loop
-	Readiness   *leadership.Readiness
-	Offloader   *reclaim.Offloader
-	OffloadLoop *reclaim.Loop
-	Repairer    *repair.Repairer
-	Retention   *reclaim.Retention
-	ClockJumps  *atomic.Int64
-	Variant     *variants.Produce
-	Experiment  bool // the node runs with an experimental configuration
+	Storage      *hosting.Storage
+	Raft         *multiraft.Manager
+	Kafka        *kafka.Server
+	Backend      *backend.Backend
+	Groups       *backend.Groups
+	Leadership   *leadership.Loop
+	Readiness    *leadership.Readiness
+	Offloader    *reclaim.Offloader
+	OffloadLoop  *reclaim.Loop
+	Repairer     *repair.Repairer
+	Retention    *reclaim.Retention
+	Cleaner      *reclaim.Cleaner
+	Transactions *backend.Transactions
+	ClockJumps   *atomic.Int64
+	Variant      *variants.Produce
+	Experiment   bool // the node runs with an experimental configuration
 }
 
 // Server is the admin HTTP server of one node.

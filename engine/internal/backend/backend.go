@@ -117,7 +117,7 @@ func (b *Backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, i
 func (b *Backend) View(t *metadata.Topic, forClients bool) kafka.Topic {
 	img := b.Meta.Image()
 	out := kafka.Topic{
-		Name: t.Name, ID: t.ID, Internal: hosting.KeepsGroups(t.Name),
+		Name: t.Name, ID: t.ID, Internal: hosting.IsInternal(t.Name),
 		Partitions: make([]kafka.PartitionView, len(t.Partitions)),
 	}
 	for i := range t.Partitions {

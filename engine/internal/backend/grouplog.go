@@ -10,26 +10,33 @@ import (
 	"dyno/internal/hosting"
 )
 
-// groupLog implements coordinator.Log on a partition of the consumer offsets topic. It accepts appends only during the
+// groupLog implements coordinator.Log on a partition of an internal topic. It accepts appends only during the
 // Raft term in which it was opened.
 type groupLog struct {
 	h      *hosting.Replica
 	term   ids.Term
-	linger *coordinator.Linger
+	linger *coordinator.Linger // nil if appends are never delayed
 }
 
 // Append implements coordinator.Log.
 func (l groupLog) Append(batch []byte, done func(ids.Offset, error)) error {
-	info, err := partition.ParseBatch(batch)
-	if err != nil {
+	if _, err := partition.ParseBatch(batch); err != nil {
 		return err
 	}
-	a := &partition.Append{Batch: info, AppendTimeMS: -1, OnlyTerm: l.term,
-		Reply: appended(func(base ids.Offset, err error) {
-			l.linger.Answered()
-			done(base, err)
-		})}
-	a.Data, a.Wait = batch, replica.WaitCommit
+	return l.AppendVerified(batch, 0, done)
+}
+
+// AppendVerified implements coordinator.TransactionalLog.
+func (l groupLog) AppendVerified(batch []byte, verifiedMS int64, done func(ids.Offset, error)) error {
+	a := &partition.Append{Batch: partition.Header(batch), AppendTimeMS: -1, OnlyTerm: l.term, VerifiedMS: verifiedMS}
+	a.Data, a.Wait, a.Reply = batch, replica.WaitCommit, appended(done)
+	if l.linger == nil {
+		return l.h.Group.Propose(a.Bind())
+	}
+	a.Reply = appended(func(base ids.Offset, err error) {
+		l.linger.Answered()
+		done(base, err)
+	})
 	l.linger.Do(func() {
 		if err := l.h.Group.Propose(a.Bind()); err != nil {
 			a.Refuse(err)
@@ -37,6 +44,12 @@ func (l groupLog) Append(batch []byte, done func(ids.Offset, error)) error {
 	})
 	return nil
 }
+
+// Compacted implements coordinator.CompactedLog.
+func (l groupLog) Compacted() bool { return l.h.Settings().Compact }
+
+// Horizon implements coordinator.CompactedLog.
+func (l groupLog) Horizon() ids.Offset { return l.h.Generation().Horizon }
 
 // appended implements partition.Reply.
 type appended func(ids.Offset, error)

@@ -4,11 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"log/slog"
-	"maps"
 	"strings"
-	"sync"
 	"time"
 
 	"dyno/engine/coordinator"
@@ -18,111 +15,44 @@ import (
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
-	"dyno/engine/placement"
-	"dyno/engine/replica"
 	"dyno/internal/access"
 	"dyno/internal/hosting"
 )
 
 // Groups implements kafka.Groups. A node coordinates the consumer groups that are stored in the partitions of
-// coordinator.Topic that it leads. One goroutine opens a coordinator (a shard) for each of these partitions, and closes
-// the shard when the leadership ends.
+// coordinator.Topic that it leads.
 type Groups struct {
-	backend *Backend
-	meta    *metastore.Store
-	raft    *multiraft.Manager
-	log     *slog.Logger
-	wake    lifecycle.Signal
-	loop    *lifecycle.Loop
-	linger  coordinator.Linger // shared by all shards
-
-	mu     sync.Mutex // guards the fields below
-	shards map[ids.Partition]shard
-	past   coordinator.Counts // summed counters of the shards that have been closed
-}
-
-// shard coordinates the groups of one partition during one term of this node's leadership.
-type shard struct {
-	*coordinator.Shard
-	group ids.GroupID
-	term  ids.Term
+	shardSet[*coordinator.Shard]
+	meta   *metastore.Store
+	raft   *multiraft.Manager
+	log    *slog.Logger
+	loop   *lifecycle.Loop
+	linger coordinator.Linger // shared by all shards
+	past   coordinator.Counts // summed counters of the shards that have been closed; guarded by mu
 }
 
 var _ kafka.Groups = (*Groups)(nil)
 
-// groupsInterval is how often Groups polls for changes in which partitions this node leads. The wake signal triggers
-// additional checks.
-const groupsInterval = time.Second
-
 // StartGroups starts the goroutine that opens and closes shards. The caller must notify the wake signal whenever the
 // node becomes the leader of a partition.
 func StartGroups(b *Backend, raft *multiraft.Manager, wake lifecycle.Signal, log *slog.Logger) *Groups {
-	g := &Groups{backend: b, meta: b.Meta, raft: raft, log: log, wake: wake, shards: map[ids.Partition]shard{}}
-	g.loop = lifecycle.Go(g.run)
+	g := &Groups{meta: b.Meta, raft: raft, log: log}
+	g.backend, g.topic, g.wake = b, coordinator.Topic, wake
+	g.shards = map[ids.Partition]termShard[*coordinator.Shard]{}
+	g.open = func(h *hosting.Replica, term ids.Term, barrier bool) *coordinator.Shard {
+		return coordinator.Open(g.config(h, term, barrier))
+	}
+	g.stopped = func(s *coordinator.Shard) bool { return errors.Is(s.State(), coordinator.ErrLost) }
+	g.retire = func(s *coordinator.Shard) { g.past.Add(s.Stats().Counts) }
+	g.loop = lifecycle.Go(func(ctx context.Context) {
+		g.run(ctx)
+		g.linger.Close()
+	})
 	return g
 }
 
 // Close stops the goroutine that manages the shards, and closes all shards. It is idempotent.
 func (g *Groups) Close() error { return g.loop.Close() }
-
-func (g *Groups) run(ctx context.Context) {
-	tick := time.NewTicker(groupsInterval)
-	defer tick.Stop()
-	for {
-		g.sync(g.led())
-		select {
-		case <-tick.C:
-		case <-g.wake:
-		case <-ctx.Done():
-			g.sync(nil)
-			g.linger.Close()
-			return
-		}
-	}
-}
-
-// led returns the partitions of the consumer offsets topic that this node leads.
-func (g *Groups) led() map[ids.Partition]*hosting.Replica {
-	t, ok := g.meta.Image().Topic(coordinator.Topic)
-	if !ok {
-		return nil
-	}
-	led := map[ids.Partition]*hosting.Replica{}
-	for p := range t.Partitions {
-		if h := g.backend.Replicas.Directory.ByID(t.ID, ids.Partition(p)); h != nil &&
-			h.Group.Status().State == replica.Leader {
-			led[ids.Partition(p)] = h
-		}
-	}
-	return led
-}
-
-// sync opens a group coordinator (shard) for each partition in the given map, and closes all other coordinators.
-func (g *Groups) sync(led map[ids.Partition]*hosting.Replica) {
-	var ended []shard
-	closedTerm := map[ids.Partition]ids.Term{}
-	g.mu.Lock()
-	for p, s := range g.shards {
-		h := led[p]
-		if h == nil || h.Group.ID() != s.group || h.Group.Status().Term != s.term ||
-			errors.Is(s.State(), coordinator.ErrLost) {
-			delete(g.shards, p)
-			closedTerm[p] = s.term
-			ended = append(ended, s)
-			g.past.Add(s.Stats().Counts)
-		}
-	}
-	for p, h := range led {
-		if _, ok := g.shards[p]; !ok {
-			term := h.Group.Status().Term
-			g.shards[p] = shard{coordinator.Open(g.config(h, term, closedTerm[p] == term)), h.Group.ID(), term}
-		}
-	}
-	g.mu.Unlock()
-	for _, s := range ended {
-		s.Close()
-	}
-}
 
 func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordinator.Config {
 	return coordinator.Config{
@@ -181,50 +111,18 @@ func (g *Groups) ApplyGroupConfigs(group string, set *coordinator.Settings) {
 }
 
 // Shard implements kafka.Groups.
-func (g *Groups) Shard(group string) (*coordinator.Shard, error) {
-	t, ok := g.meta.Image().Topic(coordinator.Topic)
-	if !ok {
-		return nil, coordinator.ErrLost
-	}
-	p := coordinator.PartitionOf(group, len(t.Partitions))
-	h := g.backend.Replicas.Directory.ByID(t.ID, p)
-	if h == nil {
-		return nil, coordinator.ErrLost
-	}
-	now := h.Group.Status()
-	if now.State != replica.Leader {
-		return nil, coordinator.ErrLost
-	}
-	g.mu.Lock()
-	s, ok := g.shards[p]
-	g.mu.Unlock()
-	if !ok || s.term != now.Term || s.group != h.Group.ID() {
-		g.wake.Notify()
-		return nil, coordinator.ErrLoading
-	}
-	return s.Shard, nil
-}
+func (g *Groups) Shard(group string) (*coordinator.Shard, error) { return g.of(group) }
 
 // Shards implements kafka.Groups. It fails while a shard is loading, because a listing of the groups would be
 // incomplete.
 func (g *Groups) Shards() ([]*coordinator.Shard, error) {
-	led := g.led()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for p, h := range led {
-		if s, ok := g.shards[p]; !ok || s.term != h.Group.Status().Term || s.group != h.Group.ID() {
-			g.wake.Notify()
-			return nil, coordinator.ErrLoading
-		}
-	}
-	list := make([]*coordinator.Shard, 0, len(g.shards))
-	for _, s := range g.shards {
+	list, err := g.all()
+	for _, s := range list {
 		if errors.Is(s.State(), coordinator.ErrLoading) {
 			return nil, coordinator.ErrLoading
 		}
-		list = append(list, s.Shard)
 	}
-	return list, nil
+	return list, err
 }
 
 // Stats returns the counters summed over all group coordinators (shards), including those that have been closed.
@@ -233,48 +131,17 @@ func (g *Groups) Stats() coordinator.Stats {
 	defer g.mu.Unlock()
 	all := coordinator.Stats{Counts: g.past}
 	for _, s := range g.shards {
-		all.Add(s.Stats())
+		all.Add(s.shard.Stats())
 	}
 	return all
 }
 
 // Positions returns the committed offsets of the groups that this node coordinates.
 func (g *Groups) Positions() (list []coordinator.Position) {
-	g.mu.Lock()
-	shards := maps.Clone(g.shards)
-	g.mu.Unlock()
-	for _, s := range shards {
+	for _, s := range g.opened() {
 		list = append(list, s.Positions()...)
 	}
 	return list
-}
-
-// coordinatorPoll is how often Coordinator checks for a leader of the group's partition.
-const coordinatorPoll = 50 * time.Millisecond
-
-// Coordinator implements kafka.Groups.
-func (g *Groups) Coordinator(ctx context.Context, group string, timeout time.Duration) (kafka.Broker, error) {
-	b := g.backend
-	if _, ok := b.Topic(coordinator.Topic); !ok {
-		created := b.CreateTopics(ctx, []kafka.NewTopic{{Name: coordinator.Topic}}, false)[0]
-		if created.Err != nil && !errors.Is(created.Err, kafka.ErrTopicExists) {
-			return kafka.Broker{}, fmt.Errorf("could not create the consumer offsets topic: %w", created.Err)
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
-		seen := g.meta.Image().Index
-		leader, err := b.coordinator(group)
-		if err == nil || ctx.Err() != nil {
-			return leader, err
-		}
-		step, stop := context.WithTimeout(ctx, coordinatorPoll)
-		// Wait for a metadata change, because a new partition leader announces itself in the metadata. Wait only
-		// briefly, because the local replica may learn of the leader sooner.
-		_ = g.meta.Await(step, seen+1)
-		stop()
-	}
 }
 
 // visible reports whether a member of a consumer group may describe a topic. A member has no user if its last heartbeat
@@ -286,50 +153,4 @@ func (g *Groups) visible(c coordinator.Client, topic string) bool {
 	host := access.HostOf(strings.TrimPrefix(c.Host, "/"))
 	rights := g.backend.Guard.Rights(&access.Identity{User: c.User, Host: host})
 	return rights.Operations(access.Topic, topic).Has(access.Describe)
-}
-
-// coordinator returns the broker that leads the partition in which the given consumer group is stored.
-func (b *Backend) coordinator(group string) (kafka.Broker, error) {
-	t, ok := b.Topic(coordinator.Topic)
-	if !ok {
-		return kafka.Broker{}, errors.New("the consumer offsets topic is being created")
-	}
-	p := coordinator.PartitionOf(group, len(t.Partitions))
-	leader := t.Partitions[p].Leader
-	for _, br := range b.Cluster().Brokers {
-		if br.ID == leader {
-			return br, nil
-		}
-	}
-	return kafka.Broker{}, fmt.Errorf("partition %d of %s, which stores the group, has no leader", p, coordinator.Topic)
-}
-
-// groupsTopic returns the record that creates the consumer offsets topic. The topic's settings come from this node's
-// configuration, not from the client's request. Fenced nodes get replicas too, because the topic is often created while
-// the cluster starts. If the cluster has too few nodes now, the balancer adds replicas after the cluster has grown.
-func (b *Backend) groupsTopic() (*metadata.CreateTopic, error) {
-	view := b.placementView()
-	for i := range view.Nodes {
-		br, ok := b.Meta.Image().Broker(view.Nodes[i].ID)
-		view.Nodes[i].Fenced = !ok || br.Emptied || b.Meta.Image().IsLeaving(br.Node)
-	}
-	nodes := len(b.Meta.Image().Cluster.Replicas)
-	for _, br := range b.Meta.Image().Brokers() {
-		if br.Emptied && b.Meta.Image().MetadataOn(br.Node) {
-			nodes--
-		}
-	}
-	rf := min(hosting.GroupsReplicas, nodes)
-	if len(view.Nodes) < rf {
-		return nil, fmt.Errorf("%w: only %d of %d nodes have started so far", kafka.ErrInvalidRF, len(view.Nodes),
-			nodes)
-	}
-	count := int(b.Meta.Configs().Broker("offsets.topic.num.partitions").Int())
-	parts, err := placement.Assign(view, placement.Request{Partitions: count, RF: rf})
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err)
-	}
-	return &metadata.CreateTopic{Name: coordinator.Topic, Partitions: parts, Configs: map[string]string{
-		"retention.ms": "-1", "retention.bytes": "-1", "compression.type": "producer",
-	}}, nil
 }

@@ -141,12 +141,8 @@ func (b *Backend) planTopic(ctx context.Context, t kafka.NewTopic, view placemen
 // newTopic builds the metadata record that creates a topic. It places the partitions, and makes every check that is
 // possible before the record is proposed.
 func (b *Backend) newTopic(t kafka.NewTopic, nodes placement.View) (*metadata.CreateTopic, error) {
-	if hosting.KeepsGroups(t.Name) {
-		rec, err := b.groupsTopic()
-		if err == nil {
-			_, err = rand.Read(rec.ID[:])
-		}
-		return rec, err
+	if hosting.IsInternal(t.Name) {
+		return b.internalTopic(t.Name)
 	}
 	rec := &metadata.CreateTopic{Name: t.Name, Partitions: t.Assignment, Configs: map[string]string{}}
 	if err := metadata.CheckTopicName(t.Name); err != nil {
@@ -250,7 +246,7 @@ func (b *Backend) DeleteTopic(ctx context.Context, name string, id ids.TopicID) 
 // CreatePartitions implements kafka.Backend. The count argument is the total number of partitions after the change.
 func (b *Backend) CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]ids.NodeID,
 	validate bool) error {
-	if hosting.KeepsGroups(topic) { // the partition of each consumer group depends on the partition count
+	if hosting.IsInternal(topic) { // the partition of each group or transaction depends on the partition count
 		return fmt.Errorf("%w: the number of partitions of %s cannot be changed", kafka.ErrInvalidCount, topic)
 	}
 	t, ok := b.Meta.Image().Topic(topic)

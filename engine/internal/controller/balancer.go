@@ -13,6 +13,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/internal/hosting"
+	"dyno/internal/txn"
 )
 
 // balancer rebalances the cluster automatically in four cases:
@@ -113,13 +114,15 @@ func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.D
 	return gone, joined
 }
 
-// groupsTopicShort returns the number of nodes that accept replicas, if the consumer offsets topic has too few replicas
+// groupsTopicShort returns the number of nodes that accept replicas, if an internal topic has too few replicas
 // and the cluster is now large enough to add more. Otherwise it returns 0.
 func groupsTopicShort(img *metadata.Image) int {
-	t, ok := img.Topic(coordinator.Topic)
 	short := func(p metadata.Partition) bool { return p.Target == nil && len(p.Replicas) < hosting.GroupsReplicas }
-	if nodes := countEligible(img); ok && nodes >= hosting.GroupsReplicas && slices.ContainsFunc(t.Partitions, short) {
-		return nodes
+	for _, name := range []string{coordinator.Topic, txn.Topic} {
+		t, ok := img.Topic(name)
+		if nodes := countEligible(img); ok && nodes >= hosting.GroupsReplicas && slices.ContainsFunc(t.Partitions, short) {
+			return nodes
+		}
 	}
 	return 0
 }

@@ -166,7 +166,7 @@ func (l *layout) balance() []placement.Move {
 	for i, name := range l.names {
 		p := &name.topic.Partitions[name.partition]
 		wanted := p.Wanted
-		if hosting.KeepsGroups(name.topic.Name) && staying >= hosting.GroupsReplicas {
+		if hosting.IsInternal(name.topic.Name) && staying >= hosting.GroupsReplicas {
 			wanted = max(wanted, hosting.GroupsReplicas)
 		}
 		for k := 1; len(p.Replicas)+k <= wanted; k++ {

@@ -252,10 +252,15 @@ func (c *leaderCheck) hasLeader(ctx context.Context) bool {
 // estimateLoss returns the partitions that may lose records if the given nodes are lost.
 func estimateLoss(v metadata.View, nodes []ids.NodeID) admin.Loss {
 	out, lost := admin.Loss{Nodes: nodes}, &metadata.NodesLost{Nodes: nodes}
-	topics := v.Image.Topics()
-	if i := slices.IndexFunc(topics, func(t *metadata.Topic) bool { return hosting.KeepsGroups(t.Name) }); i >= 0 {
-		topics = slices.Concat(topics[:i], topics[i+1:], topics[i:i+1]) // the users' topics are listed first
+	var topics, internal []*metadata.Topic
+	for _, t := range v.Image.Topics() {
+		if hosting.IsInternal(t.Name) {
+			internal = append(internal, t)
+		} else {
+			topics = append(topics, t)
+		}
 	}
+	topics = append(topics, internal...) // the users' topics are listed first
 	for _, t := range topics {
 		minSites := metastore.MinSites(v, t)
 		for i := range t.Partitions {

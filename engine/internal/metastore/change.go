@@ -91,11 +91,11 @@ func (s *Store) submit(
 
 // usesReserve reports whether r may use the space that the WAL reserves for a full disk. This is allowed for records
 // that free space, records that a node needs in order to start, records that take load off a node or revoke a right,
-// and the creation of the topic that stores consumer groups.
+// and the creation of an internal topic.
 func usesReserve(r metadata.Record) bool {
 	switch r := r.(type) {
 	case *metadata.CreateTopic:
-		return hosting.KeepsGroups(r.Name)
+		return hosting.IsInternal(r.Name)
 	case *metadata.DeleteTopic, *metadata.SetTopicConfigs, *metadata.SetBrokerConfigs, *metadata.ClusterCreated,
 		*metadata.RegisterBroker, *metadata.FenceBroker, *metadata.Reassign, *metadata.ChangeAccess,
 		*metadata.SetListeners:

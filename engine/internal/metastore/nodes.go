@@ -40,10 +40,11 @@ func SiteOf(img *metadata.Image, node ids.NodeID) string {
 	return fmt.Sprint("node ", node)
 }
 
-// MinSites returns the number of sites that must store each record of topic t. The consumer offsets topic is exempt
-// from min.insync.sites: if offsets are lost with a site, consumers only read a few records twice.
+// MinSites returns the number of sites that must store each record of topic t. The internal topics are exempt
+// from min.insync.sites. If offsets are lost with a site, consumers only read a few records twice. If the state of a
+// transaction is lost, an operator may have to abort the transaction.
 func MinSites(v metadata.View, t *metadata.Topic) int {
-	if hosting.KeepsGroups(t.Name) {
+	if hosting.IsInternal(t.Name) {
 		return 0
 	}
 	return v.TopicSettings(t).MinInsyncSites

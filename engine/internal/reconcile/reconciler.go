@@ -189,8 +189,9 @@ func (c *Reconciler) reconcile() error {
 	}
 	for _, t := range topics {
 		settings := partition.Settings(view.TopicSettings(t))
-		if hosting.KeepsGroups(t.Name) { // only the group coordinator knows which records can be deleted
+		if hosting.IsInternal(t.Name) { // a coordinator needs the last record of each key, however old it is
 			settings.RetentionMS, settings.RetentionBytes, settings.Restoring = -1, -1, false
+			settings.SegmentBytes = min(settings.SegmentBytes, internalSegmentBytes(&settings))
 		}
 		minSites := metastore.MinSites(view, t)
 		for i := range t.Partitions {
@@ -218,6 +219,15 @@ func (c *Reconciler) reconcile() error {
 	c.round = make(chan struct{})
 	c.mu.Unlock()
 	return errs.join()
+}
+
+// internalSegmentBytes returns the limit on segment.bytes for an internal topic. A new coordinator loads its whole
+// partition, so compaction must not wait for many uncleaned bytes.
+func internalSegmentBytes(s *partition.Settings) int64 {
+	if s.Compact {
+		return 2 << 20
+	}
+	return s.SegmentBytes
 }
 
 // sitesOf returns the sites of a partition's replicas, or the zero value if the topic requires only one site.

@@ -34,7 +34,12 @@ type piece struct {
 // it checks only the WAL. An error that hosting.IsDamage accepts means that the partition's files must be rebuilt.
 func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 	if t.open != nil && s.Lo <= t.open.Files.Last() {
-		return verifyFiles(t.open.Files, s)
+		p, err = verifyFiles(t.open.Files, s)
+		for i := range p.flaws {
+			f := &p.flaws[i]
+			f.from, f.to, _ = t.open.Affected(f.Lo, f.from, f.to)
+		}
+		return p, err
 	}
 	log := r.storage.Load().WAL
 	v, err := log.Verify(uint64(t.group), uint64(s.Lo), uint64(s.Hi), pieceBytes)
@@ -52,7 +57,7 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 		f := flaw{span: span{index, index + 1}, from: -1, to: -1, state: Repairing, reason: d.Error()}
 		if t.open != nil {
 			for _, b := range t.open.HotBatches(index, index) {
-				f.from, f.to = b.Base, b.End
+				f.from, f.to, _ = t.open.Affected(index, b.Base, b.End)
 			}
 		} else if left, ok := r.remains(t, index); ok {
 			f.from, f.to = partition.BatchRange(left.Data)

@@ -164,9 +164,18 @@ func (r *Repairer) repairPiece(ctx context.Context, j *job, t *target) error {
 // lookAhead is how many entries after a damaged entry are verified too.
 const lookAhead = 64
 
-// expired reports whether retention has deleted all records of the damaged entries.
+// expired reports whether retention or compaction has made the damaged entries obsolete.
 func (t *target) expired(f flaw) bool {
-	return t.open != nil && f.to >= 0 && f.to <= t.open.Offsets().LogStart
+	if t.open == nil || f.to < 0 {
+		return false
+	}
+	for index := f.Lo; index < f.Hi; index++ {
+		if _, _, needed := t.open.Affected(index, 0, 0); needed {
+			return false
+		}
+	}
+	_, _, needed := t.open.Affected(f.Lo, f.from, f.to)
+	return !needed
 }
 
 // producerIDPos is the position of the producer id in a batch's header. The value -1 means no producer.
@@ -184,7 +193,7 @@ func (r *Repairer) reopen(j *job, t *target) {
 				return
 			}
 			// Nothing confirms the producer's fields. A wrong sequence number would make a new batch look like a retry.
-			left.Data = slices.Clone(left.Data[:partition.HeadBytes])
+			left.Data = slices.Clone(left.Data[:partition.HeaderBytes])
 			binary.BigEndian.PutUint64(left.Data[producerIDPos:], math.MaxUint64)
 			remains = append(remains, left)
 		}

@@ -8,6 +8,8 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
 	"dyno/engine/store"
 )
 
@@ -115,7 +117,7 @@ func filesBytes(files *store.Log) (bytes int64) {
 }
 
 // beginFiles makes the new files start where the files of any replica start. All earlier entries have been deleted by
-// retention, which Raft has committed.
+// retention or compaction, which Raft has committed.
 func (r *Repairer) beginFiles(ctx context.Context, j *job, t *target) (*answers, error) {
 	return r.ask(ctx, t, admin.Copy{Checkpoint: true}, func(c *admin.Copied) error {
 		if c.Start == nil || c.Start.Index < j.startAfter {
@@ -180,6 +182,12 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 	}
 	a, err := r.ask(ctx, t, admin.Copy{Checkpoint: true}, func(c *admin.Copied) error {
 		if len(c.State) == 0 || c.StateAt < last.Index {
+			return errNoCopy
+		}
+		// Another replica may have supplied a start that results from compaction. An older state would take that start
+		// for the log start.
+		if _, state, err := replica.UnpackMembers(c.State); (c.Start == nil || c.Start.Index < start.Index) &&
+			(err != nil || !partition.StateExplains(state, start.End)) {
 			return errNoCopy
 		}
 		return j.files.Checkpoint(c.State)

@@ -1,0 +1,96 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/coordinator"
+	"dyno/internal/access"
+	"dyno/internal/txn"
+)
+
+// TxnOffsetCommit (28): versions 0-5.
+//
+// Behaviour follows GroupCoordinatorService.commitTransactionalOffsets of Kafka 4.1. The group's coordinator verifies
+// each request with the transaction's coordinator. From version 5 the request also adds the group's partition to the
+// transaction (KIP-890). The offsets take effect when the transaction commits.
+var shapeTxnOffsetCommit = []field{
+	is(kindString), is(kindString), is(kindI64), is(kindI16),
+	is(kindI32).from(3), is(kindString).from(3), is(kindNullString).from(3),
+	array(is(kindString), array(is(kindI32), is(kindI64), is(kindI32).from(2), is(kindNullString))),
+}
+
+// These versions of TxnOffsetCommit correspond to produceAbortable and produceJoins.
+const (
+	commitAbortable = 4
+	commitJoins     = 5
+)
+
+func handleTxnOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {
+	req := r.(*kmsg.TxnOffsetCommitRequest)
+	plain := plainCommit(req)
+	var committed *kmsg.OffsetCommitResponse
+	if c.wr.grant.allows(access.TransactionalID, req.TransactionalID) {
+		committed = c.commitOffsets(plain, func(ctx context.Context, s *coordinator.Shard) *kmsg.OffsetCommitResponse {
+			return c.commitInTransaction(ctx, s, req, plain)
+		})
+	} else {
+		committed = new(kmsg.OffsetCommitResponse)
+		c.refuseCommit(committed, plain.Topics, int16(codeTransactionDenied))
+	}
+	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
+	for _, t := range committed.Topics {
+		rt := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			if p.ErrorCode == int16(codeCoordinatorLoading) && req.Version < 2 { // KAFKA-7296
+				p.ErrorCode = int16(codeCoordinatorNotAvailable)
+			}
+			rt.Partitions = append(rt.Partitions,
+				kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: p.ErrorCode})
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return resp
+}
+
+// plainCommit returns the OffsetCommit request that has the same group, member and offsets.
+func plainCommit(req *kmsg.TxnOffsetCommitRequest) *kmsg.OffsetCommitRequest {
+	plain := kmsg.NewPtrOffsetCommitRequest()
+	plain.Version, plain.Group = apis[kmsg.OffsetCommit].max, req.Group
+	if req.Version >= 3 {
+		plain.Generation, plain.MemberID, plain.InstanceID = req.Generation, req.MemberID, req.InstanceID
+	}
+	for _, t := range req.Topics {
+		pt := kmsg.OffsetCommitRequestTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			pt.Partitions = append(pt.Partitions, kmsg.OffsetCommitRequestTopicPartition{
+				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata,
+			})
+		}
+		plain.Topics = append(plain.Topics, pt)
+	}
+	return plain
+}
+
+func (c *conn) commitInTransaction(ctx context.Context, s *coordinator.Shard, req *kmsg.TxnOffsetCommitRequest,
+	plain *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
+	producer, e := producerOf(req.ProducerID, req.ProducerEpoch), codeUnsupportedVersion
+	if c.srv.noTransactions() == nil {
+		limited, cancel := context.WithTimeout(ctx, verifyTimeout)
+		defer cancel()
+		startMS, joined := c.srv.cfg.Transactions.Join(limited, txn.Join{
+			ID: req.TransactionalID, Producer: producer, Topics: c.groupPartition(req.Group),
+			Add: req.Version >= commitJoins, ForBatch: true,
+		})
+		if joined == txn.OK {
+			return s.CommitInTransaction(ctx, plain, producer.ID, producer.Epoch, startMS)
+		}
+		if e = codeOf(verificationError(joined, req.Version >= commitAbortable)); joined.Retriable() {
+			e = codeCoordinatorNotAvailable
+		}
+	}
+	resp := new(kmsg.OffsetCommitResponse)
+	resp.Topics = refusedTopics(plain.Topics, int16(e))
+	return resp
+}

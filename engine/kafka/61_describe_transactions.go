@@ -1,0 +1,158 @@
+package kafka
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/access"
+	"dyno/internal/txn"
+)
+
+// DescribeProducers (61): version 0. DescribeTransactions (65): version 0. ListTransactions (66): versions 0-2.
+//
+// Behaviour follows KafkaApis and TransactionStateManager of Kafka 4.1 (KIP-664). ListTransactions lists the ids that
+// this node coordinates. Any replica answers DescribeProducers.
+var (
+	shapeDescribeProducers    = []field{array(is(kindString), list(kindI32))}
+	shapeDescribeTransactions = []field{list(kindString)}
+	shapeListTransactions     = []field{list(kindString), list(kindI64), is(kindI64).from(1), is(kindNullString).from(2)}
+)
+
+func handleDescribeProducers(c *conn, r kmsg.Request) kmsg.Response {
+	req := r.(*kmsg.DescribeProducersRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
+	asked := newSeen()
+	for _, t := range req.Topics {
+		rt, allowed := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}, c.wr.grant.allows(access.Topic, t.Topic)
+		for _, p := range t.Partitions {
+			if !asked.first(t.Topic, p) {
+				continue
+			}
+			rp := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
+			part, e := c.leaderPartition(t.Topic, p, -1)
+			if tracked, ok := part.(transactionalPartition); !allowed {
+				e = codeTopicDenied
+			} else if ok {
+				rp.ActiveProducers, e = activeProducers(tracked), codeNone
+			}
+			rp.ErrorCode = c.fail(e)
+			rt.Partitions = append(rt.Partitions, rp)
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return resp
+}
+
+func activeProducers(part transactionalPartition) (list []kmsg.DescribeProducersResponseTopicPartitionActiveProducer) {
+	for _, p := range part.Producers() {
+		list = append(list, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+			ProducerID: int64(p.ID), ProducerEpoch: int32(p.Epoch), LastSequence: p.LastSequence,
+			LastTimestamp: p.LastTimestampMS, CoordinatorEpoch: p.CoordinatorEpoch,
+			CurrentTxnStartOffset: int64(p.OpenSince),
+		})
+	}
+	return list
+}
+
+func handleDescribeTransactions(c *conn, r kmsg.Request) kmsg.Response {
+	req := r.(*kmsg.DescribeTransactionsRequest)
+	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
+	ctx, cancel := c.deadline(-1)
+	defer cancel()
+	asked := newSeen()
+	for _, id := range req.TransactionalIDs {
+		if !asked.first(id, 0) {
+			continue
+		}
+		one := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}
+		s, e := c.transactionShard(id)
+		var state txn.State
+		if e == txn.OK {
+			state, e = s.Describe(ctx, id)
+		}
+		if one.ErrorCode = c.fail(code(e)); e == txn.OK {
+			one.State, one.TimeoutMillis, one.StartTimestamp = string(state.Phase), state.TimeoutMS, state.StartMS
+			one.ProducerID, one.ProducerEpoch = int64(state.Producer.ID), state.Producer.Epoch
+			one.Topics = c.visibleTopics(state.Topics)
+		}
+		resp.TransactionStates = append(resp.TransactionStates, one)
+	}
+	return resp
+}
+
+func (c *conn) visibleTopics(topics []txn.Partitions) (list []kmsg.DescribeTransactionsResponseTransactionStateTopic) {
+	for _, t := range topics {
+		if c.wr.grant.shows(access.Topic, t.Topic) {
+			rt := kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: t.Topic}
+			for _, n := range t.Numbers {
+				rt.Partitions = append(rt.Partitions, int32(n))
+			}
+			list = append(list, rt)
+		}
+	}
+	return list
+}
+
+var transactionStates = []string{
+	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence",
+}
+
+func handleListTransactions(c *conn, r kmsg.Request) kmsg.Response {
+	req := r.(*kmsg.ListTransactionsRequest)
+	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
+	resp.UnknownStateFilters = slices.DeleteFunc(slices.Clone(req.StateFilters), func(state string) bool {
+		return slices.Contains(transactionStates, state)
+	})
+	pattern, err := regexp.Compile("^(?s:" + cmp.Or(*cmp.Or(req.TransactionalIDPattern, new("")), ".*") + ")$")
+	all, e := c.allTransactions()
+	if err != nil {
+		e = txn.Code(codeInvalidRegex)
+	}
+	if resp.ErrorCode = c.fail(code(e)); e != txn.OK {
+		return resp
+	}
+	slices.Sort(req.StateFilters)
+	slices.Sort(req.ProducerIDFilters)
+	nowMS := c.srv.cfg.NowMS()
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		s := all[id]
+		if passes(req.StateFilters, string(s.Phase)) && passes(req.ProducerIDFilters, int64(s.Producer.ID)) &&
+			(req.Version < 1 || req.DurationFilterMillis < 0 || nowMS-s.StartMS > req.DurationFilterMillis) &&
+			pattern.MatchString(id) && c.wr.grant.shows(access.TransactionalID, id) {
+			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+				TransactionalID: id, ProducerID: int64(s.Producer.ID), TransactionState: string(s.Phase),
+			})
+		}
+	}
+	return resp
+}
+
+// passes reports whether a sorted filter is empty or lists the value.
+func passes[T cmp.Ordered](filter []T, value T) bool {
+	_, found := slices.BinarySearch(filter, value)
+	return found || len(filter) == 0
+}
+
+// allTransactions returns the state of each transactional id that this node coordinates.
+func (c *conn) allTransactions() (map[string]txn.State, txn.Code) {
+	if c.srv.cfg.Transactions == nil {
+		return nil, txn.OK
+	}
+	shards, err := c.srv.cfg.Transactions.Shards()
+	all := map[string]txn.State{}
+	for _, s := range shards {
+		list, e := s.List(false)
+		if e != txn.OK {
+			return nil, txn.Loading
+		}
+		maps.Copy(all, list)
+	}
+	if err != nil {
+		return nil, txn.Loading
+	}
+	return all, txn.OK
+}

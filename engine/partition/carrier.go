@@ -1,0 +1,190 @@
+package partition
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+)
+
+// A carrier is a log entry that holds bulk data of the partition itself: a piece of a compacted generation
+// (generation.go), or a list of aborted transactions (aborted.go). It has the form of a record batch that covers no
+// offsets. The log therefore stores, replicates, verifies and repairs it like any batch. Consumers never receive a
+// carrier. Carriers require cluster level 8.
+//
+// Apply needs only the header. The header's fields have these meanings:
+//
+//	attributes         the control bit, and the carrier's kind in the upper byte
+//	last offset delta  -1
+//	base timestamp     a piece: the largest timestamp of its records; a list: the lowest first offset
+//	max timestamp      -1, so that searches by time skip the carrier
+//	producer id        the offset after the last record or marker that the body describes
+//	producer epoch     a piece: its position in the generation, modulo 65,536
+//	base sequence      the last piece: when the generation's oldest tombstone was first cleaned, in seconds; 0 if none
+//	record count       the last piece: the average bytes per offset of the batches that were cleaned
+type carrier struct {
+	kind           uint8
+	number         uint16
+	low            int64
+	end            ids.Offset
+	tombstoneS     uint32
+	bytesPerOffset uint32
+}
+
+// The kinds of carrier. A piece may have both flags or neither flag.
+const (
+	carriesFirst   = 1 << iota // the first piece of a generation
+	carriesLast                // the last piece, which makes the generation current
+	carriesAborted             // a list of aborted transactions
+)
+
+// isCarrier reports whether a log entry's non-empty data is a carrier.
+func isCarrier(data []byte) bool {
+	return len(data) >= headerBytes && !isCommand(data) && int32(binary.BigEndian.Uint32(data[posLastDelta:])) == -1 &&
+		data[posAttrs+1]&attrControl != 0
+}
+
+// seal writes the header into the first headerBytes of b, which the body follows.
+func (c *carrier) seal(b []byte) []byte {
+	in := BatchInfo{
+		Attributes: int16(c.kind)<<8 | attrControl, LastOffsetDelta: -1, BaseTimestampMS: c.low, MaxTimestampMS: noTime,
+		ProducerID: ids.ProducerID(c.end), ProducerEpoch: int16(c.number), BaseSequence: int32(c.tombstoneS),
+		Records: int32(c.bytesPerOffset),
+	}
+	return in.seal(b)
+}
+
+// seal writes the header, the length and the checksum of the batch b. It keeps the base offset and the leader epoch.
+func (in *BatchInfo) seal(b []byte) []byte {
+	be := binary.BigEndian
+	be.PutUint32(b[posLength:], uint32(len(b)-lengthOverhead))
+	b[posMagic] = 2
+	be.PutUint16(b[posAttrs:], uint16(in.Attributes))
+	be.PutUint32(b[posLastDelta:], uint32(in.LastOffsetDelta))
+	be.PutUint64(b[posBaseTime:], uint64(in.BaseTimestampMS))
+	be.PutUint64(b[posMaxTime:], uint64(in.MaxTimestampMS))
+	be.PutUint64(b[posProducer:], uint64(in.ProducerID))
+	be.PutUint16(b[posProdEpoch:], uint16(in.ProducerEpoch))
+	be.PutUint32(b[posSequence:], uint32(in.BaseSequence))
+	be.PutUint32(b[posRecords:], uint32(in.Records))
+	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttrs:], castagnoli))
+	return b
+}
+
+func readCarrier(data []byte) carrier {
+	in := readInfo(data)
+	return carrier{
+		kind: data[posAttrs], number: uint16(in.ProducerEpoch), low: in.BaseTimestampMS, end: ids.Offset(in.ProducerID),
+		tombstoneS: uint32(in.BaseSequence), bytesPerOffset: uint32(in.Records),
+	}
+}
+
+// check returns an error unless the carrier can be appended to a log that ends at the given offset.
+func (c *carrier) check(end ids.Offset) error {
+	if c.kind > carriesAborted || c.end <= 0 || c.end > end {
+		return fmt.Errorf("%w: a carrier of kind %d describes offsets up to %d, and the log ends at %d",
+			ErrInvalidBatch, c.kind, c.end, end)
+	}
+	return nil
+}
+
+func (p *Partition) stampCarrier(a *Append, data []byte) error {
+	c := readCarrier(data)
+	if err := c.check(p.index.end); err != nil {
+		return err
+	}
+	stamp(data, p.next, p.term.Epoch())
+	a.Base, a.LogStart = p.next, p.start
+	p.pending.push(stamped{base: p.next, producer: ids.NoProducer, delta: -1})
+	return nil
+}
+
+// publishCarrier applies a validated carrier. The caller holds p.mu.
+func (p *Partition) publishCarrier(e *replica.Entry) {
+	bytes := readInfo(e.Data).Bytes
+	p.index.add(e.Index, p.index.end, p.index.end, bytes, noTime)
+	if e.Index <= p.seen {
+		return
+	}
+	p.extended = true
+	if c := readCarrier(e.Data); c.kind == carriesAborted {
+		p.aborted.moveOut(e.Index, &c)
+	} else {
+		p.addPiece(e.Index, &c, bytes)
+	}
+}
+
+// EntryReader is implemented by a cold tier that can return an entry by its log index. A partition that is compacted
+// or has many aborted transactions needs such a cold tier.
+type EntryReader interface {
+	// ReadEntry returns the data of an entry, or nil if the entry has been deleted. It may read the disk.
+	ReadEntry(index ids.LogIndex) ([]byte, error)
+}
+
+// errNoCarrier means that the replica has not received a carrier yet, or has already deleted it.
+var errNoCarrier = fmt.Errorf("%w: the replica is catching up", replica.ErrUnavailable)
+
+// readBody returns the body of the carrier at a log index. It may read the disk.
+func (p *Partition) readBody(index ids.LogIndex) ([]byte, error) {
+	for try := 0; ; try++ {
+		p.mu.Lock()
+		sp, applied := span{moved: p.moved, hot: p.hot}, p.applied
+		p.mu.Unlock()
+		if index > applied {
+			return nil, errNoCarrier
+		}
+		data, err := p.readEntry(&sp, index)
+		switch {
+		case err != nil && try < readRetryMax && p.movedSince(&sp):
+			continue
+		case errors.Is(err, replica.ErrCompacted), err == nil && data == nil:
+			return nil, errNoCarrier
+		case err != nil:
+			return nil, err
+		case !isCarrier(data):
+			return nil, fmt.Errorf("%w: log entry %d is not a carrier", ErrDamaged, index)
+		}
+		return data[headerBytes:], nil
+	}
+}
+
+func (p *Partition) readEntry(sp *span, index ids.LogIndex) ([]byte, error) {
+	if index > sp.moved {
+		entries, err := sp.hot.Read(index, index+1, 1)
+		if err != nil {
+			return nil, err
+		}
+		return entries[0].Data, nil
+	}
+	if cold, ok := p.cold.(EntryReader); ok {
+		return cold.ReadEntry(index)
+	}
+	return nil, errNoCold
+}
+
+// Affected returns the offsets that consumers cannot read if the log entry with the given index is damaged. The entry
+// itself covers the offsets [base, end). The result is false if no consumer needs the entry any more. Affected is safe
+// for concurrent use.
+func (p *Partition) Affected(index ids.LogIndex, base, end ids.Offset) (from, to ids.Offset, needed bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if base != end {
+		return base, end, end > p.liveStart()
+	}
+	from = p.start
+	for _, piece := range p.generation.pieces {
+		if piece.index == index {
+			return max(from, p.start), piece.end, piece.end > p.start
+		}
+		from = piece.end
+	}
+	for _, list := range p.aborted.lists {
+		if list.index == index {
+			return list.first, list.end, true
+		}
+	}
+	return base, end, false
+}

@@ -1,0 +1,62 @@
+package hosting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"dyno/engine/ids"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+)
+
+// Submitted is the result of an append that the node itself has submitted.
+type Submitted chan error
+
+// Appended implements partition.Reply.
+func (s Submitted) Appended(a *partition.Append) { s <- a.Err }
+
+// Wait returns the result of the append.
+func (s Submitted) Wait(ctx context.Context) error {
+	select {
+	case err := <-s:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", replica.ErrTimeout, context.Cause(ctx))
+	}
+}
+
+// submit proposes a batch that does not come from a producer, so min.insync.replicas does not apply.
+func (r *Replica) submit(a *partition.Append) Submitted {
+	done := make(Submitted, 1)
+	a.Wait, a.Reply, a.AppendTimeMS = replica.WaitCommit, done, -1
+	if err := r.Group.Propose(a.Bind()); err != nil {
+		done <- err
+	}
+	return done
+}
+
+// SubmitMarker appends the marker that ends a transaction. If the producer has an open transaction here, the marker may
+// use the WAL's reserved segment, so that a full disk does not hold back the last stable offset.
+func (r *Replica) SubmitMarker(m partition.Marker) Submitted {
+	if r.Settings().Restoring { // the topic has accepted no transactional batch, and a marker would take an offset
+		done := make(Submitted, 1)
+		done <- nil
+		return done
+	}
+	a := new(partition.Append)
+	a.Data, a.Reserve = m.Batch(), r.InTransaction(m.Producer, m.Epoch) || r.InTransaction(m.Producer, m.Epoch-1)
+	return r.submit(a)
+}
+
+// AppendCarrier appends a carrier from package partition and waits for its commit. It fails unless this replica leads
+// in the given term.
+func (r *Replica) AppendCarrier(ctx context.Context, term ids.Term, carrier []byte) error {
+	a := &partition.Append{OnlyTerm: term}
+	a.Data = carrier
+	return r.submit(a).Wait(ctx)
+}
+
+// MarkerDone reports whether the result of a marker's append means that the partition needs the marker no longer. A
+// higher epoch of the producer proves that the transaction has ended in the partition.
+func MarkerDone(err error) bool { return err == nil || errors.Is(err, partition.ErrProducerFenced) }

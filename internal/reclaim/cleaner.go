@@ -1,0 +1,258 @@
+package reclaim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/engine/store"
+	"dyno/internal/hosting"
+)
+
+// CleanerConfig holds the dependencies and the limits of a Cleaner.
+type CleanerConfig struct {
+	Replicas Replicas
+	Clock    Clock
+	// Limits returns the memory for the keys of one pass, and the bytes per second that a pass may read and append.
+	Limits func() (keyBytes int64, bytesPerSecond float64)
+	// Room returns the free disk space that a pass may use.
+	Room       func() int64
+	PieceBytes int // see partition.Cleaning
+	Logger     *slog.Logger
+}
+
+// Cleaner runs log compaction for the partitions that this node leads, one partition at a time. On every replica it
+// deletes the files that compaction has made obsolete. One goroutine may call Clean, and another may call Sweep.
+type Cleaner struct {
+	cfg CleanerConfig
+
+	passes, failures, read, appended, freed atomic.Int64
+
+	mu     sync.Mutex
+	failed map[ids.GroupID]*failure // the partitions whose last pass has failed
+}
+
+// failure delays the next pass of a partition, because each failed pass leaves garbage in the log.
+type failure struct {
+	err   error
+	pause time.Duration
+	retry time.Time
+}
+
+const (
+	cleanPauseMin = 2 * time.Second
+	cleanPauseMax = 5 * time.Minute
+	// carrierTimeout is how long a pass waits for one piece to commit.
+	carrierTimeout = 30 * time.Second
+)
+
+// NewCleaner returns a Cleaner. The caller runs Clean and Sweep at intervals.
+func NewCleaner(cfg CleanerConfig) *Cleaner {
+	return &Cleaner{cfg: cfg, failed: map[ids.GroupID]*failure{}}
+}
+
+// CleanerStats counts the work of a Cleaner since it was created.
+type CleanerStats struct {
+	Passes, Failures                     int64
+	ReadBytes, AppendedBytes, FreedBytes int64
+}
+
+// Stats returns the counters.
+func (c *Cleaner) Stats() CleanerStats {
+	return CleanerStats{c.passes.Load(), c.failures.Load(), c.read.Load(), c.appended.Load(), c.freed.Load()}
+}
+
+// Stuck returns the error of a partition's last pass if several passes in a row have failed, and otherwise nil.
+func (c *Cleaner) Stuck(g ids.GroupID) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if f := c.failed[g]; f != nil && f.pause > 2*cleanPauseMin {
+		return f.err
+	}
+	return nil
+}
+
+// Clean runs one pass for each partition that this node leads and that needs cleaning.
+func (c *Cleaner) Clean(ctx context.Context) {
+	still := map[ids.GroupID]*failure{}
+	for _, r := range c.cfg.Replicas.List() {
+		if !r.Settings().Compact || r.Group.Status().State != replica.Leader || ctx.Err() != nil {
+			continue
+		}
+		f := c.failed[r.Group.ID()] // only this goroutine changes the map
+		if f == nil || time.Now().After(f.retry) {
+			f = c.noteResult(ctx, r, f, c.CleanIfDue(ctx, r))
+		}
+		if f != nil {
+			still[r.Group.ID()] = f
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failed = still
+}
+
+// noteResult returns the failure that results from a pass, or nil. The third argument is the previous failure.
+func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, previous *failure, err error) *failure {
+	if err == nil || ctx.Err() != nil || r.Removed() || errors.Is(err, replica.ErrNotLeader) {
+		return nil
+	}
+	if hosting.IsDamage(err) {
+		r.ReportDamage(err)
+	}
+	c.failures.Add(1)
+	pause := cleanPauseMin
+	if previous != nil {
+		pause = min(2*previous.pause, cleanPauseMax)
+	}
+	c.cfg.Logger.Warn("log compaction failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
+	return &failure{err, pause, time.Now().Add(pause)}
+}
+
+// CleanIfDue runs one pass on a leader, if its partition needs cleaning.
+func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica) error {
+	if !r.NeedsCleaning(pastMS(c.cfg.Clock), r.Bytes()) {
+		return nil
+	}
+	// A new leader must first apply the entries of its predecessor, which may include a whole generation.
+	term := r.Group.Status().Term
+	limited, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	if _, err := r.Latest(limited); err != nil {
+		return err
+	}
+	if !r.NeedsCleaning(pastMS(c.cfg.Clock), r.Bytes()) {
+		return nil
+	}
+	keyBytes, rate := c.cfg.Limits()
+	pace := pacer{ctx: ctx, bytesPerSecond: rate}
+	err := r.Partition.Clean(partition.Cleaning{
+		PastMS: pastMS(c.cfg.Clock), NowMS: c.cfg.Clock.Clock().Now, KeyBytesMax: keyBytes, PieceBytes: c.cfg.PieceBytes,
+		Pace: func(bytes int) error {
+			if c.read.Add(int64(bytes)); r.Group.Status().Term != term {
+				return replica.ErrNotLeader
+			}
+			return pace.spend(bytes)
+		},
+		Plan: func(bytes int64) error {
+			if room := c.cfg.Room(); bytes > room && !hosting.IsInternal(r.Name) {
+				return fmt.Errorf("the pass needs about %d MB of free disk space, and %d MB are available", bytes>>20+1,
+					max(room, 0)>>20)
+			}
+			return nil
+		},
+		Append: func(carrier []byte) error { return c.append(&pace, r, term, carrier) },
+	})
+	if err == nil {
+		c.passes.Add(1)
+	}
+	return err
+}
+
+// append waits for the rate limit, and then appends a piece. It retries while the leader is overloaded.
+func (c *Cleaner) append(pace *pacer, r *hosting.Replica, term ids.Term, carrier []byte) error {
+	const overloadPause = 50 * time.Millisecond
+	err := pace.spend(len(carrier))
+	ctx, cancel := context.WithTimeout(pace.ctx, carrierTimeout)
+	defer cancel()
+	for err == nil {
+		if err = r.AppendCarrier(ctx, term, carrier); !errors.Is(err, replica.ErrOverloaded) {
+			break
+		}
+		err = sleep(ctx, overloadPause)
+	}
+	if err == nil {
+		c.appended.Add(int64(len(carrier)))
+	}
+	return err
+}
+
+// pacer limits the rate of a pass. Time that the pass has spent on its work counts toward the wait.
+type pacer struct {
+	ctx            context.Context
+	bytesPerSecond float64
+	free           time.Time // when the bytes so far are paid for
+}
+
+func (p *pacer) spend(bytes int) error {
+	const creditMax = 50 * time.Millisecond
+	if earliest := time.Now().Add(-creditMax); p.free.Before(earliest) {
+		p.free = earliest
+	}
+	p.free = p.free.Add(time.Duration(float64(bytes) / p.bytesPerSecond * float64(time.Second)))
+	return sleep(p.ctx, time.Until(p.free))
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// Sweep deletes the obsolete files of all replicas. On leaders it also moves long lists of aborted transactions from
+// the partition's state into its log. Failures are logged, and the next call retries them.
+func (c *Cleaner) Sweep(ctx context.Context) {
+	for _, r := range c.cfg.Replicas.List() {
+		if r.Plain() || ctx.Err() != nil {
+			continue
+		}
+		err := c.deleteObsolete(r)
+		if s := r.Group.Status(); s.State == replica.Leader && err == nil {
+			err = appendAbortedLists(ctx, r, s.Term)
+		}
+		if hosting.NeedsRebuild(err) {
+			r.ReportDamage(err)
+		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
+			c.cfg.Logger.Warn("failed to free the space of a compacted or transactional partition; will retry",
+				"topic", r.Name, "partition", r.Number, "err", err)
+		}
+	}
+}
+
+func appendAbortedLists(ctx context.Context, r *hosting.Replica, term ids.Term) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	for list := r.AbortedList(); list != nil && err == nil; list = r.AbortedList() {
+		err = r.AppendCarrier(ctx, term, list)
+	}
+	return err
+}
+
+// deleteObsolete deletes the files that lie wholly below the horizon and before the current generation. The same
+// checkpoint stores the current state. With an older state, a restart would take the deleted offsets for expired.
+func (c *Cleaner) deleteObsolete(r *hosting.Replica) error {
+	g := r.Generation()
+	if g.Horizon == 0 {
+		return nil
+	}
+	r.FileLock.Lock()
+	defer r.FileLock.Unlock()
+	if r.Removed() || g != r.Generation() { // a snapshot may have replaced the files
+		return nil
+	}
+	state := r.CheckpointState
+	if mutated("stale-generation") {
+		state = nil
+	}
+	freed, err := r.Files.TruncateObsolete(g.Horizon, g.First, state)
+	if errors.Is(err, store.ErrStaged) {
+		if err = checkpoint(r); err == nil {
+			freed, err = r.Files.TruncateObsolete(g.Horizon, g.First, state)
+		}
+	}
+	if err == nil {
+		c.freed.Add(freed)
+	}
+	return err
+}

@@ -1,0 +1,5 @@
+//go:build !mutants
+
+package txn
+
+func mutated(string) bool { return false }
