@@ -184,8 +184,7 @@ func TestAdminOnlyChecked(t *testing.T) {
 func TestAdminWords(t *testing.T) {
 	b := newTestNode(t)
 	for key, want := range map[string]string{
-		"cleanup.policy=compact": "invalid config: cleanup.policy=compact is not supported, only " +
-			"delete: dyno has no log compaction; records are deleted according to retention.ms and retention.bytes",
+		"cleanup.policy=shred": "invalid config: cleanup.policy=shred: want compact, delete",
 		"unclean.leader.election.enable=true": "invalid config: unclean.leader.election.enable=true is not " +
 			"supported, only false: a replica that lacks acknowledged records is never elected, because those " +
 			"records would be lost",
@@ -252,7 +251,7 @@ func TestAdminBadTopics(t *testing.T) {
 		"unknown key":  {kerr.InvalidConfig, []topic{plain("c1", config("no.such.key", "1"))}},
 		"bad value":    {kerr.InvalidConfig, []topic{plain("c2", config("retention.ms", "soon"))}},
 		"bad codec":    {kerr.InvalidConfig, []topic{plain("c3", config("compression.type", "rar"))}},
-		"compacted":    {kerr.InvalidConfig, []topic{plain("c4", config("cleanup.policy", "compact"))}},
+		"policy":       {kerr.InvalidConfig, []topic{plain("c4", config("cleanup.policy", "shred"))}},
 		"unknown node": {kerr.InvalidReplicaAssignment, []topic{plain("a1", assign(7))}},
 		"node twice":   {kerr.InvalidReplicaAssignment, []topic{plain("a2", assign(1, 1))}},
 		"both": {kerr.InvalidRequest,

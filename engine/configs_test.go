@@ -218,7 +218,7 @@ func TestConfigBad(t *testing.T) {
 		"not a number":  {"retention.bytes", "many", kerr.InvalidConfig},
 		"below minimum": {"segment.bytes", "10", kerr.InvalidConfig},
 		"codec":         {"compression.type", "rar", kerr.InvalidConfig},
-		"policy":        {"cleanup.policy", "compact", kerr.InvalidConfig},
+		"policy":        {"cleanup.policy", "shred", kerr.InvalidConfig},
 	} {
 		wantErr(t, name, b.setTopic("cfg", c.key, c.value), c.want)
 	}

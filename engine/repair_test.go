@@ -541,7 +541,7 @@ func repairPauses(t *testing.T, logStart ids.Offset, batches, wantListed int) {
 		}
 		pass(time.Minute)
 		if listed := b.nodes[0].repairer.Damage(); budget.Load() < 0 || len(listed) != wantListed {
-			return fmt.Errorf("%d requests are left in the budget, and %d ranges are listed", budget.Load(), len(listed))
+			return fmt.Errorf("%d requests are left, and %d ranges are listed", budget.Load(), len(listed))
 		}
 		return nil
 	})

@@ -40,7 +40,8 @@ func TestMemoryBudgets(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(32))
 	large := divideMemory(math.MaxInt64)
 	want := memoryBudgets{
-		tail: 128 << 20, image: large.image, workers: multiraft.DefaultWorkers(), mailbox: 64 << 20,
+		tail: 128 << 20, image: large.image, keys: large.keys,
+		workers: multiraft.DefaultWorkers(), mailbox: 64 << 20,
 		readAhead: 32 << 20, peerQueue: 64 << 20,
 		kafka: kafka.Config{
 			BrokerBytesMax: 1 << 30, InflightBytesMax: 64 << 20, Acks0BytesMax: 16 << 20, FetchBrokerBytesMax: 1 << 30,

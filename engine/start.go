@@ -182,7 +182,7 @@ func (n *Node) openLog() error {
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
-		HeadBytes: partition.HeadBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is empty during startup
+		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is still empty
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
 		return n.loseLog(fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir))

@@ -28,11 +28,12 @@ func (p phase) String() string {
 
 // group is one consumer group. The shard's mutex guards all fields.
 type group struct {
-	name     string
-	offsets  map[topicPartition]*offsetState
-	staged   map[topicPartition][]stagedOffset // the offsets of open transactions, in log order
-	staging  int                               // the pending appends of such offsets
-	retained bool                              // keep the group until it is deleted or expires, even if it has no log record (as Kafka does)
+	name    string
+	offsets map[topicPartition]*offsetState
+	staged  map[topicPartition][]stagedOffset // the offsets of open transactions, in log order
+	staging int                               // the pending appends of such offsets
+	// retained keeps the group until it is deleted or expires, even if it has no log record (as Kafka does).
+	retained bool
 
 	phase      phase
 	kind       string // protocol type, such as "consumer" or "connect"; empty if the group only has offsets

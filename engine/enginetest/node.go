@@ -120,7 +120,7 @@ func (n *Node) start() error {
 	log, err := wal.Open(wal.Options{
 		FS: vfs.NewFaulty(n.mem, n.recycling.plan(n.power.plan)), Dir: "wal", SegmentBytes: n.c.cfg.SegmentBytes,
 		SpareSegments: 1, WriteBytesMax: 64 << 10,
-		HeadBytes: partition.HeadBytes, HeadsBytesMax: headsBytesMax,
+		HeadBytes: partition.ReplayBytes, HeadsBytesMax: headsBytesMax,
 	})
 	if err != nil {
 		return err

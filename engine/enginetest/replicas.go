@@ -127,8 +127,8 @@ func (m *machine) withFullData(entries []replica.Entry) []replica.Entry {
 	entries = slices.Clone(entries)
 	for i := range entries {
 		e := &entries[i]
-		if len(e.Data) != partition.HeadBytes {
-			continue // not just a header: a complete batch has at least one record
+		if len(e.Data) != partition.ReplayBytes {
+			continue // the entry is complete
 		}
 		r, err := m.n.store.Read(uint64(group(m.p)), uint64(e.Index), uint64(e.Index)+1, 1)
 		if err == nil && bytes.HasPrefix(r[0].Data, e.Data) {

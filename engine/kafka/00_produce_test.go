@@ -79,7 +79,7 @@ func TestProduceErrors(t *testing.T) {
 		{"too large", 9, -1, batch(1, 5000, -1, -1, -1), codeMessageTooLarge},
 		{"zstd before version 7", 6, -1, attr(4), codeUnsupportedCodec},
 		{"control batch", 9, -1, attr(0x20), codeInvalidRecord},
-		{"transactional", 9, -1, attr(0x10), codeInvalidTxnState},
+		{"transactional without a producer", 9, -1, attr(0x10), codeInvalidRecord},
 		{"codec 7", 9, -1, attr(7), codeInvalidRecord},
 		{"base offset", 9, -1, edit(func(b []byte) []byte { b[7] = 1; return b }), codeInvalidRecord},
 		{"acks 2", 9, 2, good, codeInvalidRequiredAcks},

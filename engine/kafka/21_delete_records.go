@@ -3,10 +3,8 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 	"dyno/internal/access"
-	"dyno/internal/txn"
 )
 
 // DeleteRecords (21): versions 0-2.
@@ -32,7 +30,7 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 			rp := kmsg.NewDeleteRecordsResponseTopicPartition()
 			rp.Partition, rp.LowWatermark = p.Partition, -1
 			part, e := c.leaderPartition(t.Topic, p.Partition, -1)
-			if (t.Topic == coordinator.Topic || t.Topic == txn.Topic) && e != codeUnknownPartition {
+			if isInternal(t.Topic) && e != codeUnknownPartition {
 				e = codeInvalidTopic
 			}
 			if !c.wr.grant.allows(access.Topic, t.Topic) {

@@ -83,7 +83,8 @@ func handleAddOffsets(c *conn, r kmsg.Request) kmsg.Response {
 		e = txn.NotAvailable
 		if topics := c.groupPartition(req.Group); topics != nil {
 			_, e = s.Join(ctx, txn.Join{
-				ID: req.TransactionalID, Producer: producerOf(req.ProducerID, req.ProducerEpoch), Topics: topics, Add: true,
+				ID: req.TransactionalID, Producer: producerOf(req.ProducerID, req.ProducerEpoch), Topics: topics,
+				Add: true,
 			})
 		}
 	}

@@ -19,7 +19,9 @@ import (
 var (
 	shapeDescribeProducers    = []field{array(is(kindString), list(kindI32))}
 	shapeDescribeTransactions = []field{list(kindString)}
-	shapeListTransactions     = []field{list(kindString), list(kindI64), is(kindI64).from(1), is(kindNullString).from(2)}
+	shapeListTransactions     = []field{
+		list(kindString), list(kindI64), is(kindI64).from(1), is(kindNullString).from(2),
+	}
 )
 
 func handleDescribeProducers(c *conn, r kmsg.Request) kmsg.Response {

@@ -33,7 +33,7 @@ func (d *producePart) adapt(set *partition.Settings) (code, error) {
 		}
 		d.Data, d.Batch = b, in
 	}
-	if set.Compact {
+	if set.Compact && !refusesProducers(d.part) {
 		if err := checkKeys(d); err != nil {
 			return codeOf(err), err
 		}

@@ -56,7 +56,8 @@ func requests(t *fakeTopic) []kmsg.Request {
 	return slices.Concat(all, requestsToMove(t), requestsOfGroups(t), requestsForDisabled())
 }
 
-// requestsForDisabled returns the requests for disabled features. Most of them are answered with an error.
+// requestsForDisabled returns the requests for features that the test server lacks. Most of them are answered with an
+// error.
 func requestsForDisabled() []kmsg.Request {
 	return []kmsg.Request{
 		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("x")},
@@ -76,6 +77,17 @@ func requestsForDisabled() []kmsg.Request {
 			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
 				{Name: "b", Mechanism: 2, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")}}},
 		&kmsg.ListTransactionsRequest{StateFilters: []string{"Empty"}, ProducerIDFilters: []int64{1}},
+		&kmsg.AddPartitionsToTxnRequest{TransactionalID: "x",
+			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}}},
+		&kmsg.AddOffsetsToTxnRequest{TransactionalID: "x", Group: "g"}, &kmsg.EndTxnRequest{TransactionalID: "x"},
+		&kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{
+			{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{0}}}}}},
+		&kmsg.TxnOffsetCommitRequest{TransactionalID: "x", Group: "g", InstanceID: str("i"),
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{
+				{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Metadata: str("m")}}}}},
+		&kmsg.DescribeProducersRequest{
+			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}}},
+		&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"x"}},
 	}
 }
 
@@ -249,7 +261,7 @@ func TestApiVersions(t *testing.T) {
 	}
 	req.Version = 0
 	resp = parse(t, req, b).(*kmsg.ApiVersionsResponse)
-	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 47 {
+	if code(resp.ErrorCode) != codeUnsupportedVersion || len(resp.ApiKeys) != 54 {
 		t.Errorf("unknown version: %+v", resp)
 	}
 }

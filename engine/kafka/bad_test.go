@@ -49,7 +49,7 @@ func TestBadFrames(t *testing.T) {
 		{"metadata too large", head(64<<10+1, 3, 9), "frame_too_large"},
 		{"unknown key", head(100, 5000, 0), "unsupported_version"},
 		{"negative key", head(100, -1, 0), "unsupported_version"},
-		{"key not served", head(100, 24, 0), "unsupported_version"},
+		{"key not served", head(100, 55, 0), "unsupported_version"},
 		{"produce 2, advertised only", frame(version(produceTo(2, topic, 0, 1, nil), 2), 1), "unsupported_version"},
 		{"produce 14", head(100, 0, 14), "unsupported_version"},
 		{"fetch 3", head(100, 1, 3), "unsupported_version"},

@@ -22,7 +22,7 @@ func TestClosedConnectionIsLogged(t *testing.T) {
 		want    string // expected suffix of the line
 	}{
 		{cut, `api=Metadata version=4 client=test`},
-		{frame(&kmsg.EndTxnRequest{Version: 1}, 1), `api=EndTxn version=1 client=test`},
+		{frame(&kmsg.DescribeQuorumRequest{Version: 1}, 1), `api=DescribeQuorum version=1 client=test`},
 		{[]byte("GET /?password=secret HTTP/1.1\r\n\r\n"), ""},
 	} {
 		var out bytes.Buffer

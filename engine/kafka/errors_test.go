@@ -42,6 +42,8 @@ var sentinels = map[string]struct {
 	"partition.ErrBatchTooLarge":      {partition.ErrBatchTooLarge, "MESSAGE_TOO_LARGE"},
 	"partition.ErrOutOfOrderSequence": {partition.ErrOutOfOrderSequence, "OUT_OF_ORDER_SEQUENCE_NUMBER"},
 	"partition.ErrProducerFenced":     {partition.ErrProducerFenced, "INVALID_PRODUCER_EPOCH"},
+	"partition.ErrUnverified":         {partition.ErrUnverified, "NOT_ENOUGH_REPLICAS"},
+	"partition.ErrTransactionState":   {partition.ErrTransactionState, "INVALID_TXN_STATE"},
 	"partition.ErrFencedEpoch":        {partition.ErrFencedEpoch, "FENCED_LEADER_EPOCH"},
 	"partition.ErrUnknownEpoch":       {partition.ErrUnknownEpoch, "UNKNOWN_LEADER_EPOCH"},
 	"partition.ErrRestoring":          {partition.ErrRestoring, "KAFKA_STORAGE_ERROR"},

@@ -51,10 +51,12 @@ var permissions = [apiKeyMax + 1]permission{
 	kmsg.ConsumerGroupDescribe:  {access.Group: access.Describe, access.Topic: access.Describe},
 	kmsg.DeleteGroups:           {access.Group: access.Delete},
 
-	kmsg.AddPartitionsToTxn:   {access.TransactionalID: access.Write, access.Topic: access.Write},
-	kmsg.AddOffsetsToTxn:      {access.TransactionalID: access.Write, access.Group: access.Read},
-	kmsg.EndTxn:               {access.TransactionalID: access.Write},
-	kmsg.TxnOffsetCommit:      {access.TransactionalID: access.Write, access.Group: access.Read, access.Topic: access.Read},
+	kmsg.AddPartitionsToTxn: {access.TransactionalID: access.Write, access.Topic: access.Write},
+	kmsg.AddOffsetsToTxn:    {access.TransactionalID: access.Write, access.Group: access.Read},
+	kmsg.EndTxn:             {access.TransactionalID: access.Write},
+	kmsg.TxnOffsetCommit: {
+		access.TransactionalID: access.Write, access.Group: access.Read, access.Topic: access.Read,
+	},
 	kmsg.WriteTxnMarkers:      {access.Cluster: access.Alter},
 	kmsg.DescribeProducers:    {access.Topic: access.Read},
 	kmsg.DescribeTransactions: {access.TransactionalID: access.Describe, access.Topic: access.Describe},

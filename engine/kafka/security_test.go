@@ -169,14 +169,16 @@ func TestEveryAPIHasAPermission(t *testing.T) {
 	}
 }
 
-// Every version of every restricted API refuses a user without ACLs, and does not refuse a superuser. ListGroups only
-// filters its response, so package conformance checks it.
+// Every version of every restricted API refuses a user without ACLs, and does not refuse a superuser. ListGroups and
+// ListTransactions only filter their responses, so package conformance checks them.
 func TestEveryAPIChecksItsPermission(t *testing.T) {
 	secure(t, nil, func(s *secured) {
 		topic, ann, root := s.add("t", 1), s.as("ann"), s.as("root")
-		denial := func(e code) bool { return e == codeTopicDenied || e == codeGroupDenied || e == codeClusterDenied }
+		denial := func(e code) bool {
+			return e == codeTopicDenied || e == codeGroupDenied || e == codeClusterDenied || e == codeTransactionDenied
+		}
 		for _, c := range []*raw{ann, root} {
-			tested := map[int16]bool{kmsg.ListGroups.Int16(): true}
+			tested := map[int16]bool{kmsg.ListGroups.Int16(): true, kmsg.ListTransactions.Int16(): true}
 			for _, req := range requests(topic) {
 				key := req.Key()
 				for v := apis[key].min; v <= apis[key].max && len(permissions[key]) > 0 && !tested[key]; v++ {

@@ -99,7 +99,7 @@ func (p *produce) verifyTransaction(id string, g *grant) {
 		switch producer, opens := p.opensTransaction(d); {
 		case !opens:
 		case len(waiting) > 0 && producer != j.Producer:
-			d.Err = fmt.Errorf("%w: the batches of one request belong to different producers", partition.ErrInvalidBatch)
+			d.Err = fmt.Errorf("%w: the request has batches of several producers", partition.ErrInvalidBatch)
 		default:
 			j.Producer, j.Topics, waiting = producer, p.addTopic(j.Topics, d), append(waiting, d)
 		}
@@ -118,13 +118,14 @@ func (p *produce) verifyTransaction(id string, g *grant) {
 // opensTransaction reports whether d is a transactional batch for a partition that this node leads, and its producer
 // has no open transaction there. If the answer changes before the append, the partition asks for a retry.
 func (p *produce) opensTransaction(d *producePart) (producer txn.Producer, opens bool) {
-	if len(d.Data) < partition.HeaderBytes || d.Data[posMagic] != 2 || d.Data[posAttributes+1]&attrTxn == 0 {
+	if len(d.Data) < partition.HeadBytes || d.Data[posMagic] != 2 || d.Data[posAttributes+1]&attrTxn == 0 {
 		return producer, false
 	}
 	in := partition.Header(d.Data)
 	part, err := p.find(d)
 	tracked, ok := part.(transactionalPartition)
-	if err != nil || !ok || checkLeader(part, p.c.srv.self, -1) != codeNone || part.Settings().Restoring {
+	if err != nil || !ok || checkLeader(part, p.c.srv.self, -1) != codeNone || part.Settings().Restoring ||
+		refusesProducers(part) {
 		return producer, false
 	}
 	d.part = part
@@ -134,6 +135,19 @@ func (p *produce) opensTransaction(d *producePart) (producer txn.Producer, opens
 // topicPartition is a Partition that knows its topic.
 type topicPartition interface {
 	TopicOf() (name string, id ids.TopicID)
+}
+
+// isInternal reports whether only coordinators write to a topic.
+func isInternal(topic string) bool { return topic == coordinator.Topic || topic == txn.Topic }
+
+// refusesProducers reports whether a partition belongs to an internal topic, and therefore refuses every batch.
+func refusesProducers(p Partition) bool {
+	part, ok := p.(topicPartition)
+	if !ok {
+		return false
+	}
+	name, _ := part.TopicOf()
+	return isInternal(name)
 }
 
 // addTopic adds the partition of d to a list. The topic's id comes from the replica that gets the batch, so that the

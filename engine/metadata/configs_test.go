@@ -57,7 +57,7 @@ func TestResolveOps(t *testing.T) {
 			map[string]string{"retention.bytes": "7"}, []string{"retention.ms"}, nil},
 		{"append what is there", []Op{{"cleanup.policy", OpAppend, str("delete")}},
 			map[string]string{"cleanup.policy": "delete"}, nil, nil},
-		{"append what dyno lacks", []Op{{"cleanup.policy", OpAppend, str("compact")}}, nil, nil, ErrInvalidConfig},
+		{"append an unknown element", []Op{{"cleanup.policy", OpAppend, str("shred")}}, nil, nil, ErrInvalidConfig},
 		{"subtract the last", []Op{{"cleanup.policy", OpSubtract, str("delete")}}, nil, nil, ErrInvalidConfig},
 		{"subtract what is not there", []Op{{"cleanup.policy", OpSubtract, str("compact")}},
 			map[string]string{"cleanup.policy": "delete"}, nil, nil},

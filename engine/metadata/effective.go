@@ -240,7 +240,8 @@ func (v View) TopicSettings(t *Topic) Settings {
 	if compacts(policy) && v.Image.Level() >= LevelTransactions {
 		s.Compact, s.MinDirtyRatio = true, get("min.cleanable.dirty.ratio").Float()
 		s.DeleteRetentionMS = get("delete.retention.ms").Int()
-		s.MinCompactionLagMS, s.MaxCompactionLagMS = get("min.compaction.lag.ms").Int(), get("max.compaction.lag.ms").Int()
+		s.MinCompactionLagMS = get("min.compaction.lag.ms").Int()
+		s.MaxCompactionLagMS = get("max.compaction.lag.ms").Int()
 	}
 	if !slices.Contains(splitList(policy), "delete") {
 		s.CompactOnly, s.RetentionMS, s.RetentionBytes = true, -1, -1

@@ -77,8 +77,8 @@ const RestoreKey = "restore.source"
 // field states otherwise.
 var topicKeys = []Key{
 	{Name: "cleanup.policy", Broker: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: policies,
-		Doc: "How old records are removed: delete applies retention.ms and retention.bytes, and compact keeps the last " +
-			"record of each key. Both may be listed."},
+		Doc: "How old records are removed: delete applies retention.ms and retention.bytes, and compact keeps the " +
+			"last record of each key. Both may be listed."},
 	{Name: "compression.gzip.level", Broker: "compression.gzip.level", Type: TypeInt, Default: "-1", oneOf: gzipLevels,
 		min: -1,
 		Doc: "Compression level for recompressing batches if compression.type is gzip."},
@@ -212,7 +212,8 @@ var brokerKeys = []Key{
 		Doc: "Default for max.compaction.lag.ms."},
 	{Name: "log.cleaner.min.cleanable.ratio", Type: TypeDouble, Default: "0.5", max: 1,
 		Doc: "Default for min.cleanable.dirty.ratio."},
-	{Name: "log.cleaner.min.compaction.lag.ms", Type: TypeLong, Default: "0", Doc: "Default for min.compaction.lag.ms."},
+	{Name: "log.cleaner.min.compaction.lag.ms", Type: TypeLong, Default: "0",
+		Doc: "Default for min.compaction.lag.ms."},
 	{Name: "log.cleanup.policy", Type: TypeList, Default: "delete", oneOf: policies,
 		Doc: "Default for cleanup.policy."},
 	{Name: "log.message.timestamp.after.max.ms", Type: TypeLong, Default: "3600000",

@@ -166,10 +166,7 @@ func readInfo(b []byte) BatchInfo {
 	}
 }
 
-// HeaderBytes is the size of a batch's header.
-const HeaderBytes = headerBytes
-
-// Header decodes the header of a batch, without validating it. b must have at least HeaderBytes.
+// Header decodes the header of a batch, without validating it. b must have at least HeadBytes.
 func Header(b []byte) BatchInfo { return readInfo(b) }
 
 // BatchRange returns the offsets [base, end) of a complete stored batch.

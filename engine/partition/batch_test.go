@@ -58,7 +58,7 @@ func TestParseBatchRefuses(t *testing.T) {
 		{"byte behind", func(b []byte) []byte { return append(b, 0) }, ErrInvalidBatch},
 		{"base offset", func(b []byte) []byte { b[7] = 1; return b }, ErrInvalidBatch},
 		{"control", put16(posAttrs, attrControl), ErrInvalidBatch},
-		{"transactional", put16(posAttrs, attrTransactional), ErrInvalidBatch},
+		{"control", put16(posAttrs, attrTransactional|attrControl), ErrInvalidBatch},
 		{"append time", put16(posAttrs, attrAppendTime), ErrInvalidBatch},
 		{"codec 5", put16(posAttrs, 5), ErrInvalidBatch},
 		{"no records", func(b []byte) []byte {

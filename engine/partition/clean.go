@@ -150,7 +150,8 @@ func (p *Partition) eachLive(from, to ids.Offset, pace func(int) error,
 	each func(b []byte, aborted bool) (bool, error)) error {
 	const readBytes = 1 << 20
 	for from < to {
-		res, err := p.Read(ReadArgs{Offset: from, MaxBytes: readBytes, One: true, Committed: !forced().has(mutCleanOpen)})
+		committed := !forced().has(mutCleanOpen)
+		res, err := p.Read(ReadArgs{Offset: from, MaxBytes: readBytes, One: true, Committed: committed})
 		if err == nil && len(res.Batches) == 0 {
 			err = errNoCarrier // the replica has installed a snapshot meanwhile
 		}

@@ -15,7 +15,7 @@ import (
 //	lists of aborted transactions, each: log index, first offset, first marker, end
 //	recent aborted transactions, as appendAborted encodes them
 //	horizon, time of the oldest tombstone, uncleaned bytes
-//	pieces of the current generation, each: log index, end, largest timestamp (all relative to the previous piece), size
+//	pieces of the generation, each: log index, end and largest timestamp relative to the previous piece, size
 //	pieces of the unfinished generation
 const stateExtended = 2
 
@@ -69,7 +69,8 @@ func (d *decoder) pieces() (list []piece) {
 	var last piece
 	for n := d.count(4); n > 0; n-- {
 		last = piece{
-			last.index + ids.LogIndex(d.varint()), last.end + ids.Offset(d.varint()), last.maxMS + d.varint(), d.varint(),
+			last.index + ids.LogIndex(d.varint()), last.end + ids.Offset(d.varint()), last.maxMS + d.varint(),
+			d.varint(),
 		}
 		list = append(list, last)
 	}

@@ -173,7 +173,8 @@ func (p *Partition) cleanedByTime(g *generation, ms int64, from ids.Offset) (fou
 func (p *Partition) cleanedMaxTime(g *generation, from ids.Offset) (best TimedOffset, err error) {
 	best = noOffset
 	pieces := g.from(from)
-	if len(pieces) > 2 { // The first piece is always searched, because its largest timestamp may be below the log start.
+	// The first piece is always searched, because its largest timestamp may be below the log start.
+	if len(pieces) > 2 {
 		largest := 1
 		for i := 2; i < len(pieces); i++ {
 			if pieces[i].maxMS > pieces[largest].maxMS {

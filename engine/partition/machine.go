@@ -236,9 +236,11 @@ func (p *Partition) Restore(state []byte) error {
 // Applied implements replica.StateMachine. Only the worker may call it.
 func (p *Partition) Applied() ids.LogIndex { return p.applied }
 
-// HeadBytes is the number of bytes at the start of an entry's data that Apply reads. The caller may omit the rest of
-// the data.
-const HeadBytes = markerBytes
+// HeadBytes is the size of a batch's header. Apply reads no more of an entry, unless the entry is a marker.
+const HeadBytes = headerBytes
+
+// ReplayBytes is the number of bytes at the start of any entry that Apply reads. The caller may omit the other bytes.
+const ReplayBytes = markerBytes
 
 // applyChunk is the maximum number of entries that Apply processes each time it locks p.mu.
 const applyChunk = 256
@@ -335,6 +337,9 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 	in := readInfo(e.Data)
 	if in.LastOffsetDelta < 0 {
 		return end, fmt.Errorf("%w: entry %d has invalid last offset delta %d", ErrDamaged, e.Index, in.LastOffsetDelta)
+	}
+	if in.Attributes&attrControl != 0 && len(e.Data) < markerBytes {
+		return end, fmt.Errorf("%w: entry %d is an incomplete marker", ErrDamaged, e.Index)
 	}
 	if in.ProducerID >= 0 && e.Index > p.seen {
 		p.producers.apply(&in, e.Data, end)

@@ -442,7 +442,7 @@ func TestBadReferences(t *testing.T) {
 	n := newSharedNode(t, 1)
 	good := Ref{wal.Place{Index: 1, Term: 1, Segment: 1, Extent: wal.Extent{Pos: 128, Bytes: 100}}, 0, 3, 0}
 	for i, change := range []func(*Ref){
-		func(r *Ref) { r.Index = 2 }, func(r *Ref) { r.Base = 1 }, func(r *Ref) { r.End = 0 },
+		func(r *Ref) { r.Index = 2 }, func(r *Ref) { r.Base = 1 }, func(r *Ref) { r.End = -1 },
 		func(r *Ref) { r.Bytes = 60 }, func(r *Ref) { r.Segment = 0 }, func(r *Ref) { r.Pos = -1 },
 	} {
 		bad := good

@@ -134,7 +134,8 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica) error {
 	keyBytes, rate := c.cfg.Limits()
 	pace := pacer{ctx: ctx, bytesPerSecond: rate}
 	err := r.Partition.Clean(partition.Cleaning{
-		PastMS: pastMS(c.cfg.Clock), NowMS: c.cfg.Clock.Clock().Now, KeyBytesMax: keyBytes, PieceBytes: c.cfg.PieceBytes,
+		PastMS: pastMS(c.cfg.Clock), NowMS: c.cfg.Clock.Clock().Now, KeyBytesMax: keyBytes,
+		PieceBytes: c.cfg.PieceBytes,
 		Pace: func(bytes int) error {
 			if c.read.Add(int64(bytes)); r.Group.Status().Term != term {
 				return replica.ErrNotLeader

@@ -19,7 +19,8 @@ var mutant atomic.Value // the name of the active mutant
 //	forget-markers  a new coordinator does not write the markers of an earlier decision
 //	no-timeout      a transaction never times out
 func SetMutant(name string) error {
-	if !slices.Contains([]string{"", "no-fencing", "early-answer", "early-markers", "forget-markers", "no-timeout"}, name) {
+	known := []string{"", "no-fencing", "early-answer", "early-markers", "forget-markers", "no-timeout"}
+	if !slices.Contains(known, name) {
 		return fmt.Errorf("txn: unknown mutant %q", name)
 	}
 	mutant.Store(name)

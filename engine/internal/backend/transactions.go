@@ -42,8 +42,9 @@ func StartTransactions(groups *Groups, client *admin.Client, wake lifecycle.Sign
 	t.open = func(h *hosting.Replica, term ids.Term, barrier bool) *txn.Shard {
 		return txn.Open(txn.Config{
 			Log: groupLog{h: h, term: term}, Epoch: term.Epoch(), Barrier: barrier, Settings: t.settings,
-			NewProducerID: b.NewProducerID, Mark: t.mark, Counters: &t.Counters, Logger: log.With("partition", h.Number),
-			NowMS: func() int64 { return groups.raft.Clock().Now },
+			NewProducerID: b.NewProducerID, Mark: t.mark, Counters: &t.Counters,
+			Logger: log.With("partition", h.Number),
+			NowMS:  func() int64 { return groups.raft.Clock().Now },
 			PastMS: func() int64 {
 				if c := groups.raft.Clock(); c.Sure {
 					return c.Past
@@ -279,7 +280,8 @@ func (t *Transactions) Abort(ctx context.Context, topic string, n ids.Partition,
 	if _, err := h.Latest(ctx); err != nil {
 		return err
 	} else if !h.InTransaction(p.ID, p.Epoch) {
-		return fmt.Errorf("%w: producer %d has no open transaction in epoch %d", partition.ErrProducerFenced, p.ID, p.Epoch)
+		return fmt.Errorf("%w: producer %d has no open transaction in epoch %d", partition.ErrProducerFenced, p.ID,
+			p.Epoch)
 	}
 	return t.submitMarker(ctx, m, h)()
 }

@@ -118,9 +118,10 @@ func (b *balancer) changedNodes(img *metadata.Image, now time.Time, limit time.D
 // and the cluster is now large enough to add more. Otherwise it returns 0.
 func groupsTopicShort(img *metadata.Image) int {
 	short := func(p metadata.Partition) bool { return p.Target == nil && len(p.Replicas) < hosting.GroupsReplicas }
+	nodes := countEligible(img)
 	for _, name := range []string{coordinator.Topic, txn.Topic} {
 		t, ok := img.Topic(name)
-		if nodes := countEligible(img); ok && nodes >= hosting.GroupsReplicas && slices.ContainsFunc(t.Partitions, short) {
+		if ok && nodes >= hosting.GroupsReplicas && slices.ContainsFunc(t.Partitions, short) {
 			return nodes
 		}
 	}

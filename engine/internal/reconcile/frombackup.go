@@ -275,14 +275,14 @@ func ServeOutline(
 		return out, err
 	}
 	if !r.Plain() { // checked after the outline was taken, so that it covers all entries of the outline
-		return out, errors.New("the partition is compacted or has had transactions, so a backup does not hold its batches")
+		return out, errors.New("the partition is compacted or has had transactions, which a backup rewrites")
 	}
 	if last := min(req.To, o.Last.End); last > o.After.End {
 		b, err := r.Files.ReadOffset(last-1, 0, true)
 		if err != nil {
 			return out, err
 		}
-		out.Sample = b[0][:partition.HeaderBytes]
+		out.Sample = b[0][:partition.HeadBytes]
 	}
 	out.After, out.Last, out.State = admin.Position(o.After), admin.Position(o.Last), o.State
 	for _, e := range o.Others {

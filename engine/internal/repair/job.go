@@ -193,7 +193,7 @@ func (r *Repairer) reopen(j *job, t *target) {
 				return
 			}
 			// Nothing confirms the producer's fields. A wrong sequence number would make a new batch look like a retry.
-			left.Data = slices.Clone(left.Data[:partition.HeaderBytes])
+			left.Data = slices.Clone(left.Data[:partition.HeadBytes])
 			binary.BigEndian.PutUint64(left.Data[producerIDPos:], math.MaxUint64)
 			remains = append(remains, left)
 		}
