@@ -186,6 +186,11 @@ func (s *Shard) delete(name string, done chan<- int16) int16 {
 	for p := range g.offsets {
 		all = append(all, p)
 	}
+	for p := range g.staged {
+		if g.offsets[p] == nil {
+			all = append(all, p)
+		}
+	}
 	return CodeOf(s.drop(g, all, true, done))
 }
 
@@ -228,7 +233,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 				rp.ErrorCode = codeUnknownTopic
 			case !g.vacant() && (all || reads[t.Topic]):
 				rp.ErrorCode = codeSubscribed
-			case g.offsets[at] != nil && !slices.Contains(list, at):
+			case (g.offsets[at] != nil || g.staged[at] != nil) && !slices.Contains(list, at):
 				list = append(list, at)
 			}
 			rt.Partitions = append(rt.Partitions, rp)

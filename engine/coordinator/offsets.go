@@ -443,9 +443,10 @@ func (s *Shard) expire() {
 }
 
 // drop deletes the listed offsets. If orGroup is true, it also deletes the group if no offsets and no members are left.
+// An offset of an open transaction is deleted too, so it does not appear when that transaction commits.
 // Unless drop returns an error, it always sends the result to the given channel, which must have a capacity of 1.
 func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- int16) error {
-	last := orGroup && g.vacant() && len(list) == len(g.offsets)
+	last := orGroup && g.vacant() && len(list) >= len(g.offsets)
 	whole := last && (g.stored != nil || g.savedEpoch != 0)
 	if last {
 		g.retained = false
@@ -470,7 +471,7 @@ func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- 
 			}
 			if k := g.offsets[p]; k != nil && k.pending == none {
 				k.pending = nil
-				if err == nil {
+				if err == nil || k.committed == nil {
 					g.forget(p)
 				}
 			}
@@ -485,6 +486,9 @@ func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- 
 		return err
 	}
 	for _, p := range list {
+		if g.offsets[p] == nil { // A marker that is already submitted may still commit the staged offset.
+			g.offsets[p] = &offsetState{}
+		}
 		g.offsets[p].pending = none
 	}
 	return nil
