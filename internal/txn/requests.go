@@ -131,6 +131,9 @@ func (s *Shard) decide(id string, e *entry, d decision) Code {
 		next.Producer.Epoch++
 	}
 	next.UpdateMS = max(s.cfg.NowMS(), e.UpdateMS+1)
+	if e.Phase != Ongoing { // The producer aborts a transaction that has not begun.
+		next.StartMS = next.UpdateMS - 1
+	}
 	next.Marker = &partition.Marker{
 		Producer: e.Producer.ID, Epoch: next.Producer.Epoch, Commit: d.commit, CoordinatorEpoch: int32(s.cfg.Epoch),
 		DecidedMS: next.UpdateMS,
