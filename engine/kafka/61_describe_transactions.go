@@ -36,7 +36,9 @@ func handleDescribeProducers(c *conn, r kmsg.Request) kmsg.Response {
 			}
 			rp := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
 			part, e := c.leaderPartition(t.Topic, p, -1)
-			if tracked, ok := part.(transactionalPartition); !allowed {
+			if tracked, ok := part.(transactionalPartition); !validTopicName(t.Topic) {
+				e = codeInvalidTopic
+			} else if !allowed {
 				e = codeTopicDenied
 			} else if ok {
 				rp.ActiveProducers, e = activeProducers(tracked), codeNone
@@ -109,7 +111,7 @@ func handleListTransactions(c *conn, r kmsg.Request) kmsg.Response {
 	resp.UnknownStateFilters = slices.DeleteFunc(slices.Clone(req.StateFilters), func(state string) bool {
 		return slices.Contains(transactionStates, state)
 	})
-	pattern, err := regexp.Compile("^(?s:" + cmp.Or(*cmp.Or(req.TransactionalIDPattern, new("")), ".*") + ")$")
+	pattern, err := regexp.Compile(cmp.Or(*cmp.Or(req.TransactionalIDPattern, new("")), "(?s).*"))
 	all, e := c.allTransactions()
 	if err != nil {
 		e = txn.Code(codeInvalidRegex)
@@ -117,6 +119,7 @@ func handleListTransactions(c *conn, r kmsg.Request) kmsg.Response {
 	if resp.ErrorCode = c.fail(code(e)); e != txn.OK {
 		return resp
 	}
+	pattern.Longest()
 	slices.Sort(req.StateFilters)
 	slices.Sort(req.ProducerIDFilters)
 	nowMS := c.srv.cfg.NowMS()
@@ -124,7 +127,7 @@ func handleListTransactions(c *conn, r kmsg.Request) kmsg.Response {
 		s := all[id]
 		if passes(req.StateFilters, string(s.Phase)) && passes(req.ProducerIDFilters, int64(s.Producer.ID)) &&
 			(req.Version < 1 || req.DurationFilterMillis < 0 || nowMS-s.StartMS > req.DurationFilterMillis) &&
-			pattern.MatchString(id) && c.wr.grant.shows(access.TransactionalID, id) {
+			pattern.FindString(id) == id && c.wr.grant.shows(access.TransactionalID, id) {
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: id, ProducerID: int64(s.Producer.ID), TransactionState: string(s.Phase),
 			})
