@@ -41,9 +41,8 @@ func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	if c.srv.noTransactions() == nil {
 		const name, version = "transaction.version", 2
-		resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MaxVersion: version}}
-		if req.Version < 4 { // Older clients reject a minimum of 0 (KAFKA-17011).
-			resp.SupportedFeatures[0].MinVersion = 1
+		if req.Version >= 4 { // Older clients reject a supported range that begins at 0 (KAFKA-17011).
+			resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MaxVersion: version}}
 		}
 		resp.FinalizedFeaturesEpoch, resp.FinalizedFeatures = 1, []kmsg.ApiVersionsResponseFinalizedFeature{
 			{Name: name, MinVersionLevel: version, MaxVersionLevel: version},
