@@ -18,8 +18,8 @@ import (
 // With a transactional id, the request goes to that id's coordinator; see txn.Shard.Init.
 //
 // Differs from Kafka: the request waits up to 2 s for the abort of an open transaction, before it fails with
-// CONCURRENT_TRANSACTIONS. A producer whose transaction has timed out may get a new epoch, unless another producer has
-// taken over the id.
+// CONCURRENT_TRANSACTIONS. If the end of a transaction has raised the epoch, and the producer names its previous epoch,
+// the request raises the epoch again. Kafka returns the epoch of the markers instead.
 var shapeInitProducerID = []field{
 	is(kindNullString), is(kindI32), is(kindI64).from(3), is(kindI16).from(3),
 }

@@ -14,6 +14,8 @@ import (
 //
 // Differs from Kafka:
 //   - A retry of EndTxn succeeds while the markers are still being written, instead of CONCURRENT_TRANSACTIONS.
+//   - In version 5, a commit of a transaction that has timed out is PRODUCER_FENCED, as in older versions, instead of
+//     INVALID_TXN_STATE. The previous epoch counts as a retry only if the end of a transaction has raised the epoch.
 //   - WriteTxnMarkers only aborts an open transaction, as kafka-transactions does (KIP-664). Nodes send their markers
 //     over the peer port. A commit marker is INVALID_REQUEST.
 var (

@@ -40,11 +40,12 @@ var (
 	// The set named chosen lists the response fields whose values each cluster is free to choose. A normalized response
 	// shows only whether such a field is set.
 	chosen = set(`NodeID Leader ControllerID ClusterID Host Size LeaderEpoch Epoch ProducerID SessionID
-		FinalizedFeaturesEpoch TotalBytes UsableBytes`)
+		CoordinatorEpoch FinalizedFeaturesEpoch TotalBytes UsableBytes`)
 	// nodeLists names the fields that hold lists of nodes. A normalized response shows only the length of such a list.
 	nodeLists = set(`Brokers Replicas ISR OfflineReplicas`)
 	// identities lists the fields that identify an element of a list, in order of preference.
-	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset User`)
+	identities = strings.Fields(`ApiKey Topic TopicID Partition Group Key ResourceName Name MemberID RelativeOffset User
+		TransactionalID`)
 	// keptOnError lists the scalar fields that clients read even if there is an error code.
 	keptOnError = set(`ErrorCode State`)
 )
@@ -73,6 +74,9 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 		value := s.reduce(v.Type().Name(), name, field)
 		if value != nil && render(value) != render(s.reduce(v.Type().Name(), name, zero.Field(i))) {
 			t[name] = value
+		}
+		if name == "ProducerID" && v.Type().Name() != "InitProducerIDResponse" && code == 0 {
+			t[name] = cmp.Or(s.producers[field.Int()], "unknown")
 		}
 	}
 	return t
@@ -116,7 +120,7 @@ func (s *session) reduce(owner, name string, v reflect.Value) any {
 		return v.Int() != 0
 	case (chosen[name] || name == "LeaderID") && !exact:
 		return v.Int() >= 0
-	case name == "Timestamp" || name == "LogAppendTime":
+	case name == "Timestamp" || name == "LogAppendTime" || name == "StartTimestamp" || name == "LastTimestamp":
 		return s.reduceTime(v.Int())
 	}
 	return v.Int()
@@ -216,7 +220,7 @@ func (s *session) reduceElement(v reflect.Value) (key string, element tree) {
 	return "_", element
 }
 
-var foreignName = regexp.MustCompile(`^(` + runPrefix + `\d+-|__consumer_offsets$)`)
+var foreignName = regexp.MustCompile(`^(` + runPrefix + `\d+-|__consumer_offsets$|__transaction_state$)`)
 
 // concerns reports whether a list element belongs in the normalized response. Topics and groups of other scenarios are
 // excluded. A new topic's configs are included only if the request set them.
@@ -225,6 +229,7 @@ func (s *session) concerns(owner, key string, element tree) bool {
 		return element["Source"] == int64(kmsg.ConfigSourceDynamicTopicConfig)
 	}
 	return !foreignName.MatchString(key) && key != "_" || strings.Contains(s.sent, key) ||
+		strings.HasPrefix(owner, "DescribeTransactions") ||
 		key == "_" && owner != "ListGroupsResponse"
 }
 
@@ -259,14 +264,29 @@ func (s *session) reduceBatches(b []byte) any {
 		if uint32(batch.CRC) != checksum(b[:size]) {
 			return "a batch with a wrong checksum"
 		}
-		t[fmt.Sprint(batch.FirstOffset)] = fmt.Sprintf("%d records until %v attributes %d sequence %d",
-			batch.NumRecords, s.reduceTime(batch.MaxTimestamp), batch.Attributes, batch.FirstSequence)
+		t[fmt.Sprint(batch.FirstOffset)] = fmt.Sprintf("%d records until %v attributes %d sequence %d%s",
+			batch.NumRecords, s.reduceTime(batch.MaxTimestamp), batch.Attributes, batch.FirstSequence,
+			describeTransactional(&batch))
 		b = b[size:]
 	}
 	if len(t) == 0 {
 		return nil
 	}
 	return t
+}
+
+// describeTransactional returns the producer epoch of a transactional batch, and the outcome if the batch is a marker.
+func describeTransactional(batch *kmsg.RecordBatch) string {
+	const transactional, control = 16, 32
+	var r kmsg.Record
+	var key kmsg.ControlRecordKey
+	switch {
+	case batch.Attributes&transactional == 0:
+		return ""
+	case batch.Attributes&control != 0 && r.ReadFrom(batch.Records) == nil && key.ReadFrom(r.Key) == nil:
+		return fmt.Sprintf(" epoch %d %v", batch.ProducerEpoch, key.Type)
+	}
+	return fmt.Sprintf(" epoch %d", batch.ProducerEpoch)
 }
 
 var plainScalar = regexp.MustCompile(`^([A-Za-z$_/]([\w$./+ -]*[\w$.+])?|-?[1-9]\d{0,17}|0)$`)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,9 +16,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// settings are the broker configs that both Kafka and dyno must run with. The offsets topic has one partition, so that
-// all groups have the same coordinator.
-var settings = map[string]string{"offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
+// settings are the broker configs that both Kafka and dyno must run with. Each internal topic has one partition, so
+// that all groups have the same coordinator, and so do all transactions.
+var settings = map[string]string{
+	"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1",
+	"group.initial.rebalance.delay.ms": "0",
+}
 
 const (
 	// timeout limits every wait for an event that is expected to happen.
@@ -274,6 +278,42 @@ func (w *worker) coordinator(ctx context.Context) (node int32, err error) {
 		return kerr.ErrorForCode(r.ErrorCode)
 	})
 	return node, err
+}
+
+// transactionCoordinator returns the node that coordinates all transactions, once that node has loaded their states.
+func (w *worker) transactionCoordinator(ctx context.Context) (node int32, err error) {
+	err = poll(ctx, func() error {
+		found, err := ask[*kmsg.FindCoordinatorResponse](w, 1,
+			&kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: w.marker})
+		if err != nil || found.ErrorCode != 0 {
+			return errors.Join(errors.New("failed to find the transaction coordinator"), err)
+		}
+		node = found.NodeID
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return node, w.awaitMarkers(ctx, node, w.marker)
+}
+
+// awaitMarkers waits until a coordinator serves a transactional id and has no markers left to write for it. Both Kafka
+// and dyno write the markers after they have answered EndTxn.
+func (w *worker) awaitMarkers(ctx context.Context, coordinator int32, id string) error {
+	return poll(ctx, func() error {
+		r, err := ask[*kmsg.DescribeTransactionsResponse](w, coordinator,
+			&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}})
+		if err != nil {
+			return err
+		}
+		switch t := r.TransactionStates[0]; {
+		case strings.HasPrefix(t.State, "Prepare"):
+			return fmt.Errorf("transactional id %s is still in the state %s", id, t.State)
+		case t.ErrorCode != kerr.TransactionalIDNotFound.Code:
+			return kerr.ErrorForCode(t.ErrorCode)
+		}
+		return nil
+	})
 }
 
 // versions returns the APIs that the cluster advertises, by name.

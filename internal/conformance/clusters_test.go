@@ -151,6 +151,9 @@ func createUsers(t *testing.T, c *cluster) {
 // startKafka starts a cluster with dyno-peers, which takes Kafka from KAFKA_HOME.
 func startKafka(t *testing.T, k kind) *cluster {
 	c, port, all := &cluster{}, freePorts(t, k.nodes+1), maps.Clone(settings)
+	all["transaction.state.log.replication.factor"] = strconv.Itoa(k.nodes)
+	all["transaction.state.log.min.isr"] = strconv.Itoa(k.nodes/2 + 1)
+	all["transaction.abort.timed.out.transaction.cleanup.interval.ms"] = "1000" // as in dyno
 	if k.secured {
 		c.sasl = fmt.Sprint("127.0.0.1:", port+1)
 		maps.Copy(all, securedKafka(port))

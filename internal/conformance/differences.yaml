@@ -4,17 +4,6 @@
 # difference explains: differences.go describes the patterns. A scripted scenario must show each pattern.
 # Every random step has the option "brief", so a pattern can be narrow for the scripts and wider for random steps.
 
-- what: transactions
-  kafka: supported
-  dyno: >-
-    missing: AddPartitionsToTxn, AddOffsetsToTxn, EndTxn, WriteTxnMarkers, TxnOffsetCommit, DescribeTransactions and
-    DescribeProducers are not advertised, and a transactional id is refused
-  reason: not built yet
-  seen:
-    - field: ApiVersions v\d ApiKeys/(\w*Txn\w*|DescribeTransactions|DescribeProducers):.* dyno null
-    - step: 'TransactionalID: [^n"]|CoordinatorType: 1\b'
-      field: (InitProducerID|FindCoordinator) .*ErrorCode.* dyno (UNSUPPORTED_VERSION|INVALID_REQUEST)
-
 - what: share groups and streams groups
   kafka: a preview, off by default
   dyno: missing, with their APIs and group configs
@@ -26,12 +15,13 @@
 - what: metadata
   kafka: a quorum of controllers, with feature versions
   dyno: >-
-    every node takes part; no features are listed, and DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UnregisterBroker
-    and UpdateFeatures are not advertised
+    every node takes part; the only feature is `transaction.version`, and DescribeQuorum, AddRaftVoter,
+    RemoveRaftVoter, UnregisterBroker and UpdateFeatures are not advertised
   reason: '`dyno cluster` manages nodes and the cluster level'
   seen:
     - field: ApiVersions v\d ApiKeys/(DescribeQuorum|\w+RaftVoter|UnregisterBroker|UpdateFeatures):.* dyno null
-    - field: ApiVersions v\d (Finalized|Supported)Features\w*:.* dyno null
+    - field: ApiVersions v\d (Finalized|Supported)Features/(eligible\.leader\.replicas|group|kraft|metadata|share)\.version:.* dyno null
+    - field: 'ApiVersions v3 SupportedFeatures: Kafka \{metadata\.version: \{[^}]*\}\}, dyno null'
 
 - what: log directories and client metrics
   kafka: several directories on a broker; subscriptions to client metrics
@@ -42,11 +32,11 @@
 
 - what: '`cleanup.policy`'
   kafka: delete, compact, both or neither
-  dyno: delete
-  reason: compaction is not built yet
+  dyno: delete, compact or both
+  reason: an empty list must not turn off retention by accident; `retention.ms=-1` keeps all records
   seen:
     - step: ^config cleanup\.policy|brief.*cleanup\.policy
-      field: \w+ v\d (Topics/\$t[478]|Resources/\$\w+)/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+      field: \w+ v\d (Topics/\$t4|Resources/\$\w+)/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
 
 - what: '`acks=all`'
   kafka: all in-sync replicas have the record, perhaps only in memory
@@ -124,6 +114,70 @@
   seen:
     - step: 'Producer: \$'
       field: Produce .*ErrorCode. Kafka NONE, dyno OUT_OF_ORDER_SEQUENCE_NUMBER
+
+- what: '`acks=1` in a transaction'
+  kafka: the response waits for the leader only
+  dyno: the response waits as with `acks=all`
+  reason: a transaction must not commit with a batch that an election can lose
+
+- what: a request arrives while the markers of the previous transaction are written
+  kafka: CONCURRENT_TRANSACTIONS
+  dyno: the request waits for up to 2 s; a retry of EndTxn succeeds at once
+  reason: it saves the client a backoff
+  seen:
+    - field: InitProducerID v\d ErrorCode. Kafka CONCURRENT_TRANSACTIONS, dyno NONE
+
+- what: InitProducerId names the epoch of a transaction whose end has raised the epoch
+  kafka: returns the epoch of the markers
+  dyno: returns the next epoch
+  reason: only a repeated InitProducerId gets an epoch that was used before
+  seen:
+    - step: '^InitProducerID.*ProducerEpoch: '
+      field: InitProducerID v\d ProducerEpoch. Kafka (1, dyno 2|3, dyno 4)$
+
+- what: EndTxn 5 commits a transaction that has timed out
+  kafka: INVALID_TXN_STATE
+  dyno: PRODUCER_FENCED, as in older versions
+  reason: applications already handle this error, and restart their producer
+  seen:
+    - after: until=CompleteAbort
+      field: EndTxn v5 ErrorCode. Kafka INVALID_TXN_STATE, dyno PRODUCER_FENCED
+
+- what: EndTxn 5 names the previous epoch after a transaction of the old protocol
+  kafka: treats the request as a retry, and reports the outcome of the newer producer's transaction
+  dyno: PRODUCER_FENCED
+  reason: a fenced producer must not be told that its transaction has committed
+  seen:
+    - after: EndTxn v[0-4]
+      step: 'ProducerEpoch: \$\w+\.epoch-1'
+      field: EndTxn v5 ErrorCode. Kafka (NONE|INVALID_TXN_STATE), dyno PRODUCER_FENCED
+
+- what: a copy of a batch arrives after its transaction has ended
+  kafka: refuses the copy, and then refuses the producer's next batch with OUT_OF_ORDER_SEQUENCE_NUMBER
+  dyno: refuses only the copy
+  reason: the next batch is in sequence
+  seen:
+    - after: 'EndTxn v4.*\nProduce.*Sequence: 0'
+      field: Produce v\d+ .*ErrorCode. Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, dyno NONE
+
+- what: a plain offset commit follows the offset of an open transaction
+  kafka: RequireStable gets UNSTABLE_OFFSET_COMMIT until the transaction ends
+  dyno: RequireStable gets the later offset at once
+  reason: the later offset wins in both systems, whatever the outcome of the transaction
+  seen:
+    - after: 'TxnOffsetCommit(?s:.*)\bOffsetCommit'
+      field: OffsetFetch .*ErrorCode. Kafka UNSTABLE_OFFSET_COMMIT, dyno NONE
+
+- what: the requests that brokers send for transactions
+  kafka: AddPartitionsToTxn 4 and 5 verify a batch; WriteTxnMarkers writes any marker
+  dyno: AddPartitionsToTxn ends at version 3; WriteTxnMarkers only aborts an open transaction, for `kafka-transactions`
+  reason: nodes use the peer port, and only the coordinator may commit a transaction
+  seen:
+    - field: ApiVersions v\d ApiKeys/AddPartitionsToTxn/MaxVersion. Kafka 5, dyno 3
+    - step: 'Committed: true'
+      field: WriteTxnMarkers .*ErrorCode. Kafka \w+, dyno INVALID_REQUEST
+    - after: '^topic.*\n(InitProducerID.*\n)*$'
+      field: WriteTxnMarkers .*ErrorCode. Kafka NONE, dyno INVALID_PRODUCER_EPOCH
 
 - what: a compressed batch with gaps in its offsets
   kafka: renumbers the records if the topic has another codec
@@ -254,7 +308,7 @@
 - what: limits of ACLs and users
   kafka: accepts an empty host or salt, a name of any length, and the operation TwoPhaseCommit
   dyno: refuses these; a name has 1,024 bytes at most
-  reason: every node keeps all ACLs and users in memory, and there are no transactions
+  reason: every node keeps all ACLs and users in memory, and two-phase commit (KIP-939) is not supported
   seen:
     - step: 'Host: "".*\$long1025.*Operation: 15'
       field: CreateACLs v\d Results/\d/ErrorCode. Kafka NONE, dyno INVALID_REQUEST
@@ -339,8 +393,8 @@
   dyno: describes a group or resource once, and answers each entry of a partition; Produce appends both batches
   reason: a small request must not cause a huge response, and no batch is dropped silently
   seen:
-    - step: 'brief|Groups: \[\$g, \$g\]|ResourceName: \$t,.*ResourceName: \$t,'
-      field: '(\w*Describe\w*|Produce|Fetch|Offset\w+|ListOffsets|Delete(Records|Topics)|ElectLeaders|\w*Alter\w+) v\d+ \w+/[^/]+(/Partitions/-?\d+)?\+: '
+    - step: 'brief|Groups: \[\$g, \$g\]|ResourceName: \$t,.*ResourceName: \$t,|Partitions: \[0, 1, 1\]'
+      field: '(\w*Describe\w*|AddPartitionsToTxn|Produce|Fetch|Offset\w+|ListOffsets|Delete(Records|Topics)|ElectLeaders|\w*Alter\w+) v\d+ \w+/[^/]+(/Partitions/-?\d+)?\+: '
 
 - what: ApiVersions in an unknown version
   kafka: the response lists only ApiVersions
@@ -358,6 +412,8 @@
   seen:
     - step: 'brief|Acks: 2'
       field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
+    - step: '^none: Produce .TransactionID'
+      field: Produce .*ErrorCode. Kafka TRANSACTIONAL_ID_AUTHORIZATION_FAILED, dyno TOPIC_AUTHORIZATION_FAILED
     - step: 'ResourceType: (0|1|3|99)\b'
       field: DescribeConfigs .*ErrorCode. Kafka INVALID_REQUEST
     - step: '^none: .*ResourceType: 99'

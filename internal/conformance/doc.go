@@ -16,8 +16,8 @@
 //	  v2-4 => {Topics: {$t: {}}}
 //
 // A scenario begins with == and its name. The option "| each API" runs the scenario once for every version of the API.
-// The option "| nodes 3" runs it only on a three-node cluster. Each of the remaining lines is a step, a recorded answer
-// (indented) or a comment (#). A step is one of:
+// The option "| nodes 3" runs it only on a three-node cluster, and the option "| alone" runs it while no other scenario
+// runs. Each of the remaining lines is a step, a recorded answer (indented) or a comment (#). A step is one of:
 //
 //	[CLIENT:] API [vN] [OPTION...] [BODY]  send a request, by default in the newest version that dyno serves
 //	CLIENT: await                          read the answer to the client's async request
@@ -30,10 +30,11 @@
 //
 //	async       do not wait for the answer
 //	brief       wait for a short time only; the answer may be "waits"
-//	elsewhere   send the request to a node that is neither the partition's leader nor the group's coordinator
+//	elsewhere   send the request to a node that is neither the partition's leader nor the coordinator
 //	until=TEXT  repeat the request until the answer contains TEXT, in which ":_" stands for ": "
 //
-// Consumer group requests go to the coordinator, and all other requests go to node 1.
+// Requests for a consumer group or a transactional id go to its coordinator, and all other requests go to node 1. After
+// EndTxn and InitProducerID, the next step waits until the markers of the transactional id $x are written.
 //
 // # The secured cluster
 //

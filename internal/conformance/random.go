@@ -20,6 +20,9 @@ import (
 var pools = map[string][]any{
 	"Topic":                {"", "$t", "$t2", "$tunknown", "bad name", ".", "$long249", "$long250"},
 	"Group":                {"$g", "$gunknown", "$long1000"},
+	"TransactionalID":      {"", "$x", "$xunknown"},
+	"ProducerID":           {-1, "$me.producer", math.MaxInt64},
+	"ProducerEpoch":        {-1, 0, "$me.epoch-1", "$me.epoch", "$me.epoch+1", math.MaxInt16},
 	"MemberID":             {"", "$a", "$b", "$c", "stranger", "$long1000"},
 	"InstanceID":           {"", "one", "two"},
 	"Generation":           {-2, -1, 0, "$me.epoch-1", "$me.epoch", "$me.epoch+1", math.MaxInt32},
@@ -55,13 +58,14 @@ var samePool = map[string]string{
 	"Topics": "Topic", "Groups": "Group", "CoordinatorKey": "Group", "CoordinatorKeys": "Group",
 	"MemberEpoch": "Generation", "Partitions": "Partition", "LeaderEpoch": "CurrentLeaderEpoch",
 	"LastFetchedEpoch": "CurrentLeaderEpoch", "ConfigNames": "Name", "Protocol": "Name", "ExtraDelta": "ExtraCount",
-	"Gap": "ExtraCount",
+	"Gap": "ExtraCount", "TransactionID": "TransactionalID", "TransactionalIDs": "TransactionalID",
 }
 
 // The set named fixed lists the request fields that random scenarios never change. These fields either make the
 // response depend on timing, or are sent only by brokers.
 var fixed = set(`Version UnknownTags TimeoutMillis MaxWaitMillis RebalanceTimeoutMillis RetentionTimeMillis
-	ReplicaID ReplicaState ReplicaDirectoryID ClusterID HighWatermark NodeID`)
+	ReplicaID ReplicaState ReplicaDirectoryID ClusterID HighWatermark NodeID TransactionTimeoutMillis
+	DurationFilterMillis`)
 
 // generator generates one random scenario.
 type generator struct {
@@ -72,7 +76,7 @@ type generator struct {
 func pick[T any](g generator, list []T) T { return list[g.IntN(len(list))] }
 
 // randomScenario returns the random scenario for a seed. The result is never based on a scenario that needs the whole
-// cluster to itself.
+// cluster to itself, or in which a transaction times out.
 func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVersionsResponseApiKey) (
 	*scenario, error,
 ) {
@@ -80,7 +84,7 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 	var bases []*scenario
 	for _, s := range scripts {
 		for _, sc := range s.scenarios {
-			if sc.nodes == 0 && !exclusive(sc) {
+			if sc.nodes == 0 && !exclusive(sc) && sc.file != "timeouts" {
 				bases = append(bases, sc)
 			}
 		}
@@ -110,8 +114,8 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 	return sc, nil
 }
 
-// exclusive reports whether a scenario changes state that all scenarios share. Such scenarios run alone.
-func exclusive(sc *scenario) bool { return sc.file == "cluster" || securedFiles[sc.file] }
+// exclusive reports whether a scenario depends on state that all scenarios share. Such scenarios run alone.
+func exclusive(sc *scenario) bool { return sc.alone || sc.file == "cluster" || securedFiles[sc.file] }
 
 func unsettled(steps []*step) bool { return len(steps) > 0 && steps[len(steps)-1].async }
 

@@ -17,7 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const asMember = "Group: $g, MemberID: $me, "
+const (
+	asMember   = "Group: $g, MemberID: $me, "
+	asProducer = "TransactionalID: $x, ProducerID: $me.producer, ProducerEpoch: $me.epoch, "
+)
 
 // defaults holds, for each API, the request fields that a scenario step may omit. In addition, TimeoutMillis has a
 // default in every request, and Produce and Fetch derive a topic's id from its name.
@@ -40,6 +43,12 @@ var defaults = map[string]string{
 	"ConsumerGroupDescribe":  "Groups: [$g]",
 	"ConsumerGroupHeartbeat": asMember + "MemberEpoch: $me.epoch",
 	"DescribeACLs":           "ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1",
+	"AddPartitionsToTxn":     asProducer + "Topics: [{Topic: $t, Partitions: [0]}]",
+	"AddOffsetsToTxn":        asProducer + "Group: $g",
+	"TxnOffsetCommit":        asProducer + "Group: $g, Topics: [{Topic: $t, Partitions: [{Offset: 7}]}]",
+	"EndTxn":                 asProducer + "Commit: true",
+	"DescribeTransactions":   "TransactionalIDs: [$x]",
+	"DescribeProducers":      "Topics: [{Topic: $t, Partitions: [0]}]",
 }
 
 // payloads maps the name of a bytes field to the struct that it encodes. Scripts give that struct instead of raw bytes.
@@ -96,13 +105,14 @@ type builder struct {
 }
 
 var (
-	nameVariable = regexp.MustCompile(`^\$[tg][\w.]*$`)
+	nameVariable = regexp.MustCompile(`^\$[tgx][\w.]*$`)
 	sumVariable  = regexp.MustCompile(`^(\$[a-z.]+)([+-]\d+)$`)
 )
 
 // resolve replaces a script variable with its value:
 //
 //	$t…, $g…     a name for a topic or group that no other run of a scenario uses
+//	$x…          such a name for a transactional id
 //	$longN       such a name with N bytes
 //	$a to $d     the member id that the client has received; $me is the step's client
 //	$a.epoch     the generation, member epoch or producer epoch that the client has received
@@ -249,6 +259,7 @@ type batches struct {
 	Producer                  int64
 	Epoch                     int16
 	Sequence                  int32
+	Keys                      int32 // number of records, from the first, that have a key
 
 	// The remaining fields are used to corrupt the batch on purpose.
 	Magic      int8
@@ -275,6 +286,9 @@ func (b *batches) AppendTo(dst []byte) []byte {
 	for i := range b.Count {
 		r := kmsg.Record{TimestampDelta64: int64(i), OffsetDelta: i + min(i, 1)*b.Gap,
 			Value: make([]byte, b.ValueBytes)}
+		if i < b.Keys {
+			r.Key = []byte("key")
+		}
 		r.Length = int32(len(r.AppendTo(nil)) - 1)
 		records = r.AppendTo(records)
 	}

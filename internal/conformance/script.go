@@ -19,6 +19,7 @@ type scenario struct {
 	file, name string
 	each       string // the scenario runs once per version of this API; may be empty
 	nodes      int    // the cluster size that the scenario requires, or 0 for any size
+	alone      bool   // no other scenario may run at the same time
 	setup      []*step
 	steps      []*step
 	request    string // the latest request that was parsed, without its client
@@ -128,6 +129,8 @@ func (s *script) begin(header []string) error {
 			sc.each = api
 		case option == "nodes 3":
 			sc.nodes = 3
+		case option == "alone":
+			sc.alone = true
 		default:
 			return fmt.Errorf("unknown scenario option %q", option)
 		}

@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,8 @@ import (
 
 var (
 	groupAPIs = set(`OffsetCommit OffsetFetch OffsetDelete FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup
-		DescribeGroups ListGroups DeleteGroups ConsumerGroupHeartbeat ConsumerGroupDescribe`)
+		DescribeGroups ListGroups DeleteGroups ConsumerGroupHeartbeat ConsumerGroupDescribe TxnOffsetCommit`)
+	transactionAPIs = set(`AddPartitionsToTxn AddOffsetsToTxn EndTxn DescribeTransactions ListTransactions`)
 	// metadataAPIs lists the APIs that may change the metadata. After such a request, the session waits until all nodes
 	// have applied the change.
 	metadataAPIs = set(`CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs Metadata
@@ -55,7 +57,8 @@ type session struct {
 	job         job
 	prefix      string // prefix of all topic and group names
 	timeMS      int64  // value of the script variable $time
-	coordinator int32
+	coordinator int32  // of the groups
+	transactor  int32  // the coordinator of the transactions
 	sent        string // text of the step whose response is being normalized
 
 	clients    map[string]*conn // the connections, by client and node
@@ -63,6 +66,7 @@ type session struct {
 	abandoned  []*conn
 	variables  map[string]any
 	members    map[string]string // the script variable for each member id
+	producers  map[int64]string  // the script variable for each producer id
 	topicIDs   map[string][16]byte
 	topicNames map[[16]byte]string
 }
@@ -73,6 +77,7 @@ func (w *worker) run(ctx context.Context, j job) (answers []string, err error) {
 		worker: w, job: j, prefix: fmt.Sprintf("%s%d-", runPrefix, w.cluster.runs.Add(1)),
 		timeMS: time.Now().Add(-10 * time.Minute).UnixMilli(), clients: map[string]*conn{}, async: map[string]*conn{},
 		members: map[string]string{}, topicIDs: map[string][16]byte{}, topicNames: map[[16]byte]string{},
+		producers: map[int64]string{},
 	}
 	s.variables = map[string]any{"$time": s.timeMS, "$nodes": int64(len(w.conns)),
 		"$all": []any{1, 2, 3}[:len(w.conns)]}
@@ -81,6 +86,9 @@ func (w *worker) run(ctx context.Context, j job) (answers []string, err error) {
 		answer, err := s.take(ctx, st)
 		if err == nil && st.api == "JoinGroup" {
 			err = s.groupBarrier(s.coordinator)
+		}
+		if err == nil && s.transactor != 0 && (st.api == "EndTxn" || st.api == "InitProducerID") {
+			err = s.awaitMarkers(ctx, s.transactor, s.prefix+"x")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%v: %s: %w", j, st.text, err)
@@ -213,6 +221,15 @@ func (s *session) connect(ctx context.Context, st *step) (c *conn, err error) {
 		}
 		node = s.coordinator
 	}
+	if transactionAPIs[st.api] || st.api == "InitProducerID" && strings.Contains(st.body, "TransactionalID") ||
+		st.api == "FindCoordinator" && strings.Contains(st.body, "CoordinatorType: 1") {
+		if s.transactor == 0 {
+			if s.transactor, err = s.transactionCoordinator(ctx); err != nil {
+				return nil, err
+			}
+		}
+		node = s.transactor
+	}
 	if st.elsewhere {
 		node = node%int32(len(s.conns)) + 1
 	}
@@ -276,7 +293,11 @@ func (s *session) learn(client string, resp kmsg.Response) {
 		}
 	case *kmsg.InitProducerIDResponse:
 		if r.ErrorCode == 0 {
-			s.variables[client+".producer"], s.variables[client+".epoch"] = r.ProducerID, int64(r.ProducerEpoch)
+			s.learnProducer(client, r.ProducerID, r.ProducerEpoch)
+		}
+	case *kmsg.EndTxnResponse:
+		if r.ErrorCode == 0 && r.ProducerID >= 0 {
+			s.learnProducer(client, r.ProducerID, r.ProducerEpoch)
 		}
 	case *kmsg.MetadataResponse:
 		for _, t := range r.Topics {
@@ -294,6 +315,11 @@ func (s *session) learnMember(client, id string, epoch int32) {
 	if s.members[id] == "" {
 		s.members[id] = client
 	}
+}
+
+func (s *session) learnProducer(client string, id int64, epoch int16) {
+	s.variables[client+".producer"], s.variables[client+".epoch"] = id, int64(epoch)
+	s.producers[id] = cmp.Or(s.producers[id], client+".producer")
 }
 
 func (s *session) learnAssignment(client string, a *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
