@@ -30,7 +30,7 @@ func newBackupCommand() *cobra.Command {
 		Short: "Copy topics and the offsets of consumer groups to a directory or an S3 bucket",
 		Long: `Copy topics, with their configs and all records, and consumer group offsets to a directory or an S3
 bucket. Clients are not interrupted. A later backup to the same location copies only new data, even if the earlier
-backup was interrupted.` + backupCodes,
+backup was interrupted. Aborted and open transactions are left out. Compacted topics are read completely.` + backupCodes,
 		Example: `  dyno backup --brokers 127.0.0.1:9092 --to ./backup
   dyno backup --brokers a:9092,b:9092 --to s3://bucket/kafka --topic 'orders-*' --topic customers
   dyno backup --brokers a:9092 --to s3://bucket --endpoint http://10.0.0.9:9000
@@ -51,6 +51,9 @@ backup was interrupted.` + backupCodes,
 			if len(m.Topics) == 0 {
 				fmt.Fprintln(cmd.ErrOrStderr(), "dyno: warning: the backup has no topics; "+
 					"the cluster has none, or no ACL lets this user describe them")
+			}
+			for _, warning := range m.Warnings() {
+				fmt.Fprintln(cmd.ErrOrStderr(), "dyno: warning:", warning)
 			}
 			partitions, records, all := m.Totals()
 			_, err = fmt.Fprintf(cmd.OutOrStdout(),

@@ -325,3 +325,19 @@ func TestProduceAdapts(t *testing.T) {
 		t.Error("the log's batch does not carry the append time")
 	}
 }
+
+// A broker without transactions is below cluster level 8, so an older dyno may have to read its partitions' state.
+func TestRestoreSparseNeedsLevel(t *testing.T) {
+	_, n, addr := start(t)
+	topic := n.add("t", 1)
+	topic.parts[0].change(func(s *partition.Settings) { s.Restoring = true })
+	wide, err := partition.Widen(batch(2, 10, -1, -1, -1), 0, 5)
+	if err != nil {
+		t.Fatal(err)
+	}
+	partition.Restore(wide)
+	e, p := code1(t, dial(t, addr).ask(produceTo(9, topic, 0, -1, wide)))
+	if e != codeInvalidRecord || !bytes.Contains([]byte(*p.ErrorMessage), []byte("has gaps")) {
+		t.Errorf("code %d, %+v", e, p)
+	}
+}

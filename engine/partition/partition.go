@@ -137,7 +137,7 @@ type Partition struct {
 
 // extension is the replicated state of transactions and log compaction. It is guarded by Partition.mu.
 type extension struct {
-	extended bool       // the partition has applied a transactional batch or a carrier
+	extended bool       // the partition has applied a transactional batch, a sparse batch or a carrier
 	unstable []unstable // ordered by first offset
 	aborted  abortedIndex
 

@@ -15,11 +15,16 @@ import (
 //  - A special leader epoch marks the batch as coming from a backup. Producers leave that field at 0 or -1, so no
 //    producer writes to the topic by accident.
 //  - The base offset must equal the log end, so a batch that is sent twice is accepted only once.
-//  - The producer ID and sequence are cleared, because the new cluster assigns the same IDs to other producers.
+//  - The producer ID and sequence are cleared, because the new cluster assigns the same IDs to other producers. The
+//    transactional flag is cleared too, because a backup holds only committed records and no markers.
 //
 // If the first records of a partition were deleted, the restored partition begins with empty batches that span the
 // missing offsets (see Gap). They are ordinary batches in every other respect, so files, snapshots and replicas need no
 // special handling. The empty batches are deleted once the log start passes them.
+//
+// Compaction, markers and aborted records leave gaps between the batches of a backup. Some clients cannot get past an
+// empty batch, so a neighboring batch spans such a gap (see Widen). That batch is sparse: it has fewer records than
+// offsets. Sparse batches require cluster level 8.
 
 // restoredEpoch is the special leader epoch that marks a batch as coming from a backup.
 const restoredEpoch = 0x72657374 // "rest"
@@ -48,6 +53,7 @@ func First(b []byte) (one []byte, in BatchInfo, err error) {
 // b must include a full header. Restore is safe for concurrent use.
 func Restore(b []byte) {
 	binary.BigEndian.PutUint32(b[posEpoch:], restoredEpoch)
+	b[posAttrs+1] &^= attrTransactional
 	for i := posProducer; i < posRecords; i++ {
 		b[i] = 0xff // sets the producer id, producer epoch and base sequence to -1
 	}
@@ -70,9 +76,35 @@ func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	return b, end
 }
 
+// Sparse reports whether the batch has records, but not one for each of its offsets.
+func (in *BatchInfo) Sparse() bool { return in.Records > 0 && in.Records <= in.LastOffsetDelta }
+
+// Widen returns a copy of the stored batch b that spans the offsets [from, to). The records keep their offsets. The
+// range must include the range of b, and must have at most math.MaxInt32 offsets. Widen is safe for concurrent use.
+// Errors: ErrInvalidBatch, ErrBatchTooLarge.
+func Widen(b []byte, from, to ids.Offset) ([]byte, error) {
+	if from > baseOffset(b) || to < endOffset(b) || to-from > math.MaxInt32 {
+		return nil, fmt.Errorf("%w: cannot widen the offsets [%d, %d) to [%d, %d)", ErrInvalidBatch, baseOffset(b),
+			endOffset(b), from, to)
+	}
+	var records []byte
+	if err := EachRecord(b, func(r *Record) { records = r.appendTo(records, from) }); err != nil {
+		return nil, err
+	}
+	in := readInfo(b)
+	header := append(make([]byte, 0, len(b)), b[:headerBytes]...)
+	out, err := compress(header, Codec(in.Attributes&attrCodec), 0, records)
+	if err != nil {
+		return nil, err
+	}
+	stamp(out, from, leaderEpoch(b))
+	in.LastOffsetDelta = int32(to - from - 1)
+	return in.seal(out), nil
+}
+
 // ParseRestored is like ParseBatch, for a topic that is being restored. b must come from Restore or Gap, and is not
 // modified. ParseRestored returns ErrRestoring for an ordinary producer's batch. It returns ErrCorruptBatch,
-// ErrOldMagic and ErrInvalidBatch in the same cases as ParseBatch.
+// ErrOldMagic and ErrInvalidBatch in the same cases as ParseBatch, except that it accepts a sparse batch.
 func ParseRestored(b []byte) (BatchInfo, error) {
 	if err := checkFrame(b); err != nil {
 		return BatchInfo{}, err
@@ -85,15 +117,17 @@ func ParseRestored(b []byte) (BatchInfo, error) {
 	switch {
 	case uint64(baseOffset(b)) > restoredMax:
 		what = "base offset is out of range"
-	case in.LastOffsetDelta < 0 || in.Records < 0 || in.Records > 0 && int64(in.Records) != int64(in.LastOffsetDelta)+1,
+	case in.LastOffsetDelta < 0 || in.Records < 0 || int64(in.Records) > int64(in.LastOffsetDelta)+1,
 		in.Records == 0 && len(b) > headerBytes:
 		what = "record count does not match the last offset delta"
 	case in.Attributes&(attrControl|attrTransactional) != 0:
-		what = "transactions are not supported"
+		what = "markers and the transactional flag must be removed"
 	case Codec(in.Attributes&attrCodec) > CodecZstd:
 		what = "unknown compression codec"
 	case in.ProducerID != ids.NoProducer:
 		what = "producer id must not be set"
+	case in.Sparse():
+		return in, checkSparse(b)
 	case in.Attributes&attrCodec == 0:
 		_, err := walkRecords(b[headerBytes:], in.Records)
 		return in, err
@@ -101,4 +135,18 @@ func ParseRestored(b []byte) (BatchInfo, error) {
 		return in, nil
 	}
 	return in, fmt.Errorf("%w: restored batch: %s", ErrInvalidBatch, what)
+}
+
+// checkSparse checks that the offsets of a sparse batch's records ascend and stay within the batch's range.
+func checkSparse(b []byte) error {
+	next, ascending := baseOffset(b), true
+	err := scanTimes(b, func(offset ids.Offset, _ int64) bool {
+		ascending = offset >= next && offset < endOffset(b)
+		next = offset + 1
+		return ascending
+	})
+	if err == nil && !ascending {
+		err = fmt.Errorf("%w: restored batch: offset %d is out of order or out of range", ErrInvalidBatch, next-1)
+	}
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"slices"
 	"testing"
 
 	"dyno/engine/ids"
@@ -112,3 +113,38 @@ func TestRestoreRefuses(t *testing.T) {
 		t.Errorf("a topic that is not being restored must treat it as an ordinary batch: %v", err)
 	}
 }
+
+// TestWiden checks that a widened batch keeps the offsets of its records, and that only valid sparse batches are
+// restored.
+func TestWiden(t *testing.T) {
+	for codec := range CodecZstd + 1 {
+		b, _, err := Recompress(plain(3).encode(), codec, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stamp(b, 1000, 9)
+		wide, err := Widen(b, 10, 1005)
+		if err != nil {
+			t.Fatal(err)
+		}
+		Restore(wide)
+		var offsets []ids.Offset
+		err = EachRecord(wide, func(r *Record) { offsets = append(offsets, r.Offset) })
+		if base, end := BatchRange(wide); err != nil || base != 10 || end != 1005 ||
+			!slices.Equal(offsets, []ids.Offset{1000, 1001, 1002}) {
+			t.Errorf("codec %d: [%d, %d) has the records %v: %v", codec, base, end, offsets, err)
+		}
+		if _, err := ParseRestored(wide); err != nil {
+			t.Errorf("codec %d: %v", codec, err)
+		}
+		wide[posLastDelta+3] -= 3
+		if reCRC(wide); !errors.Is(second(ParseRestored(wide)), ErrInvalidBatch) {
+			t.Errorf("codec %d: a record beyond the end of its batch was accepted", codec)
+		}
+		if !errors.Is(second(Widen(b, 1001, 1005)), ErrInvalidBatch) {
+			t.Errorf("codec %d: a range without the first record was accepted", codec)
+		}
+	}
+}
+
+func second[T any](_ T, err error) error { return err }

@@ -211,8 +211,8 @@ func (p *Partition) Producers() (list []ProducerState) {
 	return list
 }
 
-// Plain reports whether the log has only ever held batches that a backup stores unchanged: it was never compacted and
-// has had no transaction. Plain is safe for concurrent use.
+// Plain reports whether the log has only ever held batches that a backup stores unchanged: it was never compacted,
+// has had no transaction, and was not restored with gaps. Plain is safe for concurrent use.
 func (p *Partition) Plain() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -14,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/metadata"
 )
@@ -29,14 +29,14 @@ type Source struct {
 	// one object in memory.
 	ObjectBytes int
 	// RetryTimeout is how long requests are retried while a partition has no reachable leader. A topic that is missing
-	// for this long counts as deleted. The default is one minute.
+	// for this long counts as deleted. It also limits the wait for open transactions. The default is one minute.
 	RetryTimeout time.Duration
 }
 
 // Backup stores the records that the backup location does not have yet, and then writes the backup's manifest:
 //
-//	fetch the groups' offsets, then the end offsets of all partitions
-//	for each partition: reuse the objects that match the cluster's log, and store the remaining records
+//	fetch the groups' offsets, then the last stable offsets of all partitions
+//	for each partition: reuse the objects that match the cluster's log, and store the remaining committed records
 //	store the manifest
 //
 // It returns the manifest and the number of bytes stored by this call. It fails with ErrUsage, ErrDamaged, or an error
@@ -82,13 +82,15 @@ func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64
 // backupJob is the state of a running backup.
 type backupJob struct {
 	*cluster
-	all           kadm.TopicDetails // the topics at the start of the backup
-	to            Place
-	existing      map[string][]Object // objects stored before this backup began, by partition directory
-	size          int
-	done          meter
-	ends          map[string][]int64 // end offset to copy up to, by topic and partition
-	deletedTopics sync.Map           // names of the topics deleted during the backup
+	all      kadm.TopicDetails // the topics at the start of the backup
+	to       Place
+	existing map[string][]Object // objects stored before this backup began, by partition directory
+	size     int
+	done     meter
+	ends     map[string][]int64 // end offset to copy up to, by topic and partition
+	// tombstoneLife holds each topic's delete.retention.ms, or 0 if the config is unknown.
+	tombstoneLife map[string]time.Duration
+	deletedTopics sync.Map // names of the topics deleted during the backup
 	// Each Partition in the manifest is owned by the worker that copies it. Partition.End advances as the worker adds
 	// objects.
 	m *Manifest
@@ -157,20 +159,24 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 	if err != nil {
 		return 0, err
 	}
-	if b.ends, err = b.offsets(ctx, names, b.adm.ListEndOffsets); err != nil {
+	unstable, err := b.awaitStable(ctx, names)
+	if err != nil {
 		return 0, err
 	}
 	configs, err := b.describe(ctx, names...)
 	if err != nil {
 		return 0, err
 	}
+	b.tombstoneLife = map[string]time.Duration{}
 	for _, name := range names {
 		d := all.Topics[name]
 		t := Topic{Name: name, ID: fmt.Sprintf("%x", d.ID[:]), Partitions: make([]Partition, len(d.Partitions))}
 		if t.Configs, err = explicitConfigs(name, configs[name]); err != nil {
 			return 0, err
 		}
-		t.Defaults = retentionDefaults(configs[name])
+		t.Defaults, t.Unstable = retentionDefaults(configs[name]), unstable[name]
+		ms, _ := strconv.ParseInt(configs[name][tombstonesKey].value, 10, 32) // a larger value is capped at 24 days
+		b.tombstoneLife[name] = time.Duration(ms) * time.Millisecond
 		for i := range t.Partitions {
 			t.Replicas = max(t.Replicas, len(d.Partitions[int32(i)].Replicas))
 			t.Partitions[i] = Partition{Start: starts[name][i], End: starts[name][i]}
@@ -179,6 +185,36 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 		b.m.Topics = append(b.m.Topics, t)
 	}
 	return records, nil
+}
+
+// stableWaitMax limits how long a backup waits for open transactions.
+const stableWaitMax = 15 * time.Second
+
+// awaitStable sets b.ends to the last stable offsets. The groups' offsets may come from a committed transaction whose
+// records follow the start of another, open transaction. A restore would then skip the input of those records without
+// having the records. So awaitStable waits until the transactions that are open now have ended. It returns the
+// partitions in which they have not ended in time, by topic.
+func (b *backupJob) awaitStable(ctx context.Context, names []string) (unstable map[string][]int32, err error) {
+	written, err := b.offsets(ctx, names, b.adm.ListEndOffsets)
+	if err != nil {
+		return nil, err
+	}
+	for begun := time.Now(); ; {
+		if b.ends, err = b.offsets(ctx, names, b.adm.ListCommittedOffsets); err != nil {
+			return nil, err
+		}
+		unstable = map[string][]int32{}
+		for name, ends := range b.ends {
+			for i, end := range ends {
+				if end < written[name][i] {
+					unstable[name] = append(unstable[name], int32(i))
+				}
+			}
+		}
+		if len(unstable) == 0 || time.Since(begun) > min(b.retryTimeout, stableWaitMax) || !sleep(ctx, retryInterval) {
+			return unstable, ctx.Err()
+		}
+	}
 }
 
 // offsets calls the list callback, with retries, and returns the start or end offset of each partition, by topic.
@@ -208,23 +244,16 @@ func (b *backupJob) offsets(ctx context.Context, names []string,
 	return out, err
 }
 
-// unsupportedError returns the error for a topic that uses a feature that dyno lacks.
-func unsupportedError(topic, what string) error {
-	return fmt.Errorf("topic %s uses %s, which dyno does not support: skip it with --exclude %s", topic, what, topic)
-}
-
-// explicitConfigs returns the configs that were set on a topic. It fails if the topic cannot be backed up.
+// explicitConfigs returns the configs that were set on a topic, and the cleanup policy of a compacted topic even if
+// that policy is the cluster's default. It fails if the topic cannot be backed up.
 func explicitConfigs(topic string, all map[string]config) (map[string]string, error) {
 	set := map[string]string{}
 	for k, c := range all {
-		if c.explicit {
+		if c.explicit || k == policyKey && hasPolicy(c.value, "compact") {
 			set[k] = c.value
 		}
 	}
-	switch {
-	case strings.Contains(all["cleanup.policy"].value, "compact"):
-		return nil, unsupportedError(topic, "compaction")
-	case set[metadata.RestoreKey] != "":
+	if set[metadata.RestoreKey] != "" {
 		return nil, fmt.Errorf(
 			"topic %s is being restored: wait for the restore to finish, or skip it with --exclude %s", topic, topic)
 	}
@@ -235,7 +264,11 @@ func explicitConfigs(topic string, all map[string]config) (map[string]string, er
 // between clusters, because Kafka reports a value that comes from log.retention.hours as a default.
 func retentionDefaults(all map[string]config) map[string]string {
 	defaults := map[string]string{}
-	for _, key := range []string{retentionKey, "retention.bytes"} {
+	keys := []string{retentionKey, "retention.bytes"}
+	if hasPolicy(all[policyKey].value, "compact") {
+		keys = append(keys, tombstonesKey, "min.compaction.lag.ms", "max.compaction.lag.ms")
+	}
+	for _, key := range keys {
 		if c := all[key]; !c.explicit && c.value != "" {
 			defaults[key] = c.value
 		}
@@ -248,10 +281,8 @@ func (b *backupJob) copy(ctx context.Context, p partRef) error {
 	if _, gone := b.deletedTopics.Load(p.topic.Name); gone {
 		return nil
 	}
-	err := b.reuse(ctx, p)
-	if err == nil {
-		err = b.add(ctx, p)
-	}
+	c := &partitionCopy{job: b, partRef: p, end: b.ends[p.topic.Name][p.index], counted: p.partition().Start}
+	err := c.run(ctx)
 	if (errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.UnknownTopicID)) &&
 		b.isDeleted(ctx, p.topic.Name) {
 		b.deletedTopics.Store(p.topic.Name, true)
@@ -263,165 +294,9 @@ func (b *backupJob) copy(ctx context.Context, p partRef) error {
 	return err
 }
 
-// reuse adds to the manifest the existing objects that match the partition's current log. A cluster may have lost
-// records and then written different records at the same offsets. Therefore reuse looks for the newest object whose
-// last batch is still in the cluster's log. From that object, it follows the Object.After links back to the earlier
-// objects.
-func (b *backupJob) reuse(ctx context.Context, p partRef) error {
-	type spot struct {
-		end  int64
-		last uint64
-	}
-	into, there, at := p.partition(), b.existing[objectsDir(p.topic, p.index)], map[spot]Object{}
-	for _, o := range there {
-		at[spot{o.End, o.Last}] = o
-	}
-	for _, last := range there {
-		if last.End <= into.Start || last.End > b.ends[p.topic.Name][p.index] {
-			continue
-		}
-		data, err := b.fetch(ctx, p, last.End-1, 1)
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			return nil // retention has deleted the batch in the meantime
-		}
-		if err != nil {
-			return err
-		}
-		if s, _, err := nextBatch(data); err != nil || s.id() != last.Last {
-			continue
-		}
-		var list []Object
-		for o, ok := last, true; ok; o, ok = at[spot{o.Base, o.After}] {
-			list = append(list, o)
-			if o.Base <= into.Start {
-				slices.Reverse(list)
-				into.Objects, into.End = list, last.End
-				b.done.records.Add(into.End - into.Start)
-				return nil
-			}
-		}
-	}
-	return nil
-}
-
-// add stores the records of a partition that are not in any object reused from an earlier backup.
-func (b *backupJob) add(ctx context.Context, p partRef) error {
-	for into := p.partition(); into.End < b.ends[p.topic.Name][p.index]; {
-		data, o, err := b.read(ctx, p)
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			if err = b.skip(ctx, p); err == nil {
-				continue
-			}
-		}
-		if err != nil {
-			return err
-		}
-		name := objectsDir(p.topic, p.index) + o.String()
-		if err := b.to.Put(ctx, name, data); err != nil {
-			return fmt.Errorf("failed to store %s: %w", name, err)
-		}
-		b.done.records.Add(o.End - into.End)
-		b.done.bytes.Add(o.Bytes)
-		into.Objects, into.End = append(into.Objects, o), o.End
-	}
-	return nil
-}
-
 // isDeleted reports whether the topic was deleted, or replaced by a new topic of the same name.
 func (b *backupJob) isDeleted(ctx context.Context, topic string) bool {
 	now, err := b.adm.Metadata(ctx, topic)
 	t := now.Topics[topic]
 	return err == nil && (errors.Is(t.Err, kerr.UnknownTopicOrPartition) || t.Err == nil && t.ID != b.all[topic].ID)
-}
-
-// skip restarts the copy of a partition at its current log start. It is called when retention has deleted records that
-// were not copied yet.
-func (b *backupJob) skip(ctx context.Context, p partRef) error {
-	start, err := b.offset(ctx, p.topic.Name, int32(p.index), startOffset)
-	if err != nil {
-		return err
-	}
-	into := p.partition()
-	if start <= into.End {
-		return fmt.Errorf("the cluster has lost records: the partition starts at offset %d, but offset %d is out "+
-			"of range", start, into.End)
-	}
-	*into = Partition{Start: start, End: start}
-	return nil
-}
-
-// read fetches the next batches of a partition until they fill a backup object or reach the end offset.
-func (b *backupJob) read(ctx context.Context, p partRef) (data []byte, o Object, err error) {
-	into, end := p.partition(), b.ends[p.topic.Name][p.index]
-	o = Object{Base: -1, End: into.End, MaxMS: -1}
-	if n := len(into.Objects); n > 0 {
-		o.After = into.Objects[n-1].Last
-	}
-	for o.End < end && len(data) < b.size {
-		begun := o.End
-		got, err := b.fetch(ctx, p, begun, int32(min(fetchBytes, b.size-len(data))))
-		if err != nil {
-			return nil, o, err
-		}
-		for len(got) > 0 && o.End < end {
-			var s storedBatch
-			if s, got, err = nextBatch(got); errors.Is(err, errTruncated) {
-				break // a fetch response may end with a partial batch
-			}
-			if err != nil {
-				return nil, o, err
-			}
-			if s.end <= o.End {
-				continue
-			}
-			what := s.unsupportedFeature()
-			// A batch can straddle the log start offset. Any other gap or overlap means that the log was compacted.
-			if s.base > o.End || s.base < o.End && o.End > into.Start {
-				what = "compaction"
-			}
-			if what != "" {
-				return nil, o, unsupportedError(p.topic.Name, what)
-			}
-			if o.Base < 0 {
-				o.Base = s.base
-			}
-			data, o.End, o.MaxMS, o.Last = append(data, s.raw...), s.end, max(o.MaxMS, s.MaxTimestampMS), s.id()
-		}
-		if o.End == begun {
-			return nil, o, fmt.Errorf("the leader returned no complete batch for offset %d", begun)
-		}
-	}
-	o.Bytes, o.SHA256 = int64(len(data)), hashOf(data)
-	return data, o, nil
-}
-
-// fetchBytes limits the size of a fetch response.
-const fetchBytes = 8 << 20
-
-// fetch reads batches, starting with the batch that contains the given offset. The argument named most limits the size
-// of the result in bytes, but a single batch can exceed that limit.
-func (b *backupJob) fetch(ctx context.Context, p partRef, at int64, most int32) (got []byte, err error) {
-	err = b.requestLeader(ctx, p.topic.Name, int32(p.index), func(kadm.TopicID) kmsg.Request {
-		id := b.all[p.topic.Name].ID // use the original id, so that a recreated topic is not read
-		req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = int32(p.index), at, most
-		rt.Topic, rt.TopicID, rt.Partitions = p.topic.Name, id, append(rt.Partitions, rp)
-		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.Topics = 1000, 1, most, append(req.Topics, rt)
-		return req
-	}, func(r kmsg.Response) error {
-		resp := r.(*kmsg.FetchResponse)
-		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			return err
-		}
-		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return errNoAnswer
-		}
-		part := &resp.Topics[0].Partitions[0]
-		got = part.RecordBatches
-		if len(got) == 0 && part.ErrorCode == 0 {
-			return fmt.Errorf("the leader returned no records at offset %d", at)
-		}
-		return kerr.ErrorForCode(part.ErrorCode)
-	})
-	return got, err
 }

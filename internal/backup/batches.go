@@ -1,11 +1,15 @@
 package backup
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/partition"
 )
@@ -42,16 +46,30 @@ func (s *storedBatch) id() uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// attrTransactions masks the attribute bits of transactional batches and control batches.
-const attrTransactions = 0x30
+// attrControl is the attribute bit of a transaction's marker.
+const attrControl = 0x20
 
-// unsupportedFeature returns the name of a feature that the batch uses but dyno lacks, or "" if there is none.
-func (s *storedBatch) unsupportedFeature() string {
-	switch {
-	case s.Attributes&attrTransactions != 0:
-		return "transactions"
-	case int64(s.Records) != s.end-s.base:
-		return "compaction"
+// abortFilter recognizes the markers and the aborted batches in one fetch response, as Kafka's consumer does.
+type abortFilter struct {
+	ahead    []kmsg.FetchResponseTopicPartitionAbortedTransaction // not reached yet, ordered by first offset
+	aborting map[int64]bool                                       // the producers that are in an aborted transaction
+}
+
+func newAbortFilter(list []kmsg.FetchResponseTopicPartitionAbortedTransaction) *abortFilter {
+	slices.SortFunc(list, func(x, y kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(x.FirstOffset, y.FirstOffset)
+	})
+	return &abortFilter{list, map[int64]bool{}}
+}
+
+// hides reports whether a batch is a marker or is aborted. It must be called for each batch of the response, in order.
+func (f *abortFilter) hides(s *storedBatch) bool {
+	for ; len(f.ahead) > 0 && f.ahead[0].FirstOffset < s.end; f.ahead = f.ahead[1:] {
+		f.aborting[f.ahead[0].ProducerID] = true
 	}
-	return ""
+	if s.Attributes&attrControl != 0 {
+		delete(f.aborting, int64(s.ProducerID))
+		return true
+	}
+	return s.Transactional() && f.aborting[int64(s.ProducerID)]
 }

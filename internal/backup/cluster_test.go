@@ -33,6 +33,14 @@ type cluster struct {
 // start starts a cluster of n nodes. If small is true, their logs are so small that records constantly move to files.
 func start(t *testing.T, n int, small bool) *cluster {
 	t.Helper()
+	c := format(t, n, small)
+	c.open()
+	return c
+}
+
+// format prepares the nodes of a cluster without starting them.
+func format(t *testing.T, n int, small bool) *cluster {
+	t.Helper()
 	c := &cluster{t: t, nodes: make([]*engine.Node, n)}
 	var peers []engine.Peer
 	for i := range n {
@@ -56,7 +64,6 @@ func start(t *testing.T, n int, small bool) *cluster {
 		}
 		c.cfg, c.mem = append(c.cfg, cfg), append(c.mem, mem)
 	}
-	c.open()
 	t.Cleanup(c.stop)
 	return c
 }

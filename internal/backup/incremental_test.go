@@ -84,7 +84,7 @@ func TestRetentionMeanwhile(t *testing.T) {
 	}
 }
 
-// TestKafka migrates topics from Kafka to dyno. Topics with unsupported features are rejected and can be excluded.
+// TestKafka migrates topics from Kafka to dyno, including a compacted topic and a topic with transactions.
 func TestKafka(t *testing.T) {
 	t.Parallel()
 	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "usual", "__own"))
@@ -111,20 +111,13 @@ func TestKafka(t *testing.T) {
 	}
 	kafka.Compact()
 	src := backup.Source{Client: []kgo.Opt{kgo.SeedBrokers(kafka.ListenAddrs()...)}}
-	refused := func(why string) {
-		t.Helper()
-		if _, _, err := backup.Backup(soon(t), place(t, t.TempDir()), src); err == nil ||
-			!strings.HasPrefix(err.Error(), why) {
-			t.Errorf("%v, want %s", err, why)
-		}
-	}
-	refused("topic latest uses compaction")
-	if _, err := adm.AlterTopicConfigs(soon(t),
-		[]kadm.AlterConfig{{Name: "cleanup.policy", Value: kadm.StringPtr("delete")}}, "latest"); err != nil {
+	writer, err := kgo.NewClient(kgo.SeedBrokers(kafka.ListenAddrs()...), kgo.TransactionalID("x"))
+	if err != nil {
 		t.Fatal(err)
 	}
-	refused("failed to copy latest-0 from offset 0: topic latest uses compaction") // its records are still missing
-	src.Exclude = []string{"lat*"}
+	defer writer.Close()
+	transact(t, writer, kgo.TryAbort, "usual", "a=aborted")
+	transact(t, writer, kgo.TryCommit, "usual", "a=committed")
 	dir, c := t.TempDir(), start(t, 1, false)
 	_, _, err = backup.Backup(soon(t), place(t, dir), src)
 	if err == nil {
@@ -133,20 +126,12 @@ func TestKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(c.read("usual", 0)); n != 4 {
-		t.Errorf("%d records were restored from Kafka", n)
+	c.holds("latest", "0:a=v 2:b=v 3:c=v end 4")
+	c.holds("usual", "0:=v 1:=v 2:=v 3:=v 6:a=committed end 8")
+	src.Exclude = []string{"lat*"}
+	if m, _, err := backup.Backup(soon(t), place(t, dir), src); err != nil || len(m.Topics) != 1 {
+		t.Errorf("an excluded topic: %+v, %v", m, err)
 	}
-	writer, err := kgo.NewClient(kgo.SeedBrokers(kafka.ListenAddrs()...), kgo.TransactionalID("x"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer writer.Close()
-	err = errors.Join(writer.BeginTransaction(), writer.ProduceSync(soon(t), &kgo.Record{Topic: "usual"}).FirstErr(),
-		writer.EndTransaction(soon(t), kgo.TryCommit))
-	if err != nil {
-		t.Fatal(err)
-	}
-	refused("failed to copy usual-0 from offset 0: topic usual uses transactions")
 	src.Exclude, src.Topics = nil, []string{"__*"}
 	if m, _, err := backup.Backup(soon(t), place(t, t.TempDir()), src); err != nil || len(m.Topics) != 1 ||
 		m.Topics[0].Name != "__own" {

@@ -33,10 +33,13 @@ type Topic struct {
 	Configs    map[string]string `json:"configs,omitempty"`
 	Defaults   map[string]string `json:"defaults,omitempty"`
 	Partitions []Partition       `json:"partitions"`
+	// Unstable lists the partitions whose backup ends before a transaction that stayed open; see Manifest.Warnings.
+	Unstable []int32 `json:"unstable,omitempty"`
 }
 
 // Partition describes the backed-up records at the offsets [Start, End). Its objects are contiguous. The first object
-// may begin before Start, because batches are never split.
+// may begin before Start, because batches are never split. The last object ends before End if the last offsets have no
+// committed records.
 type Partition struct {
 	Start   int64    `json:"start"`
 	End     int64    `json:"end"`
@@ -53,10 +56,37 @@ type Object struct {
 	// is the id of the object's last batch. See storedBatch.id.
 	After, Last uint64
 	SHA256      string
+	Kind        string // empty if the object holds a record for each offset, and no batch of a transaction
+}
+
+// The batches of these kinds of object may have gaps in their offsets. An object always ends with a batch.
+const (
+	kindCommitted = "committed" // only markers and aborted records are missing
+	kindCompacted = "compacted" // other records are missing too
+)
+
+// hasGaps reports whether the partition is more than an unchanged copy of consecutive batches without transactions.
+func (p *Partition) hasGaps() bool {
+	end := p.Start
+	for _, o := range p.Objects {
+		if end = o.End; o.Kind != "" {
+			return true
+		}
+	}
+	return end < p.End
+}
+
+// hasGaps reports whether any partition of the topic has gaps.
+func (t *Topic) hasGaps() bool {
+	return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.hasGaps() })
 }
 
 func (o Object) String() string {
-	return fmt.Sprintf("%020d-%d-%d-%d-%016x-%016x-%s", o.Base, o.End, o.Bytes, o.MaxMS, o.After, o.Last, o.SHA256)
+	name := fmt.Sprintf("%020d-%d-%d-%d-%016x-%016x-%s", o.Base, o.End, o.Bytes, o.MaxMS, o.After, o.Last, o.SHA256)
+	if o.Kind != "" { // An older dyno cannot parse this name, so it never reuses the object.
+		name += "." + o.Kind
+	}
+	return name
 }
 
 // MarshalText returns the object's name.
@@ -66,8 +96,10 @@ func (o Object) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 func (o *Object) UnmarshalText(b []byte) error {
 	_, err := fmt.Sscanf(string(b), "%d-%d-%d-%d-%x-%x-%s", &o.Base, &o.End, &o.Bytes, &o.MaxMS, &o.After, &o.Last,
 		&o.SHA256)
+	o.SHA256, o.Kind, _ = strings.Cut(o.SHA256, ".")
 	if err != nil || o.String() != string(b) || o.Base < 0 || o.End <= o.Base || o.Bytes <= 0 ||
-		o.Bytes > objectBytesMax || len(o.SHA256) != 2*sha256.Size {
+		o.Bytes > objectBytesMax || len(o.SHA256) != 2*sha256.Size ||
+		o.Kind != "" && o.Kind != kindCommitted && o.Kind != kindCompacted {
 		return fmt.Errorf("invalid object name %q", b)
 	}
 	return nil
@@ -87,8 +119,21 @@ type GroupOffset struct {
 	Metadata  string `json:"metadata,omitempty"`
 }
 
+// A manifest has the lowest format that can describe the backup, so that an older dyno can read as many backups as
+// possible.
 const (
-	format       = 1
+	formatFirst = 1
+	formatGaps  = 2 // adds Object.Kind, and partitions that end after their last object
+)
+
+func (m *Manifest) format() int {
+	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.hasGaps() }) {
+		return formatGaps
+	}
+	return formatFirst
+}
+
+const (
 	backupsDir   = "backups/"
 	recordsDir   = "records/"
 	backupSuffix = ".json"
@@ -124,7 +169,7 @@ func (m *Manifest) store(ctx context.Context, to Place) error {
 	if err != nil {
 		return err
 	}
-	outer, err := json.Marshal(envelope{format, hashOf(inner), inner})
+	outer, err := json.Marshal(envelope{m.format(), hashOf(inner), inner})
 	if err == nil {
 		err = to.Put(ctx, manifestName(m.Name), outer)
 	}
@@ -148,9 +193,9 @@ func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, er
 	if err := json.Unmarshal(b, &e); err != nil {
 		return nil, bad(err)
 	}
-	if e.Format != format {
-		return nil, fmt.Errorf("%s has format %d, but this binary reads format %d: a newer version wrote it", name,
-			e.Format, format)
+	if e.Format < formatFirst || e.Format > formatGaps {
+		return nil, fmt.Errorf("%s has format %d, but this binary reads formats up to %d: a newer version wrote it",
+			name, e.Format, formatGaps)
 	}
 	if hashOf(e.Backup) != e.SHA256 {
 		return nil, bad(errors.New("checksum mismatch"))
@@ -158,6 +203,9 @@ func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, er
 	m := new(Manifest)
 	if err = json.Unmarshal(e.Backup, m); err == nil {
 		err = m.check()
+	}
+	if err == nil && m.format() > e.Format {
+		err = fmt.Errorf("the offsets have gaps, which format %d does not allow", e.Format)
 	}
 	if err != nil {
 		return nil, bad(err)
@@ -190,7 +238,7 @@ func (t *Topic) check() error {
 			}
 			at = o.End
 		}
-		if p.Start < 0 || p.End != at || p.End > math.MaxInt64/2 {
+		if p.Start < 0 || p.End < at || p.End > math.MaxInt64/2 {
 			return fmt.Errorf("topic %s, partition %d: the objects end at offset %d, want %d", t.Name, i, at, p.End)
 		}
 	}
@@ -219,8 +267,19 @@ func (m *Manifest) names() (list []string) {
 	return list
 }
 
+// Warnings returns a message for each topic in which an open transaction has kept records out of the backup.
+func (m *Manifest) Warnings() (list []string) {
+	for _, t := range m.Topics {
+		if len(t.Unstable) > 0 {
+			list = append(list, fmt.Sprintf("the backup of topic %s ends before an open transaction in partitions %v, "+
+				"so it lacks the later records, even if they are committed", t.Name, t.Unstable))
+		}
+	}
+	return list
+}
+
 // Totals returns the number of partitions, records and stored bytes in the backup. A partition's record count is its
-// end offset minus its start offset.
+// end offset minus its start offset, so it includes any gaps.
 func (m *Manifest) Totals() (partitions int, records, bytes int64) {
 	for i := range m.Topics {
 		partitions += len(m.Topics[i].Partitions)

@@ -37,10 +37,11 @@ func OpenRecords(ctx context.Context, from Place) (*Records, error) {
 	return r, nil
 }
 
-// partition looks up a partition. ok is false if the backup has no records for it.
+// partition looks up a partition. ok is false if the backup has no records for it, or does not hold all batches that
+// the replicas have stored.
 func (r *Records) partition(topic ids.TopicID, p ids.Partition) (ref partRef, ok bool) {
 	t := r.topics[topic.String()]
-	if t == nil || int(p) >= len(t.Partitions) || len(t.Partitions[p].Objects) == 0 {
+	if t == nil || int(p) >= len(t.Partitions) || len(t.Partitions[p].Objects) == 0 || t.Partitions[p].hasGaps() {
 		return ref, false
 	}
 	return partRef{t, int(p)}, true

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/metadata"
 )
@@ -42,6 +43,7 @@ type Restored struct {
 // Restore recreates the topics of a backup in a dyno cluster that does not have these topics yet:
 //
 //	check that every object exists with the right size, and that no topic or active group conflicts
+//	check that the cluster's level supports the topics
 //	create all topics, closed to other clients by metadata.RestoreKey
 //	commit the groups' offsets
 //	for each partition: append the missing batches at their original offsets, then move the log start
@@ -71,6 +73,10 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	if err := r.checkGroups(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.checkLevel(ctx); err != nil {
+		return nil, err
+	}
+	r.notes = append(r.notes, r.m.Warnings()...)
 	parts, records, _ := r.m.Totals()
 	err = r.create(ctx, all)
 	if err == nil {
@@ -245,6 +251,34 @@ func (r *restoreJob) wereOpened(ctx context.Context, topics []string) (bool, err
 	return true, nil
 }
 
+// checkLevel fails if a topic needs metadata.LevelTransactions, and the cluster has a lower level. A cluster lists the
+// feature transaction.version from that level on.
+func (r *restoreJob) checkLevel(ctx context.Context) error {
+	i := slices.IndexFunc(r.m.Topics, func(t Topic) bool {
+		policy := r.configs(&t, t.Replicas)[policyKey]
+		return t.hasGaps() || policy != nil && hasPolicy(*policy, "compact")
+	})
+	if i < 0 {
+		return nil
+	}
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "dyno-backup", "1"
+	resp, err := req.RequestWith(ctx, r.cl)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		return fmt.Errorf("failed to list the cluster's features: %w", err)
+	}
+	for _, f := range resp.FinalizedFeatures {
+		if f.Name == "transaction.version" {
+			return nil
+		}
+	}
+	return fmt.Errorf("restore refused: topic %s uses compaction or transactions, which need cluster level %d: "+
+		"run dyno cluster upgrade, or choose other topics with --topic", r.m.Topics[i].Name, metadata.LevelTransactions)
+}
+
 // create creates the missing topics, after a validate-only request has succeeded for all of them. By default a topic
 // keeps its replication factor, capped at the number of nodes.
 func (r *restoreJob) create(ctx context.Context, all kadm.Metadata) error {
@@ -365,7 +399,14 @@ func (r *restoreJob) alter(ctx context.Context, topic string, ops []kadm.AlterCo
 	return err
 }
 
-const retentionKey = "retention.ms"
+const (
+	retentionKey  = "retention.ms"
+	policyKey     = "cleanup.policy"
+	tombstonesKey = "delete.retention.ms"
+)
+
+// hasPolicy reports whether a value of cleanup.policy lists the given policy, which is compact or delete.
+func hasPolicy(list, policy string) bool { return strings.Contains(list, policy) }
 
 // retention returns the config changes that keep a restored topic's records from expiring early. If the two clusters
 // have different retention defaults, the changes set the old cluster's values on the topic. They also remove the time
@@ -381,13 +422,19 @@ func (r *restoreJob) retention(ctx context.Context, t *Topic) (ops []kadm.AlterC
 		return nil, err
 	}
 	set, configs := map[string]string{}, all[t.Name]
-	for key, value := range t.Defaults {
+	defaults := map[string]string{}
+	if _, ok := t.Configs[policyKey]; !ok { // the new cluster might compact topics by default
+		defaults[policyKey] = "delete"
+	}
+	maps.Copy(defaults, t.Defaults)
+	for key, value := range defaults {
 		if _, named := r.to.Configs[key]; !named && configs[key].value != value {
 			set[key] = value
 		}
 	}
 	keep := cmp.Or(set[retentionKey], configs[retentionKey].value)
-	if r.to.Configs[retentionKey] == "" && t.expires(keep) {
+	deletes := hasPolicy(cmp.Or(set[policyKey], configs[policyKey].value), "delete")
+	if r.to.Configs[retentionKey] == "" && deletes && t.expires(keep) {
 		set[retentionKey] = "-1"
 		r.notes = append(r.notes, fmt.Sprintf("topic %s now has unlimited retention, because %s=%s would delete all "+
 			"records of a partition at once: set it again after the records have been read", t.Name, retentionKey,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -43,11 +44,8 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 	if len(part.Objects) > 0 {
 		begin = part.Objects[0].Base
 	}
-	for at < begin {
-		b, end := partition.Gap(ids.Offset(at), ids.Offset(begin))
-		if at, err = r.send(ctx, p, at, int64(end), [][]byte{b}); err != nil {
-			return fmt.Errorf("failed to advance %s to its first offset %d: %w", p, begin, err)
-		}
+	if at, err = r.fill(ctx, p, at, begin); err != nil {
+		return err
 	}
 	for i := range part.Objects {
 		if part.Objects[i].End <= at {
@@ -57,13 +55,24 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 			return err
 		}
 	}
-	if part.Start == 0 {
-		return nil
+	if _, err = r.fill(ctx, p, at, part.End); err != nil || part.Start == 0 {
+		return err
 	}
 	if err = r.moveLogStart(ctx, p, part.Start); err != nil {
 		err = fmt.Errorf("failed to move the log start of %s to offset %d: %w", p, part.Start, err)
 	}
 	return err
+}
+
+// fill appends empty batches until the log ends at the given offset or later, and returns the new log end offset.
+func (r *restoreJob) fill(ctx context.Context, p partRef, at, to int64) (_ int64, err error) {
+	for at < to {
+		b, end := partition.Gap(ids.Offset(at), ids.Offset(to))
+		if at, err = r.send(ctx, p, at, int64(end), [][]byte{b}); err != nil {
+			return at, fmt.Errorf("failed to advance %s to offset %d: %w", p, to, err)
+		}
+	}
+	return at, nil
 }
 
 // moveLogStart advances the log start offset of a partition with a DeleteRecords request.
@@ -83,6 +92,11 @@ func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at i
 		return at, err
 	}
 	list, err := splitBatches(data, o)
+	if part := p.partition(); err == nil && o.End == part.Objects[len(part.Objects)-1].End {
+		list, err = spanGaps(list, o.Base, part.End)
+	} else if err == nil {
+		list, err = spanGaps(list, o.Base, o.End)
+	}
 	if err != nil {
 		return at, fmt.Errorf("%w: %s: %w", ErrDamaged, p.name(o), err)
 	}
@@ -140,7 +154,7 @@ func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 		if s, data, err = nextBatch(data); err != nil {
 			return nil, err
 		}
-		if s.base != at {
+		if s.base < at || s.base > at && o.Kind == "" {
 			return nil, fmt.Errorf("a batch begins at offset %d, want %d", s.base, at)
 		}
 		at = s.end
@@ -151,6 +165,30 @@ func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 		return nil, fmt.Errorf("the object's batches do not end at offset %d", o.End)
 	}
 	return list, nil
+}
+
+// spanGaps returns consecutive batches from the offset at on, with the records of the given batches. Each batch also
+// spans the gap before it, and the last batch spans the gap up to the end offset. Only a gap that is too large for a
+// batch is left to empty batches: spanGaps adds them before a batch, and the caller adds them at the end. The result
+// depends only on the arguments, so an interrupted restore finds the same batch boundaries.
+func spanGaps(list []storedBatch, at, end int64) (out []storedBatch, err error) {
+	for i, s := range list {
+		for s.end-at > math.MaxInt32 && at < s.base {
+			b, next := partition.Gap(ids.Offset(at), ids.Offset(s.base))
+			out, at = append(out, storedBatch{raw: b, base: at, end: int64(next)}), int64(next)
+		}
+		to := s.end
+		if i == len(list)-1 && end-at <= math.MaxInt32 {
+			to = end
+		}
+		if at < s.base || to > s.end {
+			if s.raw, err = partition.Widen(s.raw, ids.Offset(at), ids.Offset(to)); err != nil {
+				return nil, err
+			}
+		}
+		out, at = append(out, storedBatch{raw: s.raw, base: at, end: to}), to
+	}
+	return out, nil
 }
 
 // send writes batches that span the offsets [at, end), and returns the new log end offset. If a response was lost, only

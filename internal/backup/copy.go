@@ -1,0 +1,288 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A partition is copied as a consumer with read_committed reads it. Compaction may run during or between backups. It
+// leaves gaps in the offsets, and three rules apply once the copy meets a gap:
+//
+//   - The record that has replaced a missing record may be newer than the backup. So the copy continues up to the last
+//     stable offset of the response that had the gap.
+//   - A missing record may be a tombstone for a record in an earlier backup. So the copy starts again without reusing
+//     objects, and later backups never reuse an object with such a gap.
+//   - A missing record may be a tombstone for a record that this copy has read. That is possible only if the copy takes
+//     about as long as delete.retention.ms. Such a copy is valid only if the cluster still has all copied records.
+
+// partitionCopy is the state of the backup of one partition. One worker owns it.
+type partitionCopy struct {
+	job *backupJob
+	partRef
+	end     int64 // the offset to copy up to
+	counted int64 // the offset up to which the progress has been reported
+
+	at      int64  // the offset that is read next
+	records int64  // the number of records that add has copied
+	lateGap bool   // add has met a gap, and records before the gap came from an earlier response or backup
+	object  Object // the object that is being filled
+	data    []byte // the batches of that object
+}
+
+// copyAttemptsMax limits how often compaction may invalidate the copy of one partition.
+const copyAttemptsMax = 4
+
+var errCompacted = errors.New("compaction removed records during each attempt, and may have removed tombstones " +
+	"before they were copied: raise the topic's delete.retention.ms")
+
+// run copies the partition. It starts again if retention or compaction interferes.
+func (c *partitionCopy) run(ctx context.Context) error {
+	if !hasPolicy(c.topic.Configs[policyKey], "compact") { // otherwise the backup would keep all replaced records
+		if err := c.reuse(ctx); err != nil {
+			return err
+		}
+	}
+	for attempt := 1; ; {
+		err := c.add(ctx)
+		start := c.partition().Start
+		switch {
+		case errors.Is(err, errCompacted) && attempt < copyAttemptsMax:
+			attempt++
+		case errors.Is(err, kerr.OffsetOutOfRange): // retention has deleted records that were not copied yet
+			if start, err = c.job.offset(ctx, c.topic.Name, int32(c.index), startOffset); err != nil {
+				return err
+			}
+			if start <= c.at {
+				return fmt.Errorf("the cluster has lost records: the partition starts at offset %d, but offset %d is "+
+					"out of range", start, c.at)
+			}
+		default:
+			return err
+		}
+		*c.partition() = Partition{Start: start, End: start}
+	}
+}
+
+// existing returns the partition's objects from earlier backups, newest first.
+func (c *partitionCopy) existing() []Object { return c.job.existing[objectsDir(c.topic, c.index)] }
+
+// reportProgress counts each offset once, up to the end that the backup has planned.
+func (c *partitionCopy) reportProgress() {
+	if now := min(c.partition().End, c.job.ends[c.topic.Name][c.index]); now > c.counted {
+		c.job.done.records.Add(now - c.counted)
+		c.counted = now
+	}
+}
+
+// reuse adds to the manifest the existing objects that match the partition's current log. A cluster may have lost
+// records and then written different records at the same offsets. Therefore reuse looks for the newest object whose
+// last batch is still in the cluster's log. From that object, it follows the Object.After links back to the earlier
+// objects.
+func (c *partitionCopy) reuse(ctx context.Context) error {
+	type spot struct {
+		end  int64
+		last uint64
+	}
+	into, at := c.partition(), map[spot]Object{}
+	there := slices.DeleteFunc(slices.Clone(c.existing()), func(o Object) bool { return o.Kind == kindCompacted })
+	for _, o := range there {
+		at[spot{o.End, o.Last}] = o
+	}
+	for _, last := range there {
+		if last.End <= into.Start || last.End > c.end {
+			continue
+		}
+		got, err := c.fetch(ctx, last.End-1, 1)
+		if errors.Is(err, kerr.OffsetOutOfRange) {
+			return nil // retention has deleted the batch in the meantime
+		}
+		if err != nil {
+			return err
+		}
+		if s, _, err := nextBatch(got.RecordBatches); err != nil || s.id() != last.Last {
+			continue
+		}
+		var list []Object
+		for o, ok := last, true; ok; o, ok = at[spot{o.Base, o.After}] {
+			list = append(list, o)
+			if o.Base <= into.Start {
+				slices.Reverse(list)
+				into.Objects, into.End = list, last.End
+				c.reportProgress()
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// add stores the records that are not in any reused object. It returns errCompacted if the copy might bring a deleted
+// key back.
+func (c *partitionCopy) add(ctx context.Context) error {
+	into, begun := c.partition(), time.Now()
+	reused := len(into.Objects) > 0
+	c.at, c.records, c.lateGap, c.object, c.data = into.End, 0, false, Object{}, nil
+	err := c.scan(ctx, func(s *fetchedBatch) error {
+		if s.compacted {
+			c.end, c.lateGap = max(c.end, s.lastStable), c.lateGap || s.fetchOffset > into.Start
+			if reused {
+				return errCompacted
+			}
+		}
+		if c.take(s); len(c.data) >= c.job.size {
+			return c.store(ctx)
+		}
+		return nil
+	})
+	if err == nil && len(c.data) > 0 {
+		err = c.store(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	into.End = c.at
+	c.reportProgress()
+	// The margin allows for a cleaner that counts a tombstone's time from the start of a long pass.
+	if c.lateGap && time.Since(begun) >= c.job.tombstoneLife[c.topic.Name]/2 {
+		return c.recount(ctx)
+	}
+	return nil
+}
+
+// take adds a batch to the current object, unless the batch has no committed records.
+func (c *partitionCopy) take(s *fetchedBatch) {
+	o, into := &c.object, c.partition()
+	if s.compacted {
+		o.Kind = kindCompacted
+	} else if o.Kind == "" && (s.Transactional() || !s.visible) {
+		o.Kind = kindCommitted
+	}
+	if !s.visible {
+		return
+	}
+	if len(c.data) == 0 {
+		o.Base, o.MaxMS = min(into.End, s.base), -1
+		if n := len(into.Objects); n > 0 {
+			o.After = into.Objects[n-1].Last
+		}
+	}
+	c.data, c.records = append(c.data, s.raw...), c.records+int64(s.Records)
+	o.End, o.MaxMS, o.Last = s.end, max(o.MaxMS, s.MaxTimestampMS), s.id()
+}
+
+// store adds the current object to the manifest. It writes the object unless the backup location already has it.
+func (c *partitionCopy) store(ctx context.Context) error {
+	o, into := c.object, c.partition()
+	o.Bytes, o.SHA256 = int64(len(c.data)), hashOf(c.data)
+	if !slices.Contains(c.existing(), o) {
+		if err := c.job.to.Put(ctx, c.name(&o), c.data); err != nil {
+			return fmt.Errorf("failed to store %s: %w", c.name(&o), err)
+		}
+		c.job.done.bytes.Add(o.Bytes)
+	}
+	into.Objects, into.End = append(into.Objects, o), o.End
+	c.object, c.data = Object{}, nil
+	c.reportProgress()
+	return nil
+}
+
+// recount reads the copied offsets again, and returns errCompacted if any record has disappeared since it was copied.
+func (c *partitionCopy) recount(ctx context.Context) error {
+	left := c.records
+	c.at, c.end = c.partition().Start, c.partition().End
+	err := c.scan(ctx, func(s *fetchedBatch) error {
+		if s.visible && s.base < c.end {
+			left -= int64(s.Records)
+		}
+		return nil
+	})
+	if err == nil && left != 0 {
+		err = errCompacted
+	}
+	return err
+}
+
+// fetchedBatch is a batch from the cluster, with the facts that follow from its fetch response.
+type fetchedBatch struct {
+	storedBatch
+	visible     bool // the batch has records, and is neither a marker nor part of an aborted transaction
+	compacted   bool // records are missing before or within the batch
+	fetchOffset int64
+	lastStable  int64
+}
+
+// scan calls the callback for each batch from c.at on, and advances c.at until it reaches c.end.
+func (c *partitionCopy) scan(ctx context.Context, each func(*fetchedBatch) error) error {
+	for c.at < c.end {
+		got, err := c.fetch(ctx, c.at, int32(min(fetchBytes, c.job.size)))
+		if err != nil {
+			return err
+		}
+		s := fetchedBatch{fetchOffset: c.at, lastStable: got.LastStableOffset}
+		aborted := newAbortFilter(got.AbortedTransactions)
+		for data := got.RecordBatches; len(data) > 0 && c.at < c.end; {
+			if s.storedBatch, data, err = nextBatch(data); errors.Is(err, errTruncated) {
+				break // a fetch response may end with a partial batch
+			}
+			if err != nil {
+				return err
+			}
+			if s.visible = !aborted.hides(&s.storedBatch) && s.Records > 0; s.end <= c.at {
+				continue
+			}
+			if s.base < c.at && c.at > c.partition().Start { // only the log start may lie within a batch
+				return fmt.Errorf("the batch at offset %d overlaps the previous batch, which ends at %d", s.base, c.at)
+			}
+			s.compacted = s.base > c.at || int64(s.Records) != s.end-s.base
+			if err := each(&s); err != nil {
+				return err
+			}
+			c.at = s.end
+		}
+		if c.at == s.fetchOffset {
+			return fmt.Errorf("the leader returned no complete batch for offset %d", c.at)
+		}
+	}
+	return nil
+}
+
+const (
+	fetchBytes    = 8 << 20 // limits the size of a fetch response
+	readCommitted = 1       // the isolation level of a fetch
+)
+
+// fetch reads batches, starting with the batch that contains the given offset. The argument named most limits the size
+// of the result in bytes, but a single batch can exceed that limit.
+func (c *partitionCopy) fetch(ctx context.Context, at int64, most int32) (got *kmsg.FetchResponseTopicPartition,
+	err error) {
+	err = c.job.requestLeader(ctx, c.topic.Name, int32(c.index), func(kadm.TopicID) kmsg.Request {
+		id := c.job.all[c.topic.Name].ID // use the original id, so that a recreated topic is not read
+		req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
+		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = int32(c.index), at, most
+		rt.Topic, rt.TopicID, rt.Partitions = c.topic.Name, id, append(rt.Partitions, rp)
+		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.Topics = 1000, 1, most, append(req.Topics, rt)
+		req.IsolationLevel = readCommitted
+		return req
+	}, func(r kmsg.Response) error {
+		resp := r.(*kmsg.FetchResponse)
+		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+			return err
+		}
+		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+			return errNoAnswer
+		}
+		got = &resp.Topics[0].Partitions[0]
+		if len(got.RecordBatches) == 0 && got.ErrorCode == 0 {
+			return fmt.Errorf("the leader returned no records at offset %d", at)
+		}
+		return kerr.ErrorForCode(got.ErrorCode)
+	})
+	return got, err
+}
