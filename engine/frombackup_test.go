@@ -5,14 +5,22 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/adminhttp"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
+	"dyno/engine/replica"
 )
 
 // memBackup is an in-memory backup of one partition.
@@ -184,5 +192,75 @@ func (c *testCluster) moveTo(topic string, nodes ...ids.NodeID) {
 	c.t.Helper()
 	if err := c.nodes[0].reassign(c.ctx(), topic, 0, nodes); err != nil {
 		c.t.Fatal(err)
+	}
+}
+
+// A partition that has had a transaction since the backup is copied from its leader. The node logs no warning about
+// that, and still takes other partitions from the backup.
+func TestFromBackupNotPlain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := new(memNetwork)
+		c := newTestCluster(t, 3, network.use, noAutoRebalance, smallLog, func(c *Config) {
+			c.WAL.MoveEvery, c.Gossip.NewsInterval = 50*time.Millisecond, 0
+		})
+		c.options = []kgo.Opt{network.dialer()}
+		var backups memBackups
+		for _, topic := range []string{"txn", "plain"} {
+			c.topic(topic, 1, 3)
+			c.appendBatches(topic, c.awaitPreferredLeader(topic), 400)
+			backups = append(backups, c.backUp(topic))
+		}
+		c.openOrphan("txn")
+		pass(time.Second)
+		if err := c.nodes[0].AddNode(c.ctx(), c.formatNode(1)); err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder // the handler serializes its writes
+		c.cfg[3].Backup, c.cfg[3].Log = backups, slog.New(slog.NewTextHandler(&log, nil))
+		c.start(4)
+		for _, topic := range []string{"txn", "plain"} {
+			c.moveTo(topic, 4, 2, 3)
+			c.awaitReassigned(topic, 0, 4, 2, 3)
+			until(t, "the checksums match", func() bool { return c.checksum(topic, 4) == c.checksum(topic, 2) })
+		}
+		c.stop(4)
+		if backups[0].asked.Load() || !backups[1].asked.Load() || strings.Contains(log.String(), "could not copy") {
+			t.Errorf("the backups were read: %v and %v\n%s", backups[0].asked.Load(), backups[1].asked.Load(), &log)
+		}
+	})
+}
+
+// memBackups is a backup of several topics.
+type memBackups []*memBackup
+
+func (list memBackups) of(topic ids.TopicID) *memBackup {
+	return list[max(0, slices.IndexFunc(list, func(b *memBackup) bool { return b.topic == topic }))]
+}
+
+func (list memBackups) Range(topic ids.TopicID, p ids.Partition) (from, to ids.Offset) {
+	return list.of(topic).Range(topic, p)
+}
+
+func (list memBackups) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, at ids.Offset) ([]byte, error) {
+	return list.of(topic).Read(ctx, topic, p, at)
+}
+
+// openOrphan opens a transaction that no coordinator knows in partition 0. Its producer has id 77 and epoch 0.
+func (c *testCluster) openOrphan(topic string) {
+	c.t.Helper()
+	data := testBatch(1, 10)
+	data[22] |= 0x10 // the transactional flag
+	clear(data[43:57])
+	data[50] = 77
+	binary.BigEndian.PutUint32(data[17:], crc32.Checksum(data[21:], crc32.MakeTable(crc32.Castagnoli)))
+	var done sync.WaitGroup
+	done.Add(1)
+	a := &partition.Append{Batch: partition.Header(data), Reply: parkedReply{&done}, VerifiedMS: time.Now().UnixMilli()}
+	a.Data, a.Wait = data, replica.WaitCommit
+	if err := c.localReplica(c.leader(topic, 0), topic).Append(a); err != nil {
+		c.t.Fatal(err)
+	}
+	if done.Wait(); a.Err != nil {
+		c.t.Fatal(a.Err)
 	}
 }

@@ -31,6 +31,9 @@ import (
 // The backup and the other replica must agree on the newest batch that they both hold. All earlier batches are then
 // identical too, even if the cluster has lost records and reused their offsets. Any failure ends the copy. The files
 // written so far are complete, and the leader sends the rest.
+//
+// A backup lacks some entries of a partition that is compacted or has had transactions. The outline of such a partition
+// is empty, so nothing is copied and the leader sends all records.
 
 // Backup holds record batches of the cluster's topics, as the nodes stored them. It must be safe for concurrent use.
 type Backup interface {
@@ -266,16 +269,16 @@ func ServeOutline(
 		text := fmt.Sprintf("node %d has no replica of group %d", self, req.Group)
 		return out, &admin.Error{Kind: admin.Unknown, Text: text}
 	}
+	if !r.Plain() {
+		return out, nil
+	}
 	if start := r.Offsets().LogStart; req.From > start {
 		return out, fmt.Errorf("the partition begins at offset %d, but the backup begins later, at offset %d", start,
 			req.From)
 	}
 	o, err := r.Files.Outline(ctx, req.From)
-	if err != nil {
+	if err != nil || !r.Plain() { // checked again, so that the check covers all entries of the outline
 		return out, err
-	}
-	if !r.Plain() { // checked after the outline was taken, so that it covers all entries of the outline
-		return out, errors.New("the partition is compacted or has had transactions, which a backup rewrites")
 	}
 	if last := min(req.To, o.Last.End); last > o.After.End {
 		b, err := r.Files.ReadOffset(last-1, 0, true)
