@@ -97,7 +97,7 @@ The output lists all damaged data, and the nodes repair that data from other rep
 A replica that is still being copied is skipped.
 This reads all data on the nodes, so it competes with clients for disk and CPU.
 Exit codes: 0 all replicas match, 1 replicas are damaged, differ or did not respond, 64 usage error,
-69 the request failed.`,
+69 the request failed, or log compaction kept changing a partition.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.Verify(cmd.Context(), topic) },
 	}
 	cmd.Flags().StringVar(&topic, "topic", "", "topic to verify (default all)")

@@ -25,7 +25,8 @@ const (
 )
 
 // Verify compares the checksums of all replicas of a topic, or of all topics if topic is empty, and prints the result.
-// If replicas are damaged, differ or do not respond, the error has the code exitcode.Violation.
+// If replicas are damaged, differ or do not respond, the error has the code exitcode.Violation. If only log
+// compaction has prevented a comparison, the code is exitcode.Unavailable.
 func (c *Client) Verify(ctx context.Context, topic string) error {
 	client, login := c.connect(&http.Transport{
 		DialContext: (&net.Dialer{Timeout: verifyDialTimeout}).DialContext, ResponseHeaderTimeout: verifyReplicaTimeout,
@@ -49,9 +50,11 @@ func (c *Client) Verify(ctx context.Context, topic string) error {
 	} else {
 		err = printChecksums(c.Out, list)
 	}
-	differ := 0
+	differ, compacting := 0, 0
 	for i := range list {
-		if !list[i].Same {
+		if list[i].Compacting {
+			compacting++
+		} else if !list[i].Same {
 			differ++
 		}
 	}
@@ -59,6 +62,10 @@ func (c *Client) Verify(ctx context.Context, topic string) error {
 		err = exitcode.Errorf(exitcode.Violation,
 			"%d of %d partitions have replicas that are damaged, differ or did not respond",
 			differ, len(list))
+	} else if err == nil && compacting > 0 {
+		err = exitcode.Errorf(exitcode.Unavailable,
+			"%d of %d partitions were not compared, because log compaction kept changing them: "+
+				"try again, or raise min.compaction.lag.ms of their topics for a while", compacting, len(list))
 	}
 	return err
 }

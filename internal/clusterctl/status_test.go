@@ -1,6 +1,9 @@
 package clusterctl
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -8,6 +11,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/gossip"
+	"dyno/internal/exitcode"
 )
 
 // TestPrintCluster checks that the gossip state has its own table, which is omitted for a single node, and that the
@@ -33,5 +37,23 @@ func TestPrintCluster(t *testing.T) {
 		if !regexp.MustCompile(want).MatchString(out.String()) {
 			t.Errorf("no %s in\n%s", want, out.String())
 		}
+	}
+}
+
+// TestVerifyWhileCompacting checks that a partition that compaction keeps changing does not count as different.
+func TestVerifyWhileCompacting(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/checksum" {
+			w.WriteHeader(http.StatusPreconditionFailed)
+			return
+		}
+		fmt.Fprintf(w, `{"brokers": [{"node": 1, "admin": %q}], "partitions": [{"topic": "t", "replicas": [1]}]}`, r.Host)
+	}))
+	defer node.Close()
+	var out strings.Builder
+	c := Client{Admin: node.Listener.Addr().String(), Out: &out}
+	if err := c.Verify(t.Context(), ""); exitcode.Of(err) != exitcode.Unavailable ||
+		!strings.Contains(out.String(), "not compared: log compaction") {
+		t.Errorf("%v\n%s", err, &out)
 	}
 }

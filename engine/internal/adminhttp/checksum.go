@@ -19,7 +19,7 @@ import (
 )
 
 // Checksum is the response of GET /checksum: the CRC32C of a replica's stored record batches in [From, To). All
-// replicas of a partition hold the same bytes, so their checksums of one range must be equal.
+// replicas of a partition hold the same bytes in the same generation, so their checksums of one range must be equal.
 type Checksum struct {
 	Node      ids.NodeID    `json:"node"`
 	Topic     string        `json:"topic"`
@@ -28,6 +28,9 @@ type Checksum struct {
 	To        ids.Offset    `json:"to"`
 	Bytes     int64         `json:"bytes"`
 	CRC32C    uint32        `json:"crc32c"`
+	// Generation identifies the result of log compaction that was read, and increases with each pass. It is 0 if the
+	// partition was never compacted. See partition.Generation.First.
+	Generation ids.LogIndex `json:"generation,omitempty"`
 }
 
 // checksumPiece is the number of bytes that ReplicaChecksum reads at a time.
@@ -35,21 +38,38 @@ const checksumPiece = 1 << 20
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errRangeNotHeld means that a replica does not hold the range that was requested.
-var errRangeNotHeld = errors.New("offsets out of range")
+var (
+	// errRangeNotHeld means that a replica does not hold the range or the generation that was requested.
+	errRangeNotHeld = errors.New("offsets out of range")
+	// errCompacted means that a new generation has replaced the batches while they were read.
+	errCompacted = errors.New("checksum interrupted: log compaction has changed the partition")
+)
 
 // ReplicaChecksum returns the checksum of the batches in the offset range [from, to). Both offsets must be batch
 // boundaries. If from is negative, the range begins at the log start. If to is negative, the range ends at the high
-// watermark. The read stops early if ctx ends.
+// watermark. The read stops early if ctx ends, or if log compaction completes a pass.
 func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offset) (Checksum, error) {
-	o := h.Offsets()
+	sum, err := checksumOf(ctx, h, from, to)
+	sum.Topic, sum.Partition = h.Name, h.Number
+	return sum, err
+}
+
+// batchReader is the part of a replica that a checksum needs.
+type batchReader interface {
+	Generation() partition.Generation
+	Offsets() partition.Offsets
+	Read(partition.ReadArgs) (partition.ReadResult, error)
+}
+
+func checksumOf(ctx context.Context, h batchReader, from, to ids.Offset) (Checksum, error) {
+	generation, o := h.Generation(), h.Offsets()
 	if from < 0 {
 		from = o.LogStart
 	}
 	if to < 0 {
 		to = o.HighWatermark
 	}
-	sum := Checksum{Topic: h.Name, Partition: h.Number, From: from, To: to}
+	sum := Checksum{From: from, To: to, Generation: generation.First}
 	if from < o.LogStart || to > o.HighWatermark {
 		return sum, fmt.Errorf("%w: [%d, %d) was requested, and the replica holds [%d, %d)", errRangeNotHeld, from, to,
 			o.LogStart, o.HighWatermark)
@@ -59,8 +79,13 @@ func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offse
 			return sum, context.Cause(ctx)
 		}
 		res, err := h.Read(partition.ReadArgs{Offset: at, MaxBytes: checksumPiece, One: true})
-		if err != nil {
+		switch {
+		case h.Generation() != generation:
+			return sum, errCompacted
+		case err != nil:
 			return sum, err
+		case len(res.Batches) == 0: // the next batch is not visible yet
+			return sum, fmt.Errorf("%w: the replica returns no batch at offset %d", errRangeNotHeld, at)
 		}
 		for _, b := range res.Batches {
 			base, end := partition.BatchRange(b)
@@ -73,6 +98,20 @@ func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offse
 		}
 	}
 	return sum, nil
+}
+
+// awaitChecksum is like checksumOf, but first waits for the replica to reach the end of the range and the generation.
+// The result may belong to a later generation.
+func awaitChecksum(ctx context.Context, h batchReader, from, to ids.Offset, generation ids.LogIndex) (Checksum, error) {
+	limited, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	for (h.Offsets().HighWatermark < to || h.Generation().First < generation) && lifecycle.Sleep(limited, catchUpPoll) {
+	}
+	if has := h.Generation().First; has < generation {
+		return Checksum{}, fmt.Errorf("%w: generation %d was requested, and the replica has generation %d",
+			errRangeNotHeld, generation, has)
+	}
+	return checksumOf(ctx, h, from, to)
 }
 
 // A checksum request waits up to catchUpTimeout for the replica to reach the end of the requested range. An in-sync
@@ -99,8 +138,9 @@ func (n *Parts) findDamage(ctx context.Context, h *hosting.Replica, topic string
 	}), nil
 }
 
-// checksum handles GET /checksum?topic=T&partition=N[&from=O&to=O][&damage=1]. With the last parameter, the node first
-// looks for damage on its disk, and starts to repair what it finds.
+// checksum handles GET /checksum?topic=T&partition=N[&from=O&to=O][&generation=G][&damage=1]. With the last parameter,
+// the node first looks for damage on its disk, and starts to repair what it finds. The status is 412 if log compaction
+// has interrupted the checksum.
 func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
 	number := func(name string, missing int64) int64 {
 		v := r.FormValue(name)
@@ -114,7 +154,8 @@ func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
 		return n
 	}
 	p, from, to := number("partition", -2), number("from", -1), number("to", -1)
-	if p < 0 || p > math.MaxInt32 || from < -1 || to < -1 || r.FormValue("topic") == "" {
+	generation := number("generation", 0)
+	if p < 0 || p > math.MaxInt32 || from < -1 || to < -1 || generation < 0 || r.FormValue("topic") == "" {
 		http.Error(w, "want topic=NAME and partition=N, and from and to as offsets", http.StatusBadRequest)
 		return
 	}
@@ -134,16 +175,14 @@ func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
 			http.StatusNotFound)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), catchUpTimeout)
-	defer cancel()
-	for h.Offsets().HighWatermark < ids.Offset(to) && lifecycle.Sleep(ctx, catchUpPoll) {
-	}
-	sum, err := ReplicaChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to))
-	sum.Node = n.Dir.Node
+	sum, err := awaitChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to), ids.LogIndex(generation))
+	sum.Node, sum.Topic, sum.Partition = n.Dir.Node, h.Name, h.Number
 	if err != nil {
 		code := http.StatusInternalServerError
 		if errors.Is(err, errRangeNotHeld) {
 			code = http.StatusConflict
+		} else if errors.Is(err, errCompacted) {
+			code = http.StatusPreconditionFailed
 		}
 		http.Error(w, err.Error(), code)
 		return

@@ -27,6 +27,9 @@ type Compared struct {
 	Damage map[ids.NodeID][]Damage `json:"damage,omitempty"`
 	// Copying lists the nodes whose replicas were not compared, because they are still receiving the records.
 	Copying []ids.NodeID `json:"copying,omitempty"`
+	// Compacting means that log compaction changed the partition during each attempt, so that not all replicas could be
+	// compared. No other problem was found.
+	Compacting bool `json:"compacting,omitempty"`
 }
 
 // CompareReplicas compares the checksums of each partition's replicas. See engine.CompareReplicas for details.
@@ -55,11 +58,45 @@ func CompareReplicas(ctx context.Context, client *http.Client, admin, topic stri
 	return out, ctx.Err()
 }
 
+// compareAttemptsMax limits how often log compaction may interrupt the comparison of one partition.
+const compareAttemptsMax = 5
+
 // comparePartition asks each replica of p for its checksum. The map argument holds the admin address of each node. If a
 // node cannot be reached, its address is cleared, so that the node is not asked again.
 func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout) Compared {
-	out := Compared{Topic: p.Topic, Partition: p.Partition}
-	query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}, "damage": {"1"}}
+	for attempt := 1; ; attempt++ {
+		query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
+		if attempt == 1 { // the search for damage would make the later attempts slower, and so more likely to fail
+			query.Set("damage", "1")
+		}
+		out, problems := collectChecksums(ctx, client, at, p, query)
+		slices.SortFunc(out.Replicas, func(a, b Checksum) int { return int(a.Node - b.Node) })
+		for _, r := range out.Replicas {
+			if first := out.Replicas[0]; r.CRC32C != first.CRC32C || r.Bytes != first.Bytes {
+				problems = append(problems, fmt.Sprintf("nodes %d and %d hold different bytes in [%d, %d)",
+					first.Node, r.Node, r.From, r.To))
+			}
+		}
+		switch out.Compacting = out.Compacting && len(problems) == 0; {
+		case out.Compacting && attempt < compareAttemptsMax:
+			continue
+		case out.Compacting:
+			problems = append(problems,
+				fmt.Sprintf("not compared: log compaction changed the partition during each of %d attempts", attempt))
+		case len(problems)+len(out.Replicas) == 0:
+			problems = append(problems, "no replica could be read")
+		}
+		out.Problem = strings.Join(problems, "; ")
+		out.Same = out.Problem == ""
+		return out
+	}
+}
+
+// collectChecksums asks each replica once. All checksums in the result belong to one generation. If a replica has
+// passed that generation, the result has Compacting set.
+func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout,
+	query url.Values) (out Compared, problems []string) {
+	out = Compared{Topic: p.Topic, Partition: p.Partition}
 	// The leader is asked first, and its answer sets the offset range. A follower's log start is never later than the
 	// leader's.
 	order := slices.Clone(p.Replicas)
@@ -72,7 +109,6 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 		}
 		return int(a - b)
 	})
-	var problems []string
 	for _, node := range order {
 		if at[node] == "" {
 			problems = append(problems, fmt.Sprintf("node %d did not answer an earlier request", node))
@@ -86,6 +122,8 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 		switch refusal, _ := errors.AsType[*statusError](err); {
 		case refusal.lacksRecords() && !slices.Contains(p.ISR, node):
 			out.Copying = append(out.Copying, node)
+		case refusal != nil && refusal.code == http.StatusPreconditionFailed:
+			out.Compacting = true
 		case err != nil:
 			problems = append(problems, fmt.Sprintf("node %d: %v", node, err))
 		case sum.Node != node: // happens if nodes on different machines all use 127.0.0.1:9292
@@ -98,25 +136,16 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 			}
 			out.Damage[node] = sum.Damage
 			problems = append(problems, fmt.Sprintf("node %d has damaged data", node))
+		case len(out.Replicas) > 0 && sum.Generation != out.Replicas[0].Generation:
+			out.Compacting = true
 		default:
+			query.Set("generation", fmt.Sprint(sum.Generation))
 			query.Set("from", strconv.FormatInt(int64(sum.From), 10))
 			query.Set("to", strconv.FormatInt(int64(sum.To), 10))
 			out.Replicas = append(out.Replicas, sum.Checksum)
 		}
 	}
-	slices.SortFunc(out.Replicas, func(a, b Checksum) int { return int(a.Node - b.Node) })
-	for _, r := range out.Replicas {
-		if first := out.Replicas[0]; r.CRC32C != first.CRC32C || r.Bytes != first.Bytes {
-			problems = append(problems, fmt.Sprintf("nodes %d and %d hold different bytes in [%d, %d)",
-				first.Node, r.Node, r.From, r.To))
-		}
-	}
-	if len(problems)+len(out.Replicas) == 0 {
-		problems = append(problems, "no replica could be read")
-	}
-	out.Problem = strings.Join(problems, "; ")
-	out.Same = out.Problem == ""
-	return out
+	return out, problems
 }
 
 // statusError is a response whose HTTP status is not 200.
