@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net"
@@ -18,6 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/engine/partition"
+	"dyno/internal/txn"
 )
 
 // healthCluster is a cluster of three nodes in a synctest bubble.
@@ -127,6 +132,97 @@ func TestHealthOfTopicsAndGroups(t *testing.T) {
 		}
 		commit(5)
 		c.after(2*time.Second, asked, "healthy: no problems")
+	})
+}
+
+// singleHealthNode is a healthCluster of one node, whose transactions last at most a minute.
+func singleHealthNode(t *testing.T) healthCluster {
+	network := new(memNetwork)
+	c := healthCluster{newTestCluster(t, 1, network.use, func(c *Config) {
+		c.AdminAddr, c.Peers, c.Gossip.NewsInterval, c.WAL.MoveEvery = "127.0.0.1:1", nil, 0, time.Second
+		c.Broker = map[string]string{"transaction.max.timeout.ms": "60000", "offsets.topic.num.partitions": "1",
+			"transaction.state.log.num.partitions": "1"}
+	}), network}
+	c.options = []kgo.Opt{network.dialer()}
+	return c
+}
+
+func (c healthCluster) commit(group, topic string, at int64) {
+	var offsets kadm.Offsets
+	offsets.AddOffset(topic, 0, at, -1)
+	if err := kadm.NewClient(c.client()).CommitAllOffsets(c.ctx(), group, offsets); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// Markers, aborted records and the gaps of a restore are no lag. A transaction that outlasts every timeout is a
+// problem, and the consumers that it blocks are not.
+func TestHealthOfTransactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := singleHealthNode(t)
+		cl := c.client(kgo.TransactionalID("x"))
+		c.topic("t", 1, 1)
+		for _, outcome := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryAbort} {
+			err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t"}).FirstErr())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if h := c.after(2*time.Second, 1, "healthy: no problems"); h.OpenTransactions != 1 ||
+				fmt.Sprint(h.Transactions[0].ID, h.Transactions[0].Topics, h.Transactions[0].AgeMS/1000) != "x[t] 2" {
+				t.Errorf("%+v", h)
+			}
+			if err := cl.EndTransaction(c.ctx(), outcome); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.topic("restored", 1, 1, metadata.RestoreKey, "x")
+		wide, _ := partition.Widen(testBatch(1, 10), 0, 5)
+		partition.Restore(wide)
+		if _, err := produceRequest("restored", 0, wide).RequestWith(c.ctx(), c.client(byName())); err != nil {
+			t.Fatal(err)
+		}
+		c.topic("blocked", 1, 1)
+		c.openOrphan("blocked")
+		c.commit("done", "t", 1)
+		c.commit("done", "restored", 1)
+		c.commit("late", "t", 0)
+		c.commit("waiting", "blocked", 0)
+		h := c.after(90*time.Second, 1, "degraded: consumer stuck")
+		var groups []string
+		for _, g := range h.Groups {
+			groups = append(groups, fmt.Sprint(g.Name, " ", g.Lag, g.Stuck))
+		}
+		if got := strings.Join(groups, ", "); got != "late 1 [0], waiting 1 [], done 0 [], done 0 []" ||
+			c.localReplica(1, "restored").Offsets().HighWatermark != 5 {
+			t.Errorf("the groups, their lag and their stuck partitions: %s", got)
+		}
+		c.commit("late", "t", 1)
+		c.after(45*time.Second, 1, "degraded: transaction hanging")
+		if err := c.nodes[0].transactions.Load().Abort(c.ctx(), "blocked", 0, txn.Producer{ID: 77}); err != nil {
+			t.Fatal(err)
+		}
+		c.after(12*time.Second, 1, "healthy: no problems")
+	})
+}
+
+func TestHealthOfCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := singleHealthNode(t)
+		c.topic("t", 1, 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "5000")
+		if err := c.client().ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("k")}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		c.mem[0].SetRoom(1000)
+		time.Sleep(25 * time.Second)
+		if page := c.get(1, "/"); !strings.Contains(page, "cannot compact t/0: the pass needs") ||
+			!strings.Contains(page, `"Cleanup">compact<`) {
+			t.Errorf("the page of a node without room for compaction:\n%s", page)
+		}
+		c.mem[0].SetRoom(1 << 40)
+		c.after(25*time.Second, 1, "healthy: no problems")
+		if sum := c.checksum("t", 1); sum.Generation == 0 {
+			t.Errorf("the checksum of a compacted partition names no generation: %+v", sum)
+		}
 	})
 }
 

@@ -34,6 +34,20 @@ type Report struct {
 	// GroupsLeftOut is the number of consumer groups that did not fit into Positions.
 	GroupsLeftOut int      `json:"groups_left_out,omitempty"`
 	Damage        []Damage `json:"damage,omitempty"`
+
+	// OpenTransactions counts the open transactions that the node coordinates. Transactions lists the oldest of them.
+	OpenTransactions int           `json:"open_transactions,omitempty"`
+	Transactions     []Transaction `json:"transactions,omitempty"`
+}
+
+// Transaction describes an open transaction.
+type Transaction struct {
+	ID     string   `json:"id"`    // the transactional id, quoted and shortened if it is unusual
+	State  string   `json:"state"` // Kafka's name for the state
+	AgeMS  int64    `json:"age_ms"`
+	Topics []string `json:"topics"` // only the first few
+	// MoreTopics is the number of topics that Topics omits.
+	MoreTopics int `json:"more_topics,omitempty"`
 }
 
 // Disk describes the file system of a data directory. A size is -1 if it is unknown.
@@ -62,7 +76,20 @@ type Rates struct {
 type Led struct {
 	Partition ids.Partition `json:"partition"`
 	End       ids.Offset    `json:"end"`     // the high watermark
-	OldEnd    ids.Offset    `json:"old_end"` // the high watermark about a minute ago; 0 if unknown
+	OldEnd    ids.Offset    `json:"old_end"` // the end of the committed records about a minute ago; 0 if unknown
+	// Trailing is the number of offsets before End that have no record for consumers, such as a transaction's marker.
+	Trailing int64 `json:"trailing,omitempty"`
+	// Blocker is the partition's oldest open transaction, if that transaction has been open for at least a minute.
+	Blocker Blocker `json:"blocker,omitzero"`
+	// CompactionError is the error of the last pass if log compaction keeps failing.
+	CompactionError string `json:"compaction_error,omitempty"`
+}
+
+// Blocker describes a transaction that holds back the last stable offset of a partition.
+type Blocker struct {
+	Producer ids.ProducerID `json:"producer"`
+	First    ids.Offset     `json:"first"`   // the transaction's first offset
+	HeldMS   int64          `json:"held_ms"` // the time since the reporting node first saw it as the oldest transaction
 }
 
 // GroupOffset has the fields of coordinator.Position.

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -20,8 +21,9 @@ import (
 // movesShownMax limits the moves that Status lists, unless it lists all partitions.
 const movesShownMax = 20
 
-// Status prints the health of the cluster, its problems, its nodes and the moves in progress. If c.Partitions is set,
-// it also lists all partitions. If the queried node is still starting, Status prints the health and returns an error.
+// Status prints the health of the cluster, its problems, its nodes, the oldest open transactions and the moves in
+// progress. If c.Partitions is set, it also lists all partitions. If the queried node is still starting, Status prints
+// the health and returns an error.
 func (c *Client) Status(ctx context.Context) error {
 	s, err := fetch[engine.ClusterStatus](ctx, c, http.MethodGet, "/cluster", nil)
 	if errors.As(err, new(*url.Error)) || errors.Is(err, errLogin) { // the next request would fail too
@@ -123,7 +125,25 @@ func printStatus(w io.Writer, s *engine.ClusterStatus) error {
 			b.Node, text(b.State), text(b.Kafka), text(b.Admin), text(b.Rack), b.Leads, b.Holds, disk)
 	}
 	printGossip(t, s)
+	if s.Health != nil && s.Health.OpenTransactions > 0 {
+		printTransactions(t, s.Health)
+	}
 	return t.Flush()
+}
+
+// printTransactions prints the number of open transactions and the oldest of them.
+func printTransactions(w io.Writer, h *engine.Health) {
+	text := textfile.PrintableLine
+	fmt.Fprintf(w, "\nopen transactions: %d; the oldest are:\n", h.OpenTransactions)
+	fmt.Fprintln(w, "TRANSACTIONAL ID\tSTATE\tAGE\tTOPICS")
+	for _, t := range h.Transactions {
+		topics := strings.Join(t.Topics, ",")
+		if t.MoreTopics > 0 {
+			topics += fmt.Sprintf(" and %d more", t.MoreTopics)
+		}
+		age := time.Duration(t.AgeMS/1000) * time.Second
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", text(t.ID), text(t.State), age, text(topics))
+	}
 }
 
 // printGossip prints what the queried node has learned by probing. A node's load in gossip may be old, so it is shown
@@ -149,6 +169,10 @@ func printGossip(w io.Writer, s *engine.ClusterStatus) {
 // printPartitions prints all partitions, or only the first partitions that are being moved.
 func printPartitions(w io.Writer, s *engine.ClusterStatus, all bool) error {
 	t, shown, moves := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), 0, 0
+	policies := map[string]string{}
+	for i := 0; s.Health != nil && i < len(s.Health.Topics); i++ {
+		policies[s.Health.Topics[i].Name] = textfile.PrintableLine(s.Health.Topics[i].CleanupPolicy)
+	}
 	for _, p := range s.Partitions {
 		moving := ""
 		if len(p.Adding)+len(p.Removing) > 0 {
@@ -159,11 +183,12 @@ func printPartitions(w io.Writer, s *engine.ClusterStatus, all bool) error {
 			continue
 		}
 		if shown == 0 {
-			fmt.Fprintln(t, "\nTOPIC\tPARTITION\tLEADER\tEPOCH\tREPLICAS\tIN SYNC\tOFFLINE\tMOVING")
+			fmt.Fprintln(t, "\nTOPIC\tPARTITION\tLEADER\tEPOCH\tREPLICAS\tIN SYNC\tOFFLINE\tMOVING\tCLEANUP")
 		}
 		shown++
-		fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", textfile.PrintableLine(p.Topic), p.Partition,
-			formatNode(p.Leader), p.Epoch, formatNodes(p.Replicas), formatNodes(p.ISR), formatNodes(p.Offline), moving)
+		fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", textfile.PrintableLine(p.Topic), p.Partition,
+			formatNode(p.Leader), p.Epoch, formatNodes(p.Replicas), formatNodes(p.ISR), formatNodes(p.Offline), moving,
+			policies[p.Topic])
 	}
 	if shown < len(s.Partitions) {
 		fmt.Fprintf(t, "\npartitions: %d, being moved: %d; --partitions lists them all\n", len(s.Partitions), moves)

@@ -16,6 +16,8 @@ func TestStatus(t *testing.T) {
 		"partitions": [{"topic": "still", "leader": 2, "replicas": [1, 2], "isr": [1, 2]},
 			{"topic": "moving", "replicas": [2, 3], "adding": [3]}]}`
 	const health = `{"summary": "critical: no majority", "stale": true, "nodes": [{"node": 2, "state": "down"}],
+		"topics": [{"name": "still", "cleanup_policy": "compact"}], "open_transactions": 12, "transactions":
+			[{"id": "x\u001b", "state": "Ongoing", "age_ms": 61500, "topics": ["a", "b"], "more_topics": 1}],
 		"problems": [{"title": "No majority", "count": 3, "details": ["a\u001b[2J\nb"], "action": "Start."}]}`
 	for _, c := range []struct {
 		name            string
@@ -26,6 +28,9 @@ func TestStatus(t *testing.T) {
 		{"text", Client{}, cluster, health, `^critical: no majority\n\nNo majority\n  a.\[2J b\n  There are 2 more.\n` +
 			`  What to do: Start.(?s:.*)out of date(?s:.*)\n2 +down +r. +0 (?s:.*)\nmoving +0 `, "still|serving|\x1b"},
 		{"all partitions", Client{Partitions: true}, cluster, health, `\nstill +0 +unknown +0 +1,2 +1 +2 `, "--partitions"},
+		{"cleanup policy", Client{Partitions: true}, cluster, health, `\nstill .* compact\n`, "moving.*compact"},
+		{"transactions", Client{}, cluster, health, `open transactions: 12(?s:.*)\nx. +Ongoing +1m1s +a,b and 1 more\n`,
+			"\x1b"},
 		{"JSON", Client{JSON: true}, cluster, health, `(?s)^\{.*"still".*"summary": "critical: no majority"`, "serving"},
 		{"older node", Client{}, cluster, "", `^critical: no majority`, "What to do"},
 		{"starting node", Client{}, "", health, `^critical: no majority\n`, "NODE"},

@@ -168,3 +168,18 @@ tests:
           - exp_labels: {severity: warning, job: dyno}
             exp_annotations: {summary: 16 logins fail per minute}
       - {alertname: DynoLoginsFailing, eval_time: 48m}
+
+  - name: two nodes see a hanging transaction that is then aborted, and compaction that keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'dyno_health_problems{job="dyno", instance="a", kind="transaction_hanging"}', values: '1x5 0x15'}
+      - {series: 'dyno_health_problems{job="dyno", instance="b", kind="transaction_hanging"}', values: '1x5 0x15'}
+      - {series: 'dyno_health_problems{job="dyno", instance="a", kind="compaction_failing"}', values: '2x20'}
+      - {series: 'dyno_health_problems{job="dyno", instance="b", kind="compaction_failing"}', values: '2x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="DynoTransactionHanging"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{alertname="DynoCompactionFailing"}', value: 1}]

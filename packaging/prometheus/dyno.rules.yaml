@@ -72,6 +72,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "group {{ $labels.group }} has stopped reading topic {{ $labels.topic }}"}
+      # Every node reports the problems of the whole cluster.
+      - alert: DynoTransactionHanging
+        expr: max by (job) (dyno_health_problems{kind="transaction_hanging"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "hanging transactions block read_committed consumers in {{ $value }} partitions"}
+      - alert: DynoCompactionFailing
+        expr: max by (job) (dyno_health_problems{kind="compaction_failing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "log compaction keeps failing in {{ $value }} partitions"}
       - alert: DynoSlowDisk
         expr: rate(dyno_wal_fdatasync_seconds_total[5m]) / rate(dyno_wal_fdatasyncs_total[5m]) > 0.1
         for: 10m

@@ -38,6 +38,10 @@ type Health struct {
 	Moves         []PartitionHealth `json:"moves"`
 	Damage        []NodeDamage      `json:"damage"`
 
+	// OpenTransactions counts the open transactions. Transactions lists the oldest of them, oldest first.
+	OpenTransactions int                 `json:"open_transactions"`
+	Transactions     []admin.Transaction `json:"transactions,omitempty"`
+
 	partitions       []PartitionHealth // all partitions
 	ownGroupsLeftOut int               // this node's part of GroupsLeftOut
 }
@@ -133,6 +137,7 @@ func assess(f *facts) *Health {
 		a.checkDamage(id)
 	}
 	a.checkGroups()
+	a.listTransactions()
 	a.summarize()
 	return new(a.Health)
 }

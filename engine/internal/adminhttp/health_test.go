@@ -16,6 +16,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/metadata"
+	"dyno/internal/txn"
 )
 
 // healthyFacts returns a function that describes a healthy cluster of three nodes. Node 2 leads the partitions of
@@ -47,6 +48,12 @@ func position(offset ids.Offset, idle time.Duration, members int) func(*facts) {
 			{Group: "g", Members: members, Topic: "t", Offset: offset, IdleMS: idle.Milliseconds()},
 			{Group: "g", Members: members, Topic: "t", Partition: 1, Offset: 95},
 		}
+	}
+}
+
+func blockedFor(d time.Duration) func(*facts) {
+	return func(f *facts) {
+		f.answers[2].Topics[0].Led[1].Blocker = admin.Blocker{First: 40, HeldMS: d.Milliseconds()}
 	}
 }
 
@@ -101,6 +108,11 @@ func TestAssess(t *testing.T) {
 		{"a slow consumer", position(0, 59*time.Second, 1), healthy, ""},
 		{"new records in an idle topic", position(80, 5*time.Hour, 1), healthy, ""},
 		{"the application has stopped", position(0, 59*time.Minute, 0), "degraded: consumer stuck", "no members"},
+		{"a transaction within the margin", blockedFor(16 * time.Minute), healthy, ""},
+		{"a hanging transaction", blockedFor(17 * time.Minute), "degraded: transaction hanging",
+			"abort --topic t --partition 1 --start-offset 40"},
+		{"compaction fails", func(f *facts) { f.answers[2].Topics[0].Led[1].CompactionError = "no room" },
+			"degraded: compaction failing", "Node 2 cannot compact t/1: no room."},
 		{"an unused group", position(0, time.Hour, 0), healthy, ""},
 	} {
 		f := base()
@@ -200,6 +212,14 @@ func troubledHealth(t *testing.T) *Health {
 		f.answers[2].Positions = append(f.answers[2].Positions,
 			admin.GroupOffset{Group: displayName(name), State: "Stable", Members: i, Topic: "t", IdleMS: 90_000})
 	}
+	open := map[string]txn.State{hostile + "\x1b": {Phase: txn.Ongoing, StartMS: 1,
+		Topics: slices.Repeat([]txn.Partitions{{Topic: hostile}}, 7)}}
+	for i := range 30 {
+		open[fmt.Sprint("young-", i)] = txn.State{Phase: txn.Ongoing, StartMS: 5000}
+	}
+	for _, r := range []*answer{f.answers[1], f.answers[2]} {
+		r.OpenTransactions, r.Transactions = len(open), describeTransactions(open, 90_001)
+	}
 	for i := range 1000 {
 		f.answers[1].Positions = append(f.answers[1].Positions,
 			admin.GroupOffset{Group: fmt.Sprint("group-", i), State: "Stable", Members: 1, Topic: "t", Offset: 99})
@@ -209,7 +229,11 @@ func troubledHealth(t *testing.T) *Health {
 
 func TestPage(t *testing.T) {
 	h := troubledHealth(t)
+	if len(h.Transactions) != transactionsShown || h.OpenTransactions != 62 || h.Transactions[1].AgeMS != 90_000 {
+		t.Errorf("%d open transactions, of which these are shown: %+v", h.OpenTransactions, h.Transactions)
+	}
 	for query, want := range map[string]string{
+		"?q=none":         "&lt;/script&gt; and 2 more</td>",
 		"":                "The first 50 of 1000 rows are shown",
 		"?q=GROUP-999":    "<bdi>group-999</bdi>",
 		"?q=t":            "The first 50 of 10000 rows are shown",

@@ -22,6 +22,8 @@ type TopicHealth struct {
 	OutOfSync  int         `json:"out_of_sync"` // other partitions with a replica that is down or behind
 	Bytes      int64       `json:"bytes"`       // of all replicas
 	Rates      admin.Rates `json:"rates"`
+	// CleanupPolicy is the effective cleanup.policy: delete, compact or "compact,delete". It is empty if it is unknown.
+	CleanupPolicy string `json:"cleanup_policy,omitempty"`
 }
 
 // PartitionHealth describes one partition.
@@ -92,11 +94,13 @@ func (a *assessment) checkTopics() {
 func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leaders map[ids.Partition]ids.NodeID) {
 	minInSync, tooFew := 0, 0
 	if a.configs != nil {
-		minInSync = a.configs.TopicSettings(t).MinInsyncReplicas
+		settings := a.configs.TopicSettings(t)
+		minInSync, out.CleanupPolicy = settings.MinInsyncReplicas, cleanupPolicy(&settings)
 	}
 	for i := range t.Partitions {
 		p := a.checkPartition(&t.Partitions[i], leaders[ids.Partition(i)])
 		p.Topic, p.Partition = t.Name, ids.Partition(i)
+		a.checkLed(p.Topic, p.Partition, p.Leader)
 		if p.Leader == 0 {
 			out.NoLeader++
 		} else if len(p.OutOfSync) > 0 {
@@ -117,6 +121,16 @@ func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leader
 		a.add(tooFewReplicas, "Topic %s has fewer than %d replicas in sync in %d of its %d partitions.",
 			t.Name, minInSync, tooFew, out.Partitions)
 	}
+}
+
+func cleanupPolicy(s *metadata.Settings) string {
+	switch {
+	case !s.Compact:
+		return "delete"
+	case s.CompactOnly:
+		return "compact"
+	}
+	return "compact,delete"
 }
 
 func (a *assessment) checkPartition(p *metadata.Partition, leader ids.NodeID) PartitionHealth {
@@ -192,7 +206,7 @@ func (a *assessment) checkGroup(offsets []admin.GroupOffset, coordinator ids.Nod
 		if !known {
 			g.Lag = -1
 		} else if g.Lag >= 0 {
-			g.Lag += int64(max(0, led.End-p.Offset))
+			g.Lag += max(0, int64(led.End-p.Offset)-led.Trailing)
 		}
 		if p.Offset < led.OldEnd && p.IdleMS >= stuckAfter.Milliseconds() &&
 			(p.Members > 0 || p.IdleMS < abandonedAfter.Milliseconds()) {

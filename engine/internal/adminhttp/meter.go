@@ -19,15 +19,57 @@ const (
 	stuckAfter = time.Minute
 )
 
-// endHistory holds a replica's high watermark at the last samples, newest first. The last is at least stuckAfter old.
-type endHistory [stuckAfter/sampleInterval + 1]ids.Offset
+// replicaHistory is the result of sampling one replica.
+type replicaHistory struct {
+	// ends holds the end of the committed records at the last samples, newest first. The last is at least stuckAfter
+	// old. See partition.RecordsEnd.
+	ends   [stuckAfter/sampleInterval + 1]ids.Offset
+	stable ids.Offset // the last stable offset from which ends[0] was derived
+
+	blocker      admin.Blocker // the oldest open transaction, without HeldMS
+	blockerSince time.Time     // zero if no transaction is open
+}
+
+// next returns the history with one more sample. It may read the disk.
+func (h replicaHistory) next(p *partition.Partition) replicaHistory {
+	copy(h.ends[1:], h.ends[:])
+	if o := p.Offsets(); p.Plain() {
+		h.ends[0], h.stable = o.LastStable, o.LastStable
+	} else if end, err := p.RecordsEnd(max(h.stable, o.LogStart), o.LastStable); err == nil {
+		h.ends[0], h.stable = min(max(h.ends[0], end), o.LastStable), o.LastStable
+	}
+	producer, first, open := p.OldestOpen()
+	if now := (admin.Blocker{Producer: producer, First: first}); !open {
+		h.blockerSince = time.Time{}
+	} else if now != h.blocker || h.blockerSince.IsZero() {
+		h.blocker, h.blockerSince = now, time.Now()
+	}
+	return h
+}
+
+// led describes a partition that this node leads.
+func (h *replicaHistory) led(n *Parts, r *hosting.Replica) admin.Led {
+	o := r.Offsets()
+	out := admin.Led{Partition: r.Number, End: o.HighWatermark, OldEnd: h.ends[len(h.ends)-1]}
+	if h.stable == out.End {
+		out.Trailing = int64(out.End - max(h.ends[0], o.LogStart))
+	}
+	if held := time.Since(h.blockerSince); !h.blockerSince.IsZero() && held >= blockedMargin {
+		out.Blocker = admin.Blocker{Producer: h.blocker.Producer, First: h.blocker.First, HeldMS: held.Milliseconds()}
+	}
+	if err := n.Cleaner.Stuck(r.Group.ID()); err != nil {
+		out.CompactionError = err.Error()
+	}
+	return out
+}
 
 // meter sums the traffic of a node's replicas by topic. The sums never decrease, even if a replica leaves the node.
 // The zero value is ready for concurrent use.
 type meter struct {
 	mu     sync.Mutex // guards the fields below
 	topics map[ids.TopicID]topicMeter
-	ends   map[ids.GroupID]endHistory
+	// histories is replaced by each sample, so the goroutine that samples may read it without the lock.
+	histories map[ids.GroupID]replicaHistory
 }
 
 type topicMeter struct {
@@ -50,16 +92,16 @@ func (m *meter) take(r *hosting.Replica) {
 // sample updates the rates and the histories. elapsed is the time since the previous sample.
 func (m *meter) sample(n *Parts, elapsed time.Duration) {
 	replicas := n.Replicas.List()
+	histories := make(map[ids.GroupID]replicaHistory, len(replicas))
+	for _, r := range replicas {
+		histories[r.Group.ID()] = m.histories[r.Group.ID()].next(r.Partition)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	ends := make(map[ids.GroupID]endHistory, len(replicas))
 	for _, r := range replicas {
 		m.take(r)
-		old, history := m.ends[r.Group.ID()], endHistory{r.Offsets().HighWatermark}
-		copy(history[1:], old[:])
-		ends[r.Group.ID()] = history
 	}
-	m.ends = ends
+	m.histories = histories
 	img := n.Meta.Image()
 	maps.DeleteFunc(m.topics, func(id ids.TopicID, _ topicMeter) bool { _, ok := img.TopicByID(id); return !ok })
 	perSecond := func(count int64) float64 { return float64(count) / elapsed.Seconds() }
@@ -93,9 +135,8 @@ func (m *meter) read(n *Parts) (list []localTopic) {
 			m.take(r)
 			out.Bytes += r.Bytes()
 			if s := r.Group.Status(); s.State == replica.Leader && s.Damage == nil {
-				history := m.ends[r.Group.ID()]
-				out.Led = append(out.Led,
-					admin.Led{Partition: r.Number, End: r.Offsets().HighWatermark, OldEnd: history[len(history)-1]})
+				history := m.histories[r.Group.ID()]
+				out.Led = append(out.Led, history.led(n, r))
 			}
 		}
 		if sums, ok := m.topics[t.ID]; ok {

@@ -26,6 +26,7 @@ var pageTemplate = sync.OnceValue(func() *template.Template {
 		"nodes": formatList[ids.NodeID], "partitions": formatPartitions, "text": textfile.PrintableLine,
 		"rate":      func(perSecond float64) string { return humanize.Comma(int64(perSecond + 0.5)) },
 		"bandwidth": func(perSecond float64) string { return formatBytes(int64(perSecond)) + "/s" },
+		"age":       func(ms int64) string { return formatSeconds(ms / 1000) },
 		"used":      func(d admin.Disk) int64 { return 100 - 100*d.FreeBytes/d.SizeBytes },
 	}).Parse(pageSource))
 })

@@ -34,6 +34,8 @@ const (
 	diskLow
 	damaged
 	outOfSync
+	transactionHanging
+	compactionFailing
 	consumerStuck
 	logLost
 	kindCount
@@ -62,6 +64,11 @@ var kinds = [kindCount]Problem{
 		Action: "The node copies the records from another replica. Start the nodes that are down, and test the disk."},
 	outOfSync: {Kind: "out_of_sync", Title: "Replicas out of sync",
 		Action: "This is normal after a restart. If the number does not fall, check the node's disk and network."},
+	transactionHanging: {Kind: "transaction_hanging", Title: "Transaction hanging",
+		Action: "Consumers with read_committed cannot advance. Solve the other problems first. If no coordinator " +
+			"knows the transaction, end it with \"kafka-transactions abort\"."},
+	compactionFailing: {Kind: "compaction_failing", Title: "Compaction failing",
+		Action: "These partitions keep growing. Remove the cause that the error names, such as a lack of disk space."},
 	consumerStuck: {Kind: "consumer_stuck", Title: "Consumer stuck",
 		Action: "Read the log of the consuming application, and restart the application. " +
 			"The command \"dyno group describe\" shows which member reads each partition."},

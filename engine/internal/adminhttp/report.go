@@ -55,6 +55,8 @@ func (s *Server) Report() admin.Report {
 			r.Topics = append(r.Topics, t.TopicReport)
 		}
 		r.Positions, r.GroupsLeftOut = limitPositions(n.Groups.Positions(), positionsMax)
+		open := n.Transactions.OpenStates()
+		r.OpenTransactions, r.Transactions = len(open), describeTransactions(open, n.Raft.Clock().Now)
 	}
 	return r
 }
@@ -86,8 +88,8 @@ func limitPositions(all []coordinator.Position, limit int) (kept []admin.GroupOf
 	return kept, leftOut
 }
 
-// displayName makes a group's name safe for JSON, metric labels and terminals. Clients may choose any bytes. An unusual
-// name is quoted as in Go instead of being cleaned, so that different groups keep different names.
+// displayName makes a group's name or a transactional id safe for JSON, metric labels and terminals. Clients may choose
+// any bytes. An unusual name is quoted as in Go instead of being cleaned, so that different names stay different.
 func displayName(name string) string {
 	quoted := strconv.Quote(name)
 	switch {
