@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dyno/engine"
@@ -25,6 +26,9 @@ type cluster struct {
 	// during the run.
 	founders []*node
 	timeouts engine.Timeouts
+	wasAhead atomic.Bool // the wall clock of a node has been ahead of the true time
+	limits   engine.Limits
+	configs  map[string]string // the broker configs of every node
 }
 
 // node is a simulated machine. It runs at most one dyno process at a time.
@@ -117,6 +121,7 @@ func (n *node) start() {
 		// Segments fill up within seconds, so that entries are offloaded to partition files.
 		WAL: engine.WALConfig{SegmentBytes: segmentBytes, BudgetBytes: 512 << 10, SpareSegments: 1,
 			TailBytes: 64 << 10},
+		Limits: n.c.limits, Broker: n.c.configs,
 		Scrub: engine.ScrubConfig{Every: 12 * time.Second, BytesPerSecond: 256 << 20},
 	}
 	if n.id%3 != 0 { // two out of three nodes keep even small batches in shared segments

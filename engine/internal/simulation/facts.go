@@ -26,6 +26,7 @@ type facts struct {
 type Counts struct {
 	Acked, Read, Processed, Commits, Refused, Joins                   int
 	Topics, Moves, Plans, Upgrades, Added, Removed, Backups, Restores int
+	Committed, Aborted, Copied, Views                                 int
 
 	Faults map[string]int
 }

@@ -85,4 +85,7 @@ func (n *node) setSkew(by time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.clockSkew = by
+	if by > 0 {
+		n.c.wasAhead.Store(true)
+	}
 }

@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,11 +12,16 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/reclaim"
+	"dyno/internal/txn"
 	"dyno/wal"
 )
 
-// mutants lists the injected bugs. Each one disables a guarantee.
-var mutants = []struct{ what, name string }{
+// mutant is an injected bug that disables a guarantee.
+type mutant struct{ what, name string }
+
+// plainMutants need neither transactions nor compaction, so their runs leave out those clients.
+var plainMutants = []mutant{
 	{"an acknowledgement before the commit", "replica early-ack"},
 	{"a log that does not sync", "wal no-sync"},
 	{"an offset that is accepted before the log holds it", "coordinator early-commit"},
@@ -31,11 +37,29 @@ var mutants = []struct{ what, name string }{
 	{"a topic that serves clients while it is restored", "metadata restore-open"},
 }
 
+// historyMutants break transactions or compaction, and are detected in the first seconds of a run.
+var historyMutants = []mutant{
+	{"an aborted transaction that consumers are not told about", "partition show-aborted"},
+	{"a last stable offset that passes an open transaction", "partition show-open"},
+	{"compaction that passes an open transaction", "partition clean-open"},
+	{"compaction that keeps aborted records", "partition clean-aborted"},
+	{"a coordinator that accepts an old producer epoch", "txn no-fencing"},
+}
+
+// slowMutants break transactions or compaction, and need whole runs. They are tested only if DYNO_LONG is set.
+var slowMutants = []mutant{
+	{"a tombstone that is removed at once", "partition drop-tombstones"},
+	{"a transaction that never times out", "txn no-timeout"},
+	{"offsets of an aborted transaction that take effect", "coordinator aborted-offsets"},
+	{"files that are deleted without a checkpoint of the generation", "reclaim stale-generation"},
+}
+
 func init() {
 	of, name, _ := strings.Cut(os.Getenv("DYNO_SIM_MUTANT"), " ")
 	set, ok := map[string]func(string) error{
 		"replica": replica.SetMutant, "wal": wal.SetMutant, "coordinator": coordinator.SetMutant,
-		"metadata": metadata.SetMutant, "partition": partition.SetMutant,
+		"metadata": metadata.SetMutant, "partition": partition.SetMutant, "txn": txn.SetMutant,
+		"reclaim": reclaim.SetMutant,
 	}[of]
 	if !ok {
 		return // no mutant is selected
@@ -58,6 +82,10 @@ var firstSeeds = map[string]uint64{
 // TestMutants checks that a seed below seedsMax detects each mutant. Any change to the node's code can change which
 // seed that is.
 func TestMutants(t *testing.T) {
+	mutants := slices.Concat(plainMutants, historyMutants)
+	if os.Getenv("DYNO_LONG") != "" {
+		mutants = append(mutants, slowMutants...)
+	}
 	for _, m := range mutants {
 		t.Run(strings.ReplaceAll(m.name, " ", "-"), func(t *testing.T) {
 			t.Parallel()
@@ -66,7 +94,7 @@ func TestMutants(t *testing.T) {
 				if strings.Contains(m.name, "restore") && !restores(seed) {
 					continue
 				}
-				v := replay(t, Config{Seed: seed}, m.name).Violations
+				v := replay(t, Config{Seed: seed, Plain: slices.Contains(plainMutants, m)}, m.name).Violations
 				if len(v) > 0 && v[0] != endless { // a timeout may only mean that the machine is slow
 					t.Logf("%s: seed %d: %.200s", m.what, seed, v[0])
 					return

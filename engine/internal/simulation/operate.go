@@ -26,6 +26,9 @@ func (r *run) operate(ctx context.Context) {
 		switch rng.IntN(7) {
 		case 0:
 			p := r.parts[rng.IntN(len(r.parts))]
+			if !r.cfg.Plain && rng.IntN(3) > 0 {
+				p = movedParts[rng.IntN(len(movedParts))]
+			}
 			var to []int32
 			for _, i := range rng.Perm(len(r.c.nodes))[:3] {
 				to = append(to, int32(i+1))

@@ -18,6 +18,8 @@ type Config struct {
 	Seed uint64
 	// Length is the simulated time during which clients run and faults are injected. The default is 30 s.
 	Length time.Duration
+	// Plain, if true, leaves out the clients that use transactions and compacted topics.
+	Plain bool
 	// Messages, if true, adds the network traffic and the clients' debug logs to the trace.
 	Messages bool
 	// OnViolation, if set, is called with each violation as soon as it is found.
@@ -45,6 +47,7 @@ type run struct {
 	machines   atomic.Int64
 	admin      *kadm.Client
 	level      atomic.Int64     // the feature level returned by the last successful upgrade
+	history    *history         // nil until the transactional and compacted topics exist
 	store      *store           // nil if the run does not end with a restore
 	lastBackup *completedBackup // the last successful backup
 }
@@ -93,6 +96,9 @@ func (r *run) play() error {
 	}
 	r.c = c
 	defer c.close()
+	if !r.cfg.Plain {
+		c.configs, c.limits.RetentionEvery = cleanerConfigs(r.newRand(10)), time.Second
+	}
 	first := c.founders
 	if len(first) > 3 && rng.IntN(2) == 0 {
 		first = first[:3] // the fourth node starts later; until then the feature level cannot be raised
@@ -173,6 +179,9 @@ func (r *run) runWorkload() {
 	}
 	if r.store != nil {
 		clients.Go(func() { r.takeBackups(ctx) })
+	}
+	if !r.cfg.Plain {
+		clients.Go(func() { r.runHistory(ctx) })
 	}
 	faults.Wait()
 	r.clearFaults()

@@ -57,7 +57,10 @@ func (r *run) verify() error {
 		})
 	}
 	wg.Wait()
-	return nil
+	if r.history == nil {
+		return nil
+	}
+	return r.verifyHistory(r.timeout())
 }
 
 // checkSettled returns an error if a node does not know the cluster's feature level yet, a move is in progress, or a
