@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
@@ -258,6 +259,13 @@ func (p *Partition) Apply(entries []replica.Entry) error {
 	var err error
 	for len(entries) > 0 && err == nil {
 		n := min(len(entries), applyChunk)
+		if p.seen > p.applied {
+			if i := slices.IndexFunc(entries[:n], p.replacesSeen); i == 0 {
+				p.forgetUnapplied()
+			} else if i > 0 {
+				n = i
+			}
+		}
 		err = p.applySome(entries[:n])
 		entries = entries[n:]
 	}
