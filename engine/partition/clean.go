@@ -19,7 +19,8 @@ const CompactedFileBytes = 32 << 20
 //   - The uncleaned share of the log has reached min.cleanable.dirty.ratio, and Kafka would have closed a segment: the
 //     uncleaned records have reached segment.bytes (at most CompactedFileBytes) or segment.ms.
 //   - The oldest uncleaned record is older than max.compaction.lag.ms.
-//   - A tombstone has outlived delete.retention.ms.
+//   - A tombstone has outlived delete.retention.ms by half. Without that margin, each pass would cause another pass
+//     when its tombstones expire, and the rate of passes could never fall.
 func (p *Partition) NeedsCleaning(nowMS, storedBytes int64) bool {
 	s := p.Settings()
 	if !s.Compact {
@@ -32,7 +33,7 @@ func (p *Partition) NeedsCleaning(nowMS, storedBytes int64) bool {
 	if g.horizon == 0 {
 		dirty = storedBytes
 	}
-	if clean > 0 && g.tombstoneMS > 0 && nowMS-g.tombstoneMS >= s.DeleteRetentionMS {
+	if clean > 0 && g.tombstoneMS > 0 && nowMS-g.tombstoneMS-s.DeleteRetentionMS/2 >= s.DeleteRetentionMS {
 		return true
 	}
 	ripe := float64(dirty) >= s.MinDirtyRatio*float64(clean+dirty)
