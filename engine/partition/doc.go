@@ -1,9 +1,9 @@
 // Package partition implements a Kafka partition on top of a replicated log: offsets, high watermark, leader epochs,
-// idempotent producers, log start and retention. A Partition is the state machine that a replica drives and that the
-// Kafka layer reads.
+// idempotent producers, transactions, log start, retention and compaction. A Partition is the state machine that a
+// replica drives and that the Kafka layer reads.
 //
 // The package does not elect leaders, replicate, write files, read the clock or start goroutines. It looks beyond a
-// batch's header only to validate its records, to look up timestamps and to recompress.
+// batch's header only to validate its records, to look up timestamps, to recompress and to compact.
 //
 // # Duties of the caller, in order
 //
@@ -17,9 +17,12 @@
 //  4. To move entries to the cold tier, write them there, call State, checkpoint the entries with that state, and call
 //     Moved. Only then may the log drop the entries.
 //  5. Every few minutes on the leader, call Housekeep and propose the commands it returns.
+//  6. Every few seconds on the leader, call Clean if NeedsCleaning, and append the result of AbortedList. On every
+//     replica, delete the entries that Generation makes obsolete, together with a checkpoint of the current State.
 //
 // Only the group's worker may call Stamp, Unstamp, Lead, Follow, Apply and Applied. All other methods may be called
-// from any goroutine. Only Read, ByTime, MaxTime and Housekeep may read the disk, and they hold no lock while doing so.
+// from any goroutine. Only Read, ByTime, MaxTime, Housekeep, NeedsCleaning and Clean may read the disk, and they hold
+// no lock while doing so.
 //
 // # Cost of validating a batch
 //
@@ -41,7 +44,7 @@
 // # Invariants
 //
 //   - Offsets are dense: each batch begins where the previous one ends, regardless of any entries without records in
-//     between. Apply checks this.
+//     between. Apply checks this. Only the batches inside a compacted generation have gaps.
 //   - Offsets always returns LogStart <= LastStable <= HighWatermark <= LogEnd.
 //   - The state that Apply builds (producers, epochs, log start, index) depends only on the entries, so it is the same
 //     on every replica. A leader also tracks the batches that are stamped (given offsets) but not yet applied, and it
@@ -51,5 +54,6 @@
 //     that races with Moved repeats its lookup.
 //
 // Read next: machine.go (the life of a batch), pending.go (why a rollback restores the exact previous state),
-// checkpoint.go (why the replay after a restart is correct).
+// checkpoint.go (why the replay after a restart is correct), transactions.go (why no transaction hangs), generation.go
+// (compaction).
 package partition

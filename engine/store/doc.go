@@ -6,6 +6,9 @@
 // The package knows nothing about Raft. It knows only three fields of a Kafka record batch: the length, the offsets and
 // the checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
 //
+// A batch whose last offset delta is -1 covers no offsets. It is stored and repaired like any batch, but only Entries
+// returns it. Such batches exist from cluster level 8 on.
+//
 // # Duties of the caller, in order
 //
 //  1. Call Open with AtLeast set to the last entry that the log must contain.
