@@ -7,18 +7,21 @@ import (
 
 	"dyno/engine/internal/repair"
 	"dyno/internal/hosting"
+	"dyno/internal/reclaim"
 )
 
-// TestRepairMutants disables one guarantee of the repair at a time. The guarantee's scenario must then fail.
+// TestRepairMutants disables one guarantee of the repair or of compaction at a time. The guarantee's scenario must then
+// fail.
 func TestRepairMutants(t *testing.T) {
 	unnoticed := func(t *testing.T) error { return damageAll(t, "flipped byte in a data file", false) }
 	for name, m := range map[string]struct {
 		set      func(string) error
 		scenario func(*testing.T) error
 	}{
-		"drop-unproven":   {repair.SetMutant, keepsOnlyCopy},
-		"open-unrepaired": {hosting.SetMutant, keepsOnlyCopy},
-		"no-scrub":        {repair.SetMutant, unnoticed},
+		"drop-unproven":    {repair.SetMutant, keepsOnlyCopy},
+		"open-unrepaired":  {hosting.SetMutant, keepsOnlyCopy},
+		"no-scrub":         {repair.SetMutant, unnoticed},
+		"stale-generation": {reclaim.SetMutant, absentReplica},
 	} {
 		if err := m.set(name); err != nil {
 			t.Fatal(err)

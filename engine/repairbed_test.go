@@ -105,6 +105,16 @@ func (b *repairBed) overwrite(id ids.NodeID, record, distance int, junk []byte) 
 	}
 }
 
+// overwriteAll damages every stored copy of a record on a node, also if a file has several copies.
+func (b *repairBed) overwriteAll(id ids.NodeID, record int) {
+	b.edit(id, "", func(_ string, content []byte, f vfs.File) {
+		for at := bytes.LastIndex(content, recordValue(record)); at >= 0; {
+			_, _ = f.WriteAt([]byte{0}, int64(at))
+			at = bytes.LastIndex(content[:at], recordValue(record))
+		}
+	})
+}
+
 // flip changes one byte of a record's value.
 func (b *repairBed) flip(id ids.NodeID, record int) { b.overwrite(id, record, 100, []byte{0}) }
 

@@ -58,7 +58,7 @@ func (b *bench) open() {
 	if b.Shard != nil {
 		b.Close()
 	}
-	b.Shard = Open(Config{Log: b.log, Settings: func() Settings { return b.set },
+	b.Shard = Open(Config{Log: transactionalLog{b.log}, Settings: func() Settings { return b.set },
 		NowMS:    func() int64 { return time.Now().UnixMilli() },
 		Topics:   func(name string) (TopicInfo, bool) { i, ok := b.topics[name]; return i, ok },
 		Migrates: func() bool { return !b.oldLevel },

@@ -45,3 +45,23 @@ func TestMutantsCopyReads(t *testing.T) {
 		t.Error("an invalid size was accepted")
 	}
 }
+
+// TestMutantsOfTransactions removes one guarantee of transactions or of compaction at a time.
+func TestMutantsOfTransactions(t *testing.T) {
+	defer func() { _ = SetMutant("") }()
+	for _, name := range []string{
+		"zombie-writes", "unverified", "late-marker", "show-aborted", "show-open", "clean-open", "clean-aborted",
+		"drop-tombstones",
+	} {
+		if err := SetMutant(name); err != nil {
+			t.Fatal(err)
+		}
+		err := runTransactionCases(t, false)
+		if err == nil {
+			err = runHistories(t, 25)
+		}
+		if t.Logf("%s: %v", name, err); err == nil {
+			t.Errorf("the tests pass with the mutant %s", name)
+		}
+	}
+}

@@ -338,8 +338,11 @@ func (s *Shard) load() error {
 	defer s.mu.Unlock()
 	s.entries, s.loaded = entries, true
 	for id, e := range entries {
-		if !e.Open() || s.Stopped() || e.ending() && mutated("forget-markers") {
+		if !e.Open() || s.Stopped() {
 			continue
+		}
+		if e.ending() && mutated("forget-markers") {
+			e.Topics = nil
 		}
 		s.open[id] = e
 		if e.ending() {
