@@ -92,14 +92,14 @@ type producePart struct {
 	req  *produce
 	part Partition // nil if the batch was rejected before its partition was found
 
-	topic  []byte // topic name, which aliases the read buffer; nil if the request uses topic ids
-	id     ids.TopicID
-	index  ids.Partition
-	first  int32 // partition count of this topic in the request; set only in the topic's first part
-	code   code  // Kafka error code; the reader goroutine hands this field over to the writer goroutine
-	reason error // the error that caused the error code, or nil
-
+	topic []byte // topic name, which aliases the read buffer; nil if the request uses topic ids
+	id    ids.TopicID
+	index ids.Partition
+	first int32 // partition count of this topic in the request; set only in the topic's first part
+	code  code  // Kafka error code; the reader goroutine hands this field over to the writer goroutine
+	// answered follows code, so that the two fields share a word. Each request allocates a producePart.
 	answered atomic.Bool
+	reason   error // the error that caused the error code, or nil
 }
 
 // Appended implements partition.Reply. It runs on the log's goroutine.

@@ -61,19 +61,20 @@ type fetchTopic struct {
 	parts int
 }
 
+// fetchPart is one partition of a Fetch request. Its small fields are adjacent, because each request allocates a list.
 type fetchPart struct {
 	topic     *fetchTopic
+	offset    ids.Offset
 	index     ids.Partition
 	epoch     ids.LeaderEpoch // the leader epoch that the client expects, or -1 for any
 	lastEpoch ids.LeaderEpoch // leader epoch of the record before the fetch offset, or -1 if unknown
-	offset    ids.Offset
-	max       int
+	max       int32
 
-	part       Partition  // nil if the partition was not found on this node
-	follower   bool       // this node serves the partition as a follower
-	delayError bool       // the error is temporary, so it is returned only after MaxWait
 	preferred  ids.NodeID // the replica to which the consumer is redirected, or -1 for none
 	code       code
+	follower   bool      // this node serves the partition as a follower
+	delayError bool      // the error is temporary, so it is returned only after MaxWait
+	part       Partition // nil if the partition was not found on this node
 	res        partition.ReadResult
 	diverged   partition.EpochEnd // where the client's view diverges from the log; Epoch is -1 if it does not
 }
@@ -133,7 +134,7 @@ func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {
 		if h.version >= 5 {
 			d.i64() // log start offset, which only followers send
 		}
-		p.max = int(d.i32())
+		p.max = d.i32()
 		d.tags(h.flexible)
 		f.parts = append(f.parts, p)
 	}
@@ -307,7 +308,7 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 			return
 		}
 	}
-	limit := min(left, p.max)
+	limit := min(left, int(p.max))
 	if f.noBudget || limit <= 0 && !first {
 		p.res = partition.ReadResult{Offsets: p.part.Offsets()}
 		return

@@ -20,7 +20,7 @@ func (s *Server) fairShare() int64 { return max(1, min(1<<20, s.cfg.FetchBrokerB
 func (f *fetch) maxReplyBytes() int64 {
 	n := 0
 	for i := range f.parts {
-		n += max(f.parts[i].max, 0)
+		n += max(int(f.parts[i].max), 0)
 		if n >= f.maxBytes {
 			return int64(f.maxBytes)
 		}
