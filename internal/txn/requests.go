@@ -27,7 +27,7 @@ func (s *Shard) Init(ctx context.Context, id string, timeoutMS int32, current *P
 				return code
 			}
 			return Concurrent
-		case current != nil && e.Phase == Empty && e.wasPrevious(*current): // the response was lost
+		case current != nil && *current != e.Producer && e.Phase == Empty: // a retry, because the response was lost
 			p = e.Producer
 			return OK
 		default:
