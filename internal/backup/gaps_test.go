@@ -43,8 +43,21 @@ func begin(t *testing.T, cl *kgo.Client, topic, items string) {
 func transact(t *testing.T, cl *kgo.Client, outcome kgo.TransactionEndTry, topic, items string) {
 	t.Helper()
 	begin(t, cl, topic, items)
-	if err := cl.EndTransaction(soon(t), outcome); err != nil {
+	finish(t, cl, outcome, topic)
+}
+
+// finish ends a transaction and waits for its marker in partition 0, which the coordinator writes after it has
+// answered.
+func finish(t *testing.T, cl *kgo.Client, outcome kgo.TransactionEndTry, topic string) {
+	t.Helper()
+	ctx := soon(t)
+	end := func() int64 { return must(kadm.NewClient(cl).ListEndOffsets(ctx, topic))[topic][0].Offset }
+	before := end()
+	if err := cl.EndTransaction(ctx, outcome); err != nil {
 		t.Fatal(err)
+	}
+	for tick := time.Tick(time.Millisecond); end() == before; {
+		<-tick
 	}
 }
 
@@ -163,9 +176,7 @@ func TestTransactions(t *testing.T) {
 	begin(t, y, "t", "b=aborted")
 	transact(t, x, kgo.TryCommit, "t", "c=1 c=2")
 	put(t, y, "t", "d=aborted")
-	if err := y.EndTransaction(soon(t), kgo.TryAbort); err != nil {
-		t.Fatal(err)
-	}
+	finish(t, y, kgo.TryAbort, "t")
 	transact(t, y, kgo.TryCommit, "t", "e=3")
 	begin(t, x, "t", "f=open")
 	old.commit("g", "t", 10)
@@ -195,9 +206,7 @@ func TestTransactions(t *testing.T) {
 		t.Errorf("a consumer in the last gap has read %v", got)
 	}
 
-	if err := x.EndTransaction(soon(t), kgo.TryAbort); err != nil {
-		t.Fatal(err)
-	}
+	finish(t, x, kgo.TryAbort, "t")
 	if m, bytes := old.takeTiny(to); bytes > 0 || len(m.Warnings()) > 0 || m.Topics[0].Partitions[0].End != 11 {
 		t.Errorf("the next backup has stored %d bytes: %+v", bytes, m.Topics[0])
 	}
@@ -244,9 +253,7 @@ func TestOffsetsOfTransactions(t *testing.T) {
 	begin(t, blocker, "out", "b=aborted")
 	begin(t, worker, "out", "a=1")
 	stage(1)
-	if err := worker.EndTransaction(soon(t), kgo.TryCommit); err != nil {
-		t.Fatal(err)
-	}
+	finish(t, worker, kgo.TryCommit, "out")
 	c.topic("__elsewhere", 1, nil)
 	begin(t, worker, "__elsewhere", "a=2")
 	stage(2)
@@ -275,13 +282,15 @@ func TestCompactedBetweenBackups(t *testing.T) {
 	t.Parallel()
 	c, to := startQuick(t), place(t, t.TempDir())
 	c.topic("t", 1, eager("delete"))
-	cl := c.client(kgo.DisableIdempotentWrite())
-	put(t, cl, "t", "gone=1 a=1")
+	put(t, c.client(), "t", "gone=1 a=1")
 	c.takeTiny(to)
-	put(t, cl, "t", "gone b=1")
+	c, to = restored(t, to), place(t, t.TempDir()) // restored batches have no producer that compaction would remove
+	c.takeTiny(to)
+	put(t, c.client(), "t", "gone b=1")
 	c.set("t", "cleanup.policy", "compact")
 	c.awaitCleaned("t", "gone")
 	c.set("t", "cleanup.policy", "delete")
+	c.set("t", "delete.retention.ms", "3600000")
 	for i := range 2 { // the second backup finds the objects of both earlier backups
 		if _, bytes := c.takeTiny(to); i > 0 && bytes > 0 {
 			t.Errorf("%d bytes were stored again", bytes)
@@ -294,7 +303,7 @@ func TestCompactedBetweenBackups(t *testing.T) {
 func TestCompactedDuringBackup(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ before, during, cleaned, want string }{
-		"replaced": {"a=1 b=old", "b=new", "old", "0:a=1 2:b=new end 3"},
+		"replaced": {"a=1 b=old", "c=1 b=new", "old", "0:a=1 2:c=1 3:b=new end 4"},
 		"deleted":  {"gone=1 a=1 gone b=1", "", "gone", "1:a=1 3:b=1 end 4"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -310,6 +319,25 @@ func TestCompactedDuringBackup(t *testing.T) {
 			restored(t, to).holds("t", test.want)
 		})
 	}
+}
+
+// TestCompactedInterrupted: a backup does not resume from objects that have missed a tombstone.
+func TestCompactedInterrupted(t *testing.T) {
+	t.Parallel()
+	c, to := startQuick(t), place(t, t.TempDir())
+	c.topic("t", 1, eager("delete"))
+	put(t, c.client(), "t", "gone=1 gone a=1 b=1")
+	interrupted := &failing{Place: &failing{Place: to, left: 2}, then: func() {
+		c.set("t", "cleanup.policy", "compact")
+		c.awaitCleaned("t", "gone")
+		c.set("t", "cleanup.policy", "delete")
+	}}
+	_, _, err := backup.Backup(soon(t), interrupted, backup.Source{Client: c.opts(), ObjectBytes: 1})
+	if !errors.Is(err, errBroken) {
+		t.Fatal(err)
+	}
+	c.takeTiny(to)
+	restored(t, to).holds("t", "2:a=1 3:b=1 end 4")
 }
 
 // TestRestorePolicy: a topic keeps its cleanup policy whatever the defaults of the two clusters are.
