@@ -18,6 +18,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/transport/transporttest"
+	"dyno/internal/hosting"
 	"dyno/internal/reclaim"
 )
 
@@ -161,6 +162,25 @@ func TestRepairCompacted(t *testing.T) {
 	})
 }
 
+// refusedPasses checks that a pass appends nothing if its result does not fit onto the disk or into the log.
+func refusedPasses(b *repairBed, h *hosting.Replica) error {
+	for _, tt := range []struct {
+		room          int64
+		entryBytesMax int
+		want          string
+	}{{10_000, 1 << 20, "free disk space"}, {1 << 30, 1000, "the log accepts"}} {
+		cleaner := reclaim.NewCleaner(reclaim.CleanerConfig{
+			Clock: b.nodes[0].raft, Room: func() int64 { return tt.room }, EntryBytesMax: tt.entryBytesMax,
+			Limits: func() (int64, float64) { return 1 << 20, 1e12 }, Logger: slog.New(slog.DiscardHandler),
+		})
+		err := cleaner.CleanIfDue(b.ctx(), h, tt.entryBytesMax == 1000)
+		if err == nil || !strings.Contains(err.Error(), tt.want) || cleaner.Stats().AppendedBytes > 0 {
+			return errors.Join(err, fmt.Errorf("a pass has begun with %+v", tt))
+		}
+	}
+	return nil
+}
+
 // A topic that is switched to compaction loses its old versions and its records without a key, and then refuses such
 // records. A pass does not begin on a nearly full disk. After the switch back, retention deletes compacted records.
 func TestChangeCleanupPolicy(t *testing.T) {
@@ -175,12 +195,8 @@ func TestChangeCleanupPolicy(t *testing.T) {
 		c.update(50, 2000)
 		pass(time.Second)
 		c.alter("cleanup.policy", "compact")
-		full := reclaim.NewCleaner(reclaim.CleanerConfig{
-			Clock: b.nodes[0].raft, Room: func() int64 { return 10_000 }, Logger: slog.New(slog.DiscardHandler),
-			Limits: func() (int64, float64) { return 1 << 20, 1e12 },
-		})
-		if err := full.CleanIfDue(c.ctx(), h); err == nil || !strings.Contains(err.Error(), "free disk space") {
-			return errors.Join(err, errors.New("a pass has begun on a full disk"))
+		if err := refusedPasses(b, h); err != nil {
+			return err
 		}
 		deleted, _ := admin.DeleteRecords(c.ctx(), kadm.Offsets{"c": {0: {Topic: "c", At: 10}}})
 		if err := c.checkAll(); err != nil || !errors.Is(deleted.Error(), kerr.PolicyViolation) ||

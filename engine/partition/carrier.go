@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
+	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
@@ -105,15 +107,54 @@ func (p *Partition) stampCarrier(a *Append, data []byte) error {
 // publishCarrier applies a validated carrier. The caller holds p.mu.
 func (p *Partition) publishCarrier(e *replica.Entry) {
 	bytes := readInfo(e.Data).Bytes
-	p.index.add(e.Index, p.index.end, p.index.end, bytes, noTime)
+	p.index.add(e.Index, p.index.end, p.index.end, bytes, math.MinInt64) // no search by time finds the carrier
 	if e.Index <= p.seen {
 		return
 	}
 	p.extended = true
-	if c := readCarrier(e.Data); c.kind == carriesAborted {
+	c := readCarrier(e.Data)
+	if p.countCarrier(&c, bytes); c.kind == carriesAborted {
 		p.aborted.moveOut(e.Index, &c)
 	} else {
 		p.addPiece(e.Index, &c, bytes)
+	}
+}
+
+// carrierRun is the total size of consecutive carriers, and the log's end offset when the last of them was appended.
+type carrierRun struct {
+	at    ids.Offset
+	bytes int64
+}
+
+// carrierRunsMax limits Partition.carriers. Above the limit, the two oldest runs are merged.
+const carrierRunsMax = 16
+
+// countCarrier adds a carrier to the runs. Each pass begins a run. The caller holds p.mu.
+func (p *Partition) countCarrier(c *carrier, bytes int) {
+	runs := slices.DeleteFunc(p.carriers, func(r carrierRun) bool { return r.at < p.liveStart() })
+	if c.kind&carriesFirst != 0 || len(runs) == 0 {
+		runs = append(runs, carrierRun{})
+	}
+	runs[len(runs)-1] = carrierRun{p.index.end, runs[len(runs)-1].bytes + int64(bytes)}
+	if len(runs) > carrierRunsMax {
+		runs[1].bytes += runs[0].bytes
+		runs = runs[1:]
+	}
+	p.carriers = runs
+}
+
+// subtractCarriers removes the carriers from the sizes of the log's files, because retention.bytes counts only records.
+// It takes each run from the newest files that may hold it. If that is wrong, retention only deletes less.
+func (p *Partition) subtractCarriers(files []LogFile) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, run := range p.carriers {
+		for i := len(files) - 1; i >= 0 && run.bytes > 0; i-- {
+			if f := &files[i]; f.Base <= run.at {
+				taken := min(f.Bytes, run.bytes)
+				f.Bytes, run.bytes = f.Bytes-taken, run.bytes-taken
+			}
+		}
 	}
 }
 

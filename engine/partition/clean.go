@@ -72,9 +72,9 @@ type Cleaning struct {
 	PieceBytes int
 	// Pace is told the size of each read. It may wait, and ends the pass by returning an error.
 	Pace func(bytes int) error
-	// Plan is told the expected size of the result before anything is appended, and ends the pass by returning an
-	// error.
-	Plan func(bytes int64) error
+	// Plan is called before anything is appended, and ends the pass by returning an error. It is told the size of the
+	// input. It may call the rehearse function, which passes all carriers to a callback instead of appending them.
+	Plan func(inputBytes int64, rehearse func(check func(carrier []byte) error) error) error
 	// Append appends a carrier and waits for its commit. It must fail if the leadership has changed since Clean began.
 	Append func(carrier []byte) error
 }
@@ -104,9 +104,11 @@ func (p *Partition) Clean(c Cleaning) error {
 	} else if s.horizon == from && !expired {
 		return nil
 	}
-	// New keys add to the old generation, and updates only replace its records. The share of new keys is unknown.
-	distinct := float64(s.keys.used) / float64(max(s.horizon-from, 1))
-	if err := c.Plan(max(g.bytesFrom(o.LogStart), int64(distinct*float64(s.liveBytes)))); err != nil {
+	if err := c.Plan(g.bytesFrom(o.LogStart)+s.liveBytes, func(check func([]byte) error) error {
+		trial := *s
+		trial.Append = check
+		return trial.write(from)
+	}); err != nil {
 		return err
 	}
 	return s.write(from)
@@ -153,6 +155,10 @@ func (p *Partition) eachLive(from, to ids.Offset, pace func(int) error,
 	for from < to {
 		committed := !forced().has(mutCleanOpen)
 		res, err := p.Read(ReadArgs{Offset: from, MaxBytes: readBytes, One: true, Committed: committed})
+		if errors.Is(err, ErrOffsetOutOfRange) && res.LogStart > from { // retention has passed the offset
+			from = res.LogStart
+			continue
+		}
 		if err == nil && len(res.Batches) == 0 {
 			err = errNoCarrier // the replica has installed a snapshot meanwhile
 		}

@@ -143,13 +143,15 @@ func (h *history) end() error {
 	return err
 }
 
+func noPlan(int64, func(func([]byte) error) error) error { return nil }
+
 var errInterrupted = errors.New("interrupted")
 
 // clean runs a pass, during which producers keep writing. The pass ends after the given number of pieces.
 func (h *history) clean(keyBytes int64, pieces int) error {
 	err := h.p.Clean(Cleaning{
 		PastMS: h.nowMS, NowMS: h.nowMS, KeyBytesMax: keyBytes, PieceBytes: 300,
-		Pace: func(int) error { return nil }, Plan: func(int64) error { return nil },
+		Pace: func(int) error { return nil }, Plan: noPlan,
 		Append: func(carrier []byte) error {
 			if pieces--; pieces < 0 {
 				return errInterrupted
@@ -393,7 +395,7 @@ func BenchmarkClean(b *testing.B) {
 			}
 			for b.Loop() {
 				err := l.p.Clean(Cleaning{KeyBytesMax: 256 << 20, PieceBytes: 512 << 10,
-					Pace: func(int) error { return nil }, Plan: func(int64) error { return nil },
+					Pace: func(int) error { return nil }, Plan: noPlan,
 					Append: func([]byte) error { return nil }})
 				if err != nil {
 					b.Fatal(err)
@@ -437,5 +439,70 @@ func TestRecoveryWithNewerState(t *testing.T) {
 		if err = errors.Join(err, after, stateErr); err != nil || got[a.Base] != record {
 			t.Fatalf("seed %d: %v with %+v", seed, err, h.p.Offsets())
 		}
+	}
+}
+
+// fill writes records with distinct keys and values of 10,000 bytes.
+func (h *history) fill(n int) {
+	for range n {
+		key := fmt.Sprint(h.p.Offsets().LogEnd)
+		h.mustSubmit(keyedBatch(ids.NoProducer, -1, -1, keyed{key, string(make([]byte, 10_000)), h.nowMS}), 0)
+	}
+}
+
+// cleanWith runs a pass, and calls the callback after each piece.
+func (h *history) cleanWith(pace func(int) error, afterPiece func()) error {
+	return h.p.Clean(Cleaning{
+		PastMS: h.nowMS, NowMS: h.nowMS, KeyBytesMax: 1 << 20, PieceBytes: 512 << 10, Pace: pace, Plan: noPlan,
+		Append: func(carrier []byte) error {
+			h.mustSubmit(carrier, 0)
+			afterPiece()
+			return nil
+		},
+	})
+}
+
+func unpaced(int) error { return nil }
+
+// The pieces of a pass do not count toward retention.bytes, during the pass or afterwards.
+func TestRetentionIgnoresCarriers(t *testing.T) {
+	c := compacting
+	c.Settings.RetentionBytes = 12 << 20
+	h := &history{fakeLog: newFakeLog(t, c), nowMS: 1e12}
+	h.lead()
+	h.fill(1100)
+	err := h.cleanWith(unpaced, func() {
+		if h.fill(1); len(h.p.Housekeep(h.nowMS, nil)) > 0 {
+			t.Fatalf("retention deletes records with %+v", h.p.Offsets())
+		}
+	})
+	if h.fill(400); err != nil || len(h.p.Housekeep(h.nowMS, nil)) != 1 {
+		t.Errorf("retention deletes nothing above its limit: %v", err)
+	}
+}
+
+// A pass succeeds although retention deletes records that it has yet to read.
+func TestCleanDuringRetention(t *testing.T) {
+	h := &history{fakeLog: newFakeLog(t, compacting), nowMS: 1e12}
+	h.lead()
+	h.fill(300)
+	err := h.cleanWith(func(int) error { return h.command(LogStartCommand(150)) }, func() {})
+	if got, readErr := readCommitted(h.p, 1<<20); err != nil || len(got) != 150 || h.p.Generation().Horizon != 300 {
+		t.Errorf("%d records below %+v: %v, %v", len(got), h.p.Generation(), err, readErr)
+	}
+}
+
+// A pass that only removes tombstones leaves the uncleaned records due for a later pass.
+func TestTombstonePassKeepsDirtyBytes(t *testing.T) {
+	c := compacting
+	c.Settings.MinCompactionLagMS = 100_000
+	h := &history{fakeLog: newFakeLog(t, c), nowMS: 1e12}
+	h.lead()
+	h.mustSubmit(keyedBatch(ids.NoProducer, -1, -1, keyed{"a", "", 1}, keyed{"b", "v", 1}), 0)
+	err := h.cleanWith(unpaced, func() {})
+	h.fill(5)
+	h.nowMS += 2 * testDeleteRetentionMS
+	if err = errors.Join(err, h.cleanWith(unpaced, func() {})); err != nil || !h.p.NeedsCleaning(h.nowMS+100_000, 0) {
+		t.Errorf("no pass is due for %d bytes: %v", h.p.dirtyBytes, err)
 	}
 }

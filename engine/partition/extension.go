@@ -17,6 +17,7 @@ import (
 //	horizon, time of the oldest tombstone, uncleaned bytes
 //	pieces of the generation, each: log index, end and largest timestamp relative to the previous piece, size
 //	pieces of the unfinished generation
+//	runs of carriers, each: offset, size
 const stateExtended = 2
 
 // appendExtension encodes the fields that follow the producers. The caller holds p.mu.
@@ -32,7 +33,12 @@ func (p *Partition) appendExtension(b []byte) []byte {
 	}
 	b = appendAborted(b, p.aborted.recent)
 	b = appendVarints(b, int64(p.generation.horizon), p.generation.tombstoneMS, p.dirtyBytes)
-	return appendPieces(appendPieces(b, p.generation.pieces), p.unfinished)
+	b = appendPieces(appendPieces(b, p.generation.pieces), p.unfinished)
+	b = binary.BigEndian.AppendUint32(b, uint32(len(p.carriers)))
+	for _, run := range p.carriers {
+		b = appendVarints(b, int64(run.at), run.bytes)
+	}
+	return b
 }
 
 func appendPieces(b []byte, list []piece) []byte {
@@ -62,6 +68,9 @@ func (p *Partition) restoreExtension(d *decoder) {
 	p.aborted.recent = d.aborted()
 	g := &generation{horizon: offset(), tombstoneMS: d.varint()}
 	p.dirtyBytes, g.pieces, p.unfinished, p.generation = d.varint(), d.pieces(), d.pieces(), g
+	for n := d.count(2); n > 0; n-- {
+		p.carriers = append(p.carriers, carrierRun{offset(), d.varint()})
+	}
 	d.bad = d.bad || open != p.producers.open || g.horizon < 0 || (g.horizon > 0) != (len(g.pieces) > 0)
 }
 

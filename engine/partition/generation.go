@@ -54,8 +54,10 @@ func (p *Partition) addPiece(index ids.LogIndex, c *carrier, bytes int) {
 		return
 	}
 	if c.end >= p.generation.horizon {
+		if c.end > p.generation.horizon {
+			p.dirtyBytes = int64(p.index.end-c.end) * int64(c.bytesPerOffset)
+		}
 		p.generation = &generation{c.end, slices.Clip(p.unfinished), int64(c.tombstoneS) * 1000}
-		p.dirtyBytes = int64(p.index.end-c.end) * int64(c.bytesPerOffset)
 		p.aborted.cut(c.end)
 	}
 	p.unfinished = nil
@@ -203,8 +205,8 @@ func later(a, b TimedOffset) TimedOffset {
 }
 
 // withGeneration turns the list of the log's files into the list that retention needs for a compacted log: the pieces
-// of the generation, followed by the files above the horizon. The sizes of those files include carriers and obsolete
-// batches, so they are scaled to add up to the uncleaned bytes.
+// of the generation, followed by the files above the horizon. The first of those files may also hold obsolete batches,
+// so their sizes are scaled to add up to the uncleaned bytes at most.
 func (p *Partition) withGeneration(files []LogFile) (out []LogFile) {
 	p.mu.Lock()
 	g, start, dirty := p.generation, p.start, p.dirtyBytes

@@ -27,6 +27,9 @@ func (p *Partition) HotBatches(first, last ids.LogIndex) (out []HotBatch) {
 			at := hotPos{i, k}
 			if index := x.index(at); index >= first && index <= last {
 				out = append(out, HotBatch{index, x.offset(at), x.after(at), x.size(at), b.maxMS})
+				if last := &out[len(out)-1]; last.Base == last.End {
+					last.MaxTimestampMS = noTime // as in the header of a carrier
+				}
 			}
 		}
 	}

@@ -143,7 +143,8 @@ type extension struct {
 
 	generation *generation
 	unfinished []piece
-	dirtyBytes int64 // an estimate of the size of the batches above the horizon; 0 if there is no horizon
+	carriers   []carrierRun // the carriers that may lie between batches that are still needed
+	dirtyBytes int64        // an estimate of the size of the batches above the horizon; 0 if there is no horizon
 }
 
 // uncleaned is the generation of a partition that was never cleaned.

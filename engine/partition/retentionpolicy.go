@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"math"
 	"slices"
 
 	"dyno/engine/ids"
@@ -79,7 +80,9 @@ func (p *Partition) hotFiles() []LogFile {
 		if i+1 < len(p.index.chunks) {
 			end = p.index.chunks[i+1].offset
 		}
-		if first := c.batches[0].maxMS; most <= 0 || first <= 0 || c.maxMS-first <= most {
+		// A chunk may begin with carriers, which have no time.
+		k := max(0, slices.IndexFunc(c.batches, func(b hotBatch) bool { return b.maxMS > math.MinInt64 }))
+		if first := c.batches[k].maxMS; most <= 0 || first <= 0 || c.maxMS-first <= most {
 			cut.add(LogFile{c.offset, end, c.maxMS, int64(c.batches[len(c.batches)-1].end)}, first)
 			continue
 		}
@@ -222,12 +225,17 @@ func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	var out [][]byte
 	o := p.Offsets()
 	start := o.LogStart
-	onlyCarriers := func(f LogFile) bool { return f.Base == f.End && f.Bytes > 0 }
-	cold = slices.DeleteFunc(slices.Clone(cold), onlyCarriers)
+	files := slices.Concat(cold, p.hotFiles())
+	if cold = files[:len(cold)]; !p.Plain() {
+		p.subtractCarriers(files)
+		hasNoBatch := func(f LogFile) bool { return f.Base == f.End }
+		n := len(slices.DeleteFunc(slices.Clone(cold), hasNoBatch))
+		files = slices.DeleteFunc(files, hasNoBatch)
+		cold = files[:n]
+	}
 	p.fixTimestamps(cold, nowMS)
-	files := append(cold, slices.DeleteFunc(p.hotFiles(), onlyCarriers)...)
 	if p.dateUntimed(files, start, nowMS) { // More files may now expire, so check their timestamps too.
-		p.fixTimestamps(files[:len(cold)], nowMS)
+		p.fixTimestamps(cold, nowMS)
 	}
 	if p.current().horizon > start {
 		files = p.withGeneration(files)

@@ -23,9 +23,10 @@ type CleanerConfig struct {
 	// Limits returns the memory for the keys of one pass, and the bytes per second that a pass may read and append.
 	Limits func() (keyBytes int64, bytesPerSecond float64)
 	// Room returns the free disk space that a pass may use.
-	Room       func() int64
-	PieceBytes int // see partition.Cleaning
-	Logger     *slog.Logger
+	Room          func() int64
+	PieceBytes    int // see partition.Cleaning
+	EntryBytesMax int // the size of the largest entry that the log accepts
+	Logger        *slog.Logger
 }
 
 // Cleaner runs log compaction for the partitions that this node leads, one partition at a time. On every replica it
@@ -88,7 +89,7 @@ func (c *Cleaner) Clean(ctx context.Context) {
 		}
 		f := c.failed[r.Group.ID()] // only this goroutine changes the map
 		if f == nil || time.Now().After(f.retry) {
-			f = c.noteResult(ctx, r, f, c.CleanIfDue(ctx, r))
+			f = c.noteResult(ctx, r, f, c.CleanIfDue(ctx, r, f != nil))
 		}
 		if f != nil {
 			still[r.Group.ID()] = f
@@ -116,8 +117,9 @@ func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, previous *
 	return &failure{err, pause, time.Now().Add(pause)}
 }
 
-// CleanIfDue runs one pass on a leader, if its partition needs cleaning.
-func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica) error {
+// CleanIfDue runs one pass on a leader, if its partition needs cleaning. If the previous pass has failed, this pass
+// appends nothing before a rehearsal has succeeded. A lasting fault would otherwise fill the disk with garbage.
+func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefore bool) error {
 	if !r.NeedsCleaning(pastMS(c.cfg.Clock), r.Bytes()) {
 		return nil
 	}
@@ -131,8 +133,8 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica) error {
 	if !r.NeedsCleaning(pastMS(c.cfg.Clock), r.Bytes()) {
 		return nil
 	}
-	keyBytes, rate := c.cfg.Limits()
-	pace := pacer{ctx: ctx, bytesPerSecond: rate}
+	keyBytes, _ := c.cfg.Limits()
+	pace := pacer{ctx: ctx, limits: c.cfg.Limits}
 	err := r.Partition.Clean(partition.Cleaning{
 		PastMS: pastMS(c.cfg.Clock), NowMS: c.cfg.Clock.Clock().Now, KeyBytesMax: keyBytes,
 		PieceBytes: c.cfg.PieceBytes,
@@ -142,17 +144,33 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica) error {
 			}
 			return pace.spend(bytes)
 		},
-		Plan: func(bytes int64) error {
-			if room := c.cfg.Room(); bytes > room && !hosting.IsInternal(r.Name) {
-				return fmt.Errorf("the pass needs about %d MB of free disk space, and %d MB are available", bytes>>20+1,
-					max(room, 0)>>20)
+		Plan: func(inputBytes int64, rehearse func(func([]byte) error) error) error {
+			if !failedBefore && inputBytes <= c.cfg.Room() {
+				return nil
 			}
-			return nil
+			return c.rehearse(r, rehearse)
 		},
 		Append: func(carrier []byte) error { return c.append(&pace, r, term, carrier) },
 	})
 	if err == nil {
 		c.passes.Add(1)
+	}
+	return err
+}
+
+// rehearse checks that a pass can read its input, and that its result fits into the log and onto the disk.
+func (c *Cleaner) rehearse(r *hosting.Replica, run func(check func([]byte) error) error) error {
+	var total int64
+	err := run(func(carrier []byte) error {
+		if total += int64(len(carrier)); len(carrier) > c.cfg.EntryBytesMax {
+			return fmt.Errorf("%w: a cleaned batch needs %d bytes, and the log accepts %d", partition.ErrBatchTooLarge,
+				len(carrier), c.cfg.EntryBytesMax)
+		}
+		return nil
+	})
+	// An internal topic is small, and must not grow while the disk is full.
+	if room := c.cfg.Room(); err == nil && total > room && !hosting.IsInternal(r.Name) {
+		err = fmt.Errorf("the pass needs %d MB of free disk space, and %d MB are available", total>>20+1, max(room, 0)>>20)
 	}
 	return err
 }
@@ -177,18 +195,25 @@ func (c *Cleaner) append(pace *pacer, r *hosting.Replica, term ids.Term, carrier
 
 // pacer limits the rate of a pass. Time that the pass has spent on its work counts toward the wait.
 type pacer struct {
-	ctx            context.Context
-	bytesPerSecond float64
-	free           time.Time // when the bytes so far are paid for
+	ctx    context.Context
+	limits func() (keyBytes int64, bytesPerSecond float64)
+	owed   float64 // the bytes that the time so far does not cover; negative for a small credit
+	at     time.Time
 }
 
+// spend waits in steps of at most a second, so that a new limit applies at once.
 func (p *pacer) spend(bytes int) error {
-	const creditMax = 50 * time.Millisecond
-	if earliest := time.Now().Add(-creditMax); p.free.Before(earliest) {
-		p.free = earliest
+	const creditSeconds = 0.05
+	for added := float64(bytes); ; added = 0 {
+		_, rate := p.limits()
+		p.owed, p.at = max(p.owed-rate*time.Since(p.at).Seconds(), -rate*creditSeconds)+added, time.Now()
+		if p.owed <= 0 {
+			return p.ctx.Err()
+		}
+		if err := sleep(p.ctx, time.Duration(min(p.owed/rate, 1)*float64(time.Second))+time.Microsecond); err != nil {
+			return err
+		}
 	}
-	p.free = p.free.Add(time.Duration(float64(bytes) / p.bytesPerSecond * float64(time.Second)))
-	return sleep(p.ctx, time.Until(p.free))
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

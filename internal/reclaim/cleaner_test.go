@@ -1,0 +1,27 @@
+package reclaim
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// The pacer keeps its rate, and a corrected limit ends a long wait.
+func TestPacer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		p := pacer{ctx: t.Context(), limits: func() (int64, float64) {
+			if time.Since(start) < 20*time.Second {
+				return 0, 1000
+			}
+			return 0, 1e9
+		}}
+		for range 100 {
+			_ = p.spend(100)
+		}
+		paced := time.Since(start)
+		if _ = p.spend(1e6); paced < 9900*time.Millisecond || paced > 10*time.Second || time.Since(start) > 22*time.Second {
+			t.Errorf("10,000 bytes took %v, and the large read ended after %v", paced, time.Since(start))
+		}
+	})
+}
