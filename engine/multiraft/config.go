@@ -188,7 +188,8 @@ type Spec struct {
 	// Snapshots creates and installs snapshots for replicas that need entries that the leader has deleted. If it is
 	// nil, such replicas never catch up.
 	Snapshots Snapshots
-	// Essential lets the group append entries on a full disk, as long as Config.SpareBytes allows it.
+	// Essential lets the group append entries on a full disk, as long as Config.SpareBytes allows it. It also
+	// gives the group's proposals an eighth more room in a full mailbox.
 	Essential bool
 }
 

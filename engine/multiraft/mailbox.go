@@ -109,15 +109,21 @@ func (b *mailbox) tick(calls ...func()) {
 	})
 }
 
+// essentialShare divides the mailbox's limit to give the additional room for the proposals of essential groups.
+const essentialShare = 8
+
 // propose queues a proposal. It is on the hot path, so it does not use the put method, which needs a closure.
 func (b *mailbox) propose(g *Group, p *replica.Proposal) error {
-	size := int64(len(p.Data))
+	size, limit := int64(len(p.Data)), b.max
+	if g.spec.Essential { // Producers must not keep the coordinators from writing their small records.
+		limit += b.max / essentialShare
+	}
 	b.mu.Lock()
 	switch {
 	case b.closed:
 		b.mu.Unlock()
 		return replica.ErrStopped
-	case b.in.propBytes > 0 && b.in.propBytes+size > b.max:
+	case b.in.propBytes > 0 && b.in.propBytes+size > limit:
 		b.refused++
 		b.mu.Unlock()
 		return replica.ErrOverloaded

@@ -32,7 +32,7 @@ func (p *Partition) forgetUnapplied() {
 		}
 		return l.index > p.applied
 	})
-	// An aborted transaction whose marker is lost is open again, so that none of its records is ever read.
+	// An aborted transaction whose marker is lost is open again, as on a replica that has merely missed the marker.
 	lost := p.aborted.recentFrom(end)
 	p.aborted.recent = slices.Clip(p.aborted.recent[:len(p.aborted.recent)-len(lost)])
 	p.unstable = slices.DeleteFunc(p.unstable, func(u unstable) bool { return u.first >= end || u.marker >= end })

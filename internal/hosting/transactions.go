@@ -39,14 +39,23 @@ func (r *Replica) submit(a *partition.Append) Submitted {
 // SubmitMarker appends the marker that ends a transaction. If the producer has an open transaction here, the marker may
 // use the WAL's reserved segment, so that a full disk does not hold back the last stable offset.
 func (r *Replica) SubmitMarker(m partition.Marker) Submitted {
-	if r.Settings().Restoring { // the topic has accepted no transactional batch, and a marker would take an offset
-		done := make(Submitted, 1)
-		done <- nil
-		return done
-	}
 	a := new(partition.Append)
-	a.Data, a.Reserve = m.Batch(), r.InTransaction(m.Producer, m.Epoch) || r.InTransaction(m.Producer, m.Epoch-1)
+	a.Data, a.Reserve = m.Batch(), r.endsTransaction(m)
 	return r.submit(a)
+}
+
+// endsTransaction reports whether the marker's producer has an open transaction. The marker may have raised the epoch.
+func (r *Replica) endsTransaction(m partition.Marker) bool {
+	return r.InTransaction(m.Producer, m.Epoch) || r.InTransaction(m.Producer, m.Epoch-1)
+}
+
+// MarkRestoring is like SubmitMarker and Wait, for a topic that is being restored. A marker would take the offset of a
+// restored record, so it is left out, unless this node's metadata is stale and the transaction has written here.
+func (r *Replica) MarkRestoring(ctx context.Context, m partition.Marker) error {
+	if _, err := r.Latest(ctx); err != nil || !r.endsTransaction(m) {
+		return err
+	}
+	return r.SubmitMarker(m).Wait(ctx)
 }
 
 // AppendCarrier appends a carrier from package partition and waits for its commit. It fails unless this replica leads

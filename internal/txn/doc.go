@@ -27,7 +27,7 @@
 //     marker is sent before the id's last record is committed. If an append fails, the shard stops.
 //   - An answer that no new record confirms is sent only after the shard has confirmed its leadership. The exception is
 //     a successful verification, whose time the partition checks itself.
-//   - The times of an id never decrease, and each decision is later than the start of its transaction.
+//   - The times of a producer id never decrease, and each decision is later than the start of its transaction.
 //   - No transaction starts before all markers of the previous transaction are applied.
 //   - Each goroutine ends before Close returns. There is one for timeouts, and one for each transaction that is ending.
 //

@@ -30,6 +30,9 @@ func (s *Shard) Init(ctx context.Context, id string, timeoutMS int32, current *P
 		case current != nil && *current != e.Producer && e.Phase == Empty: // a retry, because the response was lost
 			p = e.Producer
 			return OK
+		case e.UpdateMS-s.cfg.NowMS() > aheadMax.Milliseconds():
+			// A wrong clock has put the id's times into the future. Only a new producer id can have earlier times.
+			e = nil
 		default:
 			next.Producer, next.UpdateMS = Producer{e.Producer.ID, e.Producer.Epoch + 1}, e.UpdateMS
 		}
@@ -42,6 +45,10 @@ func (s *Shard) Init(ctx context.Context, id string, timeoutMS int32, current *P
 	})
 	return p, code
 }
+
+// aheadMax is how far the times of a transactional id may be ahead of the clock. Markers with times in the future keep
+// retention from deleting their partitions' records.
+const aheadMax = 10 * time.Minute
 
 // Join is a request to add partitions to a transaction, or to verify that they are part of it.
 type Join struct {

@@ -237,6 +237,22 @@ var scenarios = map[string]func(*bed){
 		b.want("a retry of Init", b.init(&p, OK), Producer{p.ID + 1, 0})
 		b.join(p, true, Fenced)
 	},
+	"a new producer leaves a wrong time behind": func(b *bed) {
+		old := b.init(nil, OK)
+		b.Shard.mu.Lock()
+		b.entries["x"].UpdateMS += time.Hour.Milliseconds()
+		b.Shard.mu.Unlock()
+		p := b.init(nil, OK)
+		b.want("the start", b.join(p, true, OK), time.Now().UnixMilli())
+		b.want("a new producer id", p.ID != old.ID, true)
+	},
+	"a topic without partitions is not stored": func(b *bed) {
+		_, code := b.Join(context.Background(), Join{
+			ID: "x", Producer: b.init(nil, OK), Topics: append([]Partitions{{Topic: "any"}}, somePartitions...), Add: true,
+		})
+		state, _ := b.Describe(context.Background(), "x")
+		b.want("the topics", code == OK && len(state.Topics) == 1, true)
+	},
 	"an unused id expires": func(b *bed) {
 		p := b.init(nil, OK)
 		pass(time.Hour - expiryInterval)

@@ -102,6 +102,9 @@ func (p Producer) exhausted() bool { return p.Epoch >= math.MaxInt16-1 }
 func with(list, more []Partitions) (_ []Partitions, grown bool) {
 	list = slices.Clone(list)
 	for _, t := range more {
+		if len(t.Numbers) == 0 { // nothing has checked the name of such a topic
+			continue
+		}
 		i := slices.IndexFunc(list, func(have Partitions) bool { return have.ID == t.ID })
 		if i < 0 {
 			i, list = len(list), append(list, Partitions{Topic: t.Topic, ID: t.ID})

@@ -257,6 +257,9 @@ func (t *Transactions) markLocally(ctx context.Context, m partition.Marker,
 
 // submitMarker starts to append a marker to a replica, which may be nil. The returned function waits for the result.
 func (t *Transactions) submitMarker(ctx context.Context, m partition.Marker, h *hosting.Replica) func() error {
+	if h != nil && h.Settings().Restoring {
+		return func() error { return h.MarkRestoring(ctx, m) }
+	}
 	if h != nil && h.Name != coordinator.Topic {
 		submitted := h.SubmitMarker(m)
 		return func() error { return submitted.Wait(ctx) }
