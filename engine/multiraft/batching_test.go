@@ -66,3 +66,18 @@ func TestGatheredProposalsAreNotForgotten(t *testing.T) {
 		t.Error("the worker was not woken for the queued proposals")
 	}
 }
+
+// A mailbox that producers have filled still accepts a limited amount from essential groups.
+func TestEssentialRoom(t *testing.T) {
+	b, plain, essential := mailbox{wake: make(chan struct{}, 1), max: 80}, new(Group), new(Group)
+	essential.spec.Essential = true
+	for i, tt := range []struct {
+		g        *Group
+		bytes    int
+		accepted bool
+	}{{plain, 80, true}, {plain, 1, false}, {essential, 10, true}, {essential, 1, false}} {
+		if err := b.propose(tt.g, &replica.Proposal{Data: make([]byte, tt.bytes)}); (err == nil) != tt.accepted {
+			t.Errorf("proposal %d: %v", i, err)
+		}
+	}
+}

@@ -170,7 +170,8 @@ func (c *Cleaner) rehearse(r *hosting.Replica, run func(check func([]byte) error
 	})
 	// An internal topic is small, and must not grow while the disk is full.
 	if room := c.cfg.Room(); err == nil && total > room && !hosting.IsInternal(r.Name) {
-		err = fmt.Errorf("the pass needs %d MB of free disk space, and %d MB are available", total>>20+1, max(room, 0)>>20)
+		err = fmt.Errorf("the pass needs %d MB of free disk space, and %d MB are available", total>>20+1,
+			max(room, 0)>>20)
 	}
 	return err
 }

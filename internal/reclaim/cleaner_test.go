@@ -20,7 +20,8 @@ func TestPacer(t *testing.T) {
 			_ = p.spend(100)
 		}
 		paced := time.Since(start)
-		if _ = p.spend(1e6); paced < 9900*time.Millisecond || paced > 10*time.Second || time.Since(start) > 22*time.Second {
+		_ = p.spend(1e6)
+		if paced < 9900*time.Millisecond || paced > 10*time.Second || time.Since(start) > 22*time.Second {
 			t.Errorf("10,000 bytes took %v, and the large read ended after %v", paced, time.Since(start))
 		}
 	})

@@ -248,7 +248,8 @@ var scenarios = map[string]func(*bed){
 	},
 	"a topic without partitions is not stored": func(b *bed) {
 		_, code := b.Join(context.Background(), Join{
-			ID: "x", Producer: b.init(nil, OK), Topics: append([]Partitions{{Topic: "any"}}, somePartitions...), Add: true,
+			ID: "x", Producer: b.init(nil, OK), Add: true,
+			Topics: append([]Partitions{{Topic: "any"}}, somePartitions...),
 		})
 		state, _ := b.Describe(context.Background(), "x")
 		b.want("the topics", code == OK && len(state.Topics) == 1, true)
