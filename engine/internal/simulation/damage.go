@@ -191,6 +191,7 @@ func (v *damager) apply(n *node, what, name string, damage func(vfs.FS) error) {
 			return
 		}
 		intact := disk.Crash(0)
+		intact.SetRoom(diskBytes) // opening a WAL needs space
 		damaged := intact.Crash(0)
 		if damage(damaged) != nil {
 			return

@@ -59,6 +59,24 @@ func (r *run) injectFaults(ctx context.Context) {
 	}
 }
 
+// diskBytes is the capacity of a disk that is not full.
+const diskBytes = 1 << 40
+
+// fillDisks repeatedly fills the disk of a random node for some seconds, until ctx is done.
+func (r *run) fillDisks(ctx context.Context) {
+	for rng := r.newRand(14); ; {
+		if pause(ctx, between(rng, 0, r.cfg.Length)); ctx.Err() != nil {
+			return
+		}
+		n := r.c.founders[rng.IntN(len(r.c.founders))]
+		r.facts.fault("full disk")
+		free, _ := n.currentDisk().Free(dataDir)
+		n.currentDisk().SetRoom(diskBytes - free + rng.Int64N(segmentBytes))
+		pause(ctx, between(rng, 0, 8*time.Second))
+		n.currentDisk().SetRoom(diskBytes)
+	}
+}
+
 // clearFaults heals the network, resets the clocks and starts all cluster members that are stopped.
 func (r *run) clearFaults() {
 	r.c.net.heal()

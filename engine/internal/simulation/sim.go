@@ -182,6 +182,7 @@ func (r *run) runWorkload() {
 	}
 	if !r.cfg.Plain {
 		clients.Go(func() { r.runHistory(ctx) })
+		faults.Go(func() { r.fillDisks(ctx) })
 	}
 	faults.Wait()
 	r.clearFaults()
