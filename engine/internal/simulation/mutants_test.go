@@ -75,8 +75,9 @@ const seedsMax = 60
 // firstSeeds is the first seed to try for mutants that few seeds detect. It only saves time: if that seed no longer
 // detects the mutant, all other seeds are tried.
 var firstSeeds = map[string]uint64{
-	"coordinator early-commit": 17, "coordinator early-grant": 21, "coordinator zombies": 59,
-	"metadata remove-full": 12, "replica keep-suffix": 2,
+	"coordinator early-commit": 17, "coordinator early-grant": 22, "coordinator zombies": 59,
+	"metadata remove-full": 12, "replica keep-suffix": 2, "partition show-aborted": 4, "partition show-open": 4,
+	"partition clean-open": 4, "partition clean-aborted": 4, "txn no-fencing": 4,
 }
 
 // TestMutants checks that a seed below seedsMax detects each mutant. Any change to the node's code can change which
