@@ -23,6 +23,7 @@ public class AdminCalls {
 	interface Body { void run() throws Exception; }
 
 	static final String TOPIC = "java-calls", CLASSIC = "java-calls-classic", CONSUMER = "java-calls-consumer";
+	static final String TRANSACTION = "java-calls-transaction";
 	static final TopicPartition P0 = new TopicPartition(TOPIC, 0), P1 = new TopicPartition(TOPIC, 1);
 	static final ConfigResource TOPIC_CONFIG = new ConfigResource(ConfigResource.Type.TOPIC, TOPIC);
 	static final long FIRST_TIMESTAMP = System.currentTimeMillis() - 60_000;
@@ -52,6 +53,7 @@ public class AdminCalls {
 		liveGroups();
 		emptyGroups();
 		emptyListings();
+		transactions();
 		access();
 		refusals();
 		check("deleteTopics", () -> {
@@ -340,6 +342,61 @@ public class AdminCalls {
 		check("listTransactions", () -> equal(0, admin.listTransactions().all().get().size()));
 	}
 
+	/** Each call that ends a transaction gets a new open transaction with one record in partition 1. */
+	static void transactions() throws Exception {
+		try (var producer = openTransaction()) {
+			check("listTransactions", () -> equal(Set.of(TRANSACTION + " Ongoing"),
+				setOf(admin.listTransactions().all().get(), t -> t.transactionalId() + " " + t.state())));
+			check("describeTransactions", () -> {
+				equal(TransactionState.ONGOING, transaction().state());
+				equal(Set.of(P1), transaction().topicPartitions());
+				fails(TransactionalIdNotFoundException.class, admin.describeTransactions(List.of("absent")).all());
+			});
+			check("describeProducers", () -> {
+				var producers = admin.describeProducers(List.of(P1)).partitionResult(P1).get().activeProducers();
+				equal(Set.of(transaction().producerId() + " 0"),
+					setOf(producers, p -> p.producerId() + " " + p.currentTransactionStartOffset().getAsLong()));
+			});
+			check("abortTransaction", () -> {
+				var open = transaction();
+				equal(0L, lastStableOffset());
+				admin.abortTransaction(new AbortTransactionSpec(P1, open.producerId(), (short) open.producerEpoch(), 0))
+					.all().get();
+				equal(2L, lastStableOffset());
+			});
+			producer.abortTransaction();
+		}
+		Map<String, Callable<Future<?>>> fences = Map.of(
+			"fenceProducers", () -> admin.fenceProducers(List.of(TRANSACTION)).all(),
+			"forceTerminateTransaction", () -> admin.forceTerminateTransaction(TRANSACTION).result());
+		fences.forEach((call, fence) -> check(call, () -> {
+			try (var producer = openTransaction()) {
+				long start = lastStableOffset();
+				fence.call().get();
+				eventually(start + 2, AdminCalls::lastStableOffset);
+				fails(ProducerFencedException.class, CompletableFuture.runAsync(producer::commitTransaction));
+			}
+		}));
+	}
+
+	static Producer<String, String> openTransaction() throws Exception {
+		var config = Map.<String, Object>of("bootstrap.servers", brokers, "transactional.id", TRANSACTION);
+		var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
+		producer.initTransactions();
+		producer.beginTransaction();
+		producer.send(new ProducerRecord<>(TOPIC, 1, "key", "value")).get();
+		return producer;
+	}
+
+	static TransactionDescription transaction() throws Exception {
+		return admin.describeTransactions(List.of(TRANSACTION)).description(TRANSACTION).get();
+	}
+
+	static long lastStableOffset() throws Exception {
+		var committed = new ListOffsetsOptions(IsolationLevel.READ_COMMITTED);
+		return admin.listOffsets(Map.of(P1, OffsetSpec.latest()), committed).partitionResult(P1).get().offset();
+	}
+
 	/** The cluster stores ACLs, but does not enforce them. */
 	static void access() {
 		var acl = new AclBinding(new ResourcePattern(ResourceType.TOPIC, "java-", PatternType.PREFIXED),
@@ -388,7 +445,6 @@ public class AdminCalls {
 		refused("describeDelegationToken", plaintext, () -> admin.describeDelegationToken().delegationTokens());
 		var missing = UnsupportedVersionException.class;
 		refused("describeMetadataQuorum", missing, () -> admin.describeMetadataQuorum().quorumInfo());
-		refused("describeProducers", missing, () -> admin.describeProducers(List.of(P0)).all());
 		refused("listConfigResources", missing, () -> admin.listConfigResources().all());
 	}
 

@@ -40,8 +40,8 @@ type testRunner struct {
 // goTest identifies a top-level Go test by its package and name.
 type goTest struct{ pkg, name string }
 
-// run runs all tests that are not on the skip list. If a test name is given, it runs just that test, even if the test
-// is on the skip list.
+// run runs all tests that are not on the skip list. If test names are given, separated by commas, it runs just those
+// tests, even if they are on the skip list.
 func (r *testRunner) run(ctx context.Context, only string) (tally, error) {
 	logs := filepath.Join(r.dir, "logs")
 	if err := errors.Join(os.RemoveAll(logs), os.Mkdir(logs, 0o755)); err != nil {
@@ -53,11 +53,17 @@ func (r *testRunner) run(ctx context.Context, only string) (tally, error) {
 	}
 	if only != "" {
 		r.skips = nil
-		all = slices.DeleteFunc(all, func(t goTest) bool { return t.name != only })
+		names := strings.Split(only, ",")
+		all = slices.DeleteFunc(all, func(t goTest) bool { return !slices.Contains(names, t.name) })
+		for _, name := range names {
+			if !slices.ContainsFunc(all, func(t goTest) bool { return t.name == name }) {
+				return tally{}, fmt.Errorf("the suite has no top-level test %s", name)
+			}
+		}
 	}
 	tests := slices.DeleteFunc(slices.Clone(all), func(t goTest) bool { return r.skips[t.name] != "" })
 	if len(tests) == 0 {
-		return tally{}, fmt.Errorf("the suite has no top-level test %s", only)
+		return tally{}, errors.New("the suite has no test to run")
 	}
 	r.lastProgress = time.Now()
 	slots := make(chan struct{}, r.suite.concurrency)
