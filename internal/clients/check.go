@@ -87,10 +87,12 @@ func choose(dir string, names []string) (clientNames []string, checks []check, e
 			checks = append(checks, all[i])
 		} else if s, _ := findSuite(name); s != nil {
 			checks = append(checks, s.check(name))
+		} else if base, _, _ := strings.Cut(name, "/"); base == wordCountName {
+			checks = append(checks, wordCountCheck(name))
 		} else if slices.ContainsFunc(clients, func(c *client) bool { return c.name == name }) {
 			clientNames = append(clientNames, name)
 		} else {
-			valid := list(clients)
+			valid := list(clients) + ", " + wordCountName
 			for _, c := range all {
 				valid += ", " + c.name
 			}

@@ -14,7 +14,7 @@ import (
 // files holds the clients' test programs and dependency lists.
 //
 //go:embed kcat.sh client.py admin_calls.py requirements.txt Client.java AdminCalls.java pom.xml
-//go:embed logins.py sarama.go sarama.mod Tools.java tools-pom.xml
+//go:embed logins.py sarama.go sarama.mod Tools.java tools-pom.xml WordCount.java streams-pom.xml
 var files embed.FS
 
 // client describes a Kafka library, and the command that runs a small test program for it. The program uses the library
