@@ -75,7 +75,7 @@ func (s *session) reduceStruct(v reflect.Value) tree {
 		if value != nil && render(value) != render(s.reduce(v.Type().Name(), name, zero.Field(i))) {
 			t[name] = value
 		}
-		if name == "ProducerID" && v.Type().Name() != "InitProducerIDResponse" && code == 0 {
+		if name == "ProducerID" && v.Type().Name() != "InitProducerIDResponse" && code == 0 && field.Int() >= 0 {
 			t[name] = cmp.Or(s.producers[field.Int()], "unknown")
 		}
 	}

@@ -121,7 +121,7 @@ func runAll(t *testing.T, c *cluster, jobs []job) [][]string {
 	return answers
 }
 
-var changesState = regexp.MustCompile(`ErrorCode|Connection|Generation|GroupType|\+:`)
+var changesState = regexp.MustCompile(`ErrorCode|Connection|Generation|GroupType|ProducerEpoch|\+:`)
 
 // unexplained returns the mismatches of a job that the list does not explain. A random scenario is compared up to its
 // first step after which the states of the two clusters may differ.

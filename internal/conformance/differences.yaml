@@ -168,6 +168,16 @@
     - after: 'TxnOffsetCommit(?s:.*)\bOffsetCommit'
       field: OffsetFetch .*ErrorCode. Kafka UNSTABLE_OFFSET_COMMIT, dyno NONE
 
+- what: a transactional batch without a producer id; TxnOffsetCommit with a wrong transactional id
+  kafka: accepts the batch; checks the id only for the first offsets of a transaction (INVALID_REQUEST if it is empty)
+  dyno: INVALID_RECORD for the batch; always INVALID_PRODUCER_ID_MAPPING for the id
+  reason: every transactional write must belong to a transaction that a marker will end
+  seen:
+    - step: 'Attributes: 16.*Producer: -1'
+      field: Produce .*ErrorCode. Kafka NONE, dyno INVALID_RECORD
+    - step: 'TransactionalID: (""|\$xunknown)'
+      field: TxnOffsetCommit .*ErrorCode. Kafka (NONE|INVALID_REQUEST), dyno INVALID_PRODUCER_ID_MAPPING
+
 - what: the requests that brokers send for transactions
   kafka: AddPartitionsToTxn 4 and 5 verify a batch; WriteTxnMarkers writes any marker
   dyno: AddPartitionsToTxn ends at version 3; WriteTxnMarkers only aborts an open transaction, for `kafka-transactions`
@@ -412,6 +422,12 @@
   seen:
     - step: 'brief|Acks: 2'
       field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
+    - step: 'Attributes: 16.*(BadCRC|Extra|Gap|Cut)|brief.*Attributes: 16'
+      field: Produce .*ErrorCode. Kafka (INVALID_PRODUCER_|INVALID_TXN_|TRANSACTION)\w+, dyno (INVALID_RECORD|CORRUPT_MESSAGE)
+    - step: 'TransactionID: \$xunknown'
+      field: Produce .*ErrorCode. Kafka INVALID_PRODUCER_EPOCH, dyno INVALID_PRODUCER_ID_MAPPING
+    - step: 'Magic: 3'
+      field: Produce .*ErrorCode. Kafka CORRUPT_MESSAGE, dyno INVALID_TIMESTAMP
     - step: '^none: Produce .TransactionID'
       field: Produce .*ErrorCode. Kafka TRANSACTIONAL_ID_AUTHORIZATION_FAILED, dyno TOPIC_AUTHORIZATION_FAILED
     - step: 'ResourceType: (0|1|3|99)\b'
