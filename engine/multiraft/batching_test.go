@@ -55,7 +55,7 @@ func TestProposalsGatherBehindAnAppend(t *testing.T) {
 func TestGatheredProposalsAreNotForgotten(t *testing.T) {
 	b := mailbox{wake: make(chan struct{}, 1), max: 1 << 20}
 	b.setAppending(true)
-	if err := b.propose(nil, &replica.Proposal{Data: []byte("gathered")}); err != nil {
+	if err := b.propose(new(Group), &replica.Proposal{Data: []byte("gathered")}); err != nil {
 		t.Fatal(err)
 	}
 	if len(b.wake) != 0 {
