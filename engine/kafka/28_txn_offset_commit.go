@@ -92,5 +92,14 @@ func (c *conn) commitInTransaction(ctx context.Context, s *coordinator.Shard, re
 	}
 	resp := new(kmsg.OffsetCommitResponse)
 	resp.Topics = refusedTopics(plain.Topics, int16(e))
+	for i := 0; e != codeUnsupportedVersion && i < len(resp.Topics); i++ { // An unknown partition takes precedence.
+		t := resp.Topics[i]
+		_, count := c.srv.cfg.Transactions.Resolve(t.Topic)
+		for j, p := range t.Partitions {
+			if p.Partition < 0 || int(p.Partition) >= count {
+				t.Partitions[j].ErrorCode = int16(codeUnknownPartition)
+			}
+		}
+	}
 	return resp
 }
