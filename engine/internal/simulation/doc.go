@@ -9,8 +9,8 @@
 // From cluster level 8 on, further clients use transactions and compacted topics. Transactional producers use both
 // protocols. They commit, abort, crash, delete a topic of an open transaction, and keep sending after they are fenced.
 // A consumer group copies their records with transactional offsets, and a reader samples random replicas with
-// read_committed. Disks also fill up for some seconds. The backup and the forced recovery are not checked for these
-// topics.
+// read_committed. Disks also fill up for some seconds, and coordinators lose power while they end a transaction. The
+// backup and the forced recovery are not checked for these topics.
 //
 // The simulation covers the parts that package enginetest leaves out: the metadata group, in-sync replicas, replica
 // moves, the Kafka protocol, consumer groups and gossip. Unlike enginetest, it cannot stop a node between two steps of

@@ -50,6 +50,7 @@ var historyMutants = []mutant{
 var slowMutants = []mutant{
 	{"a tombstone that is removed at once", "partition drop-tombstones"},
 	{"a transaction that never times out", "txn no-timeout"},
+	{"a new coordinator that does not finish an earlier decision", "txn forget-markers"},
 	{"offsets of an aborted transaction that take effect", "coordinator aborted-offsets"},
 	{"files that are deleted without a checkpoint of the generation", "reclaim stale-generation"},
 }
@@ -77,7 +78,9 @@ const seedsMax = 60
 var firstSeeds = map[string]uint64{
 	"coordinator early-commit": 17, "coordinator early-grant": 22, "coordinator zombies": 59,
 	"metadata remove-full": 12, "replica keep-suffix": 2, "partition show-aborted": 4, "partition show-open": 4,
-	"partition clean-open": 4, "partition clean-aborted": 4, "txn no-fencing": 4,
+	"partition clean-open": 4, "partition clean-aborted": 4, "txn no-fencing": 4, "txn forget-markers": 28,
+	"partition drop-tombstones": 4, "txn no-timeout": 4, "coordinator aborted-offsets": 4,
+	"reclaim stale-generation": 4,
 }
 
 // TestMutants checks that a seed below seedsMax detects each mutant. Any change to the node's code can change which

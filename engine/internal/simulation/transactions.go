@@ -170,12 +170,26 @@ func (p *producer) runTransactions(ctx context.Context) error {
 			pause(ctx, between(p.rng, transactionTimeout, transactionTimeout+time.Second))
 		case fate < 3:
 			err = p.sendToDeletedTopic(ctx)
+		case fate < 6:
+			p.interruptCoordinator(ctx)
 		}
 		if err := p.end(ctx, err == nil && p.rng.IntN(4) > 0); err != nil {
 			return err
 		}
 		pause(ctx, between(p.rng, 0, 100*time.Millisecond))
 	}
+}
+
+// interruptCoordinator cuts the power of the producer's coordinator within the next milliseconds, while the coordinator
+// decides the transaction or writes its markers. Random faults rarely hit that moment.
+func (p *producer) interruptCoordinator(ctx context.Context) {
+	found := p.admin.FindTxnCoordinators(ctx, p.id)[p.id]
+	if found.Err != nil || found.NodeID < 1 {
+		return
+	}
+	n, after := p.c.nodes[found.NodeID-1], between(p.rng, 0, 3*time.Millisecond)
+	p.later(ctx, after, func() { p.facts.fault("power cut of a coordinator"); n.cutPower() })
+	p.later(ctx, after+between(p.rng, time.Millisecond, time.Second), n.start)
 }
 
 // sendToDeletedTopic adds a new topic to the open transaction, and then deletes the topic.
