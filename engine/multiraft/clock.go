@@ -42,6 +42,9 @@ type Clock struct {
 	// Sure is true if this node has recent clock readings from a majority of the nodes, so that the Past field is
 	// reliable. It is always true in a single-node cluster.
 	Sure bool
+	// Doubt is how far the upper median of all clocks is ahead of Now, if that is more than ClockSlack. The node then
+	// cannot tell which clock is wrong, and the true time may be as late as Now plus Doubt.
+	Doubt time.Duration
 }
 
 // Clock compares this node's clock with the clocks of the other nodes. It never blocks and is safe for concurrent use.
@@ -67,6 +70,9 @@ func (m *Manager) Clock() Clock {
 		c.Now = near
 	}
 	c.Past = min(c.Now, low)
+	if ahead := time.Duration(high-c.Now) * time.Millisecond; ahead > ClockSlack {
+		c.Doubt = ahead
+	}
 	return c
 }
 

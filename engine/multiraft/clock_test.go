@@ -50,6 +50,19 @@ func TestClockAfterAPause(t *testing.T) {
 	check("with real skew", time.Minute, true)
 }
 
+// If one of two clocks is wrong, the true time may be as late as the later clock.
+func TestClockDoubt(t *testing.T) {
+	doubts := map[time.Duration]time.Duration{-time.Minute: 0, time.Second: 0, time.Minute: time.Minute}
+	for other, want := range doubts {
+		m := clockManager(time.Hour.Milliseconds, func() time.Duration { return time.Hour })
+		m.monitor.nodes = []*neighbor{{id: 2}, {id: 3}}
+		m.monitor.onHeartbeat(2, &raftpb.Message{Index: uint64((time.Hour + other).Milliseconds())})
+		if c := m.Clock(); c.Doubt != want {
+			t.Errorf("the other clock is %v ahead: %+v", other, c)
+		}
+	}
+}
+
 // TestClock compares a node's clock, set to 100 hours, with the clocks of other nodes, given in hours. The value -1
 // means a node without a recent heartbeat.
 func TestClock(t *testing.T) {

@@ -135,8 +135,9 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefo
 	}
 	keyBytes, _ := c.cfg.Limits()
 	pace := pacer{ctx: ctx, limits: c.cfg.Limits}
+	now := c.cfg.Clock.Clock() // a clock that is behind must not shorten the life of a tombstone
 	err := r.Partition.Clean(partition.Cleaning{
-		PastMS: pastMS(c.cfg.Clock), NowMS: c.cfg.Clock.Clock().Now, KeyBytesMax: keyBytes,
+		PastMS: pastMS(c.cfg.Clock), NowMS: now.Now + now.Doubt.Milliseconds(), KeyBytesMax: keyBytes,
 		PieceBytes: c.cfg.PieceBytes,
 		Pace: func(bytes int) error {
 			if c.read.Add(int64(bytes)); r.Group.Status().Term != term {
