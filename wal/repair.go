@@ -199,6 +199,9 @@ type Files struct {
 func (l *Log) CheckFiles() (out Files, err error) {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
+	if err := l.checkReady(); err != nil {
+		return out, fmt.Errorf("wal: cannot check the next segment: %w", err)
+	}
 	l.mu.RLock()
 	segs := slices.Clone(l.segs)
 	l.mu.RUnlock()
@@ -226,6 +229,24 @@ func (l *Log) CheckFiles() (out Files, err error) {
 	}
 	_, err = l.loadCatalog()
 	return out, err
+}
+
+// checkReady handles a deleted file of the segment that the log uses next. Records would go into that file through its
+// open descriptor, and a crash would lose them. The log continues in that segment at once, so that checkFile finds it.
+func (l *Log) checkReady() error {
+	l.pool.mu.Lock()
+	ready := l.pool.ready
+	l.pool.mu.Unlock()
+	if ready == nil {
+		return nil
+	}
+	if _, err := l.opts.FS.Stat(path.Join(l.opts.Dir, segmentName(ready.seq))); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := l.submitInternal((*flusher).abandonSegment); !errors.Is(err, ErrDiskFull) {
+		return err
+	}
+	return nil // the other files must be checked on a full disk too
 }
 
 // checkFile handles a segment whose file is missing or too short; l.reclaim is held.

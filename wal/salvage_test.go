@@ -263,6 +263,26 @@ func TestCheckFiles(t *testing.T) {
 	}
 }
 
+// The file of the next segment may be deleted long before the log uses it. Later records must survive a crash.
+func TestCheckFilesOfNextSegment(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMem(1)
+		l := mustOpen(t, small(disk, "/wal"))
+		must(t, do(l, entries(1, 1, 2, 1, 1000)...))
+		synctest.Wait()
+		must(t, disk.Remove(segment(2)))
+		_, err := l.CheckFiles()
+		must(t, errors.Join(err, do(l, entries(1, 2, 201, 1, 1000)...)))
+		want, err := modelOf(l)
+		must(t, err)
+		got, err := modelOf(mustOpen(t, small(disk.Crash(1), "/wal")))
+		if must(t, err); got.diff(want) != "" {
+			t.Error(got.diff(want))
+		}
+	})
+}
+
 // A file may be deleted before CheckFiles notices. The log then still shares or releases the segment, and replaces a
 // deleted spare.
 func TestDeletedFilesDoNotStopTheLog(t *testing.T) {
