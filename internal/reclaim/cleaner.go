@@ -37,11 +37,11 @@ type Cleaner struct {
 	passes, failures, read, appended, freed atomic.Int64
 
 	mu     sync.Mutex
-	failed map[ids.GroupID]*failure // the partitions whose last pass has failed
+	failed map[ids.GroupID]*failedPass // the partitions whose last pass has failed
 }
 
-// failure delays the next pass of a partition, because each failed pass leaves garbage in the log.
-type failure struct {
+// failedPass delays the next pass of a partition, because each failed pass leaves garbage in the log.
+type failedPass struct {
 	err   error
 	pause time.Duration
 	retry time.Time
@@ -56,7 +56,7 @@ const (
 
 // NewCleaner returns a Cleaner. The caller runs Clean and Sweep at intervals.
 func NewCleaner(cfg CleanerConfig) *Cleaner {
-	return &Cleaner{cfg: cfg, failed: map[ids.GroupID]*failure{}}
+	return &Cleaner{cfg: cfg, failed: map[ids.GroupID]*failedPass{}}
 }
 
 // CleanerStats counts the work of a Cleaner since it was created.
@@ -82,7 +82,7 @@ func (c *Cleaner) Stuck(g ids.GroupID) error {
 
 // Clean runs one pass for each partition that this node leads and that needs cleaning.
 func (c *Cleaner) Clean(ctx context.Context) {
-	still := map[ids.GroupID]*failure{}
+	still := map[ids.GroupID]*failedPass{}
 	for _, r := range c.cfg.Replicas.List() {
 		if !r.Settings().Compact || r.Group.Status().State != replica.Leader || ctx.Err() != nil {
 			continue
@@ -101,7 +101,7 @@ func (c *Cleaner) Clean(ctx context.Context) {
 }
 
 // noteResult returns the failure that results from a pass, or nil. The third argument is the previous failure.
-func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, previous *failure, err error) *failure {
+func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, previous *failedPass, err error) *failedPass {
 	if err == nil || ctx.Err() != nil || r.Removed() || errors.Is(err, replica.ErrNotLeader) {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, previous *
 		pause = min(2*previous.pause, cleanPauseMax)
 	}
 	c.cfg.Logger.Warn("log compaction failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
-	return &failure{err, pause, time.Now().Add(pause)}
+	return &failedPass{err, pause, time.Now().Add(pause)}
 }
 
 // CleanIfDue runs one pass on a leader, if its partition needs cleaning. If the previous pass has failed, this pass
