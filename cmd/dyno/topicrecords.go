@@ -69,6 +69,7 @@ command. A pipe or a file receives the exact bytes. On a terminal, control chara
 	f.Int32SliceVarP(&o.Partitions, "partitions", "p", nil, "partitions to read, such as 0,2; all if omitted")
 	f.Int64VarP(&o.Count, "num", "n", 0, "stop after this many records")
 	f.BoolVarP(&o.UntilEnd, "until-end", "e", false, "stop at the current end of the topic")
+	f.BoolVar(&o.Committed, "read-committed", false, "skip the records of aborted transactions, and wait for open ones")
 	f.StringVarP(&o.Format, "format", "f", "%v\n", "layout of a record in the output")
 	return k.command(cmd, 1, func(ctx context.Context, names []string) error { return k.Consume(ctx, names[0], o) })
 }

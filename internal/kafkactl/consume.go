@@ -24,6 +24,7 @@ type Consume struct {
 	Partitions []int32  // the default is all
 	Count      int64    // stop after this many records; 0 means no limit
 	UntilEnd   bool     // stop at the offsets at which the partitions end when Consume starts
+	Committed  bool     // skip aborted records; a partition then ends at its oldest open transaction
 	Format     string   // the layout of the output, as for kgo.NewRecordFormatter
 }
 
@@ -38,9 +39,13 @@ func (c *Client) Consume(ctx context.Context, topic string, o Consume) error {
 	if err != nil {
 		return err
 	}
+	isolation := kgo.ReadUncommitted()
+	if o.Committed {
+		isolation = kgo.ReadCommitted()
+	}
 	// Control records are kept, because a transaction's marker can be the last record before the end offset.
 	consumer, err := kgo.NewClient(append(slices.Clone(c.Kafka.Opts()), kgo.KeepControlRecords(),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}), kgo.FetchIsolationLevel(isolation),
 		kgo.FetchMaxWait(min(time.Second, c.Timeout/4)))...)
 	if err != nil {
 		return err
@@ -90,6 +95,10 @@ func (c *Client) planConsume(ctx context.Context, topic string, o Consume) (
 		return nil, nil, err
 	}
 	b := c.listBounds(ctx, o.From, topic)
+	if o.Committed {
+		b.end, err = c.admin().ListCommittedOffsets(ctx, topic)
+		b.err = cmp.Or(b.err, err)
+	}
 	from, ends = map[int32]kgo.Offset{}, map[int32]int64{}
 	for p := range selected[topic] {
 		end := b.end[topic][p].Offset

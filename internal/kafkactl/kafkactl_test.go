@@ -173,6 +173,24 @@ func TestConsumeFrom(t *testing.T) {
 	b.fails(b.Consume(t.Context(), "t", Consume{Partitions: []int32{2}, Format: "%v"}), "no partition 2")
 }
 
+func TestConsumeCommitted(t *testing.T) {
+	b := newBed(t)
+	cl := b.connect(kgo.TransactionalID("id"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for _, value := range []string{"committed", "aborted", "open"} {
+		b.output(cl.BeginTransaction())
+		b.output(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte(value)}).FirstErr())
+		if value != "open" {
+			b.output(cl.EndTransaction(t.Context(), value == "committed"))
+		}
+	}
+	for committed, want := range map[bool]string{true: "committed ", false: "committed aborted open "} {
+		o := Consume{From: b.position("earliest"), UntilEnd: true, Committed: committed, Format: "%v "}
+		if got := b.output(b.Consume(t.Context(), "t", o)); got != want {
+			t.Errorf("Committed is %v: printed %q, want %q", committed, got, want)
+		}
+	}
+}
+
 func TestResetOffsets(t *testing.T) {
 	b, ctx := newBed(t), t.Context()
 	b.fill()
