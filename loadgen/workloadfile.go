@@ -64,6 +64,12 @@ type workloadFile struct {
 	RebalanceEvery time.Duration `yaml:"rebalance-every" doc:"make each group rebalance at this interval (default never)"`
 	Backlog        string        `yaml:"backlog" doc:"pause the consumers until they are this far behind, such as 10GiB, then drain the backlog"`
 	BacklogDrain   float64       `yaml:"backlog-drain" doc:"the share of the backlog that must be read before duration starts to count (default 1)"`
+
+	Transactions bool          `yaml:"transactions" doc:"if true, send the records in transactions"`
+	CommitEvery  time.Duration `yaml:"commit-every" doc:"interval at which each producer ends a transaction (default 100ms)"`
+	AbortShare   float64       `yaml:"abort-share" doc:"share of the transactions to abort, 0 to 1 (default 0)"`
+	Isolation    string        `yaml:"isolation" doc:"read_committed (default with transactions) or read_uncommitted"`
+	Tombstones   float64       `yaml:"tombstones" doc:"with keys: share of the records that delete their key, 0 to 1 (default 0)"`
 }
 
 // WorkloadKeys lists the keys of a workload file and what they mean.
@@ -180,7 +186,7 @@ func (w *workloadReader) overridden(key string) bool {
 		return w.given(key) || w.given("size") || w.given("compressibility")
 	case key == "topic-config": // a flag overrides only the config that it names
 		return false
-	case key == "groups" || key == "rebalance-every" || key == "backlog" || key == "backlog-drain":
+	case slices.Contains([]string{"groups", "rebalance-every", "backlog", "backlog-drain", "isolation"}, key):
 		return w.given(key) || w.noConsumers
 	}
 	return w.given(key)
@@ -240,7 +246,7 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 	return err
 }
 
-// applyApplication is the part of apply that handles topics, groups, samples and client settings.
+// applyApplication is the part of apply that handles topics, groups, transactions, samples and client settings.
 func (w *workloadReader) applyApplication(cfg *Config, key string) (err error) {
 	f := &w.file
 	if (key == "partitions" || key == "topic-config") && !cfg.Create {
@@ -275,6 +281,20 @@ func (w *workloadReader) applyApplication(cfg *Config, key string) (err error) {
 		n, err := ParseBytes(key, f.BatchBytes)
 		cfg.BatchBytes = int(n)
 		return cmp.Or(err, positive(key, n))
+	case "transactions":
+		cfg.Transactions = f.Transactions
+	case "commit-every", "abort-share":
+		if w.given("transactions") && !cfg.Transactions {
+			return nil
+		} else if key == "commit-every" {
+			cfg.CommitEvery = f.CommitEvery
+		} else {
+			cfg.AbortShare = f.AbortShare
+		}
+	case "isolation":
+		cfg.Isolation = strings.ToLower(f.Isolation)
+	case "tombstones":
+		cfg.Tombstones = f.Tombstones
 	case "client-id":
 		cfg.ClientID = f.ClientID
 	case "values-from", "keys-from", "headers-from":

@@ -192,6 +192,21 @@ headers-from: ./h
 	}
 }
 
+func TestTransactionKeys(t *testing.T) {
+	const text = "rate: 5\ntransactions: true\ncommit-every: 1s\nabort-share: 0.1\nisolation: READ_COMMITTED\n" +
+		"tombstones: 0.2\n"
+	want := Config{Rate: 5, Transactions: true, CommitEvery: time.Second, AbortShare: 0.1, Isolation: ReadCommitted,
+		Tombstones: 0.2}
+	var cfg Config
+	if err := apply(t, text, &cfg); err != nil || !reflect.DeepEqual(cfg, want) {
+		t.Errorf("got  %+v, %v\nwant %+v", cfg, err, want)
+	}
+	cfg, want = Config{}, Config{Rate: 5, Tombstones: 0.2}
+	if err := apply(t, text, &cfg, "transactions", "consumers"); err != nil || !reflect.DeepEqual(cfg, want) {
+		t.Errorf("with --transactions=false and --consumers 0: got %+v, %v", cfg, err)
+	}
+}
+
 // TestManyProducers: buffers shrink to fit the total limit if there are many producers, and not otherwise.
 func TestManyProducers(t *testing.T) {
 	for _, size := range []int{40, 100, 1024, 65536} {
