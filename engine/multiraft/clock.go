@@ -34,7 +34,7 @@ type Clock struct {
 	// or two of all nodes' clocks), Now is the nearest end of that range.
 	Now int64
 	// Past is a time that has certainly passed, provided that a majority of the clocks is correct. It is the minimum of
-	// the field Now and the lower median of all nodes' clocks.
+	// the field Now and the time that a majority of all nodes has reached, including the nodes without a reading.
 	Past int64
 	// Off is how far this node's clock is ahead of the median range. It is negative if the clock is behind the range,
 	// and 0 if the clock is within the range.
@@ -60,7 +60,8 @@ func (m *Manager) Clock() Clock {
 	}
 	slices.Sort(all)
 	low, high := all[(len(all)-1)/2], all[len(all)/2]
-	c := Clock{Now: own, Sure: len(all) >= ids.Majority(len(others)+1)}
+	majority := ids.Majority(len(others) + 1)
+	c := Clock{Now: own, Sure: len(all) >= majority}
 	near := min(max(own, low), high)
 	c.Off = time.Duration(own-near) * time.Millisecond
 	if c.Off.Abs() > ClockSlack {
@@ -69,7 +70,7 @@ func (m *Manager) Clock() Clock {
 		}
 		c.Now = near
 	}
-	c.Past = min(c.Now, low)
+	c.Past = min(c.Now, all[max(len(all)-majority, 0)])
 	if ahead := time.Duration(high-c.Now) * time.Millisecond; ahead > ClockSlack {
 		c.Doubt = ahead
 	}

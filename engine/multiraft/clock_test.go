@@ -87,6 +87,8 @@ func TestClock(t *testing.T) {
 		{[]int64{3, 3, 300, 300}, 100, 100, true},
 		{[]int64{3, 3, 3, 300}, 3, 3, true},
 		{[]int64{3, 3, -1, -1}, 3, 3, true},
+		{[]int64{100, 3, -1, -1}, 100, 3, true}, // two of five clocks may be ahead
+		{[]int64{100, 3, -1}, 100, 3, true},
 		{[]int64{3, -1, -1, -1}, 100, 3, false},
 		{[]int64{3, 3, 100}, 100, 3, true},
 	} {
