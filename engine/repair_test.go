@@ -371,6 +371,23 @@ func TestRebuildOutlastsReadErrors(t *testing.T) {
 	}, nil))
 }
 
+// A damaged batch in a file that is deleted while it is open must not keep the rebuild from starting.
+func TestRebuildOfDamagedAndDeletedFile(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		lead := b.leader("t", 0)
+		if err := b.read(lead, 19); err != nil {
+			return err
+		}
+		b.flip(lead, 20)
+		b.remove(lead, ".log")
+		if b.read(lead, 20) == nil {
+			return errors.New("the damaged batch was served")
+		}
+		pass(20 * time.Second)
+		return b.healthy()
+	}, scrubbing)
+}
+
 // A rebuild waits for disk space instead of filling the disk.
 func TestRebuildWaitsForSpace(t *testing.T) {
 	wantOnRepairBed(t, 1, func(b *repairBed) error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"io/fs"
 	"math"
 	"slices"
 	"time"
@@ -136,7 +137,10 @@ func (r *Repairer) repairPiece(ctx context.Context, j *job, t *target) error {
 	// Expired batches are repaired too, because a new replica receives whole files. They are just not listed.
 	left, err := r.repairEntries(ctx, j, t, p.flaws)
 	if err != nil && len(p.flaws) > 0 {
-		if j.left = mergeFlaws(slices.Concat(j.left, p.flaws)); p.flaws[0].cold && hosting.IsDamage(err) {
+		j.left = mergeFlaws(slices.Concat(j.left, p.flaws))
+		// A deleted file stays readable while it is open, but only the pending rebuild can replace its entries.
+		deleted := j.rebuild != nil && errors.Is(err, fs.ErrNotExist)
+		if p.flaws[0].cold && (deleted || hosting.IsDamage(err)) {
 			j.needsRebuild(err) // a bad sector may refuse the write
 			j.later, err = addSpan(j.later, s), nil
 		}
