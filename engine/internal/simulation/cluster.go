@@ -2,11 +2,13 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"dyno/engine"
@@ -29,6 +31,10 @@ type cluster struct {
 	wasAhead atomic.Bool // the wall clock of a node has been ahead of the true time
 	limits   engine.Limits
 	configs  map[string]string // the broker configs of every node
+
+	ahead atomic.Int64 // the number of wall clocks that are ahead now
+	// misled is true if a majority of the clocks may have been ahead at once. Records may then expire early.
+	misled atomic.Bool
 }
 
 // node is a simulated machine. It runs at most one dyno process at a time.
@@ -244,7 +250,12 @@ func (c *cluster) serve(ctx context.Context, nodes []*node) error {
 	}
 	return eventually(ctx, func() error {
 		for _, n := range nodes {
-			if err := n.checkReady(); err != nil && !n.isOut() {
+			err := n.checkReady()
+			if errors.Is(err, syscall.ENOSPC) { // a supervisor restarts a node that found no space for a repair
+				_ = n.stop() // returns the same error
+				n.start()
+			}
+			if err != nil && !n.isOut() {
 				return err
 			}
 		}

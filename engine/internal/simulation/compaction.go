@@ -212,7 +212,7 @@ func (r *run) verifyHistory(ctx context.Context) error {
 		}
 	}
 	for _, v := range r.history.views {
-		if err := r.history.checkView(v); err != nil {
+		if err := r.history.checkView(v, r.c.misled.Load()); err != nil {
 			return fmt.Errorf("node %d served the offsets [%d, %d) of %v at %s: %w", v.node, v.from, v.end, v.part,
 				v.finished.Format("04:05.000000"), err)
 		}

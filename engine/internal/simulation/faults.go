@@ -3,6 +3,8 @@ package simulation
 import (
 	"context"
 	"time"
+
+	"dyno/engine/ids"
 )
 
 // injectFaults injects random faults until ctx is done. Faults may overlap.
@@ -102,8 +104,14 @@ func (r *run) later(ctx context.Context, after time.Duration, f func()) {
 func (n *node) setSkew(by time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.clockSkew > 0 {
+		n.c.ahead.Add(-1)
+	}
 	n.clockSkew = by
 	if by > 0 {
 		n.c.wasAhead.Store(true)
+		if n.c.ahead.Add(1) >= int64(ids.Majority(len(n.c.founders))) {
+			n.c.misled.Store(true)
+		}
 	}
 }

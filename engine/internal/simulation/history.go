@@ -131,8 +131,8 @@ func newWrite(rng *rand.Rand, p part, t *transaction) *write {
 // each transaction is then known, because each transaction has a record in a topic that is not compacted.
 
 // checkView returns an error if a view lacks a committed record that neither compaction nor retention may remove, or if
-// the view has a key without the key's last record.
-func (h *history) checkView(v *view) error {
+// the view has a key without the key's last record. If clocksWrong is true, records may expire early.
+func (h *history) checkView(v *view, clocksWrong bool) error {
 	if v.logStart != 0 && v.topic != expiringTopic {
 		return fmt.Errorf("the log starts at offset %d", v.logStart)
 	}
@@ -154,14 +154,14 @@ func (h *history) checkView(v *view) error {
 	for key, w := range last {
 		switch age := v.finished.Sub(w.sent); {
 		case present[w]:
-		case w.offset < v.logStart && w.value != nil && age < retention:
+		case w.offset < v.logStart && w.value != nil && age < retention && !clocksWrong:
 			return fmt.Errorf("%v has expired after only %v", w, age)
 		case w.offset < v.from:
 		case w.value != nil:
 			return fmt.Errorf("the committed %v is the last record of its key, and is missing", w)
 		case keys[key]:
 			return fmt.Errorf("the tombstone %v is missing, and its key is back", w)
-		case age < deleteRetention:
+		case age < deleteRetention && !clocksWrong:
 			return fmt.Errorf("the tombstone %v was removed after only %v", w, age)
 		}
 	}
