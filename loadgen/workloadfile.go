@@ -66,10 +66,10 @@ type workloadFile struct {
 	BacklogDrain   float64       `yaml:"backlog-drain" doc:"the share of the backlog that must be read before duration starts to count (default 1)"`
 
 	Transactions bool          `yaml:"transactions" doc:"if true, send the records in transactions"`
-	CommitEvery  time.Duration `yaml:"commit-every" doc:"interval at which each producer ends a transaction (default 100ms)"`
+	CommitEvery  time.Duration `yaml:"commit-every" doc:"length of each transaction (default 100ms)"`
 	AbortShare   float64       `yaml:"abort-share" doc:"share of the transactions to abort, 0 to 1 (default 0)"`
 	Isolation    string        `yaml:"isolation" doc:"read_committed (default with transactions) or read_uncommitted"`
-	Tombstones   float64       `yaml:"tombstones" doc:"with keys: share of the records that delete their key, 0 to 1 (default 0)"`
+	Tombstones   float64       `yaml:"tombstones" doc:"share of the records that delete their key, 0 to 1"`
 }
 
 // WorkloadKeys lists the keys of a workload file and what they mean.
