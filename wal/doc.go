@@ -33,6 +33,7 @@
 //	0000000000000001.shared  segment 1 after Share has renamed it
 //	0000000000000001.packed  the live extents of segment 1 after Pack
 //	CATALOG-0, CATALOG-1   what the log held at a recent position; see "Damage"
+//	NEWEST                 the segments that may hold the end of the log; see "Damage"
 //	spare-00000001         a fully written file that will become a segment
 //	*.tmp                  incomplete; removed by Open
 //
@@ -240,6 +241,12 @@
 // nothing, and it lags behind the log. It stays true however old it is, because durable bytes never change (I5). A
 // program that does not know the catalog ignores it.
 //
+// A segment that is newer than the catalog must not vanish unnoticed either. The pool therefore lists each segment in
+// the file NEWEST before the flusher can write to that segment. Open fails if a listed segment is missing or truncated,
+// unless a later segment has records. After a crash that includes the segment that was only prepared, because Open
+// cannot tell whether a missing file had records. Open and Close reduce the list to the last segment with records. If
+// NEWEST is missing or damaged, Open skips this check.
+//
 // Restore never writes to the damaged place. It writes a moved record, and each later Open salvages the log again until
 // the damaged segment is released. If an entry is still damaged when its segment is released, Rewrite copies the entry
 // with its damage, so the log itself always knows the entry.
@@ -249,6 +256,10 @@
 // sequence number, end and size; the number of streams and, for each stream, its id, first index, last index, previous
 // term, hard state (term, vote, commit), the segments of its latest state and truncate-before records, the number of
 // its terms, and each term's first index and number. The end of the last segment is the catalog's position.
+//
+// NEWEST is little endian: magic "dyno-new"; crc32c u32 of the log id and the rest of the file; version u32 (1); two
+// ranges of segments, each with its first sequence number u64, its last sequence number u64 and the least size
+// of its files u64.
 //
 // # Failure
 //

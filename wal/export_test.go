@@ -36,6 +36,7 @@ const (
 	MutSkipUncovered = mutSkipUncovered
 	MutAnyCopy       = mutAnyCopy
 	MutIgnoreCatalog = mutIgnoreCatalog
+	MutIgnoreNewest  = mutIgnoreNewest
 )
 
 // DurableByte picks a byte of a record below the durable watermark of the log in dir.

@@ -48,6 +48,8 @@ type Log struct {
 	reclaim  sync.Mutex
 	catalogs catalogWriter
 
+	newest newest // the content of the file NEWEST; the pool's goroutine owns it while that goroutine runs
+
 	// Only the flusher writes the fields below, so it may read them without mu.
 	mu      sync.RWMutex
 	streams map[uint64]*stream
@@ -288,7 +290,9 @@ func (l *Log) Close() error {
 		<-l.flusherDone
 		err := l.Err()
 		if !l.opts.ReadOnly {
-			err = errors.Join(err, l.pool.close())
+			if err = errors.Join(err, l.pool.close()); err == nil {
+				err = l.listTail()
+			}
 		}
 		l.closeErr = errors.Join(err, l.closeFiles())
 	})

@@ -25,6 +25,7 @@ const (
 	mutSkipUncovered // a salvage skips damaged records that no catalog describes
 	mutAnyCopy       // Restore accepts any data as the copy of an entry
 	mutIgnoreCatalog // recovery accepts a log that ends before the catalog's position
+	mutIgnoreNewest  // recovery accepts a log whose newest segment is missing
 
 	// These mutants only waste resources. The performance gate must detect them by counting syncs and writes.
 	mutTwoSyncs  // each fdatasync is called twice

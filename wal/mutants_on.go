@@ -32,6 +32,7 @@ var mutantNames = map[mutant]string{
 	mutSkipUncovered: "skip-uncovered",
 	mutAnyCopy:       "any-copy",
 	mutIgnoreCatalog: "ignore-catalog",
+	mutIgnoreNewest:  "ignore-newest",
 
 	mutLockedSync: "locked-sync",
 }

@@ -322,6 +322,9 @@ func (p *pool) prepare(sp *spare) error {
 			return err
 		}
 	}
+	if err := p.l.listPrepared(s); err != nil {
+		return err
+	}
 	f, err := o.FS.Open(s.name)
 	if err != nil {
 		return err

@@ -58,7 +58,7 @@ func TestZerosInPieces(t *testing.T) {
 		const segment = 4 << 20
 		writes := map[string]int{}
 		fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
-			if name := path.Base(c.Name); c.Op == vfs.OpWrite && name != "FORMAT.tmp" {
+			if name := path.Base(c.Name); c.Op == vfs.OpWrite && name != "FORMAT.tmp" && name != "NEWEST" {
 				writes[name]++ // only on the pool's goroutine
 			}
 			return vfs.Fault{}
@@ -82,7 +82,7 @@ func TestZerosAreSynced(t *testing.T) {
 		dirty, syncs := map[string]int64{}, map[string]int{}
 		fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
 			switch name := path.Base(c.Name); { // only on the pool's goroutine
-			case name == "FORMAT.tmp":
+			case name == "FORMAT.tmp" || name == "NEWEST":
 			case c.Op == vfs.OpWrite:
 				dirty[name] += c.Len
 				if dirty[name] > most {

@@ -78,6 +78,9 @@ func (r *recovery) run() (err error) {
 		return r.missing(c.at.seq,
 			fmt.Sprintf("the segment was durable up to byte %d, but has become shorter", c.at.off))
 	}
+	if err := r.checkNewest(); err != nil {
+		return err
+	}
 	if err := r.linkSegments(); err != nil {
 		return err
 	}
@@ -439,7 +442,7 @@ func (r *recovery) finish() error {
 		}
 	}
 	if r.tail < 0 {
-		return nil
+		return l.listTail()
 	}
 	t := r.all[r.tail]
 	w.oldest = r.oldest
@@ -451,6 +454,9 @@ func (r *recovery) finish() error {
 		return err
 	}
 	w.durable = point{t.seq, w.pos}
+	if err := l.listTail(); err != nil { // the pool will rename the unused segments after the tail
+		return err
+	}
 	if r.clean() {
 		if err := r.checkRoom(); err != nil {
 			return err

@@ -231,8 +231,8 @@ func (l *Log) CheckFiles() (out Files, err error) {
 	return out, err
 }
 
-// checkReady handles a deleted file of the segment that the log uses next. Records would go into that file through its
-// open descriptor, and a crash would lose them. The log continues in that segment at once, so that checkFile finds it.
+// checkReady handles a deleted or truncated file of the segment that the log uses next, because a crash would lose the
+// log. The log continues in that segment at once, so that checkFile finds it.
 func (l *Log) checkReady() error {
 	l.pool.mu.Lock()
 	ready := l.pool.ready
@@ -240,7 +240,8 @@ func (l *Log) checkReady() error {
 	if ready == nil {
 		return nil
 	}
-	if _, err := l.opts.FS.Stat(path.Join(l.opts.Dir, segmentName(ready.seq))); !errors.Is(err, fs.ErrNotExist) {
+	size, err := l.opts.FS.Stat(path.Join(l.opts.Dir, segmentName(ready.seq)))
+	if !errors.Is(err, fs.ErrNotExist) && (err != nil || size >= ready.size) {
 		return nil
 	}
 	if err := l.submitInternal((*flusher).abandonSegment); !errors.Is(err, ErrDiskFull) {

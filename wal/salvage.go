@@ -34,6 +34,9 @@ func (r *salvage) run() error {
 	if err := r.findTail(); err != nil {
 		return err
 	}
+	if err := r.checkNewest(); err != nil {
+		return err
+	}
 	if r.oldest > r.covered.seq { // the catalog describes only released segments
 		r.catalog, r.covered = &catalog{}, point{}
 	}

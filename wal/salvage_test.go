@@ -310,3 +310,52 @@ func TestDeletedFilesDoNotStopTheLog(t *testing.T) {
 		wantEntries(t, mustOpen(t, small(disk.Crash(1), "/wal")), 1, 200, 501, 1, 1000)
 	})
 }
+
+// The newest segment is in no catalog yet. If its file is lost before a crash, Open must not take the previous segment
+// for the end of the log.
+func TestLostNewestSegment(t *testing.T) {
+	t.Parallel()
+	truncate := func(disk vfs.FS, name string) error {
+		f, err := disk.Open(name)
+		if err != nil {
+			return err
+		}
+		return errors.Join(f.Truncate(0), f.Datasync(), f.Close())
+	}
+	for name, lose := range map[string]func(vfs.FS, string) error{"deleted": vfs.FS.Remove, "truncated": truncate} {
+		for _, restarted := range []bool{false, true} {
+			disk := vfs.NewMem(1)
+			l := mustOpen(t, small(disk, "/wal"))
+			must(t, errors.Join(do(l, entries(1, 1, 11, 1, 1000)...), l.SaveCatalog()))
+			must(t, do(l, entries(1, 11, 81, 1, 1000)...))
+			if disk = disk.Crash(1); restarted {
+				mustOpen(t, small(disk, "/wal"))
+				disk = disk.Crash(1)
+			}
+			must(t, errors.Join(lose(disk, segment(2)), disk.SyncDir("/wal")))
+			o := small(disk, "/wal")
+			o.Salvage = true
+			if _, err := wal.Open(o); !errors.Is(err, wal.ErrCorrupt) || !strings.Contains(err.Error(), segment(2)) {
+				t.Errorf("%s, restarted %v: Open returned %v, want damage of %s", name, restarted, err, segment(2))
+			}
+			if in, _ := mustOpen(t, wal.Mutant(o, wal.MutIgnoreNewest)).Info(1); in.Last >= 80 {
+				t.Errorf("%s, restarted %v: the mutant has lost no entry: %+v", name, restarted, in)
+			}
+		}
+	}
+}
+
+// After a clean shutdown, the prepared segment is known to be empty, and the list of segments is only a safeguard.
+func TestHarmlessLostFiles(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{segment(2), "/wal/NEWEST"} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfs.NewMem(1)
+			l := mustOpen(t, small(disk, "/wal"))
+			must(t, do(l, entries(1, 1, 11, 1, 1000)...))
+			synctest.Wait()
+			must(t, errors.Join(l.Close(), disk.Remove(name)))
+			wantEntries(t, mustOpen(t, small(disk, "/wal")), 1, 1, 11, 1, 1000)
+		})
+	}
+}
