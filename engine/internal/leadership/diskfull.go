@@ -41,7 +41,10 @@ func (d *DiskWatcher) check(ctx context.Context) {
 	d.marked = d.marked && d.markedAt == registrations
 	if !d.cfg.DiskFull() {
 		d.rounds++
-		if !d.marked || d.rounds < roomRounds || d.cfg.Life.DrainPhase() != nil {
+		// A mark whose request timed out may still be committed later.
+		self, known := d.cfg.Meta.Image().Broker(d.cfg.Meta.Node)
+		draining := d.marked || known && self.Draining && !self.Fenced
+		if !draining || d.rounds < roomRounds || d.cfg.Life.DrainPhase() != nil {
 			return
 		}
 		if err := d.registration.Reregister(ctx); err != nil {

@@ -114,4 +114,6 @@ func TestFullDiskMarksTheNode(t *testing.T) {
 	check("after a failed registration", false)
 	registration.err = nil
 	check("after a retry", true)
+	n.Change(&metadata.FenceBroker{Node: 1, Incarnation: 1 + registration.count, Drain: true})
+	check("after a mark that had timed out was committed", true)
 }
