@@ -71,6 +71,9 @@ func (r *run) fillDisks(ctx context.Context) {
 			return
 		}
 		n := r.c.founders[rng.IntN(len(r.c.founders))]
+		if len(filesOf(n.currentDisk(), ".wal")) == 0 { // a node needs space for its first start
+			continue
+		}
 		r.facts.fault("full disk")
 		free, _ := n.currentDisk().Free(dataDir)
 		n.currentDisk().SetRoom(diskBytes - free + rng.Int64N(segmentBytes))
