@@ -65,6 +65,9 @@ func choice(n uint32) uint32 {
 	// Disable the starvation mode of sync.Mutex, which depends on real waiting time.
 	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n\treturn nanotime()\n",
 		"func internal_sync_nanotime() int64 {\n\treturn 0\n"},
+	// A run never reuses memory. Without huge pages, page faults take a fifth of its time.
+	{"runtime/mem_linux.go", "\tif debug.disablethp != 0 {\n",
+		"\tsysHugePageOS(v, n)\n\tif debug.disablethp != 0 {\n"},
 }
 
 func main() {
