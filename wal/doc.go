@@ -245,7 +245,8 @@
 // the file NEWEST before the flusher can write to that segment. Open fails if a listed segment is missing or truncated,
 // unless a later segment has records. After a crash that includes the segment that was only prepared, because Open
 // cannot tell whether a missing file had records. Open and Close reduce the list to the last segment with records. If
-// NEWEST is missing or damaged, Open skips this check.
+// NEWEST is missing or damaged, Open skips this check. A program that does not know NEWEST may rename the prepared
+// segment after a crash. If that program then writes no record, the next Open wrongly reports a lost segment.
 //
 // Restore never writes to the damaged place. It writes a moved record, and each later Open salvages the log again until
 // the damaged segment is released. If an entry is still damaged when its segment is released, Rewrite copies the entry

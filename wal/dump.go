@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -62,7 +63,7 @@ func (d *dumper) run() error {
 	}
 	damage := r.findTail()
 	if damage == nil {
-		damage = r.linkSegments()
+		damage = cmp.Or(r.checkNewest(), r.linkSegments())
 	}
 	in := map[int]int64{}
 	for i, k := range r.chain {

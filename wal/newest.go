@@ -23,7 +23,7 @@ type segmentRange struct{ First, Last, Size uint64 }
 
 // newest lists the segments that may hold the end of the log.
 type newest struct {
-	Tail     segmentRange // the last segment with records when the log was opened or closed
+	Used     segmentRange // usually the last segment with records when the log was opened or closed
 	Prepared segmentRange // the segments that the pool has prepared since then
 }
 
@@ -74,12 +74,21 @@ func (l *Log) listPrepared(s *segment) error {
 	return l.saveNewest(n)
 }
 
+// unlistPrepared removes the segment that was prepared last from the list, before the pool deletes that unused segment.
+func (l *Log) unlistPrepared() error {
+	n := newest{Used: l.newest.Used}
+	if taken := l.newest.Prepared; taken.Last > taken.First {
+		n.Used = segmentRange{taken.First, taken.Last - 1, taken.Size}
+	}
+	return l.saveNewest(n)
+}
+
 // listTail reduces the list to the last segment of the log. The flusher and the pool must not be running.
 func (l *Log) listTail() error {
 	var n newest
 	if len(l.segs) > 0 {
 		t := l.segs[len(l.segs)-1]
-		n.Tail = segmentRange{t.seq, t.seq, uint64(t.end)}
+		n.Used = segmentRange{t.seq, t.seq, uint64(t.end)}
 	}
 	return l.saveNewest(n)
 }
@@ -87,15 +96,14 @@ func (l *Log) listTail() error {
 // checkNewest fails if a listed segment that is not older than the tail is missing or has become shorter. That segment
 // may have held the end of the log.
 func (r *recovery) checkNewest() error {
-	n, err := r.l.loadNewest()
-	if err != nil || r.l.opts.mut.has(mutIgnoreNewest) {
-		return err
+	if r.l.opts.mut.has(mutIgnoreNewest) {
+		return nil
 	}
-	var tail uint64
+	n, tail := r.l.newest, uint64(0)
 	if r.tail >= 0 {
 		tail = r.all[r.tail].seq
 	}
-	for _, listed := range []segmentRange{n.Tail, n.Prepared} {
+	for _, listed := range []segmentRange{n.Used, n.Prepared} {
 		for seq := max(listed.First, tail, 1); seq <= listed.Last; seq++ {
 			if k, ok := r.find(seq); !ok || uint64(r.all[k].size) < listed.Size {
 				return r.missing(seq, "the segment may have held the end of the log, but is missing or truncated")

@@ -142,8 +142,11 @@ func (r *recovery) identify() (fresh bool, err error) {
 }
 
 // list opens every segment and reads its first frame.
-func (r *recovery) list() error {
+func (r *recovery) list() (err error) {
 	l, o := r.l, &r.l.opts
+	if l.newest, err = l.loadNewest(); err != nil { // first, because a reader may run beside the log's writer
+		return err
+	}
 	names, err := o.FS.List(o.Dir)
 	if err != nil {
 		return err
@@ -553,9 +556,13 @@ func (w *flusher) resume() error {
 func (r *recovery) closeOthers(inChain map[int]bool) error {
 	var errs []error
 	for i, s := range r.all {
-		if !inChain[i] {
-			errs = append(errs, s.file.Close())
+		if inChain[i] {
+			continue
 		}
+		if !r.l.opts.ReadOnly && i > r.tail { // a killed process may not have synced the size of a prepared segment
+			errs = append(errs, s.file.Datasync())
+		}
+		errs = append(errs, s.file.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -3,6 +3,7 @@ package wal_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -338,11 +340,39 @@ func TestLostNewestSegment(t *testing.T) {
 			if _, err := wal.Open(o); !errors.Is(err, wal.ErrCorrupt) || !strings.Contains(err.Error(), segment(2)) {
 				t.Errorf("%s, restarted %v: Open returned %v, want damage of %s", name, restarted, err, segment(2))
 			}
+			if err := wal.Dump(io.Discard, disk, "/wal", wal.DumpOptions{}); !errors.Is(err, wal.ErrCorrupt) {
+				t.Errorf("%s, restarted %v: Dump returned %v", name, restarted, err)
+			}
 			if in, _ := mustOpen(t, wal.Mutant(o, wal.MutIgnoreNewest)).Info(1); in.Last >= 80 {
 				t.Errorf("%s, restarted %v: the mutant has lost no entry: %+v", name, restarted, in)
 			}
 		}
 	}
+}
+
+// The pool deletes the prepared segment if the disk has no space for its zeros. That segment is not lost.
+func TestDiscardedNextSegment(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMem(1)
+		faulty := vfs.NewFaulty(disk, func(c vfs.Call) vfs.Fault {
+			if c.Op == vfs.OpWrite && c.Name == segment(2) {
+				return vfs.Fault{Err: syscall.ENOSPC}
+			}
+			if c.Op == vfs.OpWrite && c.Len >= zeroPiece { // the log takes segment 1 before the spares are filled
+				time.Sleep(10 * time.Millisecond)
+			}
+			return vfs.Fault{}
+		})
+		l := mustOpen(t, wal.Options{FS: faulty, Dir: "/wal", SegmentBytes: 4 << 20})
+		must(t, do(l, entries(1, 1, 11, 1, 1000)...))
+		time.Sleep(time.Minute)
+		if _, err := disk.Stat(segment(2)); err == nil {
+			t.Fatal("the pool has kept the segment")
+		}
+		must(t, disk.SyncDir("/wal"))
+		wantEntries(t, mustOpen(t, small(disk.Crash(1), "/wal")), 1, 1, 11, 1, 1000)
+	})
 }
 
 // After a clean shutdown, the prepared segment is known to be empty, and the list of segments is only a safeguard.

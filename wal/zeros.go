@@ -205,6 +205,11 @@ func (p *pool) fill() (worked bool, err error) {
 		p.remove(sp)
 		p.zeroedOnly = p.zeroedOnly || isNoSpace(err) // preallocated space ran out, so use only zero-filled files
 		p.mu.Unlock()
+		if sp == nil {
+			if listErr := p.l.unlistPrepared(); listErr != nil {
+				return true, errors.Join(err, listErr, file.Close())
+			}
+		}
 		return true, p.discard(file, name, err)
 	}
 	if sp != nil && z.missing(p.l.opts.SegmentBytes) == 0 {
