@@ -422,6 +422,41 @@ func TestRepairBelowLogStart(t *testing.T) {
 	}, scrubbing)
 }
 
+// A damaged entry in the WAL below the log start is not listed, although no replica has a good copy.
+func TestLostEntryBelowLogStart(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		_, err := b.localReplica(b.leader("t", 0), "t").DeleteRecords(b.ctx(), 235)
+		for _, id := range b.all() {
+			b.flip(id, 230)
+		}
+		if pass(10 * time.Second); len(b.nodes[1].repairer.Damage()) > 0 {
+			return fmt.Errorf("node 2 lists %+v", b.nodes[1].repairer.Damage())
+		}
+		return err
+	}, scrubbing)
+}
+
+// A running replica drops a damaged entry that the other replicas have already deleted.
+func TestRepairDropsDeletedEntry(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.stop(2)
+		b.cfg[1].WAL.BudgetBytes = 64 << 20 // node 2 keeps the entry in its WAL
+		b.start(2)
+		b.write(bedRecords)
+		if _, err := b.localReplica(b.leader("t", 0), "t").DeleteRecords(b.ctx(), 2*bedRecords); err != nil {
+			return err
+		}
+		b.write(2 * bedRecords)
+		pass(time.Minute)
+		b.flip(2, bedRecords)
+		pass(10 * time.Second)
+		if first := b.localReplica(2, "t").Files.First(); first <= bedRecords || len(b.nodes[1].repairer.Damage()) > 0 {
+			return fmt.Errorf("node 2 starts at entry %d, and lists %+v", first, b.nodes[1].repairer.Damage())
+		}
+		return b.readRange(2, 2*bedRecords, b.records)
+	}, scrubbing)
+}
+
 // The damaged sequence number of a lost batch must not make the producer's next batch look like a retry.
 func TestLostBatchHasNoProducer(t *testing.T) {
 	wantOnRepairBed(t, 1, func(b *repairBed) error {

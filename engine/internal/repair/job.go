@@ -170,8 +170,12 @@ const lookAhead = 64
 
 // expired reports whether retention or compaction has made the damaged entries obsolete.
 func (t *target) expired(f flaw) bool {
-	if t.open == nil || f.to < 0 {
+	if t.open == nil {
 		return false
+	}
+	if f.to < 0 { // a command, or a batch that the partition no longer lists
+		last, _, ok := t.open.Expired()
+		return ok && f.Hi-1 <= last
 	}
 	for index := f.Lo; index < f.Hi; index++ {
 		if _, _, needed := t.open.Affected(index, 0, 0); needed {
