@@ -141,9 +141,29 @@ func (n *node) start() {
 		cfg.Peers = append(cfg.Peers, engine.Peer{Node: ids.NodeID(p.id), Raft: addr(p.id, 9192)})
 	}
 	n.c.tasks.Go(func() {
-		defer close(l.ready)
 		l.run, l.err = engine.Open(cfg)
+		if close(l.ready); l.err != nil {
+			n.c.trace.note("start node %d: %v", n.id, l.err)
+		}
+		if errors.Is(l.err, syscall.ENOSPC) {
+			n.supervise(l)
+		}
 	})
+}
+
+// supervise restarts a node after a pause, as a supervisor does. The node has found no space for a repair.
+func (n *node) supervise(failed *process) {
+	pause(context.Background(), time.Second)
+	n.mu.Lock()
+	current := n.proc == failed
+	if current {
+		failed.host.kill()
+		n.proc = nil
+	}
+	n.mu.Unlock()
+	if current {
+		n.start()
+	}
 }
 
 func (n *node) skew() time.Duration {
@@ -250,12 +270,7 @@ func (c *cluster) serve(ctx context.Context, nodes []*node) error {
 	}
 	return eventually(ctx, func() error {
 		for _, n := range nodes {
-			err := n.checkReady()
-			if errors.Is(err, syscall.ENOSPC) { // a supervisor restarts a node that found no space for a repair
-				_ = n.stop() // returns the same error
-				n.start()
-			}
-			if err != nil && !n.isOut() {
+			if err := n.checkReady(); err != nil && !n.isOut() {
 				return err
 			}
 		}

@@ -71,7 +71,7 @@ func (r *run) fillDisks(ctx context.Context) {
 			return
 		}
 		n := r.c.founders[rng.IntN(len(r.c.founders))]
-		if len(filesOf(n.currentDisk(), ".wal")) == 0 { // a node needs space for its first start
+		if len(filesOf(n.currentDisk(), "CATALOG-0")) == 0 { // a node needs space for its first start
 			continue
 		}
 		r.facts.fault("full disk")
