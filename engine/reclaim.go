@@ -71,7 +71,7 @@ func (n *Node) startCleaner() {
 	meta, dir, segmentBytes, keyBytesMax := n.meta, n.dir, n.cfg.WAL.SegmentBytes, n.cfg.memory().keys
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
 		Replicas: n.replicas, Clock: n.raft, PieceBytes: int(min(pieceBytes, n.batchBytesMax()/4)), Logger: n.logger,
-		EntryBytesMax: int(n.batchBytesMax()),
+		EntryBytesMax: int(n.batchBytesMax()), InflatedBytesMax: keyBytesMax,
 		Limits: func() (int64, float64) {
 			v := meta.Configs()
 			return min(keyBytesMax, v.Broker("log.cleaner.dedupe.buffer.size").Int()),

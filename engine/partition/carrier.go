@@ -26,7 +26,7 @@ import (
 //	producer id        the offset after the last record or marker that the body describes
 //	producer epoch     a piece: its position in the generation, modulo 65,536
 //	base sequence      the last piece: when the generation's oldest tombstone was first cleaned, in seconds; 0 if none
-//	record count       the last piece: the average bytes per offset of the batches that were cleaned
+//	record count       the last piece: an estimate of the bytes per offset of the batches above the horizon
 type carrier struct {
 	kind           uint8
 	number         uint16

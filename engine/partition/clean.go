@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -70,6 +71,8 @@ type Cleaning struct {
 	KeyBytesMax int64
 	// PieceBytes is the size of a piece, unless a single batch is larger.
 	PieceBytes int
+	// InflatedBytesMax limits the decompressed size of a batch, within the limits of this package. 0 means no limit.
+	InflatedBytesMax int64
 	// Pace is told the size of each read. It may wait, and ends the pass by returning an error.
 	Pace func(bytes int) error
 	// Plan is called before anything is appended, and ends the pass by returning an error. It is told the size of the
@@ -89,6 +92,7 @@ func (p *Partition) Clean(c Cleaning) error {
 	p.mu.Lock()
 	g, o := p.generation, p.offsets()
 	p.mu.Unlock()
+	c.InflatedBytesMax = min(max(cmp.Or(c.InflatedBytesMax, inflatedBytesMax), recompressBytesMax), inflatedBytesMax)
 	from := max(g.horizon, o.LogStart)
 	if forced().has(mutCleanOpen) {
 		o.LastStable = o.HighWatermark
@@ -104,6 +108,7 @@ func (p *Partition) Clean(c Cleaning) error {
 	} else if s.horizon == from && !expired {
 		return nil
 	}
+	s.bytesPerOffset = max(s.liveBytes/int64(max(s.horizon-from, 1)), p.sampleBytesPerOffset(s.horizon))
 	if err := c.Plan(g.bytesFrom(o.LogStart)+s.liveBytes, func(check func([]byte) error) error {
 		trial := *s
 		trial.Append = check
@@ -114,10 +119,21 @@ func (p *Partition) Clean(c Cleaning) error {
 	return s.write(from)
 }
 
+// readBytes is the size of the cleaner's reads.
+const readBytes = 1 << 20
+
+// sampleBytesPerOffset measures the batches that follow an offset. It returns 0 if it cannot read any.
+func (p *Partition) sampleBytesPerOffset(from ids.Offset) int64 {
+	res, _ := p.Read(ReadArgs{Offset: from, MaxBytes: readBytes, One: true})
+	if len(res.Batches) == 0 {
+		return 0
+	}
+	return int64(res.Bytes) / int64(max(endOffset(res.Batches[len(res.Batches)-1])-from, 1))
+}
+
 // write appends the new generation. The uncleaned batches begin at the given offset.
 func (s *pass) write(from ids.Offset) error {
-	s.piece = carrier{kind: carriesFirst, low: noTime,
-		bytesPerOffset: uint32(min(s.liveBytes/int64(max(s.horizon-from, 1))+1, math.MaxUint32))}
+	s.piece = carrier{kind: carriesFirst, low: noTime, bytesPerOffset: uint32(min(s.bytesPerOffset+1, math.MaxUint32))}
 	for _, old := range s.old.from(s.start) {
 		var copyErr error
 		err := s.p.eachCleaned(old, s.start, func(b []byte, cleanedMS int64) bool {
@@ -151,7 +167,6 @@ func (s *pass) write(from ids.Offset) error {
 // must be at or above the horizon, and below the last stable offset.
 func (p *Partition) eachLive(from, to ids.Offset, pace func(int) error,
 	each func(b []byte, aborted bool) (bool, error)) error {
-	const readBytes = 1 << 20
 	for from < to {
 		committed := !forced().has(mutCleanOpen)
 		res, err := p.Read(ReadArgs{Offset: from, MaxBytes: readBytes, One: true, Committed: committed})
@@ -189,10 +204,13 @@ type pass struct {
 
 	start, horizon ids.Offset
 	liveBytes      int64 // the size of the uncleaned batches that were examined
+	bytesPerOffset int64 // an estimate for the batches above the new horizon
 
 	piece   carrier // the header of the piece that is being filled
 	body    []byte  // that piece, with room for its header
 	records []byte  // the remaining records of one batch
+	firstMS int64   // the largest timestamp of the piece's first batch
+	splits  int     // how many pieces were ended because of their time span
 }
 
 // note adds the keys of an uncleaned batch to the map, and advances the horizon past the batch. It returns false if the
@@ -215,7 +233,7 @@ func (s *pass) note(b []byte, aborted bool) (bool, error) {
 	if in.Attributes&attrControl != 0 {
 		return true, nil
 	}
-	return true, EachRecord(b, func(r *Record) {
+	return true, eachRecord(b, s.InflatedBytesMax, func(r *Record) {
 		if r.Key != nil && r.Offset >= s.start {
 			s.keys.put(r.Key, r.Offset)
 		}
@@ -235,7 +253,7 @@ func (s *pass) copy(b []byte, cleanedMS int64, expired bool) error {
 	in.Attributes &^= attrTransactional
 	in.ProducerID, in.ProducerEpoch, in.BaseSequence, in.Records, in.MaxTimestampMS = ids.NoProducer, -1, -1, 0, noTime
 	s.records = s.records[:0]
-	err := EachRecord(b, func(r *Record) {
+	err := eachRecord(b, s.InflatedBytesMax, func(r *Record) {
 		if left--; !last || left > 0 {
 			if r.Key == nil || r.Value == nil && expired || r.Offset < s.start || s.keys.supersedes(r.Key, r.Offset) {
 				return
@@ -264,25 +282,41 @@ func (s *pass) copy(b []byte, cleanedMS int64, expired bool) error {
 	return s.add(in.seal(out), cleanedMS)
 }
 
+// splitsMax limits how many pieces of a generation end early because of their time span. These are the oldest pieces,
+// which retention deletes next.
+const splitsMax = 256
+
 // add appends a cleaned batch to the current piece. If the batch does not fit, add first appends that piece to the log.
+// Retention deletes only whole pieces, so a piece spans no more time than a file.
 func (s *pass) add(b []byte, cleanedMS int64) error {
-	if s.body != nil && len(s.body)+cleanedAtBytes+len(b) > s.PieceBytes {
+	ms, spanMS := readInfo(b).MaxTimestampMS, s.settings.FileMS()
+	late := s.body != nil && s.settings.RetentionMS >= 0 && spanMS > 0 && ms-s.firstMS > spanMS && s.splits < splitsMax
+	if late {
+		s.splits++
+	}
+	if late || s.body != nil && len(s.body)+cleanedAtBytes+len(b) > s.PieceBytes {
 		if err := s.flush(); err != nil {
 			return err
 		}
 	}
 	if s.body == nil {
-		s.body = make([]byte, headerBytes, s.PieceBytes+headerBytes)
+		s.body, s.firstMS = make([]byte, headerBytes, s.PieceBytes+headerBytes), ms
 	}
 	s.body = append(binary.BigEndian.AppendUint64(s.body, uint64(cleanedMS)), b...)
-	s.piece.end, s.piece.low = endOffset(b), max(s.piece.low, readInfo(b).MaxTimestampMS)
+	s.piece.end, s.piece.low = endOffset(b), max(s.piece.low, ms)
 	return nil
 }
+
+var errReconfigured = errors.New("the topic's configs have changed during the pass, and now protect more records")
 
 // flush appends the current piece to the log, which takes ownership of its memory.
 func (s *pass) flush() error {
 	if s.p.current() != s.old { // a pass that was given up has been committed after all
 		return errMoved
+	}
+	if now := s.p.Settings(); !now.Compact || !s.settings.Compact ||
+		now.MinCompactionLagMS > s.settings.MinCompactionLagMS || now.DeleteRetentionMS > s.settings.DeleteRetentionMS {
+		return errReconfigured
 	}
 	data := s.body
 	if len(data) < cap(data)/2 { // the log may cache the entry

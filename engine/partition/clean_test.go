@@ -506,3 +506,49 @@ func TestTombstonePassKeepsDirtyBytes(t *testing.T) {
 		t.Errorf("no pass is due for %d bytes: %v", h.p.dirtyBytes, err)
 	}
 }
+
+// A pass removes nothing once the topic's configs protect more records than at its start.
+func TestReconfiguredDuringPass(t *testing.T) {
+	for name, change := range map[string]func(*Settings){
+		"cleanup.policy":        func(s *Settings) { s.Compact = false },
+		"min.compaction.lag.ms": func(s *Settings) { s.MinCompactionLagMS++ },
+		"delete.retention.ms":   func(s *Settings) { s.DeleteRetentionMS++ },
+	} {
+		h := &history{fakeLog: newFakeLog(t, compacting), nowMS: 1e12}
+		h.lead()
+		h.fill(100)
+		settings := compacting.Settings
+		change(&settings)
+		err := h.cleanWith(unpaced, func() { h.p.SetSettings(settings) })
+		if !errors.Is(err, errReconfigured) || h.p.Generation().Horizon != 0 {
+			t.Errorf("%s: the pass returned %v with %+v", name, err, h.p.Generation())
+		}
+	}
+}
+
+// A key that is updated often must not keep an old key from expiring.
+func TestRetentionDeletesOldKeys(t *testing.T) {
+	c := compacting
+	c.Settings.RetentionMS, c.Settings.SegmentMS = 3600_000, 60_000
+	h := &history{fakeLog: newFakeLog(t, c), nowMS: 1e12}
+	h.lead()
+	h.mustSubmit(keyedBatch(ids.NoProducer, -1, -1, keyed{"old", "v", h.nowMS - 3700_000}), 0)
+	h.mustSubmit(keyedBatch(ids.NoProducer, -1, -1, keyed{"new", "v", h.nowMS}), 0)
+	err := h.cleanWith(unpaced, func() {})
+	if commands := h.p.Housekeep(h.nowMS, nil); len(commands) != 1 || !bytes.Equal(commands[0], LogStartCommand(1)) {
+		t.Errorf("retention proposes %x: %v", commands, err)
+	}
+}
+
+// After a pass that has cleaned only small records, the large records above the horizon count with their own size.
+func TestPartialPassEstimatesDirtyBytes(t *testing.T) {
+	c := compacting
+	c.Settings.MinCompactionLagMS = 100_000
+	h := &history{fakeLog: newFakeLog(t, c), nowMS: 1e12}
+	h.lead()
+	h.mustSubmit(keyedBatch(ids.NoProducer, -1, -1, keyed{"a", "v", 1}), 0)
+	h.fill(50)
+	if err := h.cleanWith(unpaced, func() {}); err != nil || h.p.dirtyBytes < 500_000 || h.p.dirtyBytes > 520_000 {
+		t.Errorf("%d bytes are uncleaned: %v", h.p.dirtyBytes, err)
+	}
+}

@@ -27,6 +27,8 @@ type CleanerConfig struct {
 	PieceBytes    int // see partition.Cleaning
 	EntryBytesMax int // the size of the largest entry that the log accepts
 	Logger        *slog.Logger
+
+	InflatedBytesMax int64 // see partition.Cleaning
 }
 
 // Cleaner runs log compaction for the partitions that this node leads, one partition at a time. On every replica it
@@ -138,7 +140,7 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefo
 	now := c.cfg.Clock.Clock() // a clock that is behind must not shorten the life of a tombstone
 	err := r.Partition.Clean(partition.Cleaning{
 		PastMS: pastMS(c.cfg.Clock), NowMS: now.Now + now.Doubt.Milliseconds(), KeyBytesMax: keyBytes,
-		PieceBytes: c.cfg.PieceBytes,
+		PieceBytes: c.cfg.PieceBytes, InflatedBytesMax: c.cfg.InflatedBytesMax,
 		Pace: func(bytes int) error {
 			if c.read.Add(int64(bytes)); r.Group.Status().Term != term {
 				return replica.ErrNotLeader
