@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
@@ -126,4 +127,16 @@ func TestAbortHangingTransaction(t *testing.T) {
 		})
 		return errors.Join(err, deleteErr, b.wantCommitted("a"))
 	})
+}
+
+// The nodes exchange transactional ids as JSON, which would turn an id that is not UTF-8 into another id.
+func TestTransactionalIDMustBeUTF8(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.awaitNewestLevel()
+		_, _, err := b.client(kgo.TransactionalID("x\xff")).ProducerID(b.ctx())
+		if !errors.Is(err, kerr.InvalidRequest) {
+			return fmt.Errorf("InitProducerId returned %v", err)
+		}
+		return nil
+	}, oneTransactionShard)
 }

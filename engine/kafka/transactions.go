@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"time"
+	"unicode/utf8"
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
@@ -54,7 +55,7 @@ func (c *conn) transactionShard(id string) (*txn.Shard, txn.Code) {
 	switch {
 	case !c.wr.grant.allows(access.TransactionalID, id):
 		return nil, txn.Code(codeTransactionDenied)
-	case id == "":
+	case id == "" || !utf8.ValidString(id): // nodes exchange the id as JSON
 		return nil, txn.Code(codeInvalidRequest)
 	case c.srv.noTransactions() != nil:
 		return nil, txn.Code(codeUnsupportedVersion)
@@ -125,7 +126,7 @@ func (p *produce) opensTransaction(d *producePart) (producer txn.Producer, opens
 	part, err := p.find(d)
 	tracked, ok := part.(transactionalPartition)
 	if err != nil || !ok || checkLeader(part, p.c.srv.self, -1) != codeNone || part.Settings().Restoring ||
-		refusesProducers(part) {
+		refusesProducers(part) || p.c.srv.cfg.Backend.DiskFull() { // a refused batch must not need a marker
 		return producer, false
 	}
 	d.part = part

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"dyno/engine/admin"
 	"dyno/engine/coordinator"
@@ -158,6 +159,9 @@ const joinPause = 20 * time.Millisecond
 
 // Join implements kafka.Transactions.
 func (t *Transactions) Join(ctx context.Context, j txn.Join) (startMS int64, code txn.Code) {
+	if !utf8.ValidString(j.ID) { // no such id exists, and JSON would turn it into another id
+		return 0, txn.InvalidMapping
+	}
 	for refreshed := false; ; {
 		topic, ok := t.backend.Meta.Image().Topic(txn.Topic)
 		if !ok && refreshed {
