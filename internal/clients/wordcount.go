@@ -96,7 +96,10 @@ func runWordCount(ctx context.Context, dyno, dir string, duration time.Duration)
 	}
 	w := &wordCount{sent: map[string]int{}, counted: map[string]int{}}
 	w.client, err = kgo.NewClient(seeds(c.brokers), kgo.DefaultProduceTopic("lines"), kgo.ConsumeTopics("counts"),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		// franz-go remembers the leader epoch of the last record that it returns. If it skipped a marker of a newer
+		// epoch, it would take the next leader change for a loss of records.
+		kgo.KeepControlRecords())
 	if err != nil {
 		return err
 	}
@@ -242,6 +245,9 @@ func (w *wordCount) readCounts(ctx context.Context) error {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 		for r := range fetches.RecordsAll() {
+			if r.Attrs.IsControl() {
+				continue
+			}
 			word := string(r.Key)
 			if w.counted[word]++; string(r.Value) != strconv.Itoa(w.counted[word]) {
 				return fmt.Errorf("the word %s has the count %s at offset %d of partition %d, but %d is next", word,
