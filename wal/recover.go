@@ -416,7 +416,7 @@ func (r *recovery) apply(i int, sc *scanned) error {
 
 // finish checks that no stream has a gap, and sets the position at which the flusher continues writing.
 func (r *recovery) finish() error {
-	l, w := r.l, r.w
+	l := r.l
 	for _, st := range l.streams {
 		if err := st.checkContiguous(); err != nil && !l.opts.mut.has(mutNoWatermark) {
 			return &DamageError{File: l.opts.Dir, Reason: err.Error()}
@@ -447,7 +447,12 @@ func (r *recovery) finish() error {
 	if r.tail < 0 {
 		return l.listTail()
 	}
-	t := r.all[r.tail]
+	return r.continueAfterTail()
+}
+
+// continueAfterTail makes the tail durable, and lets the flusher resume in the tail or begin a new segment.
+func (r *recovery) continueAfterTail() error {
+	l, w, t := r.l, r.w, r.all[r.tail]
 	w.oldest = r.oldest
 	w.seg, w.pos = t, r.end.end
 	t.written, t.synced = t.size, t.size // the log does not record how much space is unwritten, so assume none
