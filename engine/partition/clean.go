@@ -71,7 +71,7 @@ type Cleaning struct {
 	KeyBytesMax int64
 	// PieceBytes is the size of a piece, unless a single batch is larger.
 	PieceBytes int
-	// InflatedBytesMax limits the decompressed size of a batch, within the limits of this package. 0 means no limit.
+	// InflatedBytesMax limits the decompressed size of a batch. It is kept between 64 and 256 MiB; 0 means 256 MiB.
 	InflatedBytesMax int64
 	// Pace is told the size of each read. It may wait, and ends the pass by returning an error.
 	Pace func(bytes int) error

@@ -173,7 +173,7 @@ func (t *target) expired(f flaw) bool {
 	if t.open == nil {
 		return false
 	}
-	if f.to < 0 { // a command, or a batch that the partition no longer lists
+	if f.to < 0 { // a command, or a batch below the log start
 		last, _, ok := t.open.Expired()
 		return ok && f.Hi-1 <= last
 	}
