@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"syscall"
 
 	"dyno/wal/vfs"
 )
@@ -69,13 +70,23 @@ func (l *Log) SaveCatalog() error {
 		return err
 	})
 	if err == nil && len(c.segments) > 0 {
-		err = overwrite(l.opts.FS, l.catalogPath(w.next), c.encode(l.id))
+		err = overwriteOrReplace(l.opts.FS, l.catalogPath(w.next), c.encode(l.id))
 	}
 	if err != nil {
 		return fmt.Errorf("wal: cannot save the catalog: %w", err)
 	}
 	w.next, w.current = (w.next+1)%catalogCopies, w.current+1
 	return nil
+}
+
+// overwriteOrReplace is like overwrite, but replaces the file after an I/O error. A write to a part of a block first
+// reads that block, so a bad sector would make every later write fail. A crash may leave no file.
+func overwriteOrReplace(disk vfs.FS, name string, b []byte) error {
+	err := overwrite(disk, name, b)
+	if errors.Is(err, syscall.EIO) && disk.Remove(name) == nil {
+		return overwrite(disk, name, b)
+	}
+	return err
 }
 
 // overwrite durably writes b at the start of a file, which it creates if necessary.

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -386,6 +387,34 @@ func TestHarmlessLostFiles(t *testing.T) {
 			synctest.Wait()
 			must(t, errors.Join(l.Close(), disk.Remove(name)))
 			wantEntries(t, mustOpen(t, small(disk, "/wal")), 1, 1, 11, 1, 1000)
+		})
+	}
+}
+
+// A bad sector under the list of segments or under a catalog fails reads and writes until the file is replaced.
+func TestBadSectorUnderSafeguard(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"/wal/NEWEST", "/wal/CATALOG-0", "/wal/CATALOG-1"} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfs.NewMem(1)
+			l := mustOpen(t, small(disk, "/wal"))
+			must(t, errors.Join(do(l, entries(1, 1, 11, 1, 1000)...), l.SaveCatalog(), l.SaveCatalog(), l.Close()))
+			var replaced atomic.Bool
+			l = mustOpen(t, small(vfs.NewFaulty(disk, func(c vfs.Call) vfs.Fault {
+				if c.Name == name && c.Op == vfs.OpRemove {
+					replaced.Store(true)
+				}
+				if c.Name == name && !replaced.Load() && (c.Op == vfs.OpRead || c.Op == vfs.OpWrite) {
+					return vfs.Fault{Err: syscall.EIO}
+				}
+				return vfs.Fault{}
+			}), "/wal"))
+			must(t, errors.Join(do(l, entries(1, 11, 21, 1, 1000)...), l.SaveCatalog(), l.SaveCatalog()))
+			wantEntries(t, l, 1, 1, 21, 1, 1000)
+			must(t, l.Close())
+			if size, err := disk.Stat(name); size == 0 || !replaced.Load() {
+				t.Errorf("%s was not replaced: %v", name, err)
+			}
 		})
 	}
 }
