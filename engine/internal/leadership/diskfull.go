@@ -47,12 +47,11 @@ func (d *DiskWatcher) check(ctx context.Context) {
 		if !draining || d.rounds < roomRounds || d.cfg.Life.DrainPhase() != nil {
 			return
 		}
+		d.marked = false // a registration that fails may still be committed later
 		if err := d.registration.Reregister(ctx); err != nil {
-			d.markedAt = d.registration.Registrations() // the node may still be marked as draining
 			d.cfg.Log.Warn("the disk has room again, but the node could not register; retrying", "err", err)
 			return
 		}
-		d.marked = false
 		d.cfg.Log.Info("the disk has room again: the node accepts leaderships")
 		return
 	}

@@ -116,4 +116,14 @@ func TestFullDiskMarksTheNode(t *testing.T) {
 	check("after a retry", true)
 	n.Change(&metadata.FenceBroker{Node: 1, Incarnation: 1 + registration.count, Drain: true})
 	check("after a mark that had timed out was committed", true)
+	full = true
+	check("full again", false)
+	full, registration.err = false, replica.ErrTimeout
+	for range roomRounds {
+		check("before a registration that times out is committed", false)
+	}
+	full, registration.err = true, nil
+	registration.count--
+	_ = registration.Reregister(t.Context())
+	check("full, after that registration was committed", false)
 }
