@@ -39,7 +39,8 @@ func onBothProtocols(t *testing.T, scenario func(*repairBed, *kgo.Client) error)
 // begin begins a transaction, and writes a value to each topic.
 func (b *repairBed) begin(producer *kgo.Client, value string, topics ...string) {
 	b.t.Helper()
-	err := producer.BeginTransaction()
+	// A client that has not yet seen the cluster's features begins with the old protocol.
+	err := errors.Join(producer.Ping(b.ctx()), producer.BeginTransaction())
 	for _, topic := range topics {
 		record := &kgo.Record{Topic: topic, Value: []byte(value)}
 		err = errors.Join(err, producer.ProduceSync(b.ctx(), record).FirstErr())
@@ -139,4 +140,30 @@ func TestTransactionalIDMustBeUTF8(t *testing.T) {
 		}
 		return nil
 	}, oneTransactionShard)
+}
+
+// A batch that a full disk refuses does not add its partition to the transaction, because the disk could refuse the
+// marker too.
+func TestRefusedBatchJoinsNoTransaction(t *testing.T) {
+	wantOnRepairBed(t, 1, func(b *repairBed) error {
+		b.awaitNewestLevel()
+		b.topic("a", 1, 1)
+		b.topic("b", 1, 1)
+		producer, filler := b.client(kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute)), b.client()
+		b.begin(producer, "first", "a")
+		b.mem[0].SetRoom(1)
+		for i := 0; !b.nodes[0].Status().DiskFull; i++ {
+			filler.Produce(b.ctx(), &kgo.Record{Topic: "t", Value: recordValue(i)}, nil)
+			pass(10 * time.Millisecond)
+		}
+		producer.Produce(b.ctx(), &kgo.Record{Topic: "b", Value: []byte("second")}, nil)
+		pass(2 * time.Second)
+		described, err := kadm.NewClient(filler).DescribeTransactions(b.ctx(), "x")
+		if topics := described["x"].Topics.Topics(); !slices.Equal(topics, []string{"a"}) {
+			return errors.Join(err, fmt.Errorf("the transaction has the topics %q", topics))
+		}
+		b.mem[0].SetRoom(1 << 40)
+		err = errors.Join(producer.Flush(b.ctx()), producer.EndTransaction(b.ctx(), kgo.TryCommit))
+		return errors.Join(err, b.wantCommitted("a", "first"), b.wantCommitted("b", "second"))
+	}, oneTransactionShard, func(c *Config) { c.WAL.BudgetBytes = 1 << 30 })
 }

@@ -7,10 +7,11 @@ import (
 // ApiVersions (18): versions 0-4.
 //
 // Behaviour follows RequestContext.parseRequest and KafkaApis.handleApiVersionsRequest of Kafka 4.0. A request of an
-// unknown version gets a version 0 response with UNSUPPORTED_VERSION, and its body is ignored. In that response Kafka
-// lists only the version range of ApiVersions. dyno lists all APIs, which clients also accept. From version 3 the
-// client's software name and version must be non-empty and consist of [a-zA-Z0-9.-], or the error is INVALID_REQUEST.
-// The response uses the non-flexible header in every version.
+// unknown version gets a version 0 response with UNSUPPORTED_VERSION, and its body is ignored. As in Kafka, that
+// response lists only the version range of ApiVersions, so that the client asks again and learns the features. A
+// cluster without features lists all APIs, which saves the client a round trip. From version 3 the client's software
+// name and version must be non-empty and consist of [a-zA-Z0-9.-], or the error is INVALID_REQUEST. The response uses
+// the non-flexible header in every version.
 //
 // The only feature is transaction.version. Clients that know KIP-890 use it to choose the protocol of transactions.
 var shapeApiVersions = []field{is(kindString).from(3), is(kindString).from(3)}
@@ -22,6 +23,12 @@ func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 	case req.Version > apis[keyApiVersions].max:
 		resp.Version = 0
 		resp.ErrorCode = c.fail(codeUnsupportedVersion)
+		if c.srv.noTransactions() == nil {
+			resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{
+				{ApiKey: keyApiVersions, MaxVersion: apis[keyApiVersions].max},
+			}
+			return resp
+		}
 	case req.Version >= 3 &&
 		!(validSoftwareName(req.ClientSoftwareName) && validSoftwareName(req.ClientSoftwareVersion)):
 		resp.ErrorCode = c.fail(codeInvalidRequest)

@@ -406,13 +406,6 @@
     - step: 'brief|Groups: \[\$g, \$g\]|ResourceName: \$t,.*ResourceName: \$t,|Partitions: \[0, 1, 1\]'
       field: '(\w*Describe\w*|AddPartitionsToTxn|Produce|Fetch|Offset\w+|ListOffsets|Delete(Records|Topics)|ElectLeaders|\w*Alter\w+) v\d+ \w+/[^/]+(/Partitions/-?\d+)?\+: '
 
-- what: ApiVersions in an unknown version
-  kafka: the response lists only ApiVersions
-  dyno: the response lists all APIs
-  reason: it saves the client a round trip
-  seen:
-    - field: ApiVersions v99 ApiKeys/\w+. Kafka null
-
 - what: a request with several faults
   kafka: checks in its own order; an unknown resource type fails a whole DescribeConfigs request
   dyno: >-
