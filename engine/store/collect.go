@@ -29,6 +29,10 @@ const (
 	// settleTimesMax bounds how long Collect postpones freeing space in a segment whose live bytes keep decreasing. The
 	// unit is Shared.SettleTime.
 	settleTimesMax = 20
+	// settleTimesCleaned is how long Collect postpones freeing space in a segment after compaction has deleted batches
+	// there, in the same unit. Partitions are cleaned one after the other, and each pass deletes all older batches of
+	// its partition. The whole segment is therefore usually free soon, but later than after retention.
+	settleTimesCleaned = 20
 )
 
 // trimState is the per-segment state that Collect keeps between calls.
@@ -39,6 +43,8 @@ type trimState struct {
 	failed  bool  // the last trim failed; only Collect(true) retries it
 	missing bool  // Collect has already reported that the segment's file is missing
 	decline decline
+
+	cleanedAt time.Time // when compaction last deleted batches in the segment
 }
 
 // decline tracks whether the live bytes of a segment are decreasing between calls of Collect.
@@ -111,6 +117,7 @@ type collection struct {
 	stats        SharedStats
 	partly       []partlyDead
 	dead         int64 // dead space in the segments of c.partly, in bytes
+	cleaning     int64 // the part of the dead space that waits for further passes of compaction
 	afterRemoval bool  // segments of a removed log were discarded
 	more         bool  // more segments are waiting to be trimmed
 	again        bool  // the next Collect must run even if no log changes
@@ -122,6 +129,9 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 		live := c.refs.live[seg.Seq]
 		if c.refs.removed[seg.Seq] {
 			c.updateTrim(seg.Seq, func(t *trimState) { t.urgent = true })
+		}
+		if c.refs.cleaned[seg.Seq] {
+			c.updateTrim(seg.Seq, func(t *trimState) { t.cleanedAt = c.now() })
 		}
 		switch {
 		case seg.InLog && !forced().has(mutCollectInLog):
@@ -172,8 +182,12 @@ func (c *collection) settled() (list []partlyDead, waiting int64) {
 	now := c.now()
 	for _, p := range c.partly {
 		c.updateTrim(p.Seq, func(t *trimState) {
-			if t.decline.ongoing(p.live, now, c.SettleTime) && !t.urgent && !c.thorough {
+			cleaning := now.Sub(t.cleanedAt) < settleTimesCleaned*c.SettleTime
+			if (t.decline.ongoing(p.live, now, c.SettleTime) || cleaning) && !t.urgent && !c.thorough {
 				waiting, c.again = waiting+p.dead(), true
+				if cleaning {
+					c.cleaning += p.dead()
+				}
 			} else {
 				list = append(list, p)
 			}
@@ -271,11 +285,12 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 }
 
 // freeReusable deletes as many discarded segments as needed to keep the unused disk space within its bound.
+// Dead space that waits for compaction does not count, or the WAL would keep deleting and creating segments.
 func (c *collection) freeReusable() error {
 	if c.thorough || c.afterRemoval {
 		return c.log.FreeReusable(0)
 	}
-	return c.log.FreeReusable(c.deadMax() - c.dead)
+	return c.log.FreeReusable(c.deadMax() - c.dead + c.cleaning)
 }
 
 // reportMissing returns an error for segments that logs refer to but that do not exist. Each segment is reported once.

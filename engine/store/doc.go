@@ -112,8 +112,9 @@
 //  5. After each read, a reader checks that its file is still part of the log (see readShared).
 //
 // Dead space (space that no log refers to) stays below 0.2 times the live bytes, or below 0.9 times the live bytes if
-// the file system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still decreasing.
-// Each file uses 16 bytes of memory for each segment that it refers to.
+// the file system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still
+// decreasing, or in which compaction has recently deleted batches. Each file uses 16 bytes of memory for each
+// segment that it refers to.
 //
 // # Damage
 //

@@ -32,6 +32,7 @@ type Shared struct {
 	// or after it has failed, because Collect cannot see all of its references then.
 	holds   map[string]hold
 	removed map[uint64]bool // segments that a removed log referred to
+	cleaned map[uint64]bool // segments in which compaction has deleted batches since the last Collect
 	changed bool            // some bytes may have lost their references since the last Collect
 	sweep   bool            // the next Collect acts as if its argument thorough were true
 	stats   SharedStats
@@ -68,6 +69,7 @@ func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 	s := &Shared{
 		log: log, fs: disk, now: time.Now, changed: true,
 		open: map[string]*Log{}, holds: map[string]hold{}, removed: map[uint64]bool{}, trims: map[uint64]trimState{},
+		cleaned: map[uint64]bool{},
 	}
 	if newest := log.NewestShared(); newest > 0 && !forced().has(mutForgetUnopened) {
 		for _, name := range names {
@@ -144,6 +146,17 @@ func (s *Shared) closed(l *Log) {
 	})
 }
 
+// obsolete notes the segments of files that compaction is about to delete.
+func (s *Shared) obsolete(files []*file) {
+	s.update(func() {
+		for _, f := range files {
+			for _, u := range f.sum.shared {
+				s.cleaned[u.segment] = true
+			}
+		}
+	})
+}
+
 // Changed makes the next Collect examine all segments. A Log calls it automatically. The caller must also call it after
 // sharing a segment, because the segment might never get a reference and must then be discarded.
 func (s *Shared) Changed() { s.update(func() {}) }
@@ -172,6 +185,7 @@ type references struct {
 	heldTo  uint64           // segments up to this number are pinned, as they may have uncounted references
 	held    map[uint64]bool  // additional pinned segments, which may also have uncounted references
 	removed map[uint64]bool  // segments that a removed log referred to
+	cleaned map[uint64]bool  // see Shared.cleaned
 }
 
 type logView struct {
@@ -193,6 +207,7 @@ func (s *Shared) references() *references {
 		}
 	}
 	r.removed, s.removed = s.removed, map[uint64]bool{}
+	r.cleaned, s.cleaned = s.cleaned, map[uint64]bool{}
 	s.mu.Unlock()
 	for _, v := range r.views {
 		for _, f := range v.view.files {

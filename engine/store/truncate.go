@@ -40,6 +40,9 @@ func (l *Log) TruncateObsolete(offset ids.Offset, keep ids.LogIndex, newState fu
 	if err := l.checkIdle(); err != nil {
 		return 0, err
 	}
+	if keep != math.MaxUint64 { // compaction, not retention
+		l.opt.Shared.obsolete(files[:n])
+	}
 	var state []byte
 	if newState != nil {
 		state = newState()
