@@ -7,6 +7,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -210,6 +211,37 @@ func TestChangeCleanupPolicy(t *testing.T) {
 		c.alter("cleanup.policy", "delete")
 		if pass(time.Minute); h.Offsets().LogStart != h.Offsets().HighWatermark {
 			return fmt.Errorf("retention has left %+v", h.Offsets())
+		}
+		return nil
+	})
+}
+
+// Whenever compaction is turned off while a pass waits for its rate limit, that pass removes no record afterwards.
+func TestCompactionTurnedOffDuringWait(t *testing.T) {
+	wantOnRepairBed(t, 1, func(b *repairBed) error {
+		c := newTable(b)
+		c.update(50, 1000)
+		pass(time.Second)
+		h := c.localReplica(1, "c")
+		plain, compacting := *h.Settings(), *h.Settings()
+		compacting.Compact = true
+		for offAt := 1; h.Generation().Horizon == 0; offAt++ {
+			waits, before := 0, partition.Generation{}
+			h.SetSettings(compacting)
+			err := reclaim.NewCleaner(reclaim.CleanerConfig{
+				Clock: b.nodes[0].raft, Room: func() int64 { return 1 << 30 }, PieceBytes: 1 << 20,
+				Limits: func() (int64, float64) {
+					if waits++; waits == offAt {
+						synctest.Wait() // a piece that was submitted before the wait may commit
+						before = h.Generation()
+						h.SetSettings(plain)
+					}
+					return 1 << 20, 1e15
+				},
+			}).CleanIfDue(b.ctx(), h, false)
+			if waits < offAt || h.Generation() != before {
+				return errors.Join(err, fmt.Errorf("turned off in wait %d of %d: %+v", offAt, waits, h.Generation()))
+			}
 		}
 		return nil
 	})

@@ -78,7 +78,8 @@ type Cleaning struct {
 	// Plan is called before anything is appended, and ends the pass by returning an error. It is told the size of the
 	// input. It may call the rehearse function, which passes all carriers to a callback instead of appending them.
 	Plan func(inputBytes int64, rehearse func(check func(carrier []byte) error) error) error
-	// Append appends a carrier and waits for its commit. It must fail if the leadership has changed since Clean began.
+	// Append appends a carrier, but only after the previous carrier has been committed. The append must fail if the
+	// leadership has changed since Clean began.
 	Append func(carrier []byte) error
 }
 
@@ -119,12 +120,15 @@ func (p *Partition) Clean(c Cleaning) error {
 	return s.write(from)
 }
 
-// readBytes is the size of the cleaner's reads.
-const readBytes = 1 << 20
+const (
+	// readBytes is the size of the cleaner's reads. The batches of one read are fetched from the disk in parallel.
+	readBytes   = 4 << 20
+	sampleBytes = 1 << 20
+)
 
 // sampleBytesPerOffset measures the batches that follow an offset. It returns 0 if it cannot read any.
 func (p *Partition) sampleBytesPerOffset(from ids.Offset) int64 {
-	res, _ := p.Read(ReadArgs{Offset: from, MaxBytes: readBytes, One: true})
+	res, _ := p.Read(ReadArgs{Offset: from, MaxBytes: sampleBytes, One: true})
 	if len(res.Batches) == 0 {
 		return 0
 	}

@@ -552,3 +552,22 @@ func TestPartialPassEstimatesDirtyBytes(t *testing.T) {
 		t.Errorf("%d bytes are uncleaned: %v", h.p.dirtyBytes, err)
 	}
 }
+
+// A pass fails instead of decompressing a batch beyond its limit.
+func TestCleanLimitsDecompression(t *testing.T) {
+	l := newFakeLog(t, compacting)
+	l.lead()
+	plain := keyedBatch(ids.NoProducer, -1, -1, keyed{"k", string(make([]byte, recompressBytesMax)), 1})
+	in := readInfo(plain)
+	in.Attributes = int16(CodecLZ4)
+	data, err := compress(slices.Clone(plain[:headerBytes]), CodecLZ4, 0, plain[headerBytes:])
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.mustSubmit(in.seal(data), 0)
+	err = l.p.Clean(Cleaning{InflatedBytesMax: recompressBytesMax, Pace: unpaced, Plan: noPlan,
+		Append: func([]byte) error { return nil }})
+	if !errors.Is(err, ErrBatchTooLarge) {
+		t.Errorf("the pass returned %v", err)
+	}
+}

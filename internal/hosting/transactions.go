@@ -58,12 +58,11 @@ func (r *Replica) MarkRestoring(ctx context.Context, m partition.Marker) error {
 	return r.SubmitMarker(m).Wait(ctx)
 }
 
-// AppendCarrier appends a carrier from package partition and waits for its commit. It fails unless this replica leads
-// in the given term.
-func (r *Replica) AppendCarrier(ctx context.Context, term ids.Term, carrier []byte) error {
+// SubmitCarrier appends a carrier from package partition. The append fails unless this replica leads in the given term.
+func (r *Replica) SubmitCarrier(term ids.Term, carrier []byte) Submitted {
 	a := &partition.Append{OnlyTerm: term}
 	a.Data = carrier
-	return r.submit(a).Wait(ctx)
+	return r.submit(a)
 }
 
 // MarkerDone reports whether the result of a marker's append means that the partition needs the marker no longer. A

@@ -1,6 +1,7 @@
 package reclaim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -137,6 +138,7 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefo
 	}
 	keyBytes, _ := c.cfg.Limits()
 	pace := pacer{ctx: ctx, limits: c.cfg.Limits}
+	pieces := pieceWriter{pace: &pace, r: r, term: term, appended: &c.appended}
 	now := c.cfg.Clock.Clock() // a clock that is behind must not shorten the life of a tombstone
 	err := r.Partition.Clean(partition.Cleaning{
 		PastMS: pastMS(c.cfg.Clock), NowMS: now.Now + now.Doubt.Milliseconds(), KeyBytesMax: keyBytes,
@@ -153,9 +155,9 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefo
 			}
 			return c.rehearse(r, rehearse)
 		},
-		Append: func(carrier []byte) error { return c.append(&pace, r, term, carrier) },
+		Append: pieces.append,
 	})
-	if err == nil {
+	if err = cmp.Or(err, pieces.wait()); err == nil {
 		c.passes.Add(1)
 	}
 	return err
@@ -179,20 +181,44 @@ func (c *Cleaner) rehearse(r *hosting.Replica, run func(check func([]byte) error
 	return err
 }
 
-// append waits for the rate limit, and then appends a piece. It retries while the leader is overloaded.
-func (c *Cleaner) append(pace *pacer, r *hosting.Replica, term ids.Term, carrier []byte) error {
+// pieceWriter appends the pieces of one pass. The pass reads the input of a piece while the previous piece commits.
+type pieceWriter struct {
+	pace     *pacer
+	r        *hosting.Replica
+	term     ids.Term
+	appended *atomic.Int64
+
+	pending []byte // the piece that is being committed, or nil
+	result  hosting.Submitted
+}
+
+// append waits for the previous piece, and submits the next piece. It waits for the rate limit afterwards, because the
+// topic's configs may change during a long wait, and the pass has just checked them.
+func (w *pieceWriter) append(carrier []byte) error {
+	if err := w.wait(); err != nil {
+		return err
+	}
+	w.pending, w.result = carrier, w.r.SubmitCarrier(w.term, carrier)
+	return w.pace.spend(len(carrier))
+}
+
+// wait waits for the commit of the pending piece. It retries while the leader is overloaded.
+func (w *pieceWriter) wait() error {
 	const overloadPause = 50 * time.Millisecond
-	err := pace.spend(len(carrier))
-	ctx, cancel := context.WithTimeout(pace.ctx, carrierTimeout)
+	carrier := w.pending
+	if w.pending = nil; carrier == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(w.pace.ctx, carrierTimeout)
 	defer cancel()
-	for err == nil {
-		if err = r.AppendCarrier(ctx, term, carrier); !errors.Is(err, replica.ErrOverloaded) {
-			break
+	err := w.result.Wait(ctx)
+	for errors.Is(err, replica.ErrOverloaded) {
+		if err = sleep(ctx, overloadPause); err == nil {
+			err = w.r.SubmitCarrier(w.term, carrier).Wait(ctx)
 		}
-		err = sleep(ctx, overloadPause)
 	}
 	if err == nil {
-		c.appended.Add(int64(len(carrier)))
+		w.appended.Add(int64(len(carrier)))
 	}
 	return err
 }
@@ -254,7 +280,7 @@ func appendAbortedLists(ctx context.Context, r *hosting.Replica, term ids.Term) 
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	for list := r.AbortedList(); list != nil && err == nil; list = r.AbortedList() {
-		err = r.AppendCarrier(ctx, term, list)
+		err = r.SubmitCarrier(term, list).Wait(ctx)
 	}
 	return err
 }

@@ -76,7 +76,7 @@ const seedsMax = 60
 // firstSeeds is the first seed to try for mutants that few seeds detect. It only saves time: if that seed no longer
 // detects the mutant, all other seeds are tried.
 var firstSeeds = map[string]uint64{
-	"coordinator early-commit": 22, "coordinator early-grant": 25, "coordinator zombies": 16,
+	"coordinator early-commit": 29, "coordinator early-grant": 27, "coordinator zombies": 23,
 	"metadata remove-full": 12, "replica keep-suffix": 2, "partition show-aborted": 4, "partition show-open": 4,
 	"partition clean-open": 4, "partition clean-aborted": 4, "txn no-fencing": 4, "txn forget-markers": 28,
 	"partition drop-tombstones": 4, "txn no-timeout": 4, "coordinator aborted-offsets": 4,
