@@ -79,11 +79,15 @@ func (l *Log) SaveCatalog() error {
 	return nil
 }
 
-// overwriteOrReplace is like overwrite, but replaces the file after an I/O error. A write to a part of a block first
+// overwriteOrReplace is like overwrite, but replaces an old file after an I/O error. A write to a part of a block first
 // reads that block, so a bad sector would make every later write fail. A crash may leave no file.
 func overwriteOrReplace(disk vfs.FS, name string, b []byte) error {
-	err := overwrite(disk, name, b)
-	if errors.Is(err, syscall.EIO) && disk.Remove(name) == nil {
+	f, created, err := openOrCreate(disk, name)
+	if err != nil {
+		return err
+	}
+	err = writeDurably(disk, name, f, created, []Piece{{Data: b}})
+	if !created && errors.Is(err, syscall.EIO) && disk.Remove(name) == nil {
 		return overwrite(disk, name, b)
 	}
 	return err
