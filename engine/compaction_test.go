@@ -7,7 +7,6 @@ import (
 	"maps"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -225,25 +224,24 @@ func TestCompactionTurnedOffDuringWait(t *testing.T) {
 		h := c.localReplica(1, "c")
 		plain, compacting := *h.Settings(), *h.Settings()
 		compacting.Compact = true
-		for offAt := 1; h.Generation().Horizon == 0; offAt++ {
-			waits, before := 0, partition.Generation{}
+		for offAt := 1; ; offAt++ {
+			waits := 0
 			h.SetSettings(compacting)
 			err := reclaim.NewCleaner(reclaim.CleanerConfig{
-				Clock: b.nodes[0].raft, Room: func() int64 { return 1 << 30 }, PieceBytes: 1 << 20,
+				Clock: b.nodes[0].raft, Room: func() int64 { return 1 << 30 }, PieceBytes: 8 << 10,
 				Limits: func() (int64, float64) {
 					if waits++; waits == offAt {
-						synctest.Wait() // a piece that was submitted before the wait may commit
-						before = h.Generation()
 						h.SetSettings(plain)
 					}
 					return 1 << 20, 1e15
 				},
 			}).CleanIfDue(b.ctx(), h, false)
-			if waits < offAt || h.Generation() != before {
+			if turnedOff := waits >= offAt; turnedOff == (h.Generation().Horizon > 0) {
 				return errors.Join(err, fmt.Errorf("turned off in wait %d of %d: %+v", offAt, waits, h.Generation()))
+			} else if !turnedOff {
+				return errors.Join(err, c.checkAll())
 			}
 		}
-		return nil
 	})
 }
 

@@ -153,6 +153,9 @@ func TestRefusedBatchJoinsNoTransaction(t *testing.T) {
 		b.begin(producer, "first", "a")
 		b.mem[0].SetRoom(1)
 		for i := 0; !b.nodes[0].Status().DiskFull; i++ {
+			if i == 10_000 {
+				return errors.New("the disk does not become full")
+			}
 			filler.Produce(b.ctx(), &kgo.Record{Topic: "t", Value: recordValue(i)}, nil)
 			pass(10 * time.Millisecond)
 		}

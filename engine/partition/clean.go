@@ -79,7 +79,7 @@ type Cleaning struct {
 	// input. It may call the rehearse function, which passes all carriers to a callback instead of appending them.
 	Plan func(inputBytes int64, rehearse func(check func(carrier []byte) error) error) error
 	// Append appends a carrier, but only after the previous carrier has been committed. The append must fail if the
-	// leadership has changed since Clean began.
+	// leadership has changed since Clean began. After any wait, Append must call Settings.CheckPass.
 	Append func(carrier []byte) error
 }
 
@@ -313,14 +313,22 @@ func (s *pass) add(b []byte, cleanedMS int64) error {
 
 var errReconfigured = errors.New("the topic's configs have changed during the pass, and now protect more records")
 
+// CheckPass returns an error if these settings protect more records than the settings with which a pass began.
+func (s *Settings) CheckPass(began *Settings) error {
+	if !s.Compact || !began.Compact ||
+		s.MinCompactionLagMS > began.MinCompactionLagMS || s.DeleteRetentionMS > began.DeleteRetentionMS {
+		return errReconfigured
+	}
+	return nil
+}
+
 // flush appends the current piece to the log, which takes ownership of its memory.
 func (s *pass) flush() error {
 	if s.p.current() != s.old { // a pass that was given up has been committed after all
 		return errMoved
 	}
-	if now := s.p.Settings(); !now.Compact || !s.settings.Compact ||
-		now.MinCompactionLagMS > s.settings.MinCompactionLagMS || now.DeleteRetentionMS > s.settings.DeleteRetentionMS {
-		return errReconfigured
+	if err := s.p.Settings().CheckPass(s.settings); err != nil {
+		return err
 	}
 	data := s.body
 	if len(data) < cap(data)/2 { // the log may cache the entry

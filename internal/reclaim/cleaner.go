@@ -138,7 +138,7 @@ func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefo
 	}
 	keyBytes, _ := c.cfg.Limits()
 	pace := pacer{ctx: ctx, limits: c.cfg.Limits}
-	pieces := pieceWriter{pace: &pace, r: r, term: term, appended: &c.appended}
+	pieces := pieceWriter{pace: &pace, r: r, term: term, began: r.Settings(), appended: &c.appended}
 	now := c.cfg.Clock.Clock() // a clock that is behind must not shorten the life of a tombstone
 	err := r.Partition.Clean(partition.Cleaning{
 		PastMS: pastMS(c.cfg.Clock), NowMS: now.Now + now.Doubt.Milliseconds(), KeyBytesMax: keyBytes,
@@ -186,41 +186,49 @@ type pieceWriter struct {
 	pace     *pacer
 	r        *hosting.Replica
 	term     ids.Term
+	began    *partition.Settings
 	appended *atomic.Int64
 
 	pending []byte // the piece that is being committed, or nil
 	result  hosting.Submitted
 }
 
-// append waits for the previous piece, and submits the next piece. It waits for the rate limit afterwards, because the
-// topic's configs may change during a long wait, and the pass has just checked them.
+// append waits for the rate limit and for the previous piece, and submits the next piece.
 func (w *pieceWriter) append(carrier []byte) error {
-	if err := w.wait(); err != nil {
+	if err := cmp.Or(w.pace.spend(len(carrier)), w.wait()); err != nil {
 		return err
 	}
-	w.pending, w.result = carrier, w.r.SubmitCarrier(w.term, carrier)
-	return w.pace.spend(len(carrier))
+	return w.submit(carrier)
+}
+
+// submit submits a piece, unless the topic's configs have changed during a wait.
+func (w *pieceWriter) submit(carrier []byte) error {
+	err := w.r.Settings().CheckPass(w.began)
+	if err == nil {
+		w.pending, w.result = carrier, w.r.SubmitCarrier(w.term, carrier)
+	}
+	return err
 }
 
 // wait waits for the commit of the pending piece. It retries while the leader is overloaded.
 func (w *pieceWriter) wait() error {
 	const overloadPause = 50 * time.Millisecond
-	carrier := w.pending
-	if w.pending = nil; carrier == nil {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(w.pace.ctx, carrierTimeout)
 	defer cancel()
-	err := w.result.Wait(ctx)
-	for errors.Is(err, replica.ErrOverloaded) {
-		if err = sleep(ctx, overloadPause); err == nil {
-			err = w.r.SubmitCarrier(w.term, carrier).Wait(ctx)
+	for w.pending != nil {
+		carrier, err := w.pending, w.result.Wait(ctx)
+		if w.pending = nil; err == nil {
+			w.appended.Add(int64(len(carrier)))
+		} else if errors.Is(err, replica.ErrOverloaded) {
+			if err = sleep(ctx, overloadPause); err == nil {
+				err = w.submit(carrier)
+			}
+		}
+		if err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		w.appended.Add(int64(len(carrier)))
-	}
-	return err
+	return nil
 }
 
 // pacer limits the rate of a pass. Time that the pass has spent on its work counts toward the wait.
