@@ -80,7 +80,7 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 //     dead space (space that no log refers to).
 //   - If the dead space exceeds its bound, the emptiest segments are trimmed by punching holes. If the file system
 //     cannot punch holes or the batches are too small, the segments are packed instead. A segment whose live bytes are
-//     still decreasing is skipped; see SettleTime.
+//     still decreasing, or that waits for further passes of compaction, is skipped; see SettleTime.
 //   - The segments of a removed log are trimmed regardless of the bound.
 //
 // If the argument thorough is true, Collect frees dead space even below the bound. Set it when the disk is nearly full.
@@ -176,8 +176,8 @@ func (c *collection) deadMax() int64 {
 	return int64(deadMaxPunching * float64(c.stats.LiveBytes))
 }
 
-// settled returns the segments that may be trimmed now, because their live bytes have stopped decreasing or trimming
-// them is urgent. The result waiting is the total dead space in all other segments.
+// settled returns the segments that may be trimmed now, because retention and compaction have stopped deleting their
+// batches, or because trimming them is urgent. The result waiting is the total dead space in all other segments.
 func (c *collection) settled() (list []partlyDead, waiting int64) {
 	now := c.now()
 	for _, p := range c.partly {
@@ -196,9 +196,9 @@ func (c *collection) settled() (list []partlyDead, waiting int64) {
 	return list, waiting
 }
 
-// choose picks the segments to trim, emptiest first, until the dead space is within its bound. Segments whose live
-// bytes are still decreasing (see the settled method) normally do not count against the bound. They count only when
-// deciding whether to trim a segment that consists mostly of dead space.
+// choose picks the segments to trim, emptiest first, until the dead space is within its bound. Segments that have
+// not settled normally do not count against the bound. They count only when deciding whether to trim a segment that
+// consists mostly of dead space.
 func (c *collection) choose() (chosen []partlyDead) {
 	slices.SortStableFunc(c.partly, func(a, b partlyDead) int { return cmp.Compare(b.deadShare(), a.deadShare()) })
 	settled, waiting := c.settled()
