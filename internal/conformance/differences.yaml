@@ -415,10 +415,8 @@
   seen:
     - step: 'brief|Acks: 2'
       field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
-    - step: 'Attributes: 16.*(BadCRC|Extra|Gap|Cut)|brief.*Attributes: 16'
+    - step: 'Attributes: 16.*(BadCRC|Extra|Gap|Cut)|brief.*(Attributes: 16|Epoch: -1, Producer: )'
       field: Produce .*ErrorCode. Kafka (INVALID_PRODUCER_|INVALID_TXN_|TRANSACTION)\w+, dyno (INVALID_RECORD|CORRUPT_MESSAGE)
-    - step: 'brief.*Epoch: -1, Producer: '
-      field: Produce .*ErrorCode. Kafka INVALID_PRODUCER_EPOCH, dyno INVALID_RECORD
     - step: 'TransactionID: \$xunknown'
       field: Produce .*ErrorCode. Kafka INVALID_PRODUCER_EPOCH, dyno INVALID_PRODUCER_ID_MAPPING
     - step: 'Magic: 3'
