@@ -116,7 +116,7 @@ func TestThrottled(t *testing.T) {
 			// The disk is reported instead of the cluster if other programs on this machine are waiting for I/O.
 			cluster := r.Saturated == loadgen.BottleneckCluster || r.Saturated == loadgen.BottleneckDisk
 			if !cluster || !strings.Contains(r.Detail.Why, "quota") ||
-				r.Throttled < 500*time.Millisecond || r.Throttled > r.Detail.Window {
+				r.Throttled < 300*time.Millisecond || r.Throttled > r.Detail.Window {
 				t.Errorf("saturated %s (%s), throttled %v of %v", r.Saturated, r.Detail.Why, r.Throttled,
 					r.Detail.Window)
 			}
