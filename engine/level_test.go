@@ -184,8 +184,8 @@ func TestLevelAboveOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const raise = `{"v":9,"id":"0000000000000000000000000000000f","at_ms":1,"type":"raise_level",` +
-		`"body":{"level":9,"by":"a later dyno"}}`
+	const raise = `{"v":99,"id":"0000000000000000000000000000000f","at_ms":1,"type":"raise_level",` +
+		`"body":{"level":99,"by":"a later dyno"}}`
 	stream, done := uint64(ids.MetadataGroup), make(chan error, 1)
 	info, _ := log.Info(stream)
 	if err := log.Submit(&wal.Append{Sync: true, Done: func(err error) { done <- err }, Records: []wal.Record{
@@ -205,7 +205,7 @@ func TestLevelAboveOwn(t *testing.T) {
 		// With its old checksum, the edited file would count as damaged, and the node would fetch another snapshot.
 		image = regexp.MustCompile(`,"crc32c":\d+`).ReplaceAll(image, nil)
 		err = datadir.WriteFile(disk, dir, metastore.SnapshotFile,
-			regexp.MustCompile(`"v":\d`).ReplaceAll(image, []byte(`"v":9`)))
+			regexp.MustCompile(`"v":\d`).ReplaceAll(image, []byte(`"v":99`)))
 	}
 	if err != nil {
 		t.Fatal(err)

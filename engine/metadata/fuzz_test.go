@@ -120,7 +120,7 @@ func FuzzRestore(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(b)
-	f.Add(bytes.Replace(b, []byte(`"v":1`), []byte(`"v":9`), 1))
+	f.Add(bytes.Replace(b, []byte(`"v":1`), []byte(`"v":99`), 1))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := New(Config{})
 		if err := s.Restore(b); err != nil {
