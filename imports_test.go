@@ -110,6 +110,9 @@ var imports = map[string][]string{
 	"internal/backup":              {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys"},
 }
 
+// importedByAll is the package that needs no entry in imports, because any part of a node may report a problem.
+const importedByAll = "internal/problem"
+
 // never also applies to tests. No package at or below a key may import a package at or below one of the values.
 var never = map[string][]string{
 	"engine":  {"bench", "loadgen", "cmd"},
@@ -221,7 +224,7 @@ func TestImports(t *testing.T) {
 					t.Errorf("%s: %s never imports %s", tr.at(i.Pos()), root, pkg)
 				}
 			}
-			if !s.test && !matches(pkg, allowed(s.dir)) {
+			if !s.test && !matches(pkg, allowed(s.dir)) && pkg != importedByAll {
 				t.Errorf("%s: %s may not import %s; see the table in imports_test.go", tr.at(i.Pos()), s.dir, pkg)
 			}
 		}

@@ -27,14 +27,16 @@ import (
 	"dyno/engine/variants"
 	"dyno/internal/access"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
 // Node is one running broker. Open starts it, and Close stops it. It is safe for concurrent use.
 type Node struct {
-	cfg    Config
-	logger *slog.Logger // adds the node id to each log message
+	cfg      Config
+	logger   *slog.Logger // adds the node id to each log message
+	problems *problem.Board
 
 	// newNode creates the following components. They do no I/O until Open starts them.
 	dir        *datadir.Dir

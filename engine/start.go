@@ -34,6 +34,7 @@ import (
 	"dyno/engine/variants"
 	"dyno/internal/access"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 	"dyno/wal"
 )
 
@@ -70,8 +71,11 @@ func Open(c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	problems, log := problem.NewBoard(c.Log)
+	c.Log = log
 	c.fitDisk(given, dir)
 	n := newNode(c, dir)
+	n.problems = problems
 	report := lifecycle.Every(progressInterval, func(context.Context) {
 		n.logger.Info("starting", "now", n.life.Progress())
 	})
@@ -168,7 +172,7 @@ func (n *Node) listenAdmin() error {
 	n.admin = adminhttp.Listen(l, adminhttp.Config{
 		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Peers: n.peers, Members: n.members,
 		Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage, Guard: n.guard,
-		TLS: n.cfg.Security.AdminTLS,
+		TLS: n.cfg.Security.AdminTLS, Problems: n.problems,
 	})
 	n.onClose(n.admin.Close)
 	return nil

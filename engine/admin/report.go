@@ -38,6 +38,19 @@ type Report struct {
 	// OpenTransactions counts the open transactions that the node coordinates. Transactions lists the oldest of them.
 	OpenTransactions int           `json:"open_transactions,omitempty"`
 	Transactions     []Transaction `json:"transactions,omitempty"`
+
+	Problems []Problem `json:"problems,omitempty"`
+}
+
+// Problem is one kind of trouble that a node has found in itself. It includes its texts, so that a node with another
+// version of dyno can show a kind that it does not know.
+type Problem struct {
+	Kind     string   `json:"kind"`
+	Title    string   `json:"title"`
+	Critical bool     `json:"critical"`
+	Count    int      `json:"count"`
+	Details  []string `json:"details"` // only of the first few cases
+	Action   string   `json:"action"`
 }
 
 // Transaction describes an open transaction.

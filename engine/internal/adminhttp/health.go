@@ -116,10 +116,11 @@ func (a *answer) topicBytes() (sum int64) {
 type assessment struct {
 	*facts
 	Health
-	nodes  []ids.NodeID // in ascending order
-	found  [kindCount]Problem
-	led    map[partitionKey]admin.Led
-	counts map[ids.NodeID]replicaCounts
+	nodes    []ids.NodeID // in ascending order
+	found    [kindCount]Problem
+	reported []Problem // found by the nodes themselves
+	led      map[partitionKey]admin.Led
+	counts   map[ids.NodeID]replicaCounts
 }
 
 // assess derives the health of the cluster from the facts. It reads no clock and does no I/O.
@@ -135,6 +136,7 @@ func assess(f *facts) *Health {
 	for _, id := range a.nodes {
 		a.checkNode(id)
 		a.checkDamage(id)
+		a.addReported(id)
 	}
 	a.checkGroups()
 	a.listTransactions()

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dyno/internal/access"
+	"dyno/internal/problem"
 )
 
 // Clients choose the names of topics and groups, so these limits bound a node's series. dyno_metrics_left_out counts
@@ -32,7 +33,7 @@ func (c serverCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	h := c.Health()
 	if n == nil { // A node without a majority never finishes starting. Its replica of the metadata has no leader.
-		gauge(ch, "dyno_raft_leaderless", leaderlessHelp, h.problemCount(noMajority))
+		gauge(ch, "dyno_raft_leaderless", leaderlessHelp, h.problemCount(kinds[noMajority].Kind))
 	}
 	gauge(ch, "dyno_serving", "1 while the node serves clients, and 0 while it starts.", oneIf(c.Life.Serving()))
 	gauge(ch, "dyno_logs_lost", "Damaged WALs that this node has left behind in its data directory.", c.Dir.Meta().Life)
@@ -42,8 +43,20 @@ func (c serverCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(ch, "dyno_disk_size_bytes", "Size of the file system of the data directory.", d.SizeBytes)
 	}
 	collectHealth(ch, h)
+	collectProblems(ch, c.Problems.List())
 	if c.Guard != nil {
 		collectAccess(ch, c.Guard.Stats())
+	}
+}
+
+func collectProblems(ch chan<- prometheus.Metric, list []problem.Cases) {
+	counts := map[*problem.Kind]int{}
+	for _, c := range list {
+		counts[c.Kind] = c.Count
+	}
+	for _, k := range problem.Kinds {
+		gauge(ch, "dyno_node_problems", "Cases of each problem that this node has found in itself.", counts[k],
+			"kind", k.Name, "critical", strconv.FormatBool(k.Critical))
 	}
 }
 
@@ -83,9 +96,12 @@ func collectTopics(ch chan<- prometheus.Metric, topics []localTopic) {
 
 // collectHealth exports this node's view of the cluster. Only a group's coordinator exports the group.
 func collectHealth(ch chan<- prometheus.Metric, h *Health) {
-	for k := range kindCount {
-		gauge(ch, "dyno_health_problems", "Cases of each problem in the whole cluster, as on the status page.",
-			h.problemCount(k), "kind", kinds[k].Kind)
+	const name, help = "dyno_health_problems", "Cases of each problem in the whole cluster, as on the status page."
+	for _, k := range kinds {
+		gauge(ch, name, help, h.problemCount(k.Kind), "kind", k.Kind)
+	}
+	for _, k := range problem.Kinds {
+		gauge(ch, name, help, h.problemCount(k.Name), "kind", k.Name)
 	}
 	for _, n := range h.Nodes {
 		gauge(ch, "dyno_node_down", "1 if a node of the cluster does not answer this node.",

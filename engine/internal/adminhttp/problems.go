@@ -2,7 +2,11 @@ package adminhttp
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+
+	"dyno/engine/ids"
+	"dyno/internal/problem"
 )
 
 // Problem is one kind of trouble that the cluster has. Its Title is also the heading of its entry in docs/runbook.md.
@@ -15,7 +19,7 @@ type Problem struct {
 	Action   string   `json:"action"`
 }
 
-const detailsMax = 5
+const detailsMax = problem.DetailsMax
 
 // More returns the number of cases that Details omits.
 func (p Problem) More() int { return p.Count - len(p.Details) }
@@ -88,11 +92,30 @@ func (a *assessment) add(k kind, format string, args ...any) {
 	}
 }
 
+// addReported merges the problems that a node has found in itself with the problems of the other nodes.
+func (a *assessment) addReported(id ids.NodeID) {
+	for _, r := range a.answers[id].Problems {
+		at := slices.IndexFunc(a.reported, func(p Problem) bool { return p.Kind == r.Kind })
+		if at < 0 {
+			at = len(a.reported)
+			a.reported = append(a.reported, Problem{Kind: r.Kind, Title: r.Title, Critical: r.Critical, Action: r.Action})
+		}
+		p := &a.reported[at]
+		p.Count += r.Count
+		for _, detail := range r.Details[:min(len(r.Details), detailsMax-len(p.Details))] {
+			p.Details = append(p.Details, fmt.Sprintf("Node %d: %s.", id, detail))
+		}
+	}
+}
+
 // summarize lists the problems and derives the state from the gravest problem.
 func (a *assessment) summarize() {
 	a.State, a.Summary, a.Problems = "healthy", "healthy: no problems", []Problem{}
 	var titles []string
-	for _, p := range a.found {
+	// A node's own problems often explain why its replicas are out of sync, or why consumers are stuck.
+	all := slices.Concat(a.found[:outOfSync], a.reported, a.found[outOfSync:])
+	slices.SortStableFunc(all, func(a, b Problem) int { return oneIf(b.Critical) - oneIf(a.Critical) })
+	for _, p := range all {
 		if p.Count > 0 {
 			a.Problems = append(a.Problems, p)
 			titles = append(titles, strings.Replace(strings.ToLower(p.Title), "wal ", "WAL ", 1))
@@ -109,9 +132,9 @@ func (a *assessment) summarize() {
 }
 
 // problemCount returns the number of cases of one kind of problem.
-func (h *Health) problemCount(k kind) int {
+func (h *Health) problemCount(kind string) int {
 	for _, p := range h.Problems {
-		if p.Kind == kinds[k].Kind {
+		if p.Kind == kind {
 			return p.Count
 		}
 	}

@@ -43,6 +43,11 @@ func (s *Server) Report() admin.Report {
 	r := admin.Report{
 		Cluster: s.Dir.ClusterID, Node: s.Dir.Node, Disk: s.disk(), OldLogs: s.Dir.OldLogs(), Damage: s.damage(),
 	}
+	for _, c := range s.Problems.List() {
+		r.Problems = append(r.Problems, admin.Problem{
+			Kind: c.Name, Title: c.Title, Critical: c.Critical, Count: c.Count, Details: c.Details, Action: c.Action,
+		})
+	}
 	if s.Meta.IsOpen() {
 		r.Controller = s.Meta.Controller()
 	}

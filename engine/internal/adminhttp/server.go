@@ -29,6 +29,7 @@ import (
 	"dyno/engine/variants"
 	"dyno/internal/access"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 	"dyno/internal/reclaim"
 )
 
@@ -46,6 +47,8 @@ type Config struct {
 	Damage func() []Damage
 	Guard  *access.Guard // checks the logins and permissions of operators; nil allows everything
 	TLS    *tls.Config   // nil for plain HTTP
+	// Problems holds the problems that the parts of the node have reported.
+	Problems *problem.Board
 }
 
 // Parts holds the node components that the HTTP endpoints report on. All fields are set only once the node has started.
