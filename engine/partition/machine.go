@@ -399,7 +399,7 @@ func (p *Partition) publish(e *replica.Entry) error {
 	if in.Transactional() && in.ProducerID >= 0 && e.Index > p.seen {
 		p.publishTransactional(&in, e.Data, base)
 	}
-	if in.Sparse() { // only a restore appends such a batch
+	if in.Sparse() || in.Transactional() && in.ProducerID < 0 { // only a restore appends such a batch
 		p.extended = true
 	}
 	if p.generation.horizon > 0 && e.Index > p.seen {

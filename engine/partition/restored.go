@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -16,15 +17,16 @@ import (
 //    producer writes to the topic by accident.
 //  - The base offset must equal the log end, so a batch that is sent twice is accepted only once.
 //  - The producer ID and sequence are cleared, because the new cluster assigns the same IDs to other producers. The
-//    transactional flag is cleared too, because a backup holds only committed records and no markers.
+//    transactional flag of records is cleared too, because a backup holds only committed records.
+//  - Markers and aborted records are replaced with placeholders, which belong to no producer (see Placeholder).
 //
 // If the first records of a partition were deleted, the restored partition begins with empty batches that span the
 // missing offsets (see Gap). They are ordinary batches in every other respect, so files, snapshots and replicas need no
 // special handling. The empty batches are deleted once the log start passes them.
 //
-// Compaction, markers and aborted records leave gaps between the batches of a backup. Some clients cannot get past an
-// empty batch, so a neighboring batch spans such a gap (see Widen). That batch is sparse: it has fewer records than
-// offsets. Sparse batches require cluster level 8.
+// Compaction and aborted records leave gaps between the batches of a backup. Some clients cannot get past an empty
+// batch, so the next batch spans such a gap (see Widen). That batch is sparse: it has fewer records than offsets.
+// Sparse batches and placeholders require cluster level 8.
 
 // restoredEpoch is the special leader epoch that marks a batch as coming from a backup.
 const restoredEpoch = 0x72657374 // "rest"
@@ -53,7 +55,9 @@ func First(b []byte) (one []byte, in BatchInfo, err error) {
 // b must include a full header. Restore is safe for concurrent use.
 func Restore(b []byte) {
 	binary.BigEndian.PutUint32(b[posEpoch:], restoredEpoch)
-	b[posAttrs+1] &^= attrTransactional
+	if b[posAttrs+1]&attrControl == 0 {
+		b[posAttrs+1] &^= attrTransactional
+	}
 	for i := posProducer; i < posRecords; i++ {
 		b[i] = 0xff // sets the producer id, producer epoch and base sequence to -1
 	}
@@ -76,6 +80,26 @@ func Gap(from, to ids.Offset) (b []byte, end ids.Offset) {
 	return b, end
 }
 
+// Placeholder returns a commit marker without a producer, which ends no transaction. Consumers advance past its offset
+// without delivering a record, and a search by time finds its timestamp. Placeholder is safe for concurrent use.
+func Placeholder(at ids.Offset, timestampMS int64) []byte {
+	b := Marker{Producer: ids.NoProducer, Epoch: -1, Commit: true, DecidedMS: timestampMS}.Batch()
+	stamp(b, at, restoredEpoch)
+	return b
+}
+
+// isPlaceholder reports whether b is a result of Placeholder, which may have been widened toward lower offsets.
+func isPlaceholder(b []byte) bool {
+	want, err := Widen(Placeholder(endOffset(b)-1, readInfo(b).MaxTimestampMS), baseOffset(b), endOffset(b))
+	return err == nil && bytes.Equal(b, want)
+}
+
+// HasDeleteHorizon reports whether Kafka's cleaner has replaced the batch's first timestamp with the time at which its
+// tombstones expire (KIP-534). The time index would mistake that time for a record's timestamp, so Widen removes it.
+func (in *BatchInfo) HasDeleteHorizon() bool { return in.Attributes&attrDeleteHorizon != 0 }
+
+const attrDeleteHorizon = 1 << 6
+
 // Sparse reports whether the batch has records, but not one for each of its offsets.
 func (in *BatchInfo) Sparse() bool { return in.Records > 0 && in.Records <= in.LastOffsetDelta }
 
@@ -87,11 +111,18 @@ func Widen(b []byte, from, to ids.Offset) ([]byte, error) {
 		return nil, fmt.Errorf("%w: cannot widen the offsets [%d, %d) to [%d, %d)", ErrInvalidBatch, baseOffset(b),
 			endOffset(b), from, to)
 	}
+	in, shift := readInfo(b), int64(0)
+	if in.HasDeleteHorizon() {
+		shift, in.BaseTimestampMS = in.BaseTimestampMS-in.MaxTimestampMS, in.MaxTimestampMS
+		in.Attributes &^= attrDeleteHorizon
+	}
 	var records []byte
-	if err := EachRecord(b, func(r *Record) { records = r.appendTo(records, from) }); err != nil {
+	if err := EachRecord(b, func(r *Record) {
+		r.timeDelta += shift
+		records = r.appendTo(records, from)
+	}); err != nil {
 		return nil, err
 	}
-	in := readInfo(b)
 	header := append(make([]byte, 0, len(b)), b[:headerBytes]...)
 	out, err := compress(header, Codec(in.Attributes&attrCodec), 0, records)
 	if err != nil {
@@ -104,7 +135,7 @@ func Widen(b []byte, from, to ids.Offset) ([]byte, error) {
 
 // ParseRestored is like ParseBatch, for a topic that is being restored. b must come from Restore or Gap, and is not
 // modified. ParseRestored returns ErrRestoring for an ordinary producer's batch. It returns ErrCorruptBatch,
-// ErrOldMagic and ErrInvalidBatch in the same cases as ParseBatch, except that it accepts a sparse batch.
+// ErrOldMagic and ErrInvalidBatch in the same cases as ParseBatch, except for sparse batches and placeholders.
 func ParseRestored(b []byte) (BatchInfo, error) {
 	if err := checkFrame(b); err != nil {
 		return BatchInfo{}, err
@@ -120,6 +151,8 @@ func ParseRestored(b []byte) (BatchInfo, error) {
 	case in.LastOffsetDelta < 0 || in.Records < 0 || int64(in.Records) > int64(in.LastOffsetDelta)+1,
 		in.Records == 0 && len(b) > headerBytes:
 		what = "record count does not match the last offset delta"
+	case in.Transactional() && isPlaceholder(b):
+		return in, nil
 	case in.Attributes&(attrControl|attrTransactional) != 0:
 		what = "markers and the transactional flag must be removed"
 	case Codec(in.Attributes&attrCodec) > CodecZstd:

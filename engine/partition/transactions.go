@@ -111,6 +111,9 @@ func (v *producerView) admit(in *BatchInfo, verifiedMS int64) error {
 
 // checkMarker decides whether a marker is appended.
 func (p *Partition) checkMarker(a *Append, in *BatchInfo, data []byte) error {
+	if in.ProducerID == ids.NoProducer && isPlaceholder(data) {
+		return nil
+	}
 	m, ok := ParseMarker(data)
 	if !ok || m.Producer < 0 || m.Epoch < 0 {
 		return fmt.Errorf("%w: the control batch is not a valid marker", ErrInvalidBatch)

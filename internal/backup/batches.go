@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/engine/ids"
 	"dyno/engine/partition"
 )
 
@@ -44,6 +45,24 @@ func nextBatch(b []byte) (s storedBatch, rest []byte, err error) {
 func (s *storedBatch) id() uint64 {
 	sum := sha256.Sum256(s.raw)
 	return binary.BigEndian.Uint64(sum[:])
+}
+
+// appendPlaceholders appends the placeholders for a batch that consumers do not see, leaving out the offsets below
+// from. A search by time can find only a record that is newer than all records before it, so each such record gets a
+// placeholder. The last offset always gets one, so that consumers reach the end of the batch.
+func (s *storedBatch) appendPlaceholders(data []byte, from int64) []byte {
+	newest, last := int64(-1), ids.Offset(s.end-1)
+	// The error is ignored because a search by time skips unreadable records too.
+	_ = partition.EachRecord(s.raw, func(r *partition.Record) {
+		if int64(r.Offset) < from || r.TimestampMS <= newest {
+			return
+		}
+		from, newest = int64(r.Offset)+1, r.TimestampMS
+		if r.Offset < last {
+			data = append(data, partition.Placeholder(r.Offset, newest)...)
+		}
+	})
+	return append(data, partition.Placeholder(last, newest)...)
 }
 
 // attrControl is the attribute bit of a transaction's marker.

@@ -156,7 +156,7 @@ func (c *partitionCopy) add(ctx context.Context) error {
 	return nil
 }
 
-// take adds a batch to the current object, unless the batch has no committed records.
+// take adds a batch to the current object. It replaces a marker or an aborted batch with placeholders.
 func (c *partitionCopy) take(s *fetchedBatch) {
 	o, into := &c.object, c.partition()
 	if s.compacted {
@@ -164,7 +164,7 @@ func (c *partitionCopy) take(s *fetchedBatch) {
 	} else if o.Kind == "" && (s.Transactional() || !s.visible) {
 		o.Kind = kindCommitted
 	}
-	if !s.visible {
+	if s.Records == 0 {
 		return
 	}
 	if len(c.data) == 0 {
@@ -173,8 +173,13 @@ func (c *partitionCopy) take(s *fetchedBatch) {
 			o.After = into.Objects[n-1].Last
 		}
 	}
+	o.End, o.Last = s.end, s.id()
+	if !s.visible {
+		c.data, o.Placeholders = s.appendPlaceholders(c.data, max(c.at, s.base)), true
+		return
+	}
 	c.data, c.records = append(c.data, s.raw...), c.records+int64(s.Records)
-	o.End, o.MaxMS, o.Last = s.end, max(o.MaxMS, s.MaxTimestampMS), s.id()
+	o.MaxMS = max(o.MaxMS, s.MaxTimestampMS)
 }
 
 // store adds the current object to the manifest. It writes the object unless the backup location already has it.

@@ -1,8 +1,8 @@
 // Package backup copies the topics and consumer group offsets of a Kafka cluster to a Place, which is a directory or an
 // S3 bucket, and restores them from there into a dyno cluster.
 //
-// The package reaches a cluster only through the Kafka protocol. A backup parses only the headers of record batches,
-// never modifies the source cluster, and never deletes objects from a Place.
+// The package reaches a cluster only through the Kafka protocol. A backup never modifies the source cluster, and
+// never deletes objects from a Place.
 //
 // # Layout of a Place
 //
@@ -15,10 +15,11 @@
 //
 // # Compaction and transactions
 //
-// A backup holds the batches that a consumer with read_committed sees, so its offsets may have gaps. The name of an
-// object with gaps ends with its kind, and the manifest then has format 2. All other manifests have format 1. A restore
-// widens the batch after each gap, because a partition's batches must be consecutive. copy.go has the rules that keep a
-// backup correct while compaction runs.
+// A backup holds the batches that a consumer with read_committed sees, so its offsets may have gaps. Placeholders keep
+// the offsets and timestamps of markers and aborted records (see partition.Placeholder). A manifest has format 3 if an
+// object has placeholders, format 2 if there are only gaps, and otherwise format 1. A restore widens the batch after
+// each gap, because a partition's batches must be consecutive. copy.go has the rules that keep a backup correct while
+// compaction runs.
 //
 // # Goroutines
 //
@@ -31,7 +32,7 @@
 //     that the manifest lists. The manifest has its own checksum.
 //   - Group offsets are fetched before the partitions' end offsets, so no group offset is beyond the backed-up records.
 //     A group offset is never part of an open or aborted transaction, because OffsetFetch returns no such offset.
-//   - No object holds a marker, or a record of an open or aborted transaction.
+//   - No object holds a producer's marker, or a record of an open or aborted transaction.
 //   - If a backup holds a record that was deleted before the backup began, it also holds a later record of that key.
 //   - A topic that is being restored is closed to clients until a majority of the replicas has acknowledged all of its
 //     records (see restore.source in engine/metadata). An interrupted restore resumes from each partition's log end.

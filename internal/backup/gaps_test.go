@@ -72,7 +72,7 @@ func startQuick(t *testing.T) *cluster {
 }
 
 // stored lists the records of partition 0 as offset:key=value, including aborted records. It names each batch without
-// a visible record, and ends with the end offset.
+// a visible record, shows a placeholder as offset:-, and ends with the end offset.
 func (c *cluster) stored(topic string) string {
 	c.t.Helper()
 	cl := c.client()
@@ -96,6 +96,10 @@ func (c *cluster) stored(topic string) string {
 			b, in, _ := partition.First(data)
 			_, next := partition.BatchRange(b)
 			data, at = data[len(b):], int64(next)
+			if m, ok := partition.ParseMarker(b); ok && m.Producer == ids.NoProducer {
+				fmt.Fprintf(&out, "%d:- ", next-1)
+				continue
+			}
 			if in.Records == 0 || in.Transactional() {
 				fmt.Fprintf(&out, "(records %d, transactional %v) ", in.Records, in.Transactional())
 			}
@@ -181,7 +185,7 @@ func TestTransactions(t *testing.T) {
 	begin(t, x, "t", "f=open")
 	old.commit("g", "t", 10)
 	m, _ = old.takeTiny(to)
-	wantFormat(t, to, m, 2)
+	wantFormat(t, to, m, 3)
 	if w := m.Warnings(); len(w) != 1 || m.Groups[0].Offsets[0].Offset != 9 {
 		t.Errorf("warnings %q, groups %+v", w, m.Groups)
 	}
@@ -198,8 +202,8 @@ func TestTransactions(t *testing.T) {
 	}
 	must(backup.Restore(soon(t), to, backup.Target{Client: c.opts()}))
 	c.cut()
-	c.holds("t", "0:a=plain 2:c=1 3:c=2 7:e=3 end 9")
-	c.holds("void", "(records 0, transactional false) end 2")
+	c.holds("t", "0:a=plain 1:- 2:c=1 3:c=2 4:- 5:- 6:- 7:e=3 8:- end 9")
+	c.holds("void", "0:- 1:- end 2")
 	put(t, c.client(), "t", "g=next")
 	reader := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().At(8)}}))
 	if got := reader.PollFetches(soon(t)).Records(); len(got) != 1 || got[0].Offset != 9 {
@@ -207,7 +211,8 @@ func TestTransactions(t *testing.T) {
 	}
 
 	finish(t, x, kgo.TryAbort, "t")
-	if m, bytes := old.takeTiny(to); bytes > 0 || len(m.Warnings()) > 0 || m.Topics[0].Partitions[0].End != 11 {
+	two := int64(2 * len(partition.Placeholder(0, 0)))
+	if m, bytes := old.takeTiny(to); bytes != two || len(m.Warnings()) > 0 || m.Topics[0].Partitions[0].End != 11 {
 		t.Errorf("the next backup has stored %d bytes: %+v", bytes, m.Topics[0])
 	}
 }
@@ -268,7 +273,7 @@ func TestOffsetsOfTransactions(t *testing.T) {
 	if err != nil || len(m.Topics) != 2 || m.Groups[0].Offsets[0].Offset != 1 {
 		t.Fatalf("%+v, %v", m, err)
 	}
-	restored(t, to).holds("out", "1:a=1 end 4")
+	restored(t, to).holds("out", "0:- 1:a=1 2:- 3:- end 4")
 }
 
 // eager returns the configs of a topic that is compacted at once and loses its tombstones soon.

@@ -127,7 +127,7 @@ func TestKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.holds("latest", "0:a=v 2:b=v 3:c=v end 4")
-	c.holds("usual", "0:=v 1:=v 2:=v 3:=v 6:a=committed end 8")
+	c.holds("usual", "0:=v 1:=v 2:=v 3:=v 4:- 5:- 6:a=committed 7:- end 8")
 	src.Exclude = []string{"lat*"}
 	if m, _, err := backup.Backup(soon(t), place(t, dir), src); err != nil || len(m.Topics) != 1 {
 		t.Errorf("an excluded topic: %+v, %v", m, err)

@@ -38,8 +38,8 @@ type Topic struct {
 }
 
 // Partition describes the backed-up records at the offsets [Start, End). Its objects are contiguous. The first object
-// may begin before Start, because batches are never split. The last object ends before End if the last offsets have no
-// committed records.
+// may begin before Start, because batches are never split. The last object ends before End if the last offsets have neither
+// committed records nor placeholders.
 type Partition struct {
 	Start   int64    `json:"start"`
 	End     int64    `json:"end"`
@@ -57,7 +57,11 @@ type Object struct {
 	After, Last uint64
 	SHA256      string
 	Kind        string // empty if the object holds a record for each offset, and no batch of a transaction
+	// Placeholders is set if the object holds placeholders for markers or aborted records; see partition.Placeholder.
+	Placeholders bool
 }
+
+const placeholdersSuffix = "+placeholders"
 
 // The batches of these kinds of object may have gaps in their offsets. An object always ends with a batch.
 const (
@@ -86,6 +90,9 @@ func (o Object) String() string {
 	if o.Kind != "" { // An older dyno cannot parse this name, so it never reuses the object.
 		name += "." + o.Kind
 	}
+	if o.Placeholders {
+		name += placeholdersSuffix
+	}
 	return name
 }
 
@@ -97,6 +104,7 @@ func (o *Object) UnmarshalText(b []byte) error {
 	_, err := fmt.Sscanf(string(b), "%d-%d-%d-%d-%x-%x-%s", &o.Base, &o.End, &o.Bytes, &o.MaxMS, &o.After, &o.Last,
 		&o.SHA256)
 	o.SHA256, o.Kind, _ = strings.Cut(o.SHA256, ".")
+	o.Kind, o.Placeholders = strings.CutSuffix(o.Kind, placeholdersSuffix)
 	if err != nil || o.String() != string(b) || o.Base < 0 || o.End <= o.Base || o.Bytes <= 0 ||
 		o.Bytes > objectBytesMax || len(o.SHA256) != 2*sha256.Size ||
 		o.Kind != "" && o.Kind != kindCommitted && o.Kind != kindCompacted {
@@ -122,15 +130,24 @@ type GroupOffset struct {
 // A manifest has the lowest format that can describe the backup, so that an older dyno can read as many backups as
 // possible.
 const (
-	formatFirst = 1
-	formatGaps  = 2 // adds Object.Kind, and partitions that end after their last object
+	formatFirst        = 1
+	formatGaps         = 2 // adds Object.Kind, and partitions that end after their last object
+	formatPlaceholders = 3 // adds Object.Placeholders
 )
 
 func (m *Manifest) format() int {
-	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.hasGaps() }) {
-		return formatGaps
+	format := formatFirst
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			if slices.ContainsFunc(p.Objects, func(o Object) bool { return o.Placeholders }) {
+				return formatPlaceholders
+			}
+			if p.hasGaps() {
+				format = formatGaps
+			}
+		}
 	}
-	return formatFirst
+	return format
 }
 
 const (
@@ -193,9 +210,9 @@ func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, er
 	if err := json.Unmarshal(b, &e); err != nil {
 		return nil, bad(err)
 	}
-	if e.Format < formatFirst || e.Format > formatGaps {
+	if e.Format < formatFirst || e.Format > formatPlaceholders {
 		return nil, fmt.Errorf("%s has format %d, but this binary reads formats up to %d: a newer version wrote it",
-			name, e.Format, formatGaps)
+			name, e.Format, formatPlaceholders)
 	}
 	if hashOf(e.Backup) != e.SHA256 {
 		return nil, bad(errors.New("checksum mismatch"))
@@ -205,7 +222,7 @@ func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, er
 		err = m.check()
 	}
 	if err == nil && m.format() > e.Format {
-		err = fmt.Errorf("the offsets have gaps, which format %d does not allow", e.Format)
+		err = fmt.Errorf("the contents need format %d, but the manifest has format %d", m.format(), e.Format)
 	}
 	if err != nil {
 		return nil, bad(err)

@@ -55,11 +55,27 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 			return err
 		}
 	}
-	if _, err = r.fill(ctx, p, at, part.End); err != nil || part.Start == 0 {
+	if err = r.writeEnd(ctx, p, at); err != nil || part.Start == 0 {
 		return err
 	}
 	if err = r.moveLogStart(ctx, p, part.Start); err != nil {
 		err = fmt.Errorf("failed to move the log start of %s to offset %d: %w", p, part.Start, err)
+	}
+	return err
+}
+
+// writeEnd puts a placeholder at the last offset if the objects end earlier, because many clients advance only on
+// records and markers. The placeholder repeats the newest timestamp, so no search by time finds it before a record.
+func (r *restoreJob) writeEnd(ctx context.Context, p partRef, at int64) error {
+	part := p.partition()
+	if at >= part.End {
+		return nil
+	}
+	last := storedBatch{raw: partition.Placeholder(ids.Offset(part.End-1), part.newest()), base: part.End - 1,
+		end: part.End}
+	list, err := spanGaps([]storedBatch{last}, at)
+	if err == nil {
+		_, err = r.writeBatches(ctx, p, list, at)
 	}
 	return err
 }
@@ -92,15 +108,18 @@ func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at i
 		return at, err
 	}
 	list, err := splitBatches(data, o)
-	if part := p.partition(); err == nil && o.End == part.Objects[len(part.Objects)-1].End {
-		list, err = spanGaps(list, o.Base, part.End)
-	} else if err == nil {
-		list, err = spanGaps(list, o.Base, o.End)
+	if err == nil {
+		list, err = spanGaps(list, o.Base)
 	}
 	if err != nil {
 		return at, fmt.Errorf("%w: %s: %w", ErrDamaged, p.name(o), err)
 	}
-	for at < o.End {
+	return r.writeBatches(ctx, p, list, at)
+}
+
+// writeBatches produces consecutive batches from the given offset on, and returns the new log end offset.
+func (r *restoreJob) writeBatches(ctx context.Context, p partRef, list []storedBatch, at int64) (int64, error) {
+	for at < list[len(list)-1].end {
 		first, ok := slices.BinarySearchFunc(list, at, func(s storedBatch, at int64) int {
 			return cmp.Compare(s.base, at)
 		})
@@ -117,8 +136,11 @@ func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at i
 			some, end, size = append(some, s.raw), s.end, size+len(s.raw)
 		}
 		now, err := r.send(ctx, p, at, end, some)
+		if errors.Is(err, kerr.InvalidRecord) && p.partition().hasGaps() {
+			err = fmt.Errorf("%w; if the nodes run an older dyno than this command, upgrade them", err)
+		}
 		if err != nil {
-			return at, fmt.Errorf("failed to write %s to %s: %w", p.name(o), p, err)
+			return at, fmt.Errorf("failed to write the offsets [%d, %d) to %s: %w", at, end, p, err)
 		}
 		r.done.records.Add(now - max(at, min(now, p.partition().Start)))
 		r.done.bytes.Add(int64(size))
@@ -168,25 +190,20 @@ func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
 }
 
 // spanGaps returns consecutive batches from the offset at on, with the records of the given batches. Each batch also
-// spans the gap before it, and the last batch spans the gap up to the end offset. Only a gap that is too large for a
-// batch is left to empty batches: spanGaps adds them before a batch, and the caller adds them at the end. The result
-// depends only on the arguments, so an interrupted restore finds the same batch boundaries.
-func spanGaps(list []storedBatch, at, end int64) (out []storedBatch, err error) {
-	for i, s := range list {
+// spans the gap before it. Only a gap that is too large for a batch is left to empty batches. The result depends only
+// on the arguments, so an interrupted restore finds the same batch boundaries.
+func spanGaps(list []storedBatch, at int64) (out []storedBatch, err error) {
+	for _, s := range list {
 		for s.end-at > math.MaxInt32 && at < s.base {
 			b, next := partition.Gap(ids.Offset(at), ids.Offset(s.base))
 			out, at = append(out, storedBatch{raw: b, base: at, end: int64(next)}), int64(next)
 		}
-		to := s.end
-		if i == len(list)-1 && end-at <= math.MaxInt32 {
-			to = end
-		}
-		if at < s.base || to > s.end {
-			if s.raw, err = partition.Widen(s.raw, ids.Offset(at), ids.Offset(to)); err != nil {
+		if at < s.base || s.HasDeleteHorizon() {
+			if s.raw, err = partition.Widen(s.raw, ids.Offset(at), ids.Offset(s.end)); err != nil {
 				return nil, err
 			}
 		}
-		out, at = append(out, storedBatch{raw: s.raw, base: at, end: to}), to
+		out, at = append(out, storedBatch{raw: s.raw, base: at, end: s.end}), s.end
 	}
 	return out, nil
 }
