@@ -48,11 +48,7 @@ const listOffsetsConcurrency = 128
 func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ListOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	ms := int32(-1)
-	if req.Version >= 10 {
-		ms = req.TimeoutMillis
-	}
-	ctx, cancel := c.deadline(ms)
+	ctx, cancel := c.deadline(req.TimeoutMillis)
 	defer cancel()
 	times := map[seenKey]int{}
 	for _, t := range req.Topics {

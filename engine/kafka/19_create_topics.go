@@ -35,7 +35,7 @@ var shapeCreateTopics = []field{
 func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.CreateTopicsRequest)
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
-	ctx, cancel := c.deadline(req.TimeoutMillis)
+	ctx, cancel := c.controllerDeadline(req.TimeoutMillis)
 	defer cancel()
 	topics, repeated := distinct(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	var ask []NewTopic
@@ -50,6 +50,7 @@ func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {
 		} else if err != nil && !errors.Is(err, ErrInvalidTopic) {
 			err = cmp.Or(c.checkNameAndConfigs(ctx, t), err)
 		}
+		err = cmp.Or(err, ctx.Err())
 		results[i] = TopicResult{Name: t.Name, Err: err}
 		if err == nil {
 			ask, slot = append(ask, t), append(slot, i)

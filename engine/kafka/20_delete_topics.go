@@ -31,7 +31,7 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		t.Topic = &req.TopicNames[i]
 		req.Topics = append(req.Topics, t)
 	}
-	ctx, cancel := c.deadline(req.TimeoutMillis)
+	ctx, cancel := c.controllerDeadline(req.TimeoutMillis)
 	defer cancel()
 	type key struct {
 		name  string
@@ -61,6 +61,8 @@ func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {
 		var res TopicResult
 		if k.named == withID || repeated[k] {
 			res.Err = fmt.Errorf("%w: each topic must be listed once, either by name or by id", ErrInvalidRequest)
+		} else if ctx.Err() != nil {
+			res.Err = ctx.Err()
 		} else if onCluster {
 			res = c.srv.cfg.Backend.DeleteTopic(ctx, k.name, t.TopicID)
 		} else {

@@ -12,6 +12,9 @@ import (
 // Behaviour follows ReplicaManager.deleteRecords of Kafka 4.0. The leader advances a partition's log start to the given
 // offset, or to the high watermark if the offset is -1. It returns the new log start once the change is committed. An
 // offset above the high watermark or below -1 is OFFSET_OUT_OF_RANGE.
+//
+// Differs from Kafka: a short timeout does not end the wait for the followers. Kafka deletes the records even if it
+// reports REQUEST_TIMED_OUT, and dyno needs the followers to delete them.
 var shapeDeleteRecords = []field{
 	array(is(kindString), array(is(kindI32), is(kindI64))), is(kindI32),
 }

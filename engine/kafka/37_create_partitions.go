@@ -23,7 +23,7 @@ var shapeCreatePartitions = []field{
 func handleCreatePartitions(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.CreatePartitionsRequest)
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
-	ctx, cancel := c.deadline(req.TimeoutMillis)
+	ctx, cancel := c.controllerDeadline(req.TimeoutMillis)
 	defer cancel()
 	topics, repeated := distinct(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for _, t := range topics {
@@ -41,7 +41,7 @@ func handleCreatePartitions(c *conn, r kmsg.Request) kmsg.Response {
 			err = fmt.Errorf("%w: topic %q is listed more than once", ErrInvalidRequest, t.Topic)
 		} else if !c.wr.grant.allows(access.Topic, t.Topic) {
 			err = errTopicDenied
-		} else {
+		} else if err = ctx.Err(); err == nil {
 			err = c.srv.cfg.Backend.CreatePartitions(ctx, t.Topic, t.Count, to, req.ValidateOnly)
 		}
 		rt.ErrorCode, rt.ErrorMessage = c.fail(codeOf(err)), message(err)

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,18 +34,18 @@ const (
 func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ElectLeadersRequest)
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
-	ctx, cancel := c.deadline(req.TimeoutMillis)
+	ctx, cancel := c.controllerDeadline(req.TimeoutMillis)
 	defer cancel()
 	named := func(t kmsg.ElectLeadersRequestTopic) bool { return len(t.Partitions) > 0 }
 	if req.ElectionType != electPreferred && req.ElectionType != electUnclean &&
 		slices.ContainsFunc(req.Topics, named) {
 		resp.ErrorCode = c.fail(codeInvalidRequest)
 	}
-	denied := c.wr.grant.onCluster()
-	if denied != nil {
-		resp.ErrorCode, _ = c.failure(denied)
+	refusal := cmp.Or(c.wr.grant.onCluster(), ctx.Err())
+	if refusal != nil {
+		resp.ErrorCode, _ = c.failure(refusal)
 	}
-	all := req.Topics == nil && denied == nil
+	all := req.Topics == nil && refusal == nil
 	topics := req.Topics
 	if all {
 		topics = allPartitions(c.srv.cfg.Backend)
@@ -54,7 +55,7 @@ func handleElectLeaders(c *conn, r kmsg.Request) kmsg.Response {
 		rt := kmsg.NewElectLeadersResponseTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
-			err := denied
+			err := refusal
 			if err == nil {
 				err = c.elect(ctx, req.ElectionType, t.Topic, ids.Partition(p))
 			}

@@ -27,14 +27,14 @@ var shapeAlterReassignments = []field{
 func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.AlterPartitionAssignmentsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
-	ctx, cancel := c.deadline(req.TimeoutMillis)
+	ctx, cancel := c.controllerDeadline(req.TimeoutMillis)
 	defer cancel()
 	b := c.srv.cfg.Backend
 	known := b.Cluster().Brokers
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	keep := req.Version >= 1 && !req.AllowReplicationFactorChange
-	denied := c.wr.grant.onCluster()
-	resp.ErrorCode, resp.ErrorMessage = c.failure(denied)
+	refusal := cmp.Or(c.wr.grant.onCluster(), ctx.Err())
+	resp.ErrorCode, resp.ErrorMessage = c.failure(refusal)
 	var errs []error
 	var ask []Reassignment
 	var slot []int // for each reassignment sent to the backend, the index of its result in errs
@@ -42,7 +42,7 @@ func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {
 		t := &req.Topics[i]
 		for j := range t.Partitions {
 			r, err := reassignment(b, known, t.Topic, &t.Partitions[j], keep)
-			if err = cmp.Or(denied, err); err == nil {
+			if err = cmp.Or(refusal, err); err == nil {
 				ask, slot = append(ask, r), append(slot, len(errs))
 			}
 			errs = append(errs, err)

@@ -82,7 +82,7 @@ type Config struct {
 	WriteTimeout time.Duration
 	// StallTimeout replaces WriteTimeout while requests of other clients wait for a memory budget (2 s).
 	StallTimeout   time.Duration
-	RequestTimeout time.Duration // timeout of requests that do not specify their own (30 s)
+	RequestTimeout time.Duration // time allowed for work that a request's own timeout does not limit (30 s)
 	TimeoutMax     time.Duration // upper limit for the timeout that a request specifies (5 min)
 	DrainTimeout   time.Duration // how long Close waits for pending responses (5 s)
 

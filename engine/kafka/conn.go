@@ -386,8 +386,3 @@ func (c *conn) await(b *budget, n int64) bool {
 	}
 	return true
 }
-
-// timeout converts a client's timeout to a duration between 0 and TimeoutMax.
-func (s *Server) timeout(ms int32) time.Duration {
-	return min(max(time.Duration(ms)*time.Millisecond, 0), s.cfg.TimeoutMax)
-}

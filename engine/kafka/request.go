@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"unsafe"
 
@@ -191,16 +190,6 @@ func (c *conn) run(k *call) {
 	c.wr.begin(k.correlation, resp.IsFlexible() && k.key != keyApiVersions)
 	c.wr.appender(resp.AppendTo)
 	c.wr.end()
-}
-
-// deadline returns the context for a Backend call with a timeout of ms milliseconds. If ms is negative, the timeout is
-// Config.RequestTimeout.
-func (c *conn) deadline(ms int32) (context.Context, context.CancelFunc) {
-	d := c.srv.cfg.RequestTimeout
-	if ms >= 0 {
-		d = c.srv.timeout(ms)
-	}
-	return context.WithTimeout(c.ctx, d)
 }
 
 // fail adds an error code to the server's statistics and returns the code as an int16 for a response.

@@ -108,7 +108,7 @@ func (p *produce) verifyTransaction(id string, g *grant) {
 	if len(waiting) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(p.c.ctx, min(verifyTimeout, p.deadline-p.c.srv.now()))
+	ctx, cancel := context.WithTimeout(p.c.ctx, verifyTimeout)
 	defer cancel()
 	startMS, e := p.c.srv.cfg.Transactions.Join(ctx, j)
 	for _, d := range waiting {

@@ -136,13 +136,15 @@ func (c *conn) awaitProduce(p *produce) bool {
 	c.awaited.Store(p)
 	defer c.awaited.Store(nil)
 	for !p.done() {
-		left := p.deadline - c.srv.now()
-		if left <= 0 {
-			return true
+		now, deadline := c.srv.now(), p.deadline
+		if now >= deadline {
+			if deadline = p.finalDeadline(); now >= deadline {
+				return true
+			}
 		}
-		if !c.wakesBy(p.deadline) {
-			c.wr.alarm.Reset(left)
-			c.wakeBy.Store(int64(p.deadline))
+		if !c.wakesBy(deadline) {
+			c.wr.alarm.Reset(deadline - now)
+			c.wakeBy.Store(int64(deadline))
 		}
 		select {
 		case <-c.wake:

@@ -16,7 +16,7 @@
 //	  v2-4 => {Topics: {$t: {}}}
 //
 // A scenario begins with == and its name. The option "| each API" runs the scenario once for every version of the API.
-// The option "| nodes 3" runs it only on a three-node cluster, and the option "| alone" runs it while no other scenario
+// The option "| nodes 3" runs it only on a cluster of that size, and the option "| alone" while no other scenario
 // runs. Each of the remaining lines is a step, a recorded answer (indented) or a comment (#). A step is one of:
 //
 //	[CLIENT:] API [vN] [OPTION...] [BODY]  send a request, by default in the newest version that dyno serves

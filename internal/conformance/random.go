@@ -76,7 +76,7 @@ type generator struct {
 func pick[T any](g generator, list []T) T { return list[g.IntN(len(list))] }
 
 // randomScenario returns the random scenario for a seed. The result is never based on a scenario that needs the whole
-// cluster to itself, or in which a transaction times out.
+// cluster to itself, or that uses very short timeouts.
 func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVersionsResponseApiKey) (
 	*scenario, error,
 ) {
@@ -84,7 +84,7 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 	var bases []*scenario
 	for _, s := range scripts {
 		for _, sc := range s.scenarios {
-			if sc.nodes == 0 && !exclusive(sc) && sc.file != "timeouts" {
+			if sc.nodes == 0 && !exclusive(sc) && sc.file != "timeouts" && sc.file != "bounds" {
 				bases = append(bases, sc)
 			}
 		}

@@ -127,6 +127,8 @@ func (s *script) begin(header []string) error {
 		switch _, known := keys[api]; {
 		case each && known:
 			sc.each = api
+		case option == "nodes 1":
+			sc.nodes = 1
 		case option == "nodes 3":
 			sc.nodes = 3
 		case option == "alone":
