@@ -3,37 +3,40 @@
 package engine
 
 import (
+	"errors"
 	"testing"
 
 	"dyno/engine/internal/repair"
+	"dyno/engine/partition"
 	"dyno/internal/hosting"
 	"dyno/internal/reclaim"
 )
 
-// TestRepairMutants disables one guarantee of the repair or of compaction at a time. The guarantee's scenario must then
-// fail.
+// TestRepairMutants disables one guarantee of the repair or of compaction at a time. One run of the guarantee's
+// scenario must then fail with the error that names the guarantee.
 func TestRepairMutants(t *testing.T) {
-	unnoticed := func(t *testing.T) error { return damageAll(t, "flipped byte in a data file", false) }
+	const flipped = "flipped byte in a data file"
+	unnoticed := func(t *testing.T) error { return damageAll(t, flipped, false) }
+	shrink := func(t *testing.T) error { return shrinkDamaged(t, flipped, true) }
 	for name, m := range map[string]struct {
 		set      func(string) error
 		scenario func(*testing.T) error
+		want     error
 	}{
-		"drop-unproven":    {repair.SetMutant, keepsOnlyCopy},
-		"open-unrepaired":  {hosting.SetMutant, keepsOnlyCopy},
-		"no-scrub":         {repair.SetMutant, unnoticed},
-		"stale-generation": {reclaim.SetMutant, absentReplica},
+		"drop-unproven":    {repair.SetMutant, keepsOnlyCopy, errOpenedWithoutEntry},
+		"open-unrepaired":  {hosting.SetMutant, keepsOnlyCopy, errOpenedWithoutEntry},
+		"no-scrub":         {repair.SetMutant, unnoticed, errUnnoticedDamage},
+		"unchecked-shrink": {repair.SetMutant, shrink, errCopyDeleted},
+		"stale-generation": {reclaim.SetMutant, absentReplica, partition.ErrOffsetOutOfRange},
 	} {
-		if err := m.set(name); err != nil {
-			t.Fatal(err)
-		}
-		// Depending on the timing, a replica reads its damaged entry at once and stops, which hides a mutant.
-		var err error
-		for try := 0; err == nil && try < 40; try++ {
-			err = m.scenario(t)
-		}
-		if _ = m.set(""); err == nil {
-			t.Errorf("the scenario passes with the mutant %s", name)
-		}
-		t.Logf("%s: %v", name, err)
+		t.Run(name, func(t *testing.T) {
+			if err := m.set(name); err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = m.set("") }()
+			if err := m.scenario(t); !errors.Is(err, m.want) {
+				t.Errorf("the scenario returns %v, want: %v", err, m.want)
+			}
+		})
 	}
 }

@@ -200,6 +200,8 @@ func TestLostBatch(t *testing.T) {
 	}
 }
 
+var errOpenedWithoutEntry = errors.New("a replica that has lost an entry was opened")
+
 // keepsOnlyCopy damages the newest entry on one of the two nodes that have it, and starts that node with the third
 // node. These two nodes must not form a majority that forgets the acknowledged record.
 func keepsOnlyCopy(t *testing.T) error {
@@ -210,10 +212,12 @@ func keepsOnlyCopy(t *testing.T) error {
 		b.cutAfterConfirming(1, 2)
 		b.flip(1, bedRecords)
 		b.start(1, 3)
-		if b.nodes[0].replicas.Directory.ByName("t", 0) != nil {
-			return errors.New("a replica that has lost an entry was opened")
-		}
 		d, err := b.awaitDamage(1, repair.Waiting)
+		// A replica that opens may read the entry and close again, but the failed read is then the cause.
+		closed := b.nodes[0].replicas.Damaged(b.localReplica(3, "t").Group.ID())
+		if closed == nil || !strings.Contains(closed.Cause.Error(), "is damaged in the WAL") {
+			return fmt.Errorf("%w: %+v", errOpenedWithoutEntry, closed)
+		}
 		if err != nil || !d.Stopped || !strings.Contains(d.Reason, "dyno cluster recover") {
 			return fmt.Errorf("damage %+v, %v", d, err)
 		}

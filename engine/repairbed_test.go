@@ -159,6 +159,8 @@ func (b *repairBed) readRange(id ids.NodeID, from, to int) error {
 	return nil
 }
 
+var errUnnoticedDamage = errors.New("a node has not noticed its damage")
+
 // healthy waits until no node knows of damage, and then checks all data on the disks. It also checks that no node has
 // given up its WAL, and that the partition accepts records.
 func (b *repairBed) healthy() error {
@@ -173,8 +175,10 @@ func (b *repairBed) healthy() error {
 			return err
 		}
 		d, err := n.repairer.Verify(b.ctx(), b.localReplica(n.ID(), "t"))
-		if len(d) > 0 || err != nil || n.dir.Meta().Life > 0 {
-			return fmt.Errorf("node %d: damage %+v, %v; lost WALs: %d", n.ID(), d, err, n.dir.Meta().Life)
+		if len(d) > 0 {
+			return fmt.Errorf("%w: node %d: %+v", errUnnoticedDamage, n.ID(), d)
+		} else if err != nil || n.dir.Meta().Life > 0 {
+			return fmt.Errorf("node %d: %v; lost WALs: %d", n.ID(), err, n.dir.Meta().Life)
 		}
 		if err := b.readRange(n.ID(), 0, b.records); err != nil {
 			return err

@@ -348,7 +348,7 @@ func (n *Node) openReplicas() (err error) {
 func (n *Node) startLoops() error {
 	n.leading = &leadership.Config{
 		Life: n.life, Meta: n.meta, Raft: n.raft, Replicas: n.replicas, Tick: n.cfg.Timeouts.tick(),
-		DiskFull: n.log.Full, Events: n.events, Log: n.logger,
+		DiskFull: n.log.Full, Complete: n.repairer.Complete, Events: n.events, Log: n.logger,
 	}
 	n.leadership = leadership.NewLoop(n.leading, n.members)
 	if n.peers != nil {

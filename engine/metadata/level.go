@@ -27,7 +27,7 @@ const (
 	// LevelTransactions adds log compaction and transactions: their configs, their log entries, and version 2 of a
 	// partition's state.
 	LevelTransactions = 8
-	LevelBudgets      = 9 // adds limits on the state that clients create, and the checks of replicas before a move
+	LevelBudgets      = 9 // adds limits on the state that clients create
 	LevelNewest       = LevelBudgets
 	levelCommand      = "dyno cluster upgrade"
 )

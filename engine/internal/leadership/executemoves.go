@@ -94,7 +94,7 @@ func (m reassigner) advancePartitions(ctx context.Context, list []ledReplica) er
 	for i, r := range list {
 		steps.Go(func() {
 			var err error
-			if results[i], err = step(stepCtx, m.Meta.Image(), r); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+			if results[i], err = m.step(stepCtx, r); err != nil && !errors.Is(err, replica.ErrNotLeader) {
 				errs[i] = fmt.Errorf("%s-%d: %w", r.Name, r.Number, err)
 			}
 		})
@@ -126,7 +126,8 @@ func (m reassigner) recordFinished(ctx context.Context, list []metadata.Reassign
 
 // step takes the next step of a reassignment, unless a step is still in progress. After the last step it returns the
 // metadata record that marks the reassignment as complete.
-func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Reassigned, error) {
+func (m reassigner) step(ctx context.Context, r ledReplica) (*metadata.Reassigned, error) {
+	img := m.Meta.Image()
 	p := r.Placement(img)
 	if p == nil || p.Target == nil {
 		return nil, nil
@@ -140,6 +141,11 @@ func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Rea
 	}
 	move.Barred = barredFromLeading(img, p.Replicas)
 	next := move.Next()
+	// A leader never removes itself, so the leader that takes these steps holds a replica that stays.
+	removes := next.Done || next.Change != nil && len(next.Change.Remove) > 0
+	if removes && shrinks(p) && !m.Complete(r.Replica, p.Move) {
+		return nil, nil
+	}
 	if next.Transfer != 0 && !r.Leadership.BeginTransfer() {
 		return nil, nil
 	}
@@ -160,6 +166,13 @@ func step(ctx context.Context, img *metadata.Image, r ledReplica) (*metadata.Rea
 	return &metadata.Reassigned{
 		Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: r.Topic, Partition: r.Number, Nodes: p.Target},
 	}, nil
+}
+
+// shrinks reports whether a move deletes one of the partition's established replicas without adding a replica. A new
+// replica receives every batch, which proves that an intact copy remains. A move that shrinks has no such proof.
+func shrinks(p *metadata.Partition) bool {
+	return len(p.Adding) == 0 &&
+		slices.ContainsFunc(p.Removing, func(n ids.NodeID) bool { return slices.Contains(p.Base, n) })
 }
 
 // newMove returns a multiraft.Move for the Raft group g. The caller fills in the members that the group should have.

@@ -34,6 +34,8 @@ type Config struct {
 	Replicas *hosting.Manager
 	Tick     time.Duration // duration of one Raft tick
 	DiskFull func() bool
+	// Complete reports whether a replica has been read and repaired since the given move began. It does not block.
+	Complete func(r *hosting.Replica, move ids.LogIndex) bool
 	Events   events.Listener
 	Log      *slog.Logger
 }

@@ -22,6 +22,7 @@
 //   - A damaged entry is dropped only with proof that it was never committed and never will be (answers.disprove).
 //   - A copy is checked against everything that the node still knows about the damaged entry.
 //   - Old files are deleted only after their replacement is complete and durable.
+//   - A move that adds no replica deletes none before the leader's replica is read and repaired (checkup.go).
 //   - Damage is called lost only after every other replica has answered.
 //
 // # Goroutines

@@ -52,17 +52,19 @@ type Damage = admin.Damage
 // Repairer repairs the replicas of one node. It is safe for concurrent use.
 type Repairer struct {
 	Config
-	storage atomic.Pointer[hosting.Storage] // nil until the WAL is open
-	wake    lifecycle.Signal
-	loops   []*lifecycle.Loop
+	storage   atomic.Pointer[hosting.Storage] // nil until the WAL is open
+	wake      lifecycle.Signal                // wakes the goroutine that carries out the jobs
+	wakeWatch lifecycle.Signal                // wakes the goroutine that looks for deleted files
+	loops     []*lifecycle.Loop
 
 	timedOut map[ids.NodeID]time.Time // only the goroutine that carries out the jobs uses it
 
 	repairedEntries, fetchedBytes, rebuilds, wrongCopies, scrubbedBytes, scrubPasses atomic.Int64
 
-	mu     sync.Mutex // guards the fields below, and the fields of each entry
-	queue  map[ids.GroupID]*queued
-	cursor cursor
+	mu       sync.Mutex // guards the fields below, and the fields of each entry
+	queue    map[ids.GroupID]*queued
+	checkups map[ids.GroupID]*checkup
+	cursor   cursor
 }
 
 // queued is a job with its schedule and its published state. A group has at most one, which bounds Repairer.queue.
@@ -76,6 +78,7 @@ type queued struct {
 	pause      time.Duration
 	known      []span // the entries that the job has to verify or has left damaged
 	damage     []Damage
+	onlyLost   bool // the job rests, and has left only entries of which no replica has a good copy
 }
 
 // knows reports whether the job already has to verify the entries, or has left them damaged.
@@ -87,7 +90,7 @@ func (q *queued) knows(s span) bool {
 func New(cfg Config) *Repairer {
 	return &Repairer{
 		Config: cfg, wake: lifecycle.NewSignal(), timedOut: map[ids.NodeID]time.Time{},
-		queue: map[ids.GroupID]*queued{},
+		queue: map[ids.GroupID]*queued{}, wakeWatch: lifecycle.NewSignal(), checkups: map[ids.GroupID]*checkup{},
 	}
 }
 
@@ -296,7 +299,7 @@ func (r *Repairer) begin(q *queued, t *target) time.Duration {
 	}
 	q.closed, q.checkIndex = t.closed, q.checkIndex || q.unlocated
 	q.reported, q.unlocated, q.filesCause = nil, false, nil
-	q.due = time.Now()
+	q.due, q.onlyLost = time.Now(), false
 	return 0
 }
 
@@ -311,6 +314,8 @@ func (r *Repairer) end(q *queued, t *target, more bool, err error) time.Duration
 		q.known = append(q.known, f.span)
 	}
 	q.reported = slices.DeleteFunc(q.reported, q.knows) // the job's own requests report the damage again
+	q.onlyLost = err == nil && len(q.todo)+len(q.later) == 0 && q.rebuild == nil &&
+		!slices.ContainsFunc(damage, func(d Damage) bool { return d.State != Lost })
 	switch {
 	case more:
 		return 0

@@ -155,11 +155,19 @@ func (r *Repairer) watchFiles(ctx context.Context) {
 	every := min(checkEvery, r.ScrubEvery)
 	var saved []byte
 	var failing bool
-	for checked := time.Now(); lifecycle.Sleep(ctx, min(catalogEvery, every)); {
-		var err error
+	tick := time.NewTicker(min(catalogEvery, every))
+	defer tick.Stop()
+	for checked := time.Now(); ; {
+		select {
+		case <-tick.C:
+		case <-r.wakeWatch:
+		case <-ctx.Done():
+			return
+		}
+		err := r.startCheckups(ctx)
 		if time.Since(checked) >= every {
 			if r.ScrubBytesPerSecond > 0 {
-				err = r.checkFiles(ctx)
+				err = errors.Join(err, r.checkFiles(ctx, r.Replicas.List()))
 			}
 			checked, saved = time.Now(), r.saveProgress(saved)
 		}
@@ -171,7 +179,7 @@ func (r *Repairer) watchFiles(ctx context.Context) {
 	}
 }
 
-func (r *Repairer) checkFiles(ctx context.Context) error {
+func (r *Repairer) checkFiles(ctx context.Context, replicas []*hosting.Replica) error {
 	log := r.storage.Load().WAL
 	files, err := log.CheckFiles()
 	for _, name := range files.Recreated {
@@ -183,7 +191,7 @@ func (r *Repairer) checkFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, open := range r.Replicas.List() {
+	for _, open := range replicas {
 		suspect, fileErr := open.Files.CheckFiles(files.Shared)
 		if hosting.IsDamage(fileErr) && !open.Removed() {
 			r.rebuildFiles(open.Group.ID(), fileErr)
