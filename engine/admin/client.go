@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"net"
 	"sync"
 	"time"
@@ -16,9 +17,9 @@ import (
 	"dyno/engine/ids"
 )
 
-// responseBytesMax bounds the size of a response. The largest response is the state of a partition with thousands of
-// producers.
-const responseBytesMax = 64 << 20
+// responseBytesMax bounds the size of a response. The largest responses are snapshots for a repair, whose size only
+// the budgets of the other node limit.
+const responseBytesMax = math.MaxInt32
 
 // ClientConfig configures how a Client reaches its peers. Dial may return TLS connections.
 type ClientConfig struct {

@@ -138,11 +138,16 @@ func (b *mailbox) propose(g *Group, p *replica.Proposal) error {
 	return nil
 }
 
-// message queues a peer's message, or drops it if the mailbox is full. Raft resends dropped messages.
+// message queues a peer's message, or drops it if the mailbox is full. Raft resends dropped messages. A snapshot needs
+// only one free byte, because a snapshot may be larger than the mailbox, and a busy worker's mailbox is rarely empty.
 func (b *mailbox) message(g *Group, m *raftpb.Message) {
 	size := transport.Size(m)
+	room := size
+	if m.Type == raftpb.MsgSnap {
+		room = 1
+	}
 	b.mu.Lock()
-	if b.closed || b.in.messageBytes > 0 && b.in.messageBytes+size > b.max {
+	if b.closed || b.in.messageBytes > 0 && b.in.messageBytes+room > b.max {
 		b.dropped++
 		b.mu.Unlock()
 		return

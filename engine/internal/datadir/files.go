@@ -48,8 +48,9 @@ func ReadFile(disk vfs.FS, name string) ([]byte, error) {
 	return b, nil
 }
 
-// WriteFile replaces dir/name atomically and durably. A crash leaves either the old or the new content.
-func WriteFile(disk vfs.FS, dir, name string, b []byte) error {
+// WriteFile replaces dir/name atomically and durably. A crash leaves either the old or the new content. The
+// content is the concatenation of the parts.
+func WriteFile(disk vfs.FS, dir, name string, parts ...[]byte) error {
 	tmp := path.Join(dir, name+".tmp")
 	if err := disk.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -58,7 +59,9 @@ func WriteFile(disk vfs.FS, dir, name string, b []byte) error {
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
-	_, err = f.WriteAt(b, 0)
+	for at := 0; len(parts) > 0 && err == nil; at, parts = at+len(parts[0]), parts[1:] {
+		_, err = f.WriteAt(parts[0], int64(at))
+	}
 	if err == nil {
 		err = f.Datasync()
 	}
