@@ -121,4 +121,5 @@ func PartitionOf(group string, partitions int) ids.Partition {
 type Client struct {
 	ID, Host string
 	User     string `json:",omitempty"` // empty unless the node checks ACLs
+	Alias    string `json:",omitempty"` // a second name of the user, to which ACLs also apply
 }

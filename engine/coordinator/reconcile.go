@@ -45,7 +45,7 @@ func (s *Shard) resolveSubscriptions(g *group) (out map[string]TopicInfo, hidden
 			out[name] = info
 		}
 	}
-	type search struct{ regex, user, host string }
+	type search struct{ regex, user, alias, host string }
 	hiddenFrom := map[search][]string{}
 	for _, m := range g.consumers {
 		for _, name := range m.names {
@@ -55,7 +55,7 @@ func (s *Shard) resolveSubscriptions(g *group) (out map[string]TopicInfo, hidden
 		}
 		key := search{regex: m.regex}
 		if m.client.User != "" {
-			key.user, key.host = m.client.User, m.client.Host
+			key.user, key.alias, key.host = m.client.User, m.client.Alias, m.client.Host
 		}
 		hidden, searched := hiddenFrom[key]
 		if m.match != nil && !searched {

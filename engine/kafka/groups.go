@@ -43,9 +43,10 @@ func (c *conn) client() coordinator.Client {
 	if err != nil {
 		host = c.nc.RemoteAddr().String()
 	}
-	client := coordinator.Client{ID: c.wr.client, Host: "/" + host}
+	client := coordinator.Client{ID: c.wr.client, Host: "/" + access.JavaHost(host)}
 	if c.srv.cfg.Guard.Checks() {
-		client.User = c.who.Load().User
+		who := c.who.Load()
+		client.User, client.Alias = who.User, who.Alias
 	}
 	return client
 }

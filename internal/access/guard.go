@@ -37,7 +37,10 @@ const Anonymous = "ANONYMOUS"
 // Identity says who a client is.
 type Identity struct {
 	User string // the principal without the prefix "User:"
-	Host netip.Addr
+	// Alias is a second name of a client with a certificate, or is empty; see PrincipalRules.Identify. The ACLs,
+	// superusers and quotas of both names apply.
+	Alias string
+	Host  netip.Addr
 	// Serial is the user's Credential.Serial if the client has logged in with a password, and 0 otherwise.
 	Serial int64
 }
@@ -54,6 +57,19 @@ func HostOf(addr string) netip.Addr {
 	}
 	ip, _ := netip.ParseAddr(addr)
 	return ip.Unmap().WithZone("")
+}
+
+// JavaHost formats an IP address as Java does, which abbreviates no IPv6 address. It returns other texts unchanged.
+func JavaHost(host string) string {
+	ip, _ := netip.ParseAddr(host)
+	if !ip.Unmap().Is6() {
+		return host
+	}
+	groups := strings.Split(ip.StringExpanded(), ":")
+	for i, g := range groups[:8] {
+		groups[i] = strings.TrimLeft(g[:3], "0") + g[3:]
+	}
+	return strings.Join(groups, ":")
 }
 
 // Config configures a Guard.

@@ -151,6 +151,6 @@ func (g *Groups) visible(c coordinator.Client, topic string) bool {
 		return true
 	}
 	host := access.HostOf(strings.TrimPrefix(c.Host, "/"))
-	rights := g.backend.Guard.Rights(&access.Identity{User: c.User, Host: host})
+	rights := g.backend.Guard.Rights(&access.Identity{User: c.User, Alias: c.Alias, Host: host})
 	return rights.Operations(access.Topic, topic).Has(access.Describe)
 }
