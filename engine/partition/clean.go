@@ -22,13 +22,15 @@ const CompactedFileBytes = 32 << 20
 //   - The oldest uncleaned record is older than max.compaction.lag.ms.
 //   - A tombstone has outlived delete.retention.ms by half. Without that margin, each pass would cause another pass
 //     when its tombstones expire, and the rate of passes could never fall.
+//
+// The records that SpareRecent protects do not count as uncleaned.
 func (p *Partition) NeedsCleaning(nowMS, storedBytes int64) bool {
 	s := p.Settings()
 	if !s.Compact {
 		return false
 	}
 	p.mu.Lock()
-	g, o, dirty := p.generation, p.offsets(), p.dirtyBytes
+	g, o, dirty, spared := p.generation, p.offsets(), p.dirtyBytes, p.arrivals.spared
 	p.mu.Unlock()
 	clean, from := g.bytesFrom(o.LogStart), max(g.horizon, o.LogStart)
 	if g.horizon == 0 {
@@ -37,8 +39,13 @@ func (p *Partition) NeedsCleaning(nowMS, storedBytes int64) bool {
 	if clean > 0 && g.tombstoneMS > 0 && nowMS-g.tombstoneMS-s.DeleteRetentionMS/2 >= s.DeleteRetentionMS {
 		return true
 	}
+	end := min(spared, o.HighWatermark)
+	if from >= min(end, o.LastStable) {
+		return false
+	}
+	dirty = int64(float64(dirty) * (float64(end-from) / float64(o.HighWatermark-from)))
 	ripe := float64(dirty) >= s.MinDirtyRatio*float64(clean+dirty)
-	if from >= o.LastStable || !ripe && s.MaxCompactionLagMS == math.MaxInt64 {
+	if !ripe && s.MaxCompactionLagMS == math.MaxInt64 {
 		return false
 	}
 	b, err := p.batchAt(from)
@@ -49,8 +56,8 @@ func (p *Partition) NeedsCleaning(nowMS, storedBytes int64) bool {
 	full := dirty >= min(s.SegmentBytes, CompactedFileBytes) || s.SegmentMS > 0 && age >= s.SegmentMS
 	if s.MinCompactionLagMS > 0 && ripe && age < s.MaxCompactionLagMS { // only old records count toward the ratio
 		young, err := p.liveByTime(nowMS-s.MinCompactionLagMS+1, from)
-		if err == nil && young.Offset >= 0 {
-			old := float64(dirty) * float64(young.Offset-from) / float64(o.HighWatermark-from)
+		if err == nil && young.Offset >= 0 && young.Offset < end {
+			old := float64(dirty) * float64(young.Offset-from) / float64(end-from)
 			ripe = old >= s.MinDirtyRatio*(float64(clean)+old)
 		}
 	}
@@ -91,16 +98,16 @@ type Cleaning struct {
 // Clean may run at a time for a partition.
 func (p *Partition) Clean(c Cleaning) error {
 	p.mu.Lock()
-	g, o := p.generation, p.offsets()
+	g, o, spared := p.generation, p.offsets(), p.arrivals.spared
 	p.mu.Unlock()
 	c.InflatedBytesMax = min(max(cmp.Or(c.InflatedBytesMax, inflatedBytesMax), recompressBytesMax), inflatedBytesMax)
-	from := max(g.horizon, o.LogStart)
+	from, end := max(g.horizon, o.LogStart), min(o.LastStable, spared)
 	if forced().has(mutCleanOpen) {
-		o.LastStable = o.HighWatermark
+		end = o.HighWatermark
 	}
 	s := &pass{Cleaning: c, p: p, old: g, settings: p.Settings(), start: o.LogStart, horizon: from,
-		keys: newKeyMap(from, int64(max(o.LastStable-from, 0)), c.KeyBytesMax)}
-	if err := p.eachLive(from, o.LastStable, c.Pace, s.note); err != nil {
+		keys: newKeyMap(from, int64(max(end-from, 0)), c.KeyBytesMax)}
+	if err := p.eachLive(from, end, c.Pace, s.note); err != nil {
 		return err
 	}
 	expired := g.horizon > o.LogStart && g.tombstoneMS > 0 && c.PastMS-g.tombstoneMS >= s.settings.DeleteRetentionMS

@@ -18,7 +18,8 @@
 //     Moved. Only then may the log drop the entries.
 //  5. Every few minutes on the leader, call Housekeep and propose the commands it returns.
 //  6. Every few seconds on the leader, call Clean if NeedsCleaning, and append the result of AbortedList. On every
-//     replica, delete the entries that Generation makes obsolete, together with a checkpoint of the current State.
+//     replica, call SpareRecent, and delete the entries that Generation makes obsolete, together with a checkpoint of
+//     the current State.
 //
 // Only the group's worker may call Stamp, Unstamp, Lead, Follow, Apply and Applied. All other methods may be called
 // from any goroutine. Only Read, ByTime, MaxTime, Housekeep, NeedsCleaning and Clean may read the disk, and they hold

@@ -396,6 +396,7 @@ func (p *Partition) publish(e *replica.Entry) error {
 	base := p.index.end
 	p.index.add(e.Index, base, base+ids.Offset(in.LastOffsetDelta)+1, in.Bytes, latestKnown(e.Data))
 	p.visibility.hold(e.Index, p.index.end, in.Bytes)
+	p.arrivals.bytes += int64(in.Bytes)
 	if in.Transactional() && in.ProducerID >= 0 && e.Index > p.seen {
 		p.publishTransactional(&in, e.Data, base)
 	}

@@ -125,6 +125,7 @@ type Partition struct {
 	index      hotIndex // index.end is the offset after the last applied batch
 	visibility visibility
 	epochs     epochs
+	arrivals   arrivals
 
 	observations []observation // the log's end offset at past times, oldest first; see dateUntimed
 	start        ids.Offset
@@ -160,7 +161,7 @@ func New(c Config) (*Partition, error) {
 	p := &Partition{parkedMax: c.ParkedMax, parkedFull: c.ParkedFull, cold: c.Cold, pending: newPending(),
 		visibility: visibility{upTo: replica.ShowAll},
 		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
-	p.generation, p.abortedPerList = uncleaned, c.AbortedPerList
+	p.generation, p.abortedPerList, p.arrivals = uncleaned, c.AbortedPerList, newArrivals()
 	p.producers.onForget = p.refused.expire
 	p.SetSettings(c.Settings)
 	if c.Cold != nil {

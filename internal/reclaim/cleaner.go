@@ -55,6 +55,9 @@ const (
 	cleanPauseMax = 5 * time.Minute
 	// carrierTimeout is how long a pass waits for one piece to commit.
 	carrierTimeout = 30 * time.Second
+	// sparedDivisor divides the free disk space to give the most bytes of recent records that a partition spares.
+	// Compaction cannot free a full disk, so recent records must not fill the disk.
+	sparedDivisor = 8
 )
 
 // NewCleaner returns a Cleaner. The caller runs Clean and Sweep at intervals.
@@ -83,11 +86,16 @@ func (c *Cleaner) Stuck(g ids.GroupID) error {
 	return nil
 }
 
-// Clean runs one pass for each partition that this node leads and that needs cleaning.
+// Clean runs one pass for each partition that this node leads and that needs cleaning. Followers only note which
+// records have arrived, so that a change of the leader does not postpone compaction.
 func (c *Cleaner) Clean(ctx context.Context) {
-	still := map[ids.GroupID]*failedPass{}
+	still, room := map[ids.GroupID]*failedPass{}, sync.OnceValue(c.cfg.Room)
 	for _, r := range c.cfg.Replicas.List() {
-		if !r.Settings().Compact || r.Group.Status().State != replica.Leader || ctx.Err() != nil {
+		if !r.Settings().Compact || ctx.Err() != nil {
+			continue
+		}
+		r.SpareRecent(time.Now(), room()/sparedDivisor)
+		if r.Group.Status().State != replica.Leader {
 			continue
 		}
 		f := c.failed[r.Group.ID()] // only this goroutine changes the map
