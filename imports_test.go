@@ -41,7 +41,7 @@ var imports = map[string][]string{
 	"loadgen": {"internal/timeseries", "internal/textfile", "loadgen/internal/client",
 		"loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof", "loadgen/internal/rpc",
 		"loadgen/internal/timeline"},
-	"loadgen/internal/client":   {"loadgen/internal/timeline"},
+	"loadgen/internal/client":   {"internal/paging", "loadgen/internal/timeline"},
 	"loadgen/internal/login":    {"internal/awskeys", "internal/textfile"},
 	"loadgen/internal/loadtest": {"loadgen"},
 	"bench": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/...",
@@ -93,7 +93,7 @@ var imports = map[string][]string{
 		"internal/access", "internal/fleet", "internal/kafkactl", "internal/localcluster", "internal/nodeconfig"},
 	"internal/clusterctl": {"engine", "engine/admin", "engine/ids", "engine/metadata",
 		"internal/exitcode", "internal/textfile"},
-	"internal/kafkactl": {"internal/access", "internal/exitcode", "internal/textfile"},
+	"internal/kafkactl": {"internal/access", "internal/exitcode", "internal/paging", "internal/textfile"},
 	"internal/countergate": {"bench", "bench/build", "bench/counters", "bench/gate", "bench/record",
 		"internal/exitcode"},
 	"internal/localcluster": {"bench/record", "engine", "engine/ids", "internal/exitcode",
@@ -107,7 +107,8 @@ var imports = map[string][]string{
 	"internal/reclaim":             {"engine/...", "internal/hosting", "wal", "wal/vfs"},
 	"internal/awskeys":             {"internal/textfile"},
 	"internal/fleet":               {"internal/textfile", "loadgen"},
-	"internal/backup":              {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys"},
+	"internal/backup": {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys",
+		"internal/paging"},
 }
 
 // importedByAll is the package that needs no entry in imports, because any part of a node may report a problem.

@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"dyno/internal/paging"
 )
 
 // Position selects an offset in each partition. The zero value selects the earliest offset.
@@ -64,16 +67,21 @@ type bounds struct {
 // listBounds lists the offsets that are needed to resolve a position in the partitions of the topics.
 func (c *Client) listBounds(ctx context.Context, at Position, topics ...string) *bounds {
 	b := &bounds{}
-	if len(topics) == 0 { // kadm would list all topics
-		return b
+	list := func(request func(context.Context, ...string) (kadm.ListedOffsets, error)) kadm.ListedOffsets {
+		all := kadm.ListedOffsets{}
+		for page := range paging.Names(topics) {
+			some, err := request(ctx, page...)
+			maps.Copy(all, some)
+			b.err = cmp.Or(b.err, err)
+		}
+		return all
 	}
-	var errs [3]error
-	b.start, errs[0] = c.admin().ListStartOffsets(ctx, topics...)
-	b.end, errs[1] = c.admin().ListEndOffsets(ctx, topics...)
+	b.start, b.end = list(c.admin().ListStartOffsets), list(c.admin().ListEndOffsets)
 	if at.kind == timestamp {
-		b.atTime, errs[2] = c.admin().ListOffsetsAfterMilli(ctx, at.n, topics...)
+		b.atTime = list(func(ctx context.Context, page ...string) (kadm.ListedOffsets, error) {
+			return c.admin().ListOffsetsAfterMilli(ctx, at.n, page...)
+		})
 	}
-	b.err = cmp.Or(errs[:]...)
 	return b
 }
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"dyno/internal/paging"
 )
 
 // Reset holds the options of ResetOffsets.
@@ -104,7 +106,15 @@ func (c *Client) selectPartitions(ctx context.Context, topics []string, partitio
 }
 
 // commitPlan commits the new offsets, and records the result of each partition in the plan.
-func (c *Client) commitPlan(ctx context.Context, group string, plan []offsetChange) error {
+func (c *Client) commitPlan(ctx context.Context, group string, plan []offsetChange) (err error) {
+	for page := range paging.Split(plan, func(p offsetChange) int { return len(group) + len(p.Topic) }) {
+		err = cmp.Or(err, c.commitPage(ctx, group, page))
+	}
+	return err
+}
+
+// commitPage commits a part of a plan with one request.
+func (c *Client) commitPage(ctx context.Context, group string, plan []offsetChange) error {
 	var offsets kadm.Offsets
 	for _, p := range plan {
 		offsets.AddOffset(p.Topic, p.Partition, p.New, -1)

@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/paging"
 )
 
 // ID is the default Kafka client id of the load generator.
@@ -245,11 +247,24 @@ func (t *Topics) Describe(ctx context.Context) (brokers []int32, states []State,
 
 // describe implements Describe. The boolean argument also asks for the user's rights on each topic.
 func (t *Topics) describe(ctx context.Context, rights bool) (brokers []int32, states []State, err error) {
+	for page := range paging.Split(t.List, func(topic Topic) int { return len(topic.Name) }) {
+		var some []State
+		if brokers, some, err = t.describePage(ctx, page, rights); err != nil {
+			return nil, nil, err
+		}
+		states = append(states, some...)
+	}
+	return brokers, states, nil
+}
+
+// describePage describes some topics with one request.
+func (t *Topics) describePage(ctx context.Context, page []Topic, rights bool) (brokers []int32, states []State,
+	err error) {
 	req, position := kmsg.NewPtrMetadataRequest(), map[string]int{}
 	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, rights
-	for i := range t.List {
+	for i := range page {
 		topic := kmsg.NewMetadataRequestTopic()
-		topic.Topic, position[t.List[i].Name] = &t.List[i].Name, i
+		topic.Topic, position[page[i].Name] = &page[i].Name, i
 		req.Topics, states = append(req.Topics, topic), append(states, State{err: kerr.UnknownTopicOrPartition})
 	}
 	resp, err := req.RequestWith(ctx, t.cl)
@@ -298,7 +313,11 @@ func stateOf(topic *kmsg.MetadataResponseTopic) State {
 // Configs returns the configs of each topic by the topic's name. A topic is missing if its configs cannot be read, for
 // example without the right DescribeConfigs.
 func (t *Topics) Configs(ctx context.Context) map[string]map[string]string {
-	all, _ := t.adm.DescribeTopicConfigs(ctx, t.Layout.Names...)
+	var all kadm.ResourceConfigs
+	for page := range paging.Names(t.Layout.Names) {
+		some, _ := t.adm.DescribeTopicConfigs(ctx, page...)
+		all = append(all, some...)
+	}
 	configs := map[string]map[string]string{}
 	for _, topic := range all {
 		if topic.Err != nil {
@@ -315,5 +334,7 @@ func (t *Topics) Configs(ctx context.Context) map[string]map[string]string {
 // DeleteGroups deletes consumer groups that have no members. It ignores failures, because a cluster also deletes an
 // unused group by itself once the group's offsets expire.
 func (t *Topics) DeleteGroups(ctx context.Context, groups []string) {
-	_, _ = t.adm.DeleteGroups(ctx, groups...)
+	for page := range paging.Names(groups) {
+		_, _ = t.adm.DeleteGroups(ctx, page...)
+	}
 }
