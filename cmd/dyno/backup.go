@@ -28,9 +28,10 @@ func newBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup --brokers host:port,… --to LOCATION",
 		Short: "Copy topics and the offsets of consumer groups to a directory or an S3 bucket",
-		Long: `Copy topics, with their configs and all records, and consumer group offsets to a directory or an S3
-bucket. Clients are not interrupted. A later backup to the same location copies only new data, even if the earlier
-backup was interrupted. Aborted and open transactions are left out. Compacted topics are read completely.` + backupCodes,
+		Long: `Copy topics with their configs and records, consumer group offsets, ACLs and quotas to a directory or
+an S3 bucket. Clients are not interrupted. A later backup to the same location copies only new data, even if the earlier
+backup was interrupted. Aborted and open transactions are left out. Compacted topics are read completely. Warnings name
+everything that the user may not read.` + backupCodes,
 		Example: `  dyno backup --brokers 127.0.0.1:9092 --to ./backup
   dyno backup --brokers a:9092,b:9092 --to s3://bucket/kafka --topic 'orders-*' --topic customers
   dyno backup --brokers a:9092 --to s3://bucket --endpoint http://10.0.0.9:9000
@@ -55,6 +56,8 @@ backup was interrupted. Aborted and open transactions are left out. Compacted to
 			for _, warning := range m.Warnings() {
 				fmt.Fprintln(cmd.ErrOrStderr(), "dyno: warning:", warning)
 			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "dyno: the backup has %d ACLs and %d quotas; no backup has passwords, "+
+				"broker configs, group configs or transactional ids\n", len(m.ACLs), len(m.Quotas))
 			partitions, records, all := m.Totals()
 			_, err = fmt.Fprintf(cmd.OutOrStdout(),
 				"backup %s: topics %d, partitions %d, records %d, consumer groups %d, %s, of which %s new\n",

@@ -19,7 +19,8 @@ func newRestoreCommand() *cobra.Command {
 		Short: "Restore the topics of a backup to a dyno cluster",
 		Long: `Restore the topics of a backup to a dyno cluster in which they do not exist. Records keep their offsets,
 and consumer groups resume from their committed offsets. Clients cannot read or write the topics until all topics are
-complete. If the restore is interrupted, run it again to resume.` + backupCodes,
+complete. If the restore is interrupted, run it again to resume. Without --topic, a cluster that has no ACLs also gets
+the backup's ACLs, and a cluster that has no quotas gets the backup's quotas.` + backupCodes,
 		Example: `  dyno restore --brokers 127.0.0.1:9092 --from ./backup
   dyno restore --brokers a:9092 --from s3://bucket/kafka --topic 'orders-*' --replication-factor 3
   dyno restore --brokers a:9092 --from ./backup --config retention.ms=-1   # keep expired records`,
@@ -58,5 +59,7 @@ complete. If the restore is interrupted, run it again to resume.` + backupCodes,
 		"replicas of each partition (default as in the backup, at most the number of nodes)")
 	f.StringToStringVar(&to.Configs, "config", nil,
 		"override a topic config with KEY=VALUE, or remove it with KEY=; repeatable")
+	f.BoolVar(&to.AccessOnly, "access-only", false,
+		"restore no topics, and add the backup's ACLs and quotas to those of the cluster")
 	return cmd
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -17,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/metadata"
+	"dyno/internal/paging"
 )
 
 // Source describes the cluster and the topics that Backup copies.
@@ -33,8 +35,20 @@ type Source struct {
 	RetryTimeout time.Duration
 }
 
+// selects reports whether the backup is meant to hold a topic.
+func (s *Source) selects(topic string) bool {
+	system := func(name string) bool { return strings.HasPrefix(name, "__") }
+	matches := func(pattern string) bool {
+		ok, _ := path.Match(pattern, topic) // chooseTopics reports a malformed pattern
+		return ok
+	}
+	return (!system(topic) || slices.ContainsFunc(s.Topics, system)) &&
+		(len(s.Topics) == 0 || slices.ContainsFunc(s.Topics, matches)) && !slices.ContainsFunc(s.Exclude, matches)
+}
+
 // Backup stores the records that the backup location does not have yet, and then writes the backup's manifest:
 //
+//	fetch the ACLs and the quotas, and look for topics that the user may not describe
 //	fetch the groups' offsets, then the last stable offsets of all partitions
 //	for each partition: reuse the objects that match the cluster's log, and store the remaining committed records
 //	store the manifest
@@ -61,6 +75,12 @@ func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64
 	if err := b.checkPrevious(ctx, backupNames(list)); err != nil {
 		return nil, 0, err
 	}
+	if err := b.fetchAccess(ctx); err != nil {
+		return nil, 0, err
+	}
+	if err := b.findDeniedTopics(ctx, &src); err != nil {
+		return nil, 0, err
+	}
 	records, err := b.plan(ctx, all, src)
 	if err != nil {
 		return nil, 0, err
@@ -73,6 +93,9 @@ func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64
 	}
 	b.m.Topics = slices.DeleteFunc(b.m.Topics, func(t Topic) bool {
 		_, gone := b.deletedTopics.Load(t.Name)
+		if gone {
+			b.m.lack("the topic %s, which was deleted during the backup", t.Name)
+		}
 		return gone
 	})
 	b.m.boundGroups()
@@ -88,6 +111,10 @@ type backupJob struct {
 	size     int
 	done     meter
 	ends     map[string][]int64 // end offset to copy up to, by topic and partition
+	// unstableEnds holds the high watermark of each partition in which a transaction stayed open, by topic.
+	unstableEnds map[string]map[int]int64
+	previous     Manifest // the newest existing backup, if any
+	authorizes   bool     // the cluster checks ACLs
 	// tombstoneLife holds each topic's delete.retention.ms, or 0 if the config is unknown.
 	tombstoneLife map[string]time.Duration
 	deletedTopics sync.Map // names of the topics deleted during the backup
@@ -129,28 +156,44 @@ func (b *backupJob) checkPrevious(ctx context.Context, names []string) error {
 		return usage("the location has backups of cluster %s, but this is cluster %s: choose another location",
 			last.Cluster, b.m.Cluster)
 	}
+	b.previous = *last
 	return nil
 }
 
-// plan fills in the manifest, except for its objects, and returns the number of records to back up.
-func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (records int64, err error) {
-	var names []string
-	system := func(name string) bool { return strings.HasPrefix(name, "__") }
-	for _, t := range all.Topics.Sorted() {
-		if len(t.Partitions) > 0 && !t.IsInternal && (!system(t.Topic) || slices.ContainsFunc(src.Topics, system)) {
-			names = append(names, t.Topic)
+// chooseTopics returns the sorted names of the topics to back up.
+func (b *backupJob) chooseTopics(src *Source) (names []string, err error) {
+	included := Source{Topics: src.Topics}
+	for name, t := range b.all {
+		if !t.IsInternal && included.selects(name) {
+			names = append(names, name)
 		}
 	}
 	if names, err = selectTopics(names, src.Topics); err != nil {
-		return 0, err
+		if b.authorizes {
+			err = fmt.Errorf("%w, or no ACL lets this user describe it", err)
+		}
+		return nil, err
 	}
 	// An exclude pattern need not match any topic, because the topic might have been deleted.
 	for _, pattern := range src.Exclude {
-		out, err := matching(names, pattern)
-		if err != nil {
-			return 0, err
+		if _, err := matching(names, pattern); err != nil {
+			return nil, err
 		}
-		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(out, name) })
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		t := b.all[name]
+		if src.selects(name) && len(t.Partitions) == 0 {
+			b.m.lack("the topic %s, for which the cluster lists no partitions: %v", name, t.Err)
+		}
+		return !src.selects(name) || len(t.Partitions) == 0
+	}), nil
+}
+
+// plan fills in the topics and the groups of the manifest, without objects. It returns the number of records to copy.
+func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (records int64, err error) {
+	names, err := b.chooseTopics(&src)
+	if err != nil {
+		return 0, err
 	}
 	if err := b.fetchGroups(ctx, all, names); err != nil {
 		return 0, err
@@ -159,8 +202,7 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 	if err != nil {
 		return 0, err
 	}
-	unstable, err := b.awaitStable(ctx, names)
-	if err != nil {
+	if err := b.awaitStable(ctx, names); err != nil {
 		return 0, err
 	}
 	configs, err := b.describe(ctx, names...)
@@ -174,7 +216,11 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 		if t.Configs, err = explicitConfigs(name, configs[name]); err != nil {
 			return 0, err
 		}
-		t.Defaults, t.Unstable = retentionDefaults(configs[name]), unstable[name]
+		t.Defaults = retentionDefaults(configs[name])
+		if open := b.unstableEnds[name]; len(open) > 0 {
+			b.m.lack("the transactions that stayed open in the partitions %v of topic %s",
+				slices.Sorted(maps.Keys(open)), name)
+		}
 		ms, _ := strconv.ParseInt(configs[name][tombstonesKey].value, 10, 32) // a larger value is capped at 24 days
 		b.tombstoneLife[name] = time.Duration(ms) * time.Millisecond
 		for i := range t.Partitions {
@@ -192,56 +238,70 @@ const stableWaitMax = 15 * time.Second
 
 // awaitStable sets b.ends to the last stable offsets. The groups' offsets may come from a committed transaction whose
 // records follow the start of another, open transaction. A restore would then skip the input of those records without
-// having the records. So awaitStable waits until the transactions that are open now have ended. It returns the
-// partitions in which they have not ended in time, by topic.
-func (b *backupJob) awaitStable(ctx context.Context, names []string) (unstable map[string][]int32, err error) {
+// having the records. So awaitStable waits until the transactions that are open now have ended. If they do not end
+// in time, it sets b.unstableEnds.
+func (b *backupJob) awaitStable(ctx context.Context, names []string) error {
 	written, err := b.offsets(ctx, names, b.adm.ListEndOffsets)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for begun := time.Now(); ; {
 		if b.ends, err = b.offsets(ctx, names, b.adm.ListCommittedOffsets); err != nil {
-			return nil, err
+			return err
 		}
-		unstable = map[string][]int32{}
+		b.unstableEnds = map[string]map[int]int64{}
 		for name, ends := range b.ends {
+			open := map[int]int64{}
 			for i, end := range ends {
 				if end < written[name][i] {
-					unstable[name] = append(unstable[name], int32(i))
+					open[i], b.unstableEnds[name] = written[name][i], open
 				}
 			}
 		}
-		if len(unstable) == 0 || time.Since(begun) > min(b.retryTimeout, stableWaitMax) || !sleep(ctx, retryInterval) {
-			return unstable, ctx.Err()
+		if len(b.unstableEnds) == 0 || time.Since(begun) > min(b.retryTimeout, stableWaitMax) ||
+			!sleep(ctx, retryInterval) {
+			break
 		}
 	}
+	// The marker of a transaction whose group offsets are in the backup may have arrived during the wait.
+	if written, err = b.offsets(ctx, slices.Sorted(maps.Keys(b.unstableEnds)), b.adm.ListEndOffsets); err != nil {
+		return err
+	}
+	for name, open := range b.unstableEnds {
+		for i := range open {
+			open[i] = written[name][i]
+		}
+	}
+	return ctx.Err()
 }
 
 // offsets calls the list callback, with retries, and returns the start or end offset of each partition, by topic.
 func (b *backupJob) offsets(ctx context.Context, names []string,
 	list func(context.Context, ...string) (kadm.ListedOffsets, error)) (map[string][]int64, error) {
-	if len(names) == 0 {
-		return nil, nil
-	}
 	out := map[string][]int64{}
-	err := b.retry(ctx, func() error {
-		all, err := list(ctx, names...)
-		if err == nil {
-			err = all.Error()
-		}
-		for _, name := range names {
-			out[name] = make([]int64, len(b.all[name].Partitions))
-			for i := range out[name] {
-				o, ok := all.Lookup(name, int32(i))
-				out[name][i] = o.Offset
-				if !ok && err == nil {
-					err = errNoAnswer
+	size := func(name string) int { return len(name) + len(b.all[name].Partitions)*paging.PartitionBytes }
+	for page := range paging.Split(names, size) {
+		if err := b.retry(ctx, func() error {
+			all, err := list(ctx, page...)
+			if err == nil {
+				err = all.Error()
+			}
+			for _, name := range page {
+				out[name] = make([]int64, len(b.all[name].Partitions))
+				for i := range out[name] {
+					o, ok := all.Lookup(name, int32(i))
+					out[name][i] = o.Offset
+					if !ok && err == nil {
+						err = errNoAnswer
+					}
 				}
 			}
+			return err
+		}); err != nil {
+			return nil, err
 		}
-		return err
-	})
-	return out, err
+	}
+	return out, nil
 }
 
 // explicitConfigs returns the configs that were set on a topic, and the cleanup policy of a compacted topic even if

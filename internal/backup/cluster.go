@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/paging"
 )
 
 const (
@@ -29,6 +31,7 @@ type cluster struct {
 	cl           *kgo.Client
 	adm          *kadm.Client
 	retryTimeout time.Duration
+	versions     *kmsg.ApiVersionsResponse // the APIs and the features of the cluster
 
 	mu     sync.Mutex
 	topics kadm.TopicDetails // guarded by mu; the most recently fetched metadata
@@ -48,6 +51,13 @@ func connect(ctx context.Context, opts []kgo.Opt, retryTimeout time.Duration) (*
 	var all kadm.Metadata
 	if err == nil {
 		all, err = c.adm.Metadata(ctx)
+	}
+	if err == nil {
+		req := &kmsg.ApiVersionsRequest{ClientSoftwareName: "dyno-backup", ClientSoftwareVersion: "1"}
+		c.versions, err = req.RequestWith(ctx, cl)
+	}
+	if err == nil {
+		err = kerr.ErrorForCode(c.versions.ErrorCode)
 	}
 	if err != nil {
 		cl.Close()
@@ -175,12 +185,13 @@ type config struct {
 // set on the topic. Otherwise the restored topic would use the new cluster's retention, which might delete the restored
 // records.
 func (c *cluster) describe(ctx context.Context, topics ...string) (map[string]map[string]config, error) {
-	if len(topics) == 0 {
-		return nil, nil
-	}
-	all, err := c.adm.DescribeTopicConfigs(ctx, topics...)
-	if err != nil {
-		return nil, fmt.Errorf("failed to describe topic configs: %w", err)
+	var all kadm.ResourceConfigs
+	for page := range paging.Names(topics) {
+		some, err := c.adm.DescribeTopicConfigs(ctx, page...)
+		if err != nil {
+			return nil, fmt.Errorf("failed to describe topic configs: %w", err)
+		}
+		all = append(all, some...)
 	}
 	out := map[string]map[string]config{}
 	for _, t := range all {
@@ -215,8 +226,7 @@ func selectTopics(names, patterns []string) (chosen []string, err error) {
 		}
 		chosen = append(chosen, found...)
 	}
-	slices.Sort(chosen)
-	return slices.Compact(chosen), nil
+	return distinct(chosen), nil
 }
 
 // matching returns the names that a pattern matches. It returns ErrUsage for a malformed pattern.
@@ -242,28 +252,37 @@ type partRef struct {
 func (p partRef) partition() *Partition { return &p.topic.Partitions[p.index] }
 func (p partRef) String() string        { return fmt.Sprintf("%s-%d", p.topic.Name, p.index) }
 
-// forEachPartition calls the work function for every partition, using copyWorkers goroutines. It stops at the first
-// error and returns that error.
+// forEachPartition calls forEach for all partitions, with copyWorkers goroutines.
 func forEachPartition(ctx context.Context, topics []Topic, work func(context.Context, partRef) error) error {
+	var all []partRef
+	for i := range topics {
+		for j := range topics[i].Partitions {
+			all = append(all, partRef{&topics[i], j})
+		}
+	}
+	return forEach(ctx, copyWorkers, all, work)
+}
+
+// forEach calls the work function for every item, on several goroutines. It stops at the first error and returns that
+// error.
+func forEach[T any](ctx context.Context, goroutines int, items []T, work func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	queue := make(chan partRef)
+	queue := make(chan T)
 	var workers sync.WaitGroup
-	for range copyWorkers {
+	for range goroutines {
 		workers.Go(func() {
-			for p := range queue {
-				if err := work(ctx, p); err != nil {
+			for item := range queue {
+				if err := work(ctx, item); err != nil {
 					cancel(err)
 				}
 			}
 		})
 	}
-	for i := range topics {
-		for j := range topics[i].Partitions {
-			select {
-			case queue <- partRef{&topics[i], j}:
-			case <-ctx.Done():
-			}
+	for _, item := range items {
+		select {
+		case queue <- item:
+		case <-ctx.Done():
 		}
 	}
 	close(queue)

@@ -26,8 +26,9 @@ import (
 type partitionCopy struct {
 	job *backupJob
 	partRef
-	end     int64 // the offset to copy up to
-	counted int64 // the offset up to which the progress has been reported
+	end         int64 // the offset to copy up to
+	counted     int64 // the offset up to which the progress has been reported
+	uncommitted bool  // fetches read beyond the last stable offset
 
 	at      int64  // the offset that is read next
 	records int64  // the number of records that add has copied
@@ -51,6 +52,9 @@ func (c *partitionCopy) run(ctx context.Context) error {
 	}
 	for attempt := 1; ; {
 		err := c.add(ctx)
+		if err == nil {
+			err = c.addUnstable(ctx)
+		}
 		start := c.partition().Start
 		switch {
 		case errors.Is(err, errCompacted) && attempt < copyAttemptsMax:
@@ -91,7 +95,9 @@ func (c *partitionCopy) reuse(ctx context.Context) error {
 		last uint64
 	}
 	into, at := c.partition(), map[spot]Object{}
-	there := slices.DeleteFunc(slices.Clone(c.existing()), func(o Object) bool { return o.Kind == kindCompacted })
+	there := slices.DeleteFunc(slices.Clone(c.existing()), func(o Object) bool {
+		return o.Kind == kindCompacted || o.Kind == kindUnstable
+	})
 	for _, o := range there {
 		at[spot{o.End, o.Last}] = o
 	}
@@ -273,7 +279,9 @@ func (c *partitionCopy) fetch(ctx context.Context, at int64, most int32) (got *k
 		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = int32(c.index), at, most
 		rt.Topic, rt.TopicID, rt.Partitions = c.topic.Name, id, append(rt.Partitions, rp)
 		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.Topics = 1000, 1, most, append(req.Topics, rt)
-		req.IsolationLevel = readCommitted
+		if !c.uncommitted {
+			req.IsolationLevel = readCommitted
+		}
 		return req
 	}, func(r kmsg.Response) error {
 		resp := r.(*kmsg.FetchResponse)

@@ -1,5 +1,5 @@
-// Package backup copies the topics and consumer group offsets of a Kafka cluster to a Place, which is a directory or an
-// S3 bucket, and restores them from there into a dyno cluster.
+// Package backup copies the topics, consumer group offsets, ACLs and quotas of a Kafka cluster to a Place, which is a
+// directory or an S3 bucket, and restores them from there into a dyno cluster.
 //
 // The package reaches a cluster only through the Kafka protocol. A backup never modifies the source cluster, and
 // never deletes objects from a Place.

@@ -133,7 +133,7 @@ func TestDeletedMeanwhile(t *testing.T) {
 	}}
 	m, _, err := backup.Backup(soon(t), to,
 		backup.Source{Client: c.opts(), ObjectBytes: 500, RetryTimeout: time.Second})
-	if err != nil || len(m.Topics) > 0 || len(m.Groups) > 0 {
+	if err != nil || len(m.Topics) > 0 || len(m.Groups) > 0 || len(m.Warnings()) != 2 {
 		t.Errorf("%+v, %v", m, err)
 	}
 	if m, _ := c.take(place(t, dir)); len(m.Topics) != 2 {

@@ -165,7 +165,7 @@ func wantFormat(t *testing.T, from backup.Place, m *backup.Manifest, format int)
 	}
 }
 
-// TestTransactions: a backup has only the committed records below the last stable offset, and is incremental.
+// TestTransactions: a backup has only the committed records, and is incremental.
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	old, to := startQuick(t), place(t, t.TempDir())
@@ -183,10 +183,10 @@ func TestTransactions(t *testing.T) {
 	finish(t, y, kgo.TryAbort, "t")
 	transact(t, y, kgo.TryCommit, "t", "e=3")
 	begin(t, x, "t", "f=open")
-	old.commit("g", "t", 10)
+	old.commit("g", "t", 11)
 	m, _ = old.takeTiny(to)
 	wantFormat(t, to, m, 3)
-	if w := m.Warnings(); len(w) != 1 || m.Groups[0].Offsets[0].Offset != 9 {
+	if w := m.Warnings(); len(w) != 1 || m.Groups[0].Offsets[0].Offset != 10 {
 		t.Errorf("warnings %q, groups %+v", w, m.Groups)
 	}
 	if r, err := backup.OpenRecords(t.Context(), to); err != nil {
@@ -202,11 +202,11 @@ func TestTransactions(t *testing.T) {
 	}
 	must(backup.Restore(soon(t), to, backup.Target{Client: c.opts()}))
 	c.cut()
-	c.holds("t", "0:a=plain 1:- 2:c=1 3:c=2 4:- 5:- 6:- 7:e=3 8:- end 9")
+	c.holds("t", "0:a=plain 1:- 2:c=1 3:c=2 4:- 5:- 6:- 7:e=3 8:- 9:- end 10")
 	c.holds("void", "0:- 1:- end 2")
 	put(t, c.client(), "t", "g=next")
 	reader := c.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().At(8)}}))
-	if got := reader.PollFetches(soon(t)).Records(); len(got) != 1 || got[0].Offset != 9 {
+	if got := reader.PollFetches(soon(t)).Records(); len(got) != 1 || got[0].Offset != 10 {
 		t.Errorf("a consumer in the last gap has read %v", got)
 	}
 
@@ -215,6 +215,27 @@ func TestTransactions(t *testing.T) {
 	if m, bytes := old.takeTiny(to); bytes != two || len(m.Warnings()) > 0 || m.Topics[0].Partitions[0].End != 11 {
 		t.Errorf("the next backup has stored %d bytes: %+v", bytes, m.Topics[0])
 	}
+}
+
+// TestBehindOpenTransaction: an open transaction keeps no committed record out of a backup, and is part of the next
+// backup once it has committed.
+func TestBehindOpenTransaction(t *testing.T) {
+	t.Parallel()
+	c, to := startQuick(t), place(t, t.TempDir())
+	c.topic("t", 1, nil)
+	slow, quick := c.client(kgo.TransactionalID("slow")), c.client(kgo.TransactionalID("quick"))
+	begin(t, quick, "t", "a=aborted")
+	begin(t, slow, "t", "b=slow")
+	put(t, quick, "t", "c=aborted")
+	finish(t, quick, kgo.TryAbort, "t")
+	transact(t, quick, kgo.TryCommit, "t", "d=1")
+	put(t, c.client(), "t", "e=plain")
+	begin(t, quick, "t", "f=open")
+	c.takeTiny(to)
+	restored(t, to).holds("t", "0:- 1:- 2:- 3:- 4:d=1 5:- 6:e=plain 7:- end 8")
+	finish(t, slow, kgo.TryCommit, "t")
+	c.takeTiny(to)
+	restored(t, to).holds("t", "0:- 1:b=slow 2:- 3:- 4:d=1 5:- 6:e=plain 7:- 8:- end 9")
 }
 
 func must[T any](v T, err error) T {

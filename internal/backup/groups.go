@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,9 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"dyno/internal/paging"
 )
 
 // groupsTopic is the internal topic that stores consumer groups. The leader of each of its partitions coordinates the
@@ -19,7 +21,7 @@ const groupsTopic = "__consumer_offsets"
 // fetchGroups adds to the manifest the offsets that consumer groups have committed in the given topics. A broker lists
 // only the groups that it coordinates, so a group that has no coordinator at that moment is silently omitted. To detect
 // this, fetchGroups checks that the partitions of groupsTopic have the same leader epochs before and after the listing.
-// The check is skipped if the user is not authorized to describe that topic.
+// The check is skipped if the user is not authorized to describe that topic. The topics must be sorted.
 func (b *backupJob) fetchGroups(ctx context.Context, all kadm.Metadata, topics []string) error {
 	err := b.retry(ctx, func() (err error) {
 		if !all.Topics.Has(groupsTopic) {
@@ -58,15 +60,38 @@ func (b *backupJob) groupLeaders(ctx context.Context) (map[int32]int32, error) {
 	return epochs, err
 }
 
+// listGroups returns the offsets of the listed groups and of the previous backup's groups, and records which groups the
+// user may not describe.
 func (b *backupJob) listGroups(ctx context.Context, topics []string) (groups []Group, err error) {
 	list, err := b.adm.ListGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
-	answers := b.adm.FetchManyOffsets(ctx, list.Groups()...)
-	for _, name := range list.Groups() {
-		a := answers[name]
-		if a.Err != nil {
+	names := append(list.Groups(), b.previous.DeniedGroups...)
+	for _, g := range b.previous.Groups {
+		names = append(names, g.Name)
+	}
+	b.m.DeniedGroups = nil
+	for page := range paging.Names(distinct(names)) {
+		denied := b.deniedGroups(ctx, page)
+		some, err := b.fetchOffsets(ctx, without(page, denied, itself), topics)
+		if err != nil {
+			return nil, err
+		}
+		groups, b.m.DeniedGroups = append(groups, some...), append(b.m.DeniedGroups, denied...)
+	}
+	return groups, nil
+}
+
+// fetchOffsets returns those of the named groups that have offsets in the topics.
+func (b *backupJob) fetchOffsets(ctx context.Context, names, topics []string) (groups []Group, err error) {
+	answers := b.adm.FetchManyOffsets(ctx, names...)
+	for _, name := range names {
+		a, ok := answers[name]
+		if !ok {
+			a.Err = errors.New("the broker's response omits the group")
+		}
+		if a.Err != nil && !errors.Is(a.Err, kerr.GroupIDNotFound) {
 			return nil, fmt.Errorf("group %s: %w", name, a.Err)
 		}
 		g := Group{Name: name}
@@ -74,7 +99,7 @@ func (b *backupJob) listGroups(ctx context.Context, topics []string) (groups []G
 			if o.Err != nil {
 				return nil, fmt.Errorf("group %s: %w", name, o.Err)
 			}
-			if slices.Contains(topics, o.Topic) && o.At >= 0 {
+			if listed(topics, o.Topic) && o.At >= 0 {
 				g.Offsets = append(g.Offsets, GroupOffset{o.Topic, o.Partition, o.At, o.Metadata})
 			}
 		}
@@ -82,7 +107,6 @@ func (b *backupJob) listGroups(ctx context.Context, topics []string) (groups []G
 			groups = append(groups, g)
 		}
 	}
-	slices.SortFunc(groups, func(x, y Group) int { return cmp.Compare(x.Name, y.Name) })
 	return groups, nil
 }
 
@@ -106,9 +130,9 @@ func (m *Manifest) boundGroups() {
 	m.Groups = slices.DeleteFunc(m.Groups, func(g Group) bool { return len(g.Offsets) == 0 })
 }
 
-func (g *Group) toCommit() kadm.Offsets {
+func toCommit(list []GroupOffset) kadm.Offsets {
 	offsets := kadm.Offsets{}
-	for _, o := range g.Offsets {
+	for _, o := range list {
 		offsets.Add(kadm.Offset{
 			Topic: o.Topic, Partition: o.Partition, At: o.Offset, LeaderEpoch: -1, Metadata: o.Metadata,
 		})
@@ -122,9 +146,9 @@ func (r *restoreJob) checkGroups(ctx context.Context) error {
 	if len(r.m.Groups) == 0 {
 		return nil
 	}
-	var listed kadm.ListedGroups
+	var all kadm.ListedGroups
 	err := r.retry(ctx, func() (err error) {
-		listed, err = r.adm.ListGroups(ctx)
+		all, err = r.adm.ListGroups(ctx)
 		return err
 	})
 	if err != nil {
@@ -132,8 +156,8 @@ func (r *restoreJob) checkGroups(ctx context.Context) error {
 	}
 	var active []string
 	for _, g := range r.m.Groups {
-		l, exists := listed[g.Name]
-		if exists && l.State != "Empty" && (len(r.created) == 0 || !r.hasOffsets(ctx, g.Name, g.toCommit())) {
+		l, exists := all[g.Name]
+		if exists && l.State != "Empty" && (len(r.created) == 0 || !r.hasOffsets(ctx, g.Name, toCommit(g.Offsets))) {
 			active = append(active, g.Name)
 		}
 	}
@@ -144,17 +168,20 @@ func (r *restoreJob) checkGroups(ctx context.Context) error {
 	return nil
 }
 
-// commitGroups commits the offsets of the backup's groups. The broker rejects the commit for a group that has members.
-func (r *restoreJob) commitGroups(ctx context.Context) error {
-	for _, g := range r.m.Groups {
-		offsets := g.toCommit()
+// commitWorkers is the number of groups whose offsets are committed concurrently.
+const commitWorkers = 16
+
+// commitGroup commits the offsets of a group. The broker rejects the commit if the group has members.
+func (r *restoreJob) commitGroup(ctx context.Context, g Group) error {
+	size := func(o GroupOffset) int { return len(g.Name) + len(o.Topic) + len(o.Metadata) }
+	for page := range paging.Split(g.Offsets, size) {
+		offsets := toCommit(page)
 		// The commit is retried because a broker might not know the new topics yet.
 		commit := func() error { return r.adm.CommitAllOffsets(ctx, g.Name, offsets) }
 		if err := r.retry(ctx, commit); err != nil && !r.hasOffsets(ctx, g.Name, offsets) {
 			return fmt.Errorf("failed to set the offsets of consumer group %s, which must have no members: %w", g.Name,
 				err)
 		}
-		r.groups++
 	}
 	return nil
 }

@@ -21,6 +21,16 @@ type Manifest struct {
 	Begun   time.Time `json:"begun"`
 	Topics  []Topic   `json:"topics"`
 	Groups  []Group   `json:"groups"`
+
+	// The following fields do not affect the format, because a dyno that ignores them restores the topics correctly.
+	ACLs   []ACL    `json:"acls,omitempty"`
+	Quotas []Quota  `json:"quotas,omitempty"`
+	Users  []string `json:"users,omitempty"` // only the names: no Kafka request reveals a credential
+	// DeniedTopics and DeniedGroups are missing from the backup because its user may not describe them. Lacks describes
+	// all other omissions.
+	DeniedTopics []string `json:"denied_topics,omitempty"`
+	DeniedGroups []string `json:"denied_groups,omitempty"`
+	Lacks        []string `json:"lacks,omitempty"`
 }
 
 // Topic is one topic in a backup. Configs holds the configs that were set on the topic. Defaults holds the retention
@@ -33,7 +43,8 @@ type Topic struct {
 	Configs    map[string]string `json:"configs,omitempty"`
 	Defaults   map[string]string `json:"defaults,omitempty"`
 	Partitions []Partition       `json:"partitions"`
-	// Unstable lists the partitions whose backup ends before a transaction that stayed open; see Manifest.Warnings.
+	// Unstable lists the partitions whose backup ends before a transaction that stayed open. Only backups
+	// of an older dyno have such partitions.
 	Unstable []int32 `json:"unstable,omitempty"`
 }
 
@@ -67,6 +78,7 @@ const placeholdersSuffix = "+placeholders"
 const (
 	kindCommitted = "committed" // only markers and aborted records are missing
 	kindCompacted = "compacted" // other records are missing too
+	kindUnstable  = "unstable"  // the records of open transactions are missing, and may be committed later
 )
 
 // hasGaps reports whether the partition is more than an unchanged copy of consecutive batches without transactions.
@@ -107,7 +119,7 @@ func (o *Object) UnmarshalText(b []byte) error {
 	o.Kind, o.Placeholders = strings.CutSuffix(o.Kind, placeholdersSuffix)
 	if err != nil || o.String() != string(b) || o.Base < 0 || o.End <= o.Base || o.Bytes <= 0 ||
 		o.Bytes > objectBytesMax || len(o.SHA256) != 2*sha256.Size ||
-		o.Kind != "" && o.Kind != kindCommitted && o.Kind != kindCompacted {
+		o.Kind != "" && o.Kind != kindCommitted && o.Kind != kindCompacted && o.Kind != kindUnstable {
 		return fmt.Errorf("invalid object name %q", b)
 	}
 	return nil
@@ -132,14 +144,14 @@ type GroupOffset struct {
 const (
 	formatFirst        = 1
 	formatGaps         = 2 // adds Object.Kind, and partitions that end after their last object
-	formatPlaceholders = 3 // adds Object.Placeholders
+	formatPlaceholders = 3 // adds Object.Placeholders and kindUnstable
 )
 
 func (m *Manifest) format() int {
 	format := formatFirst
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			if slices.ContainsFunc(p.Objects, func(o Object) bool { return o.Placeholders }) {
+			if slices.ContainsFunc(p.Objects, func(o Object) bool { return o.Placeholders || o.Kind == kindUnstable }) {
 				return formatPlaceholders
 			}
 			if p.hasGaps() {
@@ -280,17 +292,6 @@ func manifestName(backup string) string { return backupsDir + backup + backupSuf
 func (m *Manifest) names() (list []string) {
 	for i := range m.Topics {
 		list = append(list, m.Topics[i].Name)
-	}
-	return list
-}
-
-// Warnings returns a message for each topic in which an open transaction has kept records out of the backup.
-func (m *Manifest) Warnings() (list []string) {
-	for _, t := range m.Topics {
-		if len(t.Unstable) > 0 {
-			list = append(list, fmt.Sprintf("the backup of topic %s ends before an open transaction in partitions %v, "+
-				"so it lacks the later records, even if they are committed", t.Name, t.Unstable))
-		}
 	}
 	return list
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/metadata"
 )
@@ -27,6 +26,8 @@ type Target struct {
 	Replicas int               // replication factor; if 0, the original factor, capped at the number of nodes
 	Configs  map[string]string // overrides of the topics' configs; an empty value removes the config
 	Progress func(Progress)    // optional; called once a second from one goroutine
+	// AccessOnly restores only the ACLs and the quotas, even if the cluster already has some.
+	AccessOnly bool
 }
 
 // Restored summarises a finished restore.
@@ -37,7 +38,7 @@ type Restored struct {
 	Records    int64 // computed from offsets; includes records written by an earlier, interrupted restore
 	Bytes      int64 // bytes written by this call of Restore
 	Groups     int
-	Notes      []string // messages for the user about individual topics
+	Notes      []string // messages for the user about individual topics, ACLs, quotas and users
 }
 
 // Restore recreates the topics of a backup in a dyno cluster that does not have these topics yet:
@@ -48,6 +49,7 @@ type Restored struct {
 //	commit the groups' offsets
 //	for each partition: append the missing batches at their original offsets, then move the log start
 //	open all topics
+//	unless topics were selected: restore the ACLs and the quotas
 //
 // If Restore is interrupted, the topics stay closed, and calling it again with the same arguments resumes the restore.
 // It fails with ErrUsage, ErrDamaged, or an error from the cluster or the backup location.
@@ -55,6 +57,9 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	if _, ok := to.Configs[metadata.RestoreKey]; ok {
 		return nil, usage("config %s is reserved: it keeps clients out until the topics are fully restored",
 			metadata.RestoreKey)
+	}
+	if to.AccessOnly && (len(to.Topics) > 0 || len(to.Configs) > 0 || to.Replicas != 0) {
+		return nil, usage("--access-only excludes --topic, --config and --replication-factor")
 	}
 	r := &restoreJob{from: from, to: to}
 	if err := r.selectBackup(ctx); err != nil {
@@ -73,14 +78,14 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	if err := r.checkGroups(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.checkLevel(ctx); err != nil {
+	if err := r.checkLevel(); err != nil {
 		return nil, err
 	}
 	r.notes = append(r.notes, r.m.Warnings()...)
 	parts, records, _ := r.m.Totals()
 	err = r.create(ctx, all)
 	if err == nil {
-		err = r.commitGroups(ctx)
+		err = forEach(ctx, commitWorkers, r.m.Groups, r.commitGroup)
 	}
 	if err == nil {
 		stop := r.done.run(records, to.Progress)
@@ -94,10 +99,13 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 		err = fmt.Errorf("%w; incomplete topics stay closed until you resume the restore with --backup %s or "+
 			"delete them", err, r.m.Name)
 	}
+	if err == nil && len(to.Topics) == 0 {
+		err = r.restoreAccess(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	return &Restored{r.m.Name, r.m.names(), parts, records, r.done.bytes.Load(), r.groups, r.notes}, nil
+	return &Restored{r.m.Name, r.m.names(), parts, records, r.done.bytes.Load(), len(r.m.Groups), r.notes}, nil
 }
 
 // selectBackup loads the requested manifest, restricts it to the requested topics, and checks that their objects exist.
@@ -122,6 +130,10 @@ func (r *restoreJob) selectBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r.to.AccessOnly {
+		r.m.Topics = nil
+		return nil
+	}
 	topics := r.m.names()
 	if len(r.to.Topics) == 0 {
 		r.noteOthers(list, topics)
@@ -129,7 +141,7 @@ func (r *restoreJob) selectBackup(ctx context.Context) error {
 	if topics, err = selectTopics(topics, r.to.Topics); err != nil {
 		return fmt.Errorf("backup %s: %w%s", r.m.Name, err, r.otherBackup(ctx, names))
 	}
-	r.m.Topics = slices.DeleteFunc(r.m.Topics, func(t Topic) bool { return !slices.Contains(topics, t.Name) })
+	r.m.Topics = slices.DeleteFunc(r.m.Topics, func(t Topic) bool { return !listed(topics, t.Name) })
 	for _, t := range r.m.Topics {
 		for i, p := range t.Partitions {
 			for _, o := range p.Objects {
@@ -185,7 +197,6 @@ type restoreJob struct {
 	to      Target
 	m       *Manifest
 	done    meter
-	groups  int
 	created map[string]bool // the topics that this restore or an interrupted attempt has created
 	notes   []string
 }
@@ -253,7 +264,7 @@ func (r *restoreJob) wereOpened(ctx context.Context, topics []string) (bool, err
 
 // checkLevel fails if a topic needs metadata.LevelTransactions, and the cluster has a lower level. A cluster lists the
 // feature transaction.version from that level on.
-func (r *restoreJob) checkLevel(ctx context.Context) error {
+func (r *restoreJob) checkLevel() error {
 	i := slices.IndexFunc(r.m.Topics, func(t Topic) bool {
 		policy := r.configs(&t, t.Replicas)[policyKey]
 		return t.hasGaps() || policy != nil && hasPolicy(*policy, "compact")
@@ -261,16 +272,7 @@ func (r *restoreJob) checkLevel(ctx context.Context) error {
 	if i < 0 {
 		return nil
 	}
-	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "dyno-backup", "1"
-	resp, err := req.RequestWith(ctx, r.cl)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err != nil {
-		return fmt.Errorf("failed to list the cluster's features: %w", err)
-	}
-	for _, f := range resp.FinalizedFeatures {
+	for _, f := range r.versions.FinalizedFeatures {
 		if f.Name == "transaction.version" {
 			return nil
 		}

@@ -43,3 +43,10 @@ func TestDeleteHorizon(t *testing.T) {
 		t.Errorf("the record has timestamp %d in the batch %+v: %v", ms, in, err)
 	}
 }
+
+func TestUnknownACL(t *testing.T) {
+	m := Manifest{ACLs: []ACL{{"User:a", "*", 3, 3, 2, 3, "known"}, {"User:a", "*", 3, 99, 2, 3, "unknown"}}}
+	if m.dropUnknownACLs(); len(m.ACLs) != 1 || m.ACLs[0].Name != "known" || len(m.Warnings()) != 1 {
+		t.Errorf("got %+v", m)
+	}
+}
