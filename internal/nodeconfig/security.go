@@ -1,11 +1,13 @@
 package nodeconfig
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -129,7 +131,7 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 		if err != nil {
 			return exitcode.Errorf(exitcode.Usage, "peer_tls: %w", err)
 		}
-		peer.Vet = f.checkSeparateCAs
+		peer.Vet, peer.Peer = f.checkSeparateCAs, true
 		c.PeerTLS = tlsconn.Mutual(peer.Current)
 	}
 	if t := f.AdminTLS; t != (AdminTLS{}) {
@@ -169,6 +171,7 @@ func (l *Listener) config(vet func() error, log *slog.Logger) (engine.Listener, 
 	} else if l.ClientCA != "" {
 		clientAuth = tls.RequireAndVerifyClientCert
 	}
+	files.Host, _, _ = net.SplitHostPort(cmp.Or(l.Advertised, l.Listen)) // The engine checks the address.
 	files.Vet, out.TLS = vet, files.Server(clientAuth)
 	return out, nil
 }

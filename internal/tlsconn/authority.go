@@ -1,6 +1,7 @@
 package tlsconn
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -37,7 +38,8 @@ func (ca *Certificate) Issue(subject pkix.Name, until time.Time) *Certificate {
 }
 
 func generate(ca *Certificate, template *x509.Certificate) *Certificate {
-	template.NotBefore, template.BasicConstraintsValid = time.Now().Add(-24*time.Hour), true
+	template.NotBefore = cmp.Or(template.NotBefore, time.Now().Add(-24*time.Hour))
+	template.BasicConstraintsValid = true
 	c := &Certificate{template, must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
 	if ca == nil {
 		ca = c

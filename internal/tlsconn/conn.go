@@ -53,6 +53,9 @@ func Client(nc net.Conn, config *tls.Config) *Conn {
 // NetConn returns the underlying connection, so that its owner can set socket options.
 func (c *Conn) NetConn() net.Conn { return c.socket.Conn }
 
+// Silent reports whether no byte has arrived. It must not be called during a read or the handshake.
+func (c *Conn) Silent() bool { return c.socket.total == 0 }
+
 // Close closes the connection within closeTimeout.
 func (c *Conn) Close() error {
 	timer := time.AfterFunc(closeTimeout, func() { _ = c.socket.Close() })

@@ -24,8 +24,10 @@ type Files struct {
 	cert, key, ca string
 	log           *slog.Logger
 
-	// Vet, if it is set before the first handshake, can refuse a reload.
-	Vet func() error
+	// These fields add checks to a reload. They must be set before the first handshake.
+	Vet  func() error // can refuse a reload
+	Peer bool         // the other side verifies the certificate with the same CA file
+	Host string       // the name that clients expect in the certificate
 
 	current atomic.Pointer[material]
 	checked atomic.Pointer[check]
@@ -34,18 +36,21 @@ type Files struct {
 type material struct {
 	pair tls.Certificate
 	cas  *x509.CertPool // nil if there is no CA file
+
+	chain, authorities []*x509.Certificate // the certificates in pair, and the certificates in cas
 }
 
 // check records when the files were last read, and their checksum at that time.
 type check struct {
-	at  time.Time
-	sum [sha256.Size]byte
+	at      time.Time
+	sum     [sha256.Size]byte
+	refused error // why the files are not in use, or nil
 }
 
 // Load reads the PEM files. The path of the CA file may be empty.
 func Load(cert, key, ca string, log *slog.Logger) (*Files, error) {
 	f := &Files{cert: cert, key: key, ca: ca, log: log}
-	f.checked.Store(&check{time.Now(), f.checksum()})
+	f.checked.Store(&check{at: time.Now(), sum: f.checksum()})
 	if err := f.load(); err != nil {
 		return nil, err
 	}
@@ -63,14 +68,23 @@ func (f *Files) load() (err error) {
 		if m.cas, err = textfile.Certificates(f.ca); err != nil {
 			return err
 		}
+		if m.authorities, err = textfile.CertificateList(f.ca); err != nil {
+			return err
+		}
 	}
 	if m.pair, err = textfile.KeyPair(f.cert, f.key); err != nil {
 		return err
 	}
-	if until := m.pair.Leaf.NotAfter; time.Now().After(until) {
-		if f.current.Load() != nil {
-			return fmt.Errorf("the certificate in %s expired at %v", f.cert, until)
+	for _, der := range m.pair.Certificate {
+		if c, err := x509.ParseCertificate(der); err == nil { // KeyPair has parsed the leaf.
+			m.chain = append(m.chain, c)
 		}
+	}
+	if used := f.current.Load(); used != nil {
+		if err := f.checkReplacement(used, &m); err != nil {
+			return fmt.Errorf("reload %s: %w", f.cert, err)
+		}
+	} else if until := m.pair.Leaf.NotAfter; time.Now().After(until) {
 		f.log.Error("the certificate has expired, so clients will refuse it", "file", f.cert, "expired", until)
 	}
 	f.current.Store(&m)
@@ -89,19 +103,25 @@ func (f *Files) checksum() [sha256.Size]byte {
 // Current returns the certificate and the CAs, after it has reloaded them if necessary.
 func (f *Files) Current() (*tls.Certificate, *x509.CertPool) {
 	last := f.checked.Load()
-	if time.Since(last.at) >= checkInterval && f.checked.CompareAndSwap(last, &check{time.Now(), last.sum}) {
-		if sum := f.checksum(); sum != last.sum {
-			f.checked.Store(&check{time.Now(), sum})
-			if err := f.load(); err != nil {
-				f.log.Error("cannot reload a certificate; keeping the previous certificate", "err", err)
-			} else {
+	if time.Since(last.at) >= checkInterval &&
+		f.checked.CompareAndSwap(last, &check{time.Now(), last.sum, last.refused}) {
+		// Refused files are tried again, because a certificate may have become valid.
+		if sum := f.checksum(); sum != last.sum || last.refused != nil {
+			err := f.load()
+			f.checked.Store(&check{time.Now(), sum, err})
+			if err == nil {
 				f.log.Info("reloaded a certificate", "file", f.cert, "expires", f.current.Load().pair.Leaf.NotAfter)
+			} else if sum != last.sum {
+				f.log.Error("cannot reload a certificate; keeping the previous certificate", "err", err)
 			}
 		}
 	}
 	m := f.current.Load()
 	return &m.pair, m.cas
 }
+
+// Refused returns the reason why the last check has not put the files into use, or nil.
+func (f *Files) Refused() error { return f.checked.Load().refused }
 
 // Server returns the configuration of a port for clients. Sessions are never resumed, so every connection is checked
 // against the current CAs.
