@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dyno/engine/multiraft"
+	"dyno/internal/problem"
 )
 
 // A node uses these clocks:
@@ -35,7 +37,7 @@ func bootTime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// clockWatch logs jumps of the wall clock, and skew relative to the other nodes.
+// clockWatch logs jumps of the wall clock, and reports skew relative to the other nodes.
 type clockWatch struct {
 	now   func() time.Time
 	raft  *multiraft.Manager
@@ -63,7 +65,9 @@ func (w *clockWatch) sample(context.Context) {
 		w.jumps.Add(1)
 		w.log.Warn("the wall clock jumped", "by", jump.Round(100*time.Millisecond))
 	}
-	skew := w.raft.Clock().Off
+	clock := w.raft.Clock()
+	problem.Attempt(w.log, problem.ClockWrong, "compare the clocks", checkClock(clock))
+	skew := clock.Off
 	skewed := skew.Abs() > multiraft.ClockSlack
 	switch {
 	case skewed && !w.skewed:
@@ -72,4 +76,17 @@ func (w *clockWatch) sample(context.Context) {
 		w.log.Info("the wall clock agrees with the cluster again")
 	}
 	w.wall, w.mono, w.skewed = wall, mono, skewed
+}
+
+func checkClock(c multiraft.Clock) error {
+	switch {
+	case c.Off > multiraft.ClockSlack:
+		return fmt.Errorf("this node is %v ahead of the other nodes", c.Off.Round(time.Second))
+	case c.Off < -multiraft.ClockSlack:
+		return fmt.Errorf("this node is %v behind the other nodes", -c.Off.Round(time.Second))
+	case c.Doubt > 0:
+		return fmt.Errorf("this node is %v behind half of the running nodes, and either side may be wrong",
+			c.Doubt.Round(time.Second))
+	}
+	return nil
 }

@@ -27,6 +27,9 @@ type Config struct {
 	NodeID    ids.NodeID
 	ClusterID string
 
+	// Version names the build of the program in the status of the cluster.
+	Version string
+
 	// Peers lists all nodes, including this node, at the time when the cluster is created. After that, the metadata
 	// tracks the current nodes. If Peers is empty, the node is a single-node cluster.
 	Peers []Peer

@@ -41,6 +41,15 @@ func newHealthCluster(t *testing.T) healthCluster {
 
 func (c healthCluster) get(id ids.NodeID, path string) string {
 	c.t.Helper()
+	code, body := c.request(id, path)
+	if code != http.StatusOK {
+		c.t.Fatalf("%s: status %d\n%s", path, code, body)
+	}
+	return body
+}
+
+func (c healthCluster) request(id ids.NodeID, path string) (int, string) {
+	c.t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return c.network.Dial(ctx, addr) }}}
 	resp, err := client.Get("http://" + c.cfg[id-1].AdminAddr + path)
@@ -49,10 +58,10 @@ func (c healthCluster) get(id ids.NodeID, path string) string {
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
+	if err != nil {
 		c.t.Fatalf("%s: %s %v\n%s", path, resp.Status, err, body)
 	}
-	return string(body)
+	return resp.StatusCode, string(body)
 }
 
 // after lets time pass, and checks the summary that a node then shows.

@@ -31,6 +31,16 @@ type peerService struct {
 
 func (s peerService) Report(context.Context) (admin.Report, error) { return s.pages.Report(), nil }
 
+// BriefReport implements admin.LagReporter.
+func (s peerService) BriefReport(context.Context) (admin.Report, error) {
+	return s.pages.BriefReport(), nil
+}
+
+// Lags implements admin.LagReporter.
+func (s peerService) Lags(_ context.Context, ends admin.Ends) (admin.Lags, error) {
+	return s.pages.Lags(ends), nil
+}
+
 func (s peerService) Hello(ctx context.Context, r admin.Hello) (admin.Welcome, error) {
 	return s.members.ServeHello(ctx, r)
 }

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/internal/access"
+	"dyno/internal/tlsconn"
 )
 
 // Listener configures one named port for Kafka clients.
@@ -51,7 +52,12 @@ type SecurityConfig struct {
 	AdminTLS *tls.Config
 	// PeerPlaintext lets a node with Config.PeerTLS also talk to nodes without TLS, while a cluster moves to TLS.
 	PeerPlaintext bool
+	// Certificates lets the node warn before a certificate expires. A key is peer_tls, admin_tls or listeners.NAME.
+	Certificates map[string]func() CertificatesInUse
 }
+
+// CertificatesInUse describes the certificates of one port.
+type CertificatesInUse = tlsconn.InUse
 
 // listeners returns all ports for Kafka clients. The port in KafkaAddr comes first, if it is set.
 func (c *Config) listeners() []Listener {

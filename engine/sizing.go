@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"fmt"
 	"math"
 	"math/bits"
 	"path"
@@ -11,6 +12,7 @@ import (
 	"dyno/engine/internal/datadir"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
+	"dyno/internal/problem"
 	"dyno/wal/vfs"
 )
 
@@ -103,6 +105,8 @@ func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
 		c.Log.Warn("wal.budget_bytes is too large for the disk: the WAL can fill the disk although its records have "+
 			"expired; lower the value, or remove the key to get the default",
 			"node", dir.Node, "budget_bytes", given.BudgetBytes, "disk_bytes", disk, "default", fitting)
+		problem.Raise(c.Log, problem.SettingUnsafe, "wal.budget_bytes", fmt.Errorf(
+			"with %d bytes, the WAL can fill the disk of %d bytes; the default is %d", given.BudgetBytes, disk, fitting))
 	}
 }
 

@@ -90,6 +90,7 @@ func (fl *serveFlags) serve(ctx context.Context, f nodeconfig.File, log *slog.Lo
 		c.Log.Warn("starting without the backup", "err", err)
 	}
 	debug.SetMemoryLimit(engine.MemoryLimit())
+	c.Version = shortVersion()
 	err = runServe(ctx, c)
 	if errors.Is(err, engine.ErrConfig) && fl.config != "" {
 		return usageError("%s: %w", fl.config, err)

@@ -37,6 +37,12 @@ func versionText() string {
 	return describe(version, record.Source())
 }
 
+// shortVersion returns the version line without the version of Go and the platform.
+func shortVersion() string {
+	short, _, _ := strings.Cut(versionText(), ", "+runtime.Version())
+	return short
+}
+
 // describe formats a module version and a commit as one line. Go sets the version only if it queried git during the
 // build; otherwise the version is "(devel)".
 func describe(version string, c record.Commit) string {

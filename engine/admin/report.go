@@ -39,7 +39,15 @@ type Report struct {
 	OpenTransactions int           `json:"open_transactions,omitempty"`
 	Transactions     []Transaction `json:"transactions,omitempty"`
 
-	Problems []Problem `json:"problems,omitempty"`
+	Problems  []Problem `json:"problems,omitempty"`
+	Version   string    `json:"version,omitempty"`
+	AdminName string    `json:"admin_name,omitempty"` // a DNS name in the certificate of the admin port
+	// Groups is the number of consumer groups that the node coordinates; see LagReporter.
+	Groups int `json:"groups,omitempty"`
+	// Settings holds the settings that must agree on all nodes.
+	Settings map[string]string `json:"settings,omitempty"`
+	// BatchBytesMax is the largest batch that the node accepts, or 0 if it is unknown.
+	BatchBytesMax int64 `json:"batch_bytes_max,omitempty"`
 }
 
 // Problem is one kind of trouble that a node has found in itself. It includes its texts, so that a node with another
@@ -131,20 +139,37 @@ type Damage struct {
 
 // Report asks a node for its state. Errors: ErrNoReport, ErrUnreachable.
 func (c *Client) Report(ctx context.Context, to ids.NodeID) (Report, error) {
-	r, err := call[Report](ctx, c, to, "Report", struct{}{})
+	return c.report(ctx, to, reportRequest{})
+}
+
+type reportRequest struct {
+	Brief bool `json:"brief,omitempty"` // An older dyno ignores this field.
+}
+
+func (c *Client) report(ctx context.Context, to ids.NodeID, req reportRequest) (Report, error) {
+	r, err := call[Report](ctx, c, to, "Report", req)
 	if status.Code(err) == codes.Unimplemented {
 		err = ErrNoReport
 	}
 	return r, err
 }
 
-// reportMethods returns the method Report if n implements it.
+// reportMethods returns the methods of Reporter and LagReporter that n implements.
 func reportMethods(n Node) []grpc.MethodDesc {
 	r, ok := n.(Reporter)
 	if !ok {
 		return nil
 	}
-	return []grpc.MethodDesc{
-		method("Report", func(_ Node, ctx context.Context, _ struct{}) (Report, error) { return r.Report(ctx) }),
+	l, hasLags := n.(LagReporter)
+	report := method("Report", func(_ Node, ctx context.Context, req reportRequest) (Report, error) {
+		if hasLags && req.Brief {
+			return l.BriefReport(ctx)
+		}
+		return r.Report(ctx)
+	})
+	if !hasLags {
+		return []grpc.MethodDesc{report}
 	}
+	lags := method("Lags", func(_ Node, ctx context.Context, ends Ends) (Lags, error) { return l.Lags(ctx, ends) })
+	return []grpc.MethodDesc{report, lags}
 }

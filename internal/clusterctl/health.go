@@ -1,6 +1,7 @@
 package clusterctl
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -108,21 +109,22 @@ func printStatus(w io.Writer, s *engine.ClusterStatus) error {
 	if s.Upgrade != "" {
 		fmt.Fprintln(t, text(s.Upgrade))
 	}
-	fmt.Fprintln(t, "\nNODE\tSTATE\tKAFKA\tADMIN\tRACK\tLEADS\tHOLDS\tDISK FREE")
+	fmt.Fprintln(t, "\nNODE\tSTATE\tKAFKA\tADMIN\tRACK\tLEADS\tHOLDS\tDISK FREE\tVERSION")
 	for _, b := range s.Brokers {
-		disk := "unknown"
+		disk, version := "unknown", ""
 		if s.Health != nil {
 			for _, n := range s.Health.Nodes {
 				if n.Node == b.Node {
-					b.State, b.Leads = n.State, n.Leads
+					b.State, b.Leads, version = n.State, n.Leads, n.Version
 				}
 				if n.Node == b.Node && n.Disk.FreeBytes >= 0 && n.Disk.SizeBytes > 0 {
 					disk = FormatBytes(n.Disk.FreeBytes) + " of " + FormatBytes(n.Disk.SizeBytes)
 				}
 			}
 		}
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%d\t%d\t%s\n",
-			b.Node, text(b.State), text(b.Kafka), text(b.Admin), text(b.Rack), b.Leads, b.Holds, disk)
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n",
+			b.Node, text(b.State), text(b.Kafka), text(b.Admin), text(b.Rack), b.Leads, b.Holds, disk,
+			text(cmp.Or(version, "unknown")))
 	}
 	printGossip(t, s)
 	if s.Health != nil && s.Health.OpenTransactions > 0 {

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 )
 
 const (
@@ -99,7 +100,7 @@ func record(log *slog.Logger, k *Kind, subject string, err error, delay, memory 
 	if len(detail) > detailBytesMax {
 		detail = detail[:detailBytesMax] + "…"
 	}
-	detail = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(detail, ""), func(r rune) bool { return r < ' ' }), " ")
+	detail = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(detail, ""), unicode.IsControl), " ")
 
 	b.mu.Lock()
 	if b.cases[k] == nil {

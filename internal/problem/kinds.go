@@ -20,11 +20,25 @@ func define(k Kind) *Kind {
 var (
 	LogsConflict = define(Kind{Name: "logs_conflict", Title: "Replicas conflict", Critical: true,
 		Action: "Replicas have committed different records. Delete nothing, and follow the runbook."})
+	DiskStalled = define(Kind{Name: "disk_stalled", Title: "Disk not responding", Critical: true,
+		Action: "The node can store nothing. Read the kernel's log, and check the volume. Do not stop another node."})
+	CertificateInvalid = define(Kind{Name: "certificate_invalid", Title: "Certificate not valid", Critical: true,
+		Action: "New connections fail. Replace the files, which the node reloads. Do not restart a node before that."})
 	CoordinatorFailing = define(Kind{Name: "coordinator_failing", Title: "Coordinator failing", Critical: true,
 		Action: "Some consumer groups or transactions cannot be served. Solve the other problems first, and then " +
 			"remove the cause that the error names."})
 	FilesLost = define(Kind{Name: "files_lost", Title: "Files missing or outdated",
 		Action: "Find out what has deleted or replaced files in the data directory. Do not stop another node."})
+	ReplicaStopped = define(Kind{Name: "replica_stopped", Title: "Replica stopped",
+		Action: "Remove the cause that the error names, and restart the node."})
+	CertificateRefused = define(Kind{Name: "certificate_refused", Title: "Certificate not reloaded",
+		Action: "The node still uses the previous files. Correct the new files before you restart the node."})
+	CertificateExpiring = define(Kind{Name: "certificate_expiring", Title: "Certificate expiring",
+		Action: "Replace the files, which the node reloads. Remove a CA that is not needed from its file."})
+	ClockWrong = define(Kind{Name: "clock_wrong", Title: "Clock wrong",
+		Action: "Repair the time synchronization (NTP) of the machine."})
+	SettingUnsafe = define(Kind{Name: "setting_unsafe", Title: "Unsafe setting",
+		Action: "Correct the node's configuration file, and restart the node."})
 	LimitReached = define(Kind{Name: "limit_reached", Title: "Limit reached",
 		Action: "Find the application that uses up the limit, or raise the limit."})
 	TaskFailing = define(Kind{Name: "task_failing", Title: "Background task failing",

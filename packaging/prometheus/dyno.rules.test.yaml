@@ -183,3 +183,40 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 18m
         exp_samples: [{labels: '{alertname="DynoCompactionFailing"}', value: 1}]
+
+  - name: a frozen disk, a short and a lasting failure of a task, a forgotten setting, and too few replicas
+    interval: 1m
+    input_series:
+      - {series: 'dyno_node_problems{job="dyno", instance="a", kind="disk_stalled", critical="true"}', values: '1x3 0x40'}
+      - {series: 'dyno_node_problems{job="dyno", instance="b", kind="task_failing", critical="false"}', values: '1x3 0x40'}
+      - {series: 'dyno_node_problems{job="dyno", instance="c", kind="task_failing", critical="false"}', values: '1x20 0x20'}
+      - {series: 'dyno_health_problems{job="dyno", instance="a", kind="settings_differ"}', values: '1x40'}
+      - {series: 'dyno_health_problems{job="dyno", instance="a", kind="too_few_replicas"}', values: '1x20 0x20'}
+    promql_expr_test:
+      - expr: *where
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="DynoCriticalProblem", instance="a"}', value: 1}]
+      - expr: *where
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="DynoProblem", instance="c"}', value: 1}
+          - {labels: '{alertname="DynoWritesRefused"}', value: 1}
+      - expr: *where
+        eval_time: 35m
+        exp_samples: [{labels: '{alertname="DynoSettingsDiffer"}', value: 1}]
+
+  - name: a CA expires in 20 days, and the short-lived certificate of another node is not due yet
+    interval: 1m
+    input_series:
+      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="a", file="ca"}', values: '1728600x20'}
+      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="a", file="cert"}', values: '9000000x20'}
+      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="b", file="cert"}', values: '80000x20'}
+      - {series: 'dyno_node_problems{job="dyno", instance="a", kind="certificate_expiring", critical="false"}', values: '1x20'}
+      - {series: 'dyno_node_problems{job="dyno", instance="b", kind="certificate_expiring", critical="false"}', values: '0x20'}
+    alert_rule_test:
+      - {alertname: DynoProblem, eval_time: 10m}
+      - alertname: DynoCertificateExpiring
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: dyno, instance: a}
+            exp_annotations: {summary: a certificate of a expires in 20d 0h 0m 0s}

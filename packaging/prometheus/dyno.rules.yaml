@@ -103,3 +103,33 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: '{{ $value | printf "%.0f" }} logins fail per minute'}
+      # The next three alerts cover every kind of problem that a node finds in itself.
+      - alert: DynoCriticalProblem
+        expr: dyno_node_problems{critical="true"} > 0
+        for: 1m
+        keep_firing_for: 3m # while the node restarts
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.kind }}: see its status page"}
+      - alert: DynoProblem
+        expr: dyno_node_problems{critical="false", kind!="certificate_expiring"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.kind }}: see its status page"}
+      - alert: DynoCertificateExpiring
+        expr: >-
+          min by (job, instance) (dyno_certificate_expiry_timestamp_seconds) - time()
+          and on (job, instance) dyno_node_problems{kind="certificate_expiring"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "a certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"}
+      # Settings differ during each rolling restart that changes them.
+      - alert: DynoSettingsDiffer
+        expr: max by (job) (dyno_health_problems{kind="settings_differ"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} settings differ between the nodes"}
+      - alert: DynoWritesRefused
+        expr: max by (job, kind) (dyno_health_problems{kind=~"no_leader|too_few_replicas"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} topics refuse writes: {{ $labels.kind }}"}

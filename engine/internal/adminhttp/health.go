@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -62,6 +63,11 @@ type NodeHealth struct {
 	Holds   int        `json:"holds"`
 	Disk    admin.Disk `json:"disk"`
 	DiskLow bool       `json:"disk_low"`
+	Version string     `json:"version,omitempty"` // empty if the node does not report its version
+	// AdminName is a DNS name in the certificate of the admin port.
+	AdminName string `json:"admin_name,omitempty"`
+	// Problems holds the titles of the problems that the node has found in itself.
+	Problems []string `json:"problems,omitempty"`
 }
 
 // NodeDamage is damage on one node.
@@ -83,7 +89,8 @@ type facts struct {
 // answer is the result of asking one node for its report. If err is not nil, the report is empty.
 type answer struct {
 	admin.Report
-	err error
+	lags admin.Lags
+	err  error
 }
 
 // errNotAsked is the answer of the other nodes while this node has not opened its peer port.
@@ -119,7 +126,7 @@ type assessment struct {
 	nodes    []ids.NodeID // in ascending order
 	found    [kindCount]Problem
 	reported []Problem // found by the nodes themselves
-	led      map[partitionKey]admin.Led
+	led      admin.Ends
 	counts   map[ids.NodeID]replicaCounts
 }
 
@@ -128,7 +135,7 @@ func assess(f *facts) *Health {
 	own := f.answers[f.self]
 	a := &assessment{
 		facts: f, nodes: slices.Sorted(maps.Keys(f.answers)),
-		led: map[partitionKey]admin.Led{}, counts: map[ids.NodeID]replicaCounts{},
+		led: f.ends(), counts: map[ids.NodeID]replicaCounts{},
 		Health: Health{Cluster: own.Cluster, Seen: f.self, Time: f.now, Stale: !own.serving() || own.Controller == 0},
 	}
 	a.checkMajority()
@@ -136,8 +143,9 @@ func assess(f *facts) *Health {
 	for _, id := range a.nodes {
 		a.checkNode(id)
 		a.checkDamage(id)
-		a.addReported(id)
 	}
+	a.mergeReported()
+	a.checkSettings()
 	a.checkGroups()
 	a.listTransactions()
 	a.summarize()
@@ -170,7 +178,11 @@ func (a *assessment) checkMajority() {
 
 func (a *assessment) checkNode(id ids.NodeID) {
 	r, counts := a.answers[id], a.counts[id]
-	n := NodeHealth{Node: id, State: "unknown", Leads: counts.leads, Holds: counts.holds, Disk: r.Disk}
+	n := NodeHealth{Node: id, State: "unknown", Leads: counts.leads, Holds: counts.holds, Disk: r.Disk,
+		Version: r.Version, AdminName: r.AdminName}
+	for _, p := range r.Problems {
+		n.Problems = append(n.Problems, p.Title)
+	}
 	if r.err != nil {
 		n.Disk = admin.Disk{FreeBytes: -1, SizeBytes: -1}
 	}
@@ -182,6 +194,9 @@ func (a *assessment) checkNode(id ids.NodeID) {
 	case errors.Is(r.err, errNotAsked) || n.State == stateAdded && !r.running():
 	case !r.running():
 		n.State, n.Note = StateDown, a.lastHeard(id)
+		if _, cause, ok := strings.Cut(r.err.Error(), "x509: "); ok { // gRPC keeps only the text of a dial error
+			n.Note = "its certificate is refused: " + strings.TrimRight(cause, `"`)
+		}
 		a.add(nodeDown, "Node %d (%s) does not answer: %s. Replicas on this node: %d.", id,
 			cmp.Or(n.Kafka, "address unknown"), n.Note, n.Holds)
 	case !r.serving():

@@ -1,7 +1,6 @@
 package adminhttp
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -38,28 +37,6 @@ type PartitionHealth struct {
 	Rebuilding []ids.NodeID  `json:"rebuilding,omitempty"` // nodes that have lost their replica and copy it again
 }
 
-// GroupHealth describes how far a consumer group has read one topic. Topic is empty if the group has no offsets.
-type GroupHealth struct {
-	Name        string     `json:"name"` // see displayName
-	Topic       string     `json:"topic"`
-	State       string     `json:"state"` // Kafka's name for the group's state
-	Members     int        `json:"members"`
-	Coordinator ids.NodeID `json:"coordinator"`
-	Lag         int64      `json:"lag"` // records after the committed offsets; -1 if the end of a partition is unknown
-	// Stuck lists the partitions in which a record has waited for stuckAfter, while the offset has not changed.
-	Stuck []ids.Partition `json:"stuck,omitempty"`
-	// IdleSeconds is the time since an offset last changed, counting only the stuck partitions if there are any.
-	IdleSeconds int64 `json:"idle_seconds"`
-}
-
-// abandonedAfter is the idle time after which a group without members counts as unused instead of stuck.
-const abandonedAfter = time.Hour
-
-type partitionKey struct {
-	topic     string
-	partition ids.Partition
-}
-
 // replicaCounts holds the numbers of a node's replicas. The count behind is 0 for a node that does not serve.
 type replicaCounts struct{ holds, leads, behind int }
 
@@ -82,7 +59,7 @@ func (a *assessment) checkTopics() {
 			out.Rates.BytesIn += r.Rates.BytesIn
 			out.Rates.BytesOut += r.Rates.BytesOut
 			for _, l := range r.Led {
-				leaders[l.Partition], a.led[partitionKey{t.Name, l.Partition}] = id, l
+				leaders[l.Partition] = id
 			}
 		}
 		a.checkPartitions(t, &out, leaders)
@@ -159,72 +136,13 @@ func (a *assessment) checkPartition(p *metadata.Partition, leader ids.NodeID) Pa
 	return out
 }
 
-// checkGroups compares the offsets that the coordinators report with the log ends that the leaders report.
-func (a *assessment) checkGroups() {
-	coordinators, offsets := map[string]ids.NodeID{}, map[[2]string][]admin.GroupOffset{}
-	for _, id := range a.nodes {
-		a.GroupsLeftOut += a.answers[id].GroupsLeftOut
-		for _, p := range a.answers[id].Positions {
-			// Two nodes can report a group while its coordinator changes.
-			coordinators[p.Group] = cmp.Or(coordinators[p.Group], id)
-			if coordinators[p.Group] == id {
-				key := [2]string{p.Group, p.Topic}
-				offsets[key] = append(offsets[key], p)
-			}
-		}
-	}
-	for _, list := range offsets {
-		a.Groups = append(a.Groups, a.checkGroup(list, coordinators[list[0].Group]))
-	}
-	a.ownGroupsLeftOut = a.answers[a.self].GroupsLeftOut
-	slices.SortFunc(a.Groups, func(x, y GroupHealth) int {
-		return cmp.Or(cmp.Compare(min(len(y.Stuck), 1), min(len(x.Stuck), 1)), cmp.Compare(y.Lag, x.Lag),
-			cmp.Compare(x.Name, y.Name), cmp.Compare(x.Topic, y.Topic))
-	})
-	for _, g := range a.Groups {
-		if len(g.Stuck) == 0 {
-			break
-		}
-		who := "The group has members, so its application is running but does not make progress."
-		if g.Members == 0 {
-			who = "The group has no members, so its application has probably stopped."
-		}
-		a.add(consumerStuck, "Group %s has not advanced for %s in %s of topic %s. Its lag in records is %s. %s",
-			g.Name, formatSeconds(g.IdleSeconds), formatPartitions(g.Stuck), g.Topic, formatLag(g.Lag), who)
-	}
-}
+func formatPartitions(list []ids.Partition) string { return formatNumbered("partition", list) }
 
-// checkGroup summarizes the offsets of one group in one topic.
-func (a *assessment) checkGroup(offsets []admin.GroupOffset, coordinator ids.NodeID) GroupHealth {
-	first := offsets[0]
-	g := GroupHealth{Name: first.Group, Topic: first.Topic, State: first.State, Members: first.Members,
-		Coordinator: coordinator}
-	var idle, stuckIdle []int64
-	for _, p := range offsets {
-		idle = append(idle, max(0, p.IdleMS/1000))
-		led, known := a.led[partitionKey{p.Topic, p.Partition}]
-		if !known {
-			g.Lag = -1
-		} else if g.Lag >= 0 {
-			g.Lag += max(0, int64(led.End-p.Offset)-led.Trailing)
-		}
-		if p.Offset < led.OldEnd && p.IdleMS >= stuckAfter.Milliseconds() &&
-			(p.Members > 0 || p.IdleMS < abandonedAfter.Milliseconds()) {
-			g.Stuck, stuckIdle = append(g.Stuck, p.Partition), append(stuckIdle, p.IdleMS/1000)
-		}
+func formatNumbered[T ~int32](noun string, list []T) string {
+	if len(list) > 1 {
+		noun += "s"
 	}
-	if len(stuckIdle) > 0 {
-		idle = stuckIdle
-	}
-	g.IdleSeconds = slices.Min(idle)
-	return g
-}
-
-func formatPartitions(list []ids.Partition) string {
-	if len(list) == 1 {
-		return "partition " + formatList(list)
-	}
-	return "partitions " + formatList(list)
+	return noun + " " + formatList(list)
 }
 
 func formatSeconds(seconds int64) string { return (time.Duration(seconds) * time.Second).String() }

@@ -53,7 +53,7 @@ func (a *assessment) listTransactions() {
 
 // checkLed checks what a partition's leader reports about transactions and log compaction.
 func (a *assessment) checkLed(topic string, p ids.Partition, leader ids.NodeID) {
-	led := a.led[partitionKey{topic, p}]
+	led := a.led[topic][p]
 	if b := led.Blocker; b.HeldMS > 0 && a.configs != nil &&
 		b.HeldMS > a.configs.Broker("transaction.max.timeout.ms").Int()+blockedMargin.Milliseconds() {
 		a.add(transactionHanging, "A transaction of producer %d has blocked %s/%d for at least %s. To end it, run: "+

@@ -2,6 +2,7 @@ package adminhttp
 
 import (
 	"cmp"
+	"crypto/x509"
 	"slices"
 	"strconv"
 
@@ -44,8 +45,21 @@ func (c serverCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	collectHealth(ch, h)
 	collectProblems(ch, c.Problems.List())
+	gauge(ch, "dyno_build_info", "Always 1. The label holds the version of dyno.", 1, "version", c.Version)
+	for port, u := range c.Certificates.Last() {
+		collectExpiry(ch, port, "cert", u.Chain)
+		collectExpiry(ch, port, "ca", u.CAs)
+	}
 	if c.Guard != nil {
 		collectAccess(ch, c.Guard.Stats())
+	}
+}
+
+func collectExpiry(ch chan<- prometheus.Metric, port, file string, list []*x509.Certificate) {
+	if len(list) > 0 {
+		first := slices.MinFunc(list, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		gauge(ch, "dyno_certificate_expiry_timestamp_seconds", "When the first certificate of a file in use expires.",
+			first.NotAfter.Unix(), "port", port, "file", file)
 	}
 }
 

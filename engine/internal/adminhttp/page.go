@@ -73,7 +73,8 @@ func writePage(w http.ResponseWriter, r *http.Request, h *Health) {
 	v := &pageView{Health: h, Nonce: rand.Text(), Filter: strings.TrimSpace(r.FormValue("q")),
 		All: isSet(r, "all")}
 	v.Topics = newTable(v, h.Topics, func(t TopicHealth) string { return t.Name }, func(t TopicHealth) float64 {
-		return 1e15*float64(min(t.NoLeader, 1)) + t.Rates.BytesIn + t.Rates.BytesOut + float64(t.Bytes)/1e15
+		return 1e15*float64(min(t.NoLeader, 1)) + 1e12*float64(min(t.OutOfSync, 1)) +
+			t.Rates.BytesIn + t.Rates.BytesOut + float64(t.Bytes)/1e15
 	})
 	v.Groups = newTable(v, h.Groups, func(g GroupHealth) string { return g.Name + "\n" + g.Topic }, nil)
 	v.Damage = newTable(v, h.Damage, func(d NodeDamage) string { return d.Topic },

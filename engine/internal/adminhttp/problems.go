@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"dyno/engine/ids"
 	"dyno/internal/problem"
 )
 
@@ -37,6 +36,7 @@ const (
 	nodeStarting
 	diskLow
 	damaged
+	settingsDiffer
 	outOfSync
 	transactionHanging
 	compactionFailing
@@ -66,8 +66,12 @@ var kinds = [kindCount]Problem{
 	diskLow: {Kind: "disk_low", Title: "Disk nearly full", Action: freeSpace},
 	damaged: {Kind: "damage", Title: "Damaged records",
 		Action: "The node copies the records from another replica. Start the nodes that are down, and test the disk."},
+	settingsDiffer: {Kind: "settings_differ", Title: "Settings differ",
+		Action: "Finish the rolling restart if one is in progress. Otherwise correct the configuration files, and " +
+			"restart those nodes one at a time."},
 	outOfSync: {Kind: "out_of_sync", Title: "Replicas out of sync",
-		Action: "This is normal after a restart. If the number does not fall, check the node's disk and network."},
+		Action: "Solve the problems above first. After a restart, the number falls by itself. If it does not fall, " +
+			"check the node's disk and network."},
 	transactionHanging: {Kind: "transaction_hanging", Title: "Transaction hanging",
 		Action: "Consumers with read_committed cannot advance. Solve the other problems first. If no coordinator " +
 			"knows the transaction, end it with \"kafka-transactions abort\"."},
@@ -92,18 +96,26 @@ func (a *assessment) add(k kind, format string, args ...any) {
 	}
 }
 
-// addReported merges the problems that a node has found in itself with the problems of the other nodes.
-func (a *assessment) addReported(id ids.NodeID) {
-	for _, r := range a.answers[id].Problems {
-		at := slices.IndexFunc(a.reported, func(p Problem) bool { return p.Kind == r.Kind })
-		if at < 0 {
-			at = len(a.reported)
-			a.reported = append(a.reported, Problem{Kind: r.Kind, Title: r.Title, Critical: r.Critical, Action: r.Action})
-		}
-		p := &a.reported[at]
-		p.Count += r.Count
-		for _, detail := range r.Details[:min(len(r.Details), detailsMax-len(p.Details))] {
-			p.Details = append(p.Details, fmt.Sprintf("Node %d: %s.", id, detail))
+// mergeReported merges the problems that the nodes have found in themselves. The nodes take turns in the details, so
+// that the many cases of one node do not hide another node.
+func (a *assessment) mergeReported() {
+	for turn := range detailsMax {
+		for _, id := range a.nodes {
+			for _, r := range a.answers[id].Problems {
+				at := slices.IndexFunc(a.reported, func(p Problem) bool { return p.Kind == r.Kind })
+				if at < 0 {
+					at = len(a.reported)
+					a.reported = append(a.reported,
+						Problem{Kind: r.Kind, Title: r.Title, Critical: r.Critical, Action: r.Action})
+				}
+				p := &a.reported[at]
+				if turn == 0 {
+					p.Count += r.Count
+				}
+				if turn < len(r.Details) && len(p.Details) < detailsMax {
+					p.Details = append(p.Details, fmt.Sprintf("Node %d: %s.", id, r.Details[turn]))
+				}
+			}
 		}
 	}
 }

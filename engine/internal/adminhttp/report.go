@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ import (
 const (
 	// reportTimeout is how long a node may take to report its state before it counts as down.
 	reportTimeout = 2 * time.Second
+	// lagsTimeout is how long a node that has reported may take to summarize its consumer groups.
+	lagsTimeout = 4 * time.Second
 	// healthMaxAge is how long all viewers and scrapes share one Health.
 	healthMaxAge = 2 * time.Second
 	// positionsMax limits the committed offsets in one report; see Report.GroupsLeftOut.
@@ -38,10 +41,23 @@ func (c *Config) damage() []Damage {
 	return c.Damage()
 }
 
-// Report returns this node's part of the cluster's health. It may be called at any time.
+// Report adds the committed offsets to BriefReport, for a node with an older dyno, which does not ask for Lags.
 func (s *Server) Report() admin.Report {
+	r := s.BriefReport()
+	if r.Groups > 0 {
+		r.Positions, r.GroupsLeftOut = limitPositions(s.parts.Load().Groups.Positions(), positionsMax)
+	}
+	return r
+}
+
+// BriefReport returns this node's part of the cluster's health. It may be called at any time.
+func (s *Server) BriefReport() admin.Report {
 	r := admin.Report{
 		Cluster: s.Dir.ClusterID, Node: s.Dir.Node, Disk: s.disk(), OldLogs: s.Dir.OldLogs(), Damage: s.damage(),
+		Version: s.Version, Settings: s.sharedSettings(),
+	}
+	if chain := s.Certificates.Last()["admin_tls"].Chain; len(chain) > 0 && len(chain[0].DNSNames) > 0 {
+		r.AdminName = strings.Replace(chain[0].DNSNames[0], "*", "node", 1)
 	}
 	for _, c := range s.Problems.List() {
 		r.Problems = append(r.Problems, admin.Problem{
@@ -59,7 +75,7 @@ func (s *Server) Report() admin.Report {
 		for _, t := range s.meter.read(n) {
 			r.Topics = append(r.Topics, t.TopicReport)
 		}
-		r.Positions, r.GroupsLeftOut = limitPositions(n.Groups.Positions(), positionsMax)
+		r.Groups, r.BatchBytesMax = n.Groups.Stats().Groups, s.Meta.Configs().BatchBytesMax
 		open := n.Transactions.OpenStates()
 		r.OpenTransactions, r.Transactions = len(open), describeTransactions(open, n.Raft.Clock().Now)
 	}
@@ -109,11 +125,16 @@ func displayName(name string) string {
 // PeersStarted tells the server that it may call the other nodes.
 func (s *Server) PeersStarted() { s.peersStarted.Store(true) }
 
-// Health returns the health of the cluster. It may wait for reportTimeout. The caller must not modify the result.
+// Health returns the health of the cluster. It waits for the other nodes. The caller must not modify the result.
 func (s *Server) Health() *Health {
 	s.healthMu.Lock()
-	if s.health == nil || time.Since(s.healthAt) >= healthMaxAge {
-		s.health, s.healthAt = sync.OnceValue(func() *Health { return assess(s.gather()) }), time.Now()
+	if s.health == nil || time.Since(s.healthAt) >= healthMaxAge && !s.gathering.Load() {
+		s.gathering.Store(true)
+		s.healthAt = time.Now()
+		s.health = sync.OnceValue(func() *Health {
+			defer s.gathering.Store(false)
+			return assess(s.gather())
+		})
 	}
 	health := s.health
 	s.healthMu.Unlock()
@@ -130,10 +151,37 @@ func (s *Server) gather() *facts {
 	for _, m := range s.Meta.Members() {
 		f.answers[m.Node] = &answer{err: errNotAsked}
 	}
-	f.answers[f.self] = &answer{Report: s.Report()}
-	if !s.peersStarted.Load() {
-		return f
+	f.answers[f.self] = &answer{Report: s.BriefReport()}
+	if s.peersStarted.Load() {
+		s.gatherReports(f)
 	}
+	s.gatherLags(f)
+	return f
+}
+
+func (s *Server) gatherLags(f *facts) {
+	ctx, cancel := context.WithTimeout(context.Background(), lagsTimeout)
+	defer cancel()
+	ends := f.ends()
+	var calls sync.WaitGroup
+	for node, a := range f.answers {
+		if a.Groups == 0 {
+			continue
+		}
+		calls.Go(func() {
+			if node == f.self {
+				a.lags = s.Lags(ends)
+			} else if lags, err := s.Peers.Client.Lags(ctx, node, ends); err == nil {
+				a.lags = lags
+			} else {
+				a.lags.LeftOut = a.Groups
+			}
+		})
+	}
+	calls.Wait()
+}
+
+func (s *Server) gatherReports(f *facts) {
 	f.gossip = s.Peers.Gossip.Members()
 	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 	defer cancel()
@@ -141,7 +189,7 @@ func (s *Server) gather() *facts {
 	for node, a := range f.answers {
 		if node != f.self {
 			calls.Go(func() {
-				a.Report, a.err = s.Peers.Client.Report(ctx, node)
+				a.Report, a.err = s.Peers.Client.BriefReport(ctx, node)
 				if a.err == nil && (a.Node != node || a.Cluster != s.Dir.ClusterID) {
 					*a = answer{err: admin.ErrUnreachable} // another node has taken the address
 				}
@@ -149,5 +197,4 @@ func (s *Server) gather() *facts {
 		}
 	}
 	calls.Wait()
-	return f
 }

@@ -1,18 +1,22 @@
 package adminhttp
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/pprof"
 	"regexp"
 	"runtime"
 	"strconv"
+	"time"
 
 	"github.com/felixge/fgprof"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"dyno/engine/internal/lifecycle"
 	"dyno/internal/access"
+	"dyno/wal"
 )
 
 // route is one HTTP route, with the operation on the cluster that a client needs if authorization is on.
@@ -101,7 +105,22 @@ func (s *Server) ready() error {
 	if err := s.Life.Ready(); err != nil {
 		return err
 	}
-	return s.parts.Load().Readiness.Check()
+	n := s.parts.Load()
+	if err := CheckDisk(n.Storage.WAL); err != nil {
+		return fmt.Errorf("%w: %w", lifecycle.ErrNotReady, err)
+	}
+	return n.Readiness.Check()
+}
+
+// stalledAfter is how long a write or a sync may take before the node is not ready.
+const stalledAfter = 5 * time.Second
+
+// CheckDisk returns an error while the WAL's disk does not respond. Waiting for room on a full disk does not count.
+func CheckDisk(log *wal.Log) error {
+	if stalled := log.Stalled(); stalled >= stalledAfter && !log.Full() {
+		return fmt.Errorf("the disk has not responded for %v", stalled.Round(time.Second))
+	}
+	return nil
 }
 
 func (n *Parts) status(w http.ResponseWriter, _ *http.Request)  { writeJSON(w, n.Status()) }

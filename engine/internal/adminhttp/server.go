@@ -31,6 +31,7 @@ import (
 	"dyno/internal/hosting"
 	"dyno/internal/problem"
 	"dyno/internal/reclaim"
+	"dyno/internal/tlsconn"
 )
 
 // Config holds the node components that the admin server can use from the beginning of startup.
@@ -48,7 +49,10 @@ type Config struct {
 	Guard  *access.Guard // checks the logins and permissions of operators; nil allows everything
 	TLS    *tls.Config   // nil for plain HTTP
 	// Problems holds the problems that the parts of the node have reported.
-	Problems *problem.Board
+	Problems     *problem.Board
+	Certificates *tlsconn.Watch
+	Version      string
+	Settings     map[string]string // the settings that must agree on all nodes, except the broker configs
 }
 
 // Parts holds the node components that the HTTP endpoints report on. All fields are set only once the node has started.
@@ -90,6 +94,7 @@ type Server struct {
 	meter        meter
 	sampler      *lifecycle.Loop // samples the meter; set by Attach
 	peersStarted atomic.Bool
+	gathering    atomic.Bool // A slow computation of the health is shared, however old it is.
 
 	healthMu sync.Mutex     // guards the fields below
 	health   func() *Health // computes the result once, and makes other callers wait for it

@@ -1,0 +1,105 @@
+package tlsconn
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dyno/internal/problem"
+)
+
+// warnBefore is how long before its expiry a certificate becomes a problem. A short-lived certificate becomes a problem
+// only in the last quarter of its lifetime, because automatic renewals are usually due after two thirds.
+const warnBefore = 30 * 24 * time.Hour
+
+// InUse describes the certificates of one port.
+type InUse struct {
+	Chain   []*x509.Certificate // starts with the node's own certificate
+	CAs     []*x509.Certificate // sign the certificates of the other side
+	Refused error               // why newer files are not in use
+}
+
+// Watch reports certificates that expire. Open connections hide an expiry until a node or a client reconnects.
+type Watch struct {
+	Ports map[string]func() InUse // by the name of the port's setting
+	Log   *slog.Logger
+
+	last atomic.Pointer[map[string]InUse]
+}
+
+// Check reads the certificates of all ports, and raises or clears their problems.
+func (w *Watch) Check(now time.Time) {
+	all := map[string]InUse{}
+	for name, read := range w.Ports {
+		u := read()
+		u.CAs = withoutRenewed(u.CAs, now)
+		all[name] = u
+		invalid, expiring := u.check(now)
+		problem.Raise(w.Log, problem.CertificateInvalid, name, invalid)
+		problem.Raise(w.Log, problem.CertificateExpiring, name, expiring)
+		// The files do not match for a moment while they are replaced one by one.
+		problem.Attempt(w.Log, problem.CertificateRefused, name, u.Refused)
+	}
+	w.last.Store(&all)
+}
+
+// Last returns the certificates that the last Check has read. It does no I/O. A nil Watch has no certificates.
+func (w *Watch) Last() map[string]InUse {
+	if w == nil || w.last.Load() == nil {
+		return nil
+	}
+	return *w.last.Load()
+}
+
+func validAt(c *x509.Certificate, now time.Time) bool {
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
+}
+
+// withoutRenewed omits each CA for which the list has a valid, later certificate with the same name and key.
+func withoutRenewed(cas []*x509.Certificate, now time.Time) []*x509.Certificate {
+	return slices.DeleteFunc(slices.Clone(cas), func(old *x509.Certificate) bool {
+		return slices.ContainsFunc(cas, func(c *x509.Certificate) bool {
+			return bytes.Equal(c.RawSubject, old.RawSubject) && validAt(c, now) && c.NotAfter.After(old.NotAfter) &&
+				bytes.Equal(c.RawSubjectPublicKeyInfo, old.RawSubjectPublicKeyInfo)
+		})
+	})
+}
+
+// check describes the first certificate that makes handshakes fail, and the first other certificate that is due for
+// renewal. An expired CA beside valid CAs may be unused, unless it has signed the node's own chain.
+func (u InUse) check(now time.Time) (invalid, expiring error) {
+	hasValidCA := slices.ContainsFunc(u.CAs, func(c *x509.Certificate) bool { return validAt(c, now) })
+	needed := func(c *x509.Certificate) bool {
+		return !hasValidCA || slices.ContainsFunc(u.Chain, func(own *x509.Certificate) bool {
+			return own == c || own.CheckSignatureFrom(c) == nil
+		})
+	}
+	all := slices.Concat(u.Chain, u.CAs)
+	slices.SortStableFunc(all, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+	for _, c := range all {
+		if !validAt(c, now) && needed(c) {
+			invalid = cmp.Or(invalid, describeValidity(c, now))
+		} else if c.NotAfter.Sub(now) < min(warnBefore, c.NotAfter.Sub(c.NotBefore)/4) {
+			expiring = cmp.Or(expiring, describeValidity(c, now))
+		}
+	}
+	return invalid, expiring
+}
+
+func describeValidity(c *x509.Certificate, now time.Time) error {
+	noun, verb, at := "certificate", "expires at", c.NotAfter
+	if c.IsCA {
+		noun = "CA certificate"
+	}
+	if now.After(c.NotAfter) {
+		verb = "expired at"
+	} else if now.Before(c.NotBefore) {
+		verb, at = "is not valid before", c.NotBefore
+	}
+	return fmt.Errorf("the %s %q %s %s UTC", noun, c.Subject, verb, at.UTC().Format(time.DateTime))
+}
