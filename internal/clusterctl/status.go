@@ -30,6 +30,7 @@ const (
 func (c *Client) Verify(ctx context.Context, topic string) error {
 	client, login := c.connect(&http.Transport{
 		DialContext: (&net.Dialer{Timeout: verifyDialTimeout}).DialContext, ResponseHeaderTimeout: verifyReplicaTimeout,
+		DialTLSContext: c.dialNode,
 	})
 	defer login.base.CloseIdleConnections()
 	done := 0
