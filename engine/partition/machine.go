@@ -88,7 +88,7 @@ func (p *Partition) checkIdempotent(a *Append, in *BatchInfo, nowMS int64) error
 		err = p.checkGap(in, nowMS, err)
 	}
 	switch {
-	case errors.Is(err, ErrOutOfOrderSequence):
+	case errors.Is(err, ErrOutOfOrderSequence) && !isRetriable(err):
 		return replica.Unconfirmed(err)
 	case err != nil:
 		return err
@@ -121,15 +121,18 @@ func (p *Partition) checkTransactional(a *Append, in *BatchInfo, nowMS int64) er
 // checkGap validates a batch whose sequence number is unexpected, or whose producer has no state. err is the sequence
 // error if the producer has state, and nil otherwise. A producer without state may start at any sequence, because its
 // state may have expired. There are two exceptions. First, the producer must not skip one of its batches that was
-// refused. Second, the producer must start at 0 in a partition that never held a record, because no state can have
-// expired there. Source: KAFKA-15591.
+// refused. Second, if the partition may have missed such a refusal, a batch above sequence 0 must be sent twice.
+//
+// The second rule applies to a partition that never held a record. The producer's previous batch may have been refused
+// before the partition existed (KAFKA-15591), or it may have been stored in a deleted topic of the same name. Only the
+// producer knows which. After a retriable error it resends its oldest unacknowledged batch first, so a batch that comes
+// back before any earlier batch has arrived overtakes nothing.
 func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
 	if why := p.refused.checkPredecessor(in, nowMS); why != nil {
 		return why
 	}
-	if err == nil && p.next == 0 && in.BaseSequence != 0 {
-		return fmt.Errorf("%w: producer %d starts at sequence %d instead of 0 in a partition that never held a record",
-			ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence)
+	if err == nil && p.next == 0 && in.BaseSequence != 0 && !p.refused.isOldest(in) {
+		return errResendOldest
 	}
 	return err
 }

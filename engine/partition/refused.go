@@ -105,6 +105,19 @@ func (r *refusals) checkPredecessor(in *BatchInfo, nowMS int64) error {
 		ErrOutOfOrderSequence, in.ProducerID, in.BaseSequence, e.seq)
 }
 
+// errResendOldest asks a producer to show that it has no earlier batch to send; see checkGap. Clients get the retriable
+// code of ErrOverloaded, because librdkafka treats OUT_OF_ORDER_SEQUENCE_NUMBER for its oldest batch as fatal.
+var errResendOldest = fmt.Errorf("%w: possibly an %w: a new producer begins above sequence 0; retry the oldest batch",
+	replica.ErrOverloaded, ErrOutOfOrderSequence)
+
+// isOldest reports whether a batch is the retry of its producer's first refused batch.
+func (r *refusals) isOldest(in *BatchInfo) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e, ok := r.m[in.ProducerID]
+	return ok && e.epoch == in.ProducerEpoch && e.seq == in.BaseSequence
+}
+
 // applied forgets the producer's rejected batch if the given applied batch is its retry or comes after it.
 func (r *refusals) applied(in *BatchInfo) {
 	if r.n.Load() == 0 {

@@ -32,8 +32,8 @@ func (l *fakeLog) sendAll(nowMS int64, all []send) {
 	}
 }
 
-// TestFirstSequence checks that a producer must start at sequence 0 in a partition that never held a record. Once it
-// has held one, even a deleted one, any sequence is allowed.
+// TestFirstSequence checks that no batch overtakes sequence 0 in a partition that never held a record. Once the
+// partition has held a record, even a deleted one, any sequence is allowed.
 func TestFirstSequence(t *testing.T) {
 	l := newFakeLog(t, Config{})
 	l.lead()
@@ -49,6 +49,21 @@ func TestFirstSequence(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.sendAll(1, []send{{idem(9, 0, 77, 1), nil}, {idem(10, 3, 5, 1), nil}})
+}
+
+// A producer continues its sequence in a recreated topic. It gets only retriable errors, and keeps its order.
+func TestContinuedSequence(t *testing.T) {
+	l := newFakeLog(t, Config{})
+	l.lead()
+	l.sendAll(1, []send{
+		{idem(7, 0, 6, 1), replica.ErrOverloaded}, // sequence 5 was refused before the partition existed
+		{idem(7, 0, 7, 1), replica.ErrOverloaded},
+		{idem(7, 0, 5, 1), replica.ErrOverloaded},
+		{idem(7, 0, 6, 1), replica.ErrOverloaded},
+		{idem(7, 0, 5, 1), nil},
+		{idem(7, 0, 6, 1), nil},
+		{idem(7, 0, 7, 1), nil},
+	})
 }
 
 // TestRefusedFirst refuses a producer's first batch, for various reasons, in a non-empty partition. No later batch may
