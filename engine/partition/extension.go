@@ -60,7 +60,10 @@ func (p *Partition) restoreExtension(d *decoder) {
 			known := p.producers.find(u.producer)
 			open, d.bad = open+1, d.bad || known == nil || !known.open || p.openIndex(u.producer) >= 0
 		}
-		p.unstable = append(p.unstable, u)
+		if n := len(p.unstable); n > 0 && u.first < p.unstable[n-1].first {
+			d.bad = true
+		}
+		p.addUnstable(u)
 	}
 	for n := d.count(4); n > 0; n-- {
 		p.aborted.lists = append(p.aborted.lists, abortedList{ids.LogIndex(d.varint()), offset(), offset(), offset()})

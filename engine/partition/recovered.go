@@ -44,6 +44,11 @@ func (p *Partition) forgetUnapplied() {
 		}
 	}
 	slices.SortFunc(p.unstable, func(a, b unstable) int { return cmp.Compare(a.first, b.first) })
+	sorted := p.unstable
+	p.unstable, p.openAt = nil, nil
+	for _, u := range sorted {
+		p.addUnstable(u)
+	}
 	for s := p.producers.oldest; s != none; s = p.producers.all[s].newer {
 		producer := &p.producers.all[s]
 		p.producers.setOpen(producer, p.openIndex(producer.id) >= 0)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sort"
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
@@ -136,7 +137,23 @@ type unstable struct {
 
 // openIndex returns the position of a producer's open transaction in p.unstable, or -1. The caller holds p.mu.
 func (p *Partition) openIndex(id ids.ProducerID) int {
-	return slices.IndexFunc(p.unstable, func(u unstable) bool { return u.producer == id && u.marker < 0 })
+	first, open := p.openAt[id]
+	if !open {
+		return -1
+	}
+	return sort.Search(len(p.unstable), func(i int) bool { return p.unstable[i].first >= first })
+}
+
+// addUnstable adds a transaction that begins after all transactions in p.unstable. The caller holds p.mu.
+func (p *Partition) addUnstable(u unstable) {
+	p.unstable = append(p.unstable, u)
+	if u.marker >= 0 {
+		return
+	}
+	if p.openAt == nil {
+		p.openAt = map[ids.ProducerID]ids.Offset{}
+	}
+	p.openAt[u.producer] = u.first
 }
 
 // publishTransactional applies a marker or a batch of a transaction. The caller holds p.mu.
@@ -146,13 +163,29 @@ func (p *Partition) publishTransactional(in *BatchInfo, data []byte, base ids.Of
 	m, ends := ParseMarker(data)
 	switch {
 	case !ends && i < 0:
-		p.unstable = append(p.unstable, unstable{in.ProducerID, in.ProducerEpoch, base, -1})
+		p.addUnstable(unstable{in.ProducerID, in.ProducerEpoch, base, -1})
 	case ends && i >= 0:
 		if !m.Commit && !forced().has(mutShowAborted) {
 			p.aborted.recent = append(p.aborted.recent, Aborted{m.Producer, p.unstable[i].first, base})
 		}
 		p.unstable[i].marker = base
+		delete(p.openAt, in.ProducerID)
+		p.trimStable()
+	}
+}
+
+// shortUnstable is the length up to which each marker may scan p.unstable.
+const shortUnstable = 64
+
+// trimStable is like dropStable, at a constant average cost. It leaves the ended transactions that follow an open
+// transaction, until they are the majority. The caller holds p.mu.
+func (p *Partition) trimStable() {
+	if n := len(p.unstable); n <= shortUnstable || n > 2*len(p.openAt) {
 		p.dropStable()
+		return
+	}
+	for hw := p.highWatermark(); p.unstable[0].marker >= 0 && p.unstable[0].marker < hw; {
+		p.unstable = p.unstable[1:]
 	}
 }
 
