@@ -52,6 +52,8 @@ type Holding struct {
 type Sizes struct {
 	Topics []TopicSizes `json:"topics"`
 	Free   int64        `json:"free"` // free disk space in bytes; negative if unknown
+	// ProducerPercent is how much of its budget for producers the node uses.
+	ProducerPercent int64 `json:"producer_percent,omitempty"`
 }
 
 // TopicSizes lists the sizes of one topic's replicas on a node.

@@ -182,6 +182,8 @@ func (v Value) Float() float64 {
 	return f
 }
 
+const producerExpiryKey = "producer.id.expiration.ms"
+
 // groupsTopic is the name of the topic that stores consumer groups.
 const groupsTopic = "__consumer_offsets"
 
@@ -213,6 +215,8 @@ type Settings struct {
 	MinCompactionLagMS int64
 	MaxCompactionLagMS int64
 	MinDirtyRatio      float64
+
+	ProducerExpiryMS int64 // 0 below LevelBudgets
 }
 
 // TopicSettings returns the effective configs of topic t in parsed form.
@@ -235,6 +239,9 @@ func (v View) TopicSettings(t *Topic) Settings {
 		AppendTime:        strings.TrimSpace(get("message.timestamp.type").Value) == "LogAppendTime",
 		FutureMS:          max(get("message.timestamp.after.max.ms").Int(), 1), // 0 would mean no limit
 		PastMS:            max(get("message.timestamp.before.max.ms").Int(), 1),
+	}
+	if v.Image.Level() >= LevelBudgets {
+		s.ProducerExpiryMS = v.Broker(producerExpiryKey).Int()
 	}
 	policy := get("cleanup.policy").Value
 	if compacts(policy) && v.Image.Level() >= LevelTransactions {

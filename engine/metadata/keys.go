@@ -239,6 +239,9 @@ var brokerKeys = []Key{
 		Doc: "How long offsets are kept after the last member has left the group."},
 	{Name: "offsets.topic.num.partitions", Type: TypeInt, Default: "50", ReadOnly: true, min: 1,
 		Doc: "Number of partitions that store consumer groups. It takes effect when the first group is created."},
+	{Name: producerExpiryKey, Type: TypeInt, Default: "86400000", min: 1,
+		Doc: "How long a partition remembers an idle producer, in milliseconds. Keep it above the producers' " +
+			"delivery.timeout.ms. It takes effect from cluster level 9."},
 	{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Has no effect, because a node has only one data directory."},
 	{Name: "transaction.max.timeout.ms", Type: TypeInt, Default: "900000", ReadOnly: true, min: 1,

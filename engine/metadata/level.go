@@ -45,6 +45,9 @@ func levelOf(r Record) int {
 
 // levelOfConfigs returns the feature level that the given configs require.
 func levelOfConfigs(set map[string]string) int {
+	if _, ok := set[producerExpiryKey]; ok {
+		return LevelBudgets
+	}
 	for key, value := range set {
 		if strings.HasPrefix(key, "log.cleaner.") || strings.HasSuffix(key, "cleanup.policy") && compacts(value) {
 			return LevelTransactions

@@ -108,6 +108,10 @@ type Settings struct {
 	MinCompactionLagMS int64
 	MaxCompactionLagMS int64
 	MinDirtyRatio      float64 // min.cleanable.dirty.ratio
+
+	// ProducerExpiryMS is producer.id.expiration.ms. It is 0 below cluster level 9, where the partition writes no
+	// command that lifts Config.ProducersMax, and refuses no producer.
+	ProducerExpiryMS int64
 }
 
 var (

@@ -17,7 +17,11 @@ import (
 //	        base (8), max ms (8), first sequence (4), last offset delta (4)
 //	crc32c of the preceding bytes (4)
 //
-// extension.go describes version 2, which adds transactions and log compaction.
+// extension.go describes version 2, which adds transactions and log compaction. Version 3 is written after a command of
+// kindKeep, which requires cluster level 9. It puts two fields before a state of version 1 or 2, and the checksum
+// covers them too:
+//
+//	version 3 (1), expiry of producers in ms (8)
 //
 // The blob holds the state that cannot be recovered from the batches. The "seen index" is the last entry that had been
 // applied when State was called. The cold tier ends at or before that entry. After a restart, the entries between the
@@ -30,6 +34,8 @@ import (
 // replayed them, because a leader must first apply an entry of its own term, and that entry follows them in the log.
 const (
 	stateVersion  = 1
+	stateKeeps    = 3
+	keepsBytes    = 9
 	stateHeader   = 25
 	epochBytes    = 12
 	producerBytes = 19
@@ -45,11 +51,13 @@ func (p *Partition) State() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := &p.producers
-	b := make([]byte, 0,
-		stateHeader+8+len(p.epochs)*epochBytes+len(t.slots)*(producerBytes+rememberedBatches*memoBytes)+4)
+	b := make([]byte, 0, keepsBytes+stateHeader+8+len(p.epochs)*epochBytes+t.encodedBytes()+4)
+	if t.keeps {
+		b = binary.BigEndian.AppendUint64(append(b, stateKeeps), uint64(t.expiryMS))
+	}
 	b = append(b, stateVersion)
 	if p.extended {
-		b[0] = stateExtended
+		b[len(b)-1] = stateExtended
 	}
 	b = binary.BigEndian.AppendUint64(b, uint64(max(p.applied, p.seen)))
 	b = binary.BigEndian.AppendUint64(b, uint64(p.start))
@@ -63,6 +71,14 @@ func (p *Partition) State() []byte {
 		b = p.appendExtension(b)
 	}
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+// encodedBytes returns the size of the producers in version 1.
+func (t *producers) encodedBytes() (n int) {
+	for s := t.oldest; s != none; s = t.all[s].newer {
+		n += producerBytes + int(t.all[s].n)*memoBytes
+	}
+	return n
 }
 
 func (t *producers) encode(b []byte, extended bool) []byte {
@@ -99,7 +115,12 @@ func (p *Partition) restore(b []byte) error {
 	if err != nil {
 		return err
 	}
-	p.extended, p.transactional = b[0] == stateExtended, b[0] == stateExtended
+	version := b[0]
+	if version == stateKeeps {
+		p.producers.keeps, p.producers.expiryMS, version = true, int64(d.u64()), d.u8()
+		d.bad = p.producers.expiryMS < 0 || version != stateVersion && version != stateExtended
+	}
+	p.extended, p.transactional = version == stateExtended, version == stateExtended
 	p.seen = ids.LogIndex(d.u64())
 	p.start = ids.Offset(d.u64())
 	p.producers.clockMS = int64(d.u64())
@@ -113,7 +134,9 @@ func (p *Partition) restore(b []byte) error {
 		last = e.epoch
 		p.epochs = append(p.epochs, e)
 	}
-	for n := d.count(producerBytes); n > 0 && !d.short; n-- {
+	n := d.count(producerBytes)
+	p.producers.resize(n)
+	for ; n > 0 && !d.short; n-- {
 		p.producers.decode(d, p.extended)
 	}
 	if p.extended {
@@ -126,7 +149,7 @@ func (p *Partition) restore(b []byte) error {
 }
 
 func openState(b []byte) (*decoder, error) {
-	if len(b) < stateHeader+12 || b[0] != stateVersion && b[0] != stateExtended {
+	if len(b) < stateHeader+12 || b[0] < stateVersion || b[0] > stateKeeps {
 		return nil, fmt.Errorf("%w: the state is too short (%d bytes) or has an unknown version (%d)",
 			ErrCheckpoint, len(b), b[0])
 	}

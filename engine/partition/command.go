@@ -13,6 +13,10 @@ import (
 //	command = 0x80|kind (1 byte), version (1 byte), body
 //	kind 1, version 1: body = log start offset, 8 bytes big-endian
 //	kind 2, version 1: body = the leader's clock in ms, 8 bytes big-endian
+//	kind 3, version 1: body = the expiry of producers in ms; from this entry on, only expiry removes a producer
+//	kind 4, version 1: body = a time in ms to which the replicated clock is set, without ageing any producer
+//
+// Kinds 3 and 4 require cluster level 9.
 //
 // A replica that encounters an unknown kind or version stops, because skipping the command would let replicas of
 // different releases diverge.
@@ -20,12 +24,14 @@ const (
 	commandBit   = 0x80
 	kindLogStart = 1
 	kindClock    = 2
+	kindKeep     = 3
+	kindSetClock = 4
 
 	commandVersion = 1
-	commandBytes   = 10 // size of a command of either kind
+	commandBytes   = 10 // size of a command of any kind
 )
 
-// isCommand reports whether a log entry's non-empty data is a command (log start or clock) rather than a record batch.
+// isCommand reports whether a log entry's non-empty data is a command rather than a record batch.
 func isCommand(data []byte) bool { return data[0]&commandBit != 0 }
 
 // LogStartCommand encodes a command that advances the log start to offset, for DeleteRecords and retention. The leader
@@ -45,7 +51,7 @@ func encodeCommand(kind uint8, value uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, value)
 }
 
-// command is a decoded log entry that advances the log start or the replicated clock. Its value is never negative.
+// command is a decoded log entry that changes the log start or the expiry of producers. Its value is never negative.
 type command struct {
 	kind  uint8
 	value int64
@@ -57,7 +63,7 @@ func parseCommand(data []byte) (command, error) {
 		return command{}, fmt.Errorf("%w: entry of %d bytes is not a command", ErrInvalidBatch, len(data))
 	}
 	c := command{kind: data[0] &^ commandBit, value: int64(binary.BigEndian.Uint64(data[2:]))}
-	if c.kind != kindLogStart && c.kind != kindClock || data[1] != commandVersion {
+	if c.kind < kindLogStart || c.kind > kindSetClock || data[1] != commandVersion {
 		return command{}, fmt.Errorf("%w: unknown command kind %d or version %d", ErrInvalidBatch, c.kind, data[1])
 	}
 	if c.value < 0 {

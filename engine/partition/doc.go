@@ -12,14 +12,16 @@
 //  2. For each produced batch, call ParseBatch and, if the topic requires it, Recompress and SetAppendTime. Fill in an
 //     Append with Data, Wait and Reply, and propose the result of Bind. The Append is its own Waiter even with acks=0,
 //     so that Stamp can find the Append as p.Waiter.(*Append), without an allocation or a lookup table. Call Refused
-//     for every rejected batch, no matter which component rejected it.
+//     for every rejected batch, no matter which component rejected it. Propose the result of KeepCommand too.
 //  3. To advance the log start or the replicated clock, propose the encoded command with any Waiter.
 //  4. To move entries to the cold tier, write them there, call State, checkpoint the entries with that state, and call
 //     Moved. Only then may the log drop the entries.
-//  5. Every few minutes on the leader, call Housekeep and propose the commands it returns.
+//  5. Every few minutes on the leader, call Housekeep and propose the commands it returns. On every replica, call
+//     ExpireRefusals.
 //  6. Every few seconds on the leader, call Clean if NeedsCleaning, and append the result of AbortedList. On every
 //     replica, call SpareRecent, and delete the entries that Generation makes obsolete, together with a checkpoint of
 //     the current State.
+//  7. Call ReleaseBudget when the replica is closed.
 //
 // Only the group's worker may call Stamp, Unstamp, Lead, Follow, Apply and Applied. All other methods may be called
 // from any goroutine. Only Read, ByTime, MaxTime, Housekeep, NeedsCleaning and Clean may read the disk, and they hold
@@ -56,5 +58,5 @@
 //
 // Read next: machine.go (the life of a batch), pending.go (why a rollback restores the exact previous state),
 // checkpoint.go (why the replay after a restart is correct), transactions.go (why no transaction hangs), generation.go
-// (compaction).
+// (compaction), budget.go (why no recent producer is forgotten).
 package partition

@@ -60,6 +60,10 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	case in.ProducerID >= 0:
 		err = p.checkIdempotent(a, &in, nowMS)
 	}
+	isNew := in.ProducerID >= 0 && p.producers.find(in.ProducerID) == nil && p.pending.newest(in.ProducerID) == nil
+	if err == nil && isNew {
+		err = p.admitProducer(in.Attributes&attrControl != 0)
+	}
 	if err != nil {
 		return err
 	}
@@ -76,7 +80,10 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 	stamp(data, p.next, p.term.Epoch())
 	a.Base, a.LogStart = p.next, p.start
 	p.pending.push(stamped{base: p.next, producer: in.ProducerID, firstSeq: in.BaseSequence,
-		delta: in.LastOffsetDelta, epoch: in.ProducerEpoch, attrs: uint8(in.Attributes)})
+		delta: in.LastOffsetDelta, epoch: in.ProducerEpoch, attrs: uint8(in.Attributes), isNew: isNew})
+	if isNew {
+		p.chargeBudget()
+	}
 	p.setNext(p.next + ids.Offset(in.LastOffsetDelta) + 1)
 	return nil
 }
@@ -126,12 +133,13 @@ func (p *Partition) checkTransactional(a *Append, in *BatchInfo, nowMS int64) er
 // The second rule applies to a partition that never held a record. The producer's previous batch may have been refused
 // before the partition existed (KAFKA-15591), or it may have been stored in a deleted topic of the same name. Only the
 // producer knows which. After a retriable error it resends its oldest unacknowledged batch first, so a batch that comes
-// back before any earlier batch has arrived overtakes nothing.
+// back before any earlier batch has arrived overtakes nothing. The rule also applies after the table of refusals has
+// overflowed.
 func (p *Partition) checkGap(in *BatchInfo, nowMS int64, err error) error {
 	if why := p.refused.checkPredecessor(in, nowMS); why != nil {
 		return why
 	}
-	if err == nil && p.next == 0 && in.BaseSequence != 0 && !p.refused.isOldest(in) {
+	if err == nil && in.BaseSequence != 0 && (p.next == 0 || p.refused.overflowed()) && !p.refused.isOldest(in) {
 		return errResendOldest
 	}
 	return err
@@ -178,6 +186,7 @@ func (p *Partition) Unstamp(n int) {
 		p.setNext(s.base)
 		p.pending.completeParked(&s, replica.ErrDropped)
 	}
+	p.chargeBudget()
 }
 
 // Lead implements replica.StateMachine.
@@ -206,6 +215,7 @@ func (p *Partition) rollback() {
 		s := p.pending.popFront()
 		p.pending.completeParked(&s, replica.ErrNotLeader)
 	}
+	p.chargeBudget()
 	p.setNext(p.index.end)
 }
 
@@ -216,7 +226,7 @@ func (p *Partition) Restore(state []byte) error {
 		state = nil
 	}
 	fresh, err := New(Config{Cold: p.cold, State: state, ProducersMax: p.producers.max,
-		ProducerExpiryMS: p.producers.expiryMS})
+		ProducerExpiryMS: p.firstExpiryMS})
 	if err != nil {
 		return err
 	}
@@ -229,6 +239,8 @@ func (p *Partition) Restore(state []byte) error {
 			ErrDamaged, fresh.applied, fresh.index.end, p.applied, p.index.end)
 	}
 	p.producers, p.index, p.epochs = fresh.producers, fresh.index, fresh.epochs
+	p.producers.onForget = p.refused.expire
+	p.chargeBudget()
 	p.applied, p.seen, p.start, p.moved = fresh.applied, fresh.seen, fresh.start, fresh.moved
 	p.extension, p.transactional = fresh.extension, fresh.transactional
 	p.visibility.end, p.visibility.held, p.visibility.size = p.index.end, nil, 0
@@ -274,6 +286,7 @@ func (p *Partition) Apply(entries []replica.Entry) error {
 	}
 	advanced := p.index.end > before
 	p.applying.Unlock()
+	p.chargeBudget()
 	if !p.leading {
 		p.setNext(p.index.end)
 	}
@@ -329,8 +342,8 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 		if err != nil {
 			return end, fmt.Errorf("%w: entry %d: %w", ErrDamaged, e.Index, err)
 		}
-		if c.kind == kindClock && e.Index > p.seen {
-			p.producers.tick(c.value)
+		if e.Index > p.seen {
+			p.producers.execute(c)
 		}
 		return end, nil
 	}

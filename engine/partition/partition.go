@@ -2,6 +2,7 @@ package partition
 
 import (
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -46,10 +47,11 @@ type Config struct {
 	Cold Cold
 	// State is the result of Partition.State that was stored with Cold's last checkpoint, or nil.
 	State []byte
-	// ProducersMax bounds the number of idempotent producers that are tracked. Default: 16384.
+	// ProducersMax bounds the number of idempotent producers that are tracked until the log lifts that bound; see
+	// KeepCommand. Default: 16384.
 	ProducersMax int
-	// ProducerExpiryMS is the idle time after which a producer's state expires. Default: 86,400,000 (one day). Source:
-	// Kafka's producer.id.expiration.ms.
+	// ProducerExpiryMS is the idle time after which a producer's state expires, until the log has replicated
+	// Settings.ProducerExpiryMS. Default: 86,400,000 (one day).
 	ProducerExpiryMS int64
 	// ParkedMax limits how many duplicate batches may wait for their original batch to commit. Default: 1024.
 	ParkedMax int
@@ -58,6 +60,10 @@ type Config struct {
 	ParkedFull *atomic.Uint64
 	// AbortedPerList is the number of aborted transactions that AbortedList moves into one log entry. Default: 2048.
 	AbortedPerList int
+	// Budget is shared by the partitions of a node; see ReleaseBudget. Default: no limit.
+	Budget *ProducerBudget
+	// AdmitAll makes the partition refuse no producer. It is for a log whose coordinator limits the producers.
+	AdmitAll bool
 }
 
 func (c *Config) setDefaults() {
@@ -72,6 +78,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.AbortedPerList == 0 {
 		c.AbortedPerList = abortedPerList
+	}
+	if c.Budget == nil {
+		c.Budget = NewProducerBudget(math.MaxInt64)
 	}
 	if c.ParkedFull == nil {
 		c.ParkedFull = new(atomic.Uint64)
@@ -94,8 +103,10 @@ type Partition struct {
 	cold       Cold
 	watch      watchers
 	refused    refusals
+	admission  admission
 
 	abortedPerList int
+	firstExpiryMS  int64 // Config.ProducerExpiryMS
 
 	// Only the Raft group's worker goroutine accesses these fields.
 	leading bool
@@ -163,7 +174,9 @@ func New(c Config) (*Partition, error) {
 		visibility: visibility{upTo: replica.ShowAll},
 		producers:  newProducers(c.ProducersMax, c.ProducerExpiryMS)}
 	p.generation, p.abortedPerList, p.arrivals = uncleaned, c.AbortedPerList, newArrivals()
-	p.producers.onForget = p.refused.expire
+	p.producers.onForget, p.firstExpiryMS = p.refused.expire, c.ProducerExpiryMS
+	p.admission.budget, p.admission.share.total, p.admission.unlimited = c.Budget, &c.Budget.producers, c.AdmitAll
+	p.refused.share.total, p.refused.totalMax = &c.Budget.refusals, c.Budget.max/refusalDivisor
 	p.SetSettings(c.Settings)
 	if c.Cold != nil {
 		p.applied, p.index.end = c.Cold.End()
@@ -179,6 +192,7 @@ func New(c Config) (*Partition, error) {
 		p.setStart(c.Cold.Start())
 	}
 	p.setNext(p.index.end)
+	p.chargeBudget()
 	return p, nil
 }
 

@@ -18,6 +18,7 @@ type stamped struct {
 	delta    int32 // last offset delta; -1 for a command, which takes no offsets
 	epoch    int16
 	attrs    uint8 // the lower byte of the batch's attributes
+	isNew    bool  // the batch adds its producer to the table
 }
 
 // pending is a leader's queue of the Raft proposals that have been assigned offsets but are not yet applied, in log
@@ -32,6 +33,8 @@ type pending struct {
 	head, tail uint64    // item numbers start at 1, so that stamped.prev can use 0 for none
 	last       map[ids.ProducerID]uint64
 	parked     int // number of duplicate batches that wait for a batch in this queue
+
+	newProducers int // number of items with isNew
 }
 
 func newPending() pending {
@@ -58,6 +61,9 @@ func (q *pending) push(s stamped) {
 		s.prev = q.last[s.producer]
 		q.last[s.producer] = q.tail
 	}
+	if s.isNew {
+		q.newProducers++
+	}
 	*q.at(q.tail) = s
 	q.tail++
 }
@@ -75,6 +81,9 @@ func (q *pending) popFront() stamped {
 	s := *q.at(q.head)
 	if s.producer >= 0 && q.last[s.producer] == q.head {
 		delete(q.last, s.producer)
+	}
+	if s.isNew {
+		q.newProducers--
 	}
 	q.at(q.head).parked = nil
 	q.head++
@@ -94,6 +103,9 @@ func (q *pending) popBack() stamped {
 		} else {
 			delete(q.last, s.producer)
 		}
+	}
+	if s.isNew {
+		q.newProducers--
 	}
 	q.at(q.tail).parked = nil
 	return s

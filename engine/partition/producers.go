@@ -42,9 +42,10 @@ const none = int32(-1)
 // producers is the table of idempotent producers after all applied entries. It depends only on the entries, so it is
 // the same on every replica.
 //
-// If the table exceeds its size limit, the producer that wrote least recently is evicted. A producer is also evicted
-// when the leader's clock, which is replicated through the log, shows that the producer has been idle for expiryMS. A
-// producer with an open transaction is never evicted.
+// A producer is evicted when the leader's clock, which is replicated through the log, shows that the producer has been
+// idle for expiryMS. Until the log has a command of kindKeep, a table that exceeds max also evicts the producer that
+// wrote least recently. From cluster level 9, the leader prevents that; see budget.go. A producer with an open
+// transaction is never evicted.
 //
 // This expiry differs from Kafka, where each broker compares its own clock with the timestamp of the last batch
 // (ProducerStateManager.isProducerExpired). With that rule replicas would disagree, and one wrong client timestamp
@@ -57,6 +58,7 @@ type producers struct {
 	clockMS        int64
 	max, open      int // open is the number of producers with an open transaction
 	expiryMS       int64
+	keeps          bool                 // a command of kindKeep was applied
 	onForget       func(ids.ProducerID) // called for each evicted producer; may be nil
 }
 
@@ -65,7 +67,7 @@ func newProducers(limit int, expiryMS int64) producers {
 		max: limit, expiryMS: expiryMS}
 }
 
-// find returns the state of a producer, or nil if there is none. The pointer is valid until the next call of t.apply.
+// find returns the state of a producer, or nil if there is none. The pointer is valid until the table changes.
 func (t *producers) find(id ids.ProducerID) *producer {
 	if s, ok := t.slots[id]; ok {
 		return &t.all[s]
@@ -115,7 +117,7 @@ func (t *producers) apply(in *BatchInfo, data []byte, base ids.Offset) {
 		}
 	}
 	p.seenMS = unticked
-	for s := t.oldest; len(t.slots)-t.open > t.max; {
+	for s := t.oldest; !t.keeps && len(t.slots)-t.open > t.max; {
 		s = t.evict(s)
 	}
 }
@@ -147,6 +149,21 @@ func (p *producer) add(m batchMemo) {
 	p.n++
 }
 
+// execute applies a command.
+func (t *producers) execute(c command) {
+	switch c.kind {
+	case kindClock:
+		t.tick(c.value)
+	case kindKeep:
+		t.keeps, t.expiryMS = true, c.value
+	case kindSetClock:
+		for s := t.oldest; s != none && t.all[s].seenMS != unticked; s = t.all[s].newer {
+			t.all[s].seenMS += c.value - t.clockMS
+		}
+		t.clockMS = c.value
+	}
+}
+
 // tick applies a log entry that carries the leader's clock value ms. Producers that have written since the previous
 // such entry count as active at that time. Producers that have been idle for expiryMS are evicted.
 func (t *producers) tick(ms int64) {
@@ -156,6 +173,21 @@ func (t *producers) tick(ms int64) {
 	}
 	for s := t.oldest; s != none && t.clockMS-t.all[s].seenMS >= t.expiryMS; {
 		s = t.evict(s)
+	}
+	if len(t.free) > len(t.all)/8 {
+		t.resize(len(t.slots))
+	}
+}
+
+// resize moves the producers to a table with room for n producers. Other partitions can then use the freed memory.
+func (t *producers) resize(n int) {
+	old, s := t.all, t.oldest
+	t.slots, t.all, t.free = make(map[ids.ProducerID]int32, n), make([]producer, 0, n), nil
+	t.newest, t.oldest = none, none
+	for ; s != none; s = old[s].newer {
+		p, moved := t.touch(old[s].id), old[s]
+		moved.newer, moved.older = p.newer, p.older
+		*p = moved
 	}
 }
 
@@ -189,6 +221,9 @@ func (t *producers) slot() int32 {
 		s := t.free[n-1]
 		t.free = t.free[:n-1]
 		return s
+	}
+	if n := len(t.all); n == cap(t.all) { // append would leave more capacity unused than producerMemoryBytes allows
+		t.all = append(make([]producer, 0, n+n/4+1), t.all...)
 	}
 	t.all = append(t.all, producer{})
 	return int32(len(t.all) - 1)

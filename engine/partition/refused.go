@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
@@ -12,8 +13,11 @@ import (
 
 const (
 	// refusedMax limits the number of producers whose rejected batches a partition tracks. At the limit, tracking a new
-	// producer evicts an arbitrary tracked producer.
+	// producer evicts an arbitrary tracked producer. The limit is refusedMin if the node's budget is used up.
 	refusedMax = 4096
+	refusedMin = 16
+	// refusedAge is how long a refusal is tracked at least. The batches that were in flight have arrived by then.
+	refusedAge = 5 * time.Minute
 	// refusedHoldMS is how long the rejection of one batch blocks the same producer's later batches. A client is
 	// expected to resend the rejected batch within this time.
 	refusedHoldMS = 60_000
@@ -31,6 +35,13 @@ type refusals struct {
 	n  atomic.Int32 // len(m), so that checking a batch against an empty map takes only one atomic load
 	mu sync.Mutex
 	m  map[ids.ProducerID]refusal // guarded by mu; nil while empty
+
+	share    share
+	totalMax int64 // the limit on the refusals of all partitions of the node
+
+	// These fields are guarded by mu. ExpireRefusals begins a new period after refusedAge.
+	period                 time.Time
+	evicted, evictedBefore bool // a refusal was evicted in this period, and in the previous period
 }
 
 type refusal struct {
@@ -38,6 +49,7 @@ type refusal struct {
 	heldMS int64 // when this rejection first blocked a later batch; 0 if it has blocked none
 	seq    int32
 	epoch  int16
+	old    bool // the batch was last refused in the previous period
 }
 
 // Refused records that batch b was refused with err, either before or after it was proposed to Raft. b need not be
@@ -67,16 +79,44 @@ func (r *refusals) add(in *BatchInfo, err error) (forgot bool) {
 		return false
 	case r.m == nil:
 		r.m = map[ids.ProducerID]refusal{}
-	case !ok && len(r.m) >= refusedMax:
+	case !ok && (len(r.m) >= refusedMax || len(r.m) >= refusedMin && r.share.total.Load() >= r.totalMax):
 		for id := range r.m {
 			delete(r.m, id)
-			forgot = true
+			forgot, r.evicted = true, true
 			break
 		}
 	}
 	r.m[in.ProducerID] = refusal{err: err, seq: in.BaseSequence, epoch: in.ProducerEpoch}
-	r.n.Store(int32(len(r.m)))
+	r.recount()
 	return forgot
+}
+
+// overflowed reports whether a refusal was evicted whose later batches may still arrive.
+func (r *refusals) overflowed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.evicted || r.evictedBefore
+}
+
+// ExpireRefusals forgets the refused batches of producers that have given up. Call it at least every few minutes on
+// each replica, with a monotonic time. It is safe for concurrent use.
+func (p *Partition) ExpireRefusals(now time.Time) {
+	r := &p.refused
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now.Sub(r.period) < refusedAge {
+		return
+	}
+	r.period, r.evicted, r.evictedBefore = now, false, r.evicted
+	kept := map[ids.ProducerID]refusal{} // a map never shrinks
+	for id, e := range r.m {
+		if !e.old {
+			e.old = true
+			kept[id] = e
+		}
+	}
+	r.m = kept
+	r.recount()
 }
 
 // checkPredecessor returns an error if an earlier batch of the same producer was refused and has not been resent.
@@ -145,7 +185,13 @@ func (r *refusals) expire(id ids.ProducerID) {
 // forget deletes the record of a producer's rejected batch. The caller holds r.mu.
 func (r *refusals) forget(id ids.ProducerID) {
 	delete(r.m, id)
+	r.recount()
+}
+
+// recount publishes the size of the table. The caller holds r.mu.
+func (r *refusals) recount() {
 	r.n.Store(int32(len(r.m)))
+	r.share.set(len(r.m))
 	if len(r.m) == 0 {
 		r.m = nil
 	}

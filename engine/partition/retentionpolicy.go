@@ -212,12 +212,8 @@ func (p *Partition) dateUntimed(files []LogFile, start ids.Offset, nowMS int64) 
 	return dated
 }
 
-// clockTicksPerExpiry is how many times per producer expiry period the leader replicates its clock through the log. It
-// determines how precisely idle producers expire.
-const clockTicksPerExpiry = 24
-
 // Housekeep returns the commands that a leader should propose now. Usually there are none. One command advances the log
-// start if retention requires that. Another replicates the leader's clock if the partition has producers that may
+// start if retention requires that. The other commands replicate the leader's clock, so that idle producers
 // expire. The cold argument lists the files of the cold tier in order. nowMS must not be ahead of the true time. If the
 // caller cannot guarantee that, pass 0, and only size-based retention applies. Call Housekeep at least every few
 // minutes. It may read the disk and is safe for concurrent use.
@@ -244,11 +240,5 @@ func (p *Partition) Housekeep(nowMS int64, cold []LogFile) [][]byte {
 	if to := Retain(p.Settings(), start, files, nowMS); min(to, o.HighWatermark) > start {
 		out = append(out, LogStartCommand(min(to, o.HighWatermark))) // never delete records that are not visible yet
 	}
-	p.applying.Lock()
-	defer p.applying.Unlock()
-	t := &p.producers
-	if len(t.slots) > 0 && nowMS-t.clockMS >= max(t.expiryMS/clockTicksPerExpiry, 1) {
-		out = append(out, ClockCommand(nowMS))
-	}
-	return out
+	return append(out, p.producerCommands(nowMS)...)
 }

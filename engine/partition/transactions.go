@@ -193,6 +193,9 @@ func (p *Partition) trimStable() {
 func (p *Partition) dropStable() {
 	hw := p.highWatermark()
 	p.unstable = slices.DeleteFunc(p.unstable, func(u unstable) bool { return u.marker >= 0 && u.marker < hw })
+	if len(p.unstable) == 0 && cap(p.unstable) > shortUnstable { // return the memory of a burst of transactions
+		p.unstable, p.openAt = nil, nil
+	}
 }
 
 // lastStable returns the offset below which all transactions have ended. The caller holds p.mu.

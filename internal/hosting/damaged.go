@@ -163,6 +163,7 @@ func (r *Replica) CloseCause() error {
 func (m *Manager) CloseDamaged(r *Replica, s Spec) error {
 	cause := r.CloseCause()
 	r.removed.Store(true)
+	r.ReleaseBudget()
 	m.Directory.Remove(r.Topic, r.Number)
 	if err := m.cfg.CloseGroup(context.Background(), r.Group.ID()); err != nil {
 		return fmt.Errorf("cannot close replica %s-%d: %w", r.Name, r.Number, err)

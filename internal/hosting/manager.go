@@ -34,6 +34,8 @@ type Config struct {
 	Raft        Groups
 	VotePromise time.Duration     // see multiraft.Spec
 	Variant     *variants.Produce // an experimental variant of the produce path; nil by default
+	// Producers limits the memory for the producers of all replicas. It is nil for no limit.
+	Producers *partition.ProducerBudget
 
 	// OnDamage, if set, is told when a group's data cannot be read, or its replica is closed because of damage. It must
 	// not block.
@@ -66,7 +68,8 @@ type Manager struct {
 	parkedFull     atomic.Uint64
 	damagedAtStart map[ids.GroupID]wal.Run // the groups with damaged entries in the WAL that were not opened yet
 
-	draining atomic.Pointer[[]ids.NodeID] // nil unless another node's disk is full; see NoteFull
+	draining  atomic.Pointer[[]ids.NodeID]             // nil unless another node's disk is full; see NoteFull
+	producers atomic.Pointer[partition.ProducerBudget] // nil before Attach
 
 	mu      sync.Mutex // guards byGroup and damaged
 	byGroup map[ids.GroupID]*Replica
@@ -85,6 +88,7 @@ func NewManager() *Manager {
 
 // Attach sets the configuration. It is called once, before the first Open.
 func (m *Manager) Attach(cfg Config) {
+	m.producers.Store(cfg.Producers)
 	m.cfg, m.damagedAtStart = cfg, map[ids.GroupID]wal.Run{}
 	for _, run := range slices.Backward(cfg.Storage.WAL.Damaged()) {
 		m.damagedAtStart[ids.GroupID(run.Stream)] = run
@@ -122,6 +126,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	}
 	r.Partition, err = partition.New(partition.Config{
 		Settings: s.Settings, Cold: r.Files, State: state, ParkedFull: &m.parkedFull,
+		Budget: m.cfg.Producers, AdmitAll: IsInternal(s.Name),
 	})
 	if err != nil {
 		return err
@@ -145,6 +150,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 		spec.Members = Members(InitialMembers(p))
 	}
 	if r.Group, err = m.cfg.Raft.Open(spec, StateMachine{r}); err != nil {
+		r.ReleaseBudget()
 		return err
 	}
 	r.Interceptor = m.cfg.Variant.Interceptor(r.Group)
@@ -202,6 +208,7 @@ func (r *Replica) AwaitReplay(ctx context.Context) error {
 // Get and All still return the replica, and another call of Remove resumes at that step.
 func (m *Manager) Remove(r *Replica) error {
 	r.removed.Store(true)
+	r.ReleaseBudget()
 	m.Directory.Remove(r.Topic, r.Number)
 	if !r.groupRemoved {
 		if err := m.cfg.Raft.Remove(context.Background(), r.Group.ID()); err != nil {

@@ -87,6 +87,7 @@ func (r *Replica) Append(a *partition.Append) error {
 		}
 		a.Shown = r.sites.Load().Min > 1
 	}
+	r.proposeKeep()
 	var err error
 	if r.Interceptor != nil {
 		err = r.Interceptor.Append(a)

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 // CleanerConfig holds the dependencies and the limits of a Cleaner.
@@ -272,10 +273,11 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// Sweep deletes the obsolete files of all replicas. On leaders it also moves long lists of aborted transactions from
-// the partition's state into its log. Failures are logged, and the next call retries them.
+// Sweep deletes the obsolete files and the old refusals of all replicas. On leaders it also moves long lists of aborted
+// transactions from the partition's state into its log. Failures are reported, and the next call retries them.
 func (c *Cleaner) Sweep(ctx context.Context) {
 	for _, r := range c.cfg.Replicas.List() {
+		r.ExpireRefusals(time.Now())
 		if r.Plain() || ctx.Err() != nil {
 			continue
 		}
@@ -285,9 +287,9 @@ func (c *Cleaner) Sweep(ctx context.Context) {
 		}
 		if hosting.NeedsRebuild(err) {
 			r.ReportDamage(err)
-		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
-			c.cfg.Logger.Warn("failed to free the space of a compacted or transactional partition; will retry",
-				"topic", r.Name, "partition", r.Number, "err", err)
+		} else if ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
+			task := fmt.Sprintf("free the obsolete data of %s/%d", r.Name, r.Number)
+			problem.Attempt(c.cfg.Logger, problem.TaskFailing, task, err)
 		}
 	}
 }

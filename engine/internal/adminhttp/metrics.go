@@ -24,6 +24,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	c.collectGossip(ch)
 	c.collectVariant(ch)
 	c.collectGroups(ch)
+	c.collectProducers(ch)
 }
 
 func (c *collector) collectGroups(ch chan<- prometheus.Metric) {
@@ -171,7 +172,7 @@ func (c *collector) collectKafka(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_kafka_recompress_waits_total", "Compressed batches that waited to be decompressed.",
 		s.RecompressWaits)
 	count(ch, "dyno_kafka_refusals_forgotten_total", "Refused batches that a partition dropped from its full "+
-		"history. Later batches of their producers may overtake them.", s.RefusalsForgotten)
+		"history. Unknown producers may then need one more retry.", s.RefusalsForgotten)
 	gauge(ch, "dyno_kafka_connections", "Open connections.", s.Connections)
 	gauge(ch, "dyno_kafka_inflight_bytes", "Bytes of requests that are not answered yet.", s.BytesInFlight)
 }
