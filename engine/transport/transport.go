@@ -39,6 +39,10 @@ func (l Lane) String() string {
 	return [...]string{"control", "bulk", "snapshot"}[l]
 }
 
+// SnapshotBytesMax is the size of the largest message that a transport can be configured to carry. Only snapshots need
+// such messages.
+const SnapshotBytesMax = 1<<31 - 1
+
 // Envelope is one message of one Raft group. Message.From and Message.To are replica ids.
 type Envelope struct {
 	Group   ids.GroupID

@@ -124,7 +124,7 @@ func (p *Peers) startTCP(l net.Listener) error {
 	grpctransport.Refuse(p.rpc)
 	t, err := tcp.New(tcp.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Listener: p.mux.frames,
-		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log, QueueBytesMax: p.cfg.QueueBytesMax,
+		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log, QueueBytesMax: p.cfg.QueueBytesMax, LargeSnapshots: true,
 	})
 	if err == nil {
 		p.Transport, p.stats = t, t.Stats
@@ -138,7 +138,7 @@ func (p *Peers) startGRPC(l net.Listener) error {
 	p.mux = newPortMux(l, &p.cfg, func(c net.Conn) { tcp.Refuse(c, dir.Node) })
 	cfg := grpctransport.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Addr: p.Addr, Dial: p.Dial, Stock: p.cfg.Stock, Log: p.cfg.Log,
-		QueueBytesMax: min(p.cfg.QueueBytesMax, transport.QueueBytesMax),
+		QueueBytesMax: min(p.cfg.QueueBytesMax, transport.QueueBytesMax), MessageBytesMax: transport.SnapshotBytesMax,
 	}
 	p.rpc = grpc.NewServer(grpctransport.ServerOptions(cfg)...)
 	t, err := grpctransport.New(cfg)

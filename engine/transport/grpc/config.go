@@ -88,8 +88,8 @@ func (c *Config) validate() error {
 		return errors.New("missing Config.Addr")
 	case c.QueueBytesMax < 1:
 		return fmt.Errorf("invalid QueueBytesMax %d: must be positive", c.QueueBytesMax)
-	case c.MessageBytesMax < 1<<10 || c.MessageBytesMax > 1<<30:
-		return fmt.Errorf("invalid MessageBytesMax %d: must be from 1 KiB to 1 GiB", c.MessageBytesMax)
+	case c.MessageBytesMax < 1<<10 || c.MessageBytesMax > transport.SnapshotBytesMax:
+		return fmt.Errorf("invalid MessageBytesMax %d: must be at least 1 KiB and below 2 GiB", c.MessageBytesMax)
 	case c.FrameBytes < 1 || c.StreamsMax < 1:
 		return fmt.Errorf("invalid FrameBytes %d or StreamsMax %d: both must be positive", c.FrameBytes, c.StreamsMax)
 	case c.WindowBytes < 64<<10 || c.WindowBytes > 1<<30:

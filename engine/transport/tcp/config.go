@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/transport"
 )
 
 // Config configures New. A zero field selects the default, which is given in parentheses.
@@ -29,6 +30,9 @@ type Config struct {
 	// FrameBytesMax is the largest frame accepted from a peer (64 MiB; from 128 KiB to 256 MiB). The peer learns this
 	// limit in the handshake and drops any message that would need a larger frame.
 	FrameBytesMax int
+	// LargeSnapshots raises that limit to transport.SnapshotBytesMax on the lane for snapshots. The handshake cannot
+	// announce more than 256 MiB, so that value stands for the larger limit if this field is set.
+	LargeSnapshots bool
 	// ConnectionsMax bounds the accepted connections, including those still in the handshake (4096). Further
 	// connections are closed immediately.
 	ConnectionsMax int
@@ -71,6 +75,14 @@ func (c *Config) setDefaults() {
 	setDefault(&c.WriteTimeout, 5*time.Second)
 	setDefault(&c.KeepAlive, 10*time.Second)
 	setDefault(&c.Log, slog.Default())
+}
+
+// frameMax returns the size of the largest frame that this node accepts on a lane.
+func (c *Config) frameMax(lane transport.Lane) int {
+	if c.LargeSnapshots && lane == transport.Snapshot {
+		return transport.SnapshotBytesMax
+	}
+	return c.FrameBytesMax
 }
 
 func setDefault[T comparable](v *T, d T) {

@@ -45,12 +45,12 @@ func (t *Transport) serve(nc net.Conn) {
 		t.refuse(nc, h, err)
 		return
 	}
-	in := &inbound{t: t, nc: nc, route: route{h.from, h.lane}, slab: newSlab(t.cfg.FrameBytesMax),
-		done: make(chan struct{})}
+	frameMax := t.cfg.frameMax(h.lane)
+	in := &inbound{t: t, nc: nc, route: route{h.from, h.lane}, slab: newSlab(frameMax), done: make(chan struct{})}
 	t.replace(in)
 	defer t.leave(in)
 	_ = nc.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
-	ok := answer{version: version, code: codeOK, node: t.cfg.Node, frameMax: uint32(t.cfg.FrameBytesMax)}
+	ok := answer{version: version, code: codeOK, node: t.cfg.Node, frameMax: uint32(min(frameMax, frameBytesMaxMax))}
 	if _, err := nc.Write(ok.append(nil)); err != nil {
 		return
 	}

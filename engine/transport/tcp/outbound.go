@@ -51,6 +51,9 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 		return nil, fmt.Errorf("handshake with %s: %w", addr, err)
 	}
 	_ = nc.SetDeadline(time.Time{})
+	if frameMax == frameBytesMaxMax { // see Config.LargeSnapshots
+		frameMax = max(frameMax, t.cfg.frameMax(lane))
+	}
 	c := &outbound{t: t, nc: nc, frameMax: frameMax, connectedAt: time.Now(), broken: make(chan struct{})}
 	switch nc := nc.(type) {
 	case *net.TCPConn:
