@@ -142,8 +142,8 @@ func TestAccessIsReplicated(t *testing.T) {
 	}
 	c.start(id)
 	for _, n := range c.nodes {
-		if p := n.guard.Policy(); len(p.Credentials) != 1 || len(p.ACLs) != 2*301 || len(p.Quotas) != 1 {
-			t.Errorf("node %d: %v, %d ACLs, %v", n.ID(), p.Credentials, len(p.ACLs), p.Quotas)
+		if p := n.guard.Policy(); p.Credentials.Len() != 1 || p.ACLs.Len() != 2*301 || p.Quotas.Len() != 1 {
+			t.Errorf("node %d: %v, %d ACLs, %v", n.ID(), p.Credentials, p.ACLs.Len(), p.Quotas)
 		}
 	}
 	ann := c.client(append(as("ann", c.cfg[id-1]), kgo.DefaultProduceTopic("t"))...)
@@ -160,7 +160,7 @@ func TestAccessIsReplicated(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range c.nodes {
-		until(t, "the node has applied the deletion", func() bool { return len(n.guard.Policy().ACLs) == 2*300 })
+		until(t, "the node has applied the deletion", func() bool { return n.guard.Policy().ACLs.Len() == 2*300 })
 	}
 	wantErr(t, "produce", ann.ProduceSync(c.ctx(), kgo.StringRecord("x")).FirstErr(), kerr.TopicAuthorizationFailed)
 }

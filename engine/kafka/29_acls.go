@@ -46,7 +46,7 @@ func handleDescribeACLs(c *conn, r kmsg.Request) kmsg.Response {
 	filter := access.Filter{Resource: req.ResourceType, Name: req.ResourceName, Pattern: req.ResourcePatternType,
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, Permission: req.PermissionType}
 	var last *kmsg.DescribeACLsResponseResource
-	for _, a := range c.srv.cfg.Guard.Policy().ACLs { // The list is sorted by resource.
+	for a := range c.srv.cfg.Guard.Policy().ACLs.All { // The list is sorted by resource.
 		if !filter.Matches(a) {
 			continue
 		}
@@ -118,7 +118,7 @@ func (c *conn) matchACLs(ctx context.Context, filters []kmsg.DeleteACLsRequestFi
 			results[i].ErrorCode, results[i].ErrorMessage = c.failure(err)
 			continue
 		}
-		for _, a := range acls {
+		for a := range acls.All {
 			if filter.Matches(a) {
 				matches = append(matches, a)
 				results[i].MatchingACLs = append(results[i].MatchingACLs, kmsg.DeleteACLsResponseResultMatchingACL{
@@ -136,12 +136,14 @@ func (c *conn) matchACLs(ctx context.Context, filters []kmsg.DeleteACLsRequestFi
 	return slices.Clip(matches), nil
 }
 
-// changeAccess commits a change of users, ACLs or quotas, unless its number of entries is zero.
+// changeAccess commits and logs a change of users, ACLs or quotas, unless its number of entries is zero.
 func (c *conn) changeAccess(entries int, change access.Change) error {
 	if entries == 0 {
 		return nil
 	}
 	ctx, cancel := c.deadline(-1)
 	defer cancel()
-	return c.srv.policies.ChangeAccess(ctx, change)
+	err := c.srv.policies.ChangeAccess(ctx, change)
+	c.srv.cfg.Guard.LogChange(c.who.Load(), &change, err)
+	return err
 }

@@ -48,7 +48,7 @@ func handleDescribeQuotas(c *conn, r kmsg.Request) kmsg.Response {
 	}
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // A null list would indicate an error.
 	var last access.Entity
-	for _, q := range c.srv.cfg.Guard.Policy().Quotas { // The list is sorted by entity.
+	for q := range c.srv.cfg.Guard.Policy().Quotas.All { // The list is sorted by entity.
 		entity := describeEntity(q.Entity)
 		if !matchesEntity(req, entity) {
 			continue

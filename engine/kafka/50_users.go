@@ -17,7 +17,8 @@ import (
 // A user who is listed twice gets DUPLICATE_RESOURCE. An empty name, or iterations outside 4,096 to 16,384, are
 // UNACCEPTABLE_CREDENTIAL. The client sends the salted password, from which the node derives the keys that it stores.
 //
-// Differs from Kafka: the names ANONYMOUS and * are refused, because they have a special meaning in ACLs.
+// Differs from Kafka: the names ANONYMOUS and * are refused, because they have a special meaning in ACLs. Deleting
+// the last password of the superusers is POLICY_VIOLATION, even if the user is listed twice.
 var (
 	shapeDescribeUsers = []field{nullArray(is(kindString))}
 	shapeAlterUsers    = []field{
@@ -34,6 +35,8 @@ var (
 	errUserRepeated  = errors.New("the user is listed more than once")
 	errBadCredential = errors.New("unacceptable credential")
 	errBadMechanism  = errors.New("unknown SCRAM mechanism")
+	errLockout       = fmt.Errorf("%w: no other superuser has a password; first create another user who is listed in "+
+		"security.super_users", ErrPolicy)
 )
 
 func handleDescribeUsers(c *conn, r kmsg.Request) kmsg.Response {
@@ -52,8 +55,10 @@ func handleDescribeUsers(c *conn, r kmsg.Request) kmsg.Response {
 	for _, user := range req.Users {
 		names = append(names, user.Name)
 	}
-	for i := 0; len(req.Users) == 0 && i < len(policy.Credentials); i++ {
-		names = append(names, policy.Credentials[i].User)
+	if len(req.Users) == 0 {
+		for credential := range policy.Credentials.All {
+			names = append(names, credential.User)
+		}
 	}
 	names, repeated := distinct(names, func(name string) string { return name })
 	for _, name := range names {
@@ -84,7 +89,12 @@ func handleAlterUsers(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	var changes []userChange
+	removals := map[string][]access.Credential{}
 	for _, q := range req.Deletions {
+		if q.Mechanism >= 1 && int(q.Mechanism) <= len(scramMechanisms) {
+			removals[q.Name] = append(removals[q.Name],
+				access.Credential{User: q.Name, Mechanism: scramMechanisms[q.Mechanism-1]})
+		}
 		changes = append(changes,
 			userChange{kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: q.Name, Mechanism: q.Mechanism}, true})
 	}
@@ -95,6 +105,9 @@ func handleAlterUsers(c *conn, r kmsg.Request) kmsg.Response {
 	denied := c.wr.grant.onCluster()
 	for i := range changes {
 		result, err := kmsg.AlterUserSCRAMCredentialsResponseResult{User: changes[i].Name}, denied
+		if err == nil {
+			err = c.checkRemoval(removals[result.User])
+		}
 		if err == nil && repeated[result.User] {
 			err = errUserRepeated
 		} else if err == nil {
@@ -104,6 +117,21 @@ func handleAlterUsers(c *conn, r kmsg.Request) kmsg.Response {
 		resp.Results = append(resp.Results, result)
 	}
 	return resp
+}
+
+// checkRemoval returns errLockout if the superusers need the credentials. Unless the list is empty, it first waits for
+// all committed changes, because a user may have just been created or deleted on another node.
+func (c *conn) checkRemoval(credentials []access.Credential) error {
+	if len(credentials) == 0 {
+		return nil
+	}
+	ctx, cancel := c.deadline(-1)
+	defer cancel()
+	err := c.srv.policies.CatchUp(ctx)
+	if err == nil && c.srv.cfg.Guard.LocksOut(c.who.Load(), credentials) {
+		return errLockout
+	}
+	return err
 }
 
 func (c *conn) alterUser(q *userChange) error {
@@ -123,11 +151,6 @@ func (c *conn) alterUser(q *userChange) error {
 			return fmt.Errorf("%w: %v", errBadCredential, err)
 		}
 		return c.changeAccess(1, access.Change{SetCredentials: []access.Credential{credential}})
-	}
-	ctx, cancel := c.deadline(-1)
-	defer cancel()
-	if err := c.srv.policies.CatchUp(ctx); err != nil { // The user may have just been created on another node.
-		return err
 	}
 	if _, found := c.srv.cfg.Guard.Policy().Credential(credential.User, credential.Mechanism); !found {
 		return errNoCredential

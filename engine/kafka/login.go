@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -93,7 +94,9 @@ func (c *conn) handshake() bool {
 	session.pending = len(c.endpoint.Mechanisms) > 0
 	if t, ok := c.nc.(*tlsconn.Conn); ok {
 		if err := c.identify(t); err != nil {
-			if errors.Is(err, io.EOF) || c.srv.draining.Load() { // A TCP health check ends with EOF.
+			// A health check sends nothing, or hangs up during the handshake. A client that fails sends an alert.
+			hungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+			if t.Silent() || hungUp || c.srv.draining.Load() {
 				return false
 			}
 			c.closeFor(closedHandshake)
@@ -120,9 +123,10 @@ func (c *conn) identify(t *tlsconn.Conn) error {
 	if c.rd.session.pending {
 		return nil
 	}
-	user, err := c.endpoint.Principals.User(cert)
+	who, err := c.endpoint.Principals.Identify(cert)
 	if err == nil {
-		c.who.Store(&access.Identity{User: user, Host: c.who.Load().Host})
+		who.Host = c.who.Load().Host
+		c.who.Store(who)
 	}
 	return err
 }

@@ -197,7 +197,7 @@ func TestEveryAPIChecksItsPermission(t *testing.T) {
 					t.Errorf("%s has no sample request", apis[key].name)
 				}
 			}
-			if c == ann && (topic.parts[0].Offsets().LogEnd != 0 || len(s.policy.Load().Quotas) > 0) {
+			if c == ann && (topic.parts[0].Offsets().LogEnd != 0 || s.policy.Load().Quotas.Len() > 0) {
 				t.Error("a refused request has had an effect")
 			}
 		}

@@ -25,14 +25,14 @@ type quota struct {
 	client string
 }
 
-func (c *conn) hasQuotas() bool { return len(c.srv.cfg.Guard.Policy().Quotas) > 0 }
+func (c *conn) hasQuotas() bool { return c.srv.cfg.Guard.Policy().Quotas.Len() > 0 }
 
 // quotaOf returns the quota of this connection's user with a client id.
 func (c *conn) quotaOf(key, client string) quota {
 	if !c.hasQuotas() {
 		return quota{}
 	}
-	q, _ := c.srv.cfg.Guard.Policy().QuotaOf(key, c.who.Load().User, client)
+	q, _ := c.srv.cfg.Guard.Policy().QuotaOf(key, c.who.Load(), client)
 	return quota{q, client}
 }
 

@@ -52,8 +52,8 @@ func TestAccessNeedsItsLevel(t *testing.T) {
 	propose(&SetListeners{Node: 1, Listeners: "a://a"}, ErrInvalidRecord)
 	propose(&ChangeAccess{access.Change{AddACLs: []access.ACL{{}}}}, ErrInvalidRecord)
 	m, _ := restored()
-	if b, _ := m.Broker(1); b.Listeners != listeners.Listeners || len(m.Access().Credentials) != 2 ||
-		len(m.Access().Quotas) != 1 || !m.Access().HadUsers() {
+	if b, _ := m.Broker(1); b.Listeners != listeners.Listeners || m.Access().Credentials.Len() != 2 ||
+		m.Access().Quotas.Len() != 1 || !m.Access().HadUsers() {
 		t.Errorf("restored %+v and %+v", b, m.Access())
 	}
 }

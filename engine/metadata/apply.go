@@ -98,6 +98,7 @@ func (d *draft) putTopic(t *Topic) { d.setTopic(t.ID, t.Name, t) }
 
 // setTopic stores a topic under its id and its name, or deletes the topic if t is nil.
 func (d *draft) setTopic(id ids.TopicID, name string, t *Topic) {
+	d.bytes += t.storedBytes() - d.topics.get(id).storedBytes()
 	d.topics.set(&d.base.topics, id, t)
 	d.names.set(&d.base.names, collisionKey(name), t)
 }
@@ -264,7 +265,9 @@ func (r *SetBrokerConfigs) apply(d *draft, _ int64) outcome {
 		return refuse(ErrUnknownBroker, "node %d", r.Node)
 	}
 	copyOnWrite(&d.configs, &d.ownConfigs)
-	if next := mergeConfigs(d.configs[r.Node], r.Set, r.Delete); len(next) > 0 {
+	next := mergeConfigs(d.configs[r.Node], r.Set, r.Delete)
+	d.bytes += configBytes("", next) - configBytes("", d.configs[r.Node])
+	if len(next) > 0 {
 		d.configs[r.Node] = next
 	} else {
 		delete(d.configs, r.Node)

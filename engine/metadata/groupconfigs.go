@@ -40,6 +40,7 @@ func (r *SetGroupConfigs) apply(d *draft, _ int64) outcome {
 	if len(next) > 0 && d.groups[r.Group] == nil && len(d.groups) >= GroupsMax {
 		return refuse(ErrTooMany, "at most %d groups with configs", GroupsMax)
 	}
+	d.bytes += configBytes(r.Group, next) - configBytes(r.Group, d.groups[r.Group])
 	copyOnWrite(&d.groups, &d.ownGroups)
 	if len(next) > 0 {
 		d.groups[r.Group] = next

@@ -1,10 +1,14 @@
 package metadata
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -25,7 +29,8 @@ type Image struct {
 	groups  map[string]map[string]string     // configs of consumer groups
 	access  *access.Policy                   // nil until the first ChangeAccess
 
-	partitions   int // number of partitions in all topics
+	bytes        int64 // the part of Bytes that topics and configs take
+	partitions   int   // number of partitions in all topics
 	nextGroup    ids.GroupID
 	nextReplica  ids.ReplicaID
 	nextProducer ids.ProducerID
@@ -225,7 +230,7 @@ type snapshot struct {
 	Brokers      []*Broker        `json:"brokers"`
 	Configs      []nodeConfigs    `json:"broker_configs"`
 	Groups       []groupConfigs   `json:"group_configs,omitempty"`
-	Access       *access.Policy   `json:"access,omitempty"`
+	Access       *access.Stored   `json:"access,omitempty"`
 	Topics       []*Topic         `json:"topics"`
 	NextGroup    ids.GroupID      `json:"next_group"`
 	NextReplica  ids.ReplicaID    `json:"next_replica"`
@@ -243,7 +248,9 @@ func (m *Image) encode(remembered []appliedRequest) ([]byte, error) {
 	s := snapshot{
 		V: m.Level(), Index: m.Index, Cluster: m.Cluster, Brokers: m.nodes(), Topics: m.Topics(), Groups: m.groupList(),
 		NextGroup: m.nextGroup, NextReplica: m.nextReplica, NextProducer: m.nextProducer, Remembered: remembered,
-		Access: m.access,
+	}
+	if m.access != nil {
+		s.Access = m.access.Stored()
 	}
 	if forced().has(mutForgetLevel) {
 		s.V, s.Cluster.Level = LevelFirst, 0
@@ -251,33 +258,48 @@ func (m *Image) encode(remembered []appliedRequest) ([]byte, error) {
 	for _, n := range slices.Sorted(maps.Keys(m.configs)) {
 		s.Configs = append(s.Configs, nodeConfigs{Node: n, Set: m.configs[n]})
 	}
-	b, err := json.Marshal(s)
+	const nodeBytes, requestBytes = 1024, 64
+	room := m.Bytes() + int64(nodeBytes*len(s.Brokers)+requestBytes*len(remembered))
+	b, err := appendJSON(make([]byte, 0, room), reflect.ValueOf(&s))
 	if err != nil {
 		return nil, fmt.Errorf("encode metadata snapshot: %w", err)
 	}
 	return b, nil
 }
 
-// decodeImage decodes a snapshot written by encode. It fails with ErrNewer or ErrCorrupt.
-func decodeImage(b []byte) (*Image, []appliedRequest, error) {
+// readSnapshot parses a snapshot. It fails with ErrNewer or ErrCorrupt.
+func readSnapshot(b []byte) (s *snapshot, err error) {
+	dec := json.NewDecoder(bytes.NewReader(b))
+	dec.DisallowUnknownFields()
+	err = readJSON(dec, reflect.ValueOf(&s).Elem())
+	if _, end := dec.Token(); err == nil && (end != io.EOF || s == nil) {
+		err = errors.New("want exactly one JSON object")
+	}
+	if err == nil && s.V <= LevelNewest {
+		return s, nil
+	}
 	var v struct {
 		V int `json:"v"`
 	}
-	if err := json.Unmarshal(b, &v); err != nil {
-		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
-	}
-	if v.V > LevelNewest {
-		return nil, nil,
+	if json.Unmarshal(b, &v) == nil && v.V > LevelNewest {
+		return nil,
 			fmt.Errorf("%w: snapshot has version %d, but this dyno supports at most %d", ErrNewer, v.V, LevelNewest)
 	}
-	var s snapshot
-	if err := decodeStrict(b, &s); err != nil {
-		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
+	return nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
+}
+
+// decodeImage decodes a snapshot written by encode. It fails with ErrNewer or ErrCorrupt.
+func decodeImage(b []byte) (*Image, []appliedRequest, error) {
+	s, err := readSnapshot(b)
+	if err != nil {
+		return nil, nil, err
 	}
 	m := emptyImage()
-	m.Index, m.Cluster, m.access = s.Index, s.Cluster, s.Access
-	if err := m.Access().Check(); err != nil {
-		return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
+	m.Index, m.Cluster = s.Index, s.Cluster
+	if s.Access != nil {
+		if m.access, err = s.Access.Policy(); err != nil {
+			return nil, nil, fmt.Errorf("%w: snapshot: %w", ErrCorrupt, err)
+		}
 	}
 	m.nextGroup, m.nextReplica, m.nextProducer = s.NextGroup, s.NextReplica, s.NextProducer
 	if s.V != m.Level() || m.nextGroup <= ids.MetadataGroup || m.nextReplica == 0 || m.nextProducer < 0 ||
@@ -294,10 +316,12 @@ func decodeImage(b []byte) (*Image, []appliedRequest, error) {
 	m.configs = make(map[ids.NodeID]map[string]string, len(s.Configs))
 	for _, c := range s.Configs {
 		m.configs[c.Node] = c.Set
+		m.bytes += configBytes("", c.Set)
 	}
 	m.groups = make(map[string]map[string]string, len(s.Groups))
 	for _, g := range s.Groups {
 		m.groups[g.Group] = g.Set
+		m.bytes += configBytes(g.Group, g.Set)
 	}
 	d := draft{Image: m, base: emptyImage()}
 	for _, t := range s.Topics {

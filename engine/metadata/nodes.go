@@ -53,6 +53,7 @@ func (d *draft) deleteNode(n ids.NodeID) {
 	copyOnWrite(&d.brokers, &d.ownBrokers)
 	delete(d.brokers, n)
 	copyOnWrite(&d.configs, &d.ownConfigs)
+	d.bytes -= configBytes("", d.configs[n])
 	delete(d.configs, n)
 	d.Cluster.Leaving = slices.DeleteFunc(slices.Clone(d.Cluster.Leaving), func(r Replica) bool { return r.Node == n })
 	d.emit(Change{Kind: MetaReplicasSet, Node: n})

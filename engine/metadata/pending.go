@@ -25,6 +25,8 @@ type Pending struct {
 	done   chan struct{} // Pending.Proposed closes it after setting result and err
 	result Result
 	err    error
+
+	admitted bool // room in the budget is reserved for the record
 }
 
 // Prepare validates and encodes a record for proposing. atMS is the wall clock time in milliseconds. Any goroutine may
@@ -61,6 +63,9 @@ func (s *State) pending(id RequestID, b []byte) *Pending {
 
 // Proposed implements replica.Waiter. It is called once, on the group's worker goroutine.
 func (p *Pending) Proposed(q *replica.Proposal, err error) {
+	if p.admitted {
+		p.state.budget.release(p.id)
+	}
 	p.result, p.err = p.outcome(err)
 	p.result.Index = q.Index
 	close(p.done)

@@ -22,12 +22,14 @@ type appliedRequest struct {
 	detail string         // extra error text for the proposer; not stored in snapshots
 }
 
-// Config has the callbacks of a State.
+// Config configures a State.
 type Config struct {
 	// OnChange receives all changes in order, once for each batch of applied entries, after they are visible through
 	// State.Image. It is called on the group's worker goroutine and must not block. During a replay it receives the
 	// whole history, including deletions. It may be nil.
 	OnChange func(*Image, []Change)
+	// BytesMax limits the growth of Image.Bytes while this replica leads. 0 means no limit.
+	BytesMax int64
 }
 
 // State is the metadata state machine of one node. It implements replica.StateMachine. Any goroutine may call Image,
@@ -41,6 +43,7 @@ type State struct {
 	count  uint64                        // requests ever added to ring; only the last RememberedMax are kept
 	byID   map[RequestID]uint64          // maps the id of each request in ring to its number n
 	counts Counts
+	budget budget
 
 	mu      sync.Mutex // guards waiters
 	waiters []waiter
@@ -64,6 +67,7 @@ var _ replica.StateMachine = (*State)(nil)
 // New returns an empty State, to which no entry has been applied.
 func New(c Config) *State {
 	s := &State{onChange: c.OnChange, byID: make(map[RequestID]uint64)}
+	s.budget = budget{max: c.BytesMax, inFlight: map[RequestID]int64{}}
 	s.image.Store(emptyImage())
 	return s
 }
@@ -113,10 +117,11 @@ func (s *State) Await(ctx context.Context, index ids.LogIndex) error {
 func (s *State) Counts() Counts { return s.counts }
 
 // Stamp rejects a Raft proposal if its record is invalid, if some node of the cluster would be unable to read the
-// record, or if the proposal is restricted to another term. Stamp does not modify p. It leaves all checks that depend
-// on other state to Apply, so it does not have to keep track of the proposals that it has accepted.
+// record, if the record exceeds the budget, or if the proposal is restricted to another term. Stamp does not modify
+// p. It leaves all other checks that depend on the state to Apply.
 func (s *State) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
-	if w, ok := p.Waiter.(*Pending); ok && w.OnlyTerm != 0 && w.OnlyTerm != term {
+	w, pending := p.Waiter.(*Pending)
+	if pending && w.OnlyTerm != 0 && w.OnlyTerm != term {
 		return replica.ErrNotLeader
 	}
 	_, _, r, err := Decode(p.Data)
@@ -126,16 +131,19 @@ func (s *State) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
 	if err := validate(r); err != nil {
 		return err
 	}
-	return s.Image().Allows(r)
+	if err := s.Image().Allows(r); err != nil || !pending {
+		return err
+	}
+	return s.admit(w, r)
 }
 
-// Unstamp does nothing, because Stamp keeps no state.
+// Unstamp does nothing, because Pending.Proposed releases the room that Stamp has reserved.
 func (s *State) Unstamp(int) {}
 
 // Lead does nothing, because Apply is the same on leaders and followers.
 func (s *State) Lead(ids.Term) {}
 
-// Follow does nothing, because Stamp keeps no state.
+// Follow does nothing, for the same reason as Unstamp.
 func (s *State) Follow() {}
 
 // Apply applies entries and publishes one new image for all of them. If an entry cannot be decoded, Apply fails with
@@ -208,12 +216,16 @@ func (s *State) recall(id RequestID) (appliedRequest, bool) {
 
 // Snapshot encodes the whole state as of the last applied entry. Equal states encode to equal bytes. Only the Raft
 // group's worker goroutine may call Snapshot.
-func (s *State) Snapshot() ([]byte, error) {
+func (s *State) Snapshot() ([]byte, error) { return s.Freeze()() }
+
+// Freeze is like Snapshot, but leaves the slow encoding to a function that any goroutine may call later.
+func (s *State) Freeze() (encode func() ([]byte, error)) {
+	m := s.Image()
 	var kept []appliedRequest
 	for n := s.count - min(s.count, RememberedMax); n < s.count; n++ {
 		kept = append(kept, s.ring[n%RememberedMax])
 	}
-	return s.Image().encode(kept)
+	return func() ([]byte, error) { return m.encode(kept) }
 }
 
 // Restore replaces the whole state with a snapshot and reports one ImageRestored to OnChange. It does not retain b. It

@@ -3,8 +3,6 @@ package access
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -63,9 +61,11 @@ type ACL struct {
 }
 
 func compareACLs(a, b ACL) int {
-	return cmp.Or(cmp.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name),
-		cmp.Compare(a.Pattern, b.Pattern), strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host),
-		cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
+	if c := cmp.Or(cmp.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name)); c != 0 {
+		return c
+	}
+	return cmp.Or(cmp.Compare(a.Pattern, b.Pattern), strings.Compare(a.Principal, b.Principal),
+		strings.Compare(a.Host, b.Host), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
 }
 
 // Check returns ErrInvalid if the ACL cannot be stored.
@@ -134,86 +134,3 @@ const allOperations Operations = -1
 
 // Has reports whether the set contains an operation.
 func (s Operations) Has(op Operation) bool { return s&(1<<op) != 0 }
-
-// rule is the part of an ACL that remains to be checked after a lookup by principal and resource.
-type rule struct {
-	anyHost        bool
-	host           netip.Addr
-	allows, denies Operations
-}
-
-// ruleOf converts an ACL. As in Kafka, allowing an operation may imply a describe operation, but denying does not.
-func ruleOf(a ACL) rule {
-	host, _ := netip.ParseAddr(a.Host) // As in Kafka, a host name matches no client.
-	r, set := rule{anyHost: a.Host == wildcard, host: host.Unmap()}, Operations(1)<<a.Operation
-	switch {
-	case a.Operation == kmsg.ACLOperationAll:
-		set = allOperations
-	case a.Permission == deny:
-	case a.Operation == Read, a.Operation == Write, a.Operation == Delete, a.Operation == Alter:
-		set |= 1 << Describe
-	case a.Operation == AlterConfigs:
-		set |= 1 << DescribeConfigs
-	}
-	if a.Permission == allow {
-		r.allows = set
-	} else {
-		r.denies = set
-	}
-	return r
-}
-
-// patterns indexes the ACLs of one principal for one type of resource. A lookup takes one map access for each distinct
-// prefix length, however many ACLs there are. Verdicts therefore need no cache that could become stale.
-type patterns struct {
-	literal, prefixed map[string][]rule
-	lengths           []int // the distinct lengths of the prefixes
-}
-
-// grants indexes the ACLs of one principal by the type of resource.
-type grants [resourceLast + 1]patterns
-
-func indexACLs(acls []ACL) map[string]*grants {
-	index := map[string]*grants{}
-	for _, a := range acls {
-		user, ok := strings.CutPrefix(a.Principal, userPrefix)
-		if !ok {
-			continue // No client has a principal of another type.
-		}
-		if index[user] == nil {
-			index[user] = new(grants)
-		}
-		p := &index[user][a.Resource]
-		if p.literal == nil {
-			p.literal, p.prefixed = map[string][]rule{}, map[string][]rule{}
-		}
-		if a.Pattern == literal {
-			p.literal[a.Name] = append(p.literal[a.Name], ruleOf(a))
-			continue
-		}
-		p.prefixed[a.Name] = append(p.prefixed[a.Name], ruleOf(a))
-		if !slices.Contains(p.lengths, len(a.Name)) {
-			p.lengths = append(p.lengths, len(a.Name))
-		}
-	}
-	return index
-}
-
-// lookUp returns the operations that the patterns allow and deny on the named resource.
-func (p *patterns) lookUp(name string, host netip.Addr) (allows, denies Operations) {
-	add := func(rules []rule) {
-		for i := range rules {
-			if r := &rules[i]; r.anyHost || r.host == host && host.IsValid() {
-				allows, denies = allows|r.allows, denies|r.denies
-			}
-		}
-	}
-	add(p.literal[name])
-	add(p.literal[wildcard])
-	for _, n := range p.lengths {
-		if n <= len(name) {
-			add(p.prefixed[name[:n]])
-		}
-	}
-	return allows, denies
-}

@@ -92,6 +92,12 @@ func TestVerdicts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g, acls := newTestGuard(Enforce), rapid.SliceOfN(acl, 0, 30).Draw(t, "acls")
 		g.apply(Change{AddACLs: acls})
+		removed := slices.Clone(acls[:rapid.IntRange(0, len(acls)/2).Draw(t, "removed")])
+		g.apply(Change{RemoveACLs: removed})
+		acls = slices.DeleteFunc(acls, func(a ACL) bool { return slices.Contains(removed, a) })
+		if empty, _ := g.policy.Apply(&Change{RemoveACLs: acls}); empty.index != nil || empty.Bytes() != 0 {
+			t.Fatalf("removed ACLs have left %+v", empty) // This change must not affect g.policy either.
+		}
 		for _, who := range []*Identity{ann, {User: "ann", Host: far}, {User: Anonymous}} {
 			rights := g.Rights(who)
 			for _, name := range append(names, "", "abcd", "*x") {
@@ -177,17 +183,17 @@ func TestApply(t *testing.T) {
 	g.apply(Change{AddACLs: []ACL{b, a, b}})
 	before := g.policy
 	g.apply(Change{RemoveACLs: []ACL{a, topicACL(deny, Read, "b")}})
-	if fmt.Sprint(before.ACLs) != fmt.Sprint([]ACL{a, b}) || fmt.Sprint(g.policy.ACLs) != fmt.Sprint([]ACL{b}) {
-		t.Errorf("the old policy has %v, and the new policy has %v", before.ACLs, g.policy.ACLs)
+	if !slices.Equal(before.Stored().ACLs, []ACL{a, b}) || !slices.Equal(g.policy.Stored().ACLs, []ACL{b}) {
+		t.Errorf("the old policy has %v, and the new policy has %v", before.Stored(), g.policy.Stored())
 	}
 	first := Change{SetCredentials: NewCredentials("root", "secret"), First: true}
 	g.apply(first)
 	g.apply(Change{RemoveCredentials: first.SetCredentials})
-	if g.apply(first); len(g.policy.Credentials) > 0 || !g.policy.HadUsers() {
-		t.Errorf("the first user has come back: %v", g.policy.Credentials)
+	if g.apply(first); g.policy.Credentials.Len() > 0 || !g.policy.HadUsers() {
+		t.Errorf("the first user has come back: %v", g.policy.Stored().Credentials)
 	}
 	g.apply(Change{SetCredentials: first.SetCredentials[:1]})
-	session := &Identity{User: "root", Serial: g.policy.Credentials[0].Serial}
+	session := &Identity{User: "root", Serial: g.policy.serialOf("root")}
 	g.apply(Change{SetCredentials: NewCredentials("root", "changed")})
 	if g.Revoked(session) || !g.Revoked(&Identity{User: "root", Serial: 1}) {
 		t.Error("a session must survive a new password, but not the deletion and the return of its user")

@@ -9,8 +9,8 @@ import (
 	"crypto/sha512"
 	"fmt"
 	"hash"
+	"hash/maphash"
 	"math/big"
-	"slices"
 	"strings"
 )
 
@@ -120,22 +120,12 @@ func saltOf(seed []byte) []byte {
 
 // Credential finds a user's credential for a mechanism.
 func (p *Policy) Credential(user, mechanism string) (Credential, bool) {
-	i, found := slices.BinarySearchFunc(p.Credentials, Credential{User: user, Mechanism: mechanism}, compareCredentials)
-	if !found {
-		return Credential{}, false
-	}
-	return p.Credentials[i], true
+	return p.Credentials.find(Credential{User: user, Mechanism: mechanism})
 }
 
 // serialOf returns the serial number of a user, or 0 if the user does not exist.
 func (p *Policy) serialOf(user string) int64 {
-	i, found := slices.BinarySearchFunc(p.Credentials, user, func(c Credential, user string) int {
-		return strings.Compare(c.User, user)
-	})
-	if !found {
-		return 0
-	}
-	return p.Credentials[i].Serial
+	return orZero(p.serials.get(maphash.String(hashSeed, user), user))
 }
 
 // credentialOrDecoy returns a user's credential. For an unknown user it returns a credential that no password matches.

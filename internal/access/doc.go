@@ -5,7 +5,8 @@
 // combines the current Policy with the settings of one node:
 //
 //   - Guard.Login and Guard.CheckPassword authenticate a client (login.go). The result is an Identity.
-//   - Guard.Rights tells what an Identity may do (guard.go, acl.go).
+//   - PrincipalRules.Identify returns the Identity of a certificate (principal.go, subject.go).
+//   - Guard.Rights tells what an Identity may do (guard.go, index.go).
 //   - Guard.Throttle counts a client's bytes against its quota (quota.go).
 //
 // # Invariants
@@ -14,6 +15,7 @@
 //   - A login of an unknown user takes the same steps, and fails with the same error, as a wrong password.
 //   - A Rights value uses one Policy, so all checks of a request agree with each other.
 //   - No error and no log line contains a password, a key or a SASL message.
+//   - A change of one entry takes logarithmic time and memory, because policies share their unchanged parts.
 //   - Policy.Apply is deterministic, because every replica of the metadata runs it. Its rules and the rules of
 //     Change.Check belong to cluster level 7.
 //

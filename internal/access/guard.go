@@ -47,7 +47,7 @@ type Identity struct {
 
 // revoked reports whether the user who has logged in has since been deleted.
 func (who *Identity) revoked(p *Policy) bool {
-	return who.Serial != 0 && who.Serial != p.serialOf(who.User)
+	return who.Serial != 0 && who.Serial != p.serialOf(who.User) && !mutated(mutKeepSession)
 }
 
 // HostOf returns the IP address in a text of the form host:port or host. The result is invalid for any other text.
@@ -147,7 +147,7 @@ func (g *Guard) Stats() Stats {
 type Rights struct {
 	guard  *Guard // nil if no ACL applies
 	who    *Identity
-	grants [2]*grants // the ACLs of the user and of all users; either may be nil
+	grants [3]*grants // the ACLs of the user, of all users and of the alias; each may be nil
 }
 
 // Rights returns the current rights of a client. It does not allocate.
@@ -159,10 +159,31 @@ func (g *Guard) Rights(who *Identity) Rights {
 	switch {
 	case who.revoked(p):
 		return Rights{guard: g, who: who}
-	case slices.Contains(g.superUsers, who.User):
+	case g.isSuperUser(who):
 		return Rights{}
 	}
-	return Rights{g, who, [2]*grants{p.grantsOf(who.User), p.grantsOf(wildcard)}}
+	r := Rights{g, who, [3]*grants{p.grantsOf(who.User), p.grantsOf(wildcard)}}
+	if who.Alias != "" {
+		r.grants[2] = p.grantsOf(who.Alias)
+	}
+	return r
+}
+
+func (g *Guard) isSuperUser(who *Identity) bool {
+	return slices.Contains(g.superUsers, who.User) || who.Alias != "" && slices.Contains(g.superUsers, who.Alias)
+}
+
+// LocksOut reports whether removing the credentials would delete the last password of the superusers. It returns false
+// if the client is a superuser who needs no password.
+func (g *Guard) LocksOut(who *Identity, remove []Credential) bool {
+	if !g.Enforces() || who.Serial == 0 && g.isSuperUser(who) {
+		return false
+	}
+	canLogIn := func(p *Policy) bool {
+		return slices.ContainsFunc(g.superUsers, func(user string) bool { return p.serialOf(user) != 0 })
+	}
+	p := g.cfg.Policy()
+	return canLogIn(p) && !canLogIn(p.edit(&Change{RemoveCredentials: remove}, nil))
 }
 
 // Unlimited reports whether no ACL applies to the client. A caller can then skip looking up a resource's name.
@@ -173,14 +194,16 @@ func (r *Rights) granted(kind Resource, name string) Operations {
 	if r.Unlimited() {
 		return allOperations
 	}
-	var allows, denies Operations
+	var sum effect
 	for _, g := range r.grants {
 		if g != nil {
-			a, d := g[kind].lookUp(name, r.who.Host)
-			allows, denies = allows|a, denies|d
+			sum = sum.plus(g.lookUp(kind, name, r.who.Host))
 		}
 	}
-	return allows &^ denies
+	if mutated(mutIgnoreDeny) {
+		return sum.allows
+	}
+	return sum.allows &^ sum.denies
 }
 
 // Operations returns the operations that the client may perform on a resource. It logs nothing, so it suits lists
@@ -200,19 +223,15 @@ func (r *Rights) Granted(op Operation, kind Resource, name string) bool {
 
 // GrantedOnAny is like Granted, but reports whether the operation is allowed on at least one possible resource.
 func (r *Rights) GrantedOnAny(op Operation, kind Resource) bool {
+	granted := func(t target) bool {
+		if t.prefix != wholeName {
+			t.name += "\x00" // Only a prefix or the wildcard matches this name.
+		}
+		return t.resource == kind && r.Granted(op, kind, t.name)
+	}
 	for _, g := range r.grants {
-		if g == nil {
-			continue
-		}
-		for name := range g[kind].literal {
-			if r.Granted(op, kind, name) {
-				return true
-			}
-		}
-		for prefix := range g[kind].prefixed {
-			if r.Granted(op, kind, prefix+"\x00") { // Only a prefix or the wildcard matches this name.
-				return true
-			}
+		if g != nil && g.effects.anyKey(granted) {
+			return true
 		}
 	}
 	return r.Unlimited()
@@ -230,7 +249,7 @@ func (r *Rights) Check(op Operation, kind Resource, name string) bool {
 			"operation", op, "resource", kind, "name", strings.Clone(name[:min(len(name), textBytesMax)]),
 			"denied", g.Enforces(), "not_logged", skipped)
 	}
-	return !g.Enforces()
+	return !g.Enforces() || mutated(mutOnlyAudit)
 }
 
 // A limitedLog allows logBurst lines at once, and then one line for each logInterval.

@@ -107,7 +107,7 @@ func (l *Login) finishSCRAM(message string) (reply string, ok bool) {
 		subtle.XORBytes(proof, proof, sign(h, l.credential.StoredKey, transcript(standard)))
 		message = standard + ",p=" + base64.StdEncoding.EncodeToString(proof)
 	}
-	if _, err := l.scram.Step(message); err != nil || !l.scram.Valid() {
+	if _, err := l.scram.Step(message); (err != nil || !l.scram.Valid()) && !mutated(mutAnyProof) {
 		return "", false
 	}
 	// The password may have changed since the first round.
@@ -135,7 +135,7 @@ func (g *Guard) verify(ctx context.Context, user, password string, host netip.Ad
 	policy := g.cfg.Policy()
 	for _, mechanism := range []string{SCRAM256, SCRAM512} {
 		c = policy.credentialOrDecoy(user, mechanism)
-		if hmac.Equal(c.WithKeys(c.Salted(password)).StoredKey, c.StoredKey) {
+		if hmac.Equal(c.WithKeys(c.Salted(password)).StoredKey, c.StoredKey) || mutated(mutAnyPassword) {
 			return c, password != ""
 		}
 	}

@@ -51,7 +51,7 @@ func TestLogin(t *testing.T) {
 	g := guardWithUser(user)
 	for i, client := range clients(user, user, password) {
 		sent, who, err := converse(t, g, client)
-		if err != nil || *who != (Identity{user, near, 1}) {
+		if err != nil || *who != (Identity{User: user, Host: near, Serial: 1}) {
 			t.Fatalf("%s: %v, %v", client.Name(), who, err)
 		}
 		for _, other := range [][]sasl.Mechanism{
@@ -95,7 +95,7 @@ func TestUnknownUserLooksKnown(t *testing.T) {
 		t.Error("the salt of an unknown user has changed")
 	}
 	twin := newTestGuard(Enforce) // has the same user and keys, so the salt reveals nothing about the password
-	twin.apply(Change{SetCredentials: g.policy.Credentials})
+	twin.apply(Change{SetCredentials: g.policy.Stored().Credentials})
 	if salt(g, SCRAM512, "bob") == bob || salt(g, SCRAM256, "cat") == bob ||
 		salt(twin, SCRAM256, "bob") == bob {
 		t.Error("the salt of an unknown user does not depend on the mechanism, the name and the cluster")

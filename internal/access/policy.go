@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"slices"
-	"sync"
 	"unicode/utf8"
 )
 
@@ -29,21 +29,38 @@ func checkText(what, text string) error {
 	return nil
 }
 
-// Policy holds the users, ACLs and quotas of a cluster. It must not be modified. Its lists are sorted, and its JSON
-// form is part of the metadata snapshot. The zero value is an empty policy.
+// Policy holds the users, ACLs and quotas of a cluster. It must not be modified. The zero value is an empty policy.
 type Policy struct {
+	ACLs        List[ACL]
+	Credentials List[Credential]
+	Quotas      List[Quota]
+	// Decoy is the secret from which all nodes derive the same salt for an unknown user. It is set when the first user
+	// is created, and never changes.
+	Decoy []byte
+	// Created is the number of users that have ever been created; see Credential.Serial.
+	Created int64
+
+	index   *trie[string, grants] // the ACLs by user
+	serials *trie[string, int64]  // Credential.Serial by user
+}
+
+// Stored is the form of a Policy in the metadata snapshot. Its lists are sorted.
+type Stored struct {
 	ACLs        []ACL        `json:"acls,omitempty"`
 	Credentials []Credential `json:"credentials,omitempty"`
 	Quotas      []Quota      `json:"quotas,omitempty"`
-	// Decoy is the secret from which all nodes derive the same salt for an unknown user. It is set when the first user
-	// is created, and never changes.
-	Decoy []byte `json:"decoy,omitempty"`
-	// Created is the number of users that have ever been created; see Credential.Serial.
-	Created int64 `json:"created,omitempty"`
-
-	indexOnce sync.Once // The index is built on first use, so replaying the metadata log does not build it.
-	index     map[string]*grants
+	Decoy       []byte       `json:"decoy,omitempty"`
+	Created     int64        `json:"created,omitempty"`
 }
+
+// Stored returns the policy's form for a snapshot.
+func (p *Policy) Stored() *Stored {
+	return &Stored{slices.Collect(p.ACLs.All), slices.Collect(p.Credentials.All), slices.Collect(p.Quotas.All),
+		p.Decoy, p.Created}
+}
+
+// Bytes is at least the size of the policy's entries in a snapshot.
+func (p *Policy) Bytes() int64 { return p.ACLs.bytes + p.Credentials.bytes + p.Quotas.bytes }
 
 // Change is a set of changes to a Policy. Removals apply before additions. Removing a missing entry has no effect.
 type Change struct {
@@ -68,22 +85,26 @@ func (c *Change) Check() error {
 	return cmp.Or(checkAll(c.AddACLs), checkAll(c.SetCredentials), checkAll(c.SetQuotas))
 }
 
-func checkAll[T interface{ Check() error }](list []T) error {
-	for _, entry := range list {
-		if err := entry.Check(); err != nil {
+func checkAll[T entry](list []T) error {
+	for _, e := range list {
+		if err := e.Check(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Check returns ErrInvalid unless Apply could have produced the policy.
-func (p *Policy) Check() error {
-	if !slices.IsSortedFunc(p.ACLs, compareACLs) || !slices.IsSortedFunc(p.Credentials, compareCredentials) ||
-		!slices.IsSortedFunc(p.Quotas, compareQuotas) {
-		return fmt.Errorf("%w: a list is not sorted", ErrInvalid)
+// Policy returns the stored policy, or ErrInvalid unless Apply could have produced it.
+func (s *Stored) Policy() (*Policy, error) {
+	if !slices.IsSortedFunc(s.ACLs, compareACLs) || !slices.IsSortedFunc(s.Credentials, compareCredentials) ||
+		!slices.IsSortedFunc(s.Quotas, compareQuotas) {
+		return nil, fmt.Errorf("%w: a list is not sorted", ErrInvalid)
 	}
-	return (&Change{AddACLs: p.ACLs, SetCredentials: p.Credentials, SetQuotas: p.Quotas}).Check()
+	c := Change{AddACLs: s.ACLs, SetCredentials: s.Credentials, SetQuotas: s.Quotas}
+	if err := c.Check(); err != nil {
+		return nil, err
+	}
+	return (&Policy{Decoy: s.Decoy, Created: s.Created}).edit(&c, s.Credentials), nil
 }
 
 // HadUsers reports whether the cluster has ever had a user.
@@ -91,7 +112,7 @@ func (p *Policy) HadUsers() bool { return p.Created > 0 }
 
 // Apply returns the policy that results from a valid change. Error: ErrTooMany.
 func (p *Policy) Apply(c *Change) (*Policy, error) {
-	if c.First && p.HadUsers() {
+	if c.First && p.HadUsers() && !mutated(mutFirstReturns) {
 		return p, nil
 	}
 	set, created := slices.SortedStableFunc(slices.Values(c.SetCredentials), compareCredentials), p.Created
@@ -104,14 +125,9 @@ func (p *Policy) Apply(c *Change) (*Policy, error) {
 		}
 		set[i].Serial = created
 	}
-	next := &Policy{
-		ACLs:        edit(p.ACLs, c.RemoveACLs, c.AddACLs, compareACLs),
-		Credentials: edit(p.Credentials, c.RemoveCredentials, set, compareCredentials),
-		Quotas:      edit(p.Quotas, c.RemoveQuotas, c.SetQuotas, compareQuotas),
-		Decoy:       p.Decoy,
-		Created:     created,
-	}
-	if max(len(next.ACLs), len(next.Credentials), len(next.Quotas)) > EntriesMax {
+	next := p.edit(c, set)
+	next.Created = created
+	if max(next.ACLs.Len(), next.Credentials.Len(), next.Quotas.Len()) > EntriesMax {
 		return nil, fmt.Errorf("%w: a cluster has at most %d of each", ErrTooMany, EntriesMax)
 	}
 	if !p.HadUsers() && next.HadUsers() {
@@ -120,29 +136,33 @@ func (p *Policy) Apply(c *Change) (*Policy, error) {
 	return next, nil
 }
 
-// edit returns a sorted list with some entries removed and others set. It does not modify the original list.
-func edit[T any](list, remove, set []T, compare func(a, b T) int) []T {
-	if len(remove)+len(set) == 0 {
-		return list
-	}
-	list = slices.Clone(list)
-	for _, entry := range remove {
-		if i, found := slices.BinarySearchFunc(list, entry, compare); found {
-			list = slices.Delete(list, i, i+1)
+// edit returns a changed copy of the policy. The second argument holds c.SetCredentials with their serial numbers.
+func (p *Policy) edit(c *Change, credentials []Credential) *Policy {
+	next := *p
+	next.ACLs = p.ACLs.edit(c.RemoveACLs, c.AddACLs, compareACLs, next.reindex)
+	next.Quotas = p.Quotas.edit(c.RemoveQuotas, c.SetQuotas, compareQuotas, func(*Quota, bool) {})
+	var users []string
+	next.Credentials = p.Credentials.edit(c.RemoveCredentials, credentials, compareCredentials,
+		func(k *Credential, _ bool) { users = append(users, k.User) })
+	for _, user := range users {
+		var serial *int64
+		for _, mechanism := range []string{SCRAM512, SCRAM256} {
+			if k, found := next.Credential(user, mechanism); found {
+				serial = new(k.Serial)
+			}
 		}
+		next.serials = next.serials.with(maphash.String(hashSeed, user), user, serial)
 	}
-	for _, entry := range set {
-		if i, found := slices.BinarySearchFunc(list, entry, compare); found {
-			list[i] = entry
-		} else {
-			list = slices.Insert(list, i, entry)
-		}
-	}
-	return list
+	return &next
 }
 
-// grantsOf returns the ACLs of a user, or nil if the user has none.
-func (p *Policy) grantsOf(user string) *grants {
-	p.indexOnce.Do(func() { p.index = indexACLs(p.ACLs) })
-	return p.index[user]
+// SplitACLs returns as many of the first ACLs as take at most the given bytes in JSON, and the remaining ACLs. It
+// takes at least one ACL.
+func SplitACLs(acls []ACL, bytes int64) (first, rest []ACL) {
+	for i, a := range acls {
+		if bytes -= a.storedBytes(); bytes < 0 && i > 0 {
+			return acls[:i], acls[i:]
+		}
+	}
+	return acls, nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -66,17 +65,20 @@ func (q Quota) Check() error {
 }
 
 // QuotaOf returns the quota that applies to a client. As in Kafka, the user matters more than the client id, and a name
-// takes precedence over a default.
-func (p *Policy) QuotaOf(key, user, client string) (Quota, bool) {
+// takes precedence over a default. The user's name takes precedence over the alias.
+func (p *Policy) QuotaOf(key string, who *Identity, client string) (Quota, bool) {
 	clients := []Name{{Text: client}, {Default: true}, {}}
 	if client == "" {
 		clients = clients[1:]
 	}
-	for _, u := range []Name{{Text: user}, {Default: true}, {}} {
+	users := []Name{{Text: who.User}, {Text: cmp.Or(who.Alias, who.User)}, {Default: true}, {}}
+	if who.Alias == "" {
+		users = users[1:]
+	}
+	for _, u := range users {
 		for _, c := range clients {
-			wanted := Quota{Entity: Entity{u, c}, Key: key}
-			if i, found := slices.BinarySearchFunc(p.Quotas, wanted, compareQuotas); found {
-				return p.Quotas[i], true
+			if q, found := p.Quotas.find(Quota{Entity: Entity{u, c}, Key: key}); found {
+				return q, true
 			}
 		}
 	}
@@ -128,9 +130,12 @@ func (g *Guard) Overdue(q Quota, user, client string) time.Duration {
 }
 
 func (g *Guard) take(q Quota, user, client string, bytes int) time.Duration {
+	if mutated(mutNoThrottle) {
+		return 0
+	}
 	k := bucketKey{key: q.Key}
 	if q.User != (Name{}) {
-		k.user = user
+		k.user = cmp.Or(q.User.Text, user) // The quota may name an alias that several users share.
 	}
 	if q.Client != (Name{}) {
 		k.client = strings.Clone(client[:min(len(client), textBytesMax)])

@@ -19,15 +19,15 @@ func TestQuotaPrecedence(t *testing.T) {
 		g.apply(Change{SetQuotas: []Quota{{e, ProduceRate, 1}}})
 	}
 	for _, want := range order {
-		if q, _ := g.policy.QuotaOf(ProduceRate, "ann", "app"); q.Entity != want {
+		if q, _ := g.policy.QuotaOf(ProduceRate, ann, "app"); q.Entity != want {
 			t.Fatalf("got %+v, want %+v", q.Entity, want)
 		}
-		if _, found := g.policy.QuotaOf(FetchRate, "ann", "app"); found {
+		if _, found := g.policy.QuotaOf(FetchRate, ann, "app"); found {
 			t.Fatal("a quota for producing applies to fetching")
 		}
 		g.apply(Change{RemoveQuotas: []Quota{{Entity: want, Key: ProduceRate}}})
 	}
-	if q, found := g.policy.QuotaOf(ProduceRate, "ann", "app"); found {
+	if q, found := g.policy.QuotaOf(ProduceRate, ann, "app"); found {
 		t.Errorf("the quota of another client applies: %+v", q)
 	}
 }

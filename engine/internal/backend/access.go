@@ -38,7 +38,7 @@ func NewAccess(dir *datadir.Dir, meta *metastore.Store) *Access { return &Access
 func (a *Access) Policy() *access.Policy {
 	first := a.first.Load() // before the image, because storeFirst clears it after the image has changed
 	p := a.meta.Image().Access()
-	if first != nil && !p.HadUsers() && len(p.ACLs)+len(p.Quotas) == 0 {
+	if first != nil && !p.HadUsers() && p.ACLs.Len()+p.Quotas.Len() == 0 {
 		return first
 	}
 	return p
@@ -99,7 +99,7 @@ func (a *Access) storeFirst(ctx context.Context) error {
 		return nil
 	}
 	if !a.meta.Image().Access().HadUsers() {
-		change := access.Change{SetCredentials: first.Credentials, Decoy: first.Decoy, First: true}
+		change := access.Change{SetCredentials: first.Stored().Credentials, Decoy: first.Decoy, First: true}
 		if err := a.commit(ctx, &metadata.ChangeAccess{Change: change}); err != nil {
 			return err
 		}
@@ -111,8 +111,8 @@ func (a *Access) storeFirst(ctx context.Context) error {
 	return nil
 }
 
-// aclsPerRecord keeps a metadata record below metadata.RecordBytesMax.
-const aclsPerRecord = 200
+// aclBytesPerRecord keeps a metadata record below metadata.RecordBytesMax, and within a small WAL segment.
+const aclBytesPerRecord = 32 << 10
 
 // ChangeAccess implements kafka.AccessBackend. A change of many ACLs takes several records. ACLs that deny are added
 // first and removed last, so no intermediate state allows more than the states before and after the change.
@@ -129,8 +129,8 @@ func (a *Access) ChangeAccess(ctx context.Context, c access.Change) error {
 		slices.SortedStableFunc(slices.Values(c.RemoveACLs), denyFirst)
 	slices.Reverse(remove)
 	for {
-		n, m := min(len(add), aclsPerRecord), min(len(remove), aclsPerRecord)
-		c.AddACLs, add, c.RemoveACLs, remove = add[:n], add[n:], remove[:m], remove[m:]
+		c.AddACLs, add = access.SplitACLs(add, aclBytesPerRecord)
+		c.RemoveACLs, remove = access.SplitACLs(remove, aclBytesPerRecord)
 		if err := a.commit(ctx, &metadata.ChangeAccess{Change: c}); err != nil || len(add)+len(remove) == 0 {
 			return kafkaError(err)
 		}

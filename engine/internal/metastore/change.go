@@ -13,6 +13,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 const (
@@ -71,6 +72,9 @@ func (s *Store) submit(
 		res, err := send(ctx, c, attempt)
 		if err == nil {
 			err = await(ctx, res.Index)
+		}
+		if errors.Is(err, metadata.ErrTooMany) {
+			problem.Note(s.cfg.Log, problem.LimitReached, "metadata", err)
 		}
 		if err == nil || !s.retryable(err) {
 			return res, err

@@ -1,6 +1,7 @@
 package metastore
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,15 +31,34 @@ const saveLevelTimeout = 30 * time.Second
 type storedSnapshot struct {
 	Term    ids.Term         `json:"term"`              // term of the last covered entry, which the WAL may lack
 	Members *replica.Members `json:"members,omitempty"` // nil if the membership has never changed
-	Image   json.RawMessage  `json:"image"`
+	Image   rawImage         `json:"image"`
 	Sum     uint32           `json:"crc32c,omitempty"` // see the method sum; files without a checksum are accepted
 }
 
+// rawImage is like json.RawMessage, but points into the input of json.Unmarshal, because an image can be large.
+type rawImage []byte
+
+func (r *rawImage) UnmarshalJSON(b []byte) error {
+	*r = b
+	return nil
+}
+
+// parts returns the file's content in pieces, without copying the image.
+func (f storedSnapshot) parts() [][]byte {
+	image := f.Image
+	f.Image = nil
+	b, _ := json.Marshal(f) // cannot fail for these types
+	at := bytes.LastIndex(b, []byte("null"))
+	return [][]byte{b[:at], image, b[at+len("null"):]}
+}
+
 // sum returns the CRC32C of the file's content without its checksum.
-func (f storedSnapshot) sum() uint32 {
+func (f storedSnapshot) sum() (sum uint32) {
 	f.Sum = 0
-	b, _ := json.Marshal(f) // fails only for an invalid image, which Restore rejects
-	return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
+	for _, part := range f.parts() {
+		sum = crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), part)
+	}
+	return sum
 }
 
 // parseSnapshot decodes and verifies the content of SnapshotFile, and returns the last entry that the snapshot covers.
@@ -145,9 +165,13 @@ func (s *Store) HasSnapshot() bool {
 // SaveSnapshot writes a snapshot of the metadata and returns the index of the last log entry that the snapshot covers.
 func (s *Store) SaveSnapshot(ctx context.Context) (ids.LogIndex, error) {
 	var snap replica.Snapshot
+	var encode func() ([]byte, error)
 	var err error
-	if callErr := s.Group.Call(ctx, func() { snap, err = snapshots{s}.Take() }); callErr != nil {
+	if callErr := s.Group.Call(ctx, func() { snap, encode, err = s.freeze() }); callErr != nil {
 		return 0, fmt.Errorf("metadata snapshot failed: %w", callErr)
+	}
+	if err == nil {
+		snap.State, err = encode() // Partitions share the group's worker, so the worker must not do this.
 	}
 	if err != nil {
 		return 0, fmt.Errorf("metadata snapshot failed: %w", err)
@@ -193,12 +217,11 @@ func (s *Store) writeSnapshot(snap replica.Snapshot) error {
 	if snap.Members.At != 0 {
 		f.Members = &snap.Members
 	}
-	f.Sum = f.sum()
-	b, err := json.Marshal(f)
-	if err != nil {
-		return fmt.Errorf("write the metadata snapshot: %w", err)
+	if !json.Valid(f.Image) {
+		return fmt.Errorf("write the metadata snapshot: the image at index %d is not JSON", snap.Index)
 	}
-	if err := datadir.WriteFile(s.cfg.Dir.FS, s.snapshotDir(), SnapshotFile, b); err != nil {
+	f.Sum = f.sum()
+	if err := datadir.WriteFile(s.cfg.Dir.FS, s.snapshotDir(), SnapshotFile, f.parts()...); err != nil {
 		return err
 	}
 	s.snapshot.index = snap.Index
@@ -210,16 +233,22 @@ type snapshots struct{ *Store }
 
 // Take implements multiraft.Snapshots.
 func (s snapshots) Take() (replica.Snapshot, error) {
-	b, err := s.Snapshot()
-	if err != nil {
-		return replica.Snapshot{}, err
+	snap, encode, err := s.freeze()
+	if err == nil {
+		snap.State, err = encode()
 	}
+	return snap, err
+}
+
+// freeze returns a snapshot without its state, and a function that encodes the state. Only the group's worker may call
+// freeze.
+func (s *Store) freeze() (snap replica.Snapshot, encode func() ([]byte, error), err error) {
 	if !s.IsOpen() {
-		return replica.Snapshot{}, lifecycle.ErrNotReady // the group runs before Open has set s.Group
+		return snap, nil, lifecycle.ErrNotReady // the group runs before Open has set s.Group
 	}
-	last := s.Applied()
-	term, err := s.Group.Term(last)
-	return replica.Snapshot{Index: last, Term: term, State: b}, err
+	snap.Index = s.Applied()
+	snap.Term, err = s.Group.Term(snap.Index)
+	return snap, s.Freeze(), err
 }
 
 // Install implements multiraft.Snapshots.

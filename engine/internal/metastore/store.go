@@ -3,6 +3,7 @@ package metastore
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -30,7 +31,8 @@ type Config struct {
 	Forwarder  Forwarder         // nil for a single node
 	Static     map[string]string // broker configs that cannot change at run time
 	Now        func() time.Time
-	OnDamage   func(error) // is told if entries for a lagging node are damaged; may be nil, and must not block
+	OnDamage   func(error)  // is told if entries for a lagging node are damaged; may be nil, and must not block
+	Log        *slog.Logger // may be nil
 }
 
 // Store is a node's replica of the metadata. It is safe for concurrent use.

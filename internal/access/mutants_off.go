@@ -1,0 +1,5 @@
+//go:build !mutants
+
+package access
+
+func mutated(mutant) bool { return false }
