@@ -109,11 +109,13 @@
 
 - what: a new idempotent producer begins with a sequence number above 0
   kafka: accepted
-  dyno: OUT_OF_ORDER_SEQUENCE_NUMBER if the partition never held a record, or if an earlier batch was refused
+  dyno: >-
+    in a partition that never held a record, NOT_ENOUGH_REPLICAS, and the retry is accepted; if an earlier batch was
+    refused, its retriable error or OUT_OF_ORDER_SEQUENCE_NUMBER until that batch is resent
   reason: a retry of the earlier batch must keep its place in the order
   seen:
-    - step: 'Producer: \$'
-      field: Produce .*ErrorCode. Kafka NONE, dyno OUT_OF_ORDER_SEQUENCE_NUMBER
+    - step: 'Producer: \$.*Sequence: [1-9]'
+      field: Produce .*ErrorCode. Kafka NONE, dyno (NOT_ENOUGH_REPLICAS|OUT_OF_ORDER_SEQUENCE_NUMBER)
 
 - what: '`acks=1` in a transaction'
   kafka: the response waits for the leader only
