@@ -16,7 +16,9 @@ public class Client {
 		switch (a[0]) {
 			case "version" -> System.out.println("Java client " + AppInfoParser.getVersion());
 			case "produce" -> produce(a[1], a[2], a[3]);
-			case "consume" -> consume(a[1], a[2], a[3], Arrays.asList(a).subList(4, a.length));
+			case "consume" -> consume(Arrays.asList(a).subList(4, a.length), Map.of(
+				"bootstrap.servers", a[1], "group.id", a[2], "group.protocol", a[3], "auto.offset.reset", "earliest"));
+			case "quick-consume" -> consume(List.of(a[2]), Map.of("bootstrap.servers", a[1], "group.id", a[2]));
 			case "strict-consume" -> consumeStrictly(a[1], a[2], a[3], a[4]);
 			case "admin" -> admin(a[1], a[2], a[3]);
 			case "login" -> {
@@ -48,9 +50,7 @@ public class Client {
 	}
 
 	/** A member of the group for as long as the standard input goes on. */
-	static void consume(String brokers, String group, String protocol, List<String> topics) {
-		var config = Map.<String, Object>of(
-			"bootstrap.servers", brokers, "group.id", group, "group.protocol", protocol, "auto.offset.reset", "earliest");
+	static void consume(List<String> topics, Map<String, Object> config) {
 		try (var c = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
 			c.subscribe(topics);
 			new Thread(() -> {

@@ -59,6 +59,7 @@ var errLeftOut = errors.New("left out")
 // allChecks returns the checks in the order in which they run.
 func allChecks() []check {
 	checks := []check{
+		{"quick-start", quickStart},
 		adminCheck("java"),
 		adminCheck("confluent-kafka"),
 		{"rolling-commits", rollingCommits},

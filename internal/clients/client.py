@@ -2,6 +2,7 @@
 import io
 import json
 import logging
+import os
 import sys
 import threading
 import time
@@ -54,9 +55,15 @@ class Confluent(Library):
             sys.exit(f"{len(failed)} records failed: {failed[:1]}")
 
     def consume(self, brokers, group, protocol, *topics):
+        self.read(topics, {"bootstrap.servers": brokers, "group.id": group, "group.protocol": protocol,
+                           "auto.offset.reset": "earliest"})
+
+    def quick_consume(self, brokers, topic):
+        self.read([topic], {"bootstrap.servers": brokers, "group.id": topic})
+
+    def read(self, topics, config):
         from confluent_kafka import Consumer, KafkaException
-        c = Consumer({"bootstrap.servers": brokers, "group.id": group, "group.protocol": protocol,
-                      "auto.offset.reset": "earliest"})
+        c = Consumer(config)
         c.subscribe(list(topics))
         goes_on = open_input()
         while goes_on():
@@ -143,6 +150,12 @@ class KafkaPython(Library):
         p.flush()
         for s in sent:
             s.get()
+
+    def quick_consume(self, brokers, topic):
+        from kafka import KafkaConsumer
+        threading.Thread(target=lambda: (sys.stdin.read(), os._exit(0)), daemon=True).start()
+        for r in KafkaConsumer(topic, bootstrap_servers=brokers):
+            tell(r.topic, r.partition, r.offset, r.key, r.value)
 
     def consume(self, brokers, group, protocol, *topics):
         from kafka import KafkaConsumer

@@ -43,6 +43,8 @@ func franz(ctx context.Context, job string, args []string, in io.Reader, out io.
 			opts = append(opts, codecOf(args[2]), kgo.AllowAutoTopicCreation())
 		}
 		return produce(ctx, args[1], in, out, opts...)
+	case "quick-consume":
+		return consume(ctx, in, out, append(opts, kgo.ConsumerGroup(args[1]), kgo.ConsumeTopics(args[1]))...)
 	case "consume":
 		start := kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())
 		opts = append(opts, kgo.ConsumerGroup(args[1]), kgo.ConsumeTopics(args[3:]...), start)

@@ -14,7 +14,8 @@ import (
 // files holds the clients' test programs and dependency lists.
 //
 //go:embed kcat.sh client.py admin_calls.py requirements.txt Client.java AdminCalls.java pom.xml
-//go:embed logins.py sarama.go sarama.mod Tools.java tools-pom.xml WordCount.java streams-pom.xml
+//go:embed logins.py sarama.go sarama.mod kafka-go.go kafka-go.mod
+//go:embed Tools.java tools-pom.xml WordCount.java streams-pom.xml
 var files embed.FS
 
 // client describes a Kafka library, and the command that runs a small test program for it. The program uses the library
@@ -24,6 +25,7 @@ var files embed.FS
 //	produce BROKERS TOPIC CODEC              send each input line, "KEY VALUE", and print KEY once it is
 //	                                         acknowledged; the codec "default" keeps all library defaults
 //	consume BROKERS GROUP PROTOCOL TOPIC...  print "TOPIC PARTITION OFFSET KEY VALUE" per record until the input ends
+//	quick-consume BROKERS TOPIC              like "consume", with all library defaults
 //	admin BROKERS GROUP TOPIC                create the topic, print "NODES SUM-OF-OFFSETS", delete group and topic
 //	login [TOPIC RECORDS FILE]...            for each file of librdkafka properties: produce a record every 100 ms,
 //	                                         read a record in the file's group, commit, and print "ok" or the error
@@ -82,6 +84,16 @@ func knownClients(dir string) ([]*client, error) {
 	}, nil
 }
 
+// goClient returns a Go client that is no dependency of dyno. Its program NAME.go is built with the module NAME.mod.
+func goClient(dir, name string) *client {
+	target := filepath.Join(dir, name)
+	return &client{name: name, command: []string{target + "/client"}, needs: &dependencies{
+		[]string{"go"}, target, []string{name + ".go", name + ".mod"}, [][]string{
+			{"mkdir", target}, {"cp", target + ".mod", target + "/go.mod"},
+			{"env", "GOWORK=off", "go", "-C", target, "build", "-mod=mod", "-o", "client", target + ".go"},
+		}}}
+}
+
 // maven returns the dependencies of Java programs, which are installed into target. The other files are in dir.
 func maven(dir, target, pom string, sources ...string) *dependencies {
 	copyJars := "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
@@ -109,11 +121,13 @@ func (c *client) prepare(ctx context.Context, dir string) error {
 	return err
 }
 
+var errNotInstalled = errors.New("not installed")
+
 // install installs the dependencies, unless the same versions are already installed.
 func (b *dependencies) install(ctx context.Context, dir string) error {
 	for _, name := range b.programs {
 		if _, err := exec.LookPath(name); err != nil {
-			return fmt.Errorf("%s is not installed", name)
+			return fmt.Errorf("%s is %w", name, errNotInstalled)
 		}
 	}
 	if b.dir == "" {

@@ -5,7 +5,16 @@ job=$1
 shift
 case $job in
 version) kcat -V | sed -n 's/^Version \([^ ]*\).*librdkafka \([^ ]*\).*/kcat \1 (librdkafka \2)/p' ;;
-produce) exec kcat -P -E -b "$1" -t "$2" -z "$3" -K ' ' -X enable.idempotence=true ;;
+produce)
+	[ "$3" != default ] || exec kcat -P -b "$1" -t "$2" -K ' '
+	exec kcat -P -E -b "$1" -t "$2" -z "$3" -K ' ' -X enable.idempotence=true
+	;;
+quick-consume)
+	kcat -C -b "$1" -t "$2" -u -q -f '%t %p %o %k %s\n' &
+	cat >/dev/null
+	kill $!
+	wait $!
+	;;
 consume) # ends with the standard input, which kcat does not read
 	broker=$1 group=$2 protocol=$3
 	shift 3

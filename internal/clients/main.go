@@ -10,10 +10,11 @@
 // both all at once and one at a time. Each client is a small program with a common interface (type client), so the
 // expectations for all clients are written only once (type session).
 //
-// There are four kinds of checks (type check). They run the clients' own test suites (suite.go), make every call of
-// two admin clients (admin.go), let consumers commit during node restarts and protocol changes (commits.go), or run
-// Kafka's tools and all clients against a secure cluster (security.go). The file skipped.txt names each test and each
-// admin call that does not run, with the reason. A NAME of the form SUITE/TEST[,TEST...] runs single tests.
+// There are five kinds of checks (type check). They run each client with default settings (quickstart.go), run the
+// clients' own test suites (suite.go), make every call of two admin clients (admin.go), let consumers commit during
+// node restarts and protocol changes (commits.go), or run Kafka's tools and all clients against a secure cluster
+// (security.go). The file skipped.txt names each test and each admin call that does not run, with the reason. A NAME of
+// the form SUITE/TEST[,TEST...] runs single tests.
 //
 // The check word-count runs only if it is named. It kills nodes and the instances of an exactly-once Kafka Streams
 // application for ten minutes, and then compares the counts (wordcount.go). The NAME word-count/90s sets the duration.

@@ -1,10 +1,12 @@
 //go:build ignore
 
-// This is the test program for sarama. It has only the job "login" (see type client), and reads its settings
-// from the JSON copy of a properties file. It is built with sarama.mod, so that dyno does not depend on sarama.
+// This is the test program for sarama. It has the jobs "quick-consume", "produce" with default settings, and "login"
+// (see type client), which reads the JSON copy of a properties file. It is built with sarama.mod, so that dyno does not
+// depend on sarama.
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -12,6 +14,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"log"
 	"os"
 	"strconv"
 	"strings"
@@ -22,10 +26,57 @@ import (
 )
 
 func main() {
+	jobs := map[string]func(broker, topic string) error{"produce": produce, "quick-consume": consume}
+	if job := jobs[os.Args[1]]; job != nil {
+		if err := job(os.Args[2], os.Args[3]); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	for args := os.Args[2:]; len(args) > 0; args = args[3:] {
 		records, _ := strconv.Atoi(args[1])
 		fmt.Fprintf(os.Stdout, "%q\n", cmp.Or(login(args[0], records, args[2]), errors.New("ok")))
 	}
+}
+
+func produce(broker, topic string) error {
+	producer, err := sarama.NewSyncProducer([]string{broker}, nil)
+	if err != nil {
+		return err
+	}
+	for lines := bufio.NewScanner(os.Stdin); err == nil && lines.Scan(); {
+		key, value, _ := strings.Cut(lines.Text(), " ")
+		_, _, err = producer.SendMessage(
+			&sarama.ProducerMessage{Topic: topic, Key: sarama.StringEncoder(key), Value: sarama.StringEncoder(value)})
+	}
+	return errors.Join(err, producer.Close())
+}
+
+func consume(broker, topic string) error {
+	group, err := sarama.NewConsumerGroup([]string{broker}, topic, nil)
+	if err != nil {
+		return err
+	}
+	go func() { // exits with the program
+		for {
+			if err := group.Consume(context.Background(), []string{topic}, printer{}); err != nil {
+				log.Fatal(err)
+			}
+		}
+	}()
+	_, err = io.Copy(io.Discard, os.Stdin)
+	return err
+}
+
+// printer is a member that prints each record and stays in its group.
+type printer struct{ member }
+
+func (printer) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for m := range claim.Messages() {
+		fmt.Fprintln(os.Stdout, m.Topic, m.Partition, m.Offset, string(m.Key), string(m.Value))
+		s.MarkMessage(m, "")
+	}
+	return nil
 }
 
 func login(topic string, records int, file string) error {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"time"
 
@@ -71,17 +70,11 @@ func security(ctx context.Context, dyno, dir string) (tally, error) {
 	return result, err
 }
 
-// securityPrograms installs all clients, and the two programs that only the security check uses. It returns the
-// programs' commands by name.
+// securityPrograms installs all clients, sarama and Kafka's tools. It returns the programs' commands by name.
 func securityPrograms(ctx context.Context, dir string) (map[string][]string, error) {
 	clients, err := knownClients(dir)
-	sarama, tools := dir+"/sarama", dir+"/tools"
-	build := []string{"env", "GOWORK=off", "go", "-C", sarama}
-	clients = append(clients, &client{name: "sarama", command: []string{sarama + "/client"}, needs: &dependencies{
-		[]string{"go"}, sarama, []string{"sarama.go", "sarama.mod"}, [][]string{
-			{"mkdir", sarama}, {"cp", dir + "/sarama.mod", sarama + "/go.mod"},
-			slices.Concat(build, []string{"build", "-mod=mod", "-o", "client", dir + "/sarama.go"}),
-		}}}, &client{name: "tools", command: append(jvm(tools), "Tools"),
+	tools := dir + "/tools"
+	clients = append(clients, goClient(dir, "sarama"), &client{name: "tools", command: append(jvm(tools), "Tools"),
 		needs: maven(dir, tools, "tools-pom.xml", "Tools.java")})
 	programs := map[string][]string{}
 	for _, c := range clients {
