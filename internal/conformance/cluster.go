@@ -27,6 +27,8 @@ const (
 	// timeout limits every wait for an event that is expected to happen.
 	timeout   = 40 * time.Second
 	pollEvery = 5 * time.Millisecond
+	// briefWait limits the wait for a request that may get no answer, for example while it waits for other members.
+	briefWait = 5 * time.Second
 
 	// Each topic and group name begins with runPrefix and a number.
 	runPrefix = "run"
@@ -37,6 +39,7 @@ type cluster struct {
 	brokers []string // Node n listens at brokers[n-1].
 	sasl    string   // the address of the SASL listener; empty unless the cluster is secured
 	runs    atomic.Int64
+	falsify func(kmsg.Response) // if set, changes the responses to steps, to show that the suite notices
 }
 
 // conn is a connection with at most one request in flight.

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -23,12 +22,7 @@ var (
 	seeds        = flag.Int("seeds", 500, "the number of random scenarios on each cluster")
 )
 
-const (
-	workers = 8
-	// A random request may get no answer, for example while it waits for other members. A
-	// mismatch is confirmed with the longer wait.
-	briefWait, confirmWait = time.Second, 4 * time.Second
-)
+const workers = 8
 
 // suite holds the scripts and the list of differences.
 type suite struct {
@@ -78,7 +72,7 @@ func (s *suite) jobs(k kind, served map[string]kmsg.ApiVersionsResponseApiKey) (
 				from = 3 // Both systems advertise older versions and do not serve them.
 			}
 			for v := from; v <= to && (sc.nodes == 0 || sc.nodes == k.nodes); v++ {
-				if j := (job{sc, variant{k.nodes, v}, served, confirmWait}); wanted.MatchString(j.String()) {
+				if j := (job{sc, variant{k.nodes, v}, served, nil}); wanted.MatchString(j.String()) {
 					list = append(list, j)
 				}
 			}
@@ -154,23 +148,36 @@ func recorded(j job) (answers []string) {
 	return answers
 }
 
-// replay runs the scripts on dyno and compares with the recorded answers. Background work may overtake a step: for
-// example, dyno moves a leadership to the preferred replica before ElectLeaders asks for that. A mismatch counts only
-// if it appears in every attempt.
-func (s *suite) replay(t *testing.T, dyno *cluster, jobs []job) {
-	const attempts = 3
-	for attempt := 1; len(jobs) > 0; attempt++ {
-		var again []job
-		for i, answers := range runAll(t, dyno, jobs) {
-			report := s.unexplained(t, jobs[i], recorded(jobs[i]), answers)
-			if len(report) > 0 && attempt == attempts {
-				t.Errorf("%v\n%s", jobs[i], strings.Join(report, "\n"))
-			} else if len(report) > 0 {
-				t.Logf("attempt %d of %v: %s", attempt, jobs[i], report[0])
-				again = append(again, jobs[i])
+// check runs each job once on dyno. It returns a report for each job whose answers differ from Kafka's answers.
+func (s *suite) check(t *testing.T, dyno *cluster, jobs []job, kafka [][]string) (reports []string) {
+	jobs = slices.Clone(jobs)
+	for i := range jobs {
+		jobs[i].expected = kafka[i]
+	}
+	for i, answers := range runAll(t, dyno, jobs) {
+		if lines := s.unexplained(t, jobs[i], kafka[i], answers); len(lines) > 0 {
+			if jobs[i].file == "random" {
+				lines = append(lines, "The scenario is:", text(jobs[i].steps))
 			}
+			reports = append(reports, fmt.Sprintf("%v\n%s", jobs[i], strings.Join(lines, "\n")))
 		}
-		jobs = again
+	}
+	return reports
+}
+
+// replay checks scripted jobs against the recorded answers.
+func (s *suite) replay(t *testing.T, dyno *cluster, jobs []job) (reports []string) {
+	var kafka [][]string
+	for _, j := range jobs {
+		kafka = append(kafka, recorded(j))
+	}
+	return s.check(t, dyno, jobs, kafka)
+}
+
+func fail(t *testing.T, reports []string) {
+	t.Helper()
+	for _, report := range reports {
+		t.Error(report)
 	}
 }
 
@@ -204,7 +211,7 @@ func testRecorded(t *testing.T, everyVersion bool) {
 					return j.scenario.nodes == 0 && j.each != "" && j.version < j.served[j.each].MaxVersion
 				})
 			}
-			s.replay(t, dyno, jobs)
+			fail(t, s.replay(t, dyno, jobs))
 		})
 	}
 	if *only != "" || strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
@@ -259,7 +266,7 @@ func TestLive(t *testing.T) {
 			jobs := s.jobs(k, versions)
 			t.Logf("running %d scripted scenarios", len(jobs))
 			s.record(t, kafka, jobs)
-			s.replay(t, dyno, jobs)
+			fail(t, s.replay(t, dyno, jobs))
 			if !k.secured {
 				t.Logf("running %d random scenarios from seed %d", *seeds, *firstSeed)
 				s.random(t, kafka, dyno, versions)
@@ -300,22 +307,9 @@ func (s *suite) random(t *testing.T, kafka, dyno *cluster, served map[string]kms
 	for i := range uint64(*seeds) {
 		sc, err := randomScenario(*firstSeed+i, s.scripts, served)
 		must(t, err)
-		jobs = append(jobs, job{sc, variant{len(dyno.brokers), -1}, served, briefWait})
+		jobs = append(jobs, job{sc, variant{len(dyno.brokers), -1}, served, nil})
 	}
-	for _, confirming := range []bool{false, true} {
-		var again []job
-		want, got := runAll(t, kafka, jobs), runAll(t, dyno, jobs)
-		for i, j := range jobs {
-			report := s.unexplained(t, j, want[i], got[i])
-			if len(report) > 0 && confirming {
-				t.Errorf("%v\n%s\nThe scenario is:\n%s", j, strings.Join(report, "\n"), text(j.steps))
-			} else if len(report) > 0 {
-				j.brief = confirmWait
-				again = append(again, j)
-			}
-		}
-		jobs = again
-	}
+	fail(t, s.check(t, dyno, jobs, runAll(t, kafka, jobs)))
 }
 
 func text(steps []*step) (lines string) {

@@ -9,6 +9,9 @@
 //   - "make conformance" also starts Kafka. It checks the recorded answers, and runs random scenarios (random.go) on
 //     both systems. With ARGS=-rewrite it records Kafka's answers again.
 //
+// Each scenario runs once, and one wrong answer fails the suite. A scenario must therefore not race with background
+// work.
+//
 // # Scripts
 //
 //	== a topic is created once | each CreateTopics
@@ -31,6 +34,7 @@
 //	async       do not wait for the answer
 //	brief       wait for a short time only; the answer may be "waits"
 //	elsewhere   send the request to a node that is neither the partition's leader nor the coordinator
+//	or=ERROR    count the error as success, because background work may have done what the request asks for
 //	until=TEXT  repeat the request until the answer contains TEXT, in which ":_" stands for ": "
 //
 // Requests for a consumer group or a transactional id go to its coordinator, and all other requests go to node 1. After

@@ -34,6 +34,7 @@ type step struct {
 	args    []string
 	body    string
 	until   string
+	or      string // an error code that counts as success
 
 	async, brief, elsewhere bool
 	quiet                   bool // the step has an answer only if it fails
@@ -174,6 +175,8 @@ func parseStep(line string) (*step, error) {
 			*flag = true
 		} else if text, ok := strings.CutPrefix(word, "until="); ok {
 			st.until = strings.ReplaceAll(text, ":_", ": ")
+		} else if code, ok := strings.CutPrefix(word, "or="); ok {
+			st.or = code
 		} else if _, err := fmt.Sscanf(word, "v%d", &st.version); err != nil {
 			return nil, fmt.Errorf("unknown step option %q", word)
 		}

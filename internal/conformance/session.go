@@ -30,7 +30,17 @@ type job struct {
 	*scenario
 	variant
 	served map[string]kmsg.ApiVersionsResponseApiKey // the APIs that dyno serves
-	brief  time.Duration                             // how long a step with the "brief" option waits
+	// The field expected holds Kafka's answer to each step if the job runs on dyno, and is nil otherwise.
+	expected []string
+}
+
+// wait returns how long a step waits for its answer. If Kafka has answered a brief step, the wait for dyno is long, so
+// that a busy machine causes no mismatch.
+func (j job) wait(st *step) time.Duration {
+	if i := slices.Index(j.steps, st); st.brief && (i < 0 || j.expected == nil || j.expected[i] == answerWaits) {
+		return briefWait
+	}
+	return timeout
 }
 
 func (j job) String() string {
@@ -143,7 +153,8 @@ func (s *session) take(ctx context.Context, st *step) (answer string, err error)
 	}
 	// Kafka fetches producer ids in the background, and asks clients to retry meanwhile.
 	_ = poll(ctx, func() error {
-		if answer, err = s.exchange(ctx, st); answer == "{ErrorCode: COORDINATOR_LOAD_IN_PROGRESS}" {
+		answer, err = s.exchange(ctx, st)
+		if st.api == "InitProducerID" && answer == "{ErrorCode: COORDINATOR_LOAD_IN_PROGRESS}" {
 			return errors.New(answer)
 		}
 		return nil
@@ -151,6 +162,9 @@ func (s *session) take(ctx context.Context, st *step) (answer string, err error)
 	if err == nil && metadataAPIs[st.api] && !strings.Contains(st.body, "ValidateOnly: true") &&
 		(st.api != "Metadata" || strings.Contains(answer, "ErrorCode")) {
 		err = s.barrier(ctx)
+	}
+	if st.or != "" {
+		answer = strings.ReplaceAll(answer, "{ErrorCode: "+st.or+"}", "{}")
 	}
 	if st.quiet && !strings.Contains(answer, "ErrorCode") {
 		return "", err
@@ -255,14 +269,10 @@ func (s *session) abandon(c *conn) {
 }
 
 func (s *session) receive(st *step, c *conn) (string, error) {
-	wait := timeout
-	if st.brief {
-		wait = s.job.brief
-	}
 	if s.async[st.client] == c {
 		delete(s.async, st.client)
 	}
-	resp, err := c.receive(wait)
+	resp, err := c.receive(s.job.wait(st))
 	switch {
 	case errors.Is(err, errDecode):
 		return "", err
@@ -272,6 +282,9 @@ func (s *session) receive(st *step, c *conn) (string, error) {
 	case err != nil:
 		s.abandon(c)
 		return answerClosed, nil
+	}
+	if s.cluster.falsify != nil {
+		s.cluster.falsify(resp)
 	}
 	s.learn("$"+st.client, resp)
 	return s.answer(resp), nil
