@@ -119,6 +119,7 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 	c.Security = engine.SecurityConfig{
 		Authorization: engine.Authorization(f.Security.Authorization), SuperUsers: f.Security.SuperUsers,
 		SessionLifetime: f.Security.SessionLifetime, PeerPlaintext: f.PeerTLS.Transitional,
+		Certificates: map[string]func() tlsconn.InUse{},
 	}
 	if err := f.checkSeparateCAs(); err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
@@ -133,6 +134,7 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 		}
 		peer.Vet, peer.Peer = f.checkSeparateCAs, true
 		c.PeerTLS = tlsconn.Mutual(peer.Current)
+		c.Security.Certificates["peer_tls"] = peer.InUse
 	}
 	if t := f.AdminTLS; t != (AdminTLS{}) {
 		files, err := tlsconn.Load(t.Cert, t.Key, "", log)
@@ -140,9 +142,10 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 			return exitcode.Errorf(exitcode.Usage, "admin_tls: %w", err)
 		}
 		c.Security.AdminTLS = files.Server(tls.NoClientCert)
+		c.Security.Certificates["admin_tls"] = files.InUse
 	}
 	for _, l := range f.Listeners {
-		listener, err := l.config(f.checkSeparateCAs, log)
+		listener, err := l.config(&c.Security, f.checkSeparateCAs, log)
 		if err != nil {
 			return exitcode.Errorf(exitcode.Usage, "listener %q: %w", l.Name, err)
 		}
@@ -151,8 +154,8 @@ func (f *File) secure(c *engine.Config, log *slog.Logger) error {
 	return nil
 }
 
-// config converts the listener. The callback can refuse a reload of its certificates.
-func (l *Listener) config(vet func() error, log *slog.Logger) (engine.Listener, error) {
+// config converts the listener, and adds its certificates to s. The callback can refuse a reload of the certificates.
+func (l *Listener) config(s *engine.SecurityConfig, vet func() error, log *slog.Logger) (engine.Listener, error) {
 	out := engine.Listener{Name: l.Name, Addr: l.Listen, Advertised: l.Advertised, Mechanisms: l.Mechanisms,
 		PrincipalRules: l.PrincipalRules}
 	if l.usesSASL() && len(l.Mechanisms) == 0 {
@@ -173,6 +176,7 @@ func (l *Listener) config(vet func() error, log *slog.Logger) (engine.Listener, 
 	}
 	files.Host, _, _ = net.SplitHostPort(cmp.Or(l.Advertised, l.Listen)) // The engine checks the address.
 	files.Vet, out.TLS = vet, files.Server(clientAuth)
+	s.Certificates["listeners."+l.Name] = files.InUse
 	return out, nil
 }
 

@@ -24,6 +24,13 @@ type InUse struct {
 	Refused error               // why newer files are not in use
 }
 
+// InUse returns the certificates, after it has reloaded them if necessary.
+func (f *Files) InUse() InUse {
+	f.Current()
+	m := f.current.Load()
+	return InUse{m.chain, m.authorities, f.Refused()}
+}
+
 // Watch reports certificates that expire. Open connections hide an expiry until a node or a client reconnects.
 type Watch struct {
 	Ports map[string]func() InUse // by the name of the port's setting

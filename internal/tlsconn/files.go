@@ -126,7 +126,7 @@ func (f *Files) Refused() error { return f.checked.Load().refused }
 // Server returns the configuration of a port for clients. Sessions are never resumed, so every connection is checked
 // against the current CAs.
 func (f *Files) Server(clientAuth tls.ClientAuthType) *tls.Config {
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return &tls.Config{ClientAuth: clientAuth, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		pair, cas := f.Current()
 		return &tls.Config{
 			MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*pair}, ClientAuth: clientAuth,
