@@ -1,12 +1,15 @@
 package kafka
 
 import (
+	"errors"
 	"log/slog"
 	"net"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/problem"
 )
 
 const (
@@ -55,6 +58,9 @@ func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request 
 		attrs = append(attrs, "not_logged", skipped)
 	}
 	log.Warn("closed a client's connection", attrs...)
+	if why == closedLimit {
+		problem.Note(log, problem.LimitReached, "accept a client's connection", errors.New(closeCauses[why]))
+	}
 }
 
 // acceptFailed logs that a connection could not be accepted, for example because the process has no file descriptor
@@ -62,6 +68,7 @@ func (l *closeLog) write(log *slog.Logger, why reason, client net.Conn, request 
 func (l *closeLog) acceptFailed(log *slog.Logger, err error) {
 	if _, due := l.due(closedLimit); due && log != nil {
 		log.Warn("cannot accept a client's connection; will retry", "err", err)
+		problem.Note(log, problem.LimitReached, "accept a client's connection", err)
 	}
 }
 

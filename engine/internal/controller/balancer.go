@@ -13,6 +13,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 	"dyno/internal/txn"
 )
 
@@ -35,6 +36,8 @@ type balancer struct {
 	refilledWith int
 	// tried is the metadata log index at which the last rebalance plan was computed.
 	tried ids.LogIndex
+	// failed is the error of the last plan, while a rebalance is due and no replica is moving.
+	failed error
 }
 
 const (
@@ -52,16 +55,22 @@ func newBalancer(r *Rebalancer) *balancer {
 }
 
 func (b *balancer) round(closing context.Context) {
+	defer func() { problem.Attempt(b.Log, problem.TaskFailing, "rebalance the cluster", b.failed) }()
 	v := b.Meta.Configs()
 	img := v.Image
 	if b.Meta.Controller() != b.Meta.Node || !v.Broker(metadata.AutoRebalanceKey).Bool() {
 		clear(b.fencedSince)
 		clear(b.evacuatedWith)
+		b.failed = nil
 		return
 	}
 	gone, joined := b.changedNodes(img, time.Now(), time.Duration(v.Broker(metadata.GoneKey).Int())*time.Millisecond)
 	refill := cmp.Or(img.Short(), groupsTopicShort(img))
-	if len(gone)+len(joined) == 0 && (refill == 0 || refill == b.refilledWith) || img.Index == b.tried {
+	if len(gone)+len(joined) == 0 && (refill == 0 || refill == b.refilledWith) {
+		b.failed = nil
+		return
+	}
+	if img.Index == b.tried {
 		return
 	}
 	b.tried = img.Index
@@ -77,6 +86,10 @@ func (b *balancer) round(closing context.Context) {
 			b.evacuatedWith[id] = countEligible(img)
 		}
 	}
+	b.failed = err
+	if isMoving(img) {
+		b.failed = nil
+	}
 	switch {
 	case closing.Err() != nil:
 	case errors.Is(err, ErrRebalance): // replicas are already moving, or there is no disk space
@@ -89,6 +102,12 @@ func (b *balancer) round(closing context.Context) {
 		b.Log.Info("rebalancing the cluster",
 			"gone", gone, "partitions", plan.Count, "replicas", plan.Replicas, "bytes", plan.Bytes)
 	}
+}
+
+func isMoving(img *metadata.Image) bool {
+	return slices.ContainsFunc(img.Topics(), func(t *metadata.Topic) bool {
+		return slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool { return p.Target != nil })
+	})
 }
 
 // changedNodes returns the nodes whose replicas must be moved away, and the nodes that have joined. The first list has

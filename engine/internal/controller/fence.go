@@ -9,6 +9,7 @@ import (
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
+	"dyno/internal/problem"
 )
 
 // Clients are not sent to a fenced broker, and the broker gets no new replicas. A fenced node that is running registers
@@ -25,6 +26,8 @@ const (
 // StartFencing starts the goroutine that fences unresponsive nodes. The tick argument is the duration of a Raft tick.
 func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *lifecycle.Loop {
 	return lifecycle.Every(fenceInterval, func(ctx context.Context) {
+		var failed error
+		defer func() { problem.Attempt(log, problem.TaskFailing, "fence a silent node", failed) }()
 		if meta.Controller() != meta.Node {
 			return
 		}
@@ -40,6 +43,7 @@ func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *
 				continue
 			}
 			if _, err := meta.Change(ctx, &metadata.FenceBroker{Node: b.Node, Incarnation: b.Incarnation}); err != nil {
+				failed = err
 				log.Warn("could not fence a silent node; retrying", "silent", b.Node, "err", err)
 			} else {
 				log.Warn("fenced a node that does not answer", "silent", b.Node, "for", fenceSilence)

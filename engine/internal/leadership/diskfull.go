@@ -3,6 +3,8 @@ package leadership
 import (
 	"context"
 	"sync/atomic"
+
+	"dyno/internal/problem"
 )
 
 // Registration registers the node in the metadata again, so that the node is no longer marked as draining.
@@ -37,6 +39,8 @@ type DiskWatcher struct {
 const roomRounds = 5
 
 func (d *DiskWatcher) check(ctx context.Context) {
+	var failed error
+	defer func() { problem.Attempt(d.cfg.Log, problem.TaskFailing, "register after a full disk", failed) }()
 	registrations := d.registration.Registrations()
 	d.marked = d.marked && d.markedAt == registrations
 	if !d.cfg.DiskFull() {
@@ -49,6 +53,7 @@ func (d *DiskWatcher) check(ctx context.Context) {
 		}
 		d.marked = false // a registration that fails may still be committed later
 		if err := d.registration.Reregister(ctx); err != nil {
+			failed = err
 			d.cfg.Log.Warn("the disk has room again, but the node could not register; retrying", "err", err)
 			return
 		}

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 // reassigner moves replicas between nodes. A reassignment, or move, has three phases:
@@ -39,18 +40,22 @@ const (
 // advance takes the next step of each reassignment, and reports whether any is in progress. The meta argument is the
 // leader's state of the metadata group, or nil if another node leads that group.
 func (m reassigner) advance(ctx context.Context, meta *groupView, led []ledReplica) (moving bool) {
+	var failed error
 	if meta != nil {
 		var err error
 		if moving, err = m.advanceMetadata(ctx, meta); err != nil && !errors.Is(err, replica.ErrNotLeader) {
+			failed = err
 			m.Log.Warn("could not change the members of the metadata group; retrying", "err", err)
 		}
 	}
 	for chunk := range slices.Chunk(activeMoves(m.Meta.Image(), led), movesMax) {
 		moving = true
 		if err := m.advancePartitions(ctx, chunk); err != nil {
+			failed = err
 			m.Log.Warn("could not advance the moves of replicas; retrying", "err", err)
 		}
 	}
+	problem.Attempt(m.Log, problem.TaskFailing, "move replicas", failed)
 	return moving
 }
 

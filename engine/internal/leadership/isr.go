@@ -11,6 +11,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 // A voter is in sync if its node is not fenced, it has answered within isrSilence, and it lacks at most ISRLagMax
@@ -86,8 +87,11 @@ func (v *groupView) inSync(
 // publish writes ISR changes to the metadata, with many partitions in each record. After a failure, the next round of
 // the leadership loop retries.
 func (t *isrTracker) publish(ctx context.Context, changes []metadata.PartitionISR) {
+	var failed error
+	defer func() { problem.Attempt(t.cfg.Log, problem.TaskFailing, "publish the in-sync replicas", failed) }()
 	for chunk := range slices.Chunk(changes, metadata.ISRChangesMax) {
 		if _, err := t.cfg.Meta.Change(ctx, &metadata.SetISR{Node: t.cfg.Meta.Node, Partitions: chunk}); err != nil {
+			failed = err
 			if !errors.Is(err, replica.ErrStopped) && ctx.Err() == nil {
 				t.cfg.Log.Warn("could not publish in-sync replicas; retrying", "partitions", len(chunk), "err", err)
 			}

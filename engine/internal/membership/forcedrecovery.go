@@ -16,6 +16,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 // A majority of the nodes can be permanently lost, for example when one of two sites is destroyed. An operator then
@@ -205,8 +206,10 @@ func (m *Manager) StartLeaderCheck() *lifecycle.Loop {
 }
 
 func (c *leaderCheck) round(ctx context.Context) {
+	var failed error
+	defer func() { problem.Attempt(c.Log, problem.TaskFailing, "join the recovered metadata group", failed) }()
 	if stored := c.Meta.Membership(); stored != nil && c.Meta.Group.Replica() != stored.Replica {
-		_ = c.Meta.ApplyMembership(stored) // an earlier attempt has failed; the next round retries
+		failed = c.Meta.ApplyMembership(stored) // an earlier attempt has failed; the next round retries
 		return
 	}
 	if c.hasLeader(ctx) {
@@ -227,6 +230,7 @@ func (c *leaderCheck) round(ctx context.Context) {
 				err = c.Meta.Restart(membership)
 			}
 			if err != nil {
+				failed = err
 				c.Log.Warn("could not join the metadata group after a forced recovery; retrying", "err", err)
 			}
 			return

@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/gossip"
 	"dyno/engine/transport/tcp"
+	"dyno/internal/problem"
 )
 
 // portMux lets Raft's frames, gossip and gRPC share the peer port. It identifies the protocol by the first bytes of a
@@ -73,6 +74,7 @@ const acceptRetry = 100 * time.Millisecond
 func (m *portMux) accept() {
 	for {
 		c, err := m.base.Accept()
+		problem.Attempt(m.cfg.Log, problem.TaskFailing, "accept connections of other nodes", err)
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return

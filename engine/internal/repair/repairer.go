@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"dyno/engine/internal/metastore"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 	"dyno/wal"
 )
 
@@ -224,6 +226,9 @@ func (r *Repairer) serve(ctx context.Context, g ids.GroupID) time.Duration {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errStaged) && !errors.Is(err, hosting.ErrRemoved) &&
 		q.pause == pauseMax {
 		r.Log.Warn("a repair has failed and is retried", "topic", t.name, "partition", t.number, "err", err)
+		problem.Note(r.Log, problem.TaskFailing, fmt.Sprintf("repair %s/%d", t.name, t.number), err)
+	} else if err == nil {
+		problem.Clear(r.Log, problem.TaskFailing, fmt.Sprintf("repair %s/%d", t.name, t.number))
 	}
 	return r.end(q, t, more, err)
 }

@@ -2,9 +2,11 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"path"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 	"dyno/wal"
 )
 
@@ -71,21 +74,31 @@ func (r *Repairer) scrub(ctx context.Context) {
 		for _, open := range r.Replicas.List() {
 			targets = append(targets, &target{group: open.Group.ID(), open: open})
 		}
+		var failed error
 		for _, t := range targets {
 			if t.group > at.Group {
 				at.Group, at.Index = t.group, 0
 			}
-			if t.group == at.Group && !mutated("no-scrub") && !r.scrubReplica(ctx, t, at) {
+			if t.group == at.Group && !mutated("no-scrub") {
+				failed = cmp.Or(failed, r.scrubReplica(ctx, t, at))
+			}
+			if ctx.Err() != nil {
 				return
 			}
+			if failed != nil {
+				problem.Raise(r.Log, problem.TaskFailing, "scrub", failed)
+			}
+		}
+		if failed == nil {
+			problem.Clear(r.Log, problem.TaskFailing, "scrub")
 		}
 		r.scrubPasses.Add(1)
 		r.setPosition(cursor{Began: at.Began})
 	}
 }
 
-// scrubReplica verifies a replica from the given position on, at the scrub's rate. It returns false if ctx is done.
-func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) bool {
+// scrubReplica verifies a replica from the given position on, at the scrub's rate.
+func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) error {
 	_, err := r.inspect(ctx, t, at.Index, func(p *piece) {
 		at.Index = p.next
 		r.setPosition(at)
@@ -101,8 +114,9 @@ func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) bool 
 	}
 	if err != nil && ctx.Err() == nil && (t.open == nil || !t.open.Removed()) {
 		r.Log.Warn("the scrub could not read a replica", "group", t.group, "err", err)
+		return fmt.Errorf("read the replica of group %d: %w", t.group, err)
 	}
-	return ctx.Err() == nil
+	return nil
 }
 
 // inspect verifies a replica's entries from the given index up to the current end of its log. It calls the callback
@@ -167,7 +181,9 @@ func (r *Repairer) watchFiles(ctx context.Context) {
 		err := r.startCheckups(ctx)
 		if time.Since(checked) >= every {
 			if r.ScrubBytesPerSecond > 0 {
-				err = errors.Join(err, r.checkFiles(ctx, r.Replicas.List()))
+				filesErr := r.checkFiles(ctx, r.Replicas.List())
+				r.attempt("check the node's files", filesErr)
+				err = errors.Join(err, filesErr)
 			}
 			checked, saved = time.Now(), r.saveProgress(saved)
 		}
@@ -176,7 +192,16 @@ func (r *Repairer) watchFiles(ctx context.Context) {
 			r.Log.Warn("could not check the node's files or save the WAL's catalog", "err", err)
 		}
 		failing = err != nil
+		r.attempt("check replicas and save the WAL's catalog", err)
 	}
+}
+
+// attempt reports the result of a periodic task. A full disk is a problem of its own.
+func (r *Repairer) attempt(task string, err error) {
+	if hosting.IsDiskFull(err) {
+		err = nil
+	}
+	problem.Attempt(r.Log, problem.TaskFailing, task, err)
 }
 
 func (r *Repairer) checkFiles(ctx context.Context, replicas []*hosting.Replica) error {
