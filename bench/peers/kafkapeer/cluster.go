@@ -29,7 +29,7 @@ import (
 const (
 	// clusterID is an arbitrary 16-byte value in the base64 encoding that Kafka requires.
 	clusterID      = "ZHluby1wZWVyLWthZmthMQ"
-	readyTimeout   = 50 * time.Second // time allowed for all brokers to join the cluster
+	readyTimeout   = 4 * time.Minute // time allowed for all brokers to join the cluster, also on a busy machine
 	attemptTimeout = time.Second
 )
 
