@@ -23,8 +23,8 @@ func newUserCommand() *cobra.Command {
 	var from, password string
 	set := k.command(&cobra.Command{
 		Use: "set NAME --password-from FILE", Short: "Create a user or change a password, for both SCRAM mechanisms",
-		PreRunE: func(*cobra.Command, []string) (err error) {
-			password, err = readPassword(from)
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			password, err = readPassword(from, cmd.ErrOrStderr())
 			return err
 		},
 	}, 1, func(ctx context.Context, names []string) error { return k.SetUser(ctx, names[0], password) })

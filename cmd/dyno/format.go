@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"strings"
 
 	"dyno/engine"
@@ -43,7 +44,7 @@ The directory stores only SCRAM keys. A cluster that has ever had a user ignores
 			if err := fl.check(); err != nil {
 				return err
 			}
-			if err := fl.format(); err != nil {
+			if err := fl.format(cmd.ErrOrStderr()); err != nil {
 				return err
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "formatted %s for node %d of cluster %s\n", fl.data, fl.node, fl.cluster)
@@ -61,7 +62,7 @@ The directory stores only SCRAM keys. A cluster that has ever had a user ignores
 	return cmd
 }
 
-func (fl *formatFlags) format() error {
+func (fl *formatFlags) format(warnings io.Writer) error {
 	var options []engine.FormatOption
 	if fl.rejoin {
 		options = append(options, engine.Rejoin)
@@ -72,7 +73,7 @@ func (fl *formatFlags) format() error {
 	if fl.user == "" {
 		return nodeError(engine.Format(vfs.OS(), fl.data, fl.cluster, ids.NodeID(fl.node), options...))
 	}
-	password, err := readPassword(fl.password)
+	password, err := readPassword(fl.password, warnings)
 	if err != nil {
 		return err
 	}

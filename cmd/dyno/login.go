@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -51,16 +53,21 @@ const passwordHelp = "file that holds the user's password, or env:NAME for an en
 
 // readPassword reads the password that --password-from names. An error does not quote the flag's value, because it may
 // be the password itself.
-func readPassword(from string) (password string, err error) {
+func readPassword(from string, warnings io.Writer) (password string, err error) {
+	var trimmed bool
 	if from == "" {
 		return "", usageError("want --password-from with a file or env:NAME")
 	} else if name, ok := strings.CutPrefix(from, "env:"); ok {
 		password = os.Getenv(name)
-	} else if password, err = textfile.Secret(from); err != nil {
+	} else if password, trimmed, err = textfile.TrimmedSecret(from); err != nil {
 		return "", usageError("--password-from: %w", err)
 	}
 	if password == "" || strings.Contains(password, "\x00") {
 		return "", usageError("--password-from: the password is empty or contains a NUL character")
+	}
+	if trimmed {
+		fmt.Fprintln(warnings, "warning: the blanks at the end of the line are not part of the password; to keep "+
+			"them, write the file without a line ending, or use env:NAME")
 	}
 	return password, nil
 }

@@ -67,11 +67,14 @@ func (c *Client) SetUser(ctx context.Context, name, password string) error {
 func (c *Client) DeleteUsers(ctx context.Context, names []string) error {
 	return c.change(ctx, "user", names, func(ctx context.Context, name string) (string, error) {
 		missing := refusal(kerr.ResourceNotFound, "the user does not exist")
-		for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
-			results, err := c.admin().AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: name, Mechanism: mechanism}}, nil)
+		both := []kadm.DeleteSCRAM{{User: name, Mechanism: kadm.ScramSha256}, {User: name, Mechanism: kadm.ScramSha512}}
+		// Most brokers reject the first request as a duplicate. dyno uses that request to refuse the deletion of its
+		// last superuser while the user still has both credentials.
+		for _, deletions := range [][]kadm.DeleteSCRAM{both, both[:1], both[1:]} {
+			results, err := c.admin().AlterUserSCRAMs(ctx, deletions, nil)
 			if err = cmp.Or(err, results[name].Err); err == nil {
 				missing = nil
-			} else if !errors.Is(err, kerr.ResourceNotFound) {
+			} else if !errors.Is(err, kerr.ResourceNotFound) && !errors.Is(err, kerr.DuplicateResource) {
 				return "", refusal(err, results[name].ErrMessage)
 			}
 		}

@@ -56,7 +56,7 @@ func NewClusterID() string {
 }
 
 // prepare creates the cluster directory, or checks that an existing directory matches c, and updates the configuration
-// of every node. It validates the settings before it writes anything.
+// of every node. It validates the settings before it writes anything, except for the certificates of a secure cluster.
 func (c *Config) prepare() (clusterID string, nodes []nodeDir, err error) {
 	var common nodeconfig.File
 	if c.ConfigFile != "" {
@@ -65,7 +65,11 @@ func (c *Config) prepare() (clusterID string, nodes []nodeDir, err error) {
 		}
 	}
 	c.applyFlags(&common)
-	if err := common.Validate(); err != nil {
+	early := common
+	if c.Secure { // These settings may name the certificates that are created below.
+		early.Listeners, early.AdminTLS, early.PeerTLS = nil, nodeconfig.AdminTLS{}, nodeconfig.TLS{}
+	}
+	if err := early.Validate(); err != nil {
 		return "", nil, err
 	}
 	dir, err := filepath.Abs(c.Dir)
@@ -81,7 +85,7 @@ func (c *Config) prepare() (clusterID string, nodes []nodeDir, err error) {
 		if password, err = secretsOf(dir).create(); err == nil {
 			err = secretsOf(dir).writeClientFiles(c.bootstrap(), password)
 		}
-		if err != nil {
+		if err = cmp.Or(err, common.Validate()); err != nil {
 			return "", nil, err
 		}
 	}

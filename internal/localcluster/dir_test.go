@@ -93,3 +93,20 @@ func TestUpSettings(t *testing.T) {
 	wantUsageError(t, Config{Dir: dir, Nodes: 2, KafkaPort: 20000, Transport: "quic"})
 	wantUsageError(t, Config{Dir: dir, Nodes: 2, KafkaPort: 20000, ConfigFile: filepath.Join(dir, "none.yaml")})
 }
+
+func TestConfigNamesGeneratedCertificates(t *testing.T) {
+	t.Chdir(t.TempDir())
+	config := func(ca string) Config {
+		text := "listeners: [{name: tls, protocol: SSL, listen: '127.0.0.1:20500', cert: c/security/server.pem, " +
+			"key: c/security/server.key, client_ca: c/security/" + ca + "}]\n" +
+			"admin_tls: {cert: c/security/server.pem, key: c/security/server.key}"
+		if err := os.WriteFile("node.yaml", []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return Config{Dir: "c", Nodes: 1, KafkaPort: 20000, Secure: true, ConfigFile: "node.yaml"}
+	}
+	if _, nodes := mustPrepare(t, config("ca.pem")); len(nodes[0].file.Listeners) != 2 {
+		t.Errorf("the listeners are %+v", nodes[0].file.Listeners)
+	}
+	wantUsageError(t, config("missing.pem"))
+}

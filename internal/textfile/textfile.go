@@ -120,26 +120,33 @@ func Read(path string) (string, error) {
 // without a line ending is used unchanged. Errors contain neither the path nor the content, because users sometimes
 // pass the secret itself as the path.
 func Secret(path string) (string, error) {
+	secret, _, err := TrimmedSecret(path)
+	return secret, err
+}
+
+// TrimmedSecret is like Secret, and also reports whether it has stripped spaces.
+func TrimmedSecret(path string) (secret string, trimmed bool, err error) {
 	raw, err := os.ReadFile(path)
 	if at := (*os.PathError)(nil); errors.As(err, &at) {
-		return "", at.Err
+		return "", false, at.Err
 	} else if err != nil {
-		return "", err
+		return "", false, err
 	}
 	text, err := Text(raw)
 	if err != nil {
-		return "", ErrEncoding // omit the cause, which contains a byte of the secret
+		return "", false, ErrEncoding // omit the cause, which contains a byte of the secret
 	}
 	text = strings.TrimLeft(text, "\n")
-	secret, rest, ended := strings.Cut(text, "\n")
+	line, rest, ended := strings.Cut(text, "\n")
+	secret = line
 	if ended {
 		secret = strings.TrimRight(secret, " \t")
 	}
 	switch {
 	case strings.TrimSpace(secret) == "":
-		return "", errors.New("the file is empty")
+		return "", false, errors.New("the file is empty")
 	case strings.TrimSpace(rest) != "":
-		return "", errors.New("the file has several lines: want only the secret")
+		return "", false, errors.New("the file has several lines: want only the secret")
 	}
-	return secret, nil
+	return secret, secret != line, nil
 }
