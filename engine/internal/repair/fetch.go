@@ -17,6 +17,9 @@ import (
 // copyTimeout bounds one request for a copy. A node that has exceeded it is not asked again for the same time.
 const copyTimeout = 10 * time.Second
 
+// largeCopyTimeout applies to the snapshot of the metadata, which can be large, after copyTimeout has been too short.
+const largeCopyTimeout = 2 * time.Minute
+
 // target is the local replica that a job repairs, as found at the start of a turn.
 type target struct {
 	group  ids.GroupID
@@ -79,7 +82,11 @@ func (r *Repairer) request(ctx context.Context, node ids.NodeID, req admin.Copy)
 	if at, ok := r.timedOut[node]; ok && time.Since(at) < copyTimeout {
 		return admin.Copied{}, fmt.Errorf("node %d did not answer within %v", node, copyTimeout)
 	}
-	limited, cancel := context.WithTimeout(ctx, copyTimeout)
+	timeout := copyTimeout
+	if _, slow := r.timedOut[node]; slow && req.Checkpoint && req.Group == ids.MetadataGroup {
+		timeout = largeCopyTimeout
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := r.Client.Copy(limited, node, req)
 	if limited.Err() != nil {
