@@ -131,6 +131,7 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_raft_groups", "Raft groups on this node by role.", h.Damaged+int(c.Replicas.DamagedCount()),
 		"role", "damaged")
 	c.collectRepair(ch)
+	c.collectMetadataBudget(ch)
 	c.collectTransactions(ch)
 }
 
