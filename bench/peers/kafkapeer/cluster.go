@@ -31,6 +31,7 @@ const (
 	clusterID      = "ZHluby1wZWVyLWthZmthMQ"
 	readyTimeout   = 4 * time.Minute // time allowed for all brokers to join the cluster, also on a busy machine
 	attemptTimeout = time.Second
+	attemptPause   = 100 * time.Millisecond
 )
 
 // Up formats and starts the nodes. Once all of them are ready, it writes one line of JSON to the writer out and blocks
@@ -110,7 +111,7 @@ func (c *Config) await(ctx context.Context, addrs []string) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout,
 		fmt.Errorf("the brokers did not form a cluster within %v", readyTimeout))
 	defer cancel()
-	return process.PollUntil(ctx, "all brokers have joined the cluster", func() (bool, error) {
+	joined := func() (bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 		cl, err := kgo.NewClient(append(login, kgo.SeedBrokers(addrs...))...)
@@ -120,5 +121,15 @@ func (c *Config) await(ctx context.Context, addrs []string) (err error) {
 		defer cl.Close()
 		m, err := kadm.NewClient(cl).BrokerMetadata(ctx)
 		return err == nil && len(m.Brokers) == len(addrs), nil
-	})
+	}
+	for {
+		if yes, err := joined(); yes || err != nil {
+			return err
+		}
+		select {
+		case <-time.After(attemptPause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
