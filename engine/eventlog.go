@@ -3,22 +3,26 @@ package engine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
+	"dyno/internal/problem"
 	"dyno/wal"
 )
 
 // wakeups holds the signals that wake the control loops after an event. The signals are created before the loops start.
-type wakeups struct{ reconciler, leadership, groups, transactions, offloader, fullPeers lifecycle.Signal }
+type wakeups struct {
+	reconciler, leadership, groups, transactions, offloader, fullPeers, conflicts lifecycle.Signal
+}
 
 func newWakeups() wakeups {
 	return wakeups{
 		lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(),
-		lifecycle.NewSignal(), lifecycle.NewSignal(),
+		lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(),
 	}
 }
 
@@ -49,9 +53,12 @@ func (l eventLog) Event(e events.Event) {
 	case events.ReplicaDamaged:
 		l.log.Error("replica damaged", "group", e.Group, "replica", e.Replica, "err", e.Err)
 		l.wake.reconciler.Notify() // closes the replica, if a repair can help
+		l.wake.conflicts.Notify()
 		if e.Group == ids.MetadataGroup && errors.Is(e.Err, metadata.ErrNewer) {
 			l.life.Fail(e.Err) // this binary does not support the cluster's feature level
 		}
+	case events.ReplicaRolledBack:
+		problem.Note(l.log, problem.FilesLost, fmt.Sprint("group ", e.Group), errReplicaRolledBack)
 	case events.BecameLeader:
 		l.wake.leadership.Notify()
 		l.wake.groups.Notify()

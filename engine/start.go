@@ -62,7 +62,7 @@ const (
 // so it may take seconds. If Open fails, it leaves no goroutine running. Errors: ErrConfig, ErrUnformatted, ErrForeign,
 // ErrNewer, ErrWiped, wal.ErrCorrupt, vfs.ErrLocked, and errors from listening on the configured addresses.
 func Open(c Config) (*Node, error) {
-	given := c.WAL
+	given, original := c.WAL, c
 	c.setDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -85,7 +85,12 @@ func Open(c Config) (*Node, error) {
 		n.openMetadata, n.register, n.publishAccess, n.openReplicas, n.startLoops, n.serve,
 	} {
 		if err := step(); err != nil {
-			return nil, errors.Join(cmp.Or(n.Err(), err), n.Close()) // if the node has failed, err is only a symptom
+			err = cmp.Or(n.Err(), n.metadataConflict(), err) // in these cases, err is only a symptom
+			again, refusal := n.members.RecordRollback(c.WAL.Salvage)
+			if closeErr := errors.Join(report.Close(), n.Close()); !again || closeErr != nil {
+				return nil, errors.Join(err, refusal, closeErr)
+			}
+			return Open(original)
 		}
 	}
 	n.life.SetServing(true)
@@ -140,7 +145,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n.members = membership.NewManager(membership.Config{
 		Dir: dir, Life: n.life, Meta: n.meta, Peers: n.peers, Configured: c.Peers, ListenAddr: c.RaftAddr,
 		RaftAddr: raftAddr, AdminAddr: c.AdminAddr, Rack: c.Rack,
-		CancelMovesTo: n.rebalancer.CancelMovesTo, Now: c.Now, Log: n.logger,
+		CancelMovesTo: n.rebalancer.CancelMovesTo, Hosts: n.hosts, Now: c.Now, Log: n.logger,
 	})
 	n.elector = &leadership.Elector{Life: n.life, Meta: n.meta, Replicas: n.replicas, Client: n.client()}
 	n.repairer = n.newRepairer()
@@ -159,6 +164,7 @@ func (n *Node) lock() error {
 	lock, err := n.dir.Lock()
 	if err == nil {
 		n.onClose(lock.Close)
+		n.members.LoadMarks()
 	}
 	n.onClose(func() error { n.events.Close(); return nil }) // flush events before the directory is unlocked
 	return err
@@ -196,6 +202,7 @@ func (n *Node) openLog() error {
 	}
 	n.life.SetProgress("waiting for a majority of the nodes")
 	n.log, n.logDamage = log, nil
+	n.members.AttachLog(log)
 	n.onClose(func() error {
 		_ = log.SaveCatalog() // without a current catalog, only less damage can be salvaged
 		return log.Close()
@@ -231,7 +238,11 @@ func (n *Node) rejoin() error {
 		err = n.peers.Announce(n.cfg.AdvertisedKafka)
 	}
 	if err != nil || !reopen {
+		n.members.AttachLog(n.log) // the directory id may have changed
 		return err
+	}
+	if abandoned := n.log; abandoned != nil {
+		defer abandoned.Close() // the operator may delete its files; Node.Close reports an error
 	}
 	return n.openLog()
 }
@@ -247,7 +258,7 @@ func (n *Node) openRaft() (err error) {
 		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.cfg.WAL.TailBytes,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Workers: n.workers(), MailboxBytesMax: memory.mailbox, ReadAheadBytesMax: memory.readAhead,
-		SpareBytes: n.spareBytes,
+		SpareBytes: n.spareBytes, Witness: n.members.Witness(), Floors: n.members.Floors(),
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
 			// A network with a longer round-trip time needs more bytes in flight.
@@ -299,11 +310,16 @@ func (n *Node) openMetadata() error {
 		err = n.rejoin()
 	}
 	if err == nil {
+		err = n.members.CheckRollback()
+	}
+	if err == nil {
 		err = n.meta.Open(n.raft, n.storage)
 	}
 	if err == nil && n.peers != nil {
 		n.peers.OnNodeDown(n.raft.NodeDown)
 		n.onClose(n.members.StartLeaderCheck().Close)
+		n.onClose(n.members.StartAsking().Close)
+		n.onClose(lifecycle.Go(n.reportConflicts).Close)
 	}
 	return err
 }
@@ -362,6 +378,7 @@ func (n *Node) startLoops() error {
 	}
 	n.clock = newClockWatch(n.cfg.Now, n.raft, n.logger)
 	n.onClose(lifecycle.Every(clockInterval, n.clock.sample).Close)
+	n.onClose(n.members.StartSavingMarks().Close)
 	n.startRetention()
 	n.startOffloader()
 	n.startCleaner()

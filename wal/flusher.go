@@ -283,6 +283,7 @@ func (w *flusher) syncSegment() error {
 	}
 	w.l.counters.synced(time.Since(start))
 	w.durable, w.dirty, w.intoAllocated, w.confirmed = point{w.seg.seq, w.pos}, false, false, false
+	w.l.durable.Store(uint64(w.durable.position()))
 	return nil
 }
 

@@ -25,8 +25,10 @@ type Log struct {
 	pool        *pool
 	flusherDone chan struct{} // closed when the flusher exits
 	counters    counters
-	limit       atomic.Int64 // size in bytes above which writes are throttled; see SetLimit
-	segmentRoom atomic.Int64 // unused bytes of the current segment; see Room
+	limit       atomic.Int64  // size in bytes above which writes are throttled; see SetLimit
+	segmentRoom atomic.Int64  // unused bytes of the current segment; see Room
+	durable     atomic.Uint64 // see Durable
+	endsAtOpen  []point       // the end of each segment that Open has recovered, oldest first; immutable after Open
 
 	failed   chan struct{}         // closed when the log fails
 	err      atomic.Pointer[error] // the permanent error; set before the failed channel is closed

@@ -427,6 +427,7 @@ func (r *recovery) finish() error {
 	for _, i := range r.chain {
 		inChain[i] = true
 		l.segs = append(l.segs, r.all[i])
+		l.endsAtOpen = append(l.endsAtOpen, point{r.all[i].seq, r.all[i].end})
 	}
 	if l.opts.ReadOnly {
 		return r.closeOthers(inChain)
@@ -462,6 +463,7 @@ func (r *recovery) continueAfterTail() error {
 		return err
 	}
 	w.durable = point{t.seq, w.pos}
+	l.durable.Store(uint64(w.durable.position()))
 	if err := l.listTail(); err != nil { // the pool will rename the unused segments after the tail
 		return err
 	}

@@ -7,6 +7,8 @@ type Hello struct {
 	Cluster   string     `json:"cluster"`
 	Node      ids.NodeID `json:"node"`
 	Directory string     `json:"directory"` // id generated when the data directory was formatted
+	// If Testimony is set, the responder answers with its own Testimony, and need not determine the caller's State.
+	Testimony *Testimony `json:"testimony,omitempty"`
 }
 
 // Welcome is the response to a Hello request. It says what the cluster knows about the calling node.
@@ -21,7 +23,8 @@ type Welcome struct {
 	Term ids.Term     `json:"term,omitempty"`
 	Last ids.LogIndex `json:"last,omitempty"`
 	// Place describes the caller's new replica in the metadata group, if a forced recovery has recreated that group.
-	Place *Rejoined `json:"place,omitempty"`
+	Place     *Rejoined  `json:"place,omitempty"`
+	Testimony *Testimony `json:"testimony,omitempty"`
 }
 
 // State is the membership status of the node that sent a Hello request, as far as the responding node knows.

@@ -28,6 +28,7 @@ type Report struct {
 	Controller ids.NodeID `json:"controller"`            // 0 if unknown
 	Disk       Disk       `json:"disk"`
 	OldLogs    int        `json:"old_logs,omitempty"` // damaged WALs that are still in the data directory
+	LogLoss    string     `json:"log_loss,omitempty"` // why the node has given up the last of those WALs
 
 	Topics    []TopicReport `json:"topics,omitempty"`
 	Positions []GroupOffset `json:"positions,omitempty"` // of the consumer groups that the node coordinates

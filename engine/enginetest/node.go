@@ -402,6 +402,8 @@ func (l listener) Event(e events.Event) {
 		c.checkLeader(id, partitionOf(e.Group), e.Term)
 	case events.BecameFollower:
 		c.note("lead %d: no longer leads p%d, term %d", id, partitionOf(e.Group), e.Term)
+	case events.ReplicaRolledBack:
+		c.Violation("node %d: replica of p%d has lost entries that it had acknowledged", id, partitionOf(e.Group))
 	case events.ReplicaDamaged:
 		if !l.n.up {
 			return // expected, because the node's log was shut down

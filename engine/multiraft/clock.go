@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/transport"
+	"dyno/wal"
 )
 
 // This file estimates the cluster time from the wall clocks of all nodes. Every heartbeat carries the time on its
@@ -110,13 +111,21 @@ type clockAt struct {
 }
 
 // heartbeat returns a node-level heartbeat: a Raft heartbeat for group 0 whose Index is the sender's wall clock in
-// milliseconds.
-func (a *nodeMonitor) heartbeat() []transport.Envelope {
-	return []transport.Envelope{{Message: raftpb.Message{Type: raftpb.MsgHeartbeat, Index: uint64(a.m.cfg.NowMS())}}}
+// milliseconds. LogTerm and Commit hold the sender's Mark.
+func (a *nodeMonitor) heartbeat(to ids.NodeID) []transport.Envelope {
+	m := raftpb.Message{Type: raftpb.MsgHeartbeat, Index: uint64(a.m.cfg.NowMS())}
+	if w := a.m.cfg.Witness; w != nil {
+		mark := w.MarkFor(to)
+		m.LogTerm, m.Commit = mark.Log, uint64(mark.Position)
+	}
+	return []transport.Envelope{{Message: m}}
 }
 
-// onHeartbeat records the sender's wall clock from a node-level heartbeat.
+// onHeartbeat records the sender's wall clock and mark from a node-level heartbeat.
 func (a *nodeMonitor) onHeartbeat(from ids.NodeID, m *raftpb.Message) {
+	if w := a.m.cfg.Witness; w != nil {
+		w.Saw(from, Mark{m.LogTerm, wal.Position(m.Commit)})
+	}
 	for _, n := range a.list() {
 		if n.id == from && m.Index != 0 {
 			n.clock.Store(&clockAt{int64(m.Index), a.now.Load()})

@@ -298,7 +298,11 @@ func (g *Group) publish(err error) {
 			g.m.cfg.Listener.Event(events.ReplicaDamaged{Group: g.spec.Group, Replica: g.Replica(), Err: err})
 		}
 	}
-	g.w.counts.add(&g.counted, g.rep.Stats())
+	stats := g.rep.Stats()
+	if stats.Rollbacks != g.counted.Rollbacks {
+		g.m.cfg.Listener.Event(events.ReplicaRolledBack{Group: g.spec.Group, Replica: g.Replica()})
+	}
+	g.w.counts.add(&g.counted, stats)
 	was, now := *g.role.Load(), g.rep.Role()
 	if now == was {
 		return

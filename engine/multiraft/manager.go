@@ -132,6 +132,9 @@ func (g *Group) open(sm replica.StateMachine) error {
 	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started^g.m.reopens.Load()<<48
 	cfg.Voters, cfg.Learners, cfg.Take, cfg.Members = nil, nil, nil, g.spec.Conf
 	cfg.Since, cfg.Term = g.spec.Since, g.spec.Term
+	if floor, ok := g.m.cfg.Floors[g.spec.Group]; ok {
+		cfg.Floor, cfg.Term = floor.End, max(cfg.Term, floor.Term+1)
+	}
 	cfg.CatchUp, cfg.VotePromise, cfg.Clock = (*catchUp)(g), g.spec.VotePromise, g.m.cfg.Clock
 	cfg.Sites = g.spec.Sites
 	if g.spec.Snapshots != nil {
@@ -381,6 +384,7 @@ type handler struct{ m *Manager }
 // Receive implements transport.Handler.
 func (h handler) Receive(from ids.NodeID, batch []transport.Envelope) {
 	h.m.monitor.heardFrom(from)
+	admitted := h.m.cfg.Witness == nil || h.m.cfg.Witness.Admits(from)
 	for i := range batch {
 		e := &batch[i]
 		if e.Group == 0 {
@@ -388,7 +392,7 @@ func (h handler) Receive(from ids.NodeID, batch []transport.Envelope) {
 			continue
 		}
 		g := h.m.Group(e.Group)
-		if g == nil || g.id.Load() != e.Message.To {
+		if g == nil || g.id.Load() != e.Message.To || !admitted {
 			h.m.strays.Add(1)
 			continue
 		}

@@ -124,7 +124,7 @@ func (a *nodeMonitor) tick(ticks int) (lost []ids.NodeID) {
 	heartbeatDue := now/every != (now-uint64(ticks))/every
 	for _, n := range a.list() {
 		if heartbeatDue && a.m.cfg.Transport != nil && !a.heartbeatsStopped.Load() {
-			a.m.cfg.Transport.Send(n.id, transport.Control, a.heartbeat())
+			a.m.cfg.Transport.Send(n.id, transport.Control, a.heartbeat(n.id))
 		}
 		silent := now - n.lastHeard.Load()
 		switch {

@@ -27,6 +27,9 @@ type Config struct {
 	Since ids.ReplicaID
 	// Term is a term that the group is known to have reached. If the stored term is lower, the replica starts at Term.
 	Term ids.Term
+	// Floor is set if the log may have lost acknowledged entries, and is the end of a log that has those entries. Until
+	// its own log is as up to date, the replica does not lead, and votes only for candidates that have reached Floor.
+	Floor LogEnd
 
 	ElectionTicks  int // ticks without a leader before an election; default 30
 	HeartbeatTicks int // ticks between heartbeats; default 5

@@ -266,6 +266,7 @@ func (r *Replica) Stored(s *Stored, out *Output) {
 		case m.To == uint64(r.cfg.ID):
 			r.step(m)
 		case !superseded(m, s.responses[i+1:]) && !r.lastAck.repeats(m):
+			r.requestOverlap(m)
 			out.Messages = append(out.Messages, *m)
 		}
 	}

@@ -41,6 +41,7 @@ type Stats struct {
 	// LeaseReads counts the ReadIndex calls that a leader served under its lease, without contacting a majority.
 	LeaseReads uint64
 	Snapshots  uint64 // snapshots installed on this replica
+	Rollbacks  uint64 // times that a leader has shown that this replica lacks entries that it had acknowledged
 }
 
 // Replica is one member of one Raft group. Only one goroutine, called its owner, is allowed to call its methods. The
@@ -57,6 +58,7 @@ type Replica struct {
 	role         Role     // Raft's state, term and leader, as last read by the observe method
 	transferring bool     // a leadership transfer is in progress, so Raft accepts no proposals
 	leadTerm     ids.Term // term passed to sm.Lead; 0 when not leading
+	agreedTerm   uint64   // the last term whose leader is known to have this replica's committed entries
 	applied      ids.LogIndex
 	commit       ids.LogIndex
 
@@ -205,7 +207,7 @@ func (r *Replica) Tick() (due bool) {
 	}
 	r.lastContact.now++
 	r.retrySnapshots()
-	if r.mayTick() {
+	if r.mayTick() && !(r.sole && r.belowFloor()) {
 		r.fail(r.guard(func() error { r.node.Tick(); return nil }))
 	}
 	r.tickElectionRetry()
@@ -219,7 +221,7 @@ func (r *Replica) Tick() (due bool) {
 // is being installed, and the peer resends them later. All messages are also ignored while a single-member group
 // bypasses Raft (singlevoter.go).
 func (r *Replica) Step(m *raftpb.Message) {
-	if r.err != nil || r.singleVoter.on || r.incoming != nil || raft.IsLocalMsg(m.Type) {
+	if r.err != nil || r.singleVoter.on || r.incoming != nil || raft.IsLocalMsg(m.Type) || !r.screen(m) {
 		return
 	}
 	r.lastAck.received(m)
@@ -280,7 +282,7 @@ func (r *Replica) Campaign() {
 	}
 	r.observe()
 	switch {
-	case r.role.State == Candidate:
+	case r.role.State == Candidate, r.belowFloor():
 	case r.votePromised() && !r.sole:
 		r.Wake()
 		r.electionRetry = electionRetry{in: 1, left: 1}

@@ -211,7 +211,8 @@ func (a *assessment) checkNode(id ids.NodeID) {
 		a.add(outOfSync, "Node %d has %d of its %d replicas out of sync.", id, counts.behind, n.Holds)
 	}
 	if r.OldLogs > 0 {
-		a.add(logLost, "Node %d has replaced its damaged WAL. The old files are still on its disk.", id)
+		a.add(logLost, "Node %d has replaced its WAL (%s). The old files are still on its disk.", id,
+			cmp.Or(r.LogLoss, "it was damaged"))
 	}
 	n.DiskLow = r.Disk.Full || r.diskLow()
 	if r.Disk.Full {

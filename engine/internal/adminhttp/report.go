@@ -59,6 +59,9 @@ func (s *Server) BriefReport() admin.Report {
 	if chain := s.Certificates.Last()["admin_tls"].Chain; len(chain) > 0 && len(chain[0].DNSNames) > 0 {
 		r.AdminName = strings.Replace(chain[0].DNSNames[0], "*", "node", 1)
 	}
+	if loss := s.Dir.Meta().Loss; loss != nil && r.OldLogs > 0 {
+		r.LogLoss = loss.Cause
+	}
 	for _, c := range s.Problems.List() {
 		r.Problems = append(r.Problems, admin.Problem{
 			Kind: c.Name, Title: c.Title, Critical: c.Critical, Count: c.Count, Details: c.Details, Action: c.Action,

@@ -70,7 +70,18 @@ type Meta struct {
 	// Place describes the node's replica of the metadata group after a readmission or a forced recovery. If Place is
 	// nil, the node is an initial member of the metadata group.
 	Place *Membership `json:"place,omitempty"`
+	// Loss says why the node last had to give up a WAL.
+	Loss *Loss `json:"loss,omitempty"`
 }
+
+// Loss describes a WAL that has lost synced data.
+type Loss struct {
+	Directory string `json:"directory"` // the directory id under which the WAL was used
+	Cause     string `json:"cause"`
+}
+
+// RolledBack reports whether the current WAL opens, but is known to have lost synced data.
+func (m *Meta) RolledBack() bool { return m.Loss != nil && m.Loss.Directory == m.Directory }
 
 // Membership describes the node's new replica of the metadata group after a readmission or a forced recovery.
 type Membership struct {

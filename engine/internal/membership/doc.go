@@ -2,12 +2,14 @@
 //
 //	join.go             a node without a WAL asks whether it may take part
 //	rejoin.go           a node that was added, or has lost its WAL, gets new replicas
+//	witness.go          the nodes find out whether one of them runs on an older copy of its data directory
+//	rollback.go         such a node rejoins, or catches up with the replicas that it has
 //	register.go         a node publishes its addresses, and registers again after it was fenced
 //	forcedrecovery.go   the surviving nodes continue after a majority is permanently lost
 //	upgrade.go          the cluster feature level rises once every node supports the new level
 //
-// At startup, a node calls Rejoin, AwaitAdmission, StartLeaderCheck, Register and StartRegistrationCheck, in this
-// order. A node that an operator has added calls Rejoin again after AwaitAdmission.
+// At startup, a node calls Rejoin, AwaitAdmission, CheckRollback, StartLeaderCheck, Register and
+// StartRegistrationCheck, in this order. A node that an operator has added calls Rejoin again after AwaitAdmission.
 //
 // Adding and removing a node takes these steps:
 //
@@ -29,6 +31,6 @@
 //
 // # Goroutines
 //
-// StartLeaderCheck and StartRegistrationCheck each start one goroutine, which runs its check once a second. helloAll
-// starts one goroutine for each node and waits for these goroutines.
+// Each method whose name begins with Start starts one goroutine. askAll starts one goroutine for each node and waits
+// for these goroutines.
 package membership

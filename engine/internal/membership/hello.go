@@ -25,7 +25,11 @@ var errWrongAddress = errors.New("wrong peer address")
 
 // Hello asks the given node what the cluster knows about the local node. A node can also ask itself.
 func (m *Manager) Hello(ctx context.Context, to ids.NodeID) (admin.Welcome, error) {
-	h := admin.Hello{Cluster: m.Dir.ClusterName(), Node: m.Dir.Node, Directory: m.Dir.Meta().Directory}
+	return m.hello(ctx, to, nil)
+}
+
+func (m *Manager) hello(ctx context.Context, to ids.NodeID, t *admin.Testimony) (admin.Welcome, error) {
+	h := admin.Hello{Cluster: m.Dir.ClusterName(), Node: m.Dir.Node, Directory: m.Dir.Meta().Directory, Testimony: t}
 	if to == m.Dir.Node {
 		return m.ServeHello(ctx, h)
 	}
@@ -45,13 +49,19 @@ type answer struct {
 
 // helloAll calls Hello for several nodes concurrently. It returns the results in ascending order of the nodes.
 func (m *Manager) helloAll(ctx context.Context, nodes []ids.NodeID) []answer {
+	return askAll(ctx, nodes, m.Hello)
+}
+
+func askAll(
+	ctx context.Context, nodes []ids.NodeID, ask func(context.Context, ids.NodeID) (admin.Welcome, error),
+) []answer {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	out := make([]answer, len(nodes))
 	var calls sync.WaitGroup
 	for i, node := range slices.Sorted(slices.Values(nodes)) {
 		calls.Go(func() {
-			w, err := m.Hello(ctx, node)
+			w, err := ask(ctx, node)
 			out[i] = answer{node, w, err}
 		})
 	}
@@ -65,6 +75,10 @@ func (m *Manager) ServeHello(ctx context.Context, h admin.Hello) (admin.Welcome,
 		return admin.Welcome{}, err
 	}
 	w := admin.Welcome{Node: m.Dir.Node, State: admin.Unsure, Level: metadata.LevelNewest}
+	if h.Testimony != nil {
+		w.Testimony = m.serveTestimony(h)
+		return w, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, quorumReadTimeout)
 	defer cancel()
 	if open := m.Meta.IsOpen(); !open || m.Meta.CatchUp(ctx) != nil {

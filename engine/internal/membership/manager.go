@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
@@ -28,6 +29,7 @@ type Config struct {
 
 	// CancelMovesTo cancels the reassignments that add a replica on a node.
 	CancelMovesTo func(context.Context, ids.NodeID) error
+	Hosts         func(ids.GroupID) bool // reports whether the node has a replica of a group
 	Now           func() time.Time
 	Log           *slog.Logger
 }
@@ -40,7 +42,14 @@ type Manager struct {
 	registrations atomic.Uint64 // number of completed attempts to register
 	wrongAddress  sync.Once     // limits the warning about errWrongAddress to one
 	recovering    atomic.Bool   // ForceRecover is running
+	witness       witness
+	floors        atomic.Pointer[floors] // set if the node was rolled back and keeps its replicas
 }
 
 // NewManager returns a Manager. It does no I/O.
-func NewManager(cfg Config) *Manager { return &Manager{Config: cfg} }
+func NewManager(cfg Config) *Manager {
+	return &Manager{Config: cfg, witness: witness{
+		ask: lifecycle.NewSignal(), marks: map[ids.NodeID]admin.Mark{},
+		cleared: map[ids.NodeID]bool{}, unasked: map[ids.NodeID]bool{},
+	}}
+}

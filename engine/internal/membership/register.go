@@ -42,6 +42,9 @@ func (m *Manager) Register(kafkaAddr string) error {
 	if err := m.Reregister(ctx); err != nil {
 		return fmt.Errorf("register node %d: %w", m.Dir.Node, err)
 	}
+	if err := m.witness.settle(); err != nil {
+		return err
+	}
 	m.upgradeNewCluster(ctx)
 	// Save a first snapshot, because it stores the voters. Until then only the configuration names the voters, so a
 	// node that restarted without --peers would elect itself and commit alone.

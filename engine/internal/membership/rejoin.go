@@ -47,10 +47,18 @@ const (
 // caller passes either the open WAL, or the error that kept the WAL from opening (damage). If the boolean result is
 // true, Dir.Home holds a new empty WAL, which the caller must open.
 func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
+	if damage == nil && m.Dir.Meta().RolledBack() {
+		return m.rejoinRolledBack()
+	}
 	empty := damage == nil && len(log.Streams()) == 0
 	if meta := m.Dir.Meta(); damage == nil && (!meta.Rejoin || meta.Place != nil && !empty) {
 		return false, nil
 	}
+	return m.rejoin(empty, damage, func(context.Context) bool { return false })
+}
+
+// rejoin gets the node readmitted. It calls keep before each attempt, and fails with errKeepReplicas if keep says so.
+func (m *Manager) rejoin(empty bool, damage error, keep func(context.Context) bool) (reopen bool, err error) {
 	logger := m.Log.With("cluster", m.Dir.ClusterID, "directory", m.Dir.Home())
 	if empty {
 		logger.Info("asking to join the cluster with an empty WAL")
@@ -58,12 +66,15 @@ func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
 		logger.Warn("the node has lost its log; asking to rejoin the cluster with an empty WAL", "err", damage)
 	}
 	directory := datadir.NewID()
-	membership, err := m.awaitReadmission(directory)
+	membership, err := m.awaitReadmission(directory, keep)
 	if err != nil && damage != nil {
-		err = fmt.Errorf("%w; the WAL could not be opened: %w", err, damage)
+		err = fmt.Errorf("%w; the WAL cannot be used: %w", err, damage)
 	}
 	if err == nil {
 		err = m.Dir.Update(func(meta *datadir.Meta) {
+			if damage != nil {
+				meta.Loss = &datadir.Loss{Directory: meta.Directory, Cause: damage.Error()}
+			}
 			meta.Rejoin, meta.Directory, meta.Place = true, directory, membership
 			if !empty {
 				meta.Life++
@@ -80,7 +91,7 @@ func (m *Manager) Rejoin(log *wal.Log, damage error) (reopen bool, err error) {
 
 // awaitReadmission asks the other nodes in turn to readmit this node, until a majority agrees or the request is
 // permanently refused.
-func (m *Manager) awaitReadmission(directory string) (*datadir.Membership, error) {
+func (m *Manager) awaitReadmission(directory string, keep func(context.Context) bool) (*datadir.Membership, error) {
 	if m.Peers == nil {
 		return nil, fmt.Errorf("%w: a node that rejoins needs --peers", lifecycle.ErrConfig)
 	}
@@ -88,6 +99,9 @@ func (m *Manager) awaitReadmission(directory string) (*datadir.Membership, error
 	defer cancel()
 	logged := ""
 	for {
+		if keep(ctx) {
+			return nil, errKeepReplicas
+		}
 		var last error
 		for _, node := range m.configuredNodes() {
 			if node == m.Dir.Node {
@@ -157,10 +171,16 @@ func (m *Manager) finalRefusal(err error) error {
 		return fmt.Errorf("%w: the cluster has never had a node %d; format its directory without --rejoin",
 			lifecycle.ErrConfig, m.Dir.Node)
 	case errors.Is(refusal, metadata.ErrLastCopy):
-		return fmt.Errorf("%w: %v; restore the directory from a copy, or delete those topics through another node",
-			datadir.ErrWiped, refusal)
+		return fmt.Errorf("%w: %w", datadir.ErrWiped, &lastCopyError{refusal})
 	}
 	return foreignError(err)
+}
+
+// lastCopyError is the refusal to readmit a node without which some groups have no majority.
+type lastCopyError struct{ cause error }
+
+func (e *lastCopyError) Error() string {
+	return e.cause.Error() + "; restore the directory from a copy, or delete those topics through another node"
 }
 
 // ServeRejoin handles the request of another node to be readmitted.

@@ -1,0 +1,231 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+	"dyno/wal/vfs"
+)
+
+// snapshot copies the disk of a node, as a hypervisor does. The node may be running.
+func (b *repairBed) snapshot(id ids.NodeID) *vfs.Mem { return b.mem[id-1].Crash(1) }
+
+// restore replaces the disk of a stopped node.
+func (b *repairBed) restore(id ids.NodeID, disk *vfs.Mem) { b.mem[id-1], b.cfg[id-1].FS = disk, disk }
+
+// startLater begins to start nodes that cannot finish yet. The result waits for the start.
+func (b *repairBed) startLater(list ...ids.NodeID) (wait func() error) {
+	done := make(chan error, len(list))
+	for _, id := range list {
+		go func() {
+			var err error
+			b.nodes[id-1], err = Open(b.cfg[id-1])
+			done <- err
+		}()
+	}
+	return func() (err error) {
+		for range list {
+			err = errors.Join(err, <-done)
+		}
+		return err
+	}
+}
+
+// statusSays waits until the cluster's status, as one node shows it, contains all of the texts.
+func (b *repairBed) statusSays(id ids.NodeID, texts ...string) error {
+	return within(20*time.Second, func() error {
+		status := fmt.Sprint(b.nodes[id-1].admin.Health().Problems)
+		for _, text := range texts {
+			if !strings.Contains(status, text) {
+				return fmt.Errorf("the status lacks %q: %s", text, status)
+			}
+		}
+		return nil
+	})
+}
+
+// complete checks that the partition accepts a record, that every node gets all records, and that each node has given
+// up as many WALs as listed.
+func (b *repairBed) complete(lives ...int) error {
+	b.write(1)
+	for i, n := range b.nodes {
+		if err := within(time.Minute, func() error { return b.readRange(n.ID(), 0, b.records) }); err != nil {
+			return err
+		}
+		if got := n.dir.Meta().Life; i < len(lives) && got != lives[i] {
+			return fmt.Errorf("node %d has given up %d WALs, want %d", n.ID(), got, lives[i])
+		}
+	}
+	return nil
+}
+
+// forgetOnOneOfTwo stops all nodes. Nodes 1 and 2 have acknowledged records that node 3 lacks, and node 2 has then
+// been rolled back. Node 3 has seen node 2 after the snapshot.
+func (b *repairBed) forgetOnOneOfTwo() {
+	old := b.snapshot(2)
+	b.write(1)
+	pass(time.Second)
+	b.stop(3)
+	b.write(10)
+	pass(time.Second)
+	b.stop(1, 2)
+	b.restore(2, old)
+}
+
+var rollbackScenarios = map[string]func(*repairBed) error{
+	"the node rejoins": func(b *repairBed) error {
+		old := b.snapshot(3)
+		b.write(10)
+		pass(time.Second)
+		b.stop(3)
+		b.restore(3, old)
+		b.start(3)
+		return errors.Join(b.complete(0, 0, 1), b.statusSays(1, "Node 3", "rolled back"))
+	},
+	"the node does not vote while the other copy is down": func(b *repairBed) error {
+		b.forgetOnOneOfTwo()
+		two := b.startLater(2)
+		pass(5 * time.Second) // no witness answers at first
+		three := b.startLater(3)
+		pass(20 * time.Second)
+		return andThen(errors.Join(b.startLater(1)(), two(), three()), func() error { return b.complete(0, 1, 0) })
+	},
+	"the only copy of a partition is kept": func(b *repairBed) error {
+		b.topic("alone", 3, 1)
+		b.produce("alone", 0, 30)
+		b.forgetOnOneOfTwo()
+		b.start(b.all()...)
+		b.consume("alone", 30)
+		if err := errors.Join(b.complete(0, 0, 0), b.statusSays(1, "Node 2", "rolled back", "alone-")); err != nil {
+			return err
+		}
+		pass(6 * time.Second)
+		b.stop(2)
+		b.start(2)
+		if list := b.nodes[1].problems.List(); len(list) > 0 {
+			return fmt.Errorf("after the node has caught up and restarted: %v", list)
+		}
+		return nil
+	},
+	"all nodes are restored from different times": func(b *repairBed) error {
+		var disks []*vfs.Mem
+		for _, id := range b.all() {
+			b.write(5)
+			pass(6 * time.Second)
+			disks = append(disks, b.snapshot(id))
+		}
+		b.stop(b.all()...)
+		for _, id := range b.all() {
+			b.restore(id, disks[id-1])
+		}
+		three := b.startLater(3)
+		pass(time.Second)
+		return andThen(errors.Join(b.startLater(1, 2)(), three()), func() error { return b.complete() })
+	},
+	"only the leader has evidence": func(b *repairBed) error {
+		id := b.leader("t", 0)%3 + 1
+		old := b.snapshot(id)
+		b.write(10) // no time passes, so no heartbeat carries a newer mark
+		pass(0)
+		b.powerCut(id)
+		b.restore(id, old)
+		b.start(id)
+		return errors.Join(b.complete(), b.statusSays(1, "rolled back"))
+	},
+	"power cuts are no rollback": func(b *repairBed) error {
+		for _, list := range [][]ids.NodeID{{1}, {2, 3}, {1, 2, 3}} {
+			b.write(5)
+			pass(6 * time.Second)
+			b.powerCut(list...)
+			b.start(list...)
+			for _, n := range b.nodes {
+				if loss := n.dir.Meta().Loss; loss != nil {
+					return fmt.Errorf("node %d: %s", n.ID(), loss.Cause)
+				}
+			}
+		}
+		return b.complete(0, 0, 0)
+	},
+	"a conflict in a partition is reported":  conflictInPartition,
+	"a conflict in the metadata is reported": conflictInMetadata,
+}
+
+// andThen returns err, or the result of the next step if err is nil.
+func andThen(err error, next func() error) error {
+	if err != nil {
+		return err
+	}
+	return next()
+}
+
+func conflictInPartition(b *repairBed) error {
+	b.options = append(b.options, kgo.DisableIdempotentWrite()) // a producer id would change the metadata
+	b.stop(3)
+	pass(40 * time.Second) // node 3 is fenced and out of sync, so that the metadata does not change any more
+	old, common := b.snapshot(2), b.records
+	b.write(10)
+	pass(time.Second)
+	b.stop(1, 2)
+	b.restore(2, old)
+	b.start(2, 3)
+	b.write(20)
+	b.start(1)
+	if err := b.statusSays(3, "Replicas conflict", "Node 1: t/0", "Node 2: data directory"); err != nil {
+		return err
+	}
+	if err := b.readRange(1, 0, common+10); err != nil {
+		return err
+	}
+	for _, nodes := range [][]ids.NodeID{{2, 3}, {2, 3, 1}} { // the remedy in the runbook
+		if err := b.nodes[1].reassign(b.ctx(), "t", 0, nodes); err != nil {
+			return err
+		}
+		pass(10 * time.Second)
+	}
+	b.awaitSameState("t", 2, 1)
+	if list := b.nodes[0].problems.List(); len(list) > 0 {
+		return fmt.Errorf("after the replica was replaced: %v", list)
+	}
+	return nil
+}
+
+func conflictInMetadata(b *repairBed) error {
+	b.stop(3)
+	old := b.snapshot(2)
+	b.topic("forgotten", 1, 3)
+	pass(time.Second)
+	b.stop(1, 2)
+	b.restore(2, old)
+	b.start(2, 3)
+	b.topic("new", 1, 1)
+	b.topic("newer", 1, 1)
+	b.stop(2, 3) // the new history is longer, and gets the higher term
+	b.start(2, 3)
+	one := b.startLater(1)
+	shown := b.statusSays(3, "Replicas conflict", "Node 1: the metadata")
+	b.stop(2, 3)
+	if err := one(); !errors.Is(err, replica.ErrConflict) {
+		return fmt.Errorf("the start returned %v, want ErrConflict", err)
+	}
+	return shown
+}
+
+// TestRollback starts nodes on older copies of their disks.
+func TestRollback(t *testing.T) {
+	t.Parallel()
+	for name, scenario := range rollbackScenarios {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if err := onRepairBed(t, 3, scenario); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
