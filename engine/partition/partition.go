@@ -149,7 +149,7 @@ type Partition struct {
 
 // extension is the replicated state of transactions and log compaction. It is guarded by Partition.mu.
 type extension struct {
-	extended bool                          // the partition has applied a transactional batch, a sparse batch or a carrier
+	extended bool                          // a transactional batch, a sparse batch or a carrier was applied
 	unstable []unstable                    // ordered by first offset
 	openAt   map[ids.ProducerID]ids.Offset // the first offset of each open transaction
 	aborted  abortedIndex
