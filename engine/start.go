@@ -342,6 +342,7 @@ func (n *Node) openReplicas() (err error) {
 	cfg := hosting.Config{
 		Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant,
 		OnDamage: n.repairer.Report, CloseGroup: n.raft.CloseGroup,
+		Producers: producerBudget(n.cfg.Limits.MemoryBytes),
 	}
 	if n.dir.Meta().Leases {
 		cfg.VotePromise = leasePromise
@@ -382,6 +383,7 @@ func (n *Node) startLoops() error {
 	n.startRetention()
 	n.startOffloader()
 	n.startCleaner()
+	n.startProducerWatch()
 	return nil
 }
 

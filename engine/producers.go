@@ -1,0 +1,87 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"time"
+
+	"dyno/engine/admin"
+	"dyno/engine/ids"
+	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/metastore"
+	"dyno/engine/partition"
+	"dyno/internal/hosting"
+	"dyno/internal/problem"
+)
+
+const (
+	// producerInterval is how often a node checks its budget for producers. It is also the timeout for asking a peer.
+	producerInterval = time.Second
+	// producersPerPoll is how many new producers a node accepts before it asks its peers about their budgets again.
+	producersPerPoll = 1024
+	// producerWarnPercent is the use of the budget from which the node reports a problem.
+	producerWarnPercent = 90
+)
+
+// producerBudget returns the budget for producers: an eighth of the memory limit, or 1 GiB if there is no limit.
+func producerBudget(memoryLimit int64) *partition.ProducerBudget {
+	if memoryLimit == math.MaxInt64 {
+		return partition.NewProducerBudget(1 << 30)
+	}
+	return partition.NewProducerBudget(max(memoryLimit, memoryMin) / 8)
+}
+
+// producerWatch reports a problem if the budget for producers runs out, and tells the node's replicas about the
+// budgets of the other nodes. It sends no request while no new producers arrive.
+type producerWatch struct {
+	replicas *hosting.Manager
+	meta     *metastore.Store
+	client   *admin.Client // nil for a single node
+	log      *slog.Logger
+
+	polled partition.ProducerStats // as of the last poll
+}
+
+func (n *Node) startProducerWatch() {
+	w := &producerWatch{replicas: n.replicas, meta: n.meta, log: n.logger}
+	if n.peers != nil {
+		w.client = n.peers.Client
+	}
+	n.onClose(lifecycle.Every(producerInterval, w.check).Close)
+}
+
+func (w *producerWatch) check(ctx context.Context) {
+	const remedy = "reuse producers, or lower producer.id.expiration.ms"
+	s := w.replicas.ProducerStats()
+	var nearlyFull error
+	if s.Percent() >= producerWarnPercent {
+		nearlyFull = fmt.Errorf("the partitions remember %d producers, and the memory limit allows %d; %s",
+			s.Producers, s.Max, remedy)
+	}
+	problem.Raise(w.log, problem.LimitReached, "memory for producers", nearlyFull)
+	if s.Refused > w.polled.Refused {
+		problem.Note(w.log, problem.LimitReached, "new producers", fmt.Errorf(
+			"%d batches were refused, because a node or a partition has too many producers; %s", s.Refused, remedy))
+	} else if s.Admitted-w.polled.Admitted < producersPerPoll {
+		return
+	}
+	w.polled = s
+	if w.client != nil {
+		w.poll(ctx)
+	}
+}
+
+// poll asks the other nodes about their budgets. A node that does not answer must not block new producers.
+func (w *producerWatch) poll(ctx context.Context) {
+	percent := map[ids.NodeID]int64{}
+	for _, peer := range w.meta.OtherNodes() {
+		limited, cancel := context.WithTimeout(ctx, producerInterval)
+		if sizes, err := w.client.Sizes(limited, peer); err == nil {
+			percent[peer] = sizes.ProducerPercent
+		}
+		cancel()
+	}
+	w.replicas.NoteProducerUse(percent)
+}
