@@ -144,7 +144,7 @@ func imported(s *ast.ImportSpec) string {
 // test.
 var controlPlane = []string{
 	"lifecycle", "datadir", "peers", "metastore", "membership", "controller", "leadership", "reconcile", "repair",
-	"backend", "adminhttp",
+	"backend", "checksum", "adminhttp",
 }
 
 // partLinesMax limits the size of each part of the control plane, without its tests.

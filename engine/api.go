@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/adminhttp"
+	"dyno/engine/internal/checksum"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/leadership"
@@ -60,9 +61,9 @@ type (
 	// PartitionLayout lists the nodes that hold and lead one partition.
 	PartitionLayout = adminhttp.PartitionLayout
 	// Checksum is the response of GET /checksum: the CRC32C of a range of one replica's record batches.
-	Checksum = adminhttp.Checksum
+	Checksum = checksum.Checksum
 	// Compared is the result of CompareReplicas for one partition.
-	Compared = adminhttp.Compared
+	Compared = checksum.Compared
 )
 
 const (
@@ -131,5 +132,5 @@ func ReadMeta(disk vfs.FS, dir string) (Meta, error) { return datadir.ReadMeta(d
 func CompareReplicas(
 	ctx context.Context, client *http.Client, admin, topic string, report func(*Compared),
 ) ([]Compared, error) {
-	return adminhttp.CompareReplicas(ctx, client, admin, topic, report)
+	return checksum.CompareReplicas(ctx, client, admin, topic, report)
 }

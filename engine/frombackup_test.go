@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
-	"dyno/engine/internal/adminhttp"
+	"dyno/engine/internal/checksum"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
@@ -180,7 +180,7 @@ func testFromBackup(t *testing.T, change func(*memBackup), begun func(*testClust
 // checksum returns the checksum of a node's replica of partition 0.
 func (c *testCluster) checksum(topic string, id ids.NodeID) Checksum {
 	c.t.Helper()
-	sum, err := adminhttp.ReplicaChecksum(c.ctx(), c.localReplica(id, topic), -1, -1)
+	sum, err := checksum.ReplicaChecksum(c.ctx(), c.localReplica(id, topic), -1, -1)
 	if err != nil {
 		c.t.Fatal(err)
 	}

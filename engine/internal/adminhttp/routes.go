@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"dyno/engine/internal/checksum"
 	"dyno/engine/internal/lifecycle"
 	"dyno/internal/access"
 	"dyno/wal"
@@ -125,6 +126,10 @@ func CheckDisk(log *wal.Log) error {
 
 func (n *Parts) status(w http.ResponseWriter, _ *http.Request)  { writeJSON(w, n.Status()) }
 func (n *Parts) cluster(w http.ResponseWriter, _ *http.Request) { writeJSON(w, n.ClusterStatus()) }
+
+func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
+	checksum.Handler{Node: n.Dir.Node, Replicas: n.Replicas, Repairer: n.Repairer}.ServeHTTP(w, r)
+}
 
 // mutexWait selects go_sync_mutex_wait_total_seconds_total, the time that goroutines have waited for a mutex.
 var mutexWait = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sync/mutex/wait/total:seconds$`)}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/engine/ids"
 	"dyno/engine/internal/membership"
 	"dyno/engine/internal/metastore/metatest"
 )
@@ -55,20 +54,6 @@ func TestClientDisconnects(t *testing.T) {
 	var w disconnected
 	if writeJSON(&w, Status{}); len(w.codes) > 0 {
 		t.Errorf("status %v was sent after the body", w.codes)
-	}
-}
-
-// If all admin addresses lead to one node, that node must not be compared with itself.
-func TestOneNodeAtAllAddresses(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, Checksum{Node: 1})
-	}))
-	defer server.Close()
-	addr := server.Listener.Addr().String()
-	got := comparePartition(t.Context(), server.Client(), map[ids.NodeID]string{1: addr, 2: addr, 3: addr},
-		&PartitionLayout{Topic: "t", Replicas: []ids.NodeID{1, 2, 3}})
-	if got.Same || len(got.Replicas) != 1 || !strings.Contains(got.Problem, "--admin") {
-		t.Errorf("%+v", got)
 	}
 }
 

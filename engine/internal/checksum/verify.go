@@ -1,4 +1,4 @@
-package adminhttp
+package checksum
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dyno/engine/admin"
 	"dyno/engine/ids"
 )
 
@@ -24,7 +25,7 @@ type Compared struct {
 	Same      bool          `json:"same"`     // all replicas answered with the same checksum
 	Problem   string        `json:"problem,omitempty"`
 	// Damage lists all damaged data by node. The nodes have begun to repair it.
-	Damage map[ids.NodeID][]Damage `json:"damage,omitempty"`
+	Damage map[ids.NodeID][]admin.Damage `json:"damage,omitempty"`
 	// Copying lists the nodes whose replicas were not compared, because they are still receiving the records.
 	Copying []ids.NodeID `json:"copying,omitempty"`
 	// Compacting means that log compaction changed the partition during each attempt, so that not all replicas could be
@@ -32,11 +33,27 @@ type Compared struct {
 	Compacting bool `json:"compacting,omitempty"`
 }
 
+// cluster holds the fields of the response of GET /cluster that a comparison needs.
+type cluster struct {
+	Brokers []struct {
+		Node  ids.NodeID
+		Admin string
+	}
+	Partitions []layout
+}
+
+type layout struct {
+	Topic         string
+	Partition     ids.Partition
+	Leader        ids.NodeID
+	Replicas, ISR []ids.NodeID
+}
+
 // CompareReplicas compares the checksums of each partition's replicas. See engine.CompareReplicas for details.
-func CompareReplicas(ctx context.Context, client *http.Client, admin, topic string, report func(*Compared)) ([]Compared,
+func CompareReplicas(ctx context.Context, client *http.Client, addr, topic string, report func(*Compared)) ([]Compared,
 	error) {
-	var s ClusterStatus
-	if err := getJSON(ctx, client, admin, "/cluster", nil, &s); err != nil {
+	var s cluster
+	if err := getJSON(ctx, client, addr, "/cluster", nil, &s); err != nil {
 		return nil, err
 	}
 	at := map[ids.NodeID]string{}
@@ -63,7 +80,7 @@ const compareAttemptsMax = 5
 
 // comparePartition asks each replica of p for its checksum. The map argument holds the admin address of each node. If a
 // node cannot be reached, its address is cleared, so that the node is not asked again.
-func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout) Compared {
+func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *layout) Compared {
 	for attempt := 1; ; attempt++ {
 		query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
 		if attempt == 1 { // the search for damage would make the later attempts slower, and so more likely to fail
@@ -94,7 +111,7 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 
 // collectChecksums asks each replica once. All checksums in the result belong to one generation. If a replica has
 // passed that generation, the result has Compacting set.
-func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *PartitionLayout,
+func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *layout,
 	query url.Values) (out Compared, problems []string) {
 	out = Compared{Topic: p.Topic, Partition: p.Partition}
 	// The leader is asked first, and its answer sets the offset range. A follower's log start is never later than the
@@ -132,7 +149,7 @@ func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeI
 					"it with an --admin address that other machines can reach", node, at[node], sum.Node))
 		case len(sum.Damage) > 0:
 			if out.Damage == nil {
-				out.Damage = map[ids.NodeID][]Damage{}
+				out.Damage = map[ids.NodeID][]admin.Damage{}
 			}
 			out.Damage[node] = sum.Damage
 			problems = append(problems, fmt.Sprintf("node %d has damaged data", node))
@@ -162,14 +179,14 @@ func (e *statusError) lacksRecords() bool {
 }
 
 // getJSON sends a GET request to a node's admin address and decodes the JSON response.
-func getJSON(ctx context.Context, client *http.Client, admin, page string, query url.Values, into any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+page+"?"+query.Encode(), nil)
+func getJSON(ctx context.Context, client *http.Client, addr, page string, query url.Values, into any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+page+"?"+query.Encode(), nil)
 	if err != nil {
-		return fmt.Errorf("request to %s failed: %w", admin, err)
+		return fmt.Errorf("request to %s failed: %w", addr, err)
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("request to %s failed: %w", admin, err)
+		return fmt.Errorf("request to %s failed: %w", addr, err)
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
@@ -180,7 +197,7 @@ func getJSON(ctx context.Context, client *http.Client, admin, page string, query
 		err = json.Unmarshal(b, into)
 	}
 	if err != nil {
-		return fmt.Errorf("request to %s%s failed: %w", admin, page, err)
+		return fmt.Errorf("request to %s%s failed: %w", addr, page, err)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package adminhttp
+package checksum
 
 import (
 	"errors"
@@ -83,11 +83,25 @@ func TestCompareGenerations(t *testing.T) {
 		}))
 		addr := server.Listener.Addr().String()
 		got := comparePartition(t.Context(), server.Client(), map[ids.NodeID]string{1: addr, 2: addr},
-			&PartitionLayout{Topic: "t", Leader: 1, Replicas: []ids.NodeID{1, 2}})
+			&layout{Topic: "t", Leader: 1, Replicas: []ids.NodeID{1, 2}})
 		server.Close()
 		if got.Same != (c.problem == "") || !strings.HasPrefix(got.Problem, c.problem) ||
 			got.Compacting != (name == "constant passes") {
 			t.Errorf("%s: %+v", name, got)
 		}
+	}
+}
+
+// If all admin addresses lead to one node, that node must not be compared with itself.
+func TestOneNodeAtAllAddresses(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, Checksum{Node: 1})
+	}))
+	defer server.Close()
+	addr := server.Listener.Addr().String()
+	got := comparePartition(t.Context(), server.Client(), map[ids.NodeID]string{1: addr, 2: addr, 3: addr},
+		&layout{Topic: "t", Replicas: []ids.NodeID{1, 2, 3}})
+	if got.Same || len(got.Replicas) != 1 || !strings.Contains(got.Problem, "--admin") {
+		t.Errorf("%+v", got)
 	}
 }

@@ -1,4 +1,4 @@
-package adminhttp
+package checksum
 
 import (
 	"context"
@@ -12,8 +12,10 @@ import (
 	"strconv"
 	"time"
 
+	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/repair"
 	"dyno/engine/partition"
 	"dyno/internal/hosting"
 )
@@ -124,24 +126,31 @@ const (
 // checked is the response of GET /checksum. If the replica is damaged, the response has no valid checksum.
 type checked struct {
 	Checksum
-	Damage []Damage `json:"damage,omitempty"`
+	Damage []admin.Damage `json:"damage,omitempty"`
+}
+
+// Handler serves the checksums of one node's replicas.
+type Handler struct {
+	Node     ids.NodeID
+	Replicas *hosting.Manager
+	Repairer *repair.Repairer
 }
 
 // findDamage lists all damage of a replica, which is nil if it is not open. An open replica is read from the disk.
-func (n *Parts) findDamage(ctx context.Context, h *hosting.Replica, topic string, p ids.Partition) ([]Damage,
+func (n Handler) findDamage(ctx context.Context, h *hosting.Replica, topic string, p ids.Partition) ([]admin.Damage,
 	error) {
 	if h != nil {
 		return n.Repairer.Verify(ctx, h)
 	}
-	return slices.DeleteFunc(n.Repairer.Damage(), func(d Damage) bool {
+	return slices.DeleteFunc(n.Repairer.Damage(), func(d admin.Damage) bool {
 		return d.Topic != topic || d.Partition != p
 	}), nil
 }
 
-// checksum handles GET /checksum?topic=T&partition=N[&from=O&to=O][&generation=G][&damage=1]. With the last parameter,
+// ServeHTTP handles GET /checksum?topic=T&partition=N[&from=O&to=O][&generation=G][&damage=1]. With the last parameter,
 // the node first looks for damage on its disk, and starts to repair what it finds. The status is 412 if log compaction
 // has interrupted the checksum.
-func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
+func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	number := func(name string, missing int64) int64 {
 		v := r.FormValue(name)
 		if v == "" {
@@ -166,17 +175,17 @@ func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		} else if len(damage) > 0 {
-			writeJSON(w, checked{Checksum{Node: n.Dir.Node}, damage})
+			writeJSON(w, checked{Checksum{Node: n.Node}, damage})
 			return
 		}
 	}
 	if h == nil {
-		http.Error(w, fmt.Sprintf("node %d holds no replica of %s-%d", n.Dir.Node, r.FormValue("topic"), p),
+		http.Error(w, fmt.Sprintf("node %d holds no replica of %s-%d", n.Node, r.FormValue("topic"), p),
 			http.StatusNotFound)
 		return
 	}
 	sum, err := awaitChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to), ids.LogIndex(generation))
-	sum.Node, sum.Topic, sum.Partition = n.Dir.Node, h.Name, h.Number
+	sum.Node, sum.Topic, sum.Partition = n.Node, h.Name, h.Number
 	if err != nil {
 		code := http.StatusInternalServerError
 		if errors.Is(err, errRangeNotHeld) {
@@ -187,6 +196,10 @@ func (n *Parts) checksum(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), code)
 		return
 	}
+	writeJSON(w, sum)
+}
+
+func writeJSON(w http.ResponseWriter, value any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(sum) // an error means that the client has disconnected
+	_ = json.NewEncoder(w).Encode(value) // an error means that the client has disconnected
 }
