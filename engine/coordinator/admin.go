@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -118,14 +119,17 @@ func (s *Shard) DescribeConsumers(name string) kmsg.ConsumerGroupDescribeRespons
 
 // namedAssignment converts a set of partitions to an assignment that includes the topic names.
 func (g *group) namedAssignment(s partitionSet) kmsg.Assignment {
-	out, by := kmsg.NewAssignment(), s.byTopic()
-	for name, info := range g.topics {
-		if list := by[info.ID]; list != nil {
+	out := kmsg.NewAssignment()
+	for id, list := range s.byTopic() {
+		if name, ok := g.topicName(id); ok {
 			t := kmsg.NewAssignmentTopicPartition()
-			t.TopicID, t.Topic, t.Partitions = info.ID, name, list
+			t.TopicID, t.Topic, t.Partitions = id, name, list
 			out.TopicPartitions = append(out.TopicPartitions, t)
 		}
 	}
+	slices.SortFunc(out.TopicPartitions, func(a, b kmsg.AssignmentTopicPartition) int {
+		return cmp.Compare(a.Topic, b.Topic)
+	})
 	return out
 }
 
@@ -182,16 +186,14 @@ func (s *Shard) delete(name string, done chan<- int16) int16 {
 	}
 	defer s.schedule(g)
 	clear(g.pending)
-	all := make([]topicPartition, 0, len(g.offsets))
-	for p := range g.offsets {
-		all = append(all, p)
-	}
-	for p := range g.staged {
-		if g.offsets[p] == nil {
-			all = append(all, p)
+	all := map[topicPartition]bool{}
+	for _, keys := range []iter.Seq[topicPartition]{maps.Keys(g.offsets), maps.Keys(g.unwritten), maps.Keys(g.staged)} {
+		for p := range keys {
+			all[p] = true
 		}
 	}
-	return CodeOf(s.drop(g, all, true, done))
+	s.drop(g, all, true, done)
+	return codeNone
 }
 
 // DeleteOffsets answers an OffsetDelete request. It keeps the offsets of any topic that a member subscribes to.
@@ -219,7 +221,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 		return codeNonEmptyGroup
 	}
 	reads, all := g.subscribed()
-	var list []topicPartition
+	list := map[topicPartition]bool{}
 	for _, t := range req.Topics {
 		info, _ := s.cfg.Topics(t.Topic)
 		rt := kmsg.NewOffsetDeleteResponseTopic()
@@ -233,8 +235,8 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 				rp.ErrorCode = codeUnknownTopic
 			case !g.vacant() && (all || reads[t.Topic]):
 				rp.ErrorCode = codeSubscribed
-			case (g.offsets[at] != nil || g.staged[at] != nil) && !slices.Contains(list, at):
-				list = append(list, at)
+			case g.offsets[at] != nil || g.unwritten[at] != nil || g.staged[at] != nil:
+				list[at] = true
 			}
 			rt.Partitions = append(rt.Partitions, rp)
 		}
@@ -245,7 +247,8 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 		return codeNone
 	}
 	g.retained = true
-	return CodeOf(s.drop(g, list, false, done))
+	s.drop(g, list, false, done)
+	return codeNone
 }
 
 // subscribed returns the topics that the members subscribe to. If a subscription is unknown or cannot be decoded, the
@@ -253,6 +256,9 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 func (g *group) subscribed() (topics map[string]bool, all bool) {
 	if len(g.consumers) > 0 && g.topics == nil { // a new coordinator has not resolved the subscriptions yet
 		return nil, true
+	}
+	if g.vacant() {
+		return nil, false
 	}
 	topics = map[string]bool{}
 	for name := range g.topics {

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"dyno/engine/ids"
 )
 
 // This file implements the classic protocol, in which one of the members assigns the partitions:
@@ -72,6 +70,9 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResul
 		return refuse(codeUnknownMember)
 	}
 	if g == nil {
+		if !s.admitsGroup(req.Group) {
+			return refuse(codeGroupFull)
+		}
 		g = s.group(req.Group)
 		g.retained = true
 	}
@@ -88,48 +89,68 @@ func (s *Shard) join(req *kmsg.JoinGroupRequest, c Client, answer chan joinResul
 	if len(g.consumers) > 0 {
 		return s.joinConsumers(g, req, m, set.MembersMax)
 	}
+	return s.joinClassic(g, req, m, answer, set.MembersMax)
+}
+
+// joinClassic is the part of the join method for a classic group. The member argument is built from the request.
+func (s *Shard) joinClassic(g *group, req *kmsg.JoinGroupRequest, m *member, answer chan joinResult,
+	membersMax int) *joinResult {
+	refuse := func(code int16) *joinResult { return &joinResult{code: code, id: req.MemberID} }
 	_, pending := g.pending[m.id]
-	known := g.members[m.id]
-	if code := g.admits(m, req.ProtocolType, set.MembersMax, known != nil || pending); code != codeNone {
+	known, now := g.members[m.id], m.lastSeen
+	if code := g.admits(m, req.ProtocolType, membersMax, known != nil || pending); code != codeNone {
 		return refuse(code)
+	}
+	previous, growth := known, m.size()+2*(len(req.ProtocolType)-len(g.kind))
+	if m.instance != nil {
+		previous = g.members[g.instances[*m.instance]]
+	}
+	if previous != nil {
+		growth -= previous.size()
 	}
 	switch {
 	case m.id != "" && known == nil && !pending:
 		return refuse(codeUnknownMember)
+	case !s.reserve(g, growth, previous != nil):
+		return refuse(codeGroupFull)
 	case known != nil:
 		return s.rejoin(g, known, m, answer, now)
 	case m.id == "" && m.instance != nil:
 		m.id = *m.instance + "-" + s.cfg.NewID()
-		if old := g.members[g.instances[*m.instance]]; old != nil {
-			return s.replace(g, old, m, answer, now, req.Version >= 9)
+		if previous != nil {
+			return s.replace(g, previous, m, answer, now, req.Version >= 9)
 		}
 	case m.id == "":
-		m.id = c.ID + "-" + s.cfg.NewID()
+		m.id = m.client.ID + "-" + s.cfg.NewID()
 		// Require the client to rejoin with its new id, so that a lost response leaves no orphaned member (KIP-394).
 		if req.Version >= 4 {
-			g.pending[m.id] = now.Add(session)
+			put(&g.pending, m.id, now.Add(m.session))
 			return &joinResult{code: codeMemberIDRequired, id: m.id}
 		}
 	}
 	delete(g.pending, m.id)
 	g.kind = req.ProtocolType
-	g.members[m.id] = m
+	put(&g.members, m.id, m)
 	if m.instance != nil {
-		g.instances[*m.instance] = m.id
+		put(&g.instances, *m.instance, m.id)
 	}
 	m.joining, g.grown = answer, true
 	s.rebalance(g, now)
 	return nil
 }
 
-// distinctProtocols drops protocols with duplicate names, so that a member is counted only once per protocol.
+// distinctProtocols drops protocols with duplicate names, so that a member is counted only once per protocol. It
+// copies the metadata, which would otherwise keep the whole request in memory.
 func distinctProtocols(list []kmsg.JoinGroupRequestProtocol) []kmsg.JoinGroupRequestProtocol {
 	seen := map[string]bool{}
-	return slices.DeleteFunc(list, func(p kmsg.JoinGroupRequestProtocol) bool {
-		repeated := seen[p.Name]
-		seen[p.Name] = true
-		return repeated
-	})
+	var distinct []kmsg.JoinGroupRequestProtocol
+	for _, p := range list {
+		if !seen[p.Name] {
+			seen[p.Name] = true
+			distinct = append(distinct, kmsg.JoinGroupRequestProtocol{Name: p.Name, Metadata: slices.Clone(p.Metadata)})
+		}
+	}
+	return distinct
 }
 
 // admits returns codeNone if m may join or rejoin the group, and otherwise the error code.
@@ -225,8 +246,7 @@ func (s *Shard) rebalance(g *group, now time.Time) {
 			g.joinDeadline = now.Add(g.delayLeft)
 		}
 	}
-	if !g.initial && len(g.pending) == 0 &&
-		!slices.ContainsFunc(g.byID(), func(m *member) bool { return m.joining == nil }) {
+	if !g.initial && len(g.pending) == 0 && g.allJoined() {
 		s.startGeneration(g, now)
 	}
 }
@@ -290,11 +310,11 @@ func (s *Shard) store(g *group, done func(err error)) error {
 	w := newBatch(s.cfg.NowMS())
 	g.stored = g.record(w.nowMS)
 	w.add(groupKey(g.name), g.stored)
-	if g.savedEpoch != 0 { // the group previously used the consumer protocol
+	if g.savedEpoch != 0 || g.dropped != nil { // the group previously used the consumer protocol
 		w.add(epochKey(g.name), nil)
 		g.epoch, g.savedEpoch, g.assignedEpoch = 0, 0, 0
 	}
-	return s.append(w, func(_ ids.Offset, err error) { done(err) })
+	return s.appendWithDropped(g, w, done)
 }
 
 // Sync answers a SyncGroup request. It blocks until the leader's assignment is committed or the "gone" channel is
@@ -350,9 +370,9 @@ func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan syncResult) *syncRe
 	m.answerSync(syncResult{code: codeRebalancing}) // answers an earlier request that the client has abandoned
 	m.syncing = answer
 	if m.id == g.leader && g.planned == nil {
-		g.planned = map[string][]byte{}
-		for _, a := range req.GroupAssignment {
-			g.planned[a.MemberID] = a.MemberAssignment
+		if !s.plan(g, req.GroupAssignment) {
+			s.assign(g, errNoMemory)
+			return nil
 		}
 		generation := g.generation
 		done := func(err error) {
@@ -366,6 +386,21 @@ func (s *Shard) sync(req *kmsg.SyncGroupRequest, answer chan syncResult) *syncRe
 		}
 	}
 	return nil
+}
+
+// plan keeps the leader's assignment until it is committed, and reports whether the budget has room for it.
+func (s *Shard) plan(g *group, list []kmsg.SyncGroupRequestGroupAssignment) bool {
+	g.planned = map[string][]byte{}
+	for _, a := range list {
+		if g.members[a.MemberID] != nil {
+			g.planned[a.MemberID] = slices.Clone(a.MemberAssignment)
+		}
+	}
+	growth := 0
+	for id, m := range g.members {
+		growth += len(g.planned[id]) - len(m.assignment)
+	}
+	return s.reserve(g, 2*growth, true)
 }
 
 // assign sends each member its assignment. If the assignment could not be stored, it starts a new rebalance instead.
@@ -533,41 +568,6 @@ func (s *Shard) remove(g *group, now time.Time, list ...*member) {
 		}
 	}
 	s.rebalance(g, now)
-}
-
-// handleDeadlines handles a group's expired session, sync and join deadlines. mu must be held.
-func (s *Shard) handleDeadlines(g *group, now time.Time) {
-	absent := (g.phase == completing || g.phase == stable && g.waitsForSync()) && !now.Before(g.syncDeadline)
-	if absent {
-		g.syncDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
-	}
-	var gone []*member
-	for _, m := range g.byID() {
-		if !m.waits() && now.Sub(m.lastSeen) >= m.session || absent && !m.hasSynced {
-			gone = append(gone, m)
-		}
-	}
-	if len(gone) > 0 {
-		s.counts.Expired += uint64(len(gone))
-		s.remove(g, now, gone...)
-	}
-	s.expireConsumers(g, now)
-	pending := len(g.pending)
-	maps.DeleteFunc(g.pending, func(_ string, until time.Time) bool { return !now.Before(until) })
-	if g.phase != joining {
-		return
-	}
-	switch {
-	case now.Before(g.joinDeadline):
-		if len(g.pending) < pending {
-			s.rebalance(g, now) // the rebalance may have been waiting only for the expired member ids
-		}
-	case g.initial && g.grown && g.delayLeft > 0: // a member joined during the initial delay, so extend the delay
-		wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
-		g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
-	default:
-		s.startGeneration(g, now)
-	}
 }
 
 // groupBytesMax is the length of the longest group name that fits into a record's key.

@@ -55,6 +55,8 @@ func CodeOf(err error) int16 {
 		return codeInvalidEpoch
 	case errors.Is(err, partition.ErrTransactionState):
 		return codeInvalidTransaction
+	case errors.Is(err, errNoMemory):
+		return codeGroupFull
 	case errors.Is(err, partition.ErrBatchTooLarge):
 		return codeInvalidCommitSize
 	}

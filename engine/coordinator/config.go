@@ -13,9 +13,13 @@ import (
 // Topic is the internal topic that stores groups and their offsets.
 const Topic = "__consumer_offsets"
 
-// Config configures a Shard. All fields are required except Own and Migrates.
+// Config configures a Shard. All fields are required except Own, Migrates, Visible and the shares.
 type Config struct {
 	Log Log
+	// Partition is the number of the log's partition, which the shard names when it reports a problem.
+	Partition ids.Partition
+	// OffsetMemory limits groups and their offsets, and MemberMemory limits members.
+	OffsetMemory, MemberMemory Share
 	// Settings returns the broker configs. It is called for each request, because they can change at run time.
 	Settings func() Settings
 	// Own modifies the broker-wide settings by applying the configs that are set on the named group. Own may be nil.

@@ -28,17 +28,18 @@ import (
 
 // consumer is a member of a group that uses the consumer protocol.
 type consumer struct {
-	id        string
-	instance  *string // instance id of a static member, or nil
-	rack      string
-	client    Client
-	names     []string // subscribed topic names, sorted
-	regex     string   // regular expression for the subscribed topics, or empty
-	match     *regexp.Regexp
-	hidden    []string      // sorted names of the topics that match the regex, but that the client may not describe
-	assignor  string        // name of the requested assignor; empty if the member has no preference
-	rebalance time.Duration // rebalance timeout: the time allowed for releasing partitions
-	classic   *classicState // nil unless the member uses the classic protocol
+	id         string
+	instance   *string // instance id of a static member, or nil
+	rack       string
+	client     Client
+	names      []string // subscribed topic names, sorted
+	namesBytes int      // the result of namesSize
+	regex      string   // regular expression for the subscribed topics, or empty
+	match      *regexp.Regexp
+	hidden     []string      // sorted names of the topics that match the regex, but that the client may not describe
+	assignor   string        // name of the requested assignor; empty if the member has no preference
+	rebalance  time.Duration // rebalance timeout: the time allowed for releasing partitions
+	classic    *classicState // nil unless the member uses the classic protocol
 
 	epoch, previous int32
 	away            bool // the member is static and has left, but may return until its session expires
@@ -53,7 +54,7 @@ type consumer struct {
 }
 
 // partitionID identifies a partition by topic id. partitionSet is a set of partitions. The sets consumer.held and
-// consumer.revoking are never modified in place, only replaced.
+// consumer.revoking are never modified in place, only replaced by group.own.
 type (
 	partitionID struct {
 		topic     ids.TopicID
@@ -144,7 +145,7 @@ func (b *heartbeat) check() (code int16, why string) {
 		return codeInvalidRequest, "the instance id and the rack must not be empty if they are set"
 	case b.MemberEpoch < epochAway, b.MemberEpoch == epochAway && b.InstanceID == nil:
 		return codeInvalidRequest, "the member epoch must be at least -1, or -2 for a static member"
-	case joins && (b.RebalanceTimeoutMillis <= 0 || b.SubscribedTopicNames == nil && b.SubscribedTopicRegex == nil):
+	case joins && (b.RebalanceTimeoutMillis == -1 || b.SubscribedTopicNames == nil && b.SubscribedTopicRegex == nil):
 		return codeInvalidRequest, "a joining member must send its subscription and rebalance timeout"
 	case joins && (b.Topics == nil || len(b.Topics) > 0):
 		return codeInvalidRequest, "a joining member must send an empty list of partitions"
@@ -178,8 +179,18 @@ func (s *Shard) applyHeartbeat(b *heartbeat) <-chan int16 {
 		b.refuse(code, "group "+b.Group+" does not exist or does not use the consumer protocol")
 		return nil
 	}
+	if s.groups[b.Group] == nil && !s.admitsGroup(b.Group) {
+		b.refuse(codeGroupFull, errNoMemory.Error())
+		return nil
+	}
 	g, w := s.group(b.Group), newBatch(s.cfg.NowMS())
 	defer s.schedule(g)
+	known := cmp.Or(g.staticConsumer(b.InstanceID), g.consumers[b.MemberID])
+	grows := b.MemberEpoch == epochJoin || b.MemberEpoch > epochJoin && known != nil
+	if grows && !s.reserve(g, b.growth(known), known != nil) {
+		b.refuse(codeGroupFull, errNoMemory.Error())
+		return nil
+	}
 	if g.phase != empty {
 		if _, replaces := g.instances[*cmp.Or(b.InstanceID, new(""))]; len(g.members) >= set.MembersMax && !replaces {
 			b.refuse(codeGroupFull, "the group has reached its maximum size")
@@ -284,7 +295,7 @@ func (g *group) written(err error) {
 		done <- CodeOf(g.failed)
 	}
 	g.waiting = nil
-	if g.failed == nil {
+	if g.failed == nil && !g.ahead {
 		g.dropped = nil
 	}
 	g.failed = nil
@@ -366,7 +377,8 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 		m = &consumer{id: id, instance: b.InstanceID}
 		g.add(m)
 	default: // The client has restarted or lost its epoch, and owns no partitions.
-		m.epoch, m.previous, m.held, m.revoking, m.away = 0, 0, nil, nil, false
+		m.epoch, m.previous, m.away = 0, 0, false
+		g.own(m, nil, nil)
 		g.setInstance(m, cmp.Or(b.InstanceID, m.instance))
 	}
 	m.client = b.client
@@ -375,7 +387,8 @@ func (s *Shard) findOrJoin(g *group, b *heartbeat, w *batch, set Settings) *cons
 
 // add adds a new member to the group.
 func (g *group) add(m *consumer) {
-	g.kind, g.generation, g.consumers[m.id] = kindConsumer, 0, m
+	g.kind, g.generation = kindConsumer, 0
+	put(&g.consumers, m.id, m)
 	g.setInstance(m, m.instance)
 	if g.epoch == 0 { // In an existing group, the new member's subscription starts the next epoch instead.
 		g.bump()
@@ -388,7 +401,7 @@ func (g *group) setInstance(m *consumer, instance *string) {
 	}
 	m.instance = instance
 	if instance != nil {
-		g.instances[*instance] = m.id
+		put(&g.instances, *instance, m.id)
 	}
 }
 
@@ -396,14 +409,15 @@ func (g *group) setInstance(m *consumer, instance *string) {
 func (g *group) rename(w *batch, m *consumer, id string) {
 	delete(g.consumers, m.id)
 	g.drop(w, m.id)
-	m.id, m.away, m.epoch, m.previous, m.revoking = id, false, 0, 0, nil
+	m.id, m.away, m.epoch, m.previous = id, false, 0, 0
+	g.own(m, m.held, nil)
 	g.consumers[id], g.instances[*m.instance] = m, id
 }
 
 // subscribe updates the member from a heartbeat. It reports whether the subscription changed, which requires a new
 // assignment.
 func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed bool) {
-	if b.RebalanceTimeoutMillis > 0 {
+	if b.RebalanceTimeoutMillis != -1 {
 		m.rebalance = millis(b.RebalanceTimeoutMillis)
 	}
 	if b.RackID != nil {
@@ -415,7 +429,7 @@ func (m *consumer) subscribe(b *kmsg.ConsumerGroupHeartbeatRequest) (changed boo
 	if b.SubscribedTopicNames != nil {
 		names := slices.Compact(slices.Sorted(slices.Values(b.SubscribedTopicNames)))
 		if !slices.Equal(names, m.names) {
-			m.names, changed = names, true
+			m.names, m.namesBytes, changed = slices.Clone(names), namesSize(names), true
 		}
 	}
 	if b.SubscribedTopicRegex != nil && *b.SubscribedTopicRegex != m.regex {
@@ -445,8 +459,8 @@ func (s *Shard) leaveConsumer(g *group, b *heartbeat, w *batch) {
 	case m == nil:
 		return
 	case b.MemberEpoch == epochAway:
-		m.away, m.lastSeen = true, b.now
-		m.revoking, m.deadline = nil, time.Time{} // the member has stopped reading, so it has nothing to release
+		m.away, m.lastSeen, m.deadline = true, b.now, time.Time{}
+		g.own(m, m.held, nil) // the member has stopped reading, so it has nothing to release
 		w.add(consumerKey(g.name, m.id), m.record())
 	default:
 		g.removeConsumers(w, m)
@@ -460,6 +474,7 @@ func (g *group) removeConsumers(w *batch, list ...*consumer) {
 	for _, m := range list {
 		delete(g.consumers, m.id)
 		g.setInstance(m, nil)
+		g.own(m, nil, nil)
 		g.drop(w, m.id)
 	}
 	g.sinceMS = w.nowMS
@@ -469,10 +484,27 @@ func (g *group) removeConsumers(w *batch, list ...*consumer) {
 // drop adds a tombstone for a member's record to the batch w.
 func (g *group) drop(w *batch, id string) {
 	w.add(consumerKey(g.name, id), nil)
-	if g.dropped == nil {
-		g.dropped = map[string]bool{}
+	put(&g.dropped, id, true)
+}
+
+// appendWithDropped appends a batch for a group that has left the consumer protocol. It adds the tombstones that a
+// failed append may have lost, because the members would otherwise return when the log is loaded.
+func (s *Shard) appendWithDropped(g *group, w *batch, done func(error)) error {
+	dropped := g.dropped
+	g.dropped = nil
+	for id := range dropped {
+		w.add(consumerKey(g.name, id), nil)
 	}
-	g.dropped[id] = true
+	keepIfFailed := func(err error) error {
+		if err != nil {
+			for id := range dropped {
+				put(&g.dropped, id, true)
+				g.ahead = true
+			}
+		}
+		return err
+	}
+	return keepIfFailed(s.append(w, func(_ ids.Offset, err error) { done(keepIfFailed(err)) }))
 }
 
 // bump starts the group's next epoch. Calling it several times during one request advances the epoch only once. An

@@ -18,6 +18,7 @@ import (
 // reports that in its next heartbeat, and only then receives new partitions.
 type reader struct {
 	b        *bench
+	suffix   string // follows "g" in the name of the group
 	id       string
 	instance *string
 	topics   []string
@@ -31,6 +32,7 @@ type reader struct {
 func (r *reader) beat() {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.InstanceID, req.MemberEpoch = 1, "g", r.id, r.instance, r.epoch
+	req.Group += r.suffix
 	if r.epoch == epochJoin {
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.SubscribedTopicRegex = 20_000, r.topics, r.regex
 		r.has = partitionSet{}

@@ -110,7 +110,8 @@ func (s *Shard) resume(g *group) {
 		g.bump()
 		return
 	}
-	g.version, g.topics, g.assignedEpoch, g.assignor = version, topics, g.epoch, g.preferredAssignor()
+	g.setTopics(topics)
+	g.version, g.assignedEpoch, g.assignor = version, g.epoch, g.preferredAssignor()
 	for _, m := range g.consumers {
 		m.target = maps.Clone(m.held) // Clone the set, because an assignor modifies the target in place.
 	}
@@ -144,6 +145,7 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 	}
 	n := 4 + int(binary.BigEndian.Uint16(key[2:]))
 	g, id := s.group(string(key[4:n])), string(key[n:])
+	defer s.prune(g)
 	if kind == kindEpoch {
 		var v savedEpoch
 		if value != nil {
@@ -160,7 +162,9 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 		delete(g.instances, *old.instance)
 	}
 	delete(g.consumers, id)
+	delete(g.dropped, id)
 	if value == nil {
+		release(&g.consumers)
 		return nil
 	}
 	var v savedConsumer
@@ -173,11 +177,11 @@ func (s *Shard) loadConsumer(kind int, key, value []byte) error {
 	m := &consumer{id: id, instance: v.Instance, rack: v.Rack, client: v.Client, names: v.Names, regex: v.Regex,
 		assignor: v.Assignor, rebalance: time.Duration(v.RebalanceMS) * time.Millisecond, epoch: v.Epoch,
 		previous: v.Previous, away: v.Away, held: restorePartitions(v.Held), revoking: restorePartitions(v.Revoking),
-		classic: v.Classic}
+		classic: v.Classic, namesBytes: namesSize(v.Names)}
 	m.compile()
-	g.consumers[id] = m
+	put(&g.consumers, id, m)
 	if m.instance != nil {
-		g.instances[*m.instance] = id
+		put(&g.instances, *m.instance, id)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"container/heap"
+	"maps"
 	"time"
 )
 
@@ -30,17 +31,45 @@ func (a *deadlineHeap) Pop() any {
 	return g
 }
 
-// schedule updates a group's position in the deadline heap, and deletes a group that has no state left. mu must be
-// held. Callers may skip schedule after postponing a deadline, because the group is rescheduled when the old deadline
-// passes.
+// Some work visits all members of a group: finding its next deadline, measuring it, and assigning its partitions. For a
+// group of more than smallGroupMax members, the shard does such work at most once per reviewInterval instead of for
+// each request. A timeout in such a group can therefore take effect up to reviewInterval late.
+const (
+	smallGroupMax  = 32
+	reviewInterval = 250 * time.Millisecond
+)
+
+func (g *group) large() bool { return g.headcount() > smallGroupMax }
+
+// schedule reviews a group that has changed, either at once or within reviewInterval. mu must be held. Callers may skip
+// schedule after postponing a deadline, because the group is reviewed when the old deadline passes.
 func (s *Shard) schedule(g *group) {
-	if s.state != nil {
+	if s.state != nil || !g.large() || g.heapIndex < 0 {
+		s.review(g)
+	} else if soon := time.Now().Add(reviewInterval); soon.Before(g.due) {
+		s.setDeadline(g, soon, true)
+	}
+}
+
+// review updates a group's size and its deadline, and deletes a group that has no state left. mu must be held.
+func (s *Shard) review(g *group) {
+	if s.prune(g); s.state != nil {
 		return
 	}
-	due, ok := g.nextDeadline(s.cfg.settings(g.name).ConsumerSession)
-	if !ok && g.blank() && s.groups[g.name] == g { // the name may now belong to a newer group
-		delete(s.groups, g.name)
+	s.measure(g)
+	var session time.Duration
+	if len(g.consumers) > 0 {
+		session = s.cfg.settings(g.name).ConsumerSession
 	}
+	due, ok := g.nextDeadline(session)
+	if g.large() && time.Until(due) < reviewInterval {
+		due = time.Now().Add(reviewInterval)
+	}
+	s.setDeadline(g, due, ok)
+}
+
+// setDeadline updates a group's position in the deadline heap. If ok is false, the group has no deadline.
+func (s *Shard) setDeadline(g *group, due time.Time, ok bool) {
 	switch {
 	case !ok && g.heapIndex >= 0:
 		heap.Remove(&s.due, g.heapIndex)
@@ -74,7 +103,42 @@ func (s *Shard) runDeadlines() time.Duration {
 			return wait
 		}
 		s.handleDeadlines(g, now)
-		s.schedule(g)
+		s.review(g)
 	}
 	return idleSleep
+}
+
+// handleDeadlines handles a group's expired session, sync and join deadlines. mu must be held.
+func (s *Shard) handleDeadlines(g *group, now time.Time) {
+	absent := (g.phase == completing || g.phase == stable && g.waitsForSync()) && !now.Before(g.syncDeadline)
+	if absent {
+		g.syncDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
+	}
+	var gone []*member
+	for _, m := range g.members {
+		if !m.waits() && now.Sub(m.lastSeen) >= m.session || absent && !m.hasSynced {
+			gone = append(gone, m)
+		}
+	}
+	if len(gone) > 0 {
+		s.counts.Expired += uint64(len(gone))
+		s.remove(g, now, gone...)
+	}
+	s.expireConsumers(g, now)
+	pending := len(g.pending)
+	maps.DeleteFunc(g.pending, func(_ string, until time.Time) bool { return !now.Before(until) })
+	if g.phase != joining {
+		return
+	}
+	switch {
+	case now.Before(g.joinDeadline):
+		if len(g.pending) < pending {
+			s.rebalance(g, now) // the rebalance may have been waiting only for the expired member ids
+		}
+	case g.initial && g.grown && g.delayLeft > 0: // a member joined during the initial delay, so extend the delay
+		wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
+		g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
+	default:
+		s.startGeneration(g, now)
+	}
 }

@@ -36,7 +36,9 @@
 //   - An assignment is returned only in its own generation, and only after it is committed.
 //   - An offset fetch never returns an older commit than an earlier fetch did, because the shard confirms its
 //     leadership before it answers.
-//   - Any state that clients can create either expires or is limited by Settings.
+//   - Any state that clients can create expires, and counts against a Budget (sizes.go).
+//   - A request of one member does not visit all members of a large group, unless it starts or ends a rebalance or
+//     writes the record of a classic group (deadlines.go).
 //
 // Read next: classic.go (the life cycle of a generation), then offsets.go.
 package coordinator

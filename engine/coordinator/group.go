@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/ids"
 )
 
 // phase is the state of a group in the classic rebalance protocol.
@@ -26,12 +28,15 @@ func (p phase) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[p]
 }
 
-// group is one consumer group. The shard's mutex guards all fields.
+// group is one consumer group. The shard's mutex guards all fields. Its maps are nil until they are needed.
 type group struct {
 	name    string
-	offsets map[topicPartition]*offsetState
-	staged  map[topicPartition][]stagedOffset // the offsets of open transactions, in log order
-	staging int                               // the pending appends of such offsets
+	offsets map[topicPartition]*offset // the committed offsets
+	// unwritten holds the newest offset or tombstone of each partition that has a pending append.
+	unwritten  map[topicPartition]*offset
+	staged     map[topicPartition][]stagedOffset // the offsets of open transactions, in log order
+	staging    int                               // the pending appends of such offsets
+	committing int                               // the pending appends of other offsets, and of tombstones
 	// retained keeps the group until it is deleted or expires, even if it has no log record (as Kafka does).
 	retained bool
 
@@ -45,6 +50,10 @@ type group struct {
 	instances  map[string]string    // member ids of static members, by instance id
 	pending    map[string]time.Time // expiry times of member ids that were issued but have not joined yet
 
+	// These two fields spare most JoinGroup requests a visit of all members.
+	shared  string  // a protocol that all classic members support, or empty
+	awaited *member // a member that had not joined at the last check, or nil
+
 	joinDeadline time.Time         // end of the joining phase
 	delayLeft    time.Duration     // how much longer the first rebalance may wait for more members
 	grown        bool              // a member joined since the first rebalance last began or extended its wait
@@ -56,10 +65,13 @@ type group struct {
 	// The following fields hold the state of the consumer protocol; see consumer.go. The instances and kind fields
 	// above are used by both protocols.
 	consumers     map[string]*consumer
-	epoch         int32                // the group's current epoch
-	savedEpoch    int32                // the epoch last submitted to the log
-	assignedEpoch int32                // the epoch for which the target assignments were computed
-	topics        map[string]TopicInfo // the subscribed topics, as last resolved from the metadata
+	epoch         int32                  // the group's current epoch
+	savedEpoch    int32                  // the epoch last submitted to the log
+	assignedEpoch int32                  // the epoch for which the target assignments were computed
+	topics        map[string]TopicInfo   // the subscribed topics, as last resolved from the metadata
+	topicNames    map[ids.TopicID]string // the names of these topics; see topicName
+	owners        map[partitionID]int32  // how many members hold or revoke each partition; see taken
+	assignedAt    time.Time              // when the target assignments were computed
 	assignor      string
 	version       uint64          // value of Config.Version when the subscribed topics were resolved
 	writing       int             // number of pending appends
@@ -68,6 +80,7 @@ type group struct {
 	ahead         bool            // the group has changes in memory that the log lacks
 	dropped       map[string]bool // ids of removed members whose tombstones may be missing from the log
 
+	measured  int // the bytes that are charged for the members
 	heapIndex int // index in the deadline heap, or -1
 	due       time.Time
 }
@@ -154,39 +167,66 @@ func (m *member) metadata(protocol string) []byte {
 	return nil
 }
 
-// commonProtocols returns the protocols that all members support.
-func (g *group) commonProtocols() map[string]bool {
-	speakers, all := map[string]int{}, map[string]bool{}
+// supportedByAll returns a function that reports whether all classic members support a protocol.
+func (g *group) supportedByAll() func(kmsg.JoinGroupRequestProtocol) bool {
+	members, supporters := len(g.members), map[string]int{}
 	for _, m := range g.members {
 		for _, p := range m.protocols {
-			speakers[p.Name]++
+			supporters[p.Name]++
 		}
 	}
-	for name, n := range speakers {
-		if n == len(g.members) {
-			all[name] = true
+	for _, m := range g.consumers {
+		if m.classic != nil {
+			members++
+			for _, p := range m.classic.Protocols {
+				supporters[p.Name]++
+			}
 		}
 	}
-	return all
+	return func(p kmsg.JoinGroupRequestProtocol) bool { return supporters[p.Name] == members }
 }
 
 // isCompatible reports whether a member with this protocol type and these protocols may join. The new member must share
 // at least one protocol with all existing members.
 func (g *group) isCompatible(kind string, protocols []kmsg.JoinGroupRequestProtocol) bool {
-	if len(g.members) == 0 {
+	return (len(g.members) == 0 || g.kind == kind) && g.sharesProtocol(protocols)
+}
+
+// sharesProtocol reports whether all classic members support one of the given protocols. Every classic member passes
+// this check when it joins, so g.shared stays valid.
+func (g *group) sharesProtocol(protocols []kmsg.JoinGroupRequestProtocol) bool {
+	isShared := func(p kmsg.JoinGroupRequestProtocol) bool { return p.Name == g.shared }
+	if g.shared != "" && slices.ContainsFunc(protocols, isShared) {
 		return true
 	}
-	all := g.commonProtocols()
-	return g.kind == kind &&
-		slices.ContainsFunc(protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return all[p.Name] })
+	i := slices.IndexFunc(protocols, g.supportedByAll())
+	if i >= 0 {
+		g.shared = protocols[i].Name
+	}
+	return i >= 0
+}
+
+// allJoined reports whether every member waits for the next generation.
+func (g *group) allJoined() bool {
+	if m := g.awaited; m != nil && m.joining == nil && g.members[m.id] == m {
+		return false
+	}
+	g.awaited = nil
+	for _, m := range g.members {
+		if m.joining == nil {
+			g.awaited = m
+			return false
+		}
+	}
+	return true
 }
 
 // selectProtocol considers the protocols that all members support, and returns the one that most members prefer. Ties
 // are broken by name. Source: Kafka's ClassicGroup.selectProtocol.
 func (g *group) selectProtocol() (best string) {
-	all, votes := g.commonProtocols(), map[string]int{}
+	common, votes := g.supportedByAll(), map[string]int{}
 	for _, m := range g.members {
-		i := slices.IndexFunc(m.protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return all[p.Name] })
+		i := slices.IndexFunc(m.protocols, common)
 		if i >= 0 {
 			votes[m.protocols[i].Name]++
 		}
@@ -297,7 +337,7 @@ func (g *group) restore(record []byte) error {
 	}
 	g.stored = record
 	g.phase, g.kind, g.generation, g.sinceMS = empty, v.ProtocolType, v.Generation, v.CurrentStateTimestamp
-	g.members, g.instances, g.protocol, g.leader = map[string]*member{}, map[string]string{}, "", ""
+	g.members, g.instances, g.protocol, g.leader = nil, nil, "", ""
 	if v.Protocol != nil {
 		g.protocol = *v.Protocol
 	}
@@ -310,16 +350,19 @@ func (g *group) restore(record []byte) error {
 			assignment: r.Assignment, hasSynced: true,
 			session: millis(r.SessionTimeoutMillis), rebalance: millis(r.RebalanceTimeoutMillis),
 			protocols: []kmsg.JoinGroupRequestProtocol{{Name: g.protocol, Metadata: r.Subscription}}}
-		g.members[m.id] = m
+		put(&g.members, m.id, m)
 		if m.instance != nil {
-			g.instances[*m.instance] = m.id
+			put(&g.instances, *m.instance, m.id)
 		}
 		g.phase = stable
 	}
 	// Drop any state of the consumer protocol. After a downgrade to the classic protocol, the tombstones for that state
 	// may be missing from the log.
 	if g.phase == stable {
-		clear(g.consumers)
+		for id := range g.consumers {
+			put(&g.dropped, id, true)
+		}
+		g.consumers = nil
 		g.epoch, g.savedEpoch = 0, 0
 	}
 	return nil
@@ -341,7 +384,7 @@ func (g *group) dropMembers() {
 // blank reports whether the group has no state and can be dropped from memory.
 func (g *group) blank() bool {
 	return g.vacant() && len(g.pending) == 0 && len(g.offsets) == 0 && g.stored == nil && g.savedEpoch == 0 &&
-		!g.retained && len(g.staged)+g.staging == 0
+		!g.retained && len(g.staged)+g.staging+g.committing == 0
 }
 
 // vacant reports whether the group has no members. Clients that got a member id but have not joined do not count.

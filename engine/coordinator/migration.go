@@ -88,12 +88,14 @@ func (s *Shard) upgrade(g *group, w *batch, now time.Time) error {
 	}
 	clear(g.pending)
 	rebalancing := g.phase != stable
-	g.members, g.consumers, g.phase, g.planned, g.stored = map[string]*member{}, consumers, empty, nil, nil
+	g.members, g.consumers, g.phase, g.planned, g.stored = nil, consumers, empty, nil, nil
 	g.epoch, g.savedEpoch, g.assignedEpoch = g.generation, g.generation, g.generation
-	g.version, g.topics, g.assignor = s.cfg.Version(), s.subscribedTopics(g), assignorDefault
+	g.version, g.owners, g.assignor = s.cfg.Version(), nil, assignorDefault
+	g.setTopics(s.subscribedTopics(g))
 	if rebalancing || !g.holdsAll(g.topics) {
 		g.bump()
 	}
+	g.assignedAt = time.Time{}
 	g.ahead = true // The log has no records for the converted members yet.
 	w.add(groupKey(g.name), nil)
 	return nil
@@ -124,6 +126,7 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, error) {
 		rack:  *cmp.Or(subscription.Rack, new("")),
 		epoch: g.generation, previous: g.generation, held: partitionSet{}, lastSeen: m.lastSeen,
 	}
+	c.namesBytes = namesSize(c.names)
 	for _, t := range assignment.Topics {
 		s.addPartitions(c.held, t.Topic, t.Partitions)
 	}
@@ -154,7 +157,7 @@ func (s *Shard) downgrade(g *group, w *batch) {
 		return
 	}
 	now := time.Now()
-	g.topics = s.subscribedTopics(g)
+	g.setTopics(s.subscribedTopics(g))
 	g.generation = g.savedEpoch
 	for id, c := range g.consumers {
 		// Include the revoked partitions, because the group may be upgraded again before the member releases them.
@@ -168,10 +171,14 @@ func (s *Shard) downgrade(g *group, w *batch) {
 		for _, p := range c.classic.Protocols {
 			m.protocols = append(m.protocols, kmsg.JoinGroupRequestProtocol{Name: p.Name, Metadata: p.Metadata})
 		}
-		g.members[id], g.generation = m, max(g.generation, c.epoch)
+		put(&g.members, id, m)
+		g.generation = max(g.generation, c.epoch)
+		put(&g.dropped, id, true)
+	}
+	for id := range g.dropped {
 		w.add(consumerKey(g.name, id), nil)
 	}
-	clear(g.consumers)
+	g.consumers, g.owners = nil, nil
 	g.epoch, g.savedEpoch, g.assignedEpoch, g.topics, g.ahead = 0, 0, 0, nil, false
 	g.phase, g.protocol, g.leader = stable, g.selectProtocol(), ""
 	g.stored = g.record(w.nowMS)
@@ -187,29 +194,10 @@ func (g *group) classicAssignment(m *consumer, assigned partitionSet) []byte {
 	if metadata := m.classic.Protocols[0].Metadata; len(metadata) >= 2 {
 		a.Version = min(int16(binary.BigEndian.Uint16(metadata)), newestVersion)
 	}
-	byTopic := assigned.byTopic()
-	for _, name := range slices.Sorted(maps.Keys(g.topics)) {
-		if partitions := byTopic[g.topics[name].ID]; partitions != nil {
-			a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: partitions})
-		}
+	for _, t := range g.namedAssignment(assigned).TopicPartitions {
+		a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
 	return a.AppendTo(nil)
-}
-
-// sharesProtocol reports whether one of the given protocols is supported by all classic members. A downgrade needs such
-// a common protocol.
-func (g *group) sharesProtocol(protocols []kmsg.JoinGroupRequestProtocol) bool {
-	members, supporters := 0, map[string]int{}
-	for _, m := range g.consumers {
-		if m.classic != nil {
-			members++
-			for _, p := range m.classic.Protocols {
-				supporters[p.Name]++
-			}
-		}
-	}
-	common := func(p kmsg.JoinGroupRequestProtocol) bool { return supporters[p.Name] == members }
-	return slices.ContainsFunc(protocols, common)
 }
 
 // joinConsumers answers a classic JoinGroup request for a group that uses the consumer protocol. The member argument is
@@ -229,6 +217,13 @@ func (s *Shard) joinConsumers(g *group, req *kmsg.JoinGroupRequest, incoming *me
 	}
 	if subscription.ReadFrom(req.Protocols[0].Metadata) != nil {
 		return refuse(codeInconsistentProtocol)
+	}
+	growth, known := consumerBytes+incoming.size(), cmp.Or(g.consumers[req.MemberID], g.staticConsumer(req.InstanceID))
+	if known != nil {
+		growth = newClassicState(incoming).size() - known.classic.size()
+	}
+	if !s.reserve(g, growth, known != nil) {
+		return refuse(codeGroupFull)
 	}
 	w := newBatch(s.cfg.NowMS())
 	m, code := s.classicJoiner(g, w, incoming, membersMax)
@@ -320,7 +315,8 @@ func (s *Shard) syncConsumers(g *group, req *kmsg.SyncGroupRequest) *syncResult 
 		req.Protocol != nil && *req.Protocol != protocol {
 		return &syncResult{code: codeInconsistentProtocol}
 	}
-	if g.topics == nil || m.epoch < g.epoch && len(m.revoking) == 0 { // A new coordinator may not know the topics yet.
+	outdated := m.epoch < g.epoch && (m.epoch < g.assignedEpoch || !g.defersAssignment())
+	if g.topics == nil || outdated && len(m.revoking) == 0 { // A new coordinator may not know the topics yet.
 		return &syncResult{code: m.askToJoin()}
 	}
 	m.deadline = time.Time{}
@@ -337,7 +333,7 @@ func (s *Shard) heartbeatConsumers(g *group, req *kmsg.HeartbeatRequest) int16 {
 		return code
 	}
 	s.updateTargets(g) // A subscribed topic may have changed.
-	if m.epoch < g.epoch || len(m.revoking) > 0 || !m.target.subsetOf(m.held) && len(g.taken(m)) == 0 {
+	if m.epoch < g.assignedEpoch || len(m.revoking) > 0 || !m.target.subsetOf(m.held) && len(g.taken(m)) == 0 {
 		return m.askToJoin()
 	}
 	return codeNone

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/engine/coordinator/coordinatortest"
+	"dyno/engine/ids"
 )
 
 // veteran is a member of the classic protocol that reads topic t. Its reader holds only the id and the partitions.
@@ -223,4 +226,54 @@ func TestUpgradeDuringRevocation(t *testing.T) {
 		old.has, old.joins = nil, true
 		even(t, 4, mixedRounds(t, 4, []*veteran{old}, young)...)
 	})
+}
+
+// compactByKey replaces the log with the last record of each key, without tombstones.
+func (b *bench) compactByKey() {
+	var records [][2][]byte
+	err := Replay(b.t.Context(), b.log, func(batch []byte) error {
+		return eachRecord(batch, func(key, value []byte) error {
+			records = slices.DeleteFunc(records, func(r [2][]byte) bool { return slices.Equal(r[0], key) })
+			if value != nil {
+				records = append(records, [2][]byte{key, value})
+			}
+			return nil
+		})
+	})
+	b.log = new(coordinatortest.Log)
+	for _, r := range records {
+		err = errors.Join(err, b.log.Append(Batch(1, r[0], r[1]), func(ids.Offset, error) {}))
+		pass(0)
+	}
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// The log refuses the batch that downgrades a group. Its members must not return after they have left.
+func TestMembersStayAwayAfterFailedDowngrade(t *testing.T) {
+	for _, failover := range []bool{false, true} {
+		inBubble(t, func(b *bench) {
+			old, young := []*veteran{b.veteran(false)}, b.reader("young", "t")
+			mixedRounds(t, 6, old, young)
+			b.log.Refuse(errors.New("the disk is full"))
+			young.epoch = epochLeave
+			young.beat()
+			b.log.Refuse(nil)
+			if failover { // An older dyno has written the log, and has left out the tombstones.
+				b.groups["g"].dropped = nil
+			}
+			even(t, 4, mixedRounds(t, 2, old)...)
+			if failover {
+				b.open()
+			}
+			old[0].member().leave()
+			pass(0)
+			b.compactByKey()
+			b.open()
+			if n := b.Stats().Members; n != 0 || b.groupType() != typeClassic {
+				t.Errorf("failover %t: the %s group has %d members", failover, b.groupType(), n)
+			}
+		})
+	}
 }

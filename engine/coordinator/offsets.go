@@ -7,26 +7,31 @@ import (
 	"math"
 	"slices"
 	"time"
+	"unique"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
 )
 
-// offsetState holds a group's committed offset for one partition, and any newer offset whose append is pending.
-// OffsetFetch returns the committed offset. Compaction must write the pending offset, because the record that it writes
-// comes later in the log and supersedes the pending record.
-type offsetState struct {
-	committed *offset // nil before the first commit
-	pending   *offset // nil if no append is pending
-	changedMS int64   // when the committed offset last changed; 0 if nothing was committed since the shard loaded
+// keep makes o the committed offset of a partition. mu must be held.
+func (s *Shard) keep(g *group, p topicPartition, o *offset) {
+	old := g.offsets[p]
+	o.changedMS = o.committedMS
+	if old != nil && old.at == o.at {
+		o.changedMS = old.changedMS
+	}
+	p.topic = unique.Make(p.topic).Value() // offsets share the name instead of keeping their request's copy
+	put(&g.offsets, p, o)
+	s.cfg.OffsetMemory.Charge(o.size() - old.size())
 }
 
-// newest returns the offset that the log will hold once all pending appends complete.
-func (k *offsetState) newest() *offset { return cmp.Or(k.pending, k.committed) }
-
-func (g *group) keep(p topicPartition, o *offset) { g.offsets[p] = &offsetState{committed: o} }
-func (g *group) forget(p topicPartition)          { delete(g.offsets, p) }
+// forget deletes the committed offset of a partition. mu must be held.
+func (s *Shard) forget(g *group, p topicPartition) {
+	s.cfg.OffsetMemory.Charge(-g.offsets[p].size())
+	delete(g.offsets, p)
+	release(&g.offsets)
+}
 
 // commitBytesMax limits the total size of the records for one OffsetCommit request. The records can be much larger than
 // the request, because each record repeats the group name.
@@ -83,9 +88,7 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 	if bytes > commitBytesMax {
 		return nil, codeInvalidCommitSize
 	}
-	for at, o := range list {
-		w.add(offsetKey(req.Group, at), o.record())
-	}
+	w.setOffsets(req.Group, list)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	committer := s.committer
@@ -96,57 +99,85 @@ func (s *Shard) commit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitRes
 	if code != codeNone {
 		return nil, code
 	}
-	if g == nil && namesPartition(resp) {
-		g = s.group(req.Group)
-		g.retained = len(list) == 0
+	if len(list) == 0 && g == nil && namesPartition(resp) && s.admitsGroup(req.Group) {
+		s.group(req.Group).retained = true
+	}
+	growth, refused := s.admitOffsets(req.Group, g, list)
+	if refused != nil {
+		refuseOffsets(resp, refused)
+		maps.DeleteFunc(list, func(at topicPartition, _ *offset) bool { return refused[at] })
+		w.setOffsets(req.Group, list)
 	}
 	if len(list) == 0 {
 		return nil, codeNone
 	}
-	defer s.schedule(g)
+	g = s.group(req.Group)
+	defer s.prune(g)
+	submit := s.appendOffsets
 	if w.verifiedMS != 0 {
-		return list, CodeOf(s.appendStaged(g, w, list, done))
+		submit = s.appendStaged
 	}
-	return list, CodeOf(s.appendOffsets(g, w, list, done))
-}
-
-// appendOffsets submits offsets that belong to no transaction. mu must be held.
-func (s *Shard) appendOffsets(g *group, w *batch, list map[topicPartition]*offset, done chan<- int16) error {
-	err := s.append(w, func(_ ids.Offset, err error) {
-		for at, o := range list {
-			if err == nil {
-				delete(g.staged, at)
-			}
-			k := g.offsets[at]
-			if k == nil {
-				continue // the offset was deleted concurrently
-			}
-			if err == nil {
-				k.advance(o)
-			}
-			if k.pending == o {
-				k.pending = nil
-			}
-			if k.committed == nil && k.pending == nil {
-				g.forget(at)
-			}
-		}
-		s.schedule(g)
-		if err == nil {
+	err := submit(g, w, list, func(err error) {
+		s.cfg.OffsetMemory.Charge(-growth)
+		if err == nil && w.verifiedMS == 0 {
 			s.counts.Commits++
 		}
 		done <- CodeOf(err)
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		s.cfg.OffsetMemory.Charge(growth) // until the offsets themselves are charged
 	}
+	return list, CodeOf(err)
+}
+
+// setOffsets replaces the records of a batch.
+func (w *batch) setOffsets(group string, list map[topicPartition]*offset) {
+	w.b, w.n = w.b[:batchHeadBytes], 0
 	for at, o := range list {
-		if g.offsets[at] == nil {
-			g.offsets[at] = &offsetState{}
-		}
-		g.offsets[at].pending = o
+		w.add(offsetKey(group, at), o.record())
 	}
-	return nil
+}
+
+// refuseOffsets sets the error of the partitions for which the memory budget has no room.
+func refuseOffsets(resp *kmsg.OffsetCommitResponse, refused map[topicPartition]bool) {
+	for _, t := range resp.Topics {
+		for i, p := range t.Partitions {
+			if refused[topicPartition{t.Topic, p.Partition}] {
+				t.Partitions[i].ErrorCode = codeInvalidCommitSize
+			}
+		}
+	}
+}
+
+// appendOffsets submits offsets or tombstones that belong to no transaction. mu must be held.
+func (s *Shard) appendOffsets(g *group, w *batch, list map[topicPartition]*offset, done func(error)) error {
+	err := s.append(w, func(_ ids.Offset, err error) {
+		for at, o := range list {
+			if g.unwritten[at] == o {
+				delete(g.unwritten, at)
+			}
+			if err != nil {
+				continue
+			}
+			s.setStaged(g, at, nil)
+			if o.tombstone {
+				s.forget(g, at)
+			} else {
+				s.keep(g, at, o)
+			}
+		}
+		g.committing--
+		release(&g.unwritten)
+		s.prune(g)
+		done(err)
+	})
+	if err == nil {
+		g.committing++
+		for at, o := range list {
+			put(&g.unwritten, at, o)
+		}
+	}
+	return err
 }
 
 // namesPartition reports whether the request listed at least one partition that exists.
@@ -168,12 +199,12 @@ func (s *Shard) validOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCom
 	list, metadataMax := map[topicPartition]*offset{}, s.cfg.Settings().MetadataBytesMax
 	for _, t := range req.Topics {
 		info, known := s.cfg.Topics(t.Topic)
-		rt := kmsg.NewOffsetCommitResponseTopic()
+		rt, id := kmsg.NewOffsetCommitResponseTopic(), unique.Make(info.ID)
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetCommitResponseTopicPartition()
 			rp.Partition = p.Partition
-			o := &offset{at: p.Offset, epoch: p.LeaderEpoch, committedMS: nowMS, topic: info.ID}
+			o := &offset{at: p.Offset, epoch: p.LeaderEpoch, committedMS: nowMS, topic: id}
 			if keep := req.RetentionTimeMillis; req.Version <= 4 && keep != -1 {
 				o.expireMS = max(1, nowMS+min(keep, math.MaxInt64-nowMS))
 			}
@@ -260,7 +291,7 @@ func (s *Shard) offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup,
 		resp.ErrorCode = codeNotCoordinator // the only error code that all clients retry here
 		return resp
 	}
-	current := s.knowsTopics(ctx, func() bool { return s.missesTopic(s.groups[req.Group], true) })
+	current := s.knowsTopics(ctx, func() bool { return s.missesTopic(s.groups[req.Group], req.Topics, true) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// A partition's new owner must start at the previous owner's last commit, even if that commit is still pending when
@@ -278,7 +309,7 @@ func (s *Shard) offsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup,
 	g, topics := s.groups[req.Group], req.Topics
 	// If this node's metadata is stale, an offset that seems to belong to a deleted topic may be valid. Reporting that
 	// offset as missing would make the client skip or repeat records.
-	if !current && s.missesTopic(g, false) {
+	if !current && s.missesTopic(g, topics, false) {
 		resp.ErrorCode = codeLoading
 		return resp
 	}
@@ -317,24 +348,17 @@ func (s *Shard) topicOffsets(g *group, t *kmsg.OffsetFetchRequestGroupTopic,
 
 // hasPendingOffsets reports whether an append of one of the group's offsets is pending. g may be nil.
 func (g *group) hasPendingOffsets() bool {
-	if g != nil {
-		for _, k := range g.offsets {
-			if k.pending != nil {
-				return true
-			}
-		}
-	}
-	return g != nil && g.staging > 0
+	return g != nil && g.committing+g.staging > 0
 }
 
 // offsetAt returns a committed offset, or nil if there is none or its topic was deleted. The boolean argument says
 // whether this node's metadata is up to date (see knowsTopics). If the metadata is stale, a topic that it does not list
 // may be new rather than deleted.
 func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
-	if g == nil || g.offsets[p] == nil || g.offsets[p].committed == nil {
+	if g == nil || g.offsets[p] == nil {
 		return nil
 	}
-	o := g.offsets[p].committed
+	o := g.offsets[p]
 	if info, known := s.cfg.Topics(p.topic); o.isOfOtherTopic(info) || !known && current {
 		return nil
 	}
@@ -344,7 +368,7 @@ func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 // isOfOtherTopic reports whether the offset was committed for a topic with the same name but a different topic id.
 func (o *offset) isOfOtherTopic(info TopicInfo) bool {
 	var none ids.TopicID
-	return info.ID != none && o.topic != none && o.topic != info.ID
+	return info.ID != none && o.topic.Value() != none && o.topic.Value() != info.ID
 }
 
 // committed lists the partitions for which the group has committed offsets.
@@ -387,109 +411,20 @@ func (s *Shard) knowsTopics(ctx context.Context, doubt func() bool) bool {
 }
 
 // missesTopic reports whether a group has an offset whose topic seems to be deleted (see offsetAt). g may be nil.
-func (s *Shard) missesTopic(g *group, current bool) bool {
-	if g != nil {
-		for p, k := range g.offsets {
-			if k.committed != nil && s.offsetAt(g, p, current) == nil {
+// It checks only the listed partitions, unless the list is nil.
+func (s *Shard) missesTopic(g *group, only []kmsg.OffsetFetchRequestGroupTopic, current bool) bool {
+	if g == nil {
+		return false
+	}
+	misses := func(p topicPartition) bool { return g.offsets[p] != nil && s.offsetAt(g, p, current) == nil }
+	if only == nil {
+		for p := range g.offsets {
+			if misses(p) {
 				return true
 			}
 		}
 	}
-	return false
-}
-
-// expire deletes the offsets that have outlived the retention time, and the offsets of deleted topics. A group with
-// members keeps the offsets of its subscribed topics. In an empty group, retention starts when the last member left. An
-// offset that was committed with its own retention time expires after that time instead. Source: Kafka's
-// OffsetExpirationCondition.
-func (s *Shard) expire() {
-	nowMS, sure := s.cfg.PastMS()
-	keepMS := s.cfg.Settings().Retention.Milliseconds()
-	if !sure {
-		return
-	}
-	current := s.knowsTopics(s.ctx, func() bool {
-		misses := func(g *group) bool { return s.missesTopic(g, true) }
-		return slices.ContainsFunc(slices.Collect(maps.Values(s.groups)), misses)
+	return slices.ContainsFunc(only, func(t kmsg.OffsetFetchRequestGroupTopic) bool {
+		return slices.ContainsFunc(t.Partitions, func(p int32) bool { return misses(topicPartition{t.Topic, p}) })
 	})
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.state != nil {
-		return
-	}
-	for _, g := range s.groups {
-		reads, all := g.subscribed()
-		var old []topicPartition
-		for p, k := range g.offsets {
-			if k.committed == nil || k.pending != nil || len(g.staged[p])+g.staging > 0 {
-				continue
-			}
-			since := k.committed.committedMS
-			if g.vacant() && g.kind != "" {
-				since = max(since, g.sinceMS)
-			}
-			deleted := current && s.offsetAt(g, p, true) == nil
-			busy := !g.vacant() && (all || reads[p.topic])
-			if deleted || !busy && nowMS >= cmp.Or(k.committed.expireMS, since+keepMS) {
-				old = append(old, p)
-			}
-		}
-		if err := s.drop(g, old, true, make(chan int16, 1)); err != nil {
-			s.cfg.Logger.Warn("failed to delete expired offsets of a consumer group; will retry", "group", g.name,
-				"err", err)
-			return
-		}
-	}
-}
-
-// drop deletes the listed offsets. If orGroup is true, it also deletes the group if no offsets and no members are left.
-// An offset of an open transaction is deleted too, so it does not appear when that transaction commits.
-// Unless drop returns an error, it always sends the result to the given channel, which must have a capacity of 1.
-func (s *Shard) drop(g *group, list []topicPartition, orGroup bool, done chan<- int16) error {
-	last := orGroup && g.vacant() && len(list) >= len(g.offsets)
-	whole := last && (g.stored != nil || g.savedEpoch != 0)
-	if last {
-		g.retained = false
-		defer s.schedule(g)
-	}
-	if len(list) == 0 && !whole {
-		done <- codeNone
-		return nil
-	}
-	w, none := newBatch(s.cfg.NowMS()), &offset{tombstone: true}
-	for _, p := range list {
-		w.add(offsetKey(g.name, p), nil)
-	}
-	if whole {
-		w.add(groupKey(g.name), nil)
-		w.add(epochKey(g.name), nil)
-	}
-	err := s.append(w, func(_ ids.Offset, err error) {
-		for _, p := range list {
-			if err == nil {
-				delete(g.staged, p)
-			}
-			if k := g.offsets[p]; k != nil && k.pending == none {
-				k.pending = nil
-				if err == nil || k.committed == nil {
-					g.forget(p)
-				}
-			}
-		}
-		if whole && err == nil && g.vacant() && len(g.offsets) == 0 {
-			g.stored, g.savedEpoch, g.assignedEpoch, g.epoch = nil, 0, 0, 0
-		}
-		s.schedule(g)
-		done <- CodeOf(err)
-	})
-	if err != nil {
-		return err
-	}
-	for _, p := range list {
-		if g.offsets[p] == nil { // A marker that is already submitted may still commit the staged offset.
-			g.offsets[p] = &offsetState{}
-		}
-		g.offsets[p].pending = none
-	}
-	return nil
 }

@@ -1,7 +1,7 @@
 package coordinator
 
 import (
-	"cmp"
+	"slices"
 
 	"dyno/engine/ids"
 )
@@ -25,6 +25,11 @@ func (s *Shard) Positions() (list []Position) {
 	if s.state != nil {
 		return nil
 	}
+	count := 0
+	for _, g := range s.groups {
+		count += max(1, len(g.offsets))
+	}
+	list = slices.Grow(list, count)
 	for _, g := range s.groups {
 		before := len(list)
 		at := Position{Group: g.name, State: g.phase.String(), Members: len(g.members) + len(g.consumers)}
@@ -32,10 +37,10 @@ func (s *Shard) Positions() (list []Position) {
 			at.State = g.consumerState()
 		}
 		reads, all := g.subscribed()
-		for p, k := range g.offsets {
+		for p := range g.offsets {
 			if o := s.offsetAt(g, p, true); o != nil && o.at >= 0 && (at.Members == 0 || all || reads[p.topic]) {
 				at.Topic, at.Partition, at.Offset = p.topic, ids.Partition(p.partition), ids.Offset(o.at)
-				at.IdleMS = nowMS - cmp.Or(k.changedMS, o.committedMS)
+				at.IdleMS = nowMS - o.changedMS
 				list = append(list, at)
 			}
 		}
@@ -44,14 +49,4 @@ func (s *Shard) Positions() (list []Position) {
 		}
 	}
 	return list
-}
-
-// advance makes o the committed offset.
-func (k *offsetState) advance(o *offset) {
-	if k.committed == nil || k.committed.at != o.at {
-		k.changedMS = o.committedMS
-	} else if k.changedMS == 0 {
-		k.changedMS = k.committed.committedMS
-	}
-	k.committed = o
 }

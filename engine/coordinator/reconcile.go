@@ -3,13 +3,38 @@ package coordinator
 import (
 	"maps"
 	"slices"
+	"time"
+
+	"dyno/engine/ids"
 )
 
 // This file moves the members of a consumer group towards their target assignments. It does so in steps, so that no
 // partition ever has two owners.
 
+// defersAssignment reports whether the group keeps its target assignments for now, so that one assignment covers the
+// changes of many members. A member that joins meanwhile has no partitions until a later heartbeat.
+func (g *group) defersAssignment() bool {
+	return g.large() && g.topics != nil && time.Since(g.assignedAt) < reviewInterval
+}
+
+func (g *group) setTopics(topics map[string]TopicInfo) { g.topics, g.topicNames = topics, nil }
+
+// topicName returns the name of a subscribed topic.
+func (g *group) topicName(id ids.TopicID) (name string, ok bool) {
+	if g.topicNames == nil {
+		for name, info := range g.topics {
+			put(&g.topicNames, info.ID, name)
+		}
+	}
+	name, ok = g.topicNames[id]
+	return name, ok
+}
+
 // updateTargets recomputes the members' target assignments if the group or its subscribed topics have changed.
 func (s *Shard) updateTargets(g *group) {
+	if g.defersAssignment() {
+		return
+	}
 	if v := s.cfg.Version(); g.topics == nil || v != g.version || g.epoch != g.savedEpoch ||
 		g.epoch != g.assignedEpoch {
 		g.version = v
@@ -17,7 +42,7 @@ func (s *Shard) updateTargets(g *group) {
 		if hiddenChanged || !maps.Equal(topics, g.topics) {
 			g.bump()
 		}
-		g.topics = topics
+		g.setTopics(topics)
 	}
 	if g.assignedEpoch == g.epoch {
 		return
@@ -27,7 +52,7 @@ func (s *Shard) updateTargets(g *group) {
 	if forced().has(mutLeftOut) {
 		g.leaveOut()
 	}
-	g.assignedEpoch = g.epoch
+	g.assignedEpoch, g.assignedAt = g.epoch, time.Now()
 }
 
 // subscribedTopics returns the existing topics that the members subscribe to.
@@ -99,7 +124,7 @@ func (m *consumer) reconcile(owned partitionSet, g *group) {
 		}
 	}
 	if len(drop) > 0 && (owned == nil || owned.intersects(drop)) {
-		m.held, m.revoking = keep, drop
+		g.own(m, keep, drop)
 		return
 	}
 	if len(keep) < len(m.target) {
@@ -110,7 +135,7 @@ func (m *consumer) reconcile(owned partitionSet, g *group) {
 			}
 		}
 	}
-	m.held, m.revoking = keep, nil
+	g.own(m, keep, nil)
 	if m.epoch != g.assignedEpoch {
 		m.previous, m.epoch = m.epoch, g.assignedEpoch
 	}
@@ -118,18 +143,43 @@ func (m *consumer) reconcile(owned partitionSet, g *group) {
 
 // taken returns the partitions of m's target assignment that other members have not released yet.
 func (g *group) taken(m *consumer) partitionSet {
-	out := partitionSet{}
-	for _, o := range g.consumers {
-		if o == m || forced().has(mutEarlyGrant) {
-			continue
+	if g.owners == nil {
+		g.owners = map[partitionID]int32{}
+		for _, o := range g.consumers {
+			g.countOwner(o, 1)
 		}
-		for _, has := range []partitionSet{o.held, o.revoking} {
-			for p := range has {
-				if m.target[p] {
-					out[p] = true
-				}
-			}
+	}
+	out := partitionSet{}
+	for p := range m.target {
+		others := g.owners[p]
+		if m.held[p] || m.revoking[p] {
+			others--
+		}
+		if others > 0 && !forced().has(mutEarlyGrant) {
+			out[p] = true
 		}
 	}
 	return out
+}
+
+// own replaces the partitions that a member holds and revokes. The two sets have no partition in common.
+func (g *group) own(m *consumer, held, revoking partitionSet) {
+	g.countOwner(m, -1)
+	m.held, m.revoking = held, revoking
+	g.countOwner(m, 1)
+}
+
+// countOwner adds n to the number of owners of each partition of a member, once the taken method has built that index.
+func (g *group) countOwner(m *consumer, n int32) {
+	if g.owners == nil {
+		return
+	}
+	for _, set := range []partitionSet{m.held, m.revoking} {
+		for p := range set {
+			g.owners[p] += n
+			if g.owners[p] == 0 {
+				delete(g.owners, p)
+			}
+		}
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"unique"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -133,12 +134,13 @@ type topicPartition struct {
 // offset is a group's committed position in a partition.
 type offset struct {
 	at          int64
-	epoch       int32 // leader epoch of the last consumed record, or -1 if unknown
 	metadata    string
 	committedMS int64
-	expireMS    int64       // expiry time if the client set a retention time, or 0
-	topic       ids.TopicID // distinguishes the topic from a recreated topic with the same name
-	tombstone   bool        // the offset is being deleted
+	changedMS   int64                      // when the position last changed, or committedMS if the offset was loaded
+	expireMS    int64                      // expiry time if the client set a retention time, or 0
+	topic       unique.Handle[ids.TopicID] // distinguishes the topic from a recreated topic with the same name
+	epoch       int32                      // leader epoch of the last consumed record, or -1 if unknown
+	tombstone   bool                       // the offset is being deleted
 }
 
 func offsetKey(group string, p topicPartition) []byte {
@@ -148,7 +150,7 @@ func offsetKey(group string, p topicPartition) []byte {
 
 func (o *offset) record() []byte {
 	v := kmsg.OffsetCommitValue{Version: offsetVersion, Offset: o.at, LeaderEpoch: o.epoch, Metadata: o.metadata,
-		CommitTimestamp: o.committedMS, TopicID: o.topic}
+		CommitTimestamp: o.committedMS, TopicID: o.topic.Value()}
 	if o.expireMS != 0 {
 		v.UnknownTags.Set(tagExpiry, binary.BigEndian.AppendUint64(nil, uint64(o.expireMS)))
 	}
@@ -164,7 +166,7 @@ func readOffset(value []byte) (*offset, error) {
 		v.LeaderEpoch = -1
 	}
 	o := &offset{at: v.Offset, epoch: v.LeaderEpoch, metadata: v.Metadata, committedMS: v.CommitTimestamp,
-		topic: v.TopicID}
+		topic: unique.Make(ids.TopicID(v.TopicID))}
 	v.UnknownTags.Each(func(tag uint32, field []byte) {
 		if tag == tagExpiry && len(field) == 8 {
 			o.expireMS = int64(binary.BigEndian.Uint64(field))
@@ -213,13 +215,16 @@ func (s *Shard) load(key, value []byte) error {
 			return fmt.Errorf("%w: decode offset key: %w", errRecord, err)
 		}
 		g, p := s.group(k.Group), topicPartition{k.Topic, k.Partition}
-		if delete(g.staged, p); value == nil {
-			g.forget(p)
+		s.setStaged(g, p, nil)
+		if value == nil {
+			s.forget(g, p)
+			s.prune(g)
 			return nil
 		}
 		o, err := readOffset(value)
 		if err == nil {
-			g.keep(p, o)
+			s.keep(g, p, o)
+			o.changedMS = o.committedMS
 		}
 		return err
 	case kindGroup:
@@ -228,8 +233,10 @@ func (s *Shard) load(key, value []byte) error {
 			return fmt.Errorf("%w: decode group key: %w", errRecord, err)
 		}
 		if value == nil {
-			s.group(k.Group).stored = nil
-			s.group(k.Group).dropMembers()
+			g := s.group(k.Group)
+			g.stored = nil
+			g.dropMembers()
+			s.prune(g)
 			return nil
 		}
 		// A corrupt record must not prevent other groups from loading. The affected group's members can simply rejoin.

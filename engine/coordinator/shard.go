@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/problem"
 )
 
 // Shard coordinates the consumer groups that are stored in one partition of __consumer_offsets. It is valid only during
@@ -27,8 +28,8 @@ type Shard struct {
 	mu       sync.Mutex
 	state    error // ErrLoading while loading, nil while serving, and ErrLost once stopped
 	groups   map[string]*group
-	foreign  map[string][]byte           // records that only a newer dyno understands, by key; compaction keeps them
-	stagedIn map[ids.ProducerID][]string // the groups in which each producer has staged offsets
+	foreign  map[string][]byte                     // records of a newer dyno, by key; compaction keeps them
+	stagedIn map[ids.ProducerID]map[stagedKey]bool // the offsets that each producer has staged
 	// transactional is set once the log may hold a transaction. The shard then never rewrites its log.
 	transactional bool
 	due           deadlineHeap
@@ -51,8 +52,7 @@ type Counts struct {
 // Open starts loading the log and returns immediately. Requests fail with ErrLoading until the log is loaded.
 func Open(cfg Config) *Shard {
 	s := &Shard{cfg: cfg, wake: make(chan struct{}, 1), progress: make(chan struct{}),
-		state: ErrLoading, groups: map[string]*group{}, foreign: map[string][]byte{},
-		stagedIn: map[ids.ProducerID][]string{}}
+		state: ErrLoading, groups: map[string]*group{}, foreign: map[string][]byte{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.results.wake = make(chan struct{}, 1)
 	s.work.Go(s.run)
@@ -64,6 +64,21 @@ func Open(cfg Config) *Shard {
 func (s *Shard) Close() {
 	s.stop()
 	s.work.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reset()
+}
+
+// reset drops the shard's state, and returns its memory to the budgets. mu must be held.
+func (s *Shard) reset() {
+	s.groups, s.foreign, s.stagedIn, s.written = map[string]*group{}, map[string][]byte{}, nil, 0
+	s.cfg.OffsetMemory.Reset()
+	s.cfg.MemberMemory.Reset()
+}
+
+// task names an operation on the shard's partition, for the report of a problem.
+func (s *Shard) task(operation string) string {
+	return fmt.Sprintf("%s of %s/%d", operation, Topic, s.cfg.Partition)
 }
 
 // State returns ErrLoading while the shard loads, nil while it serves requests, and ErrLost after it has stopped.
@@ -98,17 +113,21 @@ const loadRetryInterval = time.Second
 
 // run loads the log and then handles the groups' deadlines.
 func (s *Shard) run() {
+	task := s.task("load the consumer groups")
+	defer problem.Clear(s.cfg.Logger, problem.CoordinatorFailing, task)
 	for err := s.read(); err != nil; err = s.read() {
 		if s.ctx.Err() != nil || CodeOf(err) == codeNotCoordinator {
 			s.stop()
 			return
 		}
 		s.cfg.Logger.Error("failed to load consumer groups; will retry", "err", err)
+		problem.Attempt(s.cfg.Logger, problem.CoordinatorFailing, task, err)
 		select {
 		case <-time.After(loadRetryInterval):
 		case <-s.ctx.Done():
 		}
 	}
+	problem.Clear(s.cfg.Logger, problem.CoordinatorFailing, task)
 	s.work.Go(s.housekeep)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -130,15 +149,16 @@ const housekeepInterval = time.Minute
 func (s *Shard) housekeep() {
 	tick := time.NewTicker(housekeepInterval)
 	defer tick.Stop()
+	task := s.task("delete the expired and superseded offsets")
+	defer problem.Clear(s.cfg.Logger, problem.TaskFailing, task)
 	for {
 		select {
 		case <-tick.C:
 		case <-s.ctx.Done():
 			return
 		}
-		s.expire()
-		if err := s.compact(); err != nil && s.ctx.Err() == nil {
-			s.cfg.Logger.Warn("failed to compact the consumer group log; will retry", "err", err)
+		if err := errors.Join(s.expire(), s.compact()); s.ctx.Err() == nil {
+			problem.Attempt(s.cfg.Logger, problem.TaskFailing, task, err)
 		}
 	}
 }
@@ -151,8 +171,7 @@ func (s *Shard) read() error {
 		}
 	}
 	s.mu.Lock()
-	s.groups, s.foreign, s.written = map[string]*group{}, map[string][]byte{}, 0
-	clear(s.stagedIn)
+	s.reset()
 	s.mu.Unlock()
 	load := s.loadBatch
 	if forced().has(mutUnread) {
@@ -213,18 +232,17 @@ func (s *Shard) begin() error {
 	}
 	s.state = nil
 	now := time.Now()
-	for name, g := range s.groups {
-		if g.blank() {
-			delete(s.groups, name)
-			continue
-		}
+	for _, g := range s.groups {
+		g.ahead = len(g.dropped) > 0
 		g.start(now)
 		s.resume(g)
 		if g.phase == stable && g.leader == "" { // The group's switch to the classic protocol still needs a rebalance.
 			s.rebalance(g, now)
 		}
-		s.schedule(g)
+		s.review(g)
 	}
+	s.cfg.OffsetMemory.Activate()
+	s.cfg.MemberMemory.Activate()
 	return nil
 }
 
@@ -232,12 +250,21 @@ func (s *Shard) begin() error {
 func (s *Shard) group(name string) *group {
 	g := s.groups[name]
 	if g == nil {
-		g = &group{name: name, offsets: map[topicPartition]*offsetState{}, members: map[string]*member{},
-			instances: map[string]string{}, consumers: map[string]*consumer{}, pending: map[string]time.Time{},
-			heapIndex: -1}
+		g = &group{name: name, heapIndex: -1}
 		s.groups[name] = g
+		s.cfg.OffsetMemory.Charge(groupBytes + len(name))
 	}
 	return g
+}
+
+// prune deletes a group from memory if it has no state left. mu must be held.
+func (s *Shard) prune(g *group) {
+	if g.blank() && s.groups[g.name] == g { // the name may now belong to a newer group
+		delete(s.groups, g.name)
+		s.cfg.OffsetMemory.Charge(-groupBytes - len(g.name))
+		g.kind = ""
+		s.measure(g)
+	}
 }
 
 // append submits a batch to the log. mu must be held. The done callback is later called with mu held, unless append

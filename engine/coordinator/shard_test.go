@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,10 @@ type bench struct {
 	set    Settings
 	topics map[string]TopicInfo // the topics that this node knows
 	unsure error                // the error that Refresh returns, if any
-	t      *testing.T
+	t      testing.TB
+
+	offsetMemory, memberMemory Budget
+	through                    Log // replaces the log, unless it is nil
 
 	ids      int  // number of member ids issued
 	oldLevel bool // The cluster's level does not allow groups with members of both protocols.
@@ -43,22 +47,38 @@ var topics = map[string]TopicInfo{"t": {ID: ids.TopicID{1}, Partitions: 4}, "u":
 // inBubble runs f in a synctest bubble with a loaded shard. No request is still waiting when it returns.
 func inBubble(t *testing.T, f func(b *bench)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{log: &coordinatortest.Log{}, t: t, topics: maps.Clone(topics),
-			set: Settings{SessionMin: time.Second, SessionMax: time.Minute, InitialDelay: 3 * time.Second,
-				MembersMax: 100, MetadataBytesMax: 100, Retention: time.Hour, ConsumerSession: 45 * time.Second,
-				HeartbeatInterval: 5 * time.Second}}
+		b := newBench(t)
 		b.open()
 		defer func() { b.Close() }()
 		f(b)
 	})
 }
 
+func newBench(t testing.TB) *bench {
+	return &bench{log: &coordinatortest.Log{}, t: t, topics: maps.Clone(topics),
+		offsetMemory: Budget{Bytes: 1 << 40}, memberMemory: Budget{Bytes: 1 << 40},
+		set: Settings{SessionMin: time.Second, SessionMax: time.Minute, InitialDelay: 3 * time.Second,
+			MembersMax: 100, MetadataBytesMax: 100, Retention: time.Hour, ConsumerSession: 45 * time.Second,
+			HeartbeatInterval: 5 * time.Second}}
+}
+
 // open reopens the shard from its log, as a new coordinator would.
 func (b *bench) open() {
+	b.start()
+	synctest.Wait()
+	if err := b.State(); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// start is like open, but does not wait for the load.
+func (b *bench) start() {
 	if b.Shard != nil {
 		b.Close()
 	}
-	b.Shard = Open(Config{Log: transactionalLog{b.log}, Settings: func() Settings { return b.set },
+	b.Shard = Open(Config{Log: cmp.Or[Log](b.through, transactionalLog{b.log}),
+		OffsetMemory: b.offsetMemory.Share(1), MemberMemory: b.memberMemory.Share(1),
+		Settings: func() Settings { return b.set },
 		NowMS:    func() int64 { return time.Now().UnixMilli() },
 		Topics:   func(name string) (TopicInfo, bool) { i, ok := b.topics[name]; return i, ok },
 		Migrates: func() bool { return !b.oldLevel },
@@ -67,10 +87,6 @@ func (b *bench) open() {
 		PastMS:   func() (int64, bool) { return time.Now().UnixMilli(), true }, Barrier: true,
 		Names: func() []string { return slices.Sorted(maps.Keys(b.topics)) },
 		NewID: func() string { b.ids++; return fmt.Sprint(b.ids) }, Logger: slog.New(slog.DiscardHandler)})
-	synctest.Wait()
-	if err := b.State(); err != nil {
-		b.t.Fatal(err)
-	}
 }
 
 // client simulates a client of the classic protocol.
@@ -284,7 +300,9 @@ func TestMemberToBe(t *testing.T) {
 		if got.ErrorCode != codeMemberIDRequired {
 			t.Fatalf("join: code %d", got.ErrorCode)
 		}
-		b.expire()
+		if err := b.expire(); err != nil {
+			t.Fatal(err)
+		}
 		if at := b.read("t", 0); at != 5 {
 			t.Errorf("offset of a group that has been empty for 20 minutes is %d, want 5", at)
 		}

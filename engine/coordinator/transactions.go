@@ -30,6 +30,12 @@ type stagedOffset struct {
 	*offset
 }
 
+// stagedKey identifies the staged offsets of a group for one partition.
+type stagedKey struct {
+	group *group
+	at    topicPartition
+}
+
 // CommitInTransaction answers a TxnOffsetCommit request, whose fields are passed in an OffsetCommit request. verifiedMS
 // is the start of the transaction, which the transaction coordinator has confirmed.
 func (s *Shard) CommitInTransaction(ctx context.Context, req *kmsg.OffsetCommitRequest, producer ids.ProducerID,
@@ -68,7 +74,7 @@ func (s *Shard) transactionCommitter(req *kmsg.OffsetCommitRequest) (*group, int
 }
 
 // appendStaged submits the offsets of a transaction. mu must be held.
-func (s *Shard) appendStaged(g *group, w *batch, list map[topicPartition]*offset, done chan<- int16) error {
+func (s *Shard) appendStaged(g *group, w *batch, list map[topicPartition]*offset, done func(error)) error {
 	s.transactional = true
 	err := s.append(w, func(_ ids.Offset, err error) {
 		for at, o := range list {
@@ -78,7 +84,7 @@ func (s *Shard) appendStaged(g *group, w *batch, list map[topicPartition]*offset
 		}
 		g.staging--
 		s.schedule(g)
-		done <- CodeOf(err)
+		done(err)
 	})
 	if err == nil {
 		g.staging++
@@ -88,14 +94,28 @@ func (s *Shard) appendStaged(g *group, w *batch, list map[topicPartition]*offset
 
 // stage adds an offset that is in the log to its transaction.
 func (s *Shard) stage(g *group, at topicPartition, o stagedOffset) {
-	if g.staged == nil {
-		g.staged = map[topicPartition][]stagedOffset{}
-	}
 	own := func(old stagedOffset) bool { return old.producer == o.producer }
-	g.staged[at] = append(slices.DeleteFunc(g.staged[at], own), o)
-	if !slices.Contains(s.stagedIn[o.producer], g.name) {
-		s.stagedIn[o.producer] = append(s.stagedIn[o.producer], g.name)
+	s.setStaged(g, at, append(slices.DeleteFunc(slices.Clone(g.staged[at]), own), o))
+	if s.stagedIn[o.producer] == nil {
+		put(&s.stagedIn, o.producer, map[stagedKey]bool{})
 	}
+	s.stagedIn[o.producer][stagedKey{g, at}] = true
+}
+
+// setStaged replaces the staged offsets of a partition.
+func (s *Shard) setStaged(g *group, at topicPartition, list []stagedOffset) {
+	for _, o := range g.staged[at] {
+		s.cfg.OffsetMemory.Charge(-stagedBytes - o.size())
+	}
+	for _, o := range list {
+		s.cfg.OffsetMemory.Charge(stagedBytes + o.size())
+	}
+	if len(list) > 0 {
+		put(&g.staged, at, list)
+		return
+	}
+	delete(g.staged, at)
+	release(&g.staged)
 }
 
 // EndTransaction submits a marker to the shard's log, and applies it to the staged offsets once it is committed. The
@@ -128,29 +148,17 @@ func (s *Shard) EndTransaction(m partition.Marker) (wait func(context.Context) e
 
 // applyMarker commits or drops the staged offsets of a producer.
 func (s *Shard) applyMarker(m partition.Marker) {
-	for _, name := range s.stagedIn[m.Producer] {
-		g := s.groups[name]
-		if g == nil {
-			continue
+	for key := range s.stagedIn[m.Producer] {
+		g, list := key.group, key.group.staged[key.at]
+		switch i := slices.IndexFunc(list, func(o stagedOffset) bool { return o.producer == m.Producer }); {
+		case i < 0:
+		case m.Commit || forced().has(mutAbortedOffsets):
+			s.keep(g, key.at, list[i].offset)
+			s.setStaged(g, key.at, list[i+1:])
+		default:
+			s.setStaged(g, key.at, slices.Concat(list[:i], list[i+1:]))
+			s.prune(g)
 		}
-		for at, list := range g.staged {
-			switch i := slices.IndexFunc(list, func(o stagedOffset) bool { return o.producer == m.Producer }); {
-			case i < 0:
-				continue
-			case m.Commit || forced().has(mutAbortedOffsets):
-				if g.offsets[at] == nil {
-					g.offsets[at] = &offsetState{}
-				}
-				g.offsets[at].advance(list[i].offset)
-				list = list[i+1:]
-			default:
-				list = slices.Delete(list, i, i+1)
-			}
-			if g.staged[at] = list; len(list) == 0 {
-				delete(g.staged, at)
-			}
-		}
-		s.schedule(g)
 	}
 	delete(s.stagedIn, m.Producer)
 }

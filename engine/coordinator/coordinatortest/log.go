@@ -16,6 +16,8 @@ import (
 // Log is an in-memory partition. It commits appends immediately. After Hold(true), appends wait until Release is
 // called.
 type Log struct {
+	releasing sync.Mutex // keeps concurrent calls of Release from reordering the appends
+
 	mu      sync.Mutex
 	batches [][]byte
 	start   ids.Offset
@@ -60,11 +62,13 @@ func (l *Log) Hold(held bool) {
 
 // Release commits the pending appends in order.
 func (l *Log) Release() {
+	l.releasing.Lock()
+	defer l.releasing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for len(l.waiting) > 0 {
 		commit := l.waiting[0]
-		l.waiting = l.waiting[1:]
+		l.waiting[0], l.waiting = nil, l.waiting[1:]
 		l.mu.Unlock()
 		commit()
 		l.mu.Lock()
