@@ -29,7 +29,8 @@
 //     a successful verification, whose time the partition checks itself.
 //   - The times of a producer id never decrease, and each decision is later than the start of its transaction.
 //   - No transaction starts before all markers of the previous transaction are applied.
-//   - Each goroutine ends before Close returns. There is one for timeouts, and one for each transaction that is ending.
+//   - Each goroutine ends before Close returns. There is one for timeouts, one for the expiry of ids, and one for each
+//     transaction that is ending.
 //
 // Read next: requests.go, then shard.go.
 package txn

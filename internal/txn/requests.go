@@ -1,9 +1,11 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"dyno/engine/coordinator"
 	"dyno/engine/partition"
 )
 
@@ -18,6 +20,9 @@ func (s *Shard) Init(ctx context.Context, id string, timeoutMS int32, current *P
 		next := State{TimeoutMS: timeoutMS, Phase: Empty, StartMS: -1, Previous: current}
 		switch {
 		case e == nil:
+			if !s.cfg.IDMemory.Admits(idBytes+len(id), coordinator.Create) {
+				return NoMemory
+			}
 		case current != nil && *current != e.Producer && !e.wasPrevious(*current):
 			return Fenced
 		case e.ending():
@@ -72,12 +77,16 @@ func (s *Shard) Join(ctx context.Context, j Join) (startMS int64, code Code) {
 		case !j.Add && (e.Phase != Ongoing || !covers(e.Topics, j.Topics)):
 			return InvalidState
 		}
-		next, grown := e.State, false
+		next, grown, priority := e.State, false, coordinator.Extend
 		if next.Phase != Ongoing {
 			next = State{Producer: e.Producer, TimeoutMS: e.TimeoutMS, Phase: Ongoing, UpdateMS: e.UpdateMS,
-				StartMS: max(s.cfg.NowMS(), e.UpdateMS)}
+				StartMS: max(s.cfg.NowMS(), e.UpdateMS), Vetoed: e.Vetoed}
+			priority = coordinator.Create
 		}
 		if next.Topics, grown = with(next.Topics, j.Topics); grown {
+			if !s.cfg.OpenMemory.Admits(topicsSize(next.Topics)-topicsSize(e.Topics), priority) {
+				return NotAvailable // The client retries, and succeeds when other transactions have ended.
+			}
 			s.save(j.ID, next)
 		}
 		startMS = next.StartMS
@@ -105,6 +114,8 @@ func (s *Shard) End(ctx context.Context, id string, p Producer, commit, bump boo
 			return Concurrent
 		case e.Phase != Ongoing && commit: // An abort is allowed, because the producer cannot know if a Join arrived.
 			return InvalidState
+		case commit && e.Vetoed:
+			return cmp.Or(s.decide(id, e, decision{bump: true, forced: true, previous: &p}), Fenced)
 		default:
 			d := decision{commit: commit, bump: bump}
 			if bump {
@@ -118,6 +129,37 @@ func (s *Shard) End(ctx context.Context, id string, p Producer, commit, bump boo
 		return OK
 	})
 	return next, code
+}
+
+// Veto prepares an operator's abort of a producer's transaction in one partition. If Veto returns OK, this shard will
+// not commit a transaction of the producer's epoch: an attempt aborts the transaction and fences the producer. Veto
+// returns InvalidState while the markers of a commit are being written.
+func (s *Shard) Veto(ctx context.Context, p Producer) Code {
+	committing := func(e *entry) bool { return e.Phase == PrepareCommit && e.Marker.Producer == p.ID }
+	found := "" // no client can use the empty id
+	s.mu.Lock()
+	code := s.status()
+	for id, e := range s.entries {
+		if e.Producer.ID == p.ID || committing(e) {
+			found = id
+		}
+	}
+	s.mu.Unlock()
+	if code != OK {
+		return code
+	}
+	return s.change(ctx, found, true, func(e *entry) Code {
+		switch {
+		case e == nil:
+		case committing(e):
+			return InvalidState
+		case e.Producer == p && !e.Vetoed:
+			next := e.State
+			next.Vetoed = true
+			s.save(found, next)
+		}
+		return OK
+	})
 }
 
 // decision describes how a transaction ends.
@@ -136,6 +178,7 @@ func (s *Shard) decide(id string, e *entry, d decision) Code {
 	}
 	if d.bump {
 		next.Producer.Epoch++
+		next.Vetoed = false
 	}
 	next.UpdateMS = max(s.cfg.NowMS(), e.UpdateMS+1)
 	if e.Phase != Ongoing { // The producer aborts a transaction that has not begun.

@@ -14,12 +14,16 @@ import (
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/problem"
 )
 
-// Config configures a Shard. All fields are required.
+// Config configures a Shard. All fields are required, except the shares.
 type Config struct {
-	Log   coordinator.Log
-	Epoch ids.LeaderEpoch // of the log's partition
+	Log       coordinator.Log
+	Epoch     ids.LeaderEpoch // of the log's partition
+	Partition ids.Partition
+	// IDMemory limits the transactional ids, and OpenMemory limits the partitions of open transactions.
+	IDMemory, OpenMemory coordinator.Share
 	// Barrier makes the shard wait for the appends of an earlier Shard of the same epoch before it loads the log.
 	Barrier       bool
 	Settings      func() Settings
@@ -73,8 +77,8 @@ type Shard struct {
 type entry struct {
 	State
 	saved    chan struct{} // closed when the last record is committed; nil if the state was loaded
-	ended    chan struct{} // closed when the markers of the last decision are applied
-	deadline time.Time     // when the ongoing transaction times out
+	ended    chan struct{} // closed when the markers of the last decision are applied, and nil afterwards
+	deadline time.Time     // when the ongoing transaction times out, or when the transaction began to end
 }
 
 // state returns nil if e is nil.
@@ -99,6 +103,10 @@ func (s *Shard) Close() {
 	s.cancel()
 	s.mu.Unlock()
 	s.work.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cfg.IDMemory.Reset()
+	s.cfg.OpenMemory.Reset()
 }
 
 // Stopped reports whether the shard has lost its log and must be replaced.
@@ -206,7 +214,9 @@ func (s *Shard) save(id string, next State) {
 	if e == nil {
 		e = new(entry)
 		s.entries[id] = e
+		s.cfg.IDMemory.Charge(idBytes + len(id))
 	}
+	s.cfg.OpenMemory.Charge(topicsSize(next.Topics) - topicsSize(e.Topics))
 	if next.Phase == Ongoing && e.Phase != Ongoing {
 		e.deadline = time.Now().Add(time.Duration(next.TimeoutMS) * time.Millisecond)
 	}
@@ -246,7 +256,7 @@ const (
 
 // startEnding starts the goroutine that writes the markers of a decision. The caller holds s.mu.
 func (s *Shard) startEnding(id string, e *entry) {
-	e.ended = make(chan struct{})
+	e.ended, e.deadline = make(chan struct{}), time.Now()
 	saved, marker, left := e.saved, *e.Marker, e.Topics
 	s.work.Go(func() {
 		if !mutated("early-markers") && s.await(s.ctx, saved) != OK {
@@ -271,6 +281,7 @@ func (s *Shard) startEnding(id string, e *entry) {
 		if !s.Stopped() {
 			s.save(id, next)
 			close(e.ended)
+			e.ended = nil
 		}
 	})
 }
@@ -278,35 +289,61 @@ func (s *Shard) startEnding(id string, e *entry) {
 const (
 	// timeoutInterval is how often the shard looks for transactions that have timed out, and retries a failed load.
 	timeoutInterval = time.Second
-	// expiryInterval is how often the shard looks for unused transactional ids. expiredMax limits how many ids it
-	// deletes each time, because each deletion is an append.
+	// expiryInterval is how often the shard looks for unused transactional ids. appendsMax limits the pending
+	// appends of the timeouts and of the expiry.
 	expiryInterval = time.Minute
-	expiredMax     = 1000
+	appendsMax     = 128
 )
 
 // run loads the log, and then enforces the timeouts.
 func (s *Shard) run() {
-	timeouts, expiry := time.NewTicker(timeoutInterval), time.NewTicker(expiryInterval)
-	defer timeouts.Stop()
-	defer expiry.Stop()
-	for err := s.load(); ; {
-		if coordinator.CodeOf(err) == int16(NotCoordinator) {
-			s.cancel()
-		} else if err != nil && !s.Stopped() {
-			s.cfg.Logger.Error("failed to load transactions; will retry", "err", err)
-		}
+	if !s.loadUntilDone() {
+		return
+	}
+	s.work.Go(func() { s.every(expiryInterval, s.expire) })
+	s.every(timeoutInterval, s.abortOverdue)
+	problem.Clear(s.cfg.Logger, problem.TaskFailing, s.task(endTask))
+}
+
+// every calls a function periodically until the shard stops.
+func (s *Shard) every(interval time.Duration, do func()) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
 		select {
-		case <-timeouts.C:
-			if err != nil {
-				err = s.load()
-			}
-			s.abortOverdue()
-		case <-expiry.C:
-			s.expire()
+		case <-tick.C:
+			do()
 		case <-s.ctx.Done():
 			return
 		}
 	}
+}
+
+const endTask = "end the transactions"
+
+// task names an operation on the shard's partition, for the report of a problem.
+func (s *Shard) task(operation string) string {
+	return fmt.Sprintf("%s of %s/%d", operation, Topic, s.cfg.Partition)
+}
+
+// loadUntilDone retries the load until it succeeds. It returns false if the shard stops first.
+func (s *Shard) loadUntilDone() bool {
+	task := s.task("load the transactions")
+	defer problem.Clear(s.cfg.Logger, problem.CoordinatorFailing, task)
+	for err := s.load(); err != nil; err = s.load() {
+		if s.Stopped() || coordinator.CodeOf(err) == int16(NotCoordinator) {
+			s.cancel()
+			return false
+		}
+		s.cfg.Logger.Error("failed to load transactions; will retry", "err", err)
+		problem.Attempt(s.cfg.Logger, problem.CoordinatorFailing, task, err)
+		select {
+		case <-time.After(timeoutInterval):
+		case <-s.ctx.Done():
+			return false
+		}
+	}
+	return true
 }
 
 // load reads the states from the log, and resumes the open transactions.
@@ -319,25 +356,32 @@ func (s *Shard) load() error {
 		if _, isMarker := partition.ParseMarker(b); isMarker {
 			return nil
 		}
-		return partition.EachRecord(b, func(r *partition.Record) { values[string(r.Key)] = slices.Clone(r.Value) })
-	})
-	entries := map[string]*entry{}
-	for id, value := range values {
-		if value != nil && err == nil {
-			e := new(entry)
-			if err = json.Unmarshal(value, &e.State); err != nil || e.ending() && e.Marker == nil {
-				return fmt.Errorf("the record of the transactional id %q is invalid: %w", id, err)
+		return partition.EachRecord(b, func(r *partition.Record) {
+			if r.Value == nil {
+				delete(values, string(r.Key))
+			} else {
+				values[string(r.Key)] = slices.Clone(r.Value)
 			}
-			entries[id] = e
-		}
-	}
+		})
+	})
 	if err != nil {
 		return err
+	}
+	entries := make(map[string]*entry, len(values))
+	for id, value := range values {
+		e := new(entry)
+		if json.Unmarshal(value, &e.State) != nil || e.Phase == "" || e.ending() && e.Marker == nil {
+			return fmt.Errorf("the record with the key %.100q is not the state of a transaction; if the topic holds "+
+				"your own data, copy the topic and delete it", id)
+		}
+		entries[id], values[id] = e, nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.entries, s.loaded = entries, true
 	for id, e := range entries {
+		s.cfg.IDMemory.Charge(idBytes + len(id))
+		s.cfg.OpenMemory.Charge(topicsSize(e.Topics))
 		if !e.Open() || s.Stopped() {
 			continue
 		}
@@ -347,42 +391,78 @@ func (s *Shard) load() error {
 		s.open[id] = e
 		if e.ending() {
 			s.startEnding(id, e)
+			continue
 		}
 		left := min(e.StartMS+int64(e.TimeoutMS)-s.cfg.NowMS(), int64(e.TimeoutMS))
 		e.deadline = time.Now().Add(time.Duration(left) * time.Millisecond)
 	}
+	s.cfg.IDMemory.Activate()
+	s.cfg.OpenMemory.Activate()
 	return nil
 }
 
-// abortOverdue aborts the transactions that have timed out, and fences their producers.
+// abortOverdue aborts the transactions that have timed out, and fences their producers. It reports a transaction
+// that does not end as a problem.
 func (s *Shard) abortOverdue() {
 	overdue := func(e *entry) bool { return e != nil && e.Phase == Ongoing && time.Now().After(e.deadline) }
+	var due []string
+	var stuck error
 	s.mu.Lock()
-	due := maps.Clone(s.open)
-	maps.DeleteFunc(due, func(_ string, e *entry) bool { return !overdue(e) || mutated("no-timeout") })
+	for id, e := range s.open {
+		if overdue(e) && !mutated("no-timeout") {
+			due = append(due, id)
+		}
+		if time.Since(e.deadline) > problem.Lasting {
+			stuck = fmt.Errorf("the transaction %.100q stays in the state %s; check that its partitions accept writes",
+				id, e.Phase)
+		}
+	}
 	s.mu.Unlock()
-	for id := range due {
+	problem.Attempt(s.cfg.Logger, problem.TaskFailing, s.task(endTask), stuck)
+	for step := range slices.Chunk(due, appendsMax) {
 		ctx, cancel := context.WithTimeout(s.ctx, endingWait)
-		s.change(ctx, id, false, func(e *entry) Code { // after a failure, the next round tries again
-			if !overdue(e) {
-				return OK
-			}
-			return s.decide(id, e, decision{bump: true, forced: true, previous: new(e.Producer)})
-		})
+		var aborts sync.WaitGroup
+		for _, id := range step {
+			aborts.Go(func() {
+				s.change(ctx, id, false, func(e *entry) Code { // after a failure, the next round tries again
+					if !overdue(e) {
+						return OK
+					}
+					return s.decide(id, e, decision{bump: true, forced: true, previous: new(e.Producer)})
+				})
+			})
+		}
+		aborts.Wait()
 		cancel()
 	}
 }
 
 // expire deletes the transactional ids that have been unused for Settings.Expiry.
 func (s *Shard) expire() {
-	before, deleted := s.cfg.PastMS()-s.cfg.Settings().Expiry.Milliseconds(), 0
+	before := s.cfg.PastMS() - s.cfg.Settings().Expiry.Milliseconds()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for id, e := range s.entries {
-		if !e.Open() && e.UpdateMS <= before && deleted < expiredMax && !s.Stopped() {
-			delete(s.entries, id)
-			s.append(id, nil)
-			deleted++
+	all := slices.Collect(maps.Keys(s.entries))
+	s.mu.Unlock()
+	for step := range slices.Chunk(all, appendsMax) {
+		var saved chan struct{}
+		s.mu.Lock()
+		for _, id := range step {
+			if e := s.entries[id]; !e.Open() && e.UpdateMS <= before && !s.Stopped() {
+				delete(s.entries, id)
+				s.cfg.IDMemory.Charge(-idBytes - len(id))
+				saved = s.append(id, nil)
+			}
+		}
+		s.mu.Unlock()
+		if s.await(s.ctx, saved) != OK {
+			return
 		}
 	}
+}
+
+// Len returns the number of transactional ids.
+func (s *Shard) Len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.entries)
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dyno/engine/coordinator"
 	"dyno/engine/coordinator/coordinatortest"
 	"dyno/engine/ids"
 	"dyno/engine/partition"
@@ -24,6 +25,8 @@ type bed struct {
 	counters Counters
 	err      error
 
+	idMemory, openMemory coordinator.Budget
+
 	mu      sync.Mutex
 	nextID  ids.ProducerID
 	down    bool // the partitions accept no marker
@@ -34,9 +37,15 @@ const testTimeoutMS = 10_000
 
 var somePartitions = []Partitions{{Topic: "t", ID: ids.TopicID{1}, Numbers: []ids.Partition{0, 1}}}
 
+func newBed() *bed {
+	b := &bed{log: new(coordinatortest.Log)}
+	b.idMemory.Bytes, b.openMemory.Bytes = 1<<40, 1<<40
+	return b
+}
+
 func onBed(t *testing.T, scenario func(*bed)) (err error) {
 	synctest.Test(t, func(*testing.T) {
-		b := &bed{log: new(coordinatortest.Log)}
+		b := newBed()
 		b.reopen()
 		scenario(b)
 		b.Close()
@@ -53,12 +62,19 @@ func pass(d time.Duration) {
 
 // reopen replaces the shard, as a new coordinator does.
 func (b *bed) reopen() {
+	b.start()
+	synctest.Wait()
+}
+
+// start is like reopen, but does not wait for the load.
+func (b *bed) start() {
 	if b.Shard != nil {
 		b.Close()
 	}
 	now := func() int64 { return time.Now().UnixMilli() }
 	b.Shard = Open(Config{
 		Log: b.log, Barrier: true, NowMS: now, PastMS: now, Counters: &b.counters,
+		IDMemory: b.idMemory.Share(1), OpenMemory: b.openMemory.Share(1),
 		Logger:   slog.New(slog.DiscardHandler),
 		Settings: func() Settings { return Settings{TimeoutMax: time.Minute, Expiry: time.Hour} },
 		NewProducerID: func(context.Context) (ids.ProducerID, error) {
@@ -77,7 +93,6 @@ func (b *bed) reopen() {
 			return nil
 		},
 	})
-	synctest.Wait()
 }
 
 func (b *bed) setDown(down bool) {
@@ -126,6 +141,30 @@ func (b *bed) end(p Producer, commit, bump bool, want Code) Producer {
 }
 
 var scenarios = map[string]func(*bed){
+	"a vetoed transaction cannot commit": func(b *bed) {
+		for _, protocol := range []bool{keep, bump} {
+			p := b.init(nil, OK)
+			b.join(p, true, OK)
+			b.want("Veto", b.Veto(context.Background(), p), OK)
+			b.reopen()
+			b.end(p, commit, protocol, Fenced)
+			b.end(p, commit, protocol, Fenced)
+		}
+		b.wantMarkers(abort, abort)
+	},
+	"a veto lasts for its epoch": func(b *bed) {
+		p := b.init(nil, OK)
+		b.want("Veto", b.Veto(context.Background(), p), OK)
+		b.join(p, true, OK) // The operator's marker may still be on its way.
+		b.end(p, commit, keep, Fenced)
+		p = b.init(nil, OK)
+		b.want("Veto", b.Veto(context.Background(), p), OK)
+		p = b.end(p, abort, bump, OK)
+		b.join(p, true, OK)
+		b.setDown(true)
+		b.end(p, commit, bump, OK)
+		b.want("Veto of a decided commit", b.Veto(context.Background(), p), InvalidState)
+	},
 	"old protocol": func(b *bed) {
 		p := b.init(nil, OK)
 		b.join(p, false, InvalidState)

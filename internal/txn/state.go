@@ -20,6 +20,7 @@ const (
 	Loading        Code = 14
 	NotAvailable   Code = 15
 	NotCoordinator Code = 16
+	NoMemory       Code = 44 // POLICY_VIOLATION: the budget has no room for another transactional id
 	InvalidState   Code = 48 // the request does not fit the phase of the transaction
 	InvalidMapping Code = 49 // the producer id does not belong to the transactional id
 	InvalidTimeout Code = 50
@@ -72,6 +73,23 @@ type State struct {
 	// Marker is the outcome of the last transaction. Forced means that the coordinator itself has aborted it.
 	Marker *partition.Marker `json:"marker,omitempty"`
 	Forced bool              `json:"forced,omitempty"`
+	// Vetoed means that the producer cannot commit in its current epoch; see Shard.Veto.
+	Vetoed bool `json:"vetoed,omitempty"`
+}
+
+// These constants estimate heap bytes, apart from names. TestBudgetMatchesTheHeap compares idBytes with the real heap.
+const (
+	idBytes        = 360
+	topicBytes     = 96
+	partitionBytes = 4
+)
+
+// topicsSize estimates the memory for the partitions of a transaction.
+func topicsSize(list []Partitions) (n int) {
+	for _, t := range list {
+		n += topicBytes + len(t.Topic) + partitionBytes*len(t.Numbers)
+	}
+	return n
 }
 
 func (s *State) ending() bool { return s.Phase == PrepareCommit || s.Phase == PrepareAbort }
@@ -100,30 +118,48 @@ func (p Producer) exhausted() bool { return p.Epoch >= math.MaxInt16-1 }
 
 // with returns a list that also has the given partitions, and whether any partition was missing.
 func with(list, more []Partitions) (_ []Partitions, grown bool) {
-	list = slices.Clone(list)
+	added := map[ids.TopicID][]ids.Partition{}
 	for _, t := range more {
-		if len(t.Numbers) == 0 { // nothing has checked the name of such a topic
-			continue
+		added[t.ID] = append(added[t.ID], t.Numbers...)
+	}
+	merge := func(t Partitions) Partitions {
+		if len(added[t.ID]) > 0 {
+			all := slices.Concat(t.Numbers, added[t.ID])
+			slices.Sort(all)
+			all = slices.Clone(slices.Compact(all))
+			grown, t.Numbers = grown || len(all) > len(t.Numbers), all
+			delete(added, t.ID)
 		}
-		i := slices.IndexFunc(list, func(have Partitions) bool { return have.ID == t.ID })
-		if i < 0 {
-			i, list = len(list), append(list, Partitions{Topic: t.Topic, ID: t.ID})
+		return t
+	}
+	list = slices.Clone(list)
+	for i, t := range list {
+		list[i] = merge(t)
+	}
+	for _, t := range more {
+		if len(t.Numbers) > 0 && len(added[t.ID]) > 0 { // nothing has checked the name of a topic without partitions
+			list = append(list, merge(Partitions{Topic: t.Topic, ID: t.ID}))
 		}
-		all := slices.Concat(list[i].Numbers, t.Numbers)
-		slices.Sort(all)
-		all = slices.Compact(all)
-		grown, list[i].Numbers = grown || len(all) > len(list[i].Numbers), all
 	}
 	return list, grown
 }
 
 // covers reports whether a list has all of the wanted partitions, going by the names of the topics.
 func covers(list, wanted []Partitions) bool {
+	byName := map[string][]Partitions{} // a recreated topic has several entries
+	for _, t := range wanted {
+		byName[t.Topic] = nil
+	}
+	for _, t := range list {
+		if found, ok := byName[t.Topic]; ok {
+			byName[t.Topic] = append(found, t)
+		}
+	}
 	for _, t := range wanted {
 		for _, n := range t.Numbers {
-			if !slices.ContainsFunc(list, func(have Partitions) bool {
+			if !slices.ContainsFunc(byName[t.Topic], func(have Partitions) bool {
 				_, found := slices.BinarySearch(have.Numbers, n)
-				return have.Topic == t.Topic && found
+				return found
 			}) {
 				return false
 			}

@@ -17,13 +17,15 @@ import (
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
+	"dyno/engine/replica"
 	"dyno/internal/hosting"
 	"dyno/internal/txn"
 )
 
 // Transactions implements kafka.Transactions. A node coordinates the transactional ids that are stored in the
-// partitions of txn.Topic that it leads. Transactions also carries the two requests between nodes: a partition's leader
-// joins or verifies a transaction with its coordinator, and a coordinator sends markers to the partitions' leaders.
+// partitions of txn.Topic that it leads. Transactions also carries the requests between nodes: a partition's leader
+// joins, verifies or vetoes a transaction with its coordinator, and a coordinator sends markers to the partitions'
+// leaders.
 type Transactions struct {
 	shardSet[*txn.Shard]
 	txn.Counters
@@ -44,8 +46,8 @@ func StartTransactions(groups *Groups, client *admin.Client, wake lifecycle.Sign
 		return txn.Open(txn.Config{
 			Log: groupLog{h: h, term: term}, Epoch: term.Epoch(), Barrier: barrier, Settings: t.settings,
 			NewProducerID: b.NewProducerID, Mark: t.mark, Counters: &t.Counters,
-			Logger: log.With("partition", h.Number),
-			NowMS:  func() int64 { return groups.raft.Clock().Now },
+			Partition: h.Number, Logger: log.With("partition", h.Number),
+			NowMS: func() int64 { return groups.raft.Clock().Now },
 			PastMS: func() int64 {
 				if c := groups.raft.Clock(); c.Sure {
 					return c.Past
@@ -100,12 +102,19 @@ func (t *Transactions) Resolve(topic string) (id ids.TopicID, partitions int) {
 	return id, 0
 }
 
-// transactRequest is a request to another node. It holds either a Join, or a marker and its partitions.
+// transactRequest is a request to another node. It holds a Join, a veto, or a marker and its partitions.
 type transactRequest struct {
 	Cluster string           `json:"cluster"`
 	Join    *txn.Join        `json:"join,omitempty"`
+	Veto    *vetoRequest     `json:"veto,omitempty"`
 	Marker  partition.Marker `json:"marker,omitzero"`
 	Topics  []txn.Partitions `json:"topics,omitempty"`
+}
+
+// vetoRequest calls txn.Shard.Veto on one partition of txn.Topic. An older dyno does nothing, and reports success.
+type vetoRequest struct {
+	Producer  txn.Producer  `json:"producer"`
+	Partition ids.Partition `json:"partition"`
 }
 
 type transactResponse struct {
@@ -127,6 +136,13 @@ func (t *Transactions) Transact(ctx context.Context, body json.RawMessage) (any,
 }
 
 func (t *Transactions) serve(ctx context.Context, req *transactRequest) (resp transactResponse) {
+	if req.Veto != nil {
+		s, err := t.at(t.backend.Replicas.Directory.ByName(txn.Topic, req.Veto.Partition))
+		if resp.Code = txn.Code(coordinator.CodeOf(err)); err == nil {
+			resp.Code = s.Veto(ctx, req.Veto.Producer)
+		}
+		return resp
+	}
 	if req.Join == nil {
 		return transactResponse{Left: t.markLocally(ctx, req.Marker, req.Topics)}
 	}
@@ -290,5 +306,31 @@ func (t *Transactions) Abort(ctx context.Context, topic string, n ids.Partition,
 		return fmt.Errorf("%w: producer %d has no open transaction in epoch %d", partition.ErrProducerFenced, p.ID,
 			p.Epoch)
 	}
+	if err := t.veto(ctx, p); err != nil {
+		return err
+	}
 	return t.submitMarker(ctx, m, h)()
+}
+
+// veto makes sure that no coordinator commits a producer's transaction. It asks every coordinator, because a partition
+// does not know the transactional id.
+func (t *Transactions) veto(ctx context.Context, p txn.Producer) error {
+	if err := t.backend.Meta.CatchUp(ctx); err != nil {
+		return err
+	}
+	for n := 0; ; {
+		topic, ok := t.backend.Meta.Image().Topic(txn.Topic)
+		if !ok || n >= len(topic.Partitions) {
+			return nil
+		}
+		leader, _ := t.backend.electedLeader(topic, n)
+		switch code := t.send(ctx, leader, transactRequest{Veto: &vetoRequest{p, ids.Partition(n)}}).Code; {
+		case code == txn.OK:
+			n++
+		case !code.Retriable():
+			return fmt.Errorf("%w: the transaction of producer %d has committed", partition.ErrTransactionState, p.ID)
+		case !lifecycle.Sleep(ctx, joinPause):
+			return fmt.Errorf("%w: the coordinator of %s/%d does not answer", replica.ErrTimeout, txn.Topic, n)
+		}
+	}
 }
