@@ -56,8 +56,9 @@ type appended func(ids.Offset, error)
 
 func (f appended) Appended(a *partition.Append) { f(a.Base, a.Err) }
 
-// groupReadBytes is about how many bytes a coordinator shard reads from its partition at a time.
-const groupReadBytes = 1 << 20
+// groupReadBytes is about how many bytes a coordinator shard reads from its partition at a time. After a restart, all
+// shards read at once.
+const groupReadBytes = 256 << 10
 
 // Read implements coordinator.Log.
 func (l groupLog) Read(from ids.Offset) ([][]byte, error) {

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"math"
 	"strings"
 	"time"
 
@@ -56,7 +57,7 @@ func (g *Groups) Close() error { return g.loop.Close() }
 
 func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordinator.Config {
 	return coordinator.Config{
-		Log: groupLog{h, term, &g.linger}, Settings: g.settings,
+		Log: groupLog{h, term, &g.linger}, Partition: h.Number, Settings: g.settings,
 		Topics: func(name string) (coordinator.TopicInfo, bool) {
 			t, ok := g.meta.Image().Topic(name)
 			if !ok {
@@ -86,15 +87,20 @@ func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 func (g *Groups) settings() coordinator.Settings {
 	v := g.meta.Configs()
 	ms := func(key string) time.Duration { return time.Duration(v.Broker(key).Int()) * time.Millisecond }
-	return coordinator.Settings{
+	const minutesMax = math.MaxInt64 / int64(time.Minute) // 292 years
+	set := coordinator.Settings{
 		SessionMin: ms("group.min.session.timeout.ms"), SessionMax: ms("group.max.session.timeout.ms"),
 		InitialDelay: ms("group.initial.rebalance.delay.ms"), MembersMax: int(v.Broker("group.max.size").Int()),
 		MetadataBytesMax: int(v.Broker("offset.metadata.max.bytes").Int()),
-		Retention:        time.Duration(v.Broker("offsets.retention.minutes").Int()) * time.Minute,
+		Retention:        time.Duration(min(v.Broker("offsets.retention.minutes").Int(), minutesMax)) * time.Minute,
 
 		ConsumerSession:   ms("group.consumer.session.timeout.ms"),
 		HeartbeatInterval: ms("group.consumer.heartbeat.interval.ms"),
 	}
+	if set.HeartbeatInterval >= set.ConsumerSession { // Every member would expire between two heartbeats.
+		set.HeartbeatInterval = max(time.Millisecond, set.ConsumerSession/2)
+	}
+	return set
 }
 
 // ApplyGroupConfigs overrides the broker-level settings in set with the configs of the given consumer group.

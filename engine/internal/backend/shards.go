@@ -222,8 +222,8 @@ func (b *Backend) internalTopic(name string) (*metadata.CreateTopic, error) {
 		rec.Configs["cleanup.policy"], countKey = "compact", "transaction.state.log.num.partitions"
 	}
 	var err error
-	rec.Partitions, err = placement.Assign(view,
-		placement.Request{Partitions: int(b.Meta.Configs().Broker(countKey).Int()), RF: rf})
+	count := min(b.Meta.Configs().Broker(countKey).Int(), metadata.PartitionsMax)
+	rec.Partitions, err = placement.Assign(view, placement.Request{Partitions: int(count), RF: rf})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err)
 	}
