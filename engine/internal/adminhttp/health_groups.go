@@ -55,6 +55,9 @@ func rankLags(positions iter.Seq[coordinator.Position], ends admin.Ends, limit i
 		if !ok || at < first {
 			at = len(out.Groups)
 			index[p.Topic] = at
+			if at == cap(out.Groups) { // The small steps of append would leave four times the list as garbage.
+				out.Groups = slices.Grow(out.Groups, at+1)
+			}
 			out.Groups = append(out.Groups, GroupHealth{Name: p.Group, Topic: p.Topic, State: p.State,
 				Members: p.Members, IdleSeconds: math.MaxInt64})
 		}
