@@ -17,6 +17,7 @@ import (
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/internal/access"
+	"dyno/internal/problem"
 )
 
 // Access connects the node's access.Guard to the metadata, and implements kafka.AccessBackend. It also stores what the
@@ -64,7 +65,9 @@ func (a *Access) Publish(listeners string, log *slog.Logger) (*lifecycle.Loop, e
 	publish := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 		defer cancel()
-		return cmp.Or(a.storeListeners(ctx, listeners), a.storeFirst(ctx))
+		err := cmp.Or(a.storeListeners(ctx, listeners), a.storeFirst(ctx))
+		problem.Attempt(log, problem.TaskFailing, "publish the listeners and the first user", err)
+		return err
 	}
 	if err = publish(context.Background()); err == nil {
 		return nil, nil

@@ -13,6 +13,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 const (
@@ -92,6 +93,8 @@ func (m *Manager) CheckRegistration(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	img := m.Meta.Image()
+	var failed error
+	defer func() { problem.Attempt(m.Log, problem.TaskFailing, "register again", failed) }()
 	self, registered := img.Broker(m.Dir.Node)
 	switch err := m.Meta.CheckMember(img); {
 	case err != nil:
@@ -99,8 +102,8 @@ func (m *Manager) CheckRegistration(ctx context.Context) {
 	case img.IsLeaving(m.Dir.Node):
 		m.failIfRemoved(ctx)
 	case registered && self.Fenced && m.Life.DrainPhase() == nil && m.Meta.Controller() != 0:
-		if err := m.Reregister(ctx); err != nil {
-			m.Log.Warn("this node is fenced and could not register again; retrying", "err", err)
+		if failed = m.Reregister(ctx); failed != nil {
+			m.Log.Warn("this node is fenced and could not register again; retrying", "err", failed)
 		}
 	case m.Meta.Controller() == m.Dir.Node:
 		m.upgradeNewCluster(ctx)

@@ -23,6 +23,7 @@ import (
 	"dyno/engine/transport"
 	grpctransport "dyno/engine/transport/grpc"
 	"dyno/engine/transport/tcp"
+	"dyno/internal/problem"
 )
 
 // Peer is the id and address of one node, as given in the configuration.
@@ -98,6 +99,7 @@ func (p *Peers) Start(service admin.Node) error {
 	p.serving.Go(func() {
 		if err := p.rpc.Serve(p.mux.grpc); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			p.cfg.Log.Error("the RPC server for peers stopped", "node", p.cfg.Dir.Node, "err", err)
+			problem.Raise(p.cfg.Log, problem.TaskFailing, "serve the other nodes (restart this node)", err)
 		}
 	})
 	return nil
