@@ -3,8 +3,14 @@
 package enginetest
 
 import (
-	"fmt"
+	"math/rand/v2"
+	"strings"
 	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
 
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
@@ -13,89 +19,140 @@ import (
 	"dyno/wal"
 )
 
-// mutants lists the deliberate bugs, each with a simulation seed that detects it.
+// Parts of scenarios. A scenario is a list of transcript commands, separated by semicolons.
+const (
+	lead     = "elect node=1; propose node=1 producer=1000 seq=0 value=a;"
+	cutOff   = "partition a=1 b=2,3;"
+	deafen   = "cut from=2 to=1; cut from=3 to=1;"
+	replace  = "suspect node=2,3 of=1; elect node=2;"
+	lease    = "outlast-promise;" + lead + "read-index node=1;"
+	slowCopy = lead + "hold node=2; propose node=1 value=b"
+	snapshot = lead + `crash node=3; propose node=1 value=b; to-files node=1,2; delete node=1 offset=2;
+		to-files node=1,2; retain; propose node=1 value=c; propose node=1 value=d; restart node=3; tick n=2 node=1`
+)
+
+var (
+	fillSegments = strings.Repeat("propose node=1 value=b fill=6000;", 30)
+
+	leasing = Config{VotePromise: leasePromise}
+	filing  = Config{Files: true, SegmentBytes: 64 << 10}
+)
+
+// mutants lists the deliberate bugs. Each has a scenario that exposes it, and a part of the violation's text.
 var mutants = []struct {
-	what, name string
-	set        func(string) error
-	cfg        SimConfig
+	name      string
+	set       func(string) error
+	violation string
+	cfg       Config
+	scenario  string
 }{
-	{"an acknowledgement before the commit", "early-ack", replica.SetMutant, SimConfig{Seed: 0}},
-	{"a vote that is not persisted", "no-vote", replica.SetMutant, SimConfig{Seed: 16}},
-	{"a waiter keyed by its index alone", "index-only", replica.SetMutant, SimConfig{Seed: 1}},
-	{"a read index context that is used again", "reuse-read", replica.SetMutant, SimConfig{Seed: 2}},
-	{"a leader that serves before its first entry is applied", "early-lead", replica.SetMutant, SimConfig{Seed: 0}},
-	{"producer state that is not rolled back", "keep-producers", partition.SetMutant, SimConfig{Seed: 1}},
-	{"a log that does not sync", "no-sync", wal.SetMutant, SimConfig{Seed: 0}},
-	{"a snapshot taken without its state", "empty-restore", partition.SetMutant, filing.with(1)},
-	{"a snapshot's boundary that is one too high", "snap-high", replica.SetMutant, filing.with(0)},
-	{"references to a segment that was not shared", "not-shared", reclaim.SetMutant, sharing.with(0)},
-	{"live records that are skipped as expired", "skip-live", reclaim.SetMutant, sharing.with(0)},
-	{"a learner counted as a voter", "learner-votes", replica.SetMutant, SimConfig{Seed: 0, Moves: true}},
-	{"a learner that votes before it has caught up", "early-promote", multiraft.SetMutant,
-		SimConfig{Seed: 0, Moves: true}},
-	{"a group that goes quiet while a member lacks entries", "quiet-lag", replica.SetMutant, SimConfig{Seed: 3}},
-	{"a copy that counts when it is sent", "copies-sent", replica.SetMutant, SimConfig{Seed: 0, MinInsync: 3}},
-	{"an answer before min.insync.replicas hold it", "few-copies", replica.SetMutant, SimConfig{Seed: 0, MinInsync: 3}},
-	{"a record that is shown before two sites hold it", "one-site", replica.SetMutant, SimConfig{Seed: 0, MinSites: 2}},
-	{"a lease that outlasts the promises", "long-lease", replica.SetMutant, leasing.with(117)},
-	{"a lease that is kept while leadership is handed over", "lease-kept", replica.SetMutant, leasing.with(15)},
-	{"voters that vote although they promised not to", "vote-in-lease", replica.SetMutant, leasing.with(35)},
-	{"a removed member that keeps what it knows", "no-removal-notice", replica.SetMutant,
-		SimConfig{Seed: 15, Moves: true, Nodes: 3, Replicas: 1, Partitions: 2, Faults: 40}},
+	{"early-ack", replica.SetMutant, "is not committed at that offset", Config{},
+		lead + cutOff + "propose node=1 value=b"},
+	{"no-vote", replica.SetMutant, "has two leaders", Config{},
+		"partition a=1 b=2; hold node=3; elect node=1; pass node=3; crash node=3; restart; release; elect node=2"},
+	{"index-only", replica.SetMutant, "is not committed at that offset", Config{},
+		lead + cutOff + "propose node=1 value=b;" + replace + "heal; tick n=4 node=2; transfer from=2 to=1"},
+	{"reuse-read", replica.SetMutant, "stale linearizable read", Config{},
+		lead + cutOff + "read-index node=1; heal; propose node=1 value=b;" + cutOff +
+			"read-index node=1; tick n=5 node=1; heal; tick n=2 node=1"},
+	{"early-lead", replica.SetMutant, "but is applied at offset", Config{},
+		lead + deafen + "propose node=1 value=b; crash node=1; hold node=3;" + replace +
+			"pass node=3; propose node=2 value=c; release"},
+	{"keep-producers", partition.SetMutant, "has epoch 0 and sequence 2", Config{},
+		lead + cutOff + "propose node=1 producer=1000 seq=1 value=b;" + replace +
+			"propose node=2 value=c; heal; tick n=4 node=2; transfer from=2 to=1;" +
+			"propose node=1 producer=1000 seq=2 value=b"},
+	{"no-sync", wal.SetMutant, "failed to start", Config{}, lead + fillSegments + "power-cut; restart"},
+	{"empty-restore", partition.SetMutant, "have different state", filing, snapshot},
+	{"snap-high", replica.SetMutant, "wrong high watermark", filing, snapshot},
+	{"not-shared", reclaim.SetMutant, "shared segments are missing", filing,
+		lead + fillSegments + "reclaim; read node=1"},
+	{"skip-live", reclaim.SetMutant, "the read from offset 0 failed", filing,
+		lead + fillSegments + "reclaim; read node=1"},
+	{"learner-votes", replica.SetMutant, "defines the membership", Config{Nodes: 4}, lead + "learner node=4"},
+	{"early-promote", multiraft.SetMutant, "entries behind commit index", Config{Nodes: 4, Lag: 1},
+		lead + "partition a=1 b=4; learner node=4; step n=2"},
+	{"quiet-lag", replica.SetMutant, "stops the heartbeats", Config{Replica: replica.Config{QuietTicks: 2}},
+		slowCopy + "; tick n=6 node=1"},
+	{"copies-sent", replica.SetMutant, "3 copies required", Config{MinInsync: 3}, slowCopy},
+	{"few-copies", replica.SetMutant, "3 copies required", Config{MinInsync: 3}, slowCopy},
+	{"one-site", replica.SetMutant, "fewer than MinSites", Config{MinSites: 2}, slowCopy},
+	{"long-lease", replica.SetMutant, "stale linearizable read", leasing,
+		lease + cutOff + "outlast-promise;" + replace + "read-index node=1"},
+	{"lease-kept", replica.SetMutant, "stale linearizable read", leasing,
+		lease + deafen + "transfer from=1 to=2; read-index node=1"},
+	{"vote-in-lease", replica.SetMutant, "stale linearizable read", leasing,
+		lease + cutOff + replace + "read-index node=1"},
+	// Node 1 forgets that the removal of node 2 is committed, and only node 2 has the last entry.
+	{"no-removal-notice", replica.SetMutant, "did not converge", Config{Nodes: 2},
+		lead + "move nodes=1; hold node=1; step; propose node=1 value=b; pass node=1; crash node=1"},
 }
 
-// leasing enables lease reads.
-var leasing = SimConfig{Leases: true, Partitions: 2, Faults: 40}
-
-// filing enables offloading to files, and thus snapshots.
-var filing = SimConfig{Files: true, Sharing: ShareNever, Partitions: 2, TailBytes: 2 << 10}
-
-// sharing keeps batches in shared segments.
-var sharing = SimConfig{Files: true, Sharing: ShareAlways, Partitions: 2, TailBytes: 2 << 10}
-
-func (c SimConfig) with(seed uint64) SimConfig {
-	c.Seed = seed
-	return c
-}
-
-// searchMax bounds the seeds that are tried for one mutant.
-const searchMax = 200
-
-// TestSimMutants checks that each mutant is caught by its seed, and that the real code passes with that seed. A code
-// change alters what a seed does, so a seed may stop catching its mutant. The test then searches for another seed, and
-// fails until the table above is updated with it.
+// TestSimMutants checks that each scenario causes the expected violation with its mutant, and no violation without the
+// mutant. Neither result may depend on the seed.
 func TestSimMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
-			cfg, v := m.cfg, violationsOf(t, m.cfg, m.name, m.set)
-			for seed := uint64(0); len(v) == 0 && seed < searchMax; seed++ {
-				cfg.Seed = seed
-				v = violationsOf(t, cfg, m.name, m.set)
-			}
-			if len(v) == 0 {
-				t.Fatalf("no seed below %d detects %s", searchMax, m.what)
-			}
-			if cfg.Seed != m.cfg.Seed {
-				t.Errorf("seed %d no longer detects %s: change it to seed %d", m.cfg.Seed, m.what, cfg.Seed)
-			}
-			t.Logf("%s is caught by seed %d: %s", m.what, cfg.Seed, v[0])
-			if v := violationsOf(t, cfg, "", m.set); len(v) > 0 {
-				t.Errorf("the real code also fails with this seed: %s", v[0])
+			defer m.set("")
+			for _, m.cfg.Seed = range seeds(2) {
+				for _, name := range []string{"", m.name} {
+					if err := m.set(name); err != nil {
+						t.Fatal(err)
+					}
+					switch got := firstViolation(t, m.cfg, m.scenario); {
+					case name == "" && got != "":
+						t.Errorf("seed %d fails without the mutant: %s", m.cfg.Seed, got)
+					case name != "" && !strings.Contains(got, m.violation):
+						t.Errorf("seed %d: the first violation is %q, want %q", m.cfg.Seed, got, m.violation)
+					}
+				}
 			}
 		})
 	}
 }
 
-func violationsOf(t *testing.T, cfg SimConfig, name string, set func(string) error) []string {
-	if err := set(name); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := set(""); err != nil {
-			t.Fatal(err)
+// firstViolation runs a scenario, lets the cluster converge, and checks its logs. It returns "" if all is well.
+func firstViolation(t *testing.T, cfg Config, scenario string) (first string) {
+	cryptotest.SetGlobalRandom(t, cfg.Seed)
+	synctest.Test(t, func(t *testing.T) {
+		s := &transcript{t: t, c: New(cfg)}
+		defer s.c.Close()
+		for line := range strings.SplitSeq(strings.TrimSuffix(scenario, ";"), ";") {
+			if len(s.c.Violations()) == 0 {
+				s.execute(strings.TrimSpace(line))
+			}
 		}
-	}()
-	var r *SimResult
-	t.Run(fmt.Sprintf("seed %d %s", cfg.Seed, name), func(t *testing.T) { r = play(t, cfg) })
-	return r.Violations
+		if len(s.c.Violations()) == 0 {
+			if err := s.c.Rest(400, func() bool { return true }); err != nil {
+				s.c.Violation("%v", err)
+			} else {
+				end := &Sim{c: s.c, cfg: SimConfig{Partitions: 1}, rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
+					producers: []*producer{{wait: replica.WaitCommit}}}
+				end.verifyLogs()
+			}
+		}
+		if v := s.c.Violations(); len(v) > 0 {
+			first = v[0]
+		}
+	})
+	return first
+}
+
+// execute runs one command of a scenario, and stabilizes the cluster.
+func (s *transcript) execute(line string) {
+	name, args, err := datadriven.ParseLine(line)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.d = &datadriven.TestData{Pos: line, Cmd: name, CmdArgs: args}
+	switch name {
+	case "outlast-promise":
+		s.c.Advance(leasePromise + 20*time.Millisecond)
+	case "reclaim":
+		s.c.ShareSegments()
+		s.node().Reclaim()
+	default:
+		commands[name](s)
+	}
+	s.seeAll()
 }

@@ -482,6 +482,13 @@ func (s *Sim) collectReads() bool {
 // verify checks the converged cluster. All replicas must have the same contents. Every acknowledged batch must be
 // readable, and must appear in the log exactly once and in order.
 func (s *Sim) verify() {
+	s.verifyLogs()
+	for _, p := range s.producers {
+		p.verify()
+	}
+}
+
+func (s *Sim) verifyLogs() {
 	for p := range s.cfg.Partitions {
 		l := &s.c.logs[p]
 		s.res.Entries += len(l.entries)
@@ -499,9 +506,6 @@ func (s *Sim) verify() {
 		s.checkFinalMembers(p)
 		s.step++
 		s.recordFetch(&reader{n: s.c.Replicas(p)[0], p: p}, 0, l.ends[len(l.ends)-1])
-	}
-	for _, p := range s.producers {
-		p.verify()
 	}
 }
 
@@ -529,6 +533,9 @@ func (s *Sim) checkSequences(p int) {
 	of := map[ids.ProducerID]seen{}
 	for _, place := range s.c.logs[p].batches {
 		_, in := header(s.c.logs[p].entries[place.index-1].Data)
+		if in.ProducerID == ids.NoProducer {
+			continue
+		}
 		was, known := of[in.ProducerID]
 		follows := known && in.ProducerEpoch == was.epoch && in.BaseSequence == was.next
 		begins := (!known || in.ProducerEpoch > was.epoch) && in.BaseSequence == 0

@@ -83,9 +83,6 @@ func TestSim(t *testing.T) {
 			t.Log(r)
 			total.add(r)
 		})
-		if t.Failed() {
-			return
-		}
 	}
 	t.Logf("%d seeds in %v: %d operations (%d checked to be linearizable), %d batches acknowledged, %d sent again, "+
 		"%d unknown, %d refused by a full disk, %d entries, %d quiet, %d of %d moves of replicas done, %d faults",
