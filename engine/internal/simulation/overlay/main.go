@@ -3,7 +3,8 @@
 //
 // The simulation runs on one processor. In the patched runtime, every random choice for a goroutine in a synctest
 // bubble comes from the simulation's seed: select, map iteration, the order of simultaneous timers, and math/rand. No
-// goroutine is preempted for running too long.
+// goroutine is preempted for running too long. No order depends on memory addresses, because addresses vary with the
+// size of the environment and with the number of threads.
 package main
 
 import (
@@ -25,14 +26,13 @@ var changes = []change{
 		"func rand() uint64 {\n\tif getg().bubble != nil {\n\t\treturn simulatedRand()\n\t}\n"},
 	{"runtime/select.go", "j := cheaprandn(uint32(norder + 1))", "j := choice(uint32(norder + 1))"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = choice(1 << 31)"},
-	// The runtime updates its caches for type assertions and type switches at random, so seed that choice too.
-	{"runtime/iface.go", "if cheaprand()&", "if choice(1<<31)&"},
-	{"runtime/sema.go", "s.ticket = cheaprand() | 1", "s.ticket = choice(1<<31) | 1"},
+	// The operating system decides when a thread starts, so a new thread must not consume a goroutine's random number.
+	{"runtime/rand.go", "mp.cheaprand = rand()", "mp.cheaprand = seed[0]"},
 	{"runtime/rand.go", "// mrandinit initializes", `// simulated is the state of a wyrand generator for all bubbles.
 var simulated uint64 = 1
 
 //go:linkname simulate dyno/engine/internal/simulation.seedRuntime
-func simulate(seed uint64) { simulated = seed }
+func simulate(seed uint64) { simulated, pointersSeen = seed, 0 }
 
 //go:nosplit
 func simulatedRand() uint64 {
@@ -50,6 +50,57 @@ func choice(n uint32) uint32 {
 }
 
 // mrandinit initializes`},
+	// A select starts its timers in the order of the channels' addresses. Use the order of their creation instead.
+	{"runtime/chan.go", "\tlock mutex\n}\n", "\tlock mutex\n\tnumber uintptr\n}\n\nvar channels atomic.Uintptr\n"},
+	{"runtime/chan.go", "\tc.elemtype = elem\n", "\tc.elemtype, c.number = elem, channels.Add(1)\n"},
+	{"runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return c.number"},
+	// The order of a map follows the hashes of its keys. Hash a pointer's number instead of its address.
+	{"runtime/alg.go", "\t\"internal/goarch\"\n", "\t\"internal/goarch\"\n\t\"internal/runtime/atomic\"\n"},
+	{"runtime/alg.go", "h uintptr) uintptr {\n\tif t.TFlag&abi.TFlagRegularMemory != 0 {", `h uintptr) uintptr {
+	if k := t.Kind(); k == abi.Pointer || k == abi.Chan || k == abi.UnsafePointer {
+		number := pointerNumber(uint64(*(*uintptr)(p)))
+		return memhash64(noescape(unsafe.Pointer(&number)), h)
+	}
+	if t.TFlag&abi.TFlagRegularMemory != 0 && !t.Pointers() {`},
+	{"runtime/alg.go", "func memhash0(", `// pointers is a hash table. Each slot holds an address and a 16-bit number.
+var pointers [1 << 22]uint64
+var pointersSeen uint32
+
+// pointerNumber numbers addresses in the order in which they are first hashed. The numbers wrap around.
+func pointerNumber(address uint64) uint64 {
+	for i := range uint64(len(pointers)) {
+		slot := &pointers[(address*0x9e3779b97f4a7c15>>42+i)%uint64(len(pointers))]
+		if atomic.Load64(slot) == 0 {
+			atomic.Cas64(slot, 0, address<<16|uint64(uint16(atomic.Xadd(&pointersSeen, 2)|1)))
+		}
+		if v := atomic.Load64(slot); v&^0xffff == address<<16 {
+			return v & 0xffff
+		}
+	}
+	throw("too many pointers were used as map keys")
+	return 0
+}
+
+func memhash0(`},
+	{"internal/runtime/maps/map.go", "typ.Hasher(", "hashKey(typ, "},
+	{"internal/runtime/maps/table.go", "typ.Hasher(", "hashKey(typ, "},
+	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "hashKey(typ, "},
+	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "hashKey(typ, "},
+	{"internal/runtime/maps/runtime.go", "func rand() uint64\n", `func rand() uint64
+
+//go:linkname typehash runtime.typehash
+func typehash(t *abi.Type, p unsafe.Pointer, seed uintptr) uintptr
+
+func hashKey(typ *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr {
+	if typ.Key.Pointers() && typ.Key.Kind() != abi.String {
+		return typehash(typ.Key, key, seed)
+	}
+	return typ.Hasher(key, seed)
+}
+`},
+	// An idle node asks for a garbage collection, whose workers would be scheduled by real time.
+	{"runtime/mheap.go", "func runtime_debug_freeOSMemory() {\n",
+		"func runtime_debug_freeOSMemory() {\n\tif getg().bubble != nil {\n\t\treturn\n\t}\n"},
 	// Let a bubble's clock advance while a goroutine waits for a mutex, because the holder may be waiting for a timer.
 	{"runtime/runtime2.go", "	waitReasonSynctestSelect:        true,\n",
 		"	waitReasonSynctestSelect:        true,\n" +
