@@ -14,8 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// newHost returns a simulated network host for a client. Client hosts have the IDs 100 to 199.
-func (r *run) newHost() *host { return r.c.net.host(100 + int(r.machines.Add(1))%100) }
+// firstClient is the lowest of the 100 IDs of client hosts.
+const firstClient = 100
+
+// newHost returns a simulated network host for a client.
+func (r *run) newHost() *host { return r.c.net.host(firstClient + int(r.machines.Add(1))%100) }
 
 // newClient returns a Kafka client that runs on the host h and connects to the cluster.
 func (r *run) newClient(h *host, opts ...kgo.Opt) (*kgo.Client, error) {

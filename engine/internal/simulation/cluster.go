@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -28,13 +27,9 @@ type cluster struct {
 	// during the run.
 	founders []*node
 	timeouts engine.Timeouts
-	wasAhead atomic.Bool // the wall clock of a node has been ahead of the true time
+	clocks   *clocks
 	limits   engine.Limits
 	configs  map[string]string // the broker configs of every node
-
-	ahead atomic.Int64 // the number of wall clocks that are ahead now
-	// misled is true if a majority of the clocks may have been ahead at once. Records may then expire early.
-	misled atomic.Bool
 }
 
 // node is a simulated machine. It runs at most one dyno process at a time.
@@ -42,11 +37,10 @@ type node struct {
 	c  *cluster
 	id int
 
-	mu        sync.Mutex // guards the fields below
-	disk      *vfs.Mem
-	proc      *process // nil while the machine is off
-	clockSkew time.Duration
-	out       bool // the node is not a member of the cluster
+	mu   sync.Mutex // guards the fields below
+	disk *vfs.Mem
+	proc *process // nil while the machine is off
+	out  bool     // the node is not a member of the cluster
 }
 
 // process is one dyno process, from its start until it stops or loses power.
@@ -63,7 +57,7 @@ const (
 )
 
 func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
-	c := &cluster{net: newNetwork(seed, t), trace: t, created: time.Now(), seed: seed}
+	c := &cluster{net: newNetwork(seed, t), trace: t, created: time.Now(), seed: seed, clocks: new(clocks)}
 	for i := range nodes + 1 {
 		n := &node{c: c, id: i + 1, out: i == nodes}
 		if err := n.format(seed + uint64(i)); err != nil {
@@ -76,9 +70,9 @@ func newCluster(seed uint64, nodes int, t *trace) (*cluster, error) {
 }
 
 // format replaces the disk of a stopped node with a newly formatted disk.
-func (n *node) format(seed uint64) error {
+func (n *node) format(seed uint64, options ...engine.FormatOption) error {
 	n.disk = vfs.NewMem(seed)
-	return engine.Format(n.disk, dataDir, "simulated", ids.NodeID(n.id))
+	return engine.Format(n.disk, dataDir, "simulated", ids.NodeID(n.id), options...)
 }
 
 // join marks the node as a member and formats its disk. The caller must then start the node.
@@ -122,7 +116,7 @@ func (n *node) start() {
 		DataDir: dataDir, KafkaAddr: addr(n.id, 9092), RaftAddr: addr(n.id, 9192), AdminAddr: addr(n.id, 9292),
 		Rack: fmt.Sprintf("%c/%d", 'a'+n.id%2, n.id), Timeouts: n.c.timeouts, // two sites
 		FS: vfs.Slow(n.disk, syncTime), Network: l.host, Log: slog.New(n.c.trace.handler()),
-		Now:      func() time.Time { return time.Now().Add(n.skew()) },
+		Now:      func() time.Time { return n.c.clocks.of(n.id) },
 		BootTime: func() time.Duration { return time.Since(n.c.created) },
 		// Segments fill up within seconds, so that entries are offloaded to partition files.
 		WAL: engine.WALConfig{SegmentBytes: segmentBytes, BudgetBytes: 512 << 10, SpareSegments: 1,
@@ -164,12 +158,6 @@ func (n *node) supervise(failed *process) {
 	if current {
 		n.start()
 	}
-}
-
-func (n *node) skew() time.Duration {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.clockSkew
 }
 
 // cutPower kills the process immediately. The disk keeps all synced data and a random part of the unsynced data.

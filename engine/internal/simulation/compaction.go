@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -32,20 +31,22 @@ var (
 	compactedParts = []part{{compactedTopic, 0}, {compactedTopic, 1}, {expiringTopic, 0}}
 	writtenParts   = slices.Concat(ledgerParts, compactedParts)
 	historyParts   = append([]part{copyPart}, writtenParts...)
-	movedParts     = append([]part{{"__transaction_state", 0}, {"__transaction_state", 1}}, historyParts...)
+	stateParts     = []part{{"__transaction_state", 0}, {"__transaction_state", 1}}
+	movedParts     = slices.Concat(stateParts, historyParts)
 )
 
 func (p part) compacted() bool { return slices.Contains(compactedParts, p) }
 
-// cleanerConfigs returns broker configs with which all compacted topics, including the internal topics, are cleaned
+// brokerConfigs returns broker configs with which all compacted topics, including the internal topics, are cleaned
 // every few seconds. With the smallest buffer, most passes clean only a part of the log.
-func cleanerConfigs(rng *rand.Rand) map[string]string {
+func brokerConfigs(rng *rand.Rand) map[string]string {
 	return map[string]string{
 		"log.cleaner.dedupe.buffer.size":       fmt.Sprint(1024 << rng.IntN(3)),
 		"log.cleaner.io.max.bytes.per.second":  fmt.Sprint(256 << 10 << rng.IntN(6)), // faults interrupt slow passes
 		"log.cleaner.delete.retention.ms":      fmt.Sprint(deleteRetention.Milliseconds()),
 		"log.cleaner.max.compaction.lag.ms":    "4000",
 		"transaction.state.log.num.partitions": "2",
+		"group.consumer.session.timeout.ms":    "15000", // a run waits this long for each crashed member
 	}
 }
 
@@ -56,9 +57,9 @@ func anyCodec(rng *rand.Rand) kgo.Opt {
 		kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression()}[rng.IntN(5)])
 }
 
-// runHistory runs the clients of the transactional and compacted topics until ctx is done. It first waits for the
-// cluster level that these clients need, because the cluster refuses a compacted topic below that level.
-func (r *run) runHistory(ctx context.Context) {
+// createHistory creates the transactional and compacted topics. It waits for the cluster level that they need, because
+// the cluster refuses a compacted topic below that level.
+func (r *run) createHistory(ctx context.Context) error {
 	for _, t := range []struct {
 		name, policy string
 		partitions   int32
@@ -69,17 +70,26 @@ func (r *run) runHistory(ctx context.Context) {
 			configs["segment.ms"], configs["min.cleanable.dirty.ratio"] = new("500"), new("0.1")
 			configs["retention.ms"] = new(fmt.Sprint(retention.Milliseconds()))
 		}
-		if eventually(ctx, func() error {
+		if err := eventually(ctx, func() error {
 			_, err := r.admin.CreateTopic(ctx, t.partitions, 3, configs, t.name)
 			if errors.Is(err, kerr.TopicAlreadyExists) {
 				return nil
 			}
 			return err
-		}) != nil {
-			return
+		}); err != nil {
+			return fmt.Errorf("create topic %s: %w", t.name, err)
 		}
 	}
-	r.history = &history{t: r.t, ends: map[part]int64{}}
+	r.history = &history{t: r.t, clocks: r.c.clocks, deleteRetention: deleteRetention, ends: map[part]int64{},
+		stable: map[part]int64{}}
+	return nil
+}
+
+// runHistory runs the clients of the transactional and compacted topics until ctx is done.
+func (r *run) runHistory(ctx context.Context) {
+	if r.createHistory(ctx) != nil {
+		return // the topics are created after the faults
+	}
 	var clients sync.WaitGroup
 	for slot := range 2 {
 		clients.Go(func() { r.transact(ctx, slot) })
@@ -180,7 +190,12 @@ func (r *run) readReplica(ctx context.Context, cl *kgo.Client, v *view, fetchByt
 		opts := kgo.ProcessFetchPartitionOpts{Offset: v.end, Topic: v.topic, Partition: v.partition,
 			IsolationLevel: kgo.ReadCommitted()}
 		got, next := kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], decompressor, nil)
-		v.logStart, v.highWatermark, v.finished = got.LogStartOffset, got.HighWatermark, time.Now()
+		v.logStart, v.highWatermark = got.LogStartOffset, got.HighWatermark
+		r.c.clocks.date(v)
+		gone := v.end == 0 && errors.Is(got.Err, kerr.OffsetOutOfRange)
+		if v.topic != expiringTopic && (got.Err == nil || gone) {
+			r.t.expect(logStartKept, v.logStart == 0 && !gone, "%v: the log starts at %d: %v", v, v.logStart, got.Err)
+		}
 		if _, isCode := errors.AsType[*kerr.Error](got.Err); got.Err != nil && !isCode {
 			r.t.violation("decode offset %d of %v on node %d: %v", v.end, v.part, v.node, got.Err)
 		}
@@ -199,67 +214,79 @@ func (r *run) readReplica(ctx context.Context, cl *kgo.Client, v *view, fetchByt
 
 var decompressor = kgo.DefaultDecompressor()
 
-// verifyHistory reads every replica to its end, and then checks all views and the copies of the ledger.
+// verifyHistory checks the transactional and compacted topics, and the copies of the ledger.
 func (r *run) verifyHistory(ctx context.Context) error {
-	cl, err := r.newReader()
+	if err := r.verifyViews(ctx, historyParts); err != nil {
+		return err
+	}
+	offsets, err := r.copierOffsets(ctx)
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
-	for _, p := range historyParts {
-		if err := eventually(ctx, func() error { return r.readToEnd(ctx, cl, p) }); err != nil {
-			return err
-		}
-	}
-	for _, v := range r.history.views {
-		if err := r.history.checkView(v, r.c.misled.Load()); err != nil {
-			return fmt.Errorf("node %d served the offsets [%d, %d) of %v at %s: %w", v.node, v.from, v.end, v.part,
-				v.finished.Format("04:05.000000"), err)
-		}
-	}
-	var offsets kadm.OffsetResponses
-	if err := eventually(ctx, func() (err error) {
-		offsets, err = r.admin.FetchOffsets(kadm.RequireStable(ctx), copierGroup)
-		return errors.Join(err, offsets.Error())
-	}); err != nil {
-		return fmt.Errorf("fetch the stable offsets of group %s: %w", copierGroup, err)
-	}
 	for _, p := range ledgerParts {
 		at, _ := offsets.Lookup(p.topic, p.partition)
-		if err := errors.Join(r.history.checkCopies(p, at.At), r.compareReplicas(ctx, p)); err != nil {
+		r.history.checkCopies(p, at.At)
+		if err := r.compareReplicas(ctx, p); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// readToEnd takes a view of each replica of a partition. It fails if a replica is behind, has an open transaction, or
-// holds a record that compaction should remove. A clock that is ahead may postpone compaction, because tombstones and
-// markers then get times in the future.
-func (r *run) readToEnd(ctx context.Context, cl *kgo.Client, p part) (err error) {
-	defer func() {
-		if err != nil {
-			pause(ctx, time.Second) // each attempt reads whole replicas
-		}
-	}()
-	topics, err := r.admin.ListTopics(ctx, p.topic)
-	replicas := topics[p.topic].Partitions[p.partition].Replicas
-	if len(replicas) == 0 {
-		return fmt.Errorf("%v has no replicas: %v", p, err)
+// verifyViews reads every replica of the partitions to its end, waits for compaction, and checks all views.
+func (r *run) verifyViews(ctx context.Context, parts []part) error {
+	if err := r.readAll(ctx, parts); err != nil {
+		return err
 	}
-	for _, n := range replicas {
-		v, err := r.takeView(ctx, cl, view{part: p, node: int(n)}, 1<<20)
-		if err != nil {
-			return err
-		} else if want := max(v.highWatermark, r.history.end(p)); v.end < want {
-			return fmt.Errorf("the last stable offset of %v on node %d is %d, want %d", p, n, v.end, want)
-		}
+	defer r.history.checkViews()
+	r.c.clocks.catchUp()
+	compacted := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return !p.compacted() })
+	return r.awaitViews(ctx, compacted, compactionCompletes, func(v *view) error {
 		keys := map[string]bool{}
 		for _, w := range v.records {
-			if p.compacted() && !r.c.wasAhead.Load() && (keys[string(w.key)] || w.value == nil && w.offset < v.end-1) {
-				return fmt.Errorf("compaction is incomplete on node %d, at %v", n, w)
+			if keys[string(w.key)] || w.value == nil && w.offset < v.end-1 {
+				return fmt.Errorf("%v: compaction has not removed %v, or its predecessor", v, w)
 			}
 			keys[string(w.key)] = true
+		}
+		return nil
+	})
+}
+
+// readAll waits until no replica of the partitions is behind or has an open transaction, and reads each replica.
+func (r *run) readAll(ctx context.Context, parts []part) error {
+	return r.awaitViews(ctx, parts, endReached, func(v *view) error {
+		if want := max(v.highWatermark, r.history.end(v.part)); v.end < want {
+			return fmt.Errorf("%v, but the last stable offset should be %d", v, want)
+		}
+		return nil
+	})
+}
+
+// awaitViews takes views of all replicas of the partitions, until the views pass the check of a property.
+func (r *run) awaitViews(ctx context.Context, parts []part, checked property, check func(*view) error) error {
+	cl, err := r.newReader()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for _, p := range parts {
+		wait := time.Duration(0)
+		if err := r.t.check(checked, eventually(ctx, func() error {
+			placed, err := r.placement(ctx, p)
+			for i := 0; i < len(placed.Replicas) && err == nil; i++ {
+				var v *view
+				if v, err = r.takeView(ctx, cl, view{part: p, node: int(placed.Replicas[i])}, 1<<20); err == nil {
+					err = check(v)
+				}
+			}
+			if err != nil {
+				pause(ctx, wait) // each attempt reads whole replicas
+				wait += 100 * time.Millisecond
+			}
+			return err
+		})); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -18,7 +18,7 @@ type pipe struct {
 	rng      *rand.Rand // one per pipe, so that the order of simultaneous closes does not affect the run
 	wake     sync.Cond  // wakes the reader
 	sent     []chunk    // chunks in flight, in order
-	arrived  []byte
+	arrived  net.Buffers
 	err      error // the error that broke this direction
 	closed   bool  // the writer has closed; the reader gets io.EOF after the remaining data
 	timer    *time.Timer
@@ -84,8 +84,9 @@ func (h *pipe) deliver() {
 	for len(h.sent) > 0 && !h.sent[0].due.After(now) && h.err == nil {
 		if h.sent[0].data == nil {
 			h.closed = true
+		} else {
+			h.arrived = append(h.arrived, h.sent[0].data)
 		}
-		h.arrived = append(h.arrived, h.sent[0].data...)
 		h.net.trace.sent(h.from, h.to, h.sent[0].data)
 		h.sent[0] = chunk{}
 		h.sent = h.sent[1:]
@@ -133,11 +134,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		case c.in.err != nil:
 			return 0, c.opError("read", c.in.err)
 		case len(c.in.arrived) > 0:
-			n := copy(p, c.in.arrived)
-			c.in.arrived = c.in.arrived[n:]
-			if len(c.in.arrived) == 0 {
-				c.in.arrived = nil
-			}
+			n, _ := c.in.arrived.Read(p) // io.EOF only means that no more data has arrived
 			return n, nil
 		case c.in.closed:
 			return 0, io.EOF

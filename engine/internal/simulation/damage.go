@@ -43,8 +43,8 @@ func (r *run) injectDamage(ctx context.Context) {
 		}
 		if v.rng.IntN(3) == 0 {
 			v.damageAnything()
-		} else {
-			v.damageBatch()
+		} else if p, value, ok := v.facts.anyAcked(v.rng); ok {
+			v.damageBatch(p, value)
 		}
 	}
 }
@@ -89,6 +89,10 @@ func edit(name string, change func(vfs.File) error) func(vfs.FS) error {
 	}
 }
 
+func syncFile(disk vfs.FS, name string) error {
+	return edit(name, func(vfs.File) error { return nil })(disk)
+}
+
 func overwrite(name string, at int, b []byte) func(vfs.FS) error {
 	return edit(name, func(f vfs.File) error { _, err := f.WriteAt(b, int64(at)); return err })
 }
@@ -120,12 +124,12 @@ func (v *damager) damageAnything() {
 	}
 }
 
-// damageBatch damages every copy that one node has of an acknowledged batch.
-func (v *damager) damageBatch() {
-	p, value, ok := v.facts.anyAcked(v.rng)
+// damageBatch damages every copy that one node has of the batch with an acknowledged record. It returns that node, or
+// nil if it has damaged nothing.
+func (v *damager) damageBatch(p position, value string) (damaged *node) {
 	holders := v.holders(p)
-	if !ok || len(holders) < 3 {
-		return
+	if len(holders) < 3 {
+		return nil
 	}
 	n := holders[v.rng.IntN(len(holders))]
 	disk := n.currentDisk()
@@ -140,13 +144,16 @@ func (v *damager) damageBatch() {
 			v.victims[batch] = n
 		}
 		const recordHeader = 48
+		at := start + v.rng.IntN(end-start)
+		what, damage := "flipped batch", overwrite(name, at, []byte{b[at] ^ 1<<v.rng.IntN(8)})
 		if path.Ext(name) == ".wal" && v.rng.IntN(2) == 0 {
-			v.apply(n, "zeroed entry", name, overwrite(name, start-recordHeader, make([]byte, recordHeader+end-start)))
-		} else {
-			at := start + v.rng.IntN(end-start)
-			v.apply(n, "flipped batch", name, overwrite(name, at, []byte{b[at] ^ 1<<v.rng.IntN(8)}))
+			what, damage = "zeroed entry", overwrite(name, start-recordHeader, make([]byte, recordHeader+end-start))
+		}
+		if v.apply(n, what, name, damage) {
+			damaged = n
 		}
 	}
+	return damaged
 }
 
 // findBatch returns the byte range and the first offset of the batch that holds a record, given the position of the
@@ -184,29 +191,31 @@ func (v *damager) holders(p position) (list []*node) {
 }
 
 // apply damages a node's disk, unless the node's WAL would lose its hard state or its knowledge of its entries.
-func (v *damager) apply(n *node, what, name string, damage func(vfs.FS) error) {
+func (v *damager) apply(n *node, what, name string, damage func(vfs.FS) error) (applied bool) {
 	disk := n.currentDisk()
 	if dir := path.Dir(name); path.Base(dir) == "wal" {
-		if edit(name, func(vfs.File) error { return nil })(disk) != nil {
-			return
+		if syncFile(disk, name) != nil {
+			return false
 		}
 		intact := disk.Crash(0)
 		intact.SetRoom(diskBytes) // opening a WAL needs space
 		damaged := intact.Crash(0)
 		if damage(damaged) != nil {
-			return
+			return false
 		}
 		before, _ := describeWAL(intact, dir)
 		after, salvaged := describeWAL(damaged, dir)
 		// Damage to a segment that goes unnoticed lies where the node is about to write.
 		if after != before || !salvaged && path.Ext(name) == ".wal" {
-			return
+			return false
 		}
 	}
-	if damage(disk) == nil {
-		v.t.note("node %d: %s", n.id, name)
-		v.facts.fault(what)
+	if damage(disk) != nil {
+		return false
 	}
+	v.t.note("node %d: %s", n.id, name)
+	v.facts.fault(what)
+	return true
 }
 
 // describeWAL lists the entries and the hard state of each stream, and reports whether the WAL had to be salvaged.
@@ -228,6 +237,11 @@ func describeWAL(disk vfs.FS, dir string) (streams string, salvaged bool) {
 // then have damage on its disk. Nothing that this function requests before its last step starts a repair.
 func (r *run) verifyRepaired(ctx context.Context) error {
 	passes := map[int]int64{}
+	for _, n := range r.c.nodes { // all nodes scrub at the same time
+		if running := n.running(); running != nil {
+			passes[n.id] = running.Status().ScrubPasses
+		}
+	}
 	for _, n := range r.c.nodes {
 		if n.isOut() {
 			continue
@@ -253,7 +267,7 @@ func (r *run) verifyRepaired(ctx context.Context) error {
 	}
 	for _, n := range r.c.nodes {
 		if running := n.running(); running != nil {
-			if err := r.checkStoredLevel(n); err != nil {
+			if err := r.t.check(levelKept, r.checkStoredLevel(n)); err != nil {
 				return err
 			}
 			for _, p := range running.Status().Replicas {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -90,9 +91,8 @@ func (f *facts) ack(p position, value string) {
 	defer f.mu.Unlock()
 	f.counts.Acked++
 	f.ackOrder = append(f.ackOrder, p)
-	if was, ok := f.acked[p]; ok {
-		f.t.violation("position %v was acknowledged for two records, %q and %q", p, was, value)
-	}
+	was, twice := f.acked[p]
+	f.t.expect(durable, !twice, "position %v was acknowledged for two records, %.20q and %.20q", p, was, value)
 	f.acked[p] = value
 }
 
@@ -102,8 +102,9 @@ func (f *facts) compare(p part, there map[int64]string, below int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for at, value := range f.acked {
-		if at.part == p && at.offset < below && there[at.offset] != value {
-			f.t.violation("position %v was acknowledged for record %.20q, but holds %.20q", at, value, there[at.offset])
+		if at.part == p && at.offset < below {
+			f.t.expect(durable, there[at.offset] == value, "position %v was acknowledged for %.20q, but holds %.20q",
+				at, value, there[at.offset])
 		}
 	}
 }
@@ -117,8 +118,8 @@ func (f *facts) process(g string, p position, value string) {
 	if f.processed[gp] == nil {
 		f.processed[gp] = map[int64]string{}
 	}
-	if was, ok := f.processed[gp][p.offset]; ok && was != value {
-		f.t.violation("group %s read %.20q at %v, but read %.20q there earlier", g, value, p, was)
+	if was, ok := f.processed[gp][p.offset]; ok {
+		f.t.expect(durable, was == value, "group %s read %.20q at %v, but read %.20q there earlier", g, value, p, was)
 	}
 	f.processed[gp][p.offset] = value
 }
@@ -138,14 +139,13 @@ func (f *facts) commit(gp groupPart, offset int64, number int32, member string, 
 	} else if evicted && !known && number > f.newest[gp] {
 		f.rewinds++
 	} else {
-		f.t.violation("%v: offset %d was accepted from %s in generation %d after the higher offset %d", gp, offset,
-			member, number, was)
+		f.t.expect(oneOwner, false, "%v: offset %d was accepted from %s in generation %d after the higher offset %d",
+			gp, offset, member, number, was)
 		offset = was
 	}
 	f.commits[gp], f.newest[gp] = offset, max(f.newest[gp], number)
-	if was, ok := f.owners[g]; ok && was != member {
-		f.t.violation("%v has two owners in generation %d: %s and %s", gp, number, was, member)
-	}
+	owner := cmp.Or(f.owners[g], member)
+	f.t.expect(oneOwner, owner == member, "%v has two owners in generation %d: %s and %s", gp, number, owner, member)
 	f.owners[g] = member
 }
 

@@ -105,16 +105,5 @@ func (r *run) later(ctx context.Context, after time.Duration, f func()) {
 
 // setSkew sets the offset of the node's wall clock from the true time.
 func (n *node) setSkew(by time.Duration) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.clockSkew > 0 {
-		n.c.ahead.Add(-1)
-	}
-	n.clockSkew = by
-	if by > 0 {
-		n.c.wasAhead.Store(true)
-		if n.c.ahead.Add(1) >= int64(ids.Majority(len(n.c.founders))) {
-			n.c.misled.Store(true)
-		}
-	}
+	n.c.clocks.setSkew(n.id, by, ids.Majority(len(n.c.founders)))
 }

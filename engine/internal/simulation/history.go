@@ -3,6 +3,7 @@ package simulation
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strconv"
 	"sync"
@@ -14,12 +15,15 @@ import (
 // history records the writes to the transactional and compacted topics, and what read_committed consumers have read.
 // Each record has a header with its position in the writes field, so that a tombstone can be identified too.
 type history struct {
-	t *trace
+	t               *trace
+	clocks          *clocks
+	deleteRetention time.Duration
 
 	mu     sync.Mutex // guards the fields below, and the changing fields of each write and transaction
 	writes []*write
-	views  []*view
+	views  []*view        // the views that have not been checked yet
 	ends   map[part]int64 // the offset after the highest offset that was acknowledged or read
+	stable map[part]int64 // the offset after the highest offset that was read
 }
 
 // transaction is the outcome of a transaction, as far as clients know it.
@@ -57,15 +61,21 @@ type view struct {
 	highWatermark       int64
 	records             []*write
 	finished            time.Time
+	trustedFrom         time.Time // wrong clocks may have expired the records that were sent before this time
+}
+
+func (v *view) String() string {
+	return fmt.Sprintf("node %d served the offsets [%d, %d) of %v at %s", v.node, v.from, v.end, v.part,
+		v.finished.Format("04:05.000000"))
 }
 
 // add records a write, and returns the record that the producer must send.
 func (h *history) add(w *write) *kgo.Record {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w.offset, w.sent = -1, time.Now()
+	w.offset, w.sent = -1, h.clocks.now()
 	h.writes = append(h.writes, w)
-	return &kgo.Record{Topic: w.topic, Partition: w.partition, Key: w.key, Value: w.value,
+	return &kgo.Record{Topic: w.topic, Partition: w.partition, Key: w.key, Value: w.value, Timestamp: w.sent,
 		Headers: []kgo.RecordHeader{{Value: strconv.AppendInt(nil, int64(len(h.writes)-1), 10)}}}
 }
 
@@ -78,9 +88,8 @@ func (h *history) locate(rec *kgo.Record) *write {
 	if w.offset < 0 {
 		w.offset = at.offset
 	}
-	if w.position != at || !bytes.Equal(w.key, rec.Key) || !bytes.Equal(w.value, rec.Value) {
-		h.t.violation("%v is also at %v, with key %q and %d bytes", w, at, rec.Key, len(rec.Value))
-	}
+	h.t.expect(durable, w.position == at && bytes.Equal(w.key, rec.Key) && bytes.Equal(w.value, rec.Value),
+		"%v is also at %v, with key %q and %d bytes", w, at, rec.Key, len(rec.Value))
 	h.ends[at.part] = max(h.ends[at.part], at.offset+1)
 	return w
 }
@@ -90,10 +99,9 @@ func (h *history) read(rec *kgo.Record) *write {
 	w := h.locate(rec)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if w.txn.outcome == hidden {
-		h.t.violation("%v was read, but its transaction is open or aborted", w)
-	}
+	h.t.expect(isolated, w.txn.outcome != hidden, "%v was read, but its transaction is open or aborted", w)
 	w.txn.outcome = committed
+	h.stable[w.part] = max(h.stable[w.part], w.offset+1)
 	return w
 }
 
@@ -101,8 +109,8 @@ func (h *history) read(rec *kgo.Record) *write {
 func (h *history) decide(t *transaction, o outcome) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if t.outcome == committed && o == hidden {
-		h.t.violation("%s was aborted, but a consumer has read it", t.name)
+	if o == hidden {
+		h.t.expect(isolated, t.outcome != committed, "%s was aborted, but a consumer has read it", t.name)
 	}
 	t.outcome = o
 }
@@ -111,6 +119,12 @@ func (h *history) end(p part) int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.ends[p]
+}
+
+func (h *history) stableEnds() map[part]int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return maps.Clone(h.stable)
 }
 
 // newWrite returns a write with a random key and value. A third of the keys are updated throughout the run. The other
@@ -130,12 +144,17 @@ func newWrite(rng *rand.Rand, p part, t *transaction) *write {
 // The remaining methods run after all clients have stopped and every replica has been read to its end. The outcome of
 // each transaction is then known, because each transaction has a record in a topic that is not compacted.
 
-// checkView returns an error if a view lacks a committed record that neither compaction nor retention may remove, or if
-// the view has a key without the key's last record. If clocksWrong is true, records may expire early.
-func (h *history) checkView(v *view, clocksWrong bool) error {
-	if v.logStart != 0 && v.topic != expiringTopic {
-		return fmt.Errorf("the log starts at offset %d", v.logStart)
+// checkViews checks the views that were taken since the last call.
+func (h *history) checkViews() {
+	for _, v := range h.views {
+		h.checkView(v)
 	}
+	h.views = nil
+}
+
+// checkView checks that a view has every committed record that neither compaction nor retention may remove, and that
+// the view has no key without the key's last record.
+func (h *history) checkView(v *view) {
 	present, keys, last := map[*write]bool{}, map[string]bool{}, map[string]*write{}
 	for _, w := range v.records {
 		present[w], keys[string(w.key)] = true, true
@@ -144,33 +163,33 @@ func (h *history) checkView(v *view, clocksWrong bool) error {
 		if w.part != v.part || w.txn.outcome != committed || w.offset >= v.end {
 			continue
 		}
-		if !v.compacted() && w.offset >= v.from && !present[w] {
-			return fmt.Errorf("the committed %v is missing", w)
+		if !v.compacted() && w.offset >= v.from {
+			h.t.expect(atomicCommit, present[w], "%v: the committed %v is missing", v, w)
 		}
 		if other := last[string(w.key)]; v.compacted() && (other == nil || other.offset < w.offset) {
 			last[string(w.key)] = w
 		}
 	}
 	for key, w := range last {
-		switch age := v.finished.Sub(w.sent); {
-		case present[w]:
-		case w.offset < v.logStart && w.value != nil && age < retention && !clocksWrong:
-			return fmt.Errorf("%v has expired after only %v", w, age)
+		age, timed := v.finished.Sub(w.sent), !w.sent.Before(v.trustedFrom)
+		if v.topic == expiringTopic && w.value != nil && timed && age < retention {
+			h.t.expect(retained, present[w] || w.offset >= v.logStart, "%v: %v has expired after %v", v, w, age)
+		}
+		switch {
 		case w.offset < v.from:
 		case w.value != nil:
-			return fmt.Errorf("the committed %v is the last record of its key, and is missing", w)
-		case keys[key]:
-			return fmt.Errorf("the tombstone %v is missing, and its key is back", w)
-		case age < deleteRetention && !clocksWrong:
-			return fmt.Errorf("the tombstone %v was removed after only %v", w, age)
+			h.t.expect(keysKept, present[w], "%v: %v is the last record of its key, and is missing", v, w)
+		case timed && age < h.deleteRetention:
+			h.t.expect(tombstonesKept, present[w], "%v: the tombstone %v was removed after %v", v, w, age)
+		case !present[w]:
+			h.t.expect(keysStayDeleted, !keys[key], "%v: the tombstone %v is missing, and its key is back", v, w)
 		}
 	}
-	return nil
 }
 
-// checkCopies returns an error unless the copiers have committed exactly one copy of each record that is below the
-// committed offset of their group, and no copy of any other record.
-func (h *history) checkCopies(p part, groupOffset int64) error {
+// checkCopies checks that the copiers have committed exactly one copy of each record that is below the committed offset
+// of their group, and no copy of any other record.
+func (h *history) checkCopies(p part, groupOffset int64) {
 	copies := map[*write]int{}
 	for _, w := range h.writes {
 		if w.txn.outcome == committed {
@@ -182,9 +201,9 @@ func (h *history) checkCopies(p part, groupOffset int64) error {
 		if w.txn.outcome == committed && w.offset < groupOffset {
 			want = 1
 		}
-		if w.part == p && copies[w] != want {
-			return fmt.Errorf("%v has %d committed copies, and the group's offset is %d", w, copies[w], groupOffset)
+		if w.part == p && want+copies[w] > 0 {
+			h.t.expect(exactlyOnce, copies[w] == want, "%v has %d committed copies, and the group's offset is %d", w,
+				copies[w], groupOffset)
 		}
 	}
-	return nil
 }

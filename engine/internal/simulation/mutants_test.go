@@ -3,10 +3,9 @@
 package simulation
 
 import (
-	"os"
-	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dyno/engine/coordinator"
 	"dyno/engine/metadata"
@@ -17,94 +16,71 @@ import (
 	"dyno/wal"
 )
 
-// mutant is an injected bug that disables a guarantee.
-type mutant struct{ what, name string }
-
-// plainMutants need neither transactions nor compaction, so their runs leave out those clients.
-var plainMutants = []mutant{
-	{"an acknowledgement before the commit", "replica early-ack"},
-	{"a log that does not sync", "wal no-sync"},
-	{"an offset that is accepted before the log holds it", "coordinator early-commit"},
-	{"a coordinator that does not load committed offsets", "coordinator unread"},
-	{"a commit from outside the current generation", "coordinator zombies"},
-	{"a partition that is assigned before it is revoked", "coordinator early-grant"},
-	{"a partition that no member gets", "coordinator left-out"},
-	{"a follower that keeps entries that conflict with the leader's log", "replica keep-suffix"},
-	{"a level that is lost with the log", "metadata forget-level"},
-	{"a node that is removed while it holds replicas", "metadata remove-full"},
-	{"a plan of which only the first move is carried out", "metadata first-move"},
-	{"a restored batch that is accepted at any offset", "partition restore-anywhere"},
-	{"a topic that serves clients while it is restored", "metadata restore-open"},
-}
-
-// historyMutants break transactions or compaction, and are detected in the first seconds of a run.
-var historyMutants = []mutant{
-	{"an aborted transaction that consumers are not told about", "partition show-aborted"},
-	{"a last stable offset that passes an open transaction", "partition show-open"},
-	{"compaction that passes an open transaction", "partition clean-open"},
-	{"compaction that keeps aborted records", "partition clean-aborted"},
-	{"a coordinator that accepts an old producer epoch", "txn no-fencing"},
-}
-
-// slowMutants break transactions or compaction, and need whole runs. They are tested only if DYNO_LONG is set.
-var slowMutants = []mutant{
-	{"a tombstone that is removed at once", "partition drop-tombstones"},
-	{"a transaction that never times out", "txn no-timeout"},
-	{"a new coordinator that does not finish an earlier decision", "txn forget-markers"},
-	{"offsets of an aborted transaction that take effect", "coordinator aborted-offsets"},
-	{"files that are deleted without a checkpoint of the generation", "reclaim stale-generation"},
+// mutants lists the deliberate bugs by name. Each has the property that it violates, and a scenario that shows this.
+var mutants = map[string]struct {
+	set      func(string) error
+	violates property
+	scenario func(scene)
+}{
+	"early-ack":        {replica.SetMutant, durable, scene.replaceLeader},
+	"keep-suffix":      {replica.SetMutant, identical, scene.rejoinOldLeader},
+	"no-sync":          {wal.SetMutant, durable, scene.cutAllPower},
+	"forget-level":     {metadata.SetMutant, levelKept, scene.storeLevel},
+	"remove-full":      {metadata.SetMutant, holderKept, scene.removeHolder},
+	"first-move":       {metadata.SetMutant, balanced, scene.fillNewNode},
+	"restore-open":     {metadata.SetMutant, restoreExclusive, scene.backUpRecords},
+	"restore-anywhere": {partition.SetMutant, restoreExclusive, scene.backUpRecords},
+	"early-commit":     {coordinator.SetMutant, offsetsKept, scene.replaceGroupCoordinator},
+	"unread":           {coordinator.SetMutant, offsetsKept, scene.replaceGroupCoordinator},
+	"zombies":          {coordinator.SetMutant, oneOwner, scene.commitAfterLeaving},
+	"early-grant":      {coordinator.SetMutant, oneOwner, scene.joinSlowMember},
+	"left-out":         {coordinator.SetMutant, allProcessed, scene.consume},
+	"aborted-offsets":  {coordinator.SetMutant, exactlyOnce, scene.followScript},
+	"no-fencing":       {txn.SetMutant, fencing, scene.followScript},
+	"no-timeout":       {txn.SetMutant, endReached, scene.abandonTransaction},
+	"forget-markers":   {txn.SetMutant, endReached, scene.interruptMarkers},
+	"show-open":        {partition.SetMutant, isolated, scene.abandonTransaction},
+	"show-aborted":     {partition.SetMutant, isolated, scene.abandonTransaction},
+	"clean-open":       {partition.SetMutant, isolated, scene.cleanAroundTransaction},
+	"clean-aborted":    {partition.SetMutant, isolated, scene.cleanAroundTransaction},
+	"drop-tombstones":  {partition.SetMutant, tombstonesKept, scene.cleanYoungTombstone},
+	"stale-generation": {reclaim.SetMutant, logStartKept, scene.restartAfterCleaning},
 }
 
 func init() {
-	of, name, _ := strings.Cut(os.Getenv("DYNO_SIM_MUTANT"), " ")
-	set, ok := map[string]func(string) error{
-		"replica": replica.SetMutant, "wal": wal.SetMutant, "coordinator": coordinator.SetMutant,
-		"metadata": metadata.SetMutant, "partition": partition.SetMutant, "txn": txn.SetMutant,
-		"reclaim": reclaim.SetMutant,
-	}[of]
-	if !ok {
-		return // no mutant is selected
-	}
-	if err := set(name); err != nil {
-		panic(err)
-	}
-}
-
-// seedsMax bounds the seeds that are tried for one mutant.
-const seedsMax = 60
-
-// firstSeeds is the first seed to try for mutants that few seeds detect. It only saves time: if that seed no longer
-// detects the mutant, all other seeds are tried.
-var firstSeeds = map[string]uint64{
-	"coordinator early-commit": 29, "coordinator early-grant": 27, "coordinator zombies": 23,
-	"metadata remove-full": 12, "replica keep-suffix": 2, "partition show-aborted": 4, "partition show-open": 4,
-	"partition clean-open": 4, "partition clean-aborted": 4, "txn no-fencing": 4, "txn forget-markers": 28,
-	"partition drop-tombstones": 4, "txn no-timeout": 4, "coordinator aborted-offsets": 4,
-	"reclaim stale-generation": 4,
-}
-
-// TestMutants checks that a seed below seedsMax detects each mutant. Any change to the node's code can change which
-// seed that is.
-func TestMutants(t *testing.T) {
-	mutants := slices.Concat(plainMutants, historyMutants)
-	if os.Getenv("DYNO_LONG") != "" {
-		mutants = append(mutants, slowMutants...)
-	}
-	for _, m := range mutants {
-		t.Run(strings.ReplaceAll(m.name, " ", "-"), func(t *testing.T) {
-			t.Parallel()
-			for i := range uint64(seedsMax) {
-				seed := (firstSeeds[m.name] + i) % seedsMax
-				if strings.Contains(m.name, "restore") && !restores(seed) {
-					continue
+	runScenario = func(j job) *Result {
+		m := mutants[j.Scenario]
+		return simulate(j.Config, func(r *run) error {
+			r.limit = 40 * time.Second
+			return playScenario(r, func(s scene) {
+				if j.Mutated {
+					s.must(m.set(j.Scenario))
 				}
-				v := replay(t, Config{Seed: seed, Plain: slices.Contains(plainMutants, m)}, m.name).Violations
-				if len(v) > 0 && v[0] != endless { // a timeout may only mean that the machine is slow
-					t.Logf("%s: seed %d: %.200s", m.what, seed, v[0])
-					return
+				m.scenario(s)
+			})
+		}, m.violates)
+	}
+}
+
+// TestMutants checks that each scenario violates the named property with its mutant, and no property without the
+// mutant. The seed only varies the timing, so every seed must pass. DYNO_SIM_SEEDS sets the number of seeds.
+func TestMutants(t *testing.T) {
+	for name, m := range mutants {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for seed := range uint64(number("DYNO_SIM_SEEDS", 1)) {
+				j := job{Config: Config{Seed: seed}, Scenario: name}
+				if r := replay(t, j); len(r.Violations) > 0 {
+					t.Errorf("seed %d fails without the mutant: %s", seed, r.Violations[0])
+					saveTrace(t, name, r)
+				}
+				j.Mutated = true
+				if v := replay(t, j).Violations; len(v) == 0 || !strings.HasPrefix(v[0], string(m.violates)+": ") {
+					t.Errorf("seed %d: the mutant causes %q, want a violation of %s", seed, v, m.violates)
+				} else {
+					t.Log(v[0])
 				}
 			}
-			t.Errorf("no seed below %d detects %s", seedsMax, m.what)
 		})
 	}
 }

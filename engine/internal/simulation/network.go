@@ -89,7 +89,7 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	for {
-		pause, cut := h.net.dialDelay(h.id, to)
+		pause, cut := h.net.dialDelay(h, to)
 		select {
 		case <-ctx.Done():
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
@@ -102,10 +102,13 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // dialDelay returns how long a connection attempt takes, and whether the link is cut in either direction.
-func (n *network) dialDelay(from, to int) (time.Duration, bool) {
+func (n *network) dialDelay(h *host, to int) (time.Duration, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.cuts[[2]int{from, to}] || n.cuts[[2]int{to, from}] {
+	if h.dead && h.id < firstClient { // a killed node may keep trying for minutes, which only wastes CPU time
+		return 30 * time.Second, false
+	}
+	if n.cuts[[2]int{h.id, to}] || n.cuts[[2]int{to, h.id}] {
 		return 200 * time.Millisecond, true
 	}
 	return n.delay / 2, false

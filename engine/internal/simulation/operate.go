@@ -26,7 +26,7 @@ func (r *run) operate(ctx context.Context) {
 		switch rng.IntN(7) {
 		case 0:
 			p := r.parts[rng.IntN(len(r.parts))]
-			if !r.cfg.Plain && rng.IntN(3) > 0 {
+			if rng.IntN(3) > 0 {
 				p = movedParts[rng.IntN(len(movedParts))]
 			}
 			var to []int32
@@ -166,11 +166,12 @@ func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, 
 			return nil, at.Err
 		}
 		if ok && at.At >= o {
+			r.t.count(offsetsKept)
 			continue
 		}
 		pause(ctx, 200*time.Millisecond) // the response to a commit that lowered the offset may be in flight
 		if _, now := r.facts.committed(group); now == rewinds {
-			r.t.violation("group %s: offset of %v is %d, but %d was accepted", group, p, at.At, o)
+			r.t.expect(offsetsKept, false, "group %s: offset of %v is %d, but %d was accepted", group, p, at.At, o)
 		}
 	}
 	return got, nil

@@ -3,7 +3,9 @@ package simulation
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -33,6 +35,10 @@ func (r *run) loseNodes() error {
 	left[0], left[known] = left[known], left[0]
 	count := 1 + rng.IntN(len(left)/2)
 	left, lost := left[:count], left[count:]
+	surviving, err := r.prepareLoss(left)
+	if err != nil {
+		return err
+	}
 
 	work, stop := context.WithCancel(r.timeout())
 	var writers sync.WaitGroup
@@ -41,6 +47,7 @@ func (r *run) loseNodes() error {
 	}
 	var move kadm.AlterPartitionAssignmentsReq
 	p := r.parts[rng.IntN(len(r.parts))]
+	delete(surviving, p)
 	move.Assign(p.topic, p.partition, []int32{int32(left[0].id), int32(lost[0].id), int32(lost[len(lost)-1].id)})
 	_, _ = r.admin.AlterPartitionAssignments(work, move) // the move may be rejected
 	pause(work, time.Duration(rng.IntN(300))*time.Millisecond)
@@ -66,7 +73,67 @@ func (r *run) loseNodes() error {
 	if err := r.c.serve(r.timeout(), left); err != nil {
 		return fmt.Errorf("after nodes %v were lost: %w", ids, err)
 	}
-	return r.verifyRecovery(left[0].id, loss)
+	if err := r.verifyRecovery(left[0].id, loss, surviving); err != nil {
+		return err
+	}
+	return r.t.check(historyRecovered, r.verifyRecoveredHistory(surviving))
+}
+
+// prepareLoss returns the partitions that have a replica on one of the survivors, each with an offset up to which all
+// replicas have the records. It leaves a committed and an open transaction on all replicas of those partitions.
+func (r *run) prepareLoss(survivors []*node) (map[part]int64, error) {
+	ctx, surviving := r.timeout(), map[part]int64{}
+	for _, n := range survivors {
+		running := n.running()
+		if running == nil {
+			return nil, n.checkReady()
+		}
+		for _, replica := range running.Status().Replicas {
+			surviving[part{replica.Topic, int32(replica.Partition)}] = int64(replica.HighWatermark)
+		}
+	}
+	defer pause(ctx, 200*time.Millisecond) // the slowest replica gets the records too
+	parts := among(historyParts, surviving)
+	return surviving, errors.Join(r.commitKeys(ctx, parts), r.abandonKeys(ctx, parts))
+}
+
+func among(parts []part, set map[part]int64) []part {
+	return slices.DeleteFunc(slices.Clone(parts), func(p part) bool { _, ok := set[p]; return !ok })
+}
+
+// abortHanging aborts the open transactions of a partition, as an operator does if their coordinator has lost them.
+func (r *run) abortHanging(ctx context.Context, p part) error {
+	topics := kadm.TopicsSet{p.topic: {p.partition: {}}}
+	described, err := r.admin.DescribeProducers(ctx, topics)
+	state := described[p.topic].Partitions[p.partition]
+	for _, producer := range state.ActiveProducers {
+		if producer.CurrentTxnStartOffset >= 0 {
+			_, err := r.admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: producer.ProducerID,
+				ProducerEpoch: producer.ProducerEpoch, CoordinatorEpoch: producer.CoordinatorEpoch, Topics: topics})
+			return fmt.Errorf("producer %d has an open transaction in %v; abort: %v", producer.ProducerID, p, err)
+		}
+	}
+	return errors.Join(err, state.Err)
+}
+
+// verifyRecoveredHistory checks the transactional and compacted partitions that have kept a replica.
+func (r *run) verifyRecoveredHistory(surviving map[part]int64) error {
+	ctx, parts := r.timeout(), among(historyParts, surviving)
+	if len(among(stateParts, surviving)) < len(stateParts) {
+		r.facts.fault("transaction state lost")
+		for _, p := range parts {
+			if err := eventually(ctx, func() error { return r.abortHanging(ctx, p) }); err != nil {
+				return err
+			}
+		}
+	}
+	if err := r.readAll(ctx, parts); err != nil {
+		return err
+	}
+	if err := r.commitKeys(ctx, parts); err != nil {
+		return fmt.Errorf("commit a transaction after the recovery: %w", err)
+	}
+	return r.verifyViews(ctx, parts)
 }
 
 // destroy cuts the node's power and prevents it from starting again.
@@ -123,8 +190,8 @@ func (r *run) forceRecovery(node int, lost string) (loss admin.Loss, err error) 
 }
 
 // verifyRecovery checks that every partition accepts writes. Unless the dry run reported a partition as at risk, the
-// partition must also have all its acknowledged records.
-func (r *run) verifyRecovery(node int, loss admin.Loss) error {
+// partition must also have all its acknowledged records. In any case it must have those that a survivor had stored.
+func (r *run) verifyRecovery(node int, loss admin.Loss, surviving map[part]int64) error {
 	ctx, one := r.timeout(), "1"
 	oneSite := []kadm.AlterConfig{{Name: "min.insync.sites", Value: &one}}
 	if _, err := r.admin.AlterTopicConfigs(ctx, oneSite, "a", "b"); err != nil {
@@ -148,13 +215,15 @@ func (r *run) verifyRecovery(node int, loss admin.Loss) error {
 		if err != nil {
 			return fmt.Errorf("produce to %v after the recovery: %w", p, err)
 		}
-		name := fmt.Sprintf("%s-%d", p.topic, p.partition)
+		name, safe := fmt.Sprintf("%s-%d", p.topic, p.partition), int64(math.MaxInt64)
 		if slices.Contains(slices.Concat(loss.Gone.First, loss.Behind.First), name) {
-			continue
+			safe = surviving[p]
 		}
-		if err := r.verifyPartition(ctx, p, rec.Offset+1); err != nil {
+		there, err := r.readRecords(ctx, p, min(safe, rec.Offset+1))
+		if err != nil {
 			return err
 		}
+		r.facts.compare(p, there, safe)
 	}
 	return nil
 }

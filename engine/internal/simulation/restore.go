@@ -62,8 +62,8 @@ func (s *store) Get(ctx context.Context, name string, limit int64) ([]byte, erro
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.served && strings.HasPrefix(name, "records/") {
-		s.t.violation("a restored topic was served before object %s was restored", name)
+	if strings.HasPrefix(name, "records/") {
+		s.t.expect(restoreExclusive, !s.served, "a restored topic was served before object %s was restored", name)
 	}
 	data := s.objects[name]
 	return append([]byte(nil), data[:min(int64(len(data)), limit)]...), nil
@@ -90,6 +90,9 @@ type completedBackup struct {
 	*backup.Manifest
 	acked   map[position]string
 	offsets map[string]map[part]int64 // by group
+	// stable holds the offset up to which each transactional and compacted partition had been read. It is nil if the
+	// backup lacks those topics.
+	stable map[part]int64
 }
 
 // end returns the end offset of a partition in the backup.
@@ -122,8 +125,12 @@ func (r *run) backUp(ctx context.Context) (err error) {
 	for _, g := range groups {
 		c.offsets[g], _ = r.facts.committed(g)
 	}
+	topics := []string{"a", "b"}
+	if r.history != nil {
+		topics, c.stable = append(topics, ledgerTopic, copyTopic, compactedTopic, expiringTopic), r.history.stableEnds()
+	}
 	c.Manifest, _, err = backup.Backup(ctx, r.store,
-		backup.Source{Client: r.clientOptions(r.newHost()), Topics: []string{"a", "b"}, ObjectBytes: 32 << 10})
+		backup.Source{Client: r.clientOptions(r.newHost()), Topics: topics, ObjectBytes: 32 << 10})
 	if err != nil {
 		return err
 	}
@@ -138,9 +145,18 @@ func (r *run) backUp(ctx context.Context) (err error) {
 	return nil
 }
 
+// ensureBackup takes a backup, unless a backup with committed transactions has succeeded during the faults.
+func (r *run) ensureBackup() error {
+	if r.lastBackup != nil && r.lastBackup.stable[ledgerParts[0]] > 0 {
+		return nil
+	}
+	ctx := r.timeout()
+	return eventually(ctx, func() error { return r.backUp(ctx) })
+}
+
 // restore restores the last backup into a new cluster whose size differs from that of the original cluster. Meanwhile
-// faults are injected, and a client is already waiting for the topics.
-func (r *run) restore() error {
+// faults are injected for the given time, and a client is already waiting for the topics.
+func (r *run) restore(faultsFor time.Duration) error {
 	rng := r.newRand(8)
 	size := 2 + rng.IntN(3)
 	if size >= len(r.c.founders) {
@@ -150,6 +166,8 @@ func (r *run) restore() error {
 	if err != nil {
 		return err
 	}
+	r.t.note("restore into %d nodes", size)
+	c.clocks, c.configs, c.limits = r.c.clocks, r.c.configs, r.c.limits
 	r.c = c
 	defer c.close()
 	if err := c.serve(r.timeout(), c.founders); err != nil {
@@ -163,7 +181,7 @@ func (r *run) restore() error {
 	defer cl.Close()
 	r.admin = kadm.NewClient(cl)
 
-	ctx, stopFaults := context.WithTimeout(context.Background(), r.cfg.Length/2)
+	ctx, stopFaults := context.WithTimeout(context.Background(), faultsFor)
 	defer stopFaults()
 	var background sync.WaitGroup
 	background.Go(func() { r.injectFaults(ctx); r.clearFaults() })
@@ -186,7 +204,22 @@ func (r *run) restore() error {
 		return err
 	}
 	r.facts.count(&r.facts.counts.Restores)
-	return r.verifyRestore()
+	if err := r.verifyRestore(); err != nil || r.lastBackup.stable == nil {
+		return err
+	}
+	return r.t.check(historyRestored, r.verifyRestoredHistory())
+}
+
+// verifyRestoredHistory checks the restored transactional and compacted topics.
+func (r *run) verifyRestoredHistory() error {
+	for _, p := range historyParts {
+		end := r.lastBackup.end(p)
+		if stable := r.lastBackup.stable[p]; end < stable {
+			return fmt.Errorf("%v was read up to offset %d before the backup, which ends at offset %d", p, stable, end)
+		}
+		r.history.ends[p] = end
+	}
+	return r.verifyViews(r.timeout(), historyParts)
 }
 
 // dropResponses returns a client option that closes the connection after every fourth Produce request. The request is
@@ -224,10 +257,9 @@ func (r *run) runEarlyClient(cl *kgo.Client) {
 	for _, p := range r.parts {
 		record := &kgo.Record{Topic: p.topic, Partition: p.partition, Value: []byte("98/0/")}
 		cl.Produce(ctx, record, func(rec *kgo.Record, err error) {
-			if err != nil || rec.Offset != r.lastBackup.end(p) {
-				r.t.violation("%v is restored to offset %d, but a waiting producer got offset %d: %v", p,
-					r.lastBackup.end(p), rec.Offset, err)
-			}
+			end := r.lastBackup.end(p)
+			r.t.expect(restoreExclusive, err == nil && rec.Offset == end,
+				"%v is restored to offset %d, but a waiting producer got offset %d: %v", p, end, rec.Offset, err)
 		})
 	}
 	for ctx.Err() == nil && cl.PollFetches(ctx).NumRecords() == 0 {
@@ -245,11 +277,8 @@ func (r *run) runEarlyClient(cl *kgo.Client) {
 // began.
 func (r *run) verifyRestore() error {
 	ctx := r.timeout()
-	if err := r.c.serve(ctx, r.c.founders); err != nil {
+	if err := r.settle(ctx); err != nil {
 		return err
-	}
-	if err := eventually(ctx, func() error { return r.checkSettled(ctx) }); err != nil {
-		return fmt.Errorf("the cluster did not settle: %w", err)
 	}
 	for at := range r.lastBackup.acked {
 		if at.offset >= r.lastBackup.end(at.part) {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +19,6 @@ type Config struct {
 	Seed uint64
 	// Length is the simulated time during which clients run and faults are injected. The default is 30 s.
 	Length time.Duration
-	// Plain, if true, leaves out the clients that use transactions and compacted topics.
-	Plain bool
 	// Messages, if true, adds the network traffic and the clients' debug logs to the trace.
 	Messages bool
 	// OnViolation, if set, is called with each violation as soon as it is found.
@@ -29,17 +28,19 @@ type Config struct {
 // Result is the outcome of a run.
 type Result struct {
 	Counts
-	Hash       uint64 // hash of all events, log lines and network traffic
+	Checks     map[property]int // how often each property was checked
+	Hash       uint32           // hash of all events, log lines and network traffic
 	Violations []string
 	Trace      []string // the most recent lines of the trace
 }
 
 // String returns the hash and the counts on one line.
-func (r *Result) String() string { return fmt.Sprintf("%016x %+v", r.Hash, r.Counts) }
+func (r *Result) String() string { return fmt.Sprintf("%08x %+v", r.Hash, r.Counts) }
 
 // run is the state of one simulation. Each of its goroutines has its own random number generator.
 type run struct {
 	cfg        Config
+	limit      time.Duration // the time limit of an operation, if it is not the default
 	t          *trace
 	c          *cluster
 	facts      *facts
@@ -48,12 +49,15 @@ type run struct {
 	admin      *kadm.Client
 	level      atomic.Int64     // the feature level returned by the last successful upgrade
 	history    *history         // nil until the transactional and compacted topics exist
-	store      *store           // nil if the run does not end with a restore
+	store      *store           // holds the backups
 	lastBackup *completedBackup // the last successful backup
 }
 
 // Simulate runs the simulation for one seed. It must be called in a testing/synctest bubble.
-func Simulate(cfg Config) *Result {
+func Simulate(cfg Config) *Result { return simulate(cfg, (*run).play, propertiesOf(cfg.Seed)...) }
+
+// simulate calls play with a new run, which must check each of the required properties.
+func simulate(cfg Config, play func(*run) error, required ...property) *Result {
 	if cfg.Length == 0 {
 		cfg.Length = 30 * time.Second
 	}
@@ -61,19 +65,14 @@ func Simulate(cfg Config) *Result {
 	t := newTrace()
 	t.messages, t.onViolation = cfg.Messages, cfg.OnViolation
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
-	if restores(cfg.Seed) {
-		r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}
-	}
-	if err := r.play(); err != nil {
-		t.violation("%v", err)
-	} else if r.store != nil {
-		if err := r.restore(); err != nil {
-			t.violation("restore into %d nodes: %v", len(r.c.founders), err)
-		}
+	r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}
+	if t.fail(play(r)); len(t.violations) == 0 {
+		t.requireChecked(required...)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return &Result{Counts: r.facts.counts, Hash: t.hash.Sum64(), Violations: t.violations, Trace: t.lines}
+	return &Result{Counts: r.facts.counts, Checks: t.checks, Hash: t.hash.Sum32(), Violations: t.violations,
+		Trace: t.lines}
 }
 
 // restores reports whether the run for this seed ends by restoring a backup. Other runs end by losing nodes for good.
@@ -83,27 +82,44 @@ func (r *run) newRand(who int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Se
 
 // timeout returns a context whose deadline is long enough for any operation on a cluster without faults.
 func (r *run) timeout() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(r.limit, 3*time.Minute))
 	context.AfterFunc(ctx, cancel)
 	return ctx
 }
 
+// play performs the run of a seed.
 func (r *run) play() error {
 	rng := r.newRand(0)
-	c, err := newCluster(r.cfg.Seed, 3+rng.IntN(2), r.t)
-	if err != nil {
+	nodes := 3 + rng.IntN(2)
+	started := max(3, nodes-rng.IntN(2)) // a fourth node may start later; until then the feature level cannot be raised
+	err := r.withCluster(nodes, started, brokerConfigs(r.newRand(10)), func() error {
+		r.runWorkload()
+		r.c.net.heal()
+		if err := r.verify(); err != nil {
+			return err
+		}
+		if err := r.runSecondStage(); err != nil {
+			return fmt.Errorf("second stage: %w", err)
+		}
+		if restores(r.cfg.Seed) {
+			return r.ensureBackup()
+		}
+		return r.t.check(recovered, r.loseNodes())
+	})
+	if err != nil || !restores(r.cfg.Seed) {
 		return err
 	}
-	r.c = c
-	defer c.close()
-	if !r.cfg.Plain {
-		c.configs, c.limits.RetentionEvery = cleanerConfigs(r.newRand(10)), time.Second
+	return r.t.check(restored, r.restore(r.cfg.Length/2))
+}
+
+// withCluster creates a cluster, starts the given number of its nodes, creates the plain topics, and calls f.
+func (r *run) withCluster(nodes, started int, configs map[string]string, f func() error) (err error) {
+	if r.c, err = newCluster(r.cfg.Seed, nodes, r.t); err != nil {
+		return err
 	}
-	first := c.founders
-	if len(first) > 3 && rng.IntN(2) == 0 {
-		first = first[:3] // the fourth node starts later; until then the feature level cannot be raised
-	}
-	if err := c.serve(r.timeout(), first); err != nil {
+	defer r.c.close()
+	r.c.configs, r.c.limits.RetentionEvery = configs, time.Second
+	if err := r.c.serve(r.timeout(), r.c.founders[:started]); err != nil {
 		return fmt.Errorf("first start of the cluster failed: %w", err)
 	}
 	cl, err := r.newClient(r.newHost())
@@ -115,21 +131,28 @@ func (r *run) play() error {
 	if err := r.createTopics(); err != nil {
 		return err
 	}
-	r.runWorkload()
-	c.net.heal()
-	if err := c.serve(r.timeout(), c.nodes); err != nil {
-		return fmt.Errorf("after the last fault: %w", err)
+	return f()
+}
+
+// runSecondStage raises the feature level, runs the script and the mishaps, and checks the records again.
+func (r *run) runSecondStage() error {
+	ctx := r.timeout()
+	for r.upgrade(ctx, 1); r.level.Load() == 0 && ctx.Err() == nil; r.upgrade(ctx, 1) {
+		pause(ctx, time.Second)
 	}
-	switch err := r.verify(); {
-	case err != nil:
+	if r.history == nil {
+		r.c.clocks.catchUp()
+		if err := r.createHistory(ctx); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(r.verifyHolderKept(ctx), r.runScript(ctx)); err != nil {
 		return err
-	case r.store == nil:
-		return r.loseNodes()
-	case r.lastBackup == nil: // no backup succeeded during the faults
-		ctx := r.timeout()
-		return eventually(ctx, func() error { return r.backUp(ctx) })
 	}
-	return nil
+	if err := r.runMishaps(); err != nil {
+		return err
+	}
+	return r.verifyHistory(r.timeout())
 }
 
 func (r *run) createTopics() error {
@@ -177,13 +200,11 @@ func (r *run) runWorkload() {
 		// which is awaited only after the faults are cleared.
 		clients.Go(func() { r.watch(ctx, g) })
 	}
-	if r.store != nil {
+	if restores(r.cfg.Seed) {
 		clients.Go(func() { r.takeBackups(ctx) })
 	}
-	if !r.cfg.Plain {
-		clients.Go(func() { r.runHistory(ctx) })
-		faults.Go(func() { r.fillDisks(ctx) })
-	}
+	clients.Go(func() { r.runHistory(ctx) })
+	faults.Go(func() { r.fillDisks(ctx) })
 	faults.Wait()
 	r.clearFaults()
 	clients.Wait()

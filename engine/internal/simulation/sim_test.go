@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,37 +17,50 @@ import (
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
-// TestSim runs each seed in its own process, which makes the run reproducible. DYNO_SIM_SEEDS sets the number of seeds,
-// and DYNO_SIM_SEED selects a single seed. DYNO_SIM_DIR is the directory for the traces of failed runs and of a
-// selected seed.
+// TestSim runs each seed in its own process, and reports how often each property was checked. DYNO_SIM_SEEDS sets the
+// number of seeds, DYNO_SIM_FROM the first seed, and DYNO_SIM_SEED a single seed. DYNO_SIM_DIR is the directory for
+// the traces of failed runs and of a single seed.
 func TestSim(t *testing.T) {
 	if !seeded {
 		t.Skip("needs the patched runtime: run make sim")
 	}
-	from, seeds := 0, number("DYNO_SIM_SEEDS", 10)
+	from, results := number("DYNO_SIM_FROM", 0), make([]*Result, number("DYNO_SIM_SEEDS", 10))
 	if os.Getenv("DYNO_SIM_SEED") != "" {
-		from, seeds = number("DYNO_SIM_SEED", 0), 1
+		from, results = number("DYNO_SIM_SEED", 0), make([]*Result, 1)
 	}
-	next := make(chan int)
-	var wg sync.WaitGroup
-	for range 2 {
-		wg.Go(func() {
-			for seed := range next {
-				r := replay(t, Config{Seed: uint64(seed)}, "")
-				t.Logf("seed %d: %v", seed, r)
-				if len(r.Violations) > 0 {
-					t.Errorf("seed %d:\n%s", seed, strings.Join(r.Violations, "\n"))
-				}
-			}
-		})
+	inParallel(len(results), func(i int) {
+		seed := from + i
+		r := replay(t, job{Config: Config{Seed: uint64(seed)}})
+		t.Logf("seed %d: %v", seed, r)
+		if len(r.Violations) > 0 {
+			t.Errorf("seed %d:\n%s", seed, strings.Join(r.Violations, "\n"))
+		}
+		if len(r.Violations) > 0 || len(results) == 1 {
+			saveTrace(t, fmt.Sprint(seed), r)
+		}
+		results[i], r.Trace = r, nil
+	})
+	checks, runs := map[property]int{}, map[property]int{}
+	var failed []int
+	for i, r := range results {
+		for p, n := range r.Checks {
+			checks[p] += n
+			runs[p]++
+		}
+		if len(r.Violations) > 0 {
+			failed = append(failed, from+i)
+		}
 	}
-	for seed := range seeds {
-		next <- from + seed
+	for _, p := range slices.Sorted(maps.Keys(checks)) {
+		t.Logf("%-22s %10d checks in %d of %d seeds", p, checks[p], runs[p], len(results))
 	}
-	close(next)
-	wg.Wait()
+	if len(failed) > 0 {
+		t.Errorf("%d of %d seeds failed: %v; repeat one with make sim SEED=n", len(failed), len(results), failed)
+	}
 }
 
 func number(env string, otherwise int) int {
@@ -55,40 +70,78 @@ func number(env string, otherwise int) int {
 	return otherwise
 }
 
-// runMax is the real-time limit of a run. A normal run takes seconds.
-const runMax = 3 * time.Minute
+const (
+	// runBytes is the memory limit of a run. A run that reaches it collects garbage, and is then not reproducible.
+	runBytes = 6 << 30
+	// runMax is the real-time limit of a run. A normal run takes seconds.
+	runMax = 5 * time.Minute
+)
 
-const endless = "the run timed out"
-
-// replay runs one simulation in a child process.
-func replay(t *testing.T, cfg Config, mutant string) *Result {
-	t.Helper()
-	args, err := json.Marshal(cfg)
-	if err != nil {
-		t.Fatal(err)
+// inParallel calls f with each number below n. It uses all cores, as far as the memory suffices for a run on each.
+func inParallel(n int, f func(int)) {
+	workers := runtime.GOMAXPROCS(0)
+	if fs, err := procfs.NewDefaultFS(); err == nil {
+		if info, err := fs.Meminfo(); err == nil && info.MemAvailableBytes != nil {
+			workers = max(1, min(workers, int(*info.MemAvailableBytes/runBytes)))
+		}
 	}
+	slots := make(chan struct{}, workers)
+	var wg sync.WaitGroup
+	for i := range n {
+		slots <- struct{}{}
+		wg.Go(func() { f(i); <-slots })
+	}
+	wg.Wait()
+}
+
+func saveTrace(t *testing.T, name string, r *Result) {
+	dir := os.Getenv("DYNO_SIM_DIR")
+	if dir == "" {
+		return
+	}
+	err := os.MkdirAll(dir, 0o755)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, "sim-"+name+".txt"), []byte(strings.Join(r.Trace, "\n")+"\n"), 0o600)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// job describes the run of a child process.
+type job struct {
+	Config
+	Scenario string // the name of a mutant whose scenario replaces the random run
+	Mutated  bool   // whether that mutant is enabled
+	Threads  int    // the number of threads that the process starts before the run
+}
+
+// runScenario runs a job that has a scenario. It is nil without the build tag mutants.
+var runScenario func(job) *Result
+
+// replay runs a job in a child process, which gets the given additional environment variables. A failure of the process
+// counts as a violation.
+func replay(t *testing.T, j job, env ...string) *Result {
+	seedRuntime(0)             // this process needs the normal scheduler, because it blocks in system calls
+	args, _ := json.Marshal(j) // cannot fail
 	ctx, cancel := context.WithTimeout(t.Context(), runMax)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestOne$")
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=6GiB", "DYNO_SIM_RUN="+string(args),
-		"DYNO_SIM_MUTANT="+mutant)
+	cmd.Env = append(env, "GOMAXPROCS=1", "GOGC=off", fmt.Sprint("GOMEMLIMIT=", runBytes), "TZ=UTC",
+		"DYNO_SIM_RUN="+string(args))
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
-	begin, end := strings.Index(string(out), "{"), strings.LastIndex(string(out), "}")
 	r := new(Result)
-	if ctx.Err() != nil {
-		r.Violations = []string{endless}
-		return r
+	if err == nil {
+		err = json.Unmarshal(out, r)
 	}
-	if err == nil && begin >= 0 && end > begin {
-		err = json.Unmarshal(out[begin:end+1], r)
-	}
-	if err != nil || begin < 0 {
-		t.Errorf("seed %d: the child process failed: %v\n%s", cfg.Seed, err, tail(out))
+	if err != nil {
+		r.Violations = []string{fmt.Sprintf("the process failed: %v (timed out: %t)\n%.2000s\n%.6000s", err,
+			ctx.Err() != nil, out, &stderr)}
 	}
 	return r
 }
-
-func tail(b []byte) []byte { return b[max(0, len(b)-8000):] }
 
 // TestOne runs in the child process that replay starts.
 func TestOne(t *testing.T) {
@@ -96,54 +149,66 @@ func TestOne(t *testing.T) {
 	if args == "" {
 		t.Skip("runs only as a child process of replay")
 	}
-	var cfg Config
-	if err := json.Unmarshal([]byte(args), &cfg); err != nil {
+	var j job
+	if err := json.Unmarshal([]byte(args), &j); err != nil {
 		t.Fatal(err)
 	}
-	if os.Getenv("DYNO_SIM_MUTANT") != "" { // the first violation detects the mutant
-		cfg.OnViolation = func(line string) { exitWith(t, &Result{Violations: []string{line}}) }
+	if j.Mutated { // the first violation detects the mutant
+		j.OnViolation = func(line string) { exitWith(t, &Result{Violations: []string{line}}) }
 	}
-	runtime.MemProfileRate = 0 // the profiler samples at random
-	cryptotest.SetGlobalRandom(t, cfg.Seed)
-	normalizeHeap()
+	for range j.Threads {
+		var wg sync.WaitGroup
+		wg.Go(runtime.LockOSThread) // the thread ends with its goroutine, so the runtime starts another thread
+		wg.Wait()
+	}
+	runtime.MemProfileRate = 0
+	cryptotest.SetGlobalRandom(t, j.Seed)
 	var r *Result
-	synctest.Test(t, func(*testing.T) { r = Simulate(cfg) })
-	if dir := os.Getenv("DYNO_SIM_DIR"); dir != "" && (len(r.Violations) > 0 || os.Getenv("DYNO_SIM_SEED") != "") {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(*testing.T) {
+		if j.Scenario != "" {
+			r = runScenario(j)
+		} else {
+			r = Simulate(j.Config)
 		}
-		file := filepath.Join(dir, fmt.Sprintf("sim-%d.txt", cfg.Seed))
-		if err := os.WriteFile(file, []byte(strings.Join(r.Trace, "\n")+"\n"), 0o600); err != nil {
-			t.Fatal(err)
+		if len(r.Violations) > 0 {
+			exitWith(t, r) // a failed run may leave goroutines behind, and the bubble would then panic
 		}
-	}
-	r.Trace = nil
+	})
 	exitWith(t, r)
 }
 
 // exitWith prints the result for replay and ends the child process.
 func exitWith(t *testing.T, r *Result) {
-	out, err := json.Marshal(r)
-	if err != nil {
+	if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
 		t.Fatal(err)
 	}
-	fmt.Println(string(out))
-	os.Exit(0) // skip the leak check: normalizeHeap leaves goroutines behind
+	os.Exit(0)
 }
 
-// TestSameTrace checks that a seed reproduces its run, which is needed to debug a failure. An occasional process
-// diverges because it gets its memory differently from the operating system, so two equal runs out of twelve suffice.
+// TestSameTrace checks that every run of a seed is the same, which is needed to debug a failure. The processes differ
+// in the size of their environment and in their threads, and therefore in their memory addresses.
 func TestSameTrace(t *testing.T) {
 	if !seeded {
 		t.Skip("needs the patched runtime: run make sim")
 	}
-	seen := map[uint64]int{}
-	for range 12 {
-		r := replay(t, Config{Seed: 3, Length: 10 * time.Second}, "")
-		seen[r.Hash]++
-		if seen[r.Hash] == 2 && r.Hash != 0 {
-			return
+	cfg := Config{Seed: uint64(number("DYNO_SIM_SEED", 3)), Length: 10 * time.Second}
+	results := make([]*Result, 4)
+	inParallel(len(results), func(i int) {
+		results[i] = replay(t, job{Config: cfg, Threads: 3 * i}, "PADDING="+strings.Repeat("x", i*i*i*1001))
+	})
+	for i, r := range results {
+		if len(r.Trace) == 0 || r.Hash != results[0].Hash {
+			t.Errorf("run %d failed or differs from the first run: %q\n%v\n%v", i, r.Violations, r, results[0])
+			saveTrace(t, "first", results[0])
+			saveTrace(t, "other", r)
 		}
 	}
-	t.Errorf("no two of twelve runs of one seed are the same: %x", seen)
+}
+
+// TestUncheckedProperty checks that a run fails if it has skipped a check.
+func TestUncheckedProperty(t *testing.T) {
+	r := simulate(Config{}, func(r *run) error { return r.t.check(durable, nil) }, durable, fencing)
+	if len(r.Violations) != 1 || !strings.HasPrefix(r.Violations[0], "fencing: ") || r.Checks[durable] != 1 {
+		t.Errorf("violations %q, checks %v", r.Violations, r.Checks)
+	}
 }

@@ -2,10 +2,10 @@ package simulation
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"hash"
 	"hash/crc32"
-	"hash/fnv"
 	"log/slog"
 	"sync"
 	"time"
@@ -16,10 +16,11 @@ type trace struct {
 	onViolation func(string) // may be nil
 
 	mu         sync.Mutex // guards the fields below
-	hash       hash.Hash64
+	hash       hash.Hash32
 	lines      []string // the most recent lines
 	messages   bool     // whether network traffic is recorded in the lines field
 	violations []string
+	checks     map[property]int // how often each property was checked
 }
 
 const (
@@ -27,7 +28,9 @@ const (
 	violationsMax = 20
 )
 
-func newTrace() *trace { return &trace{hash: fnv.New64a()} }
+func newTrace() *trace {
+	return &trace{hash: crc32.New(crc32.MakeTable(crc32.Castagnoli)), checks: map[property]int{}}
+}
 
 // add appends a log line or an event.
 func (t *trace) add(line string) {
@@ -61,11 +64,16 @@ func (t *trace) sent(from, to int, data []byte) {
 	}
 }
 
-// violation records that a checked property was violated.
-func (t *trace) violation(format string, args ...any) {
+// fail records err as a violation, unless err is nil. The line begins with the name of the violated property.
+func (t *trace) fail(err error) {
+	if err == nil {
+		return
+	}
+	attributed := propertyError{property: available}
+	errors.As(err, &attributed)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	line := time.Now().Format("04:05.000000 ") + fmt.Sprintf(format, args...)
+	line := fmt.Sprintf("%s: %s %v", attributed.property, time.Now().Format("04:05.000000"), err)
 	t.put("VIOLATION " + line)
 	if len(t.violations) < violationsMax {
 		t.violations = append(t.violations, line)

@@ -97,14 +97,27 @@ func (p *producer) sendRandom(ctx context.Context) error {
 	return p.send(ctx, writes)
 }
 
+func (p *producer) commitTransaction(ctx context.Context) error {
+	p.history.decide(p.txn, unknown)
+	err := p.cl.EndTransaction(ctx, kgo.TryCommit)
+	if err == nil {
+		p.history.decide(p.txn, committed)
+		p.facts.count(&p.facts.counts.Committed)
+	}
+	return err
+}
+
+// commitFenced checks that the commit of a fenced producer fails.
+func (p *producer) commitFenced(ctx context.Context) {
+	err := p.cl.EndTransaction(ctx, kgo.TryCommit)
+	p.t.expect(fencing, err != nil, "%s was committed by a fenced producer", p.txn.name)
+}
+
 // end commits or aborts the open transaction. After a failed commit it tries to recover, as an application would.
 func (p *producer) end(ctx context.Context, commit bool) error {
 	if commit {
-		p.history.decide(p.txn, unknown)
-		err := p.cl.EndTransaction(ctx, kgo.TryCommit)
+		err := p.commitTransaction(ctx)
 		if err == nil {
-			p.history.decide(p.txn, committed)
-			p.facts.count(&p.facts.counts.Committed)
 			return nil
 		}
 		p.t.note("commit %s: %v", p.txn.name, err)
@@ -218,9 +231,7 @@ func (p *producer) runZombie(ctx context.Context, fenced <-chan bool) {
 	for range p.rng.IntN(2) {
 		_ = p.sendRandom(ctx)
 	}
-	if p.cl.EndTransaction(ctx, kgo.TryCommit) == nil {
-		p.t.violation("%s was committed by a fenced producer", p.txn.name)
-	}
+	p.commitFenced(ctx)
 	if p.cl.EndTransaction(ctx, kgo.TryAbort) == nil && p.begin() == nil && p.sendRandom(ctx) == nil {
 		_ = p.cl.EndTransaction(ctx, kgo.TryCommit)
 	}

@@ -12,24 +12,57 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/admin"
+	"dyno/engine/metadata"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// verify checks the cluster after the last fault. Every acknowledged record must be stored once and in order, all
-// replicas must be identical, and every group must consume to the end of each partition.
+// verify checks the cluster after the random faults.
 func (r *run) verify() error {
 	ctx := r.timeout()
-	if err := eventually(ctx, func() error { return r.checkSettled(ctx) }); err != nil {
-		return fmt.Errorf("the cluster did not settle: %w", err)
-	}
-	if err := r.verifyRepaired(ctx); err != nil {
+	if err := r.settle(ctx); err != nil {
 		return err
 	}
-	if err := r.verifyRebalance(ctx); err != nil {
+	if err := r.t.check(repaired, r.verifyRepaired(ctx)); err != nil {
+		return err
+	}
+	if err := r.t.check(balanced, r.verifyRebalance(ctx)); err != nil {
 		return fmt.Errorf("rebalance the cluster: %w", err)
 	}
+	if err := r.verifyRecords(ctx, groups...); err != nil || r.history == nil {
+		return err
+	}
+	return r.verifyHistory(r.timeout())
+}
+
+// settle starts all members, and waits until they serve and checkSettled succeeds.
+func (r *run) settle(ctx context.Context) error {
+	err := r.c.serve(ctx, r.c.nodes)
+	if err == nil {
+		err = eventually(ctx, func() error { return r.checkSettled(ctx) })
+	}
+	if err := r.t.check(available, err); err != nil {
+		return fmt.Errorf("the cluster did not settle: %w", err)
+	}
+	return nil
+}
+
+// verifyHolderKept tries to remove a node that holds replicas.
+func (r *run) verifyHolderKept(ctx context.Context) error {
+	return eventually(ctx, func() error {
+		_, err := r.request(ctx, http.MethodPost, 1, "/cluster/remove-node?node=2")
+		if err != nil && !strings.Contains(err.Error(), metadata.ErrHolds.Error()) {
+			return err
+		}
+		r.t.expect(holderKept, err != nil, "node 2 was removed although it holds replicas")
+		return nil
+	})
+}
+
+// verifyRecords checks the plain topics. Every acknowledged record must be stored once and in order, all replicas must
+// be identical, and each of the given groups must consume to the end of each partition.
+func (r *run) verifyRecords(ctx context.Context, groups ...string) error {
 	var ends kadm.ListedOffsets
 	if err := eventually(ctx, func() (err error) { // a leader may just have changed
 		if ends, err = r.admin.ListEndOffsets(ctx, "a", "b"); err == nil {
@@ -50,17 +83,20 @@ func (r *run) verify() error {
 	}
 	var wg sync.WaitGroup
 	for i, g := range groups {
-		wg.Go(func() {
-			if err := r.drain(ctx, g, i, ends); err != nil {
-				r.t.violation("%v", err)
-			}
-		})
+		wg.Go(func() { r.t.fail(r.t.check(allProcessed, r.drain(ctx, g, i, ends))) })
 	}
 	wg.Wait()
-	if r.history == nil {
-		return nil
+	return nil
+}
+
+// placement returns the leader and the replicas of a partition.
+func (r *run) placement(ctx context.Context, p part) (kadm.PartitionDetail, error) {
+	topics, err := r.admin.ListTopics(ctx, p.topic)
+	detail := topics[p.topic].Partitions[p.partition]
+	if len(detail.Replicas) == 0 {
+		return detail, fmt.Errorf("%v has no replicas: %v", p, err)
 	}
-	return r.verifyHistory(r.timeout())
+	return detail, nil
 }
 
 // checkSettled returns an error if a node does not know the cluster's feature level yet, a move is in progress, or a
@@ -170,16 +206,14 @@ func (r *run) readRecords(ctx context.Context, p part, end int64) (map[int64]str
 			return nil, fmt.Errorf("read of partition %v failed at offset %d (end offset %d): %w", p, next, end, err)
 		}
 		fetched.EachRecord(func(rec *kgo.Record) {
-			if rec.Offset != next {
-				r.t.violation("%v: offset %d follows %d", p, rec.Offset, next-1)
-			}
+			r.t.expect(ordered, rec.Offset == next, "%v: offset %d follows %d", p, rec.Offset, next-1)
 			next = rec.Offset + 1
 			there[rec.Offset] = string(rec.Value)
 			id, rest, _ := strings.Cut(string(rec.Value), "/")
 			number := -1
 			_, _ = fmt.Sscanf(rest, "%d", &number)
-			if was, ok := last[id]; ok && number <= was {
-				r.t.violation("%v: record %d of producer %s follows its record %d", p, number, id, was)
+			if was, ok := last[id]; ok {
+				r.t.expect(ordered, number > was, "%v: record %d of producer %s follows record %d", p, number, id, was)
 			}
 			last[id] = number
 			r.facts.count(&r.facts.counts.Read)
@@ -195,12 +229,12 @@ func (r *run) compareReplicas(ctx context.Context, p part) error {
 }
 
 func (r *run) checksums(ctx context.Context, p part) error {
-	topics, err := r.admin.ListTopics(ctx, p.topic)
+	placed, err := r.placement(ctx, p)
 	if err != nil {
 		return err
 	}
 	var first engine.Checksum
-	for i, n := range topics[p.topic].Partitions[p.partition].Replicas {
+	for i, n := range placed.Replicas {
 		path := fmt.Sprintf("/checksum?topic=%s&partition=%d", p.topic, p.partition)
 		if i > 0 {
 			path += fmt.Sprintf("&from=%d&to=%d", first.From, first.To)
@@ -215,10 +249,10 @@ func (r *run) checksums(ctx context.Context, p part) error {
 		}
 		if i == 0 {
 			first = sum
+			continue
 		}
-		if sum.CRC32C != first.CRC32C || sum.Bytes != first.Bytes {
-			r.t.violation("%v: the replicas on nodes %d and %d differ: %+v, %+v", p, n, first.Node, sum, first)
-		}
+		r.t.expect(identical, sum.CRC32C == first.CRC32C && sum.Bytes == first.Bytes,
+			"%v: the replicas on nodes %d and %d differ: %+v, %+v", p, n, first.Node, sum, first)
 	}
 	return nil
 }

@@ -1,0 +1,147 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"dyno/engine"
+)
+
+// A mishap destroys or deletes whole replicas. Together with the random faults, it could take the last copy of a
+// record. So the mishaps happen one at a time, after the random faults.
+
+// rollsBack reports whether the run for this seed rolls a disk back. Other runs lose a WAL.
+func rollsBack(seed uint64) bool { return (seed+seed/2)%2 == 1 }
+
+// runMishaps lets a node lose its WAL or its recent data, and then shrinks a damaged partition.
+func (r *run) runMishaps() error {
+	rng := r.newRand(15)
+	n := r.c.founders[rng.IntN(len(r.c.founders))]
+	checked, mishap := walLossSurvived, r.loseWAL
+	if rollsBack(r.cfg.Seed) {
+		checked, mishap = rollbackSurvived, r.rollBack
+	}
+	if err := r.t.check(checked, r.underLoad(func() error { return mishap(n, rng) })); err != nil {
+		return err
+	}
+	if err := r.t.check(shrinkSafe, r.shrinkDamaged(rng)); err != nil {
+		return err
+	}
+	return r.verifyRecords(r.timeout(), groups[rng.IntN(len(groups))])
+}
+
+// underLoad runs clients from before a mishap until a second after it, and waits for the cluster to settle.
+func (r *run) underLoad(mishap func() error) error {
+	ctx, stop := context.WithCancel(r.timeout())
+	var clients sync.WaitGroup
+	clients.Go(func() { r.produce(ctx, 2) })
+	clients.Go(func() { r.updateKeys(ctx) })
+	clients.Go(func() { r.sampleReplicas(ctx) })
+	clients.Go(func() {
+		for ; ctx.Err() == nil; pause(ctx, 300*time.Millisecond) {
+			_ = r.commitKeys(r.timeout(), writtenParts) // the history allows for an unknown outcome
+		}
+	})
+	pause(ctx, 200*time.Millisecond)
+	err := mishap()
+	pause(ctx, time.Second)
+	stop()
+	if clients.Wait(); err != nil {
+		return err
+	}
+	return r.settle(r.timeout())
+}
+
+// rollBack takes a snapshot of a running node's disk, and later restarts the node from that snapshot.
+func (r *run) rollBack(n *node, rng *rand.Rand) error {
+	snapshot := n.currentDisk().Crash(rng.Uint64())
+	pause(r.timeout(), between(rng, 50*time.Millisecond, 2*time.Second))
+	r.t.note("node %d", n.id)
+	r.facts.fault("disk rolled back")
+	n.cutPower()
+	n.mu.Lock()
+	n.disk = snapshot
+	n.mu.Unlock()
+	pause(r.timeout(), between(rng, 0, time.Second))
+	return r.c.serve(r.timeout(), []*node{n})
+}
+
+// loseWAL deletes the WAL of a node. The node may lose power again while its replicas are rebuilt.
+func (r *run) loseWAL(n *node, rng *rand.Rand) error {
+	r.t.note("node %d", n.id)
+	r.facts.fault("WAL lost")
+	n.cutPower()
+	disk := n.currentDisk()
+	for _, name := range filesOf(disk, "CATALOG-0") {
+		dir := path.Dir(name)
+		if err := errors.Join(disk.RemoveAll(dir), disk.SyncDir(path.Dir(dir))); err != nil {
+			return err
+		}
+	}
+	pause(r.timeout(), between(rng, 0, time.Second))
+	n.start()
+	err := eventually(r.timeout(), func() error {
+		if errors.Is(n.checkReady(), engine.ErrWiped) { // follow the advice of the error
+			r.facts.fault("node formatted")
+			n.cutPower()
+			r.t.fail(n.format(rng.Uint64(), engine.Rejoin))
+			n.start()
+		}
+		return n.checkReady()
+	})
+	if err == nil && rng.IntN(2) == 0 {
+		pause(r.timeout(), between(rng, 0, 500*time.Millisecond))
+		n.cutPower()
+		n.start()
+	}
+	return err
+}
+
+// shrinkDamaged damages a batch on one node, and at once removes the partition's other replicas. It then adds those
+// replicas again, which copy the batch from that node.
+func (r *run) shrinkDamaged(rng *rand.Rand) error {
+	ctx, v := r.timeout(), &damager{run: r, rng: rng, victims: map[position]*node{}}
+	var n *node
+	var p position
+	for value := ""; n == nil; {
+		if pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
+			return errors.New("found no batch to damage")
+		}
+		if p, value, _ = r.facts.anyAcked(rng); p.topic == "a" { // the other topic needs replicas on two sites
+			n = v.damageBatch(p, value)
+		}
+	}
+	before, err := r.placement(ctx, p.part)
+	if err != nil {
+		return err
+	}
+	r.facts.fault("damaged partition shrunk")
+	if err := r.move(ctx, p.part, int32(n.id)); err != nil {
+		return err
+	}
+	if _, err := r.readRecords(ctx, p.part, p.offset+1); err != nil {
+		return err
+	}
+	return r.move(ctx, p.part, before.Replicas...)
+}
+
+// move changes the replicas of a partition, and waits until the move is complete.
+func (r *run) move(ctx context.Context, p part, to ...int32) error {
+	var req kadm.AlterPartitionAssignmentsReq
+	req.Assign(p.topic, p.partition, to)
+	if err := eventually(ctx, func() error {
+		res, err := r.admin.AlterPartitionAssignments(ctx, req)
+		return errors.Join(err, res.Error())
+	}); err != nil {
+		return fmt.Errorf("move %v to %v: %w", p, to, err)
+	}
+	pause(ctx, 500*time.Millisecond) // all nodes and the client's cache learn of the move
+	return r.settle(ctx)
+}
