@@ -60,6 +60,9 @@
 // of space, and the log then fails. The option SpaceWritten avoids this failure, because the lack of space is then
 // detected during zero-filling, before any record is written.
 //
+// With copy-on-write, even overwriting needs free space. On Btrfs the log turns copy-on-write off for its directory. On
+// other such file systems, the disk counts as full while a few segments are still free; see Log.CheckMargin.
+//
 // # Records
 //
 // All integers are little endian. Each record begins at a multiple of 8:

@@ -198,6 +198,7 @@ func (p *pool) fail(err error) {
 // run is the pool's main loop. It prepares segments until the log is closed or fails.
 func (p *pool) run() {
 	defer close(p.done)
+	vfs.WriteInPlace(p.l.opts.FS, p.l.opts.Dir)
 	var retry, quiet <-chan time.Time
 	for noFD := false; ; {
 		worked, err := p.step()
@@ -365,11 +366,13 @@ func (p *pool) recycle(name string) error {
 	// Many segments may be released at once. Keep enough of them for the log to grow back to its size limit.
 	room := (p.l.limit.Load() - p.l.Size()) / o.SegmentBytes
 	most := max(int64(o.SpareSegments+o.RecycleMax), room-1)
+	// A file from before vfs.WriteInPlace reserves no space, unlike the file that replaces it.
+	outdated := vfs.CopiesOnWrite(o.FS, full) && !vfs.CopiesOnWrite(o.FS, o.Dir)
 	p.mu.Lock()
 	if p.full { // the caller needs the space for its own files
 		most = int64(o.SpareSegments) + 1
 	}
-	keep := size == o.SegmentBytes && int64(len(p.spares)) < most
+	keep := size == o.SegmentBytes && !outdated && int64(len(p.spares)) < most
 	kept := name
 	if p.ready != nil {
 		kept = spareName(p.nextNum)

@@ -143,6 +143,9 @@ func (p *pool) addUsable() error {
 // allocate creates and preallocates the spare's file. The result reserved is true if the file system guarantees that
 // writes to the file need no more space.
 func (s *spare) allocate(o *Options) (reserved bool, err error) {
+	if err := o.checkMargin(o.SegmentBytes); err != nil {
+		return false, err
+	}
 	if s.file, err = o.FS.Create(path.Join(o.Dir, s.name)); err != nil {
 		return false, err
 	}
@@ -151,6 +154,21 @@ func (s *spare) allocate(o *Options) (reserved bool, err error) {
 	}
 	size, err := s.file.Size() // the size stays 0 if the file system cannot preallocate
 	return size == o.SegmentBytes && !vfs.CopiesOnWrite(o.FS, o.Dir), err
+}
+
+// CheckMargin returns syscall.ENOSPC if the file system uses copy-on-write, and storing more bytes would take the free
+// space that the log needs to overwrite its prepared segments. Call it before adding much data to the log's disk.
+func (l *Log) CheckMargin(bytes int64) error { return l.opts.checkMargin(bytes) }
+
+func (o *Options) checkMargin(bytes int64) error {
+	if !vfs.CopiesOnWrite(o.FS, o.Dir) {
+		return nil
+	}
+	margin := int64(o.SpareSegments+2) * o.SegmentBytes // the spares, the ready segment and the current segment
+	if free, err := o.FS.Free(o.Dir); err == nil && free-bytes < margin {
+		return fmt.Errorf("%w: a copy-on-write file system must keep %d bytes free", syscall.ENOSPC, margin)
+	}
+	return nil
 }
 
 // discard removes a file that could not be created or zero-filled because of err. If err means that the disk is full,

@@ -124,7 +124,7 @@ func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
 		return fmt.Errorf("cannot list partition directories: %w", err)
 	}
 	for _, name := range names {
-		if dirs[name] {
+		if dirs[name] || name == "lost+found" { // only root may read that directory, which each ext4 volume has
 			continue
 		}
 		if err := s.Shared.Remove(s.FS, path.Join(s.Dir, name)); err != nil {

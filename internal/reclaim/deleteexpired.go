@@ -3,6 +3,7 @@ package reclaim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 // Clock provides the cluster time. multiraft.Manager implements it.
@@ -67,7 +69,10 @@ func (t *Retention) Round(ctx context.Context) {
 			t.Reserve.wanted.Store(true)
 		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
 			t.logger.Warn("retention failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
+		} else {
+			err = nil
 		}
+		problem.Attempt(t.logger, problem.TaskFailing, fmt.Sprintf("apply retention to %s/%d", r.Name, r.Number), err)
 	})
 }
 

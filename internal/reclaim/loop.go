@@ -10,6 +10,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 	"dyno/wal"
 )
 
@@ -92,6 +93,10 @@ func (l *Loop) run(ctx context.Context) {
 			l.report(err, time.Now())
 			pause = retryPause
 		}
+		if l.offloader.cfg.WAL.Full() { // the status already shows the full disk
+			err = nil
+		}
+		problem.Attempt(l.cfg.Logger, problem.TaskFailing, "offload the WAL", err)
 		l.offloader.freeImage(time.Now())
 		timer.Reset(pause)
 	}

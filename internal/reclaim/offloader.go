@@ -224,7 +224,9 @@ func (o *Offloader) nextSegments(limit int) (segments []wal.SegmentInfo) {
 
 // empty offloads the segments of p and releases them from the WAL. It returns false if a segment could not be released.
 func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err error) {
-	err = p.run(ctx)
+	if err = o.cfg.WAL.CheckMargin(0); err == nil {
+		err = p.run(ctx)
+	}
 	last := p.lastSeq()
 	o.failed = err != nil
 	if hosting.IsDiskFull(err) && o.relocateOldest() == nil {
@@ -257,7 +259,11 @@ func (o *Offloader) collect(ctx context.Context) error {
 		o.thoroughAt = time.Now()
 	}
 	for {
-		more, err := shared.Collect(thorough)
+		more := false
+		err := o.cfg.Reserve.use(func() (err error) { // packing a segment needs room before it frees any
+			more, err = shared.Collect(thorough)
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("cannot free space in shared segments: %v", err)
 		}

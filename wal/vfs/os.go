@@ -109,40 +109,6 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	return f, nil // closing the descriptor drops the lock
 }
 
-func (osFS) Free(dir string) (int64, error) {
-	st, err := statfs(dir)
-	return int64(st.Bavail) * st.Bsize, err
-}
-
-// Size implements Sizer.
-func (osFS) Size(dir string) (int64, error) {
-	st, err := statfs(dir)
-	return int64(st.Blocks) * st.Bsize, err
-}
-
-func statfs(dir string) (st unix.Statfs_t, err error) {
-	for {
-		err := unix.Statfs(dir, &st)
-		if err == nil {
-			return st, nil
-		}
-		if err != unix.EINTR {
-			return unix.Statfs_t{}, &fs.PathError{Op: "statfs", Path: dir, Err: err}
-		}
-	}
-}
-
-// CopiesOnWrite reports whether dir is on a copy-on-write file system, where preallocating space does not guarantee
-// that writes to it succeed.
-func CopiesOnWrite(fsys FS, dir string) bool {
-	const zfs, bcachefs = 0x2fc12fc1, 0xca451a4e
-	var st unix.Statfs_t
-	if _, ok := fsys.(osFS); !ok || unix.Statfs(dir, &st) != nil {
-		return false
-	}
-	return st.Type == unix.BTRFS_SUPER_MAGIC || st.Type == zfs || st.Type == bcachefs
-}
-
 // osFile keeps the raw descriptor, because os.File has no methods for pwritev, fdatasync and fallocate. The caller must
 // not close a file that is in use.
 type osFile struct {
@@ -254,7 +220,7 @@ func (o *osFile) Datasync() error {
 func (o *osFile) Allocate(off, n int64) error {
 	for {
 		err := unix.Fallocate(o.fd, 0, off, n)
-		if err == nil || err == unix.EOPNOTSUPP {
+		if err == nil || errors.Is(err, errors.ErrUnsupported) {
 			// Ignore a lack of support for preallocation. A later write then detects a full disk instead.
 			runtime.KeepAlive(o.f)
 			return nil

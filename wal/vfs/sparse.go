@@ -13,7 +13,7 @@ import (
 type Sparse interface {
 	// Punch frees the range [off, off+n), which then reads as zeros. The size of the file does not change. off and n
 	// must be multiples of DirectAlign. A power cut before Datasync may restore any of the old bytes. If the file
-	// system cannot punch holes, Punch changes nothing and returns errors.ErrUnsupported.
+	// system cannot free space in this way, Punch changes nothing and returns errors.ErrUnsupported.
 	Punch(off, n int64) error
 	// Space returns the disk space that the file uses, in bytes.
 	Space() (int64, error)
@@ -37,6 +37,9 @@ func Space(f File) (int64, error) {
 
 func (o *osFile) Punch(off, n int64) error {
 	defer runtime.KeepAlive(o.f)
+	if !o.holesFreeSpace() {
+		return &fs.PathError{Op: "punch", Path: o.f.Name(), Err: errors.ErrUnsupported}
+	}
 	for {
 		err := unix.Fallocate(o.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, n)
 		if err == nil {
@@ -53,6 +56,9 @@ func (o *osFile) Space() (int64, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(o.fd, &st); err != nil {
 		return 0, &fs.PathError{Op: "fstat", Path: o.f.Name(), Err: err}
+	}
+	if !o.holesFreeSpace() {
+		return st.Size, nil
 	}
 	return st.Blocks * 512, nil // st_blocks counts 512-byte units on every file system
 }

@@ -7,15 +7,17 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"dyno/wal/vfs"
 )
 
 // FreeBytes returns the space available to an unprivileged user on the file system that contains dir.
 func FreeBytes(dir string) (int64, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
+	free, err := vfs.OS().Free(dir)
+	if err != nil {
 		return 0, fmt.Errorf("read free space of %s: %w", dir, err)
 	}
-	return int64(st.Bavail) * int64(st.Bsize), nil
+	return free, nil
 }
 
 func SyncFS(dir string) error {

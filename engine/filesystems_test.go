@@ -1,0 +1,70 @@
+package engine
+
+import (
+	"io/fs"
+	"path"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dyno/engine/internal/datadir"
+	"dyno/wal/vfs"
+)
+
+// copyingFS is a file system that cannot turn copy-on-write off.
+type copyingFS struct{ vfs.FS }
+
+func (copyingFS) CopiesOnWrite(string) bool { return true }
+func (copyingFS) WriteInPlace(string)       {}
+
+// If even overwriting needs free space, the node refuses records early enough to survive and to delete a topic.
+func TestFullCopyOnWriteDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newSmallDiskNode(t, 1200<<10, func(c *Config) {
+			mem := c.FS
+			c.FS = copyingFS{vfs.NewFaulty(mem, func(call vfs.Call) vfs.Fault {
+				free, _ := mem.Free(testDir)
+				if path.Ext(call.Name) == ".wal" && call.Op == vfs.OpWrite && free < 64<<10 {
+					return vfs.Fault{Err: syscall.ENOSPC}
+				}
+				return vfs.Fault{}
+			})}
+		})
+		b.topic("t", 1)
+		b.topic("next", 1)
+		cl := b.client(byName())
+		for b.rawProduce(cl, "t", 0, testBatch(0, 3000)).ErrorCode == 0 {
+			time.Sleep(time.Second)
+		}
+		if err := b.node.Err(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := b.admin().DeleteTopic(testCtx(t), "t"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		for n := range uint64(60) {
+			time.Sleep(time.Second)
+			if code := b.rawProduce(cl, "next", 0, testBatch(n, 3000)).ErrorCode; code != 0 {
+				t.Fatalf("batch %d: error code %d, %v:\n%s", n, code, b.node.Err(), b.mem.Tree())
+			}
+		}
+	})
+}
+
+// A node starts if partitions/ is an ext4 volume of its own, whose lost+found only root may change.
+func TestLostAndFound(t *testing.T) {
+	t.Parallel()
+	dir := path.Join(testDir, datadir.PartitionsDir, "lost+found")
+	b := newTestNode(t, faulty(func(call vfs.Call) vfs.Fault {
+		if call.Name == dir {
+			return vfs.Fault{Err: fs.ErrPermission}
+		}
+		return vfs.Fault{}
+	}, nil))
+	if err := b.mem.MkdirAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	b.restart()
+}
