@@ -8,6 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"dyno/engine/internal/datadir"
 	"dyno/wal/vfs"
 )
@@ -67,4 +70,48 @@ func TestLostAndFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.restart()
+}
+
+// A node that cannot write at all waits for space instead of failing, and keeps its records.
+func TestStartWaitsForSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newSmallDiskNode(t, 1<<30)
+		b.topic("t", 1)
+		b.produce("t", 0, "a")
+		room := time.Now().Add(time.Minute)
+		b.cfg.FS = vfs.NewFaulty(b.mem, func(call vfs.Call) vfs.Fault {
+			if call.Op == vfs.OpWrite && time.Now().Before(room) {
+				return vfs.Fault{Err: syscall.ENOSPC}
+			}
+			return vfs.Fault{}
+		})
+		if b.restart(); time.Now().Before(room) {
+			t.Error("the node has started without writing")
+		}
+		b.produce("t", 0, "b")
+		b.wantValues("t", 0, 0, "a", "b")
+	})
+}
+
+// A follower stores and offloads batches that exceed its own segments.
+func TestFollowerWithSmallSegments(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2)
+	c.topic("t", 1, 2)
+	small := c.nodes[0].meta.Image().Topics()[0].Partitions[0].Replicas[1].Node
+	c.stop(small)
+	smallLog(&c.cfg[small-1])
+	c.start(small)
+	cl, value := c.client(kgo.ProducerBatchCompression(kgo.NoCompression())), make([]byte, 200<<10)
+	for range 4 {
+		until(t, "both nodes have stored a large batch", func() bool {
+			// The small node refuses the batch while it leads.
+			_, _ = kadm.NewClient(cl).ElectLeaders(c.ctx(), kadm.ElectPreferredReplica, nil)
+			return cl.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: value}).FirstErr() == nil
+		})
+	}
+	until(t, "a large batch is offloaded", func() bool { return c.nodes[small-1].offloader.Stats().Segments > 3 })
+	c.stop(small)
+	c.start(small)
+	c.awaitSameState("t", 1, 2)
 }

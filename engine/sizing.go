@@ -7,8 +7,6 @@ import (
 	"path"
 	"runtime/debug"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
-
 	"dyno/engine/internal/datadir"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
@@ -26,7 +24,7 @@ const heapPercent = 85
 // MemoryLimit returns the bytes of memory that the Go runtime of this process should use at most: GOMEMLIMIT or 85 % of
 // the limit of the process's cgroup, whichever is lower. It returns math.MaxInt64 if there is no limit. A program that
 // runs a node should pass the result to debug.SetMemoryLimit before it calls Open.
-func MemoryLimit() int64 { return memoryLimit(debug.SetMemoryLimit(-1), memlimit.FromCgroup) }
+func MemoryLimit() int64 { return memoryLimit(debug.SetMemoryLimit(-1), cgroupLimit) }
 
 func memoryLimit(runtimeLimit int64, cgroupLimit func() (uint64, error)) int64 {
 	bytes, err := cgroupLimit()
@@ -91,7 +89,7 @@ func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
 	disk := diskBytes(c.FS, walDir)
 	if given.SegmentBytes == 0 {
 		fitting := int64(1) << (bits.Len64(uint64(max(disk/segmentsPerDisk, segmentBytesMin))) - 1)
-		// Segments never shrink by default, because the WAL may hold an entry that needs a segment of the old size.
+		// Segments never shrink by default, because their size limits the batches that the node accepts.
 		for fitting < segmentBytesDefault && fitting < storedSegmentBytes(c.FS, walDir) {
 			fitting *= 2
 		}
@@ -140,17 +138,19 @@ func diskBytes(fs vfs.FS, dir string) int64 {
 	return math.MaxInt64
 }
 
-// storedSegmentBytes returns the size of the largest segment of the WAL in dir. It ignores errors, which opening the
-// WAL reports.
-func storedSegmentBytes(fs vfs.FS, dir string) (largest int64) {
+// storedSegmentBytes returns the usual size of the segments of the WAL in dir, or 0 if there are none. That is the
+// smallest size, because the WAL enlarges single segments. It ignores errors, which opening the WAL reports.
+func storedSegmentBytes(fs vfs.FS, dir string) (smallest int64) {
 	names, _ := fs.List(dir)
 	for _, name := range names {
-		if path.Ext(name) == ".wal" {
-			size, _ := fs.Stat(path.Join(dir, name))
-			largest = max(largest, size)
+		if path.Ext(name) != ".wal" {
+			continue
+		}
+		if size, _ := fs.Stat(path.Join(dir, name)); size >= segmentBytesMin && (smallest == 0 || size < smallest) {
+			smallest = size
 		}
 	}
-	return largest
+	return smallest
 }
 
 // logSizing logs the budgets that the machine has lowered, so that an operator need not compute them.
@@ -167,7 +167,7 @@ func (n *Node) logSizing() {
 }
 
 // checkBatchSizes warns if a topic allows batches that do not fit into this node's WAL segments. That happens if a node
-// with a small disk joins nodes that have larger segments. Such a batch stops the node's replica.
+// with a small disk joins nodes that have larger segments. The node refuses such a batch while it leads.
 func (n *Node) checkBatchSizes() {
 	view := n.meta.Configs()
 	view.BatchBytesMax = entryBytesMax

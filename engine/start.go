@@ -61,8 +61,24 @@ const (
 // Open starts the node that c.DataDir was formatted for, and returns once the node serves clients. It replays the WAL,
 // so it may take seconds. If Open fails, it leaves no goroutine running. Errors: ErrConfig, ErrUnformatted, ErrForeign,
 // ErrNewer, ErrWiped, wal.ErrCorrupt, vfs.ErrLocked, and errors from listening on the configured addresses.
+//
+// If the disk is too full for the node to start, Open waits up to five minutes for free space; see IsDiskFull.
 func Open(c Config) (*Node, error) {
-	given, original := c.WAL, c
+	deadline := time.Now().Add(lifecycle.StartTimeout)
+	for pause := time.Second; ; pause = min(2*pause, spacePauseMax) {
+		n, err := openOnce(c)
+		if !IsDiskFull(err) || time.Now().After(deadline) {
+			return n, err
+		}
+		if err := awaitSpace(c, err, pause); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// prepareNode checks the configuration and the data directory, and returns a node that has not started anything.
+func prepareNode(c Config) (*Node, error) {
+	given := c.WAL
 	c.setDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -76,6 +92,15 @@ func Open(c Config) (*Node, error) {
 	c.fitDisk(given, dir)
 	n := newNode(c, dir)
 	n.problems = problems
+	return n, nil
+}
+
+// openOnce makes one attempt to start the node.
+func openOnce(c Config) (*Node, error) {
+	n, err := prepareNode(c)
+	if err != nil {
+		return nil, err
+	}
 	report := lifecycle.Every(progressInterval, func(context.Context) {
 		n.logger.Info("starting", "now", n.life.Progress())
 	})
@@ -90,12 +115,12 @@ func Open(c Config) (*Node, error) {
 			if closeErr := errors.Join(report.Close(), n.Close()); !again || closeErr != nil {
 				return nil, errors.Join(err, refusal, closeErr)
 			}
-			return Open(original)
+			return openOnce(c)
 		}
 	}
 	n.life.SetServing(true)
 	n.logSizing()
-	n.logger.Info("serving", "cluster", dir.ClusterID, "kafka", n.KafkaAddr(), "admin", n.AdminAddr())
+	n.logger.Info("serving", "cluster", n.dir.ClusterID, "kafka", n.KafkaAddr(), "admin", n.AdminAddr())
 	return n, nil
 }
 
@@ -190,7 +215,7 @@ func (n *Node) openLog() error {
 	log, err := wal.Open(wal.Options{
 		FS: logDisk(&n.cfg), Dir: dir,
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
-		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
+		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events), OversizeBytesMax: entryBytesMax,
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is still empty
 	})
@@ -266,8 +291,8 @@ func (n *Node) openRaft() (err error) {
 			// A message that arrives just before the disk is full must fit into the reserved segment.
 			MessageBytesMax: min(messageBytes, n.cfg.WAL.SegmentBytes/4),
 		},
-		// An entry that is larger than a segment would make the WAL fail.
-		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())),
+		// Only a leader with larger segments sends an entry that exceeds a segment.
+		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())), AdmitOversize: n.admitOversize,
 		// DrainBytesMax limits the bytes that a Raft worker submits to the WAL in one pass over its mailbox. These
 		// bytes, plus the half segment that the WAL may have queued, must fit into the space reserved for a full disk.
 		DrainBytesMax:         n.cfg.WAL.SegmentBytes / 8,

@@ -85,6 +85,9 @@ type Options struct {
 	FS           vfs.FS // default: vfs.OS()
 	Dir          string // required
 	SegmentBytes int64  // default: 64 MiB
+	// OversizeBytesMax lets Submit accept records up to this size, even beyond Log.RecordBytesMax. The log enlarges one
+	// segment for each such record, which is slow and needs free disk space.
+	OversizeBytesMax int64
 	// SpareSegments is the number of segments that are prepared in advance and, if time permits, zero-filled. Default:
 	// 2.
 	SpareSegments int

@@ -2,7 +2,10 @@ package wal
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+
+	"dyno/wal/vfs"
 )
 
 // add encodes one submission into frames.
@@ -116,18 +119,44 @@ func (w *flusher) reserveRoom(a *Append) error {
 			pos, frame = pos+frame, 0
 		}
 		if frame == 0 && !w.fits(pos, 0, n, size) {
-			if taken == len(w.next) {
-				s, err := w.l.pool.get(a.Reserve)
-				if err != nil {
-					return err
-				}
-				w.next = append(w.next, s)
+			if err := w.takeSegment(taken, n, a.Reserve); err != nil {
+				return err
 			}
 			pos, size = 0, w.next[taken].size
 			taken++
 		}
 		frame = max(frame, flushBytes) + recordBytes(n)
 	}
+	return nil
+}
+
+// takeSegment makes sure that w.next[i] exists, and enlarges that segment if a payload would not fit into it. Such a
+// payload comes from a log with larger segments: the log of another node, or this log with earlier options.
+func (w *flusher) takeSegment(i, payload int, reserve bool) error {
+	if i == len(w.next) {
+		s, err := w.l.pool.get(reserve)
+		if err != nil {
+			return err
+		}
+		w.next = append(w.next, s)
+	}
+	s, size := w.next[i], pageCeil(flushBytes+recordBytes(payload)+tailBytes)
+	if size <= s.size {
+		return nil
+	}
+	w.l.ioStarted()
+	defer w.l.ioDone()
+	err := vfs.Zeros(s.file, s.size, size-s.size)
+	if isNoSpace(err) {
+		return errors.Join(ErrDiskFull, s.file.Truncate(s.size))
+	}
+	if err == nil {
+		err = s.file.Datasync()
+	}
+	if err != nil {
+		return w.l.fail("enlarge segment", err)
+	}
+	s.size = size
 	return nil
 }
 
@@ -211,8 +240,8 @@ func (w *flusher) ensureFrame(n int, reserve bool) error {
 		return nil
 	}
 	if w.seg == nil || !w.fits(w.pos, 0, n, w.seg.size) {
-		if int64(n) > w.l.RecordBytesMax() { // a rewritten entry may date from when segments were larger
-			return fmt.Errorf("entry of %d bytes exceeds the limit of %d: %w", n, w.l.RecordBytesMax(), ErrTooLarge)
+		if err := w.takeSegment(0, n, reserve); err != nil {
+			return err
 		}
 		if err := w.rotate(reserve); err != nil {
 			return err
@@ -256,12 +285,8 @@ func (w *flusher) rotate(reserve bool) error {
 			return err
 		}
 	}
-	if len(w.next) == 0 {
-		s, err := w.l.pool.get(reserve)
-		if err != nil {
-			return err
-		}
-		w.next = append(w.next, s)
+	if err := w.takeSegment(0, 0, reserve); err != nil {
+		return err
 	}
 	if w.seg != nil {
 		w.prev = point{w.seg.seq, w.pos}
@@ -269,6 +294,9 @@ func (w *flusher) rotate(reserve bool) error {
 	w.seg = w.next[0]
 	w.next = append(w.next[:0], w.next[1:]...)
 	w.pos, w.page, w.onReserve = 0, w.page[:0], w.l.pool.exhausted()
+	if n := arenaBytes(&w.l.opts, w.seg.size); n > cap(w.arena) {
+		w.arena = vfs.Aligned(n)[:0]
+	}
 	if w.oldest == 0 {
 		w.oldest = w.seg.seq
 	}

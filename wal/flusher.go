@@ -82,11 +82,15 @@ var zeroPage [pageBytes]byte
 // stallAfter is how long a sync may take before a sync_stall notice is sent.
 const stallAfter = time.Second
 
-// newFlusher returns a flusher. Its frame buffer (arena) is aligned for direct I/O, and has room for a frame of
-// WriteBytesMax plus the partial pages at both ends.
+// arenaBytes returns the size of the frame buffer for a segment: the largest frame plus the partial pages at both ends.
+func arenaBytes(o *Options, segmentBytes int64) int {
+	return int(min(o.WriteBytesMax, segmentBytes) + 4*pageBytes)
+}
+
+// newFlusher returns a flusher. Its frame buffer (arena) is aligned for direct I/O.
 func newFlusher(l *Log) *flusher {
-	n := min(l.opts.WriteBytesMax, l.opts.SegmentBytes) + 4*pageBytes
-	w := &flusher{l: l, arena: vfs.Aligned(int(n))[:0], page: make([]byte, 0, pageBytes)}
+	n := arenaBytes(&l.opts, l.opts.SegmentBytes)
+	w := &flusher{l: l, arena: vfs.Aligned(n)[:0], page: make([]byte, 0, pageBytes)}
 	w.stall = time.AfterFunc(stallAfter, func() {
 		l.opts.Notice(Notice{Kind: "sync_stall", Text: "sync is taking longer than " + stallAfter.String()})
 	})

@@ -120,7 +120,7 @@ func (l *Log) open(w *flusher, salvage bool) (err error) {
 	return r.run()
 }
 
-// RecordBytesMax returns the maximum size of a record's Data.
+// RecordBytesMax returns the maximum size of a record's Data in a segment of the usual size.
 func (l *Log) RecordBytesMax() int64 {
 	return l.opts.SegmentBytes - tailBytes - flushBytes - headerBytes - alignBytes
 }
@@ -144,7 +144,7 @@ func (l *Log) check(a *Append) error {
 	if l.opts.ReadOnly {
 		return ErrReadOnly
 	}
-	limit := int(l.RecordBytesMax())
+	limit := int(max(l.RecordBytesMax(), l.opts.OversizeBytesMax))
 	a.sums, a.bytes, a.deferSum = a.sums[:0], 0, l.defersChecksum(a)
 	if cap(a.sums) < len(a.Records) {
 		a.sums = a.few[:0]

@@ -168,10 +168,29 @@ const drainTimeout = 20 * time.Second
 // clients just before Open returns, and must be stopped gracefully from then on.
 const openGrace = time.Second
 
-// runServe runs one node until ctx is done or the node fails. Startup can block while the node waits for other nodes.
-// If ctx is done during startup, runServe returns and leaves the startup goroutine running until the process exits.
-// Exiting during startup loses no data, because a node tolerates a crash at any time.
+// reopenPause is the delay before a node that has failed for lack of disk space is opened again.
+const reopenPause = time.Second
+
+// runServe is like runNode, but opens the node again if it has failed for lack of disk space.
 func runServe(ctx context.Context, c engine.Config) error {
+	for {
+		err := runNode(ctx, c)
+		if !engine.IsDiskFull(err) || ctx.Err() != nil {
+			return err
+		}
+		c.Log.Warn("the disk is full; opening the node again", "err", err)
+		select {
+		case <-time.After(reopenPause):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// runNode runs one node until ctx is done or the node fails. Startup can block while the node waits for other nodes.
+// If ctx is done during startup, runNode returns and leaves the startup goroutine running until the process exits.
+// Exiting during startup loses no data, because a node tolerates a crash at any time.
+func runNode(ctx context.Context, c engine.Config) error {
 	var n *engine.Node
 	opened := make(chan error, 1)
 	go func() {

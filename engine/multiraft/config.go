@@ -80,6 +80,9 @@ type Config struct {
 	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
 	// is 32 MiB.
 	EntryBytesMax int
+	// AdmitOversize reports whether the log has room for a leader's entry that exceeds EntryBytesMax. If not, the
+	// message is dropped. If AdmitOversize is nil, such an entry stops its replica.
+	AdmitOversize func(bytes int) bool
 	// CatchUpBytesPerSecond limits the rate at which this node sends data to replicas that are catching up (see
 	// limiter.go). Zero means no limit. The limit applies to all entries that are no longer in memory, so a replica
 	// never catches up if the limit is below the clients' write rate.

@@ -191,14 +191,15 @@ func (w *worker) step(list []message) int {
 		}
 		bytes += size
 		switch {
-		case largest > w.m.cfg.EntryBytesMax:
+		case largest > w.m.cfg.EntryBytesMax && w.m.cfg.AdmitOversize == nil:
 			// Stop only this replica. Otherwise the log would reject the oversized entry, which would stop all groups.
 			g.rep.Stop(fmt.Errorf("%w: group %d: the leader sent an entry of %d bytes, but this node's limit is %d: "+
 				"configure the same segment size on all nodes",
 				replica.ErrDamaged, g.spec.Group, largest, w.m.cfg.EntryBytesMax))
 		case m.Type == raftpb.MsgUnreachable:
 			g.rep.Unreachable(ids.ReplicaID(m.From))
-		case w.out.Full && m.Type == raftpb.MsgApp && !w.usesReserve(g, size):
+		case w.out.Full && m.Type == raftpb.MsgApp && !w.usesReserve(g, size),
+			largest > w.m.cfg.EntryBytesMax && !w.m.cfg.AdmitOversize(largest):
 			// There is no space for the entries, so drop the message. The leader resends them later. Heartbeats still
 			// get a response.
 			w.counts.full.Add(1)

@@ -48,13 +48,18 @@ func (r *Reserve) restore() {
 	_ = f.Close()
 }
 
+// Release deletes the file, and reports whether it has done so. No Offloader may be running on another goroutine.
+func (r *Reserve) Release() bool {
+	r.held = 0
+	return r.FS.Remove(r.Dir+reserveFile) == nil
+}
+
 // use calls work. If the disk is too full for it, use calls work again with the reserved space.
 func (r *Reserve) use(work func() error) error {
 	err := work()
-	if r == nil || !hosting.IsDiskFull(err) || r.FS.Remove(r.Dir+reserveFile) != nil {
+	if r == nil || !hosting.IsDiskFull(err) || !r.Release() {
 		return err
 	}
-	r.held = 0
 	defer r.restore()
 	return work()
 }
