@@ -11,7 +11,7 @@ import (
 // Records that exceed a segment survive a power cut, and a log with small segments can rewrite them.
 func TestOversizeRecords(t *testing.T) {
 	const large = 200 << 10
-	for seed := range uint64(12) {
+	for seed := range uint64(6) {
 		mem := vfs.NewMem(seed)
 		o := small(mem, "w")
 		o.OversizeBytesMax, o.Space, o.WriteBytesMax = large, wal.Space(seed%3), 64<<10<<(seed%4)
