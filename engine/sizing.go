@@ -43,6 +43,7 @@ type memoryBudgets struct {
 	tail      int64 // the cache of the newest entries; during startup, the cache of entry heads
 	image     int64 // the offloader's copy of one segment
 	keys      int64 // the keys of one pass of log compaction
+	metadata  int64 // see metadata.Image.Bytes; snapshots briefly take a few times as much
 	workers   int   // the number of Raft workers
 	mailbox   int64 // for each Raft worker
 	readAhead int64 // for each Raft worker
@@ -55,8 +56,9 @@ func divideMemory(limit int64) memoryBudgets {
 	workers := share(256<<20, int64(multiraft.DefaultWorkers()))
 	b := memoryBudgets{
 		tail: share(8, 128<<20), image: share(6, math.MaxInt64), peerQueue: share(16, 64<<20),
-		keys:    share(16, math.MaxInt64),
-		workers: int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
+		keys:     share(16, math.MaxInt64),
+		metadata: share(16, 96<<20),
+		workers:  int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
 		kafka: kafka.Config{
 			BrokerBytesMax: share(8, 1<<30), InflightBytesMax: share(32, 64<<20), Acks0BytesMax: share(32, 16<<20),
 			FetchBrokerBytesMax: share(8, 1<<30), FetchBytesMax: int(share(64, 55<<20)),

@@ -132,7 +132,8 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n.life = lifecycle.NewState(n.logger)
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
-		Dir: dir, State: metadata.New(metadata.Config{OnChange: n.wake.metadataChanged}), Now: c.Now,
+		Dir: dir, Now: c.Now, Log: n.logger,
+		State:    metadata.New(metadata.Config{OnChange: n.wake.metadataChanged, BytesMax: c.memory().metadata}),
 		Static:   map[string]string{"broker.id": strconv.Itoa(int(dir.Node)), "broker.rack": c.Rack},
 		OnDamage: func(err error) { n.repairer.Report(ids.MetadataGroup, err) },
 	}
