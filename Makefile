@@ -12,7 +12,7 @@ SEEDS    ?= 1000
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
-SLOW     ?= ./bench/... ./cmd/dyno ./engine/enginetest ./engine/internal/adminhttp ./internal/clients ./internal/compat/upgrade ./internal/conformance ./internal/timeseries ./wal
+SLOW     ?= ./bench/... ./cmd/dyno ./engine ./engine/enginetest ./engine/internal/adminhttp ./internal/clients ./internal/compat/upgrade ./internal/conformance ./internal/timeseries ./wal
 # The number of packages that make test-slow runs at a time. Tests that start clusters need the machine to themselves.
 SLOWPROCS ?= 1
 # Extra build tags for the simulation of whole nodes. With SIMTAGS=mutants, make sim reuses the build of make mutants.
@@ -40,7 +40,7 @@ CONCURRENT := ./wal/... ./engine/... ./internal/hosting ./internal/reclaim ./int
 
 # Packages with tests that need the build tag mutants. The names of these tests contain "Mutants". The slowest
 # packages come first, so that they run while the other packages compile.
-MUTATED := ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./internal/txn/ ./engine/coordinator/
+MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./internal/txn/ ./engine/coordinator/
 
 # An overlay that makes the Go runtime deterministic, for the simulation of whole nodes.
 SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay
