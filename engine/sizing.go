@@ -106,7 +106,7 @@ func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
 			"expired; lower the value, or remove the key to get the default",
 			"node", dir.Node, "budget_bytes", given.BudgetBytes, "disk_bytes", disk, "default", fitting)
 		problem.Raise(c.Log, problem.SettingUnsafe, "wal.budget_bytes", fmt.Errorf(
-			"with %d bytes, the WAL can fill the disk of %d bytes; the default is %d", given.BudgetBytes, disk, fitting))
+			"a WAL of %d bytes can fill the disk of %d bytes; the default is %d", given.BudgetBytes, disk, fitting))
 	}
 }
 

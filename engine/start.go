@@ -204,7 +204,8 @@ func (n *Node) listenAdmin() error {
 	n.admin = adminhttp.Listen(l, adminhttp.Config{
 		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Peers: n.peers, Members: n.members,
 		Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage, Guard: n.guard,
-		TLS: n.cfg.Security.AdminTLS, Problems: n.problems,
+		TLS: n.cfg.Security.AdminTLS, Problems: n.problems, Certificates: n.watchCertificates(),
+		Version: n.cfg.Version, Settings: n.cfg.sharedSettings(n.dir.Meta().Leases),
 	})
 	n.onClose(n.admin.Close)
 	return nil
@@ -404,7 +405,7 @@ func (n *Node) startLoops() error {
 		n.onClose(startMemoryTrimmer(n.raft, n.peers.Transport).Close)
 	}
 	n.clock = newClockWatch(n.cfg.Now, n.raft, n.logger)
-	n.onClose(lifecycle.Every(clockInterval, n.clock.sample).Close)
+	n.onClose(lifecycle.Every(clockInterval, n.checkSelf).Close)
 	n.onClose(n.members.StartSavingMarks().Close)
 	n.startRetention()
 	n.startOffloader()

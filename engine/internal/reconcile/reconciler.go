@@ -19,6 +19,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/problem"
 )
 
 // Config holds the node components that a Reconciler uses.
@@ -110,7 +111,9 @@ func (c *Reconciler) run(ctx context.Context) {
 			return
 		}
 		retry.Stop()
-		if err := errors.Join(c.reconcile(), c.Meta.SaveLevel()); err != nil {
+		err := errors.Join(c.reconcile(), c.Meta.SaveLevel())
+		problem.Attempt(c.Log, problem.TaskFailing, "open and delete replicas", err)
+		if err != nil {
 			c.Log.Error("could not apply the metadata to the local replicas; retrying", "err", err)
 			retry.Reset(retryPause)
 		} else if !c.fullRoundDue.IsZero() {

@@ -1,0 +1,50 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dyno/engine/internal/adminhttp"
+	"dyno/engine/internal/lifecycle"
+	"dyno/internal/problem"
+	"dyno/internal/tlsconn"
+)
+
+const certificateInterval = 2 * time.Second
+
+// watchCertificates runs early in the start, because a node with an expired certificate never finishes starting.
+func (n *Node) watchCertificates() *tlsconn.Watch {
+	w := &tlsconn.Watch{Ports: n.cfg.Security.Certificates, Log: n.logger}
+	if len(w.Ports) > 0 {
+		w.Check(time.Now())
+		n.onClose(lifecycle.Every(certificateInterval, func(context.Context) { w.Check(time.Now()) }).Close)
+	}
+	return w
+}
+
+// checkSelf looks for the problems that no failed operation reveals. The disk comes first, because logging may block
+// if the disk does not respond.
+func (n *Node) checkSelf(ctx context.Context) {
+	problem.Raise(n.logger, problem.DiskStalled, "write the WAL", adminhttp.CheckDisk(n.log))
+	n.clock.sample(ctx)
+	problem.Attempt(n.logger, problem.ReplicaStopped, "replicate", n.checkReplicas())
+}
+
+// checkReplicas returns an error if a replica has stopped and is still open. The reconciler closes each replica that
+// a repair can help.
+func (n *Node) checkReplicas() error {
+	stopped := n.raft.Health().Damaged
+	if stopped == 0 {
+		return nil
+	}
+	if err := n.meta.Group.Status().Damage; err != nil {
+		return fmt.Errorf("the replica of the metadata has stopped: %w", err)
+	}
+	for _, r := range n.replicas.List() {
+		if err := r.Group.Status().Damage; err != nil {
+			return fmt.Errorf("the replica of %s/%d has stopped (1 of %d): %w", r.Name, r.Number, stopped, err)
+		}
+	}
+	return nil
+}
