@@ -3,7 +3,6 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -187,10 +186,14 @@ func (s *Shard) delete(name string, done chan<- int16) int16 {
 	defer s.schedule(g)
 	clear(g.pending)
 	all := map[topicPartition]bool{}
-	for _, keys := range []iter.Seq[topicPartition]{maps.Keys(g.offsets), maps.Keys(g.unwritten), maps.Keys(g.staged)} {
-		for p := range keys {
-			all[p] = true
-		}
+	for p := range g.offsets.all {
+		all[p] = true
+	}
+	for p := range g.unwritten {
+		all[p] = true
+	}
+	for p := range g.staged {
+		all[p] = true
 	}
 	s.drop(g, all, true, done)
 	return codeNone
@@ -235,7 +238,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDe
 				rp.ErrorCode = codeUnknownTopic
 			case !g.vacant() && (all || reads[t.Topic]):
 				rp.ErrorCode = codeSubscribed
-			case g.offsets[at] != nil || g.unwritten[at] != nil || g.staged[at] != nil:
+			case g.offsets.get(at) != nil || g.unwritten[at] != nil || g.staged[at] != nil:
 				list[at] = true
 			}
 			rt.Partitions = append(rt.Partitions, rp)

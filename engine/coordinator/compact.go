@@ -163,13 +163,13 @@ func (g *group) write(r *rewriter) {
 	for id, m := range g.consumers {
 		r.add(consumerKey(g.name, id), m.record())
 	}
-	for p, o := range g.offsets {
+	for p, o := range g.offsets.all {
 		if g.unwritten[p] == nil {
 			r.add(offsetKey(g.name, p), o.record())
 		}
 	}
 	for p, o := range g.unwritten { // The new record supersedes the pending record, so it needs the same value.
-		if !o.tombstone {
+		if !o.isTombstone() {
 			r.add(offsetKey(g.name, p), o.record())
 		}
 	}

@@ -50,7 +50,7 @@ func (s *Shard) expire() (failed error) {
 // expired returns the partitions whose offsets have expired. The last argument is the result of knowsTopics.
 func (s *Shard) expired(g *group, nowMS, keepMS int64, current bool) (old map[topicPartition]bool) {
 	reads, all := g.subscribed()
-	for p, o := range g.offsets {
+	for p, o := range g.offsets.all {
 		if g.unwritten[p] != nil || len(g.staged[p])+g.staging > 0 {
 			continue
 		}
@@ -84,7 +84,7 @@ func (s *Shard) drop(g *group, list map[topicPartition]bool, orGroup bool, done 
 		}
 	}
 	defer finish(nil)
-	tombstone := &offset{tombstone: true}
+	tombstone := new(offset)
 	for left := slices.Collect(maps.Keys(list)); len(left) > 0; {
 		w, part := newBatch(s.cfg.NowMS()), map[topicPartition]*offset{}
 		for ; len(left) > 0 && len(w.b) < compactBatch; left = left[1:] {

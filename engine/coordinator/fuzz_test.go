@@ -13,7 +13,7 @@ func FuzzLoad(f *testing.F) {
 	g := &group{name: "g", kind: kindConsumer, members: map[string]*member{"m": {id: "m", session: time.Second}},
 		epoch: 3}
 	m := &consumer{id: "m", names: []string{"t"}, held: partitionSet{partitionID{partition: 1}: true}}
-	o := &offset{at: 7, metadata: "m", topic: unique.Make(topics["t"].ID)}
+	o := &offset{at: 7, offsetExtras: newExtras("m", 0), topic: unique.Make(namedTopic{})}
 	w := newBatch(1)
 	for _, r := range [][2][]byte{
 		{groupKey("g"), g.record(1)}, {epochKey("g"), g.epochRecord()}, {consumerKey("g", "m"), m.record()},

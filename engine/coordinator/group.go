@@ -31,7 +31,7 @@ func (p phase) String() string {
 // group is one consumer group. The shard's mutex guards all fields. Its maps are nil until they are needed.
 type group struct {
 	name    string
-	offsets map[topicPartition]*offset // the committed offsets
+	offsets offsetTable // the committed offsets
 	// unwritten holds the newest offset or tombstone of each partition that has a pending append.
 	unwritten  map[topicPartition]*offset
 	staged     map[topicPartition][]stagedOffset // the offsets of open transactions, in log order

@@ -14,25 +14,6 @@ import (
 	"dyno/engine/ids"
 )
 
-// keep makes o the committed offset of a partition. mu must be held.
-func (s *Shard) keep(g *group, p topicPartition, o *offset) {
-	old := g.offsets[p]
-	o.changedMS = o.committedMS
-	if old != nil && old.at == o.at {
-		o.changedMS = old.changedMS
-	}
-	p.topic = unique.Make(p.topic).Value() // offsets share the name instead of keeping their request's copy
-	put(&g.offsets, p, o)
-	s.cfg.OffsetMemory.Charge(o.size() - old.size())
-}
-
-// forget deletes the committed offset of a partition. mu must be held.
-func (s *Shard) forget(g *group, p topicPartition) {
-	s.cfg.OffsetMemory.Charge(-g.offsets[p].size())
-	delete(g.offsets, p)
-	release(&g.offsets)
-}
-
 // commitBytesMax limits the total size of the records for one OffsetCommit request. The records can be much larger than
 // the request, because each record repeats the group name.
 const commitBytesMax = 8 << 20
@@ -160,10 +141,10 @@ func (s *Shard) appendOffsets(g *group, w *batch, list map[topicPartition]*offse
 				continue
 			}
 			s.setStaged(g, at, nil)
-			if o.tombstone {
+			if o.isTombstone() {
 				s.forget(g, at)
 			} else {
-				s.keep(g, at, o)
+				s.keep(g, o)
 			}
 		}
 		g.committing--
@@ -197,20 +178,23 @@ func namesPartition(resp *kmsg.OffsetCommitResponse) bool {
 func (s *Shard) validOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse,
 	nowMS int64) map[topicPartition]*offset {
 	list, metadataMax := map[topicPartition]*offset{}, s.cfg.Settings().MetadataBytesMax
+	var expireMS int64
+	if keep := req.RetentionTimeMillis; req.Version <= 4 && keep != -1 {
+		expireMS = max(1, nowMS+min(keep, math.MaxInt64-nowMS))
+	}
 	for _, t := range req.Topics {
 		info, known := s.cfg.Topics(t.Topic)
-		rt, id := kmsg.NewOffsetCommitResponseTopic(), unique.Make(info.ID)
+		rt, topic := kmsg.NewOffsetCommitResponseTopic(), unique.Make(namedTopic{t.Topic, info.ID})
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetCommitResponseTopicPartition()
 			rp.Partition = p.Partition
-			o := &offset{at: p.Offset, epoch: p.LeaderEpoch, committedMS: nowMS, topic: id}
-			if keep := req.RetentionTimeMillis; req.Version <= 4 && keep != -1 {
-				o.expireMS = max(1, nowMS+min(keep, math.MaxInt64-nowMS))
-			}
+			var metadata string
 			if p.Metadata != nil {
-				o.metadata = *p.Metadata
+				metadata = *p.Metadata
 			}
+			o := &offset{topic: topic, partition: p.Partition, at: p.Offset, epoch: p.LeaderEpoch, committedMS: nowMS,
+				offsetExtras: newExtras(metadata, expireMS)}
 			switch {
 			case !known || p.Partition < 0 || int(p.Partition) >= info.Partitions:
 				rp.ErrorCode = codeUnknownTopic
@@ -339,7 +323,7 @@ func (s *Shard) topicOffsets(g *group, t *kmsg.OffsetFetchRequestGroupTopic,
 		if stable && g != nil && len(g.staged[at]) > 0 {
 			rp.ErrorCode = codeUnstableOffset
 		} else if o := s.offsetAt(g, at, current); o != nil {
-			rp.Offset, rp.LeaderEpoch, rp.Metadata = o.at, o.epoch, &o.metadata
+			rp.Offset, rp.LeaderEpoch, *rp.Metadata = o.at, o.epoch, o.metadata
 		}
 		rt.Partitions = append(rt.Partitions, rp)
 	}
@@ -355,11 +339,11 @@ func (g *group) hasPendingOffsets() bool {
 // whether this node's metadata is up to date (see knowsTopics). If the metadata is stale, a topic that it does not list
 // may be new rather than deleted.
 func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
-	if g == nil || g.offsets[p] == nil {
+	if g == nil {
 		return nil
 	}
-	o := g.offsets[p]
-	if info, known := s.cfg.Topics(p.topic); o.isOfOtherTopic(info) || !known && current {
+	o := g.offsets.get(p)
+	if info, known := s.cfg.Topics(p.topic); o == nil || o.isOfOtherTopic(info) || !known && current {
 		return nil
 	}
 	return o
@@ -368,24 +352,21 @@ func (s *Shard) offsetAt(g *group, p topicPartition, current bool) *offset {
 // isOfOtherTopic reports whether the offset was committed for a topic with the same name but a different topic id.
 func (o *offset) isOfOtherTopic(info TopicInfo) bool {
 	var none ids.TopicID
-	return info.ID != none && o.topic.Value() != none && o.topic.Value() != info.ID
+	return info.ID != none && o.topic.Value().id != none && o.topic.Value().id != info.ID
 }
 
 // committed lists the partitions for which the group has committed offsets.
 func (s *Shard) committed(g *group, current bool) (list []kmsg.OffsetFetchRequestGroupTopic) {
-	by := map[string][]int32{}
-	for p := range g.offsets {
-		if s.offsetAt(g, p, current) != nil {
-			by[p.topic] = append(by[p.topic], p.partition)
+	for p := range g.offsets.all {
+		if s.offsetAt(g, p, current) == nil {
+			continue
 		}
+		if len(list) == 0 || list[len(list)-1].Topic != p.topic {
+			list = append(list, kmsg.OffsetFetchRequestGroupTopic{Topic: p.topic})
+		}
+		last := &list[len(list)-1]
+		last.Partitions = append(last.Partitions, p.partition)
 	}
-	for topic, partitions := range by {
-		slices.Sort(partitions)
-		t := kmsg.NewOffsetFetchRequestGroupTopic()
-		t.Topic, t.Partitions = topic, partitions
-		list = append(list, t)
-	}
-	slices.SortFunc(list, func(a, b kmsg.OffsetFetchRequestGroupTopic) int { return cmp.Compare(a.Topic, b.Topic) })
 	return list
 }
 
@@ -416,9 +397,9 @@ func (s *Shard) missesTopic(g *group, only []kmsg.OffsetFetchRequestGroupTopic, 
 	if g == nil {
 		return false
 	}
-	misses := func(p topicPartition) bool { return g.offsets[p] != nil && s.offsetAt(g, p, current) == nil }
+	misses := func(p topicPartition) bool { return g.offsets.get(p) != nil && s.offsetAt(g, p, current) == nil }
 	if only == nil {
-		for p := range g.offsets {
+		for p := range g.offsets.all {
 			if misses(p) {
 				return true
 			}

@@ -37,7 +37,7 @@ func (s *Shard) Positions() (list []Position) {
 			at.State = g.consumerState()
 		}
 		reads, all := g.subscribed()
-		for p := range g.offsets {
+		for p := range g.offsets.all {
 			if o := s.offsetAt(g, p, true); o != nil && o.at >= 0 && (at.Members == 0 || all || reads[p.topic]) {
 				at.Topic, at.Partition, at.Offset = p.topic, ids.Partition(p.partition), ids.Offset(o.at)
 				at.IdleMS = nowMS - o.changedMS

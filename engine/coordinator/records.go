@@ -125,24 +125,6 @@ func eachRecord(b []byte, use func(key, value []byte) error) (err error) {
 	return err
 }
 
-// topicPartition identifies a partition by topic name.
-type topicPartition struct {
-	topic     string
-	partition int32
-}
-
-// offset is a group's committed position in a partition.
-type offset struct {
-	at          int64
-	metadata    string
-	committedMS int64
-	changedMS   int64                      // when the position last changed, or committedMS if the offset was loaded
-	expireMS    int64                      // expiry time if the client set a retention time, or 0
-	topic       unique.Handle[ids.TopicID] // distinguishes the topic from a recreated topic with the same name
-	epoch       int32                      // leader epoch of the last consumed record, or -1 if unknown
-	tombstone   bool                       // the offset is being deleted
-}
-
 func offsetKey(group string, p topicPartition) []byte {
 	key := kmsg.OffsetCommitKey{Version: kindOffset, Group: group, Topic: p.topic, Partition: p.partition}
 	return key.AppendTo(nil)
@@ -150,14 +132,14 @@ func offsetKey(group string, p topicPartition) []byte {
 
 func (o *offset) record() []byte {
 	v := kmsg.OffsetCommitValue{Version: offsetVersion, Offset: o.at, LeaderEpoch: o.epoch, Metadata: o.metadata,
-		CommitTimestamp: o.committedMS, TopicID: o.topic.Value()}
+		CommitTimestamp: o.committedMS, TopicID: o.topic.Value().id}
 	if o.expireMS != 0 {
 		v.UnknownTags.Set(tagExpiry, binary.BigEndian.AppendUint64(nil, uint64(o.expireMS)))
 	}
 	return v.AppendTo(nil)
 }
 
-func readOffset(value []byte) (*offset, error) {
+func readOffset(key *kmsg.OffsetCommitKey, value []byte) (*offset, error) {
 	var v kmsg.OffsetCommitValue
 	if err := v.ReadFrom(value); err != nil {
 		return nil, fmt.Errorf("%w: decode offset: %w", errRecord, err)
@@ -165,14 +147,14 @@ func readOffset(value []byte) (*offset, error) {
 	if v.Version < 3 {
 		v.LeaderEpoch = -1
 	}
-	o := &offset{at: v.Offset, epoch: v.LeaderEpoch, metadata: v.Metadata, committedMS: v.CommitTimestamp,
-		topic: unique.Make(ids.TopicID(v.TopicID))}
+	var expireMS int64
 	v.UnknownTags.Each(func(tag uint32, field []byte) {
 		if tag == tagExpiry && len(field) == 8 {
-			o.expireMS = int64(binary.BigEndian.Uint64(field))
+			expireMS = int64(binary.BigEndian.Uint64(field))
 		}
 	})
-	return o, nil
+	return &offset{topic: unique.Make(namedTopic{key.Topic, v.TopicID}), partition: key.Partition, at: v.Offset,
+		epoch: v.LeaderEpoch, committedMS: v.CommitTimestamp, offsetExtras: newExtras(v.Metadata, expireMS)}, nil
 }
 
 func groupKey(group string) []byte {
@@ -198,7 +180,7 @@ func (s *Shard) loadBatch(b []byte) error {
 		if err := k.ReadFrom(key); err != nil {
 			return fmt.Errorf("%w: decode offset key: %w", errRecord, err)
 		}
-		o, err := readOffset(value)
+		o, err := readOffset(&k, value)
 		if err == nil {
 			s.stage(s.group(k.Group), topicPartition{k.Topic, k.Partition}, stagedOffset{in.ProducerID, o})
 		}
@@ -221,9 +203,9 @@ func (s *Shard) load(key, value []byte) error {
 			s.prune(g)
 			return nil
 		}
-		o, err := readOffset(value)
+		o, err := readOffset(&k, value)
 		if err == nil {
-			s.keep(g, p, o)
+			s.keep(g, o)
 			o.changedMS = o.committedMS
 		}
 		return err

@@ -5,8 +5,9 @@ import "errors"
 // These constants estimate the heap bytes of a shard's state, apart from the strings that clients choose.
 // TestBudgetsMatchTheHeap compares them with the real heap.
 const (
-	groupBytes     = 800  // a group, with its first map of offsets
-	offsetBytes    = 130  // a committed offset
+	groupBytes     = 600  // a group without members
+	offsetBytes    = 64   // a committed offset
+	extrasBytes    = 32   // its offsetExtras
 	stagedBytes    = 300  // what an offset takes in addition while its transaction is open
 	rosterBytes    = 1000 // the maps of a group that has members
 	memberBytes    = 400  // a classic member, or a member id that was issued
@@ -47,10 +48,13 @@ func lenOf(s *string) int {
 
 // size returns 0 if o is nil.
 func (o *offset) size() int {
-	if o == nil {
+	switch {
+	case o == nil:
 		return 0
+	case o.offsetExtras == &noExtras:
+		return offsetBytes
 	}
-	return offsetBytes + len(o.metadata)
+	return offsetBytes + extrasBytes + len(o.metadata)
 }
 
 func (c *Client) size() int { return len(c.ID) + len(c.Host) + len(c.User) + len(c.Alias) }
@@ -155,7 +159,7 @@ func (s *Shard) admitOffsets(name string, g *group, list map[topicPartition]*off
 		g, priority, own = new(group), Create, groupBytes+len(name)
 	}
 	for at, o := range list {
-		old := g.offsets[at]
+		old := g.offsets.get(at)
 		if len(g.staged[at]) > 1 { // each further transaction would add a copy
 			old = nil
 		}

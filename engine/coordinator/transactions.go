@@ -153,7 +153,7 @@ func (s *Shard) applyMarker(m partition.Marker) {
 		switch i := slices.IndexFunc(list, func(o stagedOffset) bool { return o.producer == m.Producer }); {
 		case i < 0:
 		case m.Commit || forced().has(mutAbortedOffsets):
-			s.keep(g, key.at, list[i].offset)
+			s.keep(g, list[i].offset)
 			s.setStaged(g, key.at, list[i+1:])
 		default:
 			s.setStaged(g, key.at, slices.Concat(list[:i], list[i+1:]))
