@@ -7,6 +7,7 @@ import (
 	"path"
 	"runtime/debug"
 
+	"dyno/engine/internal/backend"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
@@ -49,6 +50,8 @@ type memoryBudgets struct {
 	readAhead int64 // for each Raft worker
 	peerQueue int64 // for each peer
 	kafka     kafka.Config
+
+	coordinators backend.CoordinatorMemory
 }
 
 func divideMemory(limit int64) memoryBudgets {
@@ -59,6 +62,10 @@ func divideMemory(limit int64) memoryBudgets {
 		keys:     share(16, math.MaxInt64),
 		metadata: share(16, 96<<20),
 		workers:  int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
+		coordinators: backend.CoordinatorMemory{
+			Offsets: share(12, 4<<30), Members: share(24, 2<<30),
+			TransactionalIDs: share(32, 2<<30), Transactions: share(128, 512<<20),
+		},
 		kafka: kafka.Config{
 			BrokerBytesMax: share(8, 1<<30), InflightBytesMax: share(32, 64<<20), Acks0BytesMax: share(32, 16<<20),
 			FetchBrokerBytesMax: share(8, 1<<30), FetchBytesMax: int(share(64, 55<<20)),

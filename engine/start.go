@@ -431,7 +431,7 @@ func (n *Node) connectionsMax() int {
 func (n *Node) serve() (err error) {
 	n.backend = backend.New(backend.Config{
 		Dir: n.dir, WAL: n.log, Meta: n.meta, Replicas: n.replicas, Reconciler: n.reconciler, Elector: n.elector,
-		Access: n.access, Guard: n.guard,
+		Access: n.access, Guard: n.guard, Memory: n.cfg.memory().coordinators,
 	})
 	n.groups = backend.StartGroups(n.backend, n.raft, n.wake.groups, n.logger)
 	n.onClose(n.groups.Close)

@@ -117,6 +117,7 @@ func TestAbortHangingTransaction(t *testing.T) {
 		b.begin(producer, "hanging", "a")
 		admin := kadm.NewClient(b.client())
 		listed, listErr := admin.ListTransactions(b.ctx(), nil, []string{"Ongoing"})
+		b.allowInternalDeletion()
 		_, deleteErr := admin.DeleteTopic(b.ctx(), txn.Topic)
 		described, err := admin.DescribeProducers(b.ctx(), kadm.TopicsSet{"a": {0: {}}})
 		open := described.SortedProducers()

@@ -125,6 +125,11 @@ func (r *RaiseLevel) check() error {
 // Check verifies that every node of the cluster supports the new feature level. It fails with ErrRaise, or with
 // ErrStaleBroker if a node has restarted since it reported its level. The error names the node and the remedy.
 func (r *RaiseLevel) Check(m *Image) error {
+	const reserved = "__transaction_state"
+	if _, ok := m.Topic(reserved); ok && m.Level() < LevelTransactions && r.Level >= LevelTransactions {
+		return fmt.Errorf("%w: transactions need the name of your topic %s: copy its records to another topic, "+
+			"delete it, then try again", ErrRaise, reserved)
+	}
 	for _, c := range m.Cluster.Replicas {
 		if m.brokers[c.Node] == nil {
 			return fmt.Errorf("%w: node %d has never been up: start it", ErrRaise, c.Node)

@@ -56,6 +56,16 @@ func (r *Replica) awaitVisible(ctx context.Context) {
 	}
 }
 
+// ProposeState proposes a coordinator's batch to an internal topic. The result waits for the required sites.
+func (r *Replica) ProposeState(a *partition.Append) error {
+	p := a.Bind()
+	if err := r.checkSites(); err != nil {
+		return err
+	}
+	a.Shown = true // also without required sites, so that the results keep their order when the config changes
+	return r.Group.Propose(p)
+}
+
 // checkSites returns an error if fewer sites are in sync than the topic requires, or if too many bytes are waiting for
 // replication to other sites.
 func (r *Replica) checkSites() error {

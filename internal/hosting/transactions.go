@@ -39,8 +39,14 @@ func (r *Replica) submit(a *partition.Append) Submitted {
 // SubmitMarker appends the marker that ends a transaction. If the producer has an open transaction here, the marker may
 // use the WAL's reserved segment, so that a full disk does not hold back the last stable offset.
 func (r *Replica) SubmitMarker(m partition.Marker) Submitted {
+	if err := r.checkSites(); err != nil && !r.endsTransaction(m) { // The coordinator's retries would pile up.
+		refused := make(Submitted, 1)
+		refused <- err
+		return refused
+	}
 	a := new(partition.Append)
 	a.Data, a.Reserve = m.Batch(), r.endsTransaction(m)
+	a.Shown = r.sites.Load().Min > 1 // The coordinator must remember the transaction while a site can lose the marker.
 	return r.submit(a)
 }
 

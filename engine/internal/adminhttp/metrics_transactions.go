@@ -1,6 +1,10 @@
 package adminhttp
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dyno/engine/coordinator"
+)
 
 func (c *collector) collectTransactions(ch chan<- prometheus.Metric) {
 	const name, help = "dyno_transactions_total", "Transactions that this node has decided, by outcome."
@@ -16,6 +20,15 @@ func (c *collector) collectTransactions(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_transactions_open", "Open transactions that this node coordinates.", len(open))
 	gauge(ch, "dyno_transaction_oldest_seconds", "Age of the oldest open transaction that this node coordinates.",
 		float64(oldestMS)/1000)
+	gauge(ch, "dyno_transactional_ids", "Transactional ids that this node coordinates.", c.Transactions.IDs())
+	for _, b := range c.Groups.Budgets() {
+		gauge(ch, "dyno_coordinator_memory_bytes", "Estimated memory of groups and transactions.", b.Used(),
+			"budget", b.Name)
+		gauge(ch, "dyno_coordinator_memory_limit_bytes", "Memory from which new groups and transactions are refused.",
+			b.Limit(coordinator.Create), "budget", b.Name)
+		count(ch, "dyno_coordinator_refused_total", "Requests that a memory budget has refused.", b.Refused(),
+			"budget", b.Name)
+	}
 
 	s := c.Cleaner.Stats()
 	count(ch, "dyno_compaction_passes_total", "Completed passes of log compaction.", s.Passes)

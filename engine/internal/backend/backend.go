@@ -30,6 +30,7 @@ type Config struct {
 	Replicas   *hosting.Manager
 	Reconciler *reconcile.Reconciler
 	Guard      *access.Guard
+	Memory     CoordinatorMemory
 	*leadership.Elector
 	*Access
 }
@@ -117,7 +118,7 @@ func (b *Backend) electedLeader(t *metadata.Topic, partition int) (ids.NodeID, i
 func (b *Backend) View(t *metadata.Topic, forClients bool) kafka.Topic {
 	img := b.Meta.Image()
 	out := kafka.Topic{
-		Name: t.Name, ID: t.ID, Internal: hosting.IsInternal(t.Name),
+		Name: t.Name, ID: t.ID, Internal: b.storesState(t.Name),
 		Partitions: make([]kafka.PartitionView, len(t.Partitions)),
 	}
 	for i := range t.Partitions {

@@ -66,6 +66,7 @@ func (b *Backend) AlterTopicConfigs(ctx context.Context, topic string, ops []kaf
 		err = fmt.Errorf("%w: only dyno restore sets %s, when it creates a topic", kafka.ErrInvalidConfig,
 			metadata.RestoreKey)
 	}
+	err = cmp.Or(err, b.checkStaysCompacted(topic, set, del))
 	if _, sites := set[metadata.MinSitesKey]; sites && err == nil {
 		next, now := *t, [][]ids.NodeID{}
 		next.Configs = set

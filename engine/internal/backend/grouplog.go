@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"fmt"
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
@@ -31,14 +32,14 @@ func (l groupLog) AppendVerified(batch []byte, verifiedMS int64, done func(ids.O
 	a := &partition.Append{Batch: partition.Header(batch), AppendTimeMS: -1, OnlyTerm: l.term, VerifiedMS: verifiedMS}
 	a.Data, a.Wait, a.Reply = batch, replica.WaitCommit, appended(done)
 	if l.linger == nil {
-		return l.h.Group.Propose(a.Bind())
+		return l.h.ProposeState(a)
 	}
 	a.Reply = appended(func(base ids.Offset, err error) {
 		l.linger.Answered()
 		done(base, err)
 	})
 	l.linger.Do(func() {
-		if err := l.h.Group.Propose(a.Bind()); err != nil {
+		if err := l.h.ProposeState(a); err != nil {
 			a.Refuse(err)
 		}
 	})
@@ -63,14 +64,22 @@ const groupReadBytes = 256 << 10
 // Read implements coordinator.Log.
 func (l groupLog) Read(from ids.Offset) ([][]byte, error) {
 	res, err := l.h.Read(partition.ReadArgs{Offset: from, MaxBytes: groupReadBytes, One: true})
+	if err == nil && len(res.Batches) == 0 && l.h.HeldBytes() > 0 {
+		err = fmt.Errorf("the records from offset %d on have not reached enough sites (min.insync.sites)", from)
+	}
 	return res.Batches, err
 }
 
 // Bounds implements coordinator.Log.
 func (l groupLog) Bounds(ctx context.Context) (start, end ids.Offset, err error) {
-	o, err := l.h.Latest(ctx)
+	_, err = l.h.Latest(ctx)
 	if s := l.h.Group.Status(); err == nil && (s.State != replica.Leader || s.Term != l.term) {
 		err = replica.ErrNotLeader
+	}
+	hidden := l.h.HeldBytes() > 0
+	o := l.h.Offsets()
+	if hidden { // Committed records wait for another site. A coordinator must not start without them.
+		return o.LogStart, o.LogEnd, err
 	}
 	return o.LogStart, o.HighWatermark, err
 }

@@ -28,6 +28,7 @@ type Groups struct {
 	raft   *multiraft.Manager
 	log    *slog.Logger
 	loop   *lifecycle.Loop
+	memory budgets
 	linger coordinator.Linger // shared by all shards
 	past   coordinator.Counts // summed counters of the shards that have been closed; guarded by mu
 }
@@ -37,7 +38,7 @@ var _ kafka.Groups = (*Groups)(nil)
 // StartGroups starts the goroutine that opens and closes shards. The caller must notify the wake signal whenever the
 // node becomes the leader of a partition.
 func StartGroups(b *Backend, raft *multiraft.Manager, wake lifecycle.Signal, log *slog.Logger) *Groups {
-	g := &Groups{meta: b.Meta, raft: raft, log: log}
+	g := &Groups{meta: b.Meta, raft: raft, log: log, memory: newBudgets(b.Memory, log)}
 	g.backend, g.topic, g.wake = b, coordinator.Topic, wake
 	g.shards = map[ids.Partition]termShard[*coordinator.Shard]{}
 	g.open = func(h *hosting.Replica, term ids.Term, barrier bool) *coordinator.Shard {
@@ -58,6 +59,7 @@ func (g *Groups) Close() error { return g.loop.Close() }
 func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordinator.Config {
 	return coordinator.Config{
 		Log: groupLog{h, term, &g.linger}, Partition: h.Number, Settings: g.settings,
+		OffsetMemory: g.share(g.memory.offsets), MemberMemory: g.share(g.memory.members),
 		Topics: func(name string) (coordinator.TopicInfo, bool) {
 			t, ok := g.meta.Image().Topic(name)
 			if !ok {

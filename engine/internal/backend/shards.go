@@ -2,7 +2,6 @@ package backend
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync"
@@ -12,11 +11,8 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/kafka"
-	"dyno/engine/metadata"
-	"dyno/engine/placement"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
-	"dyno/internal/txn"
 )
 
 // shardSet holds one coordinator (a shard) for each partition of an internal topic that this node leads. One goroutine
@@ -67,7 +63,7 @@ func (x *shardSet[S]) run(ctx context.Context) {
 // led returns the partitions of the topic that this node leads.
 func (x *shardSet[S]) led() map[ids.Partition]*hosting.Replica {
 	t, ok := x.backend.Meta.Image().Topic(x.topic)
-	if !ok {
+	if !ok || !x.backend.storesState(x.topic) {
 		return nil
 	}
 	led := map[ids.Partition]*hosting.Replica{}
@@ -105,6 +101,15 @@ func (x *shardSet[S]) sync(led map[ids.Partition]*hosting.Replica) {
 			x.shards[p] = termShard[S]{x.open(h, term, ended[p].term == term), h.Group.ID(), term}
 		}
 	}
+}
+
+// share returns the part of a budget that each shard gets.
+func (x *shardSet[S]) share(b *coordinator.Budget) coordinator.Share {
+	t, ok := x.backend.Meta.Image().Topic(x.topic)
+	if !ok { // The topic has just been deleted, so the shard accepts no requests.
+		return coordinator.Share{}
+	}
+	return b.Share(len(t.Partitions))
 }
 
 // of returns the shard that stores a key. Errors: coordinator.ErrLost, coordinator.ErrLoading.
@@ -193,40 +198,4 @@ func (x *shardSet[S]) leader(key string) (kafka.Broker, error) {
 		}
 	}
 	return kafka.Broker{}, fmt.Errorf("the coordinator's partition %d of %s has no leader", p, x.topic)
-}
-
-// internalTopic returns the record that creates an internal topic. The topic's settings come from this node's
-// configuration, not from the client's request. Fenced nodes get replicas too, because the topic is often created while
-// the cluster starts. If the cluster has too few nodes now, the balancer adds replicas after the cluster has grown.
-func (b *Backend) internalTopic(name string) (*metadata.CreateTopic, error) {
-	view := b.placementView()
-	for i := range view.Nodes {
-		br, ok := b.Meta.Image().Broker(view.Nodes[i].ID)
-		view.Nodes[i].Fenced = !ok || br.Emptied || b.Meta.Image().IsLeaving(br.Node)
-	}
-	nodes := len(b.Meta.Image().Cluster.Replicas)
-	for _, br := range b.Meta.Image().Brokers() {
-		if br.Emptied && b.Meta.Image().MetadataOn(br.Node) {
-			nodes--
-		}
-	}
-	rf := min(hosting.GroupsReplicas, nodes)
-	if len(view.Nodes) < rf {
-		return nil, fmt.Errorf("%w: only %d of %d nodes have started so far", kafka.ErrInvalidRF, len(view.Nodes),
-			nodes)
-	}
-	rec, countKey := &metadata.CreateTopic{Name: name, Configs: map[string]string{
-		"retention.ms": "-1", "retention.bytes": "-1", "compression.type": "producer",
-	}}, "offsets.topic.num.partitions"
-	if name == txn.Topic {
-		rec.Configs["cleanup.policy"], countKey = "compact", "transaction.state.log.num.partitions"
-	}
-	var err error
-	count := min(b.Meta.Configs().Broker(countKey).Int(), metadata.PartitionsMax)
-	rec.Partitions, err = placement.Assign(view, placement.Request{Partitions: int(count), RF: rf})
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", kafka.ErrInvalidRF, err)
-	}
-	_, err = rand.Read(rec.ID[:])
-	return rec, err
 }

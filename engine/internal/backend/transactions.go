@@ -46,6 +46,7 @@ func StartTransactions(groups *Groups, client *admin.Client, wake lifecycle.Sign
 		return txn.Open(txn.Config{
 			Log: groupLog{h: h, term: term}, Epoch: term.Epoch(), Barrier: barrier, Settings: t.settings,
 			NewProducerID: b.NewProducerID, Mark: t.mark, Counters: &t.Counters,
+			IDMemory: t.share(groups.memory.ids), OpenMemory: t.share(groups.memory.transactions),
 			Partition: h.Number, Logger: log.With("partition", h.Number),
 			NowMS: func() int64 { return groups.raft.Clock().Now },
 			PastMS: func() int64 {
@@ -92,6 +93,14 @@ func (t *Transactions) OpenStates() map[string]txn.State {
 		maps.Copy(all, list)
 	}
 	return all
+}
+
+// IDs returns the number of transactional ids that this node coordinates.
+func (t *Transactions) IDs() (n int) {
+	for _, s := range t.opened() {
+		n += s.Len()
+	}
+	return n
 }
 
 // Resolve implements kafka.Transactions.

@@ -2,10 +2,12 @@ package metastore
 
 import (
 	"fmt"
+	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/internal/hosting"
+	"dyno/internal/txn"
 )
 
 // Down reports whether a node is fenced or not registered.
@@ -40,14 +42,36 @@ func SiteOf(img *metadata.Image, node ids.NodeID) string {
 	return fmt.Sprint("node ", node)
 }
 
-// MinSites returns the number of sites that must store each record of topic t. The internal topics are exempt
-// from min.insync.sites. If offsets are lost with a site, consumers only read a few records twice. If the state of a
-// transaction is lost, an operator may have to abort the transaction.
+// MinSites returns the number of sites that must store each record of topic t.
 func MinSites(v metadata.View, t *metadata.Topic) int {
 	if hosting.IsInternal(t.Name) {
-		return 0
+		return internalMinSites(v, t)
 	}
 	return v.TopicSettings(t).MinInsyncSites
+}
+
+// internalMinSites is MinSites for an internal topic. The result never exceeds the sites that each partition spans.
+//
+// If any topic must survive the loss of a site, the decisions and the offsets of transactions must survive too. A
+// cluster without transactions keeps its groups available instead, because a lost commit only repeats a few records.
+// The topic's own min.insync.sites overrides both rules.
+func internalMinSites(v metadata.View, t *metadata.Topic) (sites int) {
+	byDefault := v.Broker(metadata.MinSitesKey).Int() > 1
+	needsSites := func(o *metadata.Topic) bool {
+		return (byDefault || o.Configs[metadata.MinSitesKey] != "") && !hosting.IsInternal(o.Name) && MinSites(v, o) > 1
+	}
+	_, transactions := v.Image.Topic(txn.Topic)
+	switch {
+	case v.Image.Level() < metadata.LevelBudgets: // An older coordinator would load only the visible records.
+	case t.Configs[metadata.MinSitesKey] != "":
+		sites = v.TopicSettings(t).MinInsyncSites
+	case transactions && slices.ContainsFunc(v.Image.Topics(), needsSites):
+		sites = 2
+	}
+	for i := 0; sites > 1 && i < len(t.Partitions); i++ {
+		sites = min(sites, countSites(v.Image, NodesOf(&t.Partitions[i])))
+	}
+	return sites
 }
 
 // CheckSites refuses to place a partition on fewer than minSites sites, because the partition would accept no records.

@@ -1,0 +1,31 @@
+package backend
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/metastore/metatest"
+	"dyno/engine/metadata"
+	"dyno/internal/txn"
+)
+
+// An older dyno has let a user create a topic with the name of the internal topic.
+func TestUsersTopicBlocksTheUpgrade(t *testing.T) {
+	n := metatest.StartFormat(t, 1, "")
+	topic, b := n.Topic(txn.Topic, []ids.NodeID{1}), newBackend(n)
+	self, _ := n.Meta.Image().Broker(1)
+	raise := &metadata.RaiseLevel{Level: metadata.LevelNewest,
+		Nodes: []metadata.NodeLevel{{Node: 1, Incarnation: self.Incarnation, Level: metadata.LevelNewest}}}
+	_, err := n.Meta.Change(t.Context(), raise)
+	if !errors.Is(err, metadata.ErrRaise) || !strings.Contains(err.Error(), "delete it") {
+		t.Errorf("the upgrade: %v", err)
+	}
+	shards := shardSet[*txn.Shard]{backend: b, topic: txn.Topic}
+	if b.View(topic, true).Internal || b.checkDeletion(txn.Topic) != nil || shards.led() != nil {
+		t.Error("the user's topic counts as internal")
+	}
+	n.Change(&metadata.DeleteTopic{ID: topic.ID})
+	n.Change(raise)
+}

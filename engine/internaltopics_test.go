@@ -1,0 +1,143 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/engine/coordinator"
+	"dyno/engine/ids"
+	"dyno/engine/kafka"
+	"dyno/engine/metadata"
+	"dyno/engine/partition"
+	"dyno/internal/txn"
+)
+
+func (b *repairBed) allowInternalDeletion() {
+	ops := []kafka.ConfigOp{{Name: metadata.DeleteInternalKey, Value: new("true")}}
+	wantErr(b.t, "allow the deletion", b.nodes[0].backend.AlterBrokerConfigs(b.ctx(), 0, ops, false), nil)
+	pass(time.Second)
+}
+
+// Each command that could harm an internal topic is refused, or has no effect on the coordinators.
+func TestInternalTopicsWithstandCommands(t *testing.T) {
+	onCoordinatorBed(t, func(*Config) {}, func(b coordinatorBed) {
+		write := func(name string) {
+			wantErr(b.t, "commit", b.commit(b.groups(), name, ""), nil)
+			b.transactions().Init(b.ctx(), name, 1, nil)
+		}
+		write("before")
+		node := b.nodes[0].backend
+		for _, topic := range []string{coordinator.Topic, txn.Topic} {
+			h := b.localReplica(1, topic)
+			wantErr(b.t, "add partitions", node.CreatePartitions(b.ctx(), topic, 2, nil, false), kafka.ErrInvalidCount)
+			_, err := h.DeleteRecords(b.ctx(), -1)
+			wantErr(b.t, "delete records", err, kafka.ErrInvalidTopic)
+			for key, value := range pairs([]string{
+				"cleanup.policy", "compact,delete", "retention.ms", "0", "retention.bytes", "0", "segment.ms", "1",
+				"max.message.bytes", "0", "compression.type", "gzip", "delete.retention.ms", "0",
+				"min.insync.replicas", "9", "min.insync.sites", "9", "message.timestamp.type", "LogAppendTime",
+			}) {
+				ops := []kafka.ConfigOp{{Name: key, Value: value}}
+				wantErr(b.t, key, node.AlterTopicConfigs(b.ctx(), topic, ops, false), nil)
+			}
+		}
+		for _, op := range []kafka.ConfigOp{{Value: new("delete")}, {Op: 1}} { // set, and delete
+			op.Name = "cleanup.policy"
+			err := node.AlterTopicConfigs(b.ctx(), txn.Topic, []kafka.ConfigOp{op}, false)
+			wantErr(b.t, "turn off compaction", err, kafka.ErrInvalidConfig)
+		}
+		write("after")
+		pass(time.Minute)
+		b.nodes[0].retention.Round(b.ctx())
+		b.powerCut(1)
+		b.start(1)
+		if offsets, n := b.groups().Stats().Offsets, b.transactions().Len(); offsets != 2 || n != 2 {
+			b.t.Errorf("%d offsets and %d transactional ids are left", offsets, n)
+		}
+	})
+}
+
+// After an operator has aborted a running transaction in one partition, it must not commit in the other partition.
+func TestAbortRunningTransaction(t *testing.T) {
+	onBothProtocols(t, func(b *repairBed, producer *kgo.Client) error {
+		b.topic("c", 1, 3)
+		b.begin(producer, "torn", "a", "c")
+		id, epoch, idErr := producer.ProducerID(b.ctx())
+		_, err := kadm.NewClient(b.client()).WriteTxnMarkers(b.ctx(), kadm.TxnMarkers{
+			ProducerID: id, ProducerEpoch: epoch, Topics: kadm.TopicsSet{"a": {0: {}}},
+		})
+		wantErr(b.t, "commit", producer.EndTransaction(b.ctx(), kgo.TryCommit), kerr.ProducerFenced)
+		return errors.Join(idErr, err, b.wantCommitted("a"), b.wantCommitted("c"))
+	})
+}
+
+// If a topic needs two sites, so do the decisions, the offsets and the markers of transactions.
+func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
+	racks := []string{"a/1", "a/2", "b/1"}
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.awaitNewestLevel()
+		for i, name := range []string{coordinator.Topic, txn.Topic, "far"} {
+			r := &metadata.CreateTopic{Name: name, ID: ids.TopicID{1, byte(i)}, Partitions: [][]ids.NodeID{{1, 2, 3}}}
+			if name == "far" {
+				r.Configs = map[string]string{metadata.MinSitesKey: "2"}
+			}
+			_, err := b.nodes[0].meta.Change(b.ctx(), r)
+			wantErr(b.t, "create", err, nil)
+			b.awaitPreferredLeader(name)
+		}
+		c := coordinatorBed{b.testCluster}
+		groups, transactions := c.groups(), c.transactions()
+		b.powerCut(3)
+		ctx, cancel := context.WithTimeout(b.ctx(), 500*time.Millisecond)
+		defer cancel()
+		marker := partition.Marker{Producer: 77, DecidedMS: time.Now().UnixMilli()}
+		inGroups, inTopic := groups.EndTransaction(marker), b.localReplica(1, "far").SubmitMarker(marker)
+		if _, code := transactions.Init(ctx, "x", 1000, nil); code == txn.OK {
+			return errors.New("the state of a transaction was acknowledged by one site")
+		}
+		later, cancel := context.WithTimeout(b.ctx(), time.Second)
+		defer cancel()
+		wantErr(b.t, "a record of the groups", inGroups(later), context.DeadlineExceeded)
+		if len(inTopic) > 0 {
+			return fmt.Errorf("a marker on one site has the result %v", <-inTopic)
+		}
+		b.powerCut(1, 2) // The next coordinator must not start without the record that it cannot read yet.
+		b.start(1, 2)
+		pass(5 * time.Second)
+		for _, n := range b.nodes[:2] {
+			if _, err := n.groups.Shards(); (err != nil) != (n.ID() == b.leader(coordinator.Topic, 0)) {
+				return fmt.Errorf("the groups of node %d: %v", n.ID(), err)
+			}
+		}
+		b.start(3)
+		producer := b.client(kgo.TransactionalID("x"))
+		b.begin(producer, "value", "far")
+		return errors.Join(producer.EndTransaction(b.ctx(), kgo.TryCommit), b.wantCommitted("far", "value"))
+	}, noAutoRebalance, func(c *Config) { c.Rack, racks = racks[0], racks[1:] })
+}
+
+// The budgets follow the memory limit, and are full again after a restart.
+func TestCoordinatorsKeepToTheMemoryLimit(t *testing.T) {
+	onCoordinatorBed(t, func(c *Config) { c.Limits.MemoryBytes = memoryMin }, func(b coordinatorBed) {
+		name := func(i int) string { return fmt.Sprint(i, strings.Repeat("x", 16_000)) }
+		groups, transactions := b.groups(), b.transactions()
+		for i := range 400 {
+			_ = b.commit(groups, name(i), "")
+			transactions.Init(b.ctx(), name(i), 1, nil)
+		}
+		b.powerCut(1)
+		b.start(1)
+		wantErr(b.t, "an existing group", b.commit(b.groups(), name(0), ""), nil)
+		wantErr(b.t, "a new group", b.commit(b.groups(), name(399), ""), kerr.InvalidCommitOffsetSize)
+		_, _, err := b.client(kgo.TransactionalID(name(399))).ProducerID(b.ctx())
+		wantErr(b.t, "a new transactional id", err, kerr.PolicyViolation)
+	})
+}
