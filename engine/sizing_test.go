@@ -42,7 +42,7 @@ func TestMemoryBudgets(t *testing.T) {
 	want := memoryBudgets{
 		tail: 128 << 20, image: large.image, keys: large.keys,
 		workers: multiraft.DefaultWorkers(), mailbox: 64 << 20,
-		readAhead: 32 << 20, peerQueue: 64 << 20,
+		readAhead: 32 << 20, peerQueue: 64 << 20, metadata: 96 << 20,
 		kafka: kafka.Config{
 			BrokerBytesMax: 1 << 30, InflightBytesMax: 64 << 20, Acks0BytesMax: 16 << 20, FetchBrokerBytesMax: 1 << 30,
 			FetchBytesMax: 55 << 20, FrameBytesMax: 100 << 20, DecodersMax: math.MaxInt32, ConnectionsMax: 10_000,
