@@ -112,11 +112,9 @@ func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
 		b.powerCut(1, 2) // The next coordinator must not start without the record that it cannot read yet.
 		b.start(1, 2)
 		pass(5 * time.Second)
-		for _, n := range b.nodes[:2] {
-			if _, err := n.groups.Shards(); (err != nil) != (n.ID() == b.leader(coordinator.Topic, 0)) {
-				return fmt.Errorf("the groups of node %d: %v", n.ID(), err)
-			}
-		}
+		_, one := b.nodes[0].groups.Shards()
+		_, two := b.nodes[1].groups.Shards()
+		wantErr(b.t, "the next coordinator", errors.Join(one, two), coordinator.ErrLoading)
 		b.start(3)
 		producer := b.client(kgo.TransactionalID("x"))
 		b.begin(producer, "value", "far")
