@@ -222,8 +222,10 @@ func (t *producers) slot() int32 {
 		t.free = t.free[:n-1]
 		return s
 	}
-	if n := len(t.all); n == cap(t.all) { // append would leave more capacity unused than producerMemoryBytes allows
-		t.all = append(make([]producer, 0, n+n/4+1), t.all...)
+	// Only a small table may double, or it would leave more capacity unused than producerMemoryBytes allows.
+	const small = 32
+	if n := len(t.all); n == cap(t.all) && n >= small {
+		t.all = append(make([]producer, 0, n+n/4), t.all...)
 	}
 	t.all = append(t.all, producer{})
 	return int32(len(t.all) - 1)
