@@ -247,15 +247,16 @@ func (c *testCluster) leader(topic string, p int32) ids.NodeID {
 	cl := c.client()
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	for {
+	var leader int32
+	until(c.t, "the partition has a leader", func() bool {
 		md, err := adm.Metadata(c.ctx(), topic)
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		if l := md.Topics[topic].Partitions[p].Leader; l > 0 {
-			return ids.NodeID(l)
-		}
-	}
+		leader = md.Topics[topic].Partitions[p].Leader
+		return leader > 0
+	})
+	return ids.NodeID(leader)
 }
 
 func TestCluster(t *testing.T) {

@@ -49,6 +49,7 @@ func TestBudgetForProducers(t *testing.T) {
 		b.stop(small)
 		b.cfg[small-1].Limits.MemoryBytes = memoryMin
 		b.start(small)
+		pass(2 * time.Second) // the restarted node learns the leader
 		most := b.nodes[small-1].replicas.ProducerStats().Max
 		if err := b.firstBatches(0, most); err != nil {
 			return err
