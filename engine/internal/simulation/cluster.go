@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -34,8 +35,9 @@ type cluster struct {
 
 // node is a simulated machine. It runs at most one dyno process at a time.
 type node struct {
-	c  *cluster
-	id int
+	c          *cluster
+	id         int
+	rolledBack atomic.Bool // the disk was replaced by an older copy
 
 	mu   sync.Mutex // guards the fields below
 	disk *vfs.Mem
@@ -121,7 +123,7 @@ func (n *node) start() {
 		// Segments fill up within seconds, so that entries are offloaded to partition files.
 		WAL: engine.WALConfig{SegmentBytes: segmentBytes, BudgetBytes: 512 << 10, SpareSegments: 1,
 			TailBytes: 64 << 10},
-		Limits: n.c.limits, Broker: n.c.configs,
+		Limits: n.c.limits, Broker: n.c.configs, Listener: n,
 		Scrub: engine.ScrubConfig{Every: 12 * time.Second, BytesPerSecond: 256 << 20},
 	}
 	if n.id%3 != 0 { // two out of three nodes keep even small batches in shared segments
@@ -138,6 +140,8 @@ func (n *node) start() {
 		l.run, l.err = engine.Open(cfg)
 		if close(l.ready); l.err != nil {
 			n.c.trace.note("start node %d: %v", n.id, l.err)
+		} else {
+			n.checkRollbackNoticed(cfg.FS)
 		}
 		if errors.Is(l.err, syscall.ENOSPC) {
 			n.supervise(l)

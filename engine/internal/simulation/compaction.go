@@ -41,6 +41,8 @@ func (p part) compacted() bool { return slices.Contains(compactedParts, p) }
 // every few seconds. With the smallest buffer, most passes clean only a part of the log.
 func brokerConfigs(rng *rand.Rand) map[string]string {
 	return map[string]string{
+		// Most of the default 50 partitions stay empty, and only cost time.
+		"offsets.topic.num.partitions":         []string{"2", "3", "4", "5", "6", "7", "8", "50"}[rng.IntN(8)],
 		"log.cleaner.dedupe.buffer.size":       fmt.Sprint(1024 << rng.IntN(3)),
 		"log.cleaner.io.max.bytes.per.second":  fmt.Sprint(256 << 10 << rng.IntN(6)), // faults interrupt slow passes
 		"log.cleaner.delete.retention.ms":      fmt.Sprint(deleteRetention.Milliseconds()),

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"dyno/engine"
+	"dyno/engine/events"
+	"dyno/engine/replica"
+	"dyno/wal/vfs"
 )
 
 // A mishap destroys or deletes whole replicas. Together with the random faults, it could take the last copy of a
@@ -62,15 +66,34 @@ func (r *run) underLoad(mishap func() error) error {
 // rollBack takes a snapshot of a running node's disk, and later restarts the node from that snapshot.
 func (r *run) rollBack(n *node, rng *rand.Rand) error {
 	snapshot := n.currentDisk().Crash(rng.Uint64())
-	pause(r.timeout(), between(rng, 50*time.Millisecond, 2*time.Second))
+	pause(r.timeout(), between(rng, time.Second, 2*time.Second)) // the other nodes see the WAL grow
 	r.t.note("node %d", n.id)
 	r.facts.fault("disk rolled back")
 	n.cutPower()
 	n.mu.Lock()
 	n.disk = snapshot
+	n.rolledBack.Store(true)
 	n.mu.Unlock()
 	pause(r.timeout(), between(rng, 0, time.Second))
 	return r.c.serve(r.timeout(), []*node{n})
+}
+
+// Event implements events.Listener. A node recovers from a rollback by itself, so that recovery could hide a bug that
+// loses synced data.
+func (n *node) Event(e events.Event) {
+	switch e := e.(type) {
+	case events.ReplicaRolledBack:
+		n.c.trace.expect(syncedKept, n.rolledBack.Load(), "node %d has lost entries of group %d", n.id, e.Group)
+	case events.ReplicaDamaged:
+		n.c.trace.expect(identical, !errors.Is(e.Err, replica.ErrConflict), "node %d: %v", n.id, e.Err)
+	}
+}
+
+// checkRollbackNoticed checks that a node that has started believes in a rollback if and only if there was one.
+func (n *node) checkRollbackNoticed(disk vfs.FS) {
+	meta := contentOf(disk, path.Join(dataDir, "meta.json"))
+	n.c.trace.expect(syncedKept, bytes.Contains(meta, []byte("rolled back")) == n.rolledBack.Load(),
+		"node %d (rolled back: %t) has recorded %s", n.id, n.rolledBack.Load(), meta)
 }
 
 // loseWAL deletes the WAL of a node. The node may lose power again while its replicas are rebuilt.

@@ -17,6 +17,8 @@ const (
 	durable property = "durable"
 	// The offsets of a plain topic have no gaps, and the records of each producer are stored once and in order.
 	ordered property = "ordered"
+	// A node finds that it has lost synced data only if its disk was rolled back, and then it does find that.
+	syncedKept property = "synced-kept"
 	// All replicas of a partition hold the same bytes.
 	identical property = "identical"
 	// Without an operator, the nodes find and repair all damage. damage.go has the limits of that damage.
@@ -88,7 +90,7 @@ const (
 func propertiesOf(seed uint64) []property {
 	list := []property{available, durable, ordered, identical, repaired, levelKept, balanced, holderKept, offsetsKept,
 		oneOwner, allProcessed, isolated, atomicCommit, fencing, endReached, exactlyOnce, keysKept, tombstonesKept,
-		keysStayDeleted, logStartKept, retained, compactionCompletes, shrinkSafe}
+		keysStayDeleted, logStartKept, retained, compactionCompletes, shrinkSafe, syncedKept}
 	if rollsBack(seed) {
 		list = append(list, rollbackSurvived)
 	} else {
