@@ -83,6 +83,13 @@
   dyno: always on, for consumers that name their rack
   reason: it needs no plugin
 
+- what: size of a request
+  kafka: 100 MiB
+  dyno: >-
+    2 MiB and 200,000 list elements, except Produce (100 MiB), JoinGroup and SyncGroup (16 MiB); the node closes the
+    connection of a larger request
+  reason: a decoded request takes many times its size in memory
+
 - what: size limits
   kafka: a batch must fit into `segment.bytes`; a request creates 10,000 partitions at most (POLICY_VIOLATION)
   dyno: a batch has 32 MiB at most, whatever `segment.bytes` is; too many partitions are INVALID_PARTITIONS
