@@ -91,6 +91,7 @@ func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
 			}
 			_, err := b.nodes[0].meta.Change(b.ctx(), r)
 			wantErr(b.t, "create", err, nil)
+			pass(time.Second) // Every node learns of the topic.
 			b.awaitPreferredLeader(name)
 		}
 		c := coordinatorBed{b.testCluster}
