@@ -17,11 +17,11 @@ import (
 // budgetStage is a cluster of one node with one topic, whose id is {1}.
 type budgetStage struct {
 	*stage
-	t        *testing.T
+	t        testing.TB
 	requests int
 }
 
-func newBudgetStage(t *testing.T) *budgetStage {
+func newBudgetStage(t testing.TB) *budgetStage {
 	s := &budgetStage{stage: newStage(), t: t}
 	s.want(nil, &ClusterCreated{ClusterID: "lab", Format: 1, Replicas: []Replica{{Node: 1, ID: 1}}},
 		&RegisterBroker{Node: 1, Kafka: "a:1", Raft: "a:2", Admin: "a:3", Incarnation: 7},
@@ -145,5 +145,25 @@ func TestSnapshotIsPlainJSON(t *testing.T) {
 		if err := New(Config{}).Restore([]byte(text)); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("damaged snapshot %d: %v", i, err)
 		}
+	}
+}
+
+// BenchmarkCreateACLs measures all work of the controller's state machine for ACLs that are created one by one.
+func BenchmarkCreateACLs(b *testing.B) {
+	for _, n := range []int{access.EntriesMax / 10, access.EntriesMax} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				s := newBudgetStage(b)
+				s.state.budget.max, s.state.onChange = 96<<20, nil
+				for i := range n {
+					name := fmt.Sprint(i%256, "-", i)
+					s.log = s.log[:0]
+					s.want(nil, &ChangeAccess{access.Change{AddACLs: []access.ACL{{
+						Resource: access.Topic, Name: name, Pattern: kmsg.ACLResourcePatternTypeLiteral, Host: "*",
+						Principal: "User:" + name, Operation: access.Read, Permission: kmsg.ACLPermissionTypeAllow}}}})
+				}
+			}
+		})
 	}
 }

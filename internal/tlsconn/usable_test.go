@@ -27,8 +27,9 @@ func renew(t *testing.T, peer bool, spoil func(*renewal)) *Files {
 	var issuer *Certificate
 	for _, name := range []string{"working", "renewed"} {
 		r := renewal{root: root, trusted: root,
-			leaf:         x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: year(), DNSNames: []string{f.Host}},
+			leaf:         x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: year()},
 			intermediate: x509.Certificate{Subject: pkix.Name{CommonName: "issuer"}, NotAfter: year(), IsCA: true}}
+		r.leaf.DNSNames = []string{f.Host}
 		if name == "renewed" {
 			spoil(&r)
 		}
