@@ -115,3 +115,31 @@ func TestFollowerWithSmallSegments(t *testing.T) {
 	c.start(small)
 	c.awaitSameState("t", 1, 2)
 }
+
+// Deleting a topic frees a full disk although another topic fills the oldest segments of the WAL.
+func TestFullDiskBehindKeptTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newSmallDiskNode(t, 1<<30, func(c *Config) { c.WAL.BudgetBytes = 1 << 29 })
+		b.topic("kept", 1)
+		b.topic("t", 2)
+		cl, want := b.client(byName()), []uint64{}
+		for n := range uint64(70) {
+			wantCode(t, "produce", b.rawProduce(cl, "kept", 0, testBatch(n, 3000)).ErrorCode, nil)
+			want = append(want, n)
+		}
+		for n := range uint64(150) {
+			wantCode(t, "produce", b.rawProduce(cl, "t", 0, testBatch(n, 3000)).ErrorCode, nil)
+		}
+		synctest.Wait()
+		free, _ := b.mem.Free(testDir)
+		b.mem.SetRoom(1<<30 - free)
+		b.fillDisk("t")
+		if _, err := b.admin().DeleteTopic(testCtx(t), "t"); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(10 * time.Second); b.node.log.Full() {
+			t.Fatalf("the disk is still full:\n%s", b.mem.Tree())
+		}
+		b.wantBatches("kept", want)
+	})
+}

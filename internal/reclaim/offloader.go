@@ -74,6 +74,9 @@ type Offloader struct {
 
 	segments, entries, bytes, sharedBytes, expiredEntries atomic.Int64
 
+	emptier     uint64 // the newest half-empty segment that blocksEmptier has found
+	emptierLive int64  // the live bytes of the sealed segments at that time
+
 	image     *wal.Image
 	imageUsed time.Time // when the segment cache was last loaded; zero if it holds no memory
 
@@ -298,14 +301,12 @@ func (o *Offloader) stillLive(seq uint64, err error) error {
 
 // relocateOldest rewrites the live entries of the oldest segment to the end of the WAL. It is used when the disk is too
 // full for partition files to grow, so that deleting a topic can still free space. The rewrite may use up the WAL's
-// reserved segment, so relocateOldest fails if it would free less than half of a segment.
+// reserved segment, so relocateOldest fails if it would free less than half of a segment, unless the segment
+// only blocks the way to emptier segments.
 func (o *Offloader) relocateOldest() error {
 	seg, _ := o.cfg.WAL.Oldest()
-	live := int64(0)
-	for _, run := range seg.Runs {
-		live += run.Bytes
-	}
-	if live > o.cfg.SegmentBytes/2 {
+	if live, half := liveBytes(&seg), o.cfg.SegmentBytes/2; live > half &&
+		(o.cfg.WAL.Room() < live+half || !o.blocksEmptier(seg.Seq)) {
 		return wal.ErrDiskFull
 	}
 	for _, run := range seg.Runs {
@@ -314,6 +315,31 @@ func (o *Offloader) relocateOldest() error {
 		}
 	}
 	return nil
+}
+
+func liveBytes(seg *wal.SegmentInfo) (n int64) {
+	for _, run := range seg.Runs {
+		n += run.Bytes
+	}
+	return n
+}
+
+// blocksEmptier reports whether a later segment is at least half empty. Large entries can leave a rewritten segment
+// half empty too. To keep the rewriting finite, blocksEmptier looks for such a segment again only after the live bytes
+// of the WAL have changed by more than a segment.
+func (o *Offloader) blocksEmptier(oldest uint64) bool {
+	var live int64
+	var emptier uint64
+	for seg, ok := o.cfg.WAL.Next(0); ok; seg, ok = o.cfg.WAL.Next(seg.Seq) {
+		n := liveBytes(&seg)
+		if live += n; n <= o.cfg.SegmentBytes/2 {
+			emptier = seg.Seq
+		}
+	}
+	if change := live - o.emptierLive; o.emptier == 0 || max(change, -change) > o.cfg.SegmentBytes {
+		o.emptier, o.emptierLive = emptier, live
+	}
+	return oldest < o.emptier
 }
 
 // rewrite copies the remaining live entries of a wal.Run to the end of the WAL.
