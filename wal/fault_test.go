@@ -265,7 +265,8 @@ func TestOpenOnFullDisk(t *testing.T) {
 	names, err := c.List("/wal")
 	must(t, err)
 	for _, n := range names {
-		if n == "NEWEST" || strings.HasPrefix(n, "spare") || n > "0000000000000001.wal" && strings.HasSuffix(n, ".wal") {
+		if n == "NEWEST" || strings.HasPrefix(n, "spare") ||
+			n > "0000000000000001.wal" && strings.HasSuffix(n, ".wal") {
 			must(t, c.Remove("/wal/"+n))
 		}
 	}

@@ -49,8 +49,8 @@ type Topic struct {
 }
 
 // Partition describes the backed-up records at the offsets [Start, End). Its objects are contiguous. The first object
-// may begin before Start, because batches are never split. The last object ends before End if the last offsets have neither
-// committed records nor placeholders.
+// may begin before Start, because batches are never split. The last object ends before End if the last offsets have
+// neither committed records nor placeholders.
 type Partition struct {
 	Start   int64    `json:"start"`
 	End     int64    `json:"end"`
