@@ -17,17 +17,17 @@ type trie[K comparable, V any] struct {
 type trieEntry[K comparable, V any] struct {
 	hash  uint64 // without the bits that lead to the leaf
 	key   K
-	value *V
+	value V
 }
 
-// get returns the value of a key, or nil.
+// get returns the value of a key, or nil. The value must not be modified.
 func (t *trie[K, V]) get(hash uint64, key K) *V {
 	for t != nil && t.children != nil {
 		t, hash = t.children[hash%(1<<trieBits)], hash>>trieBits
 	}
 	for i := 0; t != nil && i < len(t.entries); i++ {
 		if e := &t.entries[i]; e.hash == hash && e.key == key {
-			return e.value
+			return &e.value
 		}
 	}
 	return nil
@@ -48,7 +48,7 @@ func (t *trie[K, V]) with(hash uint64, key K, value *V) *trie[K, V] {
 		entries = slices.DeleteFunc(entries, func(e trieEntry[K, V]) bool { return e.key == key })
 	}
 	if value != nil {
-		entries = append(entries, trieEntry[K, V]{hash, key, value})
+		entries = append(entries, trieEntry[K, V]{hash, key, *value})
 	}
 	switch {
 	case len(entries) == 0:
@@ -57,9 +57,10 @@ func (t *trie[K, V]) with(hash uint64, key K, value *V) *trie[K, V] {
 		return &trie[K, V]{entries: entries}
 	}
 	split := &trie[K, V]{children: new([1 << trieBits]*trie[K, V])}
-	for _, e := range entries {
+	for i := range entries {
+		e := &entries[i]
 		child := &split.children[e.hash%(1<<trieBits)]
-		*child = (*child).with(e.hash>>trieBits, e.key, e.value)
+		*child = (*child).with(e.hash>>trieBits, e.key, &e.value)
 	}
 	return split
 }
