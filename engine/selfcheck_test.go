@@ -1,0 +1,151 @@
+package engine
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"dyno/wal/vfs"
+)
+
+const noProblems = "healthy: no problems"
+
+// changeThird restarts node 3 with another configuration.
+func (c healthCluster) changeThird(change func(*Config)) {
+	c.stop(3)
+	change(&c.cfg[2])
+	c.start(3)
+}
+
+// shows checks the summary and some details that node 1 shows after a while.
+func (c healthCluster) shows(d time.Duration, summary string, details ...string) {
+	c.t.Helper()
+	problems := fmt.Sprint(c.after(d, 1, summary).Problems)
+	for _, want := range details {
+		if !strings.Contains(problems, want) {
+			c.t.Errorf("want %q in %s", want, problems)
+		}
+	}
+}
+
+func TestHealthOfClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, clock := newHealthCluster(t), new(shiftedClock)
+		c.changeThird(func(cfg *Config) { cfg.Now, cfg.Version = clock.now, "dyno v7" })
+		clock.offset.Store(int64(30 * 24 * time.Hour))
+		c.shows(13*time.Second, "degraded: clock wrong", "[Node 3: compare the clocks: this node is 720h0m0s ahead")
+		const series = `dyno_node_problems{critical="false",kind="clock_wrong"}`
+		if c.sum(series, 3) != 1 || c.sum(series, 1, 2) != 0 ||
+			c.sum(`dyno_health_problems{kind="clock_wrong"}`, 1) != 1 {
+			t.Errorf("the metrics do not name node 3:\n%s", c.get(3, "/metrics"))
+		}
+		if page := c.get(1, "/"); !strings.Contains(page, "<h2>Clock wrong") || !strings.Contains(page, ">dyno v7<") {
+			t.Errorf("the page lacks the problem or the version:\n%s", page)
+		}
+		c.stop(2)
+		c.shows(30*time.Second, "degraded: node down, clock wrong", "either side may be wrong")
+		clock.offset.Store(0)
+		c.shows(3*time.Second, "degraded: node down")
+	})
+}
+
+func TestHealthOfFrozenDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, gate := newHealthCluster(t), vfs.NewGate(vfs.OpDatasync)
+		c.options = append(c.options, c.network.dialer())
+		c.changeThird(faulty(gate.Plan, nil))
+		defer gate.Open()
+		c.topic("t", 1, 3)
+		c.transferLeadership("t", 1)
+		c.get(3, "/readyz")
+		gate.Shut()
+		c.write("t", 1)
+		c.shows(15*time.Second, "critical: disk not responding, replicas out of sync", "Node 3: write the WAL")
+		if code, body := c.request(3, "/readyz"); code != 503 || !strings.Contains(body, "disk") {
+			t.Errorf("/readyz: %d %s", code, body)
+		}
+		gate.Open()
+		c.shows(5*time.Second, noProblems)
+		c.get(3, "/readyz")
+	})
+}
+
+func TestHealthOfSettings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.changeThird(func(cfg *Config) { // explicit defaults, and settings of the machine
+			cfg.Security.Authorization, cfg.Timeouts, cfg.Rack = AuthorizationOff, TimeoutsLAN, "b"
+			cfg.Broker = map[string]string{"num.partitions": "1", "log.cleaner.dedupe.buffer.size": "5000"}
+		})
+		c.shows(3*time.Second, noProblems)
+		c.changeThird(func(cfg *Config) {
+			cfg.Security = SecurityConfig{Authorization: AuthorizationAudit, SuperUsers: []string{"User:ann"}}
+			cfg.Timeouts, cfg.Broker = TimeoutsWAN, map[string]string{"log.retention.ms": "5"}
+			cfg.Limits.RequestBytesMax = 10 << 10
+		})
+		c.options = append(c.options, c.network.dialer())
+		c.topic("t", 1, 1)
+		c.shows(3*time.Second, "degraded: settings differ",
+			`[security.authorization is "audit" on node 3, but "off" on nodes 1, 2.`, "security.super_users",
+			`timeouts is "lan" on nodes 1, 2`, `log.retention.ms is "5" on node 3`, "limits node 3 to 9216 bytes")
+	})
+}
+
+func TestHealthOfCertificates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		var files atomic.Pointer[CertificatesInUse]
+		install := func(until time.Time, refused error) {
+			files.Store(&CertificatesInUse{Refused: refused,
+				Chain: []*x509.Certificate{{NotAfter: until, DNSNames: []string{"*.test"}}}})
+		}
+		until := time.Now().Add(10 * time.Second)
+		install(until, errors.New("wrong key"))
+		c.changeThird(func(cfg *Config) {
+			cfg.Security.Certificates = map[string]func() CertificatesInUse{
+				"admin_tls": func() CertificatesInUse { return *files.Load() }}
+		})
+		c.shows(time.Second, "degraded: certificate expiring", "Node 3: admin_tls")
+		at := c.sum(`dyno_certificate_expiry_timestamp_seconds{file="cert",port="admin_tls"}`, 3)
+		if int64(at) != until.Unix() {
+			t.Errorf("the metric has %v, want %d", at, until.Unix())
+		}
+		c.shows(12*time.Second, "critical: certificate not valid, certificate not reloaded", "wrong key")
+		install(until.AddDate(1, 0, 0), nil)
+		if name := c.after(3*time.Second, 1, noProblems).Nodes[2].AdminName; name != "node.test" {
+			t.Errorf("the admin port has the name %q", name)
+		}
+	})
+}
+
+func TestHealthOfFailingTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.options = append(c.options, c.network.dialer())
+		var broken atomic.Bool
+		c.changeThird(faulty(func(call vfs.Call) (f vfs.Fault) {
+			if broken.Load() && (strings.Contains(call.Name, "/partitions") ||
+				strings.Contains(strings.ToLower(call.Name), "catalog")) {
+				f.Err = fs.ErrPermission
+			}
+			return f
+		}, nil))
+		c.topic("t", 1, 3)
+		broken.Store(true)
+		if _, err := kadm.NewClient(c.client()).CreateTopic(c.ctx(), 1, 3, nil, "u"); err != nil {
+			t.Fatal(err)
+		}
+		c.shows(30*time.Second, "degraded: background task failing, replicas out of sync",
+			"Node 3: open and delete replicas", "save the WAL's catalog", "permission denied")
+		broken.Store(false)
+		c.shows(15*time.Second, noProblems)
+	})
+}
