@@ -6,13 +6,18 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/internal/txn"
 	"dyno/wal/vfs"
 )
 
@@ -147,5 +152,29 @@ func TestHealthOfFailingTasks(t *testing.T) {
 			"Node 3: open and delete replicas", "save the WAL's catalog", "permission denied")
 		broken.Store(false)
 		c.shows(15*time.Second, noProblems)
+	})
+}
+
+// An older dyno lets clients write their own records to the topic of the transactions.
+func TestHealthOfCoordinator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := singleHealthNode(t)
+		if _, _, err := c.client(kgo.TransactionalID("x")).ProducerID(c.ctx()); err != nil {
+			t.Fatal(err)
+		}
+		var done sync.WaitGroup
+		done.Add(1)
+		data := testBatch(1, 10)
+		a := &partition.Append{Batch: partition.Header(data), Reply: parkedReply{&done}}
+		a.Data, a.Wait = data, replica.WaitCommit
+		if err := c.localReplica(1, txn.Topic).ProposeState(a); err != nil {
+			t.Fatal(err)
+		}
+		if done.Wait(); a.Err != nil {
+			t.Fatal(a.Err)
+		}
+		c.stop(1)
+		c.start(1)
+		c.shows(20*time.Second, "critical: coordinator failing", txn.Topic+"/0")
 	})
 }
