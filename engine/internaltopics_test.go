@@ -37,6 +37,8 @@ func TestInternalTopicsWithstandCommands(t *testing.T) {
 		node := b.nodes[0].backend
 		for _, topic := range []string{coordinator.Topic, txn.Topic} {
 			h := b.localReplica(1, topic)
+			wantErr(b.t, "delete by name", node.DeleteTopic(b.ctx(), topic, ids.TopicID{}).Err, kafka.ErrPolicy)
+			wantErr(b.t, "delete by id", node.DeleteTopic(b.ctx(), "", h.Topic).Err, kafka.ErrPolicy)
 			wantErr(b.t, "add partitions", node.CreatePartitions(b.ctx(), topic, 2, nil, false), kafka.ErrInvalidCount)
 			_, err := h.DeleteRecords(b.ctx(), -1)
 			wantErr(b.t, "delete records", err, kafka.ErrInvalidTopic)

@@ -217,6 +217,9 @@ func (b *Backend) DiskFull() bool { return b.WAL.Full() }
 
 // change commits a metadata record. If the error is listed in metaErrors, it also matches an error of package kafka.
 func (b *Backend) change(ctx context.Context, r metadata.Record) (metadata.Result, error) {
+	if err := b.checkDeletion(r); err != nil {
+		return metadata.Result{}, err
+	}
 	res, err := b.Meta.Change(ctx, r)
 	return res, kafkaError(err)
 }

@@ -19,13 +19,18 @@ func (b *Backend) storesState(topic string) bool {
 	return hosting.IsInternal(topic) && (topic != txn.Topic || b.Meta.Image().Level() >= metadata.LevelTransactions)
 }
 
-// checkDeletion refuses to delete an internal topic, unless the operator has allowed it.
-func (b *Backend) checkDeletion(topic string) error {
-	if !b.storesState(topic) || b.Meta.Configs().Broker(metadata.DeleteInternalKey).Bool() {
+// checkDeletion refuses a record that deletes an internal topic, unless the operator has allowed the deletion.
+func (b *Backend) checkDeletion(r metadata.Record) error {
+	deletion, ok := r.(*metadata.DeleteTopic)
+	if !ok || b.Meta.Configs().Broker(metadata.DeleteInternalKey).Bool() {
 		return nil
 	}
-	return fmt.Errorf("%w: deleting %s would lose committed offsets or tear transactions; to discard the topic anyway, "+
-		"stop its clients and set the broker config %s=true", kafka.ErrPolicy, topic, metadata.DeleteInternalKey)
+	if t, ok := b.Meta.Image().TopicByID(deletion.ID); ok && b.storesState(t.Name) {
+		return fmt.Errorf("%w: deleting %s would lose committed offsets or tear transactions; to discard the topic "+
+			"anyway, stop its clients and set the broker config %s=true", kafka.ErrPolicy, t.Name,
+			metadata.DeleteInternalKey)
+	}
+	return nil
 }
 
 // checkStaysCompacted refuses a change of configs that turns off the compaction of txn.Topic. Retention does not apply

@@ -23,9 +23,11 @@ func TestUsersTopicBlocksTheUpgrade(t *testing.T) {
 		t.Errorf("the upgrade: %v", err)
 	}
 	shards := shardSet[*txn.Shard]{backend: b, topic: txn.Topic}
-	if b.View(topic, true).Internal || b.checkDeletion(txn.Topic) != nil || shards.led() != nil {
+	if b.View(topic, true).Internal || shards.led() != nil {
 		t.Error("the user's topic counts as internal")
 	}
-	n.Change(&metadata.DeleteTopic{ID: topic.ID})
+	if _, err := b.change(t.Context(), &metadata.DeleteTopic{ID: topic.ID}); err != nil {
+		t.Fatal(err)
+	}
 	n.Change(raise)
 }
