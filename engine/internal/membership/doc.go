@@ -6,6 +6,7 @@
 //	rollback.go         such a node rejoins, or catches up with the replicas that it has
 //	register.go         a node publishes its addresses, and registers again after it was fenced
 //	forcedrecovery.go   the surviving nodes continue after a majority is permanently lost
+//	givenup.go          the nodes that such a recovery has given up stop if they return
 //	upgrade.go          the cluster feature level rises once every node supports the new level
 //
 // At startup, a node calls Rejoin, AwaitAdmission, CheckRollback, StartLeaderCheck, Register and

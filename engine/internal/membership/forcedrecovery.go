@@ -193,6 +193,7 @@ func (m *Manager) ForceSingleVoter() error {
 type leaderCheck struct {
 	*Manager
 	rounds int // checks since the last successful quorum read
+	led    int // checks that have found a leader
 }
 
 // observerRounds is how often, counted in leader checks, a non-voting replica verifies that its leader still exists.
@@ -213,6 +214,9 @@ func (c *leaderCheck) round(ctx context.Context) {
 		return
 	}
 	if c.hasLeader(ctx) {
+		if c.led++; c.led%givenUpRounds == 0 {
+			c.askFencedNodes(ctx)
+		}
 		return
 	}
 	for _, a := range c.helloAll(ctx, c.Meta.OtherNodes()) {

@@ -61,6 +61,7 @@ func (m *Manager) RecordRollback(acceptLoss bool) (again bool, err error) {
 func (m *Manager) serveTestimony(h admin.Hello) *admin.Testimony {
 	m.checkTestimony(h.Node, h.Testimony)
 	t := m.testimony(h.Node)
+	t.GivenUp = m.hasGivenUp(h)
 	m.witness.mu.Lock()
 	log := m.witness.log
 	m.witness.mu.Unlock()

@@ -135,7 +135,7 @@ func (m *Manager) testimony(node ids.NodeID) *admin.Testimony {
 	w := &m.witness
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return &admin.Testimony{Seen: w.marks[node],
+	return &admin.Testimony{Seen: w.marks[node], Recovery: m.lastRecovery(),
 		RolledBack: w.found != nil || m.Dir.Meta().RolledBack() || m.floors.Load() != nil}
 }
 
@@ -169,7 +169,9 @@ func (m *Manager) checkTestimony(node ids.NodeID, t *admin.Testimony) {
 func (m *Manager) exchangeTestimony(ctx context.Context, nodes []ids.NodeID) []answer {
 	return askAll(ctx, nodes, func(ctx context.Context, node ids.NodeID) (admin.Welcome, error) {
 		w, err := m.hello(ctx, node, m.testimony(node))
-		if err == nil {
+		if err == nil && w.Testimony != nil && w.Testimony.GivenUp {
+			m.Life.Fail(givenUpError(node))
+		} else if err == nil {
 			m.checkTestimony(node, w.Testimony)
 		}
 		return w, err
