@@ -27,6 +27,7 @@ var proposalErrors = []ErrorKind{
 	{replica.ErrDropped, admin.Overloaded},
 	{replica.ErrTimeout, admin.Timeout},
 	{replica.ErrStopped, admin.Stopped},
+	{replica.ErrDamaged, admin.Stopped}, // the sender retries with the next controller
 	{replica.ErrDiskFull, admin.DiskFull},
 	{multiraft.ErrTooLarge, admin.TooLarge},
 }
