@@ -9,7 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/replica"
 	"dyno/wal/vfs"
 )
@@ -86,6 +88,12 @@ var rollbackScenarios = map[string]func(*repairBed) error{
 		pass(time.Second)
 		b.stop(3)
 		b.restore(3, old)
+		meta := readTree(old)[testDir+"/meta.json"]
+		b.start(3)
+		b.stop(3)
+		if err := datadir.WriteFile(old, testDir, datadir.MetaFile, meta); err != nil { // from before the rejoin
+			return err
+		}
 		b.start(3)
 		return errors.Join(b.complete(0, 0, 1), b.statusSays(1, "Node 3", "rolled back"))
 	},
@@ -153,8 +161,9 @@ var rollbackScenarios = map[string]func(*repairBed) error{
 		}
 		return b.complete(0, 0, 0)
 	},
-	"a conflict in a partition is reported":  conflictInPartition,
-	"a conflict in the metadata is reported": conflictInMetadata,
+	"nodes that a recovery has given up do not form a second cluster": givenUpNodesReturn,
+	"a conflict in a partition is reported":                           conflictInPartition,
+	"a conflict in the metadata is reported":                          conflictInMetadata,
 }
 
 // andThen returns err, or the result of the next step if err is nil.
@@ -215,6 +224,91 @@ func conflictInMetadata(b *repairBed) error {
 		return fmt.Errorf("the start returned %v, want ErrConflict", err)
 	}
 	return shown
+}
+
+func givenUpNodesReturn(b *repairBed) error {
+	b.stop(2, 3)
+	pass(5 * time.Second)
+	if _, err := b.nodes[0].ForceRecover(b.ctx(), admin.Lost{Nodes: []ids.NodeID{2, 3}}); err != nil {
+		return err
+	}
+	if err := b.startLater(2, 3)(); !errors.Is(err, ErrStranger) || b.nodes[1] != nil || b.nodes[2] != nil {
+		return fmt.Errorf("the start returned %v, want ErrStranger on both nodes", err)
+	}
+	b.stop(1)
+	b.start(2, 3) // no survivor answers
+	pass(15 * time.Second)
+	b.start(1)
+	pass(15 * time.Second)
+	for _, n := range b.nodes[1:] {
+		if !errors.Is(n.Err(), ErrStranger) {
+			return fmt.Errorf("node %d runs beside the survivor: %v", n.ID(), n.Err())
+		}
+	}
+	return b.nodes[0].Err()
+}
+
+// A single node cannot get lost records back, so it lets the operator look for a better copy first.
+func TestSingleNodeRefusesOlderWAL(t *testing.T) {
+	t.Parallel()
+	err := onRepairBed(t, 1, func(b *repairBed) error {
+		old := readTree(b.mem[0])
+		b.write(1)
+		b.stop(1)
+		b.replace(testDir+"/wal", old)
+		b.cfg[0].WAL.Salvage = false
+		for range 2 {
+			if err := b.startLater(1)(); !errors.Is(err, ErrWiped) || !strings.Contains(err.Error(), "marks.json") {
+				return fmt.Errorf("the start returned %v, want ErrWiped and the remedy", err)
+			}
+		}
+		b.replace(testDir+"/marks.json", nil)
+		b.start(1)
+		return b.readRange(1, 0, bedRecords)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// A node that keeps writing to a replaced file would lose those records at its next start.
+func TestSegmentsReplacedWhileRunning(t *testing.T) {
+	t.Parallel()
+	err := onRepairBed(t, 1, func(b *repairBed) error {
+		old := readTree(b.mem[0])
+		b.write(1)
+		b.edit(1, ".wal", func(name string, _ []byte, _ vfs.File) { b.replace(name, old) })
+		b.write(1)
+		pass(5 * time.Second)
+		b.stop(1)
+		b.start(1)
+		return b.complete(0)
+	}, scrubbing)
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// Scripts format a directory that lacks meta.json.
+func TestFormatKeepsDataWithoutMetaFile(t *testing.T) {
+	t.Parallel()
+	err := onRepairBed(t, 1, func(b *repairBed) error {
+		b.stop(1)
+		old := readTree(b.mem[0])
+		for _, name := range []string{"/meta.json", "/meta.copy.json"} {
+			b.replace(testDir+"/meta.json", nil)
+			b.replace(testDir+name, nil)
+			if err := Format(b.mem[0], testDir, "bed", 1); !errors.Is(err, ErrFormatted) {
+				return fmt.Errorf("format without %s: %v, want ErrFormatted", name, err)
+			}
+		}
+		b.replace(testDir+"/meta.json", old)
+		b.start(1)
+		return b.complete(0)
+	})
+	if err != nil {
+		t.Error(err)
+	}
 }
 
 // TestRollback starts nodes on older copies of their disks.

@@ -190,6 +190,7 @@ func (n *Node) lock() error {
 	lock, err := n.dir.Lock()
 	if err == nil {
 		n.onClose(lock.Close)
+		n.mendDir(context.Background())
 		n.members.LoadMarks()
 	}
 	n.onClose(func() error { n.events.Close(); return nil }) // flush events before the directory is unlocked
@@ -407,6 +408,9 @@ func (n *Node) startLoops() error {
 	n.clock = newClockWatch(n.cfg.Now, n.raft, n.logger)
 	n.onClose(lifecycle.Every(clockInterval, n.checkSelf).Close)
 	n.onClose(n.members.StartSavingMarks().Close)
+	if !n.cfg.Scrub.Off {
+		n.onClose(lifecycle.Every(min(mendInterval, n.cfg.Scrub.Every), n.mendDir).Close)
+	}
 	n.startRetention()
 	n.startOffloader()
 	n.startCleaner()

@@ -106,7 +106,12 @@ func (r *recovery) checkNewest() error {
 	for _, listed := range []segmentRange{n.Used, n.Prepared} {
 		for seq := max(listed.First, tail, 1); seq <= listed.Last; seq++ {
 			if k, ok := r.find(seq); !ok || uint64(r.all[k].size) < listed.Size {
-				return r.missing(seq, "the segment may have held the end of the log, but is missing or truncated")
+				why := "the segment may have held the end of the log, but is missing or truncated"
+				if !ok && listed == n.Prepared {
+					why += "; if an older dyno has opened the log since a crash, it has renamed the unused segment: " +
+						"then delete the file " + newestName
+				}
+				return r.missing(seq, why)
 			}
 		}
 	}

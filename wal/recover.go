@@ -123,6 +123,12 @@ func (r *recovery) identify() (fresh bool, err error) {
 		return false, lerr
 	}
 	for _, n := range names {
+		if _, ok := parseSegmentName(n); ok {
+			return false, fmt.Errorf("%w: %w", ErrFormat,
+				&DamageError{File: path.Join(o.Dir, formatName), Reason: "the file is missing"})
+		}
+	}
+	for _, n := range names {
 		if n != lockName && !strings.HasSuffix(n, tmpSuffix) {
 			return false,
 				fmt.Errorf("directory %s contains the file %s but no %s file: %w", o.Dir, n, formatName, ErrFormat)

@@ -193,9 +193,9 @@ type Files struct {
 	Truncated []Run           // the entries of the segments whose files have become shorter
 }
 
-// CheckFiles looks for files of the log that were deleted or truncated while the log was open. It creates a deleted
-// segment file again, from the descriptor that the log still has. If a catalog file is damaged, the next SaveCatalog
-// replaces that file. CheckFiles reads no segment.
+// CheckFiles looks for files of the log that were deleted, replaced or truncated while the log was open. It creates a
+// deleted or replaced segment file again, from the descriptor that the log still has. If a catalog file is damaged, the
+// next SaveCatalog replaces that file. CheckFiles reads one page of each segment.
 func (l *Log) CheckFiles() (out Files, err error) {
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
@@ -257,7 +257,7 @@ func (l *Log) checkFile(s *segment, out *Files) error {
 		name = l.sharedPath(s.seq, false)
 	}
 	size, err := l.opts.FS.Stat(name)
-	missing := errors.Is(err, fs.ErrNotExist)
+	missing := errors.Is(err, fs.ErrNotExist) || err == nil && l.replaced(s, name)
 	if !missing && (err != nil || size >= s.size) {
 		return err
 	}
@@ -273,6 +273,24 @@ func (l *Log) checkFile(s *segment, out *Files) error {
 	}
 	out.Recreated = append(out.Recreated, name)
 	return l.recreate(s, name)
+}
+
+// replaced reports whether the file with the given name is not the file that the log has open for s. It compares the
+// segment's newest bytes. Other checks report a file that cannot be read.
+func (l *Log) replaced(s *segment, name string) bool {
+	f, err := l.opts.FS.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	l.mu.RLock()
+	n := min(s.end, pageBytes)
+	at := s.end - n
+	l.mu.RUnlock()
+	open, named := make([]byte, n), make([]byte, n)
+	_, openErr := s.file.ReadAt(open, at)
+	_, err = f.ReadAt(named, at)
+	return openErr == nil && err == nil && !slices.Equal(open, named)
 }
 
 // abandonSegment continues the log in a new segment.

@@ -177,6 +177,13 @@ func (c *Cache) release(h *handle) {
 func (c *Cache) drop(key *fileKey) {
 	c.mu.Lock()
 	key.gone = true
+	c.mu.Unlock()
+	c.evictKey(key)
+}
+
+// evictKey makes the next reader open the files again.
+func (c *Cache) evictKey(key *fileKey) {
+	c.mu.Lock()
 	var h *handle
 	if el, ok := c.byKey[key]; ok {
 		h = el.Value.(*handle)

@@ -172,6 +172,7 @@ func (l *Log) Repair(copies []Entry) error {
 		for segment, list := range pieces {
 			if segment == 0 {
 				err = firstError(err, overwrite(l.fs, f.key.path+logSuffix, list))
+				l.opt.Cache.evictKey(f.key) // the handle may belong to a file that someone has replaced
 			} else {
 				err = firstError(err, l.opt.Shared.log.RestoreShared(segment, list))
 			}

@@ -39,6 +39,8 @@ var (
 		Action: "Repair the time synchronization (NTP) of the machine."})
 	SettingUnsafe = define(Kind{Name: "setting_unsafe", Title: "Unsafe setting",
 		Action: "Correct the node's configuration file, and restart the node."})
+	DataRepaired = define(Kind{Name: "data_repaired", Title: "Data repaired",
+		Action: "Test the disk, and find out whether something deletes or replaces files in the data directory."})
 	LimitReached = define(Kind{Name: "limit_reached", Title: "Limit reached",
 		Action: "Find the application that uses up the limit, or raise the limit."})
 	TaskFailing = define(Kind{Name: "task_failing", Title: "Background task failing",

@@ -169,14 +169,19 @@ func (d *Dir) Update(change func(*Meta)) error {
 	next := *d.Meta()
 	change(&next)
 	if next.Life != d.Meta().Life {
+		for holdsData(d.FS, home(d.Path, next.Life)) { // meta.json is older than that directory
+			next.Life++
+		}
 		if err := createHome(d.FS, home(d.Path, next.Life)); err != nil {
 			return fmt.Errorf("create an empty WAL: %w", err)
 		}
 	}
-	if err := writeMeta(d.FS, d.Path, &next); err != nil {
+	next.Format = next.version()
+	if err := writeMeta(d.FS, d.Path, MetaFile, &next); err != nil {
 		return err
 	}
 	d.meta.Store(&next)
+	_ = writeMeta(d.FS, d.Path, metaCopyFile, &next) // Mend retries
 	return nil
 }
 
@@ -255,16 +260,24 @@ func Format(disk vfs.FS, dir string, m Meta) error {
 	}
 	defer lock.Close()
 	if old, err := ReadMeta(disk, dir); err == nil {
+		if _, err := disk.Stat(path.Join(dir, MetaFile)); errors.Is(err, fs.ErrNotExist) {
+			_ = writeMeta(disk, dir, MetaFile, &old) // for the next run of a script that formats if the file is missing
+		}
 		return fmt.Errorf("%w: %s is node %d of cluster %q; choose an empty directory, or delete it first",
 			ErrFormatted, dir, old.NodeID, old.ClusterID)
 	} else if !errors.Is(err, ErrUnformatted) {
 		return err
 	}
+	if holdsData(disk, dir) {
+		return fmt.Errorf("%w: %s holds the data of a node, but lacks %s; restore that file, or delete the directory",
+			ErrFormatted, dir, MetaFile)
+	}
 	if err := createHome(disk, dir); err != nil {
 		return fmt.Errorf("format %s: %w", dir, err)
 	}
 	m.Directory = NewID()
-	return writeMeta(disk, dir, &m)
+	m.Format = m.version()
+	return writeMeta(disk, dir, MetaFile, &m)
 }
 
 // createHome creates an empty WAL and the node's other subdirectories in home. If an interrupted earlier attempt left a
@@ -293,20 +306,18 @@ func NewID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// writeMeta sets the format version of m and writes m to meta.json.
-func writeMeta(disk vfs.FS, dir string, m *Meta) error {
-	m.Format = m.version()
+// writeMeta writes m to meta.json or to its copy.
+func writeMeta(disk vfs.FS, dir, name string, m *Meta) error {
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", MetaFile, err)
 	}
-	return WriteFile(disk, dir, MetaFile, append(b, '\n'))
+	return WriteFile(disk, dir, name, append(b, '\n'))
 }
 
-// ReadMeta reads meta.json. Errors: ErrUnformatted, ErrNewer, ErrForeign.
-func ReadMeta(disk vfs.FS, dir string) (Meta, error) {
+func readMeta(disk vfs.FS, dir, name string) (Meta, error) {
 	var m Meta
-	b, err := ReadFile(disk, path.Join(dir, MetaFile))
+	b, err := ReadFile(disk, path.Join(dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, fmt.Errorf("%w: run: dyno format --data %s --cluster-id ID --node-id N", ErrUnformatted, dir)
 	}

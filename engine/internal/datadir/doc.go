@@ -9,5 +9,6 @@
 //   - meta.json is replaced atomically, and Dir.Meta returns a change only after the change is durable.
 //   - meta.json names the oldest format version that can express its content. An older dyno therefore refuses exactly
 //     the directories that it would misread.
+//   - A new WAL never replaces the WAL of a node that has run, even if meta.json is missing or old.
 //   - The node id, the cluster id and the use of leases never change.
 package datadir

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,7 @@ func (r *Repairer) Metadata(ctx context.Context) error {
 		damage := j.describe(t, time.Now(), nil)
 		if len(damage) == 0 {
 			r.Log.Warn("repaired the damaged metadata with good copies; check the disk")
+			r.noteRepair(t, cmp.Or(j.rebuildCause, errEntriesReplaced))
 			break
 		}
 		if damage[0].State != Lost {

@@ -208,6 +208,7 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 	}
 	j.rebuild, j.unreadable, j.roomNeeded = nil, time.Time{}, 0
 	r.rebuilds.Add(1)
+	r.noteRepair(t, j.rebuildCause)
 	r.Log.Info("rebuilt the files of a partition", "topic", t.name, "partition", t.number)
 	return nil, nil
 }

@@ -369,11 +369,19 @@ func (j *job) describe(t *target, since time.Time, err error) (list []Damage) {
 	return list
 }
 
+var errEntriesReplaced = errors.New("entries were damaged or missing")
+
+// noteRepair shows a finished repair in the status, because most repairs end before an operator can see the damage.
+func (r *Repairer) noteRepair(t *target, cause error) {
+	problem.Note(r.Log, problem.DataRepaired, fmt.Sprintf("%s/%d", t.name, t.number), cause)
+}
+
 // logChanges logs the entries that were repaired, and the damage that is new or has a new state.
 func (r *Repairer) logChanges(q *queued, t *target, damage []Damage) {
 	log := r.Log.With("topic", t.name, "partition", t.number)
 	if q.repaired > 0 && len(q.todo) == 0 {
 		log.Warn("replaced damaged entries with good copies; check the disk", "entries", q.repaired)
+		r.noteRepair(t, errEntriesReplaced)
 		q.repaired = 0
 	}
 	for _, d := range damage {

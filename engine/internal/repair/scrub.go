@@ -161,6 +161,7 @@ func (r *Repairer) scrubMetadataSnapshot() {
 	if damage := r.Meta.CheckSnapshot(r.storage.Load().WAL); errors.Is(damage, wal.ErrCorrupt) {
 		r.Log.Warn("the snapshot of the metadata is damaged and is written again; check the disk",
 			"reason", damage, "err", r.Meta.Compact())
+		r.noteRepair(r.metadataTarget(), damage)
 	}
 }
 
@@ -209,6 +210,7 @@ func (r *Repairer) checkFiles(ctx context.Context, replicas []*hosting.Replica) 
 	files, err := log.CheckFiles()
 	for _, name := range files.Recreated {
 		r.Log.Warn("a file of the WAL was deleted or damaged, and has been written again", "file", name)
+		problem.Note(r.Log, problem.DataRepaired, name, errors.New("the file was deleted, replaced or damaged"))
 	}
 	for _, run := range files.Truncated {
 		r.suspect(ids.GroupID(run.Stream), span{ids.LogIndex(run.First), ids.LogIndex(run.Last) + 1})
