@@ -16,6 +16,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/metadata"
+	"dyno/internal/problem"
 	"dyno/internal/txn"
 )
 
@@ -113,6 +114,18 @@ func TestAssess(t *testing.T) {
 			"abort --topic t --partition 1 --start-offset 40"},
 		{"compaction fails", func(f *facts) { f.answers[2].Topics[0].Led[1].CompactionError = "no room" },
 			"degraded: compaction failing", "Node 2 cannot compact t/1: no room."},
+		{"a kind of a newer dyno, with many cases on one node", func(f *facts) {
+			p := admin.Problem{Kind: "new", Title: "New", Critical: true, Count: 9, Details: strings.Split("abcde", "")}
+			f.answers[2].Problems, f.answers[3].Problems = []admin.Problem{p}, []admin.Problem{p}
+			f.answers[3].Disk.FreeBytes--
+		}, "critical: new, disk nearly full", "18 [Node 2: a. Node 3: a. Node 2: b."},
+		{"an older dyno reports fewer settings", func(f *facts) {
+			f.answers[1].Settings = map[string]string{"old": "1", "new": "2"}
+			f.answers[2].Settings = map[string]string{"old": "1"}
+		}, healthy, ""},
+		{"all batches fit into segments of different sizes", func(f *facts) {
+			f.answers[1].BatchBytesMax, f.answers[2].BatchBytesMax = 2<<20, 32<<20
+		}, healthy, ""},
 		{"an unused group", position(0, time.Hour, 0), healthy, ""},
 	} {
 		f := base()
@@ -143,7 +156,11 @@ func TestRunbookHasEveryProblem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range kinds {
+	all := slices.Clone(kinds[:])
+	for _, k := range problem.Kinds {
+		all = append(all, Problem{Title: k.Title})
+	}
+	for _, p := range all {
 		if !strings.Contains(string(runbook), "\n### "+p.Title+"\n") {
 			t.Errorf("the runbook has no entry %q", p.Title)
 		}
@@ -205,6 +222,8 @@ func troubledHealth(t *testing.T) *Health {
 	topic, _ := f.image.Topic("t")
 	topic.Partitions[7].Target, topic.Partitions[7].Adding = []ids.NodeID{2, 3, 1}, []ids.NodeID{1}
 	f.answers[1].Disk.FreeBytes = 2e9
+	f.answers[2].Version = "dyno commit 2a11f3bc2efd, with changes"
+	f.answers[2].Problems = []admin.Problem{{Title: "Certificate not reloaded", Count: 1, Details: []string{hostile}}}
 	f.answers[2].Topics[0].Led = f.answers[2].Topics[0].Led[:9000]
 	f.answers[2].Damage = []Damage{{Topic: "t", From: 5, To: 9, State: "lost", Stopped: true, Since: f.now,
 		Reason: hostile + "\x1b\u202e"}}
