@@ -202,8 +202,8 @@ var brokerKeys = []Key{
 	{Name: "group.min.session.timeout.ms", Type: TypeInt, Default: "6000", ReadOnly: true, min: 1,
 		Doc: "The shortest session timeout that a member may request."},
 	{Name: DeleteInternalKey, Type: TypeBool, Default: "false",
-		Doc: "Whether the internal topics may be deleted, with all committed offsets or all transactions. Set it only " +
-			"to discard a topic that its coordinators cannot load."},
+		Doc: "Whether the internal topics may be deleted, with all committed offsets or all transactions. Set it " +
+			"only to discard a topic that its coordinators cannot load."},
 	{Name: "leader.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
 	{Name: "log.cleaner.dedupe.buffer.size", Type: TypeLong, Default: "268435456", min: 1 << 10,
