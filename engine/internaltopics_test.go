@@ -114,10 +114,12 @@ func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
 		}
 		b.powerCut(1, 2) // The next coordinator must not start without the record that it cannot read yet.
 		b.start(1, 2)
-		pass(5 * time.Second)
-		_, one := b.nodes[0].groups.Shards()
-		_, two := b.nodes[1].groups.Shards()
-		wantErr(b.t, "the next coordinator", errors.Join(one, two), coordinator.ErrLoading)
+		for i := range 40 {
+			pass(250 * time.Millisecond)
+			if loaded, _ := b.nodes[i%2].groups.Shards(); len(loaded) > 0 {
+				return errors.New("a coordinator serves its groups without the last record")
+			}
+		}
 		b.start(3)
 		producer := b.client(kgo.TransactionalID("x"))
 		b.begin(producer, "value", "far")
