@@ -2,13 +2,11 @@ package simulation
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"dyno/engine"
@@ -143,25 +141,7 @@ func (n *node) start() {
 		} else {
 			n.checkRollbackNoticed(cfg.FS)
 		}
-		if errors.Is(l.err, syscall.ENOSPC) {
-			n.supervise(l)
-		}
 	})
-}
-
-// supervise restarts a node after a pause, as a supervisor does. The node has found no space for a repair.
-func (n *node) supervise(failed *process) {
-	pause(context.Background(), time.Second)
-	n.mu.Lock()
-	current := n.proc == failed
-	if current {
-		failed.host.kill()
-		n.proc = nil
-	}
-	n.mu.Unlock()
-	if current {
-		n.start()
-	}
 }
 
 // cutPower kills the process immediately. The disk keeps all synced data and a random part of the unsynced data.

@@ -96,23 +96,27 @@ func (n *node) checkRollbackNoticed(disk vfs.FS) {
 		"node %d (rolled back: %t) has recorded %s", n.id, n.rolledBack.Load(), meta)
 }
 
-// loseWAL deletes the WAL of a node. The node may lose power again while its replicas are rebuilt.
+// loseWAL deletes a node's WAL segments, or the WAL's directory. Only in the second case may the node need an operator
+// to rejoin. The node may lose power again while its replicas are rebuilt.
 func (r *run) loseWAL(n *node, rng *rand.Rand) error {
 	r.t.note("node %d", n.id)
 	r.facts.fault("WAL lost")
 	n.cutPower()
-	disk := n.currentDisk()
-	for _, name := range filesOf(disk, "CATALOG-0") {
-		dir := path.Dir(name)
-		if err := errors.Join(disk.RemoveAll(dir), disk.SyncDir(path.Dir(dir))); err != nil {
+	disk, wholeDirectory := n.currentDisk(), rng.IntN(2) == 0
+	names := filesOf(disk, ".wal")
+	if wholeDirectory {
+		r.facts.fault("WAL directory lost")
+		names = []string{path.Join(dataDir, "wal")}
+	}
+	for _, name := range names {
+		if err := errors.Join(disk.RemoveAll(name), disk.SyncDir(path.Dir(name))); err != nil {
 			return err
 		}
 	}
 	pause(r.timeout(), between(rng, 0, time.Second))
 	n.start()
 	err := eventually(r.timeout(), func() error {
-		if errors.Is(n.checkReady(), engine.ErrWiped) { // follow the advice of the error
-			r.facts.fault("node formatted")
+		if wholeDirectory && errors.Is(n.checkReady(), engine.ErrWiped) { // follow the advice of the error
 			n.cutPower()
 			r.t.fail(n.format(rng.Uint64(), engine.Rejoin))
 			n.start()

@@ -149,6 +149,7 @@ func (r *run) runSecondStage() error {
 	if err := errors.Join(r.verifyHolderKept(ctx), r.runScript(ctx)); err != nil {
 		return err
 	}
+	r.t.fail(r.t.check(levelKept, eventually(ctx, func() error { return r.checkStoredLevel(r.c.nodes[0]) })))
 	if err := r.runMishaps(); err != nil {
 		return err
 	}
