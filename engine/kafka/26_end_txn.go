@@ -71,9 +71,13 @@ func handleWriteMarkers(c *conn, r kmsg.Request) kmsg.Response {
 				rt.Partitions = append(rt.Partitions,
 					kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: p, ErrorCode: c.fail(e)})
 			}
-			rm.Topics = append(rm.Topics, rt)
+			if len(rt.Partitions) > 0 {
+				rm.Topics = append(rm.Topics, rt)
+			}
 		}
-		resp.Markers = append(resp.Markers, rm)
+		if len(rm.Topics) > 0 {
+			resp.Markers = append(resp.Markers, rm)
+		}
 	}
 	return resp
 }

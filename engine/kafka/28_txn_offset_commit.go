@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -79,9 +80,10 @@ func (c *conn) commitInTransaction(ctx context.Context, s *coordinator.Shard, re
 	if c.srv.noTransactions() == nil {
 		limited, cancel := context.WithTimeout(ctx, verifyTimeout)
 		defer cancel()
+		hasOffsets := func(t kmsg.OffsetCommitRequestTopic) bool { return len(t.Partitions) > 0 }
 		startMS, joined := c.srv.cfg.Transactions.Join(limited, txn.Join{
 			ID: req.TransactionalID, Producer: producer, Topics: c.groupPartition(req.Group),
-			Add: req.Version >= commitJoins, ForBatch: true,
+			Add: req.Version >= commitJoins && slices.ContainsFunc(plain.Topics, hasOffsets), ForBatch: true,
 		})
 		if joined == txn.OK {
 			return s.CommitInTransaction(ctx, plain, producer.ID, producer.Epoch, startMS)
