@@ -257,6 +257,20 @@ func (w *worker) leads(t kmsg.ListOffsetsRequestTopic) error {
 	return nil
 }
 
+// awaitOffset waits until a consumer can read an offset from node 1.
+func (w *worker) awaitOffset(ctx context.Context, topic string, partition int32, offset int64) error {
+	req := &kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, Timestamp: -1}}},
+	}}
+	return poll(ctx, func() error {
+		r, err := ask[*kmsg.ListOffsetsResponse](w, 1, req)
+		if err == nil && r.Topics[0].Partitions[0].Offset <= offset {
+			err = fmt.Errorf("offset %d of %s/%d is not readable", offset, topic, partition)
+		}
+		return err
+	})
+}
+
 func (w *worker) describeTopic(name string) (*kmsg.MetadataResponseTopic, error) {
 	r, err := ask[*kmsg.MetadataResponse](w, 1,
 		&kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})

@@ -154,6 +154,8 @@ func startKafka(t *testing.T, k kind) *cluster {
 	all["transaction.state.log.replication.factor"] = strconv.Itoa(k.nodes)
 	all["transaction.state.log.min.isr"] = strconv.Itoa(k.nodes/2 + 1)
 	all["transaction.abort.timed.out.transaction.cleanup.interval.ms"] = "1000" // as in dyno
+	// A busy machine must not cause elections.
+	all["broker.session.timeout.ms"], all["controller.quorum.fetch.timeout.ms"] = "120000", "20000"
 	if k.secured {
 		c.sasl = fmt.Sprint("127.0.0.1:", port+1)
 		maps.Copy(all, securedKafka(port))

@@ -29,3 +29,29 @@ func TestRareWrongAnswer(t *testing.T) {
 		t.Errorf("%d answers were wrong, and the replay reports %d:\n%s", wrong.Load(), got, report)
 	}
 }
+
+// TestPatternsAreNarrow checks that the list does not explain wrong answers that resemble deliberate differences.
+func TestPatternsAreNarrow(t *testing.T) {
+	const earlier = "ConsumerGroupHeartbeat {InstanceID: one, MemberEpoch: -1}\nJoinGroup {InstanceID: one}\n"
+	list, err := readDifferences()
+	must(t, err)
+	for _, mismatch := range []string{
+		"JoinGroup v9 ErrorCode: Kafka FENCED_INSTANCE_ID, dyno NONE",
+		"Heartbeat v4 ErrorCode: Kafka UNKNOWN_MEMBER_ID, dyno REBALANCE_IN_PROGRESS",
+		"DescribeGroups v6 Groups/$g/State: Kafka Stable, dyno Dead",
+		"DescribeGroups v6 Groups/$g/ErrorCode: Kafka NONE, dyno NOT_COORDINATOR",
+		"DescribeGroups v6 Groups/$g+: Kafka [{}], dyno [{}, {}]",
+		"ListGroups v5 Groups: Kafka {$g: {}}, dyno null",
+		"ConsumerGroupHeartbeat v1 MemberEpoch: Kafka 2, dyno 1",
+		"EndTxn v5 ErrorCode: Kafka UNKNOWN_SERVER_ERROR, dyno NONE",
+		"Produce v13 Topics/$t/Partitions/0/ErrorCode: Kafka UNKNOWN_SERVER_ERROR, dyno NONE",
+		"Produce v13 Topics/$t/Partitions/0/ErrorCode: Kafka INVALID_RECORD, dyno MESSAGE_TOO_LARGE",
+		"Produce v13 Topics/$t/Partitions/0/LogAppendTime: Kafka later, dyno null",
+	} {
+		st, err := parseStep(strings.Fields(mismatch)[0] + " brief {}")
+		must(t, err)
+		if p := explain(list, earlier, st, mismatch); p != nil {
+			t.Errorf("the pattern %s explains %s", p.Field, mismatch)
+		}
+	}
+}

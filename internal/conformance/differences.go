@@ -3,7 +3,9 @@ package conformance
 import (
 	_ "embed"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/goccy/go-yaml"
@@ -20,11 +22,12 @@ type difference struct {
 	Seen []*pattern
 }
 
-// pattern selects mismatches between Kafka's and dyno's responses. Its fields are regular expressions.
+// pattern selects mismatches between Kafka's and dyno's responses. Its strings are regular expressions.
 type pattern struct {
 	Step  string // matches the text of a scenario step; an empty expression matches every step
 	After string // if set, must match the earlier steps of the scenario, joined by newlines
-	Field string // matches the API, its version, and the mismatch: "Fetch v7 SessionID: Kafka true, dyno null"
+	Field string // matches the whole of a mismatch such as "Fetch v7 SessionID: Kafka true, dyno null"
+	Twice bool   // the step must name something twice
 
 	step, after, field *regexp.Regexp
 }
@@ -45,7 +48,7 @@ func readDifferences() (list []difference, err error) {
 			if p.after, err = regexp.Compile(p.After); err != nil {
 				return nil, err
 			}
-			if p.field, err = regexp.Compile("^(?:" + p.Field + ")"); err != nil {
+			if p.field, err = regexp.Compile("^(?:" + p.Field + ")$"); err != nil {
 				return nil, err
 			}
 		}
@@ -54,15 +57,47 @@ func readDifferences() (list []difference, err error) {
 }
 
 // explain returns the pattern of a deliberate difference that matches a mismatch, or nil if there is none.
-func explain(list []difference, earlier, step, mismatch string) *pattern {
+func explain(list []difference, earlier string, st *step, mismatch string) *pattern {
 	for _, d := range list {
 		for _, p := range d.Seen {
-			if p.field.MatchString(mismatch) && p.step.MatchString(step) && p.after.MatchString(earlier) {
+			if p.field.MatchString(mismatch) && p.step.MatchString(st.text) && p.after.MatchString(earlier) &&
+				(!p.Twice || st.namesTwice()) {
 				return p
 			}
 		}
 	}
 	return nil
+}
+
+// namesTwice reports whether a list in the step's request has two elements with the same identity.
+func (st *step) namesTwice() bool {
+	fields, err := st.fields()
+	return err == nil && hasDuplicate(fields)
+}
+
+func hasDuplicate(value any) bool {
+	if t, ok := value.(tree); ok {
+		return slices.ContainsFunc(slices.Collect(maps.Values(t)), hasDuplicate)
+	}
+	list, _ := value.([]any)
+	distinct := map[string]bool{}
+	for _, element := range list {
+		distinct[render(identityOf(element))] = true
+	}
+	return len(distinct) < len(list) || slices.ContainsFunc(list, hasDuplicate)
+}
+
+func identityOf(element any) any {
+	t, ok := element.(tree)
+	if !ok {
+		return element
+	}
+	for _, name := range identities {
+		if t[name] != nil {
+			return t[name]
+		}
+	}
+	return 0 // Scripts omit the number of partition 0.
 }
 
 // table formats the differences as the Markdown table in docs/kafka.md.

@@ -2,7 +2,8 @@
 #
 # Add a difference only if no tested client notices it; otherwise fix dyno. "seen" lists the mismatches that a
 # difference explains: differences.go describes the patterns. A scripted scenario must show each pattern.
-# Every random step has the option "brief", so a pattern can be narrow for the scripts and wider for random steps.
+# A pattern names the request that causes the difference, and the answers of both systems. Random steps have the option
+# "brief", and list their fields in alphabetical order.
 
 - what: share groups and streams groups
   kafka: a preview, off by default
@@ -35,7 +36,7 @@
   dyno: delete, compact or both
   reason: an empty list must not turn off retention by accident; `retention.ms=-1` keeps all records
   seen:
-    - step: ^config cleanup\.policy|brief.*cleanup\.policy
+    - step: '^config cleanup\.policy|Name: cleanup\.policy, (Op: 3|(Op: \d, )?Value: " ?")'
       field: \w+ v\d (Topics/\$t4|Resources/\$\w+)/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
 
 - what: '`acks=all`'
@@ -53,7 +54,7 @@
   dyno: the majority by default; a smaller value changes nothing
   reason: Raft commits on a majority
   seen:
-    - field: DescribeConfigs .*/min.insync.replicas/(Source|ConfigSynonyms)
+    - field: DescribeConfigs .*/min.insync.replicas/(Source. Kafka 3, dyno 4|ConfigSynonyms/min.insync.replicas.*)
 
 - what: unclean leader election
   kafka: can be allowed
@@ -62,6 +63,16 @@
   seen:
     - step: ^config unclean\.leader\.election\.enable
       field: CreateTopics v\d Topics/\$t3/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
+
+- what: a leader that is not the preferred replica
+  kafka: yields within 5 minutes
+  dyno: yields within seconds, so ElectLeaders may report ELECTION_NOT_NEEDED
+  reason: the load is balanced again before a rolling restart stops the next node
+
+- what: DeleteRecords with a timeout below 30 s; JoinGroup with a rebalance timeout below 1 s
+  kafka: deletes the records, but may report REQUEST_TIMED_OUT; may remove the member before its SyncGroup arrives
+  dyno: waits up to 30 s for the followers; waits 1 s for SyncGroup
+  reason: the request takes effect, and the client learns the outcome
 
 - what: retention by time
   kafka: follows the leader's clock
@@ -97,8 +108,10 @@
   seen:
     - step: ^config max\.message\.bytes # The small log of the test lowers the limit.
       field: CreateTopics v\d Topics/\$t[34]/ErrorCode. Kafka NONE, dyno INVALID_CONFIG
-    - field: Produce .*ErrorCode. Kafka RECORD_LIST_TOO_LARGE, dyno NONE
-    - field: CreateTopics .*ErrorCode. Kafka POLICY_VIOLATION, dyno (INVALID_|TOPIC_ALREADY_EXISTS)
+    - step: 'ValueBytes: 2000000'
+      field: Produce .*ErrorCode. Kafka RECORD_LIST_TOO_LARGE, dyno NONE
+    - step: 'NumPartitions: \d{5}'
+      field: CreateTopics .*ErrorCode. Kafka POLICY_VIOLATION, dyno (INVALID_\w+|TOPIC_ALREADY_EXISTS)
 
 - what: fetch sessions
   kafka: granted
@@ -112,7 +125,9 @@
   dyno: the response has no append time unless the topic stamps one
   reason: the first response has none either
   seen:
-    - field: Produce .*/LogAppendTime. Kafka (\$time\+\d+|later), dyno null
+    - after: 'Produce.*Producer: \$'
+      step: 'Producer: \$'
+      field: Produce .*/LogAppendTime. Kafka (\$time\+\d+|later), dyno null
 
 - what: a new idempotent producer begins with a sequence number above 0
   kafka: accepted
@@ -134,7 +149,8 @@
   dyno: the request waits for up to 2 s; a retry of EndTxn succeeds at once
   reason: it saves the client a backoff
   seen:
-    - field: InitProducerID v\d ErrorCode. Kafka CONCURRENT_TRANSACTIONS, dyno NONE
+    - after: 'Attributes: 16|Add\w+ToTxn|TxnOffsetCommit'
+      field: InitProducerID v\d ErrorCode. Kafka CONCURRENT_TRANSACTIONS, dyno NONE
 
 - what: InitProducerId names the epoch of a transaction whose end has raised the epoch
   kafka: returns the epoch of the markers
@@ -142,7 +158,7 @@
   reason: only a repeated InitProducerId gets an epoch that was used before
   seen:
     - step: '^InitProducerID.*ProducerEpoch: '
-      field: InitProducerID v\d ProducerEpoch. Kafka (1, dyno 2|3, dyno 4)$
+      field: InitProducerID v\d ProducerEpoch. Kafka (1, dyno 2|3, dyno 4)
 
 - what: EndTxn 5 commits a transaction that has timed out
   kafka: INVALID_TXN_STATE
@@ -220,18 +236,25 @@
   dyno: free
   reason: the metadata is not a topic
   seen:
-    - field: CreateTopics v\d Topics/__cluster_metadata/
+    - field: CreateTopics v\d Topics/__cluster_metadata/ErrorCode. Kafka INVALID_REQUEST, dyno (NONE|INVALID_\w+|TOPIC_ALREADY_EXISTS)
 
 - what: config keys
   kafka: a broker accepts unknown keys; `num.partitions`, `default.replication.factor` and `auto.create.topics.enable` are read-only
   dyno: unknown keys are refused; those three can change at run time; [configs.md](configs.md) has dyno's own keys
   reason: a misspelled key must not pass silently
   seen:
-    - field: DescribeConfigs .*/(num.partitions|default.replication.factor|auto.create.topics.enable)/ReadOnly
+    - field: DescribeConfigs .*/(num.partitions|default.replication.factor|auto.create.topics.enable)/ReadOnly. Kafka true, dyno null
     - step: 'ResourceType: 4.*(num\.partitions|unknown\.key)'
       field: IncrementalAlterConfigs .*ErrorCode. Kafka (INVALID_REQUEST, dyno NONE|NONE, dyno INVALID_REQUEST)
-    - field: DescribeConfigs .*/Configs/(min.insync.sites|restore.source). Kafka null
-    - field: DescribeConfigs .*/((retention|segment).ms/ConfigSynonyms|ConfigSynonyms/log.(retention|roll).ms). Kafka null
+    - field: DescribeConfigs .*/Configs/(min.insync.sites|restore.source). Kafka null, dyno \{.*\}
+    - field: DescribeConfigs .*/((retention|segment).ms/ConfigSynonyms|ConfigSynonyms/log.(retention|roll).ms). Kafka null, dyno \{.*Source. 5, Value. 604800000\}+
+
+- what: the synonym of a group's config that has its default value
+  kafka: has the name of the group config
+  dyno: has the name of the broker config, which begins with `group.`
+  reason: the synonym names the config that changes the default
+  seen:
+    - field: 'DescribeConfigs .*/ConfigSynonyms/(consumer\.\S+ Kafka \{Source: 5, Value: \d+\}, dyno null|group\.consumer\.\S+ Kafka null, dyno \{Source: 5, Value: \d+\})'
 
 - what: timeouts in the configs of a group
   kafka: a session from 45 to 60 s, a heartbeat from 5 to 15 s
@@ -263,17 +286,21 @@
   seen:
     - after: 'JoinGroup.*InstanceID: [^n]'
       step: 'JoinGroup.*InstanceID: [^n].*Topics: (null|\[\]|\[\$t[^\]])'
-      field: JoinGroup v\d (Generation|SkipAssignment|LeaderID|Members|Connection)
+      field: JoinGroup v\d (Generation. Kafka (1, dyno 2|2, dyno 3)|SkipAssignment. Kafka true, dyno null|LeaderID. Kafka \S+, dyno \$\w|Members. Kafka null, dyno \{.*|Connection. Kafka \{Generation.*, dyno \{Connection. waits\})
     - after: '(?s)JoinGroup.*InstanceID: [^n].*JoinGroup.*InstanceID: [^n]'
-      field: DescribeGroups .*/ClientID
+      field: DescribeGroups .*/ClientID. Kafka [a-d], dyno [a-d]
 
 - what: the last member of the consumer protocol is static and restarts with the classic protocol
   kafka: the group continues without a leader
   dyno: the group rebalances
   reason: only a leader notices new partitions
   seen:
-    - after: 'ConsumerGroupHeartbeat.*InstanceID: [^n](?s:.*)JoinGroup.*InstanceID: [^n]'
-      field: '(SyncGroup|Heartbeat) .*dyno REBALANCE_IN_PROGRESS|JoinGroup v|(Describe|List)Groups .*(State|Protocol\w*):'
+    - after: 'ConsumerGroupHeartbeat.*InstanceID: one(?s:.*)JoinGroup.*InstanceID: one'
+      field: (SyncGroup|Heartbeat) v\d ErrorCode. Kafka NONE, dyno REBALANCE_IN_PROGRESS
+    - after: 'ConsumerGroupHeartbeat.*InstanceID: one(?s:.*)JoinGroup.*InstanceID: one'
+      field: (Describe|List)Groups v\d Groups/\$g/(Group)?State. Kafka Stable, dyno PreparingRebalance
+    - after: 'ConsumerGroupHeartbeat.*InstanceID: one(?s:.*)JoinGroup.*InstanceID: one'
+      field: DescribeGroups v\d Groups/\$g/(Protocol. Kafka range|Members/\$\w/ProtocolMetadata. Kafka \{.*\}), dyno null
 
 - what: a consumer that was evicted, and whose group is gone or classic by now
   kafka: GROUP_ID_NOT_FOUND
@@ -287,9 +314,18 @@
   dyno: the group becomes classic when the client has joined
   reason: a client that never joins leaves the group as it was
   seen:
-    - after: '(MemberEpoch: -1|LeaveGroup)(?s:.*)JoinGroup'
-      step: 'brief|^c: ListGroups'
-      field: (ConsumerGroupHeartbeat v\d MemberEpoch|ListGroups|(DescribeGroups|ConsumerGroupDescribe) .*ErrorCode)
+    - after: 'ConsumerGroupHeartbeat(?s:.*)(MemberEpoch: -1|LeaveGroup)(?s:.*)JoinGroup (v[4-9] |\{)'
+      field: ListGroups v\d Groups/\$g/(GroupType. Kafka classic|ProtocolType. Kafka null), dyno consumer
+    - after: 'ConsumerGroupHeartbeat(?s:.*)(MemberEpoch: -1|LeaveGroup)(?s:.*)JoinGroup (v[4-9] |\{)'
+      step: 'TypesFilter'
+      field: 'ListGroups v5 Groups: Kafka null, dyno \{\$g: \{GroupState: Empty, GroupType: consumer, ProtocolType: consumer\}\}'
+    - after: 'ConsumerGroupHeartbeat(?s:.*)(MemberEpoch: -1|LeaveGroup)(?s:.*)JoinGroup (v[4-9] |\{)'
+      field: DescribeGroups v\d Groups/\$g/(ErrorCode. Kafka NONE, dyno GROUP_ID_NOT_FOUND|State. Kafka Empty, dyno Dead)
+    - after: 'ConsumerGroupHeartbeat(?s:.*)(MemberEpoch: -1|LeaveGroup)(?s:.*)JoinGroup (v[4-9] |\{)'
+      field: ConsumerGroupDescribe v\d Groups/\$g/ErrorCode. Kafka GROUP_ID_NOT_FOUND, dyno NONE
+    - after: 'ConsumerGroupHeartbeat(?s:.*)(MemberEpoch: -1|LeaveGroup)(?s:.*)JoinGroup (v[4-9] |\{)'
+      step: 'MemberEpoch: 0'
+      field: ConsumerGroupHeartbeat v\d MemberEpoch. Kafka 1, dyno [3-5]
 
 - what: a subscription by regular expression
   kafka: the first heartbeat gets no partitions, because the expression is resolved in the background
@@ -297,7 +333,7 @@
   reason: the coordinator already knows all topics
   seen:
     - step: 'SubscribedTopicRegex: [$_]'
-      field: ConsumerGroupHeartbeat v\d Assignment/Topics. Kafka null
+      field: ConsumerGroupHeartbeat v\d Assignment/Topics. Kafka null, dyno \{.*\}
 
 - what: a fenced consumer joins again with its member id
   kafka: may be fenced again, until its session ends
@@ -313,16 +349,19 @@
   reason: otherwise a client that omits fields would not read its new partitions
   seen:
     - step: brief|epoch-1
-      field: ConsumerGroupHeartbeat v\d Assignment. Kafka null
+      field: ConsumerGroupHeartbeat v\d Assignment. Kafka null, dyno \{.*\}
 
 - what: the operation ClusterAction
   kafka: allows the requests of replicas, and a Fetch with a replica id needs it
   dyno: allows nothing; a Fetch with a replica id needs Read, as any other Fetch does
   reason: nodes replicate over the peer port
   seen:
-    - after: allow other ClusterAction cluster
-      step: '^(part: Fetch v12 \{ReplicaID: 2|other: (Fetch|OffsetForLeaderEpoch))'
-      field: (Fetch|OffsetForLeaderEpoch) .*ErrorCode.*TOPIC_AUTHORIZATION_FAILED
+    - after: 'allow other ClusterAction cluster'
+      step: '^part: Fetch v12 \{ReplicaID: 2'
+      field: Fetch .*ErrorCode. Kafka TOPIC_AUTHORIZATION_FAILED, dyno NONE
+    - after: 'allow other ClusterAction cluster'
+      step: '^other: (Fetch v12 \{ReplicaID: 2|OffsetForLeaderEpoch)'
+      field: \w+ .*ErrorCode. Kafka (NONE|NOT_LEADER_FOR_PARTITION), dyno TOPIC_AUTHORIZATION_FAILED
 
 - what: limits of ACLs and users
   kafka: accepts an empty host or salt, a name of any length, and the operation TwoPhaseCommit
@@ -339,7 +378,7 @@
   dyno: refused
   reason: they have a special meaning in ACLs
   seen:
-    - field: AlterUserSCRAMCredentials v\d Results/(ANONYMOUS|\*)/ErrorCode. Kafka NONE
+    - field: AlterUserSCRAMCredentials v\d Results/(ANONYMOUS|\*)/ErrorCode. Kafka NONE, dyno (UNACCEPTABLE_CREDENTIAL|RESOURCE_NOT_FOUND)
 
 - what: a user is deleted
   kafka: the user's open connections keep working
@@ -360,12 +399,13 @@
     - step: '^raw: Metadata'
       field: 'Metadata v\d+ Connection: Kafka \{ErrorCode: ILLEGAL_SASL_STATE\}, dyno \{Connection: closed\}'
     - step: '^raw: ApiVersions'
-      field: ApiVersions v\d ErrorCode. Kafka ILLEGAL_SASL_STATE
+      field: ApiVersions v\d ErrorCode. Kafka ILLEGAL_SASL_STATE, dyno INVALID_REQUEST
     - after: 'SASLHandshake.*\nraw: ApiVersions'
-      field: 'SASLAuthenticate v\d Connection: Kafka \{Connection: closed\}'
+      step: x00full.x00secret
+      field: 'SASLAuthenticate v\d Connection: Kafka \{Connection: closed\}, dyno \{SessionLifetimeMillis: 3600000\}'
     - field: 'SASLAuthenticate v\d Connection: Kafka \{Connection: closed\}, dyno \{ErrorCode: ILLEGAL_SASL_STATE\}'
     - after: '^delete all ACLs\nraw: SASLHandshake.*\n$'
-      field: SASLHandshake v\d SupportedMechanisms. Kafka null
+      field: SASLHandshake v\d SupportedMechanisms. Kafka null, dyno \[PLAIN, SCRAM-SHA-256, SCRAM-SHA-512\]
 
 - what: a second login on a connection
   kafka: needs `connections.max.reauth.ms`; accepts a handshake in version 0 or with another mechanism
@@ -394,7 +434,7 @@
     - step: 'Value: NaN|\{Type: user, Name: \$guser\}, \{Type: user,'
       field: AlterClientQuotas .*ErrorCode. Kafka NONE, dyno INVALID_REQUEST
     - step: 'Name: \$guser.*Name: \$guser'
-      field: AlterClientQuotas v\d Entries/_\+. Kafka .*INVALID_REQUEST
+      field: AlterClientQuotas v\d Entries/_\+. Kafka .*INVALID_REQUEST\}\], dyno \[(\{Entity. \{\$guser. \{Type. user\}+(, )?){2}\]
 
 - what: a request that is denied as a whole
   kafka: ListPartitionReassignments repeats the partitions; OffsetFetch 2 to 7 omits them; SCRAM users have no names
@@ -404,16 +444,16 @@
     - step: '^(none|other|part): '
       field: 'ListPartitionReassignments v\d Topics: Kafka \{.*dyno null'
     - step: '^(none|other): '
-      field: 'OffsetFetch v[2-7] Topics: Kafka null, dyno \{(\$\w+: \{Partitions: \{0: \{ErrorCode: GROUP_AUTHORIZATION_FAILED, Metadata: "", Offset: -1\}+(, )?)+$'
-    - field: 'DescribeUserSCRAMCredentials v\d Results/(_\+: Kafka .*CLUSTER_AUTH|\S+ Kafka null, dyno \{ErrorCode: CLUSTER_AUTH)'
+      field: 'OffsetFetch v[2-7] Topics: Kafka null, dyno \{(\$\w+: \{Partitions: \{0: \{ErrorCode: GROUP_AUTHORIZATION_FAILED, Metadata: "", Offset: -1\}+(, )?)+'
+    - field: 'DescribeUserSCRAMCredentials v\d Results/(_\+: Kafka .*CLUSTER_AUTH.*, dyno \[\]|\S+ Kafka null, dyno \{ErrorCode: CLUSTER_AUTHORIZATION_FAILED\})'
 
 - what: a topic, partition, group or resource that a request names twice
   kafka: merges the entries of some APIs, and repeats those of others
   dyno: describes a group or resource once, and answers each entry of a partition; Produce appends both batches
   reason: a small request must not cause a huge response, and no batch is dropped silently
   seen:
-    - step: 'brief|Groups: \[\$g, \$g\]|ResourceName: \$t,.*ResourceName: \$t,|Partitions: \[0, 1, 1\]'
-      field: '(\w*Describe\w*|AddPartitionsToTxn|Produce|Fetch|Offset\w+|ListOffsets|Delete(Records|Topics)|ElectLeaders|\w*Alter\w+) v\d+ \w+/[^/]+(/Partitions/-?\d+)?\+: '
+    - twice: true
+      field: '(\w*Describe\w*|AddPartitionsToTxn|Produce|Fetch|Offset\w+|ListOffsets|Delete(Records|Topics)|ElectLeaders|\w*Alter\w+) v\d+ \w+/[^/]+(/Partitions/-?\d+)?\+: Kafka \[.+\], dyno \[.+\]'
 
 - what: a request with several faults
   kafka: checks in its own order; an unknown resource type fails a whole DescribeConfigs request
@@ -422,18 +462,22 @@
     permission first
   reason: the cheap checks come first
   seen:
-    - step: 'brief|Acks: 2'
-      field: Produce .*ErrorCode. Kafka \w{5,}, dyno (INVALID_REQUIRED_ACKS|MESSAGE_TOO_LARGE|UNKNOWN_TOPIC\w+)
-    - step: 'Attributes: 16.*(BadCRC|Extra|Gap|Cut)|brief.*(Attributes: 16|Epoch: -1, Producer: )'
-      field: Produce .*ErrorCode. Kafka (INVALID_PRODUCER_|INVALID_TXN_|TRANSACTION)\w+, dyno (INVALID_RECORD|CORRUPT_MESSAGE)
+    - step: 'Acks: -?2'
+      field: Produce .*ErrorCode. Kafka [A-Z]+_\w+, dyno INVALID_REQUIRED_ACKS
+    - step: 'ValueBytes: \d{4}'
+      field: Produce .*ErrorCode. Kafka [A-Z]+_\w+, dyno MESSAGE_TOO_LARGE
+    - step: 'BadCRC|Extra|Gap|Cut|Magic|Copies|Count: 0|Attributes: (5|32|48)|(Epoch|Sequence|Producer): -|BaseOffset'
+      field: Produce .*ErrorCode. Kafka (INVALID_(PRODUCER_|TXN_|TIMESTAMP|TOPIC_|REQUEST)|TRANSACTION)\w*, dyno (INVALID_RECORD|CORRUPT_MESSAGE)
+    - step: 'Attributes: (16|48)'
+      field: Produce .*ErrorCode. Kafka TRANSACTIONAL_ID_AUTHORIZATION_FAILED, dyno UNKNOWN_TOPIC\w+
     - step: 'TransactionID: \$xunknown'
       field: Produce .*ErrorCode. Kafka INVALID_PRODUCER_EPOCH, dyno INVALID_PRODUCER_ID_MAPPING
     - step: 'Magic: 3'
-      field: Produce .*ErrorCode. Kafka CORRUPT_MESSAGE, dyno INVALID_TIMESTAMP
+      field: Produce .*ErrorCode. Kafka CORRUPT_MESSAGE, dyno (INVALID_TIMESTAMP|UNKNOWN_TOPIC\w+)
     - step: '^none: Produce .TransactionID'
       field: Produce .*ErrorCode. Kafka TRANSACTIONAL_ID_AUTHORIZATION_FAILED, dyno TOPIC_AUTHORIZATION_FAILED
     - step: 'ResourceType: (0|1|3|99)\b'
-      field: DescribeConfigs .*ErrorCode. Kafka INVALID_REQUEST
+      field: DescribeConfigs .*ErrorCode. Kafka INVALID_REQUEST, dyno (NONE|INVALID_TOPIC_EXCEPTION|UNKNOWN_TOPIC_OR_PARTITION)
     - step: '^none: .*ResourceType: 99'
       field: \w*AlterConfigs .*ErrorCode. Kafka INVALID_REQUEST, dyno \w+_AUTHORIZATION_FAILED
 
@@ -442,10 +486,39 @@
   dyno: an ordinary response, with a specific error if there is one
   reason: the client learns what is wrong
   seen:
-    - field: \w+ .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR
-    - step: 'Produce|AlterConfigs|Protocols: \[.*Name: .*Name: '
-      field: '(Produce|AlterConfigs|JoinGroup) v\d+ Connection: Kafka \{Connection: waits\}'
+    - step: 'Attributes: 5|Gap:'
+      field: Produce .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno INVALID_RECORD
+    - step: 'MaxBytes: -|IsolationLevel: (-|2|127)'
+      field: (Fetch|ListOffsets) .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno (NONE|UNKNOWN_TOPIC\w+|OFFSET_OUT_OF_RANGE)
+    - step: 'Op: (4|-1)'
+      field: IncrementalAlterConfigs .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno INVALID_REQUEST
+    - after: 'ConsumerGroupHeartbeat'
+      step: 'Metadata: [^{]|\{Name: \w+\}'
+      field: JoinGroup .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno INCONSISTENT_GROUP_PROTOCOL
+    - after: 'ConsumerGroupHeartbeat'
+      step: 'MemberEpoch'
+      field: OffsetFetch .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno UNKNOWN_MEMBER_ID
+    - step: 'Metadata: [^{]'
+      field: JoinGroup v\d ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno NONE
+    - step: 'Topic: null|\{TopicID: '
+      field: Metadata .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno NONE
+    - step: 'SessionID: (-|2147483647)'
+      field: Fetch v\d+ ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno (NONE|FETCH_SESSION_ID_NOT_FOUND)
+    - step: 'Op: (4|-1).*Configs: |Configs: .*Configs: .*Op: (4|-1)' # Kafka also fails the other resource.
+      field: IncrementalAlterConfigs .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno (NONE|UNKNOWN_TOPIC_OR_PARTITION)
+    - step: 'Topic: ""'
+      field: DescribeTopicPartitions .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno (NONE|UNKNOWN_TOPIC_OR_PARTITION|INVALID_TOPIC_EXCEPTION)
+    - step: '(Type|Operation): 1\b|PatternType: 2'
+      field: CreateACLs v\d Results/(0/ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno NONE|1/ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno INVALID_REQUEST)
+    - step: 'SaltedPassword: ""'
+      field: AlterUserSCRAMCredentials .*ErrorCode. Kafka UNKNOWN_SERVER_ERROR, dyno UNACCEPTABLE_CREDENTIAL
+    - step: 'Records: null|Copies: 0'
+      field: 'Produce v\d+ Connection: Kafka \{Connection: waits\}, dyno \{Topics: .*ErrorCode: INVALID_RE.*'
+    - twice: true
+      field: '(AlterConfigs|JoinGroup) v\d Connection: Kafka \{Connection: waits\}, dyno \{(Resources: .*INVALID_REQUEST|Generation|ErrorCode: MEMBER_ID_REQUIRED).*'
     - step: '^none: DescribeUserSCRAMCredentials brief \{\}'
       field: '\w+ v\d Connection: Kafka \{Connection: waits\}, dyno \{ErrorCode: CLUSTER_AUTHORIZATION_FAILED\}'
     - step: '(Type|Operation): 0\b'
-      field: '\w+ACLs v\d Connection: Kafka \{Connection: closed\}'
+      field: '(Create|Delete)ACLs v\d Connection: Kafka \{Connection: closed\}, dyno \{Results: .*\{ErrorCode: INVALID_REQUEST\}+'
+    - step: '(Type|Operation): 0\b'
+      field: 'DescribeACLs v\d Connection: Kafka \{Connection: closed\}, dyno \{\}'

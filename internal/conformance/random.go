@@ -67,6 +67,10 @@ var fixed = set(`Version UnknownTags TimeoutMillis MaxWaitMillis RebalanceTimeou
 	ReplicaID ReplicaState ReplicaDirectoryID ClusterID HighWatermark NodeID TransactionTimeoutMillis
 	DurationFilterMillis`)
 
+// scriptedOnly lists the scripts on which no random scenario is based. Random requests would race with their short
+// timeouts, or would start from states that already differ.
+var scriptedOnly = set(`timeouts bounds differences`)
+
 // generator generates one random scenario.
 type generator struct {
 	*rand.Rand
@@ -76,7 +80,7 @@ type generator struct {
 func pick[T any](g generator, list []T) T { return list[g.IntN(len(list))] }
 
 // randomScenario returns the random scenario for a seed. The result is never based on a scenario that needs the whole
-// cluster to itself, or that uses very short timeouts.
+// cluster to itself.
 func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVersionsResponseApiKey) (
 	*scenario, error,
 ) {
@@ -84,7 +88,7 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 	var bases []*scenario
 	for _, s := range scripts {
 		for _, sc := range s.scenarios {
-			if sc.nodes == 0 && !exclusive(sc) && sc.file != "timeouts" && sc.file != "bounds" {
+			if sc.nodes == 0 && !exclusive(sc) && !scriptedOnly[sc.file] {
 				bases = append(bases, sc)
 			}
 		}
@@ -109,7 +113,9 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 		if err != nil {
 			return nil, err
 		}
-		sc.steps = append(sc.steps, st)
+		if sc.steps = append(sc.steps, st); unsettled(sc.steps) {
+			break
+		}
 	}
 	return sc, nil
 }
@@ -117,7 +123,9 @@ func randomScenario(seed uint64, scripts []*script, served map[string]kmsg.ApiVe
 // exclusive reports whether a scenario depends on state that all scenarios share. Such scenarios run alone.
 func exclusive(sc *scenario) bool { return sc.alone || sc.file == "cluster" || securedFiles[sc.file] }
 
-func unsettled(steps []*step) bool { return len(steps) > 0 && steps[len(steps)-1].async }
+func unsettled(steps []*step) bool {
+	return len(steps) > 0 && (steps[len(steps)-1].async || strings.Contains(steps[len(steps)-1].body, "Acks: 0"))
+}
 
 // mutate returns a copy of the step st in which up to two request fields are changed.
 func (g generator) mutate(st *step) (*step, error) {
@@ -129,6 +137,9 @@ func (g generator) mutate(st *step) (*step, error) {
 		if changes := g.changes(reflect.TypeOf(kmsg.RequestForKey(keys[st.api])).Elem(), t); len(changes) > 0 {
 			pick(g, changes)()
 		}
+	}
+	if topics, _ := t["Topics"].([]any); len(topics) == 0 { // A page of all topics depends on the other scenarios.
+		delete(t, "ResponsePartitionLimit")
 	}
 	api := g.served[st.api]
 	if st.api == "Produce" {

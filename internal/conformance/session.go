@@ -138,7 +138,7 @@ func (s *session) take(ctx context.Context, st *step) (answer string, err error)
 	case st.api == "await" && s.async[st.client] == nil:
 		return "", fmt.Errorf("client %s has sent no async request", st.client)
 	case st.api == "await":
-		return s.receive(st, s.async[st.client])
+		return s.receive(ctx, st, s.async[st.client])
 	case st.until != "":
 		var last string
 		// If the expected response never arrives, ignore the timeout and return the last response, which shows the
@@ -217,7 +217,7 @@ func (s *session) exchange(ctx context.Context, st *step) (string, error) {
 		s.async[st.client] = c
 		return "", nil
 	}
-	answer, err := s.receive(st, c)
+	answer, err := s.receive(ctx, st, c)
 	if unanswered && answer != answerClosed {
 		answer = answerOpen
 	}
@@ -268,7 +268,7 @@ func (s *session) abandon(c *conn) {
 	}
 }
 
-func (s *session) receive(st *step, c *conn) (string, error) {
+func (s *session) receive(ctx context.Context, st *step, c *conn) (string, error) {
 	if s.async[st.client] == c {
 		delete(s.async, st.client)
 	}
@@ -287,7 +287,22 @@ func (s *session) receive(st *step, c *conn) (string, error) {
 		s.cluster.falsify(resp)
 	}
 	s.learn("$"+st.client, resp)
-	return s.answer(resp), nil
+	if req, ok := c.pending.(*kmsg.ProduceRequest); ok && req.Acks == 1 {
+		err = s.awaitReadable(ctx, resp.(*kmsg.ProduceResponse))
+	}
+	return s.answer(resp), err
+}
+
+// awaitReadable waits until the high watermark has passed the batches that only the leader has acknowledged.
+func (s *session) awaitReadable(ctx context.Context, resp *kmsg.ProduceResponse) (err error) {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == 0 && err == nil {
+				err = s.awaitOffset(ctx, cmp.Or(t.Topic, s.topicNames[t.TopicID]), p.Partition, p.BaseOffset)
+			}
+		}
+	}
+	return err
 }
 
 // learn sets a client's script variables from a response, and notes the ids of topics.
