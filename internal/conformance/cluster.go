@@ -153,6 +153,7 @@ func roundTrip[R kmsg.Response](c *conn, req kmsg.Request) (resp R, err error) {
 	}
 	r, err := c.receive(timeout)
 	if err != nil {
+		_ = c.Close() // A late response must not be taken for the response to the next request.
 		return resp, fmt.Errorf("%s: %w", kmsg.NameForKey(req.Key()), err)
 	}
 	return r.(R), nil
