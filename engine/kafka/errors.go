@@ -59,6 +59,7 @@ var errorCodes = []struct {
 	{replica.ErrStopped, codeNotLeader},
 	{replica.ErrTimeout, codeRequestTimedOut},
 	{replica.ErrDiskFull, codeKafkaStorage},
+	{replica.ErrConflict, codeKafkaStorage},
 	{replica.ErrDamaged, codeKafkaStorage},
 	{replica.ErrCompacted, codeOffsetOutOfRange},
 	{replica.ErrUnavailable, codeOffsetNotAvailable},

@@ -28,6 +28,7 @@ var sentinels = map[string]struct {
 	"replica.ErrOverloaded":  {replica.ErrOverloaded, "NOT_ENOUGH_REPLICAS"},
 	"replica.ErrDropped":     {replica.ErrDropped, "NOT_LEADER_FOR_PARTITION"},
 	"replica.ErrStopped":     {replica.ErrStopped, "NOT_LEADER_FOR_PARTITION"},
+	"replica.ErrConflict":    {replica.ErrConflict, "KAFKA_STORAGE_ERROR"},
 	"replica.ErrDamaged":     {replica.ErrDamaged, "KAFKA_STORAGE_ERROR"},
 	"replica.ErrTimeout":     {replica.ErrTimeout, "REQUEST_TIMED_OUT"},
 	"replica.ErrCompacted":   {replica.ErrCompacted, "OFFSET_OUT_OF_RANGE"},
