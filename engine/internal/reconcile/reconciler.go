@@ -160,6 +160,7 @@ func (c *Reconciler) Await(ctx context.Context, index ids.LogIndex, topic ids.To
 		if applied >= index {
 			return err
 		}
+		c.Wake.Notify() // An entry that changes nothing advances the index, but does not wake the reconciler.
 		select {
 		case <-round:
 		case <-ctx.Done():
