@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -45,10 +46,18 @@ const (
 // listOffsetsConcurrency limits how many partitions of one request are handled concurrently.
 const listOffsetsConcurrency = 128
 
+// listOffsetsWaitMin is the time that a request with a shorter positive timeout gets. It suffices to confirm the
+// leadership, and a leader that is cut off from its followers still answers soon.
+const listOffsetsWaitMin = 4 * time.Second
+
 func handleListOffsets(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ListOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	ctx, cancel := c.deadline(req.TimeoutMillis)
+	wait := c.srv.cfg.RequestTimeout
+	if req.Version >= 10 && req.TimeoutMillis > 0 {
+		wait = max(c.srv.timeout(req.TimeoutMillis), listOffsetsWaitMin)
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, wait)
 	defer cancel()
 	times := map[seenKey]int{}
 	for _, t := range req.Topics {

@@ -13,7 +13,7 @@ import (
 //   - In a request to the controller, it limits the wait until the work starts. With a timeout of 0 or less, the
 //     request gets REQUEST_TIMED_OUT and has no effect. ListPartitionReassignments ignores its timeout.
 //
-// Work that Kafka does without a time limit gets at least Config.RequestTimeout.
+// Work that Kafka does without a time limit gets at least Config.RequestTimeout, or listOffsetsWaitMin.
 
 // timeout converts a client's timeout to a duration between 0 and TimeoutMax.
 func (s *Server) timeout(ms int32) time.Duration {
