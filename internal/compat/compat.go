@@ -1,6 +1,8 @@
-// Package compat checks that dyno is still backward compatible with commits c5677a4 and f48b346. Each kind of interface
-// has a list in testdata, with one item per line. record.sh adds the items of a commit by running these tests at that
-// commit. New items are always allowed, but a missing item would break a user's program, script or configuration.
+// Package compat checks that dyno is still backward compatible with commits c5677a4, f48b346 and b6b370f.
+//
+// Each kind of interface has a list in testdata, with one item per line. record.sh adds the items of a commit by
+// running these tests at that commit. New items are always allowed, but a missing item would break a user's program,
+// script or configuration.
 //
 // Package api checks the exported names, package data checks the stored data, package upgrade checks a rolling upgrade,
 // and cmd/dyno/promises_test.go checks the command line.

@@ -41,6 +41,7 @@ func TestJSON(t *testing.T) {
 		"dyno cluster status --json":    reflect.TypeFor[engine.ClusterStatus](),
 		"dyno cluster verify --json":    reflect.TypeFor[[]engine.Compared](),
 		"GET /status":                   reflect.TypeFor[engine.Status](),
+		"GET /cluster/health":           reflect.TypeFor[engine.Health](),
 		"GET /checksum":                 reflect.TypeFor[engine.Checksum](),
 		"dyno cluster rebalance --json": reflect.TypeFor[admin.Plan](),
 		"dyno cluster recover --json":   reflect.TypeFor[admin.Loss](),
@@ -56,6 +57,8 @@ func TestJSON(t *testing.T) {
 		list = append(list, compat.FieldsOf(name, of)...)
 	}
 	compat.Keeps(t, "json.txt", slices.Concat(list, index(t),
+		tagsOf(t, "dyno topic, group, user, acl and quota --json", "../kafkactl"),
+		tagsOf(t, "dyno.yaml", "../../bench/internal/anybroker"),
 		tagged(t, "dyno maxrate --json", "dyno.maxrate/1"),
 		tagged(t, "results: trial-blocks.jsonl", "dyno.trial-block/1")))
 }
@@ -80,6 +83,24 @@ func tagged(t *testing.T, output, schema string) (list []string) {
 	})
 	if err != nil || len(list) == 0 {
 		t.Fatalf("found no JSON fields for %s: %v", output, err)
+	}
+	return list
+}
+
+var fieldTag = regexp.MustCompile(`(?:json|yaml):"(\w+)`)
+
+// tagsOf lists the JSON and YAML tags of a package whose types this test cannot name.
+func tagsOf(t *testing.T, output, dir string) (list []string) {
+	t.Helper()
+	names, _ := filepath.Glob(dir + "/*.go") // the pattern is valid
+	for _, name := range slices.DeleteFunc(names, func(n string) bool { return strings.HasSuffix(n, "_test.go") }) {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range fieldTag.FindAllStringSubmatch(string(text), -1) {
+			list = append(list, output+": "+m[1])
+		}
 	}
 	return list
 }

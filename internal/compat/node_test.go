@@ -103,7 +103,7 @@ func await(t *testing.T, what string, done func() bool) {
 // code as before.
 var routes = []string{
 	"GET /metrics", "GET /healthz", "GET /readyz", "GET /status", "GET /cluster", "GET /checksum?topic=t&partition=0",
-	"POST /cluster/move", "POST /cluster/transfer", "POST /cluster/upgrade",
+	"GET /", "GET /cluster/health", "POST /cluster/move", "POST /cluster/transfer", "POST /cluster/upgrade",
 	"POST /cluster/rebalance?dry=true", "POST /cluster/rebalance?cancel=true", "POST /cluster/rebalance?empty=x",
 	"POST /cluster/recover?lost=x", "POST /cluster/recover?lost=1&dry=true",
 	"POST /cluster/add-node", "POST /cluster/remove-node", "POST /cluster/remove-node?node=9",

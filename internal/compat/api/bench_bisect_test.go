@@ -31,6 +31,7 @@ var ( // bisect.Config
 	_ *string        = &new(bisect.Config).Config
 	_ *int           = &new(bisect.Config).Blocks
 	_ *paired.Limits = &new(bisect.Config).Limits
+	_ *string        = &new(bisect.Config).Project
 )
 
 var _ *error = &bisect.ErrNotWorse

@@ -28,6 +28,7 @@ var ( // build.Commit
 )
 
 var _ func(a string, b string) (string, error) = build.Difference
+var _ func() []string = build.Environ
 var _ *error = &build.ErrAbsent
 var _ *error = &build.ErrBuild
 var _ *error = &build.ErrDirty
@@ -51,10 +52,12 @@ var _ func(ctx context.Context, dir string) (*build.Repo, error) = build.Open
 var ( // build.Repo
 	_ *build.Repo
 	_ map[build.Repo]bool
+	_ func(*build.Repo, context.Context, build.Commit, string) error                       = (*build.Repo).Export
 	_ func(*build.Repo, context.Context, build.Commit, string) ([]byte, error)             = (*build.Repo).File
 	_ func(*build.Repo, context.Context, build.Commit, build.Commit) ([]build.Line, error) = (*build.Repo).History
 	_ func(*build.Repo, context.Context) error                                             = (*build.Repo).RequireClean
 	_ func(*build.Repo, context.Context, string) (build.Commit, error)                     = (*build.Repo).Resolve
+	_ func(*build.Repo) string                                                             = (*build.Repo).Root
 )
 
 var ( // build.Tree

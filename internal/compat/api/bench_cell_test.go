@@ -50,6 +50,21 @@ var ( // cell.LoadResult
 	_ *string         = &new(cell.LoadResult).Violation
 )
 
+var ( // cell.LoadShape
+	_ *cell.LoadShape
+	_ *loadgen.Workload  = &new(cell.LoadShape).Workload
+	_ *loadgen.Profile   = &new(cell.LoadShape).Profile
+	_ *string            = &new(cell.LoadShape).Compression
+	_ *time.Duration     = &new(cell.LoadShape).Linger
+	_ *int               = &new(cell.LoadShape).BatchBytes
+	_ *string            = &new(cell.LoadShape).ClientID
+	_ *int               = &new(cell.LoadShape).Topics
+	_ *map[string]string = &new(cell.LoadShape).TopicConfigs
+	_ *int               = &new(cell.LoadShape).Consumers
+	_ *int               = &new(cell.LoadShape).Groups
+	_ *time.Duration     = &new(cell.LoadShape).RebalanceEvery
+)
+
 var ( // cell.LoadSpec
 	_ *cell.LoadSpec
 	_ *[]string                                    = &new(cell.LoadSpec).Brokers
@@ -71,6 +86,9 @@ var ( // cell.LoadSpec
 	_ *time.Duration                               = &new(cell.LoadSpec).Probe
 	_ *time.Duration                               = &new(cell.LoadSpec).Connect
 	_ *string                                      = &new(cell.LoadSpec).Out
+	_ *bool                                        = &new(cell.LoadSpec).Live
+	_ *bool                                        = &new(cell.LoadSpec).UntilSteady
+	_ **cell.LoadShape                             = &new(cell.LoadSpec).Shape
 	_ *loadgen.TLSConfig                           = &new(cell.LoadSpec).TLS
 	_ *loadgen.SASLConfig                          = &new(cell.LoadSpec).SASL
 	_ func(*cell.LoadSpec) (loadgen.Config, error) = (*cell.LoadSpec).Config
@@ -133,6 +151,7 @@ var ( // cell.Session
 	_ func(*cell.Session) <-chan struct{}        = (*cell.Session).Stopped
 )
 
+var _ func(c *loadgen.Config) *cell.LoadShape = cell.ShapeOf
 var _ func() (io.ReadCloser, error) = cell.Stdin
 
 var ( // cell.System

@@ -36,9 +36,23 @@ var ( // draw.Key
 	_ map[draw.Key]bool
 )
 
+var ( // draw.Lane
+	_ *draw.Lane
+	_ *string        = &new(draw.Lane).Name
+	_ *[]draw.Period = &new(draw.Lane).Periods
+)
+
 var _ func(label string, low float64, high float64) draw.Axis = draw.Linear
 var _ func(label string, low float64, high float64) draw.Axis = draw.Log
 var _ func(name string, shapes string) draw.Key = draw.NewKey
+
+var ( // draw.Period
+	_ *draw.Period
+	_ *int     = &new(draw.Period).Kind
+	_ *float64 = &new(draw.Period).From
+	_ *float64 = &new(draw.Period).To
+	_ map[draw.Period]bool
+)
 
 var ( // draw.Plot
 	_ *draw.Plot
@@ -49,6 +63,7 @@ var ( // draw.Plot
 	_ *[]draw.Series                                           = &new(draw.Plot).Series
 	_ *[]draw.Rule                                             = &new(draw.Plot).Rules
 	_ *draw.Table                                              = &new(draw.Plot).Data
+	_ func(*draw.Plot) []byte                                  = (*draw.Plot).Document
 	_ func(*draw.Plot) draw.Figure                             = (*draw.Plot).Figure
 	_ func(*draw.Plot, string, draw.Scale, string, draw.Scale) = (*draw.Plot).Fit
 )
@@ -125,6 +140,7 @@ var ( // draw.Table
 	_ *[]string                           = &new(draw.Table).Head
 	_ *[][]string                         = &new(draw.Table).Rows
 	_ *map[string]string                  = &new(draw.Table).About
+	_ *int                                = &new(draw.Table).Words
 	_ func(draw.Table) (list [][2]string) = (draw.Table).Terms
 )
 
@@ -133,6 +149,19 @@ var ( // draw.Tick
 	_ *float64 = &new(draw.Tick).At
 	_ *string  = &new(draw.Tick).Label
 	_ map[draw.Tick]bool
+)
+
+var ( // draw.Timeline
+	_ *draw.Timeline
+	_ *string                          = &new(draw.Timeline).Title
+	_ *string                          = &new(draw.Timeline).Text
+	_ *draw.Axis                       = &new(draw.Timeline).X
+	_ *[]draw.Plot                     = &new(draw.Timeline).Panels
+	_ *[]string                        = &new(draw.Timeline).Kinds
+	_ *[]draw.Lane                     = &new(draw.Timeline).Lanes
+	_ *draw.Table                      = &new(draw.Timeline).Data
+	_ func(*draw.Timeline) []byte      = (*draw.Timeline).Document
+	_ func(*draw.Timeline) draw.Figure = (*draw.Timeline).Figure
 )
 
 func init() {

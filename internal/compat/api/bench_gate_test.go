@@ -24,7 +24,28 @@ var ( // gate.Block
 	_ *[]gate.Run = &new(gate.Block).Runs
 )
 
+var ( // gate.Check
+	_ *gate.Check
+	_ *string       = &new(gate.Check).Name
+	_ *gate.Verdict = &new(gate.Check).Verdict
+	_ *string       = &new(gate.Check).Text
+	_ map[gate.Check]bool
+)
+
 var _ func(lane string) string = gate.CheckName
+
+var ( // gate.Checklist
+	_ *gate.Checklist
+	_ *string                               = &new(gate.Checklist).Name
+	_ *gate.Verdict                         = &new(gate.Checklist).Verdict
+	_ *string                               = &new(gate.Checklist).Text
+	_ *[]gate.Check                         = &new(gate.Checklist).Checks
+	_ *[][2]string                          = &new(gate.Checklist).Figures
+	_ *[]string                             = &new(gate.Checklist).Notes
+	_ func(*gate.Checklist) ([]byte, error) = (*gate.Checklist).JUnit
+	_ func(*gate.Checklist) []byte          = (*gate.Checklist).Markdown
+)
+
 var _ func(blocks []gate.Block) (n int) = gate.Counted
 
 var ( // gate.Counters
@@ -67,22 +88,25 @@ var ( // gate.Evidence
 
 var ( // gate.Finding
 	_ *gate.Finding
-	_ *string    = &new(gate.Finding).Metric
-	_ *float64   = &new(gate.Finding).Change
-	_ *float64   = &new(gate.Finding).Low
-	_ *float64   = &new(gate.Finding).High
-	_ *float64   = &new(gate.Finding).Upper
-	_ *float64   = &new(gate.Finding).P
-	_ *float64   = &new(gate.Finding).PBetter
-	_ *float64   = &new(gate.Finding).Sigma
-	_ *float64   = &new(gate.Finding).Detectable
-	_ *bool      = &new(gate.Finding).Bounded
-	_ *bool      = &new(gate.Finding).Candidate
-	_ *bool      = &new(gate.Finding).Confirmed
-	_ *bool      = &new(gate.Finding).Improved
-	_ *float64   = &new(gate.Finding).ConfirmP
-	_ *float64   = &new(gate.Finding).ConfirmChange
-	_ *[]float64 = &new(gate.Finding).Nulls
+	_ *string      = &new(gate.Finding).Metric
+	_ *float64     = &new(gate.Finding).Change
+	_ *float64     = &new(gate.Finding).Low
+	_ *float64     = &new(gate.Finding).High
+	_ *float64     = &new(gate.Finding).Upper
+	_ *float64     = &new(gate.Finding).P
+	_ *float64     = &new(gate.Finding).PBetter
+	_ *float64     = &new(gate.Finding).Sigma
+	_ *float64     = &new(gate.Finding).Detectable
+	_ *bool        = &new(gate.Finding).Bounded
+	_ *bool        = &new(gate.Finding).Candidate
+	_ *bool        = &new(gate.Finding).Confirmed
+	_ *bool        = &new(gate.Finding).Improved
+	_ *float64     = &new(gate.Finding).ConfirmP
+	_ *float64     = &new(gate.Finding).ConfirmChange
+	_ *[]float64   = &new(gate.Finding).Nulls
+	_ *float64     = &new(gate.Finding).Control
+	_ *bool        = &new(gate.Finding).Withheld
+	_ **[2]float64 = &new(gate.Finding).NullRange
 )
 
 var _ func(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) = gate.Judge
@@ -156,6 +180,8 @@ var ( // gate.Rule
 	_ *int                                               = &new(gate.Rule).Confirm
 	_ *float64                                           = &new(gate.Rule).ConfirmAlpha
 	_ *int                                               = &new(gate.Rule).Nulls
+	_ *bool                                              = &new(gate.Rule).Control
+	_ *float64                                           = &new(gate.Rule).NullChance
 	_ *float64                                           = &new(gate.Rule).RedoShare
 	_ func(gate.Rule, gate.Metric, float64, int) float64 = (gate.Rule).Detectable
 	_ func(gate.Rule) float64                            = (gate.Rule).FalsePass
@@ -182,6 +208,7 @@ var ( // gate.Side
 	_ *string = &new(gate.Side).Commit
 	_ *bool   = &new(gate.Side).Dirty
 	_ *string = &new(gate.Side).Go
+	_ *string = &new(gate.Side).Cluster
 	_ map[gate.Side]bool
 	_ func(gate.Side) string = (gate.Side).String
 )
@@ -193,6 +220,7 @@ var ( // gate.Slot
 	_ map[gate.Slot]bool
 )
 
+var _ func() gate.Metric = gate.Sustained
 var _ func(blocks []gate.Block, number int) (tries int, discarded int) = gate.Tried
 
 var ( // gate.Verdict

@@ -207,13 +207,14 @@ var _ func() record.Pressures = record.ReadPressures
 
 var ( // record.Repetition
 	_ *record.Repetition
-	_ *int                = &new(record.Repetition).Number
-	_ *int                = &new(record.Repetition).Order
-	_ *uint64             = &new(record.Repetition).Seed
-	_ *float64            = &new(record.Repetition).Seconds
-	_ *string             = &new(record.Repetition).Status
-	_ *string             = &new(record.Repetition).Problem
-	_ *map[string]float64 = &new(record.Repetition).Values
+	_ *int                  = &new(record.Repetition).Number
+	_ *int                  = &new(record.Repetition).Order
+	_ *uint64               = &new(record.Repetition).Seed
+	_ *float64              = &new(record.Repetition).Seconds
+	_ *string               = &new(record.Repetition).Status
+	_ *string               = &new(record.Repetition).Problem
+	_ *map[string]float64   = &new(record.Repetition).Values
+	_ *map[string][]float64 = &new(record.Repetition).Series
 )
 
 var ( // record.Residual

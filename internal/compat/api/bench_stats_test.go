@@ -7,6 +7,7 @@ package api_test
 
 import (
 	stats "dyno/bench/stats"
+	time "time"
 )
 
 var _ func(p []float64) []float64 = stats.BenjaminiHochberg
@@ -37,6 +38,7 @@ var ( // stats.Interval
 	_ map[stats.Interval]bool
 )
 
+var _ func(latencies []float64, step time.Duration) stats.Steadiness = stats.LatencySteadiness
 var _ func(n int) float64 = stats.LeastP
 var _ func(xs []float64, batch int) (cut int, steady bool) = stats.MSER
 var _ func(metrics [][]float64, seed uint64) []float64 = stats.MaxT
@@ -44,11 +46,34 @@ var _ func(xs []float64) (mean float64, deviation float64) = stats.MeanDeviation
 var _ func(xs []float64) float64 = stats.Median
 var _ func(xs []float64, want float64) stats.Interval = stats.MedianInterval
 var _ func(p float64) float64 = stats.NormalQuantile
+
+var ( // stats.Phase
+	_ *stats.Phase
+	_ *int     = &new(stats.Phase).From
+	_ *int     = &new(stats.Phase).To
+	_ *float64 = &new(stats.Phase).Mean
+	_ *float64 = &new(stats.Phase).Median
+	_ *bool    = &new(stats.Phase).Drifts
+	_ *float64 = &new(stats.Phase).Start
+	_ *float64 = &new(stats.Phase).End
+	_ map[stats.Phase]bool
+)
+
 var _ func(xs []float64, q float64) float64 = stats.Quantile
 var _ func(a []float64, b []float64) []float64 = stats.Ratios
 var _ func(y []float64, confidence float64, seed uint64) (low float64, high float64) = stats.ShiftInterval
 var _ func(y []float64, seed uint64) float64 = stats.SignFlip
+
+var ( // stats.Steadiness
+	_ *stats.Steadiness
+	_ *[]stats.Phase                             = &new(stats.Steadiness).Phases
+	_ func(stats.Steadiness) bool                = (stats.Steadiness).Known
+	_ func(stats.Steadiness) (stats.Phase, bool) = (stats.Steadiness).LastLevel
+	_ func(stats.Steadiness) bool                = (stats.Steadiness).Steady
+)
+
 var _ func(p float64, df float64) float64 = stats.StudentQuantile
+var _ func(rates []float64, step time.Duration) stats.Steadiness = stats.ThroughputSteadiness
 
 var ( // stats.USL
 	_ *stats.USL
@@ -75,5 +100,6 @@ func init() {
 	constants = append(constants, []constant{
 		{"dyno/bench/stats/ChangesLeast", stats.ChangesLeast, 14},
 		{"dyno/bench/stats/FlipsMax", stats.FlipsMax, 64},
+		{"dyno/bench/stats/SteadyMin", stats.SteadyMin, time.Duration(15000000000)},
 	}...)
 }

@@ -62,36 +62,59 @@ var ( // bench.Cell
 	_ *bool                                       = &new(bench.Cell).First
 	_ *bool                                       = &new(bench.Cell).NeedsDyno
 	_ *bool                                       = &new(bench.Cell).NeedsPeers
+	_ *int64                                      = &new(bench.Cell).DiskNeed
 	_ func(*bench.Cell, *record.Repetition)       = (*bench.Cell).Check
+)
+
+var ( // bench.ClustersConfig
+	_ *bench.ClustersConfig
+	_ *bench.Endpoint = &new(bench.ClustersConfig).A
+	_ *bench.Endpoint = &new(bench.ClustersConfig).B
+	_ *string         = &new(bench.ClustersConfig).Switch
+	_ *loadgen.Config = &new(bench.ClustersConfig).Load
+	_ *time.Duration  = &new(bench.ClustersConfig).Settle
+	_ *time.Duration  = &new(bench.ClustersConfig).Pause
+	_ *string         = &new(bench.ClustersConfig).Command
 )
 
 var _ func(ctx context.Context, opt bench.Options, cfg bench.CompareConfig) (_ *bench.Verdict, err error) = bench.Compare
 
 var ( // bench.CompareConfig
 	_ *bench.CompareConfig
-	_ *string        = &new(bench.CompareConfig).Repo
-	_ *string        = &new(bench.CompareConfig).Base
-	_ *string        = &new(bench.CompareConfig).Head
-	_ *bool          = &new(bench.CompareConfig).Micro
-	_ *[]int         = &new(bench.CompareConfig).Looks
-	_ *int           = &new(bench.CompareConfig).Nulls
-	_ *time.Duration = &new(bench.CompareConfig).Warmup
-	_ *time.Duration = &new(bench.CompareConfig).Window
-	_ *string        = &new(bench.CompareConfig).Config
-	_ *uint64        = &new(bench.CompareConfig).Seed
-	_ *paired.Limits = &new(bench.CompareConfig).Limits
-	_ *bool          = &new(bench.CompareConfig).Force
-	_ *bool          = &new(bench.CompareConfig).Anyway
-	_ *string        = &new(bench.CompareConfig).Metric
-	_ *string        = &new(bench.CompareConfig).Mutant
-	_ *string        = &new(bench.CompareConfig).Attribute
-	_ *[]byte        = &new(bench.CompareConfig).Counters
+	_ *string                = &new(bench.CompareConfig).Repo
+	_ *string                = &new(bench.CompareConfig).Base
+	_ *string                = &new(bench.CompareConfig).Head
+	_ *bool                  = &new(bench.CompareConfig).Micro
+	_ *[]int                 = &new(bench.CompareConfig).Looks
+	_ *int                   = &new(bench.CompareConfig).Nulls
+	_ *time.Duration         = &new(bench.CompareConfig).Warmup
+	_ *time.Duration         = &new(bench.CompareConfig).Window
+	_ *string                = &new(bench.CompareConfig).Config
+	_ *uint64                = &new(bench.CompareConfig).Seed
+	_ *paired.Limits         = &new(bench.CompareConfig).Limits
+	_ *bool                  = &new(bench.CompareConfig).Force
+	_ *bool                  = &new(bench.CompareConfig).Anyway
+	_ *string                = &new(bench.CompareConfig).Metric
+	_ *string                = &new(bench.CompareConfig).Mutant
+	_ *string                = &new(bench.CompareConfig).Attribute
+	_ *[]byte                = &new(bench.CompareConfig).Counters
+	_ *string                = &new(bench.CompareConfig).Project
+	_ **bench.ClustersConfig = &new(bench.CompareConfig).Clusters
 )
 
 var _ func(lines []bench.TrialLine) (counts []*bench.TrialCount) = bench.CountTrials
+
+var ( // bench.Endpoint
+	_ *bench.Endpoint
+	_ *[]string           = &new(bench.Endpoint).Brokers
+	_ *loadgen.TLSConfig  = &new(bench.Endpoint).TLS
+	_ *loadgen.SASLConfig = &new(bench.Endpoint).SASL
+)
+
 var _ *error = &bench.ErrBusy
 var _ *error = &bench.ErrHistory
 var _ *error = &bench.ErrInvalid
+var _ *error = &bench.ErrNoChart
 var _ *error = &bench.ErrNoSpace
 var _ *error = &bench.ErrNotWorse
 var _ *error = &bench.ErrStart
@@ -115,11 +138,15 @@ var ( // bench.Experiment
 	_ *time.Duration                                              = &new(bench.Experiment).Fresh
 	_ *func(run *record.Run)                                      = &new(bench.Experiment).Derive
 	_ *func(run *record.Run) (string, []record.Factor)            = &new(bench.Experiment).Answer
+	_ *bool                                                       = &new(bench.Experiment).Long
+	_                                                             = &new(bench.Experiment).Alternatives
 	_ func(*bench.Experiment, context.Context, string) error      = (*bench.Experiment).FindPeers
 	_ func(*bench.Experiment, []string, []string) (string, error) = (*bench.Experiment).Mixed
 	_ func(*bench.Experiment) bool                                = (*bench.Experiment).NeedsDyno
 	_                                                             = (*bench.Experiment).Order
 	_ func(*bench.Experiment, []string) error                     = (*bench.Experiment).Restrict
+	_ func(*bench.Experiment) (record.Commit, bool)               = (*bench.Experiment).ReusedSource
+	_ func(*bench.Experiment, bench.ExperimentConfig) error       = (*bench.Experiment).Select
 )
 
 var ( // bench.ExperimentConfig
@@ -130,6 +157,8 @@ var ( // bench.ExperimentConfig
 	_ *string                                = &new(bench.ExperimentConfig).Peers
 	_ *[]string                              = &new(bench.ExperimentConfig).Dyno
 	_ *uint64                                = &new(bench.ExperimentConfig).Seed
+	_ *time.Duration                         = &new(bench.ExperimentConfig).Duration
+	_ *[]string                              = &new(bench.ExperimentConfig).With
 	_ func(*bench.ExperimentConfig, int) int = (*bench.ExperimentConfig).Headline
 	_ func(*bench.ExperimentConfig, int) int = (*bench.ExperimentConfig).Once
 	_ func(*bench.ExperimentConfig) int      = (*bench.ExperimentConfig).Plain
@@ -146,6 +175,7 @@ var ( // bench.Fault
 	_ func(*bench.Fault) error  = (*bench.Fault).Unwrap
 )
 
+var _ func(ctx context.Context, dir string) (string, error) = bench.FindProject
 var _ func(opt bench.Options) error = bench.ForgetVerdict
 var _ func(base string, head string) bench.CompareConfig = bench.Gate
 
@@ -168,6 +198,8 @@ var ( // bench.HistoryLine
 	_ *string             = &new(bench.HistoryLine).Result
 )
 
+var _ func(ctx context.Context, dir string) ([]string, error) = bench.InitProject
+
 var ( // bench.Interrupted
 	_ *bench.Interrupted
 	_ *string = &new(bench.Interrupted).What
@@ -180,28 +212,51 @@ var ( // bench.Interrupted
 	_ func(*bench.Interrupted) error  = (*bench.Interrupted).Unwrap
 )
 
+var _ func(r *loadgen.Result, limits []bench.LoadLimit, err error) *bench.LoadOutcome = bench.JudgeLoad
+
 var _ *bisect.Judged = (*bench.Judged)(nil)
+
+var _ func() []string = bench.LoadFiles
+
+var ( // bench.LoadLimit
+	_ *bench.LoadLimit
+	_ *string  = &new(bench.LoadLimit).Text
+	_ *string  = &new(bench.LoadLimit).Figure
+	_ *float64 = &new(bench.LoadLimit).Limit
+	_ map[bench.LoadLimit]bool
+)
+
+var ( // bench.LoadOutcome
+	_ *bench.LoadOutcome
+	_ *string                                   = &new(bench.LoadOutcome).Schema
+	_ *string                                   = &new(bench.LoadOutcome).Violation
+	_ *string                                   = &new(bench.LoadOutcome).Problem
+	_                                           = &new(bench.LoadOutcome).Limits
+	_ func(*bench.LoadOutcome) string           = (*bench.LoadOutcome).Missed
+	_ func(*bench.LoadOutcome, io.Writer) error = (*bench.LoadOutcome).WriteLimits
+)
 
 var ( // bench.MaxrateConfig
 	_ *bench.MaxrateConfig
-	_ *[]bench.Bound      = &new(bench.MaxrateConfig).SLO
-	_ *maxrate.Config     = &new(bench.MaxrateConfig).Search
-	_ *[]string           = &new(bench.MaxrateConfig).Brokers
-	_ *int                = &new(bench.MaxrateConfig).Nodes
-	_ *[]string           = &new(bench.MaxrateConfig).Dyno
-	_ *string             = &new(bench.MaxrateConfig).Topic
-	_ *bool               = &new(bench.MaxrateConfig).Create
-	_ *int                = &new(bench.MaxrateConfig).Partitions
-	_ *int                = &new(bench.MaxrateConfig).RF
-	_ *string             = &new(bench.MaxrateConfig).Acks
-	_ *int                = &new(bench.MaxrateConfig).RecordBytes
-	_ *int                = &new(bench.MaxrateConfig).Producers
-	_ *loadgen.TLSConfig  = &new(bench.MaxrateConfig).TLS
-	_ *loadgen.SASLConfig = &new(bench.MaxrateConfig).SASL
-	_ *time.Duration      = &new(bench.MaxrateConfig).Warmup
-	_ *time.Duration      = &new(bench.MaxrateConfig).Trial
-	_ *time.Duration      = &new(bench.MaxrateConfig).Confirm
-	_ *bool               = &new(bench.MaxrateConfig).JSON
+	_ *[]bench.Bound                                                                         = &new(bench.MaxrateConfig).SLO
+	_ *maxrate.Config                                                                        = &new(bench.MaxrateConfig).Search
+	_ *[]string                                                                              = &new(bench.MaxrateConfig).Brokers
+	_ *int                                                                                   = &new(bench.MaxrateConfig).Nodes
+	_ *[]string                                                                              = &new(bench.MaxrateConfig).Dyno
+	_ *string                                                                                = &new(bench.MaxrateConfig).Topic
+	_ *bool                                                                                  = &new(bench.MaxrateConfig).Create
+	_ *int                                                                                   = &new(bench.MaxrateConfig).Partitions
+	_ *int                                                                                   = &new(bench.MaxrateConfig).RF
+	_ *string                                                                                = &new(bench.MaxrateConfig).Acks
+	_ *int                                                                                   = &new(bench.MaxrateConfig).RecordBytes
+	_ *int                                                                                   = &new(bench.MaxrateConfig).Producers
+	_ *loadgen.TLSConfig                                                                     = &new(bench.MaxrateConfig).TLS
+	_ *loadgen.SASLConfig                                                                    = &new(bench.MaxrateConfig).SASL
+	_ *time.Duration                                                                         = &new(bench.MaxrateConfig).Warmup
+	_ *time.Duration                                                                         = &new(bench.MaxrateConfig).Trial
+	_ *time.Duration                                                                         = &new(bench.MaxrateConfig).Confirm
+	_ *bool                                                                                  = &new(bench.MaxrateConfig).JSON
+	_ func(*bench.MaxrateConfig, string, func(flag string) bool) (notes []string, err error) = (*bench.MaxrateConfig).ReadWorkload
 )
 
 var ( // bench.MetricResult
@@ -242,12 +297,15 @@ var ( // bench.Options
 )
 
 var _ func(text string) (bench.Bound, error) = bench.ParseBound
+var _ func(text string, cfg *loadgen.Config) (bench.LoadLimit, error) = bench.ParseLoadLimit
 var _ func(text string) (float64, error) = bench.ParseShare
+var _ = bench.ProjectKeys
 var _ func(name string) string = bench.Purpose
 var _ func(root string) ([]bench.HistoryLine, error) = bench.ReadHistory
 var _ func(file string) (string, error) = bench.ReadSettings
 var _ func(root string) ([]bench.TrialLine, error) = bench.ReadTrials
 var _ func(ctx context.Context, opt bench.Options, cfg bench.CompareConfig, root string) (*bench.HistoryLine, error) = bench.RecordHistory
+var _ func(ctx context.Context, w io.Writer, dir string, blocks int, worse float64, count int) error = bench.ResampleResult
 var _ func(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64, count int) error = bench.ResampleTrials
 var _ func(ctx context.Context, name string, opt bench.Options, cfg bench.ExperimentConfig) (_ *record.Run, err error) = bench.RunExperiment
 var _ func(ctx context.Context, opt bench.Options, cfg bench.MaxrateConfig) (_ *record.Run, err error) = bench.RunMaxrate
@@ -266,8 +324,12 @@ var ( // bench.SuiteConfig
 	_ *int           = &new(bench.SuiteConfig).Repetitions
 	_ *time.Duration = &new(bench.SuiteConfig).Warmup
 	_ *time.Duration = &new(bench.SuiteConfig).Window
+	_ *time.Duration = &new(bench.SuiteConfig).HalfWindow
 	_ *uint64        = &new(bench.SuiteConfig).Seed
 	_ *bool          = &new(bench.SuiteConfig).Profile
+	_ *bool          = &new(bench.SuiteConfig).Burst
+	_ *bool          = &new(bench.SuiteConfig).FullSize
+	_ *int64         = &new(bench.SuiteConfig).WALBudget
 )
 
 var ( // bench.Task
@@ -345,14 +407,19 @@ var ( // bench.Verdict
 	_ *string                                                               = &new(bench.Verdict).Result
 	_ *[]string                                                             = &new(bench.Verdict).Notes
 	_ **attribute.Attribution                                               = &new(bench.Verdict).Attribution
+	_                                                                       = &new(bench.Verdict).Clusters
 	_ *time.Time                                                            = &new(bench.Verdict).Committed
+	_ func(*bench.Verdict) []string                                         = (*bench.Verdict).Conditions
 	_ func(*bench.Verdict, string) (_ gate.Finding, _ gate.Metric, ok bool) = (*bench.Verdict).Found
+	_ func(*bench.Verdict, string) string                                   = (*bench.Verdict).Named
 	_ func(*bench.Verdict) *gate.Report                                     = (*bench.Verdict).Report
 	_ func(*bench.Verdict, string) error                                    = (*bench.Verdict).Write
 )
 
+var _ func(dir string, name string, path string) error = bench.WriteChart
 var _ func(root string, trends []*bench.Trend, behind []string) (string, error) = bench.WriteHistoryPage
 var _ func(into string, entries []record.Entry, trends []*bench.Trend) (string, error) = bench.WriteIndex
+var _ func(dir string, r *loadgen.Result, outcome *bench.LoadOutcome) error = bench.WriteLoad
 var _ func(dir string) (string, error) = bench.WriteReport
 var _ func(dir string, other string) (string, error) = bench.WriteReportAgainst
 var _ func(w io.Writer, trends []*bench.Trend) error = bench.WriteTrends

@@ -9,8 +9,18 @@ import (
 	context "context"
 	admin "dyno/engine/admin"
 	ids "dyno/engine/ids"
+	json "encoding/json"
 	grpc "google.golang.org/grpc"
 	net "net"
+	time "time"
+)
+
+var ( // admin.Blocker
+	_ *admin.Blocker
+	_ *ids.ProducerID = &new(admin.Blocker).Producer
+	_ *ids.Offset     = &new(admin.Blocker).First
+	_ *int64          = &new(admin.Blocker).HeldMS
+	_ map[admin.Blocker]bool
 )
 
 var ( // admin.Change
@@ -30,19 +40,79 @@ var ( // admin.Client
 	_ *admin.Client
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Change) (admin.Changed, error)   = (*admin.Client).Change
 	_ func(*admin.Client) error                                                               = (*admin.Client).Close
+	_ func(*admin.Client, context.Context, ids.NodeID, admin.Copy) (admin.Copied, error)      = (*admin.Client).Copy
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Elect) error                     = (*admin.Client).Elect
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Hello) (admin.Welcome, error)    = (*admin.Client).Hello
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Lost) (admin.Loss, error)        = (*admin.Client).Lose
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Outline) (admin.Outlined, error) = (*admin.Client).Outline
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Rebalance) (admin.Plan, error)   = (*admin.Client).Rebalance
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Rejoin) (admin.Rejoined, error)  = (*admin.Client).Rejoin
+	_ func(*admin.Client, context.Context, ids.NodeID) (admin.Report, error)                  = (*admin.Client).Report
 	_ func(*admin.Client, context.Context, ids.NodeID) (admin.Sizes, error)                   = (*admin.Client).Sizes
+	_ func(*admin.Client, context.Context, ids.NodeID, any, any) error                        = (*admin.Client).Transact
 )
 
 var ( // admin.ClientConfig
 	_ *admin.ClientConfig
 	_ *func(ids.NodeID) (addr string, ok bool)                  = &new(admin.ClientConfig).Addr
 	_ *func(ctx context.Context, addr string) (net.Conn, error) = &new(admin.ClientConfig).Dial
+)
+
+var ( // admin.Copied
+	_ *admin.Copied
+	_ *[]admin.Entry   = &new(admin.Copied).Entries
+	_ *int             = &new(admin.Copied).Damaged
+	_ *ids.Term        = &new(admin.Copied).Term
+	_ *ids.LogIndex    = &new(admin.Copied).Committed
+	_ *ids.Term        = &new(admin.Copied).CommittedTerm
+	_ *ids.LogIndex    = &new(admin.Copied).Deleted
+	_ *bool            = &new(admin.Copied).Leads
+	_ **admin.Position = &new(admin.Copied).Start
+	_ *[]byte          = &new(admin.Copied).State
+	_ *ids.LogIndex    = &new(admin.Copied).StateAt
+	_ *uint32          = &new(admin.Copied).Sum
+)
+
+var ( // admin.Copier
+	_ *admin.Copier
+	_ admin.Copier = interface {
+		Copy(ctx context.Context, r admin.Copy) (admin.Copied, error)
+	}(nil)
+	_ map[admin.Copier]bool
+	_ func(admin.Copier, context.Context, admin.Copy) (admin.Copied, error) = (admin.Copier).Copy
+)
+
+var ( // admin.Copy
+	_ *admin.Copy
+	_ *string        = &new(admin.Copy).Cluster
+	_ *ids.GroupID   = &new(admin.Copy).Group
+	_ *ids.TopicID   = &new(admin.Copy).Topic
+	_ *ids.Partition = &new(admin.Copy).Partition
+	_ *ids.LogIndex  = &new(admin.Copy).From
+	_ *ids.LogIndex  = &new(admin.Copy).To
+	_ *bool          = &new(admin.Copy).Checkpoint
+	_ map[admin.Copy]bool
+)
+
+var ( // admin.Damage
+	_ *admin.Damage
+	_ *string        = &new(admin.Damage).Topic
+	_ *ids.Partition = &new(admin.Damage).Partition
+	_ *ids.Offset    = &new(admin.Damage).From
+	_ *ids.Offset    = &new(admin.Damage).To
+	_ *string        = &new(admin.Damage).State
+	_ *bool          = &new(admin.Damage).Stopped
+	_ *string        = &new(admin.Damage).Reason
+	_ *time.Time     = &new(admin.Damage).Since
+	_ map[admin.Damage]bool
+)
+
+var ( // admin.Disk
+	_ *admin.Disk
+	_ *int64 = &new(admin.Disk).FreeBytes
+	_ *int64 = &new(admin.Disk).SizeBytes
+	_ *bool  = &new(admin.Disk).Full
+	_ map[admin.Disk]bool
 )
 
 var ( // admin.Elect
@@ -61,6 +131,7 @@ var ( // admin.Entry
 )
 
 var _ *error = &admin.ErrClosed
+var _ *error = &admin.ErrNoReport
 var _ *error = &admin.ErrUnreachable
 
 var ( // admin.Error
@@ -71,6 +142,18 @@ var ( // admin.Error
 	_ *string     = &new(admin.Error).Text
 	_ map[admin.Error]bool
 	_ func(*admin.Error) string = (*admin.Error).Error
+)
+
+var ( // admin.GroupOffset
+	_ *admin.GroupOffset
+	_ *string        = &new(admin.GroupOffset).Group
+	_ *string        = &new(admin.GroupOffset).State
+	_ *int           = &new(admin.GroupOffset).Members
+	_ *string        = &new(admin.GroupOffset).Topic
+	_ *ids.Partition = &new(admin.GroupOffset).Partition
+	_ *ids.Offset    = &new(admin.GroupOffset).Offset
+	_ *int64         = &new(admin.GroupOffset).IdleMS
+	_ map[admin.GroupOffset]bool
 )
 
 var ( // admin.Hello
@@ -93,6 +176,17 @@ var ( // admin.Kind
 	_ *admin.Kind
 	_ = (*string)((*admin.Kind)(nil))
 	_ map[admin.Kind]bool
+)
+
+var ( // admin.Led
+	_ *admin.Led
+	_ *ids.Partition = &new(admin.Led).Partition
+	_ *ids.Offset    = &new(admin.Led).End
+	_ *ids.Offset    = &new(admin.Led).OldEnd
+	_ *int64         = &new(admin.Led).Trailing
+	_ *admin.Blocker = &new(admin.Led).Blocker
+	_ *string        = &new(admin.Led).CompactionError
+	_ map[admin.Led]bool
 )
 
 var ( // admin.Loss
@@ -201,6 +295,14 @@ var ( // admin.Position
 	_ map[admin.Position]bool
 )
 
+var ( // admin.Rates
+	_ *admin.Rates
+	_ *float64 = &new(admin.Rates).RecordsIn
+	_ *float64 = &new(admin.Rates).BytesIn
+	_ *float64 = &new(admin.Rates).BytesOut
+	_ map[admin.Rates]bool
+)
+
 var ( // admin.Rebalance
 	_ *admin.Rebalance
 	_ *[]ids.NodeID = &new(admin.Rebalance).Empty
@@ -229,6 +331,31 @@ var ( // admin.Rejoined
 	_ *ids.ReplicaID  = &new(admin.Rejoined).Since
 )
 
+var ( // admin.Report
+	_ *admin.Report
+	_ *string              = &new(admin.Report).Cluster
+	_ *ids.NodeID          = &new(admin.Report).Node
+	_ *string              = &new(admin.Report).NotServing
+	_ *ids.NodeID          = &new(admin.Report).Controller
+	_ *admin.Disk          = &new(admin.Report).Disk
+	_ *int                 = &new(admin.Report).OldLogs
+	_ *[]admin.TopicReport = &new(admin.Report).Topics
+	_ *[]admin.GroupOffset = &new(admin.Report).Positions
+	_ *int                 = &new(admin.Report).GroupsLeftOut
+	_ *[]admin.Damage      = &new(admin.Report).Damage
+	_ *int                 = &new(admin.Report).OpenTransactions
+	_ *[]admin.Transaction = &new(admin.Report).Transactions
+)
+
+var ( // admin.Reporter
+	_ *admin.Reporter
+	_ admin.Reporter = interface {
+		Report(ctx context.Context) (admin.Report, error)
+	}(nil)
+	_ map[admin.Reporter]bool
+	_ func(admin.Reporter, context.Context) (admin.Report, error) = (admin.Reporter).Report
+)
+
 var ( // admin.Sizes
 	_ *admin.Sizes
 	_ *[]admin.TopicSizes = &new(admin.Sizes).Topics
@@ -241,10 +368,37 @@ var ( // admin.State
 	_ map[admin.State]bool
 )
 
+var ( // admin.TopicReport
+	_ *admin.TopicReport
+	_ *ids.TopicID = &new(admin.TopicReport).ID
+	_ *int64       = &new(admin.TopicReport).Bytes
+	_ *admin.Rates = &new(admin.TopicReport).Rates
+	_ *[]admin.Led = &new(admin.TopicReport).Led
+)
+
 var ( // admin.TopicSizes
 	_ *admin.TopicSizes
-	_ *ids.TopicID = &new(admin.TopicSizes).Topic
-	_ *[]int64     = &new(admin.TopicSizes).Bytes
+	_ *ids.TopicID  = &new(admin.TopicSizes).Topic
+	_ *[]int64      = &new(admin.TopicSizes).Bytes
+	_ *[]ids.Offset = &new(admin.TopicSizes).Starts
+)
+
+var ( // admin.Transaction
+	_ *admin.Transaction
+	_ *string   = &new(admin.Transaction).ID
+	_ *string   = &new(admin.Transaction).State
+	_ *int64    = &new(admin.Transaction).AgeMS
+	_ *[]string = &new(admin.Transaction).Topics
+	_ *int      = &new(admin.Transaction).MoreTopics
+)
+
+var ( // admin.Transactor
+	_ *admin.Transactor
+	_ admin.Transactor = interface {
+		Transact(ctx context.Context, request json.RawMessage) (response any, err error)
+	}(nil)
+	_ map[admin.Transactor]bool
+	_ func(admin.Transactor, context.Context, json.RawMessage) (response any, err error) = (admin.Transactor).Transact
 )
 
 var ( // admin.Welcome

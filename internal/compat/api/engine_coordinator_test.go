@@ -9,28 +9,45 @@ import (
 	context "context"
 	coordinator "dyno/engine/coordinator"
 	ids "dyno/engine/ids"
+	partition "dyno/engine/partition"
 	kmsg "github.com/twmb/franz-go/pkg/kmsg"
 	slog "log/slog"
 	time "time"
 )
 
+var _ func(nowMS int64, key []byte, value []byte) []byte = coordinator.Batch
+
 var ( // coordinator.Client
 	_ *coordinator.Client
 	_ *string = &new(coordinator.Client).ID
 	_ *string = &new(coordinator.Client).Host
+	_ *string = &new(coordinator.Client).User
 	_ map[coordinator.Client]bool
 )
 
 var _ func(err error) int16 = coordinator.CodeOf
+
+var ( // coordinator.CompactedLog
+	_ *coordinator.CompactedLog
+	_ coordinator.CompactedLog = interface {
+		Compacted() bool
+		Horizon() ids.Offset
+	}(nil)
+	_ map[coordinator.CompactedLog]bool
+	_ func(coordinator.CompactedLog) bool       = (coordinator.CompactedLog).Compacted
+	_ func(coordinator.CompactedLog) ids.Offset = (coordinator.CompactedLog).Horizon
+)
 
 var ( // coordinator.Config
 	_ *coordinator.Config
 	_ *coordinator.Log                                 = &new(coordinator.Config).Log
 	_ *func() coordinator.Settings                     = &new(coordinator.Config).Settings
 	_ *func(group string, of *coordinator.Settings)    = &new(coordinator.Config).Own
+	_ *func() bool                                     = &new(coordinator.Config).Migrates
 	_ *func(name string) (coordinator.TopicInfo, bool) = &new(coordinator.Config).Topics
 	_ *func(ctx context.Context) error                 = &new(coordinator.Config).Refresh
 	_ *func() []string                                 = &new(coordinator.Config).Names
+	_ *func(c coordinator.Client, topic string) bool   = &new(coordinator.Config).Visible
 	_ *func() uint64                                   = &new(coordinator.Config).Version
 	_ *func() int64                                    = &new(coordinator.Config).NowMS
 	_ *func() (int64, bool)                            = &new(coordinator.Config).PastMS
@@ -76,6 +93,20 @@ var ( // coordinator.Log
 var _ func(cfg coordinator.Config) *coordinator.Shard = coordinator.Open
 var _ func(group string, partitions int) ids.Partition = coordinator.PartitionOf
 
+var ( // coordinator.Position
+	_ *coordinator.Position
+	_ *string        = &new(coordinator.Position).Group
+	_ *string        = &new(coordinator.Position).State
+	_ *int           = &new(coordinator.Position).Members
+	_ *string        = &new(coordinator.Position).Topic
+	_ *ids.Partition = &new(coordinator.Position).Partition
+	_ *ids.Offset    = &new(coordinator.Position).Offset
+	_ *int64         = &new(coordinator.Position).IdleMS
+	_ map[coordinator.Position]bool
+)
+
+var _ func(ctx context.Context, log coordinator.Log, each func(batch []byte) error) error = coordinator.Replay
+
 var ( // coordinator.Settings
 	_ *coordinator.Settings
 	_ *time.Duration = &new(coordinator.Settings).SessionMin
@@ -93,16 +124,20 @@ var ( // coordinator.Shard
 	_ *coordinator.Shard
 	_ func(*coordinator.Shard)                                                                                                                = (*coordinator.Shard).Close
 	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse                                         = (*coordinator.Shard).Commit
+	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetCommitRequest, ids.ProducerID, int16, int64) *kmsg.OffsetCommitResponse           = (*coordinator.Shard).CommitInTransaction
 	_ func(*coordinator.Shard, context.Context, *kmsg.ConsumerGroupHeartbeatRequest, coordinator.Client) *kmsg.ConsumerGroupHeartbeatResponse = (*coordinator.Shard).ConsumerHeartbeat
 	_ func(*coordinator.Shard, context.Context, string) int16                                                                                 = (*coordinator.Shard).Delete
 	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResponse                                         = (*coordinator.Shard).DeleteOffsets
 	_ func(*coordinator.Shard, string, int16) kmsg.DescribeGroupsResponseGroup                                                                = (*coordinator.Shard).Describe
 	_ func(*coordinator.Shard, string) kmsg.ConsumerGroupDescribeResponseGroup                                                                = (*coordinator.Shard).DescribeConsumers
+	_ func(*coordinator.Shard, partition.Marker) (wait func(context.Context) error)                                                           = (*coordinator.Shard).EndTransaction
 	_ func(*coordinator.Shard, *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse                                                                = (*coordinator.Shard).Heartbeat
 	_ func(*coordinator.Shard, <-chan struct{}, *kmsg.JoinGroupRequest, coordinator.Client) *kmsg.JoinGroupResponse                           = (*coordinator.Shard).Join
 	_ func(*coordinator.Shard, *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse                                                              = (*coordinator.Shard).Leave
 	_ func(*coordinator.Shard, []string, []string) ([]kmsg.ListGroupsResponseGroup, error)                                                    = (*coordinator.Shard).List
 	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup                                  = (*coordinator.Shard).Offsets
+	_ func(*coordinator.Shard) (list []coordinator.Position)                                                                                  = (*coordinator.Shard).Positions
+	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup                                  = (*coordinator.Shard).StableOffsets
 	_ func(*coordinator.Shard) error                                                                                                          = (*coordinator.Shard).State
 	_ func(*coordinator.Shard) coordinator.Stats                                                                                              = (*coordinator.Shard).Stats
 	_ func(*coordinator.Shard, <-chan struct{}, *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse                                               = (*coordinator.Shard).Sync
@@ -123,6 +158,15 @@ var ( // coordinator.TopicInfo
 	_ *ids.TopicID = &new(coordinator.TopicInfo).ID
 	_ *int         = &new(coordinator.TopicInfo).Partitions
 	_ map[coordinator.TopicInfo]bool
+)
+
+var ( // coordinator.TransactionalLog
+	_ *coordinator.TransactionalLog
+	_ coordinator.TransactionalLog = interface {
+		AppendVerified(batch []byte, verifiedMS int64, done func(base ids.Offset, err error)) error
+	}(nil)
+	_ map[coordinator.TransactionalLog]bool
+	_ func(coordinator.TransactionalLog, []byte, int64, func(base ids.Offset, err error)) error = (coordinator.TransactionalLog).AppendVerified
 )
 
 func init() {

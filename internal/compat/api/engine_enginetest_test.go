@@ -48,6 +48,7 @@ var ( // enginetest.Cluster
 	_ func(*enginetest.Cluster, int) (list []*enginetest.Node) = (*enginetest.Cluster).Replicas
 	_ func(*enginetest.Cluster, int, func() bool) error        = (*enginetest.Cluster).Rest
 	_ func(*enginetest.Cluster, transport.Link)                = (*enginetest.Cluster).SetLinks
+	_ func(*enginetest.Cluster)                                = (*enginetest.Cluster).ShareSegments
 	_ func(*enginetest.Cluster, bool)                          = (*enginetest.Cluster).ShowMessages
 	_ func(*enginetest.Cluster, *regexp.Regexp)                = (*enginetest.Cluster).ShowOnly
 	_ func(*enginetest.Cluster)                                = (*enginetest.Cluster).Stabilize
@@ -61,28 +62,40 @@ var ( // enginetest.Cold
 	_ **store.Log = &new(enginetest.Cold).Log
 	_ *int        = &new(enginetest.Cold).Partition
 	_ map[enginetest.Cold]bool
-	_ func(enginetest.Cold, []store.Entry) error                                      = (enginetest.Cold).Append
-	_ func(enginetest.Cold) (before store.Boundary, last store.Boundary)              = (enginetest.Cold).Bounds
-	_ func(enginetest.Cold, int64, ids.Offset) ([]byte, error)                        = (enginetest.Cold).ByTime
-	_ func(enginetest.Cold, []byte) error                                             = (enginetest.Cold).Checkpoint
-	_ func(enginetest.Cold) error                                                     = (enginetest.Cold).Close
-	_ func(enginetest.Cold) error                                                     = (enginetest.Cold).Discard
-	_ func(enginetest.Cold) (ids.LogIndex, ids.Offset)                                = (enginetest.Cold).End
-	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) ([]wal.Record, error)  = (enginetest.Cold).Entries
-	_ func(enginetest.Cold) []store.FileInfo                                          = (enginetest.Cold).Files
-	_ func(enginetest.Cold) ids.LogIndex                                              = (enginetest.Cold).First
-	_ func(enginetest.Cold, *store.Outline, []byte) error                             = (enginetest.Cold).Follow
-	_ func(enginetest.Cold) ids.LogIndex                                              = (enginetest.Cold).Last
-	_ func(enginetest.Cold, ids.Offset) ([]byte, error)                               = (enginetest.Cold).MaxTime
-	_ func(enginetest.Cold, context.Context, ids.Offset) (o store.Outline, err error) = (enginetest.Cold).Outline
-	_ func(enginetest.Cold, ids.Offset, int, bool) ([][]byte, error)                  = (enginetest.Cold).ReadOffset
-	_ func(enginetest.Cold) error                                                     = (enginetest.Cold).Remove
-	_ func(enginetest.Cold, int64, int64)                                             = (enginetest.Cold).SetFileLimits
-	_ func(enginetest.Cold) ids.Offset                                                = (enginetest.Cold).Start
-	_ func(enginetest.Cold) ([]byte, error)                                           = (enginetest.Cold).State
-	_ func(enginetest.Cold, ids.LogIndex) (ids.Term, error)                           = (enginetest.Cold).Term
-	_ func(enginetest.Cold, store.Boundary, []byte) error                             = (enginetest.Cold).TruncateAll
-	_ func(enginetest.Cold, ids.Offset) (freed int64, err error)                      = (enginetest.Cold).TruncateBefore
+	_ func(enginetest.Cold, []store.Entry) error                                              = (enginetest.Cold).Append
+	_ func(enginetest.Cold, []store.Ref) error                                                = (enginetest.Cold).AppendDamaged
+	_ func(enginetest.Cold) (before store.Boundary, last store.Boundary)                      = (enginetest.Cold).Bounds
+	_ func(enginetest.Cold, int64, ids.Offset) ([]byte, error)                                = (enginetest.Cold).ByTime
+	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).CheckEmptyFile
+	_ func(enginetest.Cold, map[uint64]bool) (suspect []store.FileInfo, err error)            = (enginetest.Cold).CheckFiles
+	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).CheckIndex
+	_ func(enginetest.Cold, []byte) error                                                     = (enginetest.Cold).Checkpoint
+	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Close
+	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Discard
+	_ func(enginetest.Cold) (ids.LogIndex, ids.Offset)                                        = (enginetest.Cold).End
+	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) ([]wal.Record, error)          = (enginetest.Cold).Entries
+	_ func(enginetest.Cold) []store.FileInfo                                                  = (enginetest.Cold).Files
+	_ func(enginetest.Cold) ids.LogIndex                                                      = (enginetest.Cold).First
+	_ func(enginetest.Cold, *store.Outline, []byte) error                                     = (enginetest.Cold).Follow
+	_ func(enginetest.Cold) bool                                                              = (enginetest.Cold).HasFilled
+	_ func(enginetest.Cold) ids.LogIndex                                                      = (enginetest.Cold).Last
+	_ func(enginetest.Cold, ids.Offset) ([]byte, error)                                       = (enginetest.Cold).MaxTime
+	_ func(enginetest.Cold, context.Context, ids.Offset) (o store.Outline, err error)         = (enginetest.Cold).Outline
+	_ func(enginetest.Cold, ids.LogIndex) ([]byte, error)                                     = (enginetest.Cold).ReadEntry
+	_ func(enginetest.Cold, ids.Offset, int, bool) ([][]byte, error)                          = (enginetest.Cold).ReadOffset
+	_ func(enginetest.Cold, []store.Ref) error                                                = (enginetest.Cold).Refer
+	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Remove
+	_ func(enginetest.Cold, []store.Entry) error                                              = (enginetest.Cold).Repair
+	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Replace
+	_ func(enginetest.Cold, int64, int64)                                                     = (enginetest.Cold).SetFileLimits
+	_ func(enginetest.Cold) store.Boundary                                                    = (enginetest.Cold).Staged
+	_ func(enginetest.Cold) ids.Offset                                                        = (enginetest.Cold).Start
+	_ func(enginetest.Cold) ([]byte, error)                                                   = (enginetest.Cold).State
+	_ func(enginetest.Cold, ids.LogIndex) (ids.Term, error)                                   = (enginetest.Cold).Term
+	_ func(enginetest.Cold, store.Boundary, []byte) error                                     = (enginetest.Cold).TruncateAll
+	_ func(enginetest.Cold, ids.Offset) (freed int64, err error)                              = (enginetest.Cold).TruncateBefore
+	_ func(enginetest.Cold, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error) = (enginetest.Cold).TruncateObsolete
+	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)  = (enginetest.Cold).Verify
 )
 
 var ( // enginetest.Config
@@ -96,6 +109,7 @@ var ( // enginetest.Config
 	_ *int64          = &new(enginetest.Config).TailBytes
 	_ *bool           = &new(enginetest.Config).Files
 	_ *int64          = &new(enginetest.Config).FileBytes
+	_ *bool           = &new(enginetest.Config).NoHoles
 	_ *ids.LogIndex   = &new(enginetest.Config).Lag
 	_ *int            = &new(enginetest.Config).MinInsync
 	_ *int            = &new(enginetest.Config).MinSites
@@ -129,28 +143,49 @@ var _ func() (names []string) = enginetest.FaultKinds
 
 var ( // enginetest.HeldLog
 	_ *enginetest.HeldLog
-	_ **wal.Log                                                                     = &new(enginetest.HeldLog).Log
-	_ func(enginetest.HeldLog) error                                                = (enginetest.HeldLog).Close
-	_ func(enginetest.HeldLog)                                                      = (enginetest.HeldLog).DropHeads
-	_ func(enginetest.HeldLog) error                                                = (enginetest.HeldLog).Err
-	_ func(enginetest.HeldLog) <-chan struct{}                                      = (enginetest.HeldLog).Failed
-	_ func(enginetest.HeldLog) bool                                                 = (enginetest.HeldLog).Full
-	_ func(enginetest.HeldLog, uint64, uint64, uint64) []wal.Record                 = (enginetest.HeldLog).Heads
-	_ func(enginetest.HeldLog, uint64) (wal.Info, bool)                             = (enginetest.HeldLog).Info
-	_ func(enginetest.HeldLog) *wal.Image                                           = (enginetest.HeldLog).NewImage
-	_ func(enginetest.HeldLog) (wal.SegmentInfo, bool)                              = (enginetest.HeldLog).Oldest
-	_ func(*enginetest.HeldLog) bool                                                = (*enginetest.HeldLog).Pass
-	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) ([]wal.Record, error) = (enginetest.HeldLog).Read
-	_ func(enginetest.HeldLog) int64                                                = (enginetest.HeldLog).RecordBytesMax
-	_ func(enginetest.HeldLog, uint64) error                                        = (enginetest.HeldLog).Release
-	_ func(enginetest.HeldLog, uint64, uint64, uint64) error                        = (enginetest.HeldLog).Rewrite
-	_ func(enginetest.HeldLog, int64)                                               = (enginetest.HeldLog).SetLimit
-	_ func(enginetest.HeldLog) int64                                                = (enginetest.HeldLog).Size
-	_ func(enginetest.HeldLog) time.Duration                                        = (enginetest.HeldLog).Stalled
-	_ func(enginetest.HeldLog) wal.Stats                                            = (enginetest.HeldLog).Stats
-	_ func(enginetest.HeldLog) []uint64                                             = (enginetest.HeldLog).Streams
-	_ func(*enginetest.HeldLog, *wal.Append) error                                  = (*enginetest.HeldLog).Submit
-	_ func(enginetest.HeldLog, uint64, uint64) (uint64, error)                      = (enginetest.HeldLog).Term
+	_ **wal.Log                                                                           = &new(enginetest.HeldLog).Log
+	_ func(enginetest.HeldLog) (out wal.Files, err error)                                 = (enginetest.HeldLog).CheckFiles
+	_ func(enginetest.HeldLog) error                                                      = (enginetest.HeldLog).Close
+	_ func(enginetest.HeldLog) []wal.Run                                                  = (enginetest.HeldLog).Damaged
+	_ func(enginetest.HeldLog, uint64) error                                              = (enginetest.HeldLog).Discard
+	_ func(enginetest.HeldLog)                                                            = (enginetest.HeldLog).DropHeads
+	_ func(enginetest.HeldLog) error                                                      = (enginetest.HeldLog).Err
+	_ func(enginetest.HeldLog) <-chan struct{}                                            = (enginetest.HeldLog).Failed
+	_ func(enginetest.HeldLog, int64) error                                               = (enginetest.HeldLog).FreeReusable
+	_ func(enginetest.HeldLog) bool                                                       = (enginetest.HeldLog).Full
+	_ func(enginetest.HeldLog, uint64, uint64, uint64) []wal.Record                       = (enginetest.HeldLog).Heads
+	_ func(enginetest.HeldLog, uint64) (wal.Info, bool)                                   = (enginetest.HeldLog).Info
+	_ func(enginetest.HeldLog) *wal.Image                                                 = (enginetest.HeldLog).NewImage
+	_ func(enginetest.HeldLog) (newest uint64)                                            = (enginetest.HeldLog).NewestShared
+	_ func(enginetest.HeldLog, uint64) (wal.SegmentInfo, bool)                            = (enginetest.HeldLog).Next
+	_ func(enginetest.HeldLog) (wal.SegmentInfo, bool)                                    = (enginetest.HeldLog).Oldest
+	_ func(enginetest.HeldLog, uint64, []wal.Extent) (space int64, err error)             = (enginetest.HeldLog).Pack
+	_ func(*enginetest.HeldLog) bool                                                      = (*enginetest.HeldLog).Pass
+	_ func(enginetest.HeldLog, error) bool                                                = (enginetest.HeldLog).Permanent
+	_ func(enginetest.HeldLog, uint64, uint64, uint64) ([]wal.Place, error)               = (enginetest.HeldLog).Places
+	_ func(enginetest.HeldLog, uint64, []wal.Extent) (space int64, err error)             = (enginetest.HeldLog).Punch
+	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) ([]wal.Record, error)       = (enginetest.HeldLog).Read
+	_ func(enginetest.HeldLog, uint64, []wal.Extent) ([]wal.Piece, error)                 = (enginetest.HeldLog).ReadShared
+	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).RecordBytesMax
+	_ func(enginetest.HeldLog, uint64) error                                              = (enginetest.HeldLog).Release
+	_ func(enginetest.HeldLog, uint64) (int, error)                                       = (enginetest.HeldLog).ReleaseThrough
+	_ func(enginetest.HeldLog, uint64, uint64) (r wal.Record, ok bool, err error)         = (enginetest.HeldLog).Remains
+	_ func(enginetest.HeldLog, []wal.Record) error                                        = (enginetest.HeldLog).Restore
+	_ func(enginetest.HeldLog, uint64, []wal.Piece) error                                 = (enginetest.HeldLog).RestoreShared
+	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).Reusable
+	_ func(enginetest.HeldLog, uint64, uint64, uint64) error                              = (enginetest.HeldLog).Rewrite
+	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).Room
+	_ func(enginetest.HeldLog) error                                                      = (enginetest.HeldLog).SaveCatalog
+	_ func(enginetest.HeldLog, int64)                                                     = (enginetest.HeldLog).SetLimit
+	_ func(enginetest.HeldLog, ...uint64) error                                           = (enginetest.HeldLog).Share
+	_ func(enginetest.HeldLog) []wal.SharedSegment                                        = (enginetest.HeldLog).Shared
+	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).Size
+	_ func(enginetest.HeldLog) time.Duration                                              = (enginetest.HeldLog).Stalled
+	_ func(enginetest.HeldLog) wal.Stats                                                  = (enginetest.HeldLog).Stats
+	_ func(enginetest.HeldLog) []uint64                                                   = (enginetest.HeldLog).Streams
+	_ func(*enginetest.HeldLog, *wal.Append) error                                        = (*enginetest.HeldLog).Submit
+	_ func(enginetest.HeldLog, uint64, uint64) (uint64, error)                            = (enginetest.HeldLog).Term
+	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) (v wal.Verified, err error) = (enginetest.HeldLog).Verify
 )
 
 var ( // enginetest.Latest
@@ -208,28 +243,35 @@ var ( // enginetest.Put
 	_ func(*enginetest.Put, error)                    = (*enginetest.Put).Refuse
 )
 
+var ( // enginetest.Sharing
+	_ *enginetest.Sharing
+	_ = (*int)((*enginetest.Sharing)(nil))
+	_ map[enginetest.Sharing]bool
+)
+
 var ( // enginetest.Sim
 	_ *enginetest.Sim
 )
 
 var ( // enginetest.SimConfig
 	_ *enginetest.SimConfig
-	_ *uint64         = &new(enginetest.SimConfig).Seed
-	_ *int            = &new(enginetest.SimConfig).Nodes
-	_ *int            = &new(enginetest.SimConfig).Partitions
-	_ *int            = &new(enginetest.SimConfig).Replicas
-	_ *int            = &new(enginetest.SimConfig).Operations
-	_ *int            = &new(enginetest.SimConfig).Faults
-	_ *int64          = &new(enginetest.SimConfig).SegmentBytes
-	_ *int64          = &new(enginetest.SimConfig).TailBytes
-	_ *replica.Config = &new(enginetest.SimConfig).Replica
-	_ *bool           = &new(enginetest.SimConfig).Files
-	_ *bool           = &new(enginetest.SimConfig).Moves
-	_ *int            = &new(enginetest.SimConfig).MinInsync
-	_ *int            = &new(enginetest.SimConfig).MinSites
-	_ *bool           = &new(enginetest.SimConfig).Leases
-	_ *bool           = &new(enginetest.SimConfig).Messages
-	_ **regexp.Regexp = &new(enginetest.SimConfig).Only
+	_ *uint64             = &new(enginetest.SimConfig).Seed
+	_ *int                = &new(enginetest.SimConfig).Nodes
+	_ *int                = &new(enginetest.SimConfig).Partitions
+	_ *int                = &new(enginetest.SimConfig).Replicas
+	_ *int                = &new(enginetest.SimConfig).Operations
+	_ *int                = &new(enginetest.SimConfig).Faults
+	_ *int64              = &new(enginetest.SimConfig).SegmentBytes
+	_ *int64              = &new(enginetest.SimConfig).TailBytes
+	_ *replica.Config     = &new(enginetest.SimConfig).Replica
+	_ *bool               = &new(enginetest.SimConfig).Files
+	_ *enginetest.Sharing = &new(enginetest.SimConfig).Sharing
+	_ *bool               = &new(enginetest.SimConfig).Moves
+	_ *int                = &new(enginetest.SimConfig).MinInsync
+	_ *int                = &new(enginetest.SimConfig).MinSites
+	_ *bool               = &new(enginetest.SimConfig).Leases
+	_ *bool               = &new(enginetest.SimConfig).Messages
+	_ **regexp.Regexp     = &new(enginetest.SimConfig).Only
 )
 
 var ( // enginetest.SimResult
@@ -243,6 +285,10 @@ var ( // enginetest.SimResult
 	_ *int                               = &new(enginetest.SimResult).Quiets
 	_ *int                               = &new(enginetest.SimResult).LeaseReads
 	_ *int                               = &new(enginetest.SimResult).Filed
+	_ *int                               = &new(enginetest.SimResult).Released
+	_ *int                               = &new(enginetest.SimResult).SharedBytes
+	_ *int                               = &new(enginetest.SimResult).Discarded
+	_ *int                               = &new(enginetest.SimResult).Trimmed
 	_ *int                               = &new(enginetest.SimResult).Snapshots
 	_ *int                               = &new(enginetest.SimResult).MovesBegun
 	_ *int                               = &new(enginetest.SimResult).MovesDone
@@ -261,6 +307,10 @@ func init() {
 	constants = append(constants, []constant{
 		{"dyno/engine/enginetest/Fetched", enginetest.Fetched, enginetest.EventKind(1)},
 		{"dyno/engine/enginetest/Produced", enginetest.Produced, enginetest.EventKind(0)},
+		{"dyno/engine/enginetest/ShareAlways", enginetest.ShareAlways, enginetest.Sharing(1)},
+		{"dyno/engine/enginetest/ShareBySeed", enginetest.ShareBySeed, enginetest.Sharing(0)},
+		{"dyno/engine/enginetest/ShareMidway", enginetest.ShareMidway, enginetest.Sharing(2)},
+		{"dyno/engine/enginetest/ShareNever", enginetest.ShareNever, enginetest.Sharing(3)},
 		{"dyno/engine/enginetest/Told", enginetest.Told, enginetest.EventKind(2)},
 	}...)
 }

@@ -29,6 +29,8 @@ var ( // ids.LogIndex
 	_ map[ids.LogIndex]bool
 )
 
+var _ func(voters int) int = ids.Majority
+
 var ( // ids.NodeID
 	_ *ids.NodeID
 	_ = (*int32)((*ids.NodeID)(nil))

@@ -12,8 +12,17 @@ import (
 	ids "dyno/engine/ids"
 	kafka "dyno/engine/kafka"
 	partition "dyno/engine/partition"
+	slog "log/slog"
 	net "net"
 	time "time"
+)
+
+var ( // kafka.AccessBackend
+	_ *kafka.AccessBackend
+	_ map[kafka.AccessBackend]bool
+	_ func(kafka.AccessBackend, context.Context) error      = (kafka.AccessBackend).CatchUp
+	_                                                       = (kafka.AccessBackend).ChangeAccess
+	_ func(kafka.AccessBackend, ids.TopicID) (string, bool) = (kafka.AccessBackend).TopicName
 )
 
 var ( // kafka.Backend
@@ -73,6 +82,7 @@ var ( // kafka.Broker
 	_ *string     = &new(kafka.Broker).Rack
 	_ *bool       = &new(kafka.Broker).Fenced
 	_ *bool       = &new(kafka.Broker).Draining
+	_ *string     = &new(kafka.Broker).Listeners
 	_ map[kafka.Broker]bool
 )
 
@@ -86,29 +96,38 @@ var ( // kafka.Cluster
 
 var ( // kafka.Config
 	_ *kafka.Config
-	_ *net.Listener  = &new(kafka.Config).Listener
-	_ *kafka.Backend = &new(kafka.Config).Backend
-	_ *kafka.Groups  = &new(kafka.Config).Groups
-	_ **tls.Config   = &new(kafka.Config).TLS
-	_ *int           = &new(kafka.Config).FrameBytesMax
-	_ *int           = &new(kafka.Config).PlainFrameBytesMax
-	_ *int           = &new(kafka.Config).SlabBytes
-	_ *int           = &new(kafka.Config).RequestPartitionsMax
-	_ *int           = &new(kafka.Config).FetchBytesMax
-	_ *int64         = &new(kafka.Config).FetchBrokerBytesMax
-	_ *int           = &new(kafka.Config).InflightMax
-	_ *int64         = &new(kafka.Config).InflightBytesMax
-	_ *int64         = &new(kafka.Config).BrokerBytesMax
-	_ *int64         = &new(kafka.Config).PartialBytesMax
-	_ *int64         = &new(kafka.Config).Acks0BytesMax
-	_ *int           = &new(kafka.Config).ConnectionsMax
-	_ *time.Duration = &new(kafka.Config).IdleTimeout
-	_ *time.Duration = &new(kafka.Config).FrameTimeout
-	_ *time.Duration = &new(kafka.Config).WriteTimeout
-	_ *time.Duration = &new(kafka.Config).RequestTimeout
-	_ *time.Duration = &new(kafka.Config).TimeoutMax
-	_ *time.Duration = &new(kafka.Config).DrainTimeout
-	_ *func() int64  = &new(kafka.Config).NowMS
+	_ *net.Listener       = &new(kafka.Config).Listener
+	_ *kafka.Backend      = &new(kafka.Config).Backend
+	_ *kafka.Groups       = &new(kafka.Config).Groups
+	_ **tls.Config        = &new(kafka.Config).TLS
+	_ **slog.Logger       = &new(kafka.Config).Log
+	_ *kafka.Transactions = &new(kafka.Config).Transactions
+	_ *[]kafka.Endpoint   = &new(kafka.Config).Endpoints
+	_                     = &new(kafka.Config).Guard
+	_ *time.Duration      = &new(kafka.Config).LoginTimeout
+	_ *time.Duration      = &new(kafka.Config).SessionLifetime
+	_ *int                = &new(kafka.Config).FrameBytesMax
+	_ *int                = &new(kafka.Config).PlainFrameBytesMax
+	_ *int                = &new(kafka.Config).SlabBytes
+	_ *int                = &new(kafka.Config).RequestPartitionsMax
+	_ *int                = &new(kafka.Config).FetchBytesMax
+	_ *int64              = &new(kafka.Config).FetchBrokerBytesMax
+	_ *int                = &new(kafka.Config).InflightMax
+	_ *int64              = &new(kafka.Config).InflightBytesMax
+	_ *int64              = &new(kafka.Config).BrokerBytesMax
+	_ *int64              = &new(kafka.Config).PartialBytesMax
+	_ *int64              = &new(kafka.Config).Acks0BytesMax
+	_ *int                = &new(kafka.Config).ConnectionsMax
+	_ *int                = &new(kafka.Config).DecodersMax
+	_ *int                = &new(kafka.Config).UnsentBytesMax
+	_ *time.Duration      = &new(kafka.Config).IdleTimeout
+	_ *time.Duration      = &new(kafka.Config).FrameTimeout
+	_ *time.Duration      = &new(kafka.Config).WriteTimeout
+	_ *time.Duration      = &new(kafka.Config).StallTimeout
+	_ *time.Duration      = &new(kafka.Config).RequestTimeout
+	_ *time.Duration      = &new(kafka.Config).TimeoutMax
+	_ *time.Duration      = &new(kafka.Config).DrainTimeout
+	_ *func() int64       = &new(kafka.Config).NowMS
 )
 
 var ( // kafka.ConfigEntry
@@ -145,6 +164,25 @@ var ( // kafka.ConfigSynonym
 	_ map[kafka.ConfigSynonym]bool
 )
 
+var ( // kafka.DiskSizer
+	_ *kafka.DiskSizer
+	_ kafka.DiskSizer = interface {
+		DiskSize() int64
+	}(nil)
+	_ map[kafka.DiskSizer]bool
+	_ func(kafka.DiskSizer) int64 = (kafka.DiskSizer).DiskSize
+)
+
+var ( // kafka.Endpoint
+	_ *kafka.Endpoint
+	_ *string       = &new(kafka.Endpoint).Name
+	_ *net.Listener = &new(kafka.Endpoint).Listener
+	_ *string       = &new(kafka.Endpoint).Advertised
+	_ **tls.Config  = &new(kafka.Endpoint).TLS
+	_ *[]string     = &new(kafka.Endpoint).Mechanisms
+	_               = &new(kafka.Endpoint).Principals
+)
+
 var _ *error = &kafka.ErrConfig
 var _ *error = &kafka.ErrElectionNotNeeded
 var _ *error = &kafka.ErrEligibleNotAvailable
@@ -165,7 +203,7 @@ var _ *error = &kafka.ErrUnknownTopic
 var ( // kafka.Groups
 	_ *kafka.Groups
 	_ kafka.Groups = interface {
-		Coordinator(ctx context.Context, group string, patience time.Duration) (kafka.Broker, error)
+		Coordinator(ctx context.Context, group string, maxWait time.Duration) (kafka.Broker, error)
 		Shard(group string) (*coordinator.Shard, error)
 		Shards() ([]*coordinator.Shard, error)
 	}(nil)
@@ -292,8 +330,21 @@ var ( // kafka.TopicResult
 	_ *error               = &new(kafka.TopicResult).Err
 )
 
+var ( // kafka.Transactions
+	_ *kafka.Transactions
+	_ map[kafka.Transactions]bool
+	_                                                                                        = (kafka.Transactions).Abort
+	_ func(kafka.Transactions, context.Context, string, time.Duration) (kafka.Broker, error) = (kafka.Transactions).Coordinator
+	_                                                                                        = (kafka.Transactions).Join
+	_ func(kafka.Transactions, string) (id ids.TopicID, partitions int)                      = (kafka.Transactions).Resolve
+	_                                                                                        = (kafka.Transactions).Shard
+	_                                                                                        = (kafka.Transactions).Shards
+	_ func(kafka.Transactions) error                                                         = (kafka.Transactions).Unavailable
+)
+
 func init() {
 	constants = append(constants, []constant{
+		{"dyno/engine/kafka/DefaultListener", kafka.DefaultListener, "PLAINTEXT"},
 		{"dyno/engine/kafka/SourceAllBrokers", kafka.SourceAllBrokers, kafka.ConfigSource(3)},
 		{"dyno/engine/kafka/SourceBroker", kafka.SourceBroker, kafka.ConfigSource(2)},
 		{"dyno/engine/kafka/SourceDefault", kafka.SourceDefault, kafka.ConfigSource(5)},

@@ -12,6 +12,44 @@ import (
 	replica "dyno/engine/replica"
 )
 
+var ( // metadata.SetListeners
+	_ *metadata.SetListeners
+	_ *ids.NodeID = &new(metadata.SetListeners).Node
+	_ *string     = &new(metadata.SetListeners).Listeners
+	_ map[metadata.SetListeners]bool
+)
+
+var ( // metadata.SetTopicConfigs
+	_ *metadata.SetTopicConfigs
+	_ *ids.TopicID       = &new(metadata.SetTopicConfigs).ID
+	_ *map[string]string = &new(metadata.SetTopicConfigs).Set
+	_ *[]string          = &new(metadata.SetTopicConfigs).Delete
+)
+
+var ( // metadata.Settings
+	_ *metadata.Settings
+	_ *int64   = &new(metadata.Settings).RetentionMS
+	_ *int64   = &new(metadata.Settings).RetentionBytes
+	_ *int64   = &new(metadata.Settings).SegmentBytes
+	_ *int64   = &new(metadata.Settings).SegmentMS
+	_ *int     = &new(metadata.Settings).MaxMessageBytes
+	_ *int     = &new(metadata.Settings).MinInsyncReplicas
+	_ *int     = &new(metadata.Settings).MinInsyncSites
+	_ *string  = &new(metadata.Settings).CompressionType
+	_ *int     = &new(metadata.Settings).CompressionLevel
+	_ *bool    = &new(metadata.Settings).AppendTime
+	_ *int64   = &new(metadata.Settings).FutureMS
+	_ *int64   = &new(metadata.Settings).PastMS
+	_ *bool    = &new(metadata.Settings).Restoring
+	_ *bool    = &new(metadata.Settings).Compact
+	_ *bool    = &new(metadata.Settings).CompactOnly
+	_ *int64   = &new(metadata.Settings).DeleteRetentionMS
+	_ *int64   = &new(metadata.Settings).MinCompactionLagMS
+	_ *int64   = &new(metadata.Settings).MaxCompactionLagMS
+	_ *float64 = &new(metadata.Settings).MinDirtyRatio
+	_ map[metadata.Settings]bool
+)
+
 var ( // metadata.Source
 	_ *metadata.Source
 	_ = (*uint8)((*metadata.Source)(nil))
@@ -59,8 +97,9 @@ var ( // metadata.Value
 	_ *string          = &new(metadata.Value).Value
 	_ *metadata.Source = &new(metadata.Value).Source
 	_ map[metadata.Value]bool
-	_ func(metadata.Value) bool  = (metadata.Value).Bool
-	_ func(metadata.Value) int64 = (metadata.Value).Int
+	_ func(metadata.Value) bool    = (metadata.Value).Bool
+	_ func(metadata.Value) float64 = (metadata.Value).Float
+	_ func(metadata.Value) int64   = (metadata.Value).Int
 )
 
 var ( // metadata.View

@@ -10,6 +10,7 @@ import (
 	ids "dyno/engine/ids"
 	metadata "dyno/engine/metadata"
 	replica "dyno/engine/replica"
+	iter "iter"
 )
 
 var ( // metadata.AddNode
@@ -46,6 +47,7 @@ var ( // metadata.Broker
 	_ *bool       = &new(metadata.Broker).Draining
 	_ *bool       = &new(metadata.Broker).New
 	_ *bool       = &new(metadata.Broker).Emptied
+	_ *string     = &new(metadata.Broker).Listeners
 	_ map[metadata.Broker]bool
 	_ func(*metadata.Broker) bool = (*metadata.Broker).Awaited
 	_ func(*metadata.Broker) bool = (*metadata.Broker).MayLead
@@ -63,6 +65,20 @@ var ( // metadata.Change
 	_ *ids.NodeID          = &new(metadata.Change).Node
 	_ **metadata.Broker    = &new(metadata.Change).Broker
 	_ map[metadata.Change]bool
+)
+
+var ( // metadata.ChangeAccess
+	_ *metadata.ChangeAccess
+	_                                    = &new(metadata.ChangeAccess).Change
+	_                                    = &new(metadata.ChangeAccess).AddACLs
+	_                                    = &new(metadata.ChangeAccess).RemoveACLs
+	_                                    = &new(metadata.ChangeAccess).SetCredentials
+	_                                    = &new(metadata.ChangeAccess).RemoveCredentials
+	_                                    = &new(metadata.ChangeAccess).SetQuotas
+	_                                    = &new(metadata.ChangeAccess).RemoveQuotas
+	_ *bool                              = &new(metadata.ChangeAccess).First
+	_ *[]byte                            = &new(metadata.ChangeAccess).Decoy
+	_ func(*metadata.ChangeAccess) error = (*metadata.ChangeAccess).Check
 )
 
 var ( // metadata.ChangeKind
@@ -182,31 +198,34 @@ var _ func() []metadata.Key = metadata.GroupKeys
 
 var ( // metadata.Image
 	_ *metadata.Image
-	_ *ids.LogIndex                                              = &new(metadata.Image).Index
-	_ *metadata.Cluster                                          = &new(metadata.Image).Cluster
-	_ func(*metadata.Image, metadata.Record) error               = (*metadata.Image).Allows
-	_ func(*metadata.Image, ids.NodeID) (*metadata.Broker, bool) = (*metadata.Image).Broker
-	_ func(*metadata.Image, ids.NodeID) map[string]string        = (*metadata.Image).BrokerConfigs
-	_ func(*metadata.Image) []*metadata.Broker                   = (*metadata.Image).Brokers
-	_ func(*metadata.Image, ids.NodeID) bool                     = (*metadata.Image).CanSpare
-	_ func(*metadata.Image, string) error                        = (*metadata.Image).CheckNewTopic
-	_ func(*metadata.Image) []*metadata.Broker                   = (*metadata.Image).Expected
-	_ func(*metadata.Image, string) map[string]string            = (*metadata.Image).GroupConfigs
-	_ func(*metadata.Image, ids.NodeID) []string                 = (*metadata.Image).HeldBy
-	_ func(*metadata.Image, ids.NodeID) bool                     = (*metadata.Image).IsLeaving
-	_ func(*metadata.Image) int                                  = (*metadata.Image).Level
-	_ func(*metadata.Image, ids.NodeID) bool                     = (*metadata.Image).MetadataOn
-	_ func(*metadata.Image) ids.ReplicaID                        = (*metadata.Image).NextReplica
-	_ func(*metadata.Image) []metadata.Replica                   = (*metadata.Image).Observers
-	_ func(*metadata.Image) (taking int)                         = (*metadata.Image).Short
-	_ func(*metadata.Image, ids.NodeID) bool                     = (*metadata.Image).Stranger
-	_ func(*metadata.Image, string) (*metadata.Topic, bool)      = (*metadata.Image).Topic
-	_ func(*metadata.Image, ids.TopicID) (*metadata.Topic, bool) = (*metadata.Image).TopicByID
-	_ func(*metadata.Image) []*metadata.Topic                    = (*metadata.Image).Topics
-	_ func(*metadata.Image, *metadata.Topic, ids.Partition) bool = (*metadata.Image).Unmoved
-	_ func(*metadata.Image) string                               = (*metadata.Image).Upgrade
-	_ func(*metadata.Image) []metadata.Replica                   = (*metadata.Image).Voters
-	_ func(*metadata.Image, ids.NodeID) bool                     = (*metadata.Image).Votes
+	_ *ids.LogIndex                                                                      = &new(metadata.Image).Index
+	_ *metadata.Cluster                                                                  = &new(metadata.Image).Cluster
+	_                                                                                    = (*metadata.Image).Access
+	_ func(*metadata.Image, metadata.Record) error                                       = (*metadata.Image).Allows
+	_ func(*metadata.Image, ids.NodeID) (*metadata.Broker, bool)                         = (*metadata.Image).Broker
+	_ func(*metadata.Image, ids.NodeID) map[string]string                                = (*metadata.Image).BrokerConfigs
+	_ func(*metadata.Image) []*metadata.Broker                                           = (*metadata.Image).Brokers
+	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).CanSpare
+	_ func(*metadata.Image, *metadata.Image) iter.Seq2[*metadata.Topic, *metadata.Topic] = (*metadata.Image).ChangedTopics
+	_ func(*metadata.Image, string) error                                                = (*metadata.Image).CheckNewTopic
+	_ func(*metadata.Image) []*metadata.Broker                                           = (*metadata.Image).Expected
+	_ func(*metadata.Image, string) map[string]string                                    = (*metadata.Image).GroupConfigs
+	_ func(*metadata.Image, ids.NodeID) []string                                         = (*metadata.Image).HeldBy
+	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).IsLeaving
+	_ func(*metadata.Image) int                                                          = (*metadata.Image).Level
+	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).MetadataOn
+	_ func(*metadata.Image) ids.ReplicaID                                                = (*metadata.Image).NextReplica
+	_ func(*metadata.Image) []metadata.Replica                                           = (*metadata.Image).Observers
+	_ func(*metadata.Image, *metadata.Image) bool                                        = (*metadata.Image).SameNodes
+	_ func(*metadata.Image) (taking int)                                                 = (*metadata.Image).Short
+	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).Stranger
+	_ func(*metadata.Image, string) (*metadata.Topic, bool)                              = (*metadata.Image).Topic
+	_ func(*metadata.Image, ids.TopicID) (*metadata.Topic, bool)                         = (*metadata.Image).TopicByID
+	_ func(*metadata.Image) []*metadata.Topic                                            = (*metadata.Image).Topics
+	_ func(*metadata.Image, *metadata.Topic, ids.Partition) bool                         = (*metadata.Image).Unmoved
+	_ func(*metadata.Image) string                                                       = (*metadata.Image).Upgrade
+	_ func(*metadata.Image) []metadata.Replica                                           = (*metadata.Image).Voters
+	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).Votes
 )
 
 var ( // metadata.Key
@@ -406,33 +425,9 @@ var ( // metadata.SetISR
 	_ *[]metadata.PartitionISR = &new(metadata.SetISR).Partitions
 )
 
-var ( // metadata.SetTopicConfigs
-	_ *metadata.SetTopicConfigs
-	_ *ids.TopicID       = &new(metadata.SetTopicConfigs).ID
-	_ *map[string]string = &new(metadata.SetTopicConfigs).Set
-	_ *[]string          = &new(metadata.SetTopicConfigs).Delete
-)
-
-var ( // metadata.Settings
-	_ *metadata.Settings
-	_ *int64  = &new(metadata.Settings).RetentionMS
-	_ *int64  = &new(metadata.Settings).RetentionBytes
-	_ *int64  = &new(metadata.Settings).SegmentBytes
-	_ *int64  = &new(metadata.Settings).SegmentMS
-	_ *int    = &new(metadata.Settings).MaxMessageBytes
-	_ *int    = &new(metadata.Settings).MinInsyncReplicas
-	_ *int    = &new(metadata.Settings).MinInsyncSites
-	_ *string = &new(metadata.Settings).CompressionType
-	_ *int    = &new(metadata.Settings).CompressionLevel
-	_ *bool   = &new(metadata.Settings).AppendTime
-	_ *int64  = &new(metadata.Settings).FutureMS
-	_ *int64  = &new(metadata.Settings).PastMS
-	_ *bool   = &new(metadata.Settings).Restoring
-	_ map[metadata.Settings]bool
-)
-
 func init() {
 	constants = append(constants, []constant{
+		{"dyno/engine/metadata/AccessSet", metadata.AccessSet, metadata.ChangeKind(14)},
 		{"dyno/engine/metadata/AutoRebalanceKey", metadata.AutoRebalanceKey, "auto.rebalance.enable"},
 		{"dyno/engine/metadata/BrokerChanged", metadata.BrokerChanged, metadata.ChangeKind(2)},
 		{"dyno/engine/metadata/BrokerConfigsSet", metadata.BrokerConfigsSet, metadata.ChangeKind(3)},
@@ -445,12 +440,17 @@ func init() {
 		{"dyno/engine/metadata/ISRChangesMax", metadata.ISRChangesMax, 5000},
 		{"dyno/engine/metadata/ISRSet", metadata.ISRSet, metadata.ChangeKind(9)},
 		{"dyno/engine/metadata/ImageRestored", metadata.ImageRestored, metadata.ChangeKind(8)},
+		{"dyno/engine/metadata/LevelAccess", metadata.LevelAccess, 7},
 		{"dyno/engine/metadata/LevelFirst", metadata.LevelFirst, 1},
 		{"dyno/engine/metadata/LevelGroups", metadata.LevelGroups, 2},
-		{"dyno/engine/metadata/LevelNewest", metadata.LevelNewest, 4},
+		{"dyno/engine/metadata/LevelMixed", metadata.LevelMixed, 6},
+		{"dyno/engine/metadata/LevelNewest", metadata.LevelNewest, 8},
 		{"dyno/engine/metadata/LevelNodes", metadata.LevelNodes, 3},
 		{"dyno/engine/metadata/LevelRaised", metadata.LevelRaised, metadata.ChangeKind(12)},
+		{"dyno/engine/metadata/LevelShared", metadata.LevelShared, 5},
 		{"dyno/engine/metadata/LevelSites", metadata.LevelSites, 4},
+		{"dyno/engine/metadata/LevelTransactions", metadata.LevelTransactions, 8},
+		{"dyno/engine/metadata/ListenersMax", metadata.ListenersMax, 16},
 		{"dyno/engine/metadata/MetaReplicasSet", metadata.MetaReplicasSet, metadata.ChangeKind(11)},
 		{"dyno/engine/metadata/MinInsyncKey", metadata.MinInsyncKey, "min.insync.replicas"},
 		{"dyno/engine/metadata/MinSitesKey", metadata.MinSitesKey, "min.insync.sites"},

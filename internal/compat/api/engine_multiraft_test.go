@@ -37,6 +37,7 @@ var ( // multiraft.Clock
 	_ *int64         = &new(multiraft.Clock).Past
 	_ *time.Duration = &new(multiraft.Clock).Off
 	_ *bool          = &new(multiraft.Clock).Sure
+	_ *time.Duration = &new(multiraft.Clock).Doubt
 	_ map[multiraft.Clock]bool
 )
 
@@ -66,11 +67,15 @@ var ( // multiraft.Config
 	_ *int64                = &new(multiraft.Config).TailBytes
 	_ *int64                = &new(multiraft.Config).MailboxBytesMax
 	_ *int64                = &new(multiraft.Config).DrainBytesMax
+	_ *func() int64         = &new(multiraft.Config).SpareBytes
+	_ *int64                = &new(multiraft.Config).ReadAheadBytesMax
 	_ *int                  = &new(multiraft.Config).EntryBytesMax
 	_ *int64                = &new(multiraft.Config).CatchUpBytesPerSecond
 	_ *func() time.Duration = &new(multiraft.Config).Clock
 	_ *func() int64         = &new(multiraft.Config).NowMS
 )
+
+var _ func() int = multiraft.DefaultWorkers
 
 var ( // multiraft.Directory
 	_ *multiraft.Directory[int]
@@ -89,12 +94,14 @@ var _ *error = &multiraft.ErrTooLarge
 var ( // multiraft.Group
 	_ *multiraft.Group
 	_ func(*multiraft.Group, ids.LogIndex) (wait func() error)                              = (*multiraft.Group).BeginCompact
+	_ func(*multiraft.Group, replica.ReadWaiter)                                            = (*multiraft.Group).BeginReadIndex
 	_ func(*multiraft.Group) (first ids.LogIndex, last ids.LogIndex)                        = (*multiraft.Group).Bounds
 	_ func(*multiraft.Group, context.Context, func()) error                                 = (*multiraft.Group).Call
 	_ func(*multiraft.Group)                                                                = (*multiraft.Group).Campaign
 	_ func(*multiraft.Group, multiraft.Change) error                                        = (*multiraft.Group).ChangeMembers
 	_ func(*multiraft.Group, ids.LogIndex) error                                            = (*multiraft.Group).Compact
 	_ func(*multiraft.Group) ids.GroupID                                                    = (*multiraft.Group).ID
+	_ func(*multiraft.Group, context.Context) (multiraft.Lead, error)                       = (*multiraft.Group).Lead
 	_ func(*multiraft.Group) *replica.Members                                               = (*multiraft.Group).Members
 	_ func(*multiraft.Group, ids.ReplicaID) ids.NodeID                                      = (*multiraft.Group).NodeOf
 	_ func(*multiraft.Group, *replica.Proposal) error                                       = (*multiraft.Group).Propose
@@ -155,6 +162,7 @@ var ( // multiraft.Manager
 	_ func(*multiraft.Manager) multiraft.CatchUp                                               = (*multiraft.Manager).CatchUp
 	_ func(*multiraft.Manager) multiraft.Clock                                                 = (*multiraft.Manager).Clock
 	_ func(*multiraft.Manager) error                                                           = (*multiraft.Manager).Close
+	_ func(*multiraft.Manager, context.Context, ids.GroupID) error                             = (*multiraft.Manager).CloseGroup
 	_ func(*multiraft.Manager) <-chan struct{}                                                 = (*multiraft.Manager).Failed
 	_ func(*multiraft.Manager) error                                                           = (*multiraft.Manager).Failure
 	_ func(*multiraft.Manager, ids.GroupID) *multiraft.Group                                   = (*multiraft.Manager).Group
@@ -202,6 +210,7 @@ var ( // multiraft.Move
 	_ *ids.ReplicaID                            = &new(multiraft.Move).Self
 	_ **replica.Members                         = &new(multiraft.Move).Have
 	_ *[]ids.ReplicaID                          = &new(multiraft.Move).Want
+	_ *[]ids.ReplicaID                          = &new(multiraft.Move).Joining
 	_ *[]ids.ReplicaID                          = &new(multiraft.Move).Observe
 	_ *[]replica.Progress                       = &new(multiraft.Move).Progress
 	_ *ids.LogIndex                             = &new(multiraft.Move).Commit
@@ -249,7 +258,9 @@ var ( // multiraft.Spec
 	_ *replica.Sites                                       = &new(multiraft.Spec).Sites
 	_ *multiraft.Cold                                      = &new(multiraft.Spec).Cold
 	_ *func(lo ids.LogIndex, hi ids.LogIndex) []wal.Record = &new(multiraft.Spec).Heads
+	_ *func(error) bool                                    = &new(multiraft.Spec).Unreadable
 	_ *multiraft.Snapshots                                 = &new(multiraft.Spec).Snapshots
+	_ *bool                                                = &new(multiraft.Spec).Essential
 )
 
 var ( // multiraft.Stats

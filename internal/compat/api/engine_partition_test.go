@@ -12,12 +12,21 @@ import (
 	atomic "sync/atomic"
 )
 
+var ( // partition.Aborted
+	_ *partition.Aborted
+	_ *ids.ProducerID = &new(partition.Aborted).Producer
+	_ *ids.Offset     = &new(partition.Aborted).First
+	_ *ids.Offset     = &new(partition.Aborted).Marker
+	_ map[partition.Aborted]bool
+)
+
 var ( // partition.Append
 	_ *partition.Append
 	_ *replica.Proposal                                 = &new(partition.Append).Proposal
 	_ *partition.BatchInfo                              = &new(partition.Append).Batch
 	_ *partition.Reply                                  = &new(partition.Append).Reply
 	_ *ids.Term                                         = &new(partition.Append).OnlyTerm
+	_ *int64                                            = &new(partition.Append).VerifiedMS
 	_ *ids.Offset                                       = &new(partition.Append).Base
 	_ *ids.Offset                                       = &new(partition.Append).LogStart
 	_ *int64                                            = &new(partition.Append).AppendTimeMS
@@ -39,9 +48,24 @@ var ( // partition.BatchInfo
 	_ *int32          = &new(partition.BatchInfo).BaseSequence
 	_ *int32          = &new(partition.BatchInfo).Records
 	_ map[partition.BatchInfo]bool
+	_ func(*partition.BatchInfo) bool = (*partition.BatchInfo).Sparse
+	_ func(*partition.BatchInfo) bool = (*partition.BatchInfo).Transactional
 )
 
 var _ func(b []byte) (base ids.Offset, end ids.Offset) = partition.BatchRange
+
+var ( // partition.Cleaning
+	_ *partition.Cleaning
+	_ *int64                                                                               = &new(partition.Cleaning).PastMS
+	_ *int64                                                                               = &new(partition.Cleaning).NowMS
+	_ *int64                                                                               = &new(partition.Cleaning).KeyBytesMax
+	_ *int                                                                                 = &new(partition.Cleaning).PieceBytes
+	_ *int64                                                                               = &new(partition.Cleaning).InflatedBytesMax
+	_ *func(bytes int) error                                                               = &new(partition.Cleaning).Pace
+	_ *func(inputBytes int64, rehearse func(check func(carrier []byte) error) error) error = &new(partition.Cleaning).Plan
+	_ *func(carrier []byte) error                                                          = &new(partition.Cleaning).Append
+)
+
 var _ func(nowMS int64) []byte = partition.ClockCommand
 
 var ( // partition.Codec
@@ -78,6 +102,18 @@ var ( // partition.Config
 	_ *int64              = &new(partition.Config).ProducerExpiryMS
 	_ *int                = &new(partition.Config).ParkedMax
 	_ **atomic.Uint64     = &new(partition.Config).ParkedFull
+	_ *int                = &new(partition.Config).AbortedPerList
+)
+
+var _ func(b []byte, each func(r *partition.Record)) error = partition.EachRecord
+
+var ( // partition.EntryReader
+	_ *partition.EntryReader
+	_ partition.EntryReader = interface {
+		ReadEntry(index ids.LogIndex) ([]byte, error)
+	}(nil)
+	_ map[partition.EntryReader]bool
+	_ func(partition.EntryReader, ids.LogIndex) ([]byte, error) = (partition.EntryReader).ReadEntry
 )
 
 var ( // partition.EpochEnd
@@ -100,9 +136,20 @@ var _ *error = &partition.ErrOutOfOrderSequence
 var _ *error = &partition.ErrProducerFenced
 var _ *error = &partition.ErrRestoring
 var _ *error = &partition.ErrTimestamp
+var _ *error = &partition.ErrTransactionState
 var _ *error = &partition.ErrUnknownEpoch
+var _ *error = &partition.ErrUnverified
 var _ func(b []byte) (one []byte, in partition.BatchInfo, err error) = partition.First
 var _ func(from ids.Offset, to ids.Offset) (b []byte, end ids.Offset) = partition.Gap
+
+var ( // partition.Generation
+	_ *partition.Generation
+	_ *ids.Offset   = &new(partition.Generation).Horizon
+	_ *ids.LogIndex = &new(partition.Generation).First
+	_ map[partition.Generation]bool
+)
+
+var _ func(b []byte) partition.BatchInfo = partition.Header
 
 var ( // partition.Hot
 	_ *partition.Hot
@@ -112,6 +159,18 @@ var ( // partition.Hot
 	_ map[partition.Hot]bool
 	_ func(partition.Hot, ids.LogIndex, ids.LogIndex, int64) ([]replica.Entry, error) = (partition.Hot).Read
 )
+
+var ( // partition.HotBatch
+	_ *partition.HotBatch
+	_ *ids.LogIndex = &new(partition.HotBatch).Index
+	_ *ids.Offset   = &new(partition.HotBatch).Base
+	_ *ids.Offset   = &new(partition.HotBatch).End
+	_ *int64        = &new(partition.HotBatch).Bytes
+	_ *int64        = &new(partition.HotBatch).MaxTimestampMS
+	_ map[partition.HotBatch]bool
+)
+
+var _ func(b []byte, list []partition.Aborted) bool = partition.IsAborted
 
 var ( // partition.LogFile
 	_ *partition.LogFile
@@ -123,6 +182,19 @@ var ( // partition.LogFile
 )
 
 var _ func(offset ids.Offset) []byte = partition.LogStartCommand
+
+var ( // partition.Marker
+	_ *partition.Marker
+	_ *ids.ProducerID = &new(partition.Marker).Producer
+	_ *int16          = &new(partition.Marker).Epoch
+	_ *bool           = &new(partition.Marker).Commit
+	_ *int32          = &new(partition.Marker).CoordinatorEpoch
+	_ *int64          = &new(partition.Marker).DecidedMS
+	_ map[partition.Marker]bool
+	_ func(partition.Marker) []byte = (partition.Marker).Batch
+)
+
+var _ func(b []byte, limit int) (out []int32, err error) = partition.MissingKeys
 var _ func(c partition.Config) (*partition.Partition, error) = partition.New
 
 var ( // partition.Offsets
@@ -135,37 +207,64 @@ var ( // partition.Offsets
 )
 
 var _ func(b []byte) (partition.BatchInfo, error) = partition.ParseBatch
+var _ func(b []byte) (partition.Marker, bool) = partition.ParseMarker
 var _ func(b []byte) (partition.BatchInfo, error) = partition.ParseRestored
 
 var ( // partition.Partition
 	_ *partition.Partition
-	_ func(*partition.Partition) ids.LogIndex                                      = (*partition.Partition).Applied
-	_ func(*partition.Partition, []replica.Entry) error                            = (*partition.Partition).Apply
-	_ func(*partition.Partition, partition.Hot)                                    = (*partition.Partition).Attach
-	_ func(*partition.Partition, int64) (partition.TimedOffset, error)             = (*partition.Partition).ByTime
-	_ func(*partition.Partition, ids.LeaderEpoch) partition.EpochEnd               = (*partition.Partition).EpochEnd
-	_ func(*partition.Partition)                                                   = (*partition.Partition).Follow
-	_ func(*partition.Partition)                                                   = (*partition.Partition).GiveUpBefore
-	_ func(*partition.Partition) int64                                             = (*partition.Partition).HeldBytes
-	_ func(*partition.Partition) int64                                             = (*partition.Partition).HotBytes
-	_ func(*partition.Partition, int64, []partition.LogFile) [][]byte              = (*partition.Partition).Housekeep
-	_ func(*partition.Partition, ids.Term)                                         = (*partition.Partition).Lead
-	_ func(*partition.Partition) (partition.TimedOffset, error)                    = (*partition.Partition).MaxTime
-	_ func(*partition.Partition, ids.LogIndex)                                     = (*partition.Partition).Moved
-	_ func(*partition.Partition) partition.Offsets                                 = (*partition.Partition).Offsets
-	_ func(*partition.Partition, partition.ReadArgs) (partition.ReadResult, error) = (*partition.Partition).Read
-	_ func(*partition.Partition, []byte, error) (forgot bool)                      = (*partition.Partition).Refused
-	_ func(*partition.Partition, []byte) error                                     = (*partition.Partition).Restore
-	_ func(*partition.Partition, partition.Settings)                               = (*partition.Partition).SetSettings
-	_ func(*partition.Partition) *partition.Settings                               = (*partition.Partition).Settings
-	_ func(*partition.Partition, ids.LogIndex)                                     = (*partition.Partition).Show
-	_ func(*partition.Partition) ids.LogIndex                                      = (*partition.Partition).Shown
-	_ func(*partition.Partition) bool                                              = (*partition.Partition).ShowsAllBefore
-	_ func(*partition.Partition, ids.Term, int64, *replica.Proposal) error         = (*partition.Partition).Stamp
-	_ func(*partition.Partition) []byte                                            = (*partition.Partition).State
-	_ func(*partition.Partition, int)                                              = (*partition.Partition).Unstamp
-	_ func(*partition.Partition, chan<- struct{})                                  = (*partition.Partition).Unwatch
-	_ func(*partition.Partition, chan<- struct{})                                  = (*partition.Partition).Watch
+	_ func(*partition.Partition) []byte                                                                              = (*partition.Partition).AbortedList
+	_ func(*partition.Partition, ids.Offset)                                                                         = (*partition.Partition).AdoptStart
+	_ func(*partition.Partition, ids.LogIndex, ids.Offset, ids.Offset) (from ids.Offset, to ids.Offset, needed bool) = (*partition.Partition).Affected
+	_ func(*partition.Partition) ids.LogIndex                                                                        = (*partition.Partition).Applied
+	_ func(*partition.Partition, []replica.Entry) error                                                              = (*partition.Partition).Apply
+	_ func(*partition.Partition, partition.Hot)                                                                      = (*partition.Partition).Attach
+	_ func(*partition.Partition, int64) (partition.TimedOffset, error)                                               = (*partition.Partition).ByTime
+	_ func(*partition.Partition, partition.Cleaning) error                                                           = (*partition.Partition).Clean
+	_ func(*partition.Partition, int)                                                                                = (*partition.Partition).CountSent
+	_ func(*partition.Partition, ids.LeaderEpoch) partition.EpochEnd                                                 = (*partition.Partition).EpochEnd
+	_ func(*partition.Partition) (last ids.LogIndex, end ids.Offset, ok bool)                                        = (*partition.Partition).Expired
+	_ func(*partition.Partition)                                                                                     = (*partition.Partition).Follow
+	_ func(*partition.Partition) partition.Generation                                                                = (*partition.Partition).Generation
+	_ func(*partition.Partition)                                                                                     = (*partition.Partition).GiveUpBefore
+	_ func(*partition.Partition) int64                                                                               = (*partition.Partition).HeldBytes
+	_ func(*partition.Partition, ids.LogIndex, ids.LogIndex) (out []partition.HotBatch)                              = (*partition.Partition).HotBatches
+	_ func(*partition.Partition) int64                                                                               = (*partition.Partition).HotBytes
+	_ func(*partition.Partition, int64, []partition.LogFile) [][]byte                                                = (*partition.Partition).Housekeep
+	_ func(*partition.Partition, ids.ProducerID, int16) bool                                                         = (*partition.Partition).InTransaction
+	_ func(*partition.Partition, ids.Term)                                                                           = (*partition.Partition).Lead
+	_ func(*partition.Partition) (partition.TimedOffset, error)                                                      = (*partition.Partition).MaxTime
+	_ func(*partition.Partition, ids.LogIndex)                                                                       = (*partition.Partition).Moved
+	_ func(*partition.Partition, int64, int64) bool                                                                  = (*partition.Partition).NeedsCleaning
+	_ func(*partition.Partition) partition.Offsets                                                                   = (*partition.Partition).Offsets
+	_ func(*partition.Partition) (producer ids.ProducerID, first ids.Offset, ok bool)                                = (*partition.Partition).OldestOpen
+	_ func(*partition.Partition) bool                                                                                = (*partition.Partition).Plain
+	_ func(*partition.Partition) (list []partition.ProducerState)                                                    = (*partition.Partition).Producers
+	_ func(*partition.Partition, partition.ReadArgs) (partition.ReadResult, error)                                   = (*partition.Partition).Read
+	_ func(*partition.Partition, ids.Offset, ids.Offset) (end ids.Offset, err error)                                 = (*partition.Partition).RecordsEnd
+	_ func(*partition.Partition, []byte, error) (forgot bool)                                                        = (*partition.Partition).Refused
+	_ func(*partition.Partition, []byte) error                                                                       = (*partition.Partition).Restore
+	_ func(*partition.Partition, partition.Settings)                                                                 = (*partition.Partition).SetSettings
+	_ func(*partition.Partition) *partition.Settings                                                                 = (*partition.Partition).Settings
+	_ func(*partition.Partition, ids.LogIndex)                                                                       = (*partition.Partition).Show
+	_ func(*partition.Partition) ids.LogIndex                                                                        = (*partition.Partition).Shown
+	_ func(*partition.Partition) bool                                                                                = (*partition.Partition).ShowsAllBefore
+	_ func(*partition.Partition, ids.Term, int64, *replica.Proposal) error                                           = (*partition.Partition).Stamp
+	_ func(*partition.Partition) []byte                                                                              = (*partition.Partition).State
+	_ func(*partition.Partition) partition.Traffic                                                                   = (*partition.Partition).TakeTraffic
+	_ func(*partition.Partition, int)                                                                                = (*partition.Partition).Unstamp
+	_ func(*partition.Partition, chan<- struct{})                                                                    = (*partition.Partition).Unwatch
+	_ func(*partition.Partition, chan<- struct{})                                                                    = (*partition.Partition).Watch
+)
+
+var ( // partition.ProducerState
+	_ *partition.ProducerState
+	_ *ids.ProducerID = &new(partition.ProducerState).ID
+	_ *int16          = &new(partition.ProducerState).Epoch
+	_ *int32          = &new(partition.ProducerState).LastSequence
+	_ *int64          = &new(partition.ProducerState).LastTimestampMS
+	_ *int32          = &new(partition.ProducerState).CoordinatorEpoch
+	_ *ids.Offset     = &new(partition.ProducerState).OpenSince
+	_ map[partition.ProducerState]bool
 )
 
 var ( // partition.ReadArgs
@@ -179,12 +278,21 @@ var ( // partition.ReadArgs
 
 var ( // partition.ReadResult
 	_ *partition.ReadResult
-	_ *[][]byte          = &new(partition.ReadResult).Batches
-	_ *int               = &new(partition.ReadResult).Bytes
-	_ *partition.Offsets = &new(partition.ReadResult).Offsets
+	_ *[][]byte            = &new(partition.ReadResult).Batches
+	_ *int                 = &new(partition.ReadResult).Bytes
+	_ *partition.Offsets   = &new(partition.ReadResult).Offsets
+	_ *[]partition.Aborted = &new(partition.ReadResult).Aborted
 )
 
 var _ func(b []byte, codec partition.Codec, level int) ([]byte, partition.BatchInfo, error) = partition.Recompress
+
+var ( // partition.Record
+	_ *partition.Record
+	_ *ids.Offset = &new(partition.Record).Offset
+	_ *int64      = &new(partition.Record).TimestampMS
+	_ *[]byte     = &new(partition.Record).Key
+	_ *[]byte     = &new(partition.Record).Value
+)
 
 var ( // partition.Reply
 	_ *partition.Reply
@@ -201,22 +309,31 @@ var _ func(b []byte, nowMS int64) partition.BatchInfo = partition.SetAppendTime
 
 var ( // partition.Settings
 	_ *partition.Settings
-	_ *int64  = &new(partition.Settings).RetentionMS
-	_ *int64  = &new(partition.Settings).RetentionBytes
-	_ *int64  = &new(partition.Settings).SegmentBytes
-	_ *int64  = &new(partition.Settings).SegmentMS
-	_ *int    = &new(partition.Settings).MaxMessageBytes
-	_ *int    = &new(partition.Settings).MinInsyncReplicas
-	_ *int    = &new(partition.Settings).MinInsyncSites
-	_ *string = &new(partition.Settings).CompressionType
-	_ *int    = &new(partition.Settings).CompressionLevel
-	_ *bool   = &new(partition.Settings).AppendTime
-	_ *int64  = &new(partition.Settings).FutureMS
-	_ *int64  = &new(partition.Settings).PastMS
-	_ *bool   = &new(partition.Settings).Restoring
+	_ *int64   = &new(partition.Settings).RetentionMS
+	_ *int64   = &new(partition.Settings).RetentionBytes
+	_ *int64   = &new(partition.Settings).SegmentBytes
+	_ *int64   = &new(partition.Settings).SegmentMS
+	_ *int     = &new(partition.Settings).MaxMessageBytes
+	_ *int     = &new(partition.Settings).MinInsyncReplicas
+	_ *int     = &new(partition.Settings).MinInsyncSites
+	_ *string  = &new(partition.Settings).CompressionType
+	_ *int     = &new(partition.Settings).CompressionLevel
+	_ *bool    = &new(partition.Settings).AppendTime
+	_ *int64   = &new(partition.Settings).FutureMS
+	_ *int64   = &new(partition.Settings).PastMS
+	_ *bool    = &new(partition.Settings).Restoring
+	_ *bool    = &new(partition.Settings).Compact
+	_ *bool    = &new(partition.Settings).CompactOnly
+	_ *int64   = &new(partition.Settings).DeleteRetentionMS
+	_ *int64   = &new(partition.Settings).MinCompactionLagMS
+	_ *int64   = &new(partition.Settings).MaxCompactionLagMS
+	_ *float64 = &new(partition.Settings).MinDirtyRatio
 	_ map[partition.Settings]bool
-	_ func(*partition.Settings) int64 = (*partition.Settings).FileMS
+	_ func(*partition.Settings, *partition.Settings) error = (*partition.Settings).CheckPass
+	_ func(*partition.Settings) int64                      = (*partition.Settings).FileMS
 )
+
+var _ func(state []byte, offset ids.Offset) bool = partition.StateExplains
 
 var ( // partition.TimedOffset
 	_ *partition.TimedOffset
@@ -228,6 +345,16 @@ var ( // partition.TimedOffset
 
 var _ func(b []byte, from int64, to int64, limit int) ([]int32, error) = partition.TimestampsOutside
 
+var ( // partition.Traffic
+	_ *partition.Traffic
+	_ *int64 = &new(partition.Traffic).RecordsIn
+	_ *int64 = &new(partition.Traffic).BytesIn
+	_ *int64 = &new(partition.Traffic).BytesOut
+	_ map[partition.Traffic]bool
+)
+
+var _ func(b []byte, from ids.Offset, to ids.Offset) ([]byte, error) = partition.Widen
+
 func init() {
 	constants = append(constants, []constant{
 		{"dyno/engine/partition/CodecGzip", partition.CodecGzip, partition.Codec(1)},
@@ -235,6 +362,8 @@ func init() {
 		{"dyno/engine/partition/CodecNone", partition.CodecNone, partition.Codec(0)},
 		{"dyno/engine/partition/CodecSnappy", partition.CodecSnappy, partition.Codec(2)},
 		{"dyno/engine/partition/CodecZstd", partition.CodecZstd, partition.Codec(4)},
+		{"dyno/engine/partition/CompactedFileBytes", partition.CompactedFileBytes, 33554432},
 		{"dyno/engine/partition/HeadBytes", partition.HeadBytes, 61},
+		{"dyno/engine/partition/ReplayBytes", partition.ReplayBytes, 78},
 	}...)
 }

@@ -165,6 +165,21 @@ var ( // replica.Output
 	_ func(*replica.Output) = (*replica.Output).ResetMessages
 )
 
+var ( // replica.Prefetcher
+	_ *replica.Prefetcher
+	_ replica.Prefetcher = interface {
+		Allow() bool
+		Clip(lo ids.LogIndex, hi ids.LogIndex) ids.LogIndex
+		Prefetched(lo ids.LogIndex, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
+		Sent(bytes int64)
+	}(nil)
+	_ map[replica.Prefetcher]bool
+	_ func(replica.Prefetcher) bool                                                       = (replica.Prefetcher).Allow
+	_ func(replica.Prefetcher, ids.LogIndex, ids.LogIndex) ids.LogIndex                   = (replica.Prefetcher).Clip
+	_ func(replica.Prefetcher, ids.LogIndex, ids.LogIndex, int64) ([]raftpb.Entry, error) = (replica.Prefetcher).Prefetched
+	_ func(replica.Prefetcher, int64)                                                     = (replica.Prefetcher).Sent
+)
+
 var ( // replica.Progress
 	_ *replica.Progress
 	_ *ids.ReplicaID = &new(replica.Progress).ID
@@ -205,6 +220,7 @@ var ( // replica.Replica
 	_ func(*replica.Replica) ids.LogIndex                                                   = (*replica.Replica).Commit
 	_ func(*replica.Replica) error                                                          = (*replica.Replica).Err
 	_ func(*replica.Replica, *replica.Output)                                               = (*replica.Replica).Flush
+	_ func(*replica.Replica)                                                                = (*replica.Replica).Heartbeat
 	_ func(*replica.Replica, error, *replica.Output)                                        = (*replica.Replica).Installed
 	_ func(*replica.Replica) replica.Members                                                = (*replica.Replica).Members
 	_ func(*replica.Replica) ids.LogIndex                                                   = (*replica.Replica).MembersAt
@@ -239,14 +255,7 @@ var ( // replica.Role
 	_ map[replica.Role]bool
 )
 
-var ( // replica.Shower
-	_ *replica.Shower
-	_ replica.Shower = interface {
-		Show(upTo ids.LogIndex)
-	}(nil)
-	_ map[replica.Shower]bool
-	_ func(replica.Shower, ids.LogIndex) = (replica.Shower).Show
-)
+var _ *replica.VisibilityLimiter = (*replica.Shower)(nil)
 
 var ( // replica.Sites
 	_ *replica.Sites
@@ -309,6 +318,15 @@ var ( // replica.Stored
 
 var _ func(err error) error = replica.Unconfirmed
 var _ func(b []byte) (*replica.Members, []byte, error) = replica.UnpackMembers
+
+var ( // replica.VisibilityLimiter
+	_ *replica.VisibilityLimiter
+	_ replica.VisibilityLimiter = interface {
+		Show(upTo ids.LogIndex)
+	}(nil)
+	_ map[replica.VisibilityLimiter]bool
+	_ func(replica.VisibilityLimiter, ids.LogIndex) = (replica.VisibilityLimiter).Show
+)
 
 var ( // replica.Wait
 	_ *replica.Wait

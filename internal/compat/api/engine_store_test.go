@@ -9,7 +9,9 @@ import (
 	context "context"
 	ids "dyno/engine/ids"
 	store "dyno/engine/store"
+	wal "dyno/wal"
 	vfs "dyno/wal/vfs"
+	time "time"
 )
 
 var ( // store.Boundary
@@ -37,9 +39,14 @@ var ( // store.CacheStats
 
 var ( // store.CorruptError
 	_ *store.CorruptError
-	_ *string = &new(store.CorruptError).File
-	_ *int64  = &new(store.CorruptError).Pos
-	_ *string = &new(store.CorruptError).What
+	_ *string       = &new(store.CorruptError).File
+	_ *int64        = &new(store.CorruptError).Pos
+	_ *string       = &new(store.CorruptError).What
+	_ *ids.LogIndex = &new(store.CorruptError).Entry
+	_ *ids.Offset   = &new(store.CorruptError).Base
+	_ *ids.Offset   = &new(store.CorruptError).End
+	_ *int64        = &new(store.CorruptError).Bytes
+	_ *bool         = &new(store.CorruptError).BadSector
 	_ map[store.CorruptError]bool
 	_ func(*store.CorruptError) string = (*store.CorruptError).Error
 	_ func(*store.CorruptError) error  = (*store.CorruptError).Unwrap
@@ -47,10 +54,12 @@ var ( // store.CorruptError
 
 var ( // store.Entry
 	_ *store.Entry
-	_ *ids.LogIndex = &new(store.Entry).Index
-	_ *ids.Term     = &new(store.Entry).Term
-	_ *uint8        = &new(store.Entry).Type
-	_ *[]byte       = &new(store.Entry).Data
+	_ *ids.LogIndex            = &new(store.Entry).Index
+	_ *ids.Term                = &new(store.Entry).Term
+	_ *uint8                   = &new(store.Entry).Type
+	_ *[]byte                  = &new(store.Entry).Data
+	_ func(*store.Entry) error = (*store.Entry).Check
+	_ func(*store.Entry) bool  = (*store.Entry).HasConsistentHeader
 )
 
 var _ *error = &store.ErrBadBatch
@@ -60,6 +69,7 @@ var _ *error = &store.ErrCorrupt
 var _ *error = &store.ErrFailed
 var _ *error = &store.ErrGap
 var _ *error = &store.ErrOptions
+var _ *error = &store.ErrStaged
 var _ *error = &store.ErrUnavailable
 
 var ( // store.FileInfo
@@ -76,41 +86,55 @@ var ( // store.FileInfo
 var ( // store.Log
 	_ *store.Log
 	_ map[store.Log]bool
-	_ func(*store.Log, []store.Entry) error                                      = (*store.Log).Append
-	_ func(*store.Log) (before store.Boundary, last store.Boundary)              = (*store.Log).Bounds
-	_ func(*store.Log, int64, ids.Offset) ([]byte, error)                        = (*store.Log).ByTime
-	_ func(*store.Log, []byte) error                                             = (*store.Log).Checkpoint
-	_ func(*store.Log) error                                                     = (*store.Log).Close
-	_ func(*store.Log) error                                                     = (*store.Log).Discard
-	_ func(*store.Log) (ids.LogIndex, ids.Offset)                                = (*store.Log).End
-	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) ([]store.Entry, error) = (*store.Log).Entries
-	_ func(*store.Log) []store.FileInfo                                          = (*store.Log).Files
-	_ func(*store.Log) ids.LogIndex                                              = (*store.Log).First
-	_ func(*store.Log, *store.Outline, []byte) error                             = (*store.Log).Follow
-	_ func(*store.Log) ids.LogIndex                                              = (*store.Log).Last
-	_ func(*store.Log, ids.Offset) ([]byte, error)                               = (*store.Log).MaxTime
-	_ func(*store.Log, context.Context, ids.Offset) (o store.Outline, err error) = (*store.Log).Outline
-	_ func(*store.Log, ids.Offset, int, bool) ([][]byte, error)                  = (*store.Log).ReadOffset
-	_ func(*store.Log) error                                                     = (*store.Log).Remove
-	_ func(*store.Log, int64, int64)                                             = (*store.Log).SetFileLimits
-	_ func(*store.Log) ids.Offset                                                = (*store.Log).Start
-	_ func(*store.Log) ([]byte, error)                                           = (*store.Log).State
-	_ func(*store.Log, ids.LogIndex) (ids.Term, error)                           = (*store.Log).Term
-	_ func(*store.Log, store.Boundary, []byte) error                             = (*store.Log).TruncateAll
-	_ func(*store.Log, ids.Offset) (freed int64, err error)                      = (*store.Log).TruncateBefore
+	_ func(*store.Log, []store.Entry) error                                              = (*store.Log).Append
+	_ func(*store.Log, []store.Ref) error                                                = (*store.Log).AppendDamaged
+	_ func(*store.Log) (before store.Boundary, last store.Boundary)                      = (*store.Log).Bounds
+	_ func(*store.Log, int64, ids.Offset) ([]byte, error)                                = (*store.Log).ByTime
+	_ func(*store.Log) error                                                             = (*store.Log).CheckEmptyFile
+	_ func(*store.Log, map[uint64]bool) (suspect []store.FileInfo, err error)            = (*store.Log).CheckFiles
+	_ func(*store.Log) error                                                             = (*store.Log).CheckIndex
+	_ func(*store.Log, []byte) error                                                     = (*store.Log).Checkpoint
+	_ func(*store.Log) error                                                             = (*store.Log).Close
+	_ func(*store.Log) error                                                             = (*store.Log).Discard
+	_ func(*store.Log) (ids.LogIndex, ids.Offset)                                        = (*store.Log).End
+	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (out []store.Entry, err error) = (*store.Log).Entries
+	_ func(*store.Log) []store.FileInfo                                                  = (*store.Log).Files
+	_ func(*store.Log) ids.LogIndex                                                      = (*store.Log).First
+	_ func(*store.Log, *store.Outline, []byte) error                                     = (*store.Log).Follow
+	_ func(*store.Log) bool                                                              = (*store.Log).HasFilled
+	_ func(*store.Log) ids.LogIndex                                                      = (*store.Log).Last
+	_ func(*store.Log, ids.Offset) ([]byte, error)                                       = (*store.Log).MaxTime
+	_ func(*store.Log, context.Context, ids.Offset) (o store.Outline, err error)         = (*store.Log).Outline
+	_ func(*store.Log, ids.LogIndex) ([]byte, error)                                     = (*store.Log).ReadEntry
+	_ func(*store.Log, ids.Offset, int, bool) ([][]byte, error)                          = (*store.Log).ReadOffset
+	_ func(*store.Log, []store.Ref) error                                                = (*store.Log).Refer
+	_ func(*store.Log) error                                                             = (*store.Log).Remove
+	_ func(*store.Log, []store.Entry) error                                              = (*store.Log).Repair
+	_ func(*store.Log) error                                                             = (*store.Log).Replace
+	_ func(*store.Log, int64, int64)                                                     = (*store.Log).SetFileLimits
+	_ func(*store.Log) store.Boundary                                                    = (*store.Log).Staged
+	_ func(*store.Log) ids.Offset                                                        = (*store.Log).Start
+	_ func(*store.Log) ([]byte, error)                                                   = (*store.Log).State
+	_ func(*store.Log, ids.LogIndex) (ids.Term, error)                                   = (*store.Log).Term
+	_ func(*store.Log, store.Boundary, []byte) error                                     = (*store.Log).TruncateAll
+	_ func(*store.Log, ids.Offset) (freed int64, err error)                              = (*store.Log).TruncateBefore
+	_ func(*store.Log, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error) = (*store.Log).TruncateObsolete
+	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)  = (*store.Log).Verify
 )
 
 var _ func(max int) *store.Cache = store.NewCache
+var _ func(log *wal.Log, disk vfs.FS, root string) (*store.Shared, error) = store.NewShared
 var _ func(o store.Options) (*store.Log, error) = store.Open
 
 var ( // store.Options
 	_ *store.Options
-	_ *vfs.FS       = &new(store.Options).FS
-	_ *string       = &new(store.Options).Dir
-	_ *int64        = &new(store.Options).FileBytes
-	_ *int64        = &new(store.Options).FileMS
-	_ *ids.LogIndex = &new(store.Options).AtLeast
-	_ **store.Cache = &new(store.Options).Cache
+	_ *vfs.FS        = &new(store.Options).FS
+	_ *string        = &new(store.Options).Dir
+	_ *int64         = &new(store.Options).FileBytes
+	_ *int64         = &new(store.Options).FileMS
+	_ *ids.LogIndex  = &new(store.Options).AtLeast
+	_ **store.Cache  = &new(store.Options).Cache
+	_ **store.Shared = &new(store.Options).Shared
 	_ map[store.Options]bool
 )
 
@@ -122,4 +146,60 @@ var ( // store.Outline
 	_ *[]byte         = &new(store.Outline).State
 )
 
+var _ func(o store.Options) (*store.Log, error) = store.Rebuild
+
+var ( // store.Ref
+	_ *store.Ref
+	_ *wal.Place  = &new(store.Ref).Place
+	_ *ids.Offset = &new(store.Ref).Base
+	_ *ids.Offset = &new(store.Ref).End
+	_ *int64      = &new(store.Ref).MaxTimestampMS
+	_ map[store.Ref]bool
+)
+
 var _ func(f vfs.FS, dir string) error = store.Remove
+var _ func(o store.Options, lo ids.LogIndex, hi ids.LogIndex, maxBytes int64) (out store.Salvaged, err error) = store.Salvage
+var _ func(o store.Options) (out store.SalvagedCheckpoint, err error) = store.SalvageCheckpoint
+
+var ( // store.Salvaged
+	_ *store.Salvaged
+	_ *[]store.Entry = &new(store.Salvaged).Entries
+	_ *[]store.Ref   = &new(store.Salvaged).Damaged
+	_ *bool          = &new(store.Salvaged).BadSector
+)
+
+var ( // store.SalvagedCheckpoint
+	_ *store.SalvagedCheckpoint
+	_ **store.Boundary = &new(store.SalvagedCheckpoint).Start
+	_ *ids.LogIndex    = &new(store.SalvagedCheckpoint).Last
+	_ *[]byte          = &new(store.SalvagedCheckpoint).State
+)
+
+var ( // store.Shared
+	_ *store.Shared
+	_ *time.Duration                                   = &new(store.Shared).SettleTime
+	_ func(*store.Shared)                              = (*store.Shared).Changed
+	_ func(*store.Shared, bool) (more bool, err error) = (*store.Shared).Collect
+	_ func(*store.Shared, vfs.FS, string) error        = (*store.Shared).Remove
+	_ func(*store.Shared) store.SharedStats            = (*store.Shared).Stats
+)
+
+var ( // store.SharedStats
+	_ *store.SharedStats
+	_ *int64 = &new(store.SharedStats).Segments
+	_ *int64 = &new(store.SharedStats).SpaceBytes
+	_ *int64 = &new(store.SharedStats).LiveBytes
+	_ *int64 = &new(store.SharedStats).HeldBytes
+	_ *int64 = &new(store.SharedStats).Discarded
+	_ *int64 = &new(store.SharedStats).Punched
+	_ *int64 = &new(store.SharedStats).Packed
+	_ map[store.SharedStats]bool
+)
+
+var ( // store.Verified
+	_ *store.Verified
+	_ *ids.LogIndex          = &new(store.Verified).Next
+	_ *int64                 = &new(store.Verified).Bytes
+	_ *int64                 = &new(store.Verified).Reads
+	_ *[]*store.CorruptError = &new(store.Verified).Damaged
+)

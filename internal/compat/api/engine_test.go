@@ -23,6 +23,13 @@ import (
 	time "time"
 )
 
+var ( // engine.Authorization
+	_ *engine.Authorization
+	_ = (*string)((*engine.Authorization)(nil))
+	_ map[engine.Authorization]bool
+	_ func(engine.Authorization) error = (engine.Authorization).Check
+)
+
 var ( // engine.Backup
 	_ *engine.Backup
 	_ engine.Backup = interface {
@@ -56,6 +63,7 @@ var ( // engine.Checksum
 	_ *ids.Offset    = &new(engine.Checksum).To
 	_ *int64         = &new(engine.Checksum).Bytes
 	_ *uint32        = &new(engine.Checksum).CRC32C
+	_ *ids.LogIndex  = &new(engine.Checksum).Generation
 	_ map[engine.Checksum]bool
 )
 
@@ -69,9 +77,11 @@ var ( // engine.ClusterStatus
 	_ *[]engine.BrokerStatus    = &new(engine.ClusterStatus).Brokers
 	_ *[]engine.PartitionLayout = &new(engine.ClusterStatus).Partitions
 	_ *[]gossip.Member          = &new(engine.ClusterStatus).Gossip
+	_ *bool                     = &new(engine.ClusterStatus).Stale
+	_ **engine.Health           = &new(engine.ClusterStatus).Health
 )
 
-var _ func(ctx context.Context, client *http.Client, admin string, topic string, tell func(*engine.Compared)) ([]engine.Compared, error) = engine.CompareReplicas
+var _ func(ctx context.Context, client *http.Client, admin string, topic string, report func(*engine.Compared)) ([]engine.Compared, error) = engine.CompareReplicas
 
 var ( // engine.Compared
 	_ *engine.Compared
@@ -80,34 +90,40 @@ var ( // engine.Compared
 	_ *[]engine.Checksum = &new(engine.Compared).Replicas
 	_ *bool              = &new(engine.Compared).Same
 	_ *string            = &new(engine.Compared).Problem
+	_                    = &new(engine.Compared).Damage
+	_ *[]ids.NodeID      = &new(engine.Compared).Copying
+	_ *bool              = &new(engine.Compared).Compacting
 )
 
 var ( // engine.Config
 	_ *engine.Config
-	_ *string               = &new(engine.Config).DataDir
-	_ *ids.NodeID           = &new(engine.Config).NodeID
-	_ *string               = &new(engine.Config).ClusterID
-	_ *[]engine.Peer        = &new(engine.Config).Peers
-	_ *string               = &new(engine.Config).KafkaAddr
-	_ *string               = &new(engine.Config).RaftAddr
-	_ *string               = &new(engine.Config).AdminAddr
-	_ *string               = &new(engine.Config).AdvertisedKafka
-	_ *string               = &new(engine.Config).Rack
-	_ *engine.PeerTransport = &new(engine.Config).PeerTransport
-	_ **tls.Config          = &new(engine.Config).PeerTLS
-	_ *variants.Config      = &new(engine.Config).Experiment
-	_ *engine.Timeouts      = &new(engine.Config).Timeouts
-	_ *engine.GossipConfig  = &new(engine.Config).Gossip
-	_ *engine.WALConfig     = &new(engine.Config).WAL
-	_ *engine.Limits        = &new(engine.Config).Limits
-	_ *map[string]string    = &new(engine.Config).Broker
-	_ *engine.Backup        = &new(engine.Config).Backup
-	_ *vfs.FS               = &new(engine.Config).FS
-	_ *engine.Network       = &new(engine.Config).Network
-	_ **slog.Logger         = &new(engine.Config).Log
-	_ *events.Listener      = &new(engine.Config).Listener
-	_ *func() time.Time     = &new(engine.Config).Now
-	_ *func() time.Duration = &new(engine.Config).BootTime
+	_ *string                = &new(engine.Config).DataDir
+	_ *ids.NodeID            = &new(engine.Config).NodeID
+	_ *string                = &new(engine.Config).ClusterID
+	_ *[]engine.Peer         = &new(engine.Config).Peers
+	_ *string                = &new(engine.Config).KafkaAddr
+	_ *string                = &new(engine.Config).RaftAddr
+	_ *string                = &new(engine.Config).AdminAddr
+	_ *string                = &new(engine.Config).AdvertisedKafka
+	_ *string                = &new(engine.Config).Rack
+	_ *engine.PeerTransport  = &new(engine.Config).PeerTransport
+	_ **tls.Config           = &new(engine.Config).PeerTLS
+	_ *[]engine.Listener     = &new(engine.Config).Listeners
+	_ *engine.SecurityConfig = &new(engine.Config).Security
+	_ *variants.Config       = &new(engine.Config).Experiment
+	_ *engine.Timeouts       = &new(engine.Config).Timeouts
+	_ *engine.GossipConfig   = &new(engine.Config).Gossip
+	_ *engine.WALConfig      = &new(engine.Config).WAL
+	_ *engine.Limits         = &new(engine.Config).Limits
+	_ *engine.ScrubConfig    = &new(engine.Config).Scrub
+	_ *map[string]string     = &new(engine.Config).Broker
+	_ *engine.Backup         = &new(engine.Config).Backup
+	_ *vfs.FS                = &new(engine.Config).FS
+	_ *engine.Network        = &new(engine.Config).Network
+	_ **slog.Logger          = &new(engine.Config).Log
+	_ *events.Listener       = &new(engine.Config).Listener
+	_ *func() time.Time      = &new(engine.Config).Now
+	_ *func() time.Duration  = &new(engine.Config).BootTime
 )
 
 var _ *error = &engine.ErrConfig
@@ -126,6 +142,8 @@ var ( // engine.FormatOption
 	_ *engine.FormatOption
 	_ = (*func(*engine.Meta))((*engine.FormatOption)(nil))
 )
+
+var _ func(disk vfs.FS, dir string, clusterID string, node ids.NodeID, user string, password string, options ...engine.FormatOption) error = engine.FormatWithUser
 
 var ( // engine.GossipConfig
 	_ *engine.GossipConfig
@@ -147,16 +165,49 @@ var ( // engine.GroupStatus
 	_ map[engine.GroupStatus]bool
 )
 
+var ( // engine.Health
+	_ *engine.Health
+	_ *string              = &new(engine.Health).State
+	_ *string              = &new(engine.Health).Summary
+	_                      = &new(engine.Health).Problems
+	_ *string              = &new(engine.Health).Cluster
+	_ *ids.NodeID          = &new(engine.Health).Seen
+	_ *time.Time           = &new(engine.Health).Time
+	_ *bool                = &new(engine.Health).Stale
+	_ *bool                = &new(engine.Health).Partial
+	_                      = &new(engine.Health).Nodes
+	_                      = &new(engine.Health).Topics
+	_                      = &new(engine.Health).Groups
+	_ *int                 = &new(engine.Health).GroupsLeftOut
+	_                      = &new(engine.Health).Moves
+	_                      = &new(engine.Health).Damage
+	_ *int                 = &new(engine.Health).OpenTransactions
+	_ *[]admin.Transaction = &new(engine.Health).Transactions
+)
+
 var _ func(m *engine.Meta) = engine.Leases
 
 var ( // engine.Limits
 	_ *engine.Limits
+	_ *int64         = &new(engine.Limits).MemoryBytes
 	_ *int           = &new(engine.Limits).RequestBytesMax
 	_ *int           = &new(engine.Limits).ConnectionsMax
 	_ *time.Duration = &new(engine.Limits).RetentionEvery
 	_ *int64         = &new(engine.Limits).CatchUpBytesPerSecond
 	_ map[engine.Limits]bool
 )
+
+var ( // engine.Listener
+	_ *engine.Listener
+	_ *string      = &new(engine.Listener).Name
+	_ *string      = &new(engine.Listener).Addr
+	_ *string      = &new(engine.Listener).Advertised
+	_ **tls.Config = &new(engine.Listener).TLS
+	_ *[]string    = &new(engine.Listener).Mechanisms
+	_ *[]string    = &new(engine.Listener).PrincipalRules
+)
+
+var _ func() int64 = engine.MemoryLimit
 
 var ( // engine.Meta
 	_ *engine.Meta
@@ -195,6 +246,7 @@ var ( // engine.Node
 	_ func(*engine.Node, context.Context) error                                = (*engine.Node).Drain
 	_ func(*engine.Node) error                                                 = (*engine.Node).Err
 	_ func(*engine.Node) <-chan struct{}                                       = (*engine.Node).Failed
+	_ func(*engine.Node, context.Context, admin.Lost) (admin.Loss, error)      = (*engine.Node).ForceRecover
 	_ func(*engine.Node) ids.NodeID                                            = (*engine.Node).ID
 	_ func(*engine.Node) string                                                = (*engine.Node).KafkaAddr
 	_ func(*engine.Node, context.Context, admin.Lost) (admin.Loss, error)      = (*engine.Node).Lose
@@ -248,6 +300,23 @@ var ( // engine.PeerTransport
 var _ func(disk vfs.FS, dir string) (engine.Meta, error) = engine.ReadMeta
 var _ func(m *engine.Meta) = engine.Rejoin
 
+var ( // engine.ScrubConfig
+	_ *engine.ScrubConfig
+	_ *int64         = &new(engine.ScrubConfig).BytesPerSecond
+	_ *time.Duration = &new(engine.ScrubConfig).Every
+	_ *bool          = &new(engine.ScrubConfig).Off
+	_ map[engine.ScrubConfig]bool
+)
+
+var ( // engine.SecurityConfig
+	_ *engine.SecurityConfig
+	_ *engine.Authorization = &new(engine.SecurityConfig).Authorization
+	_ *[]string             = &new(engine.SecurityConfig).SuperUsers
+	_ *time.Duration        = &new(engine.SecurityConfig).SessionLifetime
+	_ **tls.Config          = &new(engine.SecurityConfig).AdminTLS
+	_ *bool                 = &new(engine.SecurityConfig).PeerPlaintext
+)
+
 var ( // engine.Status
 	_ *engine.Status
 	_ *ids.NodeID               = &new(engine.Status).Node
@@ -260,6 +329,8 @@ var ( // engine.Status
 	_ *[]engine.PartitionStatus = &new(engine.Status).Replicas
 	_ *string                   = &new(engine.Status).KafkaAddr
 	_ *string                   = &new(engine.Status).AdminAddr
+	_                           = &new(engine.Status).Damage
+	_ *int64                    = &new(engine.Status).ScrubPasses
 )
 
 var ( // engine.Timeouts
@@ -277,15 +348,21 @@ var ( // engine.WALConfig
 	_ *wal.Space     = &new(engine.WALConfig).Space
 	_ *time.Duration = &new(engine.WALConfig).MoveEvery
 	_ *int64         = &new(engine.WALConfig).TailBytes
+	_ *int64         = &new(engine.WALConfig).SharedBatchBytes
+	_ *bool          = &new(engine.WALConfig).Salvage
 	_ map[engine.WALConfig]bool
 )
 
 func init() {
 	constants = append(constants, []constant{
+		{"dyno/engine/AuthorizationAudit", engine.AuthorizationAudit, engine.Authorization("audit")},
+		{"dyno/engine/AuthorizationEnforce", engine.AuthorizationEnforce, engine.Authorization("enforce")},
+		{"dyno/engine/AuthorizationOff", engine.AuthorizationOff, engine.Authorization("off")},
 		{"dyno/engine/CatchingUp", engine.CatchingUp, "catching up"},
 		{"dyno/engine/HeaderCluster", engine.HeaderCluster, "Dyno-Cluster"},
 		{"dyno/engine/HeaderNode", engine.HeaderNode, "Dyno-Node"},
 		{"dyno/engine/NoLimit", engine.NoLimit, -1},
+		{"dyno/engine/StateDown", engine.StateDown, "down"},
 		{"dyno/engine/StateEmptied", engine.StateEmptied, "emptied"},
 		{"dyno/engine/StateServing", engine.StateServing, "serving"},
 		{"dyno/engine/TimeoutsLAN", engine.TimeoutsLAN, engine.Timeouts("lan")},

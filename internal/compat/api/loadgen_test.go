@@ -23,12 +23,48 @@ var ( // loadgen.Acks
 	_ func(loadgen.Acks) string = (loadgen.Acks).String
 )
 
+var ( // loadgen.Agent
+	_ *loadgen.Agent
+	_ *string             = &new(loadgen.Agent).Name
+	_ *io.ReadWriteCloser = &new(loadgen.Agent).Conn
+	_ map[loadgen.Agent]bool
+)
+
+var ( // loadgen.AgentResult
+	_ *loadgen.AgentResult
+	_ *string             = &new(loadgen.AgentResult).Name
+	_ *int                = &new(loadgen.AgentResult).Producers
+	_ *int                = &new(loadgen.AgentResult).Consumers
+	_ *int64              = &new(loadgen.AgentResult).Sent
+	_ *int64              = &new(loadgen.AgentResult).Acked
+	_ *int64              = &new(loadgen.AgentResult).Failed
+	_ *int64              = &new(loadgen.AgentResult).Unknown
+	_ *int64              = &new(loadgen.AgentResult).Consumed
+	_ *float64            = &new(loadgen.AgentResult).MsgsPerS
+	_ **loadgen.Quantiles = &new(loadgen.AgentResult).Response
+	_ *float64            = &new(loadgen.AgentResult).ClientCPUS
+	_ *float64            = &new(loadgen.AgentResult).Capacity
+	_ *time.Duration      = &new(loadgen.AgentResult).WallOffset
+	_ *string             = &new(loadgen.AgentResult).Failure
+	_ map[loadgen.AgentResult]bool
+)
+
 var _ func(path string, cfg *loadgen.Config, given func(flag string) bool) error = loadgen.ApplyWorkloadFile
 
 var ( // loadgen.Arrivals
 	_ *loadgen.Arrivals
 	_ = (*string)((*loadgen.Arrivals)(nil))
 	_ map[loadgen.Arrivals]bool
+)
+
+var ( // loadgen.Backlog
+	_ *loadgen.Backlog
+	_ *int64         = &new(loadgen.Backlog).Records
+	_ *time.Duration = &new(loadgen.Backlog).Build
+	_ *time.Duration = &new(loadgen.Backlog).Drain
+	_ *bool          = &new(loadgen.Backlog).Drained
+	_ *float64       = &new(loadgen.Backlog).ReadPerS
+	_ map[loadgen.Backlog]bool
 )
 
 var ( // loadgen.Bottleneck
@@ -41,10 +77,12 @@ var ( // loadgen.Config
 	_ *loadgen.Config
 	_ *[]string                                     = &new(loadgen.Config).Brokers
 	_ *string                                       = &new(loadgen.Config).Topic
+	_ *int                                          = &new(loadgen.Config).Topics
 	_ *bool                                         = &new(loadgen.Config).Create
 	_ *bool                                         = &new(loadgen.Config).Delete
 	_ *int                                          = &new(loadgen.Config).Partitions
 	_ *int                                          = &new(loadgen.Config).RF
+	_ *map[string]string                            = &new(loadgen.Config).TopicConfigs
 	_ *loadgen.Acks                                 = &new(loadgen.Config).Acks
 	_ *float64                                      = &new(loadgen.Config).Rate
 	_ *int                                          = &new(loadgen.Config).ClosedLoop
@@ -53,17 +91,32 @@ var ( // loadgen.Config
 	_ *int64                                        = &new(loadgen.Config).Records
 	_ *time.Duration                                = &new(loadgen.Config).Warmup
 	_ *int                                          = &new(loadgen.Config).Producers
-	_ *int                                          = &new(loadgen.Config).Consumers
 	_ *uint64                                       = &new(loadgen.Config).Seed
+	_ *int                                          = &new(loadgen.Config).Consumers
+	_ *int                                          = &new(loadgen.Config).Groups
+	_ *string                                       = &new(loadgen.Config).GroupPrefix
+	_ *time.Duration                                = &new(loadgen.Config).RebalanceEvery
+	_ *int64                                        = &new(loadgen.Config).Backlog
+	_ *float64                                      = &new(loadgen.Config).BacklogDrain
+	_ *bool                                         = &new(loadgen.Config).Transactions
+	_ *time.Duration                                = &new(loadgen.Config).CommitEvery
+	_ *float64                                      = &new(loadgen.Config).AbortShare
+	_ *string                                       = &new(loadgen.Config).Isolation
+	_ *float64                                      = &new(loadgen.Config).Tombstones
 	_ *loadgen.Workload                             = &new(loadgen.Config).Workload
 	_ *time.Duration                                = &new(loadgen.Config).Linger
 	_ *string                                       = &new(loadgen.Config).Compression
 	_ *int                                          = &new(loadgen.Config).Inflight
+	_ *int                                          = &new(loadgen.Config).BatchBytes
+	_ *string                                       = &new(loadgen.Config).ClientID
 	_ *int                                          = &new(loadgen.Config).Spread
 	_ *time.Duration                                = &new(loadgen.Config).RetryEvery
 	_ *loadgen.TLSConfig                            = &new(loadgen.Config).TLS
 	_ *loadgen.SASLConfig                           = &new(loadgen.Config).SASL
 	_ *bool                                         = &new(loadgen.Config).Verify
+	_ *bool                                         = &new(loadgen.Config).VerifyLive
+	_ *bool                                         = &new(loadgen.Config).UntilSteady
+	_ *time.Duration                                = &new(loadgen.Config).SteadyFor
 	_ *loadgen.System                               = &new(loadgen.Config).System
 	_ *int                                          = &new(loadgen.Config).Pending
 	_ *int                                          = &new(loadgen.Config).BufferedBytesMax
@@ -72,10 +125,26 @@ var ( // loadgen.Config
 	_ *time.Duration                                = &new(loadgen.Config).ConnectTimeout
 	_ *time.Duration                                = &new(loadgen.Config).ProbeDuration
 	_ *float64                                      = &new(loadgen.Config).Capacity
+	_ *bool                                         = &new(loadgen.Config).Events
+	_ *[]loadgen.Agent                              = &new(loadgen.Config).Agents
 	_ *func(partition int32, service time.Duration) = &new(loadgen.Config).Acked
 	_ *func()                                       = &new(loadgen.Config).Marked
 	_ *func(loadgen.Progress)                       = &new(loadgen.Config).Progress
+	_ func(loadgen.Config) (names []string)         = (loadgen.Config).TopicNames
 	_ func(loadgen.Config) error                    = (loadgen.Config).Validate
+)
+
+var _ func(ctx context.Context, cfg loadgen.Config) (*kgo.Client, error) = loadgen.Connect
+
+var ( // loadgen.Consumption
+	_ *loadgen.Consumption
+	_ *int              = &new(loadgen.Consumption).Groups
+	_ *int64            = &new(loadgen.Consumption).LagMax
+	_ *int64            = &new(loadgen.Consumption).Redelivered
+	_ *int64            = &new(loadgen.Consumption).Pauses
+	_ *time.Duration    = &new(loadgen.Consumption).PauseMax
+	_ **loadgen.Backlog = &new(loadgen.Consumption).Backlog
+	_ map[loadgen.Consumption]bool
 )
 
 var ( // loadgen.Detail
@@ -100,15 +169,42 @@ var ( // loadgen.Detail
 	_ **int64                = &new(loadgen.Detail).Live
 	_ *bool                  = &new(loadgen.Detail).Interrupted
 	_ *bool                  = &new(loadgen.Detail).Kept
+	_ *time.Time             = &new(loadgen.Detail).Begun
+	_ *string                = &new(loadgen.Detail).Failure
+	_ *[]loadgen.Event       = &new(loadgen.Detail).Events
+	_ *int64                 = &new(loadgen.Detail).EventsDropped
+	_ **loadgen.Consumption  = &new(loadgen.Detail).Consumption
+	_ **loadgen.Fleet        = &new(loadgen.Detail).Fleet
+	_ **loadgen.Transactions = &new(loadgen.Detail).Transactions
 )
 
+var _ *error = &loadgen.ErrAgent
 var _ *error = &loadgen.ErrIncomplete
 var _ *error = &loadgen.ErrInterrupted
 var _ *error = &loadgen.ErrNothingAcked
 var _ *error = &loadgen.ErrRefused
 var _ *error = &loadgen.ErrUnreachable
 var _ *error = &loadgen.ErrUsage
+
+var ( // loadgen.Event
+	_ *loadgen.Event
+	_                = &new(loadgen.Event).Kind
+	_ *time.Duration = &new(loadgen.Event).From
+	_ *time.Duration = &new(loadgen.Event).To
+	_ *int32         = &new(loadgen.Event).Broker
+	_ *string        = &new(loadgen.Event).Text
+	_ *int64         = &new(loadgen.Event).Count
+	_ map[loadgen.Event]bool
+)
+
 var _ func() []string = loadgen.Files
+
+var ( // loadgen.Fleet
+	_ *loadgen.Fleet
+	_ *[]loadgen.AgentResult = &new(loadgen.Fleet).Agents
+	_ *time.Duration         = &new(loadgen.Fleet).StartSkew
+	_ *time.Duration         = &new(loadgen.Fleet).ClockError
+)
 
 var ( // loadgen.Keys
 	_ *loadgen.Keys
@@ -131,14 +227,27 @@ var ( // loadgen.Offence
 	_ *int64  = &new(loadgen.Offence).Offset
 	_ *uint32 = &new(loadgen.Offence).Producer
 	_ *uint64 = &new(loadgen.Offence).Seq
+	_ *string = &new(loadgen.Offence).Topic
+	_ *string = &new(loadgen.Offence).Key
 	_ map[loadgen.Offence]bool
 )
 
 var _ = loadgen.OpenMessagingKeys
 var _ func(s string) (loadgen.Acks, error) = loadgen.ParseAcks
+var _ func(setting string, text string) (int64, error) = loadgen.ParseBytes
 var _ func(text string) (loadgen.Keys, error) = loadgen.ParseKeys
 var _ func(text string) (loadgen.SASLConfig, error) = loadgen.ParseSASL
 var _ func(text string) (loadgen.Size, error) = loadgen.ParseSize
+
+var ( // loadgen.Phase
+	_ *loadgen.Phase
+	_ *time.Duration = &new(loadgen.Phase).From
+	_ *time.Duration = &new(loadgen.Phase).To
+	_ *bool          = &new(loadgen.Phase).Drifts
+	_ *float64       = &new(loadgen.Phase).Start
+	_ *float64       = &new(loadgen.Phase).End
+	_ map[loadgen.Phase]bool
+)
 
 var ( // loadgen.Profile
 	_ *loadgen.Profile
@@ -158,6 +267,7 @@ var ( // loadgen.Progress
 	_ *int64         = &new(loadgen.Progress).Acked
 	_ *float64       = &new(loadgen.Progress).Rate
 	_ *int64         = &new(loadgen.Progress).P99
+	_ *int64         = &new(loadgen.Progress).Lag
 	_ map[loadgen.Progress]bool
 )
 
@@ -178,25 +288,29 @@ var _ func(path string, cfg *loadgen.Config, given func(flag string) bool) (note
 
 var ( // loadgen.Report
 	_ *loadgen.Report
-	_ *string             = &new(loadgen.Report).Schema
-	_ *int64              = &new(loadgen.Report).Sent
-	_ *int64              = &new(loadgen.Report).Acked
-	_ *int64              = &new(loadgen.Report).Failed
-	_ *int64              = &new(loadgen.Report).Unknown
-	_ **int64             = &new(loadgen.Report).Consumed
-	_ **int64             = &new(loadgen.Report).Lost
-	_ **int64             = &new(loadgen.Report).Duplicated
-	_ **int64             = &new(loadgen.Report).Reordered
-	_ **int64             = &new(loadgen.Report).Corrupted
-	_ *float64            = &new(loadgen.Report).MsgsPerS
-	_ *float64            = &new(loadgen.Report).BytesPerS
-	_ **loadgen.Quantiles = &new(loadgen.Report).Response
-	_ **loadgen.Quantiles = &new(loadgen.Report).Service
-	_ **loadgen.Quantiles = &new(loadgen.Report).Delay
-	_ **loadgen.Quantiles = &new(loadgen.Report).E2E
-	_ *loadgen.Bottleneck = &new(loadgen.Report).Saturated
-	_ *float64            = &new(loadgen.Report).ClientCPUS
-	_ *time.Duration      = &new(loadgen.Report).Throttled
+	_ *string              = &new(loadgen.Report).Schema
+	_ *int64               = &new(loadgen.Report).Sent
+	_ *int64               = &new(loadgen.Report).Acked
+	_ *int64               = &new(loadgen.Report).Failed
+	_ *int64               = &new(loadgen.Report).Unknown
+	_ **int64              = &new(loadgen.Report).Consumed
+	_ **int64              = &new(loadgen.Report).Lost
+	_ **int64              = &new(loadgen.Report).Duplicated
+	_ **int64              = &new(loadgen.Report).Reordered
+	_ **int64              = &new(loadgen.Report).Corrupted
+	_ *float64             = &new(loadgen.Report).MsgsPerS
+	_ *float64             = &new(loadgen.Report).BytesPerS
+	_ **loadgen.Quantiles  = &new(loadgen.Report).Response
+	_ **loadgen.Quantiles  = &new(loadgen.Report).Service
+	_ **loadgen.Quantiles  = &new(loadgen.Report).Delay
+	_ **loadgen.Quantiles  = &new(loadgen.Report).E2E
+	_ *loadgen.Bottleneck  = &new(loadgen.Report).Saturated
+	_ *float64             = &new(loadgen.Report).ClientCPUS
+	_ *time.Duration       = &new(loadgen.Report).Throttled
+	_ **int64              = &new(loadgen.Report).Unchecked
+	_ **bool               = &new(loadgen.Report).Steady
+	_ **loadgen.Steadiness = &new(loadgen.Report).Steadiness
+	_ **bool               = &new(loadgen.Report).SteadyReached
 	_ map[loadgen.Report]bool
 )
 
@@ -207,7 +321,9 @@ var ( // loadgen.Result
 	_ *loadgen.Report                                         = &new(loadgen.Result).Report
 	_ *loadgen.Detail                                         = &new(loadgen.Result).Detail
 	_ func(*loadgen.Result, string) *hdrhistogramgo.Histogram = (*loadgen.Result).Histogram
+	_ func(*loadgen.Result) string                            = (*loadgen.Result).Incomplete
 	_ func(*loadgen.Result) ([]byte, error)                   = (*loadgen.Result).JSON
+	_ func(*loadgen.Result) []float64                         = (*loadgen.Result).Rates
 	_ func(*loadgen.Result) string                            = (*loadgen.Result).Violation
 	_ func(*loadgen.Result, io.Writer) error                  = (*loadgen.Result).WriteCSV
 	_ func(*loadgen.Result, string) error                     = (*loadgen.Result).WriteDir
@@ -229,7 +345,26 @@ var ( // loadgen.SASLConfig
 	_ *string = &new(loadgen.SASLConfig).Extensions
 	_ map[loadgen.SASLConfig]bool
 	_ func(*loadgen.SASLConfig, context.Context, *loadgen.TLSConfig) (sasl.Mechanism, error) = (*loadgen.SASLConfig).Load
+	_ func(*loadgen.SASLConfig) (string, error)                                              = (*loadgen.SASLConfig).Password
 	_ func(*loadgen.SASLConfig, bool) error                                                  = (*loadgen.SASLConfig).Validate
+)
+
+var ( // loadgen.SampleFiles
+	_ *loadgen.SampleFiles
+	_ *string = &new(loadgen.SampleFiles).Values
+	_ *string = &new(loadgen.SampleFiles).Keys
+	_ *string = &new(loadgen.SampleFiles).Headers
+	_ map[loadgen.SampleFiles]bool
+	_ func(loadgen.SampleFiles, *loadgen.Workload) (err error) = (loadgen.SampleFiles).AddTo
+)
+
+var ( // loadgen.Samples
+	_ *loadgen.Samples
+	_ *[][]byte             = &new(loadgen.Samples).Values
+	_ *[][]byte             = &new(loadgen.Samples).Bodies
+	_ *[][]byte             = &new(loadgen.Samples).Keys
+	_ *[][]kgo.RecordHeader = &new(loadgen.Samples).Headers
+	_ *map[string]string    = &new(loadgen.Samples).Sources
 )
 
 var ( // loadgen.Sender
@@ -245,6 +380,8 @@ var ( // loadgen.Sender
 	_ func(loadgen.Sender, context.Context, *kgo.Record, func(*kgo.Record, error)) = (loadgen.Sender).TryProduce
 )
 
+var _ func(ctx context.Context, conn io.ReadWriteCloser, progress func(loadgen.Progress)) error = loadgen.ServeAgent
+
 var ( // loadgen.Size
 	_ *loadgen.Size
 	_ *int     = &new(loadgen.Size).Fixed
@@ -253,6 +390,25 @@ var ( // loadgen.Size
 	_ *int     = &new(loadgen.Size).Max
 	_ map[loadgen.Size]bool
 	_ func(*loadgen.Size) string = (*loadgen.Size).String
+)
+
+var ( // loadgen.StablePhase
+	_ *loadgen.StablePhase
+	_ *time.Duration      = &new(loadgen.StablePhase).From
+	_ *time.Duration      = &new(loadgen.StablePhase).To
+	_ *bool               = &new(loadgen.StablePhase).Final
+	_ *float64            = &new(loadgen.StablePhase).MsgsPerS
+	_ *float64            = &new(loadgen.StablePhase).BytesPerS
+	_ **loadgen.Quantiles = &new(loadgen.StablePhase).Response
+	_ map[loadgen.StablePhase]bool
+)
+
+var ( // loadgen.Steadiness
+	_ *loadgen.Steadiness
+	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).Throughput
+	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).P50
+	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).P99
+	_ **loadgen.StablePhase = &new(loadgen.Steadiness).Stable
 )
 
 var ( // loadgen.Steady
@@ -289,38 +445,22 @@ var ( // loadgen.TLSConfig
 	_ *string = &new(loadgen.TLSConfig).Cert
 	_ *string = &new(loadgen.TLSConfig).Key
 	_ *string = &new(loadgen.TLSConfig).ServerName
+	_ *bool   = &new(loadgen.TLSConfig).AnyName
+	_ *string = &new(loadgen.TLSConfig).Properties
 	_ map[loadgen.TLSConfig]bool
 	_ func(*loadgen.TLSConfig) (*tls.Config, error) = (*loadgen.TLSConfig).Load
 	_ func(*loadgen.TLSConfig) bool                 = (*loadgen.TLSConfig).On
 )
 
-var ( // loadgen.Verification
-	_ *loadgen.Verification
-	_ *int64             = &new(loadgen.Verification).Read
-	_ *int64             = &new(loadgen.Verification).Lost
-	_ *int64             = &new(loadgen.Verification).Duplicated
-	_ *int64             = &new(loadgen.Verification).Reordered
-	_ *int64             = &new(loadgen.Verification).Corrupted
-	_ *int64             = &new(loadgen.Verification).Refused
-	_ *int64             = &new(loadgen.Verification).Misplaced
-	_ *int64             = &new(loadgen.Verification).Undecodable
-	_ *int64             = &new(loadgen.Verification).Foreign
-	_ *int64             = &new(loadgen.Verification).Unacked
-	_ *[]loadgen.Offence = &new(loadgen.Verification).Offences
+var ( // loadgen.Transactions
+	_ *loadgen.Transactions
+	_ *int64              = &new(loadgen.Transactions).Committed
+	_ *int64              = &new(loadgen.Transactions).Aborted
+	_ *int64              = &new(loadgen.Transactions).Unknown
+	_ *int64              = &new(loadgen.Transactions).Excluded
+	_ **loadgen.Quantiles = &new(loadgen.Transactions).Commit
+	_ map[loadgen.Transactions]bool
 )
-
-var _ func(rate float64) time.Duration = loadgen.WakeEvery
-
-var ( // loadgen.Workload
-	_ *loadgen.Workload
-	_ *loadgen.Size = &new(loadgen.Workload).Size
-	_ *loadgen.Keys = &new(loadgen.Workload).Keys
-	_ *float64      = &new(loadgen.Workload).Compressibility
-	_ map[loadgen.Workload]bool
-)
-
-var _ = loadgen.WorkloadKeys
-var _ func(w io.Writer, h *hdrhistogramgo.Histogram) error = loadgen.WritePercentiles
 
 func init() {
 	constants = append(constants, []constant{
@@ -334,8 +474,11 @@ func init() {
 		{"dyno/loadgen/Burst", loadgen.Burst, loadgen.Arrivals("burst")},
 		{"dyno/loadgen/JSONSchema", loadgen.JSONSchema, "dyno.load/1"},
 		{"dyno/loadgen/Poisson", loadgen.Poisson, loadgen.Arrivals("poisson")},
+		{"dyno/loadgen/ProofHeader", loadgen.ProofHeader, "dyno"},
+		{"dyno/loadgen/ReadCommitted", loadgen.ReadCommitted, "read_committed"},
+		{"dyno/loadgen/ReadUncommitted", loadgen.ReadUncommitted, "read_uncommitted"},
+		{"dyno/loadgen/SampleBytesMax", loadgen.SampleBytesMax, 268435456},
 		{"dyno/loadgen/Step", loadgen.Step, loadgen.Arrivals("step")},
 		{"dyno/loadgen/StickyBytes", loadgen.StickyBytes, 65536},
-		{"dyno/loadgen/Uniform", loadgen.Uniform, loadgen.Arrivals("uniform")},
 	}...)
 }

@@ -25,6 +25,9 @@ var ( // wal.DamageError
 	_ *string = &new(wal.DamageError).File
 	_ *int64  = &new(wal.DamageError).Pos
 	_ *string = &new(wal.DamageError).Reason
+	_ *uint64 = &new(wal.DamageError).Stream
+	_ *uint64 = &new(wal.DamageError).Index
+	_ *bool   = &new(wal.DamageError).BadSector
 	_ map[wal.DamageError]bool
 	_ func(*wal.DamageError) string = (*wal.DamageError).Error
 	_ func(*wal.DamageError) error  = (*wal.DamageError).Unwrap
@@ -53,12 +56,28 @@ var _ *error = &wal.ErrNotOldest
 var _ *error = &wal.ErrReadOnly
 var _ *error = &wal.ErrTooLarge
 var _ *error = &wal.ErrUnavailable
+var _ *error = &wal.ErrWrongCopy
+
+var ( // wal.Extent
+	_ *wal.Extent
+	_ *int64 = &new(wal.Extent).Pos
+	_ *int64 = &new(wal.Extent).Bytes
+	_ map[wal.Extent]bool
+)
+
+var ( // wal.Files
+	_ *wal.Files
+	_ *map[uint64]bool = &new(wal.Files).Shared
+	_ *[]string        = &new(wal.Files).Recreated
+	_ *[]wal.Run       = &new(wal.Files).Truncated
+)
 
 var ( // wal.Image
 	_ *wal.Image
 	_ func(*wal.Image)                                                      = (*wal.Image).Free
 	_ func(*wal.Image, uint64) error                                        = (*wal.Image).Load
 	_ func(*wal.Image, uint64, uint64, uint64, int64) ([]wal.Record, error) = (*wal.Image).Read
+	_ func(*wal.Image, uint64) bool                                         = (*wal.Image).Turn
 )
 
 var ( // wal.Info
@@ -80,26 +99,47 @@ var ( // wal.Kind
 
 var ( // wal.Log
 	_ *wal.Log
-	_ func(*wal.Log) error                                                = (*wal.Log).Close
-	_ func(*wal.Log)                                                      = (*wal.Log).DropHeads
-	_ func(*wal.Log) error                                                = (*wal.Log).Err
-	_ func(*wal.Log) <-chan struct{}                                      = (*wal.Log).Failed
-	_ func(*wal.Log) bool                                                 = (*wal.Log).Full
-	_ func(*wal.Log, uint64, uint64, uint64) []wal.Record                 = (*wal.Log).Heads
-	_ func(*wal.Log, uint64) (wal.Info, bool)                             = (*wal.Log).Info
-	_ func(*wal.Log) *wal.Image                                           = (*wal.Log).NewImage
-	_ func(*wal.Log) (wal.SegmentInfo, bool)                              = (*wal.Log).Oldest
-	_ func(*wal.Log, uint64, uint64, uint64, int64) ([]wal.Record, error) = (*wal.Log).Read
-	_ func(*wal.Log) int64                                                = (*wal.Log).RecordBytesMax
-	_ func(*wal.Log, uint64) error                                        = (*wal.Log).Release
-	_ func(*wal.Log, uint64, uint64, uint64) error                        = (*wal.Log).Rewrite
-	_ func(*wal.Log, int64)                                               = (*wal.Log).SetLimit
-	_ func(*wal.Log) int64                                                = (*wal.Log).Size
-	_ func(*wal.Log) time.Duration                                        = (*wal.Log).Stalled
-	_ func(*wal.Log) wal.Stats                                            = (*wal.Log).Stats
-	_ func(*wal.Log) []uint64                                             = (*wal.Log).Streams
-	_ func(*wal.Log, *wal.Append) error                                   = (*wal.Log).Submit
-	_ func(*wal.Log, uint64, uint64) (uint64, error)                      = (*wal.Log).Term
+	_ func(*wal.Log) (out wal.Files, err error)                                 = (*wal.Log).CheckFiles
+	_ func(*wal.Log) error                                                      = (*wal.Log).Close
+	_ func(*wal.Log) []wal.Run                                                  = (*wal.Log).Damaged
+	_ func(*wal.Log, uint64) error                                              = (*wal.Log).Discard
+	_ func(*wal.Log)                                                            = (*wal.Log).DropHeads
+	_ func(*wal.Log) error                                                      = (*wal.Log).Err
+	_ func(*wal.Log) <-chan struct{}                                            = (*wal.Log).Failed
+	_ func(*wal.Log, int64) error                                               = (*wal.Log).FreeReusable
+	_ func(*wal.Log) bool                                                       = (*wal.Log).Full
+	_ func(*wal.Log, uint64, uint64, uint64) []wal.Record                       = (*wal.Log).Heads
+	_ func(*wal.Log, uint64) (wal.Info, bool)                                   = (*wal.Log).Info
+	_ func(*wal.Log) *wal.Image                                                 = (*wal.Log).NewImage
+	_ func(*wal.Log) (newest uint64)                                            = (*wal.Log).NewestShared
+	_ func(*wal.Log, uint64) (wal.SegmentInfo, bool)                            = (*wal.Log).Next
+	_ func(*wal.Log) (wal.SegmentInfo, bool)                                    = (*wal.Log).Oldest
+	_ func(*wal.Log, uint64, []wal.Extent) (space int64, err error)             = (*wal.Log).Pack
+	_ func(*wal.Log, error) bool                                                = (*wal.Log).Permanent
+	_ func(*wal.Log, uint64, uint64, uint64) ([]wal.Place, error)               = (*wal.Log).Places
+	_ func(*wal.Log, uint64, []wal.Extent) (space int64, err error)             = (*wal.Log).Punch
+	_ func(*wal.Log, uint64, uint64, uint64, int64) ([]wal.Record, error)       = (*wal.Log).Read
+	_ func(*wal.Log, uint64, []wal.Extent) ([]wal.Piece, error)                 = (*wal.Log).ReadShared
+	_ func(*wal.Log) int64                                                      = (*wal.Log).RecordBytesMax
+	_ func(*wal.Log, uint64) error                                              = (*wal.Log).Release
+	_ func(*wal.Log, uint64) (int, error)                                       = (*wal.Log).ReleaseThrough
+	_ func(*wal.Log, uint64, uint64) (r wal.Record, ok bool, err error)         = (*wal.Log).Remains
+	_ func(*wal.Log, []wal.Record) error                                        = (*wal.Log).Restore
+	_ func(*wal.Log, uint64, []wal.Piece) error                                 = (*wal.Log).RestoreShared
+	_ func(*wal.Log) int64                                                      = (*wal.Log).Reusable
+	_ func(*wal.Log, uint64, uint64, uint64) error                              = (*wal.Log).Rewrite
+	_ func(*wal.Log) int64                                                      = (*wal.Log).Room
+	_ func(*wal.Log) error                                                      = (*wal.Log).SaveCatalog
+	_ func(*wal.Log, int64)                                                     = (*wal.Log).SetLimit
+	_ func(*wal.Log, ...uint64) error                                           = (*wal.Log).Share
+	_ func(*wal.Log) []wal.SharedSegment                                        = (*wal.Log).Shared
+	_ func(*wal.Log) int64                                                      = (*wal.Log).Size
+	_ func(*wal.Log) time.Duration                                              = (*wal.Log).Stalled
+	_ func(*wal.Log) wal.Stats                                                  = (*wal.Log).Stats
+	_ func(*wal.Log) []uint64                                                   = (*wal.Log).Streams
+	_ func(*wal.Log, *wal.Append) error                                         = (*wal.Log).Submit
+	_ func(*wal.Log, uint64, uint64) (uint64, error)                            = (*wal.Log).Term
+	_ func(*wal.Log, uint64, uint64, uint64, int64) (v wal.Verified, err error) = (*wal.Log).Verify
 )
 
 var ( // wal.Notice
@@ -124,10 +164,27 @@ var ( // wal.Options
 	_ *int64                         = &new(wal.Options).WriteBytesMax
 	_ *bool                          = &new(wal.Options).Buffered
 	_ *bool                          = &new(wal.Options).ReadOnly
+	_ *bool                          = &new(wal.Options).Salvage
 	_ *int                           = &new(wal.Options).HeadBytes
 	_ *int64                         = &new(wal.Options).HeadsBytesMax
 	_ *func(wal.Notice)              = &new(wal.Options).Notice
 	_ *func(done int64, total int64) = &new(wal.Options).Progress
+)
+
+var ( // wal.Piece
+	_ *wal.Piece
+	_ *[]byte = &new(wal.Piece).Data
+	_ *string = &new(wal.Piece).File
+	_ *int64  = &new(wal.Piece).Pos
+)
+
+var ( // wal.Place
+	_ *wal.Place
+	_ *uint64     = &new(wal.Place).Index
+	_ *uint64     = &new(wal.Place).Term
+	_ *uint64     = &new(wal.Place).Segment
+	_ *wal.Extent = &new(wal.Place).Extent
+	_ map[wal.Place]bool
 )
 
 var ( // wal.Record
@@ -155,6 +212,14 @@ var ( // wal.SegmentInfo
 	_ *uint64    = &new(wal.SegmentInfo).Seq
 	_ *int64     = &new(wal.SegmentInfo).Bytes
 	_ *[]wal.Run = &new(wal.SegmentInfo).Runs
+)
+
+var ( // wal.SharedSegment
+	_ *wal.SharedSegment
+	_ *uint64 = &new(wal.SharedSegment).Seq
+	_ *bool   = &new(wal.SharedSegment).InLog
+	_ *int64  = &new(wal.SharedSegment).Space
+	_ map[wal.SharedSegment]bool
 )
 
 var ( // wal.Space
@@ -191,6 +256,7 @@ var ( // wal.Stats
 	_ *int64         = &new(wal.Stats).SegmentsMade
 	_ *int64         = &new(wal.Stats).SegmentsReused
 	_ *int64         = &new(wal.Stats).Moved
+	_ *int64         = &new(wal.Stats).PackedBytes
 	_ *int64         = &new(wal.Stats).Refused
 	_ *int64         = &new(wal.Stats).QueueBytesHigh
 	_ *int64         = &new(wal.Stats).QueueFull
@@ -199,6 +265,14 @@ var ( // wal.Stats
 	_ *int64         = &new(wal.Stats).Segments
 	_ *int64         = &new(wal.Stats).SegmentBytes
 	_ map[wal.Stats]bool
+)
+
+var ( // wal.Verified
+	_ *wal.Verified
+	_ *uint64             = &new(wal.Verified).Next
+	_ *int64              = &new(wal.Verified).Bytes
+	_ *int64              = &new(wal.Verified).Reads
+	_ *[]*wal.DamageError = &new(wal.Verified).Damaged
 )
 
 func init() {

@@ -25,6 +25,15 @@ var ( // vfs.Call
 )
 
 var _ func(fsys vfs.FS, dir string) bool = vfs.CopiesOnWrite
+
+var ( // vfs.DirectRead
+	_ *vfs.DirectRead
+	_ *[]byte = &new(vfs.DirectRead).P
+	_ *int64  = &new(vfs.DirectRead).Off
+	_ *int    = &new(vfs.DirectRead).N
+	_ *error  = &new(vfs.DirectRead).Err
+)
+
 var _ *error = &vfs.ErrLocked
 var _ *error = &vfs.ErrPowerCut
 
@@ -145,6 +154,7 @@ var ( // vfs.Mem
 	_ func(*vfs.Mem, string) error              = (*vfs.Mem).RemoveAll
 	_ func(*vfs.Mem, string, string) error      = (*vfs.Mem).Rename
 	_ func(*vfs.Mem, int64)                     = (*vfs.Mem).SetRoom
+	_ func(*vfs.Mem, string) (int64, error)     = (*vfs.Mem).Size
 	_ func(*vfs.Mem, string) (int64, error)     = (*vfs.Mem).Stat
 	_ func(*vfs.Mem, string) error              = (*vfs.Mem).SyncDir
 	_ func(*vfs.Mem) string                     = (*vfs.Mem).Tree
@@ -173,8 +183,42 @@ var ( // vfs.Plan
 	_ = (*func(vfs.Call) vfs.Fault)((*vfs.Plan)(nil))
 )
 
+var ( // vfs.Protector
+	_ *vfs.Protector
+	_ vfs.Protector = interface {
+		Protect(name string) error
+	}(nil)
+	_ map[vfs.Protector]bool
+	_ func(vfs.Protector, string) error = (vfs.Protector).Protect
+)
+
+var _ func(f vfs.File, off int64, n int64) error = vfs.Punch
+var _ func(f vfs.File, reads []vfs.DirectRead) error = vfs.ReadBatch
 var _ func(seed uint64, p float64, err error, ops ...vfs.Op) vfs.Plan = vfs.Seeded
+
+var ( // vfs.Sizer
+	_ *vfs.Sizer
+	_ vfs.Sizer = interface {
+		Size(dir string) (int64, error)
+	}(nil)
+	_ map[vfs.Sizer]bool
+	_ func(vfs.Sizer, string) (int64, error) = (vfs.Sizer).Size
+)
+
 var _ func(inner vfs.FS, wait time.Duration) vfs.FS = vfs.Slow
+var _ func(f vfs.File) (int64, error) = vfs.Space
+
+var ( // vfs.Sparse
+	_ *vfs.Sparse
+	_ vfs.Sparse = interface {
+		Punch(off int64, n int64) error
+		Space() (int64, error)
+	}(nil)
+	_ map[vfs.Sparse]bool
+	_ func(vfs.Sparse, int64, int64) error = (vfs.Sparse).Punch
+	_ func(vfs.Sparse) (int64, error)      = (vfs.Sparse).Space
+)
+
 var _ func(f vfs.File, off int64, n int64) error = vfs.Zeros
 
 func init() {
@@ -188,6 +232,7 @@ func init() {
 		{"dyno/wal/vfs/OpLock", vfs.OpLock, vfs.Op(8)},
 		{"dyno/wal/vfs/OpMkdir", vfs.OpMkdir, vfs.Op(4)},
 		{"dyno/wal/vfs/OpOpen", vfs.OpOpen, vfs.Op(1)},
+		{"dyno/wal/vfs/OpPunch", vfs.OpPunch, vfs.Op(15)},
 		{"dyno/wal/vfs/OpRead", vfs.OpRead, vfs.Op(10)},
 		{"dyno/wal/vfs/OpRemove", vfs.OpRemove, vfs.Op(2)},
 		{"dyno/wal/vfs/OpRename", vfs.OpRename, vfs.Op(3)},

@@ -77,6 +77,8 @@ func newCluster(t *testing.T, nodes int) *cluster {
 			DataDir: fmt.Sprint("node-", i+1), KafkaAddr: transporttest.FreeAddr(t), AdminAddr: "127.0.0.1:0",
 			RaftAddr: peers[i].Raft, Peers: peers,
 			WAL: smallLog,
+			// The stored offsets must not expire, however old the stored data becomes.
+			Broker: map[string]string{"offsets.retention.minutes": "100000000"},
 			// A stopping node waits for one gossip round, so keep the rounds short.
 			Gossip: engine.GossipConfig{NewsInterval: 20 * time.Millisecond},
 			Log:    slog.New(slog.DiscardHandler),
@@ -285,12 +287,24 @@ func unpack(t *testing.T, commit, name, dir string) {
 	}
 }
 
+// oldCluster returns a stopped cluster on a copy of stored directories.
+func oldCluster(t *testing.T, commit, name string, nodes int) *cluster {
+	t.Helper()
+	dir := t.TempDir()
+	unpack(t, commit, name, dir)
+	c := newCluster(t, nodes)
+	for i := range c.cfg {
+		c.cfg[i].DataDir = filepath.Join(dir, c.cfg[i].DataDir)
+	}
+	return c
+}
+
 // commits lists the commits that wrote the files in testdata, each with the level of a new cluster and the number of
 // cases at that commit.
 var commits = []struct {
 	hash         string
 	level, cases int
-}{{"c5677a4", 1, 5}, {"f48b346", 4, 10}}
+}{{"c5677a4", 1, 5}, {"f48b346", 4, 10}, {"b6b370f", 8, 11}}
 
 // TestOldData checks that current nodes open the directories of earlier versions, return every record and accept more.
 // The directories must not use any new format until the cluster's level is raised. Every record must survive a reclaim
@@ -300,13 +314,8 @@ func TestOldData(t *testing.T) {
 		for _, c := range cases[:commit.cases] {
 			t.Run(commit.hash+"/"+c.name, func(t *testing.T) {
 				t.Parallel() // the test mostly waits for elections
-				dir := t.TempDir()
-				unpack(t, commit.hash, c.name, dir)
-				old := newCluster(t, c.nodes)
+				old := oldCluster(t, commit.hash, c.name, c.nodes)
 				old.keep(c.nodes - c.lost)
-				for i := range old.cfg {
-					old.cfg[i].DataDir = filepath.Join(dir, old.cfg[i].DataDir)
-				}
 				old.start()
 				old.holds(stored)
 				old.produce(stored, stored+more)
@@ -315,8 +324,8 @@ func TestOldData(t *testing.T) {
 				if format := old.format(); format != c.format {
 					t.Errorf("the directories have format %d, want %d", format, c.format)
 				}
-				if shared := old.shared(); len(shared) > 0 {
-					t.Errorf("below the newest level, the directories have shared segments: %v", shared)
+				if shared := old.shared(); len(shared) > 0 && commit.level < metadata.LevelShared {
+					t.Errorf("at level %d, the directories have shared segments: %v", commit.level, shared)
 				}
 
 				old.start()
@@ -343,24 +352,60 @@ func TestOldData(t *testing.T) {
 	}
 }
 
+// TestOldFeatures checks that stored transactions, compacted records, users, ACLs and quotas are whole and stay usable,
+// at their own level and at the newest level.
+func TestOldFeatures(t *testing.T) {
+	t.Parallel()
+	c := oldCluster(t, "b6b370f", "features", 3)
+	c.listenForLogins()
+	check := func(ended int, version string) {
+		c.start()
+		c.holdsAccess()
+		c.holdsGroup()
+		c.holdsTable(version)
+		c.transact(ended, ended+3)
+		c.holdsLedger(ended + 3)
+	}
+	check(transactions, "stored")
+	_, err := c.nodes[0].Upgrade(c.ctx())
+	c.must(err)
+	c.awaitLevel(metadata.LevelNewest)
+	c.update("new")
+	c.stop()
+	check(transactions+3, "new")
+}
+
+// TestOldBackupWithGaps restores a backup of format 2, which has a compacted topic and a topic with transactions.
+func TestOldBackupWithGaps(t *testing.T) {
+	t.Parallel()
+	c, _ := restoreOld(t, "b6b370f")
+	c.holdsTable("stored")
+	c.transact(transactions, transactions+3)
+	c.holdsLedger(transactions + 3)
+}
+
+// restoreOld restores the backup of a commit into a new cluster, and checks the records and the group's offsets.
+func restoreOld(t *testing.T, commit string) (*cluster, backup.Place) {
+	dir := t.TempDir()
+	unpack(t, commit, "backup", dir)
+	c := newCluster(t, 1)
+	c.create(nil)
+	c.awaitLevel(metadata.LevelNewest)
+	place, err := backup.Open(c.ctx(), filepath.Join(dir, "backup"), "", true)
+	c.must(err)
+	_, err = backup.Restore(c.ctx(), place, backup.Target{Client: []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr)}})
+	c.must(err)
+	c.holds(stored)
+	c.holdsGroup()
+	return c, place
+}
+
 // TestOldBackup checks that the current version restores a backup of f48b346, with every record, the topic's configs
 // and the group's offsets, and can add a new backup to the same location.
 func TestOldBackup(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	unpack(t, "f48b346", "backup", dir)
-	c := newCluster(t, 1)
-	c.create(nil)
-	place, err := backup.Open(c.ctx(), filepath.Join(dir, "backup"), "", true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c, place := restoreOld(t, "f48b346")
 	client := []kgo.Opt{kgo.SeedBrokers(c.cfg[0].KafkaAddr)}
-	if _, err := backup.Restore(c.ctx(), place, backup.Target{Client: client}); err != nil {
-		t.Fatal(err)
-	}
-	c.holds(stored)
-	c.holdsGroup()
 	c.produce(stored, stored+more)
 	c.holds(stored + more)
 	m, _, err := backup.Backup(c.ctx(), place, backup.Source{Client: client})

@@ -42,6 +42,7 @@ var cases = []struct {
 	{"before-release", 1, 0, 1, func(c *cluster) []*vfs.Mem { return c.crash(c.fill(noReclaim), beforeRelease) }},
 	{"recovered", 3, 2, 4, func(c *cluster) []*vfs.Mem { return c.crash(recovered(c), beforeCut()) }},
 	{"groups", 1, 0, 1, withGroup},
+	{"features", 3, 0, 1, withOpenTransaction},
 }
 
 func noReclaim(c *engine.Config) { c.WAL.BudgetBytes = 1 << 30 }
@@ -66,7 +67,7 @@ func TestRecord(t *testing.T) {
 	}
 	t.Run("backup", func(t *testing.T) {
 		c := newCluster(t, 1)
-		withGroup(c)
+		withFeatures(c)
 		pack(t, "backup", func(files *tar.Writer) error {
 			t.Chdir(t.TempDir())
 			place, err := backup.Open(c.ctx(), "backup", "", true)
@@ -163,28 +164,28 @@ func (c *cluster) crash(disks []*vfs.Mem, now crashPoint) []*vfs.Mem {
 	}
 }
 
-// midway returns a predicate that is true for exactly one call of op on a partition file with the suffix. At that call,
-// some WAL segments have been released and others have not.
-func midway(op vfs.Op, suffix string) func(vfs.Call) bool {
+// midway returns a predicate that is true for the nth call of op on a partition file with the suffix. At that call,
+// the offloader has handled some partitions and not others.
+func midway(op vfs.Op, suffix string, nth int) func(vfs.Call) bool {
 	calls := 0
 	return func(call vfs.Call) bool {
 		if call.Op != op || !strings.Contains(call.Name, "/partitions/") || !strings.HasSuffix(call.Name, suffix) {
 			return false
 		}
 		calls++
-		return calls == 2*partitions+2
+		return calls == nth
 	}
 }
 
 // beforeCheckpoint crashes when a partition's batches and index frames are written but not yet synced.
 func beforeCheckpoint() crashPoint {
-	reached := midway(vfs.OpDatasync, ".log")
+	reached := midway(vfs.OpDatasync, ".log", partitions-1)
 	return func(_ *vfs.Mem, call vfs.Call) bool { return reached(call) }
 }
 
 // whileAppending crashes when half of a write of batches has reached the disk, and no index frame describes them.
 func whileAppending() crashPoint {
-	reached := midway(vfs.OpWrite, ".log")
+	reached := midway(vfs.OpWrite, ".log", 2*partitions+2)
 	return func(disk *vfs.Mem, call vfs.Call) bool {
 		if !reached(call) {
 			return false
@@ -204,7 +205,7 @@ func whileAppending() crashPoint {
 
 // beforeCut crashes when a partition's checkpoint is synced, and the WAL still has the entries that it covers.
 func beforeCut() crashPoint {
-	reached := midway(vfs.OpDatasync, ".idx")
+	reached := midway(vfs.OpDatasync, ".idx", partitions-1)
 	return func(disk *vfs.Mem, call vfs.Call) bool {
 		if !reached(call) {
 			return false
@@ -215,14 +216,14 @@ func beforeCut() crashPoint {
 }
 
 // beforeRelease crashes when every partition has been cut from the oldest WAL segment, but the segment is not yet
-// released. It skips the first segments, because they hold the metadata.
+// released.
 func beforeRelease(disk *vfs.Mem, _ vfs.Call) bool {
 	log, err := wal.Open(wal.Options{FS: disk.Crash(1), Dir: "node-1/wal", ReadOnly: true})
 	if err != nil {
 		return false
 	}
 	oldest, ok := log.Oldest()
-	return log.Close() == nil && ok && oldest.Seq >= 3 && len(oldest.Runs) == 0
+	return log.Close() == nil && ok && len(oldest.Runs) == 0
 }
 
 // recovered returns the disks of three nodes after a forced recovery in which only node 1 survived.

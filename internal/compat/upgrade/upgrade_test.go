@@ -48,6 +48,7 @@ func TestLongUpgrade(t *testing.T) {
 	today := build(t, "")
 	t.Run("c5677a4", func(t *testing.T) { upgrade(t, build(t, "c5677a4"), 1, today) })
 	t.Run("f48b346", func(t *testing.T) { upgrade(t, build(t, "f48b346"), 4, today) })
+	t.Run("b6b370f", func(t *testing.T) { upgrade(t, build(t, "b6b370f"), 8, today) })
 }
 
 // upgrade runs the test from the old binary then, whose newest level is oldLevel, to the current binary today.

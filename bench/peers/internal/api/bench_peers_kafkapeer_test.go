@@ -18,6 +18,8 @@ var ( // kafkapeer.Config
 	_ *int    = &new(kafkapeer.Config).Nodes
 	_ *int    = &new(kafkapeer.Config).Port
 	_ *string = &new(kafkapeer.Config).Flush
+	_ *bool   = &new(kafkapeer.Config).Secure
+	_ *string = &new(kafkapeer.Config).Settings
 	_ map[kafkapeer.Config]bool
 	_ func(*kafkapeer.Config) error = (*kafkapeer.Config).Validate
 )

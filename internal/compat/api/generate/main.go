@@ -200,10 +200,13 @@ func (w *writer) qualify(pkg, name string) string {
 	return id + "." + name
 }
 
+// syntheticName matches the name that the compiler gives to an unnamed result if the function ranges over a function.
+var syntheticName = regexp.MustCompile(`#\w+ `)
+
 // text returns the source text of a type. ok is false if programs cannot name the type.
 func (w *writer) text(t types.Type) (text string, ok bool) {
 	ok = true
-	text = qualified.ReplaceAllStringFunc(t.String(), func(name string) string {
+	text = qualified.ReplaceAllStringFunc(syntheticName.ReplaceAllString(t.String(), ""), func(name string) string {
 		if alias := w.aliases[name]; alias != nil {
 			return w.qualify(alias.Pkg().Path(), alias.Name())
 		}
