@@ -83,3 +83,23 @@ func TestPerfWorkflow(t *testing.T) {
 		}
 	}
 }
+
+// A release is built only after .ci/run has passed on its commit.
+func TestReleaseNeedsChecks(t *testing.T) {
+	type job struct {
+		Needs, Uses string
+		Steps       []struct{ Run string }
+	}
+	jobs := func(name string) map[string]job {
+		var flow struct{ Jobs map[string]job }
+		if err := yaml.Unmarshal([]byte(read(t, name)), &flow); err != nil {
+			t.Fatal(err)
+		}
+		return flow.Jobs
+	}
+	release := jobs(".github/workflows/release.yml")
+	steps := jobs(release[release["release"].Needs].Uses)["checks"].Steps
+	if len(steps) == 0 || !strings.HasSuffix(steps[len(steps)-1].Run, " .ci/run") {
+		t.Errorf("the job that a release needs does not end with .ci/run: %q", steps)
+	}
+}

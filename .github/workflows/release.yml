@@ -10,7 +10,11 @@ permissions:
   contents: write # to create the release
 
 jobs:
+  checks:
+    uses: ./.github/workflows/ci.yml
+
   release:
+    needs: checks
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
