@@ -34,7 +34,7 @@ func commands(cmd *cobra.Command) (list []string) {
 		if f.NoOptDefVal != "" {
 			line += " alone=" + f.NoOptDefVal
 		}
-		list = append(list, line)
+		list = append(list, strings.ReplaceAll(line, "\n", `\n`))
 		if f.Shorthand != "" {
 			list = append(list, fmt.Sprintf("%s -%s is --%s", cmd.CommandPath(), f.Shorthand, f.Name))
 		}
