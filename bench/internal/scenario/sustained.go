@@ -291,7 +291,12 @@ func noteErrors(b *lab.CellEnv, res *lab.LoadResult) {
 
 // checkOldest reads the oldest retained records for about two seconds and verifies their checksums. WAL reclaim has
 // already processed these records. Error: ErrViolation.
-func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
+func (s Sustained) checkOldest(ctx context.Context, t *testbed) error {
+	return checkReadable(ctx, t.env, func() (*lab.LoadResult, error) { return readOldest(ctx, t) })
+}
+
+// checkReadable returns ErrViolation unless a reader gets records, and all of them are intact.
+func checkReadable(ctx context.Context, b *lab.CellEnv, read func() (*lab.LoadResult, error)) (err error) {
 	// Retention still deletes records after the load has ended, and a reader fails if retention deletes records that it
 	// has not read yet.
 	for range checkAttempts {
@@ -299,16 +304,18 @@ func (s Sustained) checkOldest(ctx context.Context, t *testbed) (err error) {
 			return err
 		}
 		var res *lab.LoadResult
-		if res, err = readOldest(ctx, t); err == nil {
-			return noteRead(t.env, res)
+		if res, err = read(); err != nil {
+			continue
 		}
+		if err = noteRead(b, res); err != nil || res.Detail.Verification.Read > 0 {
+			return err
+		}
+		err = errors.New("the reader got no record")
 	}
 	if ctx.Err() != nil {
 		return err
 	}
-	// Only warn, because the throughput measurement is already complete and stays valid.
-	t.env.Lab.Caution(fmt.Sprintf("%s: the oldest records could not be checked: %v", t.env.Name, err))
-	return nil
+	return fmt.Errorf("%w: read the oldest records: %d attempts failed: %w", process.ErrViolation, checkAttempts, err)
 }
 
 const checkAttempts = 5

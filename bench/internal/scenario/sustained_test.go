@@ -1,17 +1,21 @@
 package scenario
 
 import (
+	"errors"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
 	"dyno/bench/record"
+	"dyno/loadgen"
 )
 
 // stretch is one phase of a synthetic load: its seconds, its records/s, and the device bytes per record.
@@ -97,5 +101,33 @@ func TestAllocatedBytesSkipsHolesAndSecondLinks(t *testing.T) {
 	}
 	if got, err := allocatedBytes(dir); err != nil || got == 0 || got >= 2*size {
 		t.Errorf("%d bytes for a file with %d bytes of data: %v", got, size, err)
+	}
+}
+
+// A reader that keeps failing, or that never gets a record, fails the repetition.
+func TestUnreadableRecordsAreAViolation(t *testing.T) {
+	for name, c := range map[string]struct {
+		failures int
+		records  int64
+		want     error
+	}{
+		"overtaken by retention": {checkAttempts - 1, 10, nil},
+		"unreadable":             {checkAttempts, 10, process.ErrViolation},
+		"stuck":                  {0, 0, process.ErrViolation},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &lab.CellEnv{Rep: &record.Repetition{Values: map[string]float64{}}}
+			err := checkReadable(t.Context(), b, func() (*lab.LoadResult, error) {
+				if c.failures--; c.failures >= 0 {
+					return nil, errors.New("the fetch has failed")
+				}
+				res := new(lab.LoadResult)
+				res.Detail.Verification = &loadgen.Verification{Read: c.records}
+				return res, nil
+			})
+			if !errors.Is(err, c.want) {
+				t.Errorf("%s: got %v, want %v", name, err, c.want)
+			}
+		})
 	}
 }
