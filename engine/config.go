@@ -202,6 +202,7 @@ func (c *Config) setDefaults() {
 	orDefault(&c.Limits.CatchUpBytesPerSecond, 256<<20)
 	orDefault(&c.Scrub.BytesPerSecond, 4<<20)
 	orDefault(&c.Scrub.Every, time.Hour)
+	c.saturate()
 	if c.FS == nil {
 		c.FS = vfs.OS()
 	}
@@ -274,7 +275,10 @@ func (c *Config) validate() error {
 	if n := c.Limits.RequestBytesMax; n < 1<<10 || n > 1<<30 {
 		return fmt.Errorf("%w: request bytes %d is out of range: want 1 KiB to 1 GiB", ErrConfig, n)
 	}
-	if c.WAL.BudgetBytes < 2*c.WAL.SegmentBytes {
+	if n := c.WAL.SegmentBytes; n < 64<<10 || n > 1<<30 {
+		return fmt.Errorf("%w: WAL segment bytes %d is out of range: want 64 KiB to 1 GiB", ErrConfig, n)
+	}
+	if c.WAL.BudgetBytes/2 < c.WAL.SegmentBytes {
 		return fmt.Errorf("%w: WAL budget %d is below two segments of %d bytes each", ErrConfig, c.WAL.BudgetBytes,
 			c.WAL.SegmentBytes)
 	}

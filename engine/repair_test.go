@@ -532,28 +532,6 @@ func TestScrubChecksEmptyFile(t *testing.T) {
 	}, scrubbing, func(c *Config) { c.Limits.RetentionEvery = time.Second })
 }
 
-// A move waits for a batch whose only intact copy is on the replica that leaves, even though the new replica is only a
-// few entries behind.
-func TestMoveKeepsOnlyCopy(t *testing.T) {
-	t.Parallel()
-	err := onRepairBed(t, 4, func(b *repairBed) error {
-		b.moveTo("t", 1, 2, 3)
-		b.awaitReassigned("t", 0, 1, 2, 3)
-		b.stop(3)
-		b.flip(1, 200)
-		b.flip(2, 200)
-		b.moveTo("t", 1, 2, 4)
-		pass(10 * time.Second)
-		b.start(3)
-		pass(30 * time.Second)
-		b.awaitReassigned("t", 0, 1, 2, 4)
-		return within(10*time.Second, func() error { return b.read(4, 200) })
-	}, noAutoRebalance)
-	if err != nil {
-		t.Error(err)
-	}
-}
-
 // limitedCopies blocks once its budget of requests is used up, because a repair that never pauses would stop the
 // simulated clock.
 type limitedCopies struct {

@@ -68,3 +68,25 @@ func TestShrinkWaitsForOnlyCopy(t *testing.T) {
 		return errors.Join(b.readRange(1, lost+1, b.records), b.read(1, onThird))
 	}, noAutoRebalance)
 }
+
+// A move waits for a batch whose only intact copy is on the replica that leaves, even though the new replica is only a
+// few entries behind.
+func TestMoveKeepsOnlyCopy(t *testing.T) {
+	t.Parallel()
+	err := onRepairBed(t, 4, func(b *repairBed) error {
+		b.moveTo("t", 1, 2, 3)
+		b.awaitReassigned("t", 0, 1, 2, 3)
+		b.stop(3)
+		b.flip(1, 200)
+		b.flip(2, 200)
+		b.moveTo("t", 1, 2, 4)
+		pass(10 * time.Second)
+		b.start(3)
+		pass(30 * time.Second)
+		b.awaitReassigned("t", 0, 1, 2, 4)
+		return within(10*time.Second, func() error { return b.read(4, 200) })
+	}, noAutoRebalance)
+	if err != nil {
+		t.Error(err)
+	}
+}

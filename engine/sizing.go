@@ -115,6 +115,7 @@ func (c *Config) fitDisk(given WALConfig, dir *datadir.Dir) {
 		problem.Raise(c.Log, problem.SettingUnsafe, "wal.budget_bytes", fmt.Errorf(
 			"a WAL of %d bytes can fill the disk of %d bytes; the default is %d", given.BudgetBytes, disk, fitting))
 	}
+	c.WAL.SpareSegments = min(c.WAL.SpareSegments, c.WAL.sparesMax())
 }
 
 // workers returns the number of Raft workers. When the disk becomes full, each worker may still append a batch to the

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"dyno/engine/ids"
 )
@@ -171,6 +172,14 @@ func (v Value) Int() int64 {
 		panic("BUG: config " + v.Key.Name + " is not a number: " + v.Value)
 	}
 	return n
+}
+
+// DurationMax is the longest duration of a config. Two such durations can be added without an overflow.
+const DurationMax = 100 * 365 * 24 * time.Hour
+
+// Duration returns the value of a config that counts the given unit of time, but at most DurationMax.
+func (v Value) Duration(unit time.Duration) time.Duration {
+	return min(time.Duration(v.Int()), DurationMax/unit) * unit
 }
 
 // Float returns the value of a numeric config. It panics if the value is not a number.

@@ -133,7 +133,7 @@ func (l *Limits) catchUp() int64 {
 	case *n == 0:
 		return engine.NoLimit
 	case *n < 0: // keep a negative rate invalid; the engine would read -1 as NoLimit
-		return *n + engine.NoLimit
+		return min(*n, engine.NoLimit-1)
 	default:
 		return *n
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
-	"math"
 	"strings"
 	"time"
 
@@ -88,13 +87,12 @@ func (g *Groups) config(h *hosting.Replica, term ids.Term, barrier bool) coordin
 // settings returns the broker configs that apply to consumer groups.
 func (g *Groups) settings() coordinator.Settings {
 	v := g.meta.Configs()
-	ms := func(key string) time.Duration { return time.Duration(v.Broker(key).Int()) * time.Millisecond }
-	const minutesMax = math.MaxInt64 / int64(time.Minute) // 292 years
+	ms := func(key string) time.Duration { return v.Broker(key).Duration(time.Millisecond) }
 	set := coordinator.Settings{
 		SessionMin: ms("group.min.session.timeout.ms"), SessionMax: ms("group.max.session.timeout.ms"),
 		InitialDelay: ms("group.initial.rebalance.delay.ms"), MembersMax: int(v.Broker("group.max.size").Int()),
 		MetadataBytesMax: int(v.Broker("offset.metadata.max.bytes").Int()),
-		Retention:        time.Duration(min(v.Broker("offsets.retention.minutes").Int(), minutesMax)) * time.Minute,
+		Retention:        v.Broker("offsets.retention.minutes").Duration(time.Minute),
 
 		ConsumerSession:   ms("group.consumer.session.timeout.ms"),
 		HeartbeatInterval: ms("group.consumer.heartbeat.interval.ms"),

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -309,7 +310,7 @@ func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, cou
 func (b *Backend) AutoCreate() (on bool, partitions int32, rf int16) {
 	v := b.Meta.Configs()
 	return v.Broker("auto.create.topics.enable").Bool(),
-		int32(v.Broker("num.partitions").Int()), int16(v.Broker("default.replication.factor").Int())
+		int32(v.Broker("num.partitions").Int()), int16(min(v.Broker("default.replication.factor").Int(), math.MaxInt16))
 }
 
 // placementView returns the number of replicas and of preferred leaders of each broker.

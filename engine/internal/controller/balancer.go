@@ -64,7 +64,7 @@ func (b *balancer) round(closing context.Context) {
 		b.failed = nil
 		return
 	}
-	gone, joined := b.changedNodes(img, time.Now(), time.Duration(v.Broker(metadata.GoneKey).Int())*time.Millisecond)
+	gone, joined := b.changedNodes(img, time.Now(), v.Broker(metadata.GoneKey).Duration(time.Millisecond))
 	refill := cmp.Or(img.Short(), groupsTopicShort(img))
 	if len(gone)+len(joined) == 0 && (refill == 0 || refill == b.refilledWith) {
 		b.failed = nil
