@@ -276,6 +276,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 // Sweep deletes the obsolete files and the old refusals of all replicas. On leaders it also moves long lists of aborted
 // transactions from the partition's state into its log. Failures are reported, and the next call retries them.
 func (c *Cleaner) Sweep(ctx context.Context) {
+	var failure error
 	for _, r := range c.cfg.Replicas.List() {
 		r.ExpireRefusals(time.Now())
 		if r.Plain() || ctx.Err() != nil {
@@ -287,11 +288,11 @@ func (c *Cleaner) Sweep(ctx context.Context) {
 		}
 		if hosting.NeedsRebuild(err) {
 			r.ReportDamage(err)
-		} else if ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
-			task := fmt.Sprintf("free the obsolete data of %s/%d", r.Name, r.Number)
-			problem.Attempt(c.cfg.Logger, problem.TaskFailing, task, err)
+		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
+			failure = fmt.Errorf("%s/%d: %w", r.Name, r.Number, err)
 		}
 	}
+	problem.Attempt(c.cfg.Logger, problem.TaskFailing, "free obsolete data", failure)
 }
 
 func appendAbortedLists(ctx context.Context, r *hosting.Replica, term ids.Term) (err error) {

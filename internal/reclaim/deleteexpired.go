@@ -33,6 +33,7 @@ type Retention struct {
 	Reserve *Reserve
 
 	commands, freed atomic.Int64
+	failure         atomic.Pointer[error] // the last failure of the current round
 }
 
 // RetentionStats counts the work of a Retention since it was created.
@@ -70,10 +71,16 @@ func (t *Retention) Round(ctx context.Context) {
 		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
 			t.logger.Warn("retention failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
 		} else {
-			err = nil
+			return
 		}
-		problem.Attempt(t.logger, problem.TaskFailing, fmt.Sprintf("apply retention to %s/%d", r.Name, r.Number), err)
+		failure := fmt.Errorf("%s/%d: %w", r.Name, r.Number, err)
+		t.failure.Store(&failure)
 	})
+	var err error
+	if failure := t.failure.Swap(nil); failure != nil {
+		err = *failure
+	}
+	problem.Attempt(t.logger, problem.TaskFailing, "apply retention", err)
 }
 
 // Enforce enforces retention on one replica. On a leader, it waits until its Raft proposals are applied.
