@@ -81,9 +81,7 @@ func observeEffects(t *testing.T, key string, value int) effects {
 	c := newTestCluster(t, 1, network.use, func(c *Config) {
 		c.Peers, c.WAL, c.Limits.RetentionEvery = nil, WALConfig{SegmentBytes: 2 << 20, SpareSegments: 1}, time.Second
 		c.Broker = map[string]string{"log.roll.ms": "1000", "log.cleaner.delete.retention.ms": "2000"}
-		if c.Broker[key] = fmt.Sprint(value); strings.HasPrefix(key, "compression.") {
-			c.Broker["compression.type"] = strings.Split(key, ".")[1]
-		}
+		c.Broker[key] = fmt.Sprint(value)
 	})
 	c.options = []kgo.Opt{network.dialer()}
 	c.topic("limits", 1, 1)
@@ -149,6 +147,10 @@ func TestBrokerConfigBounds(t *testing.T) {
 		for bound, value := range acceptedBounds(k) {
 			t.Run(k.Name+"/"+bound, func(t *testing.T) {
 				t.Parallel()
+				if strings.HasPrefix(k.Name, "compression.") {
+					wantCompressed(t, k.Name, value)
+					return
+				}
 				synctest.Test(t, func(t *testing.T) {
 					want := maps.Clone(usualEffects)
 					maps.Copy(want, boundEffects[k.Name+"/"+bound])
@@ -158,6 +160,25 @@ func TestBrokerConfigBounds(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// wantCompressed checks that a node with a compression level stores a record compressed and intact. It runs in real
+// time, because the codecs are pooled, and their channels must not belong to a synctest bubble.
+func wantCompressed(t *testing.T, key string, level int) {
+	c := newTestCluster(t, 1, func(c *Config) {
+		c.Peers = nil
+		c.Broker = map[string]string{key: fmt.Sprint(level), "compression.type": strings.Split(key, ".")[1]}
+	})
+	c.topic("t", 1, 1)
+	value := strings.Repeat("v", 10_000)
+	client := c.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err := client.ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Value: []byte(value)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	res, err := c.localReplica(1, "t").Read(partition.ReadArgs{MaxBytes: 1, One: true})
+	if err != nil || res.Bytes > len(value)/10 || c.storedPairs("t") != "="+value {
+		t.Errorf("the record is changed, or not compressed: %d bytes: %v", res.Bytes, err)
 	}
 }
 

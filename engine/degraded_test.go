@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
-	"dyno/engine/replica"
 	"dyno/wal/vfs"
 )
 
@@ -76,8 +75,7 @@ func (c *testCluster) awaitPreferredLeader(topic string) (lead ids.NodeID) {
 	return lead
 }
 
-// If an entry is too large for one node's WAL segments, that node stops the affected replica and keeps serving its
-// other replicas.
+// If an entry is too large for one node's WAL segments, that node stores it all the same, and keeps serving.
 func TestClusterSmallerSegments(t *testing.T) {
 	t.Parallel()
 	nth := 0
@@ -110,17 +108,7 @@ func TestClusterSmallerSegments(t *testing.T) {
 	if err := cl.ProduceSync(c.ctx(), &kgo.Record{Value: make([]byte, 1_500_000)}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	small := c.nodes[2]
-	until(t, "the replica stops", func() bool { return small.raft.Health().Damaged == 1 })
-	if err := small.Err(); err != nil {
-		t.Fatalf("the node failed: %v", err)
-	}
-	for _, p := range small.replicas.List() {
-		damage := p.Group.Status().Damage
-		if (damage != nil) != (p.Name == "big") || damage != nil && !errors.Is(damage, replica.ErrDamaged) {
-			t.Errorf("%s: %v", p.Name, damage)
-		}
-	}
+	c.awaitSameState("big", 1, 3)
 	c.stop(1) // the majority now needs node 3
 	c.produce("t", 0, 100)
 	c.consume("t", 100)

@@ -153,11 +153,15 @@ func TestRefusedBatchJoinsNoTransaction(t *testing.T) {
 		producer, filler := b.client(kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute)), b.client()
 		b.begin(producer, "first", "a")
 		b.mem[0].SetRoom(1)
-		for i := 0; !b.nodes[0].Status().DiskFull; i++ {
+		// The offloader can still empty some segments, so keep filling until the disk stays full.
+		for i, hadRoom := 0, time.Now(); time.Since(hadRoom) < 10*time.Second; i++ {
 			if i == 10_000 {
-				return errors.New("the disk does not become full")
+				return errors.New("the disk does not stay full")
 			}
-			filler.Produce(b.ctx(), &kgo.Record{Topic: "t", Value: recordValue(i)}, nil)
+			if !b.nodes[0].Status().DiskFull {
+				hadRoom = time.Now()
+				filler.Produce(b.ctx(), &kgo.Record{Topic: "t", Value: recordValue(i)}, nil)
+			}
 			pass(10 * time.Millisecond)
 		}
 		producer.Produce(b.ctx(), &kgo.Record{Topic: "b", Value: []byte("second")}, nil)
