@@ -45,11 +45,13 @@ func requireWritable(results string) error {
 const diskFullThreshold = 64 << 20
 
 // BlameDisk wraps err in ErrNoSpace if the file system of dir is full. Otherwise it returns err unchanged.
-func BlameDisk(dir string, err error) error {
+func BlameDisk(dir string, err error) error { return blameDiskBelow(diskFullThreshold, dir, err) }
+
+func blameDiskBelow(threshold int64, dir string, err error) error {
 	if err == nil || errors.Is(err, process.ErrNoSpace) {
 		return err
 	}
-	if free, ferr := machine.FreeBytes(dir); ferr != nil || free >= diskFullThreshold {
+	if free, ferr := machine.FreeBytes(dir); ferr != nil || free >= threshold {
 		return err
 	}
 	return fmt.Errorf("%w: the disk filled up during the run: %w", process.ErrNoSpace, err)

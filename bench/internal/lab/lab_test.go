@@ -135,7 +135,8 @@ func TestFullDiskDuringTheRunIsNamed(t *testing.T) {
 	if err := BlameDisk(t.TempDir(), other); err != other {
 		t.Errorf("a disk with room was blamed: %v", err)
 	}
-	if err := BlameDisk("/proc", other); !errors.Is(err, process.ErrNoSpace) || !errors.Is(err, other) {
+	err := blameDiskBelow(1<<60, t.TempDir(), other)
+	if !errors.Is(err, process.ErrNoSpace) || !errors.Is(err, other) {
 		t.Errorf("a disk without room was not blamed: %v", err)
 	}
 }
