@@ -132,9 +132,10 @@ race: ## run the tests of the concurrent packages under the race detector; RUN=r
 	$(GO) test -race -short -vet=off -p $(PROCS) -timeout 20m -run '$(value RUN)' $(CONCURRENT)
 
 .PHONY: lint
-lint: ## run gofmt, go vet (also on the macOS build), staticcheck, errcheck and ineffassign
+lint: ## run gofmt, go vet (also with build tags, and on the macOS build), staticcheck, errcheck and ineffassign
 	@files=$$(git ls-files '*.go') && bad=$$(gofmt -l $$files) || exit 1; if [ -n "$$bad" ]; then echo "gofmt -w:"; echo "$$bad"; exit 1; fi
 	$(GO) vet ./...
+	$(GO) vet -tags "mutants seeded" $$(git grep -lE '^//go:build (mutants|seeded)' '*.go' | xargs dirname | sort -u | sed 's|^|./|')
 	GOOS=darwin $(GO) vet $$(GOOS=darwin $(GO) list -f '{{range .GoFiles}}cmd/dyno/{{.}} {{end}}' ./cmd/dyno)
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(ERRCHECK) -ignoretests -exclude .errcheck ./...

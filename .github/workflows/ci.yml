@@ -31,4 +31,4 @@ jobs:
           chown -R tester: .
 
       - name: checks
-        run: runuser -u tester -- env HOME=/home/tester PATH="$PATH" .ci/run
+        run: runuser -u tester -- env HOME="$(echo ~tester)" PATH="$PATH" .ci/run
