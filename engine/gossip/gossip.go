@@ -105,6 +105,7 @@ type Gossip struct {
 	list  *memberlist.Memberlist
 
 	members atomic.Pointer[[]Member] // sorted by node id; the slice is replaced, never modified
+	running atomic.Pointer[[]Info]   // all live incarnations; see Runs
 	wake    chan struct{}            // capacity 1; Gossip.kick sends on it; never closed
 	repeat  chan struct{}            // capacity 1; Announce sends on it; never closed
 	stop    chan struct{}            // closed by Close

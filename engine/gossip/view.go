@@ -61,6 +61,23 @@ func (g *Gossip) Lookup(node ids.NodeID) (Member, bool) {
 	return list[at], true
 }
 
+// Runs reports whether a node is alive or suspect with the given data directory, even if Lookup returns a later
+// incarnation of the node. It never blocks.
+func (g *Gossip) Runs(node ids.NodeID, directory string) bool {
+	all := g.running.Load()
+	return all != nil &&
+		slices.ContainsFunc(*all, func(i Info) bool { return i.Node == node && i.Directory == directory })
+}
+
+func liveIncarnations(nodes []pushNode) (live []Info) {
+	for i := range nodes {
+		if info, err := decode(nodes[i].Name, nodes[i].Meta); err == nil && states[nodes[i].State].live() {
+			live = append(live, info)
+		}
+	}
+	return live
+}
+
 // refresh updates the given member table from memberlist's state, publishes the member list and reports the changes.
 // Only the goroutine of Gossip.run may use that table.
 func (g *Gossip) refresh(table map[ids.NodeID]Member) {
@@ -79,6 +96,7 @@ func (g *Gossip) refresh(table map[ids.NodeID]Member) {
 	changed := mergeMembers(table, nodes, time.Now())
 	trim(table, g.cfg.MembersMax)
 	list := slices.SortedFunc(maps.Values(table), func(a, b Member) int { return cmp.Compare(a.Node, b.Node) })
+	g.running.Store(new(liveIncarnations(nodes)))
 	g.members.Store(&list)
 	g.pruneAdmitted(nodes)
 	for _, m := range changed {

@@ -153,11 +153,11 @@ func (p *Peers) startGRPC(l net.Listener) error {
 
 // Addr returns a node's peer address. It tries gossip, then the metadata, then the configuration. Gossip comes first
 // because a node that restarts at a new address can update the metadata only after other nodes reach it there. An
-// address from gossip is ignored if the metadata knows the node with another data directory, unless the
-// metadata has no address: this node may have missed the registration of an added node that now leads the metadata.
+// address with another data directory than the registered one is ignored only while the registered directory is in use.
+// Otherwise this node may have missed that the other node has joined or rejoined, and that node may lead the metadata.
 func (p *Peers) Addr(id ids.NodeID) (string, bool) {
 	b, known := p.cfg.Image().Broker(id)
-	if m, ok := p.Gossip.Lookup(id); ok && (!known || b.Raft == "" || m.Directory == b.Directory) {
+	if m, ok := p.Gossip.Lookup(id); ok && (!known || m.Directory == b.Directory || !p.Gossip.Runs(id, b.Directory)) {
 		return m.Peer, true
 	}
 	if known && b.Raft != "" {
