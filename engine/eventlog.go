@@ -10,19 +10,20 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
+	"dyno/engine/replica"
 	"dyno/internal/problem"
 	"dyno/wal"
 )
 
 // wakeups holds the signals that wake the control loops after an event. The signals are created before the loops start.
 type wakeups struct {
-	reconciler, leadership, groups, transactions, offloader, fullPeers, conflicts lifecycle.Signal
+	reconciler, leadership, groups, transactions, offloader, fullPeers lifecycle.Signal
 }
 
 func newWakeups() wakeups {
 	return wakeups{
 		lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(),
-		lifecycle.NewSignal(), lifecycle.NewSignal(), lifecycle.NewSignal(),
+		lifecycle.NewSignal(), lifecycle.NewSignal(),
 	}
 }
 
@@ -52,8 +53,11 @@ func (l eventLog) Event(e events.Event) {
 	switch e := e.(type) {
 	case events.ReplicaDamaged:
 		l.log.Error("replica damaged", "group", e.Group, "replica", e.Replica, "err", e.Err)
-		l.wake.reconciler.Notify() // closes the replica, if a repair can help
-		l.wake.conflicts.Notify()
+		l.wake.reconciler.Notify() // closes the replica, if a repair can help or its log conflicts
+		if e.Group == ids.MetadataGroup && errors.Is(e.Err, replica.ErrConflict) {
+			problem.Raise(l.log, problem.LogsConflict, "the metadata", e.Err)
+			l.life.SetProgress("its metadata conflicts with the metadata of the other nodes")
+		}
 		if e.Group == ids.MetadataGroup && errors.Is(e.Err, metadata.ErrNewer) {
 			l.life.Fail(e.Err) // this binary does not support the cluster's feature level
 		}

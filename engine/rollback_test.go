@@ -1,8 +1,10 @@
 package engine
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -162,8 +164,33 @@ var rollbackScenarios = map[string]func(*repairBed) error{
 		return b.complete(0, 0, 0)
 	},
 	"nodes that a recovery has given up do not form a second cluster": givenUpNodesReturn,
-	"a conflict in a partition is reported":                           conflictInPartition,
-	"a conflict in the metadata is reported":                          conflictInMetadata,
+	"only the operator discards a conflicting replica":                conflictIsDiscarded,
+	"a recovery keeps the records of a conflicting replica":           conflictIsKept,
+	"the last write is damaged after a power cut":                     lastWriteDamaged,
+	"the last writes are damaged while the other copy is down":        lastWritesDamagedOnOneOfTwo,
+	"the configuration lists no other node": func(b *repairBed) error {
+		b.forgetOnOneOfTwo()
+		b.cfg[1].Peers = b.cfg[1].Peers[1:2] // as on the first node of a cluster that has grown
+		both := b.startLater(2, 3)
+		pass(time.Minute)
+		return andThen(errors.Join(b.startLater(1)(), both()), func() error { return b.complete(0, 1, 0) })
+	},
+	"the only replica has moved to the node since the copy": func(b *repairBed) error {
+		b.createTopicOn("moved", 1)
+		old := b.snapshot(2)
+		b.moveTo("moved", 2)
+		pass(time.Second)
+		b.stop(2)
+		b.start(2)
+		if list := b.nodes[1].problems.List(); len(list) > 0 {
+			return fmt.Errorf("after an ordinary restart: %v", list)
+		}
+		b.stop(2)
+		b.restore(2, old)
+		b.start(2)
+		return errors.Join(b.complete(0, 0, 0), b.statusSays(1, "moved-0", "older than the move"))
+	},
+	"a conflict in the metadata is reported": conflictInMetadata,
 }
 
 // andThen returns err, or the result of the next step if err is nil.
@@ -174,7 +201,8 @@ func andThen(err error, next func() error) error {
 	return next()
 }
 
-func conflictInPartition(b *repairBed) error {
+// conflictOnNode1 makes the replica on node 1 conflict with its leader. It returns how many records that replica has.
+func (b *repairBed) conflictOnNode1() (records int) {
 	b.options = append(b.options, kgo.DisableIdempotentWrite()) // a producer id would change the metadata
 	b.stop(3)
 	pass(40 * time.Second) // node 3 is fenced and out of sync, so that the metadata does not change any more
@@ -187,17 +215,44 @@ func conflictInPartition(b *repairBed) error {
 	b.write(20)
 	b.start(1)
 	if err := b.statusSays(3, "Replicas conflict", "Node 1: t/0", "Node 2: data directory"); err != nil {
+		b.t.Fatal(err)
+	}
+	return common + 10
+}
+
+func conflictIsKept(b *repairBed) error {
+	records := b.conflictOnNode1()
+	b.remove(1, ".txt") // has no effect while the replica is a member
+	pass(10 * time.Second)
+	b.stop(1)
+	b.deleteAll("t", 2, 3) // the leader could replace the log with a snapshot
+	b.start(1)
+	pass(5 * time.Second)
+	b.moveTo("t", 2, 3)
+	pass(5 * time.Second)
+	b.stop(1)
+	b.start(1)
+	b.stop(2, 3)
+	pass(5 * time.Second)
+	if _, err := b.nodes[0].ForceRecover(b.ctx(), admin.Lost{Nodes: []ids.NodeID{2, 3}}); err != nil {
 		return err
 	}
-	if err := b.readRange(1, 0, common+10); err != nil {
-		return err
-	}
-	for _, nodes := range [][]ids.NodeID{{2, 3}, {2, 3, 1}} { // the remedy in the runbook
+	return within(10*time.Second, func() error { return b.readRange(1, 0, records) })
+}
+
+func conflictIsDiscarded(b *repairBed) error {
+	b.conflictOnNode1()
+	for _, nodes := range [][]ids.NodeID{{2, 3}, {2, 3, 1}} {
 		if err := b.nodes[1].reassign(b.ctx(), "t", 0, nodes); err != nil {
 			return err
 		}
 		pass(10 * time.Second)
 	}
+	if err := b.statusSays(3, "Node 1: t/0", testDir+"/conflict-"); err != nil {
+		return err
+	}
+	b.remove(1, ".txt")
+	pass(10 * time.Second)
 	b.awaitSameState("t", 2, 1)
 	if list := b.nodes[0].problems.List(); len(list) > 0 {
 		return fmt.Errorf("after the replica was replaced: %v", list)
@@ -224,6 +279,45 @@ func conflictInMetadata(b *repairBed) error {
 		return fmt.Errorf("the start returned %v, want ErrConflict", err)
 	}
 	return shown
+}
+
+// eraseFrom destroys a record and all later bytes of a stopped node's WAL. That looks like a torn write, because the
+// files that the node saves every few seconds are taken from the given earlier state.
+func (b *repairBed) eraseFrom(id ids.NodeID, record int, earlier map[string][]byte) {
+	b.edit(id, "", func(name string, content []byte, f vfs.File) {
+		if strings.Contains(name, "CATALOG") || strings.HasSuffix(name, "marks.json") {
+			_ = f.Truncate(0)
+			_, _ = f.WriteAt(earlier[name], 0)
+		} else if at := bytes.Index(content, recordValue(record)); at >= 0 {
+			_, _ = f.WriteAt(make([]byte, len(content)-at), int64(at))
+		}
+	})
+}
+
+func lastWriteDamaged(b *repairBed) error {
+	id := b.leader("t", 0)%3 + 1
+	earlier := readTree(b.mem[id-1])
+	b.write(1)
+	pass(0)
+	b.powerCut(id)
+	b.eraseFrom(id, b.records-1, earlier)
+	b.start(id)
+	return errors.Join(b.complete(), b.statusSays(1, "rolled back"))
+}
+
+func lastWritesDamagedOnOneOfTwo(b *repairBed) error {
+	earlier := readTree(b.mem[1])
+	b.write(1)
+	pass(time.Second)
+	b.stop(3)
+	b.write(1)
+	b.powerCut(1, 2)
+	b.eraseFrom(2, b.records-2, earlier)
+	both := b.startLater(2, 3)
+	pass(20 * time.Second)
+	return andThen(errors.Join(b.startLater(1)(), both()), func() error {
+		return errors.Join(b.complete(0, 1, 0), b.statusSays(1, "Node 2", "rolled back"))
+	})
 }
 
 func givenUpNodesReturn(b *repairBed) error {
@@ -284,6 +378,58 @@ func TestSegmentsReplacedWhileRunning(t *testing.T) {
 		b.start(1)
 		return b.complete(0)
 	}, scrubbing)
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// The node cannot rejoin, and cannot learn the log of the only other node that has the newest records.
+func TestKeptReplicaAbstainsWhileOtherCopyIsDown(t *testing.T) {
+	t.Parallel()
+	err := onRepairBed(t, 5, func(b *repairBed) error {
+		b.moveTo("t", 1, 2, 3)
+		b.createTopicOn("alone", 2)
+		b.transferLeadership("t", 1)
+		b.forgetOnOneOfTwo()
+		b.start(3)
+		b.start(2)
+		pass(10 * time.Second)
+		b.start(1)
+		b.write(1)
+		return within(10*time.Second, func() error { return b.readRange(2, 0, b.records) })
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// A node that was down while another node rejoined at a new address must reach that node, which leads the metadata.
+func TestRejoinAtNewAddressWasMissed(t *testing.T) {
+	t.Parallel()
+	err := onRepairBed(t, 5, func(b *repairBed) error {
+		if _, err := b.nodes[4].meta.SaveSnapshot(b.ctx()); err != nil {
+			return err
+		}
+		b.stop(5)
+		old, cfg := b.snapshot(2), &b.cfg[1]
+		b.write(1)
+		pass(time.Second)
+		b.stop(2)
+		b.restore(2, old)
+		cfg.RaftAddr, cfg.Peers = "127.0.0.1:1", slices.Clone(cfg.Peers) // the network is in memory
+		cfg.Peers[1].Raft = cfg.RaftAddr
+		b.start(2)
+		pass(10 * time.Second)
+		until(b.t, "node 2 leads the metadata", func() bool {
+			for _, n := range b.nodes[:4] {
+				_ = n.meta.Group.Transfer(b.nodes[1].meta.Group.Replica()) // only the leader can
+			}
+			pass(time.Second)
+			return b.nodes[1].meta.Controller() == 2
+		})
+		b.start(5)
+		return b.complete(0, 1)
+	})
 	if err != nil {
 		t.Error(err)
 	}

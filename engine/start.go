@@ -286,7 +286,7 @@ func (n *Node) openRaft() (err error) {
 		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.cfg.WAL.TailBytes,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Workers: n.workers(), MailboxBytesMax: memory.mailbox, ReadAheadBytesMax: memory.readAhead,
-		SpareBytes: n.spareBytes, Witness: n.members.Witness(), Floors: n.members.Floors(),
+		SpareBytes: n.spareBytes, Witness: n.members.Witness(), Floor: n.members.Floor,
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
 			// A network with a longer round-trip time needs more bytes in flight.
@@ -347,7 +347,6 @@ func (n *Node) openMetadata() error {
 		n.peers.OnNodeDown(n.raft.NodeDown)
 		n.onClose(n.members.StartLeaderCheck().Close)
 		n.onClose(n.members.StartAsking().Close)
-		n.onClose(lifecycle.Go(n.reportConflicts).Close)
 	}
 	return err
 }

@@ -48,8 +48,8 @@ type Config struct {
 	Transport transport.Transport
 	Listener  events.Listener // default events.Discard
 	Witness   Witness         // may be nil
-	// Floors is set if Log is an older copy, whose replicas may have forgotten votes and acknowledged entries.
-	Floors map[ids.GroupID]Floor
+	// Floor, if set, returns true for a group whose replica may have forgotten votes and acknowledged entries.
+	Floor func(ids.GroupID) (Floor, bool)
 
 	// Workers is the number of worker goroutines. The default is half of GOMAXPROCS, clamped to the range 1 to 16. The
 	// default is low because each worker costs one wake-up per sync, and the workers are not a broker's bottleneck.

@@ -132,8 +132,10 @@ func (g *Group) open(sm replica.StateMachine) error {
 	cfg.Group, cfg.ID, cfg.ReadSeed = g.spec.Group, g.spec.Replica, g.m.started^g.m.reopens.Load()<<48
 	cfg.Voters, cfg.Learners, cfg.Take, cfg.Members = nil, nil, nil, g.spec.Conf
 	cfg.Since, cfg.Term = g.spec.Since, g.spec.Term
-	if floor, ok := g.m.cfg.Floors[g.spec.Group]; ok {
-		cfg.Floor, cfg.Term = floor.End, max(cfg.Term, floor.Term+1)
+	if g.m.cfg.Floor != nil {
+		if floor, ok := g.m.cfg.Floor(g.spec.Group); ok {
+			cfg.Floor, cfg.Term = floor.End, max(cfg.Term, floor.Term+1)
+		}
 	}
 	cfg.CatchUp, cfg.VotePromise, cfg.Clock = (*catchUp)(g), g.spec.VotePromise, g.m.cfg.Clock
 	cfg.Sites = g.spec.Sites

@@ -162,6 +162,14 @@ func (r *Replica) CloseCause() error {
 // CloseDamaged stops a replica without deleting its data, and marks it as damaged.
 func (m *Manager) CloseDamaged(r *Replica, s Spec) error {
 	cause := r.CloseCause()
+	return m.closeReplica(r, func() { m.MarkDamaged(s, cause, r.Checkpoint()) })
+}
+
+// CloseReplica stops a replica without deleting its data, and forgets the replica.
+func (m *Manager) CloseReplica(r *Replica) error { return m.closeReplica(r, func() {}) }
+
+// closeReplica calls the callback when the replica is closed, but Get still returns it.
+func (m *Manager) closeReplica(r *Replica, closed func()) error {
 	r.removed.Store(true)
 	r.ReleaseBudget()
 	m.Directory.Remove(r.Topic, r.Number)
@@ -171,7 +179,7 @@ func (m *Manager) CloseDamaged(r *Replica, s Spec) error {
 	r.FileLock.Lock()
 	_ = r.Files.Close() // nothing that was synced depends on the result
 	r.FileLock.Unlock()
-	m.MarkDamaged(s, cause, r.Checkpoint())
+	closed()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.byGroup, r.Group.ID())

@@ -40,7 +40,7 @@ type Config struct {
 	// OnDamage, if set, is told when a group's data cannot be read, or its replica is closed because of damage. It must
 	// not block.
 	OnDamage func(ids.GroupID, error)
-	// CloseGroup stops a Raft group and keeps its log. Only CloseDamaged needs it.
+	// CloseGroup stops a Raft group and keeps its log. Only CloseDamaged and CloseReplica need it.
 	CloseGroup func(context.Context, ids.GroupID) error
 }
 
@@ -197,11 +197,39 @@ func (r *Replica) AwaitReplay(ctx context.Context) error {
 	if len(r.Nodes()) > 1 || r.replayed {
 		return nil
 	}
-	if _, err := r.Group.ReadIndex(ctx); err != nil {
+	err := r.awaitSoleVoter(ctx)
+	if err == nil {
+		_, err = r.Group.ReadIndex(ctx)
+	}
+	if err != nil {
 		return fmt.Errorf("cannot replay the log of %s-%d: %w", r.Name, r.Number, err)
 	}
 	r.replayed = true
 	return nil
+}
+
+// ErrStranded means that the only replica of a partition cannot lead, because its log still names other voters.
+var ErrStranded = errors.New("the node's data is older than the move that left the only replica here; restore a " +
+	"newer copy of the node, or delete the topic")
+
+// replayPoll is how often awaitSoleVoter checks the progress of a replay.
+const replayPoll = 5 * time.Millisecond
+
+// awaitSoleVoter waits until the replay of the committed entries has made the replica the only voter.
+func (r *Replica) awaitSoleVoter(ctx context.Context) error {
+	info, _ := r.manager.cfg.Storage.WAL.Info(uint64(r.group))
+	for ctx.Err() == nil {
+		status := r.Group.Status() // before the members, which then are at least as new
+		members := r.Group.Members()
+		if status.Damage != nil || slices.Equal(members.Voters, []ids.ReplicaID{r.Group.Replica()}) {
+			return nil
+		}
+		if status.Applied >= ids.LogIndex(info.State.Commit) {
+			return ErrStranded
+		}
+		time.Sleep(replayPoll)
+	}
+	return context.Cause(ctx)
 }
 
 // Remove stops a replica and deletes its data. It first removes the replica from Manager.Directory. If a step fails,

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
+	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
@@ -100,12 +101,12 @@ func (s *Storage) SkipTo(g ids.GroupID, at ids.LogIndex, term ids.Term) error {
 
 // RemoveLeftovers deletes the WAL streams and the directories of replicas that img does not assign to the node. Such
 // data is left behind if the node crashes during a removal, or if a replica is reassigned while the node is down. Call
-// RemoveLeftovers only while no replica is open.
-func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID) error {
+// RemoveLeftovers only while no replica is open. It keeps the data of the listed groups.
+func (s *Storage) RemoveLeftovers(img *metadata.Image, node ids.NodeID, keep ...ids.GroupID) error {
 	streams, dirs := map[uint64]bool{uint64(ids.MetadataGroup): true}, map[string]bool{}
 	for _, t := range img.Topics() {
 		for i := range t.Partitions {
-			if t.Partitions[i].On(node) != 0 {
+			if t.Partitions[i].On(node) != 0 || slices.Contains(keep, t.Partitions[i].Group) {
 				streams[uint64(t.Partitions[i].Group)] = true
 				dirs[path.Base(s.PartitionDir(t.ID, ids.Partition(i)))] = true
 			}

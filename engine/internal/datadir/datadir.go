@@ -78,6 +78,8 @@ type Meta struct {
 type Loss struct {
 	Directory string `json:"directory"` // the directory id under which the WAL was used
 	Cause     string `json:"cause"`
+	// Witness is the node that has shown a rollback.
+	Witness ids.NodeID `json:"witness,omitempty"`
 }
 
 // RolledBack reports whether the current WAL opens, but is known to have lost synced data.

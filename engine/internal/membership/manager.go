@@ -44,6 +44,7 @@ type Manager struct {
 	recovering    atomic.Bool   // ForceRecover is running
 	witness       witness
 	floors        atomic.Pointer[floors] // set if the node was rolled back and keeps its replicas
+	unsurveyed    []ids.NodeID           // the nodes whose logs the floors do not cover; see raiseFloors
 }
 
 // NewManager returns a Manager. It does no I/O.

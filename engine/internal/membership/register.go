@@ -46,6 +46,7 @@ func (m *Manager) Register(kafkaAddr string) error {
 	if err := m.witness.settle(); err != nil {
 		return err
 	}
+	m.raiseFloors()
 	m.upgradeNewCluster(ctx)
 	// Save a first snapshot, because it stores the voters. Until then only the configuration names the voters, so a
 	// node that restarted without --peers would elect itself and commit alone.

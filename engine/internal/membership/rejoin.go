@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"dyno/engine/admin"
+	"dyno/engine/gossip"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
@@ -103,10 +105,7 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 			return nil, errKeepReplicas
 		}
 		var last error
-		for _, node := range m.configuredNodes() {
-			if node == m.Dir.Node {
-				continue
-			}
+		for _, node := range m.contacts() {
 			membership, err := m.requestReadmission(ctx, node, directory)
 			if err == nil {
 				return membership, nil
@@ -126,6 +125,19 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 				lifecycle.ErrNotReady, last, recoverAdvice)
 		}
 	}
+}
+
+// contacts returns the other nodes that a node without metadata can ask, together with the given nodes. The
+// configuration is not enough, because it may date from before nodes were added or replaced.
+func (m *Manager) contacts(more ...ids.NodeID) []ids.NodeID {
+	nodes := append(m.configuredNodes(), more...)
+	for _, member := range m.Peers.Gossip.Members() {
+		if member.State == gossip.Alive {
+			nodes = append(nodes, member.Node)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.DeleteFunc(slices.Compact(nodes), func(id ids.NodeID) bool { return id == m.Dir.Node || id == 0 })
 }
 
 func (m *Manager) requestReadmission(ctx context.Context, to ids.NodeID, dir string) (*datadir.Membership, error) {

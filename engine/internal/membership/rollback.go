@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"time"
@@ -86,15 +87,19 @@ type survey struct {
 	*Manager
 	nodes         []ids.NodeID // the nodes of the cluster, once another node has listed them
 	floors        floors
-	completeSince time.Time // since when all nodes answer; zero if a node does not answer
+	silent        []ids.NodeID // the nodes that have not answered
+	others        bool         // another node was rolled back too
+	completeSince time.Time    // since when all nodes answer; zero if a node does not answer
 }
 
 // update asks all nodes for their logs. It returns true if the node must keep its replicas.
 func (s *survey) update(ctx context.Context) (keep bool) {
 	answered, others := []ids.NodeID{s.Dir.Node}, false
 	s.floors = floors{}
-	asked := slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.nodes, s.configuredNodes()))))
-	asked = slices.DeleteFunc(asked, func(id ids.NodeID) bool { return id == s.Dir.Node })
+	s.witness.mu.Lock()
+	seen := slices.Collect(maps.Keys(s.witness.marks))
+	s.witness.mu.Unlock()
+	asked := s.contacts(slices.Concat(s.nodes, seen, []ids.NodeID{s.Dir.Meta().Loss.Witness})...)
 	for _, a := range s.exchangeTestimony(ctx, asked) {
 		if a.err != nil || a.Testimony == nil {
 			continue
@@ -113,7 +118,9 @@ func (s *survey) update(ctx context.Context) (keep bool) {
 	if len(s.nodes) > 0 {
 		asked = s.nodes
 	}
-	if slices.ContainsFunc(asked, func(id ids.NodeID) bool { return !slices.Contains(answered, id) }) {
+	s.others = others
+	s.silent = slices.DeleteFunc(slices.Clone(asked), func(id ids.NodeID) bool { return slices.Contains(answered, id) })
+	if len(s.silent) > 0 {
 		s.completeSince = time.Time{}
 		return false
 	}
@@ -139,16 +146,40 @@ func (m *Manager) rejoinRolledBack() (reopen bool, err error) {
 		}
 	}
 	m.floors.Store(&s.floors)
+	if !s.others { // two replicas that abstain would block each other
+		m.unsurveyed = s.silent
+	}
 	problem.Raise(m.Log, problem.FilesLost, rolledBackSubject, fmt.Errorf("%w; %s", cause, outcome))
 	return false, nil
 }
 
-// Floors returns the value for multiraft.Config.Floors. Call it after Rejoin.
-func (m *Manager) Floors() map[ids.GroupID]multiraft.Floor {
-	if f := m.floors.Load(); f != nil {
-		return *f
+// raiseFloors covers the logs of the nodes that have not answered the survey. A replica that shares a partition with
+// such a node abstains until the other replicas have elected a leader in a new term. With only two replicas, the other
+// replica has all committed entries and must agree to each leader anyway. The metadata must be up to date.
+func (m *Manager) raiseFloors() {
+	if len(m.unsurveyed) == 0 {
+		return
 	}
-	return nil
+	raised := maps.Clone(*m.floors.Load())
+	for _, t := range m.Meta.Image().Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			unknown := slices.ContainsFunc(m.unsurveyed, func(n ids.NodeID) bool { return p.On(n) != 0 })
+			if unknown && len(p.Lost) == 0 && len(p.Replicas)-max(len(p.Adding), len(p.Removing)) > 2 {
+				term := raised[p.Group].Term
+				raised[p.Group] = multiraft.Floor{Term: term, End: replica.LogEnd{Term: term + 1}}
+			}
+		}
+	}
+	m.floors.Store(&raised)
+}
+
+// Floor is the value for multiraft.Config.Floor.
+func (m *Manager) Floor(g ids.GroupID) (floor multiraft.Floor, ok bool) {
+	if all := m.floors.Load(); all != nil && m.Dir.Meta().RolledBack() {
+		floor, ok = (*all)[g]
+	}
+	return floor, ok
 }
 
 // finishCatchUp removes the record of a rollback once all kept replicas have reached their floors.
@@ -156,7 +187,7 @@ func (m *Manager) finishCatchUp(log *wal.Log) {
 	if !m.Dir.Meta().RolledBack() {
 		return
 	}
-	for g, floor := range m.Floors() {
+	for g, floor := range *m.floors.Load() {
 		info, _ := log.Info(uint64(g))
 		end := replica.LogEnd{Term: ids.Term(info.LastTerm), Index: ids.LogIndex(info.Last)}
 		if end.Before(floor.End) && m.Hosts(g) {

@@ -136,7 +136,7 @@ func (m *Manager) testimony(node ids.NodeID) *admin.Testimony {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return &admin.Testimony{Seen: w.marks[node], Recovery: m.lastRecovery(),
-		RolledBack: w.found != nil || m.Dir.Meta().RolledBack() || m.floors.Load() != nil}
+		RolledBack: w.found != nil || m.Dir.Meta().RolledBack()}
 }
 
 // checkTestimony compares the WAL with the first testimony of a node. The testimony of an older dyno is nil.
@@ -152,7 +152,7 @@ func (m *Manager) checkTestimony(node ids.NodeID, t *admin.Testimony) {
 	}
 	late := w.settled.Load()
 	if err != nil && !late {
-		w.found = &datadir.Loss{Directory: meta.Directory, Cause: err.Error()}
+		w.found = &datadir.Loss{Directory: meta.Directory, Cause: err.Error(), Witness: node}
 	} else {
 		w.cleared[node] = true
 	}
@@ -222,7 +222,9 @@ func (m *Manager) StartSavingMarks() *lifecycle.Loop {
 		var saved map[ids.NodeID]admin.Mark
 		for w, running := &m.witness, true; running; {
 			running = lifecycle.Sleep(ctx, marksEvery)
+			img := m.Meta.Image()
 			w.mu.Lock()
+			maps.DeleteFunc(w.marks, func(node ids.NodeID, _ admin.Mark) bool { return img.Stranger(node) })
 			w.marks[m.Dir.Node] = admin.Mark{Log: w.logID, Position: uint64(w.log.Durable())}
 			marks, log := maps.Clone(w.marks), w.log
 			w.mu.Unlock()

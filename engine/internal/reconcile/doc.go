@@ -11,6 +11,7 @@
 //   - A failure in one topic does not affect other topics, and reconciliation is retried until it succeeds.
 //   - A forced recovery never deletes a replica, even if it is damaged or partly copied, because it may be the only
 //     copy.
+//   - No move deletes a replica that has found a conflict with its leader (conflicts.go).
 //
 // The metadata says which nodes should replicate a partition. The group's own log says which nodes actually replicate
 // it. That membership is stored with the partition's checkpoint and is sent with its snapshot. If the metadata held the

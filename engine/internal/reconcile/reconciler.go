@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -45,6 +46,7 @@ type Reconciler struct {
 	// These fields are used by Start, and afterwards only by the reconciler's goroutine.
 	newPartitions []newPartition
 	copier        copier
+	conflicts     map[ids.GroupID]*conflict
 	visited       *metadata.Image // the metadata of the last round
 	fullRoundDue  time.Time       // zero if the last round was full; see partial.go
 
@@ -59,7 +61,12 @@ type Reconciler struct {
 func Start(cfg Config) (*Reconciler, error) {
 	c := &Reconciler{Config: &cfg, stop: make(chan struct{}), round: make(chan struct{})}
 	c.copier.Config, c.copier.copies = c.Config, map[ids.GroupID]*copyJob{}
-	if err := c.Storage.RemoveLeftovers(c.Meta.Image(), c.Meta.Node); err != nil {
+	c.conflicts = map[ids.GroupID]*conflict{}
+	img := c.Meta.Image()
+	if err := c.loadConflicts(img); err != nil {
+		return nil, err
+	}
+	if err := c.Storage.RemoveLeftovers(img, c.Meta.Node, slices.Collect(maps.Keys(c.conflicts))...); err != nil {
 		return nil, err
 	}
 	if err := c.reconcile(); err != nil {
@@ -91,7 +98,7 @@ const retryPause = time.Second
 func (c *Reconciler) run(ctx context.Context) {
 	retry := time.NewTimer(retryPause)
 	defer retry.Stop()
-	if c.Meta.SaveLevel() == nil {
+	if c.Meta.SaveLevel() == nil && len(c.conflicts) == 0 {
 		retry.Stop() // the first reconciliation has succeeded, so there is nothing to retry
 	}
 	campaignTick := time.NewTicker(campaignInterval)
@@ -118,6 +125,8 @@ func (c *Reconciler) run(ctx context.Context) {
 			retry.Reset(retryPause)
 		} else if !c.fullRoundDue.IsZero() {
 			retry.Reset(time.Until(c.fullRoundDue))
+		} else if len(c.conflicts) > 0 {
+			retry.Reset(guardInterval)
 		}
 	}
 }
@@ -183,8 +192,9 @@ func (c *Reconciler) reconcile() error {
 	topics, full := c.topicsToVisit(view.Image)
 	wanted, errs := c.wanted(topics), failures{}
 	if full {
+		c.reconcileConflicts(view.Image, errs)
 		for _, r := range c.Replicas.All() {
-			if wanted[r.Group.ID()] == 0 {
+			if g := r.Group.ID(); wanted[g] == 0 && c.conflicts[g] == nil {
 				errs.add(r.Topic, c.Replicas.Remove(r))
 			}
 		}
@@ -200,7 +210,7 @@ func (c *Reconciler) reconcile() error {
 		minSites := metastore.MinSites(view, t)
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if p.On(c.Meta.Node) == 0 {
+			if p.On(c.Meta.Node) == 0 || c.conflicts[p.Group] != nil {
 				continue
 			}
 			if !c.Life.Serving() {
@@ -216,7 +226,9 @@ func (c *Reconciler) reconcile() error {
 	}
 	c.copier.start()
 	c.Raft.KeepNodes(members) // groups are opened with their initial members, which may have left the cluster
-	c.awaitSingleVoters(topics, errs)
+	if stranded := c.awaitSingleVoters(topics, errs); full {
+		problem.Raise(c.Log, problem.FilesLost, "a partition with one replica", stranded)
+	}
 	c.mu.Lock()
 	c.applied, c.errs = view.Image.Index, errs
 	close(c.round)
@@ -341,8 +353,9 @@ func (f failures) join() error {
 	return errors.Join(all...)
 }
 
-// awaitSingleVoters waits until every single-replica partition of the topics has replayed its log.
-func (c *Reconciler) awaitSingleVoters(topics []*metadata.Topic, errs failures) {
+// awaitSingleVoters waits until every single-replica partition of the topics has replayed its log. It returns the error
+// of a partition that can never do so, which must not keep the node from serving its other partitions.
+func (c *Reconciler) awaitSingleVoters(topics []*metadata.Topic, errs failures) (stranded error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lifecycle.StartTimeout)
 	defer cancel()
 	for _, t := range topics {
@@ -351,9 +364,12 @@ func (c *Reconciler) awaitSingleVoters(topics []*metadata.Topic, errs failures) 
 			if r == nil {
 				continue
 			}
-			if err := r.AwaitReplay(ctx); !hosting.IsDamage(err) { // the next reconciliation closes a damaged replica
+			if err := r.AwaitReplay(ctx); errors.Is(err, hosting.ErrStranded) {
+				stranded = err
+			} else if !hosting.IsDamage(err) { // the next reconciliation closes a damaged replica
 				errs.add(t.ID, err)
 			}
 		}
 	}
+	return stranded
 }
