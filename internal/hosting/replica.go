@@ -166,10 +166,9 @@ func (r *Replica) Leader() (ids.NodeID, ids.LeaderEpoch) {
 	return r.NodeOf(s.Leader), s.Term.Epoch()
 }
 
-// Latest implements kafka.Partition. ReadIndex returns once this replica has applied every entry
-// that was committed at the time of the call.
+// Latest implements kafka.Partition. It returns the offsets after every entry that was committed before the call.
 func (r *Replica) Latest(ctx context.Context) (partition.Offsets, error) {
-	if _, err := r.Group.ReadIndex(ctx); err != nil {
+	if err := r.catchUp(ctx); err != nil {
 		return partition.Offsets{}, err
 	}
 	r.awaitVisible(ctx)

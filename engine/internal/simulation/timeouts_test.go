@@ -3,10 +3,16 @@ package simulation
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine"
 )
@@ -41,6 +47,31 @@ func TestTimeouts(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A leader that is cut off from its followers sends the client to the next leader, however long the client would wait.
+func TestCutOffLeaderAnswersListOffsets(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, r *run, cl *kgo.Client) {
+		r.create(t, cl, "t", "1")
+		pause(r.timeout(), 10*time.Second) // The partition becomes idle.
+		topics, err := kadm.NewClient(cl).ListTopics(r.timeout(), "t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		leader := int(topics["t"].Partitions[0].Leader)
+		r.c.isolate(leader)
+		req := kmsg.NewPtrListOffsetsRequest()
+		req.TimeoutMillis = 20_000
+		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t",
+			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}}}}
+		resp, err := req.RequestWith(r.timeout(), cl.Broker(leader))
+		if err == nil {
+			err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+		}
+		if !errors.Is(err, kerr.NotLeaderForPartition) {
+			t.Errorf("ListOffsets: %v, want NOT_LEADER_OR_FOLLOWER", err)
+		}
+	})
 }
 
 func (r *run) controller(t *testing.T, asked int) int {
