@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -81,14 +82,15 @@ func TestAbortRunningTransaction(t *testing.T) {
 	})
 }
 
-// If a topic needs two sites, so do the decisions, the offsets and the markers of transactions.
-func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
+// onTwoSites runs a scenario with the nodes 1 and 2 at one site, and node 3 at another site. Node 1 leads the internal
+// topics and the topics "near" and "far". The topics in needBoth have min.insync.sites=2.
+func onTwoSites(t *testing.T, needBoth []string, scenario func(*repairBed) error) {
 	racks := []string{"a/1", "a/2", "b/1"}
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
 		b.awaitNewestLevel()
-		for i, name := range []string{coordinator.Topic, txn.Topic, "far"} {
+		for i, name := range []string{coordinator.Topic, txn.Topic, "near", "far"} {
 			r := &metadata.CreateTopic{Name: name, ID: ids.TopicID{1, byte(i)}, Partitions: [][]ids.NodeID{{1, 2, 3}}}
-			if name == "far" {
+			if slices.Contains(needBoth, name) {
 				r.Configs = map[string]string{metadata.MinSitesKey: "2"}
 			}
 			_, err := b.nodes[0].meta.Change(b.ctx(), r)
@@ -96,6 +98,66 @@ func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
 			pass(time.Second) // Every node learns of the topic.
 			b.awaitPreferredLeader(name)
 		}
+		return scenario(b)
+	}, noAutoRebalance, func(c *Config) { c.Rack, racks = racks[0], racks[1:] })
+}
+
+// While a site is down, only the transactions on a topic that needs the site wait.
+func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
+	onTwoSites(t, []string{"far"}, func(b *repairBed) error {
+		c := coordinatorBed{b.testCluster}
+		groups, transactions := c.groups(), c.transactions()
+		producers := map[string]txn.Producer{}
+		begin := func(id string, want txn.Code, topics ...string) {
+			producers[id], _ = transactions.Init(b.ctx(), id, 600_000, nil)
+			j := txn.Join{ID: id, Producer: producers[id], Add: true}
+			for _, name := range topics {
+				topicID, _ := b.nodes[0].transactions.Load().Resolve(name)
+				j.Topics = append(j.Topics, txn.Partitions{Topic: name, ID: topicID, Numbers: []ids.Partition{0}})
+			}
+			if _, code := transactions.Join(b.ctx(), j); code != want {
+				b.t.Errorf("Join of %s: code %d, want %d", id, code, want)
+			}
+		}
+		commit := func(id string, want txn.Code, phase txn.Phase) {
+			_, code := transactions.End(b.ctx(), id, producers[id], true, true)
+			pass(5 * time.Second)
+			if state, _ := transactions.Describe(b.ctx(), id); code != want || state.Phase != phase {
+				b.t.Errorf("End of %s: code %d and %s, want %d and %s", id, code, state.Phase, want, phase)
+			}
+		}
+		begin("records", txn.OK, "far")
+		begin("offsets", txn.OK, coordinator.Topic, "far")
+		b.powerCut(3)
+		wantErr(b.t, "a plain commit", c.commit(groups, "plain", ""), nil)
+		begin("late", txn.NotAvailable, "near", "far")
+		commit("records", txn.NotAvailable, txn.PrepareCommit)
+		commit("offsets", txn.NotAvailable, txn.Ongoing)
+		begin("near", txn.OK, coordinator.Topic, "near")
+		commit("near", txn.OK, txn.CompleteCommit)
+		wantErr(b.t, "join a group", kerr.ErrorForCode(c.joinConsumer(groups, "g").ErrorCode), nil)
+		b.start(3)
+		pass(5 * time.Second)
+		commit("records", txn.OK, txn.CompleteCommit)
+		commit("offsets", txn.OK, txn.CompleteCommit)
+
+		moved, err := kadm.NewClient(b.client()).AlterPartitionAssignments(b.ctx(),
+			kadm.AlterPartitionAssignmentsReq{txn.Topic: {0: {1, 2}}})
+		wantErr(b.t, "move the state to one site", errors.Join(err, moved.Error()), kerr.InvalidReplicaAssignment)
+
+		b.powerCut(3)
+		commit("late", txn.NotAvailable, txn.PrepareCommit)
+		_, err = kadm.NewClient(b.client()).AlterTopicConfigs(b.ctx(),
+			[]kadm.AlterConfig{{Name: metadata.MinSitesKey, Value: new("1")}}, "far")
+		pass(time.Second)
+		commit("late", txn.OK, txn.CompleteCommit)
+		return err
+	})
+}
+
+// If an internal topic itself needs two sites, all of its records wait.
+func TestInternalTopicsNeedTheirOwnSites(t *testing.T) {
+	onTwoSites(t, []string{coordinator.Topic, txn.Topic, "far"}, func(b *repairBed) error {
 		c := coordinatorBed{b.testCluster}
 		groups, transactions := c.groups(), c.transactions()
 		b.powerCut(3)
@@ -124,7 +186,7 @@ func TestTransactionsNeedTheSitesOfTheirTopics(t *testing.T) {
 		producer := b.client(kgo.TransactionalID("x"))
 		b.begin(producer, "value", "far")
 		return errors.Join(producer.EndTransaction(b.ctx(), kgo.TryCommit), b.wantCommitted("far", "value"))
-	}, noAutoRebalance, func(c *Config) { c.Rack, racks = racks[0], racks[1:] })
+	})
 }
 
 // The budgets follow the memory limit, and are full again after a restart.

@@ -29,6 +29,7 @@
 //     a successful verification, whose time the partition checks itself.
 //   - The times of a producer id never decrease, and each decision is later than the start of its transaction.
 //   - No transaction starts before all markers of the previous transaction are applied.
+//   - A transaction whose topics need several sites also waits for those sites; see Sites.
 //   - Each goroutine ends before Close returns. There is one for timeouts, one for the expiry of ids, and one for each
 //     transaction that is ending.
 //

@@ -68,7 +68,7 @@ type Join struct {
 
 // Join returns the start time of the producer's transaction, once the partitions are part of that transaction.
 func (s *Shard) Join(ctx context.Context, j Join) (startMS int64, code Code) {
-	code = s.change(ctx, j.ID, !j.ForBatch, func(e *entry) Code {
+	code = s.changeAtSites(ctx, j.ID, !j.ForBatch, func(e *entry) Code {
 		switch code := e.state().check(j.Producer); {
 		case code != OK:
 			return code
@@ -98,7 +98,14 @@ func (s *Shard) Join(ctx context.Context, j Join) (startMS int64, code Code) {
 // End commits or aborts the producer's transaction. It returns when the decision is durable, and the markers follow.
 // If bump is true, the producer uses transaction version 2, and must continue as the returned producer.
 func (s *Shard) End(ctx context.Context, id string, p Producer, commit, bump bool) (next Producer, code Code) {
-	code = s.change(ctx, id, true, func(e *entry) Code {
+	topics, code := s.ongoingTopics(id, p)
+	if code != OK {
+		return next, code
+	}
+	if commit && !s.cfg.Sites.AwaitOffsets(ctx, topics) {
+		return next, NotAvailable
+	}
+	code = s.changeAtSites(ctx, id, true, func(e *entry) Code {
 		retry := bump && e != nil && e.Marker != nil && e.wasPrevious(p)
 		code := e.state().check(p)
 		switch {
@@ -148,7 +155,7 @@ func (s *Shard) Veto(ctx context.Context, p Producer) Code {
 	if code != OK {
 		return code
 	}
-	return s.change(ctx, found, true, func(e *entry) Code {
+	return s.changeAtSites(ctx, found, true, func(e *entry) Code {
 		switch {
 		case e == nil:
 		case committing(e):

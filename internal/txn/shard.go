@@ -29,7 +29,8 @@ type Config struct {
 	Settings      func() Settings
 	NewProducerID func(context.Context) (ids.ProducerID, error)
 	// Mark makes one attempt to write a marker to partitions. It returns the partitions that may still lack it.
-	Mark func(context.Context, partition.Marker, []Partitions) []Partitions
+	Mark  func(context.Context, partition.Marker, []Partitions) []Partitions
+	Sites Sites
 	// NowMS returns the time for records and markers. PastMS returns a lower bound on the time, or 0 if none is known.
 	NowMS, PastMS func() int64
 	Counters      *Counters
@@ -254,23 +255,39 @@ const (
 	markPauseMax = 500 * time.Millisecond
 )
 
+// retry repeats an attempt until it succeeds. It returns false if the shard stops first.
+func (s *Shard) retry(attempt func() bool) bool {
+	for pause := markPauseMin; !attempt(); pause = min(2*pause, markPauseMax) {
+		select {
+		case <-time.After(pause):
+		case <-s.ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// writeMarkers writes the markers of a committed decision. It returns false if the shard stops first.
+func (s *Shard) writeMarkers(marker partition.Marker, topics []Partitions) bool {
+	left := topics
+	mark := func() bool {
+		left = s.cfg.Mark(s.ctx, marker, left)
+		return len(left) == 0
+	}
+	return s.retry(func() bool { return s.cfg.Sites.AwaitState(s.ctx, topics) }) && s.retry(mark) &&
+		s.retry(func() bool { return s.cfg.Sites.AwaitOffsets(s.ctx, topics) })
+}
+
 // startEnding starts the goroutine that writes the markers of a decision. The caller holds s.mu.
 func (s *Shard) startEnding(id string, e *entry) {
 	e.ended, e.deadline = make(chan struct{}), time.Now()
-	saved, marker, left := e.saved, *e.Marker, e.Topics
+	saved, marker, topics := e.saved, *e.Marker, e.Topics
 	s.work.Go(func() {
 		if !mutated("early-markers") && s.await(s.ctx, saved) != OK {
 			return
 		}
-		for pause := markPauseMin; len(left) > 0; pause = min(2*pause, markPauseMax) {
-			if left = s.cfg.Mark(s.ctx, marker, left); len(left) == 0 {
-				break
-			}
-			select {
-			case <-time.After(pause):
-			case <-s.ctx.Done():
-				return
-			}
+		if len(topics) > 0 && !s.writeMarkers(marker, topics) {
+			return
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,7 +26,8 @@ type bed struct {
 	counters Counters
 	err      error
 
-	idMemory, openMemory coordinator.Budget
+	idMemory, openMemory  coordinator.Budget
+	stateLags, offsetsLag atomic.Bool // another site lacks the records
 
 	mu      sync.Mutex
 	nextID  ids.ProducerID
@@ -73,7 +75,7 @@ func (b *bed) start() {
 	}
 	now := func() int64 { return time.Now().UnixMilli() }
 	b.Shard = Open(Config{
-		Log: b.log, Barrier: true, NowMS: now, PastMS: now, Counters: &b.counters,
+		Log: b.log, Barrier: true, NowMS: now, PastMS: now, Counters: &b.counters, Sites: b,
 		IDMemory: b.idMemory.Share(1), OpenMemory: b.openMemory.Share(1),
 		Logger:   slog.New(slog.DiscardHandler),
 		Settings: func() Settings { return Settings{TimeoutMax: time.Minute, Expiry: time.Hour} },
@@ -93,6 +95,15 @@ func (b *bed) start() {
 			return nil
 		},
 	})
+}
+
+func (b *bed) AwaitState(context.Context, []Partitions) bool   { return !b.stateLags.Load() }
+func (b *bed) AwaitOffsets(context.Context, []Partitions) bool { return !b.offsetsLag.Load() }
+
+func (b *bed) wantPhase(want Phase) {
+	pass(markPauseMax)
+	state, _ := b.Describe(context.Background(), "x")
+	b.want("the phase", state.Phase, want)
 }
 
 func (b *bed) setDown(down bool) {
@@ -141,6 +152,30 @@ func (b *bed) end(p Producer, commit, bump bool, want Code) Producer {
 }
 
 var scenarios = map[string]func(*bed){
+	"each step waits until the sites store the previous step": func(b *bed) {
+		p := b.init(nil, OK)
+		b.stateLags.Store(true)
+		b.offsetsLag.Store(true)
+		b.join(p, true, NotAvailable)
+		b.join(p, false, NotAvailable)
+		b.end(p, commit, bump, NotAvailable)
+		b.wantPhase(Ongoing)
+		b.offsetsLag.Store(false)
+		b.end(p, commit, bump, NotAvailable)
+		b.reopen()
+		b.end(p, commit, bump, NotAvailable)
+		b.wantMarkers()
+		b.offsetsLag.Store(true)
+		b.stateLags.Store(false)
+		b.wantMarkers(commit)
+		b.wantPhase(PrepareCommit)
+		b.offsetsLag.Store(false)
+		b.wantPhase(CompleteCommit)
+		p = b.end(p, commit, bump, OK)
+		b.join(p, true, OK)
+		b.stateLags.Store(true)
+		b.want("Veto", b.Veto(context.Background(), p), NotAvailable)
+	},
 	"a vetoed transaction cannot commit": func(b *bed) {
 		for _, protocol := range []bool{keep, bump} {
 			p := b.init(nil, OK)

@@ -51,7 +51,7 @@ func (b *Backend) checkReassignment(r *kafka.Reassignment) (m metadata.Partition
 	case r.Nodes != nil && len(r.Nodes) == 0:
 		return m, fmt.Errorf("%w: no replicas", kafka.ErrInvalidReplicas)
 	case r.Nodes != nil:
-		minSites, before := metastore.MinSites(b.Meta.Configs(), t), metastore.NodesOf(&t.Partitions[r.Partition])
+		minSites, before := metastore.SitesToSpan(b.Meta.Configs(), t), metastore.NodesOf(&t.Partitions[r.Partition])
 		if err := metastore.CheckSites(img, t.Name, minSites, r.Nodes, before); err != nil {
 			return m, fmt.Errorf("%w: %w", kafka.ErrInvalidReplicas, err)
 		}

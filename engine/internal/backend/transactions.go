@@ -45,7 +45,7 @@ func StartTransactions(groups *Groups, client *admin.Client, wake lifecycle.Sign
 	t.open = func(h *hosting.Replica, term ids.Term, barrier bool) *txn.Shard {
 		return txn.Open(txn.Config{
 			Log: groupLog{h: h, term: term}, Epoch: term.Epoch(), Barrier: barrier, Settings: t.settings,
-			NewProducerID: b.NewProducerID, Mark: t.mark, Counters: &t.Counters,
+			NewProducerID: b.NewProducerID, Mark: t.mark, Sites: transactionSites{t, h}, Counters: &t.Counters,
 			IDMemory: t.share(groups.memory.ids), OpenMemory: t.share(groups.memory.transactions),
 			Partition: h.Number, Logger: log.With("partition", h.Number),
 			NowMS: func() int64 { return groups.raft.Clock().Now },
@@ -111,11 +111,13 @@ func (t *Transactions) Resolve(topic string) (id ids.TopicID, partitions int) {
 	return id, 0
 }
 
-// transactRequest is a request to another node. It holds a Join, a veto, or a marker and its partitions.
+// transactRequest is a request to another node. It holds a Join, a veto, a wait for sites, or a marker and its
+// partitions.
 type transactRequest struct {
 	Cluster string           `json:"cluster"`
 	Join    *txn.Join        `json:"join,omitempty"`
 	Veto    *vetoRequest     `json:"veto,omitempty"`
+	Sites   *sitesRequest    `json:"sites,omitempty"`
 	Marker  partition.Marker `json:"marker,omitzero"`
 	Topics  []txn.Partitions `json:"topics,omitempty"`
 }
@@ -145,6 +147,9 @@ func (t *Transactions) Transact(ctx context.Context, body json.RawMessage) (any,
 }
 
 func (t *Transactions) serve(ctx context.Context, req *transactRequest) (resp transactResponse) {
+	if req.Sites != nil {
+		return transactResponse{Code: t.serveSites(ctx, req.Sites)}
+	}
 	if req.Veto != nil {
 		s, err := t.at(t.backend.Replicas.Directory.ByName(txn.Topic, req.Veto.Partition))
 		if resp.Code = txn.Code(coordinator.CodeOf(err)); err == nil {

@@ -190,7 +190,7 @@ func (l *layout) checkSites(moves []placement.Move, bestEffort bool) (kept []pla
 	for _, m := range moves {
 		t := l.names[m.Partition].topic
 		if _, known := minSites[t.ID]; !known {
-			minSites[t.ID] = metastore.MinSites(l.configs, t)
+			minSites[t.ID] = metastore.SitesToSpan(l.configs, t)
 		}
 		switch err := metastore.CheckSites(l.configs.Image, t.Name, minSites[t.ID], m.Nodes,
 			l.parts[m.Partition].Nodes); {

@@ -2,7 +2,6 @@ package metastore
 
 import (
 	"fmt"
-	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
@@ -42,34 +41,37 @@ func SiteOf(img *metadata.Image, node ids.NodeID) string {
 	return fmt.Sprint("node ", node)
 }
 
-// MinSites returns the number of sites that must store each record of topic t.
+// MinSites returns the number of sites that must store each record of topic t. An internal topic ignores the broker's
+// default, so that groups and transactions on other topics stay available while a site is down.
 func MinSites(v metadata.View, t *metadata.Topic) int {
-	if hosting.IsInternal(t.Name) {
-		return internalMinSites(v, t)
+	own, internal := t.Configs[metadata.MinSitesKey] != "", hosting.IsInternal(t.Name)
+	switch {
+	case !internal && !own:
+		return int(v.Broker(metadata.MinSitesKey).Int())
+	case !internal:
+		return v.TopicSettings(t).MinInsyncSites
+	case !own || v.Image.Level() < metadata.LevelBudgets: // An older coordinator would load only the visible records.
+		return 0
 	}
-	return v.TopicSettings(t).MinInsyncSites
+	sites := v.TopicSettings(t).MinInsyncSites
+	for i := range t.Partitions {
+		sites = min(sites, countSites(v.Image, NodesOf(&t.Partitions[i])))
+	}
+	return sites
 }
 
-// internalMinSites is MinSites for an internal topic. The result never exceeds the sites that each partition spans.
-//
-// If any topic must survive the loss of a site, the decisions and the offsets of transactions must survive too. A
-// cluster without transactions keeps its groups available instead, because a lost commit only repeats a few records.
-// The topic's own min.insync.sites overrides both rules.
-func internalMinSites(v metadata.View, t *metadata.Topic) (sites int) {
-	byDefault := v.Broker(metadata.MinSitesKey).Int() > 1
-	needsSites := func(o *metadata.Topic) bool {
-		return (byDefault || o.Configs[metadata.MinSitesKey] != "") && !hosting.IsInternal(o.Name) && MinSites(v, o) > 1
-	}
+// SitesToSpan returns the number of sites that a partition of topic t must keep when it moves. An internal topic must
+// also keep the sites that a transaction may need (see txn.Sites), unless the topic has its own min.insync.sites.
+func SitesToSpan(v metadata.View, t *metadata.Topic) int {
+	sites := MinSites(v, t)
 	_, transactions := v.Image.Topic(txn.Topic)
-	switch {
-	case v.Image.Level() < metadata.LevelBudgets: // An older coordinator would load only the visible records.
-	case t.Configs[metadata.MinSitesKey] != "":
-		sites = v.TopicSettings(t).MinInsyncSites
-	case transactions && slices.ContainsFunc(v.Image.Topics(), needsSites):
-		sites = 2
-	}
-	for i := 0; sites > 1 && i < len(t.Partitions); i++ {
-		sites = min(sites, countSites(v.Image, NodesOf(&t.Partitions[i])))
+	if transactions && hosting.IsInternal(t.Name) && t.Configs[metadata.MinSitesKey] == "" &&
+		v.Image.Level() >= metadata.LevelBudgets {
+		for _, other := range v.Image.Topics() {
+			if !hosting.IsInternal(other.Name) {
+				sites = max(sites, MinSites(v, other))
+			}
+		}
 	}
 	return sites
 }
