@@ -46,10 +46,7 @@ func handleDescribeACLs(c *conn, r kmsg.Request) kmsg.Response {
 	filter := access.Filter{Resource: req.ResourceType, Name: req.ResourceName, Pattern: req.ResourcePatternType,
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, Permission: req.PermissionType}
 	var last *kmsg.DescribeACLsResponseResource
-	for a := range c.srv.cfg.Guard.Policy().ACLs.All { // The list is sorted by resource.
-		if !filter.Matches(a) {
-			continue
-		}
+	for a := range c.srv.cfg.Guard.Policy().Matching(&filter) {
 		if last == nil || last.ResourceType != a.Resource || last.ResourceName != a.Name ||
 			last.ResourcePatternType != a.Pattern {
 			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{
@@ -110,7 +107,7 @@ func (c *conn) matchACLs(ctx context.Context, filters []kmsg.DeleteACLsRequestFi
 	if err := c.srv.policies.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	acls := c.srv.cfg.Guard.Policy().ACLs
+	policy := c.srv.cfg.Guard.Policy()
 	for i, q := range filters {
 		filter := access.Filter{Resource: q.ResourceType, Name: q.ResourceName, Pattern: q.ResourcePatternType,
 			Principal: q.Principal, Host: q.Host, Operation: q.Operation, Permission: q.PermissionType}
@@ -118,13 +115,11 @@ func (c *conn) matchACLs(ctx context.Context, filters []kmsg.DeleteACLsRequestFi
 			results[i].ErrorCode, results[i].ErrorMessage = c.failure(err)
 			continue
 		}
-		for a := range acls.All {
-			if filter.Matches(a) {
-				matches = append(matches, a)
-				results[i].MatchingACLs = append(results[i].MatchingACLs, kmsg.DeleteACLsResponseResultMatchingACL{
-					ResourceType: a.Resource, ResourceName: a.Name, ResourcePatternType: a.Pattern,
-					Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission})
-			}
+		for a := range policy.Matching(&filter) {
+			matches = append(matches, a)
+			results[i].MatchingACLs = append(results[i].MatchingACLs, kmsg.DeleteACLsResponseResultMatchingACL{
+				ResourceType: a.Resource, ResourceName: a.Name, ResourcePatternType: a.Pattern,
+				Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission})
 		}
 		if len(matches) > elementsMax {
 			return nil, errors.Join(ErrInvalidRequest, errors.New("the filters match too many ACLs"))

@@ -25,7 +25,7 @@ func (r *ChangeAccess) check() error {
 }
 
 func (r *ChangeAccess) apply(d *draft, _ int64) outcome {
-	next, err := d.Access().Apply(&r.Change)
+	next, err := d.Policy().Apply(&r.Change)
 	if err != nil {
 		return refuse(ErrTooMany, "%v", err)
 	}
@@ -37,8 +37,11 @@ func (r *ChangeAccess) apply(d *draft, _ int64) outcome {
 // noAccess is the policy of a cluster that has no users, ACLs or quotas.
 var noAccess access.Policy
 
-// Access returns the cluster's users, ACLs and quotas.
-func (m *Image) Access() *access.Policy {
+// Access is like Policy, but lists the entries in slices. The first call after a change copies all entries.
+func (m *Image) Access() *access.Listing { return m.Policy().Listing() }
+
+// Policy returns the cluster's users, ACLs and quotas.
+func (m *Image) Policy() *access.Policy {
 	if m.access == nil {
 		return &noAccess
 	}

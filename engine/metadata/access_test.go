@@ -52,8 +52,16 @@ func TestAccessNeedsItsLevel(t *testing.T) {
 	propose(&SetListeners{Node: 1, Listeners: "a://a"}, ErrInvalidRecord)
 	propose(&ChangeAccess{access.Change{AddACLs: []access.ACL{{}}}}, ErrInvalidRecord)
 	m, _ := restored()
-	if b, _ := m.Broker(1); b.Listeners != listeners.Listeners || m.Access().Credentials.Len() != 2 ||
-		m.Access().Quotas.Len() != 1 || !m.Access().HadUsers() {
+	if b, _ := m.Broker(1); b.Listeners != listeners.Listeners || len(m.Access().Credentials) != 2 ||
+		len(m.Access().Quotas) != 1 || !m.Access().HadUsers() {
 		t.Errorf("restored %+v and %+v", b, m.Access())
+	}
+	// Other modules may use these methods, although the type is internal.
+	p := m.Access()
+	k, _ := p.Credential("ann", p.Credentials[0].Mechanism)
+	q, _ := p.QuotaOf(access.FetchRate, "ann", "app")
+	next, err := p.Apply(&access.Change{RemoveQuotas: p.Quotas})
+	if err != nil || p.Check() != nil || k.Serial != p.Created || q != quota || len(next.Quotas)+len(next.ACLs) != 0 {
+		t.Errorf("credential %v, quota %v, after the quota's removal %v, %v", k, q, next, err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // Bytes estimates the size in a snapshot of all metadata that clients create: topics, configs, users, ACLs and quotas.
-func (m *Image) Bytes() int64 { return m.bytes + m.Access().Bytes() }
+func (m *Image) Bytes() int64 { return m.bytes + m.Policy().Bytes() }
 
 // storedBytes returns a topic's share of Image.Bytes, which does not depend on leaders and ISRs. t may be nil.
 func (t *Topic) storedBytes() int64 {
@@ -63,9 +63,8 @@ func (s *State) admit(p *Pending, r Record) error {
 	default:
 		return nil
 	}
-	trial := newDraft(s.Image())
-	r.apply(trial, 0)
-	used, growth := trial.base.Bytes()+b.reserved, trial.Bytes()-trial.base.Bytes()
+	used := s.Image().Bytes() + b.reserved
+	growth := s.Image().growthBy(r, b.max-used)
 	if growth <= 0 {
 		return nil
 	}
@@ -75,6 +74,16 @@ func (s *State) admit(p *Pending, r Record) error {
 	}
 	b.inFlight[p.id], b.reserved, p.admitted = growth, b.reserved+growth, true
 	return nil
+}
+
+// growthBy returns the bytes that a record would add. It may return a cheaper upper bound that fits into the room.
+func (m *Image) growthBy(r Record, room int64) int64 {
+	if c, ok := r.(*ChangeAccess); ok && c.GrowthMax() <= room {
+		return c.GrowthMax()
+	}
+	trial := newDraft(m)
+	r.apply(trial, 0)
+	return trial.Bytes() - m.Bytes()
 }
 
 func (b *budget) release(id RequestID) {

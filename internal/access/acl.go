@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -60,7 +61,9 @@ type ACL struct {
 	Permission kmsg.ACLPermissionType      `json:"permission"`
 }
 
-func compareACLs(a, b ACL) int {
+func compareACLs(a, b ACL) int { return a.compare(&b) }
+
+func (a *ACL) compare(b *ACL) int {
 	if c := cmp.Or(cmp.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name)); c != 0 {
 		return c
 	}
@@ -125,6 +128,38 @@ func (f *Filter) Matches(a ACL) bool {
 		(f.Resource == kmsg.ACLResourceTypeAny || f.Resource == a.Resource) &&
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == a.Operation) &&
 		(f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == a.Permission)
+}
+
+// bounds returns a range of the sorted ACLs that holds all matches. The range excludes its end.
+func (f *Filter) bounds() (from, to ACL) {
+	if f.Resource == kmsg.ACLResourceTypeAny {
+		return from, ACL{Resource: resourceLast + 1}
+	}
+	from.Resource = f.Resource
+	if f.Name == nil || f.Pattern == kmsg.ACLResourcePatternTypeMatch {
+		return from, ACL{Resource: f.Resource + 1}
+	}
+	from.Name = *f.Name
+	if f.Principal == nil || f.Pattern == kmsg.ACLResourcePatternTypeAny {
+		return from, ACL{Resource: f.Resource, Name: *f.Name + "\x00"}
+	}
+	from.Pattern, from.Principal, from.Host = f.Pattern, *f.Principal, orZero(f.Host)
+	to = from
+	if f.Host == nil {
+		to.Principal += "\x00"
+	} else {
+		to.Host += "\x00"
+	}
+	return from, to
+}
+
+// Matching yields the ACLs that a filter selects, sorted by resource. A filter for one resource reads no other ACLs.
+func (p *Policy) Matching(f *Filter) iter.Seq[ACL] {
+	return func(yield func(ACL) bool) {
+		if from, to := f.bounds(); p.ACLs.Len() > 0 {
+			p.ACLs.tree.AscendRange(&from, &to, func(a *ACL) bool { return !f.Matches(*a) || yield(*a) })
+		}
+	}
 }
 
 // Operations is a set of operations in Kafka's encoding, in which bit n stands for the operation with code n.

@@ -10,7 +10,7 @@ type entry interface {
 }
 
 // listDegree keeps the nodes of a List small, because a change copies one node on each level.
-const listDegree = 4
+const listDegree = 8
 
 // List is an immutable sorted list. Successive policies share most of its memory. The zero value is an empty list.
 type List[T entry] struct {
@@ -42,7 +42,7 @@ func (l List[T]) find(key T) (found T, ok bool) {
 
 // edit returns a list with some entries removed and others set. It reports each entry that it has removed or added, but
 // not an entry that it has replaced.
-func (l List[T]) edit(remove, set []T, compare func(a, b T) int, report func(e *T, added bool)) List[T] {
+func (l List[T]) edit(remove, set []T, compare func(a, b T) int, report func(e T, added bool)) List[T] {
 	switch {
 	case len(remove)+len(set) == 0:
 		return l
@@ -54,7 +54,7 @@ func (l List[T]) edit(remove, set []T, compare func(a, b T) int, report func(e *
 	for i := range remove {
 		if old, found := l.tree.Delete(remove[i]); found {
 			l.bytes -= old.storedBytes()
-			report(&remove[i], false)
+			report(remove[i], false)
 		}
 	}
 	for i := range set {
@@ -62,7 +62,7 @@ func (l List[T]) edit(remove, set []T, compare func(a, b T) int, report func(e *
 		if old, found := l.tree.ReplaceOrInsert(set[i]); found {
 			l.bytes -= old.storedBytes()
 		} else {
-			report(&set[i], true)
+			report(set[i], true)
 		}
 	}
 	return l

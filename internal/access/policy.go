@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
+	"sync/atomic"
 	"unicode/utf8"
 )
 
@@ -31,7 +32,7 @@ func checkText(what, text string) error {
 
 // Policy holds the users, ACLs and quotas of a cluster. It must not be modified. The zero value is an empty policy.
 type Policy struct {
-	ACLs        List[ACL]
+	ACLs        List[*ACL] // of pointers, which make the copied nodes small
 	Credentials List[Credential]
 	Quotas      List[Quota]
 	// Decoy is the secret from which all nodes derive the same salt for an unknown user. It is set when the first user
@@ -40,8 +41,9 @@ type Policy struct {
 	// Created is the number of users that have ever been created; see Credential.Serial.
 	Created int64
 
-	index   *trie[string, grants] // the ACLs by user
-	serials *trie[string, int64]  // Credential.Serial by user
+	index   *trie[string, grants]   // the ACLs by user
+	serials *trie[string, int64]    // Credential.Serial by user
+	listing atomic.Pointer[Listing] // set on first use
 }
 
 // Stored is the form of a Policy in the metadata snapshot. Its lists are sorted.
@@ -55,8 +57,11 @@ type Stored struct {
 
 // Stored returns the policy's form for a snapshot.
 func (p *Policy) Stored() *Stored {
-	return &Stored{slices.Collect(p.ACLs.All), slices.Collect(p.Credentials.All), slices.Collect(p.Quotas.All),
-		p.Decoy, p.Created}
+	acls := slices.Grow([]ACL(nil), p.ACLs.Len())
+	for a := range p.ACLs.All {
+		acls = append(acls, *a)
+	}
+	return &Stored{acls, slices.Collect(p.Credentials.All), slices.Collect(p.Quotas.All), p.Decoy, p.Created}
 }
 
 // Bytes is at least the size of the policy's entries in a snapshot.
@@ -83,6 +88,18 @@ type Change struct {
 // Check returns ErrInvalid if one of the new entries cannot be stored.
 func (c *Change) Check() error {
 	return cmp.Or(checkAll(c.AddACLs), checkAll(c.SetCredentials), checkAll(c.SetQuotas))
+}
+
+// GrowthMax returns the most that the change can add to Policy.Bytes.
+func (c *Change) GrowthMax() int64 {
+	return sumBytes(c.AddACLs) + sumBytes(c.SetCredentials) + sumBytes(c.SetQuotas)
+}
+
+func sumBytes[T entry](list []T) (n int64) {
+	for _, e := range list {
+		n += e.storedBytes()
+	}
+	return n
 }
 
 func checkAll[T entry](list []T) error {
@@ -138,12 +155,12 @@ func (p *Policy) Apply(c *Change) (*Policy, error) {
 
 // edit returns a changed copy of the policy. The second argument holds c.SetCredentials with their serial numbers.
 func (p *Policy) edit(c *Change, credentials []Credential) *Policy {
-	next := *p
-	next.ACLs = p.ACLs.edit(c.RemoveACLs, c.AddACLs, compareACLs, next.reindex)
-	next.Quotas = p.Quotas.edit(c.RemoveQuotas, c.SetQuotas, compareQuotas, func(*Quota, bool) {})
+	next := Policy{Decoy: p.Decoy, Created: p.Created, index: p.index, serials: p.serials}
+	next.ACLs = p.ACLs.edit(copyEach(c.RemoveACLs), copyEach(c.AddACLs), (*ACL).compare, next.reindex)
+	next.Quotas = p.Quotas.edit(c.RemoveQuotas, c.SetQuotas, compareQuotas, func(Quota, bool) {})
 	var users []string
 	next.Credentials = p.Credentials.edit(c.RemoveCredentials, credentials, compareCredentials,
-		func(k *Credential, _ bool) { users = append(users, k.User) })
+		func(k Credential, _ bool) { users = append(users, k.User) })
 	for _, user := range users {
 		var serial *int64
 		for _, mechanism := range []string{SCRAM512, SCRAM256} {
@@ -154,6 +171,15 @@ func (p *Policy) edit(c *Change, credentials []Credential) *Policy {
 		next.serials = next.serials.with(maphash.String(hashSeed, user), user, serial)
 	}
 	return &next
+}
+
+// copyEach allocates each ACL separately, so that one remaining ACL does not keep a whole list in memory.
+func copyEach(acls []ACL) []*ACL {
+	copies := make([]*ACL, len(acls))
+	for i, a := range acls {
+		copies[i] = &a
+	}
+	return copies
 }
 
 // SplitACLs returns as many of the first ACLs as take at most the given bytes in JSON, and the remaining ACLs. It

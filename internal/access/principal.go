@@ -115,6 +115,12 @@ func (rules PrincipalRules) Identify(cert *x509.Certificate) (*Identity, error) 
 	return &Identity{User: user, Alias: alias}, nil
 }
 
+// User returns the user name of Identify. Other modules reach it through kafka.Endpoint.
+func (rules PrincipalRules) User(cert *x509.Certificate) (string, error) {
+	who, err := rules.Identify(cert)
+	return orZero(who).User, err
+}
+
 // apply maps both forms of a subject. The first rule that matches either form decides. The other form must not get a
 // name from a later rule, which may be meant for more trusted subjects, unless that name is the subject itself.
 func (rules PrincipalRules) apply(java, golang string) (user, alias string) {

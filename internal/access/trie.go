@@ -20,6 +20,16 @@ type trieEntry[K comparable, V any] struct {
 	value V
 }
 
+// newBranch stores a node and its children in one allocation, so that each level costs one cache miss.
+func newBranch[K comparable, V any](children [1 << trieBits]*trie[K, V]) *trie[K, V] {
+	b := &struct {
+		node     trie[K, V]
+		children [1 << trieBits]*trie[K, V]
+	}{children: children}
+	b.node.children = &b.children
+	return &b.node
+}
+
 // get returns the value of a key, or nil. The value must not be modified.
 func (t *trie[K, V]) get(hash uint64, key K) *V {
 	for t != nil && t.children != nil {
@@ -42,7 +52,7 @@ func (t *trie[K, V]) with(hash uint64, key K, value *V) *trie[K, V] {
 		if children == [1 << trieBits]*trie[K, V]{} {
 			return nil
 		}
-		return &trie[K, V]{children: &children}
+		return newBranch(children)
 	} else if t != nil {
 		entries = append(make([]trieEntry[K, V], 0, len(t.entries)+1), t.entries...)
 		entries = slices.DeleteFunc(entries, func(e trieEntry[K, V]) bool { return e.key == key })
@@ -56,7 +66,7 @@ func (t *trie[K, V]) with(hash uint64, key K, value *V) *trie[K, V] {
 	case len(entries) <= trieLeafMax || hash == 0: // Equal hashes run out of bits, and share a leaf.
 		return &trie[K, V]{entries: entries}
 	}
-	split := &trie[K, V]{children: new([1 << trieBits]*trie[K, V])}
+	split := newBranch([1 << trieBits]*trie[K, V]{})
 	for i := range entries {
 		e := &entries[i]
 		child := &split.children[e.hash%(1<<trieBits)]

@@ -38,7 +38,7 @@ func NewAccess(dir *datadir.Dir, meta *metastore.Store) *Access { return &Access
 // started and its level is raised. Until then, the user from dyno format can already log in.
 func (a *Access) Policy() *access.Policy {
 	first := a.first.Load() // before the image, because storeFirst clears it after the image has changed
-	p := a.meta.Image().Access()
+	p := a.meta.Image().Policy()
 	if first != nil && !p.HadUsers() && p.ACLs.Len()+p.Quotas.Len() == 0 {
 		return first
 	}
@@ -101,7 +101,7 @@ func (a *Access) storeFirst(ctx context.Context) error {
 	if first == nil {
 		return nil
 	}
-	if !a.meta.Image().Access().HadUsers() {
+	if !a.meta.Image().Policy().HadUsers() {
 		change := access.Change{SetCredentials: first.Stored().Credentials, Decoy: first.Decoy, First: true}
 		if err := a.commit(ctx, &metadata.ChangeAccess{Change: change}); err != nil {
 			return err
