@@ -144,6 +144,9 @@ func quotaChange(q *kmsg.AlterClientQuotasRequestEntry) (change access.Change, e
 			return change, fmt.Errorf("%w: quota %q is listed more than once", ErrInvalidRequest, op.Key)
 		case op.Remove:
 			change.RemoveQuotas = append(change.RemoveQuotas, quota)
+		case op.Value == math.MaxInt64: // Java's Long.MAX_VALUE arrives rounded up, and would overflow.
+			quota.Rate = math.MaxInt64
+			change.SetQuotas = append(change.SetQuotas, quota)
 		case op.Value == math.Trunc(op.Value) && math.Abs(op.Value) < math.MaxInt64:
 			quota.Rate = int64(op.Value)
 			fallthrough
