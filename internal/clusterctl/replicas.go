@@ -65,7 +65,10 @@ func printPlan(w io.Writer, p *admin.Plan) error {
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(t, "%d partitions to change, %d replicas to copy: %s", p.Count, p.Replicas, FormatBytes(p.Bytes))
-	if p.Seconds >= 1 {
+	const yearSeconds = 365 * 24 * 3600
+	if p.Seconds >= 2*yearSeconds { // A Duration overflows at 292 years.
+		fmt.Fprintf(t, ", which takes at least %d years", int64(p.Seconds/yearSeconds))
+	} else if p.Seconds >= 1 {
 		fmt.Fprintf(t, ", which takes at least %v", time.Duration(p.Seconds*float64(time.Second)).Round(time.Second))
 	}
 	fmt.Fprintln(t, "\n\nNODE\tREPLICAS\tLEADERS\tBYTES")
