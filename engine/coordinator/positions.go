@@ -18,12 +18,15 @@ type Position struct {
 
 // Positions returns the positions of all groups, in no particular order. It omits the topics that a group's members
 // have stopped subscribing to. A shard that is loading or has stopped has no positions.
-func (s *Shard) Positions() (list []Position) {
+func (s *Shard) Positions() []Position { return s.AppendPositions(nil) }
+
+// AppendPositions appends the result of Positions to a list.
+func (s *Shard) AppendPositions(list []Position) []Position {
 	nowMS := s.cfg.NowMS()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state != nil {
-		return nil
+		return list
 	}
 	count := 0
 	for _, g := range s.groups {

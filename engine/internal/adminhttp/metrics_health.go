@@ -121,10 +121,14 @@ func collectHealth(ch chan<- prometheus.Metric, h *Health) {
 		gauge(ch, "dyno_node_down", "1 if a node of the cluster does not answer this node.",
 			oneIf(n.State == StateDown), "peer", strconv.Itoa(int(n.Node)))
 	}
-	groups := slices.DeleteFunc(slices.Clone(h.Groups), func(g GroupHealth) bool {
-		return g.Coordinator != h.Seen || g.Topic == ""
-	})
-	for _, g := range groups[:min(len(groups), metricGroupsMax)] {
+	own := 0
+	for _, g := range h.Groups {
+		if g.Coordinator != h.Seen || g.Topic == "" {
+			continue
+		}
+		if own++; own > metricGroupsMax {
+			continue
+		}
 		if g.Lag >= 0 {
 			gauge(ch, "dyno_group_lag_records", "Records after the group's committed offsets.", g.Lag,
 				"group", g.Name, "topic", g.Topic)
@@ -132,5 +136,5 @@ func collectHealth(ch chan<- prometheus.Metric, h *Health) {
 		gauge(ch, "dyno_group_stuck_partitions", "Partitions in which the group has left records unread for a minute "+
 			"without committing a new offset.", len(g.Stuck), "group", g.Name, "topic", g.Topic)
 	}
-	collectLeftOut(ch, "groups", max(0, len(groups)-metricGroupsMax)+h.ownGroupsLeftOut)
+	collectLeftOut(ch, "groups", max(0, own-metricGroupsMax)+h.ownGroupsLeftOut)
 }
