@@ -220,3 +220,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: dyno, instance: a}
             exp_annotations: {summary: a certificate of a expires in 20d 0h 0m 0s}
+
+  - name: a file is deleted once
+    interval: 1m
+    input_series:
+      - {series: 'dyno_node_problems{job="dyno", instance="a", kind="files_lost", critical="false"}', values: '1 1 0x40'}
+    promql_expr_test:
+      - expr: *where
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="DynoProblem", instance="a"}', value: 1}]
+      - {expr: *where, eval_time: 35m}

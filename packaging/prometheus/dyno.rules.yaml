@@ -111,7 +111,10 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.kind }}: see its status page"}
       - alert: DynoProblem
-        expr: dyno_node_problems{critical="false", kind!="certificate_expiring"} > 0
+        # A node shows a deleted file for only two minutes.
+        expr: >-
+          dyno_node_problems{critical="false", kind!="certificate_expiring"} > 0
+          or max_over_time(dyno_node_problems{kind=~"files_lost|data_repaired"}[30m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.kind }}: see its status page"}
