@@ -90,6 +90,12 @@ func Attempt(log *slog.Logger, k *Kind, operation string, err error) {
 	record(log, k, operation, err, Lasting, Memory)
 }
 
+// Round is like Attempt, for an operation that repeats as long as the node runs, at an interval that may exceed Memory.
+// Only a nil error ends the problem.
+func Round(log *slog.Logger, k *Kind, operation string, err error) {
+	record(log, k, operation, err, Lasting, 0)
+}
+
 func record(log *slog.Logger, k *Kind, subject string, err error, delay, memory time.Duration) {
 	b := boardOf(log)
 	if b == nil || err == nil {

@@ -33,6 +33,9 @@ func TestBoard(t *testing.T) {
 			{Memory + 1, func() {}, "[state: no room]"},
 			{0, func() { Clear(log, DiskStalled, "state") }, ""},
 			{0, func() { Raise(nil, DiskStalled, "state", err) }, ""},
+			{0, func() { Round(log, TaskFailing, "rare", err) }, ""},
+			{Memory + 1, func() { Round(log, TaskFailing, "rare", err) }, "[rare: no room]"},
+			{0, func() { Round(log, TaskFailing, "rare", nil) }, ""},
 		} {
 			time.Sleep(step.after)
 			step.do()
@@ -44,8 +47,8 @@ func TestBoard(t *testing.T) {
 				t.Errorf("step %d: %q, want %q", i, got, step.want)
 			}
 		}
-		if strings.Count(logged.String(), "problem found") != 3 {
-			t.Errorf("want one line for each of 3 problems:\n%s", &logged)
+		if strings.Count(logged.String(), "problem found") != 4 {
+			t.Errorf("want one line for each of 4 problems:\n%s", &logged)
 		}
 	})
 }

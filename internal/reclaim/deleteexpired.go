@@ -80,7 +80,7 @@ func (t *Retention) Round(ctx context.Context) {
 	if failure := t.failure.Swap(nil); failure != nil {
 		err = *failure
 	}
-	problem.Attempt(t.logger, problem.TaskFailing, "apply retention", err)
+	problem.Round(t.logger, problem.TaskFailing, "apply retention", err)
 }
 
 // Enforce enforces retention on one replica. On a leader, it waits until its Raft proposals are applied.
