@@ -66,6 +66,7 @@ type Node struct {
 	leadership   *leadership.Loop
 	leaderLoop   *lifecycle.Loop // runs the periodic work of partition leaders; nil for a single node
 	clock        *clockWatch
+	peerWatch    peers.Watch
 	retention    *reclaim.Retention
 	offloader    *reclaim.Offloader
 	offloadLoop  *reclaim.Loop

@@ -29,6 +29,9 @@ func (n *Node) checkSelf(ctx context.Context) {
 	problem.Raise(n.logger, problem.DiskStalled, "write the WAL", adminhttp.CheckDisk(n.log))
 	n.clock.sample(ctx)
 	problem.Attempt(n.logger, problem.ReplicaStopped, "replicate", n.checkReplicas())
+	if n.peers != nil {
+		n.peerWatch.Check(n.peers, n.logger)
+	}
 }
 
 // checkReplicas returns an error if a replica has stopped and is still open. The reconciler closes each replica that

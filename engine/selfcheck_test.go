@@ -1,10 +1,12 @@
 package engine
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,8 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/engine/ids"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/problem"
 	"dyno/internal/txn"
 	"dyno/wal/vfs"
 )
@@ -176,5 +181,110 @@ func TestHealthOfCoordinator(t *testing.T) {
 		c.stop(1)
 		c.start(1)
 		c.shows(20*time.Second, "critical: coordinator failing", txn.Topic+"/0")
+	})
+}
+
+// firewall refuses new connections to one address until it is opened.
+type firewall struct {
+	*memNetwork
+	addr string
+	open atomic.Bool
+}
+
+func (f *firewall) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if addr == f.addr && !f.open.Load() {
+		return nil, errors.New("no route to host")
+	}
+	return f.memNetwork.Dial(ctx, addr)
+}
+
+// The controller reaches both other nodes, but these nodes could not elect its successor.
+func TestHealthOfConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.stop(3)
+		c.shows(5*time.Second, "degraded: node down")
+		controller := c.nodes[0].meta.Controller()
+		other := 3 - controller
+		wall := &firewall{memNetwork: c.network, addr: c.cfg[2].Peers[other-1].Raft}
+		c.cfg[2].Network = wall
+		c.start(3)
+		h := c.after(30*time.Second, controller, "degraded: connection between nodes failing")
+		if want := fmt.Sprint("Node 3: connect to node ", other); !strings.Contains(fmt.Sprint(h.Problems), want) {
+			t.Errorf("want %q in %v", want, h.Problems)
+		}
+		wall.open.Store(true)
+		c.shows(10*time.Second, noProblems)
+	})
+}
+
+func TestRollingRestartRaisesNoProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.options = append(c.options, c.network.dialer())
+		c.topic("t", 3, 3)
+		for id := ids.NodeID(1); id <= 3; id++ {
+			c.write("t", 1)
+			c.stop(id)
+			for range 4 {
+				c.after(4*time.Second, id%3+1, "degraded: node down")
+			}
+			c.start(id)
+			c.shows(5*time.Second, noProblems)
+		}
+	})
+}
+
+func TestHealthOfUnsafeSetting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.changeThird(func(cfg *Config) {
+			cfg.FS.(*vfs.Mem).SetRoom(1 << 30)
+			cfg.WAL.BudgetBytes = 2 << 30
+		})
+		c.shows(3*time.Second, "degraded: unsafe setting", "Node 3: wal.budget_bytes")
+		c.changeThird(func(cfg *Config) { cfg.WAL.BudgetBytes = 0 })
+		c.shows(3*time.Second, noProblems)
+	})
+}
+
+// An event has no end of its own, so the status must forget it.
+func TestHealthOfEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := singleHealthNode(t)
+		c.stop(1)
+		cfg := &c.cfg[0]
+		cfg.Limits.ConnectionsMax, cfg.Scrub.Off = 1, false
+		c.start(1)
+		for _, name := range []string{datadir.MetaFile, datadir.WALDir + "/FORMAT"} {
+			if err := cfg.FS.Remove(cfg.DataDir + "/" + name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range 2 {
+			conn, err := c.network.Dial(c.ctx(), c.nodes[0].KafkaAddr())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+		}
+		c.shows(mendInterval+time.Second, "degraded: files missing or outdated, data repaired, limit reached",
+			datadir.MetaFile, "FORMAT", "accept a client's connection")
+		c.shows(problem.Memory, noProblems)
+	})
+}
+
+func TestHealthOfStoppedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newHealthCluster(t)
+		c.options = append(c.options, c.network.dialer())
+		c.topic("t", 1, 3)
+		c.transferLeadership("t", 1)
+		c.localReplica(3, "t").Group.Stop(fmt.Errorf("%w: an unknown entry", replica.ErrDamaged))
+		c.write("t", 1)
+		c.shows(15*time.Second, "degraded: replica stopped, replicas out of sync", "Node 3", "t/0", "an unknown entry")
+		c.stop(3)
+		c.start(3)
+		c.shows(5*time.Second, noProblems)
 	})
 }

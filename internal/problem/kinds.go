@@ -31,6 +31,8 @@ var (
 		Action: "Find out what has deleted or replaced files in the data directory. Do not stop another node."})
 	ReplicaStopped = define(Kind{Name: "replica_stopped", Title: "Replica stopped",
 		Action: "Remove the cause that the error names, and restart the node."})
+	PeerFailing = define(Kind{Name: "peer_failing", Title: "Connection between nodes failing",
+		Action: "Check the firewall, the routes and the peer addresses of the nodes. Do not stop another node."})
 	CertificateRefused = define(Kind{Name: "certificate_refused", Title: "Certificate not reloaded",
 		Action: "The node still uses the previous files. Correct the new files before you restart the node."})
 	CertificateExpiring = define(Kind{Name: "certificate_expiring", Title: "Certificate expiring",
