@@ -301,7 +301,10 @@ func (p *produce) restore(part Partition, d *producePart) (c code, err error) {
 	if d.Batch, err = partition.ParseRestored(d.Data); err == nil && p.c.srv.cfg.Backend.DiskFull() {
 		err = replica.ErrDiskFull
 	}
-	if err == nil && (d.Batch.Sparse() || d.Batch.Transactional()) && p.c.srv.noTransactions() != nil {
+	if err == nil && d.Batch.Transactional() {
+		err = part.Settings().CheckPlaceholders()
+	}
+	if err == nil && d.Batch.Sparse() && p.c.srv.noTransactions() != nil {
 		err = fmt.Errorf("%w: restored batch has gaps: %v", partition.ErrInvalidBatch, p.c.srv.noTransactions())
 	}
 	if err != nil {

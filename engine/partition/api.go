@@ -110,7 +110,7 @@ type Settings struct {
 	MinDirtyRatio      float64 // min.cleanable.dirty.ratio
 
 	// ProducerExpiryMS is producer.id.expiration.ms. It is 0 below cluster level 9, where the partition writes no
-	// command that lifts Config.ProducersMax, and refuses no producer.
+	// command that lifts Config.ProducersMax, refuses no producer, and accepts no placeholder.
 	ProducerExpiryMS int64
 }
 

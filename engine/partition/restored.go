@@ -26,7 +26,7 @@ import (
 //
 // Compaction and aborted records leave gaps between the batches of a backup. Some clients cannot get past an empty
 // batch, so the next batch spans such a gap (see Widen). That batch is sparse: it has fewer records than offsets.
-// Sparse batches and placeholders require cluster level 8.
+// Sparse batches require cluster level 8, and placeholders require level 9.
 
 // restoredEpoch is the special leader epoch that marks a batch as coming from a backup.
 const restoredEpoch = 0x72657374 // "rest"
@@ -86,6 +86,14 @@ func Placeholder(at ids.Offset, timestampMS int64) []byte {
 	b := Marker{Producer: ids.NoProducer, Epoch: -1, Commit: true, DecidedMS: timestampMS}.Batch()
 	stamp(b, at, restoredEpoch)
 	return b
+}
+
+// CheckPlaceholders returns ErrInvalidBatch if the cluster's level does not allow placeholders.
+func (s *Settings) CheckPlaceholders() error {
+	if s.ProducerExpiryMS == 0 {
+		return fmt.Errorf("%w: a restored marker needs cluster level 9", ErrInvalidBatch)
+	}
+	return nil
 }
 
 // isPlaceholder reports whether b is a result of Placeholder, which may have been widened toward lower offsets.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -70,7 +71,7 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 		return nil, err
 	}
 	defer c.cl.Close()
-	r.cluster = c
+	r.cluster, r.clusterID = c, all.Cluster
 	if err := r.findUnfinished(ctx, all); err != nil {
 		return nil, err
 	}
@@ -104,6 +105,11 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if r.noPlaceholders.Load() {
+		r.notes = append(r.notes, fmt.Sprintf("transaction markers need cluster level %d and were left out, so some "+
+			"clients reach the end of a partition only after its next record: to avoid that, run dyno cluster upgrade "+
+			"before a restore", metadata.LevelBudgets))
 	}
 	return &Restored{r.m.Name, r.m.names(), parts, records, r.done.bytes.Load(), len(r.m.Groups), r.notes}, nil
 }
@@ -199,6 +205,9 @@ type restoreJob struct {
 	done    meter
 	created map[string]bool // the topics that this restore or an interrupted attempt has created
 	notes   []string
+
+	clusterID      string
+	noPlaceholders atomic.Bool // the cluster has refused a placeholder
 }
 
 // findUnfinished finds the topics that an interrupted restore of this backup left unavailable to clients. If any other
@@ -217,7 +226,7 @@ func (r *restoreJob) findUnfinished(ctx context.Context, all kadm.Metadata) erro
 		return err
 	}
 	for _, name := range there {
-		switch source := configs[name][metadata.RestoreKey].value; source {
+		switch source := metadata.RestoredBackup(configs[name][metadata.RestoreKey].value); source {
 		case r.m.Name:
 			r.created[name] = true
 		case "":
@@ -333,7 +342,7 @@ func (r *restoreJob) createTopic(ctx context.Context,
 
 // configs returns the configs with which a topic is created.
 func (r *restoreJob) configs(t *Topic, replicas int) map[string]*string {
-	set := map[string]*string{metadata.RestoreKey: &r.m.Name}
+	set := map[string]*string{metadata.RestoreKey: new(metadata.RestoreSource(r.m.Name, r.clusterID, t.Name))}
 	for k, v := range t.Configs {
 		if n, err := strconv.Atoi(v); k == metadata.MinInsyncKey && err == nil && n > replicas {
 			v = strconv.Itoa(replicas) // otherwise the topic would reject all writes

@@ -47,15 +47,7 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 	if at, err = r.fill(ctx, p, at, begin); err != nil {
 		return err
 	}
-	for i := range part.Objects {
-		if part.Objects[i].End <= at {
-			continue
-		}
-		if at, err = r.writeObject(ctx, p, &part.Objects[i], at); err != nil {
-			return err
-		}
-	}
-	if err = r.writeEnd(ctx, p, at); err != nil || part.Start == 0 {
+	if err = r.writeObjects(ctx, p, at); err != nil || part.Start == 0 {
 		return err
 	}
 	if err = r.moveLogStart(ctx, p, part.Start); err != nil {
@@ -64,20 +56,71 @@ func (r *restoreJob) write(ctx context.Context, p partRef) error {
 	return err
 }
 
-// writeEnd puts a placeholder at the last offset if the objects end earlier, because many clients advance only on
-// records and markers. The placeholder repeats the newest timestamp, so no search by time finds it before a record.
-func (r *restoreJob) writeEnd(ctx context.Context, p partRef, at int64) error {
+// writeObjects produces a partition's batches from the given offset on. If the batches end before the partition does, a
+// placeholder takes the last offset, because many clients advance only on records and markers. That placeholder repeats
+// the newest timestamp, so no search by time finds it before a record. If the cluster refuses placeholders, the batches
+// with records span their offsets instead.
+func (r *restoreJob) writeObjects(ctx context.Context, p partRef, at int64) error {
 	part := p.partition()
 	if at >= part.End {
 		return nil
 	}
-	last := storedBatch{raw: partition.Placeholder(ids.Offset(part.End-1), part.newest()), base: part.End - 1,
-		end: part.End}
-	list, err := spanGaps([]storedBatch{last}, at)
-	if err == nil {
-		_, err = r.writeBatches(ctx, p, list, at)
+	refused, err := r.refusesPlaceholders(ctx, p)
+	if err != nil {
+		return err
+	}
+	var last []storedBatch // at most one batch, which may have to span the offsets up to the end
+	for i := range part.Objects {
+		if part.Objects[i].End <= at {
+			continue
+		}
+		list, err := p.readBatches(ctx, r.from, &part.Objects[i])
+		if err != nil {
+			return err
+		}
+		list = slices.DeleteFunc(append(last, list...), func(s storedBatch) bool {
+			return s.end <= at || refused && s.Attributes&attrControl != 0
+		})
+		if last = nil; refused && len(list) > 0 {
+			list, last = list[:len(list)-1], slices.Clone(list[len(list)-1:])
+		}
+		if at, err = r.writeBatches(ctx, p, list, at); err != nil {
+			return err
+		}
+	}
+	if !refused && at < part.End {
+		raw := partition.Placeholder(ids.Offset(part.End-1), part.newest())
+		last = []storedBatch{{raw: raw, base: part.End - 1, end: part.End}}
+	} else if len(last) > 0 && part.End-last[0].base <= math.MaxInt32 {
+		s := &last[0]
+		if s.raw, err = partition.Widen(s.raw, ids.Offset(s.base), ids.Offset(part.End)); err != nil {
+			return fmt.Errorf("%w: %s: %w", ErrDamaged, p, err)
+		}
+		s.end = part.End
+	}
+	if at, err = r.writeBatches(ctx, p, last, at); err == nil {
+		_, err = r.fill(ctx, p, at, part.End)
 	}
 	return err
+}
+
+// refusesPlaceholders reports whether a partition needs placeholders, and its cluster is below the level that allows
+// them. No Kafka request reveals that level, so refusesPlaceholders offers a placeholder at an offset that the log
+// never reaches. The leader checks the level before the offset.
+func (r *restoreJob) refusesPlaceholders(ctx context.Context, p partRef) (bool, error) {
+	part := p.partition()
+	if n := len(part.Objects); n > 0 && part.Objects[n-1].End == part.End &&
+		!slices.ContainsFunc(part.Objects, func(o Object) bool { return o.Placeholders }) {
+		return false, nil
+	}
+	switch err := r.produce(ctx, p, [][]byte{partition.Placeholder(ids.Offset(part.End+1), 0)}); {
+	case errors.Is(err, kerr.InvalidRecord):
+		r.noPlaceholders.Store(true)
+		return true, nil
+	case err != nil && !errors.Is(err, kerr.OffsetOutOfRange):
+		return false, fmt.Errorf("failed to write to %s: %w", p, err)
+	}
+	return false, nil
 }
 
 // fill appends empty batches until the log ends at the given offset or later, and returns the new log end offset.
@@ -101,24 +144,28 @@ func (r *restoreJob) moveLogStart(ctx context.Context, p partRef, start int64) e
 	})
 }
 
-// writeObject produces a backup object's batches from the given offset on, and returns the new log end offset.
-func (r *restoreJob) writeObject(ctx context.Context, p partRef, o *Object, at int64) (int64, error) {
-	data, err := p.read(ctx, r.from, o)
+// readBatches returns the batches of one of the partition's objects.
+func (p partRef) readBatches(ctx context.Context, from Place, o *Object) ([]storedBatch, error) {
+	data, err := p.read(ctx, from, o)
 	if err != nil {
-		return at, err
+		return nil, err
 	}
 	list, err := splitBatches(data, o)
-	if err == nil {
-		list, err = spanGaps(list, o.Base)
-	}
 	if err != nil {
-		return at, fmt.Errorf("%w: %s: %w", ErrDamaged, p.name(o), err)
+		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, p.name(o), err)
 	}
-	return r.writeBatches(ctx, p, list, at)
+	return list, nil
 }
 
-// writeBatches produces consecutive batches from the given offset on, and returns the new log end offset.
+// writeBatches produces batches that end after the log end offset at, and returns the new log end offset.
 func (r *restoreJob) writeBatches(ctx context.Context, p partRef, list []storedBatch, at int64) (int64, error) {
+	if len(list) == 0 {
+		return at, nil
+	}
+	list, err := spanGaps(list, min(at, list[0].base))
+	if err != nil {
+		return at, fmt.Errorf("%w: %s: %w", ErrDamaged, p, err)
+	}
 	for at < list[len(list)-1].end {
 		first, ok := slices.BinarySearchFunc(list, at, func(s storedBatch, at int64) int {
 			return cmp.Compare(s.base, at)
@@ -136,9 +183,6 @@ func (r *restoreJob) writeBatches(ctx context.Context, p partRef, list []storedB
 			some, end, size = append(some, s.raw), s.end, size+len(s.raw)
 		}
 		now, err := r.send(ctx, p, at, end, some)
-		if errors.Is(err, kerr.InvalidRecord) && p.partition().hasGaps() {
-			err = fmt.Errorf("%w; if the nodes run an older dyno than this command, upgrade them", err)
-		}
 		if err != nil {
 			return at, fmt.Errorf("failed to write the offsets [%d, %d) to %s: %w", at, end, p, err)
 		}

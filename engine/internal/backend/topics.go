@@ -159,6 +159,9 @@ func (b *Backend) newTopic(t kafka.NewTopic, nodes placement.View) (*metadata.Cr
 	if _, _, err := b.resolveOps(metadata.TopicKeys(), nil, ops); err != nil {
 		return nil, err
 	}
+	if metadata.IsCopiedRestoreSource(rec.Configs[metadata.RestoreKey], b.Dir.ClusterID, t.Name) {
+		delete(rec.Configs, metadata.RestoreKey)
+	}
 	if _, err := rand.Read(rec.ID[:]); err != nil {
 		return nil, fmt.Errorf("generate a topic id: %w", err)
 	}
