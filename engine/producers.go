@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math"
 	"time"
 
 	"dyno/engine/admin"
@@ -24,14 +23,6 @@ const (
 	// producerWarnPercent is the use of the budget from which the node reports a problem.
 	producerWarnPercent = 90
 )
-
-// producerBudget returns the budget for producers: an eighth of the memory limit, or 1 GiB if there is no limit.
-func producerBudget(memoryLimit int64) *partition.ProducerBudget {
-	if memoryLimit == math.MaxInt64 {
-		return partition.NewProducerBudget(1 << 30)
-	}
-	return partition.NewProducerBudget(max(memoryLimit, memoryMin) / 8)
-}
 
 // producerWatch reports a problem if the budget for producers runs out, and tells the node's replicas about the
 // budgets of the other nodes. It sends no request while no new producers arrive.

@@ -38,13 +38,14 @@ func memoryLimit(runtimeLimit int64, cgroupLimit func() (uint64, error)) int64 {
 // memoryMin is the lowest memory limit from which budgets are derived. A node cannot keep to a lower limit.
 const memoryMin = 64 << 20
 
-// memoryBudgets divides a node's memory limit among the buffers that grow with the load. The shares add up to less than
-// the limit, because the garbage collector needs room, and because the memory for each partition has no budget.
+// memoryBudgets divides a node's memory limit among the buffers that grow with the load, and the state that clients
+// create. Most nodes have little state, so the buffers use its memory until it grows; see bufferPercent.
 type memoryBudgets struct {
 	tail      int64 // the cache of the newest entries; during startup, the cache of entry heads
 	image     int64 // the offloader's copy of one segment
 	keys      int64 // the keys of one pass of log compaction
 	metadata  int64 // see metadata.Image.Bytes; snapshots briefly take a few times as much
+	producers int64
 	workers   int   // the number of Raft workers
 	mailbox   int64 // for each Raft worker
 	readAhead int64 // for each Raft worker
@@ -60,8 +61,8 @@ func divideMemory(limit int64) memoryBudgets {
 	b := memoryBudgets{
 		tail: share(8, 128<<20), image: share(6, math.MaxInt64), peerQueue: share(16, 64<<20),
 		keys:     share(16, math.MaxInt64),
-		metadata: share(16, 96<<20),
-		workers:  int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
+		metadata: share(16, 96<<20), producers: 1 << 30,
+		workers: int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
 		coordinators: backend.CoordinatorMemory{
 			Offsets: share(12, 4<<30), Members: share(24, 2<<30),
 			TransactionalIDs: share(32, 2<<30), Transactions: share(128, 512<<20),
@@ -74,6 +75,7 @@ func divideMemory(limit int64) memoryBudgets {
 		},
 	}
 	if limit < math.MaxInt64 {
+		b.producers = share(8, math.MaxInt64)
 		b.kafka.UnsentBytesMax = int(max(64<<10, share(4<<10, math.MaxInt32)))
 	}
 	return b

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dyno/engine/internal/backend"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/kafka"
 	"dyno/engine/multiraft"
@@ -42,7 +43,10 @@ func TestMemoryBudgets(t *testing.T) {
 	want := memoryBudgets{
 		tail: 128 << 20, image: large.image, keys: large.keys,
 		workers: multiraft.DefaultWorkers(), mailbox: 64 << 20,
-		readAhead: 32 << 20, peerQueue: 64 << 20, metadata: 96 << 20,
+		readAhead: 32 << 20, peerQueue: 64 << 20, metadata: 96 << 20, producers: 1 << 30,
+		coordinators: backend.CoordinatorMemory{
+			Offsets: 4 << 30, Members: 2 << 30, TransactionalIDs: 2 << 30, Transactions: 512 << 20,
+		},
 		kafka: kafka.Config{
 			BrokerBytesMax: 1 << 30, InflightBytesMax: 64 << 20, Acks0BytesMax: 16 << 20, FetchBrokerBytesMax: 1 << 30,
 			FetchBytesMax: 55 << 20, FrameBytesMax: 100 << 20, DecodersMax: math.MaxInt32, ConnectionsMax: 10_000,
@@ -54,10 +58,18 @@ func TestMemoryBudgets(t *testing.T) {
 	}
 	for limit := int64(memoryMin); limit < 1<<40; limit += limit / 3 {
 		b := divideMemory(limit)
-		sum := b.tail + b.image + int64(b.workers)*(b.mailbox+b.readAhead) + 2*b.peerQueue + b.kafka.BrokerBytesMax +
-			b.kafka.FetchBrokerBytesMax
-		if sum > limit*85/100 {
-			t.Errorf("the budgets for a limit of %d add up to %d", limit, sum)
+		c := b.coordinators // existing producers, groups, members and transactions may exceed their budgets
+		full := (b.producers+c.Offsets+c.Transactions)*5/4 + c.Members*3/2 + c.TransactionalIDs + b.metadata
+		for _, state := range []int64{0, full / 10, full / 2, full} {
+			buffers := b.tail + b.image + b.kafka.BrokerBytesMax + b.kafka.FetchBrokerBytesMax
+			sum := state + buffers*bufferPercent(limit, state)/100 + int64(b.workers)*(b.mailbox+b.readAhead) +
+				2*b.peerQueue
+			if sum > limit*85/100 {
+				t.Errorf("the budgets for a limit of %d and %d bytes of state add up to %d", limit, state, sum)
+			}
+		}
+		if percent := bufferPercent(limit, limit/40); percent != 100 {
+			t.Errorf("with a limit of %d, little state shrinks the buffers to %d %%", limit, percent)
 		}
 	}
 }

@@ -369,7 +369,7 @@ func (n *Node) openReplicas() (err error) {
 	cfg := hosting.Config{
 		Node: n.dir.Node, Storage: n.storage, Raft: n.raft, Variant: n.variant,
 		OnDamage: n.repairer.Report, CloseGroup: n.raft.CloseGroup,
-		Producers: producerBudget(n.cfg.Limits.MemoryBytes),
+		Producers: partition.NewProducerBudget(n.cfg.memory().producers),
 	}
 	if n.dir.Meta().Leases {
 		cfg.VotePromise = leasePromise
@@ -454,6 +454,7 @@ func (n *Node) serve() (err error) {
 		return fmt.Errorf("start the Kafka server: %w", err)
 	}
 	n.onClose(n.front.Close)
+	n.startBufferScaling()
 	n.pages = &adminhttp.Parts{
 		Config: n.admin.Config, KafkaAddr: n.KafkaAddr(), AdminAddr: n.AdminAddr(),
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,

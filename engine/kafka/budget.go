@@ -15,6 +15,12 @@ import (
 type budget struct {
 	max  int64
 	used atomic.Int64
+	// withheld lowers the limit; see Server.ScaleBuffers. One reservation may cross the lowered limit, so that a large
+	// request still gets its turn.
+	withheld atomic.Int64
+	// partial is the budget for incomplete frames, or nil. Its bytes do not count against the lowered limit, or one
+	// slow client could block all other clients.
+	partial *budget
 
 	waiting atomic.Int32
 	mu      sync.Mutex
@@ -26,12 +32,30 @@ type budget struct {
 func (b *budget) try(n int64) bool {
 	for {
 		u := b.used.Load()
-		if u > 0 && u+n > b.max {
+		if u > 0 && (u+n > b.max || b.reachesLowered(u)) {
 			return false
 		}
 		if b.used.CompareAndSwap(u, u+n) {
 			return true
 		}
+	}
+}
+
+// reachesLowered reports whether the limit is lowered, and the given use reaches the lowered limit.
+func (b *budget) reachesLowered(used int64) bool {
+	withheld := b.withheld.Load()
+	if withheld > 0 && b.partial != nil {
+		used -= b.partial.used.Load()
+	}
+	return withheld > 0 && used >= b.max-withheld
+}
+
+// ScaleBuffers sets the memory for requests and for Fetch responses to a percentage of the configured limits, from 1 to
+// 100. It is safe for concurrent use.
+func (s *Server) ScaleBuffers(percent int64) {
+	for _, b := range []*budget{&s.budget, &s.partial, &s.fetches} {
+		b.withheld.Store(b.max / 100 * (100 - percent))
+		b.release(0)
 	}
 }
 

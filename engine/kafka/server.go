@@ -62,6 +62,7 @@ func Serve(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, self: cfg.Backend.Cluster().Self, start: time.Now(), conns: map[*conn]struct{}{}}
 	s.budget.max, s.fetches.max = cfg.BrokerBytesMax, cfg.FetchBrokerBytesMax
 	s.acks0.max, s.partial.max = cfg.Acks0BytesMax, cfg.PartialBytesMax
+	s.budget.partial = &s.partial
 	decoders := min(cfg.DecodersMax, runtime.GOMAXPROCS(0))
 	s.produceDecoders, s.searchDecoders = make(semaphore, decoders), make(semaphore, decoders)
 	s.ctx, s.cancel = context.WithCancel(context.Background())

@@ -53,6 +53,9 @@ type ProducerStats struct {
 // Percent returns how much of the budget is used.
 func (s ProducerStats) Percent() int64 { return 100 * s.Producers / max(s.Max, 1) }
 
+// Bytes returns the memory that the producers take.
+func (s ProducerStats) Bytes() int64 { return s.Producers * producerMemoryBytes }
+
 // Stats returns the use of the budget.
 func (b *ProducerBudget) Stats() ProducerStats {
 	return ProducerStats{b.producers.Load(), b.max, b.admitted.Load(), b.refused.Load()}

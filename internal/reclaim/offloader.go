@@ -80,6 +80,8 @@ type Offloader struct {
 	image     *wal.Image
 	imageUsed time.Time // when the segment cache was last loaded; zero if it holds no memory
 
+	imageWithheld atomic.Int64 // lowers Config.ImageBytesMax
+
 	// Pinned bytes cannot be moved to partition files, because they belong to damaged replicas or are not visible to
 	// consumers yet.
 	roundPinned  int64     // bytes found in this round that cannot be offloaded
@@ -137,11 +139,18 @@ func (o *Offloader) Stats() Stats {
 	}
 }
 
+// ScaleImage sets the limit on a cached segment to a percentage of Config.ImageBytesMax. It is safe for concurrent use.
+func (o *Offloader) ScaleImage(percent int64) {
+	o.imageWithheld.Store(o.cfg.ImageBytesMax / 100 * (100 - percent))
+}
+
 // useImage makes later copy operations read WAL segment seq through an in-memory cache (wal.Image). If seq is 0, each
 // entry is read from the disk individually.
 func (o *Offloader) useImage(seq uint64) {
-	if most := o.cfg.ImageBytesMax; most > 0 && o.cfg.SegmentBytes > most {
-		seq = 0
+	if most := o.cfg.ImageBytesMax; most > 0 && o.cfg.SegmentBytes > most-o.imageWithheld.Load() {
+		o.image.Free()
+		o.imageUsed = time.Time{}
+		return
 	}
 	if o.image.Turn(seq) {
 		o.imageUsed = time.Now()
