@@ -128,7 +128,8 @@ func (s *suite) unexplained(t *testing.T, j job, kafka, dyno []string) (report [
 		must(t, err)
 		for _, m := range list {
 			m = fmt.Sprintf("%s v%d %s", st.api, j.versionOf(st), m)
-			if p := explain(s.differences, text(slices.Concat(j.setup, j.steps[:i])), st, m); p != nil {
+			p := explain(s.differences, text(slices.Concat(j.setup, j.steps[:i])), st, m)
+			if p != nil && (st.differs || j.file == "random") {
 				s.explained[p]++
 			} else {
 				report = append(report, fmt.Sprintf("%s\n    at %s", m, st.text))

@@ -55,3 +55,33 @@ func TestPatternsAreNarrow(t *testing.T) {
 		}
 	}
 }
+
+// A batch that sets a field to a valid value is not malformed.
+func TestValidBatchIsNotExcused(t *testing.T) {
+	const mismatch = "Produce v13 Topics/$t/Partitions/0/ErrorCode: Kafka INVALID_TIMESTAMP, dyno CORRUPT_MESSAGE"
+	list, err := readDifferences()
+	must(t, err)
+	for _, field := range []string{"BadCRC: false", "Magic: 2", "Copies: 1", "BaseOffset: 0", "Producer: -1"} {
+		st, err := parseStep("Produce brief {Topics: [{Partitions: [{Records: {" + field + "}}]}]}")
+		must(t, err)
+		if p := explain(list, "", st, mismatch); p != nil {
+			t.Errorf("the pattern %s matches a batch with %s", p.Step, field)
+		}
+	}
+}
+
+// The pattern for the first batch of a producer also matches its later batches, which dyno must accept.
+func TestOnlyMarkedStepsMayDiffer(t *testing.T) {
+	const produce = "Produce v13 {Topics: [{Partitions: [{Records: {Producer: $a.producer, Sequence: 1}}]}]}"
+	s := load(t)
+	for line, want := range map[string]int{produce: 1, "! " + produce: 0} {
+		file := &script{steps: map[int]*step{}}
+		must(t, file.add("== a batch"))
+		must(t, file.add(line))
+		report := s.unexplained(t, job{scenario: file.scenarios[0]}, []string{"{}"},
+			[]string{"{ErrorCode: OUT_OF_ORDER_SEQUENCE_NUMBER}"})
+		if len(report) != want {
+			t.Errorf("%s: the report is %q, want %d mismatches", line, report, want)
+		}
+	}
+}

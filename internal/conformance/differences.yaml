@@ -1,7 +1,7 @@
 # The deliberate differences between Apache Kafka and dyno. docs/kafka.md shows this list as a table.
 #
 # Add a difference only if no tested client notices it; otherwise fix dyno. "seen" lists the mismatches that a
-# difference explains: differences.go describes the patterns. A scripted scenario must show each pattern.
+# difference explains: differences.go describes the patterns. A scripted step, marked with "!", must show each pattern.
 # A pattern names the request that causes the difference, and the answers of both systems. Random steps have the option
 # "brief", and list their fields in alphabetical order.
 
@@ -214,12 +214,21 @@
     - after: '^topic.*\n(InitProducerID.*\n)*$'
       field: WriteTxnMarkers .*ErrorCode. Kafka NONE, dyno INVALID_PRODUCER_EPOCH
 
+- what: a producer commits after `kafka-transactions abort` has aborted its transaction in one partition
+  kafka: the transaction commits in the other partitions
+  dyno: the transaction aborts in all partitions, and the producer is fenced
+  reason: a transaction must not commit in part
+  seen:
+    - after: 'Produce.*Attributes: 16(?s:.*)WriteTxnMarkers'
+      step: 'Commit: true'
+      field: EndTxn (v[2-5] ErrorCode. Kafka NONE, dyno PRODUCER_FENCED|v[01] ErrorCode. Kafka NONE, dyno INVALID_PRODUCER_EPOCH)
+
 - what: a compressed batch with gaps in its offsets
   kafka: renumbers the records if the topic has another codec
   dyno: INVALID_RECORD
   reason: no tested producer writes such a batch
   seen:
-    - step: 'Gap: '
+    - step: 'Gap: -?1'
       field: Produce .*ErrorCode. Kafka NONE, dyno INVALID_RECORD
 
 - what: a topic that Metadata creates
@@ -237,6 +246,18 @@
   reason: the metadata is not a topic
   seen:
     - field: CreateTopics v\d Topics/__cluster_metadata/ErrorCode. Kafka INVALID_REQUEST, dyno (NONE|INVALID_\w+|TOPIC_ALREADY_EXISTS)
+
+- what: the topics `__consumer_offsets` and `__transaction_state`
+  kafka: can be deleted, and accept any `cleanup.policy`
+  dyno: >-
+    a deletion is POLICY_VIOLATION unless [`internal.topic.delete.enable`](transactions.md#operation) is true;
+    `__transaction_state` must stay compacted
+  reason: a deletion loses committed offsets and tears transactions
+
+- what: the number of groups, members, offsets and transactional ids
+  kafka: limited only by the heap
+  dyno: limited by [memory budgets](guarantees.md)
+  reason: a node must be able to load everything that the cluster has accepted
 
 - what: config keys
   kafka: a broker accepts unknown keys; `num.partitions`, `default.replication.factor` and `auto.create.topics.enable` are read-only
@@ -466,7 +487,7 @@
       field: Produce .*ErrorCode. Kafka [A-Z]+_\w+, dyno INVALID_REQUIRED_ACKS
     - step: 'ValueBytes: \d{4}'
       field: Produce .*ErrorCode. Kafka [A-Z]+_\w+, dyno MESSAGE_TOO_LARGE
-    - step: 'BadCRC|Extra|Gap|Cut|Magic|Copies|Count: 0|Attributes: (5|32|48)|(Epoch|Sequence|Producer): -|BaseOffset'
+    - step: 'BadCRC: true|(Extra\w+|Gap|Cut|BaseOffset): -?[1-9]|Magic: [013]|Copies: [02]|\bCount: 0|Attributes: (5|32|48)|Attributes: 16[^}]*Producer: -|Epoch: -[^}]*Producer: \$|Producer: \$[^}]*Sequence: -'
       field: Produce .*ErrorCode. Kafka (INVALID_(PRODUCER_|TXN_|TIMESTAMP|TOPIC_|REQUEST)|TRANSACTION)\w*, dyno (INVALID_RECORD|CORRUPT_MESSAGE)
     - step: 'Attributes: (16|48)'
       field: Produce .*ErrorCode. Kafka TRANSACTIONAL_ID_AUTHORIZATION_FAILED, dyno UNKNOWN_TOPIC\w+

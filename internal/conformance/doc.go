@@ -28,6 +28,9 @@
 //	config KEY VALUE...                    validate a new topic for each value of a topic config
 //	use NAME                               run the steps of an earlier scenario first
 //
+// A step in which dyno differs deliberately begins with "! ". In any other scripted step, every mismatch is an error,
+// because a pattern in differences.yaml cannot see the state of the cluster and may match more than it describes.
+//
 // BODY is YAML with the field names of package kmsg; request.go has the defaults and the variables. Each client (a to
 // d) has its own connection and client id. The options are:
 //

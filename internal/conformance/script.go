@@ -37,6 +37,7 @@ type step struct {
 	or      string // an error code that counts as success
 
 	async, brief, elsewhere bool
+	differs                 bool // differences.yaml may explain a mismatch in this step
 	quiet                   bool // the step has an answer only if it fails
 
 	recorded map[variant]string // Kafka's normalized responses to this step
@@ -106,15 +107,20 @@ func (s *script) add(line string) error {
 		sc.setup = slices.Concat(s.scenarios[i].setup, s.scenarios[i].steps)
 		return nil
 	}
+	line, differs := strings.CutPrefix(line, "! ")
 	if client, ok := strings.CutSuffix(line, ": again"); ok && sc.request != "" {
 		line = client + ": " + sc.request
 	}
 	st, err := parseStep(line)
-	if err == nil && !st.quiet {
+	if err != nil {
+		return err
+	}
+	st.differs = differs
+	if !st.quiet {
 		sc.request = strings.TrimPrefix(line, st.client+": ")
 	}
 	sc.steps, s.steps[len(s.lines)-1] = append(sc.steps, st), st
-	return err
+	return nil
 }
 
 func (s *script) begin(header []string) error {
