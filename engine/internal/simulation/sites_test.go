@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // TestSites checks the behavior that docs/cluster.md describes for two sites with a round trip of 30 ms. The smaller
@@ -64,6 +65,34 @@ func TestSites(t *testing.T) {
 		}
 		if got := r.consumeAll(t, "both"); len(got) != 2 {
 			t.Errorf("after the network healed, a consumer read %q, want 2 records", got)
+		}
+	})
+}
+
+// A transaction that needs both sites commits, although other nodes coordinate its consumer groups.
+func TestTransactionOnTwoSites(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, r *run, cl *kgo.Client) {
+		r.c.net.setDelay(30 * time.Millisecond)
+		r.create(t, cl, "both", "2")
+		groups := []string{"a", "b", "c", "d", "e", "f"}
+		kadm.NewClient(cl).FindGroupCoordinators(r.timeout(), groups...) // creates the internal topic
+		producer, err := r.newClient(r.newHost(), kgo.TransactionalID("x"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer producer.Close()
+		for _, group := range groups {
+			err := errors.Join(producer.Ping(r.timeout()), producer.BeginTransaction(),
+				produce(r.timeout(), producer, "both", group))
+			id, epoch, idErr := producer.ProducerID(r.timeout())
+			add := kmsg.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: id, ProducerEpoch: epoch, Group: group}
+			added, addErr := add.RequestWith(r.timeout(), producer)
+			if addErr == nil {
+				addErr = kerr.ErrorForCode(added.ErrorCode)
+			}
+			if err := errors.Join(err, idErr, addErr, producer.EndTransaction(r.timeout(), kgo.TryCommit)); err != nil {
+				t.Fatalf("the transaction with the group %s: %v", group, err)
+			}
 		}
 	})
 }
