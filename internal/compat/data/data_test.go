@@ -28,6 +28,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.uber.org/goleak"
 )
@@ -218,7 +219,12 @@ func (c *cluster) holdsGroup() {
 	c.t.Helper()
 	client := c.client()
 	defer client.Close()
-	offsets, err := kadm.NewClient(client).FetchOffsets(c.ctx(), group)
+	var offsets kadm.OffsetResponses
+	var err error
+	c.await("the group has a coordinator", func() bool { // Open returns before the elections
+		offsets, err = kadm.NewClient(client).FetchOffsets(c.ctx(), group)
+		return !errors.Is(err, kerr.CoordinatorNotAvailable)
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -116,6 +116,7 @@ func (c *cluster) holdsAccess() {
 	c.must(err)
 	var got []string
 	for _, r := range results {
+		c.must(r.Err)
 		for _, a := range r.Described {
 			got = append(got, fmt.Sprintf("%v %s %v %v %s", a.Permission, a.Principal, a.Operation, a.Pattern, a.Name))
 		}
