@@ -64,6 +64,9 @@ func simulate(cfg Config, play func(*run) error, required ...property) *Result {
 	seedRuntime(cfg.Seed + 1)
 	t := newTrace()
 	t.messages, t.onViolation = cfg.Messages, cfg.OnViolation
+	if seeded {
+		defer startCollector(t)()
+	}
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
 	r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}
 	if t.fail(play(r)); len(t.violations) == 0 {

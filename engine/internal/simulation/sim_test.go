@@ -34,7 +34,7 @@ func TestSim(t *testing.T) {
 	}
 	inParallel(len(results), func(i int) {
 		seed := from + i
-		r := replay(t, job{Config: Config{Seed: uint64(seed)}})
+		r := replay(t, job{Config: Config{Seed: uint64(seed)}, NoTrace: len(results) > 1})
 		t.Logf("seed %d: %v", seed, r)
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d:\n%s", seed, strings.Join(r.Violations, "\n"))
@@ -71,8 +71,8 @@ func number(env string, otherwise int) int {
 }
 
 const (
-	// runBytes is the memory limit of a run. A run that reaches it collects garbage, and is then not reproducible.
-	runBytes = 6 << 30
+	// runBytes is the memory limit of a run. A run that reaches it is not reproducible.
+	runBytes = 3 << 30
 	// runMax is the real-time limit of a run. A normal run takes seconds.
 	runMax = 5 * time.Minute
 )
@@ -114,6 +114,7 @@ type job struct {
 	Scenario string // the name of a mutant whose scenario replaces the random run
 	Mutated  bool   // whether that mutant is enabled
 	Threads  int    // the number of threads that the process starts before the run
+	NoTrace  bool   // whether a run that passes omits its trace
 }
 
 // runScenario runs a job that has a scenario. It is nil without the build tag mutants.
@@ -174,6 +175,9 @@ func TestOne(t *testing.T) {
 			exitWith(t, r) // a failed run may leave goroutines behind, and the bubble would then panic
 		}
 	})
+	if j.NoTrace {
+		r.Trace = nil
+	}
 	exitWith(t, r)
 }
 

@@ -8,12 +8,14 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // trace records the events of a run. Its hash covers the whole run, so two runs with the same hash behaved identically.
 type trace struct {
 	onViolation func(string) // may be nil
+	deliveries  atomic.Int64 // the network's deliveries since the last garbage collection
 
 	mu         sync.Mutex // guards the fields below
 	hash       hash.Hash32
@@ -54,6 +56,7 @@ func (t *trace) note(format string, args ...any) {
 
 // sent adds data delivered between two hosts to the run's hash. If t.messages is set, it also adds a trace line.
 func (t *trace) sent(from, to int, data []byte) {
+	t.deliveries.Add(1)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.hash.Write([]byte{byte(from), byte(to)})

@@ -58,7 +58,7 @@ func choice(n uint32) uint32 {
 	{"runtime/alg.go", "\t\"internal/goarch\"\n", "\t\"internal/goarch\"\n\t\"internal/runtime/atomic\"\n"},
 	{"runtime/alg.go", "h uintptr) uintptr {\n\tif t.TFlag&abi.TFlagRegularMemory != 0 {", `h uintptr) uintptr {
 	if k := t.Kind(); k == abi.Pointer || k == abi.Chan || k == abi.UnsafePointer {
-		number := pointerNumber(uint64(*(*uintptr)(p)))
+		number := pointerNumber(*(*unsafe.Pointer)(p))
 		return memhash64(noescape(unsafe.Pointer(&number)), h)
 	}
 	if t.TFlag&abi.TFlagRegularMemory != 0 && !t.Pointers() {`},
@@ -66,12 +66,21 @@ func choice(n uint32) uint32 {
 var pointers [1 << 22]uint64
 var pointersSeen uint32
 
+// pinned keeps the numbered objects alive, so that no other object gets the address and the number of one.
+var pinned [1 << 20]unsafe.Pointer
+var pinnedCount uint32
+
 // pointerNumber numbers addresses in the order in which they are first hashed. The numbers wrap around.
-func pointerNumber(address uint64) uint64 {
+func pointerNumber(p unsafe.Pointer) uint64 {
+	if s := getg().stack; s.lo <= uintptr(p) && uintptr(p) < s.hi {
+		return 0 // a map stores no such key
+	}
+	address := uint64(uintptr(p))
 	for i := range uint64(len(pointers)) {
 		slot := &pointers[(address*0x9e3779b97f4a7c15>>42+i)%uint64(len(pointers))]
 		if atomic.Load64(slot) == 0 {
 			atomic.Cas64(slot, 0, address<<16|uint64(uint16(atomic.Xadd(&pointersSeen, 2)|1)))
+			pinned[atomic.Xadd(&pinnedCount, 1)] = noescape(p)
 		}
 		if v := atomic.Load64(slot); v&^0xffff == address<<16 {
 			return v & 0xffff
@@ -116,7 +125,7 @@ func hashKey(typ *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr {
 	// Disable the starvation mode of sync.Mutex, which depends on real waiting time.
 	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n\treturn nanotime()\n",
 		"func internal_sync_nanotime() int64 {\n\treturn 0\n"},
-	// A run never reuses memory. Without huge pages, page faults take a fifth of its time.
+	// Huge pages make the page faults of a short run cheaper.
 	{"runtime/mem_linux.go", "\tif debug.disablethp != 0 {\n",
 		"\tsysHugePageOS(v, n)\n\tif debug.disablethp != 0 {\n"},
 }

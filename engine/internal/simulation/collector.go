@@ -1,0 +1,30 @@
+package simulation
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"testing/synctest"
+	"time"
+)
+
+// collectEvery is the number of network deliveries between two garbage collections. Unlike the size of the heap, that
+// number is the same in every run of a seed.
+const collectEvery = 20_000
+
+// startCollector collects garbage only while all other goroutines are blocked, so that a collection cannot change their
+// order. The returned function stops the collector and waits for it.
+func startCollector(t *trace) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for ; ctx.Err() == nil; pause(ctx, time.Second) {
+			if t.deliveries.Load() >= collectEvery {
+				synctest.Wait()
+				t.deliveries.Store(0)
+				runtime.GC()
+			}
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
