@@ -130,7 +130,7 @@
       field: Produce .*/LogAppendTime. Kafka (\$time\+\d+|later), dyno null
 
 - what: a new idempotent producer begins with a sequence number above 0
-  kafka: accepted
+  kafka: accepted; OUT_OF_ORDER_SEQUENCE_NUMBER with version 2 of the transaction protocol
   dyno: >-
     in a partition that never held a record, NOT_ENOUGH_REPLICAS, and the retry is accepted; if an earlier batch was
     refused, its retriable error or OUT_OF_ORDER_SEQUENCE_NUMBER until that batch is resent
@@ -138,6 +138,8 @@
   seen:
     - step: 'Producer: \$.*Sequence: [1-9]'
       field: Produce .*ErrorCode. Kafka NONE, dyno (NOT_ENOUGH_REPLICAS|OUT_OF_ORDER_SEQUENCE_NUMBER)
+    - step: 'Attributes: 16.*Producer: \$.*Sequence: [1-9]'
+      field: Produce v1[2-9] .*ErrorCode. Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, dyno NOT_ENOUGH_REPLICAS
 
 - what: '`acks=1` in a transaction'
   kafka: the response waits for the leader only
