@@ -2,7 +2,12 @@ package check
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"maps"
 	"net"
@@ -123,7 +128,9 @@ type cluster struct {
 func startCluster(t *testing.T) *cluster {
 	addrs := freeAddrs(t, 24000, 9)
 	c := &cluster{t: t, dyno: dyno(t), dir: t.TempDir(), kafka: addrs[:3], raft: addrs[3:6], admin: addrs[6:]}
-	write(t, filepath.Join(c.dir, "node.yaml"), "wal: {segment_bytes: 4194304}")
+	cert, key := writeCertificate(t, c.dir)
+	write(t, filepath.Join(c.dir, "node.yaml"),
+		fmt.Sprintf("wal: {segment_bytes: 4194304}\npeer_tls: {ca: %q, cert: %q, key: %q}", cert, cert, key))
 	for i := range 3 {
 		run(t, c.dyno, "format", "--data", fmt.Sprint(c.dir, "/", i), "--cluster-id", "lab",
 			"--node-id", fmt.Sprint(i+1))
@@ -133,6 +140,24 @@ func startCluster(t *testing.T) *cluster {
 		poll(t, func() error { return exec.Command(c.dyno, "cluster", "status", "--admin", addr).Run() })
 	}
 	return c
+}
+
+// writeCertificate writes a self-signed certificate, so that the nodes have an expiry to report.
+func writeCertificate(t *testing.T, dir string) (certFile, keyFile string) {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "lab"}, IsCA: true, BasicConstraintsValid: true,
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
+	}
+	certDER, certErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	if certErr != nil || keyErr != nil {
+		t.Fatal(certErr, keyErr)
+	}
+	certFile, keyFile = filepath.Join(dir, "peer.pem"), filepath.Join(dir, "peer.key")
+	write(t, certFile, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER})))
+	write(t, keyFile, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})))
+	return certFile, keyFile
 }
 
 func (c *cluster) start(i int) {

@@ -208,9 +208,9 @@ tests:
   - name: a CA expires in 20 days, and the short-lived certificate of another node is not due yet
     interval: 1m
     input_series:
-      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="a", file="ca"}', values: '1728600x20'}
-      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="a", file="cert"}', values: '9000000x20'}
-      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="b", file="cert"}', values: '80000x20'}
+      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="a", port="peer_tls", file="ca"}', values: '1728600x20'}
+      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="a", port="peer_tls", file="cert"}', values: '9000000x20'}
+      - {series: 'dyno_certificate_expiry_timestamp_seconds{job="dyno", instance="b", port="peer_tls", file="cert"}', values: '80000x20'}
       - {series: 'dyno_node_problems{job="dyno", instance="a", kind="certificate_expiring", critical="false"}', values: '1x20'}
       - {series: 'dyno_node_problems{job="dyno", instance="b", kind="certificate_expiring", critical="false"}', values: '0x20'}
     alert_rule_test:
