@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"os"
 	"time"
-
-	"dyno/wal/vfs"
 )
 
 // FreeBytes returns the space available to an unprivileged user on the file system that contains dir.
 func FreeBytes(dir string) (int64, error) {
-	free, err := vfs.OS().Free(dir)
+	free, err := availableBytes(dir)
 	if err != nil {
 		return 0, fmt.Errorf("read free space of %s: %w", dir, err)
 	}
