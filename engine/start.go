@@ -270,7 +270,8 @@ func (n *Node) rejoin() error {
 		return err
 	}
 	if abandoned := n.log; abandoned != nil {
-		defer abandoned.Close() // the operator may delete its files; Node.Close reports an error
+		// The operator may delete the files of the abandoned WAL. Node.Close reports an error of this call.
+		defer func() { _ = abandoned.Close() }()
 	}
 	return n.openLog()
 }
