@@ -173,7 +173,7 @@ func (p *Policy) edit(c *Change, credentials []Credential) *Policy {
 	return &next
 }
 
-// copyEach allocates each ACL separately, so that one remaining ACL does not keep a whole list in memory.
+// copyEach allocates each ACL separately, because a pointer into the slice would keep the whole slice in memory.
 func copyEach(acls []ACL) []*ACL {
 	copies := make([]*ACL, len(acls))
 	for i, a := range acls {
