@@ -105,9 +105,7 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 			j.repaired, flaws = j.repaired+done, flaws[done:]
 			r.repairedEntries.Add(int64(done))
 			continue
-		case (t.stopped || t.open != nil && first.to < 0) && a.deleted() >= first.Lo:
-			j.startAfter = max(j.startAfter, first.Lo)
-			j.needsRebuild(fmt.Errorf("entry %d is damaged, and other replicas have already deleted it", first.Lo))
+		case j.dropObsolete(t, first, a):
 			flaws = flaws[1:]
 			continue
 		case t.stopped:

@@ -33,11 +33,12 @@ type job struct {
 
 	rebuild      *flaw // not nil if the files must be rebuilt
 	rebuildCause error
-	files        *store.Log   // the new files of a rebuild
-	begun        bool         // the new files have their start
-	startAfter   ids.LogIndex // the new files must start after this entry
-	unreadable   time.Time    // since when the disk refuses to read batches that no other replica has
-	roomNeeded   int64        // the free disk space at which the rebuild may start
+	files        *store.Log     // the new files of a rebuild
+	begun        bool           // the new files have their start
+	startAfter   ids.LogIndex   // the new files must start after this entry
+	ownStart     store.Boundary // the end of a damaged, expired batch that no replica has deleted
+	unreadable   time.Time      // since when the disk refuses to read batches that no other replica has
+	roomNeeded   int64          // the free disk space at which the rebuild may start
 
 	repaired int // entries that were replaced and have not been logged yet
 }

@@ -25,6 +25,28 @@ func (j *job) needsRebuild(cause error) {
 	}
 }
 
+// dropObsolete starts a rebuild that begins after a damaged entry of which no node has supplied a copy, if no consumer
+// needs that entry. A leader sends its files from their first entry, so the damage would stop every new replica.
+func (j *job) dropObsolete(t *target, f flaw, a *answers) bool {
+	switch {
+	case a.deleted() >= f.Lo && (t.stopped || t.open != nil && f.to < 0 || t.expired(f)):
+		j.needsRebuild(fmt.Errorf("entry %d is damaged, and other replicas have already deleted it", f.Lo))
+	case !t.stable && f.cold && f.from < f.to && t.expired(f):
+		term, err := t.open.Files.Term(f.Lo)
+		if err != nil {
+			return false
+		}
+		if f.Lo > j.ownStart.Index {
+			j.ownStart = store.Boundary{Index: f.Lo, Term: term, End: f.to}
+		}
+		j.needsRebuild(fmt.Errorf("the expired entry %d is damaged, which stops a new replica", f.Lo))
+	default:
+		return false
+	}
+	j.startAfter = max(j.startAfter, f.Lo)
+	return true
+}
+
 // abandonRebuild closes the new files. They are deleted when the partition is opened or rebuilt next.
 func (j *job) abandonRebuild() {
 	if j.files != nil {
@@ -116,9 +138,13 @@ func filesBytes(files *store.Log) (bytes int64) {
 	return bytes
 }
 
-// beginFiles makes the new files start where the files of any replica start. All earlier entries have been deleted by
-// retention or compaction, which Raft has committed.
+// beginFiles makes the new files start at j.ownStart, or where the files of any replica start. All earlier entries have
+// been deleted by retention or compaction, which Raft has committed.
 func (r *Repairer) beginFiles(ctx context.Context, j *job, t *target) (*answers, error) {
+	if j.ownStart.Index > 0 && j.ownStart.Index == j.startAfter {
+		j.begun = true
+		return nil, j.files.TruncateAll(j.ownStart, nil)
+	}
 	return r.ask(ctx, t, admin.Copy{Checkpoint: true}, func(c *admin.Copied) error {
 		if c.Start == nil || c.Start.Index < j.startAfter {
 			return errNoCopy
@@ -206,7 +232,7 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 	if err != nil {
 		return nil, errors.Join(err, files.Close())
 	}
-	j.rebuild, j.unreadable, j.roomNeeded = nil, time.Time{}, 0
+	j.rebuild, j.unreadable, j.roomNeeded, j.ownStart = nil, time.Time{}, 0, store.Boundary{}
 	r.rebuilds.Add(1)
 	r.noteRepair(t, j.rebuildCause)
 	r.Log.Info("rebuilt the files of a partition", "topic", t.name, "partition", t.number)
