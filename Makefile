@@ -168,7 +168,7 @@ crash-groups: ## run consumer groups for ten minutes while a broker is killed ev
 	DYNO_LONG=1 DYNO_KILLS=60 $(GO) test -count 1 -timeout 25m -run 'KillGroups$$' -v ./cmd/dyno/
 
 .PHONY: gate
-gate: build ## fail if the work per record grew or, with BASE=rev, if HEAD is slower; for exit codes, call bin/dyno gate
+gate: build ## fail if the work per record grew or, with BASE=rev, if the working tree is slower; for exit codes, call bin/dyno gate
 	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
 	$(DYNO) gate $(if $(BASE),$(COMMITS) $(if $(HEAD),--check time)) $(ARGS)
 
@@ -179,7 +179,7 @@ mutants: ## check that the tests and the gate catch injected bugs and injected e
 	$(GO) test -vet=off -count 1 -timeout 10m -run Mutants -tags "mutants seeded" $(OVERLAY) $(SIMULATED)
 
 .PHONY: bench
-bench: build ## benchmark a local cluster; with BASE=rev [HEAD=rev], compare two commits
+bench: build ## benchmark a local cluster; with BASE=rev, compare the working tree (or HEAD=rev) with that commit
 	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
 	$(if $(BASE),$(DYNO) compare $(COMMITS) $(ARGS),$(DYNO) bench $(ARGS))
 

@@ -6,14 +6,13 @@
 //
 // To use it:
 //
-//  1. Call Find to resolve both commits. Call RequireClean if the checked-out commit is meant to represent the working
-//     tree.
+//  1. Call Find to resolve both commits. To measure the working tree, call Snapshot or RequireClean.
 //  2. Call NewBuilder with a directory for the source trees. The caller removes the directory afterwards.
 //  3. Call Checkout for each commit, and then Link as often as needed.
 //
 // Invariants: git is run in one place (tools.go), and its output does not depend on the user's configuration. The
-// repository is never modified, with one exception: if a partial clone lacks files of a commit that is being built, git
-// fetches those files. No process outlives the call that started it.
+// index, the working tree and the refs are never modified. Objects are added only by Snapshot, and if a partial clone
+// lacks files of a commit that is being built. No process outlives the call that started it.
 //
-// Read next: tools.go, repo.go, tree.go, identity.go.
+// Read next: tools.go, repo.go, worktree.go, tree.go, identity.go.
 package build

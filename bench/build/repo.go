@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os/exec"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -42,12 +41,20 @@ type Commit struct {
 	Hash string    // 40 hex digits
 	Name string    // the revision as the caller specified it
 	At   time.Time // commit time
+	// SnapshotOf is set if Repo.Snapshot made the commit. It is the hash of the commit that was checked out.
+	SnapshotOf string
 }
 
+// Uncommitted reports whether c is a snapshot of uncommitted changes.
+func (c Commit) Uncommitted() bool { return c.SnapshotOf != "" }
+
 // Short returns a display name: the revision as the caller specified it, followed by the abbreviated hash. If the
-// revision is itself a hash, Short returns only the abbreviated hash.
+// revision is itself a hash, Short returns only the abbreviated hash. A snapshot is described as such.
 func (c Commit) Short() string {
 	short := c.Hash[:min(10, len(c.Hash))]
+	if c.Uncommitted() {
+		return fmt.Sprintf("uncommitted changes on %.10s (snapshot %s)", c.SnapshotOf, short)
+	}
 	if strings.HasPrefix(c.Hash, c.Name) {
 		return short
 	}
@@ -158,40 +165,6 @@ func (r *Repo) File(ctx context.Context, c Commit, path string) ([]byte, error) 
 	return []byte(text), nil
 }
 
-// sourceExtensions are the extensions of untracked files that can affect a build.
-var sourceExtensions = []string{".go", ".s", ".mod", ".sum", ".tmpl"}
-
-// RequireClean returns ErrDirty if the working tree has changes that can affect a build: modified tracked files or
-// untracked source files. It returns ErrTool if git fails.
-func (r *Repo) RequireClean(ctx context.Context) error {
-	out, err := r.git(ctx, "status", "--porcelain=v1", "-z", "--no-renames", "--untracked-files=all")
-	if err != nil {
-		return fmt.Errorf("%w: git status: %w", ErrTool, err)
-	}
-	var changed []string
-	for line := range strings.SplitSeq(strings.TrimSuffix(out, "\x00"), "\x00") {
-		if len(line) < 4 {
-			continue
-		}
-		state, name := line[:2], line[3:]
-		// Ignore changes to .jsonl files. They list benchmark results, grow with each run and do not affect the build.
-		if slices.Contains(sourceExtensions, path.Ext(name)) || state != "??" && path.Ext(name) != ".jsonl" {
-			changed = append(changed, name)
-		}
-	}
-	if len(changed) == 0 {
-		return nil
-	}
-	more := ""
-	if len(changed) > 3 {
-		more = fmt.Sprintf(" and %d more", len(changed)-3)
-		changed = changed[:3]
-	}
-	return fmt.Errorf(
-		"%w: %s%s: commit them, or name the commit to measure with --head (--head HEAD ignores the changes)",
-		ErrDirty, strings.Join(changed, ", "), more)
-}
-
 // Line is a commit together with the subject line of its message.
 type Line struct {
 	Commit
@@ -235,6 +208,9 @@ func (r *Repo) list(ctx context.Context, which ...string) ([]Line, error) {
 		l := Line{Commit: Commit{Hash: hash, Name: hash}, Subject: subject}
 		if seconds, err := strconv.ParseInt(at, 10, 64); err == nil { // some old imported commits have no timestamp
 			l.At = time.Unix(seconds, 0).UTC()
+		}
+		if m := snapshotSubject.FindStringSubmatch(subject); m != nil {
+			l.SnapshotOf = m[1]
 		}
 		lines = append(lines, l)
 	}

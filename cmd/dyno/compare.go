@@ -24,6 +24,9 @@ With --base, two commits of dyno are built and run in random order.
 Each run loads three brokers, both before and after their WAL reaches its size limit. With --micro, each run executes
 microbenchmarks instead. A block is two runs of each commit, and a verdict needs at least ten blocks.
 
+Without --head, the head is the working tree with its uncommitted changes, which --record does not accept. The index
+and the files stay as they are. --head HEAD ignores the changes.
+
 A comparison needs 21 to 36 minutes and 14 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro. It
 prints a time estimate first. After Ctrl-C, the same command resumes and loses at most a few minutes.
 
@@ -41,7 +44,7 @@ so the load needs a rate or --saturate. docs/compare-clusters.md has the details
 
 Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
-const compareExamples = `  dyno compare --base main                       # the checked-out commit against main
+const compareExamples = `  dyno compare --base main                       # the working tree against main
   dyno compare --base HEAD~1 --micro             # the last commit, in minutes
   dyno compare --base v1.2 --head v1.3 --blocks 24
   dyno compare --a old:9092 --b new:9092 --workload shop.yaml
@@ -97,7 +100,8 @@ func newCompareCommand() *cobra.Command {
 
 func addCommitFlags(cmd *cobra.Command, fl *compareFlags, need string) {
 	cmd.Flags().StringVar(&fl.cfg.Base, "base", "", "commit to compare with; "+need)
-	cmd.Flags().StringVar(&fl.cfg.Head, "head", "", "commit to test (default HEAD, which needs a clean working tree)")
+	cmd.Flags().StringVar(&fl.cfg.Head, "head", "", "commit to test (default HEAD with the uncommitted changes)")
+	fl.cfg.WorkingTree = true
 	addProjectFlag(cmd, &fl.cfg.Project)
 }
 

@@ -110,21 +110,44 @@ func (c *Config) WriteBaseline(ctx context.Context, out io.Writer) error {
 	return err
 }
 
-// CheckProgram fails if the running binary was not built from the commit that is checked out. The two must match,
-// because the timing check measures the checked-out commit, while the counters come from the running binary.
+// CheckProgram fails if the running binary was not built from the working tree. The two must match, because the timing
+// check measures the working tree, while the counters come from the running binary.
 func (c *Config) CheckProgram(ctx context.Context) error {
 	built := record.Source()
 	if c.Counters != "" || built.Hash == record.Unknown {
 		return nil
 	}
-	repo, err := build.Open(ctx, ".")
+	exe, err := os.Executable()
+	var info fs.FileInfo
+	if err == nil {
+		info, err = os.Stat(exe)
+	}
+	if err != nil {
+		return fmt.Errorf("failed to find the dyno binary: %w", err)
+	}
+	return checkBuild(ctx, ".", built, info.ModTime())
+}
+
+// checkBuild fails if a binary with the given source and build time lacks changes of the checkout in dir.
+func checkBuild(ctx context.Context, dir string, built record.Commit, at time.Time) error {
+	repo, err := build.Open(ctx, dir)
 	if err != nil {
 		return err
 	}
 	head, err := repo.Resolve(ctx, "HEAD")
-	if err == nil && head.Hash != built.Hash {
-		err = fmt.Errorf("the dyno binary was built from commit %.12s, but %s is checked out: run make build first",
+	if err != nil {
+		return err
+	}
+	if head.Hash != built.Hash {
+		return fmt.Errorf("the dyno binary was built from commit %.12s, but %s is checked out: run make build first",
 			built.Hash, head.Short())
+	}
+	changed, err := repo.ChangedFiles(ctx)
+	for _, name := range changed {
+		info, err := os.Lstat(filepath.Join(repo.Root(), name))
+		if !built.Dirty || err == nil && info.ModTime().After(at) {
+			return fmt.Errorf("the dyno binary was built before %s changed: run make build first", name)
+		}
 	}
 	return err
 }

@@ -30,7 +30,7 @@ import (
 type Request struct {
 	Repo   string        // any directory in the checkout; default "."
 	Base   string        // revision; required
-	Head   string        // revision; default HEAD, which requires a clean working tree
+	Head   string        // revision; default HEAD, which requires a clean working tree unless WorkingTree is set
 	Micro  bool          // run the single-process benchmark instead of three brokers
 	Looks  []int         // ascending block counts at which to try for a verdict; default depends on noise
 	Nulls  int           // extra blocks that compare the base commit with itself to measure noise
@@ -43,6 +43,9 @@ type Request struct {
 	Anyway bool          // run even if both commits build the same binary
 	Metric string        // if set, only this metric decides the verdict; by default all metrics do
 	Mutant string        // "name:size" of a deliberate regression to build into head; see Mutants
+	// WorkingTree makes an empty Head stand for the working tree, including its uncommitted changes. It has no effect
+	// if the result is to be recorded.
+	WorkingTree bool
 	// Attribute selects when additional runs are profiled to find the functions that got slower. The default is
 	// AttributeFail.
 	Attribute string
@@ -74,7 +77,8 @@ type Comparison struct {
 	settings    string  // contents of the Config file
 	headMutant  *Mutant // deliberate regression built into the head commit, or nil
 	plan        paired.Plan
-	belowBudget bool // the base commit does not support the phase that exceeds the WAL budget
+	belowBudget bool     // the base commit does not support the phase that exceeds the WAL budget
+	outputs     []string // directories that the lab writes to
 }
 
 // Fault reports that a comparison failed because of a bug in one of the commits or in the benchmark harness. It wraps
@@ -210,6 +214,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	if cfg.Clusters != nil {
 		return runClusters(ctx, opt, &cfg)
 	}
+	cfg.setOutputs(opt)
 	if cfg.Project != "" {
 		return runProject(ctx, opt, &cfg)
 	}
@@ -222,7 +227,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	}
 	opt.SetDefaults()
 	fmt.Fprintln(opt.Err, cfg.duration())
-	opt.Source = record.Commit{Hash: head.Hash}
+	opt.Source = sourceOf(head)
 	c := &execution{session: session{cfg: &cfg, base: base, head: head},
 		programs: map[paired.Side]*benchmark.Program{}, next: &pendingLink{}}
 	if c.lab, err = lab.Open(ctx, &opt, cfg.diskNeed(), 0); err != nil {
@@ -230,6 +235,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	}
 	defer func() { err = errors.Join(err, c.lab.Close()) }()
 	defer c.close()
+	c.announceSnapshots()
 	c.benchmark = cfg.Benchmark(c.lab)
 	c.measures = c.benchmark
 	same, err := c.build(ctx, repo)
@@ -246,13 +252,35 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	return c.measure(ctx)
 }
 
-// findCommits resolves both revisions. If the head commit stands for the working tree, the working tree must be clean.
+// setOutputs tells findCommits where the result goes. Earlier results are not uncommitted changes, and a recorded
+// result must name commits that other people can check out.
+func (c *Comparison) setOutputs(opt lab.Options) {
+	opt.SetDefaults()
+	c.outputs = []string{opt.Results, opt.Profiles, opt.Data}
+	c.WorkingTree = c.WorkingTree && !opt.Record
+}
+
+// findCommits resolves both revisions. Without c.Head, the head is the working tree. Uncommitted changes become a
+// snapshot commit if c.WorkingTree is set, and are build.ErrDirty otherwise.
 func (c *Comparison) findCommits(ctx context.Context) (repo *build.Repo, base, head build.Commit, err error) {
 	repo, base, head, err = build.Find(ctx, cmp.Or(c.Repo, "."), c.Base, cmp.Or(c.Head, "HEAD"))
-	if err == nil && c.Head == "" {
-		err = repo.RequireClean(ctx)
+	switch {
+	case err != nil:
+	case c.WorkingTree && c.Head == "":
+		head, err = repo.Snapshot(ctx, c.outputs...)
+	case !c.WorkingTree && (base.Uncommitted() || head.Uncommitted()):
+		err = fmt.Errorf("compare %s with %s: %w: commit them", head.Short(), base.Short(), build.ErrDirty)
+	case c.Head == "":
+		if err = repo.RequireClean(ctx); errors.Is(err, build.ErrDirty) {
+			err = fmt.Errorf("only the result of a commit can be recorded, but %w", err)
+		}
 	}
 	return repo, base, head, err
+}
+
+// sourceOf returns the commit that a result names as its source.
+func sourceOf(head build.Commit) record.Commit {
+	return record.Commit{Hash: cmp.Or(head.SnapshotOf, head.Hash), Dirty: head.Uncommitted()}
 }
 
 // duration returns a message that estimates how long the comparison takes on two cores.

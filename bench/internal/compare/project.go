@@ -14,7 +14,6 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
-	"dyno/bench/record"
 )
 
 // projectRuns performs the runs of two commits of a broker other than dyno. Each run starts fresh nodes.
@@ -42,12 +41,13 @@ func runProject(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *concl
 	if err != nil {
 		return nil, err
 	}
-	opt.Source = record.Commit{Hash: head.Hash}
+	opt.Source = sourceOf(head)
 	s := &session{cfg: cfg, measures: load, base: base, head: head}
 	if s.lab, err = lab.Open(ctx, &opt, projectDiskMin, 0); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.lab.Close()) }()
+	s.announceSnapshots()
 	if base.Hash == head.Hash && !cfg.Anyway {
 		return s.identical("base and head are the same commit")
 	}

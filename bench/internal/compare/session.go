@@ -55,10 +55,29 @@ func (c *session) openLedger(root, kind string, config map[string]any, seed uint
 	return led, nil
 }
 
+// snapshotNotes returns a note for each side that consists of uncommitted changes.
+func (c *session) snapshotNotes() (notes []string) {
+	for i, commit := range []build.Commit{c.base, c.head} {
+		if commit.Uncommitted() {
+			notes = append(notes, fmt.Sprintf("%s has %s, so this result cannot be recorded", sides[i], commit.Short()))
+		}
+	}
+	return notes
+}
+
+// announceSnapshots prints the notes about uncommitted changes, and adds them to the result.
+func (c *session) announceSnapshots() {
+	for _, note := range c.snapshotNotes() {
+		fmt.Fprintln(c.lab.Opt.Err, note)
+		c.lab.CautionLast(note)
+	}
+}
+
 // identical writes the verdict PASS, without measuring, for two commits that cannot differ in speed.
 func (c *session) identical(why string) (*conclusion.Verdict, error) {
 	v := c.verdict()
 	v.Verdict, v.Identical, v.Text = gate.Pass, true, "identical: nothing was run, "+why
+	v.Notes = c.snapshotNotes()
 	c.lab.Progress.Clear()
 	fmt.Fprintf(c.lab.Opt.Out, "\nbase %s\nhead %s\n%s: %s\n", c.base.Short(), c.head.Short(), v.Verdict, v.Text)
 	return v, v.Write(filepath.Join(c.lab.Opt.Results, conclusion.VerdictFile))
