@@ -224,10 +224,7 @@ func (j *judge) confirmCandidates(d *Decision, names string) {
 		f := candidates[i]
 		f.ConfirmP, f.ConfirmChange = p, math.Expm1(stats.HodgesLehmann(again[i]))
 		if f.Confirmed = p <= j.ConfirmAlpha; f.Confirmed {
-			// Report both estimates of the regression. The original estimate tends to be too large, because the metric
-			// was selected for its large estimate. The estimate from the retest has no such selection bias.
-			worse = append(worse,
-				fmt.Sprintf("%s by %+.2f %% at first and by %+.2f %%", f.Metric, 100*f.Change, 100*f.ConfirmChange))
+			worse = append(worse, f.Metric)
 		}
 	}
 	if len(worse) == 0 {
@@ -235,8 +232,7 @@ func (j *judge) confirmCandidates(d *Decision, names string) {
 			fmt.Sprintf("%s looked worse after %d blocks, but %d more do not confirm it", names, d.Look, blocks)
 		return
 	}
-	d.Verdict, d.Reason = Fail,
-		fmt.Sprintf("worse: %s in the %d confirmation blocks", strings.Join(worse, "; "), blocks)
+	d.Verdict, d.Reason = Fail, fmt.Sprintf("worse: %s, confirmed by %d more blocks", strings.Join(worse, ", "), blocks)
 }
 
 // describe adds the statistics that are reported but do not affect the verdict.

@@ -45,7 +45,7 @@ func TestARegressionFailsOnceConfirmed(t *testing.T) {
 	want(t, judged(t, sequential(), until(e, 15, 11)), Continue, "1 more blocks must confirm")
 
 	d = judged(t, sequential(), until(e, 15, 12))
-	want(t, d, Fail, "records_per_s by +")
+	want(t, d, Fail, "records_per_s, confirmed by")
 	f := d.Findings[2]
 	if !f.Candidate || f.Improved || f.Bounded || math.Abs(f.Change-0.05) > 0.01 ||
 		!(f.Low < f.Change && f.Change < f.High && f.Low > 0.03 && f.High < 0.07 && f.Upper <= f.High) {
@@ -79,7 +79,7 @@ func TestVerdicts(t *testing.T) {
 		"3 % for sure, though below the bound": {0.004, []float64{0.03, 0, 0, 0}, nil, Fail, "worse: produce_cpu",
 			"bwc b b b"},
 		"only one of two is confirmed": {0.01, []float64{0.06, 0, 0.06, 0}, []float64{0, 0, 0.06, 0}, Fail,
-			"worse: records_per_s by +", "w b wc b"},
+			"worse: records_per_s, confirmed by", "w b wc b"},
 		"an alarm that does not repeat": {0.01, []float64{0.06, 0, 0, 0}, make([]float64, 4), Inconclusive,
 			"do not confirm", "w b b b"},
 		"noise": {0.3, nil, nil, Inconclusive,

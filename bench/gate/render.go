@@ -238,8 +238,12 @@ func formatNumber(v float64) string {
 	return text
 }
 
+// change formats the relative change. For a noisy metric it formats only the interval, because an estimate from paired
+// runs differs from the ratio of the two values beside it.
 func (r *Row) change() string {
 	switch {
+	case r.Interval != nil && r.Interval[0] < r.Interval[1]:
+		return fmt.Sprintf("%+.1f to %+.1f %%", r.Interval[0]*100, r.Interval[1]*100)
 	case r.Change == nil && r.Base != nil && r.Head != nil && *r.Head > 0:
 		return "from zero"
 	case r.Change == nil:
@@ -247,9 +251,5 @@ func (r *Row) change() string {
 	case *r.Change == 0:
 		return "="
 	}
-	text := fmt.Sprintf("%+.2f %%", *r.Change*100)
-	if r.Interval != nil {
-		text += fmt.Sprintf(" [%+.2f, %+.2f]", r.Interval[0]*100, r.Interval[1]*100)
-	}
-	return text
+	return fmt.Sprintf("%+.2f %%", *r.Change*100)
 }

@@ -26,8 +26,8 @@
     <system-out>0 /1k records → 2 /1k records (from zero)</system-out>
   </testcase>
   <testcase classname="gate.counters" name="t/throughput">
-    <skipped message="INCONCLUSIVE: 100000 records/s → 101000 records/s (+1.00 % [-1.00, +3.00])">INCONCLUSIVE: 100000 records/s → 101000 records/s (+1.00 % [-1.00, +3.00])</skipped>
-    <system-out>100000 records/s → 101000 records/s (+1.00 % [-1.00, +3.00])</system-out>
+    <skipped message="INCONCLUSIVE: 100000 records/s → 101000 records/s (-1.0 to +3.0 %)">INCONCLUSIVE: 100000 records/s → 101000 records/s (-1.0 to +3.0 %)</skipped>
+    <system-out>100000 records/s → 101000 records/s (-1.0 to +3.0 %)</system-out>
   </testcase>
   <testcase classname="gate.counters" name="three/fetch/round-trips">
     <system-out>5 /1k records → 5 /1k records (=)</system-out>

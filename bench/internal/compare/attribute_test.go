@@ -80,7 +80,7 @@ func TestLongFailNamesTheFunction(t *testing.T) {
 		t.Errorf("verdict.json: %v", err)
 	}
 	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "where: dyno/toy.slow got slower by") ||
-		!strings.HasSuffix(out, "FAIL: cost is worse\n") {
+		!strings.HasSuffix(out, "FAIL: "+v.ChangeText("cost")+"\n") {
 		t.Errorf("printed:\n%s", out)
 	}
 	for name, words := range map[string][]string{

@@ -64,6 +64,7 @@ const foreignCautionShare = 0.10
 // publish writes the result directory and prints the result. It moves the ledger of finished runs into that directory.
 func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verdict,
 	found *attributionResult) (*conclusion.Verdict, error) {
+	run := c.record(led, v)
 	v.Decision = end.Decision
 	switch {
 	case end.Broken != "":
@@ -73,9 +74,13 @@ func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verd
 	case end.Unfit != "":
 		v.Verdict, v.Text = gate.Unmeasurable, end.Unfit
 	default:
-		v.Verdict, v.Text = end.Decision.Verdict, end.Decision.Reason
+		v.Verdict = end.Decision.Verdict
+		v.Text = v.Reason()
 	}
 	v.Text = v.Named(v.Text)
+	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed,
+		gate.Inconclusive: record.Unclear}
+	run.Verdict.Result, run.Verdict.Text = cmp.Or(results[v.Verdict], record.Invalid), string(v.Verdict)+": "+v.Text
 	if base, head := led.InvalidRuns(&c.cfg.plan); base+head > 0 {
 		c.lab.CautionLast(v.Named(fmt.Sprintf("%d runs of base and %d of head were invalid: blocks with an invalid "+
 			"run are excluded, and too many invalid runs of head prevent a PASS", base, head)))
@@ -92,7 +97,9 @@ func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verd
 		c.lab.CautionLast("the brokers of both sides used custom settings: " +
 			strings.Join(strings.Fields(c.cfg.settings), " "))
 	}
-	run := c.record(led, v)
+	for _, caution := range v.MedianCautions() {
+		c.lab.CautionLast(caution)
+	}
 	c.lab.Finish(run)
 	v.Notes = run.Notes
 	dir, report, err := c.lab.Seal(run, "compare-"+c.measures.Name(), func(dir *record.Dir) error {
@@ -137,19 +144,15 @@ func (c *session) writeAttachments(dir *record.Dir, led *paired.Ledger, v *concl
 }
 
 // record converts the ledger of finished runs to a record.Run. It groups the runs into one record.Arm for each
-// combination of commit (base or head) and block type. Failed and invalid runs are included.
+// combination of commit (base or head) and block type. Failed and invalid runs are included. It also sets v.Metrics.
 func (c *session) record(led *paired.Ledger, v *conclusion.Verdict) *record.Run {
 	run := &record.Run{Kind: record.KindComparison, Seeds: []uint64{led.Header.Seed}, Units: c.measures.Units(),
 		Config:      c.described(),
 		Question:    fmt.Sprintf("Is %.10s slower than %.10s?", c.head.Hash, c.base.Hash),
-		Expectation: "No metric is worse by its bound or more.",
-		Verdict:     record.Verdict{Text: string(v.Verdict) + ": " + v.Text}}
+		Expectation: "No metric is worse by its bound or more."}
 	if c.clusters != nil {
 		run.Question = "Is cluster B slower than cluster A?"
 	}
-	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed,
-		gate.Inconclusive: record.Unclear}
-	run.Verdict.Result = cmp.Or(results[v.Verdict], record.Invalid)
 	run.Config["seed"] = fmt.Sprint(led.Header.Seed) // a JSON number cannot hold every uint64
 	run.Config["lab"] = led.Header.Lab
 	if c.toolchain != "" {
@@ -200,7 +203,7 @@ func (c *session) print(run *record.Run, v *conclusion.Verdict, dir, report stri
 	fmt.Fprintf(w, "\n%s\n%s\n%d blocks of four runs, %d more discarded and run again; seed %d\n\n",
 		run.ID, compared, v.Blocks, v.Redone, v.Seed)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprint(t, v.Named("metric\tbase\thead\tworse by\tinterval\tdetectable\t\t\n"))
+	fmt.Fprint(t, v.Named("metric\tbase\thead\tchange\tdetectable\t\t\n"))
 	for _, col := range c.measures.Columns() {
 		base, head := col.Middle(run.Arm(v.Named("base"))), col.Middle(run.Arm(v.Named("head")))
 		if base == "-" && head == "-" {
@@ -228,17 +231,17 @@ func (c *session) print(run *record.Run, v *conclusion.Verdict, dir, report stri
 func findingText(v *conclusion.Verdict, name string) string {
 	f, by, ok := v.Found(name)
 	if !ok {
-		return "\t\t\t"
+		return "\t\t"
 	}
 	word := conclusion.FindingWord(f)
 	switch word {
 	case conclusion.WordWorse:
 		word = "WORSE"
 	case conclusion.WordBounded:
-		word = fmt.Sprintf("below %.0f %%", 100*by.Bound)
+		word = "within " + conclusion.LimitText(by, by.Bound)
 	}
-	return fmt.Sprintf("%+.1f %%\t%+.1f to %+.1f %%\t%.1f %%\t%s", 100*f.Change, 100*f.Low, 100*f.High,
-		100*f.Detectable, word)
+	return fmt.Sprintf("%s\t%+.1f %%\t%s", conclusion.IntervalText(f, by), 100*conclusion.Relative(by, f.Detectable),
+		word)
 }
 
 // explain prints the legend of the table and the probabilities that the verdict is wrong.
@@ -251,8 +254,8 @@ func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 		subject = "cluster"
 	}
 	fmt.Fprintf(w, v.Named(
-		"\nbase and head are medians. worse by: median regression of head over %d blocks; negative is better. "+
-			"interval: contains the true change with %.0f %% confidence.\n"+
+		"\nbase and head are medians. change: an interval from %d blocks that contains the true change from base "+
+			"to head with %.0f %% confidence.\n"+
 			"detectable: the smallest change that 95 of 100 such comparisons detect. Rows without a change are "+
 			"informational.\n"+
 			"Two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation; "+

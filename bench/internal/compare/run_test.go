@@ -168,7 +168,7 @@ func toyResult(t *testing.T, opt *lab.Options, v *conclusion.Verdict) {
 		t.Errorf("benchstat would see %v", lines)
 	}
 	out := opt.Out.(*strings.Builder).String()
-	for _, word := range []string{"cost of the toy", "+10.0 %", "+9.0 to +11.0 %", "3.0 %", "printed only", "seed 11",
+	for _, word := range []string{"cost of the toy", "+9.0 to +11.0 %", "3.0 %", "printed only", "seed 11",
 		"benchstat -col /arm", "from an interrupted invocation"} {
 		if !strings.Contains(out, word) {
 			t.Errorf("the table lacks %q:\n%s", word, out)

@@ -62,9 +62,7 @@ func BriefOf(run *record.Run, v *Verdict) Brief {
 		b.Text = a.Title
 	}
 	if v != nil {
-		if f, ok := Deciding(v); ok {
-			b.Worse = fmt.Sprintf("%+.1f %%", 100*f.Change)
-		}
+		b.Worse = worseBy(v)
 	}
 	for _, j := range a.Judgements {
 		if run.Kind == record.KindSuite && b.Result == record.OK && j.Result != record.OK {

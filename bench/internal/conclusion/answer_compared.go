@@ -25,7 +25,7 @@ func comparisonAnswer(run *record.Run, v *Verdict) Answer {
 	if v.Decision != nil && v.Decision.Look > 0 {
 		decides, _ := Deciding(v)
 		for i, f := range v.Decision.Findings {
-			h := findingHeadline(f, v.Decision.Rule.Metrics[i])
+			h := findingHeadline(v, f, v.Decision.Rule.Metrics[i])
 			if f.Metric == decides.Metric {
 				a.Figures = slices.Insert(a.Figures, 0, h)
 			} else {
@@ -37,7 +37,7 @@ func comparisonAnswer(run *record.Run, v *Verdict) Answer {
 	a.Text = comparisonText(v)
 	a.Judgements = []Judgement{{record.OK, "Commits comparable",
 		"base and head alternated on the same machine, so background load affected both alike. Across days, compare " +
-			"these percentages rather than records/s"}}
+			"the changes rather than the values"}}
 	if v.Verdict == gate.Unmeasurable {
 		a.Text = "No answer: too few valid runs"
 		a.Judgements[0] = Judgement{record.Unclear, "Commits not comparable", v.Text}
@@ -58,22 +58,34 @@ func comparisonText(v *Verdict) string {
 	if !ok || v.Identical || v.Behind {
 		return v.Text
 	}
-	what := fmt.Sprintf("%s is %s", NameOf(f.Metric), WorseWord(f.Change))
 	switch v.Verdict {
 	case gate.Fail:
-		return "Yes: " + what
+		return "Yes: " + cmp.Or(v.regressions(), v.Text)
 	case gate.Pass:
-		return "No: every metric is within its limit; at worst, " + what
+		return "No: every metric is within its limit; " + v.scope()
 	}
-	return fmt.Sprintf("Undecided after %d blocks: %s, but the interval ranges from %s to %s", v.Blocks, what,
-		WorseWord(f.Low), WorseWord(f.High))
+	return fmt.Sprintf("Undecided after %d blocks: %s", v.Blocks, v.ChangeText(f.Metric))
+}
+
+// worseBy formats how much worse the median of the deciding metric is in head, as a percentage of the median in base.
+func worseBy(v *Verdict) string {
+	f, _ := Deciding(v)
+	m := v.medians(f.Metric)
+	if m == nil || m.Base == 0 {
+		return ""
+	}
+	worse := m.Head - m.Base
+	if _, by, _ := v.Found(f.Metric); by.Higher {
+		worse = m.Base - m.Head
+	}
+	return fmt.Sprintf("%+.1f %%", 100*worse/m.Base)
 }
 
 // Deciding returns the per-metric finding that determines the verdict of a comparison. It prefers confirmed
 // regressions, then undecided metrics, and then all other findings. Within each of these groups it picks the worst
 // change. ok is false if there are no findings.
 func Deciding(v *Verdict) (_ gate.Finding, ok bool) {
-	if v.Decision == nil || v.Decision.Look == 0 || len(v.Decision.Findings) == 0 {
+	if len(v.findings()) == 0 {
 		return gate.Finding{}, false
 	}
 	rank := func(f gate.Finding) int {
@@ -98,15 +110,17 @@ func WorseWord(change float64) string {
 	return fmt.Sprintf("%.1f %% worse", 100*change)
 }
 
-func findingHeadline(f gate.Finding, by gate.Metric) Headline {
-	value, word, _ := strings.Cut(WorseWord(f.Change), " % ")
+func findingHeadline(v *Verdict, f gate.Finding, by gate.Metric) Headline {
 	limit := by.Bound // the limit for a PASS
 	if f.Confirmed {
 		limit = by.Effect
 	}
-	h := Headline{Value: value + " %", Unit: word, About: NameOf(f.Metric), Result: record.Unclear,
-		Range: fmt.Sprintf("between %s and %s; %.0f %% worse is the limit",
-			WorseWord(f.Low), WorseWord(f.High), 100*limit)}
+	h := Headline{Value: "-", About: NameOf(f.Metric), Result: record.Unclear,
+		Range: fmt.Sprintf("interval %s; the limit is %s", IntervalText(f, by), LimitText(by, limit))}
+	if m := v.medians(f.Metric); m != nil {
+		base, head, unit := m.shown()
+		h.Value, h.Unit = base+" to "+head, unit
+	}
 	switch {
 	case f.Confirmed:
 		h.Result = record.Failed

@@ -121,14 +121,19 @@ func TestComparisonAnswer(t *testing.T) {
 		worse    string
 	}{
 		{gate.Pass, []gate.Finding{better, small},
-			"No: every metric is within its limit; at worst, CPU to produce is 1.0 % worse", "+1.0 %"},
+			"No: every metric is within its limit; measured CPU time only (CPU to decode, CPU to produce), not " +
+				"latency or throughput", "+1.0 %"},
 		{gate.Inconclusive, []gate.Finding{small, open},
-			"CPU to consume is 2.0 % better, but the interval ranges from 10.0 % better to 10.0 % worse", "-2.0 %"},
-		{gate.Fail, []gate.Finding{small, open, worse}, "Yes: CPU to append is 0.5 % worse", "+0.5 %"},
+			"CPU to consume 200 to 196 s per million records", "-2.0 %"},
+		{gate.Fail, []gate.Finding{small, open, worse},
+			"Yes: CPU to append 200 to 201 s per million records", "+0.5 %"},
 		{gate.Unmeasurable, nil, "No answer: too few valid runs", ""},
 	} {
 		v := &Verdict{Verdict: c.verdict, Text: "too busy", Decision: &gate.Decision{Look: 9, Findings: c.findings}}
 		v.Decision.Rule.Metrics = make([]gate.Metric, len(c.findings))
+		for _, f := range c.findings {
+			v.Metrics = append(v.Metrics, MetricResult{f.Metric, "cpu-s/Mrecord", 200, 200 * (1 + f.Change)})
+		}
 		b := BriefOf(&record.Run{Kind: record.KindComparison}, v)
 		if !strings.HasSuffix(b.Text, c.want) || b.Worse != c.worse {
 			t.Errorf("%s: %+v, want %q", c.verdict, b, c.want)

@@ -106,11 +106,13 @@ func (v *Verdict) Report() *gate.Report {
 	return r
 }
 
-// row returns the report row of one metric. A gate.Finding says how much worse the head commit is, whereas a gate.Row
-// says how much larger the head commit's value is. So the change is inverted for a metric on which higher is better.
+// row returns the report row of one metric.
 func (v *Verdict) row(m *MetricResult) gate.Row {
 	row := gate.Row{Name: m.Name, Unit: m.Unit, Base: &m.Base, Head: &m.Head, Verdict: gate.Advisory,
 		Note: "informational"}
+	if m.Unit == "ns" {
+		row.Unit, row.Base, row.Head = "ms", new(m.Base/1e6), new(m.Head/1e6)
+	}
 	if m.Base > 0 {
 		change := m.Head/m.Base - 1
 		row.Change = &change
@@ -123,11 +125,8 @@ func (v *Verdict) row(m *MetricResult) gate.Row {
 	if !ok {
 		return row
 	}
-	change, low, high := f.Change, f.Low, f.High
-	if by.Higher {
-		change, low, high = 1/(1+f.Change)-1, 1/(1+f.High)-1, 1/(1+f.Low)-1
-	}
-	row.Change, row.Interval, row.Note = &change, &[2]float64{low, high}, ""
+	low, high := IntervalOf(f, by)
+	row.Change, row.Interval, row.Note = new(Relative(by, f.Change)), &[2]float64{low, high}, ""
 	row.Verdict = cmp.Or(map[string]gate.Verdict{WordWorse: gate.Fail, wordBetter: gate.Improved,
 		WordBounded: gate.Pass}[FindingWord(f)], gate.Inconclusive)
 	return row

@@ -68,6 +68,9 @@ func (p *page) comparison() (section, error) {
 	s := section{ID: "comparison", Title: "Base vs. head"}
 	if v := p.compared; v != nil {
 		verdict := fmt.Sprintf("%s: %s.", v.Verdict, strings.TrimSuffix(v.Text, "."))
+		if f, _ := conclusion.Deciding(v); f.Confirmed { // the top of the page states the regressions
+			verdict = string(v.Verdict) + "."
+		}
 		if v.Clusters == nil {
 			verdict += fmt.Sprintf(" Base %.12s, head %.12s.", v.Base, v.Head)
 		} else {
@@ -115,30 +118,25 @@ func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 	if d := v.Decision; d != nil {
 		if d.Look > 0 {
 			s.Words = append(s.Words, fmt.Sprintf("Decided after %d blocks. A regression as large as its bound "+
-				"passes in at most %.1f %% of comparisons. Further right is worse.",
-				d.Look, 100*d.FalsePass))
+				"passes in at most %.1f %% of comparisons.", d.Look, 100*d.FalsePass))
 		}
 		for i := range d.Findings {
 			s.finding(run, v, i)
 		}
 	}
 	t := draw.Table{Title: "All quantities, medians of the valid runs",
-		Head: []string{"metric", v.Named("base"), v.Named("head"), "change"}}
+		Head: []string{"metric", v.Named("base"), v.Named("head")}}
 	for _, m := range v.Metrics {
 		unit, _ := run.Unit(m.Name)
 		scale := conclusion.ScaleOf(unit)
-		change := "-"
-		if m.Base != 0 {
-			change = fmt.Sprintf("%+.1f %%", 100*(m.Head/m.Base-1))
-		}
 		t.Rows = append(t.Rows, []string{conclusion.TitleOf(record.Unit{Name: m.Name, Unit: m.Unit}),
-			plain(scale * m.Base), plain(scale * m.Head), change})
+			plain(scale * m.Base), plain(scale * m.Head)})
 	}
 	s.table(t)
 }
 
 // finding adds the chart of one metric: the change in each block of runs, the overall estimate with its confidence
-// interval, and the verdict thresholds. All values are percentages by which the head commit is worse.
+// interval, and the verdict thresholds. All values are changes from base to head, in percent.
 func (s *section) finding(run *record.Run, v *conclusion.Verdict, i int) {
 	d := v.Decision
 	f, by := d.Findings[i], d.Rule.Metrics[i]
@@ -147,32 +145,32 @@ func (s *section) finding(run *record.Run, v *conclusion.Verdict, i int) {
 		return
 	}
 	st := draw.Strip{Title: conclusion.NameOf(f.Metric), Rules: []draw.Rule{{At: 0, Label: "no change"},
-		{At: 100 * by.Effect, Label: fmt.Sprintf("fails from %.0f %% if confirmed", 100*by.Effect)},
-		{At: 100 * by.Bound, Label: fmt.Sprintf("passes below %.0f %%", 100*by.Bound)}}}
+		{At: 100 * conclusion.Relative(by, by.Effect),
+			Label: "fails from " + conclusion.LimitText(by, by.Effect) + " if confirmed"},
+		{At: 100 * conclusion.Relative(by, by.Bound), Label: "passes within " + conclusion.LimitText(by, by.Bound)}}}
 	for _, of := range [][2]string{{"blocks", ""}, {"confirmation", "confirm-"}, {"base vs. base", "null-"}} {
 		if vs := blockChanges(run, v, of[1], unit); len(vs) > 0 {
-			r := draw.Row{Name: v.Named(of[0]), Hue: len(st.Rows), Dots: vs,
-				Note: fmt.Sprintf("%+.1f %%", stats.Median(vs))}
+			r := draw.Row{Name: v.Named(of[0]), Hue: len(st.Rows), Dots: vs}
 			r.Low, r.Mid, r.High = slices.Min(vs), stats.Median(vs), slices.Max(vs)
 			st.Rows = append(st.Rows, r)
 		}
 	}
 	blocks := &st.Rows[0]
+	st.Text = fmt.Sprintf("%d blocks.", len(blocks.Dots))
 	if d.Look > 0 { // otherwise there is no estimate
-		blocks.Low, blocks.Mid, blocks.High = 100*f.Low, 100*f.Change, 100*f.High
+		low, high := conclusion.IntervalOf(f, by)
+		blocks.Low, blocks.Mid, blocks.High = 100*low, 100*conclusion.Relative(by, f.Change), 100*high
+		blocks.Note = conclusion.IntervalText(f, by) + ": " + conclusion.FindingWord(f)
+		st.Text += fmt.Sprintf(" At this noise level, a change of %s is detected in 95 of 100 comparisons.",
+			conclusion.LimitText(by, f.Detectable))
 	}
-	blocks.Note = fmt.Sprintf("%+.1f %% (%+.1f to %+.1f): %s",
-		blocks.Mid, blocks.Low, blocks.High, conclusion.FindingWord(f))
-	st.Fit("% worse", draw.Linear)
-	st.Text = fmt.Sprintf(
-		"%s; %d blocks. At this noise level, a change of %.1f %% is detected in 95 of 100 comparisons.",
-		blocks.Note, len(blocks.Dots), 100*f.Detectable)
+	st.Fit(v.Named("change from base to head, %"), draw.Linear)
 	fig := st.Figure()
 	fig.Keys[0].Name, fig.Keys[1].Name = "one block", "estimate and its interval"
 	s.Figures = append(s.Figures, fig)
 }
 
-// blockChanges returns the percentage by which the head commit was worse in each block of four runs. Repetitions 4k+1
+// blockChanges returns the change from base to head, in percent, in each block of four runs. Repetitions 4k+1
 // to 4k+4, counted across both commits, belong to block k. Repetitions whose status is not OK are skipped.
 func blockChanges(run *record.Run, v *conclusion.Verdict, prefix string, unit record.Unit) []float64 {
 	var logs [2]map[int][]float64
@@ -196,11 +194,8 @@ func blockChanges(run *record.Run, v *conclusion.Verdict, prefix string, unit re
 			continue
 		}
 		was, _ := stats.MeanDeviation(base)
-		worse, _ := stats.MeanDeviation(head)
-		if unit.Better == "higher" {
-			was, worse = worse, was
-		}
-		out = append(out, 100*math.Expm1(worse-was))
+		now, _ := stats.MeanDeviation(head)
+		out = append(out, 100*math.Expm1(now-was))
 	}
 	return out
 }

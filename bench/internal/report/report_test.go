@@ -75,14 +75,17 @@ func TestComparisonSection(t *testing.T) {
 	dir := labtest.RecordedComparison(t, t.TempDir())
 	text := html.UnescapeString(labtest.DrawnReport(t, dir, ""))
 	for _, word := range []string{
-		"FAIL: worse: produce_cpu by +7.92 %", "+7.9 % (+5.1 to +11.2): worse", "+0.1 % (-3.0 to +2.1): better",
-		": within its limit", "fails from 2 % if confirmed", "passes below 5 %",
+		"Yes: CPU to produce 5.8 to 6.31 s per million records", "+5.1 to +11.2 %: worse", "-3.0 to +2.1 %: better",
+		": within its limit", "fails from +2 % if confirmed", "passes within +5 %",
 		"Changed counters", "WAIVED: waiver until", "1 were discarded", "base vs. base",
 		" --micro --mutant spin-record:300 --steal-max 0.3",
 	} {
 		if !strings.Contains(text, word) {
 			t.Errorf("the report lacks %q", word)
 		}
+	}
+	if again := regexp.MustCompile(`\b(7\.92?|8\.(47|9)) %`).FindString(text); again != "" {
+		t.Errorf("the report states the change again, as %s", again)
 	}
 	if n := strings.Count(text, `class="mark ring c0"`); n != 4*12 {
 		t.Errorf("%d blocks drawn, want 12 of each metric", n)

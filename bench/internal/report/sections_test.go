@@ -126,7 +126,7 @@ func TestBlockChanges(t *testing.T) {
 		{Name: "head", Repetitions: []record.Repetition{rep(2, 80, record.OK), rep(3, 80, record.OK),
 			rep(38, 200, record.OK), rep(39, 200, record.OK), rep(42, 5, record.Invalid)}},
 	}}
-	for better, want := range map[string][]float64{"higher": {25, 0}, "lower": {-20, 0}} {
+	for better, want := range map[string][]float64{"higher": {-20, 0}, "lower": {-20, 0}} {
 		got := blockChanges(run, &conclusion.Verdict{}, "", record.Unit{Name: "rate", Better: better})
 		if !slices.EqualFunc(got, want, func(a, b float64) bool { return math.Abs(a-b) < 1e-9 }) {
 			t.Errorf("%s is better: %v, want %v", better, got, want)
