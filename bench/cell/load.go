@@ -79,6 +79,7 @@ type LoadResult struct {
 	Report    loadgen.Report `json:"report"`
 	Detail    loadgen.Detail `json:"detail"`
 	Violation string         `json:"violation"`
+	Response  string         `json:"response,omitempty"` // encoded HdrHistogram of the response times, if measured
 }
 
 // Config returns the load generator's configuration for the spec.
@@ -132,6 +133,13 @@ func Load(attach func(*loadgen.Config) error) Work {
 				return nil, fmt.Errorf("load: %w", err)
 			}
 		}
-		return LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation()}, nil
+		var response []byte
+		if h := res.Histogram("response"); h != nil {
+			if response, err = h.EncodeV2(); err != nil {
+				return nil, fmt.Errorf("load: %w", err)
+			}
+		}
+		return LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation(),
+			Response: string(response)}, nil
 	}
 }

@@ -116,6 +116,8 @@ type Outcome struct {
 	Status  string             `json:"status"`
 	Problem string             `json:"problem,omitempty"` // the reason if Status is not OK
 	Values  map[string]float64 `json:"values"`
+	// Response is an encoded HdrHistogram of the response times, if the run measured them; see SetResponse.
+	Response string `json:"response,omitempty"`
 }
 
 // Closed records that all four runs of a block have completed. Redo is set if the machine was disturbed. Discarded is

@@ -198,7 +198,8 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 	if r.Incomplete() != "" {
 		in.CautionOnce("retention deleted some records before they were verified")
 	}
-	return out, r, nil
+	err = out.SetResponse(r.Histogram("response"))
+	return out, r, err
 }
 
 // values extracts the measured values of a run. The marks are the brokers' CPU seconds at both ends of the window.

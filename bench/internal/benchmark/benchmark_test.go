@@ -96,7 +96,7 @@ func TestMacroRun(t *testing.T) {
 		t.Fatalf("%+v, %v, asked for %d nodes", outs, err, asked)
 	}
 	for _, out := range outs {
-		if out.Status != paired.OK || out.Program != "this" {
+		if out.Status != paired.OK || out.Program != "this" || out.Response == "" {
 			t.Fatalf("%+v", out)
 		}
 		for _, metric := range m.Metrics() {

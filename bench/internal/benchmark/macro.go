@@ -20,6 +20,8 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
+
+	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // Macro benchmarks a cluster of three brokers. Every record has three replicas and is acknowledged when a majority has
@@ -329,7 +331,7 @@ func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (str
 		if out.Program, err = oneProgram(c, programOf); err != nil {
 			return err
 		}
-		return stages(ctx, &underTest{cluster: c, trial: tr, rep: rep})
+		return stages(ctx, &underTest{cluster: c, trial: tr, rep: rep, out: &out})
 	})
 	lost := c.Lost()
 	if lost != "" && err == nil {
@@ -393,7 +395,11 @@ func (m *Macro) produce(ctx context.Context, u *underTest) error {
 		u.rep.Values[ValueP99], u.rep.Values["response_max"] = float64(q.P99)/1e6, float64(q.Max)
 	}
 	u.stored = got.Load.Detail.Verification.Read
-	return nil
+	response, err := hdr.Decode([]byte(got.Load.Response))
+	if err != nil {
+		return fmt.Errorf("decode response times: %w", err)
+	}
+	return u.out.SetResponse(response)
 }
 
 // saturate produces a fixed number of records as fast as the cluster accepts them. It measures the time until the

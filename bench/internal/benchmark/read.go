@@ -9,6 +9,7 @@ import (
 
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
+	"dyno/bench/paired"
 	"dyno/bench/record"
 )
 
@@ -22,8 +23,9 @@ type underTest struct {
 	alive   context.Context // cancelled if the brokers exit
 	trial   *lab.Trial      // puts load on the cluster
 	rep     *record.Repetition
-	stored  int64 // number of records in the topic
-	err     error // error from producing or from reading the brokers' CPU time
+	out     *paired.Outcome // receives the response times of the fixed-rate phase
+	stored  int64           // number of records in the topic
+	err     error           // error from producing or from reading the brokers' CPU time
 
 	before []float64 // CPU seconds of each broker before the current read of the topic
 	used   []float64 // CPU seconds of each broker, summed over all timed reads

@@ -173,7 +173,7 @@ func TestCompareClusters(t *testing.T) {
 		append(lines, "control: A differs from itself", "not loaded until they were steady")...)
 	wantWords(t, "the summary", summary, append(lines, "| metric | A | B |")...)
 	wantWords(t, "the report", page, "Is cluster B worse than cluster A?", "Settings not equal", "A vs. A",
-		"&lt;script&gt;")
+		"&lt;script&gt;", "Response time by percentile, A and B")
 	wantWords(t, "bench.txt", readText(t, dir, record.BenchFile), "/arm=A/", "/arm=B/", "/arm=null-A2/")
 	for _, word := range []string{"\033", "commit", "head ", "base "} {
 		if strings.Contains(out+summary, word) {

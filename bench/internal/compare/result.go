@@ -135,12 +135,24 @@ func (c *session) writeAttachments(dir *record.Dir, led *paired.Ledger, v *concl
 		err = os.WriteFile(filepath.Join(dir.Path(), "ledger.jsonl"), text, 0o644)
 	}
 	if err == nil {
+		err = c.writeResponseLog(dir, led)
+	}
+	if err == nil {
 		err = v.Write(filepath.Join(dir.Path(), conclusion.VerdictFile))
 	}
 	if err == nil && len(c.cfg.Counters) > 0 {
 		err = os.WriteFile(filepath.Join(dir.Path(), conclusion.CountersFile), c.cfg.Counters, 0o644)
 	}
 	return err
+}
+
+// writeResponseLog stores the response times of both sides, if the runs measured them.
+func (c *session) writeResponseLog(dir *record.Dir, led *paired.Ledger) error {
+	log, err := led.ResponseLog(&c.cfg.plan)
+	if err != nil || len(log) == 0 {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir.Path(), conclusion.ResponseLog), log, 0o644)
 }
 
 // record converts the ledger of finished runs to a record.Run. It groups the runs into one record.Arm for each

@@ -9,7 +9,8 @@ import (
 const (
 	BaseProfile = "base.pprof" // merged CPU profile of the base commit
 	HeadProfile = "head.pprof"
-	RepsDir     = "reps" // directory with the files of each benchmark repetition
+	ResponseLog = "response.hlog" // response times of both sides of a comparison
+	RepsDir     = "reps"          // directory with the files of each benchmark repetition
 
 	ParamBlock  = "block"  // the group of configurations that are compared with each other
 	ParamSystem = "system" // the system under test; a plot has one line per system

@@ -79,6 +79,9 @@ func (p *page) comparison() (section, error) {
 		s.Words = append(s.Words, verdict,
 			fmt.Sprintf("%d blocks are valid; %d were discarded and repeated. ", v.Blocks, v.Redone)+
 				v.Named("A block is two runs of base and two of head, in random order."))
+		if err := s.bothSpectra(p.dir, v); err != nil {
+			return s, err
+		}
 		s.blocks(p.Run, v)
 	}
 	var counters gate.Report

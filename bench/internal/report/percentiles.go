@@ -60,25 +60,46 @@ func percentileAxis(decades float64) draw.Axis {
 
 // spectrum plots latency by percentile for each series of a latency log.
 func (s *section) spectrum(log *latencies) {
-	plot := draw.Plot{Title: "Latency by percentile",
-		Data: draw.Table{Head: []string{"series", "p50, ms", "p90", "p99", "p99.9", "max", "records"}}}
-	var words []string
+	plot := draw.Plot{Title: "Latency by percentile"}
 	for hue, tag := range []string{"response", "service", "delay", "e2e"} {
-		h := log.Total[tag]
-		if h == nil || h.TotalCount() == 0 {
-			continue
-		}
-		at := func(d float64) float64 { return percentile(h, d) }
-		percentiles(&plot, draw.Series{Name: tag, Hue: hue}, h.TotalCount(), at, nil)
-		row := []string{tag}
-		for _, p := range []float64{50, 90, 99, 99.9, 100} {
-			row = append(row, draw.Short(float64(h.ValueAtPercentile(p))/1e6))
-		}
-		plot.Data.Rows = append(plot.Data.Rows, append(row, fmt.Sprint(h.TotalCount())))
-		words = append(words, fmt.Sprintf("%s: p50 %s ms, p99 %s ms, max %s ms", tag, row[1], row[3], row[5]))
+		addHistogram(&plot, draw.Series{Name: tag, Hue: hue}, log.Total[tag])
+	}
+	var words []string
+	for _, row := range plot.Data.Rows {
+		words = append(words, fmt.Sprintf("%s: p50 %s ms, p99 %s ms, max %s ms", row[0], row[1], row[3], row[5]))
 	}
 	plot.Text = strings.Join(words, ". ") + "."
 	s.plot(&plot, "", nil, "ms", draw.Log)
+}
+
+// bothSpectra plots the response times of both sides of a comparison in one chart, if the result has them.
+func (s *section) bothSpectra(dir string, v *conclusion.Verdict) error {
+	log, err := readLog(filepath.Join(dir, conclusion.ResponseLog))
+	if log == nil {
+		return err
+	}
+	plot := draw.Plot{Title: v.Named("Response time by percentile, base and head"),
+		Text: "Each curve combines the records of its runs. One slow run raises the tail of the curve, but not the " +
+			"median of the runs."}
+	for hue, tag := range []string{"base", "head"} {
+		addHistogram(&plot, draw.Series{Name: v.Named(tag), Hue: hue}, log.Total[tag])
+	}
+	s.plot(&plot, "", nil, "ms", draw.Log)
+	return nil
+}
+
+// addHistogram adds a percentile curve and its table row to a plot, unless h is nil or empty.
+func addHistogram(plot *draw.Plot, series draw.Series, h *hdr.Histogram) {
+	if h == nil || h.TotalCount() == 0 {
+		return
+	}
+	percentiles(plot, series, h.TotalCount(), func(d float64) float64 { return percentile(h, d) }, nil)
+	row := []string{series.Name}
+	for _, p := range []float64{50, 90, 99, 99.9, 100} {
+		row = append(row, draw.Short(float64(h.ValueAtPercentile(p))/1e6))
+	}
+	plot.Data.Head = []string{"series", "p50, ms", "p90", "p99", "p99.9", "max", "records"}
+	plot.Data.Rows = append(plot.Data.Rows, append(row, fmt.Sprint(h.TotalCount())))
 }
 
 // percentile returns the latency in ms that is exceeded by a fraction 10^-decade of the records.
