@@ -62,7 +62,7 @@ var imports = map[string][]string{
 		"bench/record", "bench/stats", "internal/textfile", "loadgen"},
 	"bench/internal/lab": {"bench/cell", "bench/internal/conclusion", "bench/internal/machine",
 		"bench/internal/process", "bench/internal/report", "bench/record", "bench/stats", "engine", "loadgen"},
-	"bench/internal/benchmark": {"bench/build", "bench/gate", "bench/internal/conclusion",
+	"bench/internal/benchmark": {"bench/attribute", "bench/build", "bench/gate", "bench/internal/conclusion",
 		"bench/internal/lab", "bench/internal/machine", "bench/internal/process", "bench/internal/report",
 		"bench/micro", "bench/paired", "bench/record", "loadgen"},
 	"bench/internal/scenario": {"bench/cell", "bench/internal/conclusion", "bench/internal/lab",

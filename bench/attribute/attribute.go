@@ -18,6 +18,8 @@
 // Invariants: if base and head are the same program, a function is falsely reported in at most 5 of 100 comparisons.
 // Renaming a function, or moving code between a caller and a callee, is not reported as a regression.
 //
+// FindWaits (waits.go) compares wall-clock, block and mutex profiles, to find a regression that costs no CPU time.
+//
 // Sources: FBDetect (SOSP 2024) for cost shifts; Benjamini and Hochberg, 1995.
 //
 // Read next: stacks.go, shifts.go.
@@ -64,6 +66,7 @@ type Attribution struct {
 	Renamed  []Rename   `json:"renamed,omitempty"`  // set only in older stored results; see Shifted
 	Profiles string     `json:"profiles,omitempty"` // directory of the profiles; set by the caller
 	Phase    string     `json:"phase,omitempty"`    // benchmark phase that was profiled; set by the caller
+	Waits    *Waits     `json:"waits,omitempty"`    // nil unless waiting was profiled; set by the caller
 }
 
 // Change compares a cost between the base and head commits, in CPU-seconds per million records.

@@ -130,14 +130,7 @@ func cpuIndex(p *profile.Profile) (int, error) {
 // stack returns the table entry for the sample's call stack, creating it if necessary. Go profiles record inlined calls
 // as frames, so the compiler's inlining does not shift costs.
 func (t *table) stack(s *profile.Sample) *stack {
-	var names []string
-	for _, loc := range s.Location {
-		for _, line := range loc.Line {
-			if line.Function != nil {
-				names = append(names, line.Function.Name)
-			}
-		}
-	}
+	names := functionNames(s)
 	if len(names) == 0 {
 		names = []string{"unknown"}
 	}
@@ -156,6 +149,18 @@ func (t *table) stack(s *profile.Sample) *stack {
 	t.byKey[key] = st
 	t.stacks = append(t.stacks, st)
 	return st
+}
+
+// functionNames returns the call stack of a sample, innermost function first.
+func functionNames(s *profile.Sample) (names []string) {
+	for _, loc := range s.Location {
+		for _, line := range loc.Line {
+			if line.Function != nil {
+				names = append(names, line.Function.Name)
+			}
+		}
+	}
+	return names
 }
 
 func (t *table) ours(name string) bool { return strings.HasPrefix(name, t.own) }

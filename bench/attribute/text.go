@@ -103,6 +103,7 @@ func (a *Attribution) Table() (head []string, rows [][]string, below []string) {
 // Text renders the attribution for a terminal.
 func (a *Attribution) Text() string {
 	var b strings.Builder
+	b.WriteString(a.Waits.Text())
 	fmt.Fprintf(&b, "where: %s\n", a.Headline())
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for i, f := range a.listed() {
@@ -122,6 +123,7 @@ func (a *Attribution) Text() string {
 // Markdown renders the attribution for a pull request.
 func (a *Attribution) Markdown() string {
 	var b strings.Builder
+	b.WriteString(a.Waits.Markdown())
 	fmt.Fprintf(&b, "#### Where\n\n%s.\n\n", escape(a.Headline()))
 	for i, f := range a.listed() {
 		if i == 0 {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dyno/bench"
+	"dyno/bench/attribute"
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
@@ -120,6 +121,29 @@ func TestMacroRun(t *testing.T) {
 		return o.Began.Add(time.Duration(o.Seconds * float64(time.Second)))
 	}; !ends(outs[1]).Before(ends(outs[0])) {
 		t.Error("the runs did not overlap")
+	}
+}
+
+// The second run of a commit in a block fetches the profiles that show waiting, instead of a CPU profile.
+func TestMacroRunProfilesWaits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a window of 3 s")
+	}
+	l, third := open(t, labtest.FakeGood), runs(t, paired.Base, self, 3)[2:]
+	p := &benchmark.Profiling{Metric: benchmark.ValueConsumeCPU, WaitMetric: benchmark.ValueP99, Into: t.TempDir(),
+		Seconds: 1}
+	third[0].Profile = p
+	outs, err := macro(l, "").Run(t.Context(), third, this)
+	if _, reported := outs[0].Values[benchmark.ValueProfiled]; err != nil || !reported {
+		t.Fatalf("%+v, %v", outs, err)
+	}
+	for _, source := range attribute.Sources { // the fake broker answers with the route
+		if raw, err := os.ReadFile(p.WaitFile(third[0].Dir, 3, source)); !bytes.Contains(raw, []byte(source)) {
+			t.Errorf("%s: %q, %v", source, raw, err)
+		}
+	}
+	if _, err := os.Stat(p.File(third[0].Dir, 1)); err == nil {
+		t.Error("the run took a CPU profile")
 	}
 }
 

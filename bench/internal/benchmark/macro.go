@@ -310,7 +310,7 @@ func stillValid(up []*underTest) []*underTest {
 func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (string, error),
 	stages func(context.Context, *underTest) error) (paired.Outcome, error) {
 	t, trial := r.Turn, m.Trial
-	if r.pastBudget || r.Profile != nil && r.Profile.Metric == ValueSustained {
+	if r.pastBudget || r.Profile != nil && r.Profile.metricAt(t.Place) == ValueSustained {
 		trial = m.pastBudgetTrial
 	}
 	tr, err := trial(r.Program, r.Dir, RunName(t), lab.LoadSpec{Rate: t.Load[LoadRate], Capacity: t.Load[LoadCapacity],

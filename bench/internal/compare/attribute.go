@@ -38,6 +38,7 @@ type attributionResult struct {
 	*attribute.Attribution
 	ledger *paired.Ledger
 	blocks []attribute.Block
+	waits  []attribute.WaitBlock // nil unless waiting was profiled
 }
 
 // attribute finds the functions that got slower, if Request.Attribute requires profiling for this verdict. It performs
@@ -56,7 +57,7 @@ func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paire
 	c.lab.Progress.Clear()
 	fmt.Fprintf(c.lab.Opt.Err, "%s: %s\nfinding the functions that got slower takes about %d more min\n", d.Verdict,
 		d.Reason, c.cfg.minutes(AttributeBlocks))
-	found, err := c.profiles(ctx, led, Blamed(d).Metric)
+	found, err := c.profiles(ctx, led, Blamed(d).Metric, waitMetric(d))
 	if err != nil && ctx.Err() != nil {
 		return nil, err
 	}
@@ -80,9 +81,9 @@ func pendingProfilesDir(main *paired.Ledger) string {
 	return strings.TrimSuffix(main.Path(), filepath.Ext(main.Path())) + ".profiles"
 }
 
-// profiles performs the profiled runs and analyzes their CPU profiles. It resumes an interrupted invocation, if any.
+// profiles performs the profiled runs and analyzes their profiles. It resumes an interrupted invocation, if any.
 func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
-	metric string) (_ *attributionResult, err error) {
+	metric, waitMetric string) (_ *attributionResult, err error) {
 	into := pendingProfilesDir(main)
 	if main.Resumed == 0 { // not resuming, so any existing profiles are stale
 		err = os.RemoveAll(into)
@@ -92,7 +93,7 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	}
 	profiled := *c
 	profiled.profile = &benchmark.Profiling{Metric: metric, Load: main.Load(), Into: into,
-		Seconds: benchmark.ProfileSeconds}
+		Seconds: benchmark.ProfileSeconds, WaitMetric: waitMetric}
 	led, err := c.openLedger(into, "-profiles", map[string]any{"metric": metric, "load": main.Load()},
 		paired.ProfileSeed(main.Header.Seed))
 	if err != nil {
@@ -124,7 +125,15 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 		return nil, err
 	}
 	a.Phase = c.benchmark.Phase(metric)
-	return &attributionResult{a, led, blocks}, nil
+	found := &attributionResult{Attribution: a, ledger: led, blocks: blocks}
+	if waitMetric != "" {
+		found.waits = waitBlocksOf(profiled.profile, led)
+		if a.Waits, err = attribute.FindWaits(found.waits, "dyno/", led.Header.Seed); err != nil {
+			return nil, err
+		}
+		a.Waits.Phase = c.benchmark.Phase(waitMetric)
+	}
+	return found, nil
 }
 
 // countBlocksOnly is a paired.Judge that requests blocks of runs until their number reaches the count in the decision
@@ -141,8 +150,8 @@ func blocksOf(p *benchmark.Profiling, led *paired.Ledger) ([]attribute.Block, er
 	blocks := make([]attribute.Block, led.Kept())
 	cpu := map[*attribute.Side][]float64{}
 	for _, r := range led.Stored() {
-		if r.Status != paired.OK {
-			continue // the run's block was discarded
+		if r.Status != paired.OK || p.TakesWaits(r.Place) {
+			continue // the run's block was discarded, or the run has no CPU profile
 		}
 		side := &blocks[r.Number].Base
 		if r.Side == paired.Head {
@@ -173,7 +182,7 @@ func readRun(p *benchmark.Profiling, run string) (list []*profile.Profile, err e
 	}
 }
 
-// save writes the CPU profiles and the ledger of the profiled runs to dir. It writes one merged profile for each commit
+// save writes the profiles and the ledger of the profiled runs to dir. It writes one merged profile for each commit
 // in each block of runs. It also writes one overall profile per commit, for `go tool pprof -diff_base`. On an error,
 // save removes dir.
 func (a *attributionResult) save(dir string) (err error) {
@@ -188,17 +197,7 @@ func (a *attributionResult) save(dir string) (err error) {
 		os.WriteFile(filepath.Join(dir, "ledger.jsonl"), text, 0o644)); err != nil {
 		return err
 	}
-	write := func(name string, list []*profile.Profile) error {
-		merged, err := profile.Merge(list)
-		if err != nil {
-			return fmt.Errorf("merge profiles: %w", err)
-		}
-		f, err := os.Create(filepath.Join(dir, name))
-		if err != nil {
-			return err
-		}
-		return errors.Join(merged.Write(f), f.Close())
-	}
+	write := func(name string, list []*profile.Profile) error { return writeMerged(filepath.Join(dir, name), list) }
 	var base, head []*profile.Profile
 	for n, b := range a.blocks {
 		name := fmt.Sprintf("block-%02d-", n+1)
@@ -208,7 +207,20 @@ func (a *attributionResult) save(dir string) (err error) {
 		}
 		base, head = append(base, b.Base.Profiles...), append(head, b.Head.Profiles...)
 	}
-	return errors.Join(write(conclusion.BaseProfile, base), write(conclusion.HeadProfile, head))
+	return errors.Join(write(conclusion.BaseProfile, base), write(conclusion.HeadProfile, head),
+		saveWaits(dir, a.waits))
+}
+
+func writeMerged(path string, list []*profile.Profile) error {
+	merged, err := profile.Merge(list)
+	if err != nil {
+		return fmt.Errorf("merge profiles: %w", err)
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(merged.Write(f), f.Close())
 }
 
 // remove deletes the profiles that the save method wrote. It is called if the result cannot be written.

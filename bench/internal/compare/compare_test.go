@@ -78,7 +78,7 @@ func TestProfilesGoWithTheirResult(t *testing.T) {
 	}
 	defer led.Close()
 	side := attribute.Side{Profiles: []*profile.Profile{pproftest.CPU(map[string]int64{"dyno/toy.work": 90})}}
-	a := &attributionResult{&attribute.Attribution{}, led, []attribute.Block{{Base: side, Head: side}}}
+	a := &attributionResult{&attribute.Attribution{}, led, []attribute.Block{{Base: side, Head: side}}, nil}
 	err = a.save(filepath.Join(root, "20261127.01-compare-t"))
 	if files, _ := os.ReadDir(a.Profiles); err != nil || len(files) != 5 {
 		t.Fatalf("%v: %v", files, err)

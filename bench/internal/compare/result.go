@@ -78,6 +78,9 @@ func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verd
 		v.Text = v.Reason()
 	}
 	v.Text = v.Named(v.Text)
+	if found != nil {
+		v.Text = conclusion.WithCause(v.Text, found.Attribution)
+	}
 	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed,
 		gate.Inconclusive: record.Unclear}
 	run.Verdict.Result, run.Verdict.Text = cmp.Or(results[v.Verdict], record.Invalid), string(v.Verdict)+": "+v.Text

@@ -60,7 +60,7 @@ func comparisonText(v *Verdict) string {
 	}
 	switch v.Verdict {
 	case gate.Fail:
-		return "Yes: " + cmp.Or(v.regressions(), v.Text)
+		return "Yes: " + WithCause(cmp.Or(v.regressions(), v.Text), v.Attribution)
 	case gate.Pass:
 		return "No: every metric is within its limit; " + v.scope()
 	}

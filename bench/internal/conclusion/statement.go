@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"dyno/bench/attribute"
 	"dyno/bench/gate"
 	"dyno/bench/record"
 )
@@ -111,6 +112,14 @@ func (v *Verdict) Reason() string {
 		return Join(v.scope(), v.Decision.Reason)
 	}
 	return v.Decision.Reason
+}
+
+// WithCause appends the wait that most likely caused a regression to a text, if the attribution names such a wait.
+func WithCause(text string, a *attribute.Attribution) string {
+	if a == nil || a.Waits.Cause() == "" {
+		return text
+	}
+	return text + "; likely cause: " + a.Waits.Cause()
 }
 
 // MedianCautions returns a caution for each metric whose medians disagree with the paired blocks. Changes in the speed

@@ -40,6 +40,8 @@ type Trial struct {
 	Sustained bool
 	// SkipDiskRate saves a few seconds by not measuring the disk's raw rates, even if Sustained is set.
 	SkipDiskRate bool
+	// Unsampled skips the samples of the measurement window. Check the result with MarkInvalid instead of Judge.
+	Unsampled bool
 	// Fill is the number of records that are written at full speed before the load, to take the brokers past their WAL
 	// budget and retention limit. These records are verified like the records of the load.
 	Fill int64

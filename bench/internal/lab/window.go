@@ -89,6 +89,9 @@ func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
 	if w.measuring != nil {
 		w.measuring()
 	}
+	if w.trial.Unsampled {
+		return nil
+	}
 	at := &WindowPoint{Acked: p.Acked}
 	at.client, err = process.ReadUsage(pid)
 	if w.closed && (err != nil || at.client.Ended) {

@@ -238,6 +238,17 @@ func counterText(v *float64, unit string) string {
 
 func plain(v float64) string { return fmt.Sprintf(conclusion.PlainForm(v), v) }
 
+// waits lists the functions in which the head commit waits longer than the base commit.
+func (p *page) waits() (section, error) {
+	if p.compared == nil || p.compared.Attribution == nil || p.compared.Attribution.Waits == nil {
+		return section{}, nil
+	}
+	w := p.compared.Attribution.Waits
+	columns, rows, below := w.Table()
+	return section{ID: "waits", Title: "Where head waits longer", Words: append([]string{w.Headline() + "."}, below...),
+		Tables: []draw.Table{{Title: "Waits that grew", Head: columns, Rows: rows, Words: len(columns) - 1}}}, nil
+}
+
 // attribution lists the functions in which the head commit uses more CPU time than the base commit. It also draws a
 // differential flame graph if both profiles still exist, either in the result's profile directory or in the directory
 // named by the verdict.

@@ -58,9 +58,9 @@ type section struct {
 // sections lists the functions that build the sections of a report, in order. A section without charts or tables is
 // omitted.
 var sections = []func(*page) (section, error){
-	(*page).against, (*page).change, (*page).comparison, (*page).settings, (*page).attribution, (*page).throughput,
-	(*page).load, (*page).arms, (*page).rates, (*page).scaling, (*page).latencyByThroughput, (*page).factors,
-	(*page).profile, (*page).measured,
+	(*page).against, (*page).change, (*page).comparison, (*page).settings, (*page).waits, (*page).attribution,
+	(*page).throughput, (*page).load, (*page).arms, (*page).rates, (*page).scaling, (*page).latencyByThroughput,
+	(*page).factors, (*page).profile, (*page).measured,
 }
 
 // Write renders report.html in dir from the result's files and profiles, and returns the path of the report. The report
