@@ -118,6 +118,8 @@ type Set struct {
 	Go       string        `json:"go"`
 	Arch     string        `json:"arch"`
 	Counters []Counter     `json:"counters"`
+	// Note is set if the replay had to wait for a timer in the broker. It names the functions that slept.
+	Note string `json:"note,omitempty"`
 }
 
 // ErrSet means that the input is not a valid counter set.
@@ -155,7 +157,11 @@ func (s *Set) Write(w io.Writer) error {
 		}
 		b.WriteByte('\n')
 	}
-	b.WriteString("  ]\n}\n")
+	b.WriteString("  ]")
+	if s.Note != "" {
+		fmt.Fprintf(&b, ",\n  \"note\": %q", s.Note)
+	}
+	b.WriteString("\n}\n")
 	_, err = w.Write(b.Bytes())
 	return err
 }

@@ -12,8 +12,14 @@ import (
 // ErrReplay means that the child process that runs the replay workload failed.
 var ErrReplay = errors.New("the replay failed")
 
+// ErrWorkload means that the replay ran, but the broker hung or gave a wrong answer. It wraps ErrReplay.
+var ErrWorkload = fmt.Errorf("%w: the broker did not complete the workload", ErrReplay)
+
+// FailurePrefix starts the line of a replay's error output that gives the reason for ErrWorkload.
+const FailurePrefix = "replay: "
+
 // Run executes the given command and returns the counters that it prints. The command must call replay.Main. Run blocks
-// for several seconds. Cancelling ctx kills the process. Errors: ErrReplay, ErrSet, ctx.Err().
+// for several seconds. Cancelling ctx kills the process. Errors: ErrReplay, ErrWorkload, ErrSet, ctx.Err().
 func Run(ctx context.Context, command []string) (*Set, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	var out, stderr bytes.Buffer
@@ -23,6 +29,11 @@ func Run(ctx context.Context, command []string) (*Set, error) {
 	if err := cmd.Run(); ctx.Err() != nil {
 		return nil, ctx.Err() // the cancellation killed the process
 	} else if err != nil {
+		for line := range bytes.Lines(stderr.Bytes()) {
+			if reason, ok := bytes.CutPrefix(line, []byte(FailurePrefix)); ok {
+				return nil, fmt.Errorf("%w: %s", ErrWorkload, bytes.TrimSpace(reason))
+			}
+		}
 		return nil, fmt.Errorf("%w: %w: %s", ErrReplay, err, bytes.TrimSpace(stderr.Next(stderrBytesMax)))
 	}
 	return Read(&out)

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"dyno/bench"
@@ -54,22 +55,41 @@ func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err err
 	} else if err != nil {
 		return err
 	}
-	if in.Head, in.Unequal, err = c.count(ctx); err != nil {
+	if in.Head, in.Unequal, err = c.count(ctx); errors.Is(err, counters.ErrWorkload) {
+		return c.publish(out, failedReplay(in, err), nil)
+	} else if err != nil {
 		return err
 	}
 	if in.Waivers, err = c.readWaivers(in.Base, in.Head); err != nil {
 		return err
 	}
 	report := gate.JudgeCounters(in)
+	if in.Head.Note != "" {
+		report.Notes = append(report.Notes, in.Head.Note)
+	}
 	changes, err := baselineChanges(ctx, base, in.Base)
 	if err != nil {
 		return err
 	}
 	report.Notes = append(report.Notes, changes...)
+	return c.publish(out, report, in.Head)
+}
+
+// failedReplay returns the verdict FAIL for a broker that did not complete the workload, and so has no counters.
+func failedReplay(in gate.Counters, reason error) *gate.Report {
+	in.Head = &counters.Set{Commit: record.Source(), Go: runtime.Version(), Arch: runtime.GOARCH}
+	report := gate.JudgeCounters(in) // describes both sides
+	report.Verdict, report.Text = gate.Fail, reason.Error()
+	return report
+}
+
+// publish prints and saves the report and the counters, which may be nil. It returns an error unless the verdict is
+// PASS.
+func (c *Config) publish(out io.Writer, report *gate.Report, head *counters.Set) error {
 	if _, err := out.Write(report.Table(c.ShowAll)); err != nil {
 		return err
 	}
-	err = c.writeReport(report, in.Head)
+	err := c.writeReport(report, head)
 	if report.Verdict == gate.Pass {
 		return err
 	}
@@ -232,6 +252,9 @@ func (c *Config) writeReport(r *gate.Report, head *counters.Set) error {
 		if err := record.WriteWhole(filepath.Join(c.Out, name), b); err != nil {
 			return err
 		}
+	}
+	if head == nil {
+		return nil
 	}
 	return writeSet(filepath.Join(c.Out, countersFile), head)
 }

@@ -12,6 +12,52 @@ import (
 	"dyno/internal/exitcode"
 )
 
+// TestMain plays a replay that fails with the error output in $REPLAY_SAYS.
+func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == "replay" {
+		fmt.Fprintln(os.Stderr, os.Getenv("REPLAY_SAYS"))
+		os.Exit(1)
+	}
+	m.Run()
+}
+
+func TestBrokerThatHangsIsAFail(t *testing.T) {
+	c := newConfig(t, 920)
+	c.Counters, c.Repeats = "", 2
+	var out strings.Builder
+	t.Setenv("REPLAY_SAYS", "out of memory")
+	if err := c.Check(t.Context(), &out, ""); err == nil || out.Len() > 0 {
+		t.Errorf("a replay that could not run got a verdict: %v\n%s", err, &out)
+	}
+	t.Setenv("REPLAY_SAYS", "a log line\nreplay: no response")
+	if err := c.Check(t.Context(), &out, ""); exitcode.Of(err) != gate.Fail.Exit() ||
+		!strings.HasSuffix(out.String(), "workload: no response\n") {
+		t.Errorf("%v\n%s", err, &out)
+	}
+	for name, want := range map[string]string{bench.VerdictFile: "FAIL", bench.SummaryFile: "no response",
+		bench.JUnitFile: "<failure"} {
+		if text, err := os.ReadFile(filepath.Join(c.Out, name)); !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks %q: %v\n%s", name, want, err, text)
+		}
+	}
+}
+
+func TestNoteOfTheReplayIsPrinted(t *testing.T) {
+	c := newConfig(t, 920)
+	head, err := readSet(c.Counters)
+	if err != nil {
+		t.Fatal(err)
+	}
+	head.Note = "sleep in wal.flush"
+	if err := writeSet(c.Counters, head); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	if err := c.Check(t.Context(), &out, ""); err != nil || !strings.Contains(out.String(), head.Note) {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}
+
 // newConfig returns a check of the given number of syncs against a baseline of 920, in a new working directory.
 func newConfig(t *testing.T, syncs int) *Config {
 	t.Helper()

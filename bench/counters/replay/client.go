@@ -9,7 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var errProtocol = errors.New("unexpected response")
+var (
+	errProtocol   = errors.New("unexpected response")
+	errUnanswered = errors.New("a request has no response")
+)
 
 // produceAll sends the Produce requests of the given workload steps, in order.
 func (c *cluster) produceAll(steps []step, m *meter) error {
@@ -33,6 +36,9 @@ func (c *cluster) produce(s *step, m *meter) error {
 	if err := c.run(); err != nil {
 		return err
 	}
+	if err := c.await(c.checkAnswered); err != nil {
+		return err
+	}
 	if s.tick {
 		if err := c.advanceTicks(1); err != nil {
 			return err
@@ -42,6 +48,16 @@ func (c *cluster) produce(s *step, m *meter) error {
 	for _, n := range c.nodes {
 		if err := n.client.checkResponses(checkProduceResponse); err != nil {
 			return fmt.Errorf("produce: node %d: %w", n.id, err)
+		}
+	}
+	return nil
+}
+
+// checkAnswered fails if a response is missing. It runs while allocations are counted, and allocates nothing.
+func (c *cluster) checkAnswered() error {
+	for _, n := range c.nodes {
+		if n.client.unanswered() > 0 {
+			return errUnanswered
 		}
 	}
 	return nil
@@ -161,6 +177,9 @@ func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bo
 	m.start()
 	n.client.send(b)
 	synctest.Wait()
+	if err := m.c.await(m.c.checkAnswered); err != nil {
+		return false, err
+	}
 	m.stop()
 	err = n.client.checkResponses(func(_ kmsg.Request, resp kmsg.Response) (err error) {
 		more, err = consumeFetchResponse(resp.(*kmsg.FetchResponse), next, sums)

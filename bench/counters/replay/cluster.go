@@ -13,7 +13,10 @@ import (
 
 // cluster is a set of nodes and the network between them. It makes progress only inside its methods, and each method
 // returns once all goroutines are idle. Only the goroutine that started the synctest bubble may use it.
-type cluster struct{ nodes []*node }
+type cluster struct {
+	nodes  []*node
+	rounds int // the number of rounds that delivered a message or released an append
+}
 
 // tick is the duration of a Raft tick, as in the engine.
 const tick = 20 * time.Millisecond
@@ -35,12 +38,16 @@ func openCluster(s shape) (*cluster, error) {
 			return nil, err
 		}
 	}
-	for p := range s.partitions {
+	return c, c.await(c.checkLeaders)
+}
+
+func (c *cluster) checkLeaders() error {
+	for p := range c.nodes[0].parts {
 		if s := c.leader(p).parts[p].Group.Status(); s.State != replica.Leader {
-			return nil, fmt.Errorf("partition %d: node %d should be the leader but is %s", p, c.leader(p).id, s.State)
+			return fmt.Errorf("partition %d: node %d should be the leader but is %s", p, c.leader(p).id, s.State)
 		}
 	}
-	return c, nil
+	return nil
 }
 
 func (c *cluster) leader(p int) *node { return c.nodes[p%len(c.nodes)] }
@@ -62,8 +69,10 @@ func (c *cluster) run() error {
 			}
 		}
 		if !moved {
+			progress.Add(1)
 			return c.failure()
 		}
+		c.rounds++
 	}
 }
 
@@ -113,11 +122,15 @@ func (c *cluster) advanceTicks(ticks int) error {
 // settleTicks is how many ticks the followers are given, after the workload ends, to learn the final commit index.
 const settleTicks = 12
 
-// settle advances time and then verifies that every replica has the same high watermark as its leader.
+// settle advances time until every replica has the same high watermark as its leader.
 func (c *cluster) settle() error {
 	if err := c.advanceTicks(settleTicks); err != nil {
 		return err
 	}
+	return c.await(c.checkHighWatermarks)
+}
+
+func (c *cluster) checkHighWatermarks() error {
 	for p := range c.nodes[0].parts {
 		want := c.leader(p).parts[p].Offsets()
 		if want.HighWatermark != want.LogEnd {

@@ -163,6 +163,7 @@ func (d *disk) Stat(name string) (int64, error) {
 func (d *disk) SyncDir(string) error { return d.sync() }
 
 func (d *disk) sync() error {
+	beforeIO("sync")
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.count.syncs++

@@ -35,6 +35,10 @@
 // work is batched by the Raft worker, the log and the network. The bubble's fake clock advances only when the replay
 // sleeps.
 //
+// If the cluster is idle but a response or another result is missing, a broker is waiting for a timer. The replay then
+// advances the clock until the result arrives (waiting.go). It counts the work, and not the delay. The replay fails if
+// a result takes a simulated minute, or if the clock cannot advance for 20 real seconds.
+//
 // Allocations are counted for the whole process between two idle points, with one processor and the garbage collector
 // disabled. The replay itself allocates little: the disk and the network use preallocated memory, and pausing a worker
 // costs two allocations. Retained memory (kept-bytes) is the growth of the live heap between the start and the end of a

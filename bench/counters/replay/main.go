@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dyno/bench/counters"
 )
@@ -28,21 +29,42 @@ func Main(out io.Writer) {
 	debug.SetMemoryLimit(1 << 50) // overrides GOMEMLIMIT
 	runtime.MemProfileRate = 0
 	run := func(t *testing.T) {
-		var s *counters.Set
-		var err error
-		synctest.Test(t, func(*testing.T) {
-			if s, err = Play(); err != nil {
-				// Print the error now, because the bubble panics if goroutines are still blocked when it ends.
-				fmt.Fprintln(os.Stderr, "replay:", err)
-			}
-		})
-		if err == nil {
-			err = s.Write(out)
-		}
+		s, err := playInBubble(t)
 		if err != nil {
+			fmt.Fprintln(os.Stderr, counters.FailurePrefix+err.Error())
+			t.FailNow()
+		}
+		if err := s.Write(out); err != nil {
 			t.Fatal(err)
 		}
 	}
 	testing.Main(func(string, string) (bool, error) { return true, nil },
 		[]testing.InternalTest{{Name: "replay", F: run}}, nil, nil)
+}
+
+// playInBubble calls Play, and returns an error even if the broker hangs. It leaves goroutines behind, so the process
+// must then exit.
+func playInBubble(t *testing.T) (*counters.Set, error) {
+	var s *counters.Set
+	ended := make(chan error) // the first result counts
+	go func() { ended <- awaitStall(&progress) }()
+	go func() {
+		var err error
+		defer func() {
+			// synctest.Test panics if goroutines stay blocked, as they do after an error of Play.
+			if deadlock := recover(); deadlock != nil && err == nil {
+				err = fmt.Errorf("%v%s", deadlock, describeWaits())
+			}
+			ended <- err
+		}()
+		synctest.Test(t, func(*testing.T) {
+			if s, err = Play(); err == nil {
+				time.Sleep(waitMax) // the clock stops with this function, so let sleeping goroutines finish first
+			}
+		})
+	}()
+	if err := <-ended; err != nil {
+		return nil, err
+	}
+	return s, nil
 }

@@ -1,8 +1,10 @@
 package replay
 
 import (
+	"encoding/binary"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,8 +46,29 @@ func (c *conn) send(b *burst) {
 	c.requests += int64(len(b.requests))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.in = b.frames
+	if len(c.in) == 0 {
+		c.in = b.frames
+	} else { // the server's reader is waiting for a timer
+		c.in = slices.Concat(c.in, b.frames)
+	}
 	c.changed.Signal()
+}
+
+// unanswered returns the number of requests without a complete response.
+func (c *conn) unanswered() (n int) {
+	for _, b := range c.given {
+		n += len(b.requests)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for out := c.out; len(out) >= 4; n-- {
+		size := 4 + int(binary.BigEndian.Uint32(out))
+		if size > len(out) {
+			break
+		}
+		out = out[size:]
+	}
+	return n
 }
 
 // collect returns the requests that were sent and the response bytes that the server has written since the previous
@@ -60,6 +83,7 @@ func (c *conn) collect() (given []*burst, out []byte) {
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
+	beforeIO("request")
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.in) == 0 && c.end == nil {
@@ -75,6 +99,7 @@ func (c *conn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
+	beforeIO("response")
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.out = append(c.out, p...)
@@ -179,6 +204,7 @@ func (e *endpoint) Start(h transport.Handler) { e.handler = h }
 
 // Send implements transport.Transport.
 func (e *endpoint) Send(to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
+	beforeIO("message")
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.lanes[to-1][lane].Send(batch)

@@ -164,6 +164,7 @@ func (n *node) pauseLoop() {
 func (n *node) withWorkerPaused(f func()) {
 	n.ask <- struct{}{}
 	<-n.held
+	synctest.Wait() // if the worker was asleep, the clock has advanced and may have woken other goroutines
 	f()
 	synctest.Wait()
 	n.free <- struct{}{}
@@ -177,7 +178,10 @@ func (n *node) close() error {
 	err := n.front.Close()
 	ended := make(chan error, 1)
 	go func() { ended <- n.mgr.Close() }()
-	for synctest.Wait(); n.log.Pass(); synctest.Wait() {
+	for synctest.Wait(); len(ended) == 0; synctest.Wait() {
+		if !n.log.Pass() {
+			time.Sleep(tick) // the worker or the log is waiting for a timer
+		}
 	}
 	return errors.Join(err, <-ended, n.log.Close(), n.replicas.Close())
 }

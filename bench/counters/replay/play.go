@@ -24,7 +24,7 @@ func Play() (*counters.Set, error) {
 		Arch: runtime.GOARCH}
 	for _, x := range []shape{threeNodes, oneNode} {
 		if err := play(s, x, w); err != nil {
-			return nil, fmt.Errorf("replay failed on cluster %s: %w", x.name, err)
+			return nil, fmt.Errorf("cluster %s: %w", x.name, err)
 		}
 	}
 	if err := soak(s); err != nil {
@@ -35,6 +35,7 @@ func Play() (*counters.Set, error) {
 			return nil, fmt.Errorf("steady state with %s batches: %w", l.name, err)
 		}
 	}
+	s.Note = timerNote()
 	return s, nil
 }
 

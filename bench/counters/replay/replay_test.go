@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -44,6 +45,7 @@ func TestMain(m *testing.M) {
 	if raced || processors > 1 {
 		soakBatches = 1
 	}
+	delay(os.Getenv(hangEnv), time.Hour)
 	Main(os.Stdout)
 }
 

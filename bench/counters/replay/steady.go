@@ -161,6 +161,8 @@ func (c *cluster) retain(m *meter) error {
 	})
 }
 
+var errBlocked = errors.New("background work is still blocked")
+
 // background runs the given function for one node after another, each time on a separate goroutine. It drives the
 // cluster until the function returns.
 func (c *cluster) background(m *meter, work func(*node) error) error {
@@ -169,17 +171,21 @@ func (c *cluster) background(m *meter, work func(*node) error) error {
 	for _, n := range c.nodes {
 		done := make(chan error, 1)
 		go func() { done <- work(n) }()
+		pausedOrDone := func() error {
+			if n.paced.waiting || len(done) > 0 {
+				return nil
+			}
+			return errBlocked
+		}
 		for more := true; more; more = n.paced.resume(n) {
 			if err := c.run(); err != nil {
 				return err
 			}
+			if err := c.await(pausedOrDone); err != nil {
+				return fmt.Errorf("node %d: %w", n.id, err)
+			}
 		}
-		err := errors.New("background work is still blocked although the cluster is idle")
-		select {
-		case err = <-done:
-		default:
-		}
-		if err != nil {
+		if err := <-done; err != nil {
 			return fmt.Errorf("node %d: %w", n.id, err)
 		}
 	}
