@@ -1,10 +1,8 @@
 package anybroker
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
-	"embed"
 	"errors"
 	"fmt"
 	"io"
@@ -110,33 +108,4 @@ func parseProject(path string, raw []byte) (*Project, error) {
 		return nil, doc.Errorf("ready-timeout", "ready-timeout %v: want more than 0", p.ReadyTimeout)
 	}
 	return p, nil
-}
-
-//go:embed starter
-var starter embed.FS
-
-// WriteStarter writes a project file, a workload and a GitHub workflow to the repository that contains dir. It keeps
-// the files that exist, and returns a line about each file.
-func WriteStarter(ctx context.Context, dir string) (lines []string, err error) {
-	repo, err := build.Open(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	for _, file := range [][2]string{{"project.yaml", ProjectFile}, {"workload.yaml", "dyno-workload.yaml"},
-		{"workflow.yml", ".github/workflows/dyno.yml"}} {
-		path := filepath.Join(repo.Root(), file[1])
-		if _, err := os.Lstat(path); err == nil {
-			lines = append(lines, "kept "+file[1]+", which exists")
-			continue
-		}
-		text, err := starter.ReadFile("starter/" + file[0])
-		if err = cmp.Or(err, os.MkdirAll(filepath.Dir(path), 0o755)); err == nil {
-			err = os.WriteFile(path, text, 0o644)
-		}
-		if err != nil {
-			return lines, err
-		}
-		lines = append(lines, "wrote "+file[1])
-	}
-	return lines, nil
 }

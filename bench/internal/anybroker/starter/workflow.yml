@@ -1,8 +1,16 @@
 # Fails a pull request that makes the broker slower than the merge base. dyno.yaml says how to build and start it.
 #
-# Set the repository variable DYNO_URL to the address of a dyno archive (dyno-VERSION-linux-amd64.tar.gz), and
-# DYNO_SHA256 to the archive's checksum. Add the steps that install your compiler before the step "gate".
+# Add the steps that install your compiler before the step "gate".
 name: dyno
+
+# Say here where dyno comes from. A pull request from a fork gets neither repository variables nor secrets.
+env:
+  # Either build dyno from a git URL, at a commit, tag or branch (default: the default branch),
+  DYNO_GIT: ""
+  DYNO_REF: ""
+  # or download an archive (dyno-VERSION-linux-amd64.tar.gz) with this checksum.
+  DYNO_URL: ""
+  DYNO_SHA256: ""
 
 on:
   pull_request:
@@ -19,34 +27,50 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
+      # This checks out the merge of the pull request, which has dyno.yaml even if the branch is older than that file.
       - uses: actions/checkout@v7
         with:
-          ref: ${{ github.event.pull_request.head.sha }}
           fetch-depth: 0 # the gate also builds the merge base
+          persist-credentials: false
 
       - name: install dyno
         env:
-          URL: ${{ vars.DYNO_URL }}
-          SHA256: ${{ vars.DYNO_SHA256 }}
+          URL: ${{ env.DYNO_URL || vars.DYNO_URL }}
+          SHA256: ${{ env.DYNO_SHA256 || vars.DYNO_SHA256 }}
         run: |
-          if [ -z "$URL" ] || [ -z "$SHA256" ]; then
-            echo "::error title=dyno::set the repository variables DYNO_URL and DYNO_SHA256"
-            exit 1
+          fail() { echo "::error title=dyno::$1"; exit 1; }
+          mkdir -p "$RUNNER_TEMP/dyno"
+          cd "$RUNNER_TEMP/dyno"
+          if [ -n "$DYNO_GIT" ]; then
+            GIT_TERMINAL_PROMPT=0 git clone --quiet --no-checkout --filter=blob:none -- "$DYNO_GIT" . ||
+              fail "could not clone DYNO_GIT: the repository must be readable without a login"
+            resolve() { git rev-parse --verify --quiet --end-of-options "$1^{commit}"; }
+            commit=$(resolve "${DYNO_REF:-HEAD}" || resolve "origin/$DYNO_REF") ||
+              fail "DYNO_REF is not a commit, tag or branch of DYNO_GIT"
+            git checkout --quiet --detach "$commit"
+            # Go downloads the version that dyno needs. The Go that builds your broker stays the same.
+            GOTOOLCHAIN=auto GOFLAGS='' GOWORK=off make build ||
+              fail "could not build dyno: the runner needs make, and Go 1.21 or later"
+          elif [ -n "$URL" ] && [ -n "$SHA256" ]; then
+            curl --fail --silent --show-error --location --output dyno.tar.gz --url "$URL" ||
+              fail "could not download DYNO_URL"
+            echo "$SHA256  dyno.tar.gz" | sha256sum --check || fail "the archive does not match DYNO_SHA256"
+            tar -xzf dyno.tar.gz --strip-components=1
+          else
+            fail "set DYNO_GIT, or DYNO_URL and DYNO_SHA256, at the top of .github/workflows/dyno.yml"
           fi
-          mkdir -p "$RUNNER_TEMP/dyno" && cd "$RUNNER_TEMP/dyno"
-          curl --fail --silent --show-error --location --output dyno.tar.gz --url "$URL"
-          echo "$SHA256  dyno.tar.gz" | sha256sum --check
-          tar -xzf dyno.tar.gz --strip-components=1
+          bin/dyno version
           echo "$PWD/bin" >> "$GITHUB_PATH"
 
       - name: gate
         env:
           TARGET: ${{ github.event.pull_request.base.sha }}
+          CHANGE: ${{ github.event.pull_request.head.sha }}
         run: |
           results="$RUNNER_TEMP/dyno-results"
-          base=$(git merge-base "$TARGET" HEAD) || true # the gate reports a missing merge base
+          base=$(git merge-base "$TARGET" "$CHANGE") || true # the gate reports a missing merge base
           code=0
-          dyno gate --base "$base" --results "$results" || code=$?
+          dyno gate --base "$base" --head "$CHANGE" --results "$results" || code=$?
           if [ -f "$results/summary.md" ]; then
             cat "$results/summary.md" >> "$GITHUB_STEP_SUMMARY"
           elif [ "$code" = 2 ] || [ "$code" = 3 ]; then
