@@ -21,6 +21,8 @@ type flaw struct {
 	from, to      ids.Offset // the offsets [from, to); both -1 if they are unknown
 	state, reason string
 	cold          bool // the entries are in the partition's files and not in the WAL
+	// base and end are the offsets that one cold entry takes itself. They are equal for a command or a carrier.
+	base, end ids.Offset
 }
 
 // piece is the result of verifying a part of a log.
@@ -74,7 +76,8 @@ func verifyFiles(files *store.Log, s span) (piece, error) {
 	}
 	p := piece{next: v.Next, bytes: v.Bytes, reads: v.Reads}
 	for _, d := range v.Damaged {
-		p.flaws = append(p.flaws, flaw{span{d.Entry, d.Entry + 1}, d.Base, d.End, Repairing, d.Error(), true})
+		p.flaws = append(p.flaws, flaw{span: span{d.Entry, d.Entry + 1}, from: d.Base, to: d.End, state: Repairing,
+			reason: d.Error(), cold: true, base: d.Base, end: d.End})
 	}
 	return p, err
 }

@@ -31,13 +31,13 @@ func (j *job) dropObsolete(t *target, f flaw, a *answers) bool {
 	switch {
 	case a.deleted() >= f.Lo && (t.stopped || t.open != nil && f.to < 0 || t.expired(f)):
 		j.needsRebuild(fmt.Errorf("entry %d is damaged, and other replicas have already deleted it", f.Lo))
-	case !t.stable && f.cold && f.from < f.to && t.expired(f):
+	case !t.stable && f.cold && t.expired(f) && t.precedesLiveRecords(f):
 		term, err := t.open.Files.Term(f.Lo)
 		if err != nil {
 			return false
 		}
 		if f.Lo > j.ownStart.Index {
-			j.ownStart = store.Boundary{Index: f.Lo, Term: term, End: f.to}
+			j.ownStart = store.Boundary{Index: f.Lo, Term: term, End: f.end}
 		}
 		j.needsRebuild(fmt.Errorf("the expired entry %d is damaged, which stops a new replica", f.Lo))
 	default:
@@ -45,6 +45,13 @@ func (j *job) dropObsolete(t *target, f flaw, a *answers) bool {
 	}
 	j.startAfter = max(j.startAfter, f.Lo)
 	return true
+}
+
+// precedesLiveRecords reports whether all batches up to a cold entry are obsolete. An obsolete carrier may follow
+// batches that are still needed, so the entry's own position decides.
+func (t *target) precedesLiveRecords(f flaw) bool {
+	_, _, needed := t.open.Affected(f.Lo, f.base, max(f.end, f.base+1))
+	return !needed
 }
 
 // abandonRebuild closes the new files. They are deleted when the partition is opened or rebuilt next.

@@ -1,0 +1,32 @@
+package repair
+
+import (
+	"testing"
+
+	"dyno/engine/store"
+	"dyno/internal/hosting/hostingtest"
+	"dyno/wal/vfs"
+)
+
+// A rebuild may start after a lost carrier only if no live record precedes the carrier. The offsets that the carrier
+// describes do not matter: they can expire while the repair asks the other nodes.
+func TestDropObsoleteKeepsLiveRecords(t *testing.T) {
+	n := hostingtest.Start(t, vfs.NewMem(1), 1<<20)
+	r := n.Host(hostingtest.Spec(0))
+	n.Fill(r, 10, 100)
+	if _, err := r.DeleteRecords(t.Context(), 5); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.Files.TruncateAll(store.Boundary{Index: 4, Term: 1, End: 3}, nil); err != nil { // for the entry's term
+		t.Fatal(err)
+	}
+	var j job
+	carrier := flaw{span: span{4, 5}, cold: true, from: 0, to: 2, base: 8, end: 8}
+	if j.dropObsolete(&target{open: r}, carrier, &answers{}) {
+		t.Errorf("the rebuild starts at %+v, after live records", j.ownStart)
+	}
+	carrier.base, carrier.end = 3, 3
+	if !j.dropObsolete(&target{open: r}, carrier, &answers{}) || j.ownStart.End != 3 {
+		t.Errorf("the rebuild starts at %+v, want offset 3", j.ownStart)
+	}
+}
