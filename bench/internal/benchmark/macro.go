@@ -395,6 +395,9 @@ func (m *Macro) produce(ctx context.Context, u *underTest) error {
 		u.rep.Values[ValueP99], u.rep.Values["response_max"] = float64(q.P99)/1e6, float64(q.Max)
 	}
 	u.stored = got.Load.Detail.Verification.Read
+	if got.Load.Response == "" {
+		return nil
+	}
 	response, err := hdr.Decode([]byte(got.Load.Response))
 	if err != nil {
 		return fmt.Errorf("decode response times: %w", err)
