@@ -28,7 +28,7 @@ func TestPerfWorkflow(t *testing.T) {
 	for _, s := range flow.Jobs["gate"].Steps {
 		steps[s.Name] = s.Run
 	}
-	const counters, timed = "results/local/gate-x/", "results/local/"
+	const counters, latency, timed = "results/local/gate-x/", "results/local/gate-latency/", "results/local/"
 	for name, c := range map[string]struct {
 		code    string
 		left    []string // directories with a verdict and a summary
@@ -40,18 +40,18 @@ func TestPerfWorkflow(t *testing.T) {
 		"a counter rose": {"1", []string{counters}, 1, "::error title=perf counters::", "gate, counters"},
 		"counters unfit": {"3", []string{counters}, 1, "::error title=perf counters::", "gate, counters"},
 		"slower":         {"1", []string{counters, timed}, 1, "::error title=perf FAIL::slower", "gate, time"},
+		"waits":          {"1", []string{counters, latency}, 1, "FAIL::clients wait longer", "gate, latency"},
 		"unclear":        {"2", []string{counters, timed}, 0, "::warning title=perf INCONCLUSIVE::", "gate, time"},
 		"busy":           {"3", []string{counters, timed}, 0, "::warning title=perf UNMEASURABLE::", "gate, time"},
 		"could not run":  {"64", nil, 1, "could not run (exit code 64)", "could not run to its end"},
-		"time could not": {"64", []string{counters}, 1, "could not run (exit code 64)",
-			"could not run to its end"},
+		"time could not": {"64", []string{counters}, 1, "could not run (exit code 64)", "could not run to its end"},
 		// files of an earlier job
 		"not built":           {"", []string{counters, timed}, 1, "could not run", "could not run to its end"},
 		"no file of counters": {"1", nil, 1, "::error title=perf counters::", ""},
 	} {
 		dir := t.TempDir()
 		for _, d := range c.left {
-			text := map[string]string{counters: "gate, counters", timed: "gate, time"}[d]
+			text := map[string]string{counters: "gate, counters", latency: "gate, latency", timed: "gate, time"}[d]
 			err := errors.Join(os.MkdirAll(filepath.Join(dir, d), 0o755),
 				os.WriteFile(filepath.Join(dir, d, "verdict.json"), []byte("{}"), 0o644),
 				os.WriteFile(filepath.Join(dir, d, "summary.md"), []byte(text), 0o644))

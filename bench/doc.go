@@ -25,6 +25,7 @@
 //	comparing running clusters     internal/compare/clusters.go; topics and settings are in internal/anybroker
 //	commits of another broker      internal/compare/project.go; dyno.yaml is read in internal/anybroker
 //	exact counters                 counters/replay; their verdict is in gate/decide_counters.go
+//	latency in simulated time      internal/simtime
 //	faults that test the gate      internal/compare/mutants.go, and the mutants_* files of each package
 //	history of main, gate trials   internal/history
 //	experiments                    internal/experiments, one file each
@@ -40,7 +41,7 @@
 //	checks for every change        /.ci/run
 //
 // The internal packages are layered. Each may import only the packages before it in this list: machine, process,
-// conclusion, report, lab, benchmark, scenario, ratesearch, experiments, anybroker, compare, history.
+// conclusion, report, lab, benchmark, scenario, ratesearch, experiments, anybroker, simtime, compare, history.
 //
 // # Measurement design
 //

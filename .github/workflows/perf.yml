@@ -1,6 +1,6 @@
-# Runs the performance gate on a pull request. The gate first checks the exact counters, then compares single-process
-# micro benchmarks (--micro) with the merge base. The Markdown report goes into the job summary and a pull request
-# comment. All measurements are uploaded as an artifact.
+# Runs the performance gate on a pull request. The gate first checks the exact counters, then compares latencies in
+# simulated time and micro benchmarks (--micro) with the merge base. The Markdown report goes into the job summary and a
+# pull request comment. All measurements are uploaded as an artifact.
 #
 # The check fails if a counter increased, if the commit is slower, or if the gate could not run. docs/gate.md describes
 # how reliable the gate is, and how to make a slower commit a warning instead of a failure.
@@ -50,7 +50,7 @@ jobs:
           CODE: ${{ steps.gate.outputs.code }}
         run: |
           # An empty CODE means that the gate never started, so any result files are left over from an earlier job.
-          for part in ${CODE:+results/local/gate-x/summary.md results/local/summary.md}; do
+          for part in ${CODE:+results/local/gate-x/summary.md results/local/gate-latency/summary.md results/local/summary.md}; do
             if [ -f "$part" ]; then
               cat "$part"
               echo
@@ -95,14 +95,20 @@ jobs:
           CODE: ${{ steps.gate.outputs.code }}
         run: |
           slower=1 # set to 0 to let a slower commit pass with a warning
-          check=time
-          # The timing comparison writes verdict.json, and runs only if the counters pass.
-          [ -f results/local/verdict.json ] || check=counters
+          # Each check writes a verdict.json. The time check runs only if no other check has failed.
+          check=counters
+          [ ! -f results/local/gate-latency/verdict.json ] || check=latency
+          [ ! -f results/local/verdict.json ] || check=time
+          ! grep -qs '"verdict": "FAIL"' results/local/gate-x/verdict.json || check=counters
+          if grep -qs '"verdict": "UNMEASURABLE"' results/local/gate-latency/verdict.json; then
+            echo "::warning title=perf latency::the latency check or one of its scenarios was left out: see the summary"
+          fi
           case "$CODE $check" in
             "0 "*) ;;
             [123]" counters") echo "::error title=perf counters::the counters of work per record did not pass: see the summary"; exit 1 ;;
+            "1 latency") echo "::error title=perf FAIL::clients wait longer than with the merge base: the summary names the wait"; exit "$slower" ;;
             "1 time") echo "::error title=perf FAIL::slower than the merge base: the summary lists the functions"; exit "$slower" ;;
-            "2 time") echo "::warning title=perf INCONCLUSIVE::a slowdown was neither confirmed nor ruled out within the block limit" ;;
+            "2 time") echo "::warning title=perf INCONCLUSIVE::a slowdown was neither confirmed nor ruled out: see the summary" ;;
             "3 time") echo "::warning title=perf UNMEASURABLE::the system clock was changed, or too many runs were invalid: rerun the job" ;;
             *) echo "::error title=perf infrastructure::the gate could not run (exit code $CODE): see the gate step"; exit 1 ;;
           esac

@@ -13,14 +13,16 @@ import (
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
+	"dyno/bench/internal/simtime"
 	"dyno/bench/paired"
 	"dyno/bench/stats"
 )
 
-// These identifiers name the two checks that can judge a commit. Stored results use the same identifiers.
+// These identifiers name the checks that can judge a commit. Stored results use the same identifiers.
 const (
-	byCounters = "x" // compare the exact work counters of a fixed workload
-	byTime     = "t" // compare benchmark timings
+	byCounters = "x"          // compare the exact work counters of a fixed workload
+	byTime     = "t"          // compare benchmark timings
+	byLatency  = simtime.Lane // compare latencies in simulated time
 )
 
 // effortMax limits how many times an inconclusive benchmark of a commit is retried. Each retry doubles the runs.
@@ -31,7 +33,7 @@ type Config struct {
 	Repo   string // a directory in the checkout; default "."
 	Base   string // a good revision; required
 	Head   string // a bad revision; default HEAD
-	Lane   string // the check to use: byCounters or byTime; by default the counters are tried first
+	Lane   string // the check to use: byCounters, byLatency or byTime; by default each in turn
 	Metric string // the metric to bisect on; default: the first metric that regressed in Head
 	Micro  bool   // use the single-process microbenchmark instead of brokers
 	Config string // file with broker settings, as in compare.Request; implies byTime
@@ -85,9 +87,11 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 	switch {
 	case cfg.Base == "":
 		return nil, fmt.Errorf("%w: no base commit: name a commit that was good with --base REV", process.ErrUsage)
-	case cfg.Lane != "" && cfg.Lane != byCounters && cfg.Lane != byTime:
-		return nil, fmt.Errorf("%w: unknown check %q: want %s (counters) or %s (time)", process.ErrUsage, cfg.Lane,
-			byCounters, byTime)
+	case cfg.Lane != "" && cfg.Lane != byCounters && cfg.Lane != byTime && cfg.Lane != byLatency:
+		return nil, fmt.Errorf("%w: unknown check %q: want %s (counters), %s or %s (time)", process.ErrUsage, cfg.Lane,
+			byCounters, byLatency, byTime)
+	case (cfg.Lane == byLatency || simtime.HasMetric(cfg.Metric)) && (cfg.Project != "" || cfg.Config != ""):
+		return nil, fmt.Errorf("%w: the latency check runs only dyno itself, and takes no --config", process.ErrUsage)
 	case cfg.Blocks<<effortMax > stats.FlipsMax || cfg.Blocks < 0:
 		return nil, fmt.Errorf(
 			"%w: %d blocks is out of range: bisect can double the count %d times, so the maximum is %d",
@@ -103,6 +107,8 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 		cfg.Lane = byTime
 		if strings.Contains(cfg.Metric, "/") { // only counter names contain a slash
 			cfg.Lane = byCounters
+		} else if simtime.HasMetric(cfg.Metric) {
+			cfg.Lane = byLatency
 		}
 	}
 	if cfg.Config != "" && (cfg.Lane == byCounters || cfg.Micro) {
@@ -110,7 +116,7 @@ func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisect
 			"--micro, or a counter as --metric", process.ErrUsage)
 	}
 	if cfg.judges == nil {
-		cfg.judges = map[string]commitJudge{byCounters: judgeByCounters, byTime: judgeByTime}
+		cfg.judges = map[string]commitJudge{byCounters: judgeByCounters, byLatency: judgeByLatency, byTime: judgeByTime}
 	}
 	b := &bisection{cfg: cfg, opt: opt}
 	b.repo, b.base, b.head, err = build.Find(ctx, cfg.Repo, cfg.Base, cfg.Head)
@@ -133,7 +139,7 @@ func (b *bisection) judge(ctx context.Context, check string, c build.Commit, met
 			return j, err
 		}
 		report(j)
-		if j.Answer != Unclear {
+		if j.Answer != Unclear || check == byLatency { // a simulation would give the same answer again
 			break
 		}
 	}
@@ -203,7 +209,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (*Result, error) {
 // findRegression looks for a metric that regressed in the head commit, and returns the check that found it. If there is
 // no regression, it returns ErrNotWorse, and the result j holds the first verdict other than Good, if any.
 func (b *bisection) findRegression(ctx context.Context) (_ string, j Judged, _ error) {
-	checks := []string{byCounters, byTime}
+	checks := []string{byCounters, byLatency, byTime}
 	if b.cfg.Lane != "" {
 		checks = []string{b.cfg.Lane}
 	}
@@ -214,7 +220,8 @@ func (b *bisection) findRegression(ctx context.Context) (_ string, j Judged, _ e
 			return check, next, err
 		}
 		answers = append(answers, fmt.Sprintf("%s: %s, %s", gate.CheckName(check), next.Answer, next.Text))
-		if j.Answer == Good {
+		// A commit that is too old for the latency check can still be good by the other checks.
+		if optional := check == byLatency && b.cfg.Lane == "" && next.Answer == Skip; j.Answer == Good && !optional {
 			j = Judged{Answer: next.Answer, Metric: b.cfg.Metric, Text: next.Text}
 		}
 	}

@@ -69,7 +69,8 @@ func toyBisect(t *testing.T, repo *gittest.Repo, unsure map[string]int) (lab.Opt
 	opt := labtest.FakeLab(t, labtest.FakeGood)
 	t.Cleanup(func() { labtest.EmptyOrGone(t, opt.Results) })
 	return opt, Config{Repo: repo.Dir, Base: "c0", Head: "c8", pkg: "./toy",
-		judges: map[string]commitJudge{byCounters: always(Judged{Answer: Good}, nil), byTime: byCost(repo, unsure)}}
+		judges: map[string]commitJudge{byCounters: always(Judged{Answer: Good}, nil),
+			byLatency: always(Judged{Answer: Skip}, nil), byTime: byCost(repo, unsure)}}
 }
 
 func subjects(r *Result) (out []string) {
@@ -130,6 +131,10 @@ func TestWhatIsFollowed(t *testing.T) {
 	}{
 		{byCounters, func(c *Config) {
 			c.judges = map[string]commitJudge{byCounters: byCost(repo, nil), byTime: never}
+		}},
+		{byLatency, func(c *Config) { c.judges[byLatency], c.judges[byTime] = byCost(repo, nil), never }},
+		{byLatency, func(c *Config) {
+			c.Metric, c.judges = "lone.produce.p99", map[string]commitJudge{byLatency: byCost(repo, nil)}
 		}},
 		{byTime, func(c *Config) { c.Config, c.judges[byCounters] = "settings.yaml", never }},
 	} {

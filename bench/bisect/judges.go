@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"dyno/bench/build"
 	"dyno/bench/counters"
@@ -14,6 +15,7 @@ import (
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/simtime"
 )
 
 // judgeByTime benchmarks the commit against the base commit on the given metric.
@@ -67,8 +69,7 @@ func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) 
 		j.Answer = Bad
 		if f := compare.Blamed(v.Decision); f.Confirmed {
 			j.Metric, j.Loss = f.Metric, f.ConfirmChange
-			j.Text = fmt.Sprintf("%s worse by %+.1f %% (%+.1f to %+.1f %%)", f.Metric, 100*f.Change, 100*f.Low,
-				100*f.High)
+			j.Text = v.ChangeText(f.Metric)
 		}
 	}
 	return j
@@ -89,6 +90,24 @@ func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bo
 		}
 	}
 	return false
+}
+
+// judgeByLatency compares the commit with the base commit in simulated time.
+func judgeByLatency(ctx context.Context, b *bisection, c build.Commit, metric string, _ int) (Judged, error) {
+	l, err := compare.RunLatency(ctx, *b.opt,
+		compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash, Head: c.Hash, Metric: metric})
+	if err != nil {
+		return Judged{}, err
+	}
+	j := Judged{Answer: Skip, Metric: metric, Text: l.Text}
+	if l.Verdict == gate.Pass {
+		j.Answer = Good
+	} else if l.Verdict == gate.Inconclusive {
+		j.Answer = Unclear
+	} else if worst := simtime.Worst(l.Rows); worst != nil && strings.HasPrefix(worst.Name, metric) {
+		j.Answer, j.Metric = Bad, worst.Name // a hang has the name of its scenario, and so matches no single metric
+	}
+	return j, nil
 }
 
 // bisectRepeats is how many times a commit's replay workload is run. All runs must produce the same counts.

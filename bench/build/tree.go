@@ -26,6 +26,23 @@ type Tree struct {
 	path   string
 	tags   string   // build tags
 	sets   []string // variables for the linker to set, each as "package.variable=value"
+
+	overlay, overlayTag string
+}
+
+// Dir returns the directory of the tree's files.
+func (t *Tree) Dir() string { return t.path }
+
+// Overlay makes later calls of Link pass a file to go build -overlay, and add a build tag.
+func (t *Tree) Overlay(file, tag string) { t.overlay, t.overlayTag = file, tag }
+
+// GoRoot returns the directory of the Go installation that builds the tree. Error: ErrTool.
+func (t *Tree) GoRoot(ctx context.Context) (string, error) {
+	root, err := runTool(ctx, t.b.repo.root, environ("GOWORK=off"), "go", "env", "GOROOT")
+	if err != nil {
+		return "", fmt.Errorf("%w: go env: %w", ErrTool, err)
+	}
+	return strings.TrimSpace(root), nil
 }
 
 // Vary sets the build tags and the linker variables for later calls of Link. Each variable is given in the form
@@ -125,8 +142,13 @@ func (t *Tree) Link(ctx context.Context, layout uint32, out string) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrTool, err)
 	}
+	argv := []string{"go", "build", "-trimpath", "-buildvcs=false",
+		"-tags=" + strings.Trim(t.tags+","+t.overlayTag, ",")}
+	if t.overlay != "" {
+		argv = append(argv, "-overlay="+t.overlay)
+	}
 	_, err = runTool(ctx, t.path, environ("GOWORK=off", "GOGC=400", "GOTOOLCHAIN="+t.b.toolchain),
-		"go", "build", "-trimpath", "-buildvcs=false", "-tags="+t.tags, "-ldflags="+flags, "-o", out, t.b.pkg)
+		append(argv, "-ldflags="+flags, "-o", out, t.b.pkg)...)
 	var failed *toolError
 	if errors.As(err, &failed) {
 		return fmt.Errorf("%s %w: %w", t.Commit.Short(), ErrBuild, failed)

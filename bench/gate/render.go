@@ -29,7 +29,7 @@ func (r *Report) Table(all bool) []byte {
 		if shown++; shown == 1 {
 			fmt.Fprintln(t, "metric\tbase\thead\tchange\tverdict")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.Name, x.value(x.Base), x.value(x.Head), x.change(), x.Verdict)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.label(), x.value(x.Base), x.value(x.Head), x.change(), x.Verdict)
 	}
 	_ = t.Flush() // writing to a buffer cannot fail
 	if rest := len(r.Rows) - shown; rest > 0 {
@@ -107,8 +107,8 @@ func (r *Report) markdownRows(b *bytes.Buffer, rows []*Row) {
 		if x.Note != "" {
 			verdict += ": " + escapeCell(x.Note)
 		}
-		fmt.Fprintf(b, "| %s | %s | %s | %s | %s |\n", escapeCell(x.Name), x.value(x.Base), x.value(x.Head), x.change(),
-			verdict)
+		fmt.Fprintf(b, "| %s | %s | %s | %s | %s |\n", escapeCell(x.label()), x.value(x.Base), x.value(x.Head),
+			x.change(), verdict)
 	}
 }
 
@@ -216,6 +216,13 @@ func (s Side) String() string {
 }
 
 const shortHash = 12
+
+func (r *Row) label() string {
+	if r.Bound == nil {
+		return r.Name
+	}
+	return fmt.Sprintf("%s (bound %s)", r.Name, r.value(r.Bound))
+}
 
 func (r *Row) value(v *float64) string {
 	if v == nil {

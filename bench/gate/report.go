@@ -61,6 +61,8 @@ func CheckName(lane string) string {
 		return "time (--micro)"
 	case "broker":
 		return "time (dyno.yaml)"
+	case "latency":
+		return "latency (simulated time)"
 	}
 	return lane
 }
@@ -87,6 +89,8 @@ type Row struct {
 	Interval *[2]float64 `json:"interval,omitempty"`
 	Verdict  Verdict     `json:"verdict"`
 	Note     string      `json:"note,omitempty"`
+	// Bound is the lowest value that the model of the latency check allows.
+	Bound *float64 `json:"bound,omitempty"`
 }
 
 // unchangedMax is the relative change below which a passing metric is considered unchanged. It is not zero, because

@@ -23,8 +23,9 @@ const (
 
 const bisectLong = `Find the commit that caused a regression between --base, which is good, and --head, which is bad.
 
-The search first looks for a counter that increased, which takes a build and a few seconds per commit. If
-no counter increased, it compares speed, which takes at least 10 minutes per commit, or 3 with --micro.
+The search first looks for a counter that increased, which takes a build and a few seconds per commit. It then looks
+for a latency that rose in simulated time, which takes about as long once the metric is known.
+If neither rose, it compares speed, which takes at least 10 minutes per commit, or 3 with --micro.
 Each step halves the range, so 100 commits need about seven steps. The working tree is not modified. A commit
 that does not build is skipped. An inconclusive comparison is repeated up to two times, each time with twice the runs.
 In the repository of another broker or proxy, the search compares speed as dyno.yaml describes; see dyno init --help.
@@ -38,6 +39,7 @@ commit, 128 could not run (aborts the bisection). Add --metric, so that every st
 
 const bisectExamples = `  dyno bisect --base v1.2 --head main
   dyno bisect --base v1.2 --check counters --metric three/produce/fsyncs
+  dyno bisect --base v1.2 --metric keyed.end-to-end.p99
   dyno bisect --base v1.2 --micro --metric produce_cpu
   git bisect start main v1.2 && git bisect run bin/dyno bisect --step --base v1.2 --metric records_per_s`
 
@@ -74,7 +76,7 @@ func newBisectCommand() *cobra.Command {
 	f.StringVar(&cfg.Base, "base", "", "a good commit; required")
 	f.StringVar(&cfg.Head, "head", "", "a later, bad commit (default HEAD)")
 	addProjectFlag(cmd, &cfg.Project)
-	addCheckFlag(cmd, &cfg.Lane, "check to run (default counters, then time)", "counters", "time")
+	addCheckFlag(cmd, &cfg.Lane, "check to run (default each in turn)", "counters", "latency", "time")
 	f.StringVar(&cfg.Metric, "metric", "", "counter or metric to track (default the first that is worse in --head)")
 	f.IntVar(&cfg.Blocks, "blocks", 0, "initial number of blocks of four runs per commit (default 12)")
 	f.BoolVar(&cfg.Micro, "micro", false, "compare the CPU time of microbenchmarks, without brokers")

@@ -13,11 +13,14 @@ import (
 const (
 	checkCounters = "x"
 	checkTime     = "t"
+	checkLatency  = "latency"
 	checkAll      = "all"
 )
 
 // checkNames maps each value of --check to the name of that check in result files.
-var checkNames = map[string]string{"counters": checkCounters, "time": checkTime, "all": checkAll}
+var checkNames = map[string]string{
+	"counters": checkCounters, "latency": checkLatency, "time": checkTime, "all": checkAll,
+}
 
 // checkFlag implements the --check flag. The flag also accepts the short names used in result files, such as "x".
 type checkFlag struct {
@@ -27,7 +30,10 @@ type checkFlag struct {
 
 func (c *checkFlag) String() string { return "" } // the help text shows no default
 
-func (c *checkFlag) Type() string { return strings.Join(c.names, "|") }
+// Type is part of the promised interface, so it lacks newer checks. The help shows the list in the flag's usage.
+func (c *checkFlag) Type() string {
+	return strings.Replace(strings.Join(c.names, "|"), checkLatency+"|", "", 1)
+}
 
 // laneFlag implements --lane, the old name of --check.
 type laneFlag struct{ *checkFlag }
@@ -52,7 +58,7 @@ func (c *checkFlag) Set(name string) error {
 func addCheckFlag(cmd *cobra.Command, to *string, usage string, names ...string) {
 	value := &checkFlag{to, names}
 	f := cmd.Flags()
-	f.Var(value, "check", usage)
+	f.Var(value, "check", "one of `"+strings.Join(names, "|")+"`: "+usage)
 	f.Var(laneFlag{value}, "lane", usage)
 	f.Lookup("lane").Hidden = true
 	// The registration fails only if the flag does not exist.

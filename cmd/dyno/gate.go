@@ -5,33 +5,40 @@ package main
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 
 	"dyno/bench"
+	"dyno/bench/gate"
 	"dyno/internal/countergate"
+	"dyno/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )
 
-const gateLong = `Decide whether a commit may pass, in CI or before a merge. There are two checks:
+const gateLong = `Decide whether a commit may pass, in CI or before a merge. There are three checks:
 
   counters  Does this dyno do more work per record than the baseline? The check takes seconds. It
             replays a fixed workload three times and compares exact counts of syncs, writes, WAL
             bytes, Raft messages and allocations. An increase is a FAIL unless a waiver in
             ` + countergate.DefaultWaivers + ` allows it.
+  latency   Do clients wait longer than with --base? The check runs three nodes on a simulated clock, disk
+            and network, so a busy machine cannot change its verdict. It names the function that waits.
   time      Is the commit slower than --base? The check runs dyno compare; see docs/compare.md. It
             needs 21 to 36 minutes and 14 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro.
 
-Without --base, only the counters are checked. With --base, the time check runs after the counters pass.
+Without --base, only the counters are checked. With --base, all checks run, but the time check only
+if no other check has failed.
 In the repository of another broker or proxy, only the time check runs, as dyno.yaml describes; see dyno init --help.
 
 The command prints the changes, and the verdict as the last line. It also writes verdict.json, summary.md
-(for a pull request) and junit.xml: to --out for the counter check, and to --results for the time check.
+(for a pull request) and junit.xml: to --out for the counter check, and to --results for the other checks.
 Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or could not run.`
 
 const gateExamples = `  dyno gate                                      # check the counters, in seconds
-  dyno gate --base main --micro                  # also compare the CPU time with main, in minutes
+  dyno gate --base main --micro                  # also compare latency and CPU time with main, in minutes
+  dyno gate --base main --check latency --all    # only the latency check, with all its figures
   dyno gate --base main --check time             # only the time check, with three brokers under load
   dyno gate --write-baseline                     # accept an intended increase, then commit the file`
 
@@ -55,8 +62,9 @@ func newGateCommand() *cobra.Command {
 	}
 	p, c := cmd.Flags(), &f.counters
 	p.SortFlags = false
-	addCommitFlags(cmd, &f.time, "required for the time check")
-	addCheckFlag(cmd, &f.check, "checks to run (default counters, or all with --base)", "counters", "time", "all")
+	addCommitFlags(cmd, &f.time, "required for the latency and time checks")
+	addCheckFlag(cmd, &f.check, "checks to run (default counters, or all with --base)",
+		"counters", "latency", "time", "all")
 	p.StringVar(&c.Baseline, "baseline", countergate.DefaultBaseline, "file with the baseline counters")
 	p.BoolVar(&f.write, "write-baseline", false, "write the current counters to the baseline instead of checking them")
 	p.StringVar(&c.Counters, "counters", "",
@@ -66,7 +74,7 @@ func newGateCommand() *cobra.Command {
 	p.StringVar(&c.Out, "out", "results/local/gate-x",
 		"output directory of the counter check: verdict.json, summary.md, junit.xml, counters.json")
 	p.IntVar(&c.Repeats, "repeats", 3, "number of replays, each in its own process")
-	p.BoolVar(&c.ShowAll, "all", false, "also print the counters that did not change")
+	p.BoolVar(&c.ShowAll, "all", false, "also print the counters and latencies that did not change")
 	addCompareFlags(cmd, &f.time)
 	removeStaleOutputFirst(cmd, func() error { return f.removeStaleOutput(cmd) })
 	return cmd
@@ -86,11 +94,17 @@ func (f *gateFlags) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
-	if f.check != checkTime {
+	if f.counts() {
 		if f.write {
 			return f.counters.WriteBaseline(cmd.Context(), cmd.OutOrStdout())
 		}
 		err := f.counters.Check(cmd.Context(), cmd.OutOrStdout(), f.time.cfg.Base)
+		if f.check == checkAll && f.simulates() && exitcode.Of(err) == gate.Fail.Exit() {
+			// A new timer often raises a counter too, and only the latency check can name the timer.
+			_, latencyErr := f.checkLatency(cmd)
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: the counter check has failed\n", gate.Fail)
+			return errors.Join(err, latencyErr)
+		}
 		if err != nil || f.check == checkCounters {
 			return err
 		}
@@ -99,7 +113,53 @@ func (f *gateFlags) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
-	return compareCommits(cmd, &f.time)
+	if !f.simulates() {
+		return compareCommits(cmd, &f.time)
+	}
+	return f.latencyThenTime(cmd)
+}
+
+// counts reports whether the counter check is selected.
+func (f *gateFlags) counts() bool { return f.check != checkTime && f.check != checkLatency }
+
+// simulates reports whether the latency check is selected. With --check all, --metric names a metric of the time check.
+func (f *gateFlags) simulates() bool {
+	return f.check == checkLatency || f.check == checkAll && f.time.cfg.Metric == ""
+}
+
+// checkLatency runs the latency check and prints its report.
+func (f *gateFlags) checkLatency(cmd *cobra.Command) (*gate.Report, error) {
+	err := cmp.Or(noZeros(cmd, "window", "warmup", "seed"), checkLimits(cmd), labOptions(cmd, &f.time.opt))
+	if err != nil {
+		return nil, err
+	}
+	r, err := bench.CheckLatency(cmd.Context(), f.time.opt, f.time.cfg)
+	if r != nil {
+		fmt.Fprintf(cmd.OutOrStdout(), "\n%s", r.Table(f.counters.ShowAll))
+	}
+	return r, err
+}
+
+// latencyThenTime runs the latency check, and then the time check if that is selected too.
+func (f *gateFlags) latencyThenTime(cmd *cobra.Command) error {
+	r, err := f.checkLatency(cmd)
+	if err != nil {
+		return compareError(err)
+	}
+	verdict := r.Verdict
+	if verdict != gate.Fail && f.check == checkAll {
+		if err := compareCommits(cmd, &f.time); err != nil || verdict == gate.Pass {
+			return err
+		}
+		if verdict == gate.Unmeasurable { // the head commit is not to blame for what was left out
+			verdict = gate.Pass
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: the counters and the time check passed, but %s\n", verdict, r.Text)
+	}
+	if verdict == gate.Pass {
+		return nil
+	}
+	return exitcode.Errorf(verdict.Exit(), "gate: %s in the latency check", verdict)
 }
 
 // selectProject restricts the gate to the time check in the repository of another broker, which has no counters.
@@ -115,6 +175,9 @@ func (f *gateFlags) selectProject(cmd *cobra.Command) error {
 	if f.check == checkCounters || f.write {
 		return usageError("only dyno itself has counters: omit --project")
 	}
+	if f.check == checkLatency {
+		return usageError("only dyno itself runs in simulated time: omit --check latency")
+	}
 	if !cmd.Flags().Changed("base") {
 		return usageError("name the commit to compare with: --base REV")
 	}
@@ -125,7 +188,9 @@ func (f *gateFlags) selectProject(cmd *cobra.Command) error {
 // validate applies the default of --check, and rejects invalid combinations of flags.
 func (f *gateFlags) validate(cmd *cobra.Command) error {
 	base, head := f.time.cfg.Base != "", f.time.cfg.Head != ""
-	if f.check == "" && base {
+	if f.check == "" && bench.IsLatencyMetric(f.time.cfg.Metric) {
+		f.check = checkLatency
+	} else if f.check == "" && base {
 		f.check = checkAll
 	}
 	f.check = cmp.Or(f.check, checkCounters)
@@ -144,7 +209,9 @@ func (f *gateFlags) validate(cmd *cobra.Command) error {
 		return usageError("--config applies only to the time check: the counter replay takes no settings")
 	case f.time.cfg.Config != "" && f.time.cfg.Micro:
 		return usageError("--config configures brokers, but --micro starts none: omit --micro")
-	case f.check != checkTime && head:
+	case f.check == checkLatency && (f.time.cfg.Config != "" || f.time.cfg.Micro || f.write):
+		return usageError("the latency check takes none of --config, --micro and --write-baseline")
+	case f.counts() && head:
 		return usageError("the counter check measures the running binary, not --head: add --check time, or omit --head")
 	}
 	return checkSettings(f.time.cfg.Config)
@@ -158,7 +225,10 @@ func (f *gateFlags) removeStaleOutput(cmd *cobra.Command) error {
 	}
 	timed := f.check == checkTime || f.check == checkAll || f.check == "" && cmd.Flags().Changed("base")
 	err := f.time.removeVerdictIf(timed)
-	if f.check == checkTime {
+	if timed && f.check != checkTime || f.check == checkLatency {
+		err = errors.Join(err, bench.ForgetLatencies(f.time.opt))
+	}
+	if !f.counts() {
 		return err
 	}
 	return errors.Join(err, f.counters.RemoveStaleOutput())

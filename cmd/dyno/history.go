@@ -17,7 +17,8 @@ that each pass the gate add up and become visible in the history.
 
 The command prints each metric's latest ratio to the reference and the commits at which it changed, and writes
 history.html. With --add, it first compares a commit with the reference, like dyno compare, and appends a line to
-history.jsonl. That takes 21 to 36 minutes, or 3 to 8 with --micro. The file REFERENCE names the reference commit.`
+history.jsonl. That takes 21 to 36 minutes, or 3 to 8 with --micro. The file REFERENCE names the reference commit.
+With --check latency, the comparison runs in simulated time, against the commit in REFERENCE-latency.`
 
 const historyExamples = `  dyno history
   dyno history --add --micro                # on main, after each merge
@@ -26,7 +27,7 @@ const historyExamples = `  dyno history
 // newHistoryCommand returns `dyno history`.
 func newHistoryCommand() *cobra.Command {
 	var fl compareFlags
-	var root string
+	var root, check string
 	var add bool
 	cmd := &cobra.Command{
 		Use:     "history [--add]",
@@ -38,11 +39,18 @@ func newHistoryCommand() *cobra.Command {
 			if err := checkLimits(cmd); err != nil {
 				return err
 			}
+			if check == checkLatency && fl.cfg.Micro {
+				return usageError("--micro applies only to the time check: omit --check latency")
+			}
 			if add {
 				if err := labOptions(cmd, &fl.opt); err != nil {
 					return exitcode.Wrap(exitcode.Usage, err)
 				}
-				if _, err := bench.RecordHistory(cmd.Context(), fl.opt, fl.cfg, root); err != nil {
+				record := bench.RecordHistory
+				if check == checkLatency {
+					record = bench.RecordLatencyHistory
+				}
+				if _, err := record(cmd.Context(), fl.opt, fl.cfg, root); err != nil {
 					return compareError(err)
 				}
 			}
@@ -54,10 +62,11 @@ func newHistoryCommand() *cobra.Command {
 	f.BoolVar(&add, "add", false, "compare a commit with the reference first, and add it to the history")
 	f.StringVar(&fl.cfg.Head, "head", "", "commit to add (default HEAD, which needs a clean working tree)")
 	f.BoolVar(&fl.cfg.Micro, "micro", false, "with --add: compare the CPU time of microbenchmarks, without brokers")
+	addCheckFlag(cmd, &check, "check to run with --add (default time)", "latency", "time")
 	f.StringVar(&root, "root", "results", "directory of REFERENCE, history.jsonl and history.html")
 	addLimitFlags(cmd, &fl.cfg.Limits)
 	addLabFlags(cmd, &fl.opt)
-	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(add) })
+	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(add && check != checkLatency) })
 	return cmd
 }
 

@@ -13,14 +13,16 @@ import (
 
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/simtime"
 	"dyno/bench/record"
 )
 
 var hashForm = regexp.MustCompile(`^[0-9a-f]{40}$`)
 
 // readReference returns the hash of the reference commit. Error: ErrHistory.
-func readReference(root string) (string, error) {
-	path := filepath.Join(root, ReferenceFile)
+func readReference(root string) (string, error) { return readHash(filepath.Join(root, ReferenceFile)) }
+
+func readHash(path string) (string, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("%w: read the reference commit: %w; "+
@@ -45,7 +47,7 @@ func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root s
 	if _, err := Read(root); err != nil {
 		return nil, err // Fail before spending time on the measurement.
 	}
-	cfg.Attribute = compare.AttributeNever
+	cfg.Attribute, cfg.WorkingTree = compare.AttributeNever, false
 	v, err := compare.Run(ctx, opt, cfg)
 	if err != nil {
 		return nil, err
@@ -76,6 +78,47 @@ func Record(ctx context.Context, opt lab.Options, cfg compare.Comparison, root s
 			line.Ratios[f.Metric] = 1 + f.Change
 		}
 	}
+	return appendLine(root, line)
+}
+
+// RecordLatency is like Record, but compares the commits in simulated time. It has its own reference commit.
+func RecordLatency(ctx context.Context, opt lab.Options, req compare.Request, root string) (_ *Line, err error) {
+	if req.Base, err = readHash(filepath.Join(root, ReferenceFile+"-"+simtime.Lane)); err != nil {
+		return nil, err
+	}
+	if _, err := Read(root); err != nil {
+		return nil, err
+	}
+	req.WorkingTree = false
+	l, err := compare.RunLatency(ctx, opt, req)
+	if err != nil {
+		return nil, err
+	}
+	line := latencyLine(l)
+	if len(line.Ratios) == 0 && !line.Behind {
+		return nil, fmt.Errorf("%w: nothing to record: %s", ErrHistory, l.Text)
+	}
+	return appendLine(root, line)
+}
+
+// latencyLine keeps the means and the 99th percentiles. The other statistics would add noise or repeat the mean.
+func latencyLine(l *compare.Latencies) *Line {
+	line := &Line{Schema: schema, At: time.Now().UTC().Truncate(time.Second), Lane: l.Lane, Reference: l.Base.Commit,
+		Commit: l.Head.Commit, Work: simtime.Work, Committed: l.Committed, Verdict: l.Verdict,
+		Ratios: map[string]float64{}}
+	if worst := simtime.Worst(l.Rows); worst != nil && worst.Base == nil {
+		line.Behind = true
+		return line
+	}
+	for _, row := range l.Rows {
+		if statistic := filepath.Ext(row.Name); statistic == ".mean" || statistic == ".p99" {
+			line.Ratios[row.Name] = simtime.Worse(&row)
+		}
+	}
+	return line
+}
+
+func appendLine(root string, line *Line) (*Line, error) {
 	if err := record.AppendLine(filepath.Join(root, File), line); err != nil {
 		return nil, fmt.Errorf("%w: append to %s: %w", ErrHistory, File, err)
 	}

@@ -71,6 +71,7 @@ var ErrTrials = errors.New("trials")
 // each verdict to TrialsFile in root. Each trial uses a fresh seed, and applies cfg.Mutant if it is set. A trial takes
 // minutes. An interrupted trial is resumed by the next call. Errors: ErrTrials and the errors of compare.Run.
 func RunTrials(ctx context.Context, opt lab.Options, cfg compare.Comparison, root string, count int) error {
+	cfg.WorkingTree = false
 	lines, err := ReadTrials(root)
 	if err != nil {
 		return err // Fail before spending time on the measurement.

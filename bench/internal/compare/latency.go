@@ -1,0 +1,128 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"dyno/bench/build"
+	"dyno/bench/gate"
+	"dyno/bench/internal/benchmark"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
+	"dyno/bench/internal/simtime"
+	"dyno/bench/paired"
+	"dyno/bench/record"
+)
+
+// LatencyDir is the directory below the results directory that holds the report of the last latency check.
+const LatencyDir = "gate-latency"
+
+// Latencies is the result of the latency check.
+type Latencies struct {
+	*gate.Report
+	Committed time.Time // the timestamp of the head commit
+}
+
+// RunLatency compares two commits in simulated time; see package simtime. It uses only the request's commits, its
+// metric and its mutant. If the check has to be left out, the verdict is UNMEASURABLE, and its text says why. Errors:
+// ErrUsage, *benchmark.BadHead, and the errors of bench/build.
+func RunLatency(ctx context.Context, opt lab.Options, req Request) (_ *Latencies, err error) {
+	c := &Comparison{Request: req}
+	c.setOutputs(opt)
+	if c.headMutant, err = c.mutant(); err != nil {
+		return nil, err
+	}
+	if err := simtime.CheckMetric(c.Metric); err != nil {
+		return nil, fmt.Errorf("%w: %w", process.ErrUsage, err)
+	}
+	repo, base, head, err := c.findCommits(ctx)
+	if err != nil {
+		return nil, err
+	}
+	opt.SetDefaults()
+	lock, err := lab.Acquire(opt.Lock) // the check would disturb a benchmark
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	work, err := lab.NewWorkDir(opt.Data)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, work.Close()) }()
+	builder, err := build.NewBuilder(ctx, repo, work.Path, simtime.Package)
+	if err != nil {
+		return nil, err
+	}
+	fmt.Fprintln(opt.Err, "building both commits for the latency check; the first build on a machine takes minutes")
+	check := simtime.Check{Metric: c.Metric, Progress: opt.Err}
+	if check.Base, err = c.buildProbe(ctx, builder, base, paired.Base); err == nil {
+		check.Head, err = c.buildProbe(ctx, builder, head, paired.Head)
+	}
+	var r *gate.Report
+	if err == nil {
+		r, err = check.Run(ctx)
+	}
+	if errors.Is(err, simtime.ErrLeftOut) {
+		r = &gate.Report{Schema: gate.ReportSchema, Lane: simtime.Lane, Verdict: gate.Unmeasurable, Text: err.Error()}
+	} else if err != nil {
+		return nil, err
+	}
+	r.Base = gate.Side{Name: c.Base, Commit: base.Hash}
+	r.Head = gate.Side{Name: cmp.Or(c.Head, "HEAD"), Commit: sourceOf(head).Hash, Dirty: head.Uncommitted()}
+	return &Latencies{r, head.At}, nil
+}
+
+// unsupported matches the errors of a build whose commit lacks something that the probe needs, or whose runtime cannot
+// be patched. Other errors, such as a full disk or a failed download, must not switch the check off.
+var unsupported = regexp.MustCompile(`# dyno/\S+/probe\n\S+\.go:\d|# runtime\n\S+\.go:\d|is not in std|` +
+	`no required module provides|beneath GOMODCACHE`)
+
+func (c *Comparison) buildProbe(ctx context.Context, b *build.Builder, commit build.Commit,
+	side paired.Side) (simtime.Probe, error) {
+	tree, err := b.Checkout(ctx, commit)
+	if err != nil {
+		return nil, err
+	}
+	c.vary(tree, side)
+	probe, err := simtime.Build(ctx, tree)
+	switch {
+	case !errors.Is(err, build.ErrBuild):
+		return probe, err
+	case side == paired.Head:
+		return nil, &benchmark.BadHead{Err: err}
+	case !unsupported.MatchString(err.Error()):
+		return nil, err
+	}
+	return nil, fmt.Errorf("%w: its scenarios do not build with the base commit: %.300s", simtime.ErrLeftOut,
+		strings.Join(strings.Fields(err.Error()), " "))
+}
+
+// Write stores the report in LatencyDir.
+func (l *Latencies) Write(opt lab.Options) error {
+	opt.SetDefaults()
+	dir := filepath.Join(opt.Results, LatencyDir)
+	verdict, jsonErr := l.JSON()
+	junit, junitErr := l.JUnit()
+	if err := errors.Join(jsonErr, junitErr, os.MkdirAll(dir, 0o755)); err != nil {
+		return err
+	}
+	return errors.Join(record.WriteWhole(filepath.Join(dir, conclusion.VerdictFile), verdict),
+		record.WriteWhole(filepath.Join(dir, conclusion.SummaryFile), l.Markdown()),
+		record.WriteWhole(filepath.Join(dir, conclusion.JUnitFile), junit))
+}
+
+// ForgetLatencies removes the report of an earlier latency check.
+func ForgetLatencies(opt lab.Options) error {
+	opt.SetDefaults()
+	opt.Results = filepath.Join(opt.Results, LatencyDir)
+	return ForgetVerdict(opt)
+}

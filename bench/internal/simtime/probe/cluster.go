@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/engine"
+	"dyno/engine/ids"
+	"dyno/wal/vfs"
+)
+
+// run is the state of a scenario.
+type run struct {
+	seed, streams uint64
+	tracer        *tracer
+	net           network
+	nodes         []*node
+	admin         *kgo.Client
+	step          string    // what the scenario is doing, for the report of a hang
+	warm          time.Time // the end of the warm-up
+	stopped       bool      // the loads must end
+	loads         sync.WaitGroup
+	series        []*series
+
+	produced, consumed map[string]int // records by topic; consumed has only the topics that have consumers
+}
+
+// newRand returns the next stream of random numbers. Each client and each machine has its own stream, so that two
+// commits get the same load.
+func (r *run) newRand() *rand.Rand {
+	r.streams++
+	return rand.New(rand.NewPCG(r.seed, r.streams))
+}
+
+type node struct {
+	cfg     engine.Config
+	mem     *vfs.Mem
+	disk    *disk
+	host    *host
+	process *engine.Node
+}
+
+const nodeCount = 3
+
+func address(node, port int) string { return fmt.Sprintf("127.0.0.%d:%d", node, port) }
+
+// Both WALs are far smaller than the default, because the simulated disks are in memory. No scenario fills roomyWAL.
+var (
+	roomyWAL = engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 256 << 20}
+	tightWAL = engine.WALConfig{SegmentBytes: 512 << 10, BudgetBytes: 4 << 20, TailBytes: 1 << 20}
+)
+
+// startCluster returns when all nodes are ready and have agreed on the cluster level.
+func (r *run) startCluster(wal engine.WALConfig) {
+	var starts sync.WaitGroup
+	var peers []engine.Peer
+	for id := 1; id <= nodeCount; id++ {
+		peers = append(peers, engine.Peer{Node: ids.NodeID(id), Raft: address(id, 9192)})
+	}
+	boot := time.Now()
+	for id := 1; id <= nodeCount; id++ {
+		n := &node{mem: vfs.NewMem(r.seed), cfg: engine.Config{
+			DataDir: "data", KafkaAddr: address(id, 9092), RaftAddr: address(id, 9192), AdminAddr: address(id, 9292),
+			Peers: peers, WAL: wal, Log: slog.New(slog.DiscardHandler),
+			BootTime: func() time.Duration { return time.Since(boot) },
+			Limits:   engine.Limits{RetentionEvery: time.Second},
+		}}
+		must(engine.Format(n.mem, n.cfg.DataDir, "simulated", ids.NodeID(id)))
+		r.nodes = append(r.nodes, n)
+		r.powerOn(n)
+		starts.Go(func() { must(n.start()) })
+	}
+	starts.Wait()
+	time.Sleep(2 * time.Second)
+	r.admin = r.newClient()
+}
+
+func (r *run) powerOn(n *node) {
+	n.host = &host{net: r.net, rng: r.newRand()}
+	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: wire.DiskRate}
+	n.cfg.Network, n.cfg.FS = n.host, n.disk
+}
+
+// start returns when the node is ready.
+func (n *node) start() (err error) {
+	if n.process, err = engine.Open(n.cfg); err != nil {
+		return err
+	}
+	for n.process.Ready() != nil {
+		time.Sleep(5 * time.Millisecond)
+	}
+	return nil
+}
+
+// kill ends a node's process, and loses its unsynced writes.
+func (r *run) kill(n *node) {
+	n.host.kill()
+	n.mem = n.mem.PowerCut(r.seed)
+	dead := n.process
+	time.AfterFunc(0, func() { _ = dead.Close() }) // errors are expected: the disk and the network are gone
+	r.powerOn(n)
+}
+
+// topic is a topic with a replica of each partition on every node.
+type topic struct {
+	name    string
+	leaders []int32 // by partition
+}
+
+// spread returns the leaders of a topic that has the given number of partitions for each node.
+func spread(each int) []int32 { return slices.Repeat([]int32{1, 2, 3}, each) }
+
+// createTopic takes the topic's configs as pairs of name and value.
+func (r *run) createTopic(name string, leaders []int32, configs ...string) topic {
+	r.step = "the creation of a topic"
+	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
+	for p, id := range leaders {
+		t.ReplicaAssignment = append(t.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			Partition: int32(p), Replicas: []int32{id, id%nodeCount + 1, (id+1)%nodeCount + 1}})
+	}
+	for pair := range slices.Chunk(configs, 2) {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: pair[0], Value: &pair[1]})
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = append(req.Topics, t)
+	resp, err := req.RequestWith(context.Background(), r.admin)
+	must(err)
+	must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
+	r.awaitLeaders()
+	return topic{name, leaders}
+}
+
+// awaitLeaders waits until every partition is in sync and has its preferred leader.
+func (r *run) awaitLeaders() {
+	r.step = "the election of the preferred leaders"
+	for settled := false; !settled; {
+		time.Sleep(200 * time.Millisecond)
+		m, err := kadm.NewClient(r.admin).Metadata(context.Background())
+		settled = err == nil
+		m.Topics.EachPartition(func(p kadm.PartitionDetail) {
+			settled = settled && len(p.ISR) == nodeCount && p.Leader == p.Replicas[0]
+		})
+	}
+	r.step = "the load"
+}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"dyno/bench/internal/simtime/probe/wire"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// Syncs that arrive during a flush share the next flush.
+func TestSyncsQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, start := &disk{rng: rand.New(rand.NewPCG(1, 1)), syncTime: wire.Sync}, time.Now()
+		for range 5 {
+			go d.sync()
+			synctest.Wait()
+		}
+		d.sync()
+		if flushes := float64(time.Since(start)) / float64(wire.Sync); flushes < 1.8 || flushes > 2.2 {
+			t.Errorf("six syncs took %.2f flushes, want 2", flushes)
+		}
+	})
+}
+
+// A writer blocks while its peer does not read.
+func TestBackPressure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &host{net: network{}, rng: rand.New(rand.NewPCG(1, 1))}
+		l, _ := h.Listen(address(1, 1))
+		c, _ := h.Dial(t.Context(), address(1, 1))
+		peer, _ := l.Accept()
+		c.SetWriteDeadline(time.Now().Add(time.Second))
+		if n, err := c.Write(make([]byte, 2*wire.Window)); n != wire.Window || !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("wrote %d bytes with %v, want one window and a timeout", n, err)
+		}
+		c.Close()
+		if got, err := io.ReadAll(peer); len(got) != wire.Window || err != nil {
+			t.Errorf("read %d bytes with %v, want one window", len(got), err)
+		}
+	})
+}

@@ -1,0 +1,205 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/bench/internal/simtime/probe/wire"
+)
+
+// scenarios has a function for each of wire.Scenarios. docs/gate-latency.md describes them.
+var scenarios = map[string]func(*run){
+	"lone": lone, "clients": closedLoop, "keyed": keyed, "past-budget": pastBudget, "full-speed": fullSpeed,
+	"slow-follower": slowFollower, "leader-dies": leaderDies, "group": group, "transaction": transaction,
+}
+
+// These are the lower bounds of the model.
+const (
+	stored       = wire.Access + wire.Sync
+	committed    = wire.RoundTrip + stored
+	acknowledged = wire.RoundTrip + committed
+)
+
+const (
+	ms         = time.Millisecond
+	smallBytes = 200
+	largeBytes = 16 << 10 // such a batch stays in a shared segment
+)
+
+func lone(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("lone", []int32{1})
+	phase := func(s *series, cl *kgo.Client, pause, length time.Duration) {
+		r.repeat(pause, func(n int) { s.measure(produce(cl, t.record(n, smallBytes))) })
+		r.window(300*ms, length)
+	}
+	phase(r.newSeries("acks-1", wire.RoundTrip+stored, fewStatistics),
+		r.newClient(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), 4*ms, time.Second)
+	phase(r.newSeries("after-idle", acknowledged, fewStatistics), r.newClient(), 2*time.Second, 20*time.Second)
+	r.consume(r.newSeries("end-to-end", acknowledged, allStatistics), t)
+	phase(r.newSeries("produce", acknowledged, allStatistics), r.newClient(), 4*ms, 6*time.Second)
+}
+
+func closedLoop(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("clients", spread(3))
+	s := r.newSeries("produce", acknowledged, allStatistics)
+	for i := range 64 {
+		cl := r.newClient()
+		must(produce(cl, t.record(i, smallBytes))())
+		r.repeat(0, func(int) { s.measure(produce(cl, t.record(i, smallBytes))) })
+	}
+	r.window(30*ms, 300*ms)
+}
+
+func keyed(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("keyed", spread(4))
+	produced := r.newSeries("produce", acknowledged, allStatistics)
+	delivered := r.newSeries("end-to-end", acknowledged, allStatistics)
+	for range 2 {
+		r.consume(delivered, t, kgo.ConsumerGroup("keyed"), kgo.HeartbeatInterval(500*ms))
+	}
+	time.Sleep(6 * time.Second) // the group forms
+	for range 2 {
+		r.offer(produced, t, 125, smallBytes, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
+	}
+	r.window(300*ms, 10*time.Second)
+}
+
+// expiring makes retention delete files while a scenario runs.
+var expiring = []string{"segment.bytes", "1048576", "retention.bytes", "2097152"}
+
+func pastBudget(r *run) {
+	r.startCluster(tightWAL)
+	small, large := r.createTopic("small", spread(2)), r.createTopic("large", spread(1), expiring...)
+	s := r.newSeries("produce", acknowledged, allStatistics)
+	r.offer(s, small, 250, 2<<10)
+	r.offer(s, large, 125, largeBytes)
+	r.window(1500*ms, 5*time.Second)
+
+	time.Sleep(time.Second)
+	r.warm = time.Now()
+	backlog := r.newSeries("read-backlog", 0, []string{wire.Mean})
+	cl := r.newClient(kgo.ConsumeTopics(small.name), kgo.FetchMaxPartitionBytes(32<<10))
+	backlog.measure(func() (err error) {
+		for left := r.produced[small.name]; left > 0 && err == nil; {
+			fetches := cl.PollFetches(context.Background())
+			left, err = left-fetches.NumRecords(), fetches.Err()
+		}
+		return err
+	})
+}
+
+func fullSpeed(r *run) {
+	r.startCluster(tightWAL)
+	t := r.createTopic("full", spread(2), expiring...)
+	s := r.newSeries("produce", acknowledged, allStatistics)
+	for i := range 12 {
+		cl := r.newClient()
+		r.repeat(0, func(int) { s.measure(produce(cl, t.record(i, []int{8 << 10, largeBytes}[i%2]))) })
+	}
+	r.window(400*ms, 1500*ms)
+}
+
+func slowFollower(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("slow", []int32{1, 2, 1, 2})
+	r.nodes[2].disk.syncTime *= 50
+	r.offer(r.newSeries("produce", acknowledged, allStatistics), t, 400, 1<<10)
+	r.consume(r.newSeries("end-to-end", acknowledged, allStatistics), t)
+	r.window(300*ms, 3*time.Second)
+}
+
+func leaderDies(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("failover", []int32{1})
+	outage := r.newSeries("outage", acknowledged+wire.RoundTrip+2*committed, fewStatistics)
+	degraded := r.newSeries("produce", acknowledged, []string{wire.Mean, wire.P50})
+	restart := r.newSeries("restart", 0, []string{wire.Mean})
+	outage.tolerance, restart.tolerance = 0.2, wire.WideTolerance // both depend on the phases of timers
+	cl, rng := r.newClient(), r.newRand()
+	r.warm = time.Now()
+	for range 6 {
+		time.Sleep(time.Duration(rng.Int64N(int64(200 * ms))))
+		must(produce(cl, t.record(0, smallBytes))())
+		r.kill(r.nodes[0])
+		outage.measure(produce(cl, t.record(0, smallBytes)))
+		for range 50 {
+			degraded.measure(produce(cl, t.record(0, 4<<10)))
+		}
+		restart.measure(r.nodes[0].start)
+		r.awaitLeaders()
+	}
+}
+
+func group(r *run) {
+	r.startCluster(roomyWAL)
+	t, ctx := r.createTopic("group", spread(1)), context.Background()
+	commit := r.newSeries("offset-commit", acknowledged, allStatistics)
+	fetch := r.newSeries("offset-fetch", wire.RoundTrip, fewStatistics)
+	ends := r.newSeries("list-offsets", wire.RoundTrip, fewStatistics)
+	for i := range 4 { // two clients share each group, so that they meet in one coordinator
+		cl, name := kadm.NewClient(r.newClient()), fmt.Sprint("group-", i/2)
+		r.repeat(10*ms, func(n int) {
+			var offsets kadm.Offsets
+			for p := range t.leaders {
+				offsets.AddOffset(t.name, int32(p), int64(n), -1)
+			}
+			commit.measure(func() error { return cl.CommitAllOffsets(ctx, name, offsets) })
+			fetch.measure(func() error {
+				got, err := cl.FetchOffsets(ctx, name)
+				return cmp.Or(err, got.Error())
+			})
+		})
+	}
+	r.repeat(20*ms, func(int) {
+		ends.measure(func() error {
+			got, err := kadm.NewClient(r.admin).ListEndOffsets(ctx, t.name)
+			return cmp.Or(err, got.Error())
+		})
+	})
+	r.window(500*ms, 2*time.Second)
+	rebalances(r, t)
+}
+
+// rebalances measures the time from a member's request for a rebalance to its new assignment.
+func rebalances(r *run, t topic) {
+	assigned := make(chan struct{})
+	member := r.newClient(kgo.ConsumerGroup("members"), kgo.ConsumeTopics(t.name), kgo.Balancers(kgo.RangeBalancer()),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { assigned <- struct{}{} }))
+	await := func() error {
+		<-assigned
+		return nil
+	}
+	r.warm = time.Now()
+	r.newSeries("first-join", 0, []string{wire.Mean}).measure(await)
+	s := r.newSeries("rebalance", wire.RoundTrip+acknowledged, fewStatistics)
+	r.repeat(50*ms, func(int) {
+		member.ForceRebalance()
+		s.measure(await)
+	})
+	r.window(100*ms, 2*time.Second)
+}
+
+func transaction(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("transaction", spread(1))
+	s := r.newSeries("commit", committed+2*acknowledged, allStatistics)
+	r.consume(r.newSeries("end-to-end", 2*committed+2*acknowledged, allStatistics), t,
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	cl := r.newClient(kgo.TransactionalID("transaction"))
+	r.repeat(2*ms, func(int) {
+		s.measure(func() error {
+			must(cl.BeginTransaction())
+			must(produce(cl, t.record(0, smallBytes), t.record(1, smallBytes), t.record(2, smallBytes))())
+			return cl.EndTransaction(context.Background(), kgo.TryCommit)
+		})
+	})
+	r.window(time.Second, 4*time.Second)
+}
