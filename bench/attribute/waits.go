@@ -99,7 +99,7 @@ type waitTable struct {
 }
 
 // FindWaits finds the functions that wait longer in the head commit, with the same test as Attribute. It ranks them by
-// the factor by which they grew, and lists those that may only be idle last. It leaves out a kind of profile that one
+// their growth factor, with possibly idle functions last. It leaves out a kind of profile that one
 // of the commits lacks. The parameter own is the name prefix of the project's functions. Error: ErrBlocks.
 func FindWaits(blocks []WaitBlock, own string, seed uint64) (*Waits, error) {
 	if len(blocks) < waitBlocksMin || len(blocks) > stats.FlipsMax {

@@ -21,7 +21,7 @@ type flaw struct {
 	from, to      ids.Offset // the offsets [from, to); both -1 if they are unknown
 	state, reason string
 	cold          bool // the entries are in the partition's files and not in the WAL
-	// base and end are the offsets that one cold entry takes itself. They are equal for a command or a carrier.
+	// [base, end) is the offset range of a cold entry. It is empty for a command or a carrier.
 	base, end ids.Offset
 }
 

@@ -141,7 +141,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	return 0, opError("read", net.ErrClosed)
 }
 
-// segmentBytes is the most that one connection sends before other connections get the link.
+// segmentBytes is the maximum size of one delivery. A larger write is split.
 const segmentBytes = 64 << 10
 
 func (c *conn) Write(p []byte) (n int, _ error) {
