@@ -52,6 +52,8 @@ type Request struct {
 	// Counters, if set, is an encoded gate.Report on the deterministic cost counters. The report is stored in the
 	// result and shown in the HTML page.
 	Counters []byte
+	// Caveat, if set, is appended to the text of the verdict. It says what another check of the gate has left open.
+	Caveat string
 	// Project, if set, is the path of a file that says how to build and start a broker other than dyno. Both commits
 	// are measured as that file describes. Micro, Config, Mutant and AttributeAlways are then not allowed.
 	Project string

@@ -24,3 +24,18 @@ func TestLatencyIsLeftOut(t *testing.T) {
 	summary, _ := os.ReadFile(filepath.Join(opt.Results, compare.LatencyDir, conclusion.SummaryFile))
 	wantWords(t, "the summary", string(summary), "the latency check was left out")
 }
+
+func TestVerdictFilesStateTheCaveat(t *testing.T) {
+	repo := labtest.ToyRepo(t)
+	for _, head := range []string{"comments", "slower"} { // without and with runs
+		opt, cfg, _ := labtest.ToyCompare(t, repo, head)
+		cfg.Caveat = "the latency check was left out"
+		if _, err := compare.Run(t.Context(), opt, cfg); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{conclusion.VerdictFile, conclusion.SummaryFile} {
+			text, _ := os.ReadFile(filepath.Join(opt.Results, name))
+			wantWords(t, name, string(text), cfg.Caveat)
+		}
+	}
+}

@@ -81,6 +81,7 @@ func (c *session) publish(led *paired.Ledger, end paired.End, v *conclusion.Verd
 	if found != nil {
 		v.Text = conclusion.WithCause(v.Text, found.Attribution)
 	}
+	v.Text = conclusion.Join(v.Text, c.cfg.Caveat)
 	results := map[gate.Verdict]string{gate.Pass: record.OK, gate.Fail: record.Failed,
 		gate.Inconclusive: record.Unclear}
 	run.Verdict.Result, run.Verdict.Text = cmp.Or(results[v.Verdict], record.Invalid), string(v.Verdict)+": "+v.Text
