@@ -11,7 +11,7 @@ import (
 )
 
 type (
-	// Goal is a performance target of an experiment. If Against is set, AtLeast is the minimum ratio between two
+	// Goal is a performance target of an experiment. If Against is set, AtLeast or AtMost limits the ratio of two
 	// configurations of one run. Otherwise AtMost is an upper bound on a measurement.
 	Goal = conclusion.Goal
 	// HistoryLine is the comparison of one commit with the reference commit. Both are measured together on the same

@@ -146,15 +146,15 @@ type Factor struct {
 	Claimed     float64 `json:"claimed,omitempty"` // the ratio that a third party has claimed
 }
 
-// Target is a performance goal and its measured outcome. If the field Against is set, the goal is a minimum ratio
-// between two configurations. Otherwise the goal is an upper limit on a measurement of one configuration.
+// Target is a performance goal and its measured outcome. If the field Against is set, the goal is a limit on the
+// ratio of Arm to Against. Otherwise the goal is an upper limit on a measurement of one configuration.
 type Target struct {
 	Name    string  `json:"name"`
 	Measure string  `json:"measure"` // the judged quantity, a Unit.Name
 	Arm     string  `json:"arm"`
 	Against string  `json:"against,omitempty"`
 	AtLeast float64 `json:"at_least,omitempty"` // the minimum ratio of Arm to Against
-	AtMost  float64 `json:"at_most,omitempty"`  // the upper limit, in the quantity's unit; 0 if there is none
+	AtMost  float64 `json:"at_most,omitempty"`  // the maximum ratio, or the upper limit in the quantity's unit
 	// If Worst is true, the upper limit applies to the worst of the repeated measurements instead of their median. A
 	// failed measurement then counts as missing the performance target.
 	Worst bool    `json:"worst,omitempty"`
@@ -168,8 +168,19 @@ type Target struct {
 	Result      string  `json:"result"`
 }
 
-// Bound reports whether the performance target is an absolute upper limit instead of a minimum ratio.
+// Bound reports whether the performance target is an absolute upper limit instead of a limit on a ratio.
 func (t *Target) Bound() bool { return t.Against == "" }
+
+// Upper reports whether the target's limit is AtMost. Otherwise the limit is AtLeast.
+func (t *Target) Upper() bool { return t.Bound() || t.AtLeast == 0 && t.AtMost > 0 }
+
+// Measured returns the figure that is compared with the limit: Value for an absolute limit, and otherwise Ratio.
+func (t *Target) Measured() float64 {
+	if t.Bound() {
+		return t.Value
+	}
+	return t.Ratio
+}
 
 // Arm returns the measured configuration with the given name, or nil if there is none.
 func (r *Run) Arm(name string) *Arm {

@@ -62,7 +62,11 @@ type TargetText struct{ Want, Found, Span string }
 // TextOf formats a performance target and the value that the run measured for it.
 func TextOf(run *record.Run, t *record.Target) TargetText {
 	if !t.Bound() {
-		return TargetText{fmt.Sprintf("≥ %.2fx", t.AtLeast), fmt.Sprintf("%.2fx", t.Ratio),
+		want := fmt.Sprintf("≥ %.2fx", t.AtLeast)
+		if t.Upper() {
+			want = fmt.Sprintf("≤ %.2fx", t.AtMost)
+		}
+		return TargetText{want, fmt.Sprintf("%.2fx", t.Ratio),
 			fmt.Sprintf("%.2f to %.2f (%.0f %%, n=%d)", t.Low, t.High, 100*t.Coverage, t.Repetitions)}
 	}
 	unit, _ := run.Unit(t.Measure)

@@ -9,7 +9,7 @@ import (
 	"dyno/bench/stats"
 )
 
-// Goal is a target that has not been evaluated yet. If Against is set, AtLeast is the minimum ratio between two
+// Goal is a target that has not been evaluated yet. If Against is set, AtLeast or AtMost limits the ratio of two
 // configurations of one run. Otherwise AtMost is an upper bound on a measurement of one configuration.
 //
 // If Worst is set, the bound applies to the worst repetition instead of the median. Use Worst if the measure is itself
@@ -59,7 +59,7 @@ func Settle(run *record.Run, t Goal) record.Target {
 		t.Result = oneSided(!broken && t.High <= t.AtMost && len(found) >= WorstReps, broken || t.High > t.AtMost)
 	case t.Coverage < Confidence:
 		t.Result = record.Unclear // too few repetitions to decide
-	case t.Bound():
+	case t.Upper():
 		t.Result = oneSided(t.High <= t.AtMost, t.Low > t.AtMost)
 	default:
 		t.Result = oneSided(t.Low >= t.AtLeast, t.High < t.AtLeast)

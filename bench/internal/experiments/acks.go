@@ -68,7 +68,7 @@ func buildAcks(cfg lab.ExperimentConfig) lab.Experiment {
 	}
 	p.AtLeast("throughput, saturated, acks=all vs. acks=1", "throughput", "saturate/acks-all", "saturate/acks-1", 0.7)
 	if !cfg.Quick {
-		p.AtMost("p99 at a fixed rate, acks=1 vs. acks=all", "response_p99", "rate/acks-all", "rate/acks-1", 2)
+		p.AtMost("p99 at a fixed rate, acks=all vs. acks=1", "response_p99", "rate/acks-all", "rate/acks-1", 2)
 	}
 	p.E.Answer = acksAnswer
 	return p.E

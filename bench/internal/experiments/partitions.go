@@ -71,7 +71,7 @@ func buildPartitions(cfg lab.ExperimentConfig) lab.Experiment {
 	window, quiet, _ := idleCells(p, configs)
 	p.E.Config["rate"], p.E.Config["idle_window_s"], p.E.Config["idle_quiet_s"],
 		p.E.Config["idle_limit_s"] = partitionsRate, window.Seconds(), quiet.Seconds(), idleLimit.Seconds()
-	p.AtMost("syncs/s at a fixed rate, 8 partitions vs. 512", "fsyncs", loadName(512), loadName(8), 1.2)
+	p.AtMost("syncs/s at a fixed rate, 512 partitions vs. 8", "fsyncs", loadName(512), loadName(8), 1.2)
 	if !cfg.Quick {
 		p.AtLeast("throughput at a fixed rate, 4,096 partitions vs. 8", "throughput", loadName(4096), loadName(8), 0.95)
 	}

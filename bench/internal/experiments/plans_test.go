@@ -30,9 +30,9 @@ acks: lost of kill-leader/acks-all <= 0 always
 acks: lost of kill-all/acks-all <= 0 always
 acks: lost of power/acks-all <= 0 always
 acks: throughput of saturate/acks-all >= 0.7 of saturate/acks-1
-acks: response_p99 of rate/acks-1 >= 0.5 of rate/acks-all
+acks: response_p99 of rate/acks-all <= 2 of rate/acks-1
 compaction: use_of_live of updates/compacted <= 3
-compaction: response_p99 of updates/uncompacted >= 0.5 of updates/compacted
+compaction: response_p99 of updates/compacted <= 2 of updates/uncompacted
 groups: join of join/classic <= 5e+09 always
 groups: join of join/consumer <= 1.2e+10 always
 groups: commit of commit/offsets <= 1e+05
@@ -52,7 +52,7 @@ partitions: cpu of idle/1000 <= 5 always
 partitions: rss_per_replica of idle/1000 <= 16384 always
 partitions: cpu of idle/10000 <= 10 always
 partitions: rss_per_replica of idle/10000 <= 16384 always
-partitions: fsyncs of load/8 >= 0.8333 of load/512
+partitions: fsyncs of load/512 <= 1.2 of load/8
 partitions: throughput of load/4096 >= 0.95 of load/8
 recovery: resume_median of kill <= 1e+09
 recovery: resume_worst of kill <= 2.5e+09 always
@@ -62,9 +62,9 @@ recovery: full of full <= 1e+10 always
 recovery: full of full-kill <= 1e+10 always
 replication: throughput of pipelined/dyno-1KiB >= 3 of pipelined/nats-always-1KiB
 replication: throughput of closed/dyno >= 3 of closed/nats-always
-replication: response_p99 of closed/nats-always >= 2 of closed/dyno
+replication: response_p99 of closed/dyno <= 0.5 of closed/nats-always
 replication: throughput of closed/dyno-1-partition >= 2 of closed/nats-always-1-stream
-replication: fsyncs of partitions/rate-8 >= 0.8333 of partitions/rate-1000
+replication: fsyncs of partitions/rate-1000 <= 1.2 of partitions/rate-8
 replication: throughput of partitions/rate-1000 >= 0.8 of partitions/rate-8
 replication: throughput of partitions/saturate-1000 >= 0.8 of partitions/saturate-8
 sustained: throughput of three-nodes/dyno >= 3 of three-nodes/kafka
@@ -86,9 +86,9 @@ transactions: throughput of three-nodes/transactional >= 0.8 of three-nodes/idem
 transactions: throughput of three-nodes/transactional >= 2 of three-nodes/kafka-transactional
 transactions: committed_of_uncommitted of three-nodes/transactional >= 0.95 of three-nodes/transactional
 transport: throughput of pipelined/tcp >= 1 of pipelined/grpc
-transport: broker_cpu of pipelined/grpc >= 1 of pipelined/tcp
+transport: broker_cpu of pipelined/tcp <= 1 of pipelined/grpc
 transport: throughput of pipelined/tcp-tls >= 1 of pipelined/grpc-tls
-transport: broker_cpu of pipelined/grpc-tls >= 1 of pipelined/tcp-tls
+transport: broker_cpu of pipelined/tcp-tls <= 1 of pipelined/grpc-tls
 transport: throughput of closed/tcp >= 1 of closed/grpc
 transport: throughput of closed/tcp-tls >= 1 of closed/grpc-tls
 `
@@ -105,6 +105,8 @@ func TestExperimentsAskWhatWasPromised(t *testing.T) {
 			switch {
 			case !strings.Contains(wantTargets, "\n"+name+": "):
 				continue
+			case !g.Bound() && g.Upper():
+				line += fmt.Sprintf("<= %.4g of %s", g.AtMost, g.Against)
 			case !g.Bound():
 				line += fmt.Sprintf(">= %.4g of %s", g.AtLeast, g.Against)
 			case g.Worst:
@@ -149,8 +151,10 @@ func TestExperimentsCompareLikeWithLike(t *testing.T) {
 			}
 			for _, g := range e.Targets {
 				arm := e.Cells[armAt(t, e, g.Arm)]
-				if _, ok := run.Unit(g.Measure); !ok {
+				if u, ok := run.Unit(g.Measure); !ok {
 					t.Errorf("%s: %s has no unit", g.Name, g.Measure)
+				} else if u.Better != "" && g.Upper() != (u.Better == "lower") {
+					t.Errorf("%s: the target is inverted: %s %s is better", g.Name, u.Better, g.Measure)
 				}
 				if !g.Bound() {
 					if against := e.Cells[armAt(t, e, g.Against)]; against.Block != arm.Block ||

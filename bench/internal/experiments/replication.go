@@ -67,7 +67,7 @@ func addClosedLoop(p *scenario.Plan) {
 	p.Nats("closed/nats-default", block, scenario.NatsDefault, s, p.Cfg.Plain())
 	clients := fmt.Sprintf("%d clients with one record each", process.DefaultClients)
 	p.AtLeast("throughput, "+clients+", 8 partitions vs. 8 NATS streams that sync", "throughput", dyno, always, 3)
-	p.AtMost("p99, "+clients+", NATS with sync=always vs. dyno", "response_p99", dyno, always, 0.5)
+	p.AtMost("p99, "+clients+", dyno vs. NATS with sync=always", "response_p99", dyno, always, 0.5)
 	if !p.Cfg.Quick { // In one NATS stream all clients share syncs, as they do in dyno's WAL.
 		one := s
 		one.Partitions = 1
@@ -97,7 +97,7 @@ func addPartitionCounts(p *scenario.Plan) {
 		what := "saturated"
 		if load.rate > 0 {
 			what = "at a fixed rate"
-			p.AtMost("syncs/s at a fixed rate, 8 partitions vs. 1,000", "fsyncs", many, few, 1.2)
+			p.AtMost("syncs/s at a fixed rate, 1,000 partitions vs. 8", "fsyncs", many, few, 1.2)
 		}
 		p.AtLeast("throughput "+what+", 1,000 partitions vs. 8", "throughput", many, few, 0.8)
 	}

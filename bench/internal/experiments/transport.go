@@ -56,7 +56,7 @@ func buildTransport(cfg lab.ExperimentConfig) lab.Experiment {
 			tcp, grpc := load.family+"/tcp"+tls, load.family+"/grpc"+tls
 			p.AtLeast("throughput, "+load.words+", tcp"+tls+" vs. grpc"+tls, "throughput", tcp, grpc, 1)
 			if load.clients == 0 {
-				p.AtMost("broker CPU per record, "+load.words+", grpc"+tls+" vs. tcp"+tls, "broker_cpu", tcp, grpc, 1)
+				p.AtMost("broker CPU per record, "+load.words+", tcp"+tls+" vs. grpc"+tls, "broker_cpu", tcp, grpc, 1)
 			}
 		}
 	}

@@ -56,7 +56,7 @@ func judgeLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	case t.Repetitions == 0:
 	case quick:
 		t.Result = record.Unclear
-	case t.Bound() && t.Value <= t.AtMost, !t.Bound() && t.Ratio >= t.AtLeast:
+	case t.Upper() && t.Measured() <= t.AtMost, !t.Upper() && t.Ratio >= t.AtLeast:
 		t.Result = record.OK
 	default:
 		t.Result = record.Failed

@@ -11,6 +11,7 @@ import (
 // One run decides the targets of a Long experiment, and an alternative can meet a target that was missed.
 func TestLongExperimentIsJudgedByOneRun(t *testing.T) {
 	ratio := conclusion.Goal{Name: "against b", Measure: "rate", Arm: "a", Against: "b", AtLeast: 3}
+	most := conclusion.Goal{Name: "most", Measure: "rate", Arm: "a", Against: "b", AtMost: 2}
 	own := conclusion.Goal{Name: "own", Measure: "share", Arm: "a", Against: "a", AtLeast: 0.85}
 	bound := conclusion.Goal{Name: "bound", Measure: "share", Arm: "a", AtMost: 0.85}
 	for _, c := range []struct {
@@ -23,6 +24,8 @@ func TestLongExperimentIsJudgedByOneRun(t *testing.T) {
 	}{
 		{"ratio met", ratio, false, 3, 0, false, record.OK, "against b"},
 		{"ratio missed", ratio, false, 2.9, 1, false, record.Failed, "against b"},
+		{"maximum ratio met", most, false, 2, 0, false, record.OK, "most"},
+		{"maximum ratio missed", most, false, 2.1, 0, false, record.Failed, "most"},
 		{"own ratio met", own, false, 1, 0.85, false, record.OK, "own"},
 		{"own ratio missed", own, false, 1, 0.84, false, record.Failed, "own"},
 		{"bound met", bound, false, 1, 0.85, false, record.OK, "bound"},

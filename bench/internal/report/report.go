@@ -179,8 +179,8 @@ func newTargetRow(run *record.Run, t *record.Target) targetRow {
 		return r
 	}
 	title := fmt.Sprintf("%s: %s, %s, target %s", t.Name, r.Found, r.Span, r.Want)
-	if t.Bound() {
-		r.Plot = draw.Small(title, t.Low, t.Value, t.High, t.AtMost, false)
+	if t.Upper() {
+		r.Plot = draw.Small(title, t.Low, t.Measured(), t.High, t.AtMost, false)
 	} else {
 		r.Plot = draw.Small(title, t.Low, t.Ratio, t.High, t.AtLeast, true)
 	}

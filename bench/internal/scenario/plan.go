@@ -162,10 +162,10 @@ func (p *Plan) AtLeast(name, measure, configuration, against string, times float
 }
 
 // AtMost adds a performance target that sets an upper bound on the ratio of a metric between two configurations. The
-// target is met if configuration/against <= times. The target is stored in the inverse form, against/configuration >=
-// 1/times.
+// target is met if configuration/against <= times.
 func (p *Plan) AtMost(name, measure, configuration, against string, times float64) {
-	p.AtLeast(name, measure, against, configuration, 1/times)
+	p.E.Targets = append(p.E.Targets,
+		conclusion.Goal{Name: name, Arm: configuration, Against: against, Measure: measure, AtMost: times})
 }
 
 // Always adds a performance target that is met if the metric stays within the limit in every repetition.
