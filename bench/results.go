@@ -133,7 +133,7 @@ func LoadFiles() []string { return append(loadgen.Files(), report.LoadFiles...) 
 // ErrNoChart means that a result does not have the chart that was asked for.
 var ErrNoChart = report.ErrNoChart
 
-// WriteChart plots the throughput over time of the result in dir, and writes the chart to path as a stand-alone SVG
+// WriteChart plots the throughput of the result in dir, and writes the chart to path as a stand-alone SVG
 // file. An empty name selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error { return report.WriteChart(dir, name, path) }
 

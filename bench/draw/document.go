@@ -15,6 +15,7 @@ svg{--bg:#fff;--fg:#1b1f24;--soft:#56606b;--rule:#d6dbe1;
 text{fill:var(--fg);font:13px system-ui,sans-serif;paint-order:stroke;stroke:var(--bg);stroke-width:3px}
 .title{font-size:16px;font-weight:600}.tick,.label{fill:var(--soft)}.paper{fill:var(--bg);stroke:var(--rule)}
 .grid{stroke:var(--rule)}.rule{stroke:var(--fg);stroke-dasharray:3 3}.band{fill-opacity:.16}
+.ring{fill:none;stroke-width:1.3}.span{fill:none;stroke-width:2.2}
 .line{fill:none;stroke-width:2.2;stroke-linejoin:round}.line.c1{stroke-dasharray:7 3}.line.c2{stroke-dasharray:2 3}
 </style>`
 
@@ -34,6 +35,15 @@ func (p *Plot) Document() []byte {
 		s.legend(p.Series, s.top+documentLine)
 		s.top += legend
 		s.plot(p)
+	})
+}
+
+// Document draws the strip chart as a stand-alone SVG file with its title and text, in light and dark colours.
+func (p *Strip) Document() []byte {
+	const gap = 10
+	return document(p.Title, p.Text, gap+rowHeight*float64(len(p.Rows)), func(s *sheet) {
+		s.left, s.top = documentMargin+gap, s.top+gap
+		s.strip(p)
 	})
 }
 

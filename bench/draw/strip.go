@@ -52,14 +52,9 @@ func (p *Strip) Figure() Figure {
 	bottom := top + rowHeight*float64(len(p.Rows)) + 6
 	s := sheet{frame: frame{left: 12, right: Width - 12, top: top, bottom: bottom}, width: Width}
 	s.begin(p.Title, p.Text, bottom+38)
-	s.xAxis(p.X)
-	s.rules(p.Rules, p.X, len(p.Rows))
+	s.strip(p)
 	f := Figure{Title: p.Title, Text: p.Text, Data: Table{Head: []string{"", "middle", "low", "high", "values"}}}
-	for i, r := range p.Rows {
-		y := top + rowHeight*float64(i)
-		s.text(s.left+2, y+13, "start", "name", shorten(r.Name, nameRoom(r.Note)))
-		s.text(s.right-2, y+13, "end", "tick", r.Note)
-		s.row(r, p.X, y+rowMiddle)
+	for _, r := range p.Rows {
 		var values []string
 		for _, v := range r.Dots {
 			values = append(values, Short(v))
@@ -77,6 +72,18 @@ func (p *Strip) Figure() Figure {
 		f.Keys = append(f.Keys, NewKey(p.Wanted, `<path class="rule" d="M15 0V12"/>`))
 	}
 	return f
+}
+
+// strip draws the axis, the reference lines and the rows of a strip chart.
+func (s *sheet) strip(p *Strip) {
+	s.xAxis(p.X)
+	s.rules(p.Rules, p.X, len(p.Rows))
+	for i, r := range p.Rows {
+		y := s.top + rowHeight*float64(i)
+		s.text(s.left+2, y+13, "start", "name", shorten(r.Name, s.nameRoom(r.Note)))
+		s.text(s.right-2, y+13, "end", "tick", r.Note)
+		s.row(r, p.X, y+rowMiddle)
+	}
 }
 
 // rules draws the reference lines. Each line is drawn as short segments, so that it does not cross any text. There is
@@ -121,9 +128,9 @@ func (s *sheet) row(r Row, a Axis, y float64) {
 }
 
 // nameRoom returns how many letters of a row's name fit on one line together with the given note.
-func nameRoom(note string) int {
-	const room, letter, bold = Width - 36, 6.4, 7.4 // SVG units; letter and bold are approximate letter widths
-	return int((room - letter*float64(len(note))) / bold)
+func (s *sheet) nameRoom(note string) int {
+	const margins, letter, bold = 36, 6.4, 7.4 // SVG units; letter and bold are approximate letter widths
+	return int((s.width - margins - letter*float64(len(note))) / bold)
 }
 
 // shorten truncates name to at most the given number of characters, ending it with an ellipsis.

@@ -22,6 +22,7 @@ func newReportCommand() *cobra.Command {
 verified, whether the speed is comparable with runs on other days, and all underlying measurements.
 With --against, it also shows how the settings, the machine and the CPU time differ from another result.
 With --svg, a chart of throughput over time is written instead. The chart is legible on light and dark backgrounds.
+For the experiments rwlock and batching, the chart shows the throughput of each produce path.
 DIR can also be a directory of "dyno load --out". Its bench.txt, junit.xml and summary.md are then regenerated too,
 --against shows two loads in the same charts, and --svg draws the timeline of the load with its events.
 Without DIR, list the results in results and results/local, oldest first, and generate any missing reports. The list is

@@ -28,6 +28,9 @@ const (
 	ValueTrials   = "trials"
 	SearchName    = "maxrate"
 
+	// FamilyHeadline is the name prefix of the configurations from which rwlock and batching compute their answers.
+	FamilyHeadline = "headline"
+
 	ArmSaturate = "saturate" // the benchmark suite's saturating load
 	ArmHalf     = "half"     // an open-loop load at half of the saturated rate
 )

@@ -157,19 +157,21 @@ func TestRwlockAnswers(t *testing.T) {
 		"headline/mutex":     15000,
 		"headline/exclusive": 1500, "headline/origin": 1200, "map/rwmutex-4": 90, "map/copied-shards-4": 30}
 	text, factors := rwlockAnswer(labtest.ArmRun(at, nil))
-	for _, word := range []string{"the wait for the window explains 96 % (14.17x)", "the read lock 2 % (1.06x)",
-		"both together are 15.00x", "nearest to 15.7x is origin",
-		"The baseline path reaches 1200 records/s", "ns per lookup with 4 goroutines: rwmutex 90, copied-shards 30"} {
+	for _, word := range []string{"15.7x is not reached: 1,200 to 18,000 records/s, 15.00x",
+		"commit window: 1,200 to 17,000 records/s, 14.17x", "the read lock: 17,000 to 18,000 records/s, 1.06x",
+		"the window explains 96 % of the claim, and the read lock 2 %", "a writer: 16,000 to", "a mutex: 15,000 to",
+		"across the write: 1,500 to 18,000 records/s, 12.00x (12.00x to 12.00x);",
+		"ns per lookup with 4 goroutines: rwmutex 90, copied-shards 30"} {
 		if !strings.Contains(text, word) {
 			t.Errorf("no %q in %s", word, text)
 		}
 	}
-	if len(factors) != 3+4 || factors[2].Claimed != rwlockClaim || factors[2].Ratio != 15 ||
+	if len(factors) != 3+3 || factors[2].Claimed != rwlockClaim || factors[2].Ratio != 15 ||
 		factors[0].Ratio*factors[1].Ratio != factors[2].Ratio {
 		t.Errorf("factors %+v", factors)
 	}
 	delete(at, "headline/origin")
-	if text, factors = rwlockAnswer(labtest.ArmRun(at, nil)); strings.Contains(text, "claimed") || len(factors) != 5 {
+	if text, factors = rwlockAnswer(labtest.ArmRun(at, nil)); strings.Contains(text, "claimed") || len(factors) != 4 {
 		t.Errorf("without the origin: %s, %+v", text, factors)
 	}
 }
@@ -180,9 +182,10 @@ func TestBatchingAnswers(t *testing.T) {
 		at[scenario.HeadlineName(batchingConfigs[i])] = v
 	}
 	text, factors := batchingAnswer(labtest.ArmRun(at, nil))
-	for _, word := range []string{"270x is reached", "from 30 records/s", "to 9000", "is 300.0x", "B-unlocked 10.00x",
-		"E-timer 0.100x", "product 300.0x", "(F vs. D2) gains 1.50x",
-		"polling costs 5.00x", "the lock then costs 4.00x", "with everything else fixed, gains 20.00x"} {
+	for _, word := range []string{"270x is reached: 30 to 9,000 records/s, 300.0x",
+		"the lock: 30 to 300 records/s, 10.00x", "a timer: 6,000 to 600 records/s, 0.100x",
+		"(D2 to F): 6,000 to 9,000 records/s, 1.50x", "(A to A2): 30 to 150 records/s, 5.00x",
+		"(A2 to C): 150 to 600 records/s, 4.00x", "(A to E): 30 to 600 records/s, 20.00x"} {
 		if !strings.Contains(text, word) {
 			t.Errorf("no %q in %s", word, text)
 		}
@@ -198,5 +201,20 @@ func TestBatchingAnswers(t *testing.T) {
 	delete(at, "headline/C-events")
 	if text, _ = batchingAnswer(labtest.ArmRun(at, nil)); text != "" {
 		t.Errorf("without an arm: %s", text)
+	}
+}
+
+func TestAnswersAdmitUncertainty(t *testing.T) {
+	run, err := record.Open("../../../results/20261220.05-batching-part")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text, _ := batchingAnswer(run); strings.Count(text, "within the noise") != 1 {
+		t.Errorf("want only natural batching to be within the noise: %s", text)
+	}
+	last := run.Arm("headline/F-natural")
+	last.Repetitions = last.Repetitions[:5]
+	if text, _ := batchingAnswer(run); !strings.Contains(text, "may or may not") || !strings.Contains(text, "too few") {
+		t.Errorf("want no conclusion from five repetitions: %s", text)
 	}
 }

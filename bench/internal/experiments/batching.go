@@ -3,7 +3,6 @@ package experiments
 import (
 	"fmt"
 	"math"
-	"strings"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
@@ -82,53 +81,20 @@ func batchingAnswer(run *record.Run) (string, []record.Factor) {
 	if len(steps) != n+1 {
 		return "", steps
 	}
-	var words []string
-	for i, f := range steps[:n] {
-		words = append(words, fmt.Sprintf("%s %s", batchingConfigs[i+1].Name, conclusion.Times(f.Ratio)))
+	lines := []string{claimText(run, steps[n])}
+	for i, change := range []string{"removing the lock", "then removing polling", "then adding group commit",
+		"then removing the nested commit", "then batching on a timer", "then batching naturally instead"} {
+		lines = append(lines, changeText(run, change, steps[i]))
 	}
-	own, ok := conclusion.Factor(run, "batching alone: "+batchingConfigs[4].Name+" -> "+batchingConfigs[n].Name,
-		"throughput", scenario.HeadlineName(batchingConfigs[n]), scenario.HeadlineName(batchingConfigs[4]), 0)
-	if !ok {
-		return "", steps
+	if product := conclusion.Product(steps[:n]); math.Abs(product/steps[n].Ratio-1) > 0.2 {
+		lines = append(lines, fmt.Sprintf("the steps multiply to %s, over 20 %% off the total, so the repetitions are "+
+			"noisy", conclusion.Times(product)))
 	}
-	all := steps[n]
-	word := "is reached"
-	switch {
-	case all.High < batchingClaim:
-		word = "is not reached"
-	case all.Low < batchingClaim:
-		word = "may or may not be reached"
-	}
-	last := conclusion.Median(run, scenario.HeadlineName(batchingConfigs[n]), "throughput")
-	first := conclusion.Median(run, scenario.HeadlineName(batchingConfigs[0]), "throughput")
-	text := fmt.Sprintf("270x %s: throughput rises from %.0f records/s (the baseline broker measured 37) to %.0f "+
-		"(%s the claimed 10000), which is %s. Gain of each step over the previous one: %s; product %s. Batching "+
-		"proposals alone (F vs. D2) gains %s",
-		word, first, last, conclusion.Times(last/10000), conclusion.Times(all.Ratio),
-		strings.Join(words, ", "), conclusion.Times(conclusion.Product(steps[:n])), conclusion.Times(own.Ratio))
-	if math.Abs(conclusion.Product(steps[:n])/all.Ratio-1) > 0.2 {
-		text += "; the product and the total differ by more than 20 %, so the repetitions are noisy"
-	}
-	more, factors := extraFactors(run)
-	return text + more, append(append(steps, own), factors...)
-}
-
-// extraFactors returns the speedups between configurations that are not consecutive steps, if the run measured them.
-func extraFactors(run *record.Run) (text string, factors []record.Factor) {
-	for _, way := range []struct {
-		text     string
-		from, to scenario.SlowConfig
-	}{
-		{"in the opposite order, polling costs %s", batchingConfigs[0], batchingReversed},
-		{"the lock then costs %s", batchingReversed, batchingConfigs[2]},
-		{"the baseline broker's timer batching, with everything else fixed, gains %s", batchingConfigs[0],
-			batchingConfigs[5]},
-	} {
-		if f, ok := conclusion.Factor(run, way.from.Name+" -> "+way.to.Name, "throughput",
-			scenario.HeadlineName(way.to), scenario.HeadlineName(way.from), 0); ok {
-			text += "; " + fmt.Sprintf(way.text, conclusion.Times(f.Ratio))
-			factors = append(factors, f)
-		}
-	}
-	return text, factors
+	changes, more := measureChanges(run, []pathChange{
+		{"natural batching alone (D2 to F)", batchingConfigs[4], batchingConfigs[n]},
+		{"all steps up to the timer (A to E)", batchingConfigs[0], batchingConfigs[5]},
+		{"removing polling first (A to A2)", batchingConfigs[0], batchingReversed},
+		{"removing the lock second (A2 to C)", batchingReversed, batchingConfigs[2]},
+	})
+	return conclusion.Join(append(lines, changes)...), append(steps, more...)
 }

@@ -3,7 +3,6 @@ package experiments
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -102,36 +101,21 @@ func addLookups(p *scenario.Plan) {
 // rwlockAnswer computes how much of the speedup is due to the commit window and how much is due to the lock. It uses
 // the configurations whose names start with "headline/".
 func rwlockAnswer(run *record.Run) (string, []record.Factor) {
-	steps := scenario.Ladder(run, rwlockLadder, rwlockClaim)
-	factors := steps
-	var cost []string
-	none, baseline := scenario.HeadlineName(rwlockConfigs[0]), scenario.HeadlineName(rwlockConfigs[5])
-	nearest, off := "", math.Inf(1)
-	for _, a := range rwlockConfigs[1:] {
-		f, ok := conclusion.Factor(run, "none vs. "+a.Name, "throughput", none, scenario.HeadlineName(a), 0)
-		if !ok {
-			continue
-		}
-		if a.Name != "origin" { // The speedup over "origin" is already in the slice steps.
-			factors = append(factors, f)
-		}
-		cost = append(cost, a.Name+" "+conclusion.Times(f.Ratio))
-		if d := math.Abs(conclusion.Share(f.Ratio, rwlockClaim) - 100); d < off {
-			nearest, off = a.Name, d
-		}
+	factors := scenario.Ladder(run, rwlockLadder, rwlockClaim)
+	var lines []string
+	if len(factors) == len(rwlockLadder) {
+		wait, lock, all := factors[0], factors[1], factors[2]
+		lines = []string{claimText(run, all), changeText(run, "removing the 100 ms commit window", wait),
+			changeText(run, "then removing the read lock", lock),
+			fmt.Sprintf("the window explains %.0f %% of the claim, and the read lock %.0f %%",
+				conclusion.Share(wait.Ratio, rwlockClaim), conclusion.Share(lock.Ratio, rwlockClaim))}
 	}
-	if len(steps) != len(rwlockLadder) || nearest == "" {
-		return lookupAnswer(run), factors
-	}
-	wait, lock, all := steps[0].Ratio, steps[1].Ratio, steps[2].Ratio
-	text := fmt.Sprintf("throughput without a lock, relative to each variant: %s. Of the claimed 15.7x, the wait "+
-		"for the window explains %.0f %% (%s) and the read lock %.0f %% (%s); both together are %s. The "+
-		"configuration nearest to 15.7x is %s. The baseline path reaches %.0f records/s (the baseline broker "+
-		"measured 1174), and the path without a lock %.0f (the baseline broker measured about 18500)",
-		strings.Join(cost, ", "), conclusion.Share(wait, rwlockClaim), conclusion.Times(wait),
-		conclusion.Share(lock, rwlockClaim), conclusion.Times(lock), conclusion.Times(all),
-		nearest, conclusion.Median(run, baseline, "throughput"), conclusion.Median(run, none, "throughput"))
-	return conclusion.Join(text, lookupAnswer(run)), factors
+	changes, more := measureChanges(run, []pathChange{
+		{"removing a read lock that has a writer", rwlockConfigs[2], rwlockConfigs[0]},
+		{"removing a mutex", rwlockConfigs[3], rwlockConfigs[0]},
+		{"removing a lock that is held across the write", rwlockConfigs[4], rwlockConfigs[0]},
+	})
+	return conclusion.Join(append(lines, changes, lookupAnswer(run))...), append(factors, more...)
 }
 
 // lookupAnswer compares the map implementations at the highest number of goroutines that was measured.

@@ -7,10 +7,12 @@ import (
 	"iter"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/process"
+	"dyno/bench/internal/report"
 	"dyno/bench/record"
 )
 
@@ -156,12 +158,17 @@ func (x *Execution) Result() *record.Run {
 // Seal writes a run and its verdict to a result directory with the given name and removes the file that was kept for
 // resuming. The optional callback writes additional files. The returned text tells the user where the result is.
 func (x *Execution) Seal(run *record.Run, name string, other func(*record.Dir) error) (where string, err error) {
-	dir, report, err := x.Lab.Seal(run, name, other)
+	dir, page, err := x.Lab.Seal(run, name, other)
 	if err != nil {
 		return "", err
 	}
 	x.Lab.Progress.Clear()
-	return fmt.Sprintf("\nresult: %s\nreport: %s\n", dir.Path(), report), x.Ledger.done()
+	where = fmt.Sprintf("\nresult: %s\nreport: %s\n", dir.Path(), page)
+	chart, err := report.WritePathChart(dir.Path(), run)
+	if chart != "" {
+		where += "chart:  " + chart + "\n"
+	}
+	return where, errors.Join(err, x.Ledger.done())
 }
 
 // Publish evaluates the experiment's performance targets, writes the result and prints it.
@@ -175,9 +182,10 @@ func (x *Execution) Publish(cfg ExperimentConfig) (*record.Run, error) {
 	} else {
 		run.Verdict = conclusion.Conclude(run, x.Targets)
 	}
+	tally, answer := run.Verdict.Text, ""
 	if x.Answer != nil {
-		text, factors := x.Answer(run)
-		run.Verdict.Text, run.Verdict.Factors = conclusion.Join(text, run.Verdict.Text), factors
+		answer, run.Verdict.Factors = x.Answer(run)
+		run.Verdict.Text = conclusion.Join(answer, tally)
 	}
 	run.Verdict.Fits = conclusion.Fits(run)
 	if x.Ledger.Resumed > 0 {
@@ -197,8 +205,13 @@ func (x *Execution) Publish(cfg ExperimentConfig) (*record.Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := conclusion.WriteExperiment(x.Lab.Opt.Out, run, x.Columns); err != nil {
+	shown := *run
+	shown.Verdict.Text = tally // The answer is too long for the verdict's line, and follows as a list.
+	if err := conclusion.WriteExperiment(x.Lab.Opt.Out, &shown, x.Columns); err != nil {
 		return run, err
+	}
+	if answer != "" {
+		fmt.Fprintf(x.Lab.Opt.Out, "\nanswer of %s:\n  %s\n", x.Name, strings.ReplaceAll(answer, "; ", "\n  "))
 	}
 	fmt.Fprint(x.Lab.Opt.Out, where)
 	for _, arm := range run.Arms { // a missed performance target is not an error, but a correctness violation is

@@ -37,7 +37,7 @@ type Experiment struct {
 	// after the run is complete and before the performance targets are evaluated.
 	Derive func(run *record.Run)
 	// Answer, if set, summarizes an evaluated run. It returns the conclusion as text, and the measured ratios behind
-	// it.
+	// it. Semicolons separate the statements of the text, and the terminal shows one statement per line.
 	Answer func(run *record.Run) (string, []record.Factor)
 	// Long marks an experiment whose configurations each run once, for minutes. Its performance targets are evaluated
 	// on that single measurement (long.go). Only such an experiment accepts ExperimentConfig.Duration and can include

@@ -55,6 +55,12 @@ func WriteChart(dir, name, path string) error {
 		return err
 	}
 	var names []string
+	if st := pathChart(run); st != nil {
+		if name == "" || name == conclusion.FamilyHeadline {
+			return writeSVG(path, st.Document())
+		}
+		names = append(names, conclusion.FamilyHeadline)
+	}
 	for _, c := range throughputCharts(run) {
 		if name == "" || name == c.name {
 			c.plot.Text += fmt.Sprintf(" Result %s.", run.ID)

@@ -59,3 +59,20 @@ func TestStandAloneChart(t *testing.T) {
 		}
 	}
 }
+
+func TestChartOfProducePaths(t *testing.T) {
+	root := t.TempDir()
+	dir, path := labtest.RecordedExperiment(t, root), filepath.Join(root, "chart.svg")
+	if err := report.WriteChart(dir, "", path); err != nil {
+		t.Fatal(err)
+	}
+	raw, err := os.ReadFile(path)
+	for text, want := range map[string]int{" records/s<": 6, "mark ring": 60, ">2,931 ": 1, "across the write": 1} {
+		if got := strings.Count(string(raw), text); err != nil || got != want {
+			t.Errorf("the chart has %q %d times, want %d (read error: %v)", text, got, want, err)
+		}
+	}
+	if err := report.WriteChart(dir, "x", path); !errors.Is(err, report.ErrNoChart) {
+		t.Errorf("got %v for an unknown chart, want ErrNoChart", err)
+	}
+}

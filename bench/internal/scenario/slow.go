@@ -31,7 +31,7 @@ const (
 	// slowProbe is the time spent measuring the load generator's maximum rate in each configuration.
 	slowProbe = 300 * time.Millisecond
 	// FamilyHeadline is the name prefix of the configurations from which the experiment's conclusion is computed.
-	FamilyHeadline = "headline"
+	FamilyHeadline = conclusion.FamilyHeadline
 )
 
 // slowColumns lists the table columns of an experiment on deliberately slow produce paths.
