@@ -22,15 +22,14 @@ func ServeChild(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	return cell.Serve(ctx, in, out, map[string]cell.Work{
-		lab.WorkLoad:           cell.Load(nil),
-		lab.WorkSteady:         lab.RunSteady,
-		scenario.WorkLookup:    scenario.RunLookups,
-		scenario.WorkPower:     scenario.RunPower,
-		raftcell.Work:          raftcell.Measure,
-		lab.WorkRaw:            cell.Raw,
-		lab.WorkAppend:         cell.Appending(experiments.Systems),
-		lab.WorkRead:           lab.RunRead,
-		lab.WorkMicro:          micro.Work,
-		scenario.WorkGenerator: scenario.RunGenerator,
+		lab.WorkLoad:        cell.Load(nil),
+		lab.WorkSteady:      lab.RunSteady,
+		scenario.WorkLookup: scenario.RunLookups,
+		scenario.WorkPower:  scenario.RunPower,
+		raftcell.Work:       raftcell.Measure,
+		lab.WorkRaw:         cell.Raw,
+		lab.WorkAppend:      cell.Appending(experiments.Systems),
+		lab.WorkRead:        lab.RunRead,
+		lab.WorkMicro:       micro.Work,
 	})
 }

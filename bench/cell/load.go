@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"dyno/loadgen"
@@ -45,6 +46,14 @@ type LoadSpec struct {
 
 	Live        bool `json:"live,omitempty"`         // consume and verify the records while producing
 	UntilSteady bool `json:"until_steady,omitempty"` // end the measurement early once it reaches a steady state
+
+	Unverified bool `json:"unverified,omitempty"` // do not read the records back
+	Buffered   int  `json:"buffered,omitempty"`   // maximum unacknowledged records per producer; 0 selects the default
+	// CommitEvery, if set, makes the producers transactional, and is the interval between their commits.
+	CommitEvery time.Duration `json:"commit_every_ns,omitempty"`
+	// Readers, if set, is the number of consumers that read the existing topic. Nothing is written then.
+	Readers   int    `json:"readers,omitempty"`
+	Isolation string `json:"isolation,omitempty"` // isolation level of the consumers
 
 	Shape *LoadShape `json:"shape,omitempty"` // if set, it replaces SizeBytes
 
@@ -90,15 +99,25 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 		Acks: acks, Rate: s.Rate, ClosedLoop: s.ClosedLoop, Duration: s.Window, Records: s.Records, Warmup: s.Warmup,
 		Producers: s.Producers, Spread: s.Spread, TLS: s.TLS, SASL: s.SASL,
 		Seed: s.Seed, Workload: loadgen.Workload{Size: loadgen.Size{Fixed: s.SizeBytes}},
-		Capacity: s.Capacity, ProbeDuration: s.Probe, ConnectTimeout: s.Connect, Verify: true,
-		VerifyLive: s.Live, UntilSteady: s.UntilSteady,
+		Capacity: s.Capacity, ProbeDuration: s.Probe, ConnectTimeout: s.Connect, Verify: !s.Unverified,
+		VerifyLive: s.Live, UntilSteady: s.UntilSteady, Pending: s.Buffered,
+		Transactions: s.CommitEvery > 0, CommitEvery: s.CommitEvery, Isolation: s.Isolation,
 	}
 	if h := s.Shape; h != nil {
 		c.Workload, c.Profile, c.Compression, c.Linger = h.Workload, h.Profile, h.Compression, h.Linger
 		c.BatchBytes, c.ClientID, c.Topics, c.TopicConfigs = h.BatchBytes, h.ClientID, h.Topics, h.TopicConfigs
 		c.Consumers, c.Groups, c.RebalanceEvery = h.Consumers, h.Groups, h.RebalanceEvery
 	}
+	if s.Readers > 0 {
+		c.Create, c.Consumers, c.Transactions, c.CommitEvery = false, s.Readers, false, 0
+	}
 	return c, err
+}
+
+// LoadProgress is a progress report of the load generator process.
+type LoadProgress struct {
+	loadgen.Progress
+	ClientCPU float64 `json:"cpu_s"` // CPU time that the process has used, in seconds
 }
 
 // Load returns a Work function that runs the load generator for a LoadSpec. The optional attach callback adapts the
@@ -116,15 +135,12 @@ func Load(attach func(*loadgen.Config) error) Work {
 		if err != nil {
 			return nil, err
 		}
-		cfg.Progress = func(p loadgen.Progress) { _ = s.Report(p) } // if the parent is gone, ctx ends the run
+		// If the parent is gone, ctx ends the run.
+		cfg.Progress = func(p loadgen.Progress) { _ = s.Report(LoadProgress{p, cpuSeconds()}) }
 		if err := s.Await(ctx); err != nil {
 			return nil, err
 		}
-		res, err := loadgen.Run(ctx, cfg)
-		if errors.Is(err, loadgen.ErrUnreachable) || errors.Is(err, loadgen.ErrNothingAcked) ||
-			errors.Is(err, loadgen.ErrIncomplete) {
-			err = fmt.Errorf("%w: %w", ErrSilent, err)
-		}
+		res, err := spec.run(ctx, cfg, s.Stopped())
 		if err != nil {
 			return nil, fmt.Errorf("load: %w", err)
 		}
@@ -142,4 +158,32 @@ func Load(attach func(*loadgen.Config) error) Work {
 		return LoadResult{Report: res.Report, Detail: res.Detail, Violation: res.Violation(),
 			Response: string(response)}, nil
 	}
+}
+
+// run applies the load until it is complete or the channel stopped is closed. A stopped load has a valid result.
+func (s *LoadSpec) run(ctx context.Context, cfg loadgen.Config, stopped <-chan struct{}) (*loadgen.Result, error) {
+	running, stop := context.WithCancel(ctx)
+	var stopper sync.WaitGroup
+	defer stopper.Wait()
+	defer stop()
+	stopper.Go(func() {
+		select {
+		case <-stopped:
+			stop()
+		case <-running.Done():
+		}
+	})
+	run := loadgen.Run
+	if s.Readers > 0 {
+		run = loadgen.Read
+	}
+	res, err := run(running, cfg)
+	switch {
+	case errors.Is(err, loadgen.ErrUnreachable), errors.Is(err, loadgen.ErrNothingAcked),
+		errors.Is(err, loadgen.ErrIncomplete):
+		err = fmt.Errorf("%w: %w", ErrSilent, err)
+	case errors.Is(err, loadgen.ErrInterrupted) && ctx.Err() == nil && res != nil:
+		err = nil
+	}
+	return res, err
 }

@@ -44,23 +44,20 @@ func pastBudgetStorage() lab.Storage {
 
 // pastBudgetTrial returns a saturating load that exceeds the WAL budget. The brokers use a new directory below dir.
 func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
-	storage, small := pastBudgetStorage(), *m
+	small := *m
+	small.settings = "" // PastBudget adds the settings.
 	dir = filepath.Join(dir, "past-budget")
-	var err error
-	if small.settings, err = storage.Settings(m.settings); err != nil {
-		return nil, err
-	}
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
 	// Do not check whether the load generator is the bottleneck. That check would invalidate the faster commit's runs.
 	t, err := small.Trial(p, dir, name+", past the WAL budget", lab.LoadSpec{Warmup: pastBudgetWarmup,
-		Window: pastBudgetWindow, Seed: spec.Seed, Probe: -1, Live: true})
+		Window: pastBudgetWindow, Seed: spec.Seed, Probe: -1})
 	if err != nil {
 		return nil, err
 	}
-	t.Sustained, t.SkipDiskRate, t.Fill = true, true, storage.FillRecords(macroRecordBytes)
-	return t, nil
+	t.SkipDiskRate = true
+	return t, t.PastBudget(pastBudgetStorage(), m.settings)
 }
 
 // CheckPastBudget starts a program's brokers with a small WAL size budget. It checks that the brokers export the

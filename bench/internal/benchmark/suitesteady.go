@@ -19,19 +19,11 @@ import (
 // trial returns the workload of one benchmark repetition. Unless SuiteConfig.Burst is set, the brokers get the suite's
 // storage settings and are first preloaded until they exceed their WAL budget and retention limit.
 func (s *suite) trial(b *lab.CellEnv, spec lab.LoadSpec) (*lab.Trial, error) {
+	t := b.Trial(s.cfg.Nodes, spec)
 	if s.cfg.Burst {
-		return b.Trial(s.cfg.Nodes, spec), nil
+		return t, nil
 	}
-	storage := s.cfg.storage()
-	settings, err := storage.Settings("")
-	if err != nil {
-		return nil, err
-	}
-	up, err := process.SettingsArgs(b.Dir, settings)
-	spec.Live = true
-	t := b.Trial(s.cfg.Nodes, spec, up...)
-	t.Sustained, t.Fill = true, storage.FillRecords(s.cfg.RecordBytes)
-	return t, err
+	return t, t.PastBudget(s.cfg.storage(), "")
 }
 
 // measureSteady runs one measurement at full load and one at half load. Both measurements use the same brokers, because

@@ -104,7 +104,7 @@ func newSustainedPlan(cfg lab.ExperimentConfig) *sustainedPlan {
 	p.E.Units, p.E.Columns = sustainedQuantities()
 	reps := cfg.Once(1)
 	p.E.Config = map[string]any{"fsync": true, "acks": "all", "compression": "none", "batch_bytes_max": 1_000_000,
-		"retention_check_s": scenario.RetentionEvery.Seconds(), "retained_budgets": scenario.RetainedBudgets,
+		"retention_check_s": lab.RetentionEvery.Seconds(), "retained_budgets": lab.RetainedBudgets,
 		"repetitions_headline": reps, "repetitions": reps}
 	maps.Copy(p.E.Config, sustainedMeans)
 	if cfg.Duration > 0 {

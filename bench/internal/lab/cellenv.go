@@ -76,7 +76,7 @@ func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...stri
 	if err != nil {
 		return err
 	}
-	if err := t.Judge(b.Rep, b.Loaded); err != nil { // Judge also checks that the Phase call below has samples.
+	if err := t.Judge(b.Rep, b.Loaded); err != nil {
 		return err
 	}
 	b.Phase = b.Loaded.Watch.Phase()

@@ -14,7 +14,7 @@ import (
 // state, in which WAL reclaim and retention are both active.
 type Storage struct {
 	WALBudget, WALSegment int64 // bytes per node
-	Retention, Segment    int64 // retention.bytes and segment.bytes, per partition
+	Retention, Segment    int64 // retention.bytes and segment.bytes, per partition; Retention is 0 if topics set both
 
 	nodes, partitions, rf int
 }
@@ -22,20 +22,20 @@ type Storage struct {
 const (
 	// DefaultWALBudget is the default size limit of a node's WAL, in bytes.
 	DefaultWALBudget = 4 << 30
-	// retainedBudgets is the amount of data that each node retains, as a multiple of its WAL budget. With a smaller
+	// RetainedBudgets is the amount of data that each node retains, as a multiple of its WAL budget. With a smaller
 	// multiple, records would expire while they are still in the WAL, so WAL reclaim would never have to preserve any
 	// records.
-	retainedBudgets = 3
-	// retentionEvery is the interval between retention checks. It is short, so that a node exceeds its retention limit
+	RetainedBudgets = 3
+	// RetentionEvery is the interval between retention checks. It is short, so that a node exceeds its retention limit
 	// by only one second of load.
-	retentionEvery = time.Second
+	RetentionEvery = time.Second
 )
 
 // NewStorage derives the sizes from the WAL budget of one node and the layout of the topic.
 func NewStorage(walBudget int64, nodes, partitions, rf int) Storage {
 	const mib = conclusion.Mib
 	replicas := int64(max(1, partitions*rf/nodes)) // replicas on the least loaded node
-	retention := (retainedBudgets*walBudget/replicas + mib - 1) / mib * mib
+	retention := (RetainedBudgets*walBudget/replicas + mib - 1) / mib * mib
 	return Storage{WALBudget: walBudget, WALSegment: min(walBudget/8/mib*mib, 64*mib),
 		Retention: retention, Segment: min(max(retention/6/mib*mib, mib), 128*mib),
 		nodes: nodes, partitions: partitions, rf: rf}
@@ -52,7 +52,7 @@ func (s Storage) FillRecords(recordBytes int) int64 {
 func (s Storage) DiskNeed() int64 {
 	const spareSegments = 4 // WAL segments per node that are spare, partly written or partly expired
 	return int64(s.partitions*s.rf)*(s.Retention+2*s.Segment) + int64(s.nodes)*spareSegments*s.WALSegment +
-		int64(2*retentionEvery.Seconds()*throughputMax)
+		int64(2*RetentionEvery.Seconds()*throughputMax)
 }
 
 // Settings adds these sizes to the given YAML document, which may be empty. It returns the contents of a file for `dyno
@@ -74,9 +74,11 @@ func (s Storage) Settings(base string) (string, error) {
 	}
 	set("wal", "budget_bytes", s.WALBudget)
 	set("wal", "segment_bytes", s.WALSegment)
-	set("limits", "retention_every", retentionEvery.String())
-	set("broker", "log.retention.bytes", strconv.FormatInt(s.Retention, 10))
-	set("broker", "log.segment.bytes", strconv.FormatInt(s.Segment, 10))
+	set("limits", "retention_every", RetentionEvery.String())
+	if s.Retention > 0 {
+		set("broker", "log.retention.bytes", strconv.FormatInt(s.Retention, 10))
+		set("broker", "log.segment.bytes", strconv.FormatInt(s.Segment, 10))
+	}
 	text, err := yaml.Marshal(settings)
 	return string(text), err
 }
@@ -85,6 +87,6 @@ func (s Storage) Settings(base string) (string, error) {
 func (s Storage) Described() map[string]any {
 	return map[string]any{
 		conclusion.ConfigWALBudget: s.WALBudget, "wal_segment_bytes": s.WALSegment, "retention_bytes": s.Retention,
-		"segment_bytes": s.Segment, "retention_every_s": retentionEvery.Seconds(),
+		"segment_bytes": s.Segment, "retention_every_s": RetentionEvery.Seconds(),
 	}
 }

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
-	"dyno/loadgen"
+	"dyno/bench/stats"
 )
 
 // These counters of the brokers show that WAL reclaim and retention are active.
@@ -32,84 +33,101 @@ const (
 	diskProbeLong  = 1 << 30
 )
 
-// measureDisk measures the raw rates of the disk. It caches the rates in t, for later loads and for copies of t.
-func (t *Trial) measureDisk(ctx context.Context) (err error) {
-	if !t.Sustained || t.SkipDiskRate || t.disk.Write > 0 {
-		return nil
+// Limit gives the brokers the storage sizes, in addition to the settings in the YAML document base. It writes a file
+// next to t.Dir.
+func (t *Trial) Limit(storage Storage, base string) error {
+	settings, err := storage.Settings(base)
+	if err != nil {
+		return err
 	}
-	size := int64(diskProbeShort)
-	if t.Spec.Window >= time.Minute {
-		size = diskProbeLong
-	}
-	t.Lab.Progress.Say(t.Name, "measure the disk", "")
-	t.disk, err = machine.DiskRates(ctx, filepath.Dir(t.Dir), size)
-	if errors.Is(err, errors.ErrUnsupported) {
-		t.Lab.CautionOnce("the file system has no direct I/O, so the disk's raw rate was not measured")
-		return nil
-	}
+	up, err := process.SettingsArgs(filepath.Dir(t.Dir), settings)
+	t.Up = append(t.Up, up...)
 	return err
 }
 
-// fill writes t.Fill records as fast as the cluster accepts them. It returns nil if t.Fill is 0. It also measures the
-// load generator's maximum rate, which the following load needs. Measuring that rate after preloading would compete
-// with WAL reclaim for resources, and the pause in writes would let reclaim catch up.
-func (t *Trial) fill(ctx context.Context, c *process.Cluster, series *series) (*LoadResult, error) {
-	if t.Fill == 0 {
-		return nil, nil
+// PastBudget is like Limit, and also makes Load fill the brokers past these sizes and measure the steady state. The
+// records are verified during the load, because retention deletes them.
+func (t *Trial) PastBudget(storage Storage, base string) error {
+	t.Sustained, t.Spec.Live, t.Fill = true, true, storage.FillRecords(t.Spec.SizeBytes)
+	return t.Limit(storage, base)
+}
+
+// MeasureDisk measures the raw rates of the disk with a file of the given size. The rates are 0 if the file system has
+// no direct I/O.
+func (t *Trial) MeasureDisk(ctx context.Context, size int64) (machine.Rates, error) {
+	t.Lab.Progress.Say(t.Name, "measure the disk", "")
+	rates, err := machine.DiskRates(ctx, filepath.Dir(t.Dir), size)
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Lab.CautionOnce("the file system has no direct I/O, so the disk's raw rate was not measured")
+		return machine.Rates{}, nil
 	}
-	spec := t.Spec
-	spec.Brokers = c.Brokers()
-	spec.Rate, spec.ClosedLoop, spec.Warmup, spec.Window, spec.Records = 0, 0, 0, 0, t.Fill
-	spec.Out, spec.UntilSteady = "", false
-	res, err := GenerateLoad(ctx, t.Lab, spec, func(p loadgen.Progress) {
-		series.observe(p)
+	return rates, err
+}
+
+// prepare measures the disk, unless t has the rates from an earlier load, and writes t.Fill records. That load also
+// measures the generator's maximum rate, which the following load needs. Measuring the rate after preloading would
+// compete with WAL reclaim for resources, and the pause in writes would let reclaim catch up.
+func (t *Trial) prepare(ctx context.Context, c *process.Cluster, m *TrialResult) (err error) {
+	if t.Sustained && !t.SkipDiskRate && t.disk.Write == 0 {
+		size := int64(diskProbeShort)
+		if t.Spec.Window >= time.Minute {
+			size = diskProbeLong
+		}
+		t.disk, err = t.MeasureDisk(ctx, size)
+	}
+	if err != nil || t.Fill == 0 {
+		return err
+	}
+	g := t.Preload(ctx, c, t.Spec, t.Fill, func(s *Sample) error {
+		p := s.Progress
 		if p.Phase == "measure" {
 			p.Phase = "fill"
 		}
 		t.Lab.Live(t.Name)(p)
+		return nil
 	})
-	if err != nil {
-		return nil, fmt.Errorf("could not preload the brokers with records: %w", err)
+	if m.fill, err = g.Wait(); err != nil {
+		return fmt.Errorf("could not preload the brokers with records: %w", err)
 	}
-	series.restart()
-	return &res, nil
+	m.series = g.reports.series()
+	return nil
 }
 
-// series converts the progress reports of consecutive loads to the number of records acknowledged in each second.
-type series struct {
-	rates []float64
-	// The remaining fields describe the load that is currently running.
-	seconds int              // number of entries in rates that belong to this load
-	acked   float64          // records acknowledged at the end of the last full second
-	last    loadgen.Progress // the previous report
+// Preload is like Generate, but writes the given number of records as fast as the cluster accepts them.
+func (t *Trial) Preload(ctx context.Context, c *process.Cluster, spec LoadSpec, records int64,
+	onReport func(*Sample) error) *Generator {
+	spec.Rate, spec.ClosedLoop, spec.Warmup, spec.Window, spec.Records = 0, 0, 0, 0, records
+	spec.Out, spec.UntilSteady = "", false
+	return t.Generate(ctx, c, spec, sampleNothing, onReport)
 }
 
-// observe appends the record count of each second that has ended by the time of a progress report. A report rarely
-// falls on a whole second, so the count at the end of a second is interpolated.
-func (s *series) observe(p loadgen.Progress) {
-	sending := p.Phase == "warmup" || p.Phase == "measure"
-	if !sending && (p.Phase != "drain" || p.Elapsed < p.Of) { // A load that finishes early has no further full second.
-		return
+// Steady returns the samples that count as the steady state, and a phrase that says whether their rate is level. It
+// also stores that verdict in values, if there is one. If the rate changed, the steady state is the final level period,
+// provided that this period covers at least half of the window. A shorter period could be a fluctuation, so in that
+// case Steady returns all samples.
+func (w Window) Steady(values map[string]float64) (_ Window, level string) {
+	rates := w.Rates()
+	start := func(p stats.Phase) time.Duration { return w[0].Elapsed + time.Duration(p.From)*time.Second }
+	found := stats.ThroughputSteadiness(rates, time.Second)
+	if !found.Known() {
+		return w, "which is too short to tell whether the rate is level"
 	}
-	for {
-		end := time.Duration(s.seconds+1) * time.Second
-		if end > p.Elapsed || !sending && end > p.Of {
-			break
-		}
-		share := float64(end-s.last.Elapsed) / float64(p.Elapsed-s.last.Elapsed)
-		acked := float64(s.last.Acked + int64(share*float64(p.Acked-s.last.Acked)))
-		s.rates, s.seconds, s.acked = append(s.rates, acked-s.acked), s.seconds+1, acked
+	if last, ok := found.LastLevel(); ok && last.To == len(rates) && 2*last.From <= len(rates) {
+		values[conclusion.ValueSteady] = 1
+		return w.Since(start(last)), "at a level rate"
 	}
-	s.last = p
+	values[conclusion.ValueSteady] = 0
+	var phases []string
+	for _, p := range found.Phases {
+		phases = append(phases, fmt.Sprintf("%s from %.0f s", conclusion.Grouped(p.Mean), start(p).Seconds()))
+	}
+	return w, "but the rate was NOT level (mean records/s: " + strings.Join(phases, ", ") + ")"
 }
-
-// restart prepares for the next load, whose clock and counts begin at zero.
-func (s *series) restart() { *s = series{rates: s.rates} }
 
 // addSustained adds the throughput of each second and the values of SustainedUnits to a repetition.
 func (t *Trial) addSustained(rep *record.Repetition, m TrialResult) {
-	if rates := m.Watch.series.rates; len(rates) > 0 {
-		rep.Series = map[string][]float64{"throughput": rates}
+	if len(m.series) > 0 {
+		rep.Series = map[string][]float64{"throughput": m.series}
 	}
 	for _, res := range []*LoadResult{m.fill, m.Load} {
 		if res != nil && res.Report.Unchecked != nil {
@@ -119,27 +137,24 @@ func (t *Trial) addSustained(rep *record.Repetition, m TrialResult) {
 	if m.fill != nil {
 		rep.Values["acked"] += float64(m.fill.Report.Acked)
 	}
-	if steady := m.Load.Report.Steady; steady != nil {
+	if steady := m.Load.Report.Steady; steady != nil { // Unlike Window.Steady, the generator also tests latency.
 		rep.Values[conclusion.ValueSteady] = map[bool]float64{true: 1}[*steady]
 	}
 	if t.disk.Write > 0 {
 		rep.Values[conclusion.ValueDiskWrite], rep.Values[conclusion.ValueDiskRead] = t.disk.Write, t.disk.Read
 	}
-	m.Watch.addStorage(rep.Values)
+	m.Watch.addStorage(rep.Values, t.Spec.SizeBytes*max(t.Spec.RF, 1))
 }
 
 // addStorage adds the disk traffic, WAL reclaim and retention that occurred during the measurement window.
-func (w *WindowSampler) addStorage(values map[string]float64) {
-	first, last, spec := w.First, w.Last, &w.trial.Spec
-	stored := float64(last.Acked-first.Acked) * float64(spec.SizeBytes*max(spec.RF, 1))
-	if first.hasDisk && last.hasDisk {
-		written, read := last.device-first.device, last.deviceRead-first.deviceRead
-		values[conclusion.ValueDiskTraffic] = float64(written+read) / stored
+func (w Window) addStorage(values map[string]float64, storedBytes int) {
+	if written, read, ok := w.Traffic(storedBytes); ok {
+		values[conclusion.ValueDiskTraffic] = written + read
 	}
 	if segments, ok := w.delta(MetricReclaimed); ok {
-		values[conclusion.ValueReclaimed] = segments / last.Brokers.At.Sub(first.Brokers.At).Seconds()
+		values[conclusion.ValueReclaimed] = segments / w.Last().Brokers.At.Sub(w[0].Brokers.At).Seconds()
 	}
 	if freed, ok := w.delta(MetricFreed); ok {
-		values[conclusion.ValueFreed] = freed / stored
+		values[conclusion.ValueFreed] = freed / (w.Records() * float64(storedBytes))
 	}
 }

@@ -3,7 +3,6 @@ package lab
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -56,7 +55,8 @@ type Trial struct {
 // TrialResult holds the measurements of a trial.
 type TrialResult struct {
 	Load        *LoadResult
-	Watch       *WindowSampler
+	Watch       Window      // the samples of the measurement window
+	series      []float64   // records acknowledged in each second of the preloading and of the load
 	fill        *LoadResult // result of preloading; nil if Trial.Fill is 0
 	replicaDiff string      // describes how the replicas differ; "" if they match or were not compared
 }
@@ -108,61 +108,37 @@ func (t *Trial) WithCluster(ctx context.Context, work func(context.Context, *pro
 // Load runs the load generator against the cluster. During the measurement window it samples the generator and the
 // brokers. A sampling error cancels the load, because a repetition without samples is useless.
 func (t *Trial) Load(ctx context.Context, c *process.Cluster) (m TrialResult, err error) {
+	if err := t.prepare(ctx, c, &m); err != nil {
+		return m, err
+	}
+	spec, sampling := t.Spec, sampleMetrics
+	if m.fill != nil && spec.ClosedLoop == 0 {
+		spec.Capacity = m.fill.Detail.Capacity
+	}
+	if t.Unsampled {
+		sampling = sampleNothing
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := &WindowSampler{ctx: ctx, cancel: cancel, trial: t, cluster: c}
-	if err := t.measureDisk(ctx); err != nil {
-		return m, err
-	}
-	fill, err := t.fill(ctx, c, &w.series)
-	if err != nil {
-		return m, err
-	}
-	if t.During != nil {
-		var begin sync.Once
-		var beside sync.WaitGroup
-		var besideErr error
-		w.measuring = func() { begin.Do(func() { beside.Go(func() { besideErr = t.During(ctx, c) }) }) }
-		defer func() {
-			begin.Do(func() { besideErr = fmt.Errorf("the load ended before the measurement began") })
-			beside.Wait()
-			if err == nil {
-				err = besideErr
-			}
-		}()
-	}
-	spec := t.Spec
-	spec.Brokers = c.Brokers()
-	if fill != nil && spec.ClosedLoop == 0 {
-		spec.Capacity = fill.Detail.Capacity
-	}
-	client := t.Client
-	if client == nil {
-		client = t.Lab.Child
-	}
-	res, err := process.RunJob[LoadResult](ctx, process.Job{
-		Name: "the load generator", Argv: client, Work: WorkLoad, Spec: spec, Progress: w.observe,
-		Ready: prioritizeHook(t.Lab, spec.Rate),
-	})
-	if w.err != nil {
-		return m, w.err
-	}
-	return TrialResult{Load: &res, Watch: w, fill: fill}, err
-}
-
-// GenerateLoad applies a load to a running cluster from a child process. onProgress, if set, receives the progress
-// reports.
-func GenerateLoad(ctx context.Context, l *Lab, spec LoadSpec, onProgress func(loadgen.Progress)) (LoadResult, error) {
-	j := process.Job{Name: "the load generator", Argv: l.Child, Work: WorkLoad, Spec: spec}
-	if onProgress != nil {
-		j.Progress = func(_ int, report json.RawMessage) {
-			var p loadgen.Progress
-			if json.Unmarshal(report, &p) == nil { // skip a malformed report
-				onProgress(p)
-			}
+	var beside sync.WaitGroup
+	var besideErr error
+	pending := t.During != nil
+	g := t.Generate(ctx, c, spec, sampling, func(s *Sample) error {
+		t.Lab.Live(t.Name)(s.Progress)
+		if pending && s.Phase == "measure" {
+			pending = false
+			beside.Go(func() { besideErr = t.During(ctx, c) })
 		}
+		return nil
+	})
+	if m.Load, err = g.Wait(); err != nil {
+		cancel()
+	} else if pending {
+		err = errors.New("the load ended before the measurement began")
 	}
-	return process.RunJob[LoadResult](ctx, j)
+	beside.Wait()
+	m.Watch, m.series = g.samples, append(m.series, g.reports.series()...)
+	return m, cmp.Or(err, besideErr)
 }
 
 // compareTimeout is the time allowed for comparing the checksums of all replicas.
@@ -198,7 +174,7 @@ func (t *Trial) Judge(rep *record.Repetition, m TrialResult) error {
 		return err
 	}
 	t.MarkInvalid(rep, m)
-	if err != nil { // nothing was acknowledged; keep any correctness violation found above
+	if err != nil { // nothing was acknowledged or sampled; keep any correctness violation found above
 		if rep.Status == record.OK {
 			rep.Status, rep.Problem = record.Invalid, err.Error()
 		}

@@ -13,9 +13,10 @@ import (
 // A violation fails a repetition, and an unusable load invalidates it. With Overload set, a load that the cluster could
 // not keep up with is valid.
 func TestJudgeNamesWhatIsWrong(t *testing.T) {
-	w := &WindowSampler{First: &WindowPoint{}, Last: &WindowPoint{Acked: 100}}
-	w.Last.Brokers.At = w.First.Brokers.At.Add(1e9)
-	w.Last.Brokers.Seen = process.Counters{MetricSyncs: 1, MetricWritten: 1, MetricSubmitted: 1, MetricEntries: 1,
+	w := Window{{}, {}}
+	w[1].Acked = 100
+	w[1].Brokers.At = w[0].Brokers.At.Add(1e9)
+	w[1].Brokers.Seen = process.Counters{MetricSyncs: 1, MetricWritten: 1, MetricSubmitted: 1, MetricEntries: 1,
 		MetricBatches: 1, MetricObjects: 1}
 	for name, c := range map[string]struct {
 		trial  Trial
@@ -48,8 +49,9 @@ func TestJudgeNamesWhatIsWrong(t *testing.T) {
 		"overrun": {Trial{Spec: LoadSpec{Rate: 9}}, func(m *TrialResult) {
 			m.Load.Report.Saturated = loadgen.BottleneckCluster
 		}, record.OK, ""},
+		"late": {Trial{}, func(m *TrialResult) { m.Watch = nil }, record.Invalid, "0 samples"},
 		"silent": {Trial{}, func(m *TrialResult) {
-			m.Watch = &WindowSampler{First: &WindowPoint{}, Last: &WindowPoint{}}
+			m.Watch = Window{{}, {}}
 		}, record.Invalid, "0 acknowledged records"},
 	} {
 		m, rep := TrialResult{Load: &LoadResult{}, Watch: w}, &record.Repetition{Status: record.OK}

@@ -1,17 +1,15 @@
 package lab
 
 import (
-	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"dyno/bench/cell"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
-	"dyno/loadgen"
 )
 
 // The lab reads these broker counters. If a counter is missing, the values that depend on it are omitted from the
@@ -35,92 +33,94 @@ const (
 	MetricMutexWait = "go_sync_mutex_wait_total_seconds_total" // Go runtime metric for the whole process
 )
 
-// WindowPoint is a sample of the load generator's and the brokers' counters, taken at one progress report.
-type WindowPoint struct {
-	Acked      int64
-	client     process.Usage
-	Brokers    process.Total
-	device     uint64 // bytes that the data directory's block device has written since boot
-	deviceRead uint64 // bytes that the same device has read since boot
-	hasDisk    bool
-	machine    machine.Pressures
+// Sample is the state of a load generator, the brokers and the machine at one progress report. Counts are cumulative.
+type Sample struct {
+	cell.LoadProgress
+	AckedToOthers int64 // records acknowledged to other generators on the cluster; set by the caller of Generate
+	Brokers       process.Total
+	Written, Read uint64 // bytes that the data directory's block device wrote and read; 0 if it has no counters
+	Machine       machine.Pressures
 }
 
-// WindowSampler samples the load generator and the brokers during the measurement window of a load. Its observe method
-// is the load's progress callback. Its exported methods are called after the load.
-type WindowSampler struct {
-	ctx     context.Context    // context of the load
-	cancel  context.CancelFunc // cancels the load
-	trial   *Trial
-	cluster *process.Cluster
-	// The measuring callback, if set, is called at each progress report in the measurement window.
-	measuring func()
+// Window holds consecutive samples of one load, which are about a second apart. Its methods describe the interval
+// between the first sample and the last.
+type Window []Sample
 
-	Points      []*WindowPoint // one sample per progress report in the measurement window
-	First, Last *WindowPoint
-	series      series
-	closed      bool // the measurement window has ended
-	err         error
+// Last returns the last sample, or a zero sample if the window is empty.
+func (w Window) Last() Sample {
+	if len(w) == 0 {
+		return Sample{}
+	}
+	return w[len(w)-1]
 }
 
-func (w *WindowSampler) observe(pid int, raw json.RawMessage) {
-	if w.err != nil {
-		return
+// Since drops the samples that were taken before the given elapsed time, but always keeps the last two samples.
+func (w Window) Since(elapsed time.Duration) Window {
+	for len(w) > 2 && w[0].Elapsed < elapsed {
+		w = w[1:]
 	}
-	if w.err = w.sample(pid, raw); w.err != nil {
-		w.cancel()
-	}
+	return w
 }
 
-func (w *WindowSampler) sample(pid int, raw json.RawMessage) (err error) {
-	var p loadgen.Progress
-	if err := json.Unmarshal(raw, &p); err != nil {
-		return fmt.Errorf("decode load progress: %w", err)
+// FromStart prepends a zero sample for the start of the load. The result is valid only for computing record rates.
+func (w Window) FromStart() Window { return append(Window{{}}, w...) }
+
+// Records returns the number of acknowledged records.
+func (w Window) Records() float64 { return float64(w.Last().Acked - w[0].Acked) }
+
+func (w Window) duration() time.Duration { return w.Last().Elapsed - w[0].Elapsed }
+
+// Rate returns the mean throughput in records/s.
+func (w Window) Rate() float64 { return w.Records() / w.duration().Seconds() }
+
+// Rates returns the number of records that were acknowledged in each second. A report rarely falls on a whole second,
+// and a generator that is short of CPU skips reports, so the count at the end of a second is interpolated.
+func (w Window) Rates() []float64 {
+	rates := make([]float64, w.duration().Round(time.Second)/time.Second)
+	end, before := w[0].Elapsed, w[0].Acked
+	for i := range rates {
+		end += time.Second
+		for len(w) > 2 && w[1].Elapsed < end {
+			w = w[1:]
+		}
+		acked := w[0].Acked + int64(w[:2].Rate()*(end-w[0].Elapsed).Seconds())
+		rates[i], before = float64(acked-before), acked
 	}
-	w.trial.Lab.Live(w.trial.Name)(p)
-	w.series.observe(p)
-	switch {
-	case p.Phase == "measure":
-	case p.Phase == "drain" && w.First != nil && !w.closed:
-		w.closed = true // this is the first report after the measurement window
-	default:
-		return nil
+	return rates
+}
+
+// series returns the Rates of a whole load, for the full seconds in which the generator was sending.
+func (w Window) series() []float64 {
+	var sending time.Duration
+	for _, s := range w {
+		if s.Phase != "drain" {
+			sending = s.Elapsed
+		} else if s.Elapsed >= s.Of { // A load that finishes early has no further full second.
+			sending = max(sending, s.Of)
+		}
 	}
-	if w.measuring != nil {
-		w.measuring()
+	return w.FromStart().Rates()[:sending/time.Second]
+}
+
+// Traffic returns the bytes that the device wrote and read for each stored byte, if a record takes storedBytes on all
+// replicas together. ok is false if the device has no counters or no record was acknowledged.
+func (w Window) Traffic(storedBytes int) (written, read float64, ok bool) {
+	first, last := w[0], w.Last()
+	stored := (w.Records() + float64(last.AckedToOthers-first.AckedToOthers)) * float64(storedBytes)
+	if stored <= 0 || first.Written == 0 || last.Written == 0 {
+		return 0, 0, false
 	}
-	if w.trial.Unsampled {
-		return nil
-	}
-	at := &WindowPoint{Acked: p.Acked}
-	at.client, err = process.ReadUsage(pid)
-	if w.closed && (err != nil || at.client.Ended) {
-		// A load generator that verifies records during the load exits right after its last report. The previous sample
-		// then marks the end of the measurement window.
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("read resource usage of the load generator: %w", err)
-	}
-	at.Brokers, err = w.cluster.Sample(w.ctx, w.trial.Http)
-	if errors.Is(err, context.DeadlineExceeded) && w.First != nil && !w.closed && w.ctx.Err() == nil {
-		return nil // One slow response from a saturated broker must not abort a ten-minute run.
-	}
-	if err != nil {
-		return err
-	}
-	at.device, at.hasDisk = machine.DiskWritten(w.trial.Dir)
-	at.deviceRead, _ = machine.DiskRead(w.trial.Dir)
-	at.machine = machine.ReadPressures()
-	if w.First == nil {
-		w.First = at
-	}
-	w.Last, w.Points = at, append(w.Points, at)
-	return nil
+	return float64(last.Written-first.Written) / stored, float64(last.Read-first.Read) / stored, true
+}
+
+// AddCPU adds the CPU seconds that the brokers and the generator used for a million records.
+func (w Window) AddCPU(values map[string]float64) {
+	values["broker_cpu"] = 1e6 * (w.Last().Brokers.Use.Cpu - w[0].Brokers.Use.Cpu) / w.Records()
+	values["client_cpu"] = 1e6 * (w.Last().ClientCPU - w[0].ClientCPU) / w.Records()
 }
 
 // LoadUnits declares the units of the values that are measured on a cluster under load. The values that the load
-// generator measures come first, followed by the values from WindowSampler.Values.
+// generator measures come first, followed by the values from Window.Values.
 var LoadUnits = conclusion.UnitsOf(
 	"throughput", "bandwidth", "response_p50", "response_p99", "response_p999", "offered", "acked", "lost",
 	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
@@ -147,28 +147,20 @@ const brokerCPU = 3
 
 // Values computes the measurements for the interval between the first and the last sample. The numerator and the
 // denominator of every ratio cover the same interval.
-func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
-	if w.err != nil {
-		return nil, w.err
+func (w Window) Values(recordBytes int) (map[string]float64, error) {
+	if len(w) < 2 {
+		return nil, fmt.Errorf("%w: the timed window has %d samples, want at least 2: it was too short, or the "+
+			"machine was too busy", process.ErrInvalid, len(w))
 	}
-	if w.First == nil || w.First == w.Last {
-		return nil, errors.New("the timed window was too short: it must span at least two progress reports")
-	}
-	records := float64(w.Last.Acked - w.First.Acked)
-	seconds := w.Last.Brokers.At.Sub(w.First.Brokers.At).Seconds()
+	records, seconds := w.Records(), w.Last().Brokers.At.Sub(w[0].Brokers.At).Seconds()
 	if records <= 0 || seconds <= 0 {
 		return nil, fmt.Errorf("%w: cannot compute throughput from %.0f acknowledged records in %.1f s",
-			process.ErrInvalid,
-			records, seconds)
+			process.ErrInvalid, records, seconds)
 	}
-	payload := records * float64(recordBytes)
-	out := map[string]float64{
-		"broker_cpu": 1e6 * (w.Last.Brokers.Use.Cpu - w.First.Brokers.Use.Cpu) / records,
-		"client_cpu": 1e6 * (w.Last.client.Cpu - w.First.client.Cpu) / records,
-		"broker_rss": float64(w.Last.Brokers.Use.RssBytes),
-	}
-	for i := range min(brokerCPU, len(w.Last.Brokers.Each)) {
-		cpu := w.Last.Brokers.Each[i].Cpu - w.First.Brokers.Each[i].Cpu
+	out := map[string]float64{"broker_rss": float64(w.Last().Brokers.Use.RssBytes)}
+	w.AddCPU(out)
+	for i := range min(brokerCPU, len(w.Last().Brokers.Each)) {
+		cpu := w.Last().Brokers.Each[i].Cpu - w[0].Brokers.Each[i].Cpu
 		out[fmt.Sprintf("broker_cpu_%d", i+1)] = 1e6 * cpu / records
 	}
 	for _, r := range ratios {
@@ -186,41 +178,44 @@ func (w *WindowSampler) Values(recordBytes int) (map[string]float64, error) {
 		out["fsyncs"], out["records_per_sync"] = syncs/seconds, records/syncs
 	}
 	if written, ok := w.delta(MetricWritten); ok {
-		out["wal_bytes"] = written / payload
+		out["wal_bytes"] = written / (records * float64(recordBytes))
 	}
-	if w.First.hasDisk && w.Last.hasDisk {
-		out["disk_bytes"] = float64(w.Last.device-w.First.device) / payload
+	if written, _, ok := w.Traffic(recordBytes); ok {
+		out["disk_bytes"] = written
 	}
 	w.addCPUShares(out)
 	return out, nil
 }
 
 // addCPUShares adds the shares of the machine's CPU time that other processes used and that the hypervisor stole.
-func (w *WindowSampler) addCPUShares(out map[string]float64) {
-	from, to := &w.First.machine, &w.Last.machine
+func (w Window) addCPUShares(out map[string]float64) {
+	from, to := w[0].Machine, w.Last().Machine
 	if to.TotalTicks <= from.TotalTicks {
 		return // the machine does not report CPU ticks
 	}
 	total := float64(to.TotalTicks - from.TotalTicks)
 	stolen := float64(to.StealTicks - from.StealTicks)
 	busy := total - stolen - float64(to.IdleTicks-from.IdleTicks)
-	own := w.Last.Brokers.Use.Cpu - w.First.Brokers.Use.Cpu + w.Last.client.Cpu - w.First.client.Cpu
+	own := w.Last().Brokers.Use.Cpu - w[0].Brokers.Use.Cpu + w.Last().ClientCPU - w[0].ClientCPU
 	out[conclusion.ValueOther] = max(0, busy-machine.TicksPerSecond*own) / total
 	out[conclusion.ValueStolen] = stolen / total
 }
 
 // delta returns the increase of a broker counter during the measurement window, or false if the brokers do not export
 // it.
-func (w *WindowSampler) delta(name string) (float64, bool) {
-	from, ok := w.First.Brokers.Seen[name]
-	to, ok2 := w.Last.Brokers.Seen[name]
+func (w Window) delta(name string) (float64, bool) {
+	if len(w) < 2 {
+		return 0, false
+	}
+	from, ok := w[0].Brokers.Seen[name]
+	to, ok2 := w.Last().Brokers.Seen[name]
 	return to - from, ok && ok2
 }
 
 // Phase lists what the WAL did during the measurement window. The possible activities are zero-filling new segments,
 // writing to space that was only allocated, writing to pre-filled space, recycling segments, and moving entries to the
 // partition files. Moved bytes are written twice.
-func (w *WindowSampler) Phase() string {
+func (w Window) Phase() string {
 	var words []string
 	note := func(word, metric string) {
 		if moved, ok := w.delta(metric); ok && moved > 0 {
@@ -239,8 +234,8 @@ func (w *WindowSampler) Phase() string {
 
 // missing returns the expected counters that the brokers do not export. It returns an empty list if the brokers export
 // no counters at all.
-func (w *WindowSampler) missing() []string {
-	seen := w.Last.Brokers.Seen
+func (w Window) missing() []string {
+	seen := w.Last().Brokers.Seen
 	expected := []string{MetricSyncs, MetricWritten, MetricSubmitted, MetricEntries, MetricBatches, MetricObjects}
 	return slices.DeleteFunc(expected, func(name string) bool { _, ok := seen[name]; return ok || len(seen) == 0 })
 }

@@ -43,22 +43,23 @@ func (s Sustained) update(ctx context.Context, t *testbed, rate float64) error {
 	client := s.Clients[0]
 	client.Buffered = 0
 	spec := t.spec(process.LoadTopic, client, s.Duration)
-	spec.Load.Rate, spec.Load.Warmup, spec.Verify = rate, s.Duration/10, s.Compacted
+	spec.Rate, spec.Warmup, spec.Unverified = rate, s.Duration/10, !s.Compacted
 	g := t.start(ctx, "update the keys", spec)
 	defer g.Close()
 	var peak int64
-	var all samples
+	var all lab.Window
 	var useErr error
-	_, err := g.until(func(taken samples) bool {
+	_, err := g.Until(func(taken lab.Window) bool {
 		var use int64
-		use, useErr = allocatedBytes(t.dir)
+		use, useErr = allocatedBytes(t.trial.Dir)
 		all, peak = taken, max(peak, use)
 		return useErr != nil
 	})
-	if !errors.Is(err, errGeneratorEnded) {
+	if !errors.Is(err, lab.ErrLoadEnded) {
 		return errors.Join(err, useErr)
 	}
-	res, v := &g.result, t.env.Rep.Values
+	res, _ := g.Wait() // ErrLoadEnded means that the generator had no error.
+	v := t.env.Rep.Values
 	if res.Violation != "" {
 		return fmt.Errorf("%w: %s", process.ErrViolation, res.Violation)
 	}
@@ -71,7 +72,7 @@ func (s Sustained) update(ctx context.Context, t *testbed, rate float64) error {
 	noteErrors(t.env, res)
 	v["throughput"], v["response_p99"] = res.Report.MsgsPerS, float64(res.Report.Response.P99)
 	v["disk_use"] = float64(peak) / float64(s.Nodes)
-	if written, _, ok := all.traffic(s.RecordBytes * s.Nodes); ok {
+	if written, _, ok := all.Traffic(s.RecordBytes * s.Nodes); ok {
 		v["write_amplification"] = written
 	}
 	if s.Compacted {

@@ -24,9 +24,9 @@ func (s Sustained) Quota(ctx context.Context, b *lab.CellEnv, limit, rate float6
 	return s.measure(ctx, b, s.Setup, func(ctx context.Context, t *testbed) error {
 		other := func(when string, turns int) error {
 			spec := t.spec(process.LoadTopic, Client{Producers: 1}, s.FixedRate)
-			spec.Load.Rate, spec.Load.Warmup = rate, s.FixedRate/10
+			spec.Rate, spec.Warmup = rate, s.FixedRate/10
 			for range turns {
-				res, err := t.run(ctx, "second user, "+when, spec)
+				res, err := t.start(ctx, "second user, "+when, spec).Wait()
 				if err != nil {
 					return err
 				}
@@ -47,7 +47,7 @@ func (s Sustained) Quota(ctx context.Context, b *lab.CellEnv, limit, rate float6
 		}
 		read := t.spec(backlog, Client{}, 0)
 		read.Readers = 1
-		greedy := map[string]*generator{"fetch": t.start(ctx, "", read),
+		greedy := map[string]*lab.Generator{"fetch": t.start(ctx, "", read),
 			"produce": t.start(ctx, "", t.spec(greedyUser, s.Clients[0], overtime))}
 		defer greedy["fetch"].Close()
 		defer greedy["produce"].Close()
@@ -55,12 +55,12 @@ func (s Sustained) Quota(ctx context.Context, b *lab.CellEnv, limit, rate float6
 			return err
 		}
 		for name, g := range greedy {
-			all, err := g.after(0)
+			all, err := g.After(0)
 			if err != nil {
 				return err
 			}
 			g.Close()
-			v[name+"_of_quota"] = all.since(s.Settle).rate() * float64(s.RecordBytes) / limit
+			v[name+"_of_quota"] = all.Since(s.Settle).Rate() * float64(s.RecordBytes) / limit
 		}
 		if err := other("alone", quotaTurns/2); err != nil {
 			return err

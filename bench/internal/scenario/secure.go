@@ -26,7 +26,7 @@ const loadUser, greedyUser = "load", "greedy"
 func (t *testbed) connect(ctx context.Context, user string) (_ *kgo.Client, err error) {
 	var opts []kgo.Opt
 	if t.Secure {
-		tls, sasl := process.Login(t.dir, user)
+		tls, sasl := process.Login(t.trial.Dir, user)
 		if opts, err = loadgen.LoginOpts(ctx, tls, sasl); err != nil {
 			return nil, err
 		}
@@ -62,7 +62,7 @@ func (t *testbed) restrict(ctx context.Context, admin *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	for _, user := range []string{loadUser, greedyUser} {
-		_, sasl := process.Login(t.dir, user)
+		_, sasl := process.Login(t.trial.Dir, user)
 		u := kadm.UpsertSCRAM{User: user, Mechanism: kadm.ScramSha512, Iterations: 4096, Password: rand.Text()}
 		done, err := t.admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{u})
 		if err = errors.Join(err, done.Error(), os.WriteFile(sasl.PassFile, []byte(u.Password), 0o600)); err != nil {

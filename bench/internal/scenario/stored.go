@@ -62,20 +62,21 @@ func (s Sustained) p99(ctx context.Context, t *testbed, phase string, length tim
 	beside func() error) (float64, error) {
 	// Use the default buffer size of a fixed-rate load, so that a broker stall does not block the generator.
 	spec := t.spec(process.LoadTopic, Client{Producers: s.Clients[0].Producers}, length-length/10)
-	spec.Load.Rate, spec.Load.Warmup = t.env.Rep.Values["offered"], length/10
+	spec.Rate, spec.Warmup = t.env.Rep.Values["offered"], length/10
 	if beside != nil {
-		spec.Load.Window = overtime
+		spec.Window = overtime
 	}
 	g := t.start(ctx, phase, spec)
 	defer g.Close()
+	end := g.Finish
 	if beside == nil {
-		<-g.done
-	} else if _, err := g.after(spec.Load.Warmup); err != nil {
+		end = g.Wait
+	} else if _, err := g.After(spec.Warmup); err != nil {
 		return 0, err
 	} else if err := beside(); err != nil {
 		return 0, err
 	}
-	res, err := g.finish()
+	res, err := end()
 	if err != nil {
 		return 0, err
 	}
@@ -95,12 +96,11 @@ func (s Sustained) fill(ctx context.Context, t *testbed, topic string, bytes int
 	if err := t.createTopic(ctx, topic, -1); err != nil {
 		return err
 	}
-	spec := t.spec(topic, s.Clients[0], 0)
-	spec.Load.Records = bytes / int64(s.RecordBytes)
-	res, err := t.run(ctx, "fill", spec)
-	if err == nil && res.Report.Acked != spec.Load.Records {
+	records := bytes / int64(s.RecordBytes)
+	res, err := t.trial.Preload(ctx, t.cluster, t.spec(topic, s.Clients[0], 0), records, t.track("fill")).Wait()
+	if err == nil && res.Report.Acked != records {
 		err = fmt.Errorf("%w: preloading topic %s failed: only %d of %d records were acknowledged",
-			process.ErrInvalid, topic, res.Report.Acked, spec.Load.Records)
+			process.ErrInvalid, topic, res.Report.Acked, records)
 	}
 	return err
 }
@@ -120,7 +120,7 @@ func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) err
 		if err := s.findHalfRate(ctx, t); err != nil { // This also moves the backlog out of the WAL.
 			return err
 		}
-		if err := evictFromPageCache(t.dir); err != nil {
+		if err := evictFromPageCache(t.trial.Dir); err != nil {
 			return err
 		}
 		if v["p99_before"], err = s.p99(ctx, t, "half rate", s.FixedRate, nil); err != nil {
@@ -138,8 +138,8 @@ func (s Sustained) Backlog(ctx context.Context, b *lab.CellEnv, bytes int64) err
 func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes int64) error {
 	spec := t.spec(topic, Client{}, 0)
 	spec.Readers = readers
-	before, _ := machine.DiskRead(t.dir)
-	res, err := t.run(ctx, "drain the backlog", spec)
+	before, _ := machine.DiskRead(t.trial.Dir)
+	res, err := t.start(ctx, "drain the backlog", spec).Wait()
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes in
 	if raw := v[conclusion.ValueDiskRead]; raw > 0 {
 		v["drain_of_raw"] = v["drain_rate"] / raw
 	}
-	if after, ok := machine.DiskRead(t.dir); ok { // A ratio below 1 means that part of the backlog was cached.
+	if after, ok := machine.DiskRead(t.trial.Dir); ok { // A ratio below 1 means that part of the backlog was cached.
 		v["drain_reads"] = float64(after-before) / float64(bytes)
 	}
 	return nil
@@ -177,13 +177,13 @@ func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []
 			return err
 		}
 		topics := []string{process.LoadTopic}
-		var beside []*generator
+		var beside []*lab.Generator
 		for _, other := range others {
 			if err := t.createTopic(ctx, other.Topic, -1); err != nil {
 				return err
 			}
 			spec := t.spec(other.Topic, other.Client, s.Duration+2*overtime)
-			spec.Load.Rate = other.Rate
+			spec.Rate = other.Rate
 			g := t.start(ctx, "", spec)
 			defer g.Close()
 			topics, beside = append(topics, other.Topic), append(beside, g)
@@ -194,7 +194,7 @@ func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []
 			return err
 		}
 		for _, g := range beside {
-			res, err := g.finish()
+			res, err := g.Finish()
 			if err != nil {
 				return err
 			}
@@ -206,7 +206,7 @@ func (s Sustained) MixedRetention(ctx context.Context, b *lab.CellEnv, others []
 
 // measureSpace compares the disk space that one node uses with the size of the records that the topics retain.
 func (s Sustained) measureSpace(ctx context.Context, t *testbed, topics []string) error {
-	allocated, err := allocatedBytes(t.dir)
+	allocated, err := allocatedBytes(t.trial.Dir)
 	if err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func (s Sustained) Restart(ctx context.Context, b *lab.CellEnv, bytes int64) err
 		if err := c.Each(func(i int) error { _, err := c.End(i, syscall.SIGTERM); return err }); err != nil {
 			return err
 		}
-		if err := evictFromPageCache(t.dir); err != nil {
+		if err := evictFromPageCache(t.trial.Dir); err != nil {
 			return err
 		}
 		begun := time.Now()

@@ -123,7 +123,7 @@ func (s Sustained) Saturate(ctx context.Context, b *lab.CellEnv) error {
 func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Duration) (best Client, err error) {
 	// Warm up with one producer, because many producers would overload a cold JVM until their requests time out. Ignore
 	// a warm-up that gets no responses, because the following measurements show whether the problem persists.
-	_, err = t.run(ctx, "warm up", t.spec(process.LoadTopic, Client{Producers: 1}, warmup))
+	_, err = t.start(ctx, "warm up", t.spec(process.LoadTopic, Client{Producers: 1}, warmup)).Wait()
 	if err != nil && !errors.Is(err, process.ErrInvalid) {
 		return best, err
 	}
@@ -138,8 +138,8 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 			continue
 		}
 		spec := t.spec(process.LoadTopic, s.Clients[i], s.Trial)
-		spec.Load.Warmup = s.Trial / 4
-		res, err := t.run(ctx, fmt.Sprintf("try client %d of %d", i+1, len(s.Clients)), spec)
+		spec.Warmup = s.Trial / 4
+		res, err := t.start(ctx, fmt.Sprintf("try client %d of %d", i+1, len(s.Clients)), spec).Wait()
 		switch {
 		case errors.Is(err, process.ErrInvalid): // These client settings overload the system; try the others.
 			rates[i] = -1
@@ -171,19 +171,14 @@ func (s Sustained) chooseClient(ctx context.Context, t *testbed, warmup time.Dur
 
 // measureDisk measures the raw rates of the disk while the brokers are idle.
 func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
-	t.say("measure the disk", "")
-	rates, err := machine.DiskRates(ctx, t.env.Dir, s.RawBytes)
-	if errors.Is(err, errors.ErrUnsupported) {
-		t.env.Lab.CautionOnce("the file system has no direct I/O, so the raw rates of the disk were not measured")
-		return nil
-	}
-	if err != nil {
+	rates, err := t.trial.MeasureDisk(ctx, s.RawBytes)
+	if err != nil || rates.Write == 0 {
 		return err
 	}
 	v := t.env.Rep.Values
 	v[conclusion.ValueDiskWrite], v[conclusion.ValueDiskRead] = rates.Write, rates.Read
 	v["disk_synced_rate"] = rates.Synced
-	return machine.SyncFS(t.dir)
+	return machine.SyncFS(t.trial.Dir)
 }
 
 // saturate writes to the topic at full speed for at least the given duration, and until the steady state has lasted for
@@ -197,14 +192,14 @@ func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, dura
 	if err != nil {
 		return 0, err
 	}
-	all, err := g.after(max(duration, grown.last().elapsed+s.Settle+s.SteadyMin))
+	all, err := g.After(max(duration, grown.Last().Elapsed+s.Settle+s.SteadyMin))
 	if err == nil && atEnd != nil {
 		err = atEnd()
 	}
 	if err != nil {
 		return 0, err
 	}
-	res, err := g.finish()
+	res, err := g.Finish()
 	if err != nil {
 		return 0, err
 	}
@@ -219,65 +214,37 @@ func (s Sustained) saturate(ctx context.Context, t *testbed, client Client, dura
 
 // summarize stores the values measured under a saturating load in the repetition's result. The argument grown holds the
 // samples that were taken before retention began.
-func (s Sustained) summarize(b *lab.CellEnv, grown, all samples) error {
-	steady, level := steadyState(all.since(grown.last().elapsed + s.Settle))
-	if steady.records() == 0 {
+func (s Sustained) summarize(b *lab.CellEnv, grown, all lab.Window) error {
+	steady, level := all.Since(grown.Last().Elapsed + s.Settle).Steady(b.Rep.Values)
+	if steady.Records() == 0 {
 		return fmt.Errorf("%w: no record was acknowledged after retention began", process.ErrInvalid)
 	}
 	b.Observe(ObservedSteady, fmt.Sprintf("retention began after %.0f s; measured from %.0f s to %.0f s, %s",
-		grown.last().elapsed.Seconds(), steady[0].elapsed.Seconds(), steady.last().elapsed.Seconds(), level))
-	v, whole := b.Rep.Values, all.fromStart()
-	if strings.HasPrefix(level, notLevel) {
-		v[conclusion.ValueSteady] = 0
-	} else if level == atLevelRate {
-		v[conclusion.ValueSteady] = 1
-	}
-	b.Rep.Series = map[string][]float64{"throughput": whole.rates()}
-	v["throughput"], v["bandwidth"] = steady.rate(), steady.rate()*float64(s.RecordBytes)/1e6
-	v["broker_cpu"] = 1e6 * (steady.last().brokerCPU - steady[0].brokerCPU) / steady.records()
-	v["client_cpu"] = 1e6 * (steady.last().clientCPU - steady[0].clientCPU) / steady.records()
-	v["cpu_busy"] = machine.BusyShare(steady[0].machine, steady.last().machine)
-	v["first_rate"] = whole[:len(whole)-len(whole.since(s.First))+1].rate()
-	v["last_rate"] = whole.since(whole.last().elapsed - s.Last).rate()
+		grown.Last().Elapsed.Seconds(), steady[0].Elapsed.Seconds(), steady.Last().Elapsed.Seconds(), level))
+	v, whole := b.Rep.Values, all.FromStart()
+	b.Rep.Series = map[string][]float64{"throughput": whole.Rates()}
+	v["throughput"], v["bandwidth"] = steady.Rate(), steady.Rate()*float64(s.RecordBytes)/1e6
+	steady.AddCPU(v)
+	v["cpu_busy"] = machine.BusyShare(steady[0].Machine, steady.Last().Machine)
+	v["first_rate"] = whole[:len(whole)-len(whole.Since(s.First))+1].Rate()
+	v["last_rate"] = whole.Since(whole.Last().Elapsed - s.Last).Rate()
 	if v["first_rate"] > 0 {
 		v["last_of_first"] = v["last_rate"] / v["first_rate"]
 	}
 	if raw := v[conclusion.ValueDiskWrite]; raw > 0 { // All replicas share one disk.
 		v["payload_of_raw"] = v["bandwidth"] * float64(s.Nodes) / raw
 	}
-	if written, read, ok := steady.traffic(s.RecordBytes * s.Nodes); ok {
+	if written, read, ok := steady.Traffic(s.RecordBytes * s.Nodes); ok {
 		v[conclusion.ValueDiskTraffic], v["write_amplification"] = written+read, written
 	}
-	for len(grown) > 2 && grown[0].acked*int64(s.RecordBytes) < s.BudgetBytes {
+	for len(grown) > 2 && grown[0].Acked*int64(s.RecordBytes) < s.BudgetBytes {
 		// Skip the samples that were taken before the WAL reached its budget.
 		grown = grown[1:]
 	}
-	if written, read, ok := grown.traffic(s.RecordBytes * s.Nodes); ok {
+	if written, read, ok := grown.Traffic(s.RecordBytes * s.Nodes); ok {
 		v["growing_traffic"] = written + read
 	}
 	return nil
-}
-
-const atLevelRate, notLevel = "at a level rate", "but the rate was NOT level"
-
-// steadyState returns the samples that count as the steady state, and a phrase that describes whether their rate is
-// stable. If the rate changed, it returns the final period with a stable rate, provided that this period covers at
-// least half of the samples. A shorter period could be a fluctuation, so in that case steadyState returns all samples.
-func steadyState(s samples) (_ samples, level string) {
-	rates := s.rates()
-	start := func(p stats.Phase) time.Duration { return s[0].elapsed + time.Duration(p.From)*time.Second }
-	found := stats.ThroughputSteadiness(rates, time.Second)
-	if !found.Known() {
-		return s, "which is too short to tell whether the rate is level"
-	}
-	if last, ok := found.LastLevel(); ok && last.To == len(rates) && 2*last.From <= len(rates) {
-		return s.since(start(last)), atLevelRate
-	}
-	var phases []string
-	for _, p := range found.Phases {
-		phases = append(phases, fmt.Sprintf("%s from %.0f s", conclusion.Grouped(p.Mean), start(p).Seconds()))
-	}
-	return s, notLevel + " (mean records/s: " + strings.Join(phases, ", ") + ")"
 }
 
 // noteErrors counts the records of a load that failed or whose outcome is unknown.
@@ -300,7 +267,7 @@ func checkReadable(ctx context.Context, b *lab.CellEnv, read func() (*lab.LoadRe
 	// Retention still deletes records after the load has ended, and a reader fails if retention deletes records that it
 	// has not read yet.
 	for range checkAttempts {
-		if err := pause(ctx, 2*RetentionEvery); err != nil {
+		if err := pause(ctx, 2*lab.RetentionEvery); err != nil {
 			return err
 		}
 		var res *lab.LoadResult
@@ -325,8 +292,8 @@ func readOldest(ctx context.Context, t *testbed) (*lab.LoadResult, error) {
 	spec.Readers = readers
 	g := t.start(ctx, "check the oldest records", spec)
 	defer g.Close()
-	_, _ = g.after(2 * time.Second) // If the reader fails sooner, g.finish returns its error.
-	return g.finish()
+	_, _ = g.After(2 * time.Second) // If the reader fails sooner, g.Finish returns its error.
+	return g.Finish()
 }
 
 // noteRead stores how many records a reader checked. It returns ErrViolation if any record was corrupted.
@@ -347,7 +314,7 @@ func (s Sustained) reread(ctx context.Context, t *testbed) error {
 	var rates []float64
 	var before machine.Pressures
 	for spent := time.Duration(0); spent < s.Reread; {
-		res, err := t.run(ctx, "read the retained records", spec)
+		res, err := t.start(ctx, "read the retained records", spec).Wait()
 		if err == nil {
 			err = noteRead(t.env, res)
 		}

@@ -21,15 +21,14 @@ import (
 // stretch is one phase of a synthetic load: its seconds, its records/s, and the device bytes per record.
 type stretch struct{ seconds, rate, written, read int }
 
-func samplesOf(stretches ...stretch) (all samples) {
-	var at sample
+func samplesOf(stretches ...stretch) (all lab.Window) {
+	var at lab.Sample
 	for _, s := range stretches {
 		for range s.seconds {
-			at.elapsed += time.Second
-			at.acked += int64(s.rate)
-			at.ackedByAll = at.acked
-			at.written += uint64(s.rate * s.written)
-			at.read += uint64(s.rate * s.read)
+			at.Elapsed += time.Second
+			at.Acked += int64(s.rate)
+			at.Written += uint64(s.rate * s.written)
+			at.Read += uint64(s.rate * s.read)
 			all = append(all, at)
 		}
 	}
@@ -63,8 +62,8 @@ func TestSummaryKeepsThePhasesApart(t *testing.T) {
 
 func TestRatesHaveOneValueForEachSecond(t *testing.T) {
 	all := samplesOf(stretch{2, 100, 0, 0}, stretch{3, 40, 0, 0}, stretch{1, 70, 0, 0})
-	late := slices.Delete(all, 2, 4).fromStart() // The generator missed two reports.
-	if got, want := late.rates(), []float64{100, 100, 40, 40, 40, 70}; !slices.Equal(got, want) {
+	late := slices.Delete(all, 2, 4).FromStart() // The generator missed two reports.
+	if got, want := late.Rates(), []float64{100, 100, 40, 40, 40, 70}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
@@ -80,8 +79,9 @@ func TestSteadyStateIsTheLastLevelPhaseIfThatIsLong(t *testing.T) {
 		{"late change", []stretch{{81, 3000, 0, 0}, {20, 1000, 0, 0}}, 2600, "NOT level"},
 		{"short", []stretch{{5, 3000, 0, 0}}, 3000, "too short"},
 	} {
-		if s, level := steadyState(samplesOf(c.stretches...)); s.rate() != c.rate || !strings.Contains(level, c.says) {
-			t.Errorf("%s: %v records/s, %s", c.name, s.rate(), level)
+		s, level := samplesOf(c.stretches...).Steady(map[string]float64{})
+		if s.Rate() != c.rate || !strings.Contains(level, c.says) {
+			t.Errorf("%s: %v records/s, %s", c.name, s.Rate(), level)
 		}
 	}
 }

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"dyno/bench/cell"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
@@ -36,16 +35,24 @@ type Setup struct {
 	SegmentBytes int64 // segment.bytes of the topic
 }
 
+// Client contains the producer settings that affect throughput.
+type Client struct {
+	Producers  int
+	Buffered   int // maximum unacknowledged records per producer; 0 selects the default
+	Linger     time.Duration
+	RoundRobin bool // each record without a key goes to the next partition
+}
+
+// String describes the settings.
+func (c Client) String() string {
+	text := fmt.Sprintf("producers %d, linger %v, %d records buffered each", c.Producers, c.Linger, c.Buffered)
+	if c.RoundRobin {
+		text += ", round-robin"
+	}
+	return text
+}
+
 const (
-	// RetainedBudgets is the amount of data that a node retains, as a multiple of its WAL size budget. The multiple is
-	// large enough that records do not expire while they are still in the WAL.
-	RetainedBudgets = 3
-	// RetentionEvery is the interval between retention checks, in both dyno and Kafka.
-	RetentionEvery = time.Second
-
-	walSegmentBytes = 64 << 20 // dyno's default WAL segment size
-	walSegmentsMin  = 8        // minimum number of WAL segments; a small WAL gets smaller segments
-
 	adminTimeout = 2 * time.Minute // Kafka takes many seconds to create 1,000 partitions.
 	freeBytesMin = 1 << 30         // A load is cancelled if less disk space than this is free.
 )
@@ -54,16 +61,16 @@ const (
 // the partition would still hold that many bytes afterwards. A partition can therefore exceed the limit by up to
 // SegmentBytes.
 func (s Setup) RetentionBytes() int64 {
-	return (RetainedBudgets*s.BudgetBytes + int64(s.Partitions) - 1) / int64(s.Partitions)
+	return (lab.RetainedBudgets*s.BudgetBytes + int64(s.Partitions) - 1) / int64(s.Partitions)
 }
 
 // testbed is a running cluster, together with the topic that a Setup describes.
 type testbed struct {
 	Setup
 	env     *lab.CellEnv
+	trial   *lab.Trial
 	cluster *process.Cluster
 	admin   *kadm.Client
-	dir     string // the brokers' data directory
 
 	acked     atomic.Int64 // records acknowledged to all generators
 	freeAtRun int64        // free disk space before the brokers started, in bytes
@@ -74,65 +81,66 @@ type testbed struct {
 // cluster, deletes its data and waits for the writeback, so that the next cluster finds an idle disk.
 func withTestbed(ctx context.Context, b *lab.CellEnv, s Setup,
 	work func(context.Context, *testbed) error) error {
-	t := &testbed{Setup: s, env: b, dir: filepath.Join(b.Dir, "cluster")}
-	t.say("start", "")
-	if err := t.startCluster(ctx); err != nil {
+	t := &testbed{Setup: s, env: b, trial: b.Trial(s.Nodes, lab.LoadSpec{})}
+	if err := t.configure(); err != nil {
 		return err
 	}
-	err := t.cluster.WhileUp(ctx, func(ctx context.Context) error {
-		client, err := t.connect(ctx, process.Superuser)
-		if err != nil {
-			return err
+	complete := false
+	err := t.trial.WithCluster(ctx, func(up context.Context, c *process.Cluster) error {
+		t.cluster = c
+		err := t.withTopic(up, work)
+		if ctx.Err() == nil {
+			err = errors.Join(err, c.Whole())
 		}
-		defer client.Close()
-		t.admin = kadm.NewClient(client)
-		t.admin.SetTimeoutMillis(int32(adminTimeout.Milliseconds()))
-		if err := t.createTopic(ctx, process.LoadTopic, s.RetentionBytes()); err != nil {
-			return err
-		}
-		if t.Secure {
-			if err := t.restrict(ctx, client); err != nil {
-				return err
-			}
-		}
-		return work(ctx, t)
+		complete = err == nil
+		t.say("stop", "")
+		return err
 	})
-	if lost := t.cluster.Lost(); lost != "" && ctx.Err() == nil {
-		err = errors.Join(err, fmt.Errorf("%s; %s", lost, t.cluster.Up.LastWords()))
+	if complete && err != nil { // The brokers did not stop cleanly, but the measurement stays valid.
+		b.Lab.Caution(fmt.Sprintf("%s: %v", b.Name, err))
+		err = nil
 	}
-	t.say("stop", "")
-	if stopErr := t.cluster.Stop(); stopErr != nil && err == nil { // The measurement is complete and stays valid.
-		b.Lab.Caution(fmt.Sprintf("%s: %v", b.Name, stopErr))
-	}
-	if _, statErr := os.Stat(t.dir); statErr == nil {
-		err = errors.Join(err, b.Lab.Work.Settle(t.dir))
-	}
-	return err
+	return errors.Join(err, b.Lab.Work.Settle(t.trial.Dir))
 }
 
-func (t *testbed) startCluster(ctx context.Context) (err error) {
+// configure chooses the brokers' program and settings, and notes the free disk space.
+func (t *testbed) configure() (err error) {
 	if t.freeAtRun, err = machine.FreeBytes(t.env.Dir); err != nil {
 		return err
 	}
 	t.freeLeast.Store(t.freeAtRun)
-	// Kafka waits 30 s before its first retention check unless log.initial.task.delay.ms says otherwise.
-	every := strconv.FormatInt(RetentionEvery.Milliseconds(), 10)
-	program := []string{t.env.Peers, "kafka"}
-	args := []string{"--set", "log.retention.check.interval.ms=" + every, "--set", "log.initial.task.delay.ms=" + every}
-	if !t.Kafka {
-		program = t.env.Dyno
-		args, err = process.SettingsArgs(t.env.Dir, fmt.Sprintf(
-			"wal: {budget_bytes: %d, segment_bytes: %d}\nlimits: {retention_every: %v}\n",
-			t.BudgetBytes, min(walSegmentBytes, t.BudgetBytes/walSegmentsMin), RetentionEvery))
-		if err != nil {
-			return err
-		}
-	}
 	if t.Secure {
-		args = append(args, "--secure")
+		t.trial.Up = []string{"--secure"}
 	}
-	t.cluster, err = process.StartCluster(ctx, program, t.Nodes, t.dir, args...)
-	return err
+	if !t.Kafka {
+		storage := lab.NewStorage(t.BudgetBytes, t.Nodes, t.Partitions, t.Nodes)
+		storage.Retention = 0 // createTopic sets the limits in the same way for both systems.
+		return t.trial.Limit(storage, "")
+	}
+	// Kafka waits 30 s before its first retention check unless log.initial.task.delay.ms says otherwise.
+	every := strconv.FormatInt(lab.RetentionEvery.Milliseconds(), 10)
+	t.trial.Dyno = []string{t.env.Peers, "kafka"}
+	t.trial.Up = append(t.trial.Up,
+		"--set", "log.retention.check.interval.ms="+every, "--set", "log.initial.task.delay.ms="+every)
+	return nil
+}
+
+// withTopic connects to the cluster, creates the topic and any users, and calls the work callback.
+func (t *testbed) withTopic(ctx context.Context, work func(context.Context, *testbed) error) error {
+	client, err := t.connect(ctx, process.Superuser)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	t.admin = kadm.NewClient(client)
+	t.admin.SetTimeoutMillis(int32(adminTimeout.Milliseconds()))
+	if err = t.createTopic(ctx, process.LoadTopic, t.RetentionBytes()); err == nil && t.Secure {
+		err = t.restrict(ctx, client)
+	}
+	if err != nil {
+		return err
+	}
+	return work(ctx, t)
 }
 
 // createTopic creates a topic with the partition count and the segment size of the setup. If retentionBytes is -1, the
@@ -156,46 +164,59 @@ func (t *testbed) createTopic(ctx context.Context, name string, retentionBytes i
 	return nil
 }
 
-// spec returns the load generator settings that saturate a topic for at most the given time.
-func (t *testbed) spec(topic string, client Client, window time.Duration) generatorSpec {
-	spec := generatorSpec{Client: client, Keyed: t.Keyed, Load: lab.LoadSpec{
-		Brokers: strings.Split(t.cluster.Bootstrap, ","), Topic: topic, Partitions: t.Partitions, RF: t.Nodes,
-		Acks: "all", SizeBytes: t.RecordBytes, Window: window, Seed: t.env.Seed, Connect: adminTimeout,
-	}}
-	spec.Keys, spec.CommitEvery = t.Keys, t.CommitEvery
+// spec returns the load generator settings that saturate a topic for at most the given time. The records are not read
+// back, because retention has deleted most of them by the end of the load.
+func (t *testbed) spec(topic string, client Client, window time.Duration) lab.LoadSpec {
+	spec := lab.LoadSpec{Topic: topic, Partitions: t.Partitions, RF: t.Nodes, Acks: "all", Window: window,
+		Seed: t.env.Seed, Connect: adminTimeout, Probe: -1, Unverified: true, CommitEvery: t.CommitEvery,
+		Producers: client.Producers, Buffered: client.Buffered, Shape: &cell.LoadShape{Linger: client.Linger}}
+	spec.Shape.Workload.Size.Fixed = t.RecordBytes
+	if t.Keyed {
+		spec.Shape.Workload.Keys = loadgen.Keys{Kind: "uniform", Count: t.Keys}
+	}
+	if client.RoundRobin {
+		spec.Spread = 1
+	}
 	if t.Secure {
 		user := loadUser
 		if strings.HasPrefix(topic, greedyUser) {
 			user = greedyUser
 		}
-		spec.Load.Existing = true // The users may not create topics.
-		spec.Load.TLS, spec.Load.SASL = process.Login(t.dir, user)
+		spec.Existing = true // The users may not create topics.
+		spec.TLS, spec.SASL = process.Login(t.trial.Dir, user)
 	}
 	return spec
 }
 
 func (t *testbed) say(phase, text string) { t.env.Lab.Progress.Say(t.env.Name, phase, text) }
 
-// sample reads the kernel's counters when a progress report arrives. It does not query the brokers. It therefore has
-// the same overhead for dyno and Kafka, and does not fail if a saturated broker responds late.
-func (t *testbed) sample(pid int, p loadgen.Progress) (sample, error) {
-	s := sample{elapsed: p.Elapsed, acked: p.Acked, ackedByAll: t.acked.Load(), machine: machine.ReadPressures()}
-	s.written, _ = machine.DiskWritten(t.dir)
-	s.read, _ = machine.DiskRead(t.dir)
-	brokers, err := t.cluster.Used()
-	if err != nil {
-		return s, err
+// start starts a load generator on the cluster. The argument phase names the load in the progress output.
+func (t *testbed) start(ctx context.Context, phase string, spec lab.LoadSpec) *lab.Generator {
+	return t.trial.Generate(ctx, t.cluster, spec, lab.SampleKernel, t.track(phase))
+}
+
+// track returns the progress callback of one load. The callback counts the records of concurrent loads, prints the
+// progress unless phase is empty, and watches the free disk space.
+func (t *testbed) track(phase string) func(*lab.Sample) error {
+	acked := int64(0)
+	return func(s *lab.Sample) error {
+		switch s.Phase {
+		case "drain", "verify":
+			return nil
+		case "warmup", "measure":
+			s.AckedToOthers = t.acked.Add(s.Acked-acked) - s.Acked
+			acked = s.Acked
+		}
+		if phase != "" {
+			t.say(phase, fmt.Sprintf("%.0f s, %.0f records/s", s.Elapsed.Seconds(), s.Rate))
+		}
+		free, err := machine.FreeBytes(t.trial.Dir)
+		if err == nil && free < freeBytesMin {
+			err = fmt.Errorf("%w: the load was cancelled because only %d MB are free", process.ErrNoSpace, free/1e6)
+		}
+		t.freeLeast.Store(min(t.freeLeast.Load(), free))
+		return err
 	}
-	s.brokerCPU = brokers.Use.Cpu
-	if client, err := process.ReadUsage(pid); err == nil { // The generator may have ended since its last report.
-		s.clientCPU = client.Cpu
-	}
-	free, err := machine.FreeBytes(t.dir)
-	if err == nil && free < freeBytesMin {
-		err = fmt.Errorf("%w: the load was cancelled because only %d MB are free", process.ErrNoSpace, free/1e6)
-	}
-	t.freeLeast.Store(min(t.freeLeast.Load(), free))
-	return s, err
 }
 
 // offsets calls the list callback with a timeout. The callback returns either the start or the end offsets of the
@@ -229,10 +250,10 @@ func (t *testbed) liveBytes(ctx context.Context, topics ...string) (int64, error
 
 // awaitRetention waits until retention has deleted records from more than half of the partitions, and returns the
 // samples up to that moment. It does not wait for all partitions, because keyed records are distributed unevenly.
-func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, error) {
+func (t *testbed) awaitRetention(ctx context.Context, g *lab.Generator) (lab.Window, error) {
 	var before kadm.ListedOffsets
 	var listErr error
-	grown, err := g.until(func(samples) bool {
+	grown, err := g.Until(func(lab.Window) bool {
 		var starts kadm.ListedOffsets
 		if starts, listErr = t.offsets(ctx, t.admin.ListStartOffsets, process.LoadTopic); listErr != nil {
 			return false // A partition may have no leader at the moment, so retry at the next sample.
@@ -248,7 +269,7 @@ func (t *testbed) awaitRetention(ctx context.Context, g *generator) (samples, er
 		})
 		return 2*advanced > t.Partitions
 	})
-	if errors.Is(err, errGeneratorEnded) {
+	if errors.Is(err, lab.ErrLoadEnded) {
 		err = fmt.Errorf("%w before retention began", errors.Join(err, listErr))
 	}
 	return grown, err
@@ -268,8 +289,8 @@ func (t *testbed) truncate(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("could not empty the topic after tuning the client: %w", err)
 	}
-	if err := pause(ctx, 2*RetentionEvery); err != nil {
+	if err := pause(ctx, 2*lab.RetentionEvery); err != nil {
 		return err
 	}
-	return machine.SyncFS(t.dir)
+	return machine.SyncFS(t.trial.Dir)
 }

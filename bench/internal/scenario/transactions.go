@@ -32,7 +32,7 @@ func (s Sustained) compareIsolation(ctx context.Context, t *testbed) error {
 	levels, rates := [2]string{loadgen.ReadCommitted, loadgen.ReadUncommitted}, map[string][]float64{}
 	for pass, spent := 0, time.Duration(0); spent < 2*s.Reread || pass%2 == 0; pass++ {
 		spec.Isolation = levels[pass/2%2]
-		res, err := t.run(ctx, "read with "+spec.Isolation, spec)
+		res, err := t.start(ctx, "read with "+spec.Isolation, spec).Wait()
 		if err == nil {
 			err = noteRead(t.env, res)
 		}
