@@ -287,3 +287,13 @@ func TestANoisyCommitIsGoodIfTheRegressionIsRuledOut(t *testing.T) {
 		}
 	}
 }
+
+func TestALossOfThroughputIsRelativeToBase(t *testing.T) {
+	v := &conclusion.Verdict{Metrics: []conclusion.MetricResult{{Name: "speed", Unit: "x", Base: 500, Head: 450}},
+		Decision: &gate.Decision{Look: 12, Rule: gate.Rule{Metrics: []gate.Metric{{Higher: true}}},
+			Findings: []gate.Finding{{Metric: "speed", Upper: 0.25}}}}
+	if j := goodIfRuledOut(Judged{Answer: Unclear, Metric: "speed"}, v, 4); j.Text !=
+		"speed 500 to 450 x; at worst -20 %" {
+		t.Error(j.Text)
+	}
+}

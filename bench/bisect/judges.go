@@ -37,8 +37,9 @@ func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric strin
 // goodIfRuledOut changes Unclear to Good if the commit is confidently less than half as much worse as the head commit.
 // Another broker is noisier than dyno's own benchmarks, and may never be measured precisely enough for a PASS.
 func goodIfRuledOut(j Judged, v *conclusion.Verdict, loss float64) Judged {
-	if f, _, ok := v.Found(j.Metric); ok && j.Answer == Unclear && f.Upper < loss/2 {
-		j.Answer, j.Text = Good, fmt.Sprintf("%s is at most %+.1f %% worse", j.Metric, 100*f.Upper)
+	if f, by, ok := v.Found(j.Metric); ok && j.Answer == Unclear && f.Upper < loss/2 {
+		j.Answer = Good
+		j.Text = fmt.Sprintf("%s; at worst %s", v.ChangeText(j.Metric), conclusion.LimitText(by, f.Upper))
 	}
 	return j
 }

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -42,8 +43,8 @@ type Line struct {
 	// Committed is the commit's timestamp, which orders the points of a trend. It is absent in old entries.
 	Committed time.Time    `json:"committed,omitzero"`
 	Verdict   gate.Verdict `json:"verdict"` // informational only; a FAIL here blocks nothing
-	// Ratios maps each metric to the factor by which the commit is worse than the reference. For example, 1.02 means
-	// 2 % more cost or 2 % less throughput. Ratios is empty if Behind is set, which means that the commit had
+	// Ratios maps each metric to the factor by which the commit is worse than the reference. For example, 1.25 means
+	// 25 % more cost or 20 % less throughput. Ratios is empty if Behind is set, which means that the commit had
 	// significantly more invalid runs than the reference.
 	Ratios map[string]float64 `json:"ratios"`
 	Behind bool               `json:"behind,omitempty"`
@@ -82,8 +83,28 @@ type Trend struct {
 	work                    string
 	Lane, Reference, Metric string
 	Commits                 []string
-	Ratios                  []float64
+	Ratios                  []float64 // as in Line: above 1 is worse
 	Changes                 []stats.Change
+}
+
+// isThroughput reports whether higher values are better. A Line stores only the name of a metric.
+func (t *Trend) isThroughput() bool { return strings.HasSuffix(t.Metric, "_per_s") }
+
+// shown returns the trend for display, with each ratio as the commit's value divided by the reference's value.
+func (t *Trend) shown() *Trend {
+	if !t.isThroughput() {
+		return t
+	}
+	s := *t
+	s.Ratios, s.Changes = nil, nil
+	for _, r := range t.Ratios {
+		s.Ratios = append(s.Ratios, 1/r)
+	}
+	for _, c := range t.Changes {
+		c.Before, c.After = 1/c.Before, 1/c.After
+		s.Changes = append(s.Changes, c)
+	}
+	return &s
 }
 
 // Trends groups a history into trends ordered by commit time, and finds the change points of each trend.
@@ -134,6 +155,7 @@ func WriteTrends(w io.Writer, trends []*Trend) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "check\tmetric\treference\tcommits\tlatest\tchanged")
 	for _, s := range trends {
+		s = s.shown()
 		last := len(s.Ratios) - 1
 		fmt.Fprintf(t, "%s\t%s\t%.10s\t%d\t%.3f\t", gate.CheckName(s.Lane), s.Metric, s.Reference, last+1,
 			s.Ratios[last])
@@ -155,7 +177,8 @@ func WriteTrends(w io.Writer, trends []*Trend) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(w, "Ratios are relative to the reference, measured at the same time; above 1 is worse. A "+
-		"change is reported if it has p <= 0.001, a size of at least 2 %, and five commits on each side.")
+	_, err := fmt.Fprintln(w, "A ratio is the commit's value divided by the reference's, measured at the same time. "+
+		"Above 1 is worse, except for a throughput.\n"+
+		"A change is reported if it has p <= 0.001, a size of at least 2 %, and five commits on each side.")
 	return err
 }

@@ -84,12 +84,17 @@ func figuresOf(trends []*Trend) (figures []draw.Figure) {
 
 // figure plots a trend's ratios to the reference commit. A second line shows the median between change points.
 func (t *Trend) figure() draw.Figure {
+	t = t.shown()
 	n := len(t.Ratios)
+	worse := t.Ratios[n-1] - 1
+	if t.isThroughput() {
+		worse = 1 - t.Ratios[n-1]
+	}
 	plot := draw.Plot{
 		Title: fmt.Sprintf("%s (%s), relative to %.10s", conclusion.NameOf(t.Metric), conclusion.CheckOf(t.Lane),
 			t.Reference),
 		Text: fmt.Sprintf("The latest of %d commits is %s than the reference; the level changed %d times.",
-			n, conclusion.WorseWord(t.Ratios[n-1]-1), len(t.Changes)),
+			n, conclusion.WorseWord(worse), len(t.Changes)),
 		X:     draw.Axis{Label: "commits, oldest first", From: 0, To: float64(max(1, n-1))},
 		Y:     draw.Linear("ratio", min(1, slices.Min(t.Ratios)), max(1, slices.Max(t.Ratios))),
 		Rules: []draw.Rule{{At: 1, Label: "the reference"}},

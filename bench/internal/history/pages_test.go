@@ -55,3 +55,26 @@ func TestIndex(t *testing.T) {
 		}
 	}
 }
+
+// A throughput that fell to a fifth is stored as 5, and shown as 0.2.
+func TestThroughputIsRelativeToTheReference(t *testing.T) {
+	var lines []Line
+	for i := range 30 {
+		lines = append(lines, Line{Ratios: map[string]float64{"records_per_s": float64(1 + 4*(i/15))}})
+	}
+	trends := Trends(lines)
+	var out strings.Builder
+	if err := WriteTrends(&out, trends); err != nil || !regexp.MustCompile(`0.200 +-80.0 %`).MatchString(out.String()) {
+		t.Errorf("%v\n%s", err, &out)
+	}
+	path, err := WritePage(t.TempDir(), trends, nil)
+	page, _ := os.ReadFile(path)
+	for _, want := range []string{"is 80.0 % worse", ">0.200<", "except for a throughput"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the page lacks %q: %v", want, err)
+		}
+	}
+	if got := trends[0].Ratios[29]; got != 5 {
+		t.Errorf("the stored ratio is %v, want 5", got)
+	}
+}
