@@ -93,19 +93,31 @@ func conclude(rows []gate.Row) (gate.Verdict, string) {
 		"which is %.0f %% for a percentile; CPU time was not measured", len(rows), 200*wire.Tolerance)
 }
 
-// Worst returns the row of a scenario that did not finish, or else the row with the largest regression. It returns nil
-// if no row has failed.
+// Worst returns the row of a scenario that did not finish, or else the largest regression among the failed rows with
+// the highest rank. It returns nil if no row has failed.
 func Worst(rows []gate.Row) (worst *gate.Row) {
 	for i := range rows {
 		switch row := &rows[i]; {
 		case row.Verdict != gate.Fail:
 		case row.Base == nil:
 			return row
-		case worst == nil || Worse(row) > Worse(worst):
+		case worst == nil || cmp.Or(cmp.Compare(rank(row), rank(worst)), cmp.Compare(Worse(row), Worse(worst))) > 0:
 			worst = row
 		}
 	}
 	return worst
+}
+
+// rank says how much a row tells about what clients see. Only frequent operations have percentiles and a rate, and a
+// maximum is a single request.
+func rank(row *gate.Row) int {
+	switch row.Name[strings.LastIndexByte(row.Name, '.')+1:] {
+	case wire.Max:
+		return 0
+	case wire.Mean:
+		return 1
+	}
+	return 2
 }
 
 // Describe states the change of a row, and its cause if that is known.

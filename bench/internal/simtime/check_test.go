@@ -111,3 +111,25 @@ func TestBrokenProbes(t *testing.T) {
 		}
 	}
 }
+
+func TestHeadlinePrefersFrequentOperations(t *testing.T) {
+	names := []string{"produce.p99", "produce.p50", "list-offsets.mean", "list-offsets.max"}
+	probe := func(values ...float64) Probe {
+		return func(context.Context, wire.Job) (o wire.Outcome, _ error) {
+			for i, v := range values {
+				operation, statistic, _ := strings.Cut(names[i], ".")
+				o.Figures = append(o.Figures, wire.Figure{Operation: operation, Statistic: statistic, Value: v,
+					Tolerance: wire.Tolerance, Waits: map[string]float64{"a timer": v}})
+			}
+			return o, nil
+		}
+	}
+	head := []float64{3, 2, 10, 40}
+	for i, want := range names {
+		text := run(t, probe(1, 1, 1, 1), probe(head...), "").Text
+		if !strings.HasPrefix(text, "lone."+want) || !strings.HasSuffix(text, "a timer") {
+			t.Errorf("got %q, want %s and its wait", text, want)
+		}
+		head[i] = 1
+	}
+}
