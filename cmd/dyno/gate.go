@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"dyno/bench"
 	"dyno/bench/gate"
@@ -114,6 +115,9 @@ func (f *gateFlags) run(cmd *cobra.Command) error {
 		}
 	}
 	if !f.simulates() {
+		if f.check == checkAll {
+			f.time.cfg.Caveat = "the latency check was left out because of --metric"
+		}
 		return compareCommits(cmd, &f.time)
 	}
 	return f.latencyThenTime(cmd)
@@ -148,6 +152,7 @@ func (f *gateFlags) latencyThenTime(cmd *cobra.Command) error {
 	}
 	verdict := r.Verdict
 	if verdict != gate.Fail && f.check == checkAll {
+		f.time.cfg.Caveat = latencyCaveat(r)
 		if err := compareCommits(cmd, &f.time); err != nil || verdict == gate.Pass {
 			return err
 		}
@@ -160,6 +165,24 @@ func (f *gateFlags) latencyThenTime(cmd *cobra.Command) error {
 		return nil
 	}
 	return exitcode.Errorf(verdict.Exit(), "gate: %s in the latency check", verdict)
+}
+
+// latencyCaveat says what the latency check has left open. It omits the reasons, which can contain local paths that a
+// result must not store.
+func latencyCaveat(r *gate.Report) string {
+	if len(r.Rows) == 0 {
+		return "the latency check was left out"
+	}
+	var open []string
+	if r.Verdict == gate.Inconclusive {
+		open = append(open, "the latency check was INCONCLUSIVE")
+	}
+	for _, row := range r.Rows {
+		if row.Verdict == gate.Unmeasurable {
+			open = append(open, "the latency scenario "+row.Name+" was left out")
+		}
+	}
+	return strings.Join(open, "; ")
 }
 
 // selectProject restricts the gate to the time check in the repository of another broker, which has no counters.

@@ -1,0 +1,23 @@
+//go:build linux
+
+package main
+
+import (
+	"testing"
+
+	"dyno/bench/gate"
+)
+
+func TestLatencyCaveat(t *testing.T) {
+	rows := []gate.Row{{Name: "lone.produce.p50", Verdict: gate.Pass}, {Name: "group", Verdict: gate.Unmeasurable}}
+	for want, r := range map[string]gate.Report{
+		"":                                   {Verdict: gate.Pass, Rows: rows[:1]},
+		"the latency check was left out":     {Verdict: gate.Unmeasurable},
+		"the latency check was INCONCLUSIVE": {Verdict: gate.Inconclusive, Rows: rows[:1]},
+		"the latency scenario group was left out": {Verdict: gate.Unmeasurable, Rows: rows},
+	} {
+		if got := latencyCaveat(&r); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
