@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"strings"
 )
 
 // ErrReplay means that the child process that runs the replay workload failed.
 var ErrReplay = errors.New("the replay failed")
 
-// ErrWorkload means that the replay ran, but the broker hung or gave a wrong answer. It wraps ErrReplay.
+// ErrWorkload means that the replay ran, but the broker crashed, hung or gave a wrong answer. It wraps ErrReplay.
 var ErrWorkload = fmt.Errorf("%w: the broker did not complete the workload", ErrReplay)
 
 // FailurePrefix starts the line of a replay's error output that gives the reason for ErrWorkload.
@@ -34,9 +36,23 @@ func Run(ctx context.Context, command []string) (*Set, error) {
 				return nil, fmt.Errorf("%w: %s", ErrWorkload, bytes.TrimSpace(reason))
 			}
 		}
+		if reason := describeCrash(stderr.String()); reason != "" {
+			return nil, fmt.Errorf("%w: %s", ErrWorkload, reason)
+		}
 		return nil, fmt.Errorf("%w: %w: %s", ErrReplay, err, bytes.TrimSpace(stderr.Next(stderrBytesMax)))
 	}
 	return Read(&out)
+}
+
+// describeCrash returns the first line of a panic or a fatal error, and the innermost function of dyno. It returns ""
+// if the process did not crash, or if the machine ran out of memory or threads.
+func describeCrash(stderr string) string {
+	m := regexp.MustCompile(`(?m)^((?:panic|fatal error): .*)(?s:.*?^dyno/(\S+)\()?`).FindStringSubmatch(stderr)
+	if m == nil || regexp.MustCompile(`^fatal error: .*(memory|newosproc)`).MatchString(m[1]) {
+		return ""
+	}
+	return strings.TrimSuffix(fmt.Sprintf("it crashes with %.200q in %s", m[1], m[2]), " in ") +
+		"; dyno replay prints the stack"
 }
 
 // Repeat runs the replay workload the given number of times and merges the counters; see Run and Merge.

@@ -46,6 +46,9 @@ func TestMain(m *testing.M) {
 		soakBatches = 1
 	}
 	delay(os.Getenv(hangEnv), time.Hour)
+	if text := os.Getenv(panicEnv); text != "" {
+		beforeIO = func(string) { panic(text) }
+	}
 	Main(os.Stdout)
 }
 

@@ -15,6 +15,9 @@ import (
 // hangEnv names an operation that takes an hour in the child process.
 const hangEnv = "DYNO_REPLAY_HANG"
 
+// panicEnv holds the text with which the broker panics in the child process.
+const panicEnv = "DYNO_REPLAY_PANIC"
+
 func delay(operation string, d time.Duration) {
 	beforeIO = func(op string) {
 		if op == operation {
@@ -50,6 +53,17 @@ func TestMissingResponseIsOneLine(t *testing.T) {
 	if !errors.Is(err, counters.ErrWorkload) || !errors.Is(err, counters.ErrReplay) ||
 		strings.Contains(err.Error(), "\n") ||
 		!strings.Contains(err.Error(), "no response after 1m0s of simulated time; sleep in bench/counters/replay.") {
+		t.Error(err)
+	}
+}
+
+func TestPanicIsOneLine(t *testing.T) {
+	t.Setenv(ChildEnv, "")
+	t.Setenv(panicEnv, "planted")
+	_, err := counters.Run(t.Context(), []string{os.Args[0]})
+	if !errors.Is(err, counters.ErrWorkload) || strings.Contains(err.Error(), "\n") ||
+		!strings.Contains(err.Error(), "panic: planted") ||
+		!strings.Contains(err.Error(), " in bench/counters/replay.TestMain") {
 		t.Error(err)
 	}
 }
