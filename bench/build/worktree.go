@@ -61,6 +61,22 @@ func (r *Repo) ChangedFiles(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
+// SourcePaths lists go.mod, the tracked Go files other than tests, and the directories of those Go files. The names are
+// relative to the root. Error: ErrTool.
+func (r *Repo) SourcePaths(ctx context.Context) ([]string, error) {
+	out, err := r.git(ctx, "ls-files", "-z")
+	if err != nil {
+		return nil, fmt.Errorf("%w: git ls-files: %w", ErrTool, err)
+	}
+	files, dirs := []string{"go.mod"}, []string(nil)
+	for name := range strings.SplitSeq(out, "\x00") {
+		if path.Ext(name) == ".go" && !strings.HasSuffix(name, "_test.go") {
+			files, dirs = append(files, name), append(dirs, path.Dir(name))
+		}
+	}
+	return append(files, slices.Compact(dirs)...), nil
+}
+
 // RequireClean returns ErrDirty if ChangedFiles lists a file. It returns ErrTool if git fails.
 func (r *Repo) RequireClean(ctx context.Context) error {
 	changed, err := r.ChangedFiles(ctx)

@@ -148,7 +148,7 @@ func (c *Config) CheckProgram(ctx context.Context) error {
 	return checkBuild(ctx, ".", built, info.ModTime())
 }
 
-// checkBuild fails if a binary with the given source and build time lacks changes of the checkout in dir.
+// checkBuild fails if a binary with the given source and build time may differ from the checkout in dir.
 func checkBuild(ctx context.Context, dir string, built record.Commit, at time.Time) error {
 	repo, err := build.Open(ctx, dir)
 	if err != nil {
@@ -163,6 +163,12 @@ func checkBuild(ctx context.Context, dir string, built record.Commit, at time.Ti
 			built.Hash, head.Short())
 	}
 	changed, err := repo.ChangedFiles(ctx)
+	if err == nil && built.Dirty {
+		// Git does not list a change that was reverted, and a removed file shows only in the time of its directory.
+		var sources []string
+		sources, err = repo.SourcePaths(ctx)
+		changed = append(changed, sources...)
+	}
 	for _, name := range changed {
 		info, err := os.Lstat(filepath.Join(repo.Root(), name))
 		if !built.Dirty || err == nil && info.ModTime().After(at) {
