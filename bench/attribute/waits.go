@@ -239,7 +239,7 @@ func (t *waitTable) longer(seed uint64) []Wait {
 		if q > FalseDiscoveries || w.growth() < growthMin || at.kind.passive() && w.growth() < passiveGrowthMin {
 			continue
 		}
-		if callers := sortedParts(t.sites[at].callers); len(callers) > 0 {
+		if callers := sortedParts(t.sites[at].callers); len(callers) > 0 && callers[0].More > 0 {
 			w.From = callers[0].Name
 		}
 		if w.Doubt = t.doubt(at, tested); w.Doubt == "" {
@@ -266,11 +266,12 @@ func (t *waitTable) doubt(at site, all []site) string {
 	runsIn := func(roots map[string]bool) bool {
 		return slices.ContainsFunc(slices.Collect(maps.Keys(w.roots)), func(root string) bool { return roots[root] })
 	}
-	if !runsIn(t.baseRoots) && (at.kind.passive() || at.kind == sleeps) {
+	newRoot := !runsIn(t.baseRoots) // renaming a type or a package also renames the root
+	if newRoot && (at.kind.passive() || at.kind == sleeps) {
 		return "a new goroutine, which may be idle"
 	}
 	for _, other := range all {
-		if old := t.sites[other]; other.kind == at.kind && old.time[1].mean() == 0 && runsIn(old.roots) &&
+		if old := t.sites[other]; other.kind == at.kind && old.time[1].mean() == 0 && (newRoot || runsIn(old.roots)) &&
 			w.time[1].mean() < passiveGrowthMin*old.time[0].mean() {
 			return "may only have moved from " + other.function
 		}

@@ -63,6 +63,8 @@ func TestFindWaits(t *testing.T) {
 		"a starved goroutine": {[]waited{sleep, {BlockProfile, "d/run;d/next;runtime.chanrecv1", 5, 900}},
 			"d/send sleeps", 2},
 		"a new idle goroutine": {[]waited{sleep, {WallProfile, "d/sweep;time.Sleep", 0, 1000}}, "d/send sleeps", 2},
+		"a renamed goroutine": {[]waited{sleep, {WallProfile, "d/old.run;d/old.sync;syscall.Fdatasync", 400, 0},
+			{WallProfile, "d/new.run;d/new.sync;syscall.Fdatasync", 0, 400}}, "d/send sleeps", 2},
 		"a rename": {[]waited{{BlockProfile, "d/run;d/old;runtime.selectgo", 900, 0},
 			{BlockProfile, "d/run;d/new;runtime.selectgo", 0, 900}}, "", 1},
 	} {
@@ -78,6 +80,14 @@ func TestFindWaits(t *testing.T) {
 	}
 	if _, err := FindWaits(once[:3], "d/", 1); !errors.Is(err, ErrBlocks) {
 		t.Errorf("three blocks: %v", err)
+	}
+}
+
+func TestACallerThatWaitsLessIsNotBlamed(t *testing.T) {
+	w, err := FindWaits(waitBlocks(waited{WallProfile, "d/send;time.Sleep", 10, 200},
+		waited{WallProfile, "d/run;d/send;time.Sleep", 10, 5}), "d/", 1)
+	if err != nil || len(w.Named) != 1 || w.Named[0].From != "" {
+		t.Errorf("%v\n%s", err, w.Text())
 	}
 }
 
