@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 
 	"dyno/bench/build"
 	"dyno/bench/internal/process"
@@ -32,7 +31,9 @@ type Source struct {
 var (
 	// plainWord matches printable ASCII without spaces and braces. GitHub evaluates ${{ }} even inside quotes.
 	plainWord = regexp.MustCompile(`^(\w[!-z|~]*)?$`)
-	checksum  = regexp.MustCompile(`^[0-9a-fA-F]{64}$`)
+	// urlStart is stricter than url.Parse, because git takes https:/host/path for an SSH address.
+	urlStart = regexp.MustCompile(`^(https?://[^/:?#]|file://[^/]*/.)`)
+	checksum = regexp.MustCompile(`^[0-9a-fA-F]{64}$`)
 )
 
 func (s Source) validate() error {
@@ -54,8 +55,7 @@ func (s Source) validate() error {
 // checkURL accepts "" and URLs that need no login. The error omits the URL, which may contain a password.
 func checkURL(flag, text string) error {
 	u, err := url.Parse(text)
-	if text == "" || err == nil && plainWord.MatchString(text) && u.User == nil && u.Host+u.Path != "" &&
-		slices.Contains([]string{"https", "http", "file"}, u.Scheme) {
+	if text == "" || err == nil && plainWord.MatchString(text) && u.User == nil && urlStart.MatchString(text) {
 		return nil
 	}
 	return fmt.Errorf("%s: want an https, http or file URL without spaces, braces or a login: "+

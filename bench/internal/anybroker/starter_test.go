@@ -168,3 +168,12 @@ func TestInvalidSourcesAreRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestMistypedURLsAreRejected(t *testing.T) {
+	for text, valid := range map[string]bool{"https://example.com/d.git": true, "file:///d": true,
+		"https:/example.com/d.git": false, "https:///d.git": false, "HTTPS://example.com/d": false, "file://d": false} {
+		if err := (Source{Git: text}).validate(); (err == nil) != valid {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
