@@ -54,11 +54,9 @@ type Check struct {
 func (c *Check) Run(ctx context.Context) (*gate.Report, error) {
 	r := &gate.Report{Schema: gate.ReportSchema, Lane: Lane}
 	only, _, _ := strings.Cut(c.Metric, ".")
-	for i, name := range wire.Scenarios {
-		if only != "" && name != only {
-			continue
-		}
-		fmt.Fprintf(c.Progress, "simulating scenario %d of %d: %s\n", i+1, len(wire.Scenarios), name)
+	names := slices.DeleteFunc(slices.Clone(wire.Scenarios), func(s string) bool { return only != "" && s != only })
+	for i, name := range names {
+		fmt.Fprintf(c.Progress, "simulating scenario %d of %d: %s\n", i+1, len(names), name)
 		s := &scenario{Check: c, name: name}
 		rows, err := s.decide(ctx, !slices.ContainsFunc(r.Rows, is(gate.Fail)))
 		if err != nil {
@@ -88,6 +86,9 @@ func conclude(rows []gate.Row) (gate.Verdict, string) {
 		if i := slices.IndexFunc(rows, is(v)); i >= 0 {
 			return v, Describe(&rows[i])
 		}
+	}
+	if len(rows) == 1 {
+		return gate.Pass, Describe(&rows[0]) + ", which is within its limit; CPU time was not measured"
 	}
 	return gate.Pass, fmt.Sprintf("in simulated time, none of %d latencies and rates is worse by its limit, "+
 		"which is %.0f %% for a percentile; CPU time was not measured", len(rows), 200*wire.Tolerance)

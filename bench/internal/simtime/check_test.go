@@ -133,3 +133,13 @@ func TestHeadlinePrefersFrequentOperations(t *testing.T) {
 		head[i] = 1
 	}
 }
+
+func TestOneMetricIsStatedWithItsValues(t *testing.T) {
+	var progress strings.Builder
+	p := fake(1, wire.P50, 2, 0)
+	r, err := (&Check{Base: p, Head: p, Metric: "keyed.produce.p50", Progress: &progress}).Run(t.Context())
+	if err != nil || !strings.HasPrefix(r.Text, "keyed.produce.p50 2.00 ms to 2.00 ms") ||
+		progress.String() != "simulating scenario 1 of 1: keyed\n" {
+		t.Errorf("got %+v and %v after %q", r, err, &progress)
+	}
+}
