@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"time"
 
 	"dyno/bench/build"
@@ -83,8 +82,17 @@ func RunLatency(ctx context.Context, opt lab.Options, req Request) (_ *Latencies
 
 // unsupported matches the errors of a build whose commit lacks something that the probe needs, or whose runtime cannot
 // be patched. Other errors, such as a full disk or a failed download, must not switch the check off.
-var unsupported = regexp.MustCompile(`# dyno/\S+/probe\n\S+\.go:\d|# runtime\n\S+\.go:\d|is not in std|` +
-	`no required module provides|beneath GOMODCACHE`)
+var unsupported = regexp.MustCompile(`# (?:dyno/\S+/probe|runtime)\n(\S+\.go:\d.*)|` +
+	`(.*(?:is not in std|no required module provides|beneath GOMODCACHE).*)`)
+
+// leftOutIfUnsupported converts a build error of the base commit to ErrLeftOut with the first unsupported line, if any.
+func leftOutIfUnsupported(err error) error {
+	m := unsupported.FindStringSubmatch(err.Error())
+	if m == nil {
+		return err
+	}
+	return fmt.Errorf("%w: its scenarios do not build with the base commit: %s", simtime.ErrLeftOut, m[1]+m[2])
+}
 
 func (c *Comparison) buildProbe(ctx context.Context, b *build.Builder, commit build.Commit,
 	side paired.Side) (simtime.Probe, error) {
@@ -99,11 +107,8 @@ func (c *Comparison) buildProbe(ctx context.Context, b *build.Builder, commit bu
 		return probe, err
 	case side == paired.Head:
 		return nil, &benchmark.BadHead{Err: err}
-	case !unsupported.MatchString(err.Error()):
-		return nil, err
 	}
-	return nil, fmt.Errorf("%w: its scenarios do not build with the base commit: %.300s", simtime.ErrLeftOut,
-		strings.Join(strings.Fields(err.Error()), " "))
+	return nil, leftOutIfUnsupported(err)
 }
 
 // Write stores the report in LatencyDir.
