@@ -89,6 +89,8 @@ func CheckOf(lane string) string {
 		return "three brokers"
 	case "micro":
 		return "microbenchmarks"
+	case "latency":
+		return "simulated, without CPU time"
 	}
 	return lane
 }

@@ -94,6 +94,8 @@ func RecordLatency(ctx context.Context, opt lab.Options, req compare.Request, ro
 	if err != nil {
 		return nil, err
 	}
+	opt.SetDefaults()
+	fmt.Fprintf(opt.Out, "%s: %s\n", l.Verdict, l.Text)
 	line := latencyLine(l)
 	if len(line.Ratios) == 0 && !line.Behind {
 		return nil, fmt.Errorf("%w: nothing to record: %s", ErrHistory, l.Text)
