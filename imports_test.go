@@ -15,22 +15,23 @@ import (
 var imports = map[string][]string{
 	"wal":                        {"wal/vfs"},
 	"engine/events":              {"engine/ids"},
-	"engine/replica":             {"engine/ids", "wal"},
+	"engine/replica":             {"engine/ids", "internal/stages", "wal"},
 	"engine/transport":           {"engine/ids"},
 	"engine/transport/...":       {"engine/ids", "engine/transport"},
 	"engine/admin":               {"engine/ids"},
 	"engine/gossip":              {"engine/ids"},
 	"engine/replica/replicatest": {"engine/ids", "engine/replica", "wal"},
-	"engine/multiraft":           {"engine/ids", "engine/events", "engine/replica", "engine/transport", "wal"},
-	"engine/partition":           {"engine/ids", "engine/replica"},
-	"engine/store":               {"engine/ids", "wal", "wal/vfs"},
-	"engine/metadata":            {"engine/ids", "engine/replica", "internal/access"},
-	"engine/placement":           {"engine/ids"},
-	"engine/variants":            {"engine/partition", "engine/replica", "wal"},
-	"engine/coordinator":         {"engine/ids", "engine/partition", "engine/replica"},
-	"engine/coordinator/...":     {"engine/ids", "engine/partition", "engine/replica"},
+	"engine/multiraft": {"engine/ids", "engine/events", "engine/replica", "engine/transport",
+		"internal/stages", "wal"},
+	"engine/partition":       {"engine/ids", "engine/replica"},
+	"engine/store":           {"engine/ids", "wal", "wal/vfs"},
+	"engine/metadata":        {"engine/ids", "engine/replica", "internal/access"},
+	"engine/placement":       {"engine/ids"},
+	"engine/variants":        {"engine/partition", "engine/replica", "wal"},
+	"engine/coordinator":     {"engine/ids", "engine/partition", "engine/replica"},
+	"engine/coordinator/...": {"engine/ids", "engine/partition", "engine/replica"},
 	"engine/kafka": {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica",
-		"internal/access", "internal/tlsconn", "internal/txn"},
+		"internal/access", "internal/stages", "internal/tlsconn", "internal/txn"},
 	"internal/txn": {"engine/coordinator", "engine/ids", "engine/partition"},
 	"engine/enginetest": {"engine", "engine/...", "internal/hosting", "internal/reclaim", "wal",
 		"wal/..."},
@@ -202,7 +203,7 @@ func allowed(dir string) []string {
 	}
 	if layer(dir) >= 0 { // TestControlPlane checks the order
 		return []string{"engine/...", "internal/access", "internal/hosting", "internal/reclaim", "internal/textfile",
-			"internal/tlsconn", "internal/txn", "wal", "wal/vfs"}
+			"internal/stages", "internal/tlsconn", "internal/txn", "wal", "wal/vfs"}
 	}
 	for pattern, list := range imports {
 		if root, all := strings.CutSuffix(pattern, "/..."); all && strings.HasPrefix(dir, root+"/") {

@@ -50,12 +50,21 @@ type Append struct {
 	// submission has finished. Done must not block. The log references Records and their Data until Done is called.
 	// Afterwards the Append may be reused.
 	Done func(error)
+	// LastSync is the log's most recent sync, and is set before Done is called. If Sync is true and Done reports no
+	// error, it is the sync that made the last of the records durable.
+	LastSync SyncTime
 
 	sums     []uint32             // crc32c of each record's Data; set by Submit
 	few      [4]uint32            // backing array of the sums field for a small Append
 	deferSum bool                 // if true, the flusher checksums the first record instead of Submit
 	bytes    int64                // encoded size of Records; set by Submit
 	op       func(*flusher) error // internal operation; nil for a caller's submission
+}
+
+// SyncTime says when a sync began and how long it took.
+type SyncTime struct {
+	Start time.Time
+	Took  time.Duration
 }
 
 // Info describes one stream. The stream holds the entries [First, Last]; it is empty if First == Last+1.

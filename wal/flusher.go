@@ -60,6 +60,8 @@ type flusher struct {
 	vote  [voteBytes]byte // scratch buffer for encoding the vote of a state record
 	stall *time.Timer     // fires when a sync has taken longer than stallAfter
 
+	lastSync SyncTime
+
 	// page holds the bytes of the current segment from the last page boundary up to pos. A direct write starts at a
 	// page boundary, so it rewrites these bytes unchanged. The slice is empty in buffered mode.
 	page []byte
@@ -285,7 +287,8 @@ func (w *flusher) syncSegment() error {
 	if err != nil {
 		return w.l.fail("sync", err)
 	}
-	w.l.counters.synced(time.Since(start))
+	w.lastSync = SyncTime{start, time.Since(start)}
+	w.l.counters.synced(w.lastSync.Took)
 	w.durable, w.dirty, w.intoAllocated, w.confirmed = point{w.seg.seq, w.pos}, false, false, false
 	w.l.durable.Store(uint64(w.durable.position()))
 	return nil
@@ -355,6 +358,7 @@ func (w *flusher) acknowledge() {
 			err = failed
 		}
 		if done := w.acks[i].a.Done; done != nil {
+			w.acks[i].a.LastSync = w.lastSync
 			done(err)
 		}
 	}

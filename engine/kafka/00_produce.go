@@ -11,6 +11,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/access"
+	"dyno/internal/stages"
 )
 
 // Produce (0): versions 3-13, advertised from 0 (see versions.go).
@@ -78,6 +79,7 @@ type produce struct {
 	throttleMS int32
 	deadline   time.Duration // when the request times out, measured from the server's start
 	bytes      int64         // bytes reserved in the broker's memory budget
+	trace      *stages.Trace // nil unless the request is sampled
 
 	// pending counts the appends that have not completed, plus one while the reader is still submitting them.
 	pending atomic.Int32
@@ -106,6 +108,9 @@ type producePart struct {
 func (d *producePart) Appended(*partition.Append) {
 	if d.Err != nil {
 		d.refused(d.Err)
+	}
+	if d.Trace != nil {
+		d.Trace.End(stages.Replication, time.Now())
 	}
 	d.answered.Store(true)
 	d.req.partitionDone()
@@ -189,6 +194,9 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	p = &produce{
 		header: h, c: c, acks: in.acks, bytes: int64(bytes),
 		deadline: c.srv.now() + c.srv.timeout(in.timeout),
+	}
+	if in.acks != 0 && c.rd.sampler.Next() {
+		p.trace = c.srv.stages.Begin(c.srv.start.Add(c.rd.at))
 	}
 	p.parts = p.one[:]
 	if in.parts != 1 {
@@ -320,6 +328,10 @@ func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 		d.Wait = replica.WaitCommit
 	}
 	d.Reply = d
+	if p.trace != nil {
+		d.Trace = p.trace
+		p.trace.Records += int64(d.Batch.Records)
+	}
 	p.pending.Add(1)
 	if err := part.Append(&d.Append); err != nil {
 		p.pending.Add(-1) // cannot reach zero, because the count includes one for the reader goroutine
@@ -376,6 +388,9 @@ func (c *conn) replyProduce(p *produce) bool {
 		return !failed
 	}
 	p.encode(&c.wr.out)
+	if p.trace != nil && !failed {
+		c.wr.traces = stages.Append(c.wr.traces, p.trace)
+	}
 	return true
 }
 

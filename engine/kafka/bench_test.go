@@ -58,6 +58,7 @@ func producePath(t testing.TB, version int16, parts, records, payload int) (run 
 		c.ring.pop()
 		c.wr.close()
 		c.wr.reset(c.wr.bufs)
+		c.finishTraces(0)
 	}, len(f)
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dyno/internal/access"
+	"dyno/internal/stages"
 	"dyno/internal/tlsconn"
 )
 
@@ -65,6 +66,7 @@ type conn struct {
 		refused  []byte        // the frame that could not be decoded
 		produced bool          // a Produce request has begun to arrive
 		session  session
+		sampler  stages.Sampler
 	}
 	wr struct { // only the writer goroutine uses these fields
 		out
@@ -76,6 +78,8 @@ type conn struct {
 		step     net.Buffers   // the buffers of the write in progress
 		client   string        // client id of the request that is being answered
 		grant    grant         // the rights for the request that is being answered
+
+		traces []*stages.Trace // the sampled requests whose responses are buffered
 	}
 }
 
@@ -91,6 +95,7 @@ func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 	c.who.Store(&access.Identity{User: access.Anonymous, Host: access.HostOf(fmt.Sprint(nc.RemoteAddr()))})
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.rd.slab = slab{size: slabBytesMin, max: s.cfg.SlabBytes}
+	c.rd.sampler = stages.NewSampler(s.count.accepted.Load())
 	c.rd.room = make(chan struct{}, 1)
 	c.wr.alarm = time.NewTimer(time.Hour)
 	c.wr.alarm.Stop()

@@ -17,6 +17,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/access"
+	"dyno/internal/stages"
 )
 
 // Server serves the Kafka protocol. It owns one goroutine for each listener, which accepts connections, and two
@@ -32,6 +33,7 @@ type Server struct {
 	produceDecoders semaphore // limits concurrent decompressions for Produce
 	searchDecoders  semaphore // limits concurrent decompressions for searches by timestamp
 	count           counters
+	stages          stages.Recorder
 	closeLog        closeLog
 	start           time.Time
 
@@ -109,6 +111,9 @@ func (c *Config) closeListeners() (err error) {
 
 // Addr returns the address of the server's first listener.
 func (s *Server) Addr() net.Addr { return s.cfg.Endpoints[0].Listener.Addr() }
+
+// Stages returns where the sampled Produce requests have spent their time since the server started.
+func (s *Server) Stages() []stages.Band { return s.stages.Bands() }
 
 // Close stops accepting connections and reading requests. It waits up to DrainTimeout for pending responses, and
 // answers long polls immediately. It then closes all connections and waits for every goroutine. The Backend must keep

@@ -181,10 +181,20 @@ func (c *conn) flush() bool {
 		c.kill(writeCloseReason(err))
 		return false
 	}
-	c.answered.Store(int64(c.srv.now()))
+	now := c.srv.now()
+	c.answered.Store(int64(now))
+	c.finishTraces(now)
 	c.srv.count.writes.Add(1)
 	c.srv.count.bytesOut.Add(int64(total))
 	return true
+}
+
+// finishTraces records the sampled requests whose responses were just written.
+func (c *conn) finishTraces(now time.Duration) {
+	for _, t := range c.wr.traces {
+		c.srv.stages.Finish(t, c.srv.start.Add(now))
+	}
+	c.wr.traces = c.wr.traces[:0]
 }
 
 // Each chunk of stepBytes bytes must be sent within WriteTimeout, or we assume that the client has stopped reading. A

@@ -1,7 +1,10 @@
 package multiraft
 
 import (
+	"time"
+
 	"dyno/engine/replica"
+	"dyno/internal/stages"
 	"dyno/wal"
 )
 
@@ -13,7 +16,8 @@ type batch struct {
 	append wal.Append
 	stored []storedFor
 	calls  []func()
-	err    error // result of the append, as passed to the Done callback
+	traces []*stages.Trace // the sampled requests that have a record in the append
+	err    error           // result of the append, as passed to the Done callback
 }
 
 type storedFor struct {
@@ -45,7 +49,31 @@ func (b *batch) clear() {
 	clear(b.append.Records)
 	clear(b.stored)
 	clear(b.calls)
+	clear(b.traces)
+	b.traces = b.traces[:0]
 	b.append.Records, b.stored, b.calls, b.err = b.append.Records[:0], b.stored[:0], b.calls[:0], nil
+}
+
+// traceSubmit moves the traces from the replicas' output to the batch, and ends their time in the queue.
+func (b *batch) traceSubmit(out *replica.Output) {
+	if len(out.Traces) == 0 {
+		return
+	}
+	b.traces, out.Traces = out.Traces, b.traces
+	now := time.Now()
+	for _, t := range b.traces {
+		t.End(stages.Queue, now)
+	}
+}
+
+// traceSync notes the batch's sync in its traces. It must run before the waiters are notified, because the trace of an
+// answered request is reused.
+func (b *batch) traceSync() {
+	sync := &b.append.LastSync
+	for _, t := range b.traces {
+		t.End(stages.WAL, sync.Start)
+		t.End(stages.Sync, sync.Start.Add(sync.Took))
+	}
 }
 
 func (w *worker) release(b *batch) {

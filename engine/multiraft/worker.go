@@ -393,6 +393,7 @@ func (w *worker) submit() {
 	switch {
 	case len(w.out.Records) > 0:
 		b.append.Records, w.out.Records = w.out.Records, b.append.Records[:0]
+		b.traceSubmit(&w.out)
 		w.current = w.newBatch()
 		w.inflight = append(w.inflight, b)
 		w.counts.appends.Add(1)
@@ -427,6 +428,7 @@ func (w *worker) completeBatch(b *batch) {
 		w.failBatch(b)
 		return
 	}
+	b.traceSync()
 	w.deliver(b)
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"dyno/engine/ids"
+	"dyno/internal/stages"
 )
 
 // Entry is one entry of a replicated log, as passed to a state machine. Data is empty for Raft's internal entries (a
@@ -27,17 +28,19 @@ const (
 // copied.
 type Proposal struct {
 	Data   []byte
-	Wait   Wait
 	Waiter Waiter // receives the outcome; nil if Wait is WaitNone
+	Wait   Wait   // shares a word with Reserve and Shown, because each produced batch allocates a Proposal
 	// Reserve allows the entry to use the log's reserved space when the disk is full. Set it for deletions, for
 	// retention, and for entries that a node must commit during startup. Such entries must be few and small, so that
 	// they do not exhaust the reserved space.
 	Reserve bool
+	// Shown, if true, delays the notification of a WaitCommit waiter until readers can see the entry (visibility.go).
+	Shown bool
 	// Copies is the number of voters that must have stored the entry durably before a WaitCommit waiter is notified. It
 	// matters only if it exceeds a majority; see copies.go.
 	Copies int
-	// Shown, if true, delays the notification of a WaitCommit waiter until readers can see the entry (visibility.go).
-	Shown bool
+	// Trace is set if the proposal belongs to a sampled request. The replica only passes it on in Output.Traces.
+	Trace *stages.Trace
 
 	// The replica sets Index and Term before it calls the waiter.
 	Index ids.LogIndex

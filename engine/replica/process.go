@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/stages"
 	"dyno/wal"
 )
 
@@ -25,6 +26,8 @@ type Output struct {
 	Messages []raftpb.Message
 	// Records must be written to the log in this order, in one synced append.
 	Records []wal.Record
+	// Traces holds the traces of the sampled proposals among Records.
+	Traces []*stages.Trace
 	// The elements of Stored must be passed back to Replica.Stored once Records and all earlier appends are durable.
 	// Stored may have elements even if Records is empty.
 	Stored []Stored
@@ -49,7 +52,8 @@ func (o *Output) ResetMessages() {
 func (o *Output) Reset() {
 	o.ResetMessages()
 	clear(o.Records)
-	o.Records = o.Records[:0]
+	clear(o.Traces)
+	o.Records, o.Traces = o.Records[:0], o.Traces[:0]
 }
 
 // Stored holds the votes and acknowledgements that must not be delivered until a log append is durable.

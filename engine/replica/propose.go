@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"dyno/internal/stages"
 )
 
 // errFull is the error for a proposal that Raft dropped although it passed the size check in hasRoom.
@@ -113,6 +115,9 @@ func (r *Replica) stamp(nowMS int64, out *Output) {
 		}
 		bytes += int64(len(p.Data))
 		out.Proposed += int64(len(p.Data))
+		if p.Trace != nil {
+			out.Traces = stages.Append(out.Traces, p.Trace)
+		}
 		r.stamped = append(r.stamped, p)
 		r.props = append(r.props, raftpb.Entry{Data: p.Data})
 		if r.cfg.ProposeSeparately || activeMutant().has(mutOneByOne) {

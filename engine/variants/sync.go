@@ -70,6 +70,7 @@ func (e *EachSync) submitParts(a *wal.Append) error {
 		if err := <-done; err != nil {
 			return err
 		}
+		a.LastSync = part.LastSync
 		rest = rest[n:]
 	}
 	return nil

@@ -18,6 +18,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	c.collectWAL(ch)
 	c.collectRaft(ch)
 	c.collectKafka(ch)
+	c.collectStages(ch)
 	c.collectNode(ch)
 	c.collectPeers(ch)
 	c.collectLag(ch)
