@@ -89,6 +89,8 @@ type Repetition struct {
 	// Series holds time series, keyed by Unit.Name. Each has one value per second of the workload, including the
 	// warm-up.
 	Series map[string][]float64 `json:"series,omitempty"`
+	// Stages says where the requests of the timed window spent their time in the brokers, fastest band first.
+	Stages []StageBand `json:"stages,omitempty"`
 }
 
 // These are the statuses of a measurement and of a verdict. Failed means that the system under test violated a

@@ -147,7 +147,7 @@ func (r *Run) checkRepetition(arm string, rep Repetition) error {
 				arm, rep.Number, name, values[at], at+1)
 		}
 	}
-	return nil
+	return checkStages(arm, rep)
 }
 
 func (r *Run) checkVerdict() error {

@@ -432,6 +432,9 @@ func (s *suite) publish() (*record.Run, error) {
 	if err := conclusion.WriteTable(w, run); err != nil {
 		return nil, err
 	}
+	if err := report.WriteStages(w, run, filepath.Join(results, run.ID)); err != nil {
+		return nil, err
+	}
 	if last == nil {
 		fmt.Fprintln(w, "\nNo earlier valid result from this machine to compare with.")
 	} else if err := conclusion.WriteChange(w, run, last.Run); err != nil {

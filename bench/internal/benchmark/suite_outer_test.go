@@ -161,6 +161,10 @@ func TestLongSuiteReachesTheSteadyState(t *testing.T) {
 		t.Errorf("half load %+v after %v records/s", half, full.Values["throughput"])
 	}
 	page := labtest.DrawnReport(t, filepath.Join(opt.Results, run.ID), "")
+	staged := strings.Contains(page, `id="stages"`) && strings.Contains(fmt.Sprint(opt.Out), "full load, slowest 1 %")
+	if full.Status == record.OK && !staged {
+		t.Errorf("the report or the output lacks the stages %v", full.Stages)
+	}
 	charted := strings.Contains(page, `id="throughput"`)
 	if !strings.Contains(page, "--wal-budget 128") || full.Status == record.OK && !charted {
 		t.Error("the report lacks the command or the chart")

@@ -180,7 +180,7 @@ func (t *Trial) Judge(rep *record.Repetition, m TrialResult) error {
 		}
 		return nil
 	}
-	rep.Values = values
+	rep.Values, rep.Stages = values, t.stageBands(m.Watch)
 	for _, name := range m.Watch.missing() {
 		t.Lab.CautionOnce("the broker does not export " + name + ": values that depend on it are omitted")
 	}

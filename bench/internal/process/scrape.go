@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"dyno/internal/stages"
 )
 
 const (
@@ -64,8 +66,12 @@ func fetch(ctx context.Context, client *http.Client, method, url string, within 
 	return err
 }
 
-// Counters holds Prometheus samples by metric name, summed over labels and nodes.
+// Counters holds Prometheus samples by metric name, summed over labels and nodes. A sample of the latency stages is
+// also stored under its BandKey, summed over nodes only.
 type Counters map[string]float64
+
+// BandKey returns the key in Counters for one band of a metric. The stage is "" if the metric has no such label.
+func BandKey(metric, band, stage string) string { return metric + " " + band + " " + stage }
 
 // Need returns an error if one of the counters is missing. A missing counter is never treated as zero.
 func (c Counters) Need(names ...string) error {
@@ -89,6 +95,13 @@ func (c Counters) add(page []byte) error {
 		for _, m := range f.Metric {
 			if m.Histogram == nil && m.Summary == nil {
 				c[name] += m.GetCounter().GetValue() + m.GetGauge().GetValue() + m.GetUntyped().GetValue()
+			}
+			labels := map[string]string{}
+			for _, l := range m.Label {
+				labels[l.GetName()] = l.GetValue()
+			}
+			if band, ok := labels[stages.LabelBand]; ok {
+				c[BandKey(name, band, labels[stages.LabelStage])] += m.GetCounter().GetValue()
 			}
 		}
 	}
