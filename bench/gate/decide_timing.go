@@ -25,6 +25,8 @@ import (
 // An invalid run yields no measurement, so its block is retried. A PASS requires that the head commit has few invalid
 // runs, because discarding those runs could hide its worst results.
 //
+// With Rule.Sequential, every block is followed by an analysis; see decide_sequential.go.
+//
 // With Rule.Control, the A/A blocks can keep a metric from counting as worse or as bounded.
 //
 // FAIL is tested before PASS. For example, a statistically significant regression of 3 % fails even if a PASS allows up
@@ -52,6 +54,10 @@ func Judge(r Rule, e *Evidence) (*Decision, error) {
 		d.Verdict = Unmeasurable
 		return d, nil
 	}
+	if r.Sequential != nil {
+		j.decideSequentially(d)
+		return d, nil
+	}
 	j.decide(d)
 	if d.Look > 0 {
 		j.describe(d)
@@ -72,6 +78,7 @@ type Decision struct {
 	// interrupted attempts, and attempts in which the head commit had more invalid runs than the base commit.
 	Redone   int       `json:"redone"`
 	Findings []Finding `json:"findings"`
+	Tails    *Tails    `json:"tails,omitempty"` // set only by a sequential rule
 	Rule     Rule      `json:"rule"`
 }
 
@@ -90,7 +97,7 @@ type Need struct {
 // base commit with itself (Nulls) are set, because preliminary figures would tempt the user to stop early.
 type Finding struct {
 	Metric string  `json:"metric"`
-	Change float64 `json:"change"` // Hodges-Lehmann estimate of the relative change
+	Change float64 `json:"change"` // Hodges-Lehmann estimate or, for a sequential rule, trimmed mean
 	Low    float64 `json:"low"`    // Low and High are the confidence interval; see Rule.IntervalConfidence
 	High   float64 `json:"high"`
 	Upper  float64 `json:"upper"` // one-sided upper confidence bound at Rule.PassConfidence
@@ -109,7 +116,8 @@ type Finding struct {
 	// retested.
 	Improved bool `json:"improved"`
 	// ConfirmP and ConfirmChange are the p-value and the estimated change from the runs that retested a suspected
-	// regression. They are 0 if the metric was not retested.
+	// regression. They are 0 if the metric was not retested. A sequential rule has no retest: it repeats P, and
+	// estimates the change without the start of the brokers that was worst for head.
 	ConfirmP      float64 `json:"confirm_p,omitempty"`
 	ConfirmChange float64 `json:"confirm_change,omitempty"`
 	// Nulls holds the log ratio of each A/A block, which compares the base commit with itself to show the noise.
@@ -150,9 +158,7 @@ func (j *judge) decide(d *Decision) {
 		open := d.metricNames(func(f *Finding) bool { return !f.Bounded })
 		base, head := countInvalid(j.main.rejected, j.Slots(n))
 		if open == "" && head <= base+invalidSurplusMax {
-			d.Verdict = Pass
-			d.Reason = fmt.Sprintf("every metric is within its bound after %d blocks; a regression as large as the "+
-				"bound passes with a probability of at most %.2g %%", n, 100*d.FalsePass)
+			d.Verdict, d.Reason = Pass, withinBounds(n, d.FalsePass)
 			return
 		}
 		d.Verdict, d.Reason = Inconclusive,
@@ -161,10 +167,19 @@ func (j *judge) decide(d *Decision) {
 			d.Reason += "; in the control, base differs too much from itself in " + noisy
 		}
 		if open == "" {
-			d.Reason = fmt.Sprintf("every metric is within its bound after %d blocks, but head had too many invalid "+
-				"runs: more than base in %d attempts, fewer in %d", n, head, base)
+			d.Reason = tooManyInvalid(n, base, head)
 		}
 	}
+}
+
+func withinBounds(blocks int, falsePass float64) string {
+	return fmt.Sprintf("every metric is within its bound after %d blocks; a regression as large as the bound passes "+
+		"with a probability of at most %.2g %%", blocks, 100*falsePass)
+}
+
+func tooManyInvalid(blocks, base, head int) string {
+	return fmt.Sprintf("every metric is within its bound after %d blocks, but head had too many invalid runs: more "+
+		"than base in %d attempts, fewer in %d", blocks, head, base)
 }
 
 // analyse computes the statistics that determine the verdict, using the given number of blocks of runs.

@@ -3,6 +3,7 @@
 // starts no goroutine, so the same rule and evidence always produce the same decision.
 //
 //	Judge          decide_timing.go: the timing gate, which compares benchmark measurements
+//	               decide_sequential.go and tails.go: its form for many short runs; see Sequential
 //	JudgeCounters  decide_counters.go: the counter gate, which compares the exact counts of a replay
 //	Report         report.go and render.go: the output of both gates
 //
@@ -38,6 +39,10 @@
 // random order alone determines the distribution of the test statistic. The noise need not be normal, independent or
 // stationary. The only requirement is that the runs followed the random order, which Judge verifies by recomputing the
 // order from the seed. Inconsistent evidence results in ErrEvidence, never in a verdict.
+//
+// A sequential rule bets on the same random signs (stats.Bet), so it may stop after any block. Its brokers serve many
+// blocks, and luck that lasts for their life looks like a difference between the commits. A FAIL therefore must hold
+// without any one start of the brokers, and the error rates of such a rule are measured rather than exact.
 //
 // Noise never causes a PASS. If a metric is too noisy to rule out a regression, the verdict is INCONCLUSIVE.
 //

@@ -17,7 +17,7 @@ type Run struct {
 	// Commit is the commit of the binary that actually ran, which may differ from the planned commit.
 	Commit string
 	// Program is the hash of the binary that ran. Base and head are relinked for each block, so a hash is shared only
-	// by the two runs of one commit in one block of runs.
+	// by the two runs of one commit in one block of runs, or in the blocks of one Rule.Start.
 	Program string
 	// Dir is the run's private data directory, or "" if it is not known.
 	Dir string
@@ -29,6 +29,11 @@ type Run struct {
 	Values map[string]float64
 	// Invalid is empty for a valid run. For an invalid run it names the run and the problem, and Values may be empty.
 	Invalid string
+
+	// Only a sequential rule uses the remaining fields. Responses may be empty.
+	Responses Histogram
+	LongestMS float64 // the longest wait for the brokers, also outside the measured window
+	Lagged    bool    // the load generator fell behind, so its own delays are part of the response times
 }
 
 // Block is one attempt to measure a block of four runs: two of each binary, listed in the order in which they ran.
@@ -43,8 +48,9 @@ type Block struct {
 	// Discarded is true if invalid runs are the only reason for rejecting the attempt.
 	Discarded bool
 	// Cut is true if a signal, a power failure or an error interrupted the attempt.
-	Cut  bool
-	Runs []Run // may be empty if the attempt was rejected
+	Cut     bool
+	Runs    []Run   // may be empty if the attempt was rejected
+	Seconds float64 // how long the runs took
 }
 
 // side returns 0 if the run at the given position measured the base binary (A), and 1 for the other binary (B).
@@ -162,6 +168,8 @@ func (c *checker) checkStage(s *stageAttempts, name string, blocks []Block,
 		case b.Order != want.Order || b.AA != want.AA:
 			err = fmt.Errorf("the block has run order %s (A/A=%v), but the seed requires %s (A/A=%v)", b.Order, b.AA,
 				want.Order, want.AA)
+		case c.rule.Sequential != nil:
+			err = c.checkRuns(b, programOwner{stage: name, number: c.rule.Start(next)})
 		default:
 			err = c.checkRuns(b, programOwner{stage: name, number: next, discarded: discarded})
 		}

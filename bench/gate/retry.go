@@ -90,6 +90,9 @@ func (t *attempts) unmeasurableReason(r Rule) string {
 			due = r.Slots(n)
 		}
 	}
+	if r.Sequential != nil {
+		due = max(r.Sequential.Patience, t.main.begun)
+	}
 	for _, s := range []struct {
 		rejected []*Block
 		of       int

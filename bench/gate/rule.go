@@ -52,6 +52,8 @@ type Rule struct {
 	// RedoShare limits how many blocks of runs may be rejected, as a fraction of the blocks that an analysis needs. If
 	// more blocks are rejected, the verdict is UNMEASURABLE.
 	RedoShare float64 `json:"redo_share"`
+	// Sequential, if set, replaces the interim analyses and the retest with a test after every block.
+	Sequential *Sequential `json:"sequential,omitempty"`
 }
 
 // Default returns the decision rule that dyno's gate uses. The simulations in this package's tests measure its error
@@ -83,20 +85,29 @@ func Sustained() Metric {
 }
 
 // LookAlpha returns the significance level of each interim analysis.
-func (r Rule) LookAlpha() float64 { return r.Alpha / float64(len(r.Looks)) }
+func (r Rule) LookAlpha() float64 { return r.Alpha / r.analyses() }
+
+// analyses returns the number of analyses among which an error probability is divided. A sequential test covers all
+// its analyses at once.
+func (r Rule) analyses() float64 {
+	if r.Sequential != nil {
+		return 1
+	}
+	return float64(len(r.Looks))
+}
 
 // FalsePass returns an upper limit on the probability that a regression as large as Metric.Bound gets a PASS. Each
 // interim analysis adds 1-PassConfidence to the limit, even if the analysis may be skipped (see ByNoise). The limit
 // needs no adjustment for multiple metrics, because every metric must pass.
 func (r Rule) FalsePass() float64 {
-	return min(1, float64(len(r.Looks))*(1-r.PassConfidence))
+	return min(1, r.analyses()*(1-r.PassConfidence))
 }
 
 // IntervalConfidence returns the confidence level of a two-sided interval at one analysis. The data determines which
 // analysis ends the comparison, so the error probability is divided among the analyses. The reported interval then has
 // a confidence of PassConfidence, whichever analysis it comes from.
 func (r Rule) IntervalConfidence() float64 {
-	return 1 - (1-r.PassConfidence)/float64(len(r.Looks))
+	return 1 - (1-r.PassConfidence)/r.analyses()
 }
 
 // Reachable returns ErrRule unless the rule is valid and has enough blocks of runs to reach every verdict. With n
@@ -104,7 +115,7 @@ func (r Rule) IntervalConfidence() float64 {
 // different combination, so the smallest guaranteed p-value is m/2^n. For example, a rule with four metrics, an Alpha
 // of 1 % and three analyses needs 11 blocks.
 func (r Rule) Reachable() error {
-	if err := r.validate(); err != nil {
+	if err := r.validate(); err != nil || r.Sequential != nil {
 		return err
 	}
 	if r.ByNoise {
@@ -159,6 +170,9 @@ func (r Rule) validate() error {
 			return fmt.Errorf("%w: %s is %v, not between 0 and 1", ErrRule, name, v)
 		}
 	}
+	if r.Sequential != nil {
+		return r.validateSequential()
+	}
 	if last := r.Looks[len(r.Looks)-1]; max(last, r.Confirm) > stats.FlipsMax {
 		return fmt.Errorf("%w: too many blocks (%d main, %d confirmation): the maximum is %d of each",
 			ErrRule, last, r.Confirm, stats.FlipsMax)
@@ -191,6 +205,9 @@ func (r Rule) Detectable(m Metric, sigma float64, blocks int) float64 {
 	df := float64(blocks - 1)
 	se := sigma / math.Sqrt(float64(blocks))
 	t := stats.StudentQuantile(1-r.LookAlpha()/float64(len(r.Metrics)), df)
+	if r.Sequential != nil { // the best stake grows to about exp(0.4 t²), and about half of the stakes come close to it
+		t = math.Sqrt(math.Log(2/(r.Alpha*r.metricShare())) / 0.4)
+	}
 	z := stats.NormalQuantile(detectPower)
 	significant := (t*(1-1/(4*df)) + z*math.Sqrt(1+t*t/(2*df))) * se
 	return math.Expm1(max(significant, math.Log1p(m.Effect)+stats.StudentQuantile(detectPower, df)*se))

@@ -165,12 +165,14 @@ func (t *attempt) block(assigned Assignment, e *gate.Evidence) gate.Block {
 		b.Cut, b.Redo = true, "the attempt was interrupted"
 	} else {
 		b.Order, b.Redo, b.Discarded = t.closed.Order, t.closed.Discarded, t.closed.Discarded != ""
+		b.Seconds = t.closed.Signals.Seconds
 		if len(t.closed.Redo) > 0 {
 			b.Redo = t.closed.Redo[0]
 		}
 	}
 	for i, r := range t.runs {
-		run := gate.Run{At: r.Began.UnixNano(), Values: r.Values, Program: r.Program, Dir: cmp.Or(r.Dir, "none")}
+		run := gate.Run{At: r.Began.UnixNano(), Values: r.Values, Program: r.Program, Dir: cmp.Or(r.Dir, "none"),
+			Responses: r.Responses, LongestMS: r.LongestMS, Lagged: r.Lagged}
 		if t.linked != nil && i < runsPerBlock && r.Place == i+1 && r.Side == assigned.side(i) &&
 			r.Program == t.linked.Programs[r.Side] {
 			run.Commit = e.Base

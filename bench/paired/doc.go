@@ -11,7 +11,7 @@
 //     for all random choices.
 //  2. Comparison.Run runs the next block of the Plan for as long as the Judge asks for more. For each block, both
 //     programs are relinked with a new random link order. The four runs then execute in random order, sequentially or
-//     interleaved, each in a fresh directory.
+//     interleaved, each in a fresh directory. A sequential rule keeps the programs running for several blocks.
 //  3. After each block, the measurements of machine disturbance (Signals) are compared with the Limits. If the clock
 //     was set back or a limit was exceeded, the block is retried in the same order. An interrupted block is also
 //     retried, up to four times per comparison. An attempt with an invalid run is discarded, and its retry gets a new

@@ -118,6 +118,10 @@ type Outcome struct {
 	Values  map[string]float64 `json:"values"`
 	// Response is an encoded HdrHistogram of the response times, if the run measured them; see SetResponse.
 	Response string `json:"response,omitempty"`
+	// These fields have the same meaning as in gate.Run.
+	Responses gate.Histogram `json:"responses,omitzero"`
+	LongestMS float64        `json:"longest_ms,omitempty"`
+	Lagged    bool           `json:"lagged,omitempty"`
 }
 
 // Closed records that all four runs of a block have completed. Redo is set if the machine was disturbed. Discarded is

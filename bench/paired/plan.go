@@ -53,7 +53,7 @@ func (s Slot) String() string {
 type Assignment struct {
 	Null    bool // true for an A/A block, which compares two binaries of base
 	Order   gate.Order
-	Layouts map[Side]uint32 // link order seeds; nonzero and unique to this block
+	Layouts map[Side]uint32 // link order seeds; nonzero, and unique to the blocks of one gate.Rule.Start
 }
 
 // Assign returns the random choices for a block of runs. They depend only on the seed, the block's Slot and the number
@@ -66,6 +66,9 @@ func (p *Plan) Assign(seed uint64, s Slot, discarded int) Assignment {
 		a.Null, a.Order = slot.AA, slot.Order
 	} else {
 		a.Order = gate.RandomOrder(ConfirmSeed(seed), s.Number, discarded)
+	}
+	if p.Rule.Sequential != nil {
+		s.Number, discarded = p.Rule.Start(s.Number), 0
 	}
 	purpose := fmt.Sprintf("layouts %s %d", s.Stage, s.Number)
 	if discarded > 0 {

@@ -22,6 +22,9 @@ func (o *Outcome) SetResponse(h *hdr.Histogram) error {
 		return fmt.Errorf("encode response times: %w", err)
 	}
 	o.Response = string(encoded)
+	for _, bar := range coarse.Distribution() {
+		o.Responses.Add(bar.To, bar.Count)
+	}
 	return nil
 }
 

@@ -1,0 +1,216 @@
+package gate
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"dyno/bench/stats"
+)
+
+// Sequential makes a Rule analyse the measurements after every block, from Looks[0] to Looks[1]. It suits many short
+// runs on brokers that keep running. The rule then has neither A/A blocks nor a confirmation stage.
+type Sequential struct {
+	// PerStart is the number of blocks for which the same binaries and brokers are used. It is 0 if the brokers never
+	// restart.
+	PerStart int `json:"per_start,omitempty"`
+	// PassFrom is the number of blocks that a PASS needs at least, so that a rare stall has time to occur.
+	PassFrom int `json:"pass_from"`
+	// Seconds ends an undecided comparison once its blocks have taken this long, but not before Patience blocks.
+	Seconds  float64 `json:"seconds"`
+	Patience int     `json:"patience"`
+	// Tails adds the tests of tails.go.
+	Tails bool `json:"tails,omitempty"`
+}
+
+const (
+	// sequentialBlocksMin blocks are enough to prove a regression that is much larger than the noise.
+	sequentialBlocksMin = 16
+	sequentialBlocksMax = 256
+	// freshBlocksMin is the number of blocks that fresh brokers must contribute before a FAIL.
+	freshBlocksMin = 4
+)
+
+// SequentialRule returns the rule that stops as soon as the verdict is clear. A block is expected to take the given
+// time. If the caller can restart the brokers, the rule makes it do so about once a minute.
+func SequentialRule(metrics []Metric, blockSeconds float64, restarts bool) Rule {
+	perMinute := max(1, min(sequentialBlocksMax/8, int(math.Round(60/blockSeconds))))
+	r := Default()
+	r.Metrics, r.ByNoise, r.Confirm, r.PassConfidence = metrics, false, 0, 0.98
+	r.Looks = []int{sequentialBlocksMin, sequentialBlocksMax}
+	r.Sequential = &Sequential{PassFrom: max(sequentialBlocksMin, 2*perMinute), Seconds: 420, Patience: 32,
+		Tails: true}
+	if restarts {
+		r.Sequential.PerStart = perMinute
+		r.Looks[0] = max(r.Looks[0], perMinute+freshBlocksMin)
+	}
+	return r
+}
+
+// Start returns the number of the first block that runs on the same binaries and brokers as the given block.
+func (r Rule) Start(block int) int {
+	if r.Sequential == nil || r.Sequential.PerStart == 0 {
+		return block
+	}
+	return block - block%r.Sequential.PerStart
+}
+
+// validateSequential checks what only a sequential rule requires.
+func (r Rule) validateSequential() error {
+	if s := r.Sequential; len(r.Looks) != 2 || r.Looks[0] < max(sequentialBlocksMin, s.PerStart+freshBlocksMin) ||
+		r.Looks[1] < s.PassFrom || s.PerStart < 0 || r.Nulls != 0 || r.PassConfidence > 0.99 {
+		return fmt.Errorf("%w: a sequential rule needs a range of at least %d blocks that spans a restart, no A/A "+
+			"blocks, and a pass_confidence of at most 0.99", ErrRule, sequentialBlocksMin)
+	}
+	return nil
+}
+
+// metricShare returns the share of Alpha that the test of one metric gets.
+func (r Rule) metricShare() float64 {
+	if r.Sequential.Tails {
+		return (1 - stallShare - pooledShare) / float64(len(r.Metrics))
+	}
+	return 1 / float64(len(r.Metrics))
+}
+
+// sequentialJudge holds the running tests of a sequential rule.
+type sequentialJudge struct {
+	*judge
+	worse, better, within []stats.ShiftBet // by metric
+	tails                 tailTests
+	seconds               float64
+	lagged                int // runs in which the load generator fell behind
+}
+
+// decideSequentially replays the blocks in order, and stops at the first block after which the verdict is clear.
+func (j *judge) decideSequentially(d *Decision) {
+	bets := func() []stats.ShiftBet { return make([]stats.ShiftBet, len(j.Metrics)) }
+	s := &sequentialJudge{judge: j, worse: bets(), better: bets(), within: bets()}
+	undecided := *d
+	d.Findings = slices.Clone(d.Findings)
+	for n, b := range j.main.accepted {
+		s.add(d, n, b)
+		if n+1 >= j.Looks[0] && s.conclude(d, n+1) {
+			s.describe(d)
+			return
+		}
+	}
+	*d = undecided
+	d.Verdict, d.Need.Blocks = Continue, max(1, j.Looks[0]-len(j.main.accepted))
+	d.Reason = fmt.Sprintf("the verdict is not clear after %d blocks", len(j.main.accepted))
+}
+
+// add passes the block with the given index to all tests.
+func (s *sequentialJudge) add(d *Decision, n int, b *Block) {
+	s.seconds += b.Seconds
+	s.tails.add(b)
+	var base []Run
+	for i, run := range b.Runs {
+		if run.Lagged {
+			s.lagged++
+		}
+		if b.side(i) == 0 {
+			base = append(base, run)
+		}
+	}
+	for i, m := range s.Metrics {
+		y := s.compared[i][n]
+		s.worse[i].Add(y)
+		s.better[i].Add(-y)
+		s.within[i].Add(math.Log1p(m.Bound) - y)
+		if f := &d.Findings[i]; s.Control { // the two runs of base serve as an A/A block of half the size
+			f.Nulls = append(f.Nulls, math.Log(base[1].Values[m.Name]/base[0].Values[m.Name])/math.Sqrt2)
+		}
+	}
+}
+
+// conclude analyses the given number of blocks, and reports whether they end the comparison.
+func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
+	last := blocks == s.Looks[1] || blocks >= s.Sequential.Patience && s.seconds >= s.Sequential.Seconds
+	d.Look = blocks
+	for i := range s.Metrics {
+		s.analyse(&d.Findings[i], i, blocks, last)
+	}
+	worse := []string{d.metricNames(func(f *Finding) bool { return f.Confirmed })}
+	open := []string{d.metricNames(func(f *Finding) bool { return !f.Bounded })}
+	if s.Sequential.Tails {
+		d.Tails = s.tails.finding(s.Alpha, blocks, last)
+		worse, open = append(worse, d.Tails.Text(Fail)), append(open, d.Tails.Text(Inconclusive))
+	}
+	base, head := countInvalid(s.main.rejected, blocks)
+	switch runs := blocks * len(ABBA); {
+	case joined(worse) != "":
+		d.Verdict, d.Reason = Fail, fmt.Sprintf("worse after %d blocks: %s", blocks, joined(worse))
+		return true
+	case float64(s.lagged) > s.RedoShare*float64(runs) && d.Tails.Text(Inconclusive) == "" &&
+		head <= base+invalidSurplusMax:
+		d.Verdict, d.Reason = Unmeasurable, fmt.Sprintf("no regression was found, but the load generator fell behind "+
+			"in %d of %d runs, which can hide a small regression", s.lagged, runs)
+	case joined(open) != "":
+		d.Verdict, d.Reason = Inconclusive,
+			fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", blocks, joined(open))
+	case head > base+invalidSurplusMax:
+		d.Verdict, d.Reason = Inconclusive, tooManyInvalid(blocks, base, head)
+	default:
+		d.Verdict, d.Reason = Pass, withinBounds(blocks, d.FalsePass)
+		return last || blocks >= s.Sequential.PassFrom
+	}
+	return last
+}
+
+// joined lists the parts that are not empty.
+func joined(parts []string) string {
+	return strings.Join(slices.DeleteFunc(slices.Clone(parts), func(s string) bool { return s == "" }), ", ")
+}
+
+// analyse sets the part of a finding that determines the verdict. A metric whose estimate would justify a FAIL is
+// not bounded while more blocks may follow, because these blocks may prove the regression.
+func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
+	m, y := s.Metrics[metric], s.compared[metric][:blocks]
+	f.P, f.Change = min(1, s.worse[metric].P()/s.metricShare()), math.Expm1(stats.TrimmedMean(y))
+	f.Candidate = f.P <= s.Alpha && f.Change >= m.Effect
+	f.Bounded = s.within[metric].P() <= 1-s.PassConfidence && !f.Candidate && (last || f.Change < m.Effect)
+	if s.Control {
+		f.applyControl(m)
+	}
+	f.Confirmed, f.ConfirmP, f.ConfirmChange = false, 0, 0
+	if f.Candidate {
+		f.ConfirmP, f.ConfirmChange = f.P, math.Expm1(s.withoutWorstStart(y))
+		// Two starts can both be unlucky, so they confirm only a large regression.
+		thirdStart := blocks >= 2*s.Sequential.PerStart+freshBlocksMin
+		f.Confirmed = f.ConfirmChange >= 2*m.Bound || f.ConfirmChange >= m.Effect && (thirdStart || last)
+	}
+}
+
+// withoutWorstStart returns the lowest estimate that remains if the blocks of one start of the brokers are left out.
+// Brokers can be slow for their whole life by chance, for example through their link order or their place on the disk.
+func (s *sequentialJudge) withoutWorstStart(y []float64) float64 {
+	lowest, size := stats.TrimmedMean(y), s.Sequential.PerStart
+	for from := 0; size > 0 && from < len(y); from += size {
+		lowest = min(lowest, stats.TrimmedMean(slices.Concat(y[:from], y[min(from+size, len(y)):])))
+	}
+	return lowest
+}
+
+// describe adds the statistics that are reported but do not affect the verdict.
+func (s *sequentialJudge) describe(d *Decision) {
+	mirrored, outside := s.firstValues(d.Look, -1), 1-s.PassConfidence
+	for i, m := range s.Metrics {
+		f, y := &d.Findings[i], s.compared[i][:d.Look]
+		f.Upper = math.Expm1(stats.SequentialBound(y, outside))
+		f.Low = math.Expm1(-stats.SequentialBound(mirrored[i], outside/2))
+		f.High = math.Expm1(stats.SequentialBound(y, outside/2))
+		f.PBetter = min(1, s.better[i].P()/s.metricShare())
+		f.Improved = f.PBetter <= s.Alpha && s.withoutWorstStart(mirrored[i]) >= math.Log1p(max(m.Effect, f.Control))
+		_, f.Sigma = stats.MeanDeviation(y)
+		// A suspicious comparison would have continued, so its power is that of all blocks that it had time for.
+		f.Detectable = s.Detectable(m, f.Sigma, s.blocksAllowed(d.Look))
+	}
+}
+
+// blocksAllowed estimates after how many blocks an undecided comparison ends, from the duration of the blocks so far.
+func (s *sequentialJudge) blocksAllowed(blocks int) int {
+	inTime := float64(blocks) * s.Sequential.Seconds / max(s.seconds, 1)
+	return min(s.Looks[1], max(s.Sequential.Patience, int(inTime)))
+}
