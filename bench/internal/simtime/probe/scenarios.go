@@ -16,6 +16,7 @@ import (
 var scenarios = map[string]func(*run){
 	"lone": lone, "clients": closedLoop, "keyed": keyed, "past-budget": pastBudget, "full-speed": fullSpeed,
 	"slow-follower": slowFollower, "leader-dies": leaderDies, "group": group, "transaction": transaction,
+	"bulk": bulk, "wide": wide,
 }
 
 // These are the lower bounds of the model.
@@ -84,16 +85,58 @@ func pastBudget(r *run) {
 	r.window(1500*ms, 5*time.Second)
 
 	time.Sleep(time.Second)
+	r.readBacklog(small, 32<<10)
+}
+
+// readBacklog measures how long a new consumer takes to read the whole topic.
+func (r *run) readBacklog(t topic, fetchBytes int32) {
 	r.warm = time.Now()
 	backlog := r.newSeries("read-backlog", 0, []string{wire.Mean})
-	cl := r.newClient(kgo.ConsumeTopics(small.name), kgo.FetchMaxPartitionBytes(32<<10))
+	cl := r.newClient(kgo.ConsumeTopics(t.name), kgo.FetchMaxPartitionBytes(fetchBytes))
 	backlog.measure(func() (err error) {
-		for left := r.produced[small.name]; left > 0 && err == nil; {
+		for left := r.produced[t.name]; left > 0 && err == nil; {
 			fetches := cl.PollFetches(context.Background())
 			left, err = left-fetches.NumRecords(), fetches.Err()
 		}
 		return err
 	})
+}
+
+// bulk keeps the pipeline of a single connection full.
+func bulk(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("bulk", []int32{1})
+	s, cl := r.newSeries("flush", 2*acknowledged, fewStatistics), r.newClient(kgo.ProducerBatchMaxBytes(largeBytes))
+	r.repeat(2*ms, func(int) {
+		var records []*kgo.Record
+		for n := range 10 { // each record needs its own request, and five requests may be in flight
+			records = append(records, t.record(n, largeBytes/2))
+		}
+		s.measure(produce(cl, records...))
+	})
+	r.window(100*ms, time.Second)
+	r.readBacklog(t, 1<<20)
+}
+
+// wide has many partitions and groups.
+func wide(r *run) {
+	r.startCluster(roomyWAL)
+	t := r.createTopic("wide", spread(16))
+	r.consume(r.newSeries("end-to-end", acknowledged, fewStatistics), t)
+	r.offer(r.newSeries("produce", acknowledged, fewStatistics), t, 50, smallBytes)
+	r.window(500*ms, 2*time.Second)
+	commit := r.newSeries("offset-commit", acknowledged, fewStatistics)
+	for i := range 24 {
+		cl := kadm.NewClient(r.newClient())
+		step := func(n int) {
+			var offsets kadm.Offsets
+			offsets.AddOffset(t.name, int32(i), int64(n), -1)
+			commit.measure(func() error { return cl.CommitAllOffsets(context.Background(), fmt.Sprint(i), offsets) })
+		}
+		step(0)
+		r.repeat(2*ms, step)
+	}
+	r.window(50*ms, 200*ms)
 }
 
 func fullSpeed(r *run) {
