@@ -37,7 +37,7 @@ type Config struct {
 	Metric string // the metric to bisect on; default: the first metric that regressed in Head
 	Micro  bool   // use the single-process microbenchmark instead of brokers
 	Config string // file with broker settings, as in compare.Request; implies byTime
-	Blocks int    // initial number of benchmark blocks, of four runs each; default 12
+	Blocks int    // initial number of benchmark blocks, of four long runs each; by default sequential, or 12 with Micro
 	Limits paired.Limits
 	// Project is the file that describes a broker other than dyno, as in compare.Request. It implies byTime.
 	Project string
@@ -82,7 +82,9 @@ type bisection struct {
 
 func newBisection(ctx context.Context, opt *lab.Options, cfg *Config) (_ *bisection, err error) {
 	cfg.Repo, cfg.Head, cfg.pkg = cmp.Or(cfg.Repo, "."), cmp.Or(cfg.Head, "HEAD"), cmp.Or(cfg.pkg, "./cmd/dyno")
-	cfg.Blocks = cmp.Or(cfg.Blocks, gate.Default().Looks[0])
+	if cfg.Micro {
+		cfg.Blocks = cmp.Or(cfg.Blocks, gate.Default().Looks[0])
+	}
 	opt.SetDefaults()
 	switch {
 	case cfg.Base == "":

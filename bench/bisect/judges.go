@@ -20,10 +20,14 @@ import (
 
 // judgeByTime benchmarks the commit against the base commit on the given metric.
 func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric string, effort int) (Judged, error) {
+	var looks []int // none selects the sequential comparison
+	if b.cfg.Blocks > 0 {
+		looks = []int{b.cfg.Blocks << effort}
+	}
 	v, err := compare.Run(ctx, *b.opt, compare.Comparison{Request: compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash,
 		Head: c.Hash, Micro: b.cfg.Micro, Project: b.cfg.Project,
-		Config: b.cfg.Config, Metric: metric, Looks: []int{b.cfg.Blocks << effort}, Limits: b.cfg.Limits,
-		Attribute: compare.AttributeNever}})
+		Config: b.cfg.Config, Metric: metric, Looks: looks, Limits: b.cfg.Limits,
+		Attribute: compare.AttributeNever}, Effort: effort})
 	if err != nil {
 		return Judged{}, err
 	}
@@ -37,7 +41,8 @@ func judgeByTime(ctx context.Context, b *bisection, c build.Commit, metric strin
 // goodIfRuledOut changes Unclear to Good if the commit is confidently less than half as much worse as the head commit.
 // Another broker is noisier than dyno's own benchmarks, and may never be measured precisely enough for a PASS.
 func goodIfRuledOut(j Judged, v *conclusion.Verdict, loss float64) Judged {
-	if f, by, ok := v.Found(j.Metric); ok && j.Answer == Unclear && f.Upper < loss/2 {
+	if f, by, ok := v.Found(j.Metric); ok && j.Answer == Unclear && f.Upper < loss/2 &&
+		v.Decision.Tails.Text(gate.Inconclusive) == "" {
 		j.Answer = Good
 		j.Text = fmt.Sprintf("%s; at worst %s", v.ChangeText(j.Metric), conclusion.LimitText(by, f.Upper))
 	}
@@ -71,6 +76,8 @@ func judgedTime(v *conclusion.Verdict, metric string, loss float64, effort int) 
 		if f := compare.Blamed(v.Decision); f.Confirmed {
 			j.Metric, j.Loss = f.Metric, f.ConfirmChange
 			j.Text = v.ChangeText(f.Metric)
+		} else if t := v.Decision.Tails; t != nil { // only the tails are worse
+			j.Loss = max(t.Head.LongestMS/t.Base.LongestMS, 2) - 1
 		}
 	}
 	return j

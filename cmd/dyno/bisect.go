@@ -25,7 +25,7 @@ const bisectLong = `Find the commit that caused a regression between --base, whi
 
 The search first looks for a counter that increased, which takes a build and a few seconds per commit. It then looks
 for a latency that rose in simulated time, which takes about as long once the metric is known.
-If neither rose, it compares speed, which takes at least 10 minutes per commit, or 3 with --micro.
+If neither rose, it compares speed, which takes 2 to 10 minutes per commit.
 Each step halves the range, so 100 commits need about seven steps. The working tree is not modified. A commit
 that does not build is skipped. An inconclusive comparison is repeated up to two times, each time with twice the runs.
 In the repository of another broker or proxy, the search compares speed as dyno.yaml describes; see dyno init --help.
@@ -78,7 +78,8 @@ func newBisectCommand() *cobra.Command {
 	addProjectFlag(cmd, &cfg.Project)
 	addCheckFlag(cmd, &cfg.Lane, "check to run (default each in turn)", "counters", "latency", "time")
 	f.StringVar(&cfg.Metric, "metric", "", "counter or metric to track (default the first that is worse in --head)")
-	f.IntVar(&cfg.Blocks, "blocks", 0, "initial number of blocks of four runs per commit (default 12)")
+	f.IntVar(&cfg.Blocks, "blocks", 0,
+		"initial number of blocks of four long runs per commit (default short runs until it is clear, 12 with --micro)")
 	f.BoolVar(&cfg.Micro, "micro", false, "compare the CPU time of microbenchmarks, without brokers")
 	addConfigFlag(cmd, &cfg.Config)
 	f.BoolVar(&step, "step", false, "test only --head, with the exit codes of git bisect run")

@@ -27,12 +27,13 @@ microbenchmarks instead. A block is two runs of each commit, and a verdict needs
 Without --head, the head is the working tree with its uncommitted changes, which --record does not accept. The index
 and the files stay as they are. --head HEAD ignores the changes.
 
-A comparison needs 21 to 36 minutes and 14 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro. It
-prints a time estimate first. After Ctrl-C, the same command resumes and loses at most a few minutes.
+A comparison stops as soon as the verdict is clear, after 2 to 10 minutes, and needs 8 GiB of disk. It finds
+regressions of 10 %. --long finds 5 %, in 21 to 36 minutes with 14 GiB. --micro needs 3 to 8 minutes and 2 GiB. After
+Ctrl-C, the same command resumes.
 
 The output lists each metric for both commits and how much worse head is. The last line is the verdict.
 After a FAIL, or with --attribute, twelve more blocks run with CPU profiling to identify the functions that became
-slower. These blocks double the duration. docs/compare.md describes the method.
+slower. docs/compare.md describes the method.
 
 In the repository of another broker or proxy, --base compares its commits as its dyno.yaml describes. See
 dyno init --help and docs/gate-any-broker.md.
@@ -50,7 +51,7 @@ const compareExamples = `  dyno compare --base main                       # the 
   dyno compare --a old:9092 --b new:9092 --workload shop.yaml
   dyno compare --a-config old.properties --b-config new.properties --saturate
   dyno compare --a host:9092 --switch ./set-flush.sh --rate 20000
-  dyno compare --a old:9092 --b new:9092 --rate 5000 --settle 30s --window 1s --blocks 12   # about 4 minutes`
+  dyno compare --a old:9092 --b new:9092 --rate 5000 --settle 30s`
 
 // compareFlags holds the flags of the commands that compare commits.
 type compareFlags struct {
@@ -90,8 +91,8 @@ func newCompareCommand() *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	addCommitFlags(cmd, &fl, "required unless clusters are compared")
-	cmd.Flags().IntVar(&fl.blocks, "blocks", 0, "number of blocks, four runs each; more blocks detect smaller changes "+
-		"(default depends on the noise: 10 to 17, 12 to 20 with --micro, 12 to 48 for clusters or another broker)")
+	cmd.Flags().IntVar(&fl.blocks, "blocks", 0,
+		"fixed number of blocks, four long runs each; more detect smaller changes (default depends on the noise)")
 	addCompareFlags(cmd, &fl)
 	clusters.add(cmd)
 	removeStaleOutputFirst(cmd, func() error { return fl.removeVerdictIf(true) })
@@ -117,8 +118,11 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	f := cmd.Flags()
 	f.BoolVar(&fl.cfg.Micro, "micro", false,
 		"measure the CPU time of microbenchmarks, without brokers: faster and less noisy")
-	f.DurationVar(&fl.cfg.Window, "window", 0, "measurement window of a fixed-rate run (default 4s, for clusters 5s)")
-	f.DurationVar(&fl.cfg.Warmup, "warmup", 0, "warm-up before each measurement window (default 3s, for clusters 1s)")
+	addLongFlag(cmd, &fl.cfg.Long)
+	f.DurationVar(&fl.cfg.Window, "window", 0,
+		"measurement window of a fixed-rate run (default 500ms; with --long 4s, for clusters 5s)")
+	f.DurationVar(&fl.cfg.Warmup, "warmup", 0,
+		"warm-up after the brokers start (default 1s to 3s); for clusters, before each window (default 100ms to 1s)")
 	addConfigFlag(cmd, &fl.cfg.Config)
 	f.Uint64Var(&fl.cfg.Seed, "seed", 0, "seed for the order of the runs (default random, and printed)")
 	addLimitFlags(cmd, &fl.cfg.Limits)
@@ -132,6 +136,10 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 	f.BoolVar(&fl.cfg.Force, "force", false, "resume a comparison that was started on another machine")
 	f.BoolVar(&fl.cfg.Anyway, "anyway", false, "measure even if both commits build the same executable")
 	addLabFlags(cmd, &fl.opt)
+}
+
+func addLongFlag(cmd *cobra.Command, long *bool) {
+	cmd.Flags().BoolVar(long, "long", false, "use long runs and narrower thresholds; takes 10 to 57 minutes")
 }
 
 func addConfigFlag(cmd *cobra.Command, file *string) {

@@ -17,7 +17,7 @@ answer. If a trial compares a commit with itself, a FAIL is a false alarm. If it
 has an injected fault, a PASS is a miss.
 
 Without flags, the command prints the outcomes of all recorded trials. With --count, it first runs more trials
-and appends a line for each to trials.jsonl. A trial takes 21 to 36 minutes, or 3 to 8 with --micro. After
+and appends a line for each to trials.jsonl. A trial takes 2 to 10 minutes, or 21 to 36 with --long. After
 Ctrl-C, the same command resumes and loses at most a few minutes.
 
 With --resample, nothing is measured. The command assembles about 20 simulated comparisons per second from the recorded
@@ -89,6 +89,7 @@ func newTrialsCommand() *cobra.Command {
 	f.StringVar(&fl.cfg.Mutant, "mutant", "", "fault to inject, NAME or NAME:SIZE (see docs/gate.md)")
 	f.StringVar(&fl.cfg.Metric, "metric", "", "base the verdict only on this metric, such as produce_cpu (default all)")
 	f.StringVar(&root, "root", "results", "directory of trials.jsonl")
+	addLongFlag(cmd, &fl.cfg.Long)
 	addConfigFlag(cmd, &fl.cfg.Config)
 	addLimitFlags(cmd, &fl.cfg.Limits)
 	addLabFlags(cmd, &fl.opt)
@@ -103,6 +104,8 @@ func checkResampling(cmd *cobra.Command, resample int) error {
 		return usageError("--taken and --worse apply only to resampling: add --resample")
 	case given("from") && (resample == 0 || given("taken") || given("micro") || given("metric")):
 		return usageError("--from needs --resample, and cannot be combined with --taken, --micro or --metric")
+	case resample != 0 && given("long"):
+		return usageError("--long applies only when running trials: resampling uses the form of the latest trial")
 	case given("blocks") && !given("from"):
 		return usageError("--blocks applies only to the trials of a recorded comparison: add --from")
 	}

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"dyno/bench/gate"
@@ -64,6 +66,11 @@ type Load struct {
 	Facts  map[string]any // additional entries for the result's configuration
 	// Deciding holds the metrics that decide the verdict. Prepare sets it, and the caller may then remove metrics.
 	Deciding []gate.Metric
+	// Sequential selects the thresholds and the validity of runs for gate.SequentialRule. Set it before Prepare.
+	Sequential bool
+
+	mu      sync.Mutex
+	fastest map[string]time.Duration // by the first broker of a cluster; see longestWait
 }
 
 // Prepare sets the length of a run, validates the workload, and selects the metrics that decide the verdict. It writes
@@ -98,6 +105,21 @@ func (l *Load) Prepare(warmup, window time.Duration, notes io.Writer) error {
 	return Validate(*c)
 }
 
+// ShortRun returns the shortest warm-up and window that suit the workload. A window holds at least 100 records if that
+// takes at most 5 seconds, and whole periods of the workload.
+func (l *Load) ShortRun() (warmup, window time.Duration) {
+	c := &l.Config
+	if c.Profile.Arrivals == loadgen.Burst {
+		period := cmp.Or(c.Profile.BurstPeriod, time.Second)
+		return period, period
+	}
+	window = max(500*time.Millisecond, 5*c.Linger, 2*c.CommitEvery, 2*c.RebalanceEvery)
+	if c.Rate > 0 {
+		window = max(window, time.Duration(min(100/c.Rate, 5)*1e3)*time.Millisecond)
+	}
+	return window / 5, window
+}
+
 // Validate checks a workload that has no brokers yet. Error: ErrUsage.
 func Validate(c loadgen.Config) error {
 	c.Brokers, c.Create = []string{"unset:9092"}, true
@@ -122,6 +144,13 @@ func asUsage(err error) error {
 func (l *Load) selectMetrics() {
 	c := &l.Config
 	timed, paced := c.Acks != loadgen.AcksNone, c.Rate > 0 || c.ClosedLoop > 0
+	tail := func(name string) gate.Metric {
+		if l.Sequential { // the p99 of a short run is noisy
+			return gate.Metric{Name: name, Effect: 0.20, Bound: 0.50}
+		}
+		return gate.Metric{Name: name, Effect: 0.10, Bound: 0.25}
+	}
+	l.Deciding = nil
 	for _, m := range []struct {
 		gate.Metric
 		applies bool
@@ -129,8 +158,8 @@ func (l *Load) selectMetrics() {
 		{gate.Metric{Name: valueCPU, Effect: 0.05, Bound: 0.10}, l.Lane == LaneBroker},
 		{gate.Metric{Name: valueSaturated, Higher: true, Effect: 0.05, Bound: 0.10}, c.Rate == 0},
 		{gate.Metric{Name: valueP50, Effect: 0.05, Bound: 0.10}, timed && c.Rate > 0},
-		{gate.Metric{Name: valueP99, Effect: 0.10, Bound: 0.25}, timed && paced},
-		{gate.Metric{Name: valueEndToEnd, Effect: 0.10, Bound: 0.25}, paced && c.Consumers+c.Groups > 0},
+		{tail(valueP99), timed && paced},
+		{tail(valueEndToEnd), paced && c.Consumers+c.Groups > 0},
 	} {
 		if m.applies {
 			l.Deciding = append(l.Deciding, m.Metric)
@@ -170,14 +199,18 @@ func (l *Load) Described() map[string]any {
 
 // Run performs one run against a cluster. The optional callback returns the CPU seconds that the brokers have used. If
 // the cluster makes the run fail, the outcome says so. An error means that ctx ended or that the workload is invalid.
-// The load generator's result may be nil.
+// The load generator's result may be nil. A run without a name shows no progress.
 func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Config,
 	cpu func() float64) (out paired.Outcome, r *loadgen.Result, err error) {
 	var marks []float64
-	if cpu != nil {
-		cfg.Marked = func() { marks = append(marks, cpu()) }
+	if name != "" {
+		cfg.Progress = in.Live(name)
 	}
-	cfg.Progress = in.Live(name)
+	waits := watchWaits(&cfg, func() {
+		if cpu != nil {
+			marks = append(marks, cpu())
+		}
+	})
 	r, err = loadgen.Run(ctx, cfg)
 	switch {
 	case r != nil && r.Violation() != "":
@@ -189,8 +222,10 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 	case err != nil:
 		return paired.Outcome{Status: paired.Invalid, Problem: textfile.PrintableLine(err.Error())}, r, nil
 	}
-	out.Values = l.values(r, marks)
-	out.Status, out.Problem = l.validity(r, out.Values)
+	out.Values, out.LongestMS = l.values(r, marks), math.Round(l.longestWait(waits, &cfg).Seconds()*1e4)/10
+	onlyCPU := len(l.Deciding) == 1 && l.Deciding[0].Name == valueCPU
+	out.Lagged = cfg.Rate > 0 && r.Saturated == loadgen.BottleneckGenerator && !onlyCPU
+	out.Status, out.Problem = l.validity(r, &out)
 	if cfg.Rate > 0 && (r.Saturated == loadgen.BottleneckCluster || r.Saturated == loadgen.BottleneckDisk) {
 		in.CautionOnce(
 			"the brokers fell behind the rate in some runs, whose latency grows with the length of the window")
@@ -199,6 +234,9 @@ func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Co
 		in.CautionOnce("retention deleted some records before they were verified")
 	}
 	err = out.SetResponse(r.Histogram("response"))
+	if cfg.Rate == 0 && cfg.ClosedLoop == 0 { // at saturation, the tail only reflects the producers' buffers
+		out.Responses = gate.Histogram{}
+	}
 	return out, r, err
 }
 
@@ -225,17 +263,17 @@ func (l *Load) values(r *loadgen.Result, marks []float64) map[string]float64 {
 
 // validity returns the status of a run that ended without an error. A cluster that cannot keep up with a fixed rate
 // does not invalidate the run, because the latency of its late and unsent records counts against it.
-func (l *Load) validity(r *loadgen.Result, values map[string]float64) (status, problem string) {
+func (l *Load) validity(r *loadgen.Result, out *paired.Outcome) (status, problem string) {
 	res := lab.LoadResult{Report: r.Report, Detail: r.Detail}
 	res.Detail.Unsent = 0
 	if status, problem = lab.JudgeLoad(&res); status != record.OK {
 		return status, problem
 	}
+	if out.Lagged && !l.Sequential { // a sequential rule uses such a run for a FAIL, but not for a PASS
+		return paired.Invalid, "the generator was the bottleneck: " + r.Detail.Why // its delays count as latency
+	}
 	for _, m := range l.Deciding {
-		if m.Name != valueCPU && l.Config.Rate > 0 && r.Saturated == loadgen.BottleneckGenerator {
-			return paired.Invalid, "the generator was the bottleneck: " + r.Detail.Why // its delays count as latency
-		}
-		if !(values[m.Name] > 0) {
+		if !(out.Values[m.Name] > 0) {
 			return paired.Invalid, m.Name + " could not be measured: lengthen --window"
 		}
 	}

@@ -33,8 +33,8 @@ type Project struct {
 	ReadyTimeout time.Duration `yaml:"ready-timeout" doc:"how long the nodes may take to become ready (default 60s)"`
 	Workload     string        `yaml:"workload" doc:"path of the workload file, relative to this file; required"`
 	RF           int           `yaml:"rf" doc:"the replication factor of the topics (default 3, or the number of brokers if that is lower); required with ready and several nodes"`
-	Warmup       time.Duration `yaml:"warmup" doc:"unmeasured load at the start of each run (default 3s)"`
-	Window       time.Duration `yaml:"window" doc:"measured load of each run (default 4s)"`
+	Warmup       time.Duration `yaml:"warmup" doc:"unmeasured load after each start of the nodes (default 3s)"`
+	Window       time.Duration `yaml:"window" doc:"measured load of each run (default 500ms for most workloads, 4s with --long)"`
 }
 
 // ProjectKeys lists the keys of ProjectFile and what they mean.
@@ -88,7 +88,7 @@ func ReadProject(path string, notes io.Writer) (p *Project, load *Load, err erro
 }
 
 func parseProject(path string, raw []byte) (*Project, error) {
-	p := &Project{Nodes: 1, ReadyTimeout: time.Minute, Warmup: 3 * time.Second, Window: 4 * time.Second}
+	p := &Project{Nodes: 1, ReadyTimeout: time.Minute, Warmup: 3 * time.Second}
 	doc, err := textfile.Parse(path, raw)
 	if err == nil {
 		err = doc.Decode(p)

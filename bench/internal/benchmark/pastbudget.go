@@ -44,6 +44,11 @@ func pastBudgetStorage() lab.Storage {
 
 // pastBudgetTrial returns a saturating load that exceeds the WAL budget. The brokers use a new directory below dir.
 func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
+	return m.storageTrial(pastBudgetStorage(), p, dir, name, spec)
+}
+
+// storageTrial is like pastBudgetTrial, with the given sizes.
+func (m *Macro) storageTrial(storage lab.Storage, p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
 	small := *m
 	small.settings = "" // PastBudget adds the settings.
 	dir = filepath.Join(dir, "past-budget")
@@ -57,7 +62,7 @@ func (m *Macro) pastBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec)
 		return nil, err
 	}
 	t.SkipDiskRate = true
-	return t, t.PastBudget(pastBudgetStorage(), m.settings)
+	return t, t.PastBudget(storage, m.settings)
 }
 
 // CheckPastBudget starts a program's brokers with a small WAL size budget. It checks that the brokers export the

@@ -63,6 +63,17 @@ func (p *Profiling) WaitFile(run string, process int, source attribute.Source) s
 var waitRoutes = map[attribute.Source]string{attribute.WallProfile: "/debug/fgprof",
 	attribute.BlockProfile: "/debug/pprof/block", attribute.MutexProfile: "/debug/pprof/mutex"}
 
+// take profiles all brokers of a run in parallel.
+func (p *Profiling) take(ctx context.Context, client *http.Client, c *process.Cluster, r Run) error {
+	if client = c.AdminClient(client); p.TakesWaits(r.Turn.Place) {
+		return p.takeWaits(ctx, client, c, r.Dir)
+	}
+	return c.Each(func(i int) error {
+		url := process.AdminURL(c.Nodes[i].Admin, fmt.Sprintf("/debug/pprof/profile?seconds=%d", p.Seconds))
+		return process.FetchInto(ctx, client, http.MethodGet, url, p.File(r.Dir, i+1))
+	})
+}
+
 // takeWaits fetches all wait profiles of all brokers at once.
 func (p *Profiling) takeWaits(ctx context.Context, client *http.Client, c *process.Cluster, run string) error {
 	var fetches sync.WaitGroup
@@ -98,7 +109,7 @@ func (m *Macro) Phase(metric string) string {
 	switch metric {
 	case ValueConsumeCPU:
 		return "consume"
-	case ValueSaturated:
+	case ValueSaturated, valueBurstCPU:
 		return "produce at saturation"
 	case ValueSustained:
 		return "produce past the WAL budget"
@@ -109,15 +120,7 @@ func (m *Macro) Phase(metric string) string {
 // runProfiled runs only the benchmark phase that was selected for profiling, and saves the profiles.
 func (m *Macro) runProfiled(ctx context.Context, u *underTest, r Run) error {
 	p, value := r.Profile, "broker_cpu"
-	take := func(ctx context.Context, c *process.Cluster) error { // profiles all brokers in parallel
-		if p.TakesWaits(r.Turn.Place) {
-			return p.takeWaits(ctx, c.AdminClient(m.http), c, r.Dir)
-		}
-		return c.Each(func(i int) error {
-			url := process.AdminURL(c.Nodes[i].Admin, fmt.Sprintf("/debug/pprof/profile?seconds=%d", p.Seconds))
-			return process.FetchInto(ctx, c.AdminClient(m.http), http.MethodGet, url, p.File(r.Dir, i+1))
-		})
-	}
+	take := func(ctx context.Context, c *process.Cluster) error { return p.take(ctx, m.http, c, r) }
 	var err error
 	if metric := p.metricAt(r.Turn.Place); metric == ValueConsumeCPU {
 		value, err = ValueConsumeCPU, m.profileConsume(ctx, u, p.Seconds, take)

@@ -102,8 +102,12 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	defer func() { err = errors.Join(err, led.Close()) }()
 	rule := gate.Rule{Metrics: []gate.Metric{{Name: benchmark.ValueProfiled, Effect: 1, Bound: 1}},
 		Looks: []int{AttributeBlocks}, RedoShare: c.cfg.plan.Rule.RedoShare}
+	if c.cfg.Sequential() {
+		rule.Sequential = &gate.Sequential{PerStart: AttributeBlocks, Patience: AttributeBlocks}
+		profiled.profile.Seconds = 1
+	}
 	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led, Judge: countBlocksOnly,
-		Environment: &profiled}
+		Environment: profiled.environment()}
 	end, err := run.Run(ctx)
 	profiled.close()
 	switch {

@@ -228,7 +228,7 @@ func (c *clusterRuns) run(ctx context.Context, name string, side paired.Side,
 	if err := c.switchTo(ctx, side); err != nil {
 		return out, nil, err
 	}
-	if c.sync || c.pause > 0 {
+	if c.sync && !c.load.Sequential || c.pause > 0 {
 		c.lab.Progress.Say(name, "wait for writeback", "")
 	}
 	if c.sync {
@@ -240,12 +240,18 @@ func (c *clusterRuns) run(ctx context.Context, name string, side paired.Side,
 	case <-time.After(c.pause):
 	}
 	letter, cluster := letters[side], c.cluster(side)
-	lost := cluster.Lost(ctx)
+	var asking time.Duration // a stall may fall into the checks around the run
+	check := func() error {
+		defer func(began time.Time) { asking = max(asking, time.Since(began)) }(time.Now())
+		return cluster.Lost(ctx)
+	}
+	lost := check()
 	if lost == nil {
 		if out, r, err = c.load.Run(ctx, c.lab, name, cfg, nil); err != nil {
 			return out, r, err
 		}
-		lost = cluster.Lost(ctx)
+		lost = check()
+		out.LongestMS = max(out.LongestMS, float64(asking.Milliseconds()))
 	}
 	switch {
 	case out.Status == paired.Failed && side == paired.Head:

@@ -114,10 +114,9 @@ func newClusterRuns(opt *lab.Options, cfg *Comparison) (*clusterRuns, error) {
 		a, b = a+" with setting a", a+" with setting b"
 	}
 	cfg.Base, cfg.Head, req.Settle = "A", "B", cmp.Or(req.Settle, 5*time.Minute)
-	cfg.Warmup, cfg.Window = cmp.Or(cfg.Warmup, time.Second), cmp.Or(cfg.Window, 5*time.Second)
 	load := &anybroker.Load{Lane: anybroker.LaneClusters, Config: req.Load,
 		Facts: map[string]any{conclusion.ConfigCommand: req.Command}}
-	if err := cfg.prepareLoad(opt, load); err != nil {
+	if err := cfg.prepareLoad(opt, load, time.Second, 5*time.Second); err != nil {
 		return nil, err
 	}
 	if err := anybroker.Validate(settling(load.Config, req.Settle)); err != nil && req.Settle > 0 {

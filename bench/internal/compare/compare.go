@@ -57,10 +57,13 @@ type Request struct {
 	// Project, if set, is the path of a file that says how to build and start a broker other than dyno. Both commits
 	// are measured as that file describes. Micro, Config, Mutant and AttributeAlways are then not allowed.
 	Project string
-	// Clusters, if set, selects a comparison of clusters. Base, Head and Project must then be empty. Warmup defaults to
-	// 1 s and Window to 5 s. Even if the comparison is cancelled, it deletes its topics and writes the finished runs as
-	// a result. If a cluster throttles the load or loses a broker, the verdict is UNMEASURABLE.
+	// Clusters, if set, selects a comparison of clusters. Base, Head and Project must then be empty. In a long run,
+	// Warmup defaults to 1 s and Window to 5 s. Even a cancelled comparison deletes its topics and writes the finished
+	// runs as a result. If a cluster throttles the load or loses a broker, the verdict is UNMEASURABLE.
 	Clusters *Clusters
+	// Long selects long runs on fresh brokers, with narrower thresholds. Looks and Nulls imply it. By default, the
+	// brokers keep running for many short runs, whose window is 500 ms, until the verdict is clear.
+	Long bool
 }
 
 // Comparison is a Request plus the options that are not exposed to users.
@@ -70,6 +73,9 @@ type Comparison struct {
 	// Begun is a callback for tests of the regression gate itself. It is called before the first block of runs, and
 	// again if the comparison resumes after an interruption.
 	Begun func(*conclusion.Verdict) error
+
+	// Effort doubles the least and the most measurements of a sequential comparison this many times.
+	Effort int
 
 	// Tests set these fields to override the package to build, the benchmark and the decision rule.
 	Package   string
@@ -97,6 +103,11 @@ func (e *Fault) Unwrap() error { return e.Err }
 // Error: ErrUsage.
 func (c *Comparison) prepare() (err error) {
 	c.Repo, c.Package = cmp.Or(c.Repo, "."), cmp.Or(c.Package, "./cmd/dyno")
+	shortest := lab.WindowMin
+	if c.Long = c.Long || c.Benchmark != nil; c.Sequential() {
+		c.Warmup, c.Window = cmp.Or(c.Warmup, time.Second), cmp.Or(c.Window, benchmark.QuickWindow)
+		shortest = benchmark.QuickWindow / 2
+	}
 	c.Warmup = cmp.Or(c.Warmup, 3*time.Second) // the brokers' CPU usage is stable after this time
 	c.Window = cmp.Or(c.Window, 4*time.Second)
 	c.Attribute = cmp.Or(c.Attribute, AttributeFail)
@@ -110,9 +121,9 @@ func (c *Comparison) prepare() (err error) {
 	case c.Attribute != AttributeFail && c.Attribute != AttributeAlways && c.Attribute != AttributeNever:
 		return fmt.Errorf("%w: --attribute %s: want %s, %s or %s", process.ErrUsage, c.Attribute, AttributeFail,
 			AttributeAlways, AttributeNever)
-	case c.Window < lab.WindowMin:
+	case c.Window < shortest:
 		return fmt.Errorf("%w: timed window %v is too short: want at least %v", process.ErrUsage, c.Window,
-			lab.WindowMin)
+			shortest)
 	case c.Config != "" && c.Micro:
 		return fmt.Errorf("%w: --config configures brokers, but --micro starts none: omit --micro", process.ErrUsage)
 	case c.Config != "":
@@ -124,6 +135,11 @@ func (c *Comparison) prepare() (err error) {
 		c.headMutant, err = c.mutant()
 	}
 	return err
+}
+
+// Sequential reports whether the comparison keeps its brokers running and stops as soon as the verdict is clear.
+func (c *Comparison) Sequential() bool {
+	return !c.Long && !c.Micro && len(c.Looks) == 0 && c.Nulls == 0
 }
 
 // prepareBlocks fills in and checks the options that every kind of comparison has. Error: ErrUsage.
@@ -161,6 +177,10 @@ func ReadSettings(file string) (string, error) {
 
 // rule returns the benchmark's decision rule, restricted to the requested metric and block counts. Error: ErrUsage.
 func (c *Comparison) rule() (gate.Rule, error) {
+	if c.Sequential() {
+		block := benchmark.QuickBlock + 2*(c.Window-benchmark.QuickWindow)
+		return c.restrict(gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true))
+	}
 	r := gate.Default()
 	if !c.Micro {
 		r.Looks, r.Confirm = []int{benchmark.MacroBlocks, benchmark.MacroBlocksMax}, benchmark.MacroConfirm
@@ -183,6 +203,12 @@ func (c *Comparison) restrict(r gate.Rule) (gate.Rule, error) {
 				strings.Join(names, ", "))
 		}
 		r.Metrics = r.Metrics[at : at+1]
+		if r.Sequential != nil {
+			r.Sequential.Tails = c.Metric == benchmark.ValueP99
+		}
+	}
+	if s := r.Sequential; s != nil {
+		s.PassFrom, s.Seconds = min(s.PassFrom<<c.Effort, r.Looks[1]), math.Ldexp(s.Seconds, c.Effort)
 	}
 	if len(c.Looks) > 0 {
 		r.Looks, r.ByNoise = c.Looks, false
@@ -240,6 +266,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	c.announceSnapshots()
 	c.benchmark = cfg.Benchmark(c.lab)
 	c.measures = c.benchmark
+	defer func() { err = errors.Join(err, c.stopBrokers()) }()
 	same, err := c.build(ctx, repo)
 	switch {
 	case err != nil:
@@ -293,6 +320,10 @@ func (c *Comparison) duration() string {
 // estimate says how long a verdict takes. The callback returns the minutes that a number of blocks takes.
 func (c *Comparison) estimate(minutes func(blocks int) int) string {
 	rule := &c.plan.Rule
+	if s := rule.Sequential; s != nil {
+		return fmt.Sprintf("a clear verdict takes about %d min, and an unclear one up to %d", minutes(s.PassFrom),
+			max(minutes(s.Patience), int(math.Ceil(s.Seconds/60))+1))
+	}
 	least, most := minutes(rule.Slots(rule.Looks[0])), minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
 	span := fmt.Sprint(least)
 	if most > least {
@@ -307,6 +338,8 @@ func (c *Comparison) minutes(blocks int) int {
 	block := benchmark.MacroBlock
 	if c.Micro {
 		block = benchmark.MicroBlock
+	} else if c.Sequential() {
+		block = benchmark.QuickBlock + 2*(c.Window-benchmark.QuickWindow)
 	} else if c.pastBudget() {
 		block += benchmark.PastBudgetBlock
 	}
@@ -319,7 +352,9 @@ func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 		return &benchmark.Micro{Lab: l}
 	}
 	m := benchmark.NewMacro(l, c.Warmup, c.Window, c.settings)
-	m.PastBudget = c.pastBudget()
+	if m.PastBudget = c.pastBudget(); c.Sequential() {
+		return benchmark.NewQuick(m)
+	}
 	return m
 }
 
@@ -327,7 +362,7 @@ func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 // size budget. That phase is skipped if the user selected a metric of another phase.
 func (c *Comparison) pastBudget() bool {
 	decides := func(m gate.Metric) bool { return m.Name == c.Metric }
-	return !c.belowBudget && !slices.ContainsFunc(gate.Default().Metrics, decides)
+	return !c.belowBudget && !slices.ContainsFunc(benchmark.QuickMetrics(), decides)
 }
 
 // diskNeed returns the peak disk usage of the concurrent runs and their binaries.
@@ -335,6 +370,9 @@ func (c *Comparison) diskNeed() int64 {
 	const programs, microRun = 512 << 20, 384 << 20
 	if c.Micro {
 		return programs + benchmark.RunsPerBlock*microRun
+	}
+	if c.Sequential() {
+		return 8 << 30
 	}
 	// offered is the time that the base commit would need to write the records of the fixed-rate phase at full speed.
 	offered := time.Duration(benchmark.MacroLoad * float64(c.Warmup+c.Window))
@@ -351,7 +389,7 @@ func (c *execution) measure(ctx context.Context) (*conclusion.Verdict, error) {
 	if err := c.checkPastBudget(ctx); err != nil {
 		return nil, err
 	}
-	return c.compareCommits(ctx, c, func(led *paired.Ledger, end paired.End) (*attributionResult, error) {
+	return c.compareCommits(ctx, c.environment(), func(led *paired.Ledger, end paired.End) (*attributionResult, error) {
 		c.close() // Wait for any background linker, because profiling reuses the same binary paths.
 		return c.attribute(ctx, led, end)
 	})

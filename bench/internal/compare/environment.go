@@ -95,6 +95,9 @@ func (c *execution) check(ctx context.Context, side paired.Side) error {
 // head commit is not checked. If only the head commit cannot run the phase, its unsuccessful runs count against it.
 func (c *execution) checkPastBudget(ctx context.Context) error {
 	m, ok := c.benchmark.(*benchmark.Macro)
+	if quick, isQuick := c.benchmark.(*benchmark.Quick); isQuick {
+		m, ok = quick.Macro, true
+	}
 	if !ok || !m.PastBudget {
 		return nil
 	}

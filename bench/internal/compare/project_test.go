@@ -206,3 +206,27 @@ func TestLongAnotherBroker(t *testing.T) {
 	}
 	wantWords(t, "the cautions", opt.Err.(*strings.Builder).String(), "node 1 exited", "exit status 9", "out of luck")
 }
+
+// By default, the nodes of both commits keep running. If they exclude each other, each run starts its own nodes.
+func TestNodesKeepRunningIfTheyCan(t *testing.T) {
+	for _, exclusive := range []bool{false, true} {
+		opt, cfg, r := projectComparison(t, "fine", "slow")
+		t.Setenv("STARTS", filepath.Join(t.TempDir(), "starts"))
+		prologue := `exec 9>>"$STARTS"; echo >&9`
+		if exclusive {
+			prologue += "; flock -n 9"
+		}
+		r.Write("dyno.yaml", strings.Replace(toyProject, "sleep 600 &", prologue, 1))
+		cfg.Looks = nil
+		v, err := compare.Run(t.Context(), opt, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Four starts precede the first block. A busy machine can make runs invalid, which restarts their nodes.
+		starts, sequential := len(readText(t, os.Getenv("STARTS"))), v.Decision.Rule.Sequential != nil
+		if sequential == exclusive || exclusive != (starts > 4+4*v.Redone) {
+			t.Errorf("exclusive=%v: sequential=%v with %d starts, want a start for each run only if exclusive",
+				exclusive, sequential, starts)
+		}
+	}
+}

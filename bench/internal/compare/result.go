@@ -52,6 +52,9 @@ func (c *session) described() map[string]any {
 		d["build"] = "-trimpath -buildvcs=false -ldflags='-w -buildid= -randlayout=SEED'"
 	}
 	maps.Copy(d, c.measures.Described())
+	if c.cfg.Long {
+		d["long"] = true
+	}
 	if c.cfg.Mutant != "" {
 		d["mutant"] = c.cfg.Mutant
 	}
@@ -230,6 +233,9 @@ func (c *session) print(run *record.Run, v *conclusion.Verdict, dir, report stri
 	if err := t.Flush(); err != nil {
 		return err
 	}
+	if v.Decision != nil && v.Decision.Tails != nil {
+		fmt.Fprintln(w, "\ntails:", v.Decision.Tails.Text(""))
+	}
 	c.explain(w, v)
 	if v.Attribution != nil {
 		fmt.Fprint(w, v.Attribution.Text())
@@ -274,7 +280,7 @@ func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 			"to head with %.0f %% confidence.\n"+
 			"detectable: the smallest change that 95 of 100 such comparisons detect. Rows without a change are "+
 			"informational.\n"+
-			"Two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation; "+
+			"By design, two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation; "+
 			"a %s that is worse by its bound passes in at most %.1f %%.\n"),
 		v.Decision.Look, 100*rule.PassConfidence, subject, 100*rule.Alpha, subject, 100*v.Decision.FalsePass)
 	if c.toolchain != "" && rule.Confirm > 0 && len(v.Decision.Findings) > 0 {

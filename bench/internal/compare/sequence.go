@@ -42,7 +42,14 @@ const (
 )
 
 // prepareLoad validates a user's workload and builds the decision rule for it. Error: ErrUsage.
-func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load) (err error) {
+// The durations are the defaults for a long run.
+func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load, warmup, window time.Duration) (err error) {
+	// A switch command and a pause take long, and may leave the brokers cold, so short runs would save little.
+	load.Sequential = c.Sequential()
+	if load.Sequential && (c.Clusters == nil || c.Clusters.Switch == "" && c.Clusters.Pause <= 0) {
+		warmup, window = load.ShortRun()
+	}
+	c.Warmup, c.Window = cmp.Or(c.Warmup, warmup), cmp.Or(c.Window, window)
 	if c.Micro || c.Config != "" || c.Mutant != "" || c.Attribute == AttributeAlways || c.Limits.Foreign != 0 {
 		return fmt.Errorf(
 			"%w: --micro, --config, --mutant, --attribute and --foreign-max apply only to commits of dyno",
@@ -51,14 +58,20 @@ func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load) (err er
 	if err := cmp.Or(load.Prepare(c.Warmup, c.Window, opt.Err), c.prepareBlocks()); err != nil {
 		return err
 	}
-	c.plan.Rule, err = c.restrict(LoadRule(load.Metrics(), c.Looks, load.Lane == anybroker.LaneClusters))
+	rule := LoadRule(load.Metrics(), c.Looks, c.Clusters != nil)
+	if load.Sequential {
+		rule = gate.SequentialRule(load.Metrics(), benchmark.RunsPerBlock*(c.Warmup+c.Window).Seconds(),
+			c.Clusters == nil)
+		rule.Control = c.Clusters != nil
+	}
+	c.plan.Rule, err = c.restrict(rule)
 	load.Deciding = c.plan.Rule.Metrics
 	return err
 }
 
 // loadDuration estimates how long the blocks take, given the pause before each run.
 func (c *Comparison) loadDuration(pause time.Duration) string {
-	const overhead = 400 * time.Millisecond // for connecting, and for the last responses
+	const overhead = 100 * time.Millisecond // for connecting, and for the last responses
 	return c.estimate(func(blocks int) int {
 		return int(math.Ceil((c.Warmup + c.Window + pause +
 			overhead).Minutes() * float64(benchmark.RunsPerBlock*blocks)))
@@ -92,6 +105,9 @@ func (s *sequence) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paire
 		for _, t := range turns {
 			r, side, began := s.lab.Progress, t.Side, time.Now()
 			r.Done, r.Total = benchmark.RunsPerBlock*t.Done+t.Place-1, benchmark.RunsPerBlock*t.Of
+			if t.Place == 1 {
+				r.Say(t.Slot.String(), "measure", "")
+			}
 			if t.Null {
 				side = paired.Base
 			}

@@ -15,7 +15,11 @@ import (
 // waitMetric returns a confirmed regression that waiting can explain, or "" if there is none. It prefers latency,
 // because both commits do the same work at a fixed rate.
 func waitMetric(d *gate.Decision) string {
-	for _, metric := range []string{benchmark.ValueP99, benchmark.ValueSaturated, benchmark.ValueSustained} {
+	if d.Tails.Text(gate.Fail) != "" {
+		return benchmark.ValueP99
+	}
+	for _, metric := range []string{benchmark.ValueP99, benchmark.ValueP50,
+		benchmark.ValueSaturated, benchmark.ValueSustained} {
 		if slices.ContainsFunc(d.Findings, func(f gate.Finding) bool { return f.Confirmed && f.Metric == metric }) {
 			return metric
 		}

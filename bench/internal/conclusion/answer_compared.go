@@ -64,7 +64,8 @@ func comparisonText(v *Verdict) string {
 	case gate.Pass:
 		return "No: every metric is within its limit; " + v.scope()
 	}
-	return fmt.Sprintf("Undecided after %d blocks: %s", v.Blocks, v.ChangeText(f.Metric))
+	return fmt.Sprintf("Undecided after %d blocks: %s", v.Blocks,
+		cmp.Or(v.Decision.Tails.Text(gate.Inconclusive), v.ChangeText(f.Metric)))
 }
 
 // worseBy formats how much worse the median of the deciding metric is in head, as a percentage of the median in base.

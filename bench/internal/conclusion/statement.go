@@ -84,6 +84,9 @@ func (v *Verdict) regressions() string {
 			list = append(list, v.ChangeText(f.Metric))
 		}
 	}
+	if v.Decision != nil && len(list) == 0 { // a tail adds nothing to a regression that every run shows
+		return v.Decision.Tails.Text(gate.Fail)
+	}
 	return Join(list...)
 }
 
@@ -94,6 +97,9 @@ func (v *Verdict) scope() string {
 	for _, f := range v.findings() {
 		m := v.medians(f.Metric)
 		names, onlyCPU = append(names, NameOf(f.Metric)), onlyCPU && m != nil && m.Unit == "cpu-s/Mrecord"
+	}
+	if v.Decision != nil && v.Decision.Tails != nil {
+		names, onlyCPU = append(names, "stalls"), false
 	}
 	list := strings.Join(names, ", ")
 	if onlyCPU {

@@ -52,6 +52,7 @@ var terms = map[string]term{
 	ValueRateLow:                {"highest rate that passed", "the response time met the SLO"},
 	ValueRateHigh:               {"lowest rate that failed", "the response time exceeded the SLO"},
 	"produce_cpu_s_per_million": {"broker CPU to produce", "CPU time of all brokers for produced records"},
+	"burst_cpu_s_per_million":   {"broker CPU at full load", "CPU time of all brokers for large batches"},
 	"consume_cpu_s_per_million": {"broker CPU to consume", "CPU time of all brokers for consumed records"},
 	"records_per_s":             {"throughput", "records acknowledged per second at full load"},
 	"sustained_records_per_s":   {"sustained throughput", "at full load, with WAL reclaim and retention active"},

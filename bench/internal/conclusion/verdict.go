@@ -103,6 +103,15 @@ func (v *Verdict) Report() *gate.Report {
 	for i := range v.Metrics {
 		r.Rows = append(r.Rows, v.row(&v.Metrics[i]))
 	}
+	if v.Decision != nil && v.Decision.Tails != nil {
+		t := v.Decision.Tails
+		r.Rows = append(r.Rows, gate.Row{Name: "stalls", Unit: "blocks", Base: new(float64(t.Base.Stalls)),
+			Head: new(float64(t.Head.Stalls)), Verdict: t.Stalls})
+		if t.Pooled != "" {
+			r.Rows = append(r.Rows, gate.Row{Name: "pooled_p99_ms", Unit: "ms", Base: &t.Base.P99MS,
+				Head: &t.Head.P99MS, Change: new(t.Head.P99MS/t.Base.P99MS - 1), Verdict: t.Pooled})
+		}
+	}
 	return r
 }
 

@@ -39,10 +39,17 @@ func ResampleResult(ctx context.Context, w io.Writer, dir string, blocks int, wo
 	if err != nil {
 		return fmt.Errorf("%w: %s is not a recorded comparison of clusters: %w", ErrTrials, dir, err)
 	}
-	recorded := countedBlocks(led, config.Rule.Metrics)
+	recorded := countedBlocks(led, config.Rule)
 	if len(recorded) < recordedBlocksMin {
 		return fmt.Errorf("%w: %s has %d valid blocks, but resampling requires at least %d", ErrTrials, dir,
 			len(recorded), recordedBlocksMin)
+	}
+	if config.Rule.Sequential != nil && blocks == 0 {
+		if err := config.Rule.Reachable(); err != nil {
+			return fmt.Errorf("%w: %w", ErrTrials, err)
+		}
+		fmt.Fprintf(w, "%d comparisons each, drawn from %d recorded blocks\n", count, len(recorded))
+		return simulateSequential(ctx, w, recorded, config.Rule, worse, count)
 	}
 	var looks []int
 	if blocks != 0 {
@@ -58,19 +65,24 @@ func ResampleResult(ctx context.Context, w io.Writer, dir string, blocks int, wo
 	})
 }
 
-// withReplacement draws as many blocks as the rule can need. Package gate rejects a block that repeats an earlier
-// block, so all values of each drawn block are scaled by a unique factor. The factor cancels out in the block's ratio.
+// withReplacement draws as many blocks as the rule can need.
 func withReplacement(recorded []trialBlock, rule gate.Rule, seed uint64) []trialBlock {
 	random := rand.New(rand.NewPCG(seed, 1))
 	drawn := make([]trialBlock, rule.Slots(rule.Looks[len(rule.Looks)-1])+rule.Confirm)
 	for n := range drawn {
 		for _, run := range recorded[random.IntN(len(recorded))].Runs {
-			scaled := map[string]float64{}
-			for name, v := range run {
-				scaled[name] = v * (1 + float64(n)*1e-9)
-			}
-			drawn[n].Runs = append(drawn[n].Runs, scaled)
+			drawn[n].Runs = append(drawn[n].Runs, madeUnique(run, n))
 		}
 	}
 	return drawn
+}
+
+// madeUnique scales the values of a run by a factor that is unique to a block, because package gate rejects a block
+// that repeats an earlier block. The factor cancels out in the block's ratio.
+func madeUnique(run map[string]float64, block int) map[string]float64 {
+	scaled := map[string]float64{}
+	for name, v := range run {
+		scaled[name] = v * (1 + float64(block)*1e-9)
+	}
+	return scaled
 }

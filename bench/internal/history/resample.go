@@ -39,21 +39,24 @@ type trialBlock struct {
 	Foreign     float64 `json:"foreign"` // share of the CPU time that other processes used
 	// Runs contains the metrics that decide the verdict, for each of the block's four runs, in chronological order. The
 	// first and the last run use one binary. The two middle runs use the same commit with a different link order.
-	Runs []map[string]float64 `json:"runs"`
+	Runs       []map[string]float64 `json:"runs"`
+	Sequential *sequentialBlock     `json:"sequential,omitempty"` // nil unless the rule was sequential
 }
 
 // countedBlocks returns a comparison's complete blocks of runs, except for blocks that were repeated or discarded.
-func countedBlocks(led *paired.Ledger, metrics []gate.Metric) (blocks []trialBlock) {
+func countedBlocks(led *paired.Ledger, rule gate.Rule) (blocks []trialBlock) {
+	tails := map[paired.Slot][]runTail{}
 	runs := map[paired.Slot][]map[string]float64{}
 	for _, r := range led.Stored() {
 		if r.Status != paired.OK {
 			continue // the run belongs to a discarded attempt
 		}
 		values := map[string]float64{}
-		for _, m := range metrics {
+		for _, m := range rule.Metrics {
 			values[m.Name], _ = strconv.ParseFloat(strconv.FormatFloat(r.Values[m.Name], 'g', 5, 64), 64)
 		}
 		runs[r.Slot] = append(runs[r.Slot], values)
+		tails[r.Slot] = append(tails[r.Slot], runTail{r.Responses, r.LongestMS, r.Lagged})
 	}
 	for _, line := range led.Lines {
 		if c := line.Closed; c != nil && len(c.Redo) == 0 && c.Discarded == "" &&
@@ -61,6 +64,9 @@ func countedBlocks(led *paired.Ledger, metrics []gate.Metric) (blocks []trialBlo
 			blocks = append(blocks,
 				trialBlock{Schema: blocksSchema, Lane: led.Header.Lane, Fingerprint: led.Header.Fingerprint,
 					Steal: c.Signals.Steal, Foreign: c.Signals.Foreign, Runs: runs[c.Slot]})
+			if rule.Sequential != nil {
+				blocks[len(blocks)-1].Sequential = &sequentialBlock{c.Number, c.Order, c.Signals.Seconds, tails[c.Slot]}
+			}
 		}
 	}
 	return blocks
@@ -74,7 +80,7 @@ func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 		led, err = paired.ReadLedger(raw)
 	}
 	if err == nil {
-		for _, b := range countedBlocks(led, v.Decision.Rule.Metrics) {
+		for _, b := range countedBlocks(led, v.Decision.Rule) {
 			err = errors.Join(err, record.AppendLine(filepath.Join(root, blocksFile), b))
 		}
 	}
@@ -109,13 +115,7 @@ func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, see
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	order := random.Perm(len(blocks))
-	times := map[string]float64{} // factor by which each metric of the head commit is multiplied
-	for _, m := range rule.Metrics {
-		times[m.Name] = 1 + worse[m.Name]
-		if m.Higher {
-			times[m.Name] = 1 / times[m.Name]
-		}
-	}
+	times := factors(rule, worse)
 	e := &gate.Evidence{Base: "base", Head: "head", Seed: random.Uint64(), ConfirmSeed: random.Uint64()}
 	for n := range need {
 		s := rule.Slot(e.Seed, n, 0)
@@ -133,10 +133,22 @@ func resample(blocks []trialBlock, rule gate.Rule, worse map[string]float64, see
 	return d, err
 }
 
+// factors returns the factor by which each metric of the head commit is multiplied.
+func factors(rule gate.Rule, worse map[string]float64) map[string]float64 {
+	times := map[string]float64{}
+	for _, m := range rule.Metrics {
+		times[m.Name] = 1 + worse[m.Name]
+		if m.Higher {
+			times[m.Name] = 1 / times[m.Name]
+		}
+	}
+	return times
+}
+
 // ResampleTrials simulates count comparisons from a benchmark's recorded A/A measurements, and prints how often each
 // verdict occurred. It first simulates identical binaries. It then simulates a regression of each metric, with the
 // relative size given by the argument worse. Each comparison takes about 50 ms. The argument taken is passed to
-// readBlocks. Error: ErrTrials.
+// readBlocks. Brokers are simulated in the form, sequential or long, of their latest trial. Error: ErrTrials.
 func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, taken, worse float64, count int) error {
 	rule, check, err := compare.Comparison{Request: compare.Request{Base: "base", Micro: micro}}.Rule()
 	if err != nil {
@@ -146,6 +158,15 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	if err != nil {
 		return err
 	}
+	if len(blocks) > 0 && blocks[len(blocks)-1].Sequential == nil {
+		if rule, _, err = (compare.Comparison{Request: compare.Request{Base: "base", Micro: micro,
+			Long: true}}).Rule(); err != nil {
+			return err
+		}
+	}
+	blocks = slices.DeleteFunc(blocks, func(b trialBlock) bool {
+		return (b.Sequential == nil) != (rule.Sequential == nil)
+	})
 	rule.Metrics = slices.DeleteFunc(rule.Metrics, func(m gate.Metric) bool {
 		// Older recordings lack the newer metrics.
 		return slices.ContainsFunc(blocks, func(b trialBlock) bool { return len(b.Runs) > 0 && b.Runs[0][m.Name] == 0 })
@@ -156,6 +177,9 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	}
 	fmt.Fprintf(w, "%d comparisons each, drawn from %d recorded blocks of equivalent binaries%s\n", count, len(blocks),
 		busy)
+	if rule.Sequential != nil {
+		return simulateSequential(ctx, w, blocks, rule, worse, count)
+	}
 	return simulate(ctx, w, rule, worse, count, func(worse map[string]float64, seed uint64) (*gate.Decision, error) {
 		return resample(blocks, rule, worse, seed)
 	})
@@ -186,7 +210,8 @@ func simulate(ctx context.Context, w io.Writer, rule gate.Rule, worse float64, c
 		low, high := stats.ClopperPearson(verdicts[gate.Fail], count, 0.95)
 		fmt.Fprintf(t, "%s\t%.0f %%\t%d\t%d\t%d\t%.1f to %.1f %%\t%.1f\n", m.Name, 100*by, verdicts[gate.Pass],
 			verdicts[gate.Fail],
-			verdicts[gate.Inconclusive], 100*low, 100*high, float64(sum)/float64(count))
+			verdicts[gate.Inconclusive]+verdicts[gate.Unmeasurable], 100*low, 100*high,
+			float64(sum)/float64(count))
 	}
 	return t.Flush()
 }

@@ -65,7 +65,7 @@ func TestTrialBlocks(t *testing.T) {
 		led.Lines = append(led.Lines, paired.Line{Closed: &paired.Closed{Slot: s, Try: try + 1, Redo: redo,
 			Signals: paired.Signals{Steal: 0.25}}})
 	}
-	got := countedBlocks(led, []gate.Metric{{Name: "cpu"}})
+	got := countedBlocks(led, gate.Rule{Metrics: []gate.Metric{{Name: "cpu"}}})
 	if len(got) != 1 || got[0].Steal != 0.25 || got[0].Lane != "micro" || len(got[0].Runs) != 4 ||
 		len(got[0].Runs[3]) != 1 || got[0].Runs[1]["cpu"] != 1.6667 {
 		t.Errorf("%+v", got)

@@ -52,6 +52,7 @@ type TrialLine struct {
 	Text        string       `json:"text"`
 	Blocks      int          `json:"blocks"`
 	Redone      int          `json:"redone"`
+	Sequential  bool         `json:"sequential,omitempty"` // whether the comparison stopped as soon as it could
 	// Changes maps each metric to the fraction by which the head commit was measured to be worse.
 	Changes map[string]float64 `json:"changes,omitempty"`
 }
@@ -133,7 +134,7 @@ func newTrialLine(v *conclusion.Verdict, cfg *compare.Comparison, took time.Dura
 		Seconds: took.Round(time.Second).Seconds(), Lane: v.Lane,
 		Metric: cfg.Metric, Commit: v.Head, Mutant: cfg.Mutant, Fingerprint: v.Fingerprint, Seed: v.Seed,
 		StealMax: cfg.Limits.Steal, Work: v.Work, Verdict: v.Verdict, Text: v.Text,
-		Blocks: v.Blocks, Redone: v.Redone}
+		Blocks: v.Blocks, Redone: v.Redone, Sequential: cfg.Sequential()}
 	if v.Decision == nil || v.Decision.Look == 0 {
 		return l
 	}
@@ -163,6 +164,7 @@ type trialKind struct {
 	Work                 string
 	StealMax             float64
 	Fingerprint          string
+	Sequential           bool
 }
 
 // TrialCount summarizes the verdicts of gate self-tests that ran with the same settings on the same machine.
@@ -191,7 +193,7 @@ func CountTrials(lines []TrialLine) (counts []*TrialCount) {
 		if l.Verdict == TrialBegun && over[l.Seed] {
 			continue
 		}
-		kind := trialKind{l.Lane, l.Metric, l.Mutant, l.Work, l.StealMax, l.Fingerprint}
+		kind := trialKind{l.Lane, l.Metric, l.Mutant, l.Work, l.StealMax, l.Fingerprint, l.Sequential}
 		c := by[kind]
 		if c == nil {
 			c = &TrialCount{trialKind: kind, Verdicts: map[gate.Verdict]int{}, Changes: map[string]float64{},
@@ -245,7 +247,11 @@ func WriteTrials(w io.Writer, lines []TrialLine) error {
 
 // kindCells returns the table cells that identify the kind of trial.
 func (c *TrialCount) kindCells() string {
-	return fmt.Sprintf("%s\t%s\t%s", gate.CheckName(c.Lane), cmp.Or(c.Metric, "all"), cmp.Or(c.Mutant, "none (A/A)"))
+	check := gate.CheckName(c.Lane)
+	if c.Sequential {
+		check += ", sequential"
+	}
+	return fmt.Sprintf("%s\t%s\t%s", check, cmp.Or(c.Metric, "all"), cmp.Or(c.Mutant, "none (A/A)"))
 }
 
 // verdictCells returns the table cells with the verdict counts.

@@ -129,3 +129,12 @@ func (l *Lab) Live(name string) func(loadgen.Progress) {
 		l.Progress.Say(name, p.Phase, text)
 	}
 }
+
+// Warn prints a caution without storing it in the result, so the text may contain local paths. It is safe for
+// concurrent use.
+func (l *Lab) Warn(text string) {
+	l.Progress.Clear()
+	l.Progress.mu.Lock()
+	defer l.Progress.mu.Unlock()
+	fmt.Fprintln(l.Opt.Err, "caution:", text)
+}

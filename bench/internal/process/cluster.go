@@ -70,10 +70,11 @@ const (
 // StartCluster runs `dyno up` with the given number of nodes, data directory and extra arguments, and waits until all
 // nodes are ready. If the cluster does not start, the error wraps ErrStart and includes the child's stderr.
 func StartCluster(ctx context.Context, dyno []string, nodes int, dir string, more ...string) (*Cluster, error) {
-	port, err := FreePorts(nodes)
+	port, err := reservePorts(nodes)
 	if err != nil {
 		return nil, err
 	}
+	defer reserved.Delete(port)
 	args := append(dyno[1:len(dyno):len(dyno)], "up", "--nodes", strconv.Itoa(nodes),
 		"--data", dir, "--kafka-port", strconv.Itoa(port), "--json")
 	args = append(args, more...)
@@ -298,14 +299,28 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 // FreePorts finds free ports for the given number of nodes, and returns the first Kafka port. Each node's Raft port is
 // its Kafka port + 100, and its admin port is its Kafka port + 200.
 func FreePorts(nodes int) (int, error) {
+	port, err := reservePorts(nodes)
+	reserved.Delete(port)
+	return port, err
+}
+
+// reserved holds the first ports of the clusters that are starting, whose nodes may not listen yet.
+var reserved sync.Map
+
+// reservePorts is like FreePorts, but leaves the port in the set reserved.
+func reservePorts(nodes int) (int, error) {
 	if nodes < 1 || nodes > PortStep {
 		return 0, fmt.Errorf("%w: %d nodes: want 1 to %d", ErrUsage, nodes, PortStep)
 	}
 	for try := range portTries {
 		base := portFirst + try/PortStep*3*RaftOffset + try%PortStep*PortStep
+		if _, taken := reserved.LoadOrStore(base, true); taken {
+			continue
+		}
 		if blockFree(base, nodes) {
 			return base, nil
 		}
+		reserved.Delete(base)
 	}
 	return 0, fmt.Errorf("%w the broker: no free port range at or above %d", ErrStart, portFirst)
 }

@@ -123,6 +123,9 @@ func (s *section) blocks(run *record.Run, v *conclusion.Verdict) {
 			s.Words = append(s.Words, fmt.Sprintf("Decided after %d blocks. A regression as large as its bound "+
 				"passes in at most %.1f %% of comparisons.", d.Look, 100*d.FalsePass))
 		}
+		if d.Tails != nil {
+			s.Words = append(s.Words, "Tails: "+d.Tails.Text("")+".")
+		}
 		for i := range d.Findings {
 			s.finding(run, v, i)
 		}

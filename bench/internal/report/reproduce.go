@@ -104,12 +104,14 @@ func producers(run *record.Run) string {
 type comparisonConfig struct {
 	Base, Head, Lane, Mutant, Settings string
 	Rule                               struct {
-		Metrics []struct{ Name string }
-		Looks   []int
-		ByNoise bool `json:"by_noise"`
-		Nulls   int
+		Metrics    []struct{ Name string }
+		Looks      []int
+		ByNoise    bool `json:"by_noise"`
+		Nulls      int
+		Sequential *struct{}
 	}
 	Limits map[string]any
+	Long   bool
 }
 
 // repeatComparison returns the command that reproduces a comparison. If the brokers had custom settings, a command that
@@ -124,7 +126,7 @@ func repeatComparison(run *record.Run) (lines []string) {
 		return nil // The configuration has an unknown format; do not print a wrong command.
 	}
 	line := "bin/dyno compare"
-	if !c.Rule.ByNoise && (len(c.Rule.Looks) > 1 || c.Rule.Nulls > 0) {
+	if !c.Rule.ByNoise && c.Rule.Sequential == nil && (len(c.Rule.Looks) > 1 || c.Rule.Nulls > 0) {
 		line = "bin/dyno gate --lane t" // Every version of dyno accepts this form.
 	}
 	line += flags(run.Config, "base", "head")
@@ -134,10 +136,17 @@ func repeatComparison(run *record.Run) (lines []string) {
 	if len(c.Rule.Looks) == 1 && !c.Rule.ByNoise {
 		line += fmt.Sprintf(" --blocks %d", c.Rule.Looks[0])
 	}
+	if c.Long {
+		line += " --long"
+	}
 	if len(c.Rule.Metrics) == 1 {
 		line += " --metric " + c.Rule.Metrics[0].Name
 	}
-	line += flags(run.Config, "mutant", "window=window_s", "warmup=warmup_s")
+	warmup := "warmup=warmup_s"
+	if run.Config["start_warmup_s"] != nil {
+		warmup = "warmup=start_warmup_s"
+	}
+	line += flags(run.Config, "mutant", "window=window_s", warmup)
 	if c.Settings != "" {
 		lines = append(lines, "cat > settings.yaml <<'END'\n"+strings.TrimRight(c.Settings, "\n")+"\nEND")
 		line += " --config settings.yaml"

@@ -11,7 +11,7 @@ start: |
 # A proxy can start its broker in the background first, on the spare ports $DYNO_PORT2 to $DYNO_PORT4.
 nodes: 1
 
-# Each run starts fresh nodes. A JVM needs a longer warm-up.
+# The nodes restart about once a minute. A JVM needs a longer warm-up.
 workload: dyno-workload.yaml
 warmup: 3s
-window: 4s
+# window: 500ms

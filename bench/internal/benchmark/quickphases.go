@@ -1,0 +1,316 @@
+package benchmark
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"dyno/bench/internal/anybroker"
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/machine"
+	"dyno/bench/internal/process"
+	"dyno/bench/paired"
+	"dyno/internal/textfile"
+	"dyno/loadgen"
+)
+
+const (
+	// quickRate is the fixed rate, in records/s. Two clusters at this rate leave two cores partly idle, so the response
+	// times show waits for the disk and for timers rather than for the CPU.
+	quickRate = 250
+	// A run writes quickBurst records at full speed in each of quickTurns turns. Before the first run, quickFill
+	// records fill the brokers' caches, so that their heaps have stopped growing.
+	quickBurst, quickTurns, quickFill = 8000, 3, 128_000
+	// A run reads a topic of quickRead records quickPasses times.
+	quickRead, quickPasses = 32_000, 2
+	// quickSustained records are more than a WAL with the budget quickWAL can hold, so the offloader limits their rate.
+	quickSustained, quickWAL = 40_000, 16 << 20
+)
+
+func quickStorage() lab.Storage {
+	return lab.NewStorage(quickWAL, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
+}
+
+// phase is one part of each run of Quick. Each phase has its own topic.
+type phase struct {
+	load     anybroker.Load
+	metrics  []string // the deciding metrics that the phase measures
+	cluster  int      // index in brokers.clusters
+	together bool     // both commits run the phase at once, so that the same noise hits both
+	turns    int      // how often the runs of a block take turns; 0 means once
+	once     bool     // the phase cannot be short, so both runs of a commit share one measurement
+	fill     int64    // records that are written after the brokers have started
+	// run performs the phase, and returns the number of records that it has moved.
+	run func(*Quick, context.Context, *phase, *quickRun) (int64, error)
+}
+
+func quickPhases(window time.Duration) []*phase {
+	load := func(topic string, c loadgen.Config) anybroker.Load {
+		c.Topic, c.Acks, c.Partitions, c.RF = topic, loadgen.AcksAll, process.DefaultPartitions, process.DefaultNodes
+		c.Workload.Size.Fixed, c.Verify, c.ProbeDuration, c.DrainTimeout = macroRecordBytes, true, -1, 10*time.Second
+		return anybroker.Load{Config: c, Sequential: true}
+	}
+	// Brokers keep freeing space after the first phase. The most sensitive phase therefore comes last.
+	return []*phase{
+		{run: (*Quick).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true,
+			fill: quickStorage().FillRecords(macroRecordBytes),
+			load: load("sustained", loadgen.Config{Records: quickSustained, VerifyLive: true})},
+		{run: (*Quick).consume, metrics: []string{ValueConsumeCPU}, together: true, fill: quickRead,
+			load: load("read", loadgen.Config{})},
+		{run: (*Quick).burst, metrics: []string{ValueSaturated, valueBurstCPU}, turns: quickTurns, fill: quickFill,
+			load: load("burst", loadgen.Config{Records: quickBurst})},
+		{run: (*Quick).paced, metrics: []string{valueProduceCPU, ValueP50, ValueP99}, together: true,
+			load: load("paced", loadgen.Config{Rate: quickRate, Warmup: 30 * time.Millisecond, Duration: window,
+				Spread: 1, BufferedBytesMax: 2 << 20, Profile: loadgen.Profile{Arrivals: loadgen.Poisson}})},
+	}
+}
+
+// partOf reports whether a run has the phase. A profiled run has only the phase of its metric.
+func (p *phase) partOf(r *quickRun) bool {
+	return p.cluster < len(r.clusters) &&
+		(r.Profile == nil || slices.Contains(p.metrics, cmp.Or(r.Profile.metricAt(r.Turn.Place), ValueP99)))
+}
+
+// warmUp creates and fills the topics of brokers that have just started.
+func (q *Quick) warmUp(ctx context.Context, r *quickRun) error {
+	if r.warm || r.ended() {
+		return nil
+	}
+	q.lab.Progress.Say(string(r.Turn.Side), "warm up", "")
+	for _, p := range q.phases {
+		if p.cluster >= len(r.clusters) {
+			continue
+		}
+		cfg := p.config(r)
+		if cfg.Create, cfg.Records = true, p.fill; p.fill == 0 {
+			cfg.Duration = q.warmup
+		}
+		out, _, err := p.load.Run(ctx, q.lab, "", cfg, nil)
+		if r.out.Status, r.out.Problem = out.Status, out.Problem; err != nil || r.ended() {
+			return err
+		}
+	}
+	r.warm = true
+	return nil
+}
+
+// config returns the load of the phase for one run.
+func (p *phase) config(r *quickRun) loadgen.Config {
+	cfg := p.load.Config
+	cfg.Brokers, cfg.Seed = r.clusters[p.cluster].Brokers(), uint64(RunsPerBlock*r.Turn.Number+r.Turn.Place)
+	return cfg
+}
+
+// measure runs all phases of a block. Once a run has ended early, the other run of its commit ends too.
+func (q *Quick) measure(ctx context.Context, block []*quickRun) error {
+	q.lab.Progress.Say(block[0].Turn.Slot.String(), "measure", "")
+	for _, p := range q.phases {
+		width, turns := 1, max(1, p.turns)
+		if p.together || block[0].Profile != nil {
+			width, turns = 2, 1
+		}
+		for some := range slices.Chunk(slices.Repeat(block, turns), width) {
+			err := process.Parallel(width, func(i int) error {
+				r := some[i]
+				switch twin := block[RunsPerBlock-r.Turn.Place].out; {
+				case r.ended():
+				case twin.Status != paired.OK:
+					r.out.Status, r.out.Problem = twin.Status, twin.Problem
+				case p.once && twin.Values[p.metrics[0]] > 0:
+					r.out.Values[p.metrics[0]] = twin.Values[p.metrics[0]]
+				case p.partOf(r):
+					return q.runPhase(ctx, p, r)
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// runPhase performs one phase of one run. Whatever the brokers do wrong only makes the run invalid.
+func (q *Quick) runPhase(ctx context.Context, p *phase, r *quickRun) error {
+	c, run := r.clusters[p.cluster], p.run
+	if r.Profile != nil {
+		run = (*Quick).profiled
+	}
+	err := c.WhileUp(ctx, func(ctx context.Context) (err error) {
+		_, err = run(q, ctx, p, r)
+		return err
+	})
+	if lost := c.Lost(); (err != nil || lost != "") && ctx.Err() == nil && r.out.Status != paired.Failed {
+		r.out.Status, r.out.Problem = paired.Invalid, cmp.Or(lost, "the brokers stopped answering")
+		q.lab.Warn(fmt.Sprintf("%s: %s (%s); %s", RunName(r.Turn), r.out.Problem,
+			textfile.PrintableLine(fmt.Sprint(err)), c.Up.LastWords()))
+	}
+	return ctx.Err()
+}
+
+// produced holds the measurements of one load.
+type produced struct {
+	*loadgen.Result
+	out           paired.Outcome
+	before, after process.Total // at the ends of the window
+}
+
+// produce applies the load of a phase. It returns nil if the load has ended the run.
+func (q *Quick) produce(ctx context.Context, p *phase, r *quickRun) (got *produced, err error) {
+	got = &produced{}
+	got.out, got.Result, err = p.load.Run(ctx, q.lab, "", p.config(r), func() float64 {
+		got.before = got.after
+		got.after, _ = r.clusters[p.cluster].Used() // runPhase reports a node that has exited
+		return got.after.Use.Cpu
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.out.LongestMS = max(r.out.LongestMS, got.out.LongestMS)
+	if r.out.Status, r.out.Problem = got.out.Status, got.out.Problem; r.ended() {
+		return nil, nil
+	}
+	if got.Detail.Confirmed == 0 {
+		r.out.Status, r.out.Problem = paired.Invalid, "no record was acknowledged within the window"
+		return nil, nil
+	}
+	return got, nil
+}
+
+// addCPU stores the CPU seconds per million records of each broker, and returns their sum.
+func (r *quickRun) addCPU(name string, before, after process.Total, records int64) float64 {
+	for i := range min(len(before.Each), len(after.Each)) {
+		r.out.Values[fmt.Sprint(name, i+1)] = 1e6 * (after.Each[i].Cpu - before.Each[i].Cpu) / float64(records)
+	}
+	return 1e6 * (after.Use.Cpu - before.Use.Cpu) / float64(records)
+}
+
+func (q *Quick) paced(ctx context.Context, p *phase, r *quickRun) (int64, error) {
+	got, window, err := q.produceSampled(ctx, p, r)
+	if got == nil {
+		return 0, err
+	}
+	r.out.Response, r.out.Responses, r.out.Lagged = got.out.Response, got.out.Responses, got.out.Lagged
+	ns := got.Response
+	maps.Copy(r.out.Values, map[string]float64{
+		valueProduceCPU: r.addCPU("broker_cpu_", got.before, got.after, got.Detail.Confirmed),
+		ValueP50:        float64(ns.P50) / 1e6, ValueP99: float64(ns.P99) / 1e6, "response_p50": float64(ns.P50),
+		"response_p999": float64(ns.P999), "response_max": float64(ns.Max),
+		"broker_rss": float64(got.after.Use.RssBytes)})
+	sampled, _ := window.Values(macroRecordBytes) // without samples, the values are omitted
+	for _, name := range []string{"fsync_mean", "entries_per_sync", "objects_per_batch"} {
+		if value, ok := sampled[name]; ok {
+			r.out.Values[name] = value
+		}
+	}
+	return got.Acked, nil
+}
+
+// sampleEvery is the number of blocks between two blocks that read the brokers' metrics.
+const sampleEvery = 12
+
+// produceSampled is like produce. In some blocks, it also returns a window with a sample on each side of the load.
+func (q *Quick) produceSampled(ctx context.Context, p *phase, r *quickRun) (got *produced, w lab.Window, err error) {
+	sample := func(acked int64) {
+		if r.Profile != nil || r.Turn.Number%sampleEvery != 1 {
+			return
+		}
+		if total, err := r.clusters[p.cluster].Sample(ctx, q.http); err == nil {
+			s := lab.Sample{Brokers: total}
+			s.Acked = acked
+			s.Written, _ = machine.DiskWritten(r.dir)
+			s.Read, _ = machine.DiskRead(r.dir)
+			w = append(w, s)
+		}
+	}
+	sample(0)
+	if got, err = q.produce(ctx, p, r); got != nil {
+		sample(got.Acked)
+	}
+	return got, w, err
+}
+
+func (q *Quick) burst(ctx context.Context, p *phase, r *quickRun) (int64, error) {
+	got, err := q.produce(ctx, p, r)
+	if got == nil {
+		return 0, err
+	}
+	v := r.out.Values
+	r.burstSeconds += quickBurst / got.MsgsPerS
+	v[ValueSaturated] = quickTurns * quickBurst / r.burstSeconds
+	v[valueBurstCPU] += got.out.Values["broker_cpu"] / quickTurns
+	v["client_cpu"] += got.out.Values["client_cpu"] / quickTurns
+	return got.Acked, nil
+}
+
+func (q *Quick) sustained(ctx context.Context, p *phase, r *quickRun) (int64, error) {
+	got, window, err := q.produceSampled(ctx, p, r)
+	if got == nil {
+		return 0, err
+	}
+	if r.out.Values[ValueSustained] = got.MsgsPerS; len(window) < 2 {
+		return got.Acked, nil
+	}
+	if written, read, ok := window.Traffic(macroRecordBytes * process.DefaultNodes); ok {
+		r.out.Values[conclusion.ValueDiskTraffic] = written + read
+	}
+	// A commit that never frees space would look fast.
+	if seen := window.Last().Brokers.Seen; seen[lab.MetricReclaimed] == 0 || seen[lab.MetricFreed] == 0 {
+		r.out.Status, r.out.Problem = paired.Invalid, "past the WAL budget: the brokers freed no WAL or no records"
+	}
+	return got.Acked, nil
+}
+
+func (q *Quick) consume(ctx context.Context, p *phase, r *quickRun) (int64, error) {
+	c, began := r.clusters[p.cluster], time.Now()
+	var before process.Total
+	records, err := loadgen.Reread(ctx, p.config(r), quickPasses, func() (err error) {
+		before, err = c.Used()
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	if records != quickPasses*p.fill {
+		r.out.Status = paired.Failed
+		r.out.Problem = fmt.Sprintf("%d records were read in %d passes, but the topic holds %d", records, quickPasses,
+			p.fill)
+		return 0, nil
+	}
+	after, err := c.Used()
+	r.out.Values[ValueConsumeCPU] = r.addCPU("consume_cpu_", before, after, records)
+	r.out.LongestMS = max(r.out.LongestMS, time.Since(began).Seconds()*1e3)
+	return records, err
+}
+
+// profiled repeats a phase for as long as the brokers take their profiles.
+func (q *Quick) profiled(ctx context.Context, p *phase, r *quickRun) (records int64, err error) {
+	c := r.clusters[p.cluster]
+	before, err := c.Used()
+	if err != nil {
+		return 0, err
+	}
+	taking, taken := context.WithCancel(ctx)
+	defer taken()
+	err = process.Parallel(2, func(i int) error {
+		if i == 0 {
+			defer taken()
+			return r.Profile.take(ctx, q.http, c, r.Run)
+		}
+		for records == 0 || taking.Err() == nil {
+			n, err := p.run(q, ctx, p, r)
+			if records += n; n == 0 || err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	after, usedErr := c.Used()
+	r.out.Values = map[string]float64{ValueProfiled: 1e6 * (after.Use.Cpu - before.Use.Cpu) / float64(max(1, records))}
+	return records, cmp.Or(err, usedErr)
+}

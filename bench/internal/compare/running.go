@@ -1,0 +1,84 @@
+package compare
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+
+	"dyno/bench/internal/benchmark"
+	"dyno/bench/internal/lab"
+	"dyno/bench/paired"
+)
+
+// keptRunning is the paired.Environment of a sequential comparison of two commits of dyno. It relinks the binaries and
+// restarts the brokers only when the plan assigns new link orders.
+type keptRunning struct {
+	*execution
+	quick   *benchmark.Quick
+	layouts map[paired.Side]uint32
+	hashes  map[paired.Side]string
+}
+
+// environment returns the environment that performs the runs of the benchmark.
+func (c *execution) environment() paired.Environment {
+	if quick, ok := c.benchmark.(*benchmark.Quick); ok {
+		return &keptRunning{execution: c, quick: quick}
+	}
+	return c
+}
+
+// stopBrokers stops the brokers that the benchmark has kept running, if any.
+func (c *execution) stopBrokers() error {
+	if quick, ok := c.benchmark.(*benchmark.Quick); ok {
+		return quick.Stop()
+	}
+	return nil
+}
+
+func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignment) (map[paired.Side]string, error) {
+	if maps.Equal(a.Layouts, k.layouts) {
+		return k.hashes, nil
+	}
+	err := k.quick.Stop()
+	if err == nil {
+		k.hashes, err = k.execution.Link(ctx, s, a)
+	}
+	if err != nil {
+		return nil, err
+	}
+	k.layouts = a.Layouts
+	return k.hashes, k.execution.Rest(ctx, s)
+}
+
+func (k *keptRunning) Ahead(context.Context, paired.Slot, paired.Assignment) {}
+func (k *keptRunning) Rest(context.Context, paired.Slot) error               { return nil }
+
+// Look counts the running brokers as the lab's own work. The kernel does so only after they have exited.
+func (k *keptRunning) Look() paired.Reading {
+	r := paired.Look()
+	r.Own += k.quick.CPU()
+	return r
+}
+
+func (k *keptRunning) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[paired.Outcome, error] {
+	return func(yield func(paired.Outcome, error) bool) {
+		k.lab.Progress.Done, k.lab.Progress.Total = turns[0].Done, turns[0].Of
+		var runs []benchmark.Run
+		for _, t := range turns {
+			k.lab.Work.Next++
+			runs = append(runs, benchmark.Run{Program: k.programs[t.Side], Dir: fmt.Sprintf("%06d", k.lab.Work.Next),
+				Turn: t, Profile: k.profile})
+		}
+		outs, err := k.quick.Run(ctx, runs, k.programOf)
+		if err != nil {
+			yield(paired.Outcome{}, lab.BlameDisk(k.lab.Work.Path, err))
+			return
+		}
+		for i, out := range outs {
+			if out.Dir = runs[i].Dir; !yield(out, nil) {
+				return
+			}
+		}
+	}
+}
