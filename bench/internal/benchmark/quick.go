@@ -59,8 +59,8 @@ func (q *Quick) Described() map[string]any {
 // a comparison sees only a few link orders.
 func QuickMetrics() []gate.Metric {
 	return []gate.Metric{
-		{Name: valueBurstCPU, Effect: 0.05, Bound: 0.10},
 		{Name: valueProduceCPU, Effect: 0.05, Bound: 0.10},
+		{Name: valueBurstCPU, Effect: 0.05, Bound: 0.10},
 		{Name: ValueConsumeCPU, Effect: 0.05, Bound: 0.10},
 		{Name: ValueSaturated, Higher: true, Effect: 0.05, Bound: 0.10},
 		{Name: ValueP50, Effect: 0.05, Bound: 0.10},
