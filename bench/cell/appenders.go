@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -274,6 +275,11 @@ func (d *groupCommitter) loop() {
 		for len(d.waits) == 0 && !d.closed {
 			d.wake.Wait()
 		}
+		d.mu.Unlock()
+		// The scheduler runs a woken goroutine next. Without a free CPU, this loop and one appender would wake each
+		// other in turn, and every batch would hold one record.
+		runtime.Gosched()
+		d.mu.Lock()
 		batch, d.waits = d.waits, batch[:0]
 		d.mu.Unlock()
 		if len(batch) == 0 {
