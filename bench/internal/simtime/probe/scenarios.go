@@ -123,7 +123,8 @@ func wide(r *run) {
 	r.startCluster(roomyWAL)
 	t := r.createTopic("wide", spread(16))
 	r.consume(r.newSeries("end-to-end", acknowledged, fewStatistics), t)
-	r.offer(r.newSeries("produce", acknowledged, fewStatistics), t, 50, smallBytes)
+	r.offer(r.newSeries("produce", acknowledged, fewStatistics), t, 50, smallBytes,
+		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil))) // a round robin would match the order of the fetches
 	r.window(500*ms, 2*time.Second)
 	commit := r.newSeries("offset-commit", acknowledged, fewStatistics)
 	for i := range 24 {
