@@ -199,11 +199,16 @@ func (l *Load) Described() map[string]any {
 
 // Run performs one run against a cluster. The optional callback returns the CPU seconds that the brokers have used. If
 // the cluster makes the run fail, the outcome says so. An error means that ctx ended or that the workload is invalid.
-// The load generator's result may be nil. A run without a name shows no progress.
+// The load generator's result may be nil. A short run, or a run without a name, shows no progress.
 func (l *Load) Run(ctx context.Context, in *lab.Lab, name string, cfg loadgen.Config,
 	cpu func() float64) (out paired.Outcome, r *loadgen.Result, err error) {
 	var marks []float64
-	if name != "" {
+	// A consumer that only verifies waits for large fetches, which would double the length of a short run.
+	short := l.Sequential && cfg.Duration > 0 && cfg.Duration <= time.Second
+	if short && cfg.Consumers+cfg.Groups == 0 {
+		cfg.Verify, cfg.VerifyLive = true, false
+	}
+	if name != "" && !short {
 		cfg.Progress = in.Live(name)
 	}
 	waits := watchWaits(&cfg, func() {
