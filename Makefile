@@ -185,7 +185,7 @@ bench: build ## benchmark a local cluster; with BASE=rev, compare the working tr
 
 # Six repetitions are the fewest that give a 95 % confidence interval for a median. To save time, batching omits A2.
 .PHONY: claims
-claims: build ## what does a lock cost, and what does batching gain? 7 to 8 minutes; ARGS=--record writes to results/
+claims: build ## what does a lock cost, and what does batching gain? 9 minutes; ARGS=--record writes to results/
 	$(DYNO) experiment rwlock --only headline --repetitions 6 $(ARGS)
 	$(DYNO) experiment batching --only headline/A-origin,headline/B-unlocked,headline/C-events,headline/D-group-commit,headline/D2-not-nested,headline/E-timer,headline/F-natural --repetitions 6 $(ARGS)
 
