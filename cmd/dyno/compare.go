@@ -27,7 +27,7 @@ microbenchmarks instead. A block is two runs of each commit, and a verdict needs
 Without --head, the head is the working tree with its uncommitted changes, which --record does not accept. The index
 and the files stay as they are. --head HEAD ignores the changes.
 
-A comparison stops as soon as the verdict is clear, after 2 to 10 minutes, and needs 8 GiB of disk. It finds
+A comparison stops as soon as the verdict is clear, after 3 to 10 minutes, and needs 8 GiB of disk. It finds
 regressions of 10 %. --long finds 5 %, in 21 to 36 minutes with 14 GiB. --micro needs 3 to 8 minutes and 2 GiB. After
 Ctrl-C, the same command resumes.
 

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// quickRate is the fixed rate, in records/s. Two clusters at this rate leave two cores partly idle, so the response
-	// times show waits for the disk and for timers rather than for the CPU.
+	// quickRate is the fixed rate, in records/s. It is low because waits for the CPU dilute the waits for the disk and
+	// for timers. Even at this rate, two clusters use more than one slow core.
 	quickRate = 250
 	// A run writes quickBurst records at full speed in each of quickTurns turns. Before the first run, quickFill
 	// records fill the brokers' caches, so that their heaps have stopped growing.
