@@ -110,9 +110,10 @@ func (g *Generator) sample(ctx context.Context, pid int, s Sample) (err error) {
 	closing := s.Phase == "drain"
 	if client, err := process.ReadUsage(pid); err == nil && !client.Ended {
 		s.ClientCPU = client.Cpu
-	} else if !closing || s.ClientCPU == 0 {
+	} else if !closing || s.ClientCPU == 0 || len(g.samples) >= 2 {
 		// On a busy machine, the generator can exit before its reports are read. The counters then cover the whole
-		// load, so they match only the report that closes the window. The job's result reveals a crash.
+		// load and its verification, so they close only a window that would otherwise be lost. The job's result
+		// reveals a crash.
 		return nil
 	}
 	if g.sampling == sampleMetrics {

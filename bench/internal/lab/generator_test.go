@@ -45,7 +45,7 @@ func TestSampledReports(t *testing.T) {
 		"nothing":                      {sampleNothing, 7, nil},
 		"kernel":                       {SampleKernel, 7, []int64{1, 2, 3}},
 		"metrics":                      {sampleMetrics, 7, []int64{2, 3, 4}},
-		"exit before the last sample":  {sampleMetrics, 4, []int64{2, 3, 4}},
+		"exit before the last sample":  {sampleMetrics, 4, []int64{2, 3}},
 		"exit after the first sample":  {sampleMetrics, 3, []int64{2, 4}},
 		"exit before the first sample": {sampleMetrics, 2, nil},
 	} {
