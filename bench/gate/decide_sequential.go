@@ -39,7 +39,7 @@ func SequentialRule(metrics []Metric, blockSeconds float64, restarts bool) Rule 
 	r := Default()
 	r.Metrics, r.ByNoise, r.Confirm, r.PassConfidence = metrics, false, 0, 0.98
 	r.Looks = []int{sequentialBlocksMin, sequentialBlocksMax}
-	r.Sequential = &Sequential{PassFrom: max(sequentialBlocksMin, 2*perMinute), Seconds: 420, Patience: 32,
+	r.Sequential = &Sequential{PassFrom: max(sequentialBlocksMin, 2*perMinute), Seconds: 390, Patience: 32,
 		Tails: true}
 	if restarts {
 		r.Sequential.PerStart = perMinute

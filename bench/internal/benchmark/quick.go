@@ -30,6 +30,9 @@ type Quick struct {
 // QuickBlock is the duration of a block of Quick on two cores, with the window QuickWindow.
 const QuickBlock, QuickWindow = 5 * time.Second, 500 * time.Millisecond
 
+// QuickOverhead is each block's share of the time to relink, restart and warm up the brokers.
+const QuickOverhead = 3 * time.Second
+
 const (
 	// ValueP50 and valueBurstCPU decide only the verdict of Quick.
 	ValueP50      = "response_p50_ms"
@@ -192,6 +195,9 @@ func (q *Quick) start(ctx context.Context, pair []Run, programOf func(int) (stri
 func (q *Quick) smallBudgetTrial(p *Program, dir, name string, spec lab.LoadSpec) (*lab.Trial, error) {
 	return q.storageTrial(quickStorage(), p, dir, name, spec)
 }
+
+// Running reports whether the next block would use brokers that have already started.
+func (q *Quick) Running() bool { return len(q.running) > 0 }
 
 // CPU returns the CPU seconds that the running brokers have used.
 func (q *Quick) CPU() (seconds float64) {

@@ -20,13 +20,13 @@ import (
 
 const (
 	// quickRate is the fixed rate, in records/s. It is low because waits for the CPU dilute the waits for the disk and
-	// for timers. Even at this rate, two clusters use more than one slow core.
-	quickRate = 250
+	// for timers. At twice this rate, two clusters nearly fill two slow cores, which triples their p50.
+	quickRate = 120
 	// A run writes quickBurst records at full speed in each of quickTurns turns. Before the first run, quickFill
 	// records fill the brokers' caches, so that their heaps have stopped growing.
 	quickBurst, quickTurns, quickFill = 8000, 3, 128_000
 	// A run reads a topic of quickRead records quickPasses times.
-	quickRead, quickPasses = 32_000, 2
+	quickRead, quickPasses = 32_000, 4
 	// quickSustained records are more than a WAL with the budget quickWAL can hold, so the offloader limits their rate.
 	quickSustained, quickWAL = 40_000, 16 << 20
 )
@@ -58,7 +58,7 @@ func quickPhases(window time.Duration) []*phase {
 	return []*phase{
 		{run: (*Quick).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true,
 			fill: quickStorage().FillRecords(macroRecordBytes),
-			load: load("sustained", loadgen.Config{Records: quickSustained, VerifyLive: true})},
+			load: load("sustained", loadgen.Config{Records: quickSustained, Consumers: 1, VerifyLive: true})},
 		{run: (*Quick).consume, metrics: []string{ValueConsumeCPU}, together: true, fill: quickRead,
 			load: load("read", loadgen.Config{})},
 		{run: (*Quick).burst, metrics: []string{ValueSaturated, valueBurstCPU}, turns: quickTurns, fill: quickFill,

@@ -54,9 +54,13 @@ func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paire
 	if d == nil || c.cfg.Attribute == AttributeNever || c.cfg.Attribute == AttributeFail && d.Verdict != gate.Fail {
 		return nil, nil
 	}
+	minutes := c.cfg.minutes(AttributeBlocks)
+	if c.cfg.Sequential() {
+		minutes = 1 // each block takes two profiles of a second
+	}
 	c.lab.Progress.Clear()
 	fmt.Fprintf(c.lab.Opt.Err, "%s: %s\nfinding the functions that got slower takes about %d more min\n", d.Verdict,
-		d.Reason, c.cfg.minutes(AttributeBlocks))
+		d.Reason, minutes)
 	found, err := c.profiles(ctx, led, Blamed(d).Metric, waitMetric(d))
 	if err != nil && ctx.Err() != nil {
 		return nil, err

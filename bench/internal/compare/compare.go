@@ -322,7 +322,7 @@ func (c *Comparison) estimate(minutes func(blocks int) int) string {
 	rule := &c.plan.Rule
 	if s := rule.Sequential; s != nil {
 		return fmt.Sprintf("a clear verdict takes about %d min, and an unclear one up to %d", minutes(s.PassFrom),
-			max(minutes(s.Patience), int(math.Ceil(s.Seconds/60))+1))
+			max(minutes(s.Patience), int(math.Ceil(s.Seconds/60))+2))
 	}
 	least, most := minutes(rule.Slots(rule.Looks[0])), minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
 	span := fmt.Sprint(least)
@@ -339,7 +339,7 @@ func (c *Comparison) minutes(blocks int) int {
 	if c.Micro {
 		block = benchmark.MicroBlock
 	} else if c.Sequential() {
-		block = benchmark.QuickBlock + 2*(c.Window-benchmark.QuickWindow)
+		block = benchmark.QuickBlock + benchmark.QuickOverhead + 2*(c.Window-benchmark.QuickWindow)
 	} else if c.pastBudget() {
 		block += benchmark.PastBudgetBlock
 	}

@@ -151,11 +151,13 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 	if err := errors.Join(l.errs[:]...); err != nil {
 		return nil, lab.BlameDisk(c.lab.Work.Path, err)
 	}
-	hashes := map[paired.Side]string{}
-	for side, p := range l.programs {
-		c.programs[side], hashes[side] = p, p.Hash
-	}
-	return hashes, nil
+	maps.Copy(c.programs, l.programs)
+	return c.hashes(), nil
+}
+
+// hashes returns the hashes of the current binaries.
+func (c *execution) hashes() map[paired.Side]string {
+	return map[paired.Side]string{paired.Base: c.programs[paired.Base].Hash, paired.Head: c.programs[paired.Head].Hash}
 }
 
 // Ahead starts linking the binaries for the next block of runs in the background, but only if all runs of a block are

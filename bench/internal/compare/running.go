@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -17,7 +18,6 @@ type keptRunning struct {
 	*execution
 	quick   *benchmark.Quick
 	layouts map[paired.Side]uint32
-	hashes  map[paired.Side]string
 }
 
 // environment returns the environment that performs the runs of the benchmark.
@@ -36,19 +36,21 @@ func (c *execution) stopBrokers() error {
 	return nil
 }
 
+// Link keeps the last brokers of the comparison for the profiled runs, which decide nothing and need no fresh sample of
+// link orders. The ledger of these runs has the hashes of the binaries that ran, beside link orders that were not used.
 func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignment) (map[paired.Side]string, error) {
-	if maps.Equal(a.Layouts, k.layouts) {
-		return k.hashes, nil
+	if maps.Equal(a.Layouts, k.layouts) || k.profile != nil && k.quick.Running() {
+		k.layouts = a.Layouts
+		return k.hashes(), nil
 	}
-	err := k.quick.Stop()
-	if err == nil {
-		k.hashes, err = k.execution.Link(ctx, s, a)
-	}
-	if err != nil {
+	k.next = k.link(ctx, s, a) // while the brokers shut down
+	stopErr := k.quick.Stop()
+	hashes, err := k.execution.Link(ctx, s, a)
+	if err := errors.Join(stopErr, err); err != nil {
 		return nil, err
 	}
 	k.layouts = a.Layouts
-	return k.hashes, k.execution.Rest(ctx, s)
+	return hashes, k.execution.Rest(ctx, s)
 }
 
 func (k *keptRunning) Ahead(context.Context, paired.Slot, paired.Assignment) {}

@@ -65,7 +65,8 @@ func countedBlocks(led *paired.Ledger, rule gate.Rule) (blocks []trialBlock) {
 				trialBlock{Schema: blocksSchema, Lane: led.Header.Lane, Fingerprint: led.Header.Fingerprint,
 					Steal: c.Signals.Steal, Foreign: c.Signals.Foreign, Runs: runs[c.Slot]})
 			if rule.Sequential != nil {
-				blocks[len(blocks)-1].Sequential = &sequentialBlock{c.Number, c.Order, c.Signals.Seconds, tails[c.Slot]}
+				blocks[len(blocks)-1].Sequential = &sequentialBlock{Number: c.Number, Order: c.Order,
+					Seconds: c.Signals.Seconds, Tails: tails[c.Slot]}
 			}
 		}
 	}
@@ -81,6 +82,9 @@ func keepBlocks(root string, opt *lab.Options, v *conclusion.Verdict) error {
 	}
 	if err == nil {
 		for _, b := range countedBlocks(led, v.Decision.Rule) {
+			if b.Sequential != nil {
+				b.Sequential.Work = workText(v.Work)
+			}
 			err = errors.Join(err, record.AppendLine(filepath.Join(root, blocksFile), b))
 		}
 	}
@@ -164,9 +168,7 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 			return err
 		}
 	}
-	blocks = slices.DeleteFunc(blocks, func(b trialBlock) bool {
-		return (b.Sequential == nil) != (rule.Sequential == nil)
-	})
+	blocks = likeLatest(blocks)
 	rule.Metrics = slices.DeleteFunc(rule.Metrics, func(m gate.Metric) bool {
 		// Older recordings lack the newer metrics.
 		return slices.ContainsFunc(blocks, func(b trialBlock) bool { return len(b.Runs) > 0 && b.Runs[0][m.Name] == 0 })
@@ -182,6 +184,17 @@ func ResampleTrials(ctx context.Context, w io.Writer, root string, micro bool, t
 	}
 	return simulate(ctx, w, rule, worse, count, func(worse map[string]float64, seed uint64) (*gate.Decision, error) {
 		return resample(blocks, rule, worse, seed)
+	})
+}
+
+// likeLatest keeps the blocks that have the form of the last block and, in the sequential form, its workload.
+func likeLatest(blocks []trialBlock) []trialBlock {
+	if len(blocks) == 0 {
+		return nil
+	}
+	latest := blocks[len(blocks)-1].Sequential
+	return slices.DeleteFunc(blocks, func(b trialBlock) bool {
+		return (b.Sequential == nil) != (latest == nil) || latest != nil && b.Sequential.Work != latest.Work
 	})
 }
 

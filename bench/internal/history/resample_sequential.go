@@ -16,7 +16,8 @@ type sequentialBlock struct {
 	Number  int        `json:"number"`
 	Order   gate.Order `json:"order"`
 	Seconds float64    `json:"seconds"`
-	Tails   []runTail  `json:"tails"` // by run
+	Tails   []runTail  `json:"tails"`          // by run
+	Work    string     `json:"work,omitempty"` // see workText
 }
 
 type runTail struct {
