@@ -26,10 +26,10 @@ type Sequential struct {
 
 const (
 	// sequentialBlocksMin blocks are enough to prove a regression that is much larger than the noise.
-	sequentialBlocksMin = 16
+	sequentialBlocksMin = 14
 	sequentialBlocksMax = 256
 	// freshBlocksMin is the number of blocks that fresh brokers must contribute before a FAIL.
-	freshBlocksMin = 4
+	freshBlocksMin = 2
 )
 
 // SequentialRule returns the rule that stops as soon as the verdict is clear. A block is expected to take the given
@@ -178,7 +178,7 @@ func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
 	if f.Candidate {
 		f.ConfirmP, f.ConfirmChange = f.P, math.Expm1(s.withoutWorstStart(y))
 		// Two starts can both be unlucky, so they confirm only a large regression.
-		thirdStart := blocks >= 2*s.Sequential.PerStart+freshBlocksMin
+		thirdStart := blocks >= 2*(s.Sequential.PerStart+freshBlocksMin)
 		f.Confirmed = f.ConfirmChange >= 2*m.Bound || f.ConfirmChange >= m.Effect && (thirdStart || last)
 	}
 }

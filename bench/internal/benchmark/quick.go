@@ -73,7 +73,7 @@ func QuickMetrics() []gate.Metric {
 
 func (q *Quick) Metrics() []gate.Metric {
 	if q.PastBudget {
-		return append(QuickMetrics(), gate.Sustained())
+		return append(QuickMetrics(), gate.Metric{Name: ValueSustained, Higher: true, Effect: 0.05, Bound: 0.10})
 	}
 	return QuickMetrics()
 }

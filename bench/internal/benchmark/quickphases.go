@@ -26,7 +26,7 @@ const (
 	// records fill the brokers' caches, so that their heaps have stopped growing.
 	quickBurst, quickTurns, quickFill = 8000, 3, 128_000
 	// A run reads a topic of quickRead records quickPasses times.
-	quickRead, quickPasses = 32_000, 4
+	quickRead, quickPasses = 32_000, 3
 	// quickSustained records are more than a WAL with the budget quickWAL can hold, so the offloader limits their rate.
 	quickSustained, quickWAL = 40_000, 16 << 20
 )
