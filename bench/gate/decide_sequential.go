@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -22,6 +23,11 @@ type Sequential struct {
 	Patience int     `json:"patience"`
 	// Tails adds the tests of tails.go.
 	Tails bool `json:"tails,omitempty"`
+	// LinkSeconds is added to the time of the blocks for each start of the brokers.
+	LinkSeconds float64 `json:"link_seconds,omitempty"`
+	// Narrows leaves the remaining time to the undecided metrics. From PassFrom blocks on, each restart of the brokers
+	// settles the metrics that are within their bounds. Later runs may omit these metrics.
+	Narrows bool `json:"narrows,omitempty"`
 }
 
 const (
@@ -39,7 +45,7 @@ func SequentialRule(metrics []Metric, blockSeconds float64, restarts bool) Rule 
 	r := Default()
 	r.Metrics, r.ByNoise, r.Confirm, r.PassConfidence = metrics, false, 0, 0.98
 	r.Looks = []int{sequentialBlocksMin, sequentialBlocksMax}
-	r.Sequential = &Sequential{PassFrom: max(sequentialBlocksMin, 2*perMinute), Seconds: 390, Patience: 32,
+	r.Sequential = &Sequential{PassFrom: max(sequentialBlocksMin, 2*perMinute), Seconds: 420, Patience: 32,
 		Tails: true}
 	if restarts {
 		r.Sequential.PerStart = perMinute
@@ -59,7 +65,8 @@ func (r Rule) Start(block int) int {
 // validateSequential checks what only a sequential rule requires.
 func (r Rule) validateSequential() error {
 	if s := r.Sequential; len(r.Looks) != 2 || r.Looks[0] < max(sequentialBlocksMin, s.PerStart+freshBlocksMin) ||
-		r.Looks[1] < s.PassFrom || s.PerStart < 0 || r.Nulls != 0 || r.PassConfidence > 0.99 {
+		r.Looks[1] < s.PassFrom || s.PerStart < 0 || s.Narrows && s.PerStart == 0 || r.Nulls != 0 ||
+		r.PassConfidence > 0.99 {
 		return fmt.Errorf("%w: a sequential rule needs a range of at least %d blocks that spans a restart, no A/A "+
 			"blocks, and a pass_confidence of at most 0.99", ErrRule, sequentialBlocksMin)
 	}
@@ -84,26 +91,66 @@ type sequentialJudge struct {
 }
 
 // decideSequentially replays the blocks in order, and stops at the first block after which the verdict is clear.
-func (j *judge) decideSequentially(d *Decision) {
+// Error: ErrEvidence.
+func (j *judge) decideSequentially(d *Decision) error {
 	bets := func() []stats.ShiftBet { return make([]stats.ShiftBet, len(j.Metrics)) }
 	s := &sequentialJudge{judge: j, worse: bets(), better: bets(), within: bets()}
 	undecided := *d
 	d.Findings = slices.Clone(d.Findings)
 	for n, b := range j.main.accepted {
-		s.add(d, n, b)
+		if err := s.add(d, n, b); err != nil {
+			return err
+		}
 		if n+1 >= j.Looks[0] && s.conclude(d, n+1) {
 			s.describe(d)
-			return
+			return nil
 		}
+		s.settle(d, n+1)
+	}
+	for i := range d.Findings {
+		undecided.Findings[i].SettledAt = d.Findings[i].SettledAt
 	}
 	*d = undecided
 	d.Verdict, d.Need.Blocks = Continue, max(1, j.Looks[0]-len(j.main.accepted))
 	d.Reason = fmt.Sprintf("the verdict is not clear after %d blocks", len(j.main.accepted))
+	return nil
+}
+
+// narrowed reports whether the runs of the given block may omit settled metrics.
+func (r Rule) narrowed(block int) bool {
+	return r.Sequential != nil && r.Sequential.Narrows && block >= r.Sequential.PassFrom
+}
+
+// settle implements Sequential.Narrows. It does nothing while a regression awaits its confirmation or the tails are
+// suspicious, because their cause may be in the load of any metric.
+func (s *sequentialJudge) settle(d *Decision, blocks int) {
+	if !s.narrowed(blocks) || s.Start(blocks) != blocks || d.Verdict != Inconclusive || d.Tails.Text(Inconclusive) != "" ||
+		slices.ContainsFunc(d.Findings, func(f Finding) bool { return f.Candidate }) ||
+		!slices.ContainsFunc(d.Findings, func(f Finding) bool { return !f.Bounded }) {
+		return
+	}
+	for i := range d.Findings {
+		if f := &d.Findings[i]; f.Bounded && f.SettledAt == 0 {
+			f.SettledAt = blocks
+		}
+	}
+}
+
+// Settled returns the metrics that further runs need not measure.
+func (d *Decision) Settled() (metrics []string) {
+	for _, f := range d.Findings {
+		if f.SettledAt > 0 {
+			metrics = append(metrics, f.Metric)
+		}
+	}
+	return metrics
 }
 
 // add passes the block with the given index to all tests.
-func (s *sequentialJudge) add(d *Decision, n int, b *Block) {
-	s.seconds += b.Seconds
+func (s *sequentialJudge) add(d *Decision, n int, b *Block) error {
+	if s.seconds += b.Seconds; s.Start(n) == n {
+		s.seconds += s.Sequential.LinkSeconds
+	}
 	s.tails.add(b)
 	var base []Run
 	for i, run := range b.Runs {
@@ -116,6 +163,12 @@ func (s *sequentialJudge) add(d *Decision, n int, b *Block) {
 	}
 	for i, m := range s.Metrics {
 		y := s.compared[i][n]
+		if d.Findings[i].SettledAt > 0 {
+			continue
+		}
+		if math.IsNaN(y) || math.IsInf(y, 0) {
+			return fmt.Errorf("%w: block %d lacks the metric %s, which is not settled", ErrEvidence, n+1, m.Name)
+		}
 		s.worse[i].Add(y)
 		s.better[i].Add(-y)
 		s.within[i].Add(math.Log1p(m.Bound) - y)
@@ -123,6 +176,7 @@ func (s *sequentialJudge) add(d *Decision, n int, b *Block) {
 			f.Nulls = append(f.Nulls, math.Log(base[1].Values[m.Name]/base[0].Values[m.Name])/math.Sqrt2)
 		}
 	}
+	return nil
 }
 
 // conclude analyses the given number of blocks, and reports whether they end the comparison.
@@ -130,7 +184,9 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 	last := blocks == s.Looks[1] || blocks >= s.Sequential.Patience && s.seconds >= s.Sequential.Seconds
 	d.Look = blocks
 	for i := range s.Metrics {
-		s.analyse(&d.Findings[i], i, blocks, last)
+		if f := &d.Findings[i]; f.SettledAt == 0 {
+			s.analyse(f, i, blocks, last)
+		}
 	}
 	worse := []string{d.metricNames(func(f *Finding) bool { return f.Confirmed })}
 	open := []string{d.metricNames(func(f *Finding) bool { return !f.Bounded })}
@@ -197,7 +253,9 @@ func (s *sequentialJudge) withoutWorstStart(y []float64) float64 {
 func (s *sequentialJudge) describe(d *Decision) {
 	mirrored, outside := s.firstValues(d.Look, -1), 1-s.PassConfidence
 	for i, m := range s.Metrics {
-		f, y := &d.Findings[i], s.compared[i][:d.Look]
+		f := &d.Findings[i]
+		y := s.compared[i][:cmp.Or(f.SettledAt, d.Look)]
+		mirrored[i] = mirrored[i][:len(y)]
 		f.Upper = math.Expm1(stats.SequentialBound(y, outside))
 		f.Low = math.Expm1(-stats.SequentialBound(mirrored[i], outside/2))
 		f.High = math.Expm1(stats.SequentialBound(y, outside/2))

@@ -128,3 +128,34 @@ func TestSequentialRuleRequiresRestarts(t *testing.T) {
 		}
 	}
 }
+
+// A quiet metric is settled after two starts, and a noisy metric gets the remaining blocks.
+func TestSettledMetricsMayBeOmitted(t *testing.T) {
+	r := costRule()
+	r.Metrics, r.Sequential.Narrows = append(r.Metrics, Metric{Name: "quiet", Effect: 0.05, Bound: 0.10}), true
+	judge := func(blocks, withQuiet int, quietFactor float64) (*Decision, error) {
+		e := shortRuns(r, 1, 2, slowerBy(1))
+		for n, b := range shortRuns(r, 1, 0.01, slowerBy(quietFactor)).Blocks[:withQuiet] {
+			for i, run := range b.Runs {
+				e.Blocks[n].Runs[i].Values["quiet"] = run.Values["cost"]
+			}
+		}
+		e.Blocks = e.Blocks[:blocks]
+		return Judge(r, e)
+	}
+	for blocks, want := range map[int]string{23: "[]", 24: "[quiet]", 90: "[quiet]"} {
+		d, err := judge(blocks, 24, 1)
+		if err != nil || fmt.Sprint(d.Settled()) != want {
+			t.Fatalf("after %d blocks: %+v, %v; want %s settled", blocks, d, err, want)
+		}
+		if _, err := json.Marshal(d); err != nil || blocks == 90 && !strings.HasSuffix(d.Reason, "for cost") {
+			t.Errorf("after %d blocks: %q, %v; want a decision that can be stored", blocks, d.Reason, err)
+		}
+	}
+	if _, err := judge(30, 23, 1); !errors.Is(err, ErrEvidence) {
+		t.Errorf("a metric that was omitted too early gave %v, want ErrEvidence", err)
+	}
+	if _, err := judge(30, 24, 1.1); !errors.Is(err, ErrEvidence) {
+		t.Errorf("an omitted regression gave %v, want ErrEvidence", err)
+	}
+}

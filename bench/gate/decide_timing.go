@@ -55,7 +55,9 @@ func Judge(r Rule, e *Evidence) (*Decision, error) {
 		return d, nil
 	}
 	if r.Sequential != nil {
-		j.decideSequentially(d)
+		if err := j.decideSequentially(d); err != nil {
+			return nil, err
+		}
 		return d, nil
 	}
 	j.decide(d)
@@ -126,6 +128,8 @@ type Finding struct {
 	// is true if that change was too large for the metric to count as worse or as bounded.
 	Control  float64 `json:"control,omitempty"`
 	Withheld bool    `json:"withheld,omitempty"`
+	// SettledAt is the number of blocks that this finding rests on, or 0 for all blocks. See Sequential.Narrows.
+	SettledAt int `json:"settled_at,omitempty"`
 	// NullRange is kept only for compatibility with scripts that read the JSON. It is always an unlimited range.
 	NullRange *[2]float64 `json:"null_range,omitempty"`
 }

@@ -24,7 +24,7 @@ type Run struct {
 	// At is the start time, in any unit. It is compared only within a block, because the clock may have been adjusted
 	// between blocks.
 	At int64
-	// Values holds the measurements by metric name. It must contain every metric of the Rule. Other entries are
+	// Values holds the measurements by metric name. It must contain each unsettled metric of the Rule. Other entries are
 	// ignored.
 	Values map[string]float64
 	// Invalid is empty for a valid run. For an invalid run it names the run and the problem, and Values may be empty.
@@ -218,7 +218,7 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 		began, invalid = r.At, invalid || r.Invalid != ""
 		c.programs[r.Program], c.dirs[r.Dir] = of, true
 		for _, m := range c.rule.Metrics {
-			if v, ok := r.Values[m.Name]; r.Invalid == "" && (!ok || !positive(v)) {
+			if v, ok := r.Values[m.Name]; r.Invalid == "" && !positive(v) && (ok || !c.rule.narrowed(b.Number)) {
 				return fmt.Errorf("run %d: value %v of metric %s is missing or not positive (present=%v)", i+1, v,
 					m.Name, ok)
 			}

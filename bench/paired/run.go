@@ -43,6 +43,8 @@ type Turn struct {
 	Load  map[string]float64 // workload parameters, from Environment.Probe
 	Done  int                // accepted blocks so far, for progress output
 	Of    int                // total blocks needed for the next interim analysis
+	// Settled lists the metrics that the run need not measure.
+	Settled []string
 }
 
 // Judge returns a verdict on the measurements so far, or asks for more runs. It is normally gate.Judge.
@@ -93,7 +95,7 @@ func (c *Comparison) Run(ctx context.Context) (End, error) {
 		if err != nil {
 			return End{}, err
 		}
-		if err := c.runBlock(ctx, due, e); err != nil {
+		if err := c.runBlock(ctx, due, e, d.Settled()); err != nil {
 			return End{}, fmt.Errorf("%s: %w", due[0], err)
 		}
 	}
@@ -153,7 +155,7 @@ func (c *Comparison) load(ctx context.Context) (map[string]float64, error) {
 }
 
 // runBlock makes one attempt to measure the first of the given blocks of runs.
-func (c *Comparison) runBlock(ctx context.Context, due []Slot, e *gate.Evidence) error {
+func (c *Comparison) runBlock(ctx context.Context, due []Slot, e *gate.Evidence, settled []string) error {
 	load, err := c.load(ctx)
 	if err != nil {
 		return err
@@ -175,7 +177,7 @@ func (c *Comparison) runBlock(ctx context.Context, due []Slot, e *gate.Evidence)
 	turns, kept := make([]Turn, runsPerBlock), c.Ledger.Kept()
 	for place := range turns {
 		turns[place] = Turn{Slot: s, Null: assigned.Null, Place: place + 1, Side: assigned.side(place), Load: load,
-			Done: kept, Of: kept + len(due)}
+			Done: kept, Of: kept + len(due), Settled: settled}
 	}
 	before := c.Environment.Look()
 	if len(due) > 1 {

@@ -102,7 +102,7 @@ func (q *Quick) Concurrent() int { return RunsPerBlock }
 type brokers struct {
 	dir, program string
 	clusters     []*process.Cluster // with the default WAL budget and, if that phase is measured, with a small budget
-	warm         bool
+	warm         []*phase           // the phases whose topics are filled
 }
 
 // quickRun is one run in progress.

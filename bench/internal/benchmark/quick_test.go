@@ -1,6 +1,10 @@
 package benchmark_test
 
 import (
+	"errors"
+	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,7 +15,7 @@ import (
 	"dyno/bench/paired"
 )
 
-// Two blocks share their brokers. In the second block, the brokers of head are killed, which costs only head its runs.
+// Three blocks share their brokers. In the last block, the brokers of head are killed, which costs only head its runs.
 func TestLongQuickKeepsItsBrokers(t *testing.T) {
 	labtest.Long(t)
 	q := benchmark.NewQuick(benchmark.NewMacro(open(t, labtest.FakeGood), 200*time.Millisecond,
@@ -39,11 +43,15 @@ func TestLongQuickKeepsItsBrokers(t *testing.T) {
 			}
 		}
 	}
+	checkQuickProfiles(t, q, block)
+	for i := range block {
+		block[i].Turn.Settled = []string{benchmark.ValueConsumeCPU, benchmark.ValueP99}
+	}
 	if err := syscall.Kill(pids[len(pids)-1], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	if outs, err = q.Run(t.Context(), block, started); err != nil || len(pids) != 6 {
-		t.Fatalf("the second block ended with %v after %d nodes were started, want no error and 6", err, len(pids))
+		t.Fatalf("the last block ended with %v after %d nodes were started, want no error and 6", err, len(pids))
 	}
 	for i, out := range outs {
 		if head := block[i].Turn.Side == paired.Head; head != (out.Status == paired.Invalid) ||
@@ -51,7 +59,31 @@ func TestLongQuickKeepsItsBrokers(t *testing.T) {
 			t.Errorf("run %d is %s (%s), want only the runs of head to report the exit", i+1, out.Status, out.Problem)
 		}
 	}
+	if v := outs[0].Values; v[benchmark.ValueConsumeCPU] != 0 || v[benchmark.ValueP50] == 0 {
+		t.Errorf("base measured %v, want only the phases that have an open metric", v)
+	}
 	if cpu := q.CPU(); cpu != 0 {
 		t.Errorf("brokers with %v CPU seconds outlived an invalid run, want fresh brokers for the retry", cpu)
+	}
+}
+
+// checkQuickProfiles runs a profiled block on the running brokers.
+func checkQuickProfiles(t *testing.T, q *benchmark.Quick, block []benchmark.Run) {
+	p := &benchmark.Profiling{Metric: benchmark.ValueSaturated, WaitMetric: benchmark.ValueP50, Into: t.TempDir(),
+		Seconds: 1}
+	block = slices.Clone(block)
+	for i := range block {
+		block[i].Profile, block[i].Dir = p, strconv.Itoa(i)
+	}
+	outs, err := q.Run(t.Context(), block, func(int) (string, error) { return "", errors.New("a broker was started") })
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, r := range block {
+		_, err := os.Stat(p.File(r.Dir, 1))
+		hasCPU, hasWaits, wantWaits := err == nil, len(p.ReadWaits(r.Dir)) > 0, i >= 2
+		if !(outs[i].Values[benchmark.ValueProfiled] > 0) || hasCPU == wantWaits || hasWaits != wantWaits {
+			t.Errorf("profiled run %d is %+v; CPU profile: %t, wait profiles: %t", i+1, outs[i], hasCPU, hasWaits)
+		}
 	}
 }

@@ -44,6 +44,7 @@ type phase struct {
 	turns    int      // how often the runs of a block take turns; 0 means once
 	once     bool     // the phase cannot be short, so both runs of a commit share one measurement
 	fill     int64    // records that are written after the brokers have started
+	share    float64  // of the duration of a block on two cores
 	// run performs the phase, and returns the number of records that it has moved.
 	run func(*Quick, context.Context, *phase, *quickRun) (int64, error)
 }
@@ -58,31 +59,45 @@ func quickPhases(window time.Duration) []*phase {
 	return []*phase{
 		{run: (*Quick).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true,
 			fill: quickStorage().FillRecords(macroRecordBytes),
-			load: load("sustained", loadgen.Config{Records: quickSustained, Consumers: 1, VerifyLive: true})},
+			load: load("sustained", loadgen.Config{Records: quickSustained, Consumers: 1, VerifyLive: true}), share: 0.33},
 		{run: (*Quick).consume, metrics: []string{ValueConsumeCPU}, together: true, fill: quickRead,
-			load: load("read", loadgen.Config{})},
+			load: load("read", loadgen.Config{}), share: 0.14},
 		{run: (*Quick).burst, metrics: []string{ValueSaturated, valueBurstCPU}, turns: quickTurns, fill: quickFill,
-			load: load("burst", loadgen.Config{Records: quickBurst})},
+			load: load("burst", loadgen.Config{Records: quickBurst}), share: 0.35},
 		{run: (*Quick).paced, metrics: []string{valueProduceCPU, ValueP50, ValueP99}, together: true,
 			load: load("paced", loadgen.Config{Rate: quickRate, Warmup: 30 * time.Millisecond, Duration: window,
-				Spread: 1, BufferedBytesMax: 2 << 20, Profile: loadgen.Profile{Arrivals: loadgen.Poisson}})},
+				Spread: 1, BufferedBytesMax: 2 << 20, Profile: loadgen.Profile{Arrivals: loadgen.Poisson}}), share: 0.18},
 	}
+}
+
+// open reports whether the phase has a metric that is not settled.
+func (p *phase) open(settled []string) bool {
+	return slices.ContainsFunc(p.metrics, func(m string) bool { return !slices.Contains(settled, m) })
+}
+
+// QuickShare returns the share of a block's duration that remains once the given metrics are settled.
+func QuickShare(settled []string) (share float64) {
+	for _, p := range quickPhases(QuickWindow) {
+		if p.open(settled) {
+			share += p.share
+		}
+	}
+	return share
 }
 
 // partOf reports whether a run has the phase. A profiled run has only the phase of its metric.
 func (p *phase) partOf(r *quickRun) bool {
-	return p.cluster < len(r.clusters) &&
+	return p.cluster < len(r.clusters) && p.open(r.Turn.Settled) &&
 		(r.Profile == nil || slices.Contains(p.metrics, cmp.Or(r.Profile.metricAt(r.Turn.Place), ValueP99)))
 }
 
-// warmUp creates and fills the topics of brokers that have just started.
+// warmUp creates and fills the topics that the brokers still lack for the open phases.
 func (q *Quick) warmUp(ctx context.Context, r *quickRun) error {
-	if r.warm || r.ended() {
-		return nil
+	if len(r.warm) == 0 {
+		q.lab.Progress.Say(string(r.Turn.Side), "warm up", "")
 	}
-	q.lab.Progress.Say(string(r.Turn.Side), "warm up", "")
 	for _, p := range q.phases {
-		if p.cluster >= len(r.clusters) {
+		if r.ended() || p.cluster >= len(r.clusters) || !p.open(r.Turn.Settled) || slices.Contains(r.warm, p) {
 			continue
 		}
 		cfg := p.config(r)
@@ -93,8 +108,8 @@ func (q *Quick) warmUp(ctx context.Context, r *quickRun) error {
 		if r.out.Status, r.out.Problem = out.Status, out.Problem; err != nil || r.ended() {
 			return err
 		}
+		r.warm = append(r.warm, p)
 	}
-	r.warm = true
 	return nil
 }
 

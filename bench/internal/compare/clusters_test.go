@@ -346,3 +346,21 @@ func TestLongClustersSettle(t *testing.T) {
 	wantWords(t, "the output", opt.Out.(*strings.Builder).String(), "settling: A was ", "steady after ")
 	a.wantOnlyOrders()
 }
+
+// The sequential form has no A/A blocks, so both clusters get the load of every block.
+func TestCompareClustersSequentially(t *testing.T) {
+	a, b := newFakeCluster(t, 1, "a"), newFakeCluster(t, 1, "b")
+	opt, cfg, _ := clusterComparison(t, a.endpoint(), b.endpoint())
+	judge := cfg.Judge
+	cfg.Looks, cfg.Judge = nil, func(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) {
+		if r.Sequential == nil || !r.Control || slices.ContainsFunc(e.Blocks, func(b gate.Block) bool { return b.AA }) {
+			t.Errorf("the rule is %+v, want a sequential rule with a control but no A/A blocks", r)
+		}
+		return judge(r, e)
+	}
+	if v, err := compare.Run(t.Context(), opt, cfg); err != nil || v.Verdict != gate.Inconclusive || v.Blocks != 2 {
+		t.Fatalf("%+v, %v", v, err)
+	}
+	a.wantOnlyOrders()
+	b.wantOnlyOrders()
+}

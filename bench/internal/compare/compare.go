@@ -179,7 +179,10 @@ func ReadSettings(file string) (string, error) {
 func (c *Comparison) rule() (gate.Rule, error) {
 	if c.Sequential() {
 		block := benchmark.QuickBlock + 2*(c.Window-benchmark.QuickWindow)
-		return c.restrict(gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true))
+		r := gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true)
+		// The rest of ten minutes is left for building both commits, and for profiling them after a late FAIL.
+		r.Sequential.Narrows, r.Sequential.LinkSeconds, r.Sequential.Seconds = true, 8, 470
+		return c.restrict(r)
 	}
 	r := gate.Default()
 	if !c.Micro {

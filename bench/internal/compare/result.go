@@ -276,8 +276,8 @@ func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 		subject = "cluster"
 	}
 	fmt.Fprintf(w, v.Named(
-		"\nbase and head are medians. change: an interval from %d blocks that contains the true change from base "+
-			"to head with %.0f %% confidence.\n"+
+		"\nbase and head are medians. change: an interval from up to %d blocks that contains the true change from "+
+			"base to head with %.0f %% confidence.\n"+
 			"detectable: the smallest change that 95 of 100 such comparisons detect. Rows without a change are "+
 			"informational.\n"+
 			"By design, two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation; "+

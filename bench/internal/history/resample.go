@@ -48,8 +48,9 @@ func countedBlocks(led *paired.Ledger, rule gate.Rule) (blocks []trialBlock) {
 	tails := map[paired.Slot][]runTail{}
 	runs := map[paired.Slot][]map[string]float64{}
 	for _, r := range led.Stored() {
-		if r.Status != paired.OK {
-			continue // the run belongs to a discarded attempt
+		omitted := func(m gate.Metric) bool { return r.Values[m.Name] == 0 }
+		if r.Status != paired.OK || slices.ContainsFunc(rule.Metrics, omitted) {
+			continue // the run belongs to a discarded attempt, or has omitted a settled metric
 		}
 		values := map[string]float64{}
 		for _, m := range rule.Metrics {

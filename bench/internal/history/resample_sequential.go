@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 
 	"dyno/bench/gate"
+	"dyno/bench/internal/benchmark"
 )
 
 // sequentialBlock holds what a sequential rule needs to know about a block besides its metrics.
@@ -73,16 +74,26 @@ func resampleSequential(starts [][]trialBlock, rule gate.Rule, worse map[string]
 	seed uint64) (*gate.Decision, error) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	e, times := &gate.Evidence{Base: "base", Head: "head", Seed: random.Uint64()}, factors(rule, worse)
-	for len(e.Blocks) < rule.Looks[1] {
-		for _, i := range random.Perm(len(starts))[:min(len(starts), rule.Looks[1]/len(starts[0])+1)] {
+	for share := 1.0; ; {
+		for _, i := range random.Perm(len(starts)) {
 			swap := random.IntN(2) == 1
 			for _, b := range starts[i] {
 				n := len(e.Blocks)
 				e.Blocks = append(e.Blocks, b.replayed(n, rule.Slot(e.Seed, n, 0), swap, times))
+				if rule.Start(n) != n { // the first block includes the start of the brokers
+					e.Blocks[n].Seconds *= share
+				}
 			}
+			if n := len(e.Blocks); n < rule.Sequential.PassFrom || !rule.Sequential.Narrows && n < rule.Looks[1] {
+				continue // the judge replays all blocks, so it is called only if its decision affects the next blocks
+			}
+			d, err := gate.Judge(rule, e)
+			if err != nil || d.Verdict != gate.Continue {
+				return d, err
+			}
+			share = benchmark.QuickShare(d.Settled())
 		}
 	}
-	return gate.Judge(rule, e)
 }
 
 // replayed is like relabelled, but keeps each run with its side, or with the other side if swap is set.

@@ -16,7 +16,7 @@ func TestResamplingKeepsUnluckyStarts(t *testing.T) {
 	rule := gate.SequentialRule([]gate.Metric{{Name: "cost", Effect: 0.05, Bound: 0.1}}, 5, true)
 	var blocks []trialBlock
 	for n := range 10*rule.Sequential.PerStart + 5 {
-		b := trialBlock{Sequential: &sequentialBlock{n, gate.RandomOrder(1, n, 0), 5, make([]runTail, 4)}}
+		b := trialBlock{Sequential: &sequentialBlock{n, gate.RandomOrder(1, n, 0), 5, make([]runTail, 4), ""}}
 		for _, side := range b.Sequential.Order {
 			b.Runs = append(b.Runs, map[string]float64{"cost": 1 + 0.3*float64(side-'A')})
 		}
@@ -39,5 +39,16 @@ func TestResamplingKeepsUnluckyStarts(t *testing.T) {
 	}
 	if !seen[30] || !seen[-23] {
 		t.Errorf("the estimates are %v, want both 30 %% and -23 %%", seen)
+	}
+}
+
+func TestResamplingUsesTheLatestWorkload(t *testing.T) {
+	old, latest := trialBlock{Sequential: &sequentialBlock{}}, trialBlock{Sequential: &sequentialBlock{Work: "new"}}
+	got := likeLatest([]trialBlock{latest, {}, old, latest})
+	if len(got) != 2 || got[1].Sequential != latest.Sequential {
+		t.Errorf("kept %+v, want the two blocks of the latest workload", got)
+	}
+	if got = likeLatest([]trialBlock{old, {}}); len(got) != 1 || got[0].Sequential != nil {
+		t.Errorf("kept %+v, want only the block of the long form", got)
 	}
 }
