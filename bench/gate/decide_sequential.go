@@ -87,6 +87,7 @@ type sequentialJudge struct {
 	worse, better, within []stats.ShiftBet // by metric
 	tails                 tailTests
 	seconds               float64
+	whole                 int // blocks before a metric was settled; later blocks are short, and excuse no stall
 	lagged                int // runs in which the load generator fell behind
 }
 
@@ -124,8 +125,8 @@ func (r Rule) narrowed(block int) bool {
 // settle implements Sequential.Narrows. It does nothing while a regression awaits its confirmation or the tails are
 // suspicious, because their cause may be in the load of any metric.
 func (s *sequentialJudge) settle(d *Decision, blocks int) {
-	if !s.narrowed(blocks) || s.Start(blocks) != blocks || d.Verdict != Inconclusive || d.Tails.Text(Inconclusive) != "" ||
-		slices.ContainsFunc(d.Findings, func(f Finding) bool { return f.Candidate }) ||
+	if !s.narrowed(blocks) || s.Start(blocks) != blocks || d.Verdict != Inconclusive ||
+		d.Tails.Text(Inconclusive) != "" || slices.ContainsFunc(d.Findings, func(f Finding) bool { return f.Candidate }) ||
 		!slices.ContainsFunc(d.Findings, func(f Finding) bool { return !f.Bounded }) {
 		return
 	}
@@ -150,6 +151,9 @@ func (d *Decision) Settled() (metrics []string) {
 func (s *sequentialJudge) add(d *Decision, n int, b *Block) error {
 	if s.seconds += b.Seconds; s.Start(n) == n {
 		s.seconds += s.Sequential.LinkSeconds
+	}
+	if len(d.Settled()) == 0 {
+		s.whole++
 	}
 	s.tails.add(b)
 	var base []Run
@@ -191,7 +195,7 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 	worse := []string{d.metricNames(func(f *Finding) bool { return f.Confirmed })}
 	open := []string{d.metricNames(func(f *Finding) bool { return !f.Bounded })}
 	if s.Sequential.Tails {
-		d.Tails = s.tails.finding(s.Alpha, blocks, last)
+		d.Tails = s.tails.finding(s.Alpha, s.whole, last)
 		worse, open = append(worse, d.Tails.Text(Fail)), append(open, d.Tails.Text(Inconclusive))
 	}
 	base, head := countInvalid(s.main.rejected, blocks)

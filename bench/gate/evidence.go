@@ -24,7 +24,7 @@ type Run struct {
 	// At is the start time, in any unit. It is compared only within a block, because the clock may have been adjusted
 	// between blocks.
 	At int64
-	// Values holds the measurements by metric name. It must contain each unsettled metric of the Rule. Other entries are
+	// Values holds the measurements by metric name. It must have each unsettled metric of the Rule. Other entries are
 	// ignored.
 	Values map[string]float64
 	// Invalid is empty for a valid run. For an invalid run it names the run and the problem, and Values may be empty.

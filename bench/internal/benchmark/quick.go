@@ -137,6 +137,9 @@ func (q *Quick) Run(ctx context.Context, runs []Run, programOf func(int) (string
 	}
 	for _, r := range block {
 		r.out.Seconds = time.Since(began).Seconds() / RunsPerBlock
+		for _, metric := range r.Turn.Settled { // so that the medians cover the same blocks as the verdict
+			delete(r.out.Values, metric)
+		}
 	}
 	if err = cmp.Or(ctx.Err(), err); err == nil && slices.ContainsFunc(block, (*quickRun).ended) {
 		err = errors.Join(q.diskFull(), q.Stop())

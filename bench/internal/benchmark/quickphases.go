@@ -57,16 +57,16 @@ func quickPhases(window time.Duration) []*phase {
 	}
 	// Brokers keep freeing space after the first phase. The most sensitive phase therefore comes last.
 	return []*phase{
-		{run: (*Quick).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true,
+		{run: (*Quick).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true, share: 0.33,
 			fill: quickStorage().FillRecords(macroRecordBytes),
-			load: load("sustained", loadgen.Config{Records: quickSustained, Consumers: 1, VerifyLive: true}), share: 0.33},
+			load: load("sustained", loadgen.Config{Records: quickSustained, Consumers: 1, VerifyLive: true})},
 		{run: (*Quick).consume, metrics: []string{ValueConsumeCPU}, together: true, fill: quickRead,
 			load: load("read", loadgen.Config{}), share: 0.14},
 		{run: (*Quick).burst, metrics: []string{ValueSaturated, valueBurstCPU}, turns: quickTurns, fill: quickFill,
 			load: load("burst", loadgen.Config{Records: quickBurst}), share: 0.35},
-		{run: (*Quick).paced, metrics: []string{valueProduceCPU, ValueP50, ValueP99}, together: true,
+		{run: (*Quick).paced, metrics: []string{valueProduceCPU, ValueP50, ValueP99}, together: true, share: 0.18,
 			load: load("paced", loadgen.Config{Rate: quickRate, Warmup: 30 * time.Millisecond, Duration: window,
-				Spread: 1, BufferedBytesMax: 2 << 20, Profile: loadgen.Profile{Arrivals: loadgen.Poisson}}), share: 0.18},
+				Spread: 1, BufferedBytesMax: 2 << 20, Profile: loadgen.Profile{Arrivals: loadgen.Poisson}})},
 	}
 }
 

@@ -325,7 +325,7 @@ func (c *Comparison) estimate(minutes func(blocks int) int) string {
 	rule := &c.plan.Rule
 	if s := rule.Sequential; s != nil {
 		return fmt.Sprintf("a clear verdict takes about %d min, and an unclear one up to %d", minutes(s.PassFrom),
-			max(minutes(s.Patience), int(math.Ceil(s.Seconds/60))+2))
+			max(minutes(s.Patience), int(math.Ceil(s.Seconds/60))+1))
 	}
 	least, most := minutes(rule.Slots(rule.Looks[0])), minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
 	span := fmt.Sprint(least)

@@ -134,7 +134,8 @@ func TestAnOldBaseIsComparedBelowTheBudget(t *testing.T) {
 		x := &execution{session: session{cfg: cfg, lab: l, measures: b}, benchmark: b,
 			programs: map[paired.Side]*benchmark.Program{paired.Base: {Path: "/bin/false"}}}
 		measured := func() bool { return x.described()["past_budget"] != nil }
-		decides := func() bool { return slices.Contains(cfg.plan.Rule.Metrics, gate.Sustained()) }
+		sustained := func(m gate.Metric) bool { return m.Name == benchmark.ValueSustained }
+		decides := func() bool { return slices.ContainsFunc(cfg.plan.Rule.Metrics, sustained) }
 		if measured() != c.planned || decides() != c.planned {
 			t.Errorf("--metric %q: the phase is measured: %v, and decides: %v", c.metric, measured(), decides())
 		}

@@ -36,10 +36,11 @@ func (c *execution) stopBrokers() error {
 	return nil
 }
 
-// Link keeps the last brokers of the comparison for the profiled runs, which decide nothing and need no fresh sample of
-// link orders. The ledger of these runs has the hashes of the binaries that ran, beside link orders that were not used.
+// Link keeps the last brokers of the comparison for the profiled runs, if the disk has room. These runs decide nothing,
+// so they need no new link orders. Their ledger has the hashes of the binaries that ran, beside unused link orders.
 func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignment) (map[paired.Side]string, error) {
-	if maps.Equal(a.Layouts, k.layouts) || k.profile != nil && k.quick.Running() {
+	if maps.Equal(a.Layouts, k.layouts) ||
+		k.profile != nil && k.quick.Running() && lab.RequireFree(k.lab.Work.Path, k.cfg.diskNeed()) == nil {
 		k.layouts = a.Layouts
 		return k.hashes(), nil
 	}
