@@ -126,7 +126,8 @@ func (r Rule) narrowed(block int) bool {
 // suspicious, because their cause may be in the load of any metric.
 func (s *sequentialJudge) settle(d *Decision, blocks int) {
 	if !s.narrowed(blocks) || s.Start(blocks) != blocks || d.Verdict != Inconclusive ||
-		d.Tails.Text(Inconclusive) != "" || slices.ContainsFunc(d.Findings, func(f Finding) bool { return f.Candidate }) ||
+		d.Tails.Text(Inconclusive) != "" ||
+		slices.ContainsFunc(d.Findings, func(f Finding) bool { return f.Candidate }) ||
 		!slices.ContainsFunc(d.Findings, func(f Finding) bool { return !f.Bounded }) {
 		return
 	}
