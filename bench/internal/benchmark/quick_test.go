@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dyno/bench/attribute"
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/paired"
@@ -81,7 +82,8 @@ func checkQuickProfiles(t *testing.T, q *benchmark.Quick, block []benchmark.Run)
 	}
 	for i, r := range block {
 		_, err := os.Stat(p.File(r.Dir, 1))
-		hasCPU, hasWaits, wantWaits := err == nil, len(p.ReadWaits(r.Dir)) > 0, i >= 2
+		route, _ := os.ReadFile(p.WaitFile(r.Dir, 1, attribute.WallProfile)) // a fake broker answers with the route
+		hasCPU, hasWaits, wantWaits := err == nil, string(route) == "/debug/fgprof\n", i >= 2
 		if !(outs[i].Values[benchmark.ValueProfiled] > 0) || hasCPU == wantWaits || hasWaits != wantWaits {
 			t.Errorf("profiled run %d is %+v; CPU profile: %t, wait profiles: %t", i+1, outs[i], hasCPU, hasWaits)
 		}
