@@ -112,10 +112,10 @@ func TestMemoryCutAndHeal(t *testing.T) {
 	}
 }
 
-// TestLaneOf checks that an empty append uses the bulk lane unless it refers to the last committed entry. On the
-// control lane it would overtake the entries in flight to a follower that is ahead of or behind the commit index.
+// TestLaneOf checks that an empty append uses the bulk lane. On the control lane it would overtake the entries in
+// flight, which a faster follower may already have helped to commit.
 func TestLaneOf(t *testing.T) {
-	for index, want := range map[uint64]transport.Lane{4: transport.Bulk, 5: transport.Control, 6: transport.Bulk} {
+	for index, want := range map[uint64]transport.Lane{4: transport.Bulk, 5: transport.Bulk, 6: transport.Bulk} {
 		if got := transport.LaneOf(&raftpb.Message{Type: raftpb.MsgApp, Index: index, Commit: 5}); got != want {
 			t.Errorf("behind entry %d, with 5 committed: %v, want %v", index, got, want)
 		}

@@ -89,9 +89,11 @@ func LaneOf(m *raftpb.Message) Lane {
 	switch {
 	case m.Type == raftpb.MsgSnap:
 		return Snapshot
-	case m.Type == raftpb.MsgApp && (len(m.Entries) > 0 || m.Index != m.Commit):
-		// This case includes an empty MsgApp with Index != Commit. On the control lane, such a message could overtake
-		// the entries that precede it.
+	case m.Type == raftpb.MsgApp:
+		// On the control lane, an empty append could overtake the entries that precede it, even if they are committed.
+		// The follower would reject the append, and the leader would send these entries again.
+		return Bulk
+	case m.Type == raftpb.MsgTimeoutNow: // A learner must first learn that its promotion is committed.
 		return Bulk
 	}
 	return Control
