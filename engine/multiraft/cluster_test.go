@@ -22,12 +22,13 @@ import (
 // cluster is three nodes with the same groups, an in-memory network and in-memory logs. It runs in a synctest bubble,
 // so time is simulated.
 type cluster struct {
-	t      *testing.T
-	quiet  int // QuietTicks
-	net    *transport.Network
-	groups int
-	nodes  [3]*node
-	change func(*Config) // if set, modifies the config of every later start
+	t         *testing.T
+	quiet     int // QuietTicks
+	net       *transport.Network
+	groups    int
+	nodes     [3]*node
+	change    func(*Config) // if set, modifies the config of every later start
+	headBytes int           // Spec.HeadBytes of every later start
 
 	mu        sync.Mutex
 	committed [][]string // per group, the entries that any node has applied
@@ -72,8 +73,8 @@ func (c *cluster) start(n *node) {
 	n.sms = make([]*replicatest.Machine, c.groups+1)
 	for g := 1; g <= c.groups; g++ {
 		n.sms[g] = replicatest.NewMachine()
-		n.sms[g].Seen = c.seen(g)
-		s := Spec{Group: ids.GroupID(g), Replica: ids.ReplicaID(n.id) * 10}
+		n.sms[g].Seen, n.sms[g].HeadBytes = c.seen(g), c.headBytes
+		s := Spec{Group: ids.GroupID(g), Replica: ids.ReplicaID(n.id) * 10, HeadBytes: c.headBytes}
 		for i := range c.nodes {
 			s.Members = append(s.Members, Member{Replica: ids.ReplicaID(i+1) * 10, Node: ids.NodeID(i + 1)})
 		}

@@ -187,6 +187,9 @@ type Spec struct {
 	// returns KindEntry records for a prefix of [lo, hi), with Data truncated to the part that StateMachine.Apply
 	// reads. If Heads returns no records, the entries are read from the log. If Heads is nil, Raft replays the log.
 	Heads func(lo, hi ids.LogIndex) []wal.Record
+	// HeadBytes, if set, is the number of bytes at the start of an entry that StateMachine.Apply reads. Apply may then
+	// get shortened entries at any time; see heads.go.
+	HeadBytes int
 	// Unreadable is called if entries cannot be read for a peer that is catching up. If it returns true, the replica
 	// keeps running, and Raft asks for the entries again later. If it returns false or is nil, the replica stops. It
 	// runs on the worker and must not block.

@@ -281,6 +281,9 @@ func (g *Group) Status() Status {
 	return s
 }
 
+// Role returns Status.Role. It is much cheaper than Status, because it takes no lock.
+func (g *Group) Role() replica.Role { return *g.role.Load() }
+
 // publish updates the group's Status after Replica.Process, and reports role changes and damage to the listener.
 func (g *Group) publish(err error) {
 	// Publish the membership first, so that a reader who sees the new applied index also sees all membership changes up
@@ -304,6 +307,7 @@ func (g *Group) publish(err error) {
 	}
 	g.w.counts.add(&g.counted, stats)
 	was, now := *g.role.Load(), g.rep.Role()
+	g.log.observe(g.rep.Applied(), now.State == replica.Leader)
 	if now == was {
 		return
 	}

@@ -3,6 +3,7 @@ package multiraft
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 	"sync"
 
@@ -38,6 +39,12 @@ type groupLog struct {
 	runs     []entryRun // cached entries, ascending and without gaps, up to the log's last entry
 	seq      uint64
 	gen      uint64 // incremented whenever the log's tail is replaced or dropped
+
+	// Only the worker uses these fields.
+	headBytes int         // see Spec.HeadBytes
+	heads     []entryHead // ascending and without gaps, up to the front of runs
+	applied   ids.LogIndex
+	leads     bool
 }
 
 // entryRun holds the cached entries of one append.
@@ -173,10 +180,11 @@ func (l *groupLog) front() ids.LogIndex {
 // cached returns a prefix of the entries [lo, hi) from memory. If l.runs[k] contains the whole range, the result is a
 // subslice and needs no allocation. Otherwise the entries are copied from several elements of l.runs.
 func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.Entry {
+	hi = l.fitting(k, lo, hi, bytesMax)
 	r := &l.runs[k]
 	part := r.entries[lo-r.first() : min(hi, r.end())-r.first()]
 	if hi <= r.end() {
-		return replica.Limit(part, bytesMax)
+		return slices.Clip(part)
 	}
 	out := make([]raftpb.Entry, 0, hi-lo)
 	for out = append(out, part...); ids.LogIndex(len(out)) < hi-lo; {
@@ -184,7 +192,21 @@ func (l *groupLog) cached(k int, lo, hi ids.LogIndex, bytesMax int64) []raftpb.E
 		r := &l.runs[k]
 		out = append(out, r.entries[:min(hi, r.end())-r.first()]...)
 	}
-	return replica.Limit(out, bytesMax)
+	return out
+}
+
+// fitting lowers hi so that the cached entries [lo, hi) have at most bytesMax bytes, or are a single entry. It visits
+// only these entries, because a follower that lags asks for all that it lacks with each message.
+func (l *groupLog) fitting(k int, lo, hi ids.LogIndex, bytesMax int64) ids.LogIndex {
+	for i := lo; i < hi; k++ {
+		r := &l.runs[k]
+		for first, end := r.first(), min(hi, r.end()); i < end; i++ {
+			if bytesMax -= int64(len(r.entries[i-first].Data)); bytesMax < 0 {
+				return max(i, lo+1)
+			}
+		}
+	}
+	return hi
 }
 
 // readStored reads the records [lo, hi) from the WAL or from the Cold store. It stops before the first entry that is
@@ -237,6 +259,7 @@ const entryBytes = 56
 // dropFrom removes the cached entries with index lo or higher.
 func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	l.gen++
+	l.heads = slices.Delete(l.heads, l.headsBefore(lo), len(l.heads))
 	n := len(l.runs)
 	for n > 0 && l.runs[n-1].first() >= lo {
 		n--
@@ -251,10 +274,11 @@ func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	}
 }
 
-// evict drops the cached entries of the append with the sequence number seq, if they are still the oldest in the cache.
+// evict drops the cached entries of the append with the sequence number seq, and of all earlier appends.
 func (l *groupLog) evict(seq uint64) {
 	l.mu.Lock()
-	if len(l.runs) > 0 && l.runs[0].seq == seq {
+	for len(l.runs) > 0 && l.runs[0].seq <= seq {
+		l.keepHeads(&l.runs[0])
 		l.dropRuns(1)
 	}
 	l.mu.Unlock()
@@ -291,6 +315,7 @@ func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
 	defer l.mu.Unlock()
 	l.first, l.prev, l.last, l.lastTerm = index+1, term, index, term
 	l.gen++
+	l.heads = nil
 	if n := len(l.runs); n > 0 {
 		l.dropRuns(n)
 	}

@@ -84,8 +84,8 @@ func TestTailKeepsTheNewestWithinItsBytes(t *testing.T) {
 		for _, l := range []*groupLog{a, b} {
 			l.Append([]raftpb.Entry{{Index: uint64(i + 1), Term: 1, Data: make([]byte, 100)}})
 		}
-		if tl.bytes > tl.max {
-			t.Fatalf("%d bytes kept, at most %d", tl.bytes, tl.max)
+		if tl.bytes() > tl.max {
+			t.Fatalf("%d bytes kept, at most %d", tl.bytes(), tl.max)
 		}
 	}
 	if a.front() != 46 || b.front() != 46 {

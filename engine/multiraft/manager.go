@@ -150,7 +150,7 @@ func (g *Group) open(sm replica.StateMachine) error {
 		}
 	}
 	g.log = openGroupLog(g.spec.Group, g.m.cfg.Log, g.spec.Cold, &g.w.tail)
-	cfg.Replay = nil
+	g.log.headBytes, cfg.Replay = g.spec.HeadBytes, nil
 	if g.spec.Heads != nil {
 		cfg.Replay = g.replay
 	}

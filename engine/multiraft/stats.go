@@ -14,7 +14,7 @@ import (
 type counters struct {
 	drains, polls, appends, records, messages, full          atomic.Uint64
 	proposals, proposed, dropped, overload, reads, readsFull atomic.Uint64
-	leaseReads                                               atomic.Uint64
+	leaseReads, diskReads, rejected                          atomic.Uint64
 	snapshots, sentSnapshots, elected, abandoned             atomic.Uint64
 }
 
@@ -31,6 +31,8 @@ func (c *counters) add(last *replica.Stats, now replica.Stats) {
 	c.leaseReads.Add(now.LeaseReads - last.LeaseReads)
 	c.readsFull.Add(now.ReadsFull - last.ReadsFull)
 	c.snapshots.Add(now.Snapshots - last.Snapshots)
+	c.diskReads.Add(now.DiskReads - last.DiskReads)
+	c.rejected.Add(now.Rejected - last.Rejected)
 	*last = now
 }
 
@@ -50,6 +52,8 @@ type Stats struct {
 	SentSnaps  uint64 // snapshots sent to peers
 	Elected    uint64 // elections won by this node
 	Abandoned  uint64 // times a leader stepped down because no majority responded
+	DiskReads  uint64 // times a worker read entries from the disk, while all its groups waited
+	Rejected   uint64 // appends from leaders that did not continue the follower's log
 
 	Refused   uint64 // proposals rejected because a worker's mailbox was full
 	Overload  uint64 // proposals rejected because a group's queue was full
@@ -74,6 +78,8 @@ func (m *Manager) Stats() Stats {
 		s.Proposed += c.proposed.Load()
 		s.Reads += c.reads.Load()
 		s.LeaseReads += c.leaseReads.Load()
+		s.DiskReads += c.diskReads.Load()
+		s.Rejected += c.rejected.Load()
 		s.Snapshots += c.snapshots.Load()
 		s.SentSnaps += c.sentSnapshots.Load()
 		s.Elected += c.elected.Load()

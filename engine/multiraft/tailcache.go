@@ -4,14 +4,22 @@ import "sync/atomic"
 
 // tailCache limits the total size of the recent entries that the groups of one worker cache in memory. It evicts the
 // oldest entries first, across all groups. So a busy group has its newest entries in memory, and an idle group uses no
-// cache memory. The worker owns the cache.
+// cache memory. Leaders may displace most entries of followers, because peers and consumers mostly read from leaders.
+// The worker owns the cache.
 type tailCache struct {
-	max, bytes int64
-	fifo       []tailRun
-	head       int // number of elements at the front of fifo that are already evicted
+	max           int64
+	led, followed runQueue
+	heads         runQueue // what remains of entries that were evicted before they were applied; see heads.go
 
 	withheld atomic.Int64 // lowers max; any goroutine may set it
 }
+
+const (
+	// followedShare divides the size of the cache to give the bytes of followers that leaders cannot displace.
+	followedShare = 4
+	// headsShare divides the size of the cache to give the additional room for the heads of entries.
+	headsShare = 4
+)
 
 // ScaleTail sets the size of the cache of recent entries to a percentage of Config.TailBytes. A worker's cache shrinks
 // with the worker's next append. ScaleTail is safe for concurrent use.
@@ -29,19 +37,46 @@ type tailRun struct {
 	bytes int64
 }
 
+func (t *tailCache) bytes() int64 { return t.led.bytes + t.followed.bytes }
+
 func (t *tailCache) add(r tailRun) {
-	t.fifo = append(t.fifo, r)
-	t.bytes += r.bytes
-	for t.bytes > t.max-t.withheld.Load() && t.head < len(t.fifo) {
-		old := t.fifo[t.head]
-		t.fifo[t.head] = tailRun{}
-		t.head++
-		t.bytes -= old.bytes
+	if r.log.leads {
+		t.led.push(r)
+	} else {
+		t.followed.push(r)
+	}
+	limit := max(0, t.max-t.withheld.Load())
+	for t.bytes() > limit {
+		from := &t.led
+		if t.followed.bytes > limit/followedShare {
+			from = &t.followed
+		}
+		old := from.pop()
 		old.log.evict(old.seq)
 	}
-	if t.head > len(t.fifo)/2 {
-		n := copy(t.fifo, t.fifo[t.head:])
-		clear(t.fifo[n:])
-		t.fifo, t.head = t.fifo[:n], 0
+	for t.heads.bytes > limit/headsShare {
+		old := t.heads.pop()
+		old.log.dropHeads(func(h *entryHead) bool { return h.seq <= old.seq })
 	}
+}
+
+// runQueue is a queue that tracks the total size of its runs.
+type runQueue struct {
+	bytes  int64
+	runs   []tailRun
+	popped int // number of elements at the front of runs that have left the queue
+}
+
+func (q *runQueue) push(r tailRun) { q.runs, q.bytes = append(q.runs, r), q.bytes+r.bytes }
+
+func (q *runQueue) pop() tailRun {
+	r := q.runs[q.popped]
+	q.runs[q.popped] = tailRun{}
+	q.bytes -= r.bytes
+	if q.popped++; q.popped > len(q.runs)/2 {
+		n := copy(q.runs, q.runs[q.popped:])
+		clear(q.runs[n:])
+		q.runs, q.popped = q.runs[:n], 0
+	}
+	return r
 }

@@ -15,8 +15,8 @@ func TestScaleTail(t *testing.T) {
 			index++
 			l.Append([]raftpb.Entry{{Index: index, Term: 1}})
 		}
-		if w.tail.bytes != percent*entryBytes {
-			t.Errorf("at %d %%, the cache holds %d of %d bytes", percent, w.tail.bytes, w.tail.max)
+		if w.tail.bytes() != percent*entryBytes {
+			t.Errorf("at %d %%, the cache holds %d of %d bytes", percent, w.tail.bytes(), w.tail.max)
 		}
 	}
 }

@@ -48,6 +48,14 @@ type Log interface {
 	Reset(index ids.LogIndex, term ids.Term)
 }
 
+// HeadCache is a Log that can supply entries to apply without disk I/O, although they are no longer InMemory.
+type HeadCache interface {
+	Log
+	// Heads returns a prefix of [lo, hi), which may be empty and has no spare capacity. Each entry has at least the
+	// part of its Data that is needed to apply it. The second result is the total size of the omitted Data.
+	Heads(lo, hi ids.LogIndex) (entries []raftpb.Entry, omitted int64)
+}
+
 // storage adapts a Log to raft.Storage. Raft panics on any error other than ErrCompacted and ErrUnavailable, so the
 // adapter records such an error for Replica.guard to report.
 type storage struct {
@@ -63,6 +71,9 @@ type storage struct {
 	limiter  Limiter     // throttles sending to lagging peers; nil means no limit
 	leads    func() bool // reports whether Raft is currently the leader
 	applying bool        // true while Raft reads entries to apply them rather than to send them
+
+	omitted   int64  // bytes that a HeadCache left out of the entries that are about to be applied
+	diskReads uint64 // see Stats.DiskReads
 }
 
 func (s *storage) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
@@ -93,12 +104,26 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	if s.isCatchUp(from) {
 		hi = uint64(s.limiter.Clip(from, ids.LogIndex(hi)))
 	}
+	if !s.log.InMemory(from) {
+		if entries := s.heads(from, ids.LogIndex(hi)); len(entries) > 0 {
+			return entries, nil
+		}
+		s.diskReads++
+	}
 	entries, err := s.log.Entries(from, ids.LogIndex(hi), limit)
 	if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && s.isCatchUp(from) {
 		return nil, nil // Raft retries later, as it does when the rate limit delays a read
 	}
 	s.countCatchUp(from, entries)
 	return entries, s.translate(err)
+}
+
+// heads returns shortened entries, but only to apply them. A peer must never get such an entry.
+func (s *storage) heads(lo, hi ids.LogIndex) (entries []raftpb.Entry) {
+	if cache, ok := s.log.(HeadCache); ok && s.applying {
+		entries, s.omitted = cache.Heads(lo, hi)
+	}
+	return entries
 }
 
 func (s *storage) translate(err error) error {

@@ -270,6 +270,9 @@ func (r *Replica) Stored(s *Stored, out *Output) {
 		case m.To == uint64(r.cfg.ID):
 			r.step(m)
 		case !superseded(m, s.responses[i+1:]) && !r.lastAck.repeats(m):
+			if m.Type == raftpb.MsgAppResp && m.Reject {
+				r.stats.Rejected++
+			}
 			r.requestOverlap(m)
 			out.Messages = append(out.Messages, *m)
 		}
@@ -312,7 +315,7 @@ func (r *Replica) applyEntries(list []raftpb.Entry) error {
 	}
 	r.applied = r.entries[len(r.entries)-1].Index
 	clear(r.entries)
-	r.uncommitted = max(0, r.uncommitted-bytes)
+	r.uncommitted, r.store.omitted = max(0, r.uncommitted-bytes-r.store.omitted), 0
 	r.answerCommitted(r.applied)
 	if own && r.leadTerm == 0 {
 		r.leadTerm = r.role.Term

@@ -126,9 +126,9 @@ func (r *Replica) stamp(nowMS int64, out *Output) {
 	}
 }
 
-// hasRoom reports whether a proposal of the given size fits within Raft's limit on uncommitted bytes. As in Raft, any
-// entry fits if nothing is uncommitted. The check avoids calling StateMachine.Stamp for a proposal that Raft would
-// drop.
+// hasRoom reports whether a proposal of the given size fits within Config.UncommittedBytesMax. Any entry fits if
+// nothing is uncommitted. Raft's own limit is turned off, because Raft would not refund the bytes that a HeadCache
+// omits.
 func (r *Replica) hasRoom(taken, size int64) bool {
 	used := r.uncommitted + taken
 	return used == 0 || size == 0 || used+size <= r.cfg.UncommittedBytesMax

@@ -42,6 +42,8 @@ type Stats struct {
 	LeaseReads uint64
 	Snapshots  uint64 // snapshots installed on this replica
 	Rollbacks  uint64 // times that a leader has shown that this replica lacks entries that it had acknowledged
+	DiskReads  uint64 // times that Raft waited for entries that were not in memory
+	Rejected   uint64 // appends that did not continue this follower's log
 }
 
 // Replica is one member of one Raft group. Only one goroutine, called its owner, is allowed to call its methods. The
@@ -65,7 +67,7 @@ type Replica struct {
 	queue          waitQueue // proposals waiting for StateMachine.Lead or for space in the log
 	queueBytes     int64
 	afterRefused   bool  // reject proposals because an earlier one did not fit; see enqueue
-	uncommitted    int64 // copy of Raft's count of uncommitted bytes; see hasRoom
+	uncommitted    int64 // bytes that this leader has proposed but not applied; see hasRoom
 	stamped        []*Proposal
 	props          []raftpb.Entry // reusable buffer for the entries of one MsgProp
 	lastContact    lastContact    // when each peer last responded
@@ -147,7 +149,6 @@ func (r *Replica) raftConfig() *raft.Config {
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             uint64(r.cfg.MessageBytesMax),
 		MaxCommittedSizePerReady:  uint64(r.cfg.ApplyBytesMax),
-		MaxUncommittedEntriesSize: uint64(r.cfg.UncommittedBytesMax),
 		MaxInflightMsgs:           r.cfg.InflightMessagesMax,
 		MaxInflightBytes:          uint64(r.cfg.InflightBytesMax),
 		CheckQuorum:               true,
@@ -180,7 +181,11 @@ func (r *Replica) Applied() ids.LogIndex { return r.applied }
 func (r *Replica) Sole() bool { return r.sole }
 
 // Stats returns a copy of the counters.
-func (r *Replica) Stats() Stats { return r.stats }
+func (r *Replica) Stats() Stats {
+	s := r.stats
+	s.DiskReads = r.store.diskReads
+	return s
+}
 
 // Pending returns the number of proposals and reads that have not completed.
 func (r *Replica) Pending() int {

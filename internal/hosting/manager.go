@@ -141,7 +141,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 		Group: p.Group, Replica: p.On(m.cfg.Node), Members: Members(p.Replicas),
 		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
 		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r}, Essential: IsInternal(s.Name),
-		Heads: m.heads(p.Group, remains), Unreadable: r.unreadable,
+		Heads: m.heads(p.Group, remains), HeadBytes: partition.ReplayBytes, Unreadable: r.unreadable,
 	}
 	if spec.Since > 0 {
 		spec.Term = p.Term

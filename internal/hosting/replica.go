@@ -100,7 +100,7 @@ func (r *Replica) Append(a *partition.Append) error {
 	return err
 }
 
-func (r *Replica) leads() bool { return r.Group.Status().State == replica.Leader }
+func (r *Replica) leads() bool { return r.Group.Role().State == replica.Leader }
 
 // CheckpointState returns the state to store with a checkpoint of the partition's files. It consists of the partition's
 // state and the Raft group's membership. The membership is omitted if it has never changed. The membership can reflect
@@ -162,8 +162,8 @@ func (r *Replica) Bytes() int64 {
 
 // Leader implements kafka.Partition.
 func (r *Replica) Leader() (ids.NodeID, ids.LeaderEpoch) {
-	s := r.Group.Status()
-	return r.NodeOf(s.Leader), s.Term.Epoch()
+	role := r.Group.Role()
+	return r.NodeOf(role.Leader), role.Term.Epoch()
 }
 
 // Latest implements kafka.Partition. It returns the offsets after every entry that was committed before the call.

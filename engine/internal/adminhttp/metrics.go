@@ -116,6 +116,10 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_raft_abandoned_total", "Leaderships given up because no majority of the replicas answered.",
 		s.Abandoned)
 	count(ch, "dyno_raft_lost_messages_total", "Messages from peers dropped because a mailbox was full.", s.Lost)
+	count(ch, "dyno_raft_rejected_appends_total",
+		"Appends from leaders that did not continue this node's log, so that entries were sent again.", s.Rejected)
+	count(ch, "dyno_raft_worker_disk_reads_total",
+		"Reads of entries from the disk for which all groups of a Raft worker had to wait.", s.DiskReads)
 	count(ch, "dyno_raft_stray_messages_total",
 		"Messages from peers dropped because their group or replica is not on this node.", s.Strays)
 	gauge(ch, "dyno_raft_leaderless", leaderlessHelp, c.Raft.Health().NoLeader)

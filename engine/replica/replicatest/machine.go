@@ -20,6 +20,8 @@ type Machine struct {
 	Broken error
 	// The Seen function, if set, is called for every applied entry.
 	Seen func(e replica.Entry)
+	// If HeadBytes is set, the machine reads only this many bytes of each entry.
+	HeadBytes int
 
 	mu      sync.Mutex // guards all fields
 	applied ids.LogIndex
@@ -76,8 +78,15 @@ func (s *Machine) Stamp(term ids.Term, _ int64, p *replica.Proposal) error {
 			return err
 		}
 	}
-	s.stamped = append(s.stamped, string(p.Data))
+	s.stamped = append(s.stamped, string(s.head(p.Data)))
 	return nil
+}
+
+func (s *Machine) head(data []byte) []byte {
+	if s.HeadBytes == 0 {
+		return data
+	}
+	return data[:min(len(data), s.HeadBytes)]
 }
 
 // Unstamp implements replica.StateMachine.
@@ -118,7 +127,7 @@ func (s *Machine) Apply(entries []replica.Entry) error {
 		if e.Index != s.applied+1 {
 			panic(fmt.Sprintf("BUG: Apply got entry %d, but the applied index is %d", e.Index, s.applied))
 		}
-		s.applied = e.Index
+		s.applied, e.Data = e.Index, s.head(e.Data)
 		if s.Seen != nil {
 			s.Seen(e)
 		}
