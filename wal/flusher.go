@@ -60,7 +60,8 @@ type flusher struct {
 	vote  [voteBytes]byte // scratch buffer for encoding the vote of a state record
 	stall *time.Timer     // fires when a sync has taken longer than stallAfter
 
-	lastSync SyncTime
+	lastSync  SyncTime
+	meanFrame int64 // see noteFrame
 
 	// page holds the bytes of the current segment from the last page boundary up to pos. A direct write starts at a
 	// page boundary, so it rewrites these bytes unchanged. The slice is empty in buffered mode.
@@ -185,6 +186,9 @@ func (w *flusher) write(flags uint32) error {
 	w.dirty = true
 	c := &w.l.counters
 	c.frameBytes.Add(w.bytes)
+	if len(w.records) > 0 {
+		w.noteFrame(w.bytes)
+	}
 	if fresh := end - max(w.pos, w.seg.written); fresh > 0 {
 		c.allocatedBytes.Add(fresh)
 		w.intoAllocated = true
@@ -401,7 +405,8 @@ func (w *flusher) idleStep() {
 
 // needsZeros reports whether the current segment has unwritten space that should be zero-filled.
 func (w *flusher) needsZeros() bool {
-	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated && w.l.Err() == nil
+	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated &&
+		!w.l.largeFrames.Load() && w.l.Err() == nil
 }
 
 // confirm writes an empty frame whose durable watermark covers the previous frame. Corruption of the previous frame

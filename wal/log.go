@@ -27,6 +27,7 @@ type Log struct {
 	counters    counters
 	limit       atomic.Int64  // size in bytes above which writes are throttled; see SetLimit
 	segmentRoom atomic.Int64  // unused bytes of the current segment; see Room
+	largeFrames atomic.Bool   // see flusher.noteFrame
 	durable     atomic.Uint64 // see Durable
 	endsAtOpen  []point       // the end of each segment that Open has recovered, oldest first; immutable after Open
 
@@ -46,6 +47,8 @@ type Log struct {
 	badSegment atomic.Pointer[badSegment] // see Permanent
 	damaged    []Run                      // the entries that Open found damaged; immutable after Open
 
+	// trimming keeps repairs away from a file that Punch or Pack is changing. It is taken before reclaim.
+	trimming sync.Mutex
 	// reclaim serializes the operations that change or replace the files of sealed segments, and guards catalogs.
 	reclaim  sync.Mutex
 	catalogs catalogWriter

@@ -109,7 +109,6 @@ func (p *pool) get(reserve bool) (*segment, error) {
 		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && (n > 1 || reserve && p.full) {
 			s := p.ready
 			p.ready = nil
-			p.zeroPolicy.segmentTaken(p.l.sample(), s.missing(s.size) > 0 || p.needsZeros())
 			p.kick()
 			return s, nil
 		} else if n < need && p.full {
@@ -216,7 +215,7 @@ func (p *pool) run() {
 		if (p.full || noFD) && retry == nil {
 			retry = time.After(diskFullRetry)
 		}
-		if !worked && !noFD && quiet == nil && p.needsZeros() {
+		if !worked && !noFD && quiet == nil && p.needsZeros() && !p.skipsZeros() {
 			quiet = time.After(loadInterval)
 		}
 		p.mu.Unlock()
@@ -330,6 +329,7 @@ func (p *pool) prepare(sp *spare) error {
 	if err != nil {
 		return err
 	}
+	vfs.Advise(f, vfs.DontNeed, 0, 0) // otherwise each direct write would have to evict old pages
 	if sp.file != nil {
 		sp.file.Close() // the file was synced above, so an error does not matter
 	}

@@ -41,8 +41,8 @@ func TestNextSegmentBeforeSpare(t *testing.T) {
 	l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
 	must(t, do(l, entry(1, 1, 1, 1))) // takes the first segment; the second is named
 	<-filling
-	for i := range uint64(segment / (1 << 20)) { // takes the second segment
-		must(t, do(l, entry(1, 2+i, 1, 1<<20)))
+	for i := range uint64(4) { // takes the second segment, in too few frames to stop the zero-filling
+		must(t, do(l, entry(1, 2+i, 1, segment/4)))
 	}
 	close(release)
 	if !<-early {

@@ -39,6 +39,50 @@ func (l *Log) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	return l.readAll(id, locs)
 }
 
+// ReadInto is like Read, for a caller that reads a stream sequentially. It takes the memory for the entries' Data from
+// the callback, and starts to load the following entries into the page cache.
+func (l *Log) ReadInto(id, lo, hi uint64, maxBytes int64, alloc func(bytes int) []byte) ([]Record, error) {
+	if lo >= hi {
+		return nil, nil
+	}
+	locs, err := l.locate(id, lo, hi, maxBytes)
+	if err != nil {
+		return nil, err
+	}
+	defer l.unpin(locs)
+	next := lo + uint64(len(locs))
+	ahead, _ := l.locate(id, next, next+uint64(len(locs)), maxBytes) // the stream may end here
+	defer l.unpin(ahead)
+	extents := make([]Extent, 0, len(locs))
+	for _, rest := range [][]loc{locs, ahead} {
+		for ; len(rest) > 0; rest = rest[len(extents):] {
+			extents = extentsInSegment(extents[:0], rest)
+			prefetch(rest[0].seg.file, extents)
+		}
+	}
+	out := make([]Record, len(locs))
+	for i := 0; i < len(locs); {
+		extents = extentsInSegment(extents[:0], locs[i:])
+		err := readCached(locs[i].seg.file, extents, alloc, func(e Extent, data []byte) (err error) {
+			out[i], err = decodeRecord(id, &locs[i], data, e.Pos)
+			i++
+			return err
+		})
+		if err != nil {
+			return l.readAll(id, locs) // finds out which record is damaged
+		}
+	}
+	return out, nil
+}
+
+// extentsInSegment appends the extents of the records at the start of locs that are in the same segment.
+func extentsInSegment(extents []Extent, locs []loc) []Extent {
+	for i := 0; i < len(locs) && locs[i].seg == locs[0].seg; i++ {
+		extents = append(extents, Extent{locs[i].at.pos(), headerBytes + int64(locs[i].at.size)})
+	}
+	return extents
+}
+
 // locate finds entries and pins their segments. A pinned segment is not reused until the caller calls l.unpin.
 func (l *Log) locate(id, lo, hi uint64, maxBytes int64) ([]loc, error) {
 	l.mu.RLock()
@@ -54,7 +98,7 @@ func (l *Log) locate(id, lo, hi uint64, maxBytes int64) ([]loc, error) {
 		return nil, ErrClosed
 	}
 	hi = min(hi, st.last+1)
-	var locs []loc
+	locs := make([]loc, 0, min(hi-lo, uint64(max(0, maxBytes)/pageBytes))) // a guess
 	var bytes int64
 	i, _ := st.find(lo)
 	for ; i < len(st.runs) && st.runs[i].first < hi; i++ {

@@ -150,6 +150,8 @@ func (l *Log) Restore(copies []Record) error {
 // all other extents are still damaged. The caller must verify the copies, and must refer to the extents until
 // RestoreShared returns.
 func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
+	l.trimming.Lock()
+	defer l.trimming.Unlock()
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
 	if _, shared := l.shared.get(seq); !shared && l.sealed(seq) != nil { // Open has replaced the missing file
@@ -197,6 +199,8 @@ type Files struct {
 // deleted or replaced segment file again, from the descriptor that the log still has. If a catalog file is damaged, the
 // next SaveCatalog replaces that file. CheckFiles reads one page of each segment.
 func (l *Log) CheckFiles() (out Files, err error) {
+	l.trimming.Lock()
+	defer l.trimming.Unlock()
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
 	if err := l.checkReady(); err != nil {

@@ -32,6 +32,29 @@ func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
 	return r.read(extents)
 }
 
+// ReadSharedInto is like ReadShared, but reads through the page cache, into memory from the callback. It also starts to
+// load the extents in ahead, which the caller expects to need next. Either list may be empty. The result says nothing
+// about the state of the disk, so after an error or wrong data the caller should use ReadShared.
+func (l *Log) ReadSharedInto(seq uint64, extents, ahead []Extent, alloc func(bytes int) []byte) ([]Piece, error) {
+	r, err := l.openShared(seq)
+	if err != nil {
+		return nil, err
+	}
+	defer r.file.Close()
+	if extents, err = r.translate(extents); err != nil {
+		return nil, err
+	}
+	ahead, _ = r.translate(ahead) // a later read reports the error
+	prefetch(r.file, extents)
+	prefetch(r.file, ahead)
+	out := make([]Piece, 0, len(extents))
+	err = readCached(r.file, extents, alloc, func(e Extent, data []byte) error {
+		out = append(out, Piece{Data: data, File: r.name, Pos: e.Pos})
+		return nil
+	})
+	return out, err
+}
+
 // sharedReader reads from the open file of a shared segment, whether or not the file is packed.
 type sharedReader struct {
 	name  string
@@ -79,7 +102,7 @@ func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
 }
 
 // read reads the extents. It combines nearby extents into one request and submits all requests together. It bypasses
-// the page cache, because the kernel's read-ahead would only fetch the neighbouring batches of other streams.
+// the page cache.
 func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	extents, err := r.translate(extents)
 	if err != nil {

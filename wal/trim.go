@@ -32,8 +32,8 @@ func (l *Log) Pack(seq uint64, live []Extent) (space int64, err error) {
 func (l *Log) trim(
 	op string, seq uint64, live []Extent, do func(uint64, *sharedReader, []Extent) error,
 ) (int64, error) {
-	l.reclaim.Lock() // a concurrent RestoreShared could write to the file that Pack replaces
-	defer l.reclaim.Unlock()
+	l.trimming.Lock()
+	defer l.trimming.Unlock()
 	if _, err := l.released(seq); err != nil {
 		return 0, fmt.Errorf("wal: cannot %s segment %d: %w", op, seq, err)
 	}

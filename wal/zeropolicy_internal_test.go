@@ -5,45 +5,24 @@ import (
 	"time"
 )
 
-// TestZeroPolicyAfterAHiccup checks that a single disk stall, in any segment, does not keep the log in the slower mode
-// for long.
-func TestZeroPolicyAfterAHiccup(t *testing.T) {
-	const segment, segments = 64 << 20, 600
-	for name, speed := range map[string][2]float64{ // MB/s in idle-only mode and in always mode
-		"allocated is faster": {249, 152},
-		"zeros are faster":    {18, 32},
-	} {
-		slower := speed[1] < speed[0] // always is the slower mode
-		for hit := range 12 {
-			for _, held := range []time.Duration{0, 200 * time.Millisecond, time.Second, 10 * time.Second} {
-				var p zeroPolicy
-				var s sample
-				wrong := 0
-				for i := range segments {
-					way := 0
-					if p.always {
-						way = 1
-					}
-					if p.always == slower {
-						wrong++
-					}
-					took := time.Duration(segment / speed[way] * 1e3)
-					if i == hit {
-						took += held
-					}
-					s.at, s.busy, s.bytes, s.frames = s.at+took, s.busy+took, s.bytes+segment, s.frames+64
-					if way == 0 {
-						s.allocated += segment
-					} else {
-						s.zeros += segment
-					}
-					p.segmentTaken(s, true)
-				}
-				if wrong > segments/20 {
-					t.Errorf("%s, segment %d held up for %v: %d of %d segments in the slower mode",
-						name, hit, held, wrong, segments)
-				}
+// A loaded log writes zeros a little faster than frames, whatever it has written before.
+func TestZerosArePacedUnderLoad(t *testing.T) {
+	const frameBytes, frames = 8 << 10, 2000
+	for _, before := range []sample{{}, {zeros: 1 << 30}, {bytes: 1 << 30}} {
+		var p zeroPolicy
+		s := before
+		s.at, s.busy = time.Second, time.Second
+		for range frames {
+			s.at, s.busy, s.bytes = s.at+time.Millisecond, s.busy+time.Millisecond, s.bytes+frameBytes
+			if p.zerosDue(s) {
+				s.zeros += zeroPieceBytes
 			}
+		}
+		if ratio := float64(s.zeros-before.zeros) / (frames * frameBytes); ratio < 1.9 || ratio > 2.1 {
+			t.Errorf("after %+v: %.2f zeros per byte, want 2", before, ratio)
+		}
+		if s.at, s.zeros = s.at+time.Second, s.zeros+1<<30; !p.zerosDue(s) {
+			t.Errorf("after %+v: an idle log writes no zeros", before)
 		}
 	}
 }

@@ -84,8 +84,8 @@ func (f *timedFile) WriteDirect(p []byte, off int64) (int, error) {
 	return f.File.WriteDirect(p, off)
 }
 
-// TestLongZeroPolicy checks that under a disk-bound load, the log finds the zero-filling mode that is faster for its
-// frame size and disk.
+// TestLongZeroPolicy checks that under a disk-bound load, the log uses the zero-filling mode that is faster for its
+// frame size.
 func TestLongZeroPolicy(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("uses many seconds of CPU time; make test-slow runs it")
@@ -98,8 +98,7 @@ func TestLongZeroPolicy(t *testing.T) {
 	}{
 		"large frames where zeros cost as much":    {speeds{301, 249, 308}, 1 << 20, wal.SpaceAllocated},
 		"middling frames where zeros cost as much": {speeds{311, 211, 302}, 256 << 10, wal.SpaceAllocated},
-		"large frames on a disk that takes zeros":  {speeds{1432, 413, 1400}, 1 << 20, wal.SpaceWritten},
-		"small frames, which zeros hardly hold up": {speeds{35, 18, 376}, 16 << 10, wal.SpaceWritten},
+		"small frames, which zeros hardly hold up": {speeds{35, 18, 376}, 8 << 10, wal.SpaceWritten},
 	} {
 		t.Run(name, func(t *testing.T) {
 			took := func(space wal.Space) (d time.Duration) {
@@ -118,14 +117,33 @@ func TestLongZeroPolicy(t *testing.T) {
 				return d
 			}
 			auto, best := took(wal.SpaceAuto), took(c.best)
-			for range 2 { // the scheduler determines the first frame sizes, which occasionally misleads the policy
-				if auto > best*5/4 {
-					auto = min(auto, took(wal.SpaceAuto))
-				}
-			}
 			if auto > best*5/4 {
 				t.Errorf("auto took %v, the better fixed mode took %v", auto, best)
 			}
 		})
 	}
+}
+
+// The disk is idle between the frames, but only small frames gain enough from zeros.
+func TestNoZerosForLargeFrames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, next := mustOpen(t, wal.Options{FS: vfs.NewMem(1), Dir: "/wal", SegmentBytes: 1 << 20}), uint64(1)
+		zerosDuring := func(frames, size int) int64 {
+			before := l.Stats().ZeroBytes
+			for range frames {
+				must(t, do(l, entries(1, next, next+1, 1, size)...))
+				next++
+				time.Sleep(30 * time.Millisecond) // on the bubble's clock
+			}
+			return l.Stats().ZeroBytes - before
+		}
+		zerosDuring(400, 16<<10)
+		if n := zerosDuring(400, 16<<10); n != 0 {
+			t.Errorf("%d bytes of zeros were written beside large frames, want none", n)
+		}
+		if n := zerosDuring(200, 100); n < 3<<20 {
+			t.Errorf("%d bytes of zeros were written after the frames became small, want the pool's three segments", n)
+		}
+		must(t, l.Close())
+	})
 }

@@ -30,8 +30,7 @@ type Space uint8
 
 // Ways to prepare a segment before the log writes to it.
 const (
-	// SpaceAuto zero-fills segments in advance if time permits. If zero-filling cannot keep up, the log either writes
-	// to unwritten space or zero-fills concurrently with its own writes, whichever it measures to be faster.
+	// SpaceAuto zero-fills segments in advance while frames are small, and otherwise writes to unwritten space.
 	SpaceAuto      Space = iota
 	SpaceWritten         // every segment is filled with zeros before its first record
 	SpaceAllocated       // segments are only allocated, not zero-filled
@@ -202,7 +201,7 @@ func (p *pool) fill() (worked bool, err error) {
 	p.mu.Lock()
 	at, sp := p.nextUnzeroed()
 	if at == nil || sp == nil && p.wanted && p.usable(at) ||
-		!p.zeroedOnly && (beyond || !p.zeroPolicy.zerosDue(p.l.sample())) {
+		!p.zeroedOnly && (beyond || p.skipsZeros() || !p.zeroPolicy.zerosDue(p.l.sample())) {
 		p.mu.Unlock()
 		return false, nil
 	}

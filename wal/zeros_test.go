@@ -81,7 +81,7 @@ func TestZerosBehindTheEnd(t *testing.T) {
 				}
 				return vfs.Fault{}
 			}), "/wal")
-			o.SegmentBytes = 4 << 20
+			o.SegmentBytes, o.WriteBytesMax = 4<<20, 1<<20 // many large frames would stop the zero-filling
 			l := mustOpen(t, mut(o))
 			must(t, do(l, entries(1, 1, records, 1, 9000)...))
 			time.Sleep(time.Second)

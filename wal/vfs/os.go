@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -115,6 +116,7 @@ type osFile struct {
 	f      *os.File
 	fd     int
 	direct direct
+	random atomic.Bool // the advice Random was given
 	batch  *writeBatch // nil until the first BeginDirect
 }
 
