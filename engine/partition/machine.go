@@ -270,7 +270,7 @@ const applyChunk = 256
 //	complete parked duplicates; wake watchers
 func (p *Partition) Apply(entries []replica.Entry) error {
 	p.applying.Lock()
-	before := p.index.end
+	before, start := p.index.end, p.start
 	var err error
 	for len(entries) > 0 && err == nil {
 		n := min(len(entries), applyChunk)
@@ -284,7 +284,7 @@ func (p *Partition) Apply(entries []replica.Entry) error {
 		err = p.applySome(entries[:n])
 		entries = entries[n:]
 	}
-	advanced := p.index.end > before
+	advanced := p.index.end > before || p.start != start
 	p.applying.Unlock()
 	p.chargeBudget()
 	if !p.leading {

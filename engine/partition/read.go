@@ -3,6 +3,8 @@ package partition
 import (
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
@@ -46,6 +48,23 @@ func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
 	}
 }
 
+// Unread returns the size of the batches that Read would return without a size limit. It does no I/O, and returns false
+// if the index in memory cannot tell.
+func (p *Partition) Unread(offset ids.Offset, committed bool) (bytes int64, known bool) {
+	p.mu.Lock()
+	o, start := p.offsets(), p.liveStart()
+	p.mu.Unlock()
+	limit := o.HighWatermark
+	if committed {
+		limit = o.LastStable
+	}
+	if offset < start || offset >= limit {
+		return 0, offset == limit
+	}
+	sp := p.plan(offset, limit, math.MaxInt32, true)
+	return sp.bytes, !sp.cold
+}
+
 // errMoved means that retention or compaction has passed the offsets of a read.
 var errMoved = fmt.Errorf("%w: the offsets were cleaned or deleted during the read", replica.ErrUnavailable)
 
@@ -55,6 +74,7 @@ func (p *Partition) readLive(args ReadArgs, limit ids.Offset, res *ReadResult) e
 	at, one := args.Offset, args.One
 	for try := 0; at < limit && (one || res.Bytes < args.MaxBytes); {
 		sp := p.plan(at, limit, args.MaxBytes-res.Bytes, one)
+		sp.buffers = args.Buffers
 		batches, err := p.fetch(&sp)
 		if err != nil && try < readRetryMax && p.movedSince(&sp) {
 			try++
@@ -69,6 +89,7 @@ func (p *Partition) readLive(args ReadArgs, limit ids.Offset, res *ReadResult) e
 			}
 			return err
 		}
+		res.Batches = slices.Grow(res.Batches, len(batches))
 		for _, b := range batches {
 			if sp.cold && baseOffset(b) >= limit {
 				return nil
@@ -97,6 +118,8 @@ type span struct {
 	one    bool         // return the first batch even if it exceeds the limit; cold tier only
 	moved  ids.LogIndex // index of the last entry in the cold tier when the read was planned
 	hot    Hot
+
+	buffers *Buffers // may be nil
 }
 
 // plan determines where the batches starting at the given offset are stored. The offset must be below the high
@@ -142,9 +165,12 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 		if p.cold == nil {
 			return nil, errNoCold
 		}
+		if cold, ok := p.cold.(BufferedCold); ok && sp.buffers != nil {
+			return cold.ReadOffsetInto(sp.base, int(sp.bytes), sp.one, sp.buffers.allocator())
+		}
 		return p.cold.ReadOffset(sp.base, int(sp.bytes), sp.one)
 	}
-	entries, err := sp.hot.Read(sp.lo, sp.hi, sp.bytes+commandSlackBytes)
+	entries, err := sp.readHot()
 	if err != nil {
 		return nil, err
 	}
@@ -155,6 +181,13 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 		}
 	}
 	return batches, checkRead(sp, entries, batches)
+}
+
+func (sp *span) readHot() ([]replica.Entry, error) {
+	if hot, ok := sp.hot.(BufferedHot); ok && sp.buffers != nil {
+		return hot.ReadInto(sp.lo, sp.hi, sp.bytes+commandSlackBytes, sp.buffers.allocator())
+	}
+	return sp.hot.Read(sp.lo, sp.hi, sp.bytes+commandSlackBytes)
 }
 
 // checkRead verifies that the log returned the entries that were looked up. It complements the checks in Apply.

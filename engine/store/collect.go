@@ -101,7 +101,7 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	segments := s.log.Shared()
 	c := collection{Shared: s, refs: s.references(), thorough: thorough}
 	c.stats = SharedStats{Discarded: stats.Discarded, Punched: stats.Punched, Packed: stats.Packed}
-	err = firstError(c.discard(segments), c.trim(), c.freeReusable(), c.reportMissing(segments))
+	err = firstError(c.discard(segments), c.trim(), c.freeReusable(), c.reportMissing())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stats, s.changed = c.stats, s.changed || c.more || c.again
@@ -294,7 +294,8 @@ func (c *collection) freeReusable() error {
 }
 
 // reportMissing returns an error for segments that logs refer to but that do not exist. Each segment is reported once.
-func (c *collection) reportMissing(segments []wal.SharedSegment) error {
+func (c *collection) reportMissing() error {
+	segments := c.log.Shared() // a segment may have been shared since the first listing
 	var missing []uint64
 	for seq := range c.refs.live {
 		_, found := slices.BinarySearchFunc(segments, seq, func(s wal.SharedSegment, seq uint64) int {

@@ -203,7 +203,7 @@ func decodeAny(fr *frame) {
 	switch fr.kind {
 	case kindEntries:
 		if sp, _, ok := parseSpan(fr); ok {
-			if ms, ok := decodeMetas(&sp, fr.body); ok && int64(len(ms)) != sp.count {
+			if ms, ok := decodeItems(&sp, fr.body, nil); ok && int64(len(ms)) != sp.count {
 				panic("metas and span disagree")
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
 
 	"dyno/engine/ids"
 )
@@ -270,16 +271,16 @@ func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	return s, ids.Term(u(8)), ok && s.kind() == f.kind
 }
 
-// decodeMetas decodes the entries of an index frame. ok is false if they are malformed or do not add up to the totals
+// decodeItems decodes the entries of an index frame. ok is false if they are malformed or do not add up to the totals
 // in the frame's fixed fields. It never panics.
-func decodeMetas(s *span, body []byte) (out []meta, ok bool) {
+func decodeItems(s *span, body []byte, out []item) (_ []item, ok bool) {
 	d := fieldReader{b: body[s.fixedBytes():]}
-	out = make([]meta, 0, s.count)
+	out = slices.Grow(out, int(s.count))
 	term, ms := s.term, int64(0)
 	end, bytes, lastEnd := s.base, int64(0), int64(0)
 	for i := int64(0); i < s.count; i++ {
 		flags := d.byte()
-		m := meta{kind: flags & entryKinds}
+		m := item{meta: meta{kind: flags & entryKinds}, index: s.first + ids.LogIndex(i), base: end}
 		if flags&flagTerm != 0 {
 			term += ids.Term(d.uvarint())
 		}
@@ -310,7 +311,10 @@ func decodeMetas(s *span, body []byte) (out []meta, ok bool) {
 		}
 		out = append(out, m)
 	}
-	return out, end == s.end && bytes == s.bytes && len(d.b) == 0
+	if end != s.end || bytes != s.bytes || len(d.b) != 0 {
+		return nil, false
+	}
+	return out, true
 }
 
 // fieldReader reads the variable-length fields of a frame. After an error it sets the bad flag and returns zeros.

@@ -98,6 +98,10 @@ func tornIndexIsKept(t *testing.T) error {
 
 // readerMeetsRetention: a reader whose file is dropped during the read gets ErrCompacted, whatever the segment holds.
 func readerMeetsRetention(t *testing.T) error {
+	return errors.Join(readIntoMeetsRetention(t, nil), readIntoMeetsRetention(t, dirty))
+}
+
+func readIntoMeetsRetention(t *testing.T, alloc func(int) []byte) error {
 	n := newSharedNode(t, 2)
 	n.fill(1, 25_000)
 	n.setPlan(func(c vfs.Call) vfs.Fault {
@@ -108,7 +112,7 @@ func readerMeetsRetention(t *testing.T) error {
 		}
 		return vfs.Fault{}
 	})
-	if _, err := n.logs[0].ReadOffset(0, 1, true); !errors.Is(err, ErrCompacted) {
+	if _, err := n.logs[0].ReadOffsetInto(0, 1, true, alloc); !errors.Is(err, ErrCompacted) {
 		return fmt.Errorf("got %v, want ErrCompacted", err)
 	}
 	return nil

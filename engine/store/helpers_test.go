@@ -150,10 +150,17 @@ func (m *model) batches() (out [][]byte) {
 }
 
 func (m *model) checkOffsets(l *Log) error {
+	return firstError(m.checkOffsetsInto(l, nil), m.checkOffsetsInto(l, dirty))
+}
+
+// dirty stands for a pool of used buffers.
+func dirty(n int) []byte { return bytes.Repeat([]byte{0xDD}, n) }
+
+func (m *model) checkOffsetsInto(l *Log, alloc func(int) []byte) error {
 	want := m.batches()
 	at := m.before.End
 	for len(want) > 0 {
-		got, err := l.ReadOffset(at+(batchEnd(want[0], at)-at)/2, 1000, true)
+		got, err := l.ReadOffsetInto(at+(batchEnd(want[0], at)-at)/2, 1000, true, alloc)
 		if err != nil || len(got) == 0 {
 			return fmt.Errorf("read offset %d: %d batches, %v", at, len(got), err)
 		}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -99,9 +100,11 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 
 // walk calls the visit callback for each entry in the given index frames, in order, until the callback returns false.
 func walk(f *file, h *handle, spans []span, visit func(it *item) bool) error {
+	var items []item
+	index := frameBuffer{file: h.idx}
 	for i := range spans {
-		items, err := decodeSpan(f, h, &spans[i])
-		if err != nil {
+		var err error
+		if items, err = decodeSpan(f, &index, spans[i:], items[:0]); err != nil {
 			return err
 		}
 		for k := range items {
@@ -113,40 +116,48 @@ func walk(f *file, h *handle, spans []span, visit func(it *item) bool) error {
 	return nil
 }
 
-// decodeSpan reads the index frame that sp describes and decodes its entries.
-func decodeSpan(f *file, h *handle, sp *span) ([]item, error) {
-	name := f.key.path + idxSuffix
-	fr, err := frameAt(h.idx, sp.pos, sp.length)
+// frameBuffer reads several small index frames with one system call.
+type frameBuffer struct {
+	file   io.ReaderAt
+	pos    int64
+	data   []byte
+	reader bytes.Reader
+}
+
+const frameBufferBytes = 4 << 10
+
+// first returns the frame of spans[0]. The other spans tell which frames may be needed next.
+func (b *frameBuffer) first(spans []span) (frame, error) {
+	sp, last := &spans[0], &spans[len(spans)-1]
+	if sp.pos < b.pos || sp.pos+sp.length > b.pos+int64(len(b.data)) {
+		size := int(max(sp.length, min(frameBufferBytes, last.pos+last.length-sp.pos)))
+		b.pos, b.data = sp.pos, slices.Grow(b.data[:0], size)[:size]
+		if n, _ := b.file.ReadAt(b.data, b.pos); n < size { // the error may belong to a later frame
+			b.data = b.data[:0]
+			return frameAt(b.file, sp.pos, sp.length)
+		}
+	}
+	b.reader.Reset(b.data[sp.pos-b.pos:][:sp.length])
+	return readFrame(&b.reader, sp.pos)
+}
+
+// decodeSpan reads the index frame of spans[0], and decodes its entries into the given empty slice.
+func decodeSpan(f *file, index *frameBuffer, spans []span, items []item) ([]item, error) {
+	sp, name := &spans[0], func() string { return f.key.path + idxSuffix }
+	fr, err := index.first(spans)
 	if err != nil {
-		return nil, readError(name, sp.pos, "entries frame", err)
+		return nil, readError(name(), sp.pos, "entries frame", err)
 	}
 	got, _, ok := parseSpan(&fr)
 	if !ok || got != *sp {
-		return nil, &CorruptError{File: name, Pos: sp.pos, What: "invalid entries frame"}
+		return nil, &CorruptError{File: name(), Pos: sp.pos, What: "invalid entries frame"}
 	}
-	items, ok := itemsOf(sp, fr.body)
+	items, ok = decodeItems(sp, fr.body, items)
 	if !ok {
-		return nil, &CorruptError{File: name, Pos: sp.pos,
+		return nil, &CorruptError{File: name(), Pos: sp.pos,
 			What: "entries do not add up to the totals that their frame records"}
 	}
 	return items, nil
-}
-
-// itemsOf decodes the entries in the body of the index frame that sp describes.
-func itemsOf(sp *span, body []byte) (items []item, ok bool) {
-	ms, ok := decodeMetas(sp, body)
-	if !ok {
-		return nil, false
-	}
-	items = make([]item, len(ms))
-	base := sp.base
-	for i, m := range ms {
-		items[i] = item{meta: m, index: sp.first + ids.LogIndex(i), base: base}
-		if m.kind == entryBatch {
-			base += ids.Offset(m.delta) + 1
-		}
-	}
-	return items, true
 }
 
 // readBatches reads and checks the batches among consecutive items, and returns them in order. Batches that follow each
@@ -299,6 +310,12 @@ func (l *Log) readEntries(f *file, h *handle, items []item) ([]Entry, error) {
 // for concurrent use. The caller owns the returned batches. Errors: ErrCompacted if the offset is below the first file,
 // and ErrCorrupt.
 func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error) {
+	return l.ReadOffsetInto(offset, maxBytes, one, nil)
+}
+
+// ReadOffsetInto is like ReadOffset. If alloc is not nil, it supplies the memory for the batches. Shared segments are
+// then read through the page cache, and the batches for the next call are loaded in the background.
+func (l *Log) ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(int) []byte) ([][]byte, error) {
 	v := l.view.Load()
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })
 	if n == len(v.files) {
@@ -311,23 +328,19 @@ func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, e
 	var out [][]byte
 	err := l.withFile(f, func(h *handle, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].end > offset })
-		left := int64(maxBytes)
-		var items []item
-		err := walk(f, h, spans[i:], func(it *item) bool {
-			if it.kind != entryBatch || it.end() <= offset {
-				return true
-			}
-			left -= it.bytes
-			if it.delta < 0 || left < 0 && (!one || len(items) > 0) {
-				return false
-			}
-			items = append(items, *it)
-			return true
-		})
-		if err != nil || len(items) == 0 {
+		r := consumerReads.Get().(*consumerRead)
+		defer r.release()
+		r.alloc = alloc
+		err := r.plan(f, h, spans[i:], offset, int64(maxBytes), one)
+		if err != nil || len(r.items) == 0 {
 			return err
 		}
-		out, err = l.readBatches(f, h, items)
+		if alloc != nil {
+			if out = r.read(l, f, h); out != nil {
+				return nil
+			}
+		}
+		out, err = l.readBatches(f, h, r.items)
 		return err
 	})
 	return out, err

@@ -99,7 +99,7 @@ func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 		extents[i] = wal.Extent{Pos: it.pos, Bytes: it.bytes}
 	}
 	pieces, err := l.opt.Shared.log.ReadShared(items[0].segment, extents)
-	if before, _ := l.Bounds(); (before.Index >= f.id.first || l.isEmpty()) && !forced().has(mutNoRecheck) {
+	if l.dropped(f) {
 		return nil, ErrCompacted
 	}
 	if damage := (*wal.DamageError)(nil); errors.As(err, &damage) {
@@ -117,6 +117,12 @@ func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 		out[i] = p.Data
 	}
 	return out, nil
+}
+
+// dropped reports whether f has left the log's list of files.
+func (l *Log) dropped(f *file) bool {
+	before, _ := l.Bounds()
+	return (before.Index >= f.id.first || l.isEmpty()) && !forced().has(mutNoRecheck)
 }
 
 // isEmpty reports whether the log has no files, because it is new or was removed.

@@ -40,7 +40,7 @@ func Salvage(o Options, lo, hi ids.LogIndex, maxBytes int64) (out Salvaged, err 
 			if !ok || sp.last() < lo {
 				return
 			}
-			list, _ := itemsOf(&sp, fr.body)
+			list, _ := decodeItems(&sp, fr.body, nil)
 			for _, it := range list {
 				if it.index == lo+ids.LogIndex(len(items)) && it.index < hi && maxBytes >= 0 {
 					items, maxBytes = append(items, it), maxBytes-it.bytes

@@ -1,0 +1,72 @@
+package partition
+
+import (
+	"math/bits"
+	"sync"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+)
+
+// BufferedHot is a Hot that can read from the disk into memory that the callback supplies.
+type BufferedHot interface {
+	ReadInto(lo, hi ids.LogIndex, maxBytes int64, alloc func(bytes int) []byte) ([]replica.Entry, error)
+}
+
+// BufferedCold is a Cold that can read from the disk into memory that the callback supplies.
+type BufferedCold interface {
+	ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(bytes int) []byte) ([][]byte, error)
+}
+
+// Buffers lends pooled memory to reads. The batches of these reads are valid until Release. The zero value is ready for
+// use. Buffers must not be copied, and is not safe for concurrent use.
+type Buffers struct {
+	lent  *buffer
+	alloc func(int) []byte // the method value of lend, which would be allocated for each read
+}
+
+type buffer struct {
+	data  []byte
+	class int
+	next  *buffer
+}
+
+// There are four size classes for each power of two, so a buffer exceeds the requested size by at most a quarter.
+const (
+	pooledBytesMin = 1 << 10
+	pooledBitsMax  = 23
+)
+
+var bufferPools [4 * pooledBitsMax]sync.Pool
+
+func (b *Buffers) allocator() func(int) []byte {
+	if b.alloc == nil {
+		b.alloc = b.lend
+	}
+	return b.alloc
+}
+
+// lend returns n bytes with arbitrary content.
+func (b *Buffers) lend(n int) []byte {
+	if n < pooledBytesMin || n > 1<<pooledBitsMax {
+		return make([]byte, n)
+	}
+	shift := bits.Len(uint(n-1)) - 3
+	steps := (n-1)>>shift + 1 // from 5 to 8
+	class := 4*shift + steps
+	buf, ok := bufferPools[class].Get().(*buffer)
+	if !ok {
+		buf = &buffer{data: make([]byte, steps<<shift), class: class}
+	}
+	buf.next, b.lent = b.lent, buf
+	return buf.data[:n:n]
+}
+
+// Release makes all lent memory available to other reads.
+func (b *Buffers) Release() {
+	for b.lent != nil {
+		buf := b.lent
+		b.lent, buf.next = buf.next, nil
+		bufferPools[buf.class].Put(buf)
+	}
+}
