@@ -81,6 +81,12 @@ func divideMemory(limit int64) memoryBudgets {
 	return b
 }
 
+// sendBytes returns the sum of a worker's send windows. The windows toward a node fit into its mailboxes. They also fit
+// into the queue of its connection, unless that would slow down a single partition. The scale is 1 on a LAN.
+func (b memoryBudgets) sendBytes(scale int64) int64 {
+	return min(b.mailbox*scale/(scale+1), max(b.peerQueue/int64(b.workers), 2*scale*inflightBytes))
+}
+
 const (
 	segmentBytesDefault = 64 << 20
 	budgetBytesDefault  = 4 << 30

@@ -287,7 +287,8 @@ func (n *Node) openRaft() (err error) {
 		Node: n.dir.Node, Log: n.raftLog(), Listener: n.events, TailBytes: n.cfg.WAL.TailBytes,
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Workers: n.workers(), MailboxBytesMax: memory.mailbox, ReadAheadBytesMax: memory.readAhead,
-		SpareBytes: n.spareBytes, Witness: n.members.Witness(), Floor: n.members.Floor,
+		SendBytesMax: memory.sendBytes(int64(n.cfg.Timeouts.scale())),
+		SpareBytes:   n.spareBytes, Witness: n.members.Witness(), Floor: n.members.Floor,
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
 			// A network with a longer round-trip time needs more bytes in flight.

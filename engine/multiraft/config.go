@@ -77,6 +77,9 @@ type Config struct {
 	// ReadAheadBytesMax limits the total size of a worker's read-ahead buffers. Above this limit, the worker reads only
 	// entries that Raft is already waiting for. The default is 32 MiB.
 	ReadAheadBytesMax int64
+	// SendBytesMax limits the unacknowledged bytes that a worker sends to all peers together, and the uncommitted bytes
+	// of its groups; see flow.go. It should be about half of the peers' MailboxBytesMax. 0 means no limit.
+	SendBytesMax int64
 	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
 	// is 32 MiB.
 	EntryBytesMax int

@@ -58,5 +58,5 @@
 // plus the log's own queue.
 //
 // Read next: worker.go for the worker's loop, group.go for the API, grouplog.go for reading entries, directory.go for
-// the lookup on the produce path, and snapshotinstall.go for snapshots.
+// the lookup on the produce path, flow.go for the send windows, and snapshotinstall.go for snapshots.
 package multiraft

@@ -32,6 +32,9 @@ type Group struct {
 	counted   replica.Stats // replica stats already added to the worker's counters
 	windows   []*window     // buffers of entries read ahead for lagging peers
 
+	links       []*link // see flow.go
+	uncommitted int64   // bytes that are counted in worker.uncommitted
+
 	// The worker writes these fields after each iteration of its loop, and any goroutine may read them.
 	role            atomic.Pointer[replica.Role]
 	commit, applied atomic.Uint64
@@ -107,6 +110,11 @@ func (g *Group) ProposeAll(list []*replica.Proposal) {
 // data is shared with the log. Read may read from disk. It fails with ErrCompacted if lo is below the first index that
 // Bounds returns.
 func (g *Group) Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, error) {
+	return g.ReadInto(lo, hi, maxBytes, nil)
+}
+
+// ReadInto is like Read. If alloc is not nil, it reads the WAL with wal.Log.ReadInto.
+func (g *Group) ReadInto(lo, hi ids.LogIndex, maxBytes int64, alloc func(bytes int) []byte) ([]replica.Entry, error) {
 	hi = min(hi, g.log.end())
 	if lo == 0 {
 		return nil, replica.ErrCompacted
@@ -114,7 +122,7 @@ func (g *Group) Read(lo, hi ids.LogIndex, maxBytes int64) ([]replica.Entry, erro
 	if lo >= hi {
 		return nil, nil
 	}
-	return g.log.read(lo, hi, maxBytes)
+	return g.log.read(lo, hi, maxBytes, alloc)
 }
 
 // Bounds returns the indexes of the oldest readable entry and the newest entry in the log. In an empty log, first ==

@@ -321,9 +321,16 @@ func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
 	}
 }
 
+// sequentialLog is a Log with the method wal.Log.ReadInto.
+type sequentialLog interface {
+	ReadInto(stream, lo, hi uint64, maxBytes int64, alloc func(int) []byte) ([]wal.Record, error)
+}
+
+var _ sequentialLog = (*wal.Log)(nil)
+
 // read returns a prefix of the entries [lo, hi). It may be called from any goroutine. Entry hi-1 must be applied, so
 // that none of the returned entries is ever replaced.
-func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64) ([]replica.Entry, error) {
+func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64, alloc func(int) []byte) ([]replica.Entry, error) {
 	l.mu.RLock()
 	first, front := l.first, l.front()
 	var cached []raftpb.Entry
@@ -342,7 +349,14 @@ func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64) ([]replica.Entry, e
 		}
 		return out, nil
 	}
-	records, err := l.readStored(lo, hi, first, front, bytesMax)
+	var records []wal.Record
+	var err error
+	if log, ok := l.log.(sequentialLog); ok && alloc != nil && lo >= first {
+		records, err = log.ReadInto(l.stream, uint64(lo), uint64(min(hi, front)), bytesMax, alloc)
+		err = l.wrap("read entries", lo, err)
+	} else {
+		records, err = l.readStored(lo, hi, first, front, bytesMax)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -167,6 +167,9 @@ func (w *worker) nodeDownCalls(nodes []ids.NodeID) (calls []func()) {
 
 // nodeDown reports a failed node to each of the worker's groups that has a member on that node.
 func (w *worker) nodeDown(node ids.NodeID) {
+	if p := w.peers[node]; p != nil {
+		p.acked = p.sent // a node that restarts needs an open send window
+	}
 	for _, g := range w.byID() {
 		peer := g.replicaOn(node)
 		if peer == 0 {

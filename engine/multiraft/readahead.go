@@ -93,11 +93,11 @@ func (c *catchUp) Clip(lo, hi ids.LogIndex) ids.LogIndex {
 // Sent implements replica.Limiter. The replica calls it only for snapshots.
 func (c *catchUp) Sent(bytes int64) { c.m.catchUpLimiter.Sent(bytes) }
 
-// Prefetched implements replica.Prefetcher. Entries stay in their read-ahead buffer until Raft asks for later entries,
+// buffered returns prefetched entries. Entries stay in their read-ahead buffer until Raft asks for later entries,
 // because Raft resends the same entries on each heartbeat while it probes a peer. If each resend needed a new disk
 // read, two probed peers would trigger each other's reads endlessly, because every completed read sends a heartbeat to
 // all peers.
-func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
+func (c *catchUp) buffered(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
 	w := c.w
 	win := w.windowAt((*Group)(c), lo)
 	if lo > win.next {

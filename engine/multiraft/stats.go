@@ -14,7 +14,7 @@ import (
 type counters struct {
 	drains, polls, appends, records, messages, full          atomic.Uint64
 	proposals, proposed, dropped, overload, reads, readsFull atomic.Uint64
-	leaseReads, diskReads, rejected                          atomic.Uint64
+	leaseReads, diskReads, rejected, held                    atomic.Uint64
 	snapshots, sentSnapshots, elected, abandoned             atomic.Uint64
 }
 
@@ -54,6 +54,7 @@ type Stats struct {
 	Abandoned  uint64 // times a leader stepped down because no majority responded
 	DiskReads  uint64 // times a worker read entries from the disk, while all its groups waited
 	Rejected   uint64 // appends from leaders that did not continue the follower's log
+	Held       uint64 // times a group had to wait for room in a peer's send window
 
 	Refused   uint64 // proposals rejected because a worker's mailbox was full
 	Overload  uint64 // proposals rejected because a group's queue was full
@@ -79,6 +80,7 @@ func (m *Manager) Stats() Stats {
 		s.Reads += c.reads.Load()
 		s.LeaseReads += c.leaseReads.Load()
 		s.DiskReads += c.diskReads.Load()
+		s.Held += c.held.Load()
 		s.Rejected += c.rejected.Load()
 		s.Snapshots += c.snapshots.Load()
 		s.SentSnaps += c.sentSnapshots.Load()

@@ -39,13 +39,15 @@ type tailRun struct {
 
 func (t *tailCache) bytes() int64 { return t.led.bytes + t.followed.bytes }
 
+func (t *tailCache) limit() int64 { return max(0, t.max-t.withheld.Load()) }
+
 func (t *tailCache) add(r tailRun) {
 	if r.log.leads {
 		t.led.push(r)
 	} else {
 		t.followed.push(r)
 	}
-	limit := max(0, t.max-t.withheld.Load())
+	limit := t.limit()
 	for t.bytes() > limit {
 		from := &t.led
 		if t.followed.bytes > limit/followedShare {

@@ -20,8 +20,8 @@ func (w *worker) trimMemory() {
 	w.trimming = false
 	w.in, w.free, w.touched = inbox{}, nil, nil
 	w.box.trimMemory()
-	for _, lanes := range w.peers {
-		*lanes = [transport.Lanes][]transport.Envelope{}
+	for _, p := range w.peers {
+		p.lanes = [transport.Lanes][]transport.Envelope{}
 	}
 }
 

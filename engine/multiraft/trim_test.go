@@ -26,8 +26,8 @@ func TestTrimMemory(t *testing.T) {
 			for _, half := range []*inbox{&w.in, &w.box.in} {
 				in = max(in, cap(half.messages), cap(half.props), cap(half.calls), cap(half.done))
 			}
-			for _, lanes := range w.peers {
-				for _, l := range lanes {
+			for _, p := range w.peers {
+				for _, l := range p.lanes {
 					out = max(out, cap(l))
 				}
 			}
@@ -45,7 +45,7 @@ func TestTrimMemory(t *testing.T) {
 		stuff()
 		lanes := new([transport.Lanes][]transport.Envelope)
 		lanes[transport.Control] = make([]transport.Envelope, 0, burst)
-		w.peers[2], w.order = lanes, []ids.NodeID{2}
+		w.peers[2], w.order = &peer{lanes: *lanes}, []ids.NodeID{2}
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ type worker struct {
 	touched    []*Group
 	ticking    []*Group
 	unelected  int // number of ticking groups that waited for their first leader at the last tick
-	peers      map[ids.NodeID]*[transport.Lanes][]transport.Envelope
+	peers      map[ids.NodeID]*peer
 	order      []ids.NodeID // keys of the peers map, in ascending order
 	tail       tailCache
 	closing    bool
@@ -56,7 +56,8 @@ type worker struct {
 	deferred  []*Group  // groups that still have queued proposals
 	unstepped []message // unprocessed peer messages, which are older than the messages in the mailbox
 
-	ahead readAhead
+	ahead       readAhead
+	uncommitted uncommitted
 
 	reserveUsed int64 // bytes accepted from leaders since the disk became full; see usesReserve
 	spare       int64 // Config.SpareBytes at the start of this loop iteration; valid only if the disk is full
@@ -72,7 +73,7 @@ func (m *Manager) newWorker() *worker {
 		w.out.ProposeMax = max(1, most/int64(m.cfg.Workers))
 	}
 	w.tail.max = m.cfg.TailBytes / int64(m.cfg.Workers)
-	w.peers = map[ids.NodeID]*[transport.Lanes][]transport.Envelope{}
+	w.peers = map[ids.NodeID]*peer{}
 	return w
 }
 
@@ -144,6 +145,7 @@ func (w *worker) drain(in *inbox) {
 		p.group.waiting = append(p.group.waiting, p.p)
 		w.touch(p.group)
 	}
+	w.sendHeld()
 	w.processTouched(now)
 	w.startRead()
 	if len(w.deferred)+len(w.unstepped) > 0 {
@@ -204,6 +206,9 @@ func (w *worker) step(list []message) int {
 			// get a response.
 			w.counts.full.Add(1)
 			continue
+		case m.Type == raftpb.MsgAppResp:
+			g.refund(m)
+			g.rep.Step(m)
 		default:
 			g.rep.Step(m)
 		}
@@ -255,6 +260,7 @@ const unelectedMax = 1000
 // tick sends a tick to each group that needs one, and removes the other groups from w.ticking.
 func (w *worker) tick() {
 	w.expireWindows()
+	w.tickPeers()
 	keep, stride := w.ticking[:0], min(1+len(w.ticking)/tickVisitsMax, tickStrideMax)
 	congested := w.unelected > unelectedMax
 	w.unelected = 0
@@ -309,6 +315,7 @@ func (w *worker) processTouched(now int64) {
 }
 
 func (w *worker) processGroup(g *Group, now int64) {
+	g.rep.LimitUncommitted(w.uncommittedMax(g))
 	if len(g.waiting) > 0 {
 		g.rep.Propose(g.waiting)
 		clear(g.waiting)
@@ -318,6 +325,7 @@ func (w *worker) processGroup(g *Group, now int64) {
 	w.out.Full = full && !(g.spec.Essential && w.spare > 0)
 	err := g.rep.Process(now, &w.out)
 	w.out.Full = full
+	w.setUncommitted(g, g.rep.Uncommitted())
 	if w.out.Later {
 		w.out.Later = false
 		w.deferred = append(w.deferred, g)
@@ -351,25 +359,30 @@ func (w *worker) queueMessage(g *Group, m *raftpb.Message) {
 	if node == 0 {
 		return // the receiver has left the group
 	}
-	lanes := w.peers[node]
-	if lanes == nil {
-		lanes = new([transport.Lanes][]transport.Envelope)
-		w.peers[node] = lanes
+	p := w.peers[node]
+	if p == nil {
+		p = &peer{}
+		w.peers[node] = p
 		at, _ := slices.BinarySearch(w.order, node)
 		w.order = slices.Insert(w.order, at, node)
 	}
 	if m.Type == raftpb.MsgSnap {
 		w.reportSnapshotSent(g, node, m)
 	}
-	lane := transport.LaneOf(m)
-	lanes[lane] = append(lanes[lane], transport.Envelope{Group: g.spec.Group, Message: *m})
+	if m.Type == raftpb.MsgApp && g.flowControlled() {
+		w.sendAppend(g, p, m)
+	} else {
+		p.queue(g, m)
+	}
 }
 
 // send sends each peer one batch of messages per traffic class (transport.Lane), so one frame carries the heartbeats of
 // all groups. The order of peers is fixed to keep simulations reproducible.
 func (w *worker) send() {
 	for _, node := range w.order {
-		lanes := w.peers[node]
+		p := w.peers[node]
+		p.promised = 0
+		lanes := &p.lanes
 		for lane := range lanes {
 			batch := lanes[lane]
 			if len(batch) == 0 {

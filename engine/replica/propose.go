@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -47,7 +48,7 @@ func (r *Replica) enqueue(p *Proposal) (refused bool) {
 		r.awaitingLeader.push(p)
 	case !r.mayLead():
 		p.Refuse(r.notLeader())
-	case r.afterRefused, r.queue.len() > 0 && r.queueBytes+size > r.cfg.QueueBytesMax:
+	case r.afterRefused, r.queue.len() > 0 && r.queueBytes+size > r.queueBytesMax():
 		r.stats.Overload++
 		p.Refuse(ErrOverloaded)
 		return true
@@ -131,8 +132,32 @@ func (r *Replica) stamp(nowMS int64, out *Output) {
 // omits.
 func (r *Replica) hasRoom(taken, size int64) bool {
 	used := r.uncommitted + taken
-	return used == 0 || size == 0 || used+size <= r.cfg.UncommittedBytesMax
+	return used == 0 || size == 0 || used+size <= cmp.Or(r.uncommittedMax, r.cfg.UncommittedBytesMax)
 }
+
+// LimitUncommitted lowers Config.UncommittedBytesMax until the next call; 0 restores it. The queue gets the room that
+// the log does not use, so the lower limit causes no ErrOverloaded.
+func (r *Replica) LimitUncommitted(bytes int64) {
+	r.uncommittedMax = min(bytes, r.cfg.UncommittedBytesMax)
+}
+
+func (r *Replica) queueBytesMax() int64 {
+	if r.uncommittedMax == 0 {
+		return r.cfg.QueueBytesMax
+	}
+	return r.cfg.QueueBytesMax + max(0, r.cfg.UncommittedBytesMax-r.uncommitted)
+}
+
+// Uncommitted returns the bytes that a running leader has proposed but not applied.
+func (r *Replica) Uncommitted() int64 {
+	if r.err != nil || r.role.State != Leader {
+		return 0
+	}
+	return r.uncommitted
+}
+
+// MessageBytesMax returns the effective value of Config.MessageBytesMax.
+func (r *Replica) MessageBytesMax() int64 { return r.cfg.MessageBytesMax }
 
 // propose appends the proposals that StateMachine.Stamp has accepted to the log.
 func (r *Replica) propose(out *Output) {

@@ -68,6 +68,7 @@ type Replica struct {
 	queueBytes     int64
 	afterRefused   bool  // reject proposals because an earlier one did not fit; see enqueue
 	uncommitted    int64 // bytes that this leader has proposed but not applied; see hasRoom
+	uncommittedMax int64 // see LimitUncommitted
 	stamped        []*Proposal
 	props          []raftpb.Entry // reusable buffer for the entries of one MsgProp
 	lastContact    lastContact    // when each peer last responded

@@ -1,0 +1,253 @@
+package multiraft
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
+	"dyno/engine/transport"
+)
+
+// Raft limits the unacknowledged bytes of each group, but hundreds of groups together would overflow a peer's mailbox.
+// A worker therefore has one send window for each peer node:
+//
+//   - The appends to a node travel in order, so an acknowledgement also covers all bytes that other groups sent
+//     earlier. Lost messages, elections and deleted groups therefore cannot shrink the window for good.
+//   - While the window is full, the worker remembers only which entries each group has left to send. The groups later
+//     take turns, and read these entries from the tail cache. A slow peer therefore pins no memory.
+//   - Entries from the disk cannot wait in this way. They have a second, smaller window, and Raft gets no such entries
+//     while that window is full. A peer that catches up therefore still receives the new entries of other groups.
+//   - If a peer acknowledges nothing, one message at a time probes the full window.
+//
+// The groups of a worker also share a limit on their uncommitted bytes. If a majority is slow, proposals therefore
+// wait in their queues until the Kafka server stops reading requests. A slow minority delays no commit.
+//
+// The metadata group and essential groups are exempt. The worker owns all state in this file.
+
+const (
+	// probeTicks is the interval between two probes of a full send window.
+	probeTicks = 5
+	// silentTicks is how long a send window that gets no acknowledgement delays entries from the disk.
+	silentTicks = 50
+	// marksMax limits the unacknowledged appends that a link remembers. Forgetting an append only delays its refund.
+	marksMax = 256
+	// uncommittedBytesMin is the lowest limit on the uncommitted bytes of a worker, however small its cache is.
+	uncommittedBytesMin = 1 << 20
+)
+
+// peer holds a worker's outgoing messages for one node, and its send window.
+type peer struct {
+	lanes       [transport.Lanes][]transport.Envelope
+	sent, acked volume  // cumulative
+	promised    int64   // bytes from the disk that Raft has received and not yet sent
+	silent      int     // ticks with unacknowledged bytes since the last acknowledgement
+	probe       bool    // one message may exceed the window
+	waiting     []*link // each link appears at most once
+}
+
+// volume is a number of bytes in appends, by the origin of the entries.
+type volume struct{ cache, disk int64 }
+
+// link is the flow of appends from a leader to one follower.
+type link struct {
+	group  *Group
+	peer   *peer
+	to     uint64       // the follower's replica id
+	last   ids.LogIndex // the last entry that Raft has sent, as far as Raft knows
+	next   ids.LogIndex // the entry that Raft will ask for next
+	marks  []mark       // in ascending order
+	held   *raftpb.Message
+	queued bool // the link is in peer.waiting
+}
+
+// mark is the value of peer.sent after the append that ends with the given index.
+type mark struct {
+	index uint64
+	sent  volume
+}
+
+func (g *Group) flowControlled() bool {
+	return g.m.cfg.SendBytesMax > 0 && !g.spec.Essential && g.spec.Group != ids.MetadataGroup
+}
+
+// sendWindow returns the size of the window for each peer.
+func (w *worker) sendWindow() int64 { return max(1, w.m.cfg.SendBytesMax/int64(max(2, len(w.order)))) }
+
+func (w *worker) hasRoom(p *peer) bool { return p.sent.cache-p.acked.cache < w.sendWindow() }
+
+func (g *Group) linkTo(replica uint64) *link {
+	for _, l := range g.links {
+		if l.to == replica {
+			return l
+		}
+	}
+	return nil
+}
+
+// sendAppend sends an append, or holds it back. link.held then stands for all entries from that append to link.last.
+func (w *worker) sendAppend(g *Group, p *peer, m *raftpb.Message) {
+	l := g.linkTo(m.To)
+	if l == nil || l.peer != p {
+		if len(m.Entries) == 0 || m.Index == 0 { // a partition without records needs no link
+			p.queue(g, m)
+			return
+		}
+		g.links = slices.DeleteFunc(g.links, func(l *link) bool { return l.to == m.To || g.nodeOf(l.to) == 0 })
+		l = &link{group: g, peer: p, to: m.To}
+		g.links = append(g.links, l)
+	}
+	continues := l.held != nil && l.held.Term == m.Term && uint64(l.last) == m.Index
+	l.last = ids.LogIndex(m.Index) + ids.LogIndex(len(m.Entries))
+	l.next = l.last + 1
+	switch {
+	case continues:
+		m.Index, m.LogTerm, m.Entries = l.held.Index, l.held.LogTerm, nil
+		*l.held = *m
+	case len(p.waiting) == 0 && w.hasRoom(p), dataBytes(m.Entries) == 0, g.fromDisk(m):
+		l.held = nil
+		l.send(m)
+	default:
+		w.counts.held.Add(1)
+		m.Entries = nil
+		l.held = new(*m)
+		l.wait()
+	}
+}
+
+func (g *Group) fromDisk(m *raftpb.Message) bool { return !g.log.InMemory(ids.LogIndex(m.Index) + 1) }
+
+func (p *peer) queue(g *Group, m *raftpb.Message) {
+	lane := transport.LaneOf(m)
+	p.lanes[lane] = append(p.lanes[lane], transport.Envelope{Group: g.spec.Group, Message: *m})
+}
+
+func (l *link) wait() {
+	if !l.queued {
+		l.queued, l.peer.waiting = true, append(l.peer.waiting, l)
+	}
+}
+
+// send queues an append and charges it to the window.
+func (l *link) send(m *raftpb.Message) {
+	l.peer.queue(l.group, m)
+	if len(m.Entries) == 0 {
+		return
+	}
+	if l.group.fromDisk(m) {
+		l.peer.sent.disk += transport.Size(m)
+	} else {
+		l.peer.sent.cache += transport.Size(m)
+	}
+	end, n := m.Index+uint64(len(m.Entries)), min(len(l.marks), marksMax-1)
+	for n > 0 && l.marks[n-1].index >= end { // Raft sends these entries again
+		n--
+	}
+	l.marks = append(l.marks[:n], mark{end, l.peer.sent})
+}
+
+// refund opens the send window after a follower's response to an append.
+func (g *Group) refund(m *raftpb.Message) {
+	l := g.linkTo(m.From)
+	if l == nil {
+		return
+	}
+	n := 0
+	for n < len(l.marks) && l.marks[n].index <= m.Index {
+		n++
+	}
+	if m.Reject { // the index is that of the entry before the rejected append
+		n = min(n+1, len(l.marks))
+	}
+	if n > 0 {
+		p, sent := l.peer, l.marks[n-1].sent
+		p.acked, p.silent = volume{max(p.acked.cache, sent.cache), max(p.acked.disk, sent.disk)}, 0
+		l.marks = slices.Delete(l.marks, 0, n)
+	}
+}
+
+// tickPeers schedules the probes.
+func (w *worker) tickPeers() {
+	for _, node := range w.order {
+		if p := w.peers[node]; p.sent != p.acked {
+			p.silent++
+			p.probe = p.probe || p.silent%probeTicks == 0
+		}
+	}
+}
+
+// sendHeld gives the room in each send window to the waiting links, one message at a time.
+func (w *worker) sendHeld() {
+	for _, node := range w.order {
+		for p := w.peers[node]; len(p.waiting) > 0 && (p.probe || w.hasRoom(p)); {
+			l := p.waiting[0]
+			p.waiting[0], p.waiting, l.queued = nil, p.waiting[1:], false
+			w.resumeLink(l)
+		}
+	}
+}
+
+// resumeLink sends the next message of a link's held entries. A leader never replaces entries within its term, so the
+// log still has the entries that Raft has sent.
+func (w *worker) resumeLink(l *link) {
+	g, held := l.group, l.held
+	l.held = nil
+	if role := g.rep.Role(); held == nil || g.rep.Err() != nil || role.State != replica.Leader ||
+		uint64(role.Term) != held.Term || uint64(g.Replica()) != held.From {
+		return
+	}
+	w.touch(g)
+	lo := ids.LogIndex(held.Index) + 1
+	if !g.log.InMemory(lo) { // the follower must catch up from the disk
+		g.rep.Unreachable(ids.ReplicaID(l.to))
+		return
+	}
+	m := *held
+	m.Entries = g.log.cached(g.log.find(lo), lo, l.last+1, g.rep.MessageBytesMax())
+	l.send(&m)
+	l.peer.probe = false
+	if end := &m.Entries[len(m.Entries)-1]; end.Index < uint64(l.last) {
+		held.Index, held.LogTerm, l.held = end.Index, end.Term, held
+		l.wait()
+	}
+}
+
+// Prefetched implements replica.Prefetcher. Raft does not say for which follower it asks, but the index tells. A probe
+// matches no link, and always passes.
+func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
+	i := slices.IndexFunc(c.links, func(l *link) bool { return l.next == lo && l.peer.silent < silentTicks })
+	if i < 0 {
+		return c.buffered(lo, hi, bytesMax)
+	}
+	l, window := c.links[i], c.w.sendWindow()/2
+	if len(l.marks) == 0 && l.next == l.last+1 { // the groups that are already sending must not take all the room
+		window += window / 2
+	}
+	if p := l.peer; l.held != nil || p.sent.disk+p.promised-p.acked.disk > window {
+		return nil, nil
+	}
+	entries, err := c.buffered(lo, hi, bytesMax)
+	l.next, l.peer.promised = lo+ids.LogIndex(len(entries)), l.peer.promised+dataBytes(entries)
+	return entries, err
+}
+
+// uncommitted sums up the groups of a worker that have proposed bytes and not yet applied them.
+type uncommitted struct{ groups, bytes int64 }
+
+// uncommittedMax returns how many uncommitted bytes g may have: what the other groups leave, but at least an equal
+// share. A group that has lost its majority therefore cannot stop other groups.
+func (w *worker) uncommittedMax(g *Group) int64 {
+	if !g.flowControlled() || g.rep.Sole() {
+		return 0
+	}
+	limit := max(uncommittedBytesMin, w.m.cfg.Replica.InflightBytesMax, min(w.m.cfg.SendBytesMax, w.tail.limit()/4))
+	return max(limit-w.uncommitted.bytes+g.uncommitted, limit/(w.uncommitted.groups+1))
+}
+
+// setUncommitted updates a group's part of the sum.
+func (w *worker) setUncommitted(g *Group, bytes int64) {
+	w.uncommitted.groups += min(bytes, 1) - min(g.uncommitted, 1)
+	w.uncommitted.bytes += bytes - g.uncommitted
+	g.uncommitted = bytes
+}
