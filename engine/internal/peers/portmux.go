@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dyno/engine/gossip"
+	"dyno/engine/internal/socket"
 	"dyno/engine/transport/tcp"
 	"dyno/internal/problem"
 )
@@ -153,10 +154,11 @@ func (m *portMux) route(c net.Conn) {
 type peeked struct {
 	net.Conn
 	left []byte
+	rest io.Reader
 }
 
 func peek(c net.Conn) (*peeked, error) {
-	p := &peeked{Conn: c, left: make([]byte, prefixBytes)}
+	p := &peeked{Conn: c, left: make([]byte, prefixBytes), rest: socket.NewReader(c)}
 	_, err := io.ReadFull(c, p.left)
 	return p, err
 }
@@ -167,7 +169,7 @@ func (p *peeked) Read(b []byte) (int, error) {
 		p.left = p.left[n:]
 		return n, nil
 	}
-	return p.Conn.Read(b)
+	return p.rest.Read(b)
 }
 
 // NetConn returns the underlying connection, so that its owner can set socket options.

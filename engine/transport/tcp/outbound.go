@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/socket"
 	"dyno/engine/transport"
 )
 
@@ -23,7 +24,6 @@ type outbound struct {
 	deadline    time.Time     // the write deadline currently set on the socket
 	broken      chan struct{} // closed when the watch goroutine exits
 	readErr     error         // set by the watch goroutine before it exits
-	bufs        net.Buffers   // buffers of the current write; a field because WriteTo needs a pointer
 }
 
 // dial connects to a node and performs the handshake, within HandshakeTimeout. It fails with ErrNoAddress, a handshake
@@ -57,11 +57,7 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	c := &outbound{t: t, nc: nc, frameMax: frameMax, connectedAt: time.Now(), broken: make(chan struct{})}
 	switch nc := nc.(type) {
 	case *net.TCPConn:
-		c.writev = func(pieces [][]byte) error {
-			c.bufs = pieces
-			_, err := c.bufs.WriteTo(nc)
-			return err
-		}
+		c.writev = socket.NewWriter(nc).WriteBuffers
 	case interface{ WriteBuffers([][]byte) error }:
 		c.writev = nc.WriteBuffers
 	}
