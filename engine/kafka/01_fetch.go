@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"dyno/engine/ids"
@@ -23,9 +24,7 @@ import (
 //     end is OFFSET_NOT_AVAILABLE instead.
 //   - A wrong leader epoch is FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH. If the request has a last fetched epoch that
 //     does not match the log, the response contains the diverging epoch (KIP-595).
-//   - Fetch sessions (KIP-227) are declined by returning session id 0, and a request within a session gets
-//     FETCH_SESSION_ID_NOT_FOUND (FetchManager.newContext). Sessions would save 33 bytes per requested partition, but
-//     would cost broker memory for every client.
+//   - From version 7, a client can open a fetch session (KIP-227). See fetch_session.go.
 //   - From version 11, followers also serve consumers, and the leader redirects a consumer to a replica in its rack
 //     (KIP-392). See fetch_follower.go.
 //   - A topic that is being restored returns KAFKA_STORAGE_ERROR until the restore is complete.
@@ -40,19 +39,30 @@ import (
 
 // fetch holds a decoded Fetch request and its results.
 type fetch struct {
-	maxWait         time.Duration
-	minBytes        int
-	maxBytes        int
-	committed       bool
-	byID            bool // topics are given by id
-	session, sepoch int32
-	noBudget        bool   // the memory budget for Fetch responses is exhausted, so no records are read
-	full            bool   // more records are available than fit into the response
-	anyReplica      bool   // the request comes from a consumer that can read from followers
-	rack            []byte // the consumer's rack; empty if the request names none
+	maxWait    time.Duration
+	minBytes   int
+	maxBytes   int
+	committed  bool
+	byID       bool // topics are given by id
+	flexible   bool
+	noBudget   bool   // the memory budget for Fetch responses is exhausted, so no records are read
+	full       bool   // more records are available than fit into the response
+	anyReplica bool   // the request comes from a consumer that can read from followers
+	rack       []byte // the consumer's rack; empty if the request names none
 
 	topics []fetchTopic
 	parts  []fetchPart // the partitions of all topics, in request order
+
+	sessionID, sessionEpoch int32
+	forgotten               []byte        // the encoded list of partitions that leave the session
+	session                 *fetchSession // if set, its partitions replace the partitions of the request
+	incremental             bool          // the response omits the partitions that have not changed
+
+	active  []*fetchPart // the partitions that a read visits; see fetch_wait.go
+	one     [1]*fetchPart
+	ready   *readyList
+	unread  int // the sum of fetchPart.unread
+	buffers *partition.Buffers
 }
 
 type fetchTopic struct {
@@ -69,11 +79,17 @@ type fetchPart struct {
 	epoch     ids.LeaderEpoch // the leader epoch that the client expects, or -1 for any
 	lastEpoch ids.LeaderEpoch // leader epoch of the record before the fetch offset, or -1 if unknown
 	max       int32
+	place     int32 // position in the request or in the session
+	unread    int32 // bytes that a read would return
 
 	preferred  ids.NodeID // the replica to which the consumer is redirected, or -1 for none
 	code       code
-	follower   bool      // this node serves the partition as a follower
-	delayError bool      // the error is temporary, so it is returned only after MaxWait
+	follower   bool // this node serves the partition as a follower
+	delayError bool // the error is temporary, so it is returned only after MaxWait
+	active     bool // the partition is in fetch.active
+	notified   bool // a change puts the partition on the ready list
+	sub        *subscription
+	reported   *reported // nil outside a session
 	part       Partition // nil if the partition was not found on this node
 	res        partition.ReadResult
 	diverged   partition.EpochEnd // where the client's view diverges from the log; Epoch is -1 if it does not
@@ -87,11 +103,12 @@ func parseFetch(h header, body []byte, partitionsMax int) (*fetch, bool) {
 	if v <= 14 {
 		replica = d.i32()
 	}
-	f := &fetch{maxWait: time.Duration(d.i32()) * time.Millisecond, sepoch: -1}
+	f := &fetch{maxWait: time.Duration(d.i32()) * time.Millisecond, sessionEpoch: epochNoSession, byID: v >= 13,
+		flexible: flex}
 	f.minBytes, f.maxBytes = int(d.i32()), int(d.i32())
 	f.committed = d.i8() == 1
 	if v >= 7 {
-		f.session, f.sepoch = d.i32(), d.i32()
+		f.sessionID, f.sessionEpoch = d.i32(), d.i32()
 	}
 	n := d.count(flex, 3)
 	if n > partitionsMax {
@@ -121,8 +138,9 @@ func parseFetch(h header, body []byte, partitionsMax int) (*fetch, bool) {
 }
 
 func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {
+	f.parts = slices.Grow(f.parts, t.parts)
 	for i := 0; i < t.parts && !d.bad; i++ {
-		p := fetchPart{topic: t, epoch: -1, lastEpoch: -1, preferred: -1}
+		p := fetchPart{topic: t, epoch: -1, lastEpoch: -1, place: int32(len(f.parts))}
 		p.index = ids.Partition(d.i32())
 		if h.version >= 9 {
 			p.epoch = ids.LeaderEpoch(d.i32())
@@ -140,21 +158,12 @@ func (f *fetch) parseParts(d *dec, h header, t *fetchTopic) {
 	}
 }
 
-// parseRest decodes the end of a Fetch request. It skips the forgotten topics, which only fetch sessions use, and reads
-// the rack. From version 15 it also returns the id of the requesting replica, which is -1 for a consumer.
+// parseRest decodes the end of a Fetch request: the forgotten topics and the rack. From version 15 it also returns
+// the id of the requesting replica, which is -1 for a consumer.
 func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 	if h.version >= 7 {
-		for n := d.count(h.flexible, 3); n > 0 && !d.bad; n-- {
-			if h.version >= 13 {
-				d.uuid()
-			} else {
-				d.str(h.flexible)
-			}
-			if k := d.count(h.flexible, 4); k > 0 {
-				d.span(4 * k)
-			}
-			d.tags(h.flexible)
-		}
+		f.forgotten = d.b
+		walkForgotten(d, f.byID, h.flexible, func([]byte, ids.TopicID, dec) {})
 	}
 	if h.version >= 11 {
 		f.rack = d.str(h.flexible)
@@ -169,68 +178,88 @@ func (f *fetch) parseRest(d *dec, h header) (replica int32) {
 // runFetch answers a Fetch request. It may block while it waits for new records or reads from disk.
 func (c *conn) runFetch(k *call) {
 	f, q := k.fetch, c.quotaOf(access.FetchRate, k.client)
-	if f.sepoch > 0 || f.sepoch < -1 {
-		c.srv.count.failed(codeSessionNotFound)
-		f.topics, f.parts = nil, nil
-		f.encode(k.header, c, q, codeSessionNotFound)
-		return
+	throttled := c.overdue(q) > 0 // As in Kafka, the response then has only the throttle time.
+	if throttled && f.sessionEpoch == epochNewSession {
+		f.sessionEpoch = epochNoSession
 	}
-	if c.overdue(q) > 0 { // As in Kafka, the response has only the throttle time.
-		f.topics, f.parts = nil, nil
+	if top := c.joinSession(f); top != codeNone || throttled {
+		c.srv.count.failed(top)
+		f.topics, f.active = nil, nil
+		f.encode(k.header, c, q, top)
+		return
 	}
 	f.maxBytes = min(max(f.maxBytes, 0), c.srv.cfg.FetchBytesMax)
 	if q.Rate > 0 {
 		f.maxBytes = int(min(int64(f.maxBytes), q.Rate/fetchesPerSecond))
 	}
-	f.byID = k.version >= 13
-	c.authorizeFetch(f)
-	f.find(c.srv.cfg.Backend, c.srv.self, k.version)
+	f.buffers = &c.wr.buffers
+	c.findFetch(f)
+	if len(f.rack) > 0 && f.anyReplica {
+		f.preferReplicas(c.srv.cfg.Backend)
+	}
 	end := c.srv.now() + min(max(f.maxWait, 0), c.srv.cfg.TimeoutMax)
-	if bytes, failed := c.readFetch(f, end); !f.enough(bytes, failed) && len(f.parts) > 0 {
+	if !f.enough(c.readFetch(f, end)) && (f.session != nil || len(f.active) > 0) {
 		c.waitFetch(f, end)
 	}
-	for i := range f.parts {
-		c.srv.count.failed(f.parts[i].code)
+	for _, p := range f.active {
+		c.srv.count.failed(p.code)
 	}
 	f.encode(k.header, c, q, codeNone)
-}
-
-// authorizeFetch sets the error code of each partition that the client may not read.
-func (c *conn) authorizeFetch(f *fetch) {
-	grant, parts := c.grant(keyFetch), f.parts
-	for i := 0; i < len(f.topics) && !grant.Unlimited(); i++ {
-		t := &f.topics[i]
-		if err := c.checkTopic(&grant, f.byID, t.name, t.id); err != nil {
-			for j := range parts[:t.parts] {
-				parts[j].code, parts[j].delayError = codeOfTopic(err, f.byID), false
-			}
-		}
-		parts = parts[t.parts:]
+	if f.session != nil {
+		f.session.answered(f)
 	}
 }
 
-// find looks up the requested partitions. The argument named self is this node's id.
-func (f *fetch) find(b Backend, self ids.NodeID, version int16) {
-	for i := range f.parts {
-		p := &f.parts[i]
-		if p.code != codeNone {
-			continue
-		}
-		var err error
-		if version >= 13 {
-			p.part, err = b.PartitionByID(p.topic.id, p.index)
-		} else {
-			p.part, err = b.Partition(p.topic.name, p.index)
+// authorizeFetch sets the error code of each active partition that the client may not read.
+func (c *conn) authorizeFetch(f *fetch) {
+	grant := c.grant(keyFetch)
+	if grant.Unlimited() {
+		return
+	}
+	var checked *fetchTopic
+	var err error
+	for _, p := range f.active {
+		if p.topic != checked {
+			checked, err = p.topic, c.checkTopic(&grant, f.byID, p.topic.name, p.topic.id)
 		}
 		if err != nil {
-			p.part, p.code = nil, codeOfTopic(err, version >= 13)
-			continue
+			p.code, p.delayError = codeOfTopic(err, f.byID), false
 		}
-		p.check(f, self)
 	}
-	if len(f.rack) > 0 && f.anyReplica {
-		f.preferReplicas(b)
+}
+
+// findFetch discards the results of the active partitions, looks them up, and checks that the client may read them.
+func (c *conn) findFetch(f *fetch) {
+	f.dropBatches()
+	for _, p := range f.active {
+		p.code, p.delayError, p.preferred, p.diverged = codeNone, false, -1, partition.EpochEnd{Epoch: -1, End: -1}
 	}
+	c.authorizeFetch(f)
+	for _, p := range f.active {
+		if p.code == codeNone {
+			p.find(f, c.srv.cfg.Backend, c.srv.self)
+		}
+	}
+}
+
+// find looks up a partition. The argument named self is this node's id.
+func (p *fetchPart) find(f *fetch, b Backend, self ids.NodeID) {
+	var err error
+	if f.byID {
+		p.part, err = b.PartitionByID(p.topic.id, p.index)
+	} else {
+		p.part, err = b.Partition(p.topic.name, p.index)
+	}
+	if err != nil {
+		p.part, p.code = nil, codeOfTopic(err, f.byID)
+		p.unsubscribe()
+		return
+	}
+	if p.sub == nil && f.session != nil || p.sub != nil && p.sub.part != p.part { // a repair replaces the replica
+		p.unsubscribe()
+		f.ready.subscribe(p, new(subscription))
+	}
+	p.check(f, self)
 }
 
 // checkLeader returns codeNone if this node leads p in the leader epoch that the client expects. A client that sends
@@ -248,22 +277,27 @@ func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	return codeNone
 }
 
-// read reads all requested partitions, replacing earlier results. The boolean result is true if the response must be
+// read reads the active partitions, replacing earlier results. The boolean result is true if the response must be
 // sent immediately, because a partition has an error, a diverging epoch or a redirect to another replica. A temporary
 // error does not force a response, because the error may clear while the Fetch waits.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
-	for i := range f.parts {
-		p := &f.parts[i]
+	for _, p := range f.active {
 		if p.code == codeNone {
 			left := f.maxBytes - bytes
 			p.read(f, left, bytes == 0)
-			bytes += p.res.Bytes
+			bytes, p.unread = bytes+p.res.Bytes, int32(p.res.Bytes)
 			f.full = f.full || p.more(f.committed)
 		}
 		failed = failed || p.code != codeNone && !p.delayError || p.diverged.Epoch >= 0 || p.preferred >= 0
 	}
+	f.unread = bytes
 	return bytes, failed
+}
+
+// hasResult reports whether the last read has found more to report than the partition's offsets.
+func (p *fetchPart) hasResult() bool {
+	return p.code != codeNone || p.res.Bytes > 0 || p.diverged.Epoch >= 0 || p.preferred >= 0
 }
 
 // enough reports whether the Fetch can be answered without waiting. A response that has reached its size limits is sent
@@ -287,7 +321,6 @@ func (p *fetchPart) more(committed bool) bool {
 // read reads from one partition, up to the number of bytes that are left in the response. The argument named first is
 // true if the response has no batch yet. In that case the first batch is read whole, regardless of the limit.
 func (p *fetchPart) read(f *fetch, left int, first bool) {
-	p.diverged = partition.EpochEnd{Epoch: -1, End: -1}
 	if p.preferred >= 0 {
 		p.res = partition.ReadResult{Offsets: p.part.Offsets()}
 		return
@@ -316,7 +349,7 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 	mayLack := p.mayLackCommitted() // check before the read, because the replica may catch up during it
 	var err error
 	p.res, err = p.part.Read(partition.ReadArgs{
-		Offset: p.offset, MaxBytes: max(limit, 0), One: first, Committed: f.committed,
+		Offset: p.offset, MaxBytes: max(limit, 0), One: first, Committed: f.committed, Buffers: f.buffers,
 	})
 	if errors.Is(err, partition.ErrOffsetOutOfRange) {
 		if o := p.part.Offsets(); p.offset >= o.LogStart && p.offset <= o.LogEnd {
@@ -333,108 +366,55 @@ func (p *fetchPart) read(f *fetch, left int, first bool) {
 
 // dropBatches discards the batches that were read for the response.
 func (f *fetch) dropBatches() {
-	for i := range f.parts {
-		f.parts[i].res = partition.ReadResult{}
+	for _, p := range f.active {
+		p.res, p.unread = partition.ReadResult{}, 0
 	}
-}
-
-// backlogMax limits the total size of the requests that are queued behind a waiting Fetch. Above this limit, the Fetch
-// is answered early. Without the limit, a few clients could exhaust the broker's memory budget with queued requests.
-const backlogMax = 1 << 20
-
-// waitFetch waits until MinBytes are available, an error occurs or the deadline passes. It also returns if the client
-// disconnects, the queued requests exceed backlogMax, or the server shuts down.
-func (c *conn) waitFetch(f *fetch, end time.Duration) {
-	wake := make(chan struct{}, 1)
-	parts := f.distinct()
-	for _, p := range parts {
-		p.Watch(wake)
-	}
-	defer func() {
-		for _, p := range parts {
-			p.Unwatch(wake)
-		}
-	}()
-	for {
-		for i := range f.parts { // leadership may have been lost during the wait
-			f.parts[i].check(f, c.srv.self)
-		}
-		c.authorizeFetch(f) // an ACL may have been deleted during the wait
-		f.dropBatches()
-		bytes, failed := c.readFetch(f, end)
-		left := end - c.srv.now()
-		if f.enough(bytes, failed) || left <= 0 || !c.awaitCommit(wake, left) {
-			return
-		}
-	}
-}
-
-// awaitCommit waits until a requested partition may have new records, or until the Fetch's remaining wait time is over.
-// It returns false if the Fetch should stop waiting.
-func (c *conn) awaitCommit(wake chan struct{}, left time.Duration) bool {
-	over := c.after(left)
-	for c.ring.backlog() <= backlogMax {
-		select {
-		case <-wake:
-			return true
-		case <-over:
-			return true
-		case <-c.ring.pushed: // consuming this signal is safe, because the writer checks the queue before it sleeps
-		case <-c.eof:
-			return false
-		case <-c.dead:
-			return false
-		}
-	}
-	return false
-}
-
-// distinct returns the requested partitions without duplicates. A waiting Fetch should watch each partition only once,
-// because every commit signals all of the partition's watchers.
-func (f *fetch) distinct() []Partition {
-	if len(f.parts) == 1 {
-		return []Partition{f.parts[0].part}
-	}
-	parts := make([]Partition, 0, len(f.parts))
-	known := make(map[Partition]struct{}, len(f.parts))
-	for i := range f.parts {
-		p := f.parts[i].part
-		if _, ok := known[p]; !ok {
-			known[p] = struct{}{}
-			parts = append(parts, p)
-		}
-	}
-	return parts
 }
 
 // encode writes the Fetch response. The output buffer refers to the record batches instead of copying them.
 func (f *fetch) encode(h header, c *conn, q quota, top code) {
 	v, flex, o, b := h.version, h.flexible, &c.wr.out, c.srv.cfg.Backend
 	bytes := 0
-	for i := range f.parts {
-		bytes += f.parts[i].res.Bytes
+	for _, p := range f.active {
+		bytes += p.res.Bytes
 	}
 	o.begin(h.correlation, flex)
 	o.i32(c.throttle(q, bytes))
 	if v >= 7 {
 		o.i16(int16(top))
-		o.i32(0) // session id 0: no fetch session
-	}
-	o.count(flex, len(f.topics))
-	var lead leaders
-	parts := f.parts
-	for i := range f.topics {
-		t := &f.topics[i]
-		o.topic(flex, v >= 13, t.name, t.id)
-		o.count(flex, t.parts)
-		for j := range parts[:t.parts] {
-			parts[j].encode(f, v, flex, o, b, &lead)
+		if f.session != nil {
+			o.i32(f.session.id)
+		} else {
+			o.i32(0)
 		}
-		parts = parts[t.parts:]
-		o.tags(flex)
+	}
+	var lead leaders
+	if encode := func(p *fetchPart) { p.encode(f, v, flex, o, b, &lead) }; f.incremental {
+		f.encodeChanges(o, encode)
+	} else {
+		f.encodeAll(o, encode)
 	}
 	lead.encode(o, flex, c)
 	o.end()
+}
+
+// encodeAll writes the topics of a full response, in the order of the request.
+func (f *fetch) encodeAll(o *out, encode func(*fetchPart)) {
+	o.count(f.flexible, len(f.topics))
+	place := 0
+	for i := range f.topics {
+		t := &f.topics[i]
+		o.topic(f.flexible, f.byID, t.name, t.id)
+		o.count(f.flexible, t.parts)
+		for end := place + t.parts; place < end; place++ {
+			if f.session != nil {
+				encode(f.session.parts[place])
+			} else {
+				encode(&f.parts[place])
+			}
+		}
+		o.tags(f.flexible)
+	}
 }
 
 // sentCounter is a Partition that counts the bytes that consumers receive.
@@ -444,6 +424,9 @@ func (p *fetchPart) encode(f *fetch, v int16, flex bool, o *out, b Backend, lead
 	r := &p.res
 	if p.code != codeNone {
 		*r = partition.ReadResult{Offsets: partition.Offsets{LogStart: -1, LastStable: -1, HighWatermark: -1}}
+	}
+	if p.reported != nil {
+		*p.reported = p.offsets()
 	}
 	o.i32(int32(p.index))
 	o.i16(int16(p.code))

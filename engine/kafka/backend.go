@@ -105,6 +105,15 @@ type Partition interface {
 	DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error)
 }
 
+// Notifier is a Partition that a waiting Fetch need not visit until the partition has changed. The methods are those of
+// partition.Partition.
+type Notifier interface {
+	Partition
+	Subscribe(partition.Subscriber)
+	Unsubscribe(partition.Subscriber)
+	Unread(offset ids.Offset, committed bool) (bytes int64, known bool)
+}
+
 // Cluster describes the cluster's registered brokers and its controller.
 type Cluster struct {
 	ID         string

@@ -49,6 +49,7 @@ const (
 	codeTokensDisabled          code = 61
 	codeTokenNotAllowed         code = 64
 	codeSessionNotFound         code = 70
+	codeSessionEpoch            code = 71
 	codeListenerNotFound        code = 72
 	codeFencedEpoch             code = 74
 	codeUnknownEpoch            code = 75
@@ -64,6 +65,7 @@ const (
 	codeBadCredential           code = 93
 	codeUnknownTopicID          code = 100
 	codeBrokerNotRegistered     code = 102
+	codeSessionTopicID          code = 106
 	codeEndpointMismatch        code = 114
 	codeEndpointUnsupported     code = 115
 	codeAbortable               code = 120

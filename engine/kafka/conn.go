@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/engine/internal/socket"
+	"dyno/engine/partition"
 	"dyno/internal/access"
 	"dyno/internal/stages"
 	"dyno/internal/tlsconn"
@@ -57,6 +59,7 @@ type conn struct {
 
 	rd struct { // the reader goroutine owns these fields until it exits
 		slab
+		socket   io.Reader
 		at       time.Duration // time of the last read that returned bytes
 		begun    time.Duration // time when the first byte of the incomplete frame arrived
 		deadline time.Duration // the socket's current read deadline
@@ -75,11 +78,14 @@ type conn struct {
 		fetched  int64         // bytes of memory budget reserved for the unsent Fetch response
 		room     chan struct{} // capacity 1; signalled when the Fetch memory budget has room; created lazily
 		deadline time.Duration // the socket's current write deadline
-		step     net.Buffers   // the buffers of the write in progress
-		client   string        // client id of the request that is being answered
-		grant    grant         // the rights for the request that is being answered
+		socket   interface{ WriteBuffers([][]byte) error }
+		client   string // client id of the request that is being answered
+		grant    grant  // the rights for the request that is being answered
 
 		traces []*stages.Trace // the sampled requests whose responses are buffered
+
+		buffers      partition.Buffers // hold batches of the unsent Fetch response
+		fetchSession *fetchSession
 	}
 }
 
@@ -90,7 +96,10 @@ func newConn(s *Server, nc net.Conn, e *Endpoint) *conn {
 		eof:  make(chan struct{}), dead: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
 	if e.TLS != nil {
-		c.nc = tlsconn.Server(nc, e.TLS)
+		secure := tlsconn.Server(nc, e.TLS)
+		c.nc, c.rd.socket, c.wr.socket = secure, secure, secure
+	} else {
+		c.rd.socket, c.wr.socket = socket.NewReader(nc), socket.NewWriter(nc)
 	}
 	c.who.Store(&access.Identity{User: access.Anonymous, Host: access.HostOf(fmt.Sprint(nc.RemoteAddr()))})
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
@@ -247,7 +256,7 @@ func (c *conn) fill() bool {
 			c.closeFor(closedDrain)
 			return false
 		}
-		n, err := c.nc.Read(buf)
+		n, err := c.rd.socket.Read(buf)
 		c.srv.count.reads.Add(1)
 		if n > 0 {
 			c.srv.count.bytesIn.Add(int64(n))

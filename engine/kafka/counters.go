@@ -46,6 +46,8 @@ type counters struct {
 	waitedRequests, waitedBrokerBytes  atomic.Int64
 	waitedFetchBytes, waitedRecompress atomic.Int64
 	waitedAcks0, waitedPartialBytes    atomic.Int64
+	sessions, sessionsDeclined         atomic.Int64
+	fetchVisits                        atomic.Int64
 	refusalsForgotten                  atomic.Int64
 }
 
@@ -87,6 +89,10 @@ type Stats struct {
 	RecompressWaits         int64 // times a batch waited at the limit on concurrent decompressions
 	RefusalsForgotten       int64 // times a partition forgot a rejected batch to make room for a newer rejection
 	ConnectionsLimitRefused int64
+
+	FetchVisits           int64 // partitions that Fetch requests have read, with or without a result
+	FetchSessions         int64 // open sessions; a gauge
+	FetchSessionsDeclined int64 // times a session did not fit into the memory for sessions
 }
 
 // Snapshot returns the current statistics. It is safe for concurrent use and does not block.
@@ -107,6 +113,9 @@ func (s *Server) Snapshot() Stats {
 		PartialBytesLimitWaits:  c.waitedPartialBytes.Load(),
 		FetchBytesInFlight:      s.fetches.used.Load(),
 		FetchBytesLimitWaits:    c.waitedFetchBytes.Load(),
+		FetchVisits:             c.fetchVisits.Load(),
+		FetchSessions:           c.sessions.Load(),
+		FetchSessionsDeclined:   c.sessionsDeclined.Load(),
 		RecompressWaits:         c.waitedRecompress.Load(),
 		RefusalsForgotten:       c.refusalsForgotten.Load(),
 		ConnectionsLimitRefused: c.closed[closedLimit].Load(),

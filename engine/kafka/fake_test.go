@@ -57,7 +57,7 @@ type fakePart struct {
 	next      ids.Offset // log end
 	high      ids.Offset
 	producers map[ids.ProducerID]*fakeProducer
-	watch     []chan<- struct{}
+	watch     []partition.Subscriber
 	onWatch   chan struct{} // closed when watch changes
 	hold      bool          // appends wait for let
 	held      []*partition.Append
@@ -400,11 +400,8 @@ func (p *fakePart) commit() {
 
 // wake wakes the watchers. mu is held.
 func (p *fakePart) wake() {
-	for _, ch := range p.watch {
-		select {
-		case ch <- struct{}{}:
-		default:
-		}
+	for _, s := range p.watch {
+		s.Notify()
 	}
 }
 
@@ -467,10 +464,10 @@ func (p *fakePart) Offsets() partition.Offsets {
 	return p.offsets()
 }
 
-func (p *fakePart) Watch(ch chan<- struct{}) {
+func (p *fakePart) Subscribe(s partition.Subscriber) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.watch = append(p.watch, ch)
+	p.watch = append(p.watch, s)
 	p.tell()
 }
 
@@ -482,10 +479,10 @@ func (p *fakePart) tell() {
 	}
 }
 
-func (p *fakePart) Unwatch(ch chan<- struct{}) {
+func (p *fakePart) Unsubscribe(s partition.Subscriber) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.watch = slices.DeleteFunc(p.watch, func(c chan<- struct{}) bool { return c == ch })
+	p.watch = slices.DeleteFunc(p.watch, func(other partition.Subscriber) bool { return other == s })
 	p.tell()
 }
 

@@ -19,8 +19,8 @@ func (s *Server) fairShare() int64 { return max(1, min(1<<20, s.cfg.FetchBrokerB
 // excess is charged to the budget after the batch has been read.
 func (f *fetch) maxReplyBytes() int64 {
 	n := 0
-	for i := range f.parts {
-		n += max(int(f.parts[i].max), 0)
+	for _, p := range f.active {
+		n += max(int(p.max), 0)
 		if n >= f.maxBytes {
 			return int64(f.maxBytes)
 		}
@@ -28,7 +28,7 @@ func (f *fetch) maxReplyBytes() int64 {
 	return int64(n)
 }
 
-// readFetch reads all partitions of f after reserving room in the memory budget for Fetch responses. It waits for room
+// readFetch reads the active partitions after reserving room in the budget for Fetch responses. It waits for room
 // until the given deadline. If the wait times out or the connection closes, f gets no batches, as if there were no new
 // records. The client then fetches again.
 func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
@@ -44,6 +44,7 @@ func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 		c.authorizeFetch(f) // an ACL may have been deleted during the wait
 	}
 	bytes, failed = f.read()
+	c.srv.count.fetchVisits.Add(int64(len(f.active)))
 	c.wr.fetched = int64(bytes)
 	c.srv.fetches.release(n - int64(bytes))
 	return bytes, failed
@@ -52,6 +53,7 @@ func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 // releaseFetched releases the memory that the connection's last Fetch reserved. Call it only after the batches of that
 // Fetch have been written to the socket, or just before they are discarded.
 func (c *conn) releaseFetched() {
+	c.wr.buffers.Release()
 	if n := c.wr.fetched; n != 0 {
 		c.wr.fetched = 0
 		c.srv.fetches.release(n)

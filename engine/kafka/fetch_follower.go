@@ -42,8 +42,7 @@ func (f *fetch) preferReplicas(b Backend) {
 	}
 	var of *fetchTopic // the topic whose metadata is cached below; partitions are grouped by topic
 	var view Topic
-	for i := range f.parts {
-		p := &f.parts[i]
+	for _, p := range f.active {
 		if p.code != codeNone || p.follower {
 			continue
 		}

@@ -279,7 +279,7 @@ func TestFetchRackAllocs(t *testing.T) {
 	f.parts = []fetchPart{{topic: &f.topics[0], epoch: -1, lastEpoch: -1, preferred: -1}}
 	for _, leader := range []ids.NodeID{1, 2} {
 		topic.parts[0].lead(leader)
-		if got := testing.AllocsPerRun(100, func() { f.find(n, 1, 12) }); got != 0 {
+		if got := testing.AllocsPerRun(100, func() { f.parts[0].find(f, n, 1) }); got != 0 {
 			t.Errorf("led by %d: %.0f allocations", leader, got)
 		}
 	}

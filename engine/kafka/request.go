@@ -68,11 +68,11 @@ type call struct {
 
 // These factors estimate a decoded request's memory as a multiple of its frame size. A list element takes as little as
 // two or three bytes on the wire, and up to a hundred bytes as a struct. A Fetch partition takes at least 16 bytes on
-// the wire, and 160 bytes as a struct. Fetch has its own, lower factor because thousands of consumers may have a Fetch
+// the wire, and 192 bytes as a struct. Fetch has its own, lower factor because thousands of consumers may have a Fetch
 // waiting. Produce needs no factor, because its batches are not decoded.
 const (
 	decodedFactor = 32
-	fetchFactor   = 10
+	fetchFactor   = 12
 )
 
 // producePartBytes is the memory overhead of each additional partition in a Produce request. It excludes the

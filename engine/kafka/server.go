@@ -26,8 +26,10 @@ type Server struct {
 	cfg             Config
 	self            ids.NodeID
 	policies        AccessBackend
-	budget          budget    // memory budget for all requests
-	fetches         budget    // memory budget for Fetch responses
+	budget          budget // memory budget for all requests
+	fetches         budget // memory budget for Fetch responses
+	sessions        budget // memory budget for fetch sessions
+	sessionIDs      atomic.Int64
 	acks0           budget    // memory budget for acks=0 requests, which also count against the main budget
 	partial         budget    // memory budget for large incomplete frames, which also count against the main budget
 	produceDecoders semaphore // limits concurrent decompressions for Produce
@@ -63,6 +65,7 @@ func Serve(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, self: cfg.Backend.Cluster().Self, start: time.Now(), conns: map[*conn]struct{}{}}
 	s.budget.max, s.fetches.max = cfg.BrokerBytesMax, cfg.FetchBrokerBytesMax
+	s.sessions.max = cfg.FetchBrokerBytesMax / sessionsShare
 	s.acks0.max, s.partial.max = cfg.Acks0BytesMax, cfg.PartialBytesMax
 	s.budget.partial = &s.partial
 	decoders := min(cfg.DecodersMax, runtime.GOMAXPROCS(0))

@@ -4,8 +4,6 @@ import (
 	"net"
 	"runtime/pprof"
 	"time"
-
-	"dyno/internal/tlsconn"
 )
 
 // flushBytes is the amount of buffered output at which the writer goroutine flushes, even if more responses are ready.
@@ -63,6 +61,7 @@ func (c *conn) cleanup() {
 		c.ring.pop()
 	}
 	c.releaseFetched()
+	c.closeSession()
 	if c.wr.timer != nil {
 		c.wr.timer.Stop()
 	}
@@ -223,14 +222,13 @@ func (c *conn) send(bufs net.Buffers) error {
 		if last := bufs[n-1]; left < 0 {
 			rest, bufs[n-1] = last[len(last)+left:], last[:len(last)+left]
 		}
-		c.wr.step = bufs[:n]
 		now := c.srv.now()
 		c.sending.Store(1 + int64(now))
 		if c.wr.deadline < now+c.srv.cfg.WriteTimeout*7/8 {
 			c.wr.deadline = min(now+c.srv.cfg.WriteTimeout, until)
 			_ = c.nc.SetWriteDeadline(c.srv.start.Add(c.wr.deadline))
 		}
-		if err := writeAll(c.nc, &c.wr.step); err != nil {
+		if err := c.wr.socket.WriteBuffers(bufs[:n]); err != nil {
 			return err
 		}
 		if rest != nil {
@@ -240,15 +238,6 @@ func (c *conn) send(bufs net.Buffers) error {
 		bufs = bufs[n:]
 	}
 	return nil
-}
-
-// writeAll writes bufs with as few system calls as possible.
-func writeAll(nc net.Conn, bufs *net.Buffers) error {
-	if t, ok := nc.(*tlsconn.Conn); ok {
-		return t.WriteBuffers(*bufs)
-	}
-	_, err := bufs.WriteTo(nc)
-	return err
 }
 
 func writeCloseReason(err error) reason {

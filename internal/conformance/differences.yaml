@@ -113,13 +113,6 @@
     - step: 'NumPartitions: \d{5}'
       field: CreateTopics .*ErrorCode. Kafka POLICY_VIOLATION, dyno (INVALID_\w+|TOPIC_ALREADY_EXISTS)
 
-- what: fetch sessions
-  kafka: granted
-  dyno: declined, as by a broker whose session cache is full
-  reason: a session saves 33 bytes per partition and costs memory for each client
-  seen:
-    - field: Fetch v\d+ SessionID. Kafka true, dyno null
-
 - what: a repeated batch of an idempotent producer
   kafka: the response has the batch's timestamp as its append time
   dyno: the response has no append time unless the topic stamps one

@@ -49,7 +49,11 @@ type Replica struct {
 	groupRemoved bool // the Raft group is removed; the files may still exist
 }
 
-var _ kafka.Partition = (*Replica)(nil)
+var (
+	_ kafka.Notifier         = (*Replica)(nil)
+	_ partition.BufferedHot  = (*multiraft.Group)(nil)
+	_ partition.BufferedCold = (*store.Log)(nil)
+)
 
 // GroupsReplicas is the replication factor of the internal topics, if the cluster has enough nodes.
 const GroupsReplicas = 3

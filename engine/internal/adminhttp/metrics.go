@@ -118,6 +118,7 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_raft_lost_messages_total", "Messages from peers dropped because a mailbox was full.", s.Lost)
 	count(ch, "dyno_raft_rejected_appends_total",
 		"Appends from leaders that did not continue this node's log, so that entries were sent again.", s.Rejected)
+	count(ch, "dyno_raft_send_window_waits_total", "Times a leader waited for room in a peer's send window.", s.Held)
 	count(ch, "dyno_raft_worker_disk_reads_total",
 		"Reads of entries from the disk for which all groups of a Raft worker had to wait.", s.DiskReads)
 	count(ch, "dyno_raft_stray_messages_total",
@@ -175,6 +176,11 @@ func (c *collector) collectKafka(ch chan<- prometheus.Metric) {
 	gauge(ch, "dyno_kafka_fetch_inflight_bytes", "Bytes of fetch replies being built or sent.", s.FetchBytesInFlight)
 	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.FetchBytesLimitWaits, "limit",
 		"fetch")
+	count(ch, "dyno_kafka_fetch_partition_visits_total", "Partitions that fetches have checked for records.",
+		s.FetchVisits)
+	gauge(ch, "dyno_kafka_fetch_sessions", "Open fetch sessions.", s.FetchSessions)
+	count(ch, "dyno_kafka_fetch_sessions_declined_total", "Fetch sessions declined or closed for lack of memory.",
+		s.FetchSessionsDeclined)
 	count(ch, "dyno_kafka_recompress_waits_total", "Compressed batches that waited to be decompressed.",
 		s.RecompressWaits)
 	count(ch, "dyno_kafka_refusals_forgotten_total", "Refused batches that a partition dropped from its full "+
