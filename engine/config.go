@@ -140,7 +140,7 @@ type WALConfig struct {
 	// with zeros when the disk is not busy.
 	SpareSegments int
 	// Space selects whether new segments are filled with zeros before use. A thinly provisioned disk needs the zeros.
-	// The default, wal.SpaceAuto, picks whichever is faster.
+	// The default, wal.SpaceAuto, writes zeros only while the writes are small.
 	Space wal.Space
 	// MoveEvery is how often the offloader checks the size of a WAL that is near its budget; the default is 100 ms.
 	// While the WAL is far below the budget, the interval grows to at most one second.
@@ -150,6 +150,7 @@ type WALConfig struct {
 	TailBytes int64
 	// SharedBatchBytes is a threshold for a partition's mean batch size; the default is 12 KiB. At or above it, batches
 	// stay in the WAL segment where they were written. Below it, they are copied to the partition's own files.
+	// Adjacent batches of at least 2 KiB count as one batch.
 	SharedBatchBytes int64
 	// Salvage lets a single node start with a damaged WAL, although nothing can repair the damaged batches. By default
 	// it refuses, so that the operator can restore a copy first. A node that has peers always salvages its WAL.

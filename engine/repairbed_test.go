@@ -37,6 +37,7 @@ func onRepairBed(t *testing.T, nodes int, scenario func(*repairBed) error, set .
 		b.testCluster = newTestCluster(t, nodes, append([]func(*Config){b.network.use, smallLog, func(c *Config) {
 			c.WAL.MoveEvery, c.Scrub = 50*time.Millisecond, ScrubConfig{Every: time.Second, Off: true}
 			c.Gossip.NewsInterval, c.WAL.TailBytes = 0, 1
+			c.WAL.SharedBatchBytes = 1 << 20 // batches are copied, unless a test asks for sharing
 			if nodes == 1 {
 				c.Peers, c.WAL.Salvage = nil, true
 			}

@@ -73,6 +73,11 @@ func (l *Loop) Failures() int64 { return l.failures.Load() }
 
 func (l *Loop) run(ctx context.Context) {
 	defer close(l.done)
+	l.offloader.inLoop = true
+	defer func() {
+		l.offloader.inLoop = false
+		_ = l.offloader.awaitCollect() // the next start tries again
+	}()
 	timer := time.NewTimer(l.cfg.Every)
 	defer timer.Stop()
 	for {

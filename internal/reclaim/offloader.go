@@ -94,6 +94,10 @@ type Offloader struct {
 
 	failed     bool      // offloading failed last time, so the next pass handles only one segment
 	thoroughAt time.Time // time of the last call of store.Shared.Collect(true)
+
+	inLoop      bool       // see collect.go
+	collected   chan error // capacity 1; receives the result of the second goroutine; nil if there is none
+	stopCollect context.CancelFunc
 }
 
 // Stats counts the work of an Offloader since it was created.
@@ -253,38 +257,6 @@ func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err erro
 		return false, o.stillLive(p.segments[n].Seq, err)
 	}
 	return err == nil, err
-}
-
-// collect frees the space of deleted records in shared segments. If the WAL exceeds its budget and the disk is not
-// full, collect stops early, so that offloading can continue. It does not wrap errors, so that callers do not mistake a
-// corrupt shared segment for a corrupt WAL.
-func (o *Offloader) collect(ctx context.Context) error {
-	shared := o.cfg.Shared
-	if shared == nil {
-		return nil
-	}
-	thorough := false
-	if shared.Stats().Segments > 0 || o.cfg.WAL.Reusable() > 0 {
-		thorough = time.Since(o.thoroughAt) >= thoroughEvery || o.lowOnSpace()
-	}
-	if thorough {
-		o.thoroughAt = time.Now()
-	}
-	for {
-		more := false
-		err := o.cfg.Reserve.use(func() (err error) { // packing a segment needs room before it frees any
-			more, err = shared.Collect(thorough)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("cannot free space in shared segments: %v", err)
-		}
-		overBudget := o.cfg.BudgetBytes > 0 && o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes
-		if !more || ctx.Err() != nil || overBudget && !o.cfg.WAL.Full() {
-			return nil
-		}
-		thorough = false
-	}
 }
 
 // lowOnSpace reports whether the WAL's disk is full or nearly full.

@@ -44,7 +44,8 @@ type part struct {
 	*job
 	through        ids.LogIndex
 	entries, bytes int64
-	refer          bool // the batches stay in the WAL segment instead of being copied
+	extents        int64 // stretches of adjacent entries; see pass.extents
+	refer          bool  // the batches stay in the WAL segment instead of being copied
 }
 
 // singleReadCost is the cost of reading one entry individually, expressed in bytes of sequential reading.
@@ -169,11 +170,12 @@ func (p *pass) plan() ([][]part, error) {
 // write and a punched hole. Batches just below SharedBatchBytes often occur in the same workload as larger batches.
 const alongsideDivisor = 3
 
-// mayStay reports whether a replica's batches can stay in a shared segment instead of being copied. Their mean size
-// must be at least batchBytes, at least one must be unexpired, and all must be applied and visible to consumers. The
-// batches of a replica that is being removed never stay.
+// mayStay reports whether a replica's batches can stay in a shared segment instead of being copied. Adjacent batches
+// count as one, because one read fetches them. Their mean size must be at least batchBytes, at least one must be
+// unexpired, and all must be applied and visible to consumers. The batches of a replica that is being removed never
+// stay.
 func (p *pass) mayStay(pt part, batchBytes int64) bool {
-	return pt.bytes >= pt.entries*batchBytes && pt.through > pt.expired &&
+	return pt.bytes >= pt.extents*batchBytes && pt.through > pt.expired &&
 		pt.through <= offloadable(pt.replica) && !pt.replica.Removed()
 }
 
@@ -190,9 +192,35 @@ func (p *pass) parts(seg *wal.SegmentInfo) (parts []part) {
 		pt := &parts[len(parts)-1]
 		pt.through = max(pt.through, ids.LogIndex(run.Last))
 		pt.entries += int64(run.Last - run.First + 1)
+		pt.extents += p.extents(run)
 		pt.bytes += run.Bytes
 	}
 	return parts
+}
+
+const (
+	// adjacentBytesMin is the size of the smallest batches that may stay because they are adjacent. The index stores a
+	// position for each batch that stays, so smaller batches would need too much memory.
+	adjacentBytesMin = 2 << 10
+	// adjacentGap is the largest distance between two adjacent batches. It covers the headers of the WAL.
+	adjacentGap = 256
+)
+
+// extents returns the number of stretches of adjacent entries in a run. It counts each entry if the size of the entries
+// already decides whether they stay.
+func (p *pass) extents(run wal.Run) int64 {
+	n := int64(run.Last - run.First + 1)
+	if mean := run.Bytes / n; mean >= p.cfg.SharedBatchBytes || mean < adjacentBytesMin {
+		return n
+	}
+	places, _ := p.cfg.WAL.Places(run.Stream, run.First, run.Last+1) // after an error, each entry counts
+	for i := 1; i < len(places); i++ {
+		before, at := &places[i-1], &places[i]
+		if gap := at.Pos - before.Pos - before.Bytes; at.Segment == before.Segment && gap >= 0 && gap <= adjacentGap {
+			n--
+		}
+	}
+	return n
 }
 
 // stageSegment appends the entries of one WAL segment to their partitions' files, ahead of the next checkpoint.

@@ -73,7 +73,7 @@ func must(t testing.TB, err error) {
 }
 
 // Large batches are neither read nor rewritten, even if a few small batches lie between them. If the cluster's level
-// does not allow shared segments, or if all batches are small, everything is copied and no segment is shared.
+// does not allow shared segments, or if all batches are small and scattered, everything is copied.
 func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -84,12 +84,14 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 		{"large", []int{60_000, 60_000, smallBatch}, true, true},
 		{"medium beside large", []int{60_000, 60_000, 8000, 8000}, true, true},
 		{"small", []int{8000, 8000, 8000}, true, false},
+		{"small but adjacent", []int{8000}, true, true},
 		{"old level", []int{60_000, 60_000, smallBatch}, false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t, testSegment)
 			f.offloader.cfg.MayShare = func() bool { return c.mayShare }
-			list := f.fillTurns(40, c.sizes...)
+			turns := max(40, 120/len(c.sizes))
+			list := f.fillTurns(turns, c.sizes...)
 			n, stop := f.countTraffic()
 			must(t, f.emptyAll(t))
 			stop()
@@ -100,7 +102,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 				t.Errorf("%d bytes read and %d written for %+v", n.read.Load(), n.written.Load(), s)
 			}
 			for _, r := range list {
-				f.Verify(r, 0, 40)
+				f.Verify(r, 0, ids.Offset(turns))
 			}
 		})
 	}
@@ -273,7 +275,8 @@ func TestFullDiskAtEveryCall(t *testing.T) {
 		stop := s.inject(func(c vfs.Call) vfs.Fault {
 			needsRoom := c.Op == vfs.OpWrite || c.Op == vfs.OpCreate || c.Op == vfs.OpMkdir || c.Op == vfs.OpRename
 			// The WAL has a reserve, so its calls do not fail.
-			ofWAL := path.Ext(c.Name) == ".wal" || strings.HasPrefix(path.Base(c.Name), "spare")
+			ofWAL := path.Ext(c.Name) == ".wal" || strings.HasPrefix(path.Base(c.Name), "spare") ||
+				path.Base(c.Name) == "NEWEST"
 			if needsRoom && !ofWAL && calls.Add(1) >= from {
 				return vfs.Fault{Err: syscall.ENOSPC}
 			}

@@ -1,0 +1,69 @@
+package reclaim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Punching the holes of shared segments can take seconds, during which the WAL would outgrow its budget. An Offloader
+// that runs in a Loop therefore frees the space of deleted records on a second goroutine. If the disk is nearly full,
+// offloading needs that space first, and the Offloader does the work itself.
+
+// collect frees the space of deleted records in shared segments, or starts to. A later call returns an error of the
+// second goroutine.
+func (o *Offloader) collect(ctx context.Context) error {
+	shared := o.cfg.Shared
+	if shared == nil {
+		return nil
+	}
+	occupied := shared.Stats().Segments > 0 || o.cfg.WAL.Reusable() > 0
+	urgent := occupied && o.lowOnSpace()
+	if running := o.collected != nil && len(o.collected) == 0; running && !urgent {
+		return nil
+	}
+	earlier := o.awaitCollect()
+	thorough := urgent || occupied && time.Since(o.thoroughAt) >= thoroughEvery
+	if thorough {
+		o.thoroughAt = time.Now()
+	}
+	if o.inLoop && occupied && !urgent {
+		aside, stop := context.WithCancel(ctx)
+		result := make(chan error, 1)
+		o.collected, o.stopCollect = result, stop
+		go func() { result <- o.collectUntil(thorough, nil, func() bool { return aside.Err() != nil }) }()
+		return earlier
+	}
+	return errors.Join(earlier, o.collectUntil(thorough, o.cfg.Reserve, func() bool {
+		overBudget := o.cfg.BudgetBytes > 0 && o.cfg.WAL.Size()-o.pinned > o.cfg.BudgetBytes
+		return ctx.Err() != nil || overBudget && !o.cfg.WAL.Full()
+	}))
+}
+
+// awaitCollect stops the second goroutine, if there is one, and waits for its result.
+func (o *Offloader) awaitCollect() (err error) {
+	if o.collected != nil {
+		o.stopCollect()
+		err, o.collected = <-o.collected, nil
+	}
+	return err
+}
+
+// collectUntil frees space until no work remains or stop returns true. It does not wrap errors, so that callers do not
+// mistake a corrupt shared segment for a corrupt WAL.
+func (o *Offloader) collectUntil(thorough bool, reserve *Reserve, stop func() bool) error {
+	for ; ; thorough = false {
+		more := false
+		err := reserve.use(func() (err error) { // packing a segment needs room before it frees any
+			more, err = o.cfg.Shared.Collect(thorough)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("cannot free space in shared segments: %v", err)
+		}
+		if !more || stop() {
+			return nil
+		}
+	}
+}
