@@ -75,6 +75,18 @@ var metrics = []Metric{
 		"Does not show how the kernel splits a write into packets."},
 	{"answer-bytes", "B/record", Bytes, false,
 		"Excludes TCP and TLS overhead."},
+	{"worker-reads", "/1k records", Call, false,
+		"Counts the reads of entries for which a Raft worker waits, but not the reads of terms."},
+	{"raft-rejected", "/1k records", Call, false,
+		"The replay's network has no delays, so this does not show every message that can overtake an append."},
+	{"raft-dropped", "/1k records", Call, false,
+		"Counts the messages that a full mailbox drops, but not those that a transport drops."},
+	{"zero-bytes", "B/record", Bytes, false,
+		"The replay's disk always seems idle, so this does not show how zero-filling is paced."},
+	{"uncached-bytes", "B/record", Bytes, false,
+		"Counts the reads that bypass the page cache, and assumes that the cache evicts nothing."},
+	{"fetch-visits", "/1k records", Call, false,
+		"The replay's fetches never wait, so this excludes the visits after a wait."},
 }
 
 // Metrics returns all metrics in a fixed order.

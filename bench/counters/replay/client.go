@@ -159,6 +159,14 @@ func verifyFetched(next map[int]int64, sums, sent map[int]uint32, end func(p int
 // fetch sends one Fetch request for all partitions in the map next. It then advances their offsets and updates their
 // checksums. It reports whether the response contained any batch.
 func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bool, err error) {
+	err = n.exchange(n.fetchRequest(next), m, func(resp *kmsg.FetchResponse) (err error) {
+		more, err = consumeFetchResponse(resp, next, sums)
+		return err
+	})
+	return more, err
+}
+
+func (n *node) fetchRequest(next map[int]int64) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxBytes, req.MinBytes = fetchVersion, fetchBytesMax, 1
 	t := kmsg.NewFetchRequestTopic()
@@ -173,19 +181,22 @@ func (n *node) fetch(next map[int]int64, sums map[int]uint32, m *meter) (more bo
 		t.Partitions = append(t.Partitions, part)
 	}
 	req.Topics = append(req.Topics, t)
+	return req
+}
+
+// exchange sends a Fetch request, counts the work, and passes the response to the callback.
+func (n *node) exchange(req *kmsg.FetchRequest, m *meter, judge func(*kmsg.FetchResponse) error) error {
 	b := &burst{frames: kmsg.NewRequestFormatter().AppendRequest(nil, req, 1), requests: []kmsg.Request{req}}
 	m.start()
 	n.client.send(b)
 	synctest.Wait()
 	if err := m.c.await(m.c.checkAnswered); err != nil {
-		return false, err
+		return err
 	}
 	m.stop()
-	err = n.client.checkResponses(func(_ kmsg.Request, resp kmsg.Response) (err error) {
-		more, err = consumeFetchResponse(resp.(*kmsg.FetchResponse), next, sums)
-		return err
+	return n.client.checkResponses(func(_ kmsg.Request, resp kmsg.Response) error {
+		return judge(resp.(*kmsg.FetchResponse))
 	})
-	return more, err
 }
 
 func consumeFetchResponse(resp *kmsg.FetchResponse, next map[int]int64, sums map[int]uint32) (more bool, err error) {

@@ -25,7 +25,7 @@ type disk struct {
 }
 
 // diskCount counts the operations on a disk. syncs includes both file and directory syncs.
-type diskCount struct{ reads, readBytes, writes, writtenBytes, syncs int64 }
+type diskCount struct{ reads, readBytes, directBytes, writes, writtenBytes, syncs int64 }
 
 const (
 	blockBytes = 32 << 10
@@ -244,7 +244,13 @@ func (f *file) BeginDirect(p []byte, off int64) error {
 	return err
 }
 
-func (f *file) ReadDirect(p []byte, off int64) (int, error)  { return f.ReadAt(p, off) }
+func (f *file) ReadDirect(p []byte, off int64) (int, error) {
+	f.d.mu.Lock()
+	f.d.count.directBytes += int64(len(p))
+	f.d.mu.Unlock()
+	return f.ReadAt(p, off)
+}
+
 func (f *file) WriteDirect(p []byte, off int64) (int, error) { return f.WriteAt(p, off) }
 func (f *file) WriteAside(p []byte, off int64) (int, error)  { return f.WriteAt(p, off) }
 func (f *file) EndDirect() error                             { return nil }

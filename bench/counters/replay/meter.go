@@ -16,6 +16,9 @@ const (
 	copying         // replicating produced records to other nodes
 	fetching
 	reclaiming // the offloader or retention runs
+	growing    // this phase and the next two belong to everyday.go
+	rereading
+	following
 
 	serving = producing | fetching
 )
@@ -46,6 +49,12 @@ var readings = []reading{
 	{"front-reads", serving, func(n *node) int64 { return n.front.Snapshot().Reads }},
 	{"front-writes", fetching, func(n *node) int64 { return n.front.Snapshot().Writes }},
 	{"answer-bytes", serving, func(n *node) int64 { return n.front.Snapshot().BytesOut }},
+	{"worker-reads", growing, func(n *node) int64 { return int64(n.mgr.Stats().DiskReads) }},
+	{"raft-rejected", growing, func(n *node) int64 { return int64(n.mgr.Stats().Rejected) }},
+	{"raft-dropped", growing, func(n *node) int64 { return int64(n.mgr.Stats().Lost) }},
+	{"zero-bytes", growing, func(n *node) int64 { return n.log.Stats().ZeroBytes }},
+	{"uncached-bytes", rereading, func(n *node) int64 { return n.disk.counts().directBytes }},
+	{"fetch-visits", following, func(n *node) int64 { return n.front.Snapshot().FetchVisits }},
 }
 
 // These are the indexes, in the slice readings, of the metrics that are counted for the whole process.

@@ -65,6 +65,7 @@ type shape struct {
 	nodes, partitions int
 	fileBytes         int64 // segment.bytes of the topic
 	retentionBytes    int64 // retention.bytes of the topic; -1 for no limit
+	mailboxBytes      int64 // 0 for the default, without send windows
 }
 
 // spec returns the replica configuration for partition p.
@@ -99,7 +100,7 @@ func openNode(id ids.NodeID, s *shape) (*node, error) {
 	cfg := multiraft.Config{
 		Node: id, Log: n.log, Workers: 1, Tick: neverTick, TailBytes: tailBytes,
 		Replica: replica.Config{QuietTicks: quietTicks}, NowMS: func() int64 { return time.Now().UnixMilli() },
-		EntryBytesMax: int(log.RecordBytesMax()),
+		EntryBytesMax: int(log.RecordBytesMax()), MailboxBytesMax: s.mailboxBytes, SendBytesMax: s.mailboxBytes / 2,
 	}
 	if s.nodes > 1 {
 		cfg.Transport = n.end

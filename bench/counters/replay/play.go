@@ -35,6 +35,9 @@ func Play() (*counters.Set, error) {
 			return nil, fmt.Errorf("steady state with %s batches: %w", l.name, err)
 		}
 	}
+	if err := playEveryday(s); err != nil {
+		return nil, fmt.Errorf("everyday workload: %w", err)
+	}
 	s.Note = timerNote()
 	return s, nil
 }
