@@ -11,9 +11,10 @@ var sustainedMeans = map[string]any{
 		"has deleted records from more than half of the partitions",
 	"disk_traffic_is": "bytes that the block device wrote and read in the steady state, for each payload byte and " +
 		"replica; write_amplification counts the written bytes only",
-	"growing_traffic_is":  "disk_traffic from the moment a node holds its WAL budget until retention begins",
-	"payload_of_raw_is":   "the payload of all replicas, which share one disk, divided by the disk's raw write rate",
-	"disk_synced_rate_is": "the raw write rate with a sync after every 4 MiB; no target depends on it",
+	"growing_traffic_is":    "disk_traffic from the moment a node holds its WAL budget until retention begins",
+	"payload_of_raw_is":     "the payload of all replicas, which share one disk, divided by the disk's raw write rate",
+	"disk_synced_rate_is":   "the raw write rate, with a sync after every 4 MiB; it equals disk_write_rate",
+	"disk_unsynced_rate_is": "the write rate with one sync at the end; no target depends on it",
 	"p99_is": "measured from the scheduled send time, at half of the sustained rate; after means with reclaim and " +
 		"retention active " +
 		"(row latency) or while the backlog is read (row backlog)",
@@ -37,7 +38,8 @@ type ownQuantity struct {
 // sustainedOwn lists the quantities that only the loads of scenario.Sustained measure.
 var sustainedOwn = []ownQuantity{
 	{"cpu_busy", "share", "", "", 0, ""},
-	{"disk_synced_rate", "MB/s", "", "synced write MB/s", 1, "%.0f"},
+	{"disk_synced_rate", "MB/s", "", "", 0, ""},
+	{"disk_unsynced_rate", "MB/s", "", "unsynced write MB/s", 1, "%.0f"},
 	{"first_rate", "records/s", "higher", "", 0, ""},
 	{"last_rate", "records/s", "higher", "", 0, ""},
 	{"last_of_first", "x", "higher", "last/first", 1, "%.2f"},

@@ -21,9 +21,12 @@ const (
 
 // Rates are the sequential rates of a disk, in MB/s.
 type Rates struct {
-	Write  float64 // write rate with one sync at the end
-	Synced float64 // write rate with a sync after every 4 MiB
-	Read   float64
+	// Write is the write rate with a sync after every 4 MiB. A broker syncs at least that often.
+	Write float64
+	// Unsynced is the write rate with one sync at the end. A disk with a write cache empties the cache while further
+	// writes arrive, so this rate can be twice the rate of a writer that waits for its syncs.
+	Unsynced float64
+	Read     float64
 }
 
 // DiskRates measures the disk that holds dir. It uses direct I/O in blocks of 1 MiB on a temporary file of the given
@@ -62,5 +65,5 @@ func DiskRates(ctx context.Context, dir string, size int64) (_ Rates, err error)
 		}
 		rates[i] = float64(done) / 1e6 / time.Since(start).Seconds()
 	}
-	return Rates{Write: rates[1], Synced: rates[2], Read: rates[3]}, nil
+	return Rates{Unsynced: rates[1], Write: rates[2], Read: rates[3]}, nil
 }

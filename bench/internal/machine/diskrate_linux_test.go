@@ -16,7 +16,7 @@ func TestDiskRatesReachTheDeviceAndLeaveNoFile(t *testing.T) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skip(err)
 	}
-	if err != nil || rates.Write <= 0 || rates.Synced <= 0 || rates.Read <= 0 {
+	if err != nil || rates.Write <= 0 || rates.Unsynced <= 0 || rates.Read <= 0 {
 		t.Fatalf("%+v, %v", rates, err)
 	}
 	writtenAfter, _ := DiskWritten(dir)

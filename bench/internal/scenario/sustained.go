@@ -177,7 +177,7 @@ func (s Sustained) measureDisk(ctx context.Context, t *testbed) error {
 	}
 	v := t.env.Rep.Values
 	v[conclusion.ValueDiskWrite], v[conclusion.ValueDiskRead] = rates.Write, rates.Read
-	v["disk_synced_rate"] = rates.Synced
+	v["disk_synced_rate"], v["disk_unsynced_rate"] = rates.Write, rates.Unsynced
 	return machine.SyncFS(t.trial.Dir)
 }
 
