@@ -124,6 +124,39 @@ func TestRowsOfSeveralResultsAreCombined(t *testing.T) {
 	}
 }
 
+// The selected rows of a repetition share one fixture. A fixture that fails invalidates only its own repetition.
+func TestRowsShareAFixture(t *testing.T) {
+	var events []string
+	fixture := &lab.Fixture{Name: "cluster"}
+	fixture.With = func(ctx context.Context, b *lab.CellEnv, measure func(context.Context, any) error) error {
+		if b.Seed == 2 {
+			return process.ErrInvalid
+		}
+		events = append(events, "start")
+		return measure(ctx, float64(b.Seed))
+	}
+	addExperiment(t, "shared", func(lab.ExperimentConfig) lab.Experiment {
+		e := lab.Experiment{Long: true, Units: lab.CellUnits, Config: map[string]any{}}
+		for _, name := range []string{"a1", "b1", "a2"} {
+			e.Cells = append(e.Cells, lab.Cell{Arm: name, Block: name, Set: name[:1], Repetitions: 3, Fixture: fixture,
+				Params: map[string]string{}, Measure: func(_ context.Context, b *lab.CellEnv) error {
+					events = append(events, name)
+					b.Rep.Values["throughput"] = b.Shared.(float64)
+					return nil
+				}})
+		}
+		return e
+	})
+	arm := runInFakeLab(t, "shared", lab.ExperimentConfig{Only: []string{"a"}}).Arm("a2")
+	if got, want := strings.Join(events, " "), "start a1 a2 start a1 a2"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if !slices.Equal(arm.Values("throughput"), []float64{1, 3}) || arm.Repetitions[1].Status != record.Invalid ||
+		arm.Repetitions[2].Order != 6 {
+		t.Errorf("repetitions: %+v", arm.Repetitions)
+	}
+}
+
 // Each kind of row reaches retention on real nodes and gives the values that its targets need.
 func TestLongSustainedOnRealNodes(t *testing.T) {
 	labtest.Long(t)

@@ -28,6 +28,7 @@ type CellEnv struct {
 	Name   string   // name of the repetition in progress output
 	Dir    string   // empty directory, which the lab removes afterwards
 	Seed   uint64
+	Shared any // the state of Cell.Fixture, or nil
 
 	Compare bool // see Trial.Compare
 	// Overload keeps the measurement valid even if the cluster cannot keep up with the load. See Trial.Overload.

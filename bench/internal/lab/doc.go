@@ -7,6 +7,7 @@
 //     CPU time and disk traffic. sustained.go takes a cluster past its WAL budget. The benchmark suite, comparisons
 //     and experiments share this code, also if the cluster is Apache Kafka.
 //   - An Execution (execution.go) runs the repetitions of an Experiment in an order derived from the seed.
+//     Configurations with the same Fixture (fixture.go) share one cluster in each repetition.
 //
 // A run has these steps:
 //

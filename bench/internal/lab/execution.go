@@ -70,15 +70,13 @@ func (x *Execution) Close() error {
 
 // All runs the given repetitions, skipping those that an interrupted run has already finished.
 func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
-	order := 0
 	for t := range turns {
-		order++
 		if x.Ledger.Line(x.Cells[t.Cell].Arm, t.Number) != nil {
 			x.Lab.Progress.Skip()
 			continue
 		}
 		begun := time.Now()
-		err := x.turn(ctx, t, order)
+		err := x.turn(ctx, t)
 		if err != nil && !x.Anew {
 			err = &Interrupted{Kept: x.Ledger.kept(), Of: x.Lab.Progress.Total, Err: err}
 		}
@@ -90,25 +88,44 @@ func (x *Execution) All(ctx context.Context, turns iter.Seq[Turn]) error {
 	return nil
 }
 
-// turn measures one configuration once and saves the result, together with any warnings that are not yet saved.
-func (x *Execution) turn(ctx context.Context, t Turn, order int) error {
+// turn measures one configuration once, together with the configurations that share its fixture.
+func (x *Execution) turn(ctx context.Context, t Turn) error {
 	if err := x.Lab.WaitQuiet(ctx, t.Name); err != nil {
 		return err
 	}
 	if err := RequireFree(x.Lab.Work.Path, x.DiskNeed); err != nil {
 		return err
 	}
-	line, err := x.measure(ctx, t)
+	if x.Cells[t.Cell].Fixture != nil {
+		return x.measureTogether(ctx, t)
+	}
+	return x.measureAndSave(ctx, t, nil)
+}
+
+// measureAndSave measures one repetition and saves the result.
+func (x *Execution) measureAndSave(ctx context.Context, t Turn, shared any) error {
+	line, err := x.measure(ctx, t, shared)
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.Name, err)
 	}
-	line.Repetition.Order, line.Cautions = order, x.Lab.Cautions[x.cautionsSaved:]
+	return x.save(line)
+}
+
+// save adds a repetition to the ledger, together with any warnings that are not yet saved.
+func (x *Execution) save(line LedgerLine) error {
+	line.Repetition.Order, line.Cautions = len(x.Ledger.lines)+1, x.Lab.Cautions[x.cautionsSaved:]
 	x.cautionsSaved = len(x.Lab.Cautions)
 	return x.Ledger.add(line)
 }
 
-// measure runs one repetition of a configuration in fresh processes and a fresh directory.
-func (x *Execution) measure(ctx context.Context, t Turn) (LedgerLine, error) {
+// env returns the environment of a turn that keeps its data in dir.
+func (x *Execution) env(t Turn, dir string, rep *record.Repetition) *CellEnv {
+	return &CellEnv{Lab: x.Lab, Http: x.Http, Dyno: x.Dyno, Peers: x.Peers, Dir: dir, Seed: t.Seed, Rep: rep,
+		Name: t.Name, Earlier: x.Ledger.median}
+}
+
+// measure runs one repetition of a configuration in a fresh directory.
+func (x *Execution) measure(ctx context.Context, t Turn, shared any) (LedgerLine, error) {
 	c := &x.Cells[t.Cell]
 	line := LedgerLine{Arm: c.Arm, Repetition: record.Repetition{Number: t.Number, Seed: t.Seed, Status: record.OK,
 		Values: map[string]float64{}}}
@@ -117,8 +134,8 @@ func (x *Execution) measure(ctx context.Context, t Turn) (LedgerLine, error) {
 	if err != nil {
 		return line, err
 	}
-	b := &CellEnv{Lab: x.Lab, Http: x.Http, Dyno: x.Dyno, Peers: x.Peers, Dir: dir, Seed: t.Seed, Rep: rep,
-		Name: t.Name, Earlier: x.Ledger.median}
+	b := x.env(t, dir, rep)
+	b.Shared = shared
 	measure := c.Measure
 	if measure == nil {
 		measure = c.work

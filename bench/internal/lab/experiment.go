@@ -63,6 +63,10 @@ type Cell struct {
 	Jobs              func(dir string, seed uint64) []Task
 	// Measure, if set, measures the configuration once. It is used instead of the Jobs field.
 	Measure func(ctx context.Context, b *CellEnv) error
+	// Fixture, if set, is shared with the other configurations that have the same pointer.
+	Fixture *Fixture
+	// Set, if not empty, is a further name under which ExperimentConfig.Only selects the configuration.
+	Set string
 	// First makes this configuration run before the other configurations, which depend on its results.
 	First bool
 	// NeedsDyno and NeedsPeers declare which executables Measure starts.
@@ -73,9 +77,11 @@ type Cell struct {
 	reused bool // the repetitions are copied from an earlier result
 }
 
-// named reports whether the list contains the configuration's full name or its family, the part before the slash.
+// named reports whether the list contains the configuration's full name, its Set or its family, which is the part
+// before the slash.
 func (c *Cell) named(list []string) bool {
-	return slices.Contains(list, c.family()) || slices.Contains(list, c.Arm)
+	return slices.Contains(list, c.family()) || slices.Contains(list, c.Arm) ||
+		c.Set != "" && slices.Contains(list, c.Set)
 }
 
 func (c *Cell) family() string {
@@ -138,11 +144,13 @@ func (c *ExperimentConfig) Plain() int {
 	return conclusion.PlainReps
 }
 
-// families returns the configurations' name prefixes (the part before the slash), which Restrict accepts.
+// families returns the configurations' name prefixes (the part before the slash) and sets, which Restrict accepts.
 func (e *Experiment) families() (names []string) {
 	for _, c := range e.Cells {
-		if !slices.Contains(names, c.family()) {
-			names = append(names, c.family())
+		for _, name := range []string{c.Set, c.family()} {
+			if name != "" && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
 		}
 	}
 	return names
