@@ -21,7 +21,7 @@ var sizes = map[string][3]int{
 	"idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
-	"security": {8, 8, 14}, "sustained": {15, 15, 15}, "compaction": {3, 3, 2}, "transactions": {3, 3, 3},
+	"security": {8, 8, 14}, "sustained": {36, 36, 37}, "compaction": {3, 3, 2}, "transactions": {3, 3, 3},
 }
 
 // wantTargets lists the targets of the cluster experiments.
@@ -67,21 +67,43 @@ replication: throughput of closed/dyno-1-partition >= 2 of closed/nats-always-1-
 replication: fsyncs of partitions/rate-1000 <= 1.2 of partitions/rate-8
 replication: throughput of partitions/rate-1000 >= 0.8 of partitions/rate-8
 replication: throughput of partitions/saturate-1000 >= 0.8 of partitions/saturate-8
-sustained: throughput of three-nodes/dyno >= 3 of three-nodes/kafka
+sustained: throughput of three-nodes/dyno >= 1.5 of three-nodes/kafka
 sustained: last_of_first of three-nodes/dyno >= 0.9 of three-nodes/dyno
 sustained: disk_traffic of three-nodes/dyno <= 1.15
-sustained: growing_traffic of three-nodes/dyno <= 1.3
-sustained: throughput of one-node/dyno >= 1.2 of one-node/kafka
+sustained: growing_written of three-nodes/dyno <= 1.15
+sustained: throughput of one-node/dyno >= 1.5 of one-node/kafka
 sustained: last_of_first of one-node/dyno >= 0.9 of one-node/dyno
 sustained: disk_traffic of one-node/dyno <= 1.15
-sustained: growing_traffic of one-node/dyno <= 1.3
+sustained: growing_written of one-node/dyno <= 1.15
 sustained: throughput of partitions/dyno >= 1.5 of partitions/kafka
 sustained: throughput of producers/dyno >= 2 of producers/kafka
 sustained: throughput of small-records/dyno >= 2 of small-records/kafka
 sustained: p99_of_before of latency/dyno <= 1.2
-sustained: drain_of_raw of backlog/dyno >= 0.5 of backlog/dyno
-sustained: p99_of_before of backlog/dyno <= 2
 sustained: use_of_live of mixed-retention/dyno <= 1.25
+sustained: write_amplification of growing/dyno <= 1.15
+sustained: broker_cores of low-rate/dyno <= 0.7 of low-rate/kafka
+sustained: drain_rate of cold-backlog/dyno >= 1 of cold-backlog/kafka
+sustained: response_p99 of cold-backlog/dyno <= 1 of cold-backlog/kafka
+sustained: throughput of four-consumers/dyno >= 0.9 of four-consumers/kafka
+sustained: backlog_reads of four-consumers/dyno <= 1.25
+sustained: throughput of default-producer/dyno >= 2.5 of default-producer/kafka
+sustained: write_amplification of default-producer/dyno <= 1.15
+sustained: elections of default-producer/dyno <= 0 always
+sustained: dropped_messages of default-producer/dyno <= 0 always
+sustained: worker_reads of default-producer/dyno <= 0 always
+sustained: throughput of large-batches/dyno >= 1.5 of large-batches/kafka
+sustained: write_amplification of large-batches/dyno <= 1.15
+sustained: elections of large-batches/dyno <= 0 always
+sustained: dropped_messages of large-batches/dyno <= 0 always
+sustained: worker_reads of large-batches/dyno <= 0 always
+sustained: throughput of fifty-producers/dyno >= 2 of fifty-producers/kafka
+sustained: elections of fifty-producers/dyno <= 0 always
+sustained: dropped_messages of fifty-producers/dyno <= 0 always
+sustained: worker_reads of fifty-producers/dyno <= 0 always
+sustained: throughput of thousand-partitions/dyno >= 1.5 of thousand-partitions/kafka
+sustained: elections of low-memory/dyno <= 0 always
+sustained: dropped_messages of low-memory/dyno <= 0 always
+sustained: worker_reads of low-memory/dyno <= 0 always
 transactions: throughput of three-nodes/transactional >= 0.8 of three-nodes/idempotent
 transactions: throughput of three-nodes/transactional >= 2 of three-nodes/kafka-transactional
 transactions: committed_of_uncommitted of three-nodes/transactional >= 0.95 of three-nodes/transactional

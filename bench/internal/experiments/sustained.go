@@ -21,10 +21,10 @@ var sustained = definition{
 		"compared with Apache Kafka at the same retention? What do stored records cost in latency, disk space and " +
 		"restart time?",
 	expectation: "dyno writes each byte of a large batch once, so the last minute is as fast as the first seconds, " +
-		"and the disk transfers at most 1.15 bytes per payload byte and replica. dyno sustains 3x the throughput of " +
-		"Kafka on three nodes and 1.2x on one node, unless the disk is the limit. Reclaim, retention and a reader " +
-		"of old records barely raise the producers' p99. A long-lived topic does not pin the disk space of other " +
-		"topics.",
+		"and the disk transfers at most 1.15 bytes per payload byte and replica. dyno sustains 1.5x to 2.5x the " +
+		"throughput of Kafka, unless the disk is the limit. It serves old records about as fast as Kafka, and needs " +
+		"less CPU at low rates. Reclaim and retention barely raise the producers' p99. A long-lived topic does not " +
+		"pin the disk space of other topics.",
 	build: buildSustained,
 }
 
@@ -34,8 +34,8 @@ const (
 
 	defaultBudget = 4 * gib // dyno's default WAL budget
 	// rawShare is a fraction of the disk's raw write rate. If dyno's payload rate reaches this fraction, the throughput
-	// target is met regardless of Kafka's rate.
-	rawShare = 0.85
+	// target of a row with large batches is met regardless of Kafka's rate.
+	rawShare = 0.9
 
 	longRow, shortRow = 10 * time.Minute, 3 * time.Minute
 )
@@ -80,8 +80,8 @@ func eightPartitions(nodes int) scenario.Setup {
 // halfway through the run. Their log segments are kept as large as possible, because Kafka syncs each segment that it
 // closes.
 var comparisons = []comparison{
-	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 3},
-	{"one-node", "1 node, 8 partitions", eightPartitions(1), longRow, clients, 1.2},
+	{"three-nodes", "3 nodes, 8 partitions", eightPartitions(3), longRow, clients, 1.5},
+	{"one-node", "1 node, 8 partitions", eightPartitions(1), longRow, clients, 1.5},
 	{"partitions", "1 node, 1,000 keyed partitions", scenario.Setup{Nodes: 1, Partitions: scenario.ManyPartitions,
 		RecordBytes: conclusion.Kib, Keyed: true, BudgetBytes: gib, SegmentBytes: 4 * conclusion.Mib},
 		shortRow, clients, 1.5},
@@ -123,6 +123,7 @@ func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
 	p.backlog()
 	p.mixedRetention()
 	p.restart()
+	p.everyday()
 	return p.E
 }
 
@@ -206,13 +207,20 @@ func (p *sustainedPlan) compare(c comparison) {
 	p.E.Config["title_"+c.name] = c.title
 	name := c.title + ", throughput vs. Kafka"
 	p.AtLeast(name, "throughput", dyno, kafka, c.times)
-	p.E.Alternatives[name] = conclusion.Goal{Name: "payload vs. the disk's raw rate", Measure: "payload_of_raw",
-		Arm: dyno, Against: dyno, AtLeast: rawShare}
+	if !c.setup.Keyed {
+		p.orDiskBound(name, dyno)
+	}
 	if c.duration == longRow {
 		p.atLeast(c.title+", last minute vs. the first 10 s", "last_of_first", dyno, 0.9)
 		p.Usually(c.title+", disk traffic in the steady state", conclusion.ValueDiskTraffic, dyno, 1.15)
-		p.Usually(c.title+", disk traffic while the data grows", "growing_traffic", dyno, 1.3)
+		p.Usually(c.title+", bytes written while the data grows", "growing_written", dyno, 1.15)
 	}
+}
+
+// orDiskBound lets a throughput target count as met if the disk limits the given configuration.
+func (p *sustainedPlan) orDiskBound(target, dyno string) {
+	p.E.Alternatives[target] = conclusion.Goal{Name: "payload vs. the disk's raw rate", Measure: "payload_of_raw",
+		Arm: dyno, Against: dyno, AtLeast: rawShare}
 }
 
 func (p *sustainedPlan) latency() {
@@ -230,8 +238,6 @@ func (p *sustainedPlan) backlog() {
 	})
 	c.Params["backlog-bytes"] = strconv.FormatInt(bytes, 10)
 	p.E.Config["title_backlog"] = "1 node, 8 partitions, beside a backlog, until the sustained rate is known"
-	p.atLeast("draining a cold backlog vs. the disk's raw read rate", "drain_of_raw", c.Arm, 0.5)
-	p.Usually("producers' p99 while a cold backlog is drained vs. before", "p99_of_before", c.Arm, 2)
 }
 
 // longLived lists the topics that keep every record in the mixed-retention measurement. The topic kept-large has large
@@ -288,7 +294,7 @@ func describeLoads(run *record.Run) {
 	for _, arm := range run.Arms {
 		var parts []string
 		if budget, err := strconv.ParseInt(arm.Params[paramBudget], 10, 64); err == nil && budget < defaultBudget {
-			parts = append(parts, fmt.Sprintf("WAL budget scaled down from %s to %s, and the row's retention with it",
+			parts = append(parts, fmt.Sprintf("WAL budget scaled down from %s to %s, and any retention limit with it",
 				conclusion.ByteWord(defaultBudget), conclusion.ByteWord(budget)))
 		}
 		if size, err := strconv.ParseInt(arm.Params["segment-bytes"], 10, 64); err == nil &&

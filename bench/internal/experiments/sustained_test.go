@@ -3,6 +3,7 @@ package experiments
 import (
 	"context"
 	"errors"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -39,7 +40,8 @@ func TestSustainedRowsAreFairAndFit(t *testing.T) {
 		}
 	}
 	for _, g := range e.Targets {
-		if alternative := e.Alternatives[g.Name]; (g.Measure == "throughput") != (alternative.AtLeast == 0.85) {
+		large := g.Measure == "throughput" && e.Cells[armAt(t, e, g.Arm)].Params["partitions"] == "8"
+		if alternative := e.Alternatives[g.Name]; large != (alternative.AtLeast == 0.9) {
 			t.Errorf("%s has the alternative %+v", g.Name, alternative)
 		}
 	}
@@ -155,6 +157,17 @@ func TestRowsShareAFixture(t *testing.T) {
 		arm.Repetitions[2].Order != 6 {
 		t.Errorf("repetitions: %+v", arm.Repetitions)
 	}
+}
+
+// Each kind of everyday row gives the values that its targets need.
+func TestLongEverydayOnRealNodes(t *testing.T) {
+	labtest.Long(t)
+	want := map[string]string{
+		"cold-backlog/dyno": "drain_rate response_p99", "four-consumers/dyno": "throughput checked",
+		"end-to-end/dyno": "e2e_p99 broker_cores broker_rss", "default-producer/dyno": "throughput elections",
+	}
+	measuredOnce(t, runInFakeLab(t, "sustained", lab.ExperimentConfig{Quick: true,
+		Dyno: []string{labtest.BuildDyno(t)}, Only: slices.Sorted(maps.Keys(want))}), want)
 }
 
 // Each kind of row reaches retention on real nodes and gives the values that its targets need.

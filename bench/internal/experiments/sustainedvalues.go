@@ -12,6 +12,7 @@ var sustainedMeans = map[string]any{
 	"disk_traffic_is": "bytes that the block device wrote and read in the steady state, for each payload byte and " +
 		"replica; write_amplification counts the written bytes only",
 	"growing_traffic_is":    "disk_traffic from the moment a node holds its WAL budget until retention begins",
+	"growing_written_is":    "the written bytes of growing_traffic",
 	"payload_of_raw_is":     "the payload of all replicas, which share one disk, divided by the disk's raw write rate",
 	"disk_synced_rate_is":   "the raw write rate, with a sync after every 4 MiB; it equals disk_write_rate",
 	"disk_unsynced_rate_is": "the write rate with one sync at the end; no target depends on it",
@@ -44,6 +45,7 @@ var sustainedOwn = []ownQuantity{
 	{"last_rate", "records/s", "higher", "", 0, ""},
 	{"last_of_first", "x", "higher", "last/first", 1, "%.2f"},
 	{"growing_traffic", "B/replica-B", "lower", "while growing", 1, "%.2f"},
+	{"growing_written", "B/replica-B", "lower", "", 0, ""},
 	{"write_amplification", "B/replica-B", "lower", "written", 1, "%.2f"},
 	{"payload_of_raw", "x", "higher", "payload/raw", 1, "%.2f"},
 	{"p99_before", "ns", "lower", "p99 before ms", 1e-6, "%.1f"},

@@ -168,6 +168,12 @@ func (g *Generator) Wait() (*LoadResult, error) {
 	return &g.result, g.err
 }
 
+// Samples waits until the generator has ended, and returns all its samples.
+func (g *Generator) Samples() Window {
+	<-g.done
+	return g.samples
+}
+
 // Finish stops the load and returns its result. The generator must already have sent a progress report or exited.
 func (g *Generator) Finish() (*LoadResult, error) {
 	close(g.stop)

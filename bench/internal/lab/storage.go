@@ -15,6 +15,7 @@ import (
 type Storage struct {
 	WALBudget, WALSegment int64 // bytes per node
 	Retention, Segment    int64 // retention.bytes and segment.bytes, per partition; Retention is 0 if topics set both
+	DefaultChecks         bool  // check retention at the default interval instead of RetentionEvery
 
 	nodes, partitions, rf int
 }
@@ -74,7 +75,9 @@ func (s Storage) Settings(base string) (string, error) {
 	}
 	set("wal", "budget_bytes", s.WALBudget)
 	set("wal", "segment_bytes", s.WALSegment)
-	set("limits", "retention_every", RetentionEvery.String())
+	if !s.DefaultChecks {
+		set("limits", "retention_every", RetentionEvery.String())
+	}
 	if s.Retention > 0 {
 		set("broker", "log.retention.bytes", strconv.FormatInt(s.Retention, 10))
 		set("broker", "log.segment.bytes", strconv.FormatInt(s.Segment, 10))

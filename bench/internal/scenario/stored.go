@@ -143,12 +143,8 @@ func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes in
 	if err != nil {
 		return err
 	}
-	if err := noteRead(t.env, res); err != nil {
+	if err := s.checkBacklog(t.env, res, bytes); err != nil {
 		return err
-	}
-	if got, want := res.Detail.Verification.Read, bytes/int64(s.RecordBytes); got != want {
-		return fmt.Errorf("%w: read %d records from the backlog, but %d were acknowledged", process.ErrViolation, got,
-			want)
 	}
 	v := t.env.Rep.Values
 	v["drain_rate"] = res.Report.BytesPerS / 1e6
@@ -157,6 +153,18 @@ func (s Sustained) drain(ctx context.Context, t *testbed, topic string, bytes in
 	}
 	if after, ok := machine.DiskRead(t.trial.Dir); ok { // A ratio below 1 means that part of the backlog was cached.
 		v["drain_reads"] = float64(after-before) / float64(bytes)
+	}
+	return nil
+}
+
+// checkBacklog returns ErrViolation unless a reader got every record of a backlog of the given size intact.
+func (s Sustained) checkBacklog(b *lab.CellEnv, res *lab.LoadResult, bytes int64) error {
+	if err := noteRead(b, res); err != nil {
+		return err
+	}
+	if got, want := res.Detail.Verification.Read, bytes/int64(s.RecordBytes); got != want {
+		return fmt.Errorf("%w: read %d records from the backlog, but %d were acknowledged", process.ErrViolation, got,
+			want)
 	}
 	return nil
 }

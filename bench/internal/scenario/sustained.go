@@ -69,7 +69,11 @@ const (
 // invalid, and the experiment continues.
 func (s Sustained) measure(ctx context.Context, b *lab.CellEnv, setup Setup,
 	work func(context.Context, *testbed) error) error {
-	err := withTestbed(ctx, b, setup, work)
+	return markInvalid(ctx, b, withTestbed(ctx, b, setup, work))
+}
+
+// markInvalid marks the repetition as invalid if err is ErrInvalid, and returns any other error.
+func markInvalid(ctx context.Context, b *lab.CellEnv, err error) error {
 	if errors.Is(err, process.ErrInvalid) && ctx.Err() == nil {
 		b.Rep.Status, b.Rep.Problem = record.Invalid, err.Error()
 		return nil
@@ -242,7 +246,7 @@ func (s Sustained) summarize(b *lab.CellEnv, grown, all lab.Window) error {
 		grown = grown[1:]
 	}
 	if written, read, ok := grown.Traffic(s.RecordBytes * s.Nodes); ok {
-		v["growing_traffic"] = written + read
+		v["growing_traffic"], v["growing_written"] = written+read, written
 	}
 	return nil
 }

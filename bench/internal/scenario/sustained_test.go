@@ -47,7 +47,7 @@ func TestSummaryKeepsThePhasesApart(t *testing.T) {
 	}
 	for name, want := range map[string]float64{"throughput": 2000, "first_rate": 4000, "last_of_first": 0.5,
 		conclusion.ValueDiskTraffic: 3, "write_amplification": 2, "growing_traffic": 1.3, "payload_of_raw": 0.5,
-		conclusion.ValueSteady: 1} {
+		conclusion.ValueSteady: 1, "growing_written": 1.3} {
 		if got := b.Rep.Values[name]; math.Abs(got-want) > 1e-9 {
 			t.Errorf("%s is %v, want %v", name, got, want)
 		}

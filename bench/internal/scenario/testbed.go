@@ -33,6 +33,10 @@ type Setup struct {
 	// BudgetBytes is the size limit of a dyno node's WAL. Both dyno's and Kafka's topic retention are derived from it.
 	BudgetBytes  int64
 	SegmentBytes int64 // segment.bytes of the topic
+	// Growing keeps the brokers' default interval between retention checks, because the load deletes no records.
+	Growing bool
+	// MemoryBytes, if set, gives each dyno node the GOMEMLIMIT that it would choose in a container of this size.
+	MemoryBytes int64
 }
 
 // Client contains the producer settings that affect throughput.
@@ -41,6 +45,7 @@ type Client struct {
 	Buffered   int // maximum unacknowledged records per producer; 0 selects the default
 	Linger     time.Duration
 	RoundRobin bool // each record without a key goes to the next partition
+	BatchBytes int  // if set, the batch size limit; records without a key change the partition after each batch
 }
 
 // String describes the settings.
@@ -49,12 +54,18 @@ func (c Client) String() string {
 	if c.RoundRobin {
 		text += ", round-robin"
 	}
+	if c.BatchBytes > 0 {
+		text += fmt.Sprintf(", batches of at most %d bytes", c.BatchBytes)
+	}
 	return text
 }
 
 const (
 	adminTimeout = 2 * time.Minute // Kafka takes many seconds to create 1,000 partitions.
 	freeBytesMin = 1 << 30         // A load is cancelled if less disk space than this is free.
+	heapPercent  = 85              // the share of a container's memory that engine.MemoryLimit gives to Go
+
+	batchOverhead, recordOverhead = 61, 12 // bytes of a batch's header, and at most of a small record's framing
 )
 
 // RetentionBytes returns the topic's retention.bytes, which applies to each partition. Retention deletes a file only if
@@ -112,14 +123,23 @@ func (t *testbed) configure() (err error) {
 	if t.Secure {
 		t.trial.Up = []string{"--secure"}
 	}
+	if t.MemoryBytes > 0 {
+		limit := fmt.Sprintf("GOMEMLIMIT=%d", t.MemoryBytes/100*heapPercent)
+		t.trial.Dyno = append([]string{"env", limit}, t.trial.Dyno...)
+	}
 	if !t.Kafka {
 		storage := lab.NewStorage(t.BudgetBytes, t.Nodes, t.Partitions, t.Nodes)
 		storage.Retention = 0 // createTopic sets the limits in the same way for both systems.
+		storage.DefaultChecks = t.Growing
 		return t.trial.Limit(storage, "")
+	}
+	t.trial.Dyno = []string{t.env.Peers, "kafka"}
+	if t.Growing { // By default, Kafka keeps the files of a deleted topic for a minute.
+		t.trial.Up = append(t.trial.Up, "--set", "log.segment.delete.delay.ms=1000")
+		return nil
 	}
 	// Kafka waits 30 s before its first retention check unless log.initial.task.delay.ms says otherwise.
 	every := strconv.FormatInt(lab.RetentionEvery.Milliseconds(), 10)
-	t.trial.Dyno = []string{t.env.Peers, "kafka"}
 	t.trial.Up = append(t.trial.Up,
 		"--set", "log.retention.check.interval.ms="+every, "--set", "log.initial.task.delay.ms="+every)
 	return nil
@@ -173,6 +193,10 @@ func (t *testbed) spec(topic string, client Client, window time.Duration) lab.Lo
 	spec.Shape.Workload.Size.Fixed = t.RecordBytes
 	if t.Keyed {
 		spec.Shape.Workload.Keys = loadgen.Keys{Kind: "uniform", Count: t.Keys}
+	}
+	if client.BatchBytes > 0 {
+		spec.Shape.BatchBytes = client.BatchBytes
+		spec.Spread = (client.BatchBytes - batchOverhead) / (t.RecordBytes + recordOverhead) * t.RecordBytes
 	}
 	if client.RoundRobin {
 		spec.Spread = 1
