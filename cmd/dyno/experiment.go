@@ -19,8 +19,8 @@ An experiment compares several configurations in turn, with fresh processes and 
 reads back everything that it wrote. Most take 15 minutes; rwlock and batching take an hour each. --quick is a
 smoke test that takes a minute. After an interruption, the same command resumes.
 
-The experiment sustained is different. It consists of scenarios, called rows, that each run once for several minutes.
-All rows together take 80 minutes and 50 GB of disk, and need Java and KAFKA_HOME. You can run the rows one by one
+The experiment sustained is different. It consists of scenarios, called rows, that each run for several minutes.
+All rows together take three hours and 50 GB of disk, and need Java and KAFKA_HOME. You can run the rows one by one
 with --only, and combine their results with --with. The experiments compaction, security and transactions are
 shorter, but work in the same way.
 
@@ -88,7 +88,7 @@ func newExperimentCommand() *cobra.Command {
 			"(default all)")
 	f.IntVar(&cfg.Repetitions, "repetitions", 0,
 		"repetitions of the main configurations (default 3 to 10, depending on the experiment)")
-	f.DurationVar(&cfg.Duration, "duration", 0, "for sustained: length of each load (default 10m or 3m per row)")
+	f.DurationVar(&cfg.Duration, "duration", 0, "for sustained: length of each load (default 1m to 10m per row)")
 	f.StringSliceVar(&cfg.With, "with", nil,
 		"for sustained: directories of earlier results to include; only the rows in --only are then measured")
 	cfg.Dyno = make([]string, 1)
