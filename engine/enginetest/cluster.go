@@ -28,6 +28,8 @@ type Config struct {
 	SegmentBytes int64
 	// TailBytes limits the total size of the recent log entries that each node caches in memory. The default is 32 KiB.
 	TailBytes int64
+	// SendBytesMax is multiraft.Config.SendBytesMax.
+	SendBytesMax int64
 	// Files lets nodes offload entries to partition files, delete old entries from those files, and send snapshots.
 	// FileBytes is the size of each file. The default is 1 KiB.
 	Files     bool

@@ -132,6 +132,7 @@ func (n *Node) start() error {
 	n.mgr, err = multiraft.New(multiraft.Config{
 		Node: n.id, Log: n.store, Transport: n.wire, Listener: listener{n}, Workers: 1, Tick: forever,
 		Replica: n.c.cfg.Replica, TailBytes: n.c.cfg.TailBytes, NowMS: n.c.nowMS.Load, Clock: n.clock,
+		SendBytesMax: n.c.cfg.SendBytesMax,
 	})
 	if err != nil {
 		return errors.Join(err, log.Close())

@@ -160,7 +160,8 @@ func Simulate(cfg SimConfig) *SimResult {
 	s.c = New(Config{
 		Nodes: cfg.Nodes, Partitions: cfg.Partitions, Replicas: cfg.Replicas, Seed: s.rng.Uint64() >> 8,
 		ByHand: true, SegmentBytes: cfg.SegmentBytes, TailBytes: cfg.TailBytes, Replica: s.cfg.Replica,
-		Files: cfg.Files, MinInsync: cfg.MinInsync, MinSites: cfg.MinSites, VotePromise: cfg.promise(),
+		SendBytesMax: s.cfg.Replica.InflightBytesMax, // narrow queues also get narrow send windows
+		Files:        cfg.Files, MinInsync: cfg.MinInsync, MinSites: cfg.MinSites, VotePromise: cfg.promise(),
 		NoHoles: noHoles,
 	})
 	defer func() {

@@ -213,23 +213,32 @@ func (w *worker) resumeLink(l *link) {
 	}
 }
 
-// Prefetched implements replica.Prefetcher. Raft does not say for which follower it asks, but the index tells. A probe
-// matches no link, and always passes.
+// Prefetched implements replica.Prefetcher. Raft does not say for which follower it asks, but the index tells. If it
+// gets no entries, it asks again after the follower's next acknowledgement or heartbeat.
 func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
-	i := slices.IndexFunc(c.links, func(l *link) bool { return l.next == lo && l.peer.silent < silentTicks })
-	if i < 0 {
-		return c.buffered(lo, hi, bytesMax)
+	blocked := false
+	for _, l := range c.links {
+		if l.next != lo || l.peer.silent >= silentTicks {
+			continue
+		}
+		if blocked = !l.hasRoomForDisk(); !blocked {
+			entries, err := c.buffered(lo, hi, bytesMax)
+			l.next, l.peer.promised = lo+ids.LogIndex(len(entries)), l.peer.promised+dataBytes(entries)
+			return entries, err
+		}
 	}
-	l, window := c.links[i], c.w.sendWindow()/2
+	if blocked {
+		return nil, nil
+	}
+	return c.buffered(lo, hi, bytesMax)
+}
+
+func (l *link) hasRoomForDisk() bool {
+	p, window := l.peer, l.group.w.sendWindow()/2
 	if len(l.marks) == 0 && l.next == l.last+1 { // the groups that are already sending must not take all the room
 		window += window / 2
 	}
-	if p := l.peer; l.held != nil || p.sent.disk+p.promised-p.acked.disk > window {
-		return nil, nil
-	}
-	entries, err := c.buffered(lo, hi, bytesMax)
-	l.next, l.peer.promised = lo+ids.LogIndex(len(entries)), l.peer.promised+dataBytes(entries)
-	return entries, err
+	return l.held == nil && p.sent.disk+p.promised-p.acked.disk <= window
 }
 
 // uncommitted sums up the groups of a worker that have proposed bytes and not yet applied them.
