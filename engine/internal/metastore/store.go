@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -79,6 +80,7 @@ func (s *Store) Open(raft *multiraft.Manager, storage *hosting.Storage) error {
 	spec := multiraft.Spec{
 		Group: ids.MetadataGroup, Snapshots: snapshots{s}, Members: hosting.Members(s.initialMembers()),
 		Since: s.Image().Cluster.Since, Unreadable: s.unreadable,
+		HeadBytes: math.MaxInt, // whole commands stay in memory until they are applied
 	}
 	for _, m := range spec.Members {
 		if m.Node == s.Node {
