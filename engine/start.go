@@ -41,8 +41,8 @@ import (
 const (
 	// progressInterval is how often a starting node logs its progress.
 	progressInterval = 5 * time.Second
-	// quietTicks is how long a Raft group must be idle before it stops sending heartbeats: half a second on a LAN.
-	quietTicks = 25
+	// quietTicks is how long a Raft group must be idle before it stops sending heartbeats: 200 ms on a LAN.
+	quietTicks = 10
 	// inflightBytes limits the unacknowledged bytes that a leader sends to one replica on a LAN.
 	inflightBytes = 8 << 20
 	// messageBytes limits the total size of the entries in one Raft message, unless the message has only one entry.

@@ -50,7 +50,7 @@ const (
 	segmentBytes = 1 << 20
 	tailBytes    = 768 << 10
 	// quietTicks is the value of replica.Config.QuietTicks that the engine also uses.
-	quietTicks = 25
+	quietTicks = 10
 	// neverTick is a tick interval that is longer than any replay, so that the manager's own ticker never fires.
 	neverTick = 10 * 365 * 24 * time.Hour
 )
