@@ -101,8 +101,9 @@ var everydayOwn = []ownQuantity{
 }
 
 var everydayMeans = map[string]any{
-	"set_is": "rows with this parameter keep every record, and are measured after a warm-up and past dyno's WAL " +
-		"budget; throughput of four-consumers is the records/s that all consumers read after their first pass",
+	"set_is": "rows with this parameter keep every record, run three times by default, use the default interval of " +
+		"retention checks, and are measured after a warm-up and past dyno's WAL budget; " +
+		"throughput of four-consumers is the records/s that all consumers read after their first pass",
 	"broker_cores_is":  "CPU seconds per second of all brokers; broker_rss is also the sum over all brokers",
 	"backlog_reads_is": "bytes that the disk read during a cold pass and a second pass, for each byte of the backlog",
 	"elections_is": "counted during the load and its warm-up, as are dropped_messages, worker_reads and " +
@@ -172,7 +173,7 @@ func (p *sustainedPlan) everydayLoad(row everydayRow, system string) scenario.Ev
 	if p.Cfg.Quick {
 		e.Duration = cmp.Or(p.Cfg.Duration, lab.WindowMin)
 	} else {
-		e.WarmupKafka = 45 * time.Second
+		e.WarmupKafka = time.Duration(e.Nodes) * 80 * time.Second // the JVMs compile on the same cores
 	}
 	return e
 }
