@@ -161,7 +161,10 @@ func (t *waitTable) add(block, side int, source Source, profiles []*profile.Prof
 	for _, p := range profiles {
 		for _, sample := range p.Sample {
 			names := functionNames(sample)
-			ours := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !strings.HasPrefix(n, t.own) })
+			ours := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
+				// Package socket stands in for package net, so its caller is the function that waits.
+				return !strings.HasPrefix(n, t.own) || strings.HasPrefix(n, "dyno/engine/internal/socket.")
+			})
 			if len(ours) == 0 || calls(names, "net/http/pprof.", "github.com/felixge/fgprof.") {
 				continue
 			}
