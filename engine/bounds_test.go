@@ -241,6 +241,9 @@ func TestNodeSettingBounds(t *testing.T) {
 func (b *repairBed) worksWith(name string, set func(*Config)) error {
 	id := b.leader("t", 0)%3 + 1
 	b.stop(id)
+	if name == "SharedBatchBytes/max" { // the setting must make a difference
+		sharing(&b.cfg[id-1])
+	}
 	set(&b.cfg[id-1])
 	b.start(id)
 	if name != "ConnectionsMax/min" { // a client needs more than one connection
