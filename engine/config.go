@@ -137,7 +137,7 @@ type WALConfig struct {
 	// Above the budget, clients are slowed down, so the WAL does not grow much beyond twice the budget.
 	BudgetBytes int64
 	// SpareSegments is the number of empty WAL segments that are created in advance; the default is 2. They are filled
-	// with zeros when the disk is not busy.
+	// with zeros as Space says.
 	SpareSegments int
 	// Space selects whether new segments are filled with zeros before use. A thinly provisioned disk needs the zeros.
 	// The default, wal.SpaceAuto, writes zeros only while the writes are small.

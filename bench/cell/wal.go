@@ -24,7 +24,7 @@ var WAL = System{
 }
 
 // WALShipped is dyno's log with its default options: segments of 64 MiB and two spare segments. The log zero-fills new
-// segments in the background during the measurement.
+// segments in the background during the measurement, unless its frames are large.
 var WALShipped = System{
 	Open: func(ctx context.Context, dir string, streams int, _ int64) (Log, error) {
 		return openWAL(ctx, streams, ZeroFilling, wal.Options{Dir: walDir(dir)})

@@ -48,6 +48,7 @@ type Config struct {
 	ApplyBytesMax       int64 // maximum total size of the entries in one Apply call; default 4 MiB
 	// QueueBytesMax limits the total size of the proposals that wait for an election to end or for the uncommitted
 	// bytes to fall below UncommittedBytesMax. Further proposals fail with ErrOverloaded. The default is 32 MiB.
+	// Replica.LimitUncommitted can add to this room.
 	QueueBytesMax int64
 	ReadsMax      int // limit on pending ReadIndex calls; default 10,000
 	// ProposeSeparately makes the replica pass each proposal to Raft in its own MsgProp. It exists for an experiment.

@@ -41,7 +41,8 @@ type Config struct {
 	// are allowed.
 	MayShare func() bool
 	// SharedBatchBytes is the minimum mean batch size at which a partition's batches stay in a shared WAL segment.
-	// Smaller batches are copied to the partition's files. The default is DefaultSharedBatchBytes.
+	// Smaller batches are copied to the partition's files. The default is DefaultSharedBatchBytes. Adjacent batches
+	// count as one; see pass.mayStay.
 	SharedBatchBytes int64
 	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and the space of all
 	// deleted records is freed. LowOnSpace may be nil.

@@ -43,7 +43,7 @@ var terms = map[string]term{
 	"stolen_cpu":                {"CPU taken by the hypervisor", "steal time, used by other virtual machines"},
 	"offered":                   {"offered", "records scheduled per second"},
 	ValueDiskTraffic:            {"disk writes and reads", "all bytes that the disk wrote and read; 1 is the minimum"},
-	ValueDiskWrite:              {"raw disk write rate", "sequential direct writes of 1 MiB, before the load"},
+	ValueDiskWrite:              {"raw disk write rate", "sequential direct writes, synced every 4 MiB"},
 	ValueDiskRead:               {"raw disk read rate", "sequential direct reads of 1 MiB, before the load"},
 	ValueReclaimed:              {"WAL segments reclaimed", "by all brokers; 0 while the WAL is within its budget"},
 	ValueFreed:                  {"deleted by retention", "about 1 in the steady state, 0 while data grows"},
