@@ -17,7 +17,8 @@ import (
 // TestNextSegmentBeforeSpare checks that the flusher does not wait for a spare to be zero-filled while another spare is
 // ready. Filling a spare takes as long as writing a segment.
 func TestNextSegmentBeforeSpare(t *testing.T) {
-	const piece, segment = 256 << 10, 16 << 20
+	const segment = 16 << 20
+	answered := false // only on the pool's goroutine
 	var (
 		filling = make(chan struct{}) // the last spare is being filled
 		release = make(chan struct{})
@@ -33,7 +34,8 @@ func TestNextSegmentBeforeSpare(t *testing.T) {
 		case c.Op == vfs.OpWrite && name == last && c.Off == 0:
 			close(filling)
 			return vfs.Fault{Wait: release}
-		case c.Op == vfs.OpWrite && name == last && c.Off == piece:
+		case c.Op == vfs.OpWrite && name == last && !answered:
+			answered = true
 			early <- len(renamed) == 3
 		}
 		return vfs.Fault{}

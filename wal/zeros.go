@@ -21,6 +21,8 @@ const (
 	// write delays a commit for longer, but much smaller writes cannot keep up with a log under load.
 	zeroPieceBytes  = 256 << 10
 	zeroUrgentBytes = 1 << 20
+	// zeroLoadedBytes applies while the log is under load, unless the log cannot use a segment without zeros.
+	zeroLoadedBytes = 32 << 10
 )
 
 // Space selects how segments are prepared. The first write to space that is allocated but unwritten also changes the
@@ -262,6 +264,9 @@ func (p *pool) finish(s *spare) error {
 
 // piece returns how many zeros to write at once; p.mu is held.
 func (p *pool) piece() int64 {
+	if p.zeroPolicy.loaded && !p.zeroedOnly {
+		return zeroLoadedBytes
+	}
 	if p.available(true) < 2 {
 		return zeroUrgentBytes
 	}
