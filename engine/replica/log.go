@@ -48,7 +48,7 @@ type Log interface {
 	Reset(index ids.LogIndex, term ids.Term)
 }
 
-// HeadCache is a Log that can supply entries to apply without disk I/O, although they are no longer InMemory.
+// HeadCache is a Log that can supply entries to apply without disk I/O, even if InMemory is false for them.
 type HeadCache interface {
 	Log
 	// Heads returns a prefix of [lo, hi), which may be empty and has no spare capacity. Each entry has at least the
