@@ -267,10 +267,18 @@ func (l *Log) Discard(seq uint64) error {
 		l.pool.addReusable(sharedName(seq, false))
 		return nil
 	}
-	if err := l.opts.FS.RemoveAll(l.sharedPath(seq, f.packed)); err != nil {
+	if err := l.removeSegment(sharedName(seq, f.packed)); err != nil {
 		return fmt.Errorf("wal: cannot discard segment %d: %w", seq, err)
 	}
 	l.shared.remove(seq)
+	return nil
+}
+
+// removeSegment deletes the file with the given base name, if it exists.
+func (l *Log) removeSegment(name string) error {
+	if err := vfs.RemoveLarge(l.opts.FS, path.Join(l.opts.Dir, name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	return nil
 }
 
@@ -305,7 +313,7 @@ func (l *Log) FreeReusable(keep int64) error {
 		if !ok {
 			return nil
 		}
-		if err := l.opts.FS.RemoveAll(path.Join(l.opts.Dir, name)); err != nil {
+		if err := l.removeSegment(name); err != nil {
 			l.pool.addReusable(name)
 			return fmt.Errorf("wal: cannot delete a discarded segment: %w", err)
 		}

@@ -354,7 +354,7 @@ func (l *Log) discard(cause error) error {
 // removePair deletes a data file and its index file, ignoring missing files.
 func removePair(disk vfs.FS, path string) error {
 	for _, suffix := range []string{idxSuffix, logSuffix} {
-		if err := disk.Remove(path + suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := vfs.RemoveLarge(disk, path+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -70,6 +70,11 @@ func (c *Cache) acquire(key *fileKey) (*handle, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.gone(key) { // vfs.RemoveLarge may be truncating the files
+		if _, err := key.fs.Stat(key.path + idxSuffix); err != nil {
+			return nil, firstError(err, log.Close(), idx.Close())
+		}
+	}
 	h := c.put(&handle{key: key, log: log, idx: idx})
 	if h.log != log { // another reader opened the files first
 		if err := firstError(log.Close(), idx.Close()); err != nil {

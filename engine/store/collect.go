@@ -285,12 +285,20 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 }
 
 // freeReusable deletes as many discarded segments as needed to keep the unused disk space within its bound.
-// Dead space that waits for compaction does not count, or the WAL would keep deleting and creating segments.
+// The WAL first gets SettleTime to reuse them, and dead space that waits for compaction does not count. Otherwise the
+// WAL would keep deleting and creating segments.
 func (c *collection) freeReusable() error {
-	if c.thorough || c.afterRemoval {
-		return c.log.FreeReusable(0)
+	keep, now := max(0, c.deadMax()-c.dead+c.cleaning), c.now()
+	since := cmp.Or(c.surplusAt, now)
+	c.surplusAt = time.Time{}
+	switch {
+	case c.thorough || c.afterRemoval:
+		keep = 0
+	case c.log.Reusable() > keep && now.Sub(since) < c.SettleTime:
+		c.surplusAt, c.again = since, true
+		return nil
 	}
-	return c.log.FreeReusable(c.deadMax() - c.dead + c.cleaning)
+	return c.log.FreeReusable(keep)
 }
 
 // reportMissing returns an error for segments that logs refer to but that do not exist. Each segment is reported once.

@@ -47,7 +47,8 @@ func Remove(f vfs.FS, dir string) error {
 		if n == removedName {
 			continue
 		}
-		if err := f.Remove(path.Join(dir, n)); err != nil {
+		// The names are sorted, so an index goes before its data file, as Cache.acquire expects.
+		if err := vfs.RemoveLarge(f, path.Join(dir, n)); err != nil {
 			return err
 		}
 	}

@@ -40,6 +40,7 @@ type Shared struct {
 	// Only Collect uses the fields below.
 	trims       map[uint64]trimState
 	cannotPunch bool
+	surplusAt   time.Time // since when too many discarded segments await reuse; zero if they do not
 }
 
 // hold is a set of shared segments that Collect must not trim or discard, because a log may refer to them.

@@ -329,6 +329,20 @@ func TestTrimWaitsForCompaction(t *testing.T) {
 	n.must(n.check(0, partitions-1))
 }
 
+func TestDiscardedSegmentsWaitForReuse(t *testing.T) {
+	n, now := newSharedNode(t, 1), time.Now()
+	n.shared.SettleTime, n.shared.now = time.Second, func() time.Time { return now }
+	n.fill(20, 12_000)
+	n.expire(0, 0.9)
+	n.must(n.collect(false))
+	waiting := n.shared.log.Reusable()
+	now = now.Add(time.Second)
+	n.must(n.collect(false))
+	if left := n.shared.log.Reusable(); waiting == 0 || left > waiting/4 {
+		t.Errorf("%d bytes awaited reuse at first, and %d after the settle time", waiting, left)
+	}
+}
+
 // TestWaitingSegmentsSpareLiveSegments: dead space that waits to be trimmed is no reason to trim live segments.
 func TestWaitingSegmentsSpareLiveSegments(t *testing.T) {
 	n := newSharedNode(t, 2)

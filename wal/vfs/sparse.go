@@ -40,15 +40,16 @@ func (o *osFile) Punch(off, n int64) error {
 	if !o.holesFreeSpace() {
 		return &fs.PathError{Op: "punch", Path: o.f.Name(), Err: errors.ErrUnsupported}
 	}
-	for {
-		err := unix.Fallocate(o.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, n)
+	for n > 0 {
+		step := min(n, freeStepBytes-off%freeStepBytes)
+		err := unix.Fallocate(o.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, step)
 		if err == nil {
-			return nil
-		}
-		if err != unix.EINTR { // EOPNOTSUPP and ENOSYS match errors.ErrUnsupported
+			off, n = off+step, n-step
+		} else if err != unix.EINTR { // EOPNOTSUPP and ENOSYS match errors.ErrUnsupported
 			return &fs.PathError{Op: "punch", Path: o.f.Name(), Err: err}
 		}
 	}
+	return nil
 }
 
 func (o *osFile) Space() (int64, error) {

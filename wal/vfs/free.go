@@ -1,0 +1,47 @@
+package vfs
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// freeStepBytes is the most space that one system call frees. A file system that discards freed blocks can keep the
+// disk busy for a millisecond per MiB, and a sync of the WAL waits for the discard in front of it.
+const freeStepBytes = 1 << 20
+
+// RemoveLarge is like FS.Remove, but lets other requests reach the disk while the file's space is freed. A file that is
+// open elsewhere or has another name stays intact. An Open that is concurrent with RemoveLarge may return a truncated
+// file.
+func RemoveLarge(disk FS, name string) error {
+	if _, ok := disk.(osFS); !ok {
+		return disk.Remove(name)
+	}
+	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return disk.Remove(name)
+	}
+	defer f.Close() // frees whatever space remains
+	if err := disk.Remove(name); err != nil {
+		return err
+	}
+	shrinkUnused(f)
+	return nil
+}
+
+// shrinkUnused truncates a file in steps, if f is the only way to reach it.
+func shrinkUnused(f *os.File) {
+	var st unix.Stat_t
+	if unix.Fstat(int(f.Fd()), &st) != nil || st.Nlink > 0 || st.Size <= freeStepBytes {
+		return
+	}
+	// The kernel grants a write lease only if nobody else has the file open.
+	for _, lease := range []int{unix.F_WRLCK, unix.F_UNLCK} {
+		if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, lease); err != nil {
+			return
+		}
+	}
+	for size := (st.Size - 1) / freeStepBytes * freeStepBytes; size > 0 && f.Truncate(size) == nil; {
+		size -= freeStepBytes
+	}
+}
