@@ -40,6 +40,7 @@ type pool struct {
 	nextSeq    uint64
 	nextNum    uint64 // number in the next spare's name
 	full       bool   // the last attempt to create a file found the disk full
+	noFD       bool   // the last step found no free file descriptor
 	filling    bool   // zeros are being written to the ready segment
 	wanted     bool   // the flusher is waiting for a segment
 	zeroedOnly bool   // only fully zeroed files are handed out
@@ -92,7 +93,8 @@ func (p *pool) available(zeroedOnly bool) int {
 // get returns the ready segment, waiting for the pool to prepare one if necessary. It fails with ErrDiskFull if no
 // segment can be created, or if only the reserved segment is left and the argument reserve is false. The last segment
 // is handed out only when the disk is known to be full. Otherwise, submissions with Reserve could fill that segment
-// while Log.Full still returns false.
+// while Log.Full still returns false. Likewise, the segment before the last waits for the next attempt to create a
+// spare, so that the caller learns of a full disk while it still has the room to move one segment's entries.
 func (p *pool) get(reserve bool) (*segment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,7 +108,8 @@ func (p *pool) get(reserve bool) (*segment, error) {
 			return nil, p.err
 		}
 		n := p.count()
-		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && (n > 1 || reserve && p.full) {
+		enough := n > 2 || n == 2 && (!p.needsSpare() || p.noFD) || reserve && p.full
+		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && enough {
 			s := p.ready
 			p.ready = nil
 			p.kick()
@@ -212,6 +215,9 @@ func (p *pool) run() {
 		noFD = err != nil
 		worked = worked && !noFD
 		p.mu.Lock()
+		if p.noFD = noFD; noFD {
+			p.changed.Broadcast()
+		}
 		if (p.full || noFD) && retry == nil {
 			retry = time.After(diskFullRetry)
 		}
@@ -256,7 +262,7 @@ func (p *pool) step() (worked bool, err error) {
 	if len(p.released) > 0 {
 		back = p.released[0]
 	}
-	needSpare := len(p.spares)+len(p.released) < p.l.opts.SpareSegments && !p.full
+	needSpare := p.needsSpare()
 	dead := p.err != nil
 	p.mu.Unlock()
 	switch {
@@ -270,6 +276,11 @@ func (p *pool) step() (worked bool, err error) {
 		return true, p.add()
 	}
 	return p.fill()
+}
+
+// needsSpare reports whether the pool will try to create another file. The caller holds p.mu.
+func (p *pool) needsSpare() bool {
+	return len(p.spares)+len(p.released) < p.l.opts.SpareSegments && !p.full
 }
 
 // next returns the spare file that should become the next segment, or nil. It prefers a fully zeroed file. As long as
@@ -381,7 +392,7 @@ func (p *pool) recycle(name string) error {
 	p.mu.Unlock()
 	switch {
 	case !keep:
-		err = o.FS.Remove(full)
+		err = vfs.RemoveLarge(o.FS, full)
 	case kept != name:
 		err = o.FS.Rename(full, path.Join(o.Dir, kept))
 	}

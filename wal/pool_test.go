@@ -112,7 +112,7 @@ func TestZerosAreSynced(t *testing.T) {
 // TestUnnamedSegmentIsTheEnd checks that ENOSPC while making the next segment's name durable fails the log instead of
 // counting as a temporarily full disk, even while a spare is being filled.
 func TestUnnamedSegmentIsTheEnd(t *testing.T) {
-	const segment, last = 1 << 20, "spare-00000004.tmp"
+	const segment, last = 1 << 20, "spare-00000005.tmp"
 	filling, release := make(chan struct{}), make(chan struct{})
 	var full atomic.Bool
 	fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
@@ -125,7 +125,7 @@ func TestUnnamedSegmentIsTheEnd(t *testing.T) {
 		}
 		return vfs.Fault{}
 	})
-	l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
+	l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 3})
 	must(t, do(l, entry(1, 1, 1, 1)))
 	<-filling
 	must(t, do(l, entries(1, 2, 6, 1, segment/4)...)) // takes the second segment
@@ -176,6 +176,40 @@ func TestReserveWaitsForTheFullDisk(t *testing.T) {
 		}
 		if !l.Full() || l.Err() != nil {
 			t.Errorf("full %v, %v", l.Full(), l.Err())
+		}
+		must(t, l.Close())
+	})
+}
+
+// A slow pool must not let the flusher fill the segment before the last one while Full is false. The room of that
+// segment is needed to move the oldest entries on a full disk.
+func TestFullDiskIsKnownEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		release := make(chan struct{})
+		o := small(vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
+			if c.Op == vfs.OpCreate && full.Load() {
+				return vfs.Fault{Wait: release, Err: syscall.ENOSPC}
+			}
+			return vfs.Fault{}
+		}), "/wal")
+		o.SpareSegments = 2
+		l := mustOpen(t, o)
+		synctest.Wait() // until the spares are ready
+		full.Store(true)
+		ended := make(chan error, 1)
+		go func() {
+			var err error
+			for i := uint64(1); err == nil && !l.Full(); i++ {
+				err = do(l, entry(1, i, 1, 3000))
+			}
+			ended <- err
+		}()
+		synctest.Wait() // until the flusher waits for a segment
+		close(release)
+		must(t, <-ended)
+		if room := l.Room(); room < o.SegmentBytes*3/2 {
+			t.Errorf("the disk is known to be full with %d bytes of room, want one and a half segments", room)
 		}
 		must(t, l.Close())
 	})

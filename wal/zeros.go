@@ -128,6 +128,7 @@ func (p *pool) add() error {
 	if !p.zeroedOnly {
 		p.setFull(false)
 	}
+	p.changed.Broadcast()
 	return nil
 }
 
