@@ -32,27 +32,25 @@ func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
 	return r.read(extents)
 }
 
-// ReadSharedInto is like ReadShared, but reads through the page cache, into memory from the callback. It also starts to
-// load the extents in ahead, which the caller expects to need next. Either list may be empty. The result says nothing
-// about the state of the disk, so after an error or wrong data the caller should use ReadShared.
-func (l *Log) ReadSharedInto(seq uint64, extents, ahead []Extent, alloc func(bytes int) []byte) ([]Piece, error) {
+// ReadSharedInto is like ReadShared, but reads through the page cache, into memory from alloc. It passes each extent to
+// the last argument while the bytes are in the processor's cache. It also starts to load the extents in ahead, which
+// the caller expects to need next. Either list may be empty. The result says nothing about the state of the disk, so
+// after an error or wrong data the caller should use ReadShared.
+func (l *Log) ReadSharedInto(
+	seq uint64, extents, ahead []Extent, alloc func(bytes int) []byte, each func([]byte) error,
+) error {
 	r, err := l.openShared(seq)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer r.file.Close()
 	if extents, err = r.translate(extents); err != nil {
-		return nil, err
+		return err
 	}
 	ahead, _ = r.translate(ahead) // a later read reports the error
 	prefetch(r.file, extents)
 	prefetch(r.file, ahead)
-	out := make([]Piece, 0, len(extents))
-	err = readCached(r.file, extents, alloc, func(e Extent, data []byte) error {
-		out = append(out, Piece{Data: data, File: r.name, Pos: e.Pos})
-		return nil
-	})
-	return out, err
+	return readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
 }
 
 // sharedReader reads from the open file of a shared segment, whether or not the file is packed.

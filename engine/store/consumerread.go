@@ -50,6 +50,13 @@ func (r *consumerRead) plan(f *file, h *handle, spans []span, offset ids.Offset,
 // read returns the validated batches, or nil after any failure. Log.readBatches then determines the error.
 func (r *consumerRead) read(l *Log, f *file, h *handle) [][]byte {
 	out, ahead := make([][]byte, 0, len(r.items)), r.ahead
+	add := func(batch []byte) error {
+		if r.items[len(out)].check(batch) != "" {
+			return ErrCorrupt
+		}
+		out = append(out, batch)
+		return nil
+	}
 	for rest := r.items; len(rest)+len(ahead) > 0; rest, ahead = rest[len(r.extents):], ahead[len(r.next):] {
 		var segment uint64
 		if len(rest) > 0 {
@@ -60,36 +67,30 @@ func (r *consumerRead) read(l *Log, f *file, h *handle) [][]byte {
 		r.extents, r.next = extentsIn(segment, rest, r.extents[:0]), extentsIn(segment, ahead, r.next[:0])
 		want := len(out) + len(r.extents)
 		if segment == 0 {
-			out = r.appendLocal(out, h)
+			r.readLocal(h, add)
 		} else if l.opt.Shared != nil {
-			pieces, _ := l.opt.Shared.log.ReadSharedInto(segment, r.extents, r.next, r.alloc)
-			for _, p := range pieces {
-				out = append(out, p.Data)
-			}
+			_ = l.opt.Shared.log.ReadSharedInto(segment, r.extents, r.next, r.alloc, add)
 		}
 		if len(out) < want || segment != 0 && l.dropped(f) { // see Log.readShared
-			return nil
-		}
-	}
-	for i, b := range out {
-		if r.items[i].check(b) != "" {
 			return nil
 		}
 	}
 	return out
 }
 
-// appendLocal reads r.extents, which are adjacent in the data file. After an error it appends nothing.
-func (r *consumerRead) appendLocal(out [][]byte, h *handle) [][]byte {
+// readLocal reads r.extents, which are adjacent in the data file, and passes them to add until the first error.
+func (r *consumerRead) readLocal(h *handle, add func([]byte) error) {
 	start, last := r.extents[0].Pos, r.extents[len(r.extents)-1]
 	buf := r.alloc(int(last.Pos + last.Bytes - start))
 	if n, _ := h.log.ReadAt(buf, start); n < len(buf) {
-		return out
+		return
 	}
 	for _, e := range r.extents {
-		out, buf = append(out, buf[:e.Bytes:e.Bytes]), buf[e.Bytes:]
+		if add(buf[:e.Bytes:e.Bytes]) != nil {
+			return
+		}
+		buf = buf[e.Bytes:]
 	}
-	return out
 }
 
 // extentsIn appends the extents of the leading items that are in the given segment.
