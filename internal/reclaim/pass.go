@@ -21,7 +21,7 @@ import (
 //  3. Checkpoint the files of each partition, once.
 //  4. Truncate the staged entries from the WAL, and rewrite the remaining entries to the end of the WAL.
 //
-// Steps 2 and 3 handle the partitions in parallel.
+// Steps 2 and 3 handle the partitions in parallel if the WAL is close to its budget.
 type pass struct {
 	*Offloader
 	segments []wal.SegmentInfo
@@ -110,7 +110,7 @@ func (p *pass) run(ctx context.Context) error {
 	if mutated("early-cut") {
 		p.cutEarly()
 	}
-	inParallel(p.syncWorkers(), len(p.jobs), func(i int) {
+	p.each(p.syncWorkers(), len(p.jobs), func(i int) {
 		j := p.jobs[i]
 		j.try(func() error { return p.finish(j.replica, j.last) })
 	})
@@ -227,7 +227,7 @@ func (p *pass) extents(run wal.Run) int64 {
 func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
 	reread(p.cfg.WAL, seg)
 	p.prepareImage(seg, parts)
-	inParallel(p.cfg.Workers, len(parts), func(i int) {
+	p.each(p.cfg.Workers, len(parts), func(i int) {
 		pt := parts[i]
 		pt.last = max(pt.last, pt.through)
 		pt.try(func() error {
@@ -329,6 +329,16 @@ func (p *pass) cutEarly() {
 }
 
 func (p *pass) lastSeq() uint64 { return p.segments[len(p.segments)-1].Seq }
+
+// each is like inParallel, but makes one call at a time until the WAL has used half of its headroom. Parallel calls
+// fill the disk's queue, and every write and sync of the WAL then waits behind that queue.
+func (p *pass) each(workers, n int, do func(i int)) {
+	done := 0
+	for ; done < n && p.excess() <= p.headroom()/2; done++ {
+		do(done)
+	}
+	inParallel(workers, n-done, func(i int) { do(done + i) })
+}
 
 // inParallel calls do(i) for each i in [0, n), using at most the given number of goroutines, and waits for all calls.
 // If workers is at most 1, it makes the calls in order on the caller's goroutine.
