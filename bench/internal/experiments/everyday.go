@@ -72,7 +72,7 @@ var everydayRows = []everydayRow{
 	{name: "end-to-end", title: "10 keyed producers and 2 consumers at 5,000 records/s", load: scenario.Everyday.Paced,
 		partitions: 100, keyed: true, client: scenario.Client{Producers: 10, Linger: javaDefaults.Linger},
 		rate: 5000, consumers: 2},
-	{name: "default-producer", title: "franz-go with the Java producer's defaults", load: scenario.Everyday.Saturated,
+	{name: "default-producer", title: "Kafka's producer benchmark", load: scenario.Everyday.KafkaTool,
 		client: javaDefaults, targets: []everydayTarget{faster(2.5), writtenOnce, noElections, noDrops, noReads}},
 	{name: "large-batches", title: "large batches on 8 growing partitions", load: scenario.Everyday.Saturated,
 		set: "saturated", partitions: 8, client: clients[1], kafkaClient: clients[2], diskBound: true,

@@ -164,7 +164,7 @@ func TestLongEverydayOnRealNodes(t *testing.T) {
 	labtest.Long(t)
 	want := map[string]string{
 		"cold-backlog/dyno": "drain_rate response_p99", "four-consumers/dyno": "throughput checked",
-		"end-to-end/dyno": "e2e_p99 broker_cores broker_rss", "default-producer/dyno": "throughput elections",
+		"end-to-end/dyno": "e2e_p99 broker_cores broker_rss", "large-batches/dyno": "throughput elections",
 	}
 	measuredOnce(t, runInFakeLab(t, "sustained", lab.ExperimentConfig{Quick: true,
 		Dyno: []string{labtest.BuildDyno(t)}, Only: slices.Sorted(maps.Keys(want))}), want)

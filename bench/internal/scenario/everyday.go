@@ -69,9 +69,7 @@ func (e Everyday) Saturated(ctx context.Context, c *SharedCluster) error {
 			return nil, err
 		}
 		from := warm.Last().Elapsed
-		all, err := g.Until(func(w lab.Window) bool {
-			return w.Last().Elapsed >= from+e.Duration || e.payload(w)*int64(e.Nodes) >= GrownBytesMax
-		})
+		all, err := g.Until(func(w lab.Window) bool { return e.measuredEnough(w, from) })
 		if err != nil {
 			return nil, err
 		}
@@ -80,12 +78,22 @@ func (e Everyday) Saturated(ctx context.Context, c *SharedCluster) error {
 			return nil, err
 		}
 		noteErrors(c.env, res)
-		steady, level := all.Since(from).Steady(c.env.Rep.Values)
-		c.env.Rep.Series = map[string][]float64{"throughput": all.FromStart().Rates()}
-		c.env.Observe(ObservedSteady, fmt.Sprintf("measured from %.0f s to %.0f s, %s",
-			steady[0].Elapsed.Seconds(), steady.Last().Elapsed.Seconds(), level))
-		return steady, nil
+		return c.steadyPart(all, from), nil
 	})
+}
+
+// measuredEnough reports whether a saturating load can end, if its warm-up has ended at the given time.
+func (e Everyday) measuredEnough(w lab.Window, from time.Duration) bool {
+	return w.Last().Elapsed >= from+e.Duration || e.payload(w)*int64(e.Nodes) >= GrownBytesMax
+}
+
+// steadyPart stores the throughput series of a saturating load, and returns its steady samples after the given time.
+func (c *SharedCluster) steadyPart(all lab.Window, from time.Duration) lab.Window {
+	steady, level := all.Since(from).Steady(c.env.Rep.Values)
+	c.env.Rep.Series = map[string][]float64{"throughput": all.FromStart().Rates()}
+	c.env.Observe(ObservedSteady, fmt.Sprintf("measured from %.0f s to %.0f s, %s",
+		steady[0].Elapsed.Seconds(), steady.Last().Elapsed.Seconds(), level))
+	return steady
 }
 
 // payload returns the bytes that were acknowledged from the start of a load until its last sample.

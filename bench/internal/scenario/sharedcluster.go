@@ -45,7 +45,7 @@ func (e Everyday) Fixture(name string) *lab.Fixture {
 	return &lab.Fixture{Name: name, With: with}
 }
 
-// EverydayLoad is one of the methods Paced, Saturated, ColdBacklog and FanOut.
+// EverydayLoad is one of the methods Paced, Saturated, KafkaTool, ColdBacklog and FanOut.
 type EverydayLoad func(Everyday, context.Context, *SharedCluster) error
 
 // Measure returns the Measure function of a lab.Cell whose fixture comes from Everyday.Fixture.
