@@ -112,3 +112,28 @@ func TestSlowMajorityHoldsBackProposals(t *testing.T) {
 		c.expectBursts(1, c.nodes[:2]...)
 	})
 }
+
+// Entries from the disk respect a window too.
+func TestCatchUpLosesNoMessage(t *testing.T) {
+	onFlowCluster(t, flowMailbox/2, 4<<20, func(t *testing.T, c *cluster) {
+		const bursts = 3
+		c.net.SetLink(1, 3, transport.Link{Loss: 1})
+		for range bursts {
+			c.burst()
+		}
+		c.net.Heal(3)
+		slow := c.nodes[2]
+		for range 40 {
+			pause(5 * time.Millisecond)
+			resume := make(chan struct{})
+			slow.m.workers[0].box.call(func() { <-resume })
+			pause(50 * time.Millisecond)
+			close(resume)
+		}
+		pause(5 * time.Second)
+		c.expectBursts(bursts, slow)
+		if lost := slow.m.Stats().Lost; lost > 0 {
+			t.Errorf("the follower lost %d messages", lost)
+		}
+	})
+}
