@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -48,6 +49,7 @@ func (e Everyday) followTool(ctx context.Context, c *SharedCluster, tool *proces
 	defer tick.Stop()
 	var all lab.Window
 	var from time.Duration
+	var sampleErr error
 	for begun := time.Now(); from == 0 || !e.measuredEnough(all, from); {
 		select {
 		case <-ctx.Done():
@@ -57,10 +59,10 @@ func (e Everyday) followTool(ctx context.Context, c *SharedCluster, tool *proces
 		case <-tick.C:
 		}
 		if time.Since(begun) > e.Warmup+e.Duration+overtime {
-			return nil, lab.ErrLoadEnded
+			return nil, errors.Join(lab.ErrLoadEnded, sampleErr)
 		}
 		s, err := c.sampleTool(ctx, tool)
-		if err != nil {
+		if sampleErr = err; err != nil {
 			continue // a saturated broker can respond late
 		}
 		s.Elapsed = time.Since(begun)
