@@ -88,3 +88,12 @@ func ToPageEnd(l *Log) int {
 	at := l.segs[len(l.segs)-1].end + 2*flushBytes + headerBytes
 	return int((pageBytes - at%pageBytes) % pageBytes)
 }
+
+// ZerosBetweenBursts reports whether zeros are written between such bursts, once they have gone on for a minute.
+func ZerosBetweenBursts(bytes int64, every time.Duration) (written bool) {
+	var b bursts
+	for at := time.Duration(0); at < 2*time.Minute; at += burstGapMin {
+		written = b.paused(sample{at: at, bytes: bytes * int64(at/every)}) && at > time.Minute || written
+	}
+	return written
+}

@@ -60,8 +60,9 @@ type flusher struct {
 	vote  [voteBytes]byte // scratch buffer for encoding the vote of a state record
 	stall *time.Timer     // fires when a sync has taken longer than stallAfter
 
-	lastSync  SyncTime
-	meanFrame int64 // see noteFrame
+	lastSync     SyncTime
+	meanFrame    int64  // see noteFrame
+	spaceChecked uint64 // the last segment for which checkDiskSpace has waited
 
 	// page holds the bytes of the current segment from the last page boundary up to pos. A direct write starts at a
 	// page boundary, so it rewrites these bytes unchanged. The slice is empty in buffered mode.
@@ -125,8 +126,20 @@ func (w *flusher) run() {
 		}
 		w.flush()
 		w.pause()
+		w.checkDiskSpace()
 	}
 	w.shutdown()
+}
+
+// checkDiskSpace makes sure that Log.Full is accurate once a quarter of a segment is used. If the flusher outran a slow
+// pool, the caller would learn of a full disk only when it lacks the room to move the entries of one segment.
+func (w *flusher) checkDiskSpace() {
+	if w.seg != nil && w.spaceChecked != w.seg.seq && w.pos >= w.seg.size/4 {
+		w.spaceChecked = w.seg.seq
+		w.l.ioStarted()
+		w.l.pool.awaitAllocation()
+		w.l.ioDone()
+	}
 }
 
 // flush commits the current frame and acknowledges the submissions whose last record is in that frame.

@@ -46,6 +46,7 @@ type pool struct {
 	zeroedOnly bool   // only fully zeroed files are handed out
 	err        error  // once set, the get method always returns this error
 	zeroPolicy zeroPolicy
+	bursts     bursts
 }
 
 // spare is a prepared file that will become a segment.
@@ -93,8 +94,7 @@ func (p *pool) available(zeroedOnly bool) int {
 // get returns the ready segment, waiting for the pool to prepare one if necessary. It fails with ErrDiskFull if no
 // segment can be created, or if only the reserved segment is left and the argument reserve is false. The last segment
 // is handed out only when the disk is known to be full. Otherwise, submissions with Reserve could fill that segment
-// while Log.Full still returns false. Likewise, the segment before the last waits for the next attempt to create a
-// spare, so that the caller learns of a full disk while it still has the room to move one segment's entries.
+// while Log.Full still returns false.
 func (p *pool) get(reserve bool) (*segment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,8 +108,7 @@ func (p *pool) get(reserve bool) (*segment, error) {
 			return nil, p.err
 		}
 		n := p.count()
-		enough := n > 2 || n == 2 && (!p.needsSpare() || p.noFD) || reserve && p.full
-		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && enough {
+		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && (n > 1 || reserve && p.full) {
 			s := p.ready
 			p.ready = nil
 			p.kick()
@@ -122,6 +121,15 @@ func (p *pool) get(reserve bool) (*segment, error) {
 			p.l.ioStarted()
 			defer p.l.ioDone()
 		}
+		p.changed.Wait()
+	}
+}
+
+// awaitAllocation waits while the pool has only the reserved segment, and has not yet tried to allocate another file.
+func (p *pool) awaitAllocation() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.available(false) < 2 && !p.full && !p.noFD && p.err == nil {
 		p.changed.Wait()
 	}
 }
@@ -221,8 +229,8 @@ func (p *pool) run() {
 		if (p.full || noFD) && retry == nil {
 			retry = time.After(diskFullRetry)
 		}
-		if !worked && !noFD && quiet == nil && p.needsZeros() && !p.skipsZeros() {
-			quiet = time.After(loadInterval)
+		if !worked && !noFD && quiet == nil && p.needsZeros() {
+			quiet = time.After(p.zerosInterval())
 		}
 		p.mu.Unlock()
 		if worked {
@@ -262,7 +270,7 @@ func (p *pool) step() (worked bool, err error) {
 	if len(p.released) > 0 {
 		back = p.released[0]
 	}
-	needSpare := p.needsSpare()
+	needSpare := len(p.spares)+len(p.released) < p.l.opts.SpareSegments && !p.full
 	dead := p.err != nil
 	p.mu.Unlock()
 	switch {
@@ -276,11 +284,6 @@ func (p *pool) step() (worked bool, err error) {
 		return true, p.add()
 	}
 	return p.fill()
-}
-
-// needsSpare reports whether the pool will try to create another file. The caller holds p.mu.
-func (p *pool) needsSpare() bool {
-	return len(p.spares)+len(p.released) < p.l.opts.SpareSegments && !p.full
 }
 
 // next returns the spare file that should become the next segment, or nil. It prefers a fully zeroed file. As long as

@@ -112,7 +112,7 @@ func TestZerosAreSynced(t *testing.T) {
 // TestUnnamedSegmentIsTheEnd checks that ENOSPC while making the next segment's name durable fails the log instead of
 // counting as a temporarily full disk, even while a spare is being filled.
 func TestUnnamedSegmentIsTheEnd(t *testing.T) {
-	const segment, last = 1 << 20, "spare-00000005.tmp"
+	const segment, last = 1 << 20, "spare-00000004.tmp"
 	filling, release := make(chan struct{}), make(chan struct{})
 	var full atomic.Bool
 	fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
@@ -125,7 +125,7 @@ func TestUnnamedSegmentIsTheEnd(t *testing.T) {
 		}
 		return vfs.Fault{}
 	})
-	l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 3})
+	l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
 	must(t, do(l, entry(1, 1, 1, 1)))
 	<-filling
 	must(t, do(l, entries(1, 2, 6, 1, segment/4)...)) // takes the second segment
@@ -193,7 +193,6 @@ func TestFullDiskIsKnownEarly(t *testing.T) {
 			}
 			return vfs.Fault{}
 		}), "/wal")
-		o.SpareSegments = 2
 		l := mustOpen(t, o)
 		synctest.Wait() // until the spares are ready
 		full.Store(true)

@@ -1,15 +1,23 @@
 package wal
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Zeros save a fixed time in each sync, but double the bytes that are written. They therefore pay only while the frames
 // are small. Segments with large frames also tend to become shared segments, so their zeros would serve only once.
+// The exception is a light load that comes in bursts. Its zeros fit into the pauses, and make a burst a tenth faster.
 const (
 	largeFrameBytes = 12 << 10
 	// recentFrames is about how many frames determine the mean frame size.
 	recentFrames = 32
 	// loadInterval is the interval at which the log checks whether the disk is idle enough for zero-filling.
 	loadInterval = 20 * time.Millisecond
+	// burstGapMin is the shortest time without a frame that counts as a pause.
+	burstGapMin = 100 * time.Millisecond
+	// A load is light if it writes less than lightBytes in about lightWindow.
+	lightBytes, lightWindow = 200e6, 10 * time.Second
 )
 
 // noteFrame updates the mean size of the recent frames that contain records. One huge frame has a limited effect. Once
@@ -23,8 +31,34 @@ func (w *flusher) noteFrame(bytes int64) {
 	}
 }
 
-// skipsZeros reports whether the frames are too large for zero-filling to pay. The caller holds p.mu.
-func (p *pool) skipsZeros() bool { return p.l.largeFrames.Load() && !p.zeroedOnly }
+// zerosDue reports whether the pool should write zeros now. The caller holds p.mu.
+func (p *pool) zerosDue() bool {
+	s := p.l.sample()
+	paced, paused := p.zeroPolicy.zerosDue(s), p.bursts.paused(s)
+	return paced && (paused || !p.l.largeFrames.Load())
+}
+
+// zerosInterval returns the time after which the pool calls zerosDue again.
+func (p *pool) zerosInterval() time.Duration {
+	if p.l.largeFrames.Load() {
+		return burstGapMin
+	}
+	return loadInterval
+}
+
+// bursts finds the pauses of a light load.
+type bursts struct {
+	seen   sample  // the first sample after the latest frame
+	recent float64 // the bytes of all frames at that time, each decayed by its age
+}
+
+func (b *bursts) paused(s sample) bool {
+	recent := b.recent * math.Exp(-float64(s.at-b.seen.at)/float64(lightWindow))
+	if s.bytes != b.seen.bytes {
+		b.seen, b.recent = s, recent+float64(s.bytes-b.seen.bytes)
+	}
+	return s.at-b.seen.at >= burstGapMin && recent < lightBytes
+}
 
 // sample is a snapshot of the log's cumulative counters.
 type sample struct {

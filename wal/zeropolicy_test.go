@@ -141,9 +141,24 @@ func TestNoZerosForLargeFrames(t *testing.T) {
 		if n := zerosDuring(400, 16<<10); n != 0 {
 			t.Errorf("%d bytes of zeros were written beside large frames, want none", n)
 		}
+		before := l.Stats().ZeroBytes
+		if time.Sleep(time.Second); l.Stats().ZeroBytes-before < 3<<20 {
+			t.Error("the pool's segments were not zero-filled in a pause")
+		}
+		zerosDuring(400, 16<<10)
 		if n := zerosDuring(200, 100); n < 3<<20 {
 			t.Errorf("%d bytes of zeros were written after the frames became small, want the pool's three segments", n)
 		}
 		must(t, l.Close())
 	})
+}
+
+func TestZerosBetweenBurstsOfALightLoad(t *testing.T) {
+	for rate, want := range map[int64]bool{10e6: true, 30e6: false} {
+		for _, every := range []int64{1, 5} {
+			if got := wal.ZerosBetweenBursts(rate*every, time.Duration(every)*time.Second); got != want {
+				t.Errorf("%d bytes/s in a burst every %d s: zeros are %v, want %v", rate, every, got, want)
+			}
+		}
+	}
 }

@@ -32,7 +32,8 @@ type Space uint8
 
 // Ways to prepare a segment before the log writes to it.
 const (
-	// SpaceAuto zero-fills segments in advance while frames are small, and otherwise writes to unwritten space.
+	// SpaceAuto zero-fills segments in advance while frames are small, and in the pauses of a light load. Otherwise the
+	// log writes to unwritten space.
 	SpaceAuto      Space = iota
 	SpaceWritten         // every segment is filled with zeros before its first record
 	SpaceAllocated       // segments are only allocated, not zero-filled
@@ -204,7 +205,7 @@ func (p *pool) fill() (worked bool, err error) {
 	p.mu.Lock()
 	at, sp := p.nextUnzeroed()
 	if at == nil || sp == nil && p.wanted && p.usable(at) ||
-		!p.zeroedOnly && (beyond || p.skipsZeros() || !p.zeroPolicy.zerosDue(p.l.sample())) {
+		!p.zeroedOnly && (beyond || !p.zerosDue()) {
 		p.mu.Unlock()
 		return false, nil
 	}

@@ -32,16 +32,19 @@ func RemoveLarge(disk FS, name string) error {
 // shrinkUnused truncates a file in steps, if f is the only way to reach it.
 func shrinkUnused(f *os.File) {
 	var st unix.Stat_t
-	if unix.Fstat(int(f.Fd()), &st) != nil || st.Nlink > 0 || st.Size <= freeStepBytes {
+	if unix.Fstat(int(f.Fd()), &st) != nil || st.Nlink > 0 || st.Size <= freeStepBytes || !openedOnce(f) {
 		return
-	}
-	// The kernel grants a write lease only if nobody else has the file open.
-	for _, lease := range []int{unix.F_WRLCK, unix.F_UNLCK} {
-		if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, lease); err != nil {
-			return
-		}
 	}
 	for size := (st.Size - 1) / freeStepBytes * freeStepBytes; size > 0 && f.Truncate(size) == nil; {
 		size -= freeStepBytes
 	}
+}
+
+// openedOnce reports whether nobody else has the file open. The kernel grants a write lease only then.
+func openedOnce(f *os.File) bool {
+	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
+	if err == nil {
+		_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
+	}
+	return err == nil
 }

@@ -23,6 +23,9 @@ func TestShrinkUnused(t *testing.T) {
 			must(err)
 			defer f.Close()
 			must(f.Truncate(size))
+			if !openedOnce(f) {
+				t.Skip("the file system grants no leases")
+			}
 			switch user {
 			case "reader":
 				reader, err := os.Open(name)
