@@ -198,7 +198,7 @@ func (c *conn) runFetch(k *call) {
 		f.preferReplicas(c.srv.cfg.Backend)
 	}
 	end := c.srv.now() + min(max(f.maxWait, 0), c.srv.cfg.TimeoutMax)
-	if !f.enough(c.readFetch(f, end)) && (f.session != nil || len(f.active) > 0) {
+	if !f.enough(c.readFetch(f, end)) && (f.session != nil && f.incremental || len(f.active) > 0) {
 		c.waitFetch(f, end)
 	}
 	for _, p := range f.active {

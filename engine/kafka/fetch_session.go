@@ -100,11 +100,8 @@ func (c *conn) joinSession(f *fetch) code {
 	return codeNone
 }
 
-// openSession starts a session, unless f has no partitions, too many partitions or a partition twice.
+// openSession starts a session, unless f has too many partitions or a partition twice.
 func (c *conn) openSession(f *fetch) bool {
-	if len(f.parts) == 0 {
-		return false
-	}
 	if b := &c.srv.sessions; b.used.Load()+int64(len(f.parts))*sessionPartBytes > b.max {
 		c.srv.count.sessionsDeclined.Add(1)
 		return false

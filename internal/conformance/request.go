@@ -118,6 +118,7 @@ var (
 //	$a.epoch     the generation, member epoch or producer epoch that the client has received
 //	$a.owned     the assignment that the client has received from ConsumerGroupHeartbeat
 //	$a.producer  the producer id that the client has received
+//	$a.session   the id of the latest fetch session that the client has received
 //	$epoch       the leader epoch of the first partition of the newest topic
 //	$time        a timestamp ten minutes before the scenario began
 //	$nodes, $all the number of nodes, and the list of their ids

@@ -327,6 +327,10 @@ func (s *session) learn(client string, resp kmsg.Response) {
 		if r.ErrorCode == 0 && r.ProducerID >= 0 {
 			s.learnProducer(client, r.ProducerID, r.ProducerEpoch)
 		}
+	case *kmsg.FetchResponse:
+		if r.SessionID != 0 {
+			s.variables[client+".session"] = int64(r.SessionID)
+		}
 	case *kmsg.MetadataResponse:
 		for _, t := range r.Topics {
 			s.learnTopic(t.Topic, t.TopicID)
