@@ -50,6 +50,8 @@ type peer struct {
 // volume is a number of bytes in appends, by the origin of the entries.
 type volume struct{ cache, disk int64 }
 
+func (v volume) exceeds(other volume) bool { return v.cache > other.cache || v.disk > other.disk }
+
 // link is the flow of appends from a leader to one follower.
 type link struct {
 	group  *Group
@@ -60,6 +62,9 @@ type link struct {
 	marks  []mark       // in ascending order
 	held   *raftpb.Message
 	queued bool // the link is in peer.waiting
+	// rewound is set from the switch to the disk until the follower's next response. Raft probes the follower
+	// meanwhile, and would send the entries of a probe a second time after that response.
+	rewound bool
 }
 
 // mark is the value of peer.sent after the append that ends with the given index.
@@ -153,6 +158,7 @@ func (g *Group) refund(m *raftpb.Message) {
 	if l == nil {
 		return
 	}
+	l.rewound = false
 	n := 0
 	for n < len(l.marks) && l.marks[n].index <= m.Index {
 		n++
@@ -177,15 +183,23 @@ func (w *worker) tickPeers() {
 	}
 }
 
-// sendHeld gives the room in each send window to the waiting links, one message at a time.
+// sendHeld gives the room in each send window to the waiting links, one message at a time. The groups must have no
+// uncollected messages: an append that follows entries which resumeLink gives up would leave a gap at the follower.
 func (w *worker) sendHeld() {
 	for _, node := range w.order {
-		for p := w.peers[node]; len(p.waiting) > 0 && (p.probe || w.hasRoom(p)); {
+		for p := w.peers[node]; len(p.waiting) > 0 && (p.probe || w.hasRoom(p) && !p.waiting[0].wouldResend()); {
 			l := p.waiting[0]
 			p.waiting[0], p.waiting, l.queued = nil, p.waiting[1:], false
 			w.resumeLink(l)
 		}
 	}
+}
+
+// wouldResend reports whether the link must switch to the disk while its earlier appends are still in flight. Raft
+// would send these entries again, and the acknowledgement of the first copy would refund the second copy too.
+func (l *link) wouldResend() bool {
+	return l.held != nil && len(l.marks) > 0 && l.marks[len(l.marks)-1].sent.exceeds(l.peer.acked) &&
+		l.group.fromDisk(l.held)
 }
 
 // resumeLink sends the next message of a link's held entries. A leader never replaces entries within its term, so the
@@ -201,6 +215,7 @@ func (w *worker) resumeLink(l *link) {
 	lo := ids.LogIndex(held.Index) + 1
 	if !g.log.InMemory(lo) { // the follower must catch up from the disk
 		g.rep.Unreachable(ids.ReplicaID(l.to))
+		l.last, l.next, l.rewound = lo-1, lo, true
 		return
 	}
 	m := *held
@@ -238,7 +253,7 @@ func (l *link) hasRoomForDisk() bool {
 	if len(l.marks) == 0 && l.next == l.last+1 { // the groups that are already sending must not take all the room
 		window += window / 2
 	}
-	return l.held == nil && p.sent.disk+p.promised-p.acked.disk <= window
+	return l.held == nil && !l.rewound && p.sent.disk+p.promised-p.acked.disk <= window
 }
 
 // uncommitted sums up the groups of a worker that have proposed bytes and not yet applied them.

@@ -137,3 +137,28 @@ func TestCatchUpLosesNoMessage(t *testing.T) {
 		}
 	})
 }
+
+// A follower that is slower than the producers falls behind the cache, so its groups keep switching to the disk.
+func TestSwitchToDiskCausesNoRejection(t *testing.T) {
+	onFlowCluster(t, flowMailbox/2, 4<<20, func(t *testing.T, c *cluster) {
+		const bursts = 4
+		slow, data := c.nodes[2], make([]byte, flowEntryBytes)
+		slow.log.Hold()
+		for i := range bursts * flowEntries {
+			for g := ids.MetadataGroup + 1; g <= flowGroups; g++ {
+				c.nodes[0].m.Group(g).ProposeAll([]*replica.Proposal{{Data: data}})
+			}
+			if i%40 == 0 {
+				slow.log.Release(-1)
+				slow.log.Hold()
+			}
+			pause(time.Millisecond)
+		}
+		slow.log.Release(-1)
+		pause(5 * time.Second)
+		c.expectBursts(bursts, slow)
+		if s := slow.m.Stats(); s.Lost+s.Rejected > 0 {
+			t.Errorf("the follower lost %d messages and rejected %d", s.Lost, s.Rejected)
+		}
+	})
+}

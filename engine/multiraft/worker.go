@@ -145,6 +145,7 @@ func (w *worker) drain(in *inbox) {
 		p.group.waiting = append(p.group.waiting, p.p)
 		w.touch(p.group)
 	}
+	w.processTouched(now)
 	w.sendHeld()
 	w.processTouched(now)
 	w.startRead()
