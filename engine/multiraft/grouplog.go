@@ -259,7 +259,7 @@ const entryBytes = 56
 // dropFrom removes the cached entries with index lo or higher.
 func (l *groupLog) dropFrom(lo ids.LogIndex) {
 	l.gen++
-	l.heads = slices.Delete(l.heads, l.headsBefore(lo), len(l.heads))
+	l.dropHeadsFrom(lo)
 	n := len(l.runs)
 	for n > 0 && l.runs[n-1].first() >= lo {
 		n--
@@ -315,7 +315,7 @@ func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
 	defer l.mu.Unlock()
 	l.first, l.prev, l.last, l.lastTerm = index+1, term, index, term
 	l.gen++
-	l.heads = nil
+	l.dropHeadsFrom(0)
 	if n := len(l.runs); n > 0 {
 		l.dropRuns(n)
 	}

@@ -2,6 +2,7 @@ package multiraft
 
 import (
 	"bytes"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -21,8 +22,14 @@ type entryHead struct {
 	omitted int64  // bytes
 }
 
-// entryHeadBytes is the memory overhead of one entryHead, in addition to its data.
-const entryHeadBytes = entryBytes + 16
+const (
+	// entryHeadBytes is the memory overhead of one entryHead, in addition to its data.
+	entryHeadBytes = entryBytes + 16
+	// tailRunBytes is the memory of one element of a runQueue.
+	tailRunBytes = 24
+)
+
+func (h *entryHead) bytes() int64 { return entryHeadBytes + int64(len(h.Data)) }
 
 var _ replica.HeadCache = (*groupLog)(nil)
 
@@ -31,7 +38,6 @@ func (l *groupLog) keepHeads(r *entryRun) {
 	if l.headBytes == 0 || r.end() <= l.applied+1 {
 		return
 	}
-	kept := int64(0)
 	for _, e := range r.entries[max(r.first(), l.applied+1)-r.first():] {
 		size := len(e.Data)
 		if e.Type == raftpb.EntryNormal {
@@ -39,9 +45,22 @@ func (l *groupLog) keepHeads(r *entryRun) {
 		}
 		e.Data = bytes.Clone(e.Data) // the original would keep a whole read buffer alive
 		l.heads = append(l.heads, entryHead{e, r.seq, int64(size - len(e.Data))})
-		kept += entryHeadBytes + int64(len(e.Data))
+		l.tail.headBytes += l.heads[len(l.heads)-1].bytes()
 	}
-	l.tail.heads.push(tailRun{l, r.seq, kept})
+	l.tail.heads.push(tailRun{l, r.seq, tailRunBytes})
+}
+
+// limitHeads drops the oldest heads until the rest fit. Heads that were applied take no room, so busy groups do not
+// displace the heads of a group that commits slowly.
+func (t *tailCache) limitHeads(bytesMax int64) {
+	for t.heads.bytes > 0 {
+		old := t.heads.oldest()
+		covered := func(h *entryHead) bool { return h.seq <= old.seq }
+		if len(old.log.heads) > 0 && covered(&old.log.heads[0]) && t.headBytes+t.heads.bytes <= bytesMax {
+			return
+		}
+		t.heads.pop().log.dropHeads(covered)
+	}
 }
 
 // Heads implements replica.HeadCache.
@@ -78,9 +97,21 @@ func (l *groupLog) observe(applied ids.LogIndex, leads bool) {
 // dropHeads removes the oldest heads as long as they are obsolete.
 func (l *groupLog) dropHeads(obsolete func(*entryHead) bool) {
 	for len(l.heads) > 0 && obsolete(&l.heads[0]) {
+		l.tail.headBytes -= l.heads[0].bytes()
 		l.heads[0], l.heads = entryHead{}, l.heads[1:]
 	}
 	if len(l.heads) == 0 {
+		l.heads = nil
+	}
+}
+
+// dropHeadsFrom removes the heads with the given index or a higher one.
+func (l *groupLog) dropHeadsFrom(index ids.LogIndex) {
+	n := l.headsBefore(index)
+	for i := n; i < len(l.heads); i++ {
+		l.tail.headBytes -= l.heads[i].bytes()
+	}
+	if l.heads = slices.Delete(l.heads, n, len(l.heads)); n == 0 {
 		l.heads = nil
 	}
 }

@@ -77,8 +77,22 @@ func TestHeadsFollowTheLog(t *testing.T) {
 	if got, _ := l.Heads(5, 1000); len(got) > 0 || int64(len(l.heads))*entryHeadBytes > l.tail.max/headsShare {
 		t.Errorf("%d heads are kept, and %d returned from entry 5; want the oldest dropped", len(l.heads), len(got))
 	}
-	if l.Reset(2000, 3); l.heads != nil {
-		t.Errorf("%d heads outlived a snapshot", len(l.heads))
+	if l.Reset(2000, 3); l.heads != nil || l.tail.headBytes != 0 {
+		t.Errorf("%d heads and %d bytes outlived a snapshot", len(l.heads), l.tail.headBytes)
+	}
+}
+
+func TestAppliedHeadsDisplaceNoHeads(t *testing.T) {
+	cache := &tailCache{max: 20 * (entryBytes + 1000)}
+	slow, busy := openGroupLog(1, NewMemoryLog(), nil, cache), openGroupLog(2, NewMemoryLog(), nil, cache)
+	slow.headBytes, busy.headBytes = 100, 100
+	appendEach(slow, 1, 1, 1, raftpb.EntryNormal)
+	for last := uint64(25); last <= 200; last += 25 { // the heads of all rounds together exceed the limit
+		appendEach(busy, last-24, last, 1, raftpb.EntryNormal)
+		busy.observe(ids.LogIndex(last), false)
+	}
+	if got, _ := slow.Heads(1, 2); len(got) != 1 {
+		t.Error("the slow group has lost its head")
 	}
 }
 

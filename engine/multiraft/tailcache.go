@@ -9,7 +9,8 @@ import "sync/atomic"
 type tailCache struct {
 	max           int64
 	led, followed runQueue
-	heads         runQueue // what remains of entries that were evicted before they were applied; see heads.go
+	heads         runQueue // the runs that were evicted before they were applied; see heads.go
+	headBytes     int64    // the memory of the heads that still exist
 
 	withheld atomic.Int64 // lowers max; any goroutine may set it
 }
@@ -56,10 +57,7 @@ func (t *tailCache) add(r tailRun) {
 		old := from.pop()
 		old.log.evict(old.seq)
 	}
-	for t.heads.bytes > limit/headsShare {
-		old := t.heads.pop()
-		old.log.dropHeads(func(h *entryHead) bool { return h.seq <= old.seq })
-	}
+	t.limitHeads(limit / headsShare)
 }
 
 // runQueue is a queue that tracks the total size of its runs.
@@ -70,6 +68,8 @@ type runQueue struct {
 }
 
 func (q *runQueue) push(r tailRun) { q.runs, q.bytes = append(q.runs, r), q.bytes+r.bytes }
+
+func (q *runQueue) oldest() tailRun { return q.runs[q.popped] }
 
 func (q *runQueue) pop() tailRun {
 	r := q.runs[q.popped]
