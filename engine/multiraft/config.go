@@ -78,7 +78,8 @@ type Config struct {
 	// entries that Raft is already waiting for. The default is 32 MiB.
 	ReadAheadBytesMax int64
 	// SendBytesMax limits the unacknowledged bytes that a worker sends to all peers together, and the uncommitted bytes
-	// of its groups; see flow.go. It should be about half of the peers' MailboxBytesMax. 0 means no limit.
+	// of its groups; see flow.go. Entries from the disk use the rest of MailboxBytesMax, which the peers should have
+	// too, so the value should be about half of MailboxBytesMax. 0 means no limit.
 	SendBytesMax int64
 	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
 	// is 32 MiB.

@@ -19,7 +19,7 @@ import (
 //     take turns, and read these entries from the tail cache. A slow peer therefore pins no memory.
 //   - Entries from the disk cannot wait in this way. They have a second, smaller window, and Raft gets no such entries
 //     while that window is full. A peer that catches up therefore still receives the new entries of other groups.
-//   - If a peer acknowledges nothing, one message at a time probes the full window.
+//   - If a peer acknowledges nothing, one message at a time probes the full windows.
 //
 // The groups of a worker also share a limit on their uncommitted bytes. If a majority is slow, proposals therefore
 // wait in their queues until the Kafka server stops reading requests. A slow minority delays no commit.
@@ -29,7 +29,8 @@ import (
 const (
 	// probeTicks is the interval between two probes of a full send window.
 	probeTicks = 5
-	// silentTicks is how long a send window that gets no acknowledgement delays entries from the disk.
+	// silentTicks is how long a peer must acknowledge nothing before its appends count as lost. A probe may then carry
+	// entries from the disk.
 	silentTicks = 50
 	// marksMax limits the unacknowledged appends that a link remembers. Forgetting an append only delays its refund.
 	marksMax = 256
@@ -79,6 +80,13 @@ func (g *Group) flowControlled() bool {
 
 // sendWindow returns the size of the window for each peer.
 func (w *worker) sendWindow() int64 { return max(1, w.m.cfg.SendBytesMax/int64(max(2, len(w.order)))) }
+
+// diskWindow returns the size of the window for entries from the disk. Even with the allowance of hasRoomForDisk, both
+// windows of all peers fit into one mailbox.
+func (w *worker) diskWindow() int64 {
+	spare := max(0, w.m.cfg.MailboxBytesMax-w.m.cfg.SendBytesMax) / int64(max(2, len(w.order)))
+	return min(w.sendWindow()/2, spare*2/3)
+}
 
 func (w *worker) hasRoom(p *peer) bool { return p.sent.cache-p.acked.cache < w.sendWindow() }
 
@@ -168,7 +176,8 @@ func (g *Group) refund(m *raftpb.Message) {
 	}
 	if n > 0 {
 		p, sent := l.peer, l.marks[n-1].sent
-		p.acked, p.silent = volume{max(p.acked.cache, sent.cache), max(p.acked.disk, sent.disk)}, 0
+		p.acked = volume{max(p.acked.cache, sent.cache), max(p.acked.disk, sent.disk)}
+		p.silent, p.probe = 0, false
 		l.marks = slices.Delete(l.marks, 0, n)
 	}
 }
@@ -197,9 +206,12 @@ func (w *worker) sendHeld() {
 
 // wouldResend reports whether the link must switch to the disk while its earlier appends are still in flight. Raft
 // would send these entries again, and the acknowledgement of the first copy would refund the second copy too.
-func (l *link) wouldResend() bool {
-	return l.held != nil && len(l.marks) > 0 && l.marks[len(l.marks)-1].sent.exceeds(l.peer.acked) &&
-		l.group.fromDisk(l.held)
+func (l *link) wouldResend() bool { return l.held != nil && l.inFlight() && l.group.fromDisk(l.held) }
+
+// inFlight reports whether an append of the link may still be on its way. A lost append keeps its mark, but the
+// acknowledgement of any later append covers that mark.
+func (l *link) inFlight() bool {
+	return len(l.marks) > 0 && l.marks[len(l.marks)-1].sent.exceeds(l.peer.acked)
 }
 
 // resumeLink sends the next message of a link's held entries. A leader never replaces entries within its term, so the
@@ -213,7 +225,15 @@ func (w *worker) resumeLink(l *link) {
 	}
 	w.touch(g)
 	lo := ids.LogIndex(held.Index) + 1
-	if !g.log.InMemory(lo) { // the follower must catch up from the disk
+	switch {
+	case g.log.InMemory(lo):
+	case l.inFlight() && l.peer.silent < silentTicks:
+		// This is a probe. The response to an empty append usually tells whether the earlier appends are lost.
+		l.send(held)
+		l.peer.probe, l.held = false, held
+		l.wait()
+		return
+	default: // the follower must catch up from the disk
 		g.rep.Unreachable(ids.ReplicaID(l.to))
 		l.last, l.next, l.rewound = lo-1, lo, true
 		return
@@ -233,12 +253,13 @@ func (w *worker) resumeLink(l *link) {
 func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
 	blocked := false
 	for _, l := range c.links {
-		if l.next != lo || l.peer.silent >= silentTicks {
+		if l.next != lo {
 			continue
 		}
 		if blocked = !l.hasRoomForDisk(); !blocked {
 			entries, err := c.buffered(lo, hi, bytesMax)
 			l.next, l.peer.promised = lo+ids.LogIndex(len(entries)), l.peer.promised+dataBytes(entries)
+			l.peer.probe = l.peer.probe && len(entries) == 0
 			return entries, err
 		}
 	}
@@ -249,11 +270,12 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 }
 
 func (l *link) hasRoomForDisk() bool {
-	p, window := l.peer, l.group.w.sendWindow()/2
-	if len(l.marks) == 0 && l.next == l.last+1 { // the groups that are already sending must not take all the room
+	p, window := l.peer, l.group.w.diskWindow()
+	if !l.inFlight() && l.next == l.last+1 { // the groups that are already sending must not take all the room
 		window += window / 2
 	}
-	return l.held == nil && !l.rewound && p.sent.disk+p.promised-p.acked.disk <= window
+	return l.held == nil && !l.rewound &&
+		(p.sent.disk+p.promised-p.acked.disk <= window || p.probe && p.silent >= silentTicks)
 }
 
 // uncommitted sums up the groups of a worker that have proposed bytes and not yet applied them.

@@ -16,7 +16,8 @@ const (
 )
 
 // onFlowCluster runs a test on a cluster whose first node leads all groups.
-func onFlowCluster(t *testing.T, sendBytes, tailBytes int64, test func(*testing.T, *cluster)) {
+func onFlowCluster(t *testing.T, sendBytes, tailBytes int64, test func(*testing.T, *cluster),
+	changes ...func(*Config)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, flowGroups)
 		defer c.close()
@@ -24,6 +25,9 @@ func onFlowCluster(t *testing.T, sendBytes, tailBytes int64, test func(*testing.
 		c.headBytes, c.change = 8, func(cfg *Config) {
 			cfg.Workers, cfg.TailBytes, cfg.MailboxBytesMax, cfg.SendBytesMax = 1, tailBytes, flowMailbox, sendBytes
 			cfg.Replica.MessageBytesMax = 4 * flowEntryBytes
+			for _, change := range changes {
+				change(cfg)
+			}
 		}
 		for _, n := range c.nodes {
 			c.crash(n)
@@ -138,27 +142,83 @@ func TestCatchUpLosesNoMessage(t *testing.T) {
 	})
 }
 
-// A follower that is slower than the producers falls behind the cache, so its groups keep switching to the disk.
-func TestSwitchToDiskCausesNoRejection(t *testing.T) {
-	onFlowCluster(t, flowMailbox/2, 4<<20, func(t *testing.T, c *cluster) {
-		const bursts = 4
-		slow, data := c.nodes[2], make([]byte, flowEntryBytes)
-		slow.log.Hold()
-		for i := range bursts * flowEntries {
-			for g := ids.MetadataGroup + 1; g <= flowGroups; g++ {
-				c.nodes[0].m.Group(g).ProposeAll([]*replica.Proposal{{Data: data}})
+// sentTo returns the bytes that the leader has sent to a node, and the part that is unacknowledged.
+func (c *cluster) sentTo(n *node) (sent, inFlight int64) {
+	w, done := c.nodes[0].m.workers[0], make(chan struct{})
+	w.box.call(func() {
+		p := w.peers[n.id]
+		sent = p.sent.cache + p.sent.disk
+		inFlight = sent - p.acked.cache - p.acked.disk
+		close(done)
+	})
+	<-done
+	return sent, inFlight
+}
+
+// A follower that is slower than the producers falls behind the cache, so its groups switch to the disk.
+func TestSwitchToDiskSendsEachEntryOnce(t *testing.T) {
+	const bursts = 4
+	for _, syncMS := range []int{40, 250} { // the longer sync causes probes
+		onFlowCluster(t, flowMailbox/2, 4<<20, func(t *testing.T, c *cluster) {
+			slow, data := c.nodes[2], make([]byte, flowEntryBytes)
+			for ms := range bursts * flowEntries {
+				if ms%syncMS == 0 {
+					slow.log.Release(-1)
+					slow.log.Hold()
+				}
+				for g := ids.MetadataGroup + 1; g <= flowGroups; g++ {
+					c.nodes[0].m.Group(g).ProposeAll([]*replica.Proposal{{Data: data}})
+				}
+				pause(time.Millisecond)
 			}
-			if i%40 == 0 {
-				slow.log.Release(-1)
-				slow.log.Hold()
+			slow.log.Release(-1)
+			pause(5 * time.Second)
+			c.expectBursts(bursts, slow)
+			sent, _ := c.sentTo(slow)
+			copies := sent/flowEntryBytes - bursts*flowEntries*(flowGroups-1)
+			if s := slow.m.Stats(); s.Lost+s.Rejected > 0 || copies > flowEntries/4 { // headers count too
+				t.Errorf("syncs of %d ms: %d messages were lost and %d rejected, and %d entries were sent twice",
+					syncMS, s.Lost, s.Rejected, copies)
 			}
+		})
+	}
+}
+
+// A follower whose disk stalls during its catch-up gets only probes, and its full windows fit into its mailbox.
+func TestStalledCatchUpKeepsItsWindow(t *testing.T) {
+	const bursts, probes, sendBytes = 3, 15, flowMailbox * 3 / 4 // as on a WAN
+	onFlowCluster(t, sendBytes, 4<<20, func(t *testing.T, c *cluster) {
+		slow := c.nodes[2]
+		c.net.SetLink(1, 3, transport.Link{Loss: 1})
+		for range bursts {
+			c.burst()
+		}
+		c.net.Heal(3)
+		for slow.m.Group(flowGroups).Status().Last < flowEntries/2 {
 			pause(time.Millisecond)
+		}
+		slow.log.Hold()
+		pause(20 * time.Millisecond)
+		const message = 4*flowEntryBytes + 1024
+		_, window := c.sentTo(slow)
+		if most := int64(flowMailbox-sendBytes)/2 + message; window > most {
+			t.Errorf("%d bytes from the disk are in flight, want at most %d", window, most)
+		}
+		pause(probes * probeTicks * TickDefault)
+		if _, inFlight := c.sentTo(slow); inFlight > window+probes*message {
+			t.Errorf("the bytes in flight grew from %d to %d", window, inFlight)
 		}
 		slow.log.Release(-1)
 		pause(5 * time.Second)
 		c.expectBursts(bursts, slow)
-		if s := slow.m.Stats(); s.Lost+s.Rejected > 0 {
-			t.Errorf("the follower lost %d messages and rejected %d", s.Lost, s.Rejected)
-		}
 	})
+}
+
+// Entries can leave the cache before any follower has received them. The limit on catching up must not stop commits.
+func TestCatchUpLimitDelaysNoCommit(t *testing.T) {
+	onFlowCluster(t, flowMailbox/8, flowMailbox/8, func(_ *testing.T, c *cluster) {
+		c.burst()
+		pause(10 * time.Second)
+		c.expectBursts(1, c.nodes[0])
+	}, func(cfg *Config) { cfg.CatchUpBytesPerSecond = 1 })
 }

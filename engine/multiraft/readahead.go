@@ -16,7 +16,7 @@ import (
 // in memory, it gets the entries in the window, which may be empty:
 //
 //  1. Raft asks for entries. The window is queued for a read, and Raft sends no entries.
-//  2. A background goroutine waits for the limiter and reads one message's worth of entries.
+//  2. Once the limiter allows it, a background goroutine reads one message's worth of entries.
 //  3. The worker adds the entries to the window, and sends a heartbeat if Raft is waiting for them.
 //  4. The peer responds to the heartbeat, and Raft asks again.
 //
@@ -70,8 +70,12 @@ func (win *window) end() ids.LogIndex { return win.next + ids.LogIndex(len(win.e
 type readAhead struct {
 	windows []*window // read-ahead buffers of all the worker's groups
 	queue   []*window // buffers waiting for a disk read; each appears at most once
-	reading bool
-	bytes   int64 // total size of the entries in all buffers
+	// uncommitted is like queue, for entries that a majority lacks. Producers wait for these entries, so their reads
+	// come first and are exempt from the rate limit.
+	uncommitted []*window
+	reading     bool
+	throttled   bool  // a goroutine waits until the rate limit allows the next read
+	bytes       int64 // total size of the entries in all buffers
 }
 
 // catchUp adapts a Group to replica.Prefetcher.
@@ -198,37 +202,64 @@ func (w *worker) shouldRead(win *window) bool {
 
 // request queues a disk read for a read-ahead buffer that needs more entries.
 func (w *worker) request(win *window) {
-	if !win.queued && w.shouldRead(win) {
-		win.queued, w.ahead.queue = true, append(w.ahead.queue, win)
+	switch a := &w.ahead; {
+	case win.queued || !w.shouldRead(win):
+	case win.end() > win.group.rep.Commit():
+		win.queued, a.uncommitted = true, append(a.uncommitted, win)
+	default:
+		win.queued, a.queue = true, append(a.queue, win)
 	}
 }
 
 // startRead starts the next queued disk read for a lagging peer, unless a read is already in flight. It is called at
 // the end of each iteration of the worker's loop.
 func (w *worker) startRead() {
-	a := &w.ahead
-	for !a.reading && !w.closing && len(a.queue) > 0 {
-		win := a.queue[0]
-		a.queue[0], a.queue = nil, a.queue[1:]
-		win.queued = w.shouldRead(win)
-		if !win.queued {
-			continue
+	for a := &w.ahead; !a.reading && !w.closing && len(a.uncommitted)+len(a.queue) > 0; {
+		queue, limited := &a.uncommitted, len(a.uncommitted) == 0
+		if limited {
+			queue = &a.queue
 		}
-		a.reading = true
-		log, lo, bytesMax := win.group.log, win.end(), win.chunk
-		hi, first, front := (*catchUp)(win.group).Clip(lo, win.limit), log.first, log.front()
-		w.m.background.Go(func() {
-			var entries []raftpb.Entry
-			var err error
-			if pause := w.m.catchUpLimiter.Reserve(bytesMax); pause > 0 {
-				w.m.sleep(pause) // endRead queues the buffer again, unless it was dropped meanwhile
-			} else {
-				entries, err = log.storedEntries(lo, hi, first, front, bytesMax)
-				w.m.catchUpLimiter.Settle(bytesMax, dataBytes(entries))
-			}
-			w.box.call(func() { w.endRead(win, lo, entries, err) })
-		})
+		win := (*queue)[0]
+		wanted := w.shouldRead(win)
+		if wanted && limited && !w.reserveRead(win.chunk) {
+			return
+		}
+		(*queue)[0], *queue, win.queued = nil, (*queue)[1:], wanted
+		if wanted {
+			w.read(win, limited)
+		}
 	}
+}
+
+// reserveRead charges a read to the rate limit. If the limit is reached, it returns false and wakes the worker later.
+func (w *worker) reserveRead(bytes int64) bool {
+	if w.ahead.throttled {
+		return false
+	}
+	pause := w.m.catchUpLimiter.Reserve(bytes)
+	if pause == 0 {
+		return true
+	}
+	w.ahead.throttled = true
+	w.m.background.Go(func() {
+		w.m.sleep(pause)
+		w.box.call(func() { w.ahead.throttled = false })
+	})
+	return false
+}
+
+// read reads the next entries of a read-ahead buffer in the background. The read is limited if reserveRead charged it.
+func (w *worker) read(win *window, limited bool) {
+	w.ahead.reading = true
+	log, lo, bytesMax := win.group.log, win.end(), win.chunk
+	hi, first, front := (*catchUp)(win.group).Clip(lo, win.limit), log.first, log.front()
+	w.m.background.Go(func() {
+		entries, err := log.storedEntries(lo, hi, first, front, bytesMax)
+		if limited {
+			w.m.catchUpLimiter.Settle(bytesMax, dataBytes(entries))
+		}
+		w.box.call(func() { w.endRead(win, lo, entries, err) })
+	})
 }
 
 // endRead stores the result of a disk read, which began at index lo, in the read-ahead buffer.
@@ -242,9 +273,6 @@ func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, e
 		// The entries were offloaded or deleted, or no file descriptor is free. Raft retries after its next heartbeat.
 		return
 	case err != nil && g.spec.Unreadable != nil && g.spec.Unreadable(err):
-		return
-	case len(entries) == 0 && err == nil: // the read was throttled, so the buffer stays first in the queue
-		win.queued, w.ahead.queue = true, slices.Insert(w.ahead.queue, 0, win)
 		return
 	}
 	bytes := dataBytes(entries)

@@ -26,6 +26,7 @@ import (
 //  4. Call Propose and Process for each affected group. Process applies committed entries and notifies waiters.
 //  5. Send the messages to peers, before the local sync.
 //  6. Submit one append with the records of all groups.
+//  7. Send the entries that were held back, as far as the send windows allow.
 //
 // Work that arrives meanwhile is handled in the next pass over the mailbox, which starts no later than when the append
 // becomes durable. So batches grow with the load, and nothing waits for a timer.

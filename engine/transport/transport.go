@@ -27,7 +27,7 @@ type Lane uint8
 
 const (
 	Control  Lane = iota // votes, heartbeats and responses, which must not queue behind entries
-	Bulk                 // entries, and the empty MsgApp messages that must stay in order with the entries
+	Bulk                 // entries, and the messages that must stay in order with the entries
 	Snapshot             // snapshots, for replicas that are catching up
 	Lanes    = 3
 )
