@@ -55,13 +55,13 @@ type ReadArgs struct {
 	One bool
 	// Committed limits the read to the last stable offset (read_committed) instead of the high watermark.
 	Committed bool
-	// Buffers, if set, supplies the memory for batches that are read from files. It also marks the read as a
-	// consumer's, which uses the page cache and reads ahead.
+	// Buffers, if set, supplies the memory for batches that are read from files and that compaction has not rewritten.
+	// It also marks the read as a consumer's, which uses the page cache and reads ahead.
 	Buffers *Buffers
 }
 
 // ReadResult holds the batches that Partition.Read found, and a consistent snapshot of the partition's offsets. Batches
-// are shared with the log and must not be modified.
+// must not be modified. They are shared with the log, or are valid only until ReadArgs.Buffers is released.
 type ReadResult struct {
 	Batches [][]byte
 	Bytes   int

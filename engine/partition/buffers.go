@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"bytes"
 	"math/bits"
 	"sync"
 
@@ -22,7 +23,7 @@ type BufferedCold interface {
 // use. Buffers must not be copied, and is not safe for concurrent use.
 type Buffers struct {
 	lent  *buffer
-	alloc func(int) []byte // the method value of lend, which would be allocated for each read
+	alloc func(int) []byte // the method value of Lend, which would be allocated for each read
 }
 
 type buffer struct {
@@ -41,13 +42,13 @@ var bufferPools [4 * pooledBitsMax]sync.Pool
 
 func (b *Buffers) allocator() func(int) []byte {
 	if b.alloc == nil {
-		b.alloc = b.lend
+		b.alloc = b.Lend
 	}
 	return b.alloc
 }
 
-// lend returns n bytes with arbitrary content.
-func (b *Buffers) lend(n int) []byte {
+// Lend returns n bytes with arbitrary content.
+func (b *Buffers) Lend(n int) []byte {
 	if n < pooledBytesMin || n > 1<<pooledBitsMax {
 		return make([]byte, n)
 	}
@@ -63,8 +64,27 @@ func (b *Buffers) lend(n int) []byte {
 }
 
 // Release makes all lent memory available to other reads.
-func (b *Buffers) Release() {
-	for b.lent != nil {
+func (b *Buffers) Release() { b.releaseSince(nil) }
+
+// tighten limits the memory that was lent since mark to twice the size of the batches, because callers budget only that
+// size. A read borrows more if it fails, or if it discards the batches above the last stable offset.
+func (b *Buffers) tighten(mark *buffer, res *ReadResult) {
+	lent := 0
+	for buf := b.lent; buf != mark; buf = buf.next {
+		lent += len(buf.data)
+	}
+	if lent <= 2*res.Bytes {
+		return
+	}
+	for i, batch := range res.Batches {
+		res.Batches[i] = bytes.Clone(batch)
+	}
+	b.releaseSince(mark)
+}
+
+// releaseSince releases the memory that was lent after b.lent had the value mark.
+func (b *Buffers) releaseSince(mark *buffer) {
+	for b.lent != mark {
 		buf := b.lent
 		b.lent, buf.next = buf.next, nil
 		bufferPools[buf.class].Put(buf)

@@ -5,13 +5,32 @@ import (
 	"testing"
 )
 
+// A read that returns little of what it has borrowed keeps no buffer, and leaves the buffers of earlier reads alone.
+func TestReadsKeepNoUnusedBuffers(t *testing.T) {
+	var b Buffers
+	b.Lend(pooledBytesMin)
+	mark := b.lent
+	for _, returned := range []int{0, 100, 1 << 19} {
+		borrowed, want := b.Lend(1<<20), bytes.Repeat([]byte{1}, returned)
+		res := ReadResult{Batches: [][]byte{borrowed[:copy(borrowed, want)]}, Bytes: returned}
+		b.tighten(mark, &res)
+		kept := b.lent != mark
+		if !kept {
+			clear(borrowed) // another read uses the buffer
+		}
+		if kept != (returned == 1<<19) || !bytes.Equal(res.Batches[0], want) {
+			t.Errorf("%d bytes returned: the buffer was kept (%v), or the batch has changed", returned, kept)
+		}
+	}
+}
+
 func TestBuffersAreExclusiveAndTight(t *testing.T) {
 	var b Buffers
 	for range 2 { // the second round gets used buffers
 		var lent [][]byte
 		for size := pooledBytesMin; size <= 1<<pooledBitsMax; size *= 2 {
 			for _, n := range []int{size, size - 1, size + 1} {
-				lent = append(lent, b.lend(n))
+				lent = append(lent, b.Lend(n))
 				if got := len(b.lent.data); copy(lent[len(lent)-1], bytes.Repeat([]byte{byte(len(lent))}, n)) != n ||
 					got > n+n/4 {
 					t.Errorf("a buffer of %d bytes was lent for %d bytes", got, n)

@@ -15,11 +15,20 @@ const readRetryMax = 8
 
 // Read returns whole committed batches, starting with the batch that contains args.Offset and ending below the high
 // watermark (or the last stable offset). If compaction has removed the offset, Read starts with the next batch. At the
-// high watermark it returns no batches and no error. It may read the disk
-// and is safe for concurrent use. The batches are shared with the log and must not be modified. The offsets in the
-// result are valid even if there is an error. Errors: ErrOffsetOutOfRange below the log start or above the high
+// high watermark it returns no batches and no error. It may read the disk and is safe for concurrent use. The offsets
+// in the result are valid even if there is an error. Errors: ErrOffsetOutOfRange below the log start or above the high
 // watermark, and errors from Hot and Cold.
 func (p *Partition) Read(args ReadArgs) (ReadResult, error) {
+	if args.Buffers == nil {
+		return p.read(args)
+	}
+	mark := args.Buffers.lent
+	res, err := p.read(args)
+	args.Buffers.tighten(mark, &res)
+	return res, err
+}
+
+func (p *Partition) read(args ReadArgs) (ReadResult, error) {
 	for {
 		p.mu.Lock()
 		res, g, extended := ReadResult{Offsets: p.offsets()}, p.generation, p.extended
