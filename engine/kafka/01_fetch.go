@@ -35,7 +35,8 @@ import (
 // own protocol. The response is built when the request reaches the head of the connection's queue. Pipelined fetches
 // are therefore served one at a time, each with the newest data, and only one response is held in memory.
 //
-// Batches are not copied: one writev sends them from the log's memory, interleaved with the response's headers.
+// Batches are not copied: one writev sends them from the log's memory or from pooled buffers, interleaved with the
+// response's headers.
 
 // fetch holds a decoded Fetch request and its results.
 type fetch struct {

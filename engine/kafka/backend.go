@@ -89,8 +89,8 @@ type Partition interface {
 	Bytes() int64
 	// Offsets returns the partition's current offsets, such as the log start offset and the high watermark.
 	Offsets() partition.Offsets
-	// Watch makes the partition signal ch each time the high watermark advances, until Unwatch is called. The send
-	// never blocks, so ch needs a capacity of 1.
+	// Watch makes the partition signal ch each time the high watermark or the log start advances, until Unwatch is
+	// called. The send never blocks, so ch needs a capacity of 1.
 	Watch(ch chan<- struct{})
 	Unwatch(ch chan<- struct{})
 	// Latest is like Offsets, but first confirms with Raft's ReadIndex that this node is still the leader.

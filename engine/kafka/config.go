@@ -46,7 +46,7 @@ type Config struct {
 	FetchBytesMax int
 	// FetchBrokerBytesMax limits the total size of Fetch responses across all connections (1 GiB). At this limit, a
 	// Fetch waits up to its MaxWait for other responses to be sent. If the wait times out, the Fetch returns no
-	// records. A single response may exceed the limit.
+	// records. A single response may exceed the limit. The buffers of a response take at most twice its size.
 	FetchBrokerBytesMax int64
 
 	// InflightMax and InflightBytesMax limit the unanswered requests of one connection (256 requests, 64 MiB).

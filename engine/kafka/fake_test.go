@@ -65,6 +65,8 @@ type fakePart struct {
 	answerErr error
 	readErr   error // returned by Read, ByTime and MaxTime
 	reads     int
+	lends     bool       // Read copies the batches into ReadArgs.Buffers
+	unstable  ids.Offset // the distance between the last stable offset and the high watermark
 	hook      func(*partition.Append)
 	refused   []int32                     // base sequences of the batches passed to Refused
 	confirm   func(context.Context) error // Latest blocks on this
@@ -440,11 +442,14 @@ func (p *fakePart) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 		if i+1 < len(p.bases) {
 			end = p.bases[i+1]
 		}
-		if end <= args.Offset || end > p.high {
+		if end <= args.Offset || end > p.high || args.Committed && end > r.LastStable {
 			continue
 		}
 		if r.Bytes+len(b) > args.MaxBytes && !(args.One && r.Bytes == 0) {
 			break
+		}
+		if p.lends {
+			b = append(args.Buffers.Lend(len(b))[:0], b...)
 		}
 		r.Batches = append(r.Batches, b)
 		r.Bytes += len(b)
@@ -453,7 +458,8 @@ func (p *fakePart) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 }
 
 func (p *fakePart) offsets() partition.Offsets {
-	return partition.Offsets{LogStart: p.start, LastStable: p.high, HighWatermark: p.high, LogEnd: p.next}
+	return partition.Offsets{LogStart: p.start, LastStable: p.high - p.unstable, HighWatermark: p.high,
+		LogEnd: p.next}
 }
 
 func (p *fakePart) Bytes() int64 { return 7 }

@@ -22,7 +22,7 @@ const (
 	sessionsShare = 8
 	// sessionPartBytes is the memory of one partition in a session, without its topic's name.
 	sessionPartBytes = 448
-	// sweepEvery is how often a session visits all its partitions; see fetch_wait.go.
+	// sweepEvery is the shortest time between two visits of all partitions of a session; see fetch_wait.go.
 	sweepEvery = 500 * time.Millisecond
 
 	epochNoSession, epochNewSession = -1, 0

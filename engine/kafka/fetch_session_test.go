@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"fmt"
 	"net"
 	"strings"
@@ -11,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/engine/partition"
+	"dyno/internal/access"
 )
 
 type signaller chan<- struct{}
@@ -25,11 +28,11 @@ func (s signaller) Notify() {
 func (p *fakePart) Watch(ch chan<- struct{})   { p.Subscribe(signaller(ch)) }
 func (p *fakePart) Unwatch(ch chan<- struct{}) { p.Unsubscribe(signaller(ch)) }
 
-func (p *fakePart) Unread(offset ids.Offset, _ bool) (bytes int64, known bool) {
+func (p *fakePart) Unread(offset ids.Offset, committed bool) (bytes int64, known bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, b := range p.batches {
-		if offset <= p.bases[i] && p.bases[i] < p.high {
+		if offset <= p.bases[i] && p.bases[i] < p.high && (!committed || p.bases[i] < p.high-p.unstable) {
 			bytes += int64(len(b))
 		}
 	}
@@ -130,6 +133,82 @@ func TestSessionReportsChanges(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSessionReportsErrors(t *testing.T) {
+	secure(t, nil, func(s *secured) {
+		topic := s.add("t", 2)
+		read := s.allow(access.Read, "t")
+		c := &consumer{s.t, s.as("ann").ask, topic, fetchFrom(12, topic, 0, 0)}
+		c.req.SessionEpoch, c.req.Topics[0].Partitions[0].CurrentLeaderEpoch = epochNewSession, 1
+		c.seek(1, 0).expect("opening", "0:0 1:0")
+		topic.parts[0].lead(1)
+		c.expect("a new leader epoch", "0!74")
+		c.seek(0, 0).expect("accepting any epoch", "0:0")
+		s.change(access.Change{RemoveACLs: read})
+		fill(topic.parts[1], 1)
+		c.expect("a commit after a revocation", "1!29")
+		<-time.After(sweepEvery)
+		c.expect("a sweep after a revocation", "1!29 0!29")
+		s.allow(access.Read, "t")
+		c.seek(1, 1).expect("a new ACL", "1:0 0:0")
+		s.DeleteTopic(s.t.Context(), "t", ids.TopicID{})
+		<-time.After(sweepEvery)
+		c.expect("deleting the topic", "0!3 1!3")
+	})
+}
+
+// The batches of an open transaction cause no reads, and its end wakes the Fetch.
+func TestSessionWaitsForTheLastStableOffset(t *testing.T) {
+	const partitions = 20
+	inTime(t, Config{}, func(t *testing.T, s *Server, n *fakeNode, dial func() net.Conn) {
+		c := newConsumer(t, dial(), 12, n.add("t", partitions))
+		c.req.IsolationLevel = 1
+		c.fetch()
+		c.req.MaxWaitMillis = 400
+		setUnstable := func(p *fakePart, offsets ids.Offset) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.unstable = offsets
+		}
+		got, before, began := make(chan string), s.Snapshot().FetchVisits, time.Now()
+		go func() { got <- c.fetch() }()
+		for _, p := range c.topic.parts {
+			synctest.Wait()
+			setUnstable(p, 1)
+			fill(p, 1)
+		}
+		synctest.Wait()
+		setUnstable(c.topic.parts[0], 0)
+		fill(c.topic.parts[0], 0)
+		batches := strings.Count(<-got, ":1")
+		if visits := s.Snapshot().FetchVisits - before; batches != 1 || visits != partitions || time.Since(began) > 0 {
+			t.Errorf("%d batches after %d visits and %v, want 1 after %d", batches, visits, time.Since(began), partitions)
+		}
+	})
+}
+
+// The pooled buffers of a response that a consumer does not read must not serve other consumers.
+func TestStalledConsumerKeepsItsBuffers(t *testing.T) {
+	inTime(t, Config{}, func(t *testing.T, _ *Server, n *fakeNode, dial func() net.Conn) {
+		topic := n.add("t", 2)
+		for i, p := range topic.parts {
+			a := &partition.Append{Batch: partition.BatchInfo{ProducerID: -1, Records: 1}}
+			a.Data = batch(1, 64<<10, int64(i), 0, 0)
+			_ = p.admit(a)
+			p.lends = true
+			fill(p, 0)
+		}
+		stalled, other, req := dialled(t, dial()), dialled(t, dial()), fetchFrom(12, topic, 0, 0)
+		stalled.send(req)
+		synctest.Wait()
+		for range 20 {
+			other.ask(fetchFrom(12, topic, 1, 0))
+		}
+		if got := part1(t, stalled.recv(req, stalled.corr)); !bytes.Equal(got.RecordBatches, topic.parts[0].last()) {
+			t.Error("the stalled consumer got other bytes than its partition holds")
+		}
+	})
 }
 
 func TestSessionRefusesWrongRequests(t *testing.T) {

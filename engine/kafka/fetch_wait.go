@@ -8,8 +8,8 @@ import (
 
 // A waiting Fetch subscribes to its partitions. A commit puts its partition on the connection's ready list, and the
 // Fetch then visits only the partitions that have something to report. Some changes notify nobody, such as a deleted
-// ACL or a follower's new leader epoch. A Fetch therefore visits all its partitions when its wait expires, and a
-// session does so at the interval sweepEvery.
+// ACL or a follower's new leader epoch. A Fetch therefore visits all its partitions when its wait expires. A session
+// does so when a request begins or its wait expires, but at most once in sweepEvery.
 
 // readyList collects the subscriptions whose partitions have changed.
 type readyList struct {
@@ -191,10 +191,10 @@ func (c *conn) awaitReady(f *fetch, end time.Duration) bool {
 }
 
 // staysShort reports whether p has only grown, and the Fetch still lacks bytes. Reading after each commit instead would
-// take quadratic time for a large MinBytes.
+// take quadratic time for a large MinBytes, and for a transaction that is open in many partitions.
 func (c *conn) staysShort(f *fetch, p *fetchPart) bool {
 	n, ok := p.part.(Notifier)
-	if !ok || f.minBytes <= 1 || p.code != codeNone {
+	if !ok || f.minBytes <= 1 && !f.committed || p.code != codeNone {
 		return false
 	}
 	bytes, known := n.Unread(p.offset, f.committed)
