@@ -130,6 +130,13 @@ func reclaimOne(t *testing.T, l *wal.Log) {
 // TestReadHoldsSegment releases a segment while a read of it is blocked, and keeps writing. The file must not be reused
 // before the read completes.
 func TestReadHoldsSegment(t *testing.T) {
+	readHoldsSegment(t, func(l *wal.Log) ([]wal.Record, error) { return l.Read(1, 1, 11, 1<<20) })
+	readHoldsSegment(t, func(l *wal.Log) ([]wal.Record, error) {
+		return l.ReadInto(1, 1, 6, 1<<20, func(n int) []byte { return make([]byte, n) })
+	})
+}
+
+func readHoldsSegment(t *testing.T, readEntries func(*wal.Log) ([]wal.Record, error)) {
 	g := vfs.NewGate(vfs.OpRead)
 	l := mustOpen(t, small(vfs.NewFaulty(vfs.NewMem(1), g.Plan), "/wal"))
 	must(t, do(l, entries(1, 1, 11, 1, 1000)...))
@@ -140,7 +147,7 @@ func TestReadHoldsSegment(t *testing.T) {
 	}
 	read := make(chan result, 1)
 	go func() {
-		rs, err := l.Read(1, 1, 11, 1<<20)
+		rs, err := readEntries(l)
 		read <- result{rs, err}
 	}()
 	<-g.Waiting()

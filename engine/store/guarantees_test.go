@@ -98,17 +98,21 @@ func tornIndexIsKept(t *testing.T) error {
 
 // readerMeetsRetention: a reader whose file is dropped during the read gets ErrCompacted, whatever the segment holds.
 func readerMeetsRetention(t *testing.T) error {
-	return errors.Join(readIntoMeetsRetention(t, nil), readIntoMeetsRetention(t, dirty))
+	return errors.Join(readIntoMeetsRetention(t, nil, true), readIntoMeetsRetention(t, dirty, true))
 }
 
-func readIntoMeetsRetention(t *testing.T, alloc func(int) []byte) error {
+// consumerMeetsRetention: that also holds if the bytes pass the checksum, as another partition's batch could.
+func consumerMeetsRetention(t *testing.T) error { return readIntoMeetsRetention(t, dirty, false) }
+
+func readIntoMeetsRetention(t *testing.T, alloc func(int) []byte, punch bool) error {
 	n := newSharedNode(t, 2)
 	n.fill(1, 25_000)
 	n.setPlan(func(c vfs.Call) vfs.Fault {
 		if c.Op == vfs.OpRead && strings.HasSuffix(c.Name, ".shared") {
 			n.plan.Store(nil)
-			n.expire(0, 1)
-			n.must(n.collect(true))
+			if n.expire(0, 1); punch {
+				n.must(n.collect(true))
+			}
 		}
 		return vfs.Fault{}
 	})
@@ -178,6 +182,7 @@ var sharedGuarantees = map[string]struct {
 	"failed log":   {failedIsKept, mutForgetFailed},
 	"torn index":   {tornIndexIsKept, mutTrimIncomplete},
 	"reader":       {readerMeetsRetention, mutNoRecheck},
+	"consumer":     {consumerMeetsRetention, mutNoRecheck},
 	"wrong copy":   {repairIsDurable, mutAnyCopy},
 	"repair":       {repairIsDurable, mutRepairNoSync},
 	"replacement":  {replacementIsAtomic, mutReplaceUnmarked},
