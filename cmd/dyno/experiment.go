@@ -32,6 +32,7 @@ const experimentExamples = `  dyno experiment transport --quick           # a sm
   dyno experiment batching --only headline    # only the key configurations, in about ten minutes
   dyno experiment recovery
   dyno experiment sustained --only three-nodes                    # one row: dyno and Apache Kafka, 10 minutes each
+  dyno experiment sustained --only everyday,saturated             # everyday loads beside Apache Kafka, in two hours
   dyno experiment sustained --with results/local/A,results/local/B  # combine the rows of two results`
 
 // newExperimentCommand returns `dyno experiment`.
@@ -93,6 +94,8 @@ func newExperimentCommand() *cobra.Command {
 		"for sustained: directories of earlier results to include; only the rows in --only are then measured")
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary to measure (default the running binary)")
+	f.StringVar(&cfg.BaseDyno, "base-dyno", "",
+		"for sustained: an earlier dyno binary; adds the rows that compare with it, which --only base selects")
 	f.StringVar(&cfg.Peers, "peers", "", "path of dyno-peers, which runs the other systems (default next to dyno)")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the order of the runs and for the payloads")
 	addLabFlags(cmd, &opt)

@@ -19,6 +19,8 @@ const (
 	// ConfigAsked is the config key for the number of repetitions that the user requested. The key is absent if the
 	// experiment's default was used.
 	ConfigAsked = "repetitions_asked"
+	// ConfigBaseDyno is the config key for the commit of the earlier dyno binary that an experiment compares with.
+	ConfigBaseDyno = "base_dyno"
 	// ConfigCommand is the config key for the command that repeats a comparison of clusters.
 	ConfigCommand = "command"
 	VersionOf     = "version_" // prefix of the config keys that record the versions of other systems

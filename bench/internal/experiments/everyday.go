@@ -112,8 +112,9 @@ var everydayMeans = map[string]any{
 
 // everyday adds everydayRows and their targets.
 func (p *sustainedPlan) everyday() {
-	p.E.Units, p.E.Columns = withOwn(append(p.E.Units, conclusion.UnitsOf("response_p99", "broker_rss")...),
-		append(p.E.Columns, conclusion.ColumnsOf("response_p99", "broker_rss")...), everydayOwn)
+	shared := []string{"response_p50", "response_p99", "broker_rss"}
+	p.E.Units, p.E.Columns = withOwn(append(p.E.Units, conclusion.UnitsOf(shared...)...),
+		append(p.E.Columns, conclusion.ColumnsOf(shared...)...), everydayOwn)
 	maps.Copy(p.E.Config, everydayMeans)
 	fixtures := map[scenario.Setup]*lab.Fixture{}
 	for _, row := range everydayRows {
@@ -145,6 +146,9 @@ func (p *sustainedPlan) everyday() {
 // addEveryday adds the configuration of one system to a row.
 func (p *sustainedPlan) addEveryday(row everydayRow, system string, fixtures map[scenario.Setup]*lab.Fixture) {
 	base := p.everydayLoad(everydayRow{nodes: row.nodes, memoryBytes: row.memoryBytes, client: javaDefaults}, system)
+	if row.set == systemBase { // These rows read no backlog.
+		base.BacklogBytes /= 100
+	}
 	if fixtures[base.Setup] == nil {
 		fixtures[base.Setup] = base.Fixture(fmt.Sprintf("%d-node %s cluster", base.Nodes, system))
 	}
@@ -167,6 +171,9 @@ func (p *sustainedPlan) everydayLoad(row everydayRow, system string) scenario.Ev
 	setup := scenario.Setup{Kafka: system == "kafka", Nodes: cmp.Or(row.nodes, 3), Keyed: row.keyed, Growing: true,
 		Partitions: cmp.Or(row.partitions, 12), RecordBytes: conclusion.Kib, BudgetBytes: gib / 2, SegmentBytes: gib,
 		MemoryBytes: row.memoryBytes}
+	if system == systemBase {
+		setup.Binary = p.Cfg.BaseDyno
+	}
 	e := scenario.Everyday{Sustained: p.load(setup, time.Minute, row.client), Rate: row.rate, Consumers: row.consumers,
 		BacklogBytes: p.scaled(1.5 * gb)}
 	e.Warmup = max(e.WarmupDyno, e.Duration/6)

@@ -4,6 +4,7 @@
 package experiments
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,7 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentCo
 		cfg.Seed = 1
 	}
 	e := plan(name, cfg)
-	if err := e.Select(cfg); err != nil {
+	if err := cmp.Or(checkBase(&e, cfg), e.Select(cfg)); err != nil {
 		return nil, err
 	}
 	if cfg.Repetitions > 0 {

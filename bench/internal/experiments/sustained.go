@@ -124,6 +124,9 @@ func buildSustained(cfg lab.ExperimentConfig) lab.Experiment {
 	p.mixedRetention()
 	p.restart()
 	p.everyday()
+	if cfg.BaseDyno != "" {
+		p.againstBase()
+	}
 	return p.E
 }
 
@@ -183,6 +186,9 @@ func (p *sustainedPlan) add(row, name string, s scenario.Sustained, storedBytes 
 	}
 	if s.Secure {
 		params["protocol"], params["acls"] = "SASL_SSL", strconv.Itoa(scenario.ACLs)
+	}
+	if s.Binary != "" {
+		params[conclusion.ParamSystem] = systemBase
 	}
 	if s.Kafka {
 		params[conclusion.ParamSystem], params["flush"] = "kafka", "default"

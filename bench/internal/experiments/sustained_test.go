@@ -3,7 +3,10 @@ package experiments
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -168,6 +171,39 @@ func TestLongEverydayOnRealNodes(t *testing.T) {
 	}
 	measuredOnce(t, runInFakeLab(t, "sustained", lab.ExperimentConfig{Quick: true,
 		Dyno: []string{labtest.BuildDyno(t)}, Only: slices.Sorted(maps.Keys(want))}), want)
+}
+
+// The base's binary runs the base's configurations, and both binaries get half of the base's rate.
+func TestLongBaseOnRealNodes(t *testing.T) {
+	labtest.Long(t)
+	dyno, dir := labtest.BuildDyno(t), t.TempDir()
+	base, calls := filepath.Join(dir, "base"), filepath.Join(dir, "calls")
+	script := fmt.Sprintf("#!/bin/sh\necho $1 >>%q\nexec %q \"$@\"\n", calls, dyno)
+	if err := os.WriteFile(base, []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	run := runInFakeLab(t, "sustained",
+		lab.ExperimentConfig{Quick: true, Dyno: []string{dyno}, BaseDyno: base, Only: []string{systemBase}})
+	measuredOnce(t, run, map[string]string{"sparse-cpu/dyno": "broker_cores", "sparse-cpu/base": "broker_cores",
+		"half-load/base-rate": "throughput", "half-load/dyno": "response_p99", "half-load/base": "response_p99"})
+	half := math.Ceil(run.Arm("half-load/base-rate").Values("throughput")[0] / 2)
+	for _, name := range []string{"half-load/dyno", "half-load/base"} {
+		if got := run.Arm(name).Values("offered")[0]; got != half {
+			t.Errorf("%s ran at %v records/s, want %v", name, got, half)
+		}
+	}
+	if got, err := os.ReadFile(calls); strings.Count(string(got), "up\n") != 3 {
+		t.Errorf("the base was called with %q (%v), want three clusters", got, err)
+	}
+}
+
+func TestUnusableBaseIsRefused(t *testing.T) {
+	for name, want := range map[string]string{"sustained": "--base-dyno none is missing", "idle": "does not take"} {
+		_, err := Run(t.Context(), name, labtest.FakeLab(t, labtest.FakeGood), lab.ExperimentConfig{BaseDyno: "none"})
+		if !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", name, err, want)
+		}
+	}
 }
 
 // Each kind of row reaches retention on real nodes and gives the values that its targets need.

@@ -45,6 +45,10 @@ func reproduceCommands(run *record.Run) []string {
 	if quick {
 		line += " --quick"
 	}
+	if base, ok := run.Config[conclusion.ConfigBaseDyno].(string); ok {
+		line += " --base-dyno base/bin/dyno"
+		lines = append(lines, "git worktree add --detach base "+base, "make -C base build")
+	}
 	for key := range run.Config {
 		if strings.HasPrefix(key, conclusion.VersionOf) {
 			lines = append(lines, "make build-peers")

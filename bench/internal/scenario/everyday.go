@@ -41,7 +41,7 @@ func (e Everyday) Paced(ctx context.Context, c *SharedCluster) error {
 		v := c.env.Rep.Values
 		v["offered"] = e.Rate
 		if q := res.Report.Response; q != nil {
-			v["response_p99"] = float64(q.P99)
+			v["response_p50"], v["response_p99"] = float64(q.P50), float64(q.P99)
 		}
 		if q := res.Report.E2E; q != nil {
 			v["e2e_p99"] = float64(q.P99)

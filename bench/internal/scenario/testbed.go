@@ -37,6 +37,8 @@ type Setup struct {
 	Growing bool
 	// MemoryBytes, if set, gives each dyno node the GOMEMLIMIT that it would choose in a container of this size.
 	MemoryBytes int64
+	// Binary, if set, is the dyno executable that runs the nodes instead of the experiment's executable.
+	Binary string
 }
 
 // Client contains the producer settings that affect throughput.
@@ -122,6 +124,9 @@ func (t *testbed) configure() (err error) {
 	t.freeLeast.Store(t.freeAtRun)
 	if t.Secure {
 		t.trial.Up = []string{"--secure"}
+	}
+	if t.Binary != "" {
+		t.trial.Dyno = []string{t.Binary}
 	}
 	if t.MemoryBytes > 0 {
 		limit := fmt.Sprintf("GOMEMLIMIT=%d", t.MemoryBytes/100*heapPercent)
