@@ -183,7 +183,8 @@ func TestSessionWaitsForTheLastStableOffset(t *testing.T) {
 		fill(c.topic.parts[0], 0)
 		batches := strings.Count(<-got, ":1")
 		if visits := s.Snapshot().FetchVisits - before; batches != 1 || visits != partitions || time.Since(began) > 0 {
-			t.Errorf("%d batches after %d visits and %v, want 1 after %d", batches, visits, time.Since(began), partitions)
+			t.Errorf("%d batches after %d visits and %v, want 1 after %d", batches, visits, time.Since(began),
+				partitions)
 		}
 	})
 }
