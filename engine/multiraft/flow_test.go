@@ -142,13 +142,12 @@ func TestCatchUpLosesNoMessage(t *testing.T) {
 	})
 }
 
-// sentTo returns the bytes that the leader has sent to a node, and the part that is unacknowledged.
+// sentTo returns the bytes that the leader has sent to a node, and the unacknowledged bytes from the disk.
 func (c *cluster) sentTo(n *node) (sent, inFlight int64) {
 	w, done := c.nodes[0].m.workers[0], make(chan struct{})
 	w.box.call(func() {
 		p := w.peers[n.id]
-		sent = p.sent.cache + p.sent.disk
-		inFlight = sent - p.acked.cache - p.acked.disk
+		sent, inFlight = p.sent.cache+p.sent.disk, p.sent.disk-p.acked.disk
 		close(done)
 	})
 	<-done
@@ -194,7 +193,7 @@ func TestStalledCatchUpKeepsItsWindow(t *testing.T) {
 			c.burst()
 		}
 		c.net.Heal(3)
-		for slow.m.Group(flowGroups).Status().Last < flowEntries/2 {
+		for slow.m.Group(ids.MetadataGroup+1).Status().Last < flowEntries/8 { // most groups still lag
 			pause(time.Millisecond)
 		}
 		slow.log.Hold()
