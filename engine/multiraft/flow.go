@@ -206,7 +206,15 @@ func (w *worker) sendHeld() {
 
 // wouldResend reports whether the link must switch to the disk while its earlier appends are still in flight. Raft
 // would send these entries again, and the acknowledgement of the first copy would refund the second copy too.
-func (l *link) wouldResend() bool { return l.held != nil && l.inFlight() && l.group.fromDisk(l.held) }
+func (l *link) wouldResend() bool {
+	return l.held != nil && l.followsInFlight(l.held) && l.group.fromDisk(l.held)
+}
+
+// followsInFlight reports whether an append comes after appends that may still be on their way. If Raft has gone back
+// behind these appends, it has given them up, and the response to an empty probe would not refund them.
+func (l *link) followsInFlight(m *raftpb.Message) bool {
+	return l.inFlight() && l.marks[len(l.marks)-1].index <= m.Index
+}
 
 // inFlight reports whether an append of the link may still be on its way. A lost append keeps its mark, but the
 // acknowledgement of any later append covers that mark.
@@ -227,7 +235,7 @@ func (w *worker) resumeLink(l *link) {
 	lo := ids.LogIndex(held.Index) + 1
 	switch {
 	case g.log.InMemory(lo):
-	case l.inFlight() && l.peer.silent < silentTicks:
+	case l.followsInFlight(held) && l.peer.silent < silentTicks:
 		// This is a probe. The response to an empty append usually tells whether the earlier appends are lost.
 		l.send(held)
 		l.peer.probe, l.held = false, held

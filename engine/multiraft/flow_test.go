@@ -5,6 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
@@ -185,7 +187,7 @@ func TestSwitchToDiskSendsEachEntryOnce(t *testing.T) {
 
 // A follower whose disk stalls during its catch-up gets only probes, and its full windows fit into its mailbox.
 func TestStalledCatchUpKeepsItsWindow(t *testing.T) {
-	const bursts, probes, sendBytes = 3, 15, flowMailbox * 3 / 4 // as on a WAN
+	const bursts, probes, sendBytes = 3, 6, flowMailbox * 3 / 4 // as on a WAN
 	onFlowCluster(t, sendBytes, 4<<20, func(t *testing.T, c *cluster) {
 		slow := c.nodes[2]
 		c.net.SetLink(1, 3, transport.Link{Loss: 1})
@@ -203,6 +205,10 @@ func TestStalledCatchUpKeepsItsWindow(t *testing.T) {
 		if most := int64(flowMailbox-sendBytes)/2 + message; window > most {
 			t.Errorf("%d bytes from the disk are in flight, want at most %d", window, most)
 		}
+		pause((silentTicks - probeTicks) * TickDefault)
+		if _, inFlight := c.sentTo(slow); inFlight != window || window == 0 {
+			t.Errorf("the bytes in flight changed from %d to %d, although no append counts as lost", window, inFlight)
+		}
 		pause(probes * probeTicks * TickDefault)
 		if _, inFlight := c.sentTo(slow); inFlight > window+probes*message {
 			t.Errorf("the bytes in flight grew from %d to %d", window, inFlight)
@@ -217,7 +223,43 @@ func TestStalledCatchUpKeepsItsWindow(t *testing.T) {
 func TestCatchUpLimitDelaysNoCommit(t *testing.T) {
 	onFlowCluster(t, flowMailbox/8, flowMailbox/8, func(_ *testing.T, c *cluster) {
 		c.burst()
-		pause(10 * time.Second)
+		pause(windowIdleTicks * TickDefault / 2) // a commit must not wait until a read-ahead buffer expires
 		c.expectBursts(1, c.nodes[0])
 	}, func(cfg *Config) { cfg.CatchUpBytesPerSecond = 1 })
+}
+
+// Raft can go back behind a lost append. The follower then accepts each empty probe, which refunds nothing.
+func TestLostAppendAboveTheProbe(t *testing.T) {
+	for fromDisk, ticks := range map[bool]time.Duration{false: silentTicks / 2, true: 2 * silentTicks} {
+		onFlowCluster(t, 2*flowEntryBytes, 64<<20, func(t *testing.T, c *cluster) { // one entry fills a window
+			const id, follower = ids.MetadataGroup + 1, 30
+			g := c.nodes[0].m.Group(id)
+			c.net.SetLink(1, 3, transport.Link{Loss: 1})
+			g.ProposeAll([]*replica.Proposal{{Data: make([]byte, flowEntryBytes)}})
+			pause(10 * time.Millisecond)
+			stuck := false
+			err := g.Call(t.Context(), func() { // one call, so that no probe intervenes
+				g.rep.Unreachable(follower)
+				g.rep.Step(&raftpb.Message{Type: raftpb.MsgAppResp, From: follower, To: uint64(g.Replica()),
+					Term: uint64(g.rep.Role().Term), Index: 1}) // Raft sends entry 2 again
+				g.w.touch(g)
+				g.w.processTouched(g.m.cfg.NowMS())
+				g.log.evict(g.log.seq)
+				l := g.linkTo(follower)
+				if stuck = l.held != nil && l.held.Index == 1 && l.inFlight() && g.fromDisk(l.held); stuck && fromDisk {
+					l.peer.sent.disk += flowEntryBytes
+					l.held, l.marks[0].sent = nil, l.peer.sent
+					g.rep.Unreachable(follower)
+				}
+			})
+			if err != nil || !stuck {
+				t.Fatalf("the link holds no evicted entry below its mark (%v)", err)
+			}
+			c.net.Heal(3)
+			pause(ticks * TickDefault)
+			if got := c.nodes[2].m.Group(id).Status().Applied; got != 2 {
+				t.Errorf("lost append from the disk (%v): the follower has applied entry %d, want 2", fromDisk, got)
+			}
+		})
+	}
 }

@@ -280,6 +280,20 @@ func TestWindowsExpire(t *testing.T) {
 	})
 }
 
+// Producers wait for uncommitted entries, so a follower that needs them again must not wait for the rate limit.
+func TestUncommittedEntriesAreResentAtOnce(t *testing.T) {
+	m := &Manager{catchUpLimiter: newCatchUpLimiter(1, func() time.Duration { return 0 })}
+	m.catchUpLimiter.Sent(1 << 30)
+	g := &Group{m: m, w: &worker{}, log: &groupLog{last: 1}, rep: &replica.Replica{}}
+	win := g.w.windowAt(g, 1)
+	win.entries, win.exempt = []raftpb.Entry{{Index: 1, Data: make([]byte, 100)}}, true
+	for send := range sendsMax {
+		if got, err := (*catchUp)(g).Prefetched(1, 2, 1<<20); len(got) != 1 || err != nil {
+			t.Errorf("send %d: got %d entries and %v", send, len(got), err)
+		}
+	}
+}
+
 // TestProbeIsReadOnce checks that entries are not read again when Raft requests them repeatedly while it probes a peer.
 // The resends count against the limit, and a peer that never accepts the entries holds no memory.
 func TestProbeIsReadOnce(t *testing.T) {

@@ -60,6 +60,7 @@ type window struct {
 
 	waiting bool // Raft asked for entries and got none
 	queued  bool // a disk read for this buffer is queued or running
+	exempt  bool // the latest read was exempt from the rate limit, so resends are exempt too
 	idle    int  // ticks since Raft last asked for entries from this buffer
 	dropped bool
 }
@@ -116,7 +117,7 @@ func (c *catchUp) buffered(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 	out := replica.Limit(win.entries[:min(len(win.entries), int(hi-lo))], bytesMax)
 	// Reading these entries counted only their first send towards the rate limit, so count each resend here. If the
 	// limiter never allows the resend, the read-ahead buffer expires.
-	if win.sends > 0 {
+	if win.sends > 0 && !win.exempt {
 		bytes := dataBytes(out)
 		if c.m.catchUpLimiter.Reserve(bytes) > 0 {
 			return nil, nil
@@ -250,7 +251,7 @@ func (w *worker) reserveRead(bytes int64) bool {
 
 // read reads the next entries of a read-ahead buffer in the background. The read is limited if reserveRead charged it.
 func (w *worker) read(win *window, limited bool) {
-	w.ahead.reading = true
+	w.ahead.reading, win.exempt = true, !limited
 	log, lo, bytesMax := win.group.log, win.end(), win.chunk
 	hi, first, front := (*catchUp)(win.group).Clip(lo, win.limit), log.first, log.front()
 	w.m.background.Go(func() {
