@@ -36,6 +36,7 @@ type buffer struct {
 const (
 	pooledBytesMin = 1 << 10
 	pooledBitsMax  = 23
+	unpooled       = -1 // the class of larger buffers
 )
 
 var bufferPools [4 * pooledBitsMax]sync.Pool
@@ -49,8 +50,12 @@ func (b *Buffers) allocator() func(int) []byte {
 
 // Lend returns n bytes with arbitrary content.
 func (b *Buffers) Lend(n int) []byte {
-	if n < pooledBytesMin || n > 1<<pooledBitsMax {
+	if n < pooledBytesMin {
 		return make([]byte, n)
+	}
+	if n > 1<<pooledBitsMax {
+		b.lent = &buffer{data: make([]byte, n), class: unpooled, next: b.lent}
+		return b.lent.data
 	}
 	shift := bits.Len(uint(n-1)) - 3
 	steps := (n-1)>>shift + 1 // from 5 to 8
@@ -87,6 +92,8 @@ func (b *Buffers) releaseSince(mark *buffer) {
 	for b.lent != mark {
 		buf := b.lent
 		b.lent, buf.next = buf.next, nil
-		bufferPools[buf.class].Put(buf)
+		if buf.class != unpooled {
+			bufferPools[buf.class].Put(buf)
+		}
 	}
 }

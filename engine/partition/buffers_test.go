@@ -3,7 +3,44 @@ package partition
 import (
 	"bytes"
 	"testing"
+
+	"dyno/engine/ids"
+	"dyno/engine/replica"
 )
+
+// lavishLog borrows a large buffer for each read.
+type lavishLog struct {
+	*fakeLog
+	borrow int
+}
+
+func (l lavishLog) ReadInto(lo, hi ids.LogIndex, maxBytes int64, alloc func(int) []byte) ([]replica.Entry, error) {
+	entries, err := l.Read(lo, hi, maxBytes)
+	buf := alloc(l.borrow)
+	for i := range entries {
+		n := copy(buf, entries[i].Data)
+		entries[i].Data, buf = buf[:n], buf[n:]
+	}
+	return entries, err
+}
+
+// A small batch must not pin a large buffer, whether or not the buffer belongs to a pool.
+func TestReadPinsNoLargeBuffer(t *testing.T) {
+	for _, borrow := range []int{1 << 20, 2 << pooledBitsMax} {
+		l := newFakeLog(t, Config{})
+		l.p.Attach(lavishLog{l, borrow})
+		l.lead()
+		want := l.put(plain(1)).Proposal.Data
+		var b Buffers
+		res, err := l.p.Read(ReadArgs{MaxBytes: 1 << 20, One: true, Buffers: &b})
+		if err != nil || len(res.Batches) != 1 || !bytes.Equal(res.Batches[0], want) {
+			t.Fatalf("%d batches, %v", len(res.Batches), err)
+		}
+		if b.lent != nil || cap(res.Batches[0]) > 2*len(want) {
+			t.Errorf("a batch of %d bytes pins a buffer of %d bytes", len(want), borrow)
+		}
+	}
+}
 
 // A read that returns little of what it has borrowed keeps no buffer, and leaves the buffers of earlier reads alone.
 func TestReadsKeepNoUnusedBuffers(t *testing.T) {
