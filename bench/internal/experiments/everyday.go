@@ -32,7 +32,7 @@ type everydayRow struct {
 	rate              float64
 	consumers         int
 	targets           []everydayTarget
-	diskBound         bool // the throughput target is also met at rawShare of the disk's rate
+	diskBound         bool // the throughput target is also met at rawShare of the disk's rate on new space
 }
 
 // everydayTarget is a target for dyno. The fields least and most limit the ratio to Kafka, and bound limits the value.
@@ -94,6 +94,8 @@ var everydayOwn = []ownQuantity{
 	{"e2e_p99", "ns", "lower", "end-to-end p99 ms", 1e-6, "%.1f"},
 	{"broker_cores", "cores", "lower", "cores", 1, "%.2f"},
 	{"backlog_reads", "B/payload-B", "lower", "backlog reads", 1, "%.2f"},
+	{"disk_growth_rate", "MB/s", "", "new space MB/s", 1, "%.0f"},
+	{"payload_of_growth", "x", "higher", "payload/new space", 1, "%.2f"},
 	{"elections", "elections", "lower", "elections", 1, "%.0f"},
 	{"dropped_messages", "messages", "lower", "dropped", 1, "%.0f"},
 	{"worker_reads", "reads", "lower", "worker reads", 1, "%.0f"},
@@ -106,6 +108,9 @@ var everydayMeans = map[string]any{
 		"throughput of four-consumers is the records/s that all consumers read after their first pass",
 	"broker_cores_is":  "CPU seconds per second of all brokers; broker_rss is also the sum over all brokers",
 	"backlog_reads_is": "bytes that the disk read during a cold pass and a second pass, for each byte of the backlog",
+	"disk_growth_rate_is": "the synced write rate into newly allocated space, with one writer for each node; " +
+		"the mean of the rates before and after the load",
+	"payload_of_growth_is": "the payload of all replicas, which share one disk, divided by disk_growth_rate",
 	"elections_is": "counted during the load and its warm-up, as are dropped_messages, worker_reads and " +
 		"rejected_appends",
 }
@@ -130,7 +135,8 @@ func (p *sustainedPlan) everyday() {
 			case t.least > 0:
 				p.AtLeast(name, t.measure, dyno, kafka, t.least)
 				if row.diskBound {
-					p.orDiskBound(name, dyno)
+					p.E.Alternatives[name] = conclusion.Goal{Name: "payload vs. the disk's rate on new space",
+						Measure: "payload_of_growth", Arm: dyno, Against: dyno, AtLeast: rawShare}
 				}
 			case t.most > 0:
 				p.AtMost(name, t.measure, dyno, kafka, t.most)

@@ -33,3 +33,24 @@ func TestDiskRatesReachTheDeviceAndLeaveNoFile(t *testing.T) {
 		t.Errorf("left behind: %v", left)
 	}
 }
+
+func TestGrowthRateReachesTheDeviceAndLeavesNoFile(t *testing.T) {
+	const writers, size = 3, 2 * syncedBytes
+	dir := t.TempDir()
+	before, hasDevice := DiskWritten(dir)
+	rate, err := GrowthRate(t.Context(), dir, writers, size)
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Skip(err)
+	}
+	if after, _ := DiskWritten(dir); err != nil || rate <= 0 || hasDevice && after-before < writers*size {
+		t.Errorf("%v MB/s, %v; the device wrote %d bytes", rate, err, after-before)
+	}
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := GrowthRate(canceled, dir, writers, size); !errors.Is(err, context.Canceled) {
+		t.Errorf("canceled: %v", err)
+	}
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
+	}
+}

@@ -2,7 +2,9 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"dyno/bench/internal/conclusion"
@@ -55,11 +57,40 @@ func (e Everyday) Paced(ctx context.Context, c *SharedCluster) error {
 
 // Saturated writes at full speed, and measures the throughput and the brokers' CPU, memory and disk writes.
 func (e Everyday) Saturated(ctx context.Context, c *SharedCluster) error {
-	if !e.Kafka && !e.Keyed { // Only large batches can reach the disk's rate.
-		if err := e.measureDisk(ctx, c.testbed); err != nil {
-			return err
-		}
+	if e.Kafka || e.Keyed { // Only large batches can reach the disk's rate.
+		return e.saturateGrowing(ctx, c)
 	}
+	if err := e.measureDisk(ctx, c.testbed); err != nil {
+		return err
+	}
+	v := c.env.Rep.Values
+	if v[conclusion.ValueDiskWrite] == 0 { // The file system has no direct I/O.
+		return e.saturateGrowing(ctx, c)
+	}
+	// The rate of a shared disk drifts, so the load is compared with the mean of the rates before and after it.
+	before, err := e.growthRate(ctx, c)
+	if err != nil {
+		return err
+	}
+	if err := e.saturateGrowing(ctx, c); err != nil {
+		return err
+	}
+	after, err := e.growthRate(ctx, c)
+	if err != nil {
+		return err
+	}
+	v["disk_growth_rate"] = (before + after) / 2
+	v["payload_of_growth"] = v["bandwidth"] * float64(e.Nodes) / v["disk_growth_rate"]
+	return nil
+}
+
+// growthRate measures the disk's rate on new space with one writer for each node.
+func (e Everyday) growthRate(ctx context.Context, c *SharedCluster) (float64, error) {
+	rate, err := machine.GrowthRate(ctx, filepath.Dir(c.trial.Dir), e.Nodes, e.RawBytes/int64(e.Nodes))
+	return rate, errors.Join(err, machine.SyncFS(c.trial.Dir))
+}
+
+func (e Everyday) saturateGrowing(ctx context.Context, c *SharedCluster) error {
 	return e.produce(ctx, c, func(spec lab.LoadSpec) (lab.Window, error) {
 		spec.Window += e.Warmup + overtime
 		g := c.start(ctx, "saturate", spec)
