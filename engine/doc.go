@@ -45,7 +45,9 @@
 //
 // Short measurements on two shared cores showed no gain from any of these changes: a client linger of up to 1 ms,
 // GOMAXPROCS above the number of cores, shorter scheduler slices, delaying a commit index until the next message to the
-// same peer, delaying small proposals until the previous proposals are committed, and WAL frames above 4 MiB.
+// same peer, delaying small proposals until the previous proposals are committed or synced, and waking a worker less
+// often. At least 2 ms between syncs saved a tenth of the disk writes and of the CPU at 30 MB/s. It was rejected
+// because it added 0.6 ms to each request, which is many times the sync of a fast disk.
 //
 // Read next: ARCHITECTURE.md for the path of a record, then start.go.
 package engine

@@ -104,7 +104,7 @@ func (w *flusher) reserveRoom(a *Append) error {
 		}
 	}
 	// upper bound on the frame count, as frames average at least half full
-	frames := 4 + 2*a.bytes/w.l.opts.WriteBytesMax
+	frames := 4 + 2*a.bytes/w.frameMax
 	if w.seg != nil && w.pos+w.bytes+a.bytes+frames*flushBytes <= w.seg.size-tailBytes {
 		return nil
 	}
@@ -161,10 +161,10 @@ func (w *flusher) takeSegment(i, payload int, reserve bool) error {
 }
 
 // fits reports whether a record fits into the frame at pos, given the current sizes of the frame and the segment. A
-// record larger than WriteBytesMax gets a frame of its own.
+// record larger than w.frameMax gets a frame of its own.
 func (w *flusher) fits(pos, frame int64, payload int, size int64) bool {
 	n := recordBytes(payload)
-	if frame > 0 && frame+n > w.l.opts.WriteBytesMax {
+	if frame > 0 && frame+n > w.frameMax {
 		return false
 	}
 	return pos+max(frame, flushBytes)+n <= size-tailBytes
@@ -216,12 +216,12 @@ func (w *flusher) encode(h *header, data []byte, vote uint64, reserve bool) erro
 }
 
 // shouldCopy reports whether a payload is copied into the frame buffer (w.arena), after its header. A direct write
-// needs one aligned buffer, so with direct I/O the payload is copied unless the record is larger than WriteBytesMax.
+// needs one aligned buffer, so with direct I/O the payload is copied unless the record is larger than w.frameMax.
 func (w *flusher) shouldCopy(total int64) bool {
 	if w.l.opts.Buffered {
 		return total <= copyBytesMax
 	}
-	return flushBytes+total <= w.l.opts.WriteBytesMax
+	return flushBytes+total <= w.frameMax
 }
 
 // ensureFrame makes sure that the current frame has space for a record with n bytes of payload, starting a new frame or
@@ -294,9 +294,7 @@ func (w *flusher) rotate(reserve bool) error {
 	w.seg = w.next[0]
 	w.next = append(w.next[:0], w.next[1:]...)
 	w.pos, w.page, w.onReserve = 0, w.page[:0], w.l.pool.exhausted()
-	if n := arenaBytes(&w.l.opts, w.seg.size); n > cap(w.arena) {
-		w.arena = vfs.Aligned(n)[:0]
-	}
+	w.sizeArena(w.seg.size)
 	if w.oldest == 0 {
 		w.oldest = w.seg.seq
 	}

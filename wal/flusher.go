@@ -45,7 +45,7 @@ type flusher struct {
 
 	// The following fields describe the frame that is being encoded and will be written at pos.
 	bytes       int64         // size so far, including the flush header; 0 if there is no frame
-	arena       []byte        // buffer for headers, copied payloads and padding; see newFlusher
+	arena       []byte        // buffer for headers, copied payloads and padding; see sizeArena
 	pieceStart  int           // arena[:pieceStart] is in iov already
 	iov         [][]byte      // the buffers to write for the frame, starting with the flush header
 	sync        bool          // a submission in the frame requested a sync
@@ -61,6 +61,7 @@ type flusher struct {
 	stall *time.Timer     // fires when a sync has taken longer than stallAfter
 
 	lastSync     SyncTime
+	frameMax     int64  // the current limit on a frame's size; see allowLargeFrames
 	meanFrame    int64  // see noteFrame
 	spaceChecked uint64 // the last segment for which checkDiskSpace has waited
 
@@ -86,15 +87,36 @@ var zeroPage [pageBytes]byte
 // stallAfter is how long a sync may take before a sync_stall notice is sent.
 const stallAfter = time.Second
 
-// arenaBytes returns the size of the frame buffer for a segment: the largest frame plus the partial pages at both ends.
-func arenaBytes(o *Options, segmentBytes int64) int {
-	return int(min(o.WriteBytesMax, segmentBytes) + 4*pageBytes)
+// firstFrameBytesMax limits the frames of a log that has never had a backlog.
+const firstFrameBytesMax = 4 << 20
+
+// sizeArena makes the frame buffer large enough for the largest frame of a segment and the partial pages at both ends.
+// The buffer is aligned for direct I/O. No frame may be open.
+func (w *flusher) sizeArena(segmentBytes int64) {
+	if n := int(min(w.frameMax, segmentBytes) + 4*pageBytes); n > cap(w.arena) {
+		w.arena = vfs.Aligned(n)[:0]
+	}
 }
 
-// newFlusher returns a flusher. Its frame buffer (arena) is aligned for direct I/O.
+// allowLargeFrames raises the frame limit if the queued submissions exceed it. The disk is then the bottleneck, and
+// fewer syncs leave it more time for writes. No frame may be open.
+func (w *flusher) allowLargeFrames(set []*Append) {
+	if w.frameMax == w.l.opts.WriteBytesMax || len(set) < 2 || w.seg == nil {
+		return
+	}
+	queued := int64(0)
+	for _, a := range set {
+		queued += a.bytes
+	}
+	if queued > w.frameMax {
+		w.frameMax = w.l.opts.WriteBytesMax
+		w.sizeArena(w.seg.size)
+	}
+}
+
 func newFlusher(l *Log) *flusher {
-	n := arenaBytes(&l.opts, l.opts.SegmentBytes)
-	w := &flusher{l: l, arena: vfs.Aligned(n)[:0], page: make([]byte, 0, pageBytes)}
+	w := &flusher{l: l, frameMax: min(l.opts.WriteBytesMax, firstFrameBytesMax), page: make([]byte, 0, pageBytes)}
+	w.sizeArena(l.opts.SegmentBytes)
 	w.stall = time.AfterFunc(stallAfter, func() {
 		l.opts.Notice(Notice{Kind: "sync_stall", Text: "sync is taking longer than " + stallAfter.String()})
 	})
@@ -120,6 +142,7 @@ func (w *flusher) run() {
 			w.idleStep()
 			continue
 		}
+		w.allowLargeFrames(set)
 		w.overlaps = len(set) == 1 && w.l.opts.singleLarge(set[0])
 		for _, a := range set {
 			w.add(a)

@@ -27,7 +27,7 @@ func (o *Options) setDefaults() {
 	}
 	def(&o.SegmentBytes, 64<<20)
 	def(&o.QueueBytesMax, min(64<<20, o.SegmentBytes/2))
-	def(&o.WriteBytesMax, 4<<20)
+	def(&o.WriteBytesMax, 12<<20)
 	def(&o.HeadsBytesMax, 128<<20)
 	if o.SpareSegments == 0 {
 		o.SpareSegments = 2

@@ -116,6 +116,35 @@ func TestAppendReadReopen(t *testing.T) {
 	})
 }
 
+// Submissions that queue up behind a busy flusher share one sync, even if they exceed the initial frame limit.
+func TestBacklogGetsLargeFrames(t *testing.T) {
+	const queued, size = 10, 1 << 20
+	eachFS(t, func(t *testing.T, fs vfs.FS, dir string) {
+		o := wal.Options{FS: fs, Dir: dir, SegmentBytes: 24 << 20, SpareSegments: 1, Space: wal.SpaceAllocated}
+		l, done := mustOpen(t, o), make(chan error, queued)
+		busy, resume := make(chan struct{}), make(chan struct{})
+		must(t, l.Submit(&wal.Append{Records: entries(7, 1, 2, 1, size), Sync: true,
+			Done: func(error) { close(busy); <-resume }}))
+		<-busy
+		before := l.Stats().Syncs
+		for i := range uint64(queued) {
+			if err := l.Submit(&wal.Append{Records: entries(7, 2+i, 3+i, 1, size), Sync: true,
+				Done: func(err error) { done <- err }}); err != nil {
+				done <- err
+			}
+		}
+		close(resume)
+		for range queued {
+			must(t, <-done)
+		}
+		if syncs := l.Stats().Syncs - before; syncs != 1 {
+			t.Errorf("the backlog took %d syncs, want 1", syncs)
+		}
+		must(t, l.Close())
+		wantEntries(t, mustOpen(t, o), 7, 1, 2+queued, 1, size)
+	})
+}
+
 func TestTruncateAndRemove(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs vfs.FS, dir string) {
 		o := small(fs, dir)
