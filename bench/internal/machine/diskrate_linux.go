@@ -18,12 +18,12 @@ import (
 
 const (
 	diskRateBlock = 1 << 20
-	syncedBytes   = 4 << 20 // bytes per sync; equals the largest WAL frame
+	syncedBytes   = 4 << 20 // bytes per sync; the WAL syncs less often only if it has a backlog
 )
 
 // Rates are the sequential rates of a disk, in MB/s.
 type Rates struct {
-	// Write is the write rate with a sync after every 4 MiB. A broker syncs at least that often.
+	// Write is the write rate with a sync after every 4 MiB.
 	Write float64
 	// Unsynced is the write rate with one sync at the end. A disk with a write cache empties the cache while further
 	// writes arrive, so this rate can be twice the rate of a writer that waits for its syncs.
@@ -68,6 +68,7 @@ func DiskRates(ctx context.Context, dir string, size int64) (_ Rates, err error)
 // and one sync for every 4 MiB. The error is errors.ErrUnsupported if the file system has no direct I/O.
 func GrowthRate(ctx context.Context, dir string, writers int, size int64) (_ float64, err error) {
 	var files []*os.File
+	var data [][]byte // brokers share no buffer either
 	defer func() {
 		for _, f := range files {
 			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
@@ -82,17 +83,17 @@ func GrowthRate(ctx context.Context, dir string, writers int, size int64) (_ flo
 		if err != nil {
 			return 0, err
 		}
-		files = append(files, f)
+		files, data = append(files, f), append(data, randomBlock())
 		if err := unix.Fallocate(int(f.Fd()), 0, 0, blocks*syncedBytes); err != nil && err != unix.EOPNOTSUPP {
 			return 0, err
 		}
 	}
-	block, errs, start := randomBlock(), make([]error, writers), time.Now()
+	errs, start := make([]error, writers), time.Now()
 	var wg sync.WaitGroup
 	for i, f := range files {
 		wg.Go(func() {
 			for n := int64(0); n < blocks && errs[i] == nil; n++ {
-				_, err := f.WriteAt(block, n*syncedBytes)
+				_, err := f.WriteAt(data[i], n*syncedBytes)
 				errs[i] = errors.Join(err, datasync(f), ctx.Err())
 			}
 		})
