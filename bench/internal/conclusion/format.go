@@ -66,13 +66,23 @@ func TextOf(run *record.Run, t *record.Target) TargetText {
 		if t.Upper() {
 			want = fmt.Sprintf("≤ %.2fx", t.AtMost)
 		}
-		return TargetText{want, fmt.Sprintf("%.2fx", t.Ratio),
+		found := fmt.Sprintf("%.2fx", t.Ratio)
+		switch rounded := strings.HasSuffix(want, " "+found); { // Rounding must not hide a miss.
+		case rounded && t.Upper() && t.Ratio > t.AtMost:
+			found = "just above " + found
+		case rounded && !t.Upper() && t.Ratio < t.AtLeast:
+			found = "just below " + found
+		}
+		return TargetText{want, found,
 			fmt.Sprintf("%.2f to %.2f (%.0f %%, n=%d)", t.Low, t.High, 100*t.Coverage, t.Repetitions)}
 	}
 	unit, _ := run.Unit(t.Measure)
 	show := func(v float64) string { return formatAmount(v, unit.Unit) }
 	x := TargetText{"≤ " + show(t.AtMost), show(t.Value),
 		fmt.Sprintf("%s to %s (%.0f %%, n=%d)", show(t.Low), show(t.High), 100*t.Coverage, t.Repetitions)}
+	if x.Found == show(t.AtMost) && t.Value > t.AtMost {
+		x.Found = "just above " + x.Found
+	}
 	if t.Worst {
 		x.Span = fmt.Sprintf("the worst of %d, best %s", t.Repetitions, show(t.Low))
 	}
