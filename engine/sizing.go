@@ -43,6 +43,7 @@ const memoryMin = 64 << 20
 type memoryBudgets struct {
 	tail      int64 // the cache of the newest entries; during startup, the cache of entry heads
 	image     int64 // the offloader's copy of one segment
+	frame     int64 // the largest WAL frame
 	keys      int64 // the keys of one pass of log compaction
 	metadata  int64 // see metadata.Image.Bytes; snapshots briefly take a few times as much
 	producers int64
@@ -60,7 +61,7 @@ func divideMemory(limit int64) memoryBudgets {
 	workers := share(256<<20, int64(multiraft.DefaultWorkers()))
 	b := memoryBudgets{
 		tail: share(8, 128<<20), image: share(6, math.MaxInt64), peerQueue: share(16, 64<<20),
-		keys:     share(16, math.MaxInt64),
+		keys: share(16, math.MaxInt64), frame: max(4<<20, share(64, 12<<20)),
 		metadata: share(16, 96<<20), producers: 1 << 30,
 		workers: int(workers), mailbox: share(8*workers, 64<<20), readAhead: share(32*workers, 32<<20),
 		coordinators: backend.CoordinatorMemory{

@@ -41,7 +41,7 @@ func TestMemoryBudgets(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(32))
 	large := divideMemory(math.MaxInt64)
 	want := memoryBudgets{
-		tail: 128 << 20, image: large.image, keys: large.keys,
+		tail: 128 << 20, image: large.image, keys: large.keys, frame: 12 << 20,
 		workers: multiraft.DefaultWorkers(), mailbox: 64 << 20,
 		readAhead: 32 << 20, peerQueue: 64 << 20, metadata: 96 << 20, producers: 1 << 30,
 		coordinators: backend.CoordinatorMemory{

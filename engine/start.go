@@ -221,6 +221,7 @@ func (n *Node) openLog() error {
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events), OversizeBytesMax: entryBytesMax,
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is still empty
+		WriteBytesMax: n.cfg.memory().frame,
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
 		return n.loseLog(fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir))

@@ -109,7 +109,7 @@ type Options struct {
 	// 64 MiB.
 	QueueBytesMax int64
 	// WriteBytesMax bounds the size of a frame, the unit that is written and synced together. Frames stay within
-	// 4 MiB until more than that has queued up, because the frame buffer is always resident. Default: 12 MiB.
+	// 4 MiB unless more than that is queued. The frame buffer grows when it is needed. Default: 12 MiB.
 	WriteBytesMax int64
 	// Buffered makes the log write through the page cache, passing large payloads directly from the caller's memory. By
 	// default, each frame is copied into one buffer and written with direct I/O. Direct I/O is usually faster on a

@@ -61,7 +61,7 @@ type flusher struct {
 	stall *time.Timer     // fires when a sync has taken longer than stallAfter
 
 	lastSync     SyncTime
-	frameMax     int64  // the current limit on a frame's size; see allowLargeFrames
+	frameMax     int64  // the current limit on a frame's size; see chooseFrameMax
 	meanFrame    int64  // see noteFrame
 	spaceChecked uint64 // the last segment for which checkDiskSpace has waited
 
@@ -87,8 +87,8 @@ var zeroPage [pageBytes]byte
 // stallAfter is how long a sync may take before a sync_stall notice is sent.
 const stallAfter = time.Second
 
-// firstFrameBytesMax limits the frames of a log that has never had a backlog.
-const firstFrameBytesMax = 4 << 20
+// usualFrameBytesMax limits the frames of a log without a backlog.
+const usualFrameBytesMax = 4 << 20
 
 // sizeArena makes the frame buffer large enough for the largest frame of a segment and the partial pages at both ends.
 // The buffer is aligned for direct I/O. No frame may be open.
@@ -98,24 +98,33 @@ func (w *flusher) sizeArena(segmentBytes int64) {
 	}
 }
 
-// allowLargeFrames raises the frame limit if the queued submissions exceed it. The disk is then the bottleneck, and
-// fewer syncs leave it more time for writes. No frame may be open.
-func (w *flusher) allowLargeFrames(set []*Append) {
-	if w.frameMax == w.l.opts.WriteBytesMax || len(set) < 2 || w.seg == nil {
+// chooseFrameMax sets the frame limit for the given submissions. No frame may be open.
+func (w *flusher) chooseFrameMax(set []*Append) {
+	if w.seg == nil {
 		return
 	}
-	queued := int64(0)
-	for _, a := range set {
-		queued += a.bytes
+	backlog := int64(0)
+	if len(set) > 1 {
+		for _, a := range set {
+			backlog += a.bytes
+		}
 	}
-	if queued > w.frameMax {
-		w.frameMax = w.l.opts.WriteBytesMax
-		w.sizeArena(w.seg.size)
+	w.frameMax = w.l.opts.frameLimit(backlog, w.l.size(), w.l.limit.Load())
+	w.sizeArena(w.seg.size)
+}
+
+// frameLimit returns the largest frame for a backlog of the given size. A large backlog shows that the disk is the
+// bottleneck, and fewer syncs leave it more time for writes. Frames stay small if the log is far above its size limit,
+// because one pause could not throttle a large frame enough.
+func (o *Options) frameLimit(backlog, size, limit int64) int64 {
+	if backlog > usualFrameBytesMax && pauseFor(o.WriteBytesMax, size, limit, o.SegmentBytes) <= pauseMax {
+		return o.WriteBytesMax
 	}
+	return min(o.WriteBytesMax, usualFrameBytesMax)
 }
 
 func newFlusher(l *Log) *flusher {
-	w := &flusher{l: l, frameMax: min(l.opts.WriteBytesMax, firstFrameBytesMax), page: make([]byte, 0, pageBytes)}
+	w := &flusher{l: l, frameMax: l.opts.frameLimit(0, 0, 0), page: make([]byte, 0, pageBytes)}
 	w.sizeArena(l.opts.SegmentBytes)
 	w.stall = time.AfterFunc(stallAfter, func() {
 		l.opts.Notice(Notice{Kind: "sync_stall", Text: "sync is taking longer than " + stallAfter.String()})
@@ -142,7 +151,7 @@ func (w *flusher) run() {
 			w.idleStep()
 			continue
 		}
-		w.allowLargeFrames(set)
+		w.chooseFrameMax(set)
 		w.overlaps = len(set) == 1 && w.l.opts.singleLarge(set[0])
 		for _, a := range set {
 			w.add(a)

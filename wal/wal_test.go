@@ -116,7 +116,7 @@ func TestAppendReadReopen(t *testing.T) {
 	})
 }
 
-// Submissions that queue up behind a busy flusher share one sync, even if they exceed the initial frame limit.
+// Submissions that queue up behind a busy flusher share one sync, even if they exceed the usual frame limit.
 func TestBacklogGetsLargeFrames(t *testing.T) {
 	const queued, size = 10, 1 << 20
 	eachFS(t, func(t *testing.T, fs vfs.FS, dir string) {

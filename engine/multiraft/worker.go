@@ -256,7 +256,8 @@ const tickVisitsMax = 2000
 const tickStrideMax = 5
 
 // alignedGroupsMin is the number of ticking groups from which all leaders receive their ticks together, once per
-// heartbeat interval. Their heartbeats then share one write to each peer. Followers keep their random timeouts.
+// heartbeat interval. Their heartbeats then share one write to each peer. Followers keep their random timeouts. A
+// leader's timeouts may expire up to one interval early, which at worst repeats a ReadIndex round.
 const alignedGroupsMin = 2 * tickStrideMax
 
 // unelectedMax is how many new groups may wait for their first leader with the normal election timeout. Beyond that,
