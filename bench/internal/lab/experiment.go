@@ -159,7 +159,7 @@ func (e *Experiment) families() (names []string) {
 }
 
 // Restrict keeps only the named configurations, or families of them. It drops each performance target that refers to a
-// removed configuration.
+// removed configuration, or replaces the target by its alternative.
 func (e *Experiment) Restrict(only []string) error {
 	if len(only) == 0 {
 		return nil
@@ -174,9 +174,14 @@ func (e *Experiment) Restrict(only []string) error {
 	gone := func(name string) bool {
 		return !slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.Arm == name })
 	}
-	e.Targets = slices.DeleteFunc(e.Targets, func(g conclusion.Goal) bool {
-		return gone(g.Arm) || !g.Bound() && gone(g.Against)
-	})
+	unmeasured := func(g conclusion.Goal) bool { return gone(g.Arm) || !g.Bound() && gone(g.Against) }
+	for i, g := range e.Targets {
+		if alternative, ok := e.Alternatives[g.Name]; ok && unmeasured(g) {
+			alternative.Name = g.Arm + ", " + alternative.Name
+			e.Targets[i] = alternative
+		}
+	}
+	e.Targets = slices.DeleteFunc(e.Targets, unmeasured)
 	e.Config["only"] = strings.Join(only, ",")
 	return nil
 }

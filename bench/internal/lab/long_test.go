@@ -69,3 +69,17 @@ func TestRateThatIsNotLevelMeetsNoTarget(t *testing.T) {
 		}
 	}
 }
+
+// A run without the other system still judges the alternative of a target.
+func TestRestrictKeepsAnAlternative(t *testing.T) {
+	own := conclusion.Goal{Name: "own", Measure: "share", Arm: "a", Against: "a", AtLeast: 0.9}
+	for only, want := range map[string]int{"a": 1, "b": 0} {
+		e := &Experiment{Cells: []Cell{{Arm: "a"}, {Arm: "b"}}, Config: map[string]any{},
+			Targets:      []conclusion.Goal{{Name: "against b", Measure: "rate", Arm: "a", Against: "b", AtLeast: 3}},
+			Alternatives: map[string]conclusion.Goal{"against b": own}}
+		if err := e.Restrict([]string{only}); err != nil || len(e.Targets) != want ||
+			want > 0 && e.Targets[0].Measure != own.Measure {
+			t.Errorf("only %s: %+v, %v", only, e.Targets, err)
+		}
+	}
+}
