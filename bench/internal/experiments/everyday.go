@@ -95,6 +95,7 @@ var everydayOwn = []ownQuantity{
 	{"broker_cores", "cores", "lower", "cores", 1, "%.2f"},
 	{"backlog_reads", "B/payload-B", "lower", "backlog reads", 1, "%.2f"},
 	{"disk_growth_rate", "MB/s", "", "new space MB/s", 1, "%.0f"},
+	{"disk_growth_rate_after", "MB/s", "", "", 0, ""},
 	{"payload_of_growth", "x", "higher", "payload/new space", 1, "%.2f"},
 	{"elections", "elections", "lower", "elections", 1, "%.0f"},
 	{"dropped_messages", "messages", "lower", "dropped", 1, "%.0f"},

@@ -79,7 +79,7 @@ func (e Everyday) Saturated(ctx context.Context, c *SharedCluster) error {
 	if err != nil {
 		return err
 	}
-	v["disk_growth_rate"] = (before + after) / 2
+	v["disk_growth_rate"], v["disk_growth_rate_after"] = (before+after)/2, after
 	v["payload_of_growth"] = v["bandwidth"] * float64(e.Nodes) / v["disk_growth_rate"]
 	return nil
 }
