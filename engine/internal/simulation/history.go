@@ -155,9 +155,9 @@ func (h *history) checkViews() {
 // checkView checks that a view has every committed record that neither compaction nor retention may remove, and that
 // the view has no key without the key's last record.
 func (h *history) checkView(v *view) {
-	present, keys, last := map[*write]bool{}, map[string]bool{}, map[string]*write{}
+	present, keys, last := map[*write]bool{}, map[string]*write{}, map[string]*write{}
 	for _, w := range v.records {
-		present[w], keys[string(w.key)] = true, true
+		present[w], keys[string(w.key)] = true, w
 	}
 	for _, w := range h.writes {
 		if w.part != v.part || w.txn.outcome != committed || w.offset >= v.end {
@@ -182,7 +182,8 @@ func (h *history) checkView(v *view) {
 		case timed && age < h.deleteRetention:
 			h.t.expect(tombstonesKept, present[w], "%v: the tombstone %v was removed after %v", v, w, age)
 		case !present[w]:
-			h.t.expect(keysStayDeleted, !keys[key], "%v: the tombstone %v is missing, and its key is back", v, w)
+			h.t.expect(keysStayDeleted, keys[key] == nil, "%v: the tombstone %v is missing, and %v is back", v, w,
+				keys[key])
 		}
 	}
 }
