@@ -93,19 +93,19 @@ func (c *cluster) refresh(ctx context.Context, topic string) error {
 
 // requestLeader sends a request to a partition's leader, and retries if the leader has moved or is unavailable. The
 // request callback builds the request, given the topic's id. The read callback handles the response and returns any
-// error that the response contains.
+// error that the response contains. The result is the broker that has answered.
 func (c *cluster) requestLeader(ctx context.Context, topic string, part int32, request func(kadm.TopicID) kmsg.Request,
-	read func(kmsg.Response) error) error {
+	read func(kmsg.Response) error) (node int32, err error) {
 	first := true
-	return c.retry(ctx, func() error {
+	err = c.retry(ctx, func() error {
 		if !first {
 			if err := c.refresh(ctx, topic); err != nil {
 				return err
 			}
 		}
 		first = false
-		node, id := c.leader(topic, part)
-		if node < 0 {
+		var id kadm.TopicID
+		if node, id = c.leader(topic, part); node < 0 {
 			return kerr.LeaderNotAvailable
 		}
 		resp, err := c.cl.Broker(int(node)).Request(ctx, request(id))
@@ -114,6 +114,7 @@ func (c *cluster) requestLeader(ctx context.Context, topic string, part int32, r
 		}
 		return err
 	})
+	return node, err
 }
 
 // retry calls the work function until it succeeds or fails permanently, or until the retry timeout expires.
@@ -153,8 +154,15 @@ const (
 )
 
 // offset returns the start or end offset of a partition. The last argument must be startOffset or endOffset.
-func (c *cluster) offset(ctx context.Context, topic string, part int32, which int64) (at int64, err error) {
-	err = c.requestLeader(ctx, topic, part, func(kadm.TopicID) kmsg.Request {
+func (c *cluster) offset(ctx context.Context, topic string, part int32, which int64) (int64, error) {
+	at, _, err := c.leaderOffset(ctx, topic, part, which)
+	return at, err
+}
+
+// leaderOffset is like offset, and also returns the broker that has answered as the leader.
+func (c *cluster) leaderOffset(ctx context.Context, topic string, part int32, which int64) (at int64, node int32,
+	err error) {
+	node, err = c.requestLeader(ctx, topic, part, func(kadm.TopicID) kmsg.Request {
 		req, rt, rp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopic(),
 			kmsg.NewListOffsetsRequestTopicPartition()
 		rp.Partition, rp.Timestamp = part, which
@@ -172,7 +180,7 @@ func (c *cluster) offset(ctx context.Context, topic string, part int32, which in
 	if err != nil {
 		err = fmt.Errorf("failed to list the offsets of %s-%d: %w", topic, part, err)
 	}
-	return at, err
+	return at, node, err
 }
 
 // config is the value of one topic config.

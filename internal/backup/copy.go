@@ -20,7 +20,8 @@ import (
 //   - A missing record may be a tombstone for a record in an earlier backup. So the copy starts again without reusing
 //     objects, and later backups never reuse an object with such a gap.
 //   - A missing record may be a tombstone for a record that this copy has read. That is possible only if the copy takes
-//     about as long as delete.retention.ms. Such a copy is valid only if the cluster still has all copied records.
+//     about as long as delete.retention.ms, or if a replica that was behind has served a part of it. Such a copy is
+//     valid only if the leader still has all copied records.
 
 // partitionCopy is the state of the backup of one partition. One worker owns it.
 type partitionCopy struct {
@@ -33,6 +34,8 @@ type partitionCopy struct {
 	at      int64  // the offset that is read next
 	records int64  // the number of records that add has copied
 	lateGap bool   // add has met a gap, and records before the gap came from an earlier response or backup
+	leader  int32  // the broker that was the leader when the current scan of the partition began
+	mixed   bool   // another broker has answered a fetch since then
 	object  Object // the object that is being filled
 	data    []byte // the batches of that object
 }
@@ -135,6 +138,9 @@ func (c *partitionCopy) add(ctx context.Context) error {
 	into, begun := c.partition(), time.Now()
 	reused := len(into.Objects) > 0
 	c.at, c.records, c.lateGap, c.object, c.data = into.End, 0, false, Object{}, nil
+	if err := c.confirmLeader(ctx); err != nil {
+		return err
+	}
 	err := c.scan(ctx, func(s *fetchedBatch) error {
 		if s.compacted {
 			c.end, c.lateGap = max(c.end, s.lastStable), c.lateGap || s.fetchOffset > into.Start
@@ -156,10 +162,19 @@ func (c *partitionCopy) add(ctx context.Context) error {
 	into.End = c.at
 	c.reportProgress()
 	// The margin allows for a cleaner that counts a tombstone's time from the start of a long pass.
-	if c.lateGap && time.Since(begun) >= c.job.tombstoneLife[c.topic.Name]/2 {
+	if c.lateGap && (c.mixed || time.Since(begun) >= c.job.tombstoneLife[c.topic.Name]/2) {
 		return c.recount(ctx)
 	}
 	return nil
+}
+
+// confirmLeader finds the leader with a request that only the leader answers. A follower answers fetches too, and may
+// still have records that compaction has removed long ago.
+func (c *partitionCopy) confirmLeader(ctx context.Context) (err error) {
+	if c.mixed = false; c.at < c.end {
+		_, c.leader, err = c.job.leaderOffset(ctx, c.topic.Name, int32(c.index), endOffset)
+	}
+	return err
 }
 
 // take adds a batch to the current object. It replaces a marker or an aborted batch with placeholders.
@@ -208,13 +223,16 @@ func (c *partitionCopy) store(ctx context.Context) error {
 func (c *partitionCopy) recount(ctx context.Context) error {
 	left := c.records
 	c.at, c.end = c.partition().Start, c.partition().End
+	if err := c.confirmLeader(ctx); err != nil {
+		return err
+	}
 	err := c.scan(ctx, func(s *fetchedBatch) error {
 		if s.visible && s.base < c.end {
 			left -= int64(s.Records)
 		}
 		return nil
 	})
-	if err == nil && left != 0 {
+	if err == nil && (left != 0 || c.mixed) {
 		err = errCompacted
 	}
 	return err
@@ -273,7 +291,7 @@ const (
 // of the result in bytes, but a single batch can exceed that limit.
 func (c *partitionCopy) fetch(ctx context.Context, at int64, most int32) (got *kmsg.FetchResponseTopicPartition,
 	err error) {
-	err = c.job.requestLeader(ctx, c.topic.Name, int32(c.index), func(kadm.TopicID) kmsg.Request {
+	node, err := c.job.requestLeader(ctx, c.topic.Name, int32(c.index), func(kadm.TopicID) kmsg.Request {
 		id := c.job.all[c.topic.Name].ID // use the original id, so that a recreated topic is not read
 		req, rt, rp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = int32(c.index), at, most
@@ -297,5 +315,6 @@ func (c *partitionCopy) fetch(ctx context.Context, at int64, most int32) (got *k
 		}
 		return kerr.ErrorForCode(got.ErrorCode)
 	})
+	c.mixed = c.mixed || node != c.leader
 	return got, err
 }

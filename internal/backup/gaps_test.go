@@ -347,6 +347,34 @@ func TestCompactedDuringBackup(t *testing.T) {
 	}
 }
 
+// TestCompactedOnAnotherBroker: a quick copy can miss a tombstone too, if the first broker was far behind the second.
+// The test shortens the tombstone's life instead of waiting.
+func TestCompactedOnAnotherBroker(t *testing.T) {
+	t.Parallel()
+	c, to := format(t, 2, false), place(t, t.TempDir())
+	for i := range c.cfg {
+		c.cfg[i].Limits.RetentionEvery = 20 * time.Millisecond
+	}
+	c.open()
+	c.topic("t", 1, map[string]string{"max.compaction.lag.ms": "1", "delete.retention.ms": "3600000"})
+	if must(c.admin().Metadata(soon(t), "t")).Topics["t"].Partitions[0].Replicas[0] == 1 {
+		c.move("t", 0) // awaitCleaned reads from node 1
+	}
+	put(t, c.client(), "t", "gone=1 a=1 gone b=1")
+	_, _, err := backup.Backup(soon(t), &failing{Place: to, then: func() {
+		c.move("t", 0)
+		c.set("t", "delete.retention.ms", "0")
+		c.set("t", "cleanup.policy", "compact")
+		c.awaitCleaned("t", "gone")
+	}}, backup.Source{Client: c.opts(), ObjectBytes: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := restored(t, to).stored("t"); strings.Contains(got, "gone=1") && !strings.Contains(got, "2:gone=") {
+		t.Errorf("the backup has a deleted key without its tombstone: %s", got)
+	}
+}
+
 // TestCompactedInterrupted: a backup does not resume from objects that have missed a tombstone.
 func TestCompactedInterrupted(t *testing.T) {
 	t.Parallel()

@@ -277,7 +277,7 @@ func (r *restoreJob) send(ctx context.Context, p partRef, at, end int64, some []
 // produce sends the batches in order in one request. Each batch gets its own partition entry, because an entry can hold
 // only one batch.
 func (r *restoreJob) produce(ctx context.Context, p partRef, some [][]byte) error {
-	return r.requestLeader(ctx, p.topic.Name, int32(p.index), func(id kadm.TopicID) kmsg.Request {
+	_, err := r.requestLeader(ctx, p.topic.Name, int32(p.index), func(id kadm.TopicID) kmsg.Request {
 		req, rt := kmsg.NewPtrProduceRequest(), kmsg.NewProduceRequestTopic()
 		for _, b := range some {
 			rp := kmsg.NewProduceRequestTopicPartition()
@@ -300,4 +300,5 @@ func (r *restoreJob) produce(ctx context.Context, p partRef, some [][]byte) erro
 		}
 		return nil
 	})
+	return err
 }
