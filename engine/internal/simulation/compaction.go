@@ -164,6 +164,9 @@ func (r *run) takeView(ctx context.Context, cl *kgo.Client, v view, fetchBytes i
 	}
 	again := v
 	err := r.readReplica(ctx, cl, &v, fetchBytes)
+	if start := r.history.starts[v.part]; err == nil && v.from < start { // a follower may apply the log start late
+		err = fmt.Errorf("the replica starts at offset %d, but the backup starts at offset %d", v.from, start)
+	}
 	if err == nil && v.compacted() {
 		err = r.readReplica(ctx, cl, &again, 1<<20)
 		if err == nil && !slices.Equal(v.records, again.records[:min(len(v.records), len(again.records))]) {

@@ -24,6 +24,7 @@ type history struct {
 	views  []*view        // the views that have not been checked yet
 	ends   map[part]int64 // the offset after the highest offset that was acknowledged or read
 	stable map[part]int64 // the offset after the highest offset that was read
+	starts map[part]int64 // the log starts in the backup, once the backup is restored
 }
 
 // transaction is the outcome of a transaction, as far as clients know it.

@@ -212,6 +212,12 @@ func (r *run) restore(faultsFor time.Duration) error {
 
 // verifyRestoredHistory checks the restored transactional and compacted topics.
 func (r *run) verifyRestoredHistory() error {
+	r.history.starts = map[part]int64{}
+	for _, t := range r.lastBackup.Topics {
+		for i, p := range t.Partitions {
+			r.history.starts[part{t.Name, int32(i)}] = p.Start
+		}
+	}
 	for _, p := range historyParts {
 		end := r.lastBackup.end(p)
 		if stable := r.lastBackup.stable[p]; end < stable {
