@@ -44,7 +44,6 @@ type worker struct {
 	groups     map[ids.GroupID]*Group
 	touched    []*Group
 	ticking    []*Group
-	ticks      int // number of ticks so far
 	unelected  int // number of ticking groups that waited for their first leader at the last tick
 	peers      map[ids.NodeID]*peer
 	order      []ids.NodeID // keys of the peers map, in ascending order
@@ -255,11 +254,6 @@ const tickVisitsMax = 2000
 // tickStrideMax is the most ticks that a replica receives at once. It is the default of replica.Config.HeartbeatTicks.
 const tickStrideMax = 5
 
-// alignedGroupsMin is the number of ticking groups from which all leaders receive their ticks together, once per
-// heartbeat interval. Their heartbeats then share one write to each peer. Followers keep their random timeouts. A
-// leader's timeouts may expire up to one interval early, which at worst repeats a ReadIndex round.
-const alignedGroupsMin = 2 * tickStrideMax
-
 // unelectedMax is how many new groups may wait for their first leader with the normal election timeout. Beyond that,
 // such a group receives only one tick in each visit. So many elections can take longer than the normal timeout, and
 // starting them again would only delay them further. A group that has lost its leader always keeps the normal timeout.
@@ -270,16 +264,13 @@ func (w *worker) tick() {
 	w.expireWindows()
 	w.tickPeers()
 	keep, stride := w.ticking[:0], min(1+len(w.ticking)/tickVisitsMax, tickStrideMax)
-	w.ticks++
-	beat := min(cmp.Or(w.m.cfg.Replica.HeartbeatTicks, tickStrideMax), tickStrideMax)
-	leadersWait := stride == 1 && len(w.ticking) >= alignedGroupsMin && w.ticks%beat != 0
 	congested := w.unelected > unelectedMax
 	w.unelected = 0
 	for _, g := range w.ticking {
 		if g.unelected {
 			w.unelected++
 		}
-		if g.ticksDue++; g.ticksDue < stride || leadersWait && g.rep.Role().State == replica.Leader {
+		if g.ticksDue++; g.ticksDue < stride {
 			keep = append(keep, g)
 			continue
 		}
