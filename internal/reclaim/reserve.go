@@ -87,7 +87,9 @@ func (o *Offloader) freeExpired() error {
 			if r.Files.Last() != before {
 				err = errors.Join(err, beginCut(r)())
 			}
-			if hosting.IsDiskFull(err) { // retention and offloading report all other errors
+			if hosting.NeedsRebuild(err) {
+				r.ReportDamage(err)
+			} else if hosting.IsDiskFull(err) { // retention and offloading report all other errors
 				failure.Store(&err)
 			}
 		})
