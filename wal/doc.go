@@ -224,6 +224,16 @@
 // sequence number); the number of extents u32; for each extent, in ascending order, its position u32 and its size u32;
 // zeros to the end of the page; the extents back to back.
 //
+// # Erasing
+//
+// The bytes of a truncated entry stay in its segment, and in the segment's file when that file is recycled. To remove
+// them from all files, the caller takes these steps:
+//
+//  1. Call EraseSpares(true), and wait for SparesErased. From then on, each new segment begins without stale bytes.
+//  2. Call Seal, and release all sealed segments.
+//  3. Call EraseShared or Discard for each shared segment, and call FreeReusable.
+//  4. Wait for SparesErased again, and call SyncNames and EraseSpares(false).
+//
 // # Damage
 //
 // A damaged byte need not cost the whole log. The caller calls SaveCatalog regularly and opens the log with
@@ -275,7 +285,7 @@
 // One segment is reserved so that a full disk does not stop the node. Once Raft has assigned an index to an entry, the
 // entry must be stored. All data that can be in flight at one time fits into the reserved segment (see
 // Options.QueueBytesMax, and DrainBytesMax in engine/multiraft). Changes to the cluster metadata also use the reserved
-// segment, so a flood of new topics could fill that segment and stop the node.
+// segment, so a flood of new topics could fill that segment and stop the node. HoldBack reserves more segments.
 //
 // # Write strategy
 //

@@ -237,6 +237,27 @@ func (l *Log) size() (n int64) {
 // submissions start to fail.
 func (l *Log) Full() bool { return l.pool.isFull() }
 
+// HoldBack reserves the given number of further segments for a full disk. Only an Append with Reserve may use them, and
+// Full returns true as soon as no other segment is left.
+func (l *Log) HoldBack(segments int) {
+	p := l.pool
+	p.mu.Lock()
+	changed := p.heldBack != segments
+	p.heldBack = segments
+	p.changed.Broadcast()
+	p.mu.Unlock()
+	if changed {
+		p.kick()
+	}
+}
+
+// HeldBack returns the size of the segments that HoldBack has reserved.
+func (l *Log) HeldBack() int64 {
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	return int64(l.pool.heldBack) * l.opts.SegmentBytes
+}
+
 // Room returns about how many more bytes fit into the segments that exist, including the reserved segment. It subtracts
 // the submissions that are queued.
 func (l *Log) Room() int64 {

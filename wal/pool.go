@@ -47,6 +47,8 @@ type pool struct {
 	err        error  // once set, the get method always returns this error
 	zeroPolicy zeroPolicy
 	bursts     bursts
+	heldBack   int // see Log.HoldBack
+	erasing    erasing
 }
 
 // spare is a prepared file that will become a segment.
@@ -54,12 +56,13 @@ type spare struct {
 	name string   // base name; ends in tmpSuffix until the file is zeroed
 	file vfs.File // nil if the file is not open
 	zeros
+	stale contents
 }
 
 func newPool(l *Log) *pool {
 	p := &pool{l: l, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}), nextSeq: 1,
 		nextNum: 1}
-	p.changed.L = &p.mu
+	p.changed.L, p.erasing.released = &p.mu, map[string]contents{}
 	p.zeroedOnly = l.opts.Space == SpaceWritten
 	return p
 }
@@ -73,6 +76,12 @@ func (p *pool) kick() {
 
 // usable reports whether a file can become a segment without further zero-filling; p.mu is held.
 func (p *pool) usable(z *zeros) bool { return !p.zeroedOnly || z.missing(p.l.opts.SegmentBytes) == 0 }
+
+// reserved returns the number of segments that only an Append with Reserve may use. The caller holds p.mu.
+func (p *pool) reserved() int { return 1 + p.heldBack }
+
+// sparesWanted returns the number of spare files that the pool creates. The caller holds p.mu.
+func (p *pool) sparesWanted() int { return p.l.opts.SpareSegments + p.heldBack }
 
 // count returns the number of segments that the pool could give to the flusher. The caller holds p.mu.
 func (p *pool) count() int { return p.available(p.zeroedOnly) }
@@ -98,17 +107,16 @@ func (p *pool) available(zeroedOnly bool) int {
 func (p *pool) get(reserve bool) (*segment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	need := 2
-	if reserve {
-		need = 1
-	}
 	defer func() { p.wanted = false }()
 	for waits := false; ; waits = true {
 		if p.err != nil {
 			return nil, p.err
 		}
-		n := p.count()
-		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && (n > 1 || reserve && p.full) {
+		n, need := p.count(), p.reserved()+1
+		if reserve {
+			need = 1
+		}
+		if p.ready != nil && !p.filling && p.usable(&p.ready.zeros) && (n > p.reserved() || reserve && p.full) {
 			s := p.ready
 			p.ready = nil
 			p.kick()
@@ -129,7 +137,7 @@ func (p *pool) get(reserve bool) (*segment, error) {
 func (p *pool) awaitAllocation() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.available(false) < 2 && !p.full && !p.noFD && p.err == nil {
+	for p.available(false) <= p.reserved() && !p.full && !p.noFD && p.err == nil {
 		p.changed.Wait()
 	}
 }
@@ -138,7 +146,7 @@ func (p *pool) awaitAllocation() {
 func (p *pool) isFull() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.full && p.count() < 2
+	return p.full && p.count() <= p.reserved()
 }
 
 // exhausted reports whether the flusher has taken the pool's last segment and the disk has no space for a new file.
@@ -159,9 +167,11 @@ func (p *pool) bytes() int64 {
 }
 
 // addReleased adds the file of a released segment to the pool, by base name.
-func (p *pool) addReleased(name string) {
+func (p *pool) addReleased(name string, stale contents) {
 	p.mu.Lock()
-	p.released = append(p.released, name)
+	if p.released = append(p.released, name); stale.known {
+		p.erasing.released[name] = stale
+	}
 	p.mu.Unlock()
 	p.kick()
 }
@@ -190,7 +200,7 @@ func (p *pool) takeReusable(keep int) (name string, ok bool) {
 // refill queues discarded shared segments for recycling while the pool has too few fully zeroed files. Recycling is
 // cheaper than creating and zero-filling new files. The caller holds p.mu.
 func (p *pool) refill() {
-	for len(p.reusable) > 0 && p.available(true) <= p.l.opts.SpareSegments {
+	for len(p.reusable) > 0 && p.available(true) <= p.sparesWanted() {
 		p.released, p.reusable = append(p.released, p.reusable[0]), p.reusable[1:]
 	}
 }
@@ -261,7 +271,7 @@ func (p *pool) run() {
 }
 
 // step performs the pool's most urgent task. From most to least urgent, the tasks are preparing the next segment,
-// recycling a released file, creating a spare, and writing zeros.
+// recycling a released file, creating a spare, erasing a file, and writing zeros.
 func (p *pool) step() (worked bool, err error) {
 	p.mu.Lock()
 	p.refill()
@@ -270,7 +280,7 @@ func (p *pool) step() (worked bool, err error) {
 	if len(p.released) > 0 {
 		back = p.released[0]
 	}
-	needSpare := len(p.spares)+len(p.released) < p.l.opts.SpareSegments && !p.full
+	needSpare := len(p.spares)+len(p.released) < p.sparesWanted() && !p.full
 	dead := p.err != nil
 	p.mu.Unlock()
 	switch {
@@ -282,6 +292,8 @@ func (p *pool) step() (worked bool, err error) {
 		return true, p.recycle(back)
 	case needSpare:
 		return true, p.add()
+	case p.eraseOne():
+		return true, nil
 	}
 	return p.fill()
 }
@@ -349,7 +361,7 @@ func (p *pool) prepare(sp *spare) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.file, s.zeros = f, sp.zeros
+	s.file, s.zeros, s.stale = f, sp.zeros, sp.stale
 	p.remove(sp)
 	p.nextSeq++
 	p.ready = s
@@ -379,12 +391,12 @@ func (p *pool) recycle(name string) error {
 	}
 	// Many segments may be released at once. Keep enough of them for the log to grow back to its size limit.
 	room := (p.l.limit.Load() - p.l.Size()) / o.SegmentBytes
-	most := max(int64(o.SpareSegments+o.RecycleMax), room-1)
 	// A file from before vfs.WriteInPlace reserves no space, unlike the file that replaces it.
 	outdated := vfs.CopiesOnWrite(o.FS, full) && !vfs.CopiesOnWrite(o.FS, o.Dir)
 	p.mu.Lock()
-	if p.full { // the caller needs the space for its own files
-		most = int64(o.SpareSegments) + 1
+	most := max(int64(p.sparesWanted()+o.RecycleMax), room-1)
+	if p.full || p.erasing.on { // the caller needs the space for its own files, or each kept file must be erased
+		most = int64(p.sparesWanted()) + 1
 	}
 	keep := size == o.SegmentBytes && !outdated && int64(len(p.spares)) < most
 	kept := name
@@ -393,6 +405,10 @@ func (p *pool) recycle(name string) error {
 		p.nextNum++
 	}
 	p.mu.Unlock()
+	var stale contents
+	if keep {
+		stale, keep = p.eraseReleased(name)
+	}
 	switch {
 	case !keep:
 		err = vfs.RemoveLarge(o.FS, full)
@@ -406,8 +422,9 @@ func (p *pool) recycle(name string) error {
 	}
 	p.mu.Lock()
 	p.released = p.released[1:]
+	delete(p.erasing.released, name)
 	if keep {
-		p.spares = append(p.spares, &spare{name: kept, zeros: zeros{size, size}})
+		p.spares = append(p.spares, &spare{name: kept, zeros: zeros{size, size}, stale: stale})
 		p.l.counters.segmentsReused.Add(1)
 	}
 	p.changed.Broadcast()

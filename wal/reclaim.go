@@ -17,6 +17,16 @@ const moveBytesMax = 1 << 20
 // returns false if there is no sealed segment.
 func (l *Log) Oldest() (SegmentInfo, bool) { return l.Next(0) }
 
+// OldestSeq returns the sequence number of the oldest segment that is not released, or 0 if there is none.
+func (l *Log) OldestSeq() uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if len(l.segs) == 0 {
+		return 0
+	}
+	return l.segs[0].seq
+}
+
 // Next describes the live entries of the first sealed segment whose sequence number is above seq; see Oldest.
 func (l *Log) Next(seq uint64) (SegmentInfo, bool) {
 	l.mu.RLock()
@@ -272,6 +282,7 @@ func (w *flusher) release(free []*segment) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
+	l.pool.noteLeaving(len(free))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.segs = append(l.segs[:0:0], l.segs[len(free):]...)
@@ -289,9 +300,11 @@ func (l *Log) reuse(s *segment) {
 		return
 	}
 	f.Close() // close without holding l.mu; errors do not matter, as all writes are synced
-	if !l.keepShared(s) {
-		l.pool.addReleased(path.Base(s.name))
+	if stale := s.stale; !l.keepShared(s) {
+		stale.end = max(stale.end, pageCeil(s.end+tailBytes))
+		l.pool.addReleased(path.Base(s.name), stale)
 	}
+	l.pool.noteLeaving(-1)
 }
 
 // keepShared reports whether a released segment is shared. If so, it records that the segment is no longer part of the
@@ -301,7 +314,7 @@ func (l *Log) keepShared(s *segment) bool {
 	if shared && f.inLog {
 		l.shared.put(s.seq, sharedFile{})
 		if l.opts.mut.has(mutReuseShared) {
-			l.pool.addReleased(sharedName(s.seq, false))
+			l.pool.addReleased(sharedName(s.seq, false), contents{})
 		}
 	}
 	return shared

@@ -13,7 +13,8 @@ type segment struct {
 	name  string // path
 	file  vfs.File
 	size  int64
-	zeros // zero-filling progress; owned by the pool until the flusher takes the segment
+	zeros          // zero-filling progress; owned by the pool until the flusher takes the segment
+	stale contents // what is left from earlier uses of the file; owned like zeros
 
 	// guarded by Log.mu
 	end     int64    // position after the last record

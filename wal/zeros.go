@@ -111,10 +111,10 @@ func (p *pool) needsZeros() bool {
 func (p *pool) add() error {
 	o := &p.l.opts
 	p.mu.Lock()
-	sp := &spare{name: spareName(p.nextNum) + tmpSuffix}
+	sp := &spare{name: spareName(p.nextNum) + tmpSuffix, stale: erased}
 	p.nextNum++
 	p.mu.Unlock()
-	reserved, err := sp.allocate(o)
+	reserved, err := sp.allocate(o, p.l.HeldBack())
 	if err != nil {
 		return p.discard(sp.file, sp.name, err)
 	}
@@ -145,8 +145,8 @@ func (p *pool) addUsable() error {
 
 // allocate creates and preallocates the spare's file. The result reserved is true if the file system guarantees that
 // writes to the file need no more space.
-func (s *spare) allocate(o *Options) (reserved bool, err error) {
-	if err := o.checkMargin(o.SegmentBytes); err != nil {
+func (s *spare) allocate(o *Options, heldBack int64) (reserved bool, err error) {
+	if err := o.checkMargin(o.SegmentBytes + heldBack); err != nil {
 		return false, err
 	}
 	if s.file, err = o.FS.Create(path.Join(o.Dir, s.name)); err != nil {
@@ -161,7 +161,7 @@ func (s *spare) allocate(o *Options) (reserved bool, err error) {
 
 // CheckMargin returns syscall.ENOSPC if the file system uses copy-on-write, and storing more bytes would take the free
 // space that the log needs to overwrite its prepared segments. Call it before adding much data to the log's disk.
-func (l *Log) CheckMargin(bytes int64) error { return l.opts.checkMargin(bytes) }
+func (l *Log) CheckMargin(bytes int64) error { return l.opts.checkMargin(bytes + l.HeldBack()) }
 
 func (o *Options) checkMargin(bytes int64) error {
 	if !vfs.CopiesOnWrite(o.FS, o.Dir) {

@@ -120,3 +120,23 @@ func (x *faultyFile) Space() (int64, error) { return Space(x.inner) }
 
 func (f *slowFile) Punch(off, n int64) error { return Punch(f.File, off, n) }
 func (f *slowFile) Space() (int64, error)    { return Space(f.File) }
+
+// Erase makes the range [off, off+n) read as zeros. It punches out whole pages if it can, and overwrites the rest. The
+// change is durable after Datasync.
+func Erase(f File, off, n int64) error {
+	from, to := (off+DirectAlign-1)/DirectAlign*DirectAlign, (off+n)/DirectAlign*DirectAlign
+	if from < to && Punch(f, from, to-from) == nil {
+		return errors.Join(overwrite(f, off, from-off), overwrite(f, to, off+n-to))
+	}
+	return overwrite(f, off, n)
+}
+
+func overwrite(f File, off, n int64) error {
+	zeros := make([]byte, min(n, 1<<20))
+	for end := off + n; off < end; off += int64(len(zeros)) {
+		if _, err := f.WriteAt(zeros[:min(int64(len(zeros)), end-off)], off); err != nil {
+			return err
+		}
+	}
+	return nil
+}
