@@ -193,6 +193,14 @@ func (l *Log) stageMeta(m *meta, batch []byte) error {
 		w.bufs = append(w.bufs, batch)
 		w.bufBytes += m.bytes
 	}
+	if w.addEntry(m); w.bufBytes >= writeBytesMax || int64(len(w.idxBuf)) >= writeBytesMax {
+		return w.write()
+	}
+	return nil
+}
+
+// addEntry adds an entry to the index frame that is being built.
+func (w *writer) addEntry(m *meta) {
 	if n := len(w.f.sum.runs); n == 0 || m.term != w.f.sum.runs[n-1].term {
 		last, _, end := w.position()
 		w.f.sum.runs = append(w.f.sum.runs, run{last + 1, m.term, end})
@@ -201,10 +209,6 @@ func (l *Log) stageMeta(m *meta, batch []byte) error {
 	if w.build.full() {
 		w.endFrame()
 	}
-	if w.bufBytes >= writeBytesMax || int64(len(w.idxBuf)) >= writeBytesMax {
-		return w.write()
-	}
-	return nil
 }
 
 // idxBytesMax is the size at which an index file counts as full. An index file can grow faster than its data file if

@@ -46,6 +46,9 @@ type fileKey struct {
 	fs   vfs.FS
 	path string // without suffix
 	gone bool   // the files were removed or closed and must not be cached; guarded by Cache.mu
+	// replaced is set before Hollow changes the files. Nothing that was read through this key is valid afterwards.
+	replaced  atomic.Bool
+	unpunched atomic.Bool // see Log.Repunch
 }
 
 // handle holds an open data file and its open index file. Cache.mu guards the fields refs and cached.

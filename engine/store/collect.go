@@ -85,9 +85,11 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 //
 // If the argument thorough is true, Collect frees dead space even below the bound. Set it when the disk is nearly full.
 // The result more is true if work remains for another call. After an error in one segment, Collect continues with the
-// next segment, and returns the first error at the end. Collect must not be called concurrently. If thorough is false,
-// Collect returns immediately if no log has changed.
+// next segment, and returns the first error at the end. If thorough is false, Collect returns
+// immediately if no log has changed.
 func (s *Shared) Collect(thorough bool) (more bool, err error) {
+	s.collecting.Lock()
+	defer s.collecting.Unlock()
 	s.mu.Lock()
 	changed, stats := s.changed, s.stats
 	thorough = thorough || s.sweep
@@ -243,11 +245,7 @@ func (c *collection) trim() error {
 		if couldPunch && c.cannotPunch { // compacting tolerates more dead space, so choose the segments again
 			break
 		}
-		var sum int64
-		for _, e := range extents[p.Seq] {
-			sum += e.Bytes
-		}
-		if sum != p.live && !forced().has(mutTrimIncomplete) {
+		if totalBytes(extents[p.Seq]) != p.live && !forced().has(mutTrimIncomplete) {
 			// Some live batches could not be located, so trimming this segment could free their bytes.
 			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
 			continue

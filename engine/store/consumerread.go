@@ -26,11 +26,16 @@ func (r *consumerRead) release() {
 func (r *consumerRead) plan(f *file, h *handle, spans []span, offset ids.Offset, maxBytes int64, one bool) error {
 	left := maxBytes
 	err := walk(f, h, spans, func(it *item) bool {
-		if it.kind != entryBatch || it.end() <= offset {
+		if it.kind != entryBatch && it.kind != entryHollow || it.end() <= offset {
 			return true
 		}
 		switch left -= it.bytes; {
 		case it.delta < 0:
+			return false
+		case it.kind == entryHollow:
+			if len(r.items) == 0 {
+				r.items = append(r.items, *it)
+			}
 			return false
 		case left >= 0 || one && len(r.items) == 0:
 			r.items = append(r.items, *it)

@@ -42,10 +42,13 @@
 //	   after the fixed part. The size in the fixed part is that of the batches, and
 //	   the log file does not grow. Each batch also has the distance from the end of
 //	   the previous batch to its own position (varint)
+//	O  like E, but with hollow entries instead of batches. Each has its number of
+//	   offsets, its length and its data. The size in the fixed part is that of a hole
+//	   in the log file
 //	S  seal, the last frame of a full file: the file's summary (last index and term,
 //	   end offset, size, largest timestamp, start of each term), then segment (8) and
-//	   bytes (8) for each shared segment that the file refers to, then the frame's
-//	   length, so that Open can find the seal from the end without scanning the file
+//	   bytes (8) for each shared segment that the file refers to (segment 0 stands for
+//	   the holes), then the frame's length, so that Open can find the seal from the end
 //	K  checkpoint: first index of the whole log, summary of this file, state
 //
 // Every byte of a batch is verified: its checksum covers the bytes from 21 on, and the base offset, length, epoch and
@@ -116,6 +119,19 @@
 // decreasing, or in which compaction has recently deleted batches. Each file uses 16 bytes of memory for each
 // segment that it refers to.
 //
+// # Hollow entries
+//
+// Hollow replaces obsolete batches of a sealed file by short remains, which it stores in the index. Such files exist
+// from cluster level 10 on. Hollow takes these steps, and syncs after each step:
+//
+//  1. Write a complete new index under the name hollowed-<index>-<offset>.idx.
+//  2. Punch the batches out of the log file, or overwrite them with zeros.
+//  3. Delete the following files, if the new index also covers their entries.
+//  4. Rename the new index to the name of the old index.
+//
+// Open deletes a new index that is incomplete, and otherwise resumes at step 2. A read that overlaps with steps 2 to 4
+// is repeated. References to shared segments leave the view after step 4, so reason 2 above still holds.
+//
 // # Damage
 //
 // Verify reads stored entries from the disk and lists the damaged batches. Repair overwrites them with copies, which it
@@ -127,7 +143,7 @@
 // # Invariants
 //
 //   - Readers see an immutable view of one checkpoint. The writer never changes bytes that the checkpoint covers,
-//     except that Repair restores them.
+//     except that Repair restores them and Hollow frees them.
 //   - Only the holder of Log.mu writes. Readers hold no lock during I/O.
 //   - After a failed sync the content of the files is unknown. The log rejects all writes and never syncs the same
 //     descriptor again.

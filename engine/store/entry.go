@@ -123,7 +123,8 @@ const (
 	entryEmpty   = 0
 	entryBatch   = 1
 	entryPayload = 2
-	entryKinds   = 3
+	entryHollow  = 3
+	entryKinds   = 3 // the mask
 
 	flagTerm = 4 // the term has increased; the increase is encoded after the flags
 	flagType = 8 // the entry's type is not 0 and is encoded after the flags
@@ -140,6 +141,7 @@ type span struct {
 	logPos, bytes int64  // position in the log file, and total size of the batches
 	segment       uint64 // shared WAL segment, or 0 if the batches are in the data file
 	maxMS         int64  // largest timestamp, or noTime if there are no batches
+	hollow        bool   // the frame has no batches, and bytes is the size of a hole in the data file
 }
 
 const noTime = math.MinInt64
@@ -172,6 +174,8 @@ func (w *builder) reset(first ids.LogIndex, term ids.Term, base ids.Offset, logP
 func (w *builder) full() bool {
 	if w.segment != 0 {
 		return w.count >= frameRefsMax
+	} else if w.hollow {
+		return w.count >= frameEntriesMax
 	}
 	return w.count >= frameEntriesMax || w.bytes >= frameLogBytesMax
 }
@@ -196,6 +200,10 @@ func (w *builder) add(m *meta) {
 	switch m.kind {
 	case entryBatch:
 		w.addBatch(m)
+	case entryHollow:
+		w.entries = binary.AppendUvarint(w.entries, uint64(m.delta+1))
+		w.end += ids.Offset(m.delta) + 1
+		fallthrough
 	case entryPayload:
 		w.entries = binary.AppendUvarint(w.entries, uint64(len(m.payload)))
 		w.entries = append(w.entries, m.payload...)
@@ -225,6 +233,8 @@ func (w *builder) addBatch(m *meta) {
 func (s *span) kind() byte {
 	if s.segment != 0 {
 		return kindRefs
+	} else if s.hollow {
+		return kindHollow
 	}
 	return kindEntries
 }
@@ -264,7 +274,7 @@ func parseSpan(f *frame) (s span, last ids.Term, ok bool) {
 	u := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 	s = span{pos: f.pos, length: f.end() - f.pos, first: ids.LogIndex(u(0)), count: int64(u(1)), term: ids.Term(u(2)),
 		base: ids.Offset(u(3)), end: ids.Offset(u(4)), logPos: int64(u(5)), bytes: int64(u(6)), maxMS: int64(u(7))}
-	if f.kind == kindRefs && len(b) >= spanBytes+8 {
+	if s.hollow = f.kind == kindHollow; f.kind == kindRefs && len(b) >= spanBytes+8 {
 		s.segment = u(9)
 	}
 	ok = s.count > 0 && s.count <= int64(len(b)-s.fixedBytes()) && s.bytes >= 0 && s.end >= s.base && s.logPos >= 0
@@ -303,15 +313,17 @@ func decodeItems(s *span, body []byte, out []item) (_ []item, ok bool) {
 			bytes += m.bytes
 		case entryPayload:
 			m.payload = d.take(d.uvarint())
-		case entryKinds:
-			d.bad = true
+		case entryHollow:
+			m.delta = int64(d.uvarint()) - 1
+			m.payload, end = d.take(d.uvarint()), end+ids.Offset(m.delta)+1
+			d.bad = d.bad || !s.hollow || m.delta < -1 || m.delta > math.MaxInt32
 		}
-		if d.bad || s.segment != 0 && m.kind != entryBatch {
+		if d.bad || s.segment != 0 && m.kind != entryBatch || s.hollow && m.kind == entryBatch {
 			return nil, false
 		}
 		out = append(out, m)
 	}
-	if end != s.end || bytes != s.bytes || len(d.b) != 0 {
+	if end != s.end || bytes != s.bytes && !s.hollow || len(d.b) != 0 {
 		return nil, false
 	}
 	return out, true

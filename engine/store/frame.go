@@ -20,6 +20,7 @@ const (
 	kindHead       = 'H' // first frame of a file
 	kindEntries    = 'E'
 	kindRefs       = 'R' // entries whose batches are in one shared segment
+	kindHollow     = 'O' // entries without a batch in any file
 	kindCheckpoint = 'K'
 	kindSeal       = 'S' // last frame of a file that is full
 )
@@ -32,6 +33,10 @@ type frame struct {
 	pos     int64
 	durable int64 // durable watermark: bytes of the file that were synced before the frame was written
 	body    []byte
+}
+
+func (f *frame) listsEntries() bool {
+	return f.kind == kindEntries || f.kind == kindRefs || f.kind == kindHollow
 }
 
 func (f *frame) end() int64 { return f.pos + align(frameHeaderBytes+int64(len(f.body))) }

@@ -108,16 +108,16 @@ func (m *model) check(l *Log) error {
 	if state, err := l.State(); err != nil || !bytes.Equal(state, m.state) {
 		return fmt.Errorf("state %q, want %q: %v", state, m.state, err)
 	}
-	if err := m.checkEntries(l); err != nil {
+	if err := firstError(m.checkEntries(l, 700), m.checkEntries(l, 1<<20)); err != nil {
 		return err
 	}
 	return m.checkOffsets(l)
 }
 
-func (m *model) checkEntries(l *Log) error {
+func (m *model) checkEntries(l *Log, maxBytes int64) error {
 	at := m.before
 	for i := 0; i < len(m.entries); {
-		got, err := l.Entries(m.entries[i].Index, m.last().Index+1, 700)
+		got, err := l.Entries(m.entries[i].Index, m.last().Index+1, maxBytes)
 		if err != nil || len(got) == 0 {
 			return fmt.Errorf("entries from %d: %d, %v", m.entries[i].Index, len(got), err)
 		}

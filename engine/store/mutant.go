@@ -17,6 +17,7 @@ const (
 	mutAnyCopy                            // Repair accepts any data as the copy of a batch
 	mutRepairNoSync                       // Repair does not sync the data file
 	mutReplaceUnmarked                    // Replace swaps the files without its markers
+	mutHollowNoSync                       // Hollow frees batches before its new index is durable
 )
 
 func (m mutant) has(x mutant) bool { return m&x != 0 }

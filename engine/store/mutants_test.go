@@ -14,3 +14,10 @@ func TestMutantsShared(t *testing.T) {
 		}
 	}
 }
+
+func TestMutantsHollow(t *testing.T) {
+	defer forcedMutant.Store(0)
+	if forcedMutant.Store(uint32(mutHollowNoSync)); cutDuringHollow(t) == nil {
+		t.Error("the scenario passes although the new index is not synced")
+	}
+}

@@ -43,8 +43,14 @@ func (l *Log) open(f *file) (*handle, error) {
 	return nil, &CorruptError{File: f.key.path, What: "file is missing"}
 }
 
-// withFile opens f and passes the handle and the summaries of its index frames (spans) to the callback.
-func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) error {
+// withFile opens f and passes the handle and the summaries of its index frames (spans) to the callback. It returns
+// errReplaced if Hollow has changed the file meanwhile, and the callback's results are then invalid.
+func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) (err error) {
+	defer func() {
+		if f.key.replaced.Load() && !forced().has(mutNoRecheck) {
+			err = errReplaced
+		}
+	}()
 	h, err := l.open(f)
 	if err != nil {
 		return err
@@ -55,6 +61,35 @@ func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) error {
 		return err
 	}
 	return do(h, spans)
+}
+
+// errReplaced means that a read must be repeated with the current view.
+var errReplaced = fmt.Errorf("%w: the file was changed during the read", ErrCompacted)
+
+// retry calls the callback with the current view, again until Hollow does not interfere.
+func (l *Log) retry(read func(*view) error) error {
+	for {
+		if err := read(l.view.Load()); !errors.Is(err, errReplaced) {
+			return err
+		}
+		l.mu.Lock() // waits for Hollow
+		err := l.checkUsable()
+		l.mu.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// find returns the file that holds an entry. Errors: ErrCompacted, ErrUnavailable.
+func (v *view) find(index ids.LogIndex) (*file, error) {
+	switch before, last := v.bounds(); {
+	case index <= before.Index:
+		return nil, ErrCompacted
+	case index > last.Index:
+		return nil, ErrUnavailable
+	}
+	return v.at(index), nil
 }
 
 // loadSpans returns the summaries of a file's index frames. For a sealed file, they are read once per handle.
@@ -83,7 +118,7 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 	}
 	s := tailScan{file: &file{id: f.id, key: f.key}, cur: summary{last: f.id.first - 1, end: f.id.base, maxMS: noTime}}
 	end, err := scanFrames(h.idx, size, func(fr frame) error {
-		if err := s.visit(fr); err != nil || each == nil || fr.kind != kindEntries && fr.kind != kindRefs {
+		if err := s.visit(fr); err != nil || each == nil || !fr.listsEntries() {
 			return err
 		}
 		return each(&s.spans[len(s.spans)-1], fr.body)
@@ -171,7 +206,8 @@ func (l *Log) readBatches(f *file, h *handle, items []item) (out [][]byte, err e
 	}
 	for len(rest) > 0 {
 		n := 1
-		for n < len(rest) && rest[n].segment == rest[0].segment {
+		for n < len(rest) && rest[n].segment == rest[0].segment &&
+			(rest[0].segment != 0 || rest[n].pos == rest[n-1].pos+rest[n-1].bytes) { // a hole may lie in between
 			n++
 		}
 		var batches [][]byte
@@ -257,15 +293,19 @@ func (l *Log) ReadEntry(index ids.LogIndex) ([]byte, error) {
 
 // withItems looks up the entries that Entries returns for the same arguments, and passes them to the callback.
 func (l *Log) withItems(lo, hi ids.LogIndex, maxBytes int64, do func(*file, *handle, []item) error) error {
-	v := l.view.Load()
-	before, last := v.bounds()
-	if lo <= before.Index {
-		return ErrCompacted
-	}
-	if lo >= hi || hi > last.Index+1 {
-		return ErrUnavailable
-	}
-	f := v.at(lo)
+	return l.retry(func(v *view) error {
+		f, err := v.find(lo)
+		if _, last := v.bounds(); err == nil && (lo >= hi || hi > last.Index+1) {
+			err = ErrUnavailable
+		}
+		if err != nil {
+			return err
+		}
+		return l.withItemsOf(f, lo, hi, maxBytes, do)
+	})
+}
+
+func (l *Log) withItemsOf(f *file, lo, hi ids.LogIndex, maxBytes int64, do func(*file, *handle, []item) error) error {
 	return l.withFile(f, func(h *handle, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].last() >= lo })
 		var items []item
@@ -305,8 +345,10 @@ func (l *Log) readEntries(f *file, h *handle, items []item) ([]Entry, error) {
 }
 
 // ReadOffset returns whole batches, starting with the batch that contains the offset. It stops at maxBytes, at the
-// end of a file, or at a batch without offsets. If the boolean argument is true, it returns the first batch even if
-// that batch exceeds maxBytes. At the end of the log it returns no batches and no error. It reads the disk and is safe
+// end of a file, or at a batch without offsets. A hollow entry is returned alone. If the boolean argument is true,
+// ReadOffset returns the first batch even if that batch exceeds maxBytes.
+//
+// At the end of the log it returns no batches and no error. It reads the disk and is safe
 // for concurrent use. The caller owns the returned batches. Errors: ErrCompacted if the offset is below the first file,
 // and ErrCorrupt.
 func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, error) {
@@ -315,8 +357,16 @@ func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, e
 
 // ReadOffsetInto is like ReadOffset. If alloc is not nil, it supplies the memory for the batches. Shared segments are
 // then read through the page cache, and the batches for the next call are loaded in the background.
-func (l *Log) ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(int) []byte) ([][]byte, error) {
-	v := l.view.Load()
+func (l *Log) ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(int) []byte) (out [][]byte,
+	err error) {
+	err = l.retry(func(v *view) (err error) {
+		out, err = l.readOffset(v, offset, maxBytes, one, alloc)
+		return err
+	})
+	return out, err
+}
+
+func (l *Log) readOffset(v *view, offset ids.Offset, maxBytes int, one bool, alloc func(int) []byte) ([][]byte, error) {
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })
 	if n == len(v.files) {
 		return nil, nil
@@ -334,6 +384,10 @@ func (l *Log) ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc fu
 		err := r.plan(f, h, spans[i:], offset, int64(maxBytes), one)
 		if err != nil || len(r.items) == 0 {
 			return err
+		}
+		if r.items[0].kind == entryHollow {
+			out = [][]byte{r.items[0].payload}
+			return nil
 		}
 		if alloc != nil {
 			if out = r.read(l, f, h); out != nil {

@@ -39,7 +39,7 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// recover implements Open. It first completes an interrupted removal or replacement, if there is one. It then does all
+// recover implements Open. It first completes an interrupted removal, replacement or Hollow. It then does all
 // reading and checking before any modification, so that a corrupt log is left untouched:
 //
 //  1. Find the tail: the newest file with a checkpoint. Each index file is synced before it is read.
@@ -52,6 +52,9 @@ func (l *Log) recover() (*view, error) {
 		return nil, err
 	}
 	if err := l.finishReplacement(); err != nil {
+		return nil, err
+	}
+	if err := l.finishHollowing(); err != nil {
 		return nil, err
 	}
 	pairs, strays, err := l.list()
@@ -190,7 +193,7 @@ func (s *tailScan) visit(fr frame) error {
 		s.file.id, s.cur.lastTerm = id, id.prevTerm
 	case fr.pos == 0:
 		return bad("file has no head frame")
-	case fr.kind == kindEntries, fr.kind == kindRefs:
+	case fr.listsEntries():
 		sp, last, ok := parseSpan(&fr)
 		if !ok || !s.cur.continues(&sp) {
 			return bad("entries frame does not continue the previous frame")

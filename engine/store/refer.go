@@ -77,7 +77,11 @@ func (s *summary) refer(sp *span) {
 }
 
 // appendShared appends one row for each shared segment that the file refers to. These rows end the file's seal frame.
+// A row for segment 0 has the size of the data file's holes.
 func (s *summary) appendShared(b []byte) []byte {
+	if s.holeBytes > 0 {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, 0), uint64(s.holeBytes))
+	}
 	for _, u := range s.shared {
 		b = binary.BigEndian.AppendUint64(b, u.segment)
 		b = binary.BigEndian.AppendUint64(b, uint64(u.bytes))

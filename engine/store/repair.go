@@ -33,7 +33,7 @@ func (l *Log) Verify(lo, hi ids.LogIndex, maxBytes int64) (v Verified, err error
 				return err
 			}
 		}
-		v.Next, v.Reads = items[len(items)-1].index+1, 1
+		v = Verified{Next: items[len(items)-1].index + 1, Reads: 1}
 		for i := range items {
 			if v.Bytes += items[i].bytes; items[i].segment != 0 {
 				v.Reads++
@@ -107,7 +107,7 @@ func (l *Log) checkIndexes(files []*file) error {
 			err = checkIndex(f, &handle{idx: uncached{h.idx}})
 			l.opt.Cache.release(h)
 		}
-		if err != nil && !errors.Is(err, ErrCompacted) {
+		if err != nil && !errors.Is(err, ErrCompacted) && !f.key.replaced.Load() {
 			return err
 		}
 	}

@@ -43,7 +43,7 @@ func Salvage(o Options, lo, hi ids.LogIndex, maxBytes int64) (out Salvaged, err 
 			list, _ := decodeItems(&sp, fr.body, nil)
 			for _, it := range list {
 				if it.index == lo+ids.LogIndex(len(items)) && it.index < hi && maxBytes >= 0 {
-					items, maxBytes = append(items, it), maxBytes-it.bytes
+					items, maxBytes = append(items, it), maxBytes-it.bytes-int64(len(it.payload))
 				}
 			}
 		})

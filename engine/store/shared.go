@@ -37,7 +37,8 @@ type Shared struct {
 	sweep   bool            // the next Collect acts as if its argument thorough were true
 	stats   SharedStats
 
-	// Only Collect uses the fields below.
+	// Collect and Erase hold collecting, including during I/O. Only they use the fields below.
+	collecting  sync.Mutex
 	trims       map[uint64]trimState
 	cannotPunch bool
 	surplusAt   time.Time // since when too many discarded segments await reuse; zero if they do not

@@ -71,10 +71,13 @@ type summary struct {
 	// A checkpoint does not store these fields; they are derived from the preceding frames.
 	shared      []segmentUse
 	sharedBytes int64
+	holeBytes   int64 // the part of logBytes that Hollow has freed
 }
 
 // batchBytes returns the total size of the batches, both in the data file and in shared segments.
-func (s *summary) batchBytes() int64 { return s.logBytes + s.sharedBytes }
+func (s *summary) batchBytes() int64 { return s.localBytes() + s.sharedBytes }
+
+func (s *summary) localBytes() int64 { return s.logBytes - s.holeBytes }
 
 func (s *summary) append(b []byte) []byte {
 	for _, v := range [...]uint64{uint64(s.last), uint64(s.lastTerm), uint64(s.end), uint64(s.logBytes),
@@ -111,7 +114,9 @@ func (s *summary) grow(sp *span, last ids.Term) {
 	} else {
 		s.logBytes = sp.logPos + sp.bytes
 	}
-	s.maxMS = max(s.maxMS, sp.maxMS)
+	if s.maxMS = max(s.maxMS, sp.maxMS); sp.hollow {
+		s.holeBytes += sp.bytes
+	}
 }
 
 // checkpoint is the body of a checkpoint frame: the first index of the whole log, the summary of the current file, and
@@ -147,7 +152,11 @@ func parseSeal(body []byte) (summary, bool) {
 	s := d.summary()
 	s.shared = slices.Grow(s.shared, len(d.b)/16)
 	for len(d.b) > 8 && !d.bad {
-		s.refer(&span{segment: d.u64(), bytes: int64(d.u64())})
+		if row := (span{segment: d.u64(), bytes: int64(d.u64())}); row.segment != 0 {
+			s.refer(&row)
+		} else {
+			s.holeBytes = row.bytes
+		}
 	}
 	length := d.u64()
 	return s, !d.bad && len(d.b) == 0 && length == uint64(frameHeaderBytes+len(body))

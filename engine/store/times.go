@@ -5,8 +5,16 @@ import "dyno/engine/ids"
 // ByTime returns the first batch whose maximum timestamp is at least ms, or nil if there is none. It ignores batches
 // that end at or before the given offset. It reads the disk and is safe for concurrent use. The caller owns the
 // returned batch. Errors: ErrCorrupt.
-func (l *Log) ByTime(ms int64, from ids.Offset) ([]byte, error) {
-	for _, f := range l.view.Load().files {
+func (l *Log) ByTime(ms int64, from ids.Offset) (found []byte, err error) {
+	err = l.retry(func(v *view) (err error) {
+		found, err = l.firstByTime(v, ms, from)
+		return err
+	})
+	return found, err
+}
+
+func (l *Log) firstByTime(v *view, ms int64, from ids.Offset) ([]byte, error) {
+	for _, f := range v.files {
 		if f.sum.end <= from || f.sum.maxMS < ms || f.sum.maxMS == noTime {
 			continue
 		}
@@ -54,9 +62,17 @@ func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err erro
 
 // MaxTime returns the first batch with the largest timestamp, or nil if there is none. It ignores batches that end at
 // or before the given offset. In other respects it is like ByTime.
-func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
+func (l *Log) MaxTime(from ids.Offset) (found []byte, err error) {
+	err = l.retry(func(v *view) (err error) {
+		found, err = l.largestTime(v, from)
+		return err
+	})
+	return found, err
+}
+
+func (l *Log) largestTime(v *view, from ids.Offset) ([]byte, error) {
 	best := int64(noTime)
-	for _, f := range l.view.Load().files {
+	for _, f := range v.files {
 		switch {
 		case f.sum.end <= from || f.sum.maxMS <= best:
 		case f.id.base >= from:
@@ -72,7 +88,7 @@ func (l *Log) MaxTime(from ids.Offset) ([]byte, error) {
 	if best == noTime {
 		return nil, nil
 	}
-	return l.ByTime(best, from)
+	return l.firstByTime(v, best, from)
 }
 
 // maxTime returns the largest timestamp among the file's batches that end after the given offset.
