@@ -74,6 +74,9 @@ type Config struct {
 	// free the disk. It is called only while the log is full, and must be safe for concurrent use. The default returns
 	// 0. See "Full disk" in the package documentation.
 	SpareBytes func() int64
+	// HeldBytes returns the part of SpareBytes that is held back for the groups with Spec.FreesSpace. It is called like
+	// SpareBytes, and the default returns 0.
+	HeldBytes func() int64
 	// ReadAheadBytesMax limits the total size of a worker's read-ahead buffers. Above this limit, the worker reads only
 	// entries that Raft is already waiting for. The default is 32 MiB.
 	ReadAheadBytesMax int64
@@ -84,8 +87,8 @@ type Config struct {
 	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
 	// is 32 MiB.
 	EntryBytesMax int
-	// AdmitOversize reports whether the log has room for a leader's entry that exceeds EntryBytesMax. If not, the
-	// message is dropped. If AdmitOversize is nil, such an entry stops its replica.
+	// AdmitOversize reports whether the log has room for an entry that exceeds EntryBytesMax: a leader's entry, or a
+	// proposal with Reserve. If not, the entry is dropped. If AdmitOversize is nil, a leader's entry stops its replica.
 	AdmitOversize func(bytes int) bool
 	// CatchUpBytesPerSecond limits the rate at which this node sends data to replicas that are catching up (see
 	// limiter.go). Zero means no limit. The limit applies to all entries that are no longer in memory, so a replica
@@ -108,6 +111,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.SpareBytes == nil {
 		c.SpareBytes = func() int64 { return 0 }
+	}
+	if c.HeldBytes == nil {
+		c.HeldBytes = func() int64 { return 0 }
 	}
 	if c.ReadAheadBytesMax == 0 {
 		c.ReadAheadBytesMax = aheadBytesMax
@@ -204,6 +210,8 @@ type Spec struct {
 	// Essential lets the group append entries on a full disk, as long as Config.SpareBytes allows it. It also
 	// gives the group's proposals an eighth more room in a full mailbox.
 	Essential bool
+	// FreesSpace, if set, reports whether the group's leader frees disk space by appending entries. It must not block.
+	FreesSpace func() bool
 }
 
 // Snapshots creates and installs the snapshots of one group.

@@ -69,7 +69,8 @@ func (g *Group) admit(p *replica.Proposal) error {
 	switch {
 	case g.m.stopping.Load():
 		return replica.ErrStopped
-	case len(p.Data) > g.m.cfg.EntryBytesMax:
+	case len(p.Data) > g.m.cfg.EntryBytesMax &&
+		(!p.Reserve || g.m.cfg.AdmitOversize == nil || !g.m.cfg.AdmitOversize(len(p.Data))):
 		return fmt.Errorf("%w: the proposal has %d bytes, but the limit is %d bytes", ErrTooLarge, len(p.Data),
 			g.m.cfg.EntryBytesMax)
 	case !p.Reserve && g.m.full.Load() && g.m.cfg.Log.Full(): // recheck the log if a worker found it full

@@ -61,6 +61,8 @@ type worker struct {
 	uncommitted uncommitted
 
 	reserveUsed int64 // bytes accepted from leaders since the disk became full; see usesReserve
+	held        int64 // the result of Config.HeldBytes
+	fullSince   time.Time
 	spare       int64 // Config.SpareBytes at the start of this loop iteration; valid only if the disk is full
 }
 
@@ -125,9 +127,9 @@ func (w *worker) drain(in *inbox) {
 		w.m.full.Store(w.out.Full)
 	}
 	if w.out.Full {
-		w.spare = w.m.cfg.SpareBytes()
+		w.spare, w.held, w.fullSince = w.m.cfg.SpareBytes(), w.m.cfg.HeldBytes(), cmp.Or(w.fullSince, time.Now())
 	} else {
-		w.reserveUsed = 0
+		w.reserveUsed, w.fullSince = 0, time.Time{}
 	}
 	now := w.m.cfg.NowMS()
 	for _, b := range in.done {
@@ -217,32 +219,6 @@ func (w *worker) step(list []message) int {
 		w.touch(g)
 	}
 	return len(list)
-}
-
-// essentialDrains is the spare space that only essential groups may use, in units of Config.DrainBytesMax.
-const essentialDrains = 4
-
-// usesReserve reports whether a leader's entries of the given size are allowed into the log's reserved space when the
-// disk is full. The metadata group's entries are always allowed, because a starting node waits for them and because
-// deleting a topic frees space. A new leader's empty first entry is always allowed, because the group cannot serve
-// reads without it. Other entries first use the spare bytes, of which the last essentialDrains * DrainBytesMax
-// are kept for essential groups. Then they share an allowance, which equals the worker's share of DrainBytesMax and is
-// renewed each time the disk becomes full. This allowance lets record deletions commit even if all disks are full.
-func (w *worker) usesReserve(g *Group, size int64) bool {
-	if g.spec.Group == ids.MetadataGroup || size == 0 {
-		return true
-	}
-	if g.spec.Essential {
-		return size <= w.spare
-	}
-	if size <= w.spare-essentialDrains*w.m.cfg.DrainBytesMax {
-		return true
-	}
-	if w.reserveUsed+size > w.out.ProposeMax {
-		return false
-	}
-	w.reserveUsed += size
-	return true
 }
 
 // tickVisitsMax is about how many replicas a worker visits in one tick. A visit costs several cache misses, so
