@@ -121,7 +121,17 @@ func (r *Replica) dataDiffers(entries []raftpb.Entry) bool {
 	}
 	e := &entries[len(entries)-1]
 	own, err := r.store.log.Entries(idxOf(e), idxOf(e)+1, 1)
-	return err == nil && len(own) == 1 && own[0].Term == e.Term && !bytes.Equal(own[0].Data, e.Data)
+	if err != nil || len(own) != 1 || own[0].Term != e.Term || bytes.Equal(own[0].Data, e.Data) {
+		return false
+	}
+	shortener, ok := r.sm.(Shortener)
+	return !ok || !shortener.SameEntry(own[0].Data, e.Data)
+}
+
+// Shortener is implemented by a StateMachine whose replicas may each shorten an obsolete entry in their logs.
+type Shortener interface {
+	// SameEntry reports whether two different values are versions of one entry's data.
+	SameEntry(a, b []byte) bool
 }
 
 // requestOverlap changes an outgoing rejection so that the leader sends the last committed entry again, for
