@@ -30,8 +30,8 @@ type Checksum struct {
 	To        ids.Offset    `json:"to"`
 	Bytes     int64         `json:"bytes"`
 	CRC32C    uint32        `json:"crc32c"`
-	// Generation identifies the result of log compaction that was read, and increases with each pass. It is 0 if the
-	// partition was never compacted. See partition.Generation.First.
+	// Generation identifies the result of log compaction that was read, and increases with each change. It is 0 if
+	// the partition was never compacted. See partition.Generation.First.
 	Generation ids.LogIndex `json:"generation,omitempty"`
 }
 
@@ -49,9 +49,9 @@ var (
 
 // ReplicaChecksum returns the checksum of the batches in the offset range [from, to). Both offsets must be batch
 // boundaries. If from is negative, the range begins at the log start. If to is negative, the range ends at the high
-// watermark. The read stops early if ctx ends, or if log compaction completes a pass.
+// watermark. The read stops early if ctx ends, or if log compaction changes a batch.
 func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offset) (Checksum, error) {
-	sum, err := checksumOf(ctx, h, from, to)
+	sum, err := checksumOf(ctx, h, from, to, 0)
 	sum.Topic, sum.Partition = h.Name, h.Number
 	return sum, err
 }
@@ -63,7 +63,9 @@ type batchReader interface {
 	Read(partition.ReadArgs) (partition.ReadResult, error)
 }
 
-func checksumOf(ctx context.Context, h batchReader, from, to ids.Offset) (Checksum, error) {
+// checksumOf implements ReplicaChecksum. If partBytes is not 0, the range ends early after about that many bytes, and
+// errCompacted comes with a complete checksum.
+func checksumOf(ctx context.Context, h batchReader, from, to ids.Offset, partBytes int64) (Checksum, error) {
 	generation, o := h.Generation(), h.Offsets()
 	if from < 0 {
 		from = o.LogStart
@@ -79,10 +81,13 @@ func checksumOf(ctx context.Context, h batchReader, from, to ids.Offset) (Checks
 	for at := from; at < to; {
 		if ctx.Err() != nil {
 			return sum, context.Cause(ctx)
+		} else if partBytes > 0 && sum.Bytes >= partBytes {
+			sum.To = at
+			break
 		}
 		res, err := h.Read(partition.ReadArgs{Offset: at, MaxBytes: checksumPiece, One: true})
 		switch {
-		case h.Generation() != generation:
+		case partBytes == 0 && h.Generation().First != generation.First:
 			return sum, errCompacted
 		case err != nil:
 			return sum, err
@@ -92,19 +97,24 @@ func checksumOf(ctx context.Context, h batchReader, from, to ids.Offset) (Checks
 		for _, b := range res.Batches {
 			base, end := partition.BatchRange(b)
 			if base >= to {
-				return sum, nil
+				at = to
+				break
 			}
 			sum.CRC32C = crc32.Update(sum.CRC32C, castagnoli, b)
 			sum.Bytes += int64(len(b))
 			at = end
 		}
 	}
+	if h.Generation().First != generation.First {
+		return sum, errCompacted
+	}
 	return sum, nil
 }
 
 // awaitChecksum is like checksumOf, but first waits for the replica to reach the end of the range and the generation.
 // The result may belong to a later generation.
-func awaitChecksum(ctx context.Context, h batchReader, from, to ids.Offset, generation ids.LogIndex) (Checksum, error) {
+func awaitChecksum(ctx context.Context, h batchReader, from, to ids.Offset, generation ids.LogIndex,
+	partBytes int64) (Checksum, error) {
 	limited, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for (h.Offsets().HighWatermark < to || h.Generation().First < generation) && lifecycle.Sleep(limited, catchUpPoll) {
@@ -113,7 +123,7 @@ func awaitChecksum(ctx context.Context, h batchReader, from, to ids.Offset, gene
 		return Checksum{}, fmt.Errorf("%w: generation %d was requested, and the replica has generation %d",
 			errRangeNotHeld, generation, has)
 	}
-	return checksumOf(ctx, h, from, to)
+	return checksumOf(ctx, h, from, to, partBytes)
 }
 
 // A checksum request waits up to catchUpTimeout for the replica to reach the end of the requested range. An in-sync
@@ -127,6 +137,9 @@ const (
 type checked struct {
 	Checksum
 	Damage []admin.Damage `json:"damage,omitempty"`
+	// Changed means that log compaction has changed the partition while a part was read. The checksum is complete, but
+	// may belong to two generations.
+	Changed bool `json:"changed,omitempty"`
 }
 
 // Handler serves the checksums of one node's replicas.
@@ -147,9 +160,10 @@ func (n Handler) findDamage(ctx context.Context, h *hosting.Replica, topic strin
 	}), nil
 }
 
-// ServeHTTP handles GET /checksum?topic=T&partition=N[&from=O&to=O][&generation=G][&damage=1]. With the last parameter,
-// the node first looks for damage on its disk, and starts to repair what it finds. The status is 412 if log compaction
-// has interrupted the checksum.
+// ServeHTTP handles GET /checksum?topic=T&partition=N[&from=O&to=O][&generation=G][&part=BYTES][&damage=1]. With the
+// last parameter, the node first looks for damage on its disk, and starts to repair what it finds. With part, the range
+// ends early after about that many bytes. Without part, the status is 412 if log compaction has interrupted the
+// checksum.
 func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	number := func(name string, missing int64) int64 {
 		v := r.FormValue(name)
@@ -163,8 +177,8 @@ func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return n
 	}
 	p, from, to := number("partition", -2), number("from", -1), number("to", -1)
-	generation := number("generation", 0)
-	if p < 0 || p > math.MaxInt32 || from < -1 || to < -1 || generation < 0 || r.FormValue("topic") == "" {
+	generation, part := number("generation", 0), number("part", 0)
+	if p < 0 || p > math.MaxInt32 || from < -1 || to < -1 || generation < 0 || part < 0 || r.FormValue("topic") == "" {
 		http.Error(w, "want topic=NAME and partition=N, and from and to as offsets", http.StatusBadRequest)
 		return
 	}
@@ -175,7 +189,7 @@ func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		} else if len(damage) > 0 {
-			writeJSON(w, checked{Checksum{Node: n.Node}, damage})
+			writeJSON(w, checked{Checksum: Checksum{Node: n.Node}, Damage: damage})
 			return
 		}
 	}
@@ -184,9 +198,12 @@ func (n Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			http.StatusNotFound)
 		return
 	}
-	sum, err := awaitChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to), ids.LogIndex(generation))
+	sum, err := awaitChecksum(r.Context(), h, ids.Offset(from), ids.Offset(to), ids.LogIndex(generation), part)
 	sum.Node, sum.Topic, sum.Partition = n.Node, h.Name, h.Number
-	if err != nil {
+	if part > 0 && errors.Is(err, errCompacted) {
+		writeJSON(w, checked{Checksum: sum, Changed: true})
+		return
+	} else if err != nil {
 		code := http.StatusInternalServerError
 		if errors.Is(err, errRangeNotHeld) {
 			code = http.StatusConflict

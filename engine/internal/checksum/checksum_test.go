@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -39,18 +40,18 @@ func (r *fakeReplica) Read(args partition.ReadArgs) (res partition.ReadResult, _
 
 func TestChecksumGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if _, err := checksumOf(t.Context(), &fakeReplica{empty: true}, -1, -1); !errors.Is(err, errRangeNotHeld) {
+		if _, err := checksumOf(t.Context(), &fakeReplica{empty: true}, -1, -1, 0); !errors.Is(err, errRangeNotHeld) {
 			t.Errorf("an empty read: %v", err)
 		}
-		if _, err := checksumOf(t.Context(), &fakeReplica{cleaning: true}, -1, -1); !errors.Is(err, errCompacted) {
+		if _, err := checksumOf(t.Context(), &fakeReplica{cleaning: true}, -1, -1, 0); !errors.Is(err, errCompacted) {
 			t.Errorf("a new generation during the read: %v", err)
 		}
 		r := new(fakeReplica)
 		time.AfterFunc(time.Second, func() { r.generation.Store(7) })
-		if sum, err := awaitChecksum(t.Context(), r, 0, 3, 7); err != nil || sum.Generation != 7 {
+		if sum, err := awaitChecksum(t.Context(), r, 0, 3, 7, 0); err != nil || sum.Generation != 7 {
 			t.Errorf("a replica that catches up: %+v, %v", sum, err)
 		}
-		if _, err := awaitChecksum(t.Context(), r, 0, 3, 8); !errors.Is(err, errRangeNotHeld) {
+		if _, err := awaitChecksum(t.Context(), r, 0, 3, 8, 0); !errors.Is(err, errRangeNotHeld) {
 			t.Errorf("a replica that stays behind: %v", err)
 		}
 	})
@@ -103,5 +104,37 @@ func TestOneNodeAtAllAddresses(t *testing.T) {
 		&layout{Topic: "t", Replicas: []ids.NodeID{1, 2, 3}})
 	if got.Same || len(got.Replicas) != 1 || !strings.Contains(got.Problem, "--admin") {
 		t.Errorf("%+v", got)
+	}
+}
+
+// Steps that change other parts do not keep a partition from being compared, and do not hide a difference.
+func TestCompareInParts(t *testing.T) {
+	for _, differsAt := range []int{-1, 40} {
+		var calls atomic.Int64
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			call := calls.Add(1) - 1
+			from, _ := strconv.Atoi(r.FormValue("from"))
+			sum := Checksum{Node: ids.NodeID(1 + call%2), From: ids.Offset(from), To: ids.Offset(min(from+10, 75)),
+				Generation: ids.LogIndex(1 + (call+call%4/3)/2*2)} // every other pair has two generations
+			if sum.Bytes = int64(sum.To-sum.From) * partBytes / 10; from == differsAt {
+				sum.CRC32C = uint32(sum.Node)
+			}
+			if !r.Form.Has("part") {
+				w.WriteHeader(http.StatusPreconditionFailed)
+			}
+			writeJSON(w, sum)
+		}))
+		addr := server.Listener.Addr().String()
+		got := comparePartition(t.Context(), server.Client(), map[ids.NodeID]string{1: addr, 2: addr},
+			&layout{Topic: "t", Leader: 1, Replicas: []ids.NodeID{1, 2}})
+		server.Close()
+		if differsAt < 0 && (!got.Same || got.Replicas[1].From != 0 || got.Replicas[1].To != 75) ||
+			differsAt >= 0 && !strings.HasSuffix(got.Problem, "different bytes in [40, 50)") {
+			t.Errorf("%+v", got)
+		}
+	}
+	r := &fakeReplica{cleaning: true}
+	if sum, err := checksumOf(t.Context(), r, -1, -1, 100); sum.To != 2 || !errors.Is(err, errCompacted) {
+		t.Errorf("a part that changes: %+v, %v", sum, err)
 	}
 }

@@ -2,10 +2,13 @@ package checksum
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/url"
@@ -75,21 +78,31 @@ func CompareReplicas(ctx context.Context, client *http.Client, addr, topic strin
 	return out, ctx.Err()
 }
 
-// compareAttemptsMax limits how often log compaction may interrupt the comparison of one partition.
-const compareAttemptsMax = 5
+const (
+	// compareAttemptsMax limits how often log compaction may interrupt the comparison of one part of a partition.
+	compareAttemptsMax = 5
+	// partBytes is the size of such a part.
+	partBytes = 16 << 20
+)
 
 // comparePartition asks each replica of p for its checksum. The map argument holds the admin address of each node. If a
 // node cannot be reached, its address is cleared, so that the node is not asked again.
+//
+// A large partition may be compacted all the time, but each step changes only a small range. After an interruption, the
+// replicas are therefore compared in parts. The result's CRC32C is then the checksum of the parts' checksums.
 func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *layout) Compared {
-	for attempt := 1; ; attempt++ {
+	var done []Checksum // the sum of the parts so far, by node
+	for attempt, first := 1, true; ; attempt, first = attempt+1, false {
 		query := url.Values{"topic": {p.Topic}, "partition": {strconv.Itoa(int(p.Partition))}}
-		if attempt == 1 { // the search for damage would make the later attempts slower, and so more likely to fail
+		if first { // the search for damage would make the later attempts slower, and so more likely to fail
 			query.Set("damage", "1")
+		} else if query.Set("part", strconv.Itoa(partBytes)); done != nil {
+			query.Set("from", strconv.FormatInt(int64(done[0].To), 10))
 		}
 		out, problems := collectChecksums(ctx, client, at, p, query)
 		slices.SortFunc(out.Replicas, func(a, b Checksum) int { return int(a.Node - b.Node) })
 		for _, r := range out.Replicas {
-			if first := out.Replicas[0]; r.CRC32C != first.CRC32C || r.Bytes != first.Bytes {
+			if first := out.Replicas[0]; !r.equals(first) {
 				problems = append(problems, fmt.Sprintf("nodes %d and %d hold different bytes in [%d, %d)",
 					first.Node, r.Node, r.From, r.To))
 			}
@@ -102,6 +115,12 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 				fmt.Sprintf("not compared: log compaction changed the partition during each of %d attempts", attempt))
 		case len(problems)+len(out.Replicas) == 0:
 			problems = append(problems, "no replica could be read")
+		case len(problems) == 0 && !first:
+			more := out.Replicas[0].Bytes >= partBytes
+			if out.Replicas = joinParts(done, out.Replicas); more {
+				done, attempt = out.Replicas, 0
+				continue
+			}
 		}
 		out.Problem = strings.Join(problems, "; ")
 		out.Same = out.Problem == ""
@@ -109,8 +128,22 @@ func comparePartition(ctx context.Context, client *http.Client, at map[ids.NodeI
 	}
 }
 
-// collectChecksums asks each replica once. All checksums in the result belong to one generation. If a replica has
-// passed that generation, the result has Compacting set.
+func (c *Checksum) equals(other Checksum) bool {
+	return c.CRC32C == other.CRC32C && c.Bytes == other.Bytes
+}
+
+// joinParts extends the checksums of a part, which are equal, to the parts before it.
+func joinParts(before, part []Checksum) []Checksum {
+	for i := 0; i < len(part) && before != nil; i++ {
+		c := &part[i]
+		c.From, c.Bytes = before[0].From, before[0].Bytes+c.Bytes
+		c.CRC32C = crc32.Update(before[0].CRC32C, castagnoli, binary.BigEndian.AppendUint32(nil, c.CRC32C))
+	}
+	return part
+}
+
+// collectChecksums asks each replica once. If a checksum differs and belongs to another generation, the result
+// has Compacting set instead.
 func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeID]string, p *layout,
 	query url.Values) (out Compared, problems []string) {
 	out = Compared{Topic: p.Topic, Partition: p.Partition}
@@ -126,6 +159,7 @@ func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeI
 		}
 		return int(a - b)
 	})
+	changed := false
 	for _, node := range order {
 		if at[node] == "" {
 			problems = append(problems, fmt.Sprintf("node %d did not answer an earlier request", node))
@@ -153,9 +187,13 @@ func collectChecksums(ctx context.Context, client *http.Client, at map[ids.NodeI
 			}
 			out.Damage[node] = sum.Damage
 			problems = append(problems, fmt.Sprintf("node %d has damaged data", node))
-		case len(out.Replicas) > 0 && sum.Generation != out.Replicas[0].Generation:
+		case len(out.Replicas) > 0 && !sum.equals(out.Replicas[0]) &&
+			(changed || sum.Changed || sum.Generation != out.Replicas[0].Generation):
 			out.Compacting = true
 		default:
+			if changed = changed || sum.Changed; query.Has("part") { // the other replicas must read the whole part
+				query.Set("part", strconv.Itoa(math.MaxInt))
+			}
 			query.Set("generation", fmt.Sprint(sum.Generation))
 			query.Set("from", strconv.FormatInt(int64(sum.From), 10))
 			query.Set("to", strconv.FormatInt(int64(sum.To), 10))
