@@ -15,8 +15,8 @@ var compaction = definition{
 	purpose: "the disk use, latency and disk writes of a compacted topic vs. a plain topic and Apache Kafka",
 	question: "While producers update 1 million keys at a quarter of the sustained rate, does compaction bound the " +
 		"disk use without slowing the producers? How many bytes does the disk write, compared with Apache Kafka?",
-	expectation: "A node uses at most the WAL budget plus 3x the live data. The cleaner's I/O is limited, so the " +
-		"producers' p99 is at most 2x their p99 on a topic without compaction.",
+	expectation: "A node uses at most the WAL budget plus 2.5x the live data, and writes at most 2.1 bytes " +
+		"per produced byte. The producers' p99 is at most 1.5x their p99 on a topic without compaction.",
 	build: buildCompaction,
 }
 
@@ -63,7 +63,8 @@ func buildCompaction(cfg lab.ExperimentConfig) lab.Experiment {
 	compacted := add("compacted", s).Arm
 	s.Kafka = true
 	add("kafka-compacted", s)
-	p.Usually("peak disk use above the WAL budget vs. the live data", "use_of_live", compacted, 3)
-	p.AtMost("producers' p99 with compaction vs. without", "response_p99", compacted, reference, 2)
+	p.Usually("peak disk use above the WAL budget vs. the live data", "use_of_live", compacted, 2.5)
+	p.Usually("bytes written per produced byte and replica", "write_amplification", compacted, 2.1)
+	p.AtMost("producers' p99 with compaction vs. without", "response_p99", compacted, reference, 1.5)
 	return p.E
 }
