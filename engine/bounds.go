@@ -20,6 +20,7 @@ const (
 func (c *Config) saturate() {
 	for _, d := range []*time.Duration{
 		&c.Gossip.ProbeInterval, &c.Gossip.NewsInterval, &c.Limits.RetentionEvery, &c.Scrub.Every,
+		&c.Limits.EraseWithin,
 	} {
 		if *d > 0 {
 			*d = min(max(*d, intervalMin), intervalMax)

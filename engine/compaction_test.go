@@ -60,38 +60,51 @@ func (c *table) set(key string, value []byte) {
 	}
 }
 
-func (c *table) alter(name, value string) {
+func (c *table) alter(name, value string) { c.alterTopic("c", name, value) }
+
+func (c *table) alterTopic(topic, name, value string) {
 	c.t.Helper()
 	change := []kadm.AlterConfig{{Name: name, Value: &value}}
-	if _, err := kadm.NewClient(c.client).AlterTopicConfigs(c.ctx(), change, "c"); err != nil {
+	if _, err := kadm.NewClient(c.client).AlterTopicConfigs(c.ctx(), change, topic); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// check waits until a node's replica holds exactly one record for each key, and still begins at offset 0.
+// read checks that a node's replica begins at offset 0 and has the last value of each key. It counts the records.
+func (c *table) read(id ids.NodeID) (records int, err error) {
+	h := c.localReplica(id, "c")
+	if h == nil {
+		return 0, fmt.Errorf("the replica on node %d is closed", id)
+	}
+	got := map[string]string{}
+	for at, end := ids.Offset(0), h.Offsets().HighWatermark; at < end; {
+		res, err := h.Read(partition.ReadArgs{Offset: at, MaxBytes: 1 << 20, One: true})
+		if err != nil || len(res.Batches) == 0 {
+			return 0, errors.Join(err, fmt.Errorf("node %d does not return offset %d", id, at))
+		}
+		for _, b := range res.Batches {
+			_, at = partition.BatchRange(b)
+			_ = partition.EachRecord(b, func(r *partition.Record) {
+				if got[string(r.Key)], records = string(r.Value), records+1; r.Value == nil {
+					delete(got, string(r.Key))
+				}
+			})
+		}
+	}
+	if !maps.Equal(got, c.values) {
+		return 0, fmt.Errorf("node %d has wrong values for its %d keys, want %d keys", id, len(got), len(c.values))
+	}
+	return records, nil
+}
+
+// check waits until a node's replica holds exactly one record for each key.
 func (c *table) check(id ids.NodeID) error {
 	return within(time.Minute, func() error {
-		h := c.localReplica(id, "c")
-		if h == nil {
-			return fmt.Errorf("the replica on node %d is closed", id)
+		records, err := c.read(id)
+		if err == nil && records != len(c.values) {
+			err = fmt.Errorf("node %d has %d records for %d keys", id, records, len(c.values))
 		}
-		got, records := map[string]string{}, 0
-		for at, end := ids.Offset(0), h.Offsets().HighWatermark; at < end; {
-			res, err := h.Read(partition.ReadArgs{Offset: at, MaxBytes: 1 << 20, One: true})
-			if err != nil || len(res.Batches) == 0 {
-				return errors.Join(err, fmt.Errorf("node %d does not return offset %d", id, at))
-			}
-			for _, b := range res.Batches {
-				_, at = partition.BatchRange(b)
-				_ = partition.EachRecord(b, func(r *partition.Record) {
-					got[string(r.Key)], records = string(r.Value), records+1
-				})
-			}
-		}
-		if !maps.Equal(got, c.values) || records != len(got) {
-			return fmt.Errorf("node %d has %d records for %d keys, want %d keys", id, records, len(got), len(c.values))
-		}
-		return nil
+		return err
 	})
 }
 
@@ -162,8 +175,17 @@ func TestRepairCompacted(t *testing.T) {
 	})
 }
 
-// refusedPasses checks that a pass appends nothing if its result does not fit onto the disk or into the log.
+// inWholePasses makes a replica clean as below cluster level 10, until the returned function is called.
+func inWholePasses(h *hosting.Replica) (restore func()) {
+	before, settings := *h.Settings(), *h.Settings()
+	settings.CleanInSteps = false
+	h.SetSettings(settings)
+	return func() { h.SetSettings(before) }
+}
+
+// refusedPasses checks that a whole pass appends nothing if its result does not fit onto the disk or into the log.
 func refusedPasses(b *repairBed, h *hosting.Replica) error {
+	defer inWholePasses(h)()
 	for _, tt := range []struct {
 		room          int64
 		entryBytesMax int

@@ -172,6 +172,8 @@ type Limits struct {
 	ConnectionsMax  int // most client connections at a time; default 10,000, or fewer with little memory
 	// RetentionEvery is how often retention runs; the default is 30 s.
 	RetentionEvery time.Duration
+	// EraseWithin is the longest time for which deleted records stay in the node's files; the default is 24 h.
+	EraseWithin time.Duration
 	// CatchUpBytesPerSecond limits the total rate at which the node sends snapshots and entries that are no longer in
 	// memory. The default is 256 MiB, and NoLimit disables the limit. The limit must be well above the rate at which
 	// clients write, because a lagging replica also receives new records this way. See multiraft/limiter.go.
@@ -200,6 +202,7 @@ func (c *Config) setDefaults() {
 	orDefault(&c.Limits.RequestBytesMax, memory.kafka.FrameBytesMax)
 	orDefault(&c.Limits.ConnectionsMax, memory.kafka.ConnectionsMax)
 	orDefault(&c.Limits.RetentionEvery, 30*time.Second)
+	orDefault(&c.Limits.EraseWithin, 24*time.Hour)
 	orDefault(&c.Limits.CatchUpBytesPerSecond, 256<<20)
 	orDefault(&c.Scrub.BytesPerSecond, 4<<20)
 	orDefault(&c.Scrub.Every, time.Hour)
@@ -266,6 +269,7 @@ func (c *Config) validate() error {
 		{"WAL shared batch bytes", c.WAL.SharedBatchBytes},
 		{"WAL move interval", int64(c.WAL.MoveEvery)}, {"request bytes", int64(c.Limits.RequestBytesMax)},
 		{"connections", int64(c.Limits.ConnectionsMax)}, {"retention interval", int64(c.Limits.RetentionEvery)},
+		{"time for erasing", int64(c.Limits.EraseWithin)},
 		{"scrub rate", c.Scrub.BytesPerSecond}, {"scrub interval", int64(c.Scrub.Every)},
 		{"catch-up bytes per second", c.Limits.CatchUpBytesPerSecond - NoLimit},
 	} {

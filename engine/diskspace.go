@@ -56,5 +56,5 @@ func (n *Node) admitOversize(bytes int) bool {
 		err = fmt.Errorf("the batch has %d bytes, and needs %d bytes of free disk space", bytes, needed)
 	}
 	problem.Attempt(n.logger, problem.TaskFailing, "replicate a batch that exceeds a WAL segment", err)
-	return err == nil && bytes <= entryBytesMax
+	return err == nil && bytes <= entryBytesMax+pieceSlackBytes
 }

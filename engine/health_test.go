@@ -221,6 +221,7 @@ func TestHealthOfCompaction(t *testing.T) {
 		if err := c.client().ProduceSync(c.ctx(), &kgo.Record{Topic: "t", Key: []byte("k")}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
+		inWholePasses(c.localReplica(1, "t"))
 		c.mem[0].SetRoom(1000)
 		time.Sleep(25 * time.Second)
 		if page := c.get(1, "/"); !strings.Contains(page, "cannot compact t/0: the pass needs") ||

@@ -73,6 +73,8 @@ type Node struct {
 	backend      *backend.Backend
 	groups       *backend.Groups
 	cleaner      *reclaim.Cleaner
+	sweeper      *reclaim.Sweeper
+	eraser       *reclaim.Eraser
 	transactions atomic.Pointer[backend.Transactions] // the peer port reads it before it is set
 	front        *kafka.Server
 	pages        *adminhttp.Parts

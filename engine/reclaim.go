@@ -2,16 +2,23 @@ package engine
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"math"
 	"path"
+	"slices"
 	"syscall"
 	"time"
 
+	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/internal/hosting"
 	"dyno/internal/reclaim"
 )
 
@@ -66,10 +73,35 @@ const (
 	pieceBytes = 512 << 10
 )
 
+// holdBackForCleaning reserves the WAL segments for compaction before any replica can use them. From then on, the
+// sweeper keeps that reserve up to date.
+func (n *Node) holdBackForCleaning() {
+	view := n.meta.Configs()
+	for _, t := range view.Image.Topics() {
+		hosted := slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool { return p.On(n.dir.Node) != 0 })
+		if !hosted || hosting.IsInternal(t.Name) {
+			continue
+		}
+		if s := view.TopicSettings(t); s.Compact && s.CleanInSteps {
+			n.log.HoldBack(reclaim.CleaningSegments)
+			return
+		}
+	}
+}
+
 // startCleaner starts the two goroutines of log compaction.
 func (n *Node) startCleaner() {
 	meta, dir, segmentBytes, keyBytesMax := n.meta, n.dir, n.cfg.WAL.SegmentBytes, n.cfg.memory().keys
+	log, budget, every := n.log, n.cfg.WAL.BudgetBytes, min(cleanInterval, n.cfg.Limits.RetentionEvery)
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
+		Sweeper: n.sweeper, Every: every, StepBytes: min(partition.CompactedFileBytes, segmentBytes/2),
+		WALGrowth: func() int64 { return max(0, budget-log.Size()) },
+		SpareBytes: func() int64 {
+			if log.Full() { // the rest is for the offloader and for essential groups
+				return log.Room() - segmentBytes*3/4 - min(log.HeldBack(), segmentBytes/2)
+			}
+			return math.MaxInt64
+		},
 		Replicas: n.replicas, Clock: n.raft, PieceBytes: int(min(pieceBytes, n.batchBytesMax()/4)), Logger: n.logger,
 		EntryBytesMax: int(n.batchBytesMax()), InflatedBytesMax: keyBytesMax,
 		Limits: func() (int64, float64) {
@@ -84,9 +116,62 @@ func (n *Node) startCleaner() {
 			return math.MaxInt64
 		},
 	})
-	every := min(cleanInterval, n.cfg.Limits.RetentionEvery)
 	n.onClose(lifecycle.Every(every, n.cleaner.Clean).Close)
-	n.onClose(lifecycle.Every(every, n.cleaner.Sweep).Close)
+	n.onClose(lifecycle.Every(every, func(ctx context.Context) {
+		if n.peers != nil && log.Full() {
+			n.adoptObsolete(ctx)
+		}
+		n.sweeper.Sweep(ctx)
+	}).Close)
+}
+
+// adoptObsolete asks the leader of each compacted replica which entries are obsolete; see reclaim.Sweeper.Adopt. It
+// skips a replica whose records must stay in several sites. Errors are ignored, because the next sweep tries again.
+func (n *Node) adoptObsolete(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
+	defer cancel()
+	for _, r := range n.replicas.List() {
+		s := r.Settings()
+		leader, _ := r.Leader()
+		if !s.Compact || !r.CleansInSteps() || s.MinInsyncSites > 1 || leader == 0 || leader == n.dir.Node {
+			continue
+		}
+		c, err := n.peers.Client.Copy(ctx, leader, admin.Copy{
+			Cluster: n.dir.ClusterName(), Group: r.Group.ID(), Topic: r.Topic, Partition: r.Number, Checkpoint: true,
+		})
+		if err != nil || c.StateAt <= r.Group.Status().Applied {
+			continue
+		}
+		if _, state, err := replica.UnpackMembers(c.State); err == nil {
+			if obsolete, err := partition.ObsoleteIn(state); err == nil {
+				n.sweeper.Adopt(r, obsolete)
+			}
+		}
+	}
+}
+
+// eraseFile holds the state of reclaim.Eraser.
+const eraseFile = "erase.json"
+
+// startEraser starts the goroutine that erases deleted records.
+func (n *Node) startEraser() {
+	life, disk, dir, replicas, repairer := n.life, n.cfg.FS, n.dir.Path, n.replicas, n.repairer
+	saved, err := datadir.ReadFile(disk, path.Join(dir, eraseFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		saved = []byte{} // counts as damaged
+	}
+	eraser := reclaim.NewEraser(reclaim.EraserConfig{
+		Offloader: n.offloader, Sweeper: n.sweeper, Within: n.cfg.Limits.EraseWithin,
+		Removals: func() int64 { return replicas.Removals() + repairer.Stats().Rebuilds },
+		Saved:    saved, Save: func(b []byte) error { return datadir.WriteFile(disk, dir, eraseFile, b) },
+		Logger: n.logger,
+	})
+	n.eraser = eraser
+	n.onClose(lifecycle.Every(min(cleanInterval, n.cfg.Limits.RetentionEvery), func(ctx context.Context) {
+		if life.Serving() {
+			eraser.Round(ctx)
+		}
+	}).Close)
 }
 
 // adoptTimeout bounds the time for adopting the log starts of one node.
@@ -116,14 +201,17 @@ func (n *Node) adoptLogStarts(ctx context.Context, peer ids.NodeID) {
 func (n *Node) startOffloader() {
 	n.storage.Shared.SettleTime = settleTime
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
+	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, lowSpaceSegments) }
+	n.sweeper = &reclaim.Sweeper{Replicas: n.replicas, Logger: n.logger, WAL: n.log, LowOnSpace: lowOnSpace,
+		Reserve: n.retention.Reserve}
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
 		CompactMetadata: n.meta.Compact, Reserve: n.retention.Reserve, ImageBytesMax: n.cfg.memory().image,
 
 		Shared: n.storage.Shared, SharedBatchBytes: n.cfg.WAL.SharedBatchBytes,
 		MayShare:   func() bool { return node.meta.Image().Level() >= metadata.LevelShared },
-		LowOnSpace: func() bool { return !node.hasRoom(datadir.WALDir, lowSpaceSegments) },
-		Workers:    reclaimWorkers, StagedMax: stagedMax(),
+		LowOnSpace: lowOnSpace, Sweeper: n.sweeper,
+		Workers: reclaimWorkers, StagedMax: stagedMax(),
 	})
 	n.offloadLoop = reclaim.StartLoop(n.offloader, reclaim.LoopConfig{
 		Node: node, Every: n.cfg.WAL.MoveEvery, Wake: n.wake.offloader, Logger: n.logger,

@@ -44,7 +44,7 @@ type memoryBudgets struct {
 	tail      int64 // the cache of the newest entries; during startup, the cache of entry heads
 	image     int64 // the offloader's copy of one segment
 	frame     int64 // the largest WAL frame
-	keys      int64 // the keys of one pass of log compaction
+	keys      int64 // the keys of log compaction
 	metadata  int64 // see metadata.Image.Bytes; snapshots briefly take a few times as much
 	producers int64
 	workers   int   // the number of Raft workers

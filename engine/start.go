@@ -50,6 +50,9 @@ const (
 	// entryBytesMax limits the size of one record batch, even if max.message.bytes is larger. Two batches of this size
 	// fit into one message to a peer.
 	entryBytesMax = 32 << 20
+	// pieceSlackBytes is how far a piece of compacted records may exceed entryBytesMax. Such a piece is one batch with
+	// a second header, and its records may compress less well than before.
+	pieceSlackBytes = 1 << 20
 	// requestHeadBytes is the space reserved in a Produce request for all fields other than the record batch.
 	requestHeadBytes = 1 << 10
 	// leasePromise is how long a follower refuses to vote after it has granted a lease. It equals the shortest election
@@ -218,10 +221,10 @@ func (n *Node) openLog() error {
 	log, err := wal.Open(wal.Options{
 		FS: logDisk(&n.cfg), Dir: dir,
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
-		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events), OversizeBytesMax: entryBytesMax,
+		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is still empty
-		WriteBytesMax: n.cfg.memory().frame,
+		WriteBytesMax: n.cfg.memory().frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
 		return n.loseLog(fmt.Errorf("%w; inspect it with: dyno wal dump %s", err, dir))
@@ -289,7 +292,7 @@ func (n *Node) openRaft() (err error) {
 		Tick: n.cfg.Timeouts.tick(), Poll: experiment.PollInterval(), Clock: n.cfg.BootTime,
 		Workers: n.workers(), MailboxBytesMax: memory.mailbox, ReadAheadBytesMax: memory.readAhead,
 		SendBytesMax: memory.sendBytes(int64(n.cfg.Timeouts.scale())),
-		SpareBytes:   n.spareBytes, Witness: n.members.Witness(), Floor: n.members.Floor,
+		SpareBytes:   n.spareBytes, HeldBytes: n.log.HeldBack, Witness: n.members.Witness(), Floor: n.members.Floor,
 		Replica: replica.Config{
 			QuietTicks: quietTicks, ProposeSeparately: experiment.Batch == variants.BatchSingle,
 			// A network with a longer round-trip time needs more bytes in flight.
@@ -297,7 +300,7 @@ func (n *Node) openRaft() (err error) {
 			// A message that arrives just before the disk is full must fit into the reserved segment.
 			MessageBytesMax: min(messageBytes, n.cfg.WAL.SegmentBytes/4),
 		},
-		// Only a leader with larger segments sends an entry that exceeds a segment.
+		// An entry exceeds a segment only if it is a compacted batch, or if its leader has larger segments.
 		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())), AdmitOversize: n.admitOversize,
 		// DrainBytesMax limits the bytes that a Raft worker submits to the WAL in one pass over its mailbox. These
 		// bytes, plus the half segment that the WAL may have queued, must fit into the space reserved for a full disk.
@@ -379,6 +382,7 @@ func (n *Node) openReplicas() (err error) {
 	}
 	n.replicas.Attach(cfg)
 	n.checkBatchSizes()
+	n.holdBackForCleaning()
 	n.reconciler, err = reconcile.Start(reconcile.Config{
 		Life: n.life, Meta: n.meta, Raft: n.raft, Storage: n.storage, Replicas: n.replicas, Client: n.client(),
 		Backup: n.cfg.Backup, Wake: n.wake.reconciler, Log: n.logger,
@@ -416,6 +420,7 @@ func (n *Node) startLoops() error {
 	n.startRetention()
 	n.startOffloader()
 	n.startCleaner()
+	n.startEraser()
 	n.startProducerWatch()
 	return nil
 }
@@ -463,7 +468,7 @@ func (n *Node) serve() (err error) {
 		Storage: n.storage, Raft: n.raft, Kafka: n.front, Backend: n.backend, Groups: n.groups,
 		Leadership: n.leadership, Readiness: leadership.NewReadiness(n.leading, n.repairer.Stalled),
 		Offloader: n.offloader, OffloadLoop: n.offloadLoop, Retention: n.retention, Repairer: n.repairer,
-		Cleaner: n.cleaner, Transactions: transactions,
+		Cleaner: n.cleaner, Eraser: n.eraser, Transactions: transactions,
 		ClockJumps: &n.clock.jumps, Variant: n.variant, Experiment: !n.cfg.Experiment.Shipped(),
 	}
 	n.admin.Attach(n.pages)

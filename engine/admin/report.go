@@ -103,8 +103,16 @@ type Led struct {
 	Trailing int64 `json:"trailing,omitempty"`
 	// Blocker is the partition's oldest open transaction, if that transaction has been open for at least a minute.
 	Blocker Blocker `json:"blocker,omitzero"`
-	// CompactionError is the error of the last pass if log compaction keeps failing.
+	// CompactionError is the error of the last step if log compaction keeps failing.
 	CompactionError string `json:"compaction_error,omitempty"`
+	// Compacting describes a round of log compaction that has lasted at least 30 minutes.
+	Compacting Compacting `json:"compacting,omitzero"`
+}
+
+// Compacting describes a round of log compaction.
+type Compacting struct {
+	TookMS  int64 `json:"took_ms"` // the time since the reporting node began or resumed the round
+	Percent int   `json:"percent"`
 }
 
 // Blocker describes a transaction that holds back the last stable offset of a partition.

@@ -102,6 +102,14 @@ type CompactedLog interface {
 	Horizon() ids.Offset
 }
 
+// RevisedLog is a CompactedLog in which compaction also changes records without advancing the horizon.
+type RevisedLog interface {
+	// Revision increases whenever compaction changes a record.
+	Revision() ids.LogIndex
+	// PauseCompaction keeps compaction from submitting further changes until the result is called.
+	PauseCompaction() (resume func())
+}
+
 // ErrLost means that another node coordinates the group, or soon will.
 var ErrLost = errors.New("this node does not coordinate the group")
 

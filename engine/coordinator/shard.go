@@ -193,11 +193,16 @@ func Replay(ctx context.Context, log Log, each func(batch []byte) error) error {
 	if compacted, ok := log.(CompactedLog); ok {
 		horizon = compacted.Horizon
 	}
-	for before := horizon(); err == nil && at < end; {
+	revision := func() ids.LogIndex { return ids.LogIndex(horizon()) }
+	if revised, ok := log.(RevisedLog); ok {
+		revision = revised.Revision
+		defer revised.PauseCompaction()()
+	}
+	for before := revision(); err == nil && at < end; {
 		var batches [][]byte
 		if batches, err = log.Read(at); err == nil && len(batches) == 0 {
 			err = fmt.Errorf("no batch at offset %d, although the log ends at %d", at, end)
-		} else if now := horizon(); err == nil && now != before && now > at {
+		} else if err == nil && revision() != before && horizon() > at {
 			err = errors.New("the log was compacted while it was being loaded")
 		}
 		for i := 0; i < len(batches) && err == nil; i++ {

@@ -225,6 +225,8 @@ type Settings struct {
 	MaxCompactionLagMS int64
 	MinDirtyRatio      float64
 
+	CleanInSteps bool // true from LevelSteps on
+
 	ProducerExpiryMS int64 // 0 below LevelBudgets
 }
 
@@ -249,7 +251,7 @@ func (v View) TopicSettings(t *Topic) Settings {
 		FutureMS:          max(get("message.timestamp.after.max.ms").Int(), 1), // 0 would mean no limit
 		PastMS:            max(get("message.timestamp.before.max.ms").Int(), 1),
 	}
-	if v.Image.Level() >= LevelBudgets {
+	if s.CleanInSteps = v.Image.Level() >= LevelSteps; v.Image.Level() >= LevelBudgets {
 		s.ProducerExpiryMS = v.Broker(producerExpiryKey).Int()
 	}
 	policy := get("cleanup.policy").Value

@@ -207,7 +207,7 @@ var brokerKeys = []Key{
 	{Name: "leader.replication.throttled.rate", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Has no effect, because each node limits the rate at which it sends data to lagging replicas."},
 	{Name: "log.cleaner.dedupe.buffer.size", Type: TypeLong, Default: "268435456", min: 1 << 10,
-		Doc: "Memory for the keys of one compaction pass, in bytes. A key takes 20 bytes. The node uses at most a " +
+		Doc: "Memory for the keys that compaction maps, in bytes. A key takes 20 bytes. The node uses at most a " +
 			"sixteenth of its memory limit."},
 	{Name: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
 		Doc: "Default for delete.retention.ms."},

@@ -28,8 +28,10 @@ const (
 	// partition's state.
 	LevelTransactions = 8
 	LevelBudgets      = 9 // adds limits on the state that clients create
-	LevelNewest       = LevelBudgets
-	levelCommand      = "dyno cluster upgrade"
+	// LevelSteps adds compaction in steps: its log entries, version 4 of a partition's state, and hollow entries.
+	LevelSteps   = 10
+	LevelNewest  = LevelSteps
+	levelCommand = "dyno cluster upgrade"
 )
 
 // leveled is implemented by records that may require a feature level above LevelFirst.

@@ -112,6 +112,9 @@ type Settings struct {
 	MaxCompactionLagMS int64
 	MinDirtyRatio      float64 // min.cleanable.dirty.ratio
 
+	// CleanInSteps is true from cluster level 10 on; see Partition.CleansInSteps.
+	CleanInSteps bool
+
 	// ProducerExpiryMS is producer.id.expiration.ms. It is 0 below cluster level 9, where the partition writes no
 	// command that lifts Config.ProducersMax, refuses no producer, and accepts no placeholder.
 	ProducerExpiryMS int64

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"dyno/engine/ids"
@@ -38,11 +39,45 @@ type arrivals struct {
 	aged   arrival    // the newest sample that is not recent
 	recent []arrival  // oldest first
 	spared ids.Offset // the first offset that compaction spares
+
+	// Only a leader sets these fields.
+	dates     []observation // the high watermark at past times, oldest first
+	cleanedMS int64         // when the last round began that has cleaned all records that it may clean
+}
+
+// datesMax limits arrivals.dates. A record counts as younger by the gap between two dates.
+const datesMax = 32
+
+// date notes that the records below end exist now. Dates of offsets up to cleaned are no longer needed.
+func (a *arrivals) date(c *Situation, end, cleaned ids.Offset) {
+	a.dates = slices.DeleteFunc(a.dates, func(d observation) bool { return d.end <= cleaned })
+	if n := len(a.dates); c.PastMS <= 0 || n > 0 && a.dates[n-1].end >= end {
+		return
+	}
+	if a.dates = append(a.dates, observation{end, c.NowMS}); len(a.dates) > datesMax {
+		gap, densest := func(i int) int64 { return a.dates[i+1].ms - a.dates[i-1].ms }, 1
+		for i := 2; i < datesMax; i++ {
+			if gap(i) < gap(densest) {
+				densest = i
+			}
+		}
+		a.dates = slices.Delete(a.dates, densest, densest+1)
+	}
+}
+
+// endAt returns an offset below which all records existed at the given time.
+func (a *arrivals) endAt(ms int64) (end ids.Offset) {
+	for _, d := range a.dates {
+		if d.ms <= ms {
+			end = d.end
+		}
+	}
+	return end
 }
 
 func newArrivals() arrivals { return arrivals{spared: math.MaxInt64} }
 
-// SpareRecent notes which records have arrived, and decides which records NeedsCleaning and Clean leave alone until the
+// SpareRecent notes which records have arrived, and decides which records compaction leaves alone until the
 // next call. At most segment.bytes and at most bytesMax are spared. Call SpareRecent every few seconds on each replica
 // of a compacted partition, with a monotonic time. It is safe for concurrent use.
 func (p *Partition) SpareRecent(now time.Time, bytesMax int64) {
@@ -60,7 +95,9 @@ func (p *Partition) SpareRecent(now time.Time, bytesMax int64) {
 	for len(a.recent) > 0 && now.Sub(a.recent[0].at) >= s.recentFor() {
 		a.aged, a.recent = a.recent[0], a.recent[1:]
 	}
-	a.spared = max(a.aged.stable, a.offsetAt(a.bytes-max(min(s.SegmentBytes, bytesMax), 0)))
+	if a.spared = next.stable; bytesMax > 0 {
+		a.spared = max(a.aged.stable, a.offsetAt(a.bytes-max(min(s.SegmentBytes, bytesMax), 0)))
+	}
 }
 
 // offsetAt estimates where the log ended when the given number of bytes had arrived. It returns 0 if that was before

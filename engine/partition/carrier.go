@@ -12,10 +12,10 @@ import (
 	"dyno/engine/replica"
 )
 
-// A carrier is a log entry that holds bulk data of the partition itself: a piece of a compacted generation
-// (generation.go), or a list of aborted transactions (aborted.go). It has the form of a record batch that covers no
-// offsets. The log therefore stores, replicates, verifies and repairs it like any batch. Consumers never receive a
-// carrier. Carriers require cluster level 8.
+// A carrier is a log entry that holds bulk data of the partition itself: a piece of compacted records
+// (generation.go), a mask (mask.go), or a list of aborted transactions (aborted.go). It has the form of a record batch
+// that covers no offsets. The log therefore stores, replicates, verifies and repairs it like any batch. Consumers never
+// receive a carrier. Carriers require cluster level 8, and the carriers of a step require level 10.
 //
 // Apply needs only the header. The header's fields have these meanings:
 //
@@ -24,7 +24,11 @@ import (
 //	base timestamp     a piece: the largest timestamp of its records; a list: the lowest first offset
 //	max timestamp      -1, so that searches by time skip the carrier
 //	producer id        the offset after the last record or marker that the body describes
-//	producer epoch     a piece: its position in the generation, modulo 65,536
+//
+// In the carrier of a step, the base sequence and the record count are the upper and the lower half of the first offset
+// that the body describes. The pieces of a pass use the remaining fields in this way:
+//
+//	producer epoch     the piece's position in the generation, modulo 65,536
 //	base sequence      the last piece: when the generation's oldest tombstone was first cleaned, in seconds; 0 if none
 //	record count       the last piece: an estimate of the bytes per offset of the batches above the horizon
 type carrier struct {
@@ -36,12 +40,23 @@ type carrier struct {
 	bytesPerOffset uint32
 }
 
-// The kinds of carrier. A piece may have both flags or neither flag.
+// The kinds of carrier. A piece of a pass may have both of the first two flags or neither flag.
 const (
 	carriesFirst   = 1 << iota // the first piece of a generation
 	carriesLast                // the last piece, which makes the generation current
 	carriesAborted             // a list of aborted transactions
+	carriesPart                // a piece of a step
+	carriesMask                // the mask of a step
 )
+
+// stepCarrier returns the header of a step's carrier that describes the offsets [from, end).
+func stepCarrier(kind uint8, from, end ids.Offset, maxMS int64) *carrier {
+	return &carrier{kind: kind, low: maxMS, end: end, tombstoneS: uint32(from >> 32), bytesPerOffset: uint32(from)}
+}
+
+func (c *carrier) from() ids.Offset {
+	return ids.Offset(c.tombstoneS)<<32 | ids.Offset(c.bytesPerOffset)
+}
 
 // isCarrier reports whether a log entry's non-empty data is a carrier.
 func isCarrier(data []byte) bool {
@@ -86,7 +101,7 @@ func readCarrier(data []byte) carrier {
 
 // check returns an error unless the carrier can be appended to a log that ends at the given offset.
 func (c *carrier) check(end ids.Offset) error {
-	if c.kind > carriesAborted || c.end <= 0 || c.end > end {
+	if c.kind > carriesAborted && c.kind != carriesPart && c.kind != carriesMask || c.end <= 0 || c.end > end {
 		return fmt.Errorf("%w: a carrier of kind %d describes offsets up to %d, and the log ends at %d",
 			ErrInvalidBatch, c.kind, c.end, end)
 	}
@@ -113,10 +128,14 @@ func (p *Partition) publishCarrier(e *replica.Entry) {
 	}
 	p.extended = true
 	c := readCarrier(e.Data)
-	if p.countCarrier(&c, bytes); c.kind == carriesAborted {
+	next := piece{e.Index, c.end, c.low, originalBytes(e.Data)}
+	switch p.countCarrier(c.kind&carriesFirst != 0, next.bytes); c.kind {
+	case carriesAborted:
 		p.aborted.moveOut(e.Index, &c)
-	} else {
-		p.addPiece(e.Index, &c, bytes)
+	case carriesPart, carriesMask:
+		p.parts = append(p.parts, part{next, c.from(), c.kind == carriesMask})
+	default:
+		p.addPiece(next, &c)
 	}
 }
 
@@ -129,13 +148,13 @@ type carrierRun struct {
 // carrierRunsMax limits Partition.carriers. Above the limit, the two oldest runs are merged.
 const carrierRunsMax = 16
 
-// countCarrier adds a carrier to the runs. Each pass begins a run. The caller holds p.mu.
-func (p *Partition) countCarrier(c *carrier, bytes int) {
+// countCarrier adds a carrier to the runs. Each step or pass begins a run. The caller holds p.mu.
+func (p *Partition) countCarrier(first bool, bytes int64) {
 	runs := slices.DeleteFunc(p.carriers, func(r carrierRun) bool { return r.at < p.liveStart() })
-	if c.kind&carriesFirst != 0 || len(runs) == 0 {
+	if first || len(runs) == 0 {
 		runs = append(runs, carrierRun{})
 	}
-	runs[len(runs)-1] = carrierRun{p.index.end, runs[len(runs)-1].bytes + int64(bytes)}
+	runs[len(runs)-1] = carrierRun{p.index.end, runs[len(runs)-1].bytes + bytes}
 	if len(runs) > carrierRunsMax {
 		runs[1].bytes += runs[0].bytes
 		runs = runs[1:]
@@ -170,6 +189,26 @@ var errNoCarrier = fmt.Errorf("%w: the replica is catching up", replica.ErrUnava
 
 // readBody returns the body of the carrier at a log index. It may read the disk.
 func (p *Partition) readBody(index ids.LogIndex) ([]byte, error) {
+	data, err := p.readCarrier(index)
+	if err != nil {
+		return nil, err
+	}
+	return data[headerBytes:], nil
+}
+
+// readLiveBody is like readBody for a carrier of the generation g, which describes offsets up to end. It returns nil if
+// the body is lost; see checkHollow.
+func (p *Partition) readLiveBody(g *generation, index ids.LogIndex, end ids.Offset) ([]byte, error) {
+	data, err := p.readCarrier(index)
+	if err != nil {
+		return nil, err
+	} else if IsHollow(data) {
+		return nil, p.checkHollow(g, data, end)
+	}
+	return data[headerBytes:], nil
+}
+
+func (p *Partition) readCarrier(index ids.LogIndex) ([]byte, error) {
 	for try := 0; ; try++ {
 		p.mu.Lock()
 		sp, applied := span{moved: p.moved, hot: p.hot}, p.applied
@@ -188,7 +227,7 @@ func (p *Partition) readBody(index ids.LogIndex) ([]byte, error) {
 		case !isCarrier(data):
 			return nil, fmt.Errorf("%w: log entry %d is not a carrier", ErrDamaged, index)
 		}
-		return data[headerBytes:], nil
+		return data, nil
 	}
 }
 
@@ -207,13 +246,13 @@ func (p *Partition) readEntry(sp *span, index ids.LogIndex) ([]byte, error) {
 }
 
 // Affected returns the offsets that consumers cannot read if the log entry with the given index is damaged. The entry
-// itself covers the offsets [base, end). The result is false if no consumer needs the entry any more. Affected is safe
-// for concurrent use.
+// itself covers the offsets [base, end). The result is false if the partition no longer needs the entry. Affected is
+// safe for concurrent use.
 func (p *Partition) Affected(index ids.LogIndex, base, end ids.Offset) (from, to ids.Offset, needed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if base != end {
-		return base, end, end > p.liveStart()
+		return base, end, !(&Obsolete{Version: p.obsoleteVersion(), g: p.generation}).Covers(index, base, end)
 	}
 	from = p.start
 	for _, piece := range p.generation.pieces {
@@ -227,5 +266,6 @@ func (p *Partition) Affected(index ids.LogIndex, base, end ids.Offset) (from, to
 			return list.first, list.end, true
 		}
 	}
-	return base, end, false
+	isMask := func(r checkedRange) bool { return r.mask == index }
+	return base, end, slices.ContainsFunc(p.generation.rangesFrom(p.start), isMask)
 }

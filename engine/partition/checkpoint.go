@@ -17,9 +17,9 @@ import (
 //	        base (8), max ms (8), first sequence (4), last offset delta (4)
 //	crc32c of the preceding bytes (4)
 //
-// extension.go describes version 2, which adds transactions and log compaction. Version 3 is written after a command of
-// kindKeep, which requires cluster level 9. It puts two fields before a state of version 1 or 2, and the checksum
-// covers them too:
+// extension.go describes versions 2 and 4, which add transactions and log compaction. Version 3 is written after a
+// command of kindKeep, which requires cluster level 9. It puts two fields before a state of another version, and the
+// checksum covers them too:
 //
 //	version 3 (1), expiry of producers in ms (8)
 //
@@ -56,7 +56,9 @@ func (p *Partition) State() []byte {
 		b = binary.BigEndian.AppendUint64(append(b, stateKeeps), uint64(t.expiryMS))
 	}
 	b = append(b, stateVersion)
-	if p.extended {
+	if p.stepped {
+		b[len(b)-1] = stateStepped
+	} else if p.extended {
 		b[len(b)-1] = stateExtended
 	}
 	b = binary.BigEndian.AppendUint64(b, uint64(max(p.applied, p.seen)))
@@ -118,9 +120,12 @@ func (p *Partition) restore(b []byte) error {
 	version := b[0]
 	if version == stateKeeps {
 		p.producers.keeps, p.producers.expiryMS, version = true, int64(d.u64()), d.u8()
-		d.bad = p.producers.expiryMS < 0 || version != stateVersion && version != stateExtended
+		d.bad = p.producers.expiryMS < 0 || version != stateVersion && version != stateExtended &&
+			version != stateStepped
 	}
-	p.extended, p.transactional = version == stateExtended, version == stateExtended
+	p.stepped = version == stateStepped
+	p.extended = version == stateExtended || p.stepped
+	p.transactional = p.extended
 	p.seen = ids.LogIndex(d.u64())
 	p.start = ids.Offset(d.u64())
 	p.producers.clockMS = int64(d.u64())
@@ -149,7 +154,7 @@ func (p *Partition) restore(b []byte) error {
 }
 
 func openState(b []byte) (*decoder, error) {
-	if len(b) < stateHeader+12 || b[0] < stateVersion || b[0] > stateKeeps {
+	if len(b) < stateHeader+12 || b[0] < stateVersion || b[0] > stateStepped {
 		return nil, fmt.Errorf("%w: the state is too short (%d bytes) or has an unknown version (%d)",
 			ErrCheckpoint, len(b), b[0])
 	}

@@ -247,14 +247,15 @@ func (h *history) checkTimes() error {
 	return err
 }
 
-func (h *history) step() error {
+// step runs one random operation, which may be a whole pass if passes is true.
+func (h *history) step(passes bool) error {
 	h.nowMS += 1000
 	switch op := h.rng.IntN(100); {
 	case op < 50:
 		return h.write()
 	case op < 75:
 		return h.end()
-	case op < 85:
+	case op < 85 && passes:
 		return h.clean([]int64{100, 1 << 20}[h.rng.IntN(2)], h.rng.IntN(12))
 	case op < 90:
 		h.saved = h.p.State()
@@ -274,7 +275,7 @@ func runHistory(t testing.TB, seed uint64) error {
 		committed: map[ids.Offset]keyed{}}
 	h.lead()
 	for step := range 150 {
-		err := h.step()
+		err := h.step(true)
 		if err == nil {
 			_, err = h.check()
 		}
@@ -414,7 +415,7 @@ func TestRecoveryWithNewerState(t *testing.T) {
 		h.lead()
 		var err error
 		for i := 0; i < 60 && err == nil; i++ {
-			err = h.step()
+			err = h.step(true)
 		}
 		c, received := compacting, h.entries[:h.rng.IntN(len(h.entries))]
 		c.State = h.p.State()

@@ -15,8 +15,9 @@ import (
 //	kind 2, version 1: body = the leader's clock in ms, 8 bytes big-endian
 //	kind 3, version 1: body = the expiry of producers in ms; from this entry on, only expiry removes a producer
 //	kind 4, version 1: body = a time in ms to which the replicated clock is set, without ageing any producer
+//	kinds 5 to 7, version 1: the entries of a step of compaction; see step.go
 //
-// Kinds 3 and 4 require cluster level 9.
+// Kinds 3 and 4 require cluster level 9, and the later kinds require level 10.
 //
 // A replica that encounters an unknown kind or version stops, because skipping the command would let replicas of
 // different releases diverge.
@@ -26,9 +27,12 @@ const (
 	kindClock    = 2
 	kindKeep     = 3
 	kindSetClock = 4
+	kindBegin    = 5
+	kindPiece    = 6
+	kindStep     = 7
 
 	commandVersion = 1
-	commandBytes   = 10 // size of a command of any kind
+	commandBytes   = 10 // size of a command up to kindBegin
 )
 
 // isCommand reports whether a log entry's non-empty data is a command rather than a record batch.
@@ -51,19 +55,29 @@ func encodeCommand(kind uint8, value uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, value)
 }
 
-// command is a decoded log entry that changes the log start or the expiry of producers. Its value is never negative.
+// command is a decoded log entry that is not a batch. Its value is the first field of its body, and is not negative.
 type command struct {
 	kind  uint8
 	value int64
 }
 
+func bytesOfCommand(kind uint8) int {
+	switch kind {
+	case kindPiece:
+		return pieceCommandBytes
+	case kindStep:
+		return stepCommandBytes
+	}
+	return commandBytes
+}
+
 // parseCommand decodes a command. It returns ErrInvalidBatch for invalid data and never panics.
 func parseCommand(data []byte) (command, error) {
-	if len(data) != commandBytes || data[0]&commandBit == 0 {
+	if len(data) < commandBytes || data[0]&commandBit == 0 || len(data) != bytesOfCommand(data[0]&^commandBit) {
 		return command{}, fmt.Errorf("%w: entry of %d bytes is not a command", ErrInvalidBatch, len(data))
 	}
 	c := command{kind: data[0] &^ commandBit, value: int64(binary.BigEndian.Uint64(data[2:]))}
-	if c.kind < kindLogStart || c.kind > kindSetClock || data[1] != commandVersion {
+	if c.kind < kindLogStart || c.kind > kindStep || data[1] != commandVersion {
 		return command{}, fmt.Errorf("%w: unknown command kind %d or version %d", ErrInvalidBatch, c.kind, data[1])
 	}
 	if c.value < 0 {

@@ -18,14 +18,14 @@
 //     Moved. Only then may the log drop the entries.
 //  5. Every few minutes on the leader, call Housekeep and propose the commands it returns. On every replica, call
 //     ExpireRefusals.
-//  6. Every few seconds on the leader, call Clean if NeedsCleaning, and append the result of AbortedList. On every
-//     replica, call SpareRecent, and delete the entries that Generation makes obsolete, together with a checkpoint of
-//     the current State.
+//  6. Every few seconds on the leader, run a Round if RoundDue, and append the result of AbortedList. Call Clean
+//     instead of BeginRound unless CleansInSteps. On every replica, call SpareRecent, and free the entries that
+//     Obsolete covers. Delete leading entries only together with a checkpoint of the current State.
 //  7. Call ReleaseBudget when the replica is closed.
 //
 // Only the group's worker may call Stamp, Unstamp, Lead, Follow, Apply and Applied. All other methods may be called
-// from any goroutine. Only Read, ByTime, MaxTime, Housekeep, NeedsCleaning and Clean may read the disk, and they hold
-// no lock while doing so.
+// from any goroutine. Only Read, ByTime, MaxTime, Housekeep and the methods of compaction may read the disk, and they
+// hold no lock while doing so.
 //
 // # Cost of validating a batch
 //
@@ -44,6 +44,20 @@
 // one block of up to 4 MiB). It gets more memory only as it decodes records. The limits are 128 MiB for the
 // decompression window and 256 MiB for all decompressed records.
 //
+// # Why the leader replicates the surviving records
+//
+// Compaction could replicate either its result or only its decision, after which each replica rewrites its own files.
+//
+//	            the records (chosen)                the decision
+//	network     the rewritten pieces                about one bit per record
+//	repair      copies an entry, as for any batch   needs a second kind of copy, by range and version
+//	verify      compares the same bytes             depends on equal output of all releases' compressors
+//	snapshot    the state; the entries follow       must transfer files, while steps keep replacing them
+//	full disk   needs reserved WAL segments         needs a reserved file
+//
+// The records keep everything in the one log that Raft, repair and verify already handle. The price is that needed and
+// obsolete entries alternate in that log; hollow.go says how the obsolete entries are freed.
+//
 // # Invariants
 //
 //   - Offsets are dense: each batch begins where the previous one ends, regardless of any entries without records in
@@ -58,5 +72,5 @@
 //
 // Read next: machine.go (the life of a batch), pending.go (why a rollback restores the exact previous state),
 // checkpoint.go (why the replay after a restart is correct), transactions.go (why no transaction hangs), generation.go
-// (compaction), budget.go (why no recent producer is forgotten).
+// and round.go (compaction), budget.go (why no recent producer is forgotten).
 package partition

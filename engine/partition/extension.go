@@ -18,7 +18,17 @@ import (
 //	pieces of the generation, each: log index, end and largest timestamp relative to the previous piece, size
 //	pieces of the unfinished generation
 //	runs of carriers, each: offset, size
-const stateExtended = 2
+//
+// Version 4 is written after a command of a step, which requires cluster level 10. A piece without a carrier has the
+// log index 0. These fields follow the fields of version 2:
+//
+//	steps, revision, cursor, target
+//	ranges, each: end, mask, garbage, time of the garbage, time of the oldest tombstone
+//	parts of the unfinished step, each: log index, end, largest timestamp, size, first offset, 1 for a mask (1 byte)
+const (
+	stateExtended = 2
+	stateStepped  = 4
+)
 
 // appendExtension encodes the fields that follow the producers. The caller holds p.mu.
 func (p *Partition) appendExtension(b []byte) []byte {
@@ -32,11 +42,14 @@ func (p *Partition) appendExtension(b []byte) []byte {
 		b = appendVarints(b, int64(l.index), int64(l.first), int64(l.from), int64(l.end))
 	}
 	b = appendAborted(b, p.aborted.recent)
-	b = appendVarints(b, int64(p.generation.horizon), p.generation.tombstoneMS, p.dirtyBytes)
+	b = appendVarints(b, int64(p.generation.horizon), p.generation.tombstoneMS(), p.dirtyBytes)
 	b = appendPieces(appendPieces(b, p.generation.pieces), p.unfinished)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(p.carriers)))
 	for _, run := range p.carriers {
 		b = appendVarints(b, int64(run.at), run.bytes)
+	}
+	if p.stepped {
+		b = p.appendSteps(b)
 	}
 	return b
 }
@@ -69,12 +82,16 @@ func (p *Partition) restoreExtension(d *decoder) {
 		p.aborted.lists = append(p.aborted.lists, abortedList{ids.LogIndex(d.varint()), offset(), offset(), offset()})
 	}
 	p.aborted.recent = d.aborted()
-	g := &generation{horizon: offset(), tombstoneMS: d.varint()}
-	p.dirtyBytes, g.pieces, p.unfinished, p.generation = d.varint(), d.pieces(), d.pieces(), g
+	horizon, tombstoneMS, dirty := offset(), d.varint(), d.varint()
+	g := wholeGeneration(horizon, d.pieces(), tombstoneMS)
+	p.dirtyBytes, p.unfinished, p.generation = dirty, d.pieces(), g
 	for n := d.count(2); n > 0; n-- {
 		p.carriers = append(p.carriers, carrierRun{offset(), d.varint()})
 	}
 	d.bad = d.bad || open != p.producers.open || g.horizon < 0 || (g.horizon > 0) != (len(g.pieces) > 0)
+	if p.stepped {
+		p.restoreSteps(d)
+	}
 }
 
 func (d *decoder) pieces() (list []piece) {
@@ -119,9 +136,9 @@ func (d *decoder) nullable() []byte {
 }
 
 // StateExplains reports whether a saved state accounts for the deletion of all batches below an offset, through its log
-// start or its horizon. If files that begin at the offset are opened with another state, the partition takes the offset
-// for its log start.
+// start or its generation. If files that begin at the offset are opened with another state, the partition takes the
+// offset for its log start.
 func StateExplains(state []byte, offset ids.Offset) bool {
 	p, err := New(Config{State: state})
-	return err == nil && p.liveStart() >= offset
+	return err == nil && p.generation.firstOriginal(p.start) >= offset
 }

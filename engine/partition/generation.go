@@ -9,61 +9,96 @@ import (
 	"dyno/engine/ids"
 )
 
-// Log compaction runs only on the leader, and Raft replicates its result (clean.go). The result is a generation: the
-// records below an offset, the horizon, that are still needed. A generation is appended to the log in pieces, each in
-// one carrier. Applying the last piece makes the generation current on each replica, at the same log index. Reads
-// below the horizon then go to the pieces, and all entries that hold older versions of those offsets are obsolete.
+// A generation says where the records below an offset, the horizon, are stored. It consists of pieces of three kinds:
 //
-// A replica therefore never cleans on its own. It either receives every entry, or a snapshot that replaces all of its
-// data. So it cannot miss a tombstone and keep the record that the tombstone has deleted, however long it was away.
+//   - A carrier holds the records that compaction has kept. The producers' batches for those offsets are obsolete.
+//   - The producers' original batches still serve the offsets, because they had little to remove. Such batches have no
+//     transaction and no tombstone that is the last record of its key.
+//   - The piece is empty.
 //
-// The body of a piece is a sequence of cleaned batches. Each batch is preceded by the time at which it was first
-// cleaned (8 bytes, in ms), from which the retention of its tombstones runs. A cleaned batch keeps its base offset, its
-// leader epoch and its codec, has no producer, and ends with its last remaining record.
+// Each step of compaction (step.go) makes a new generation current, at the same log index on each replica. A replica
+// therefore never cleans on its own. It applies every step, or a snapshot that replaces all of its data. So it cannot
+// miss a tombstone and keep the record that the tombstone has deleted, however long it was away.
+//
+// The body of a piece's carrier is a sequence of cleaned batches. Each batch is preceded by the time at which it was
+// first cleaned (8 bytes, in ms), from which the retention of its tombstones runs. A cleaned batch keeps its base
+// offset, its leader epoch and its codec, has no producer, and ends with its last remaining record.
 
 // generation is the immutable index of a generation.
 type generation struct {
-	horizon ids.Offset // 0 if the partition was never cleaned
-	pieces  []piece
-	// tombstoneMS is when the oldest tombstone was first cleaned, or 0 if the generation has no tombstone to remove.
-	tombstoneMS int64
+	horizon  ids.Offset // 0 if the partition was never cleaned
+	pieces   []piece
+	ranges   []checkedRange
+	revision ids.LogIndex // see Generation.First
+	steps    int64        // the number of steps in the latest term
+	// A round has checked the offsets up to the cursor against the keys up to the target, where it ends.
+	cursor, target ids.Offset
 }
 
-// piece locates one part of a generation. The piece holds the records between the end of the previous piece and its
-// own end.
+// piece locates the records between the end of the previous piece and its own end.
 type piece struct {
-	index ids.LogIndex
+	index ids.LogIndex // the carrier, or 0
 	end   ids.Offset
 	maxMS int64
 	bytes int64
 }
 
+func (c *piece) original() bool { return c.index == 0 && c.bytes > 0 }
+func (c *piece) empty() bool    { return c.bytes == 0 }
+
 const cleanedAtBytes = 8
 
-// addPiece adds a piece to the unfinished generation. A first piece abandons any earlier unfinished generation. The
-// caller holds p.mu.
-func (p *Partition) addPiece(index ids.LogIndex, c *carrier, bytes int) {
+// wholeGeneration returns the result of a pass, which is one range.
+func wholeGeneration(horizon ids.Offset, pieces []piece, tombstoneMS int64) *generation {
+	g := &generation{horizon: horizon, pieces: slices.Clip(pieces)}
+	if len(pieces) > 0 {
+		g.revision, g.ranges = pieces[0].index, []checkedRange{{end: horizon, tombstoneMS: tombstoneMS}}
+	}
+	return g
+}
+
+// tombstoneMS returns checkedRange.tombstoneMS for the result of a pass.
+func (g *generation) tombstoneMS() int64 {
+	if len(g.ranges) == 0 {
+		return 0
+	}
+	return g.ranges[0].tombstoneMS
+}
+
+// addPiece adds a piece to the unfinished pass. A first piece abandons any earlier pass. The caller holds p.mu.
+func (p *Partition) addPiece(next piece, c *carrier) {
 	if c.kind&carriesFirst != 0 {
 		p.unfinished = nil
 	} else if len(p.unfinished) == 0 || c.number != uint16(len(p.unfinished)) {
 		p.unfinished = nil // a piece is missing, so the generation must never become current
 		return
 	}
-	p.unfinished = append(p.unfinished, piece{index, c.end, c.low, int64(bytes)})
+	p.unfinished = append(p.unfinished, next)
 	if c.kind&carriesLast == 0 {
 		return
 	}
-	if c.end >= p.generation.horizon {
+	if c.end >= p.generation.horizon && !p.stepped {
 		if c.end > p.generation.horizon {
 			p.dirtyBytes = int64(p.index.end-c.end) * int64(c.bytesPerOffset)
 		}
-		p.generation = &generation{c.end, slices.Clip(p.unfinished), int64(c.tombstoneS) * 1000}
+		p.generation = wholeGeneration(c.end, p.unfinished, int64(c.tombstoneS)*1000)
 		p.aborted.cut(c.end)
 	}
 	p.unfinished = nil
 }
 
-// liveStart returns the first offset that is read from the producers' own batches. The caller holds p.mu.
+// firstOriginal returns the first offset from start on that the producers' own batches serve.
+func (g *generation) firstOriginal(start ids.Offset) ids.Offset {
+	for _, c := range g.from(start) {
+		if c.original() {
+			break
+		}
+		start = c.end
+	}
+	return start
+}
+
+// liveStart returns the first offset that compaction has not checked. The caller holds p.mu.
 func (p *Partition) liveStart() ids.Offset { return max(p.start, p.generation.horizon) }
 
 func (p *Partition) current() *generation {
@@ -88,23 +123,35 @@ func (g *generation) bytesFrom(offset ids.Offset) (bytes int64) {
 type Generation struct {
 	// Horizon is the offset below which the log is compacted. It is 0 if the partition was never cleaned.
 	Horizon ids.Offset
-	// First is the log index of the generation's first entry. Earlier entries that end at or below the horizon are
-	// obsolete.
+	// First increases whenever compaction changes a batch. After a pass it is the log index of the generation's first
+	// entry, and earlier entries that end at or below the horizon are obsolete. For steps, see Obsolete.
 	First ids.LogIndex
 }
 
 // Generation returns the current result of log compaction. It is safe for concurrent use.
 func (p *Partition) Generation() Generation {
 	if g := p.current(); g.horizon > 0 {
-		return Generation{g.horizon, g.pieces[0].index}
+		return Generation{g.horizon, g.revision}
 	}
 	return Generation{}
 }
 
-// eachCleaned calls the callback for each batch of a piece that ends after the given offset, until the callback returns
-// false. It may read the disk.
-func (p *Partition) eachCleaned(at piece, from ids.Offset, each func(b []byte, cleanedMS int64) bool) error {
-	body, err := p.readBody(at.index)
+// eachInPiece calls the callback for each batch of a piece that ends after the given offset, until the callback returns
+// false. The offset must not be before the piece. eachInPiece may read the disk.
+func (p *Partition) eachInPiece(g *generation, at piece, from ids.Offset, each func(b []byte) bool) error {
+	if at.original() {
+		return p.eachLive(from, at.end, unlimited(nil), func(b []byte, _ bool) (bool, error) { return each(b), nil })
+	}
+	return p.eachCleaned(g, at, from, func(b []byte, _ int64) bool { return each(b) })
+}
+
+// eachCleaned is like eachInPiece for a piece without original batches.
+func (p *Partition) eachCleaned(g *generation, at piece, from ids.Offset,
+	each func(b []byte, cleanedMS int64) bool) error {
+	if at.empty() {
+		return nil
+	}
+	body, err := p.readLiveBody(g, at.index, at.end)
 	for err == nil && len(body) > 0 {
 		size := 0
 		if len(body) >= cleanedAtBytes+headerBytes {
@@ -123,14 +170,19 @@ func (p *Partition) eachCleaned(at piece, from ids.Offset, each func(b []byte, c
 }
 
 // readCleaned reads from the generation, as Read does. If the offset has no record any more, the first batch begins
-// after the offset. The result ends at the horizon at the latest.
-func (p *Partition) readCleaned(g *generation, args ReadArgs, limit ids.Offset, res *ReadResult) error {
+// after the offset. The result ends at the horizon at the latest. passed means that no record is left up to there.
+func (p *Partition) readCleaned(g *generation, args ReadArgs, limit ids.Offset, res *ReadResult) (passed bool,
+	err error) {
 	for _, piece := range g.from(args.Offset) {
-		if res.Bytes > 0 && int64(args.MaxBytes-res.Bytes) < piece.bytes {
-			break // the next read would have to fetch the piece again
+		if res.Bytes > 0 && (piece.original() || int64(args.MaxBytes-res.Bytes) < piece.bytes) {
+			return false, nil // the next read would have to fetch the piece again
+		}
+		if piece.original() {
+			args.MaxBytes = int(min(int64(args.MaxBytes), piece.bytes))
+			return false, p.readLive(g, args, min(limit, piece.end), res)
 		}
 		full := false
-		err := p.eachCleaned(piece, args.Offset, func(b []byte, _ int64) bool {
+		err := p.eachCleaned(g, piece, args.Offset, func(b []byte, _ int64) bool {
 			full = baseOffset(b) >= limit || res.Bytes+len(b) > args.MaxBytes && (!args.One || res.Bytes > 0)
 			if !full {
 				res.Batches, res.Bytes = append(res.Batches, b), res.Bytes+len(b)
@@ -138,7 +190,7 @@ func (p *Partition) readCleaned(g *generation, args ReadArgs, limit ids.Offset, 
 			return !full
 		})
 		if err != nil && res.Bytes == 0 {
-			return err
+			return false, err
 		}
 		if int64(res.Bytes) < piece.bytes/2 { // A small response must not keep the whole piece in memory.
 			for i, b := range res.Batches {
@@ -146,25 +198,25 @@ func (p *Partition) readCleaned(g *generation, args ReadArgs, limit ids.Offset, 
 			}
 		}
 		if full || err != nil {
-			break
+			return false, nil
 		}
+		args.Offset = piece.end
 	}
-	return nil
+	return res.Bytes == 0, nil
 }
 
 // cleanedByTime searches the generation as ByTime does.
 func (p *Partition) cleanedByTime(g *generation, ms int64, from ids.Offset) (found TimedOffset, ok bool, err error) {
 	for _, piece := range g.from(from) {
-		if piece.maxMS < ms {
-			continue
+		if piece.maxMS >= ms {
+			err = p.eachInPiece(g, piece, from, func(b []byte) bool {
+				if latestKnown(b) >= ms {
+					found, ok = firstAt(b, ms, from)
+				}
+				return !ok
+			})
 		}
-		err = p.eachCleaned(piece, from, func(b []byte, _ int64) bool {
-			if readInfo(b).MaxTimestampMS >= ms {
-				found, ok = firstAt(b, ms, from)
-			}
-			return !ok
-		})
-		if ok || err != nil {
+		if from = piece.end; ok || err != nil {
 			break
 		}
 	}
@@ -174,20 +226,21 @@ func (p *Partition) cleanedByTime(g *generation, ms int64, from ids.Offset) (fou
 // cleanedMaxTime searches the generation as MaxTime does.
 func (p *Partition) cleanedMaxTime(g *generation, from ids.Offset) (best TimedOffset, err error) {
 	best = noOffset
-	pieces := g.from(from)
-	// The first piece is always searched, because its largest timestamp may be below the log start.
-	if len(pieces) > 2 {
-		largest := 1
-		for i := 2; i < len(pieces); i++ {
-			if pieces[i].maxMS > pieces[largest].maxMS {
-				largest = i
-			}
+	pieces, largest := g.from(from), 1
+	for i := 2; i < len(pieces); i++ {
+		if pieces[i].maxMS > pieces[largest].maxMS {
+			largest = i
 		}
-		pieces = []piece{pieces[0], pieces[largest]}
 	}
-	for i := 0; i < len(pieces) && err == nil; i++ {
-		err = p.eachCleaned(pieces[i], from, func(b []byte, _ int64) bool {
-			if best.Offset < 0 || readInfo(b).MaxTimestampMS > best.TimestampMS {
+	// The first piece is always searched, because its largest timestamp may be below the log start.
+	for _, i := range []int{0, largest} {
+		if i >= len(pieces) || err != nil {
+			break
+		} else if i > 0 {
+			from = pieces[i-1].end
+		}
+		err = p.eachInPiece(g, pieces[i], from, func(b []byte) bool {
+			if best.Offset < 0 || latestKnown(b) > best.TimestampMS {
 				best = later(best, newest(b, from))
 			}
 			return true
@@ -215,7 +268,9 @@ func (p *Partition) withGeneration(files []LogFile) (out []LogFile) {
 		return files
 	}
 	for _, piece := range g.from(start) {
-		out, start = append(out, LogFile{start, piece.end, piece.maxMS, piece.bytes}), piece.end
+		if !piece.empty() {
+			out, start = append(out, LogFile{start, piece.end, piece.maxMS, piece.bytes}), piece.end
+		}
 	}
 	files = slices.DeleteFunc(files, func(f LogFile) bool { return f.End <= g.horizon })
 	var stored int64

@@ -73,3 +73,42 @@ func MissingKeys(b []byte, limit int) (out []int32, err error) {
 	})
 	return out, err
 }
+
+// filter removes records from batches. It reuses its memory.
+type filter struct{ records []byte }
+
+// apply returns a cleaned batch with the records of b that the callback accepts, or nil if there are none. If last is
+// true, the result ends where b ends, and a marker is kept too.
+func (f *filter) apply(b []byte, last bool, inflatedBytesMax int64, keep func(*Record) bool) ([]byte, error) {
+	old, base := readInfo(b), baseOffset(b)
+	if old.Attributes&attrControl != 0 {
+		if last {
+			return b, nil
+		}
+		return nil, nil
+	}
+	in := old
+	in.Attributes &^= attrTransactional
+	in.ProducerID, in.ProducerEpoch, in.BaseSequence, in.Records, in.MaxTimestampMS = ids.NoProducer, -1, -1, 0, noTime
+	f.records = f.records[:0]
+	err := eachRecord(b, inflatedBytesMax, func(r *Record) {
+		if keep(r) {
+			f.records = r.appendTo(f.records, base)
+			in.Records, in.LastOffsetDelta = in.Records+1, int32(r.Offset-base)
+			in.MaxTimestampMS = max(in.MaxTimestampMS, r.TimestampMS)
+		}
+	})
+	if err != nil || in.Records == 0 {
+		return nil, err
+	}
+	if last {
+		in.LastOffsetDelta = old.LastOffsetDelta
+	}
+	out := append(make([]byte, 0, min(len(b), headerBytes+len(f.records))), b[:headerBytes]...)
+	if in.Records == old.Records {
+		out = append(out, b[headerBytes:]...)
+	} else if out, err = compress(out, Codec(in.Attributes&attrCodec), 0, f.records); err != nil {
+		return nil, err
+	}
+	return in.seal(out), nil
+}

@@ -9,9 +9,9 @@ import (
 )
 
 // keyMap maps each key of the uncleaned records to the offset of its last record. It is a hash table of fixed size with
-// linear probing. It stores 96 bits of a key's hash instead of the key. The seeds are random, so a client cannot choose
-// keys that collide. With 10 million uncleaned keys and a billion records, one pass mistakes a key for another key with
-// a probability of about 1e-13.
+// linear probing. It stores 95 bits of a key's hash instead of the key. The seeds are random, so a client cannot choose
+// keys that collide. With 10 million uncleaned keys and a billion records, one round mistakes a key for another key
+// with a probability of about 3e-13.
 type keyMap struct {
 	slots []keySlot
 	used  int
@@ -21,7 +21,7 @@ type keyMap struct {
 
 type keySlot struct {
 	hash  uint64
-	check uint32
+	check uint32 // the lowest bit is set if any record of the key is a tombstone
 	after uint32 // the offset minus keyMap.base, plus 1; 0 if the slot is empty
 }
 
@@ -38,10 +38,13 @@ func newKeyMap(base ids.Offset, records, bytesMax int64) *keyMap {
 	}
 }
 
-// reserve reports whether the table has room for a batch with the given number of records and end offset. An empty
-// table grows if necessary, because a pass must clean at least one batch.
-func (m *keyMap) reserve(records int32, end ids.Offset) bool {
-	need := slotsFor(int64(m.used) + int64(records))
+// reserve reports whether the table has room for a batch. An empty table grows if necessary, because a round must
+// clean at least one batch.
+func (m *keyMap) reserve(b []byte) bool {
+	need, end := slotsFor(int64(m.used)+int64(readInfo(b).Records)), endOffset(b)
+	if m.used == 0 { // A long run of offsets without keys must not use up the map's range of offsets.
+		m.base = baseOffset(b)
+	}
 	if m.used == 0 && need > int64(len(m.slots)) {
 		m.slots = make([]keySlot, need)
 	}
@@ -50,10 +53,10 @@ func (m *keyMap) reserve(records int32, end ids.Offset) bool {
 
 // find returns the slot of a key, or the empty slot in which the key belongs, and the key's hash.
 func (m *keyMap) find(key []byte) (*keySlot, keySlot) {
-	want := keySlot{hash: maphash.Bytes(m.seeds[0], key), check: uint32(maphash.Bytes(m.seeds[1], key))}
+	want := keySlot{hash: maphash.Bytes(m.seeds[0], key), check: uint32(maphash.Bytes(m.seeds[1], key)) &^ 1}
 	i, _ := bits.Mul64(want.hash, uint64(len(m.slots)))
 	for {
-		if s := &m.slots[i]; s.after == 0 || s.hash == want.hash && s.check == want.check {
+		if s := &m.slots[i]; s.after == 0 || s.hash == want.hash && s.check&^1 == want.check {
 			return s, want
 		}
 		if i++; i == uint64(len(m.slots)) {
@@ -62,8 +65,23 @@ func (m *keyMap) find(key []byte) (*keySlot, keySlot) {
 	}
 }
 
-func (m *keyMap) put(key []byte, offset ids.Offset) {
+// putAll adds the keys of a batch for which reserve has returned true.
+func (m *keyMap) putAll(b []byte, inflatedBytesMax int64) error {
+	if readInfo(b).Attributes&attrControl != 0 {
+		return nil
+	}
+	return eachRecord(b, inflatedBytesMax, func(r *Record) {
+		if r.Key != nil {
+			m.put(r.Key, r.Offset, r.Value == nil)
+		}
+	})
+}
+
+func (m *keyMap) put(key []byte, offset ids.Offset, tombstone bool) {
 	s, want := m.find(key)
+	if want.check |= s.check & 1; tombstone {
+		want.check |= 1
+	}
 	if s.after == 0 {
 		m.used++
 	}
@@ -71,11 +89,13 @@ func (m *keyMap) put(key []byte, offset ids.Offset) {
 	*s = want
 }
 
-// supersedes reports whether the table knows a record with this key after the given offset.
-func (m *keyMap) supersedes(key []byte, offset ids.Offset) bool {
-	if m.used == 0 {
-		return false
+// supersedes reports whether the table knows a record with this key after the given offset, and whether it
+// also knows a tombstone of the key.
+func (m *keyMap) supersedes(key []byte, offset ids.Offset) (superseded, deleted bool) {
+	if m.used == 0 || key == nil {
+		return false, false
 	}
 	s, _ := m.find(key)
-	return s.after > 0 && m.base+ids.Offset(s.after-1) > offset
+	superseded = s.after > 0 && m.base+ids.Offset(s.after-1) > offset
+	return superseded, superseded && s.check&1 != 0
 }

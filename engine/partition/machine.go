@@ -24,16 +24,16 @@ func (p *Partition) Stamp(term ids.Term, nowMS int64, pr *replica.Proposal) erro
 	if len(pr.Data) == 0 {
 		return fmt.Errorf("%w: Raft proposal is empty", ErrInvalidBatch)
 	}
+	a, ok := pr.Waiter.(*Append)
+	if ok && a.OnlyTerm != 0 && a.OnlyTerm != term {
+		return replica.ErrNotLeader
+	}
 	if isCommand(pr.Data) {
 		return p.stampCommand(pr)
 	}
-	a, ok := pr.Waiter.(*Append)
 	if !ok || len(pr.Data) < headerBytes {
 		return fmt.Errorf("%w: Raft proposal (%d bytes, waiter type %T) is not a record batch",
 			ErrInvalidBatch, len(pr.Data), pr.Waiter)
-	}
-	if a.OnlyTerm != 0 && a.OnlyTerm != term {
-		return replica.ErrNotLeader
 	}
 	if isCarrier(pr.Data) {
 		return p.stampCarrier(a, pr.Data)
@@ -342,7 +342,7 @@ func (p *Partition) checkEntry(e *replica.Entry, end ids.Offset) (ids.Offset, er
 		if err != nil {
 			return end, fmt.Errorf("%w: entry %d: %w", ErrDamaged, e.Index, err)
 		}
-		if e.Index > p.seen {
+		if e.Index > p.seen && c.kind < kindBegin {
 			p.producers.execute(c)
 		}
 		return end, nil
@@ -393,7 +393,9 @@ func (p *Partition) release(e *replica.Entry, end ids.Offset) error {
 func (p *Partition) publish(e *replica.Entry) error {
 	if epoch := e.Term.Epoch(); epoch > p.epochs.latest() {
 		p.epochs.assign(epoch, p.index.end)
+		p.abandonSteps()
 	}
+	p.published = max(p.published, e.Index)
 	if len(e.Data) == 0 {
 		return nil
 	}
@@ -401,6 +403,8 @@ func (p *Partition) publish(e *replica.Entry) error {
 		c, err := parseCommand(e.Data)
 		if err == nil && c.kind == kindLogStart && e.Index > p.seen {
 			p.setStart(min(ids.Offset(c.value), p.index.end))
+		} else if err == nil && c.kind >= kindBegin && e.Index > p.seen {
+			p.applyStepCommand(e.Index, c.kind, e.Data)
 		}
 		return err
 	}
@@ -420,7 +424,7 @@ func (p *Partition) publish(e *replica.Entry) error {
 		p.extended = true
 	}
 	if p.generation.horizon > 0 && e.Index > p.seen {
-		p.dirtyBytes += int64(in.Bytes)
+		p.dirtyBytes += originalBytes(e.Data)
 	}
 	if p.leading && e.Term == p.term && in.Attributes&attrControl == 0 {
 		p.recordsIn += int64(p.index.end - base)

@@ -248,7 +248,7 @@ func TestStampRefuses(t *testing.T) {
 		"empty":             {&replica.Proposal{}, ErrInvalidBatch},
 		"not an append":     {&replica.Proposal{Data: plain(1).encode()}, ErrInvalidBatch},
 		"short":             {&replica.Proposal{Data: plain(1).encode()[:60], Waiter: a}, ErrInvalidBatch},
-		"unknown command":   {&replica.Proposal{Data: []byte{0x85, 1, 0, 0, 0, 0, 0, 0, 0, 0}}, ErrInvalidBatch},
+		"unknown command":   {&replica.Proposal{Data: []byte{0x88, 1, 0, 0, 0, 0, 0, 0, 0, 0}}, ErrInvalidBatch},
 		"unknown version":   {&replica.Proposal{Data: []byte{0x81, 2, 0, 0, 0, 0, 0, 0, 0, 0}}, ErrInvalidBatch},
 		"start beyond end":  {&replica.Proposal{Data: LogStartCommand(1)}, ErrOffsetOutOfRange},
 		"negative start":    {&replica.Proposal{Data: LogStartCommand(-1)}, ErrInvalidBatch},

@@ -19,6 +19,14 @@ const (
 	mutCleanOpen      // compaction passes the last stable offset
 	mutCleanAborted   // compaction keeps aborted records
 	mutDropTombstones // compaction removes tombstones at once
+	mutKeepDeleted    // a value of a deleted key stays if its piece has little garbage
+	mutForgetGarbage  // a step writes no mask
+	mutWidenRound     // a resumed round maps keys beyond its target
+	mutRestartRound   // a resumed round begins at the log start again
+	mutNoRest         // old timestamps make a round due at any time
+	mutServeHollow    // a lagging replica serves a hollow entry as if it had no records
+	mutFreeOriginals  // original batches count as obsolete below the horizon
+	mutLazyAborted    // transactional batches stay original batches
 
 	// These deliberate bugs only waste resources. The performance gate must detect them with deterministic counters.
 	mutAllocate  // Stamp makes one extra allocation per batch

@@ -21,6 +21,9 @@ var mutantNames = map[string]mutant{
 	"zombie-writes": mutZombieWrites, "unverified": mutUnverified, "late-marker": mutLateMarker,
 	"show-aborted": mutShowAborted, "show-open": mutShowOpen, "clean-open": mutCleanOpen,
 	"clean-aborted": mutCleanAborted, "drop-tombstones": mutDropTombstones,
+	"keep-deleted": mutKeepDeleted, "forget-garbage": mutForgetGarbage, "widen-round": mutWidenRound,
+	"restart-round": mutRestartRound, "no-rest": mutNoRest, "serve-hollow": mutServeHollow,
+	"free-originals": mutFreeOriginals, "lazy-aborted": mutLazyAborted,
 }
 
 // wasted keeps the compiler from optimizing away the allocation in the waste function.

@@ -3,6 +3,8 @@
 package partition
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"unsafe"
 )
@@ -59,6 +61,28 @@ func TestMutantsOfTransactions(t *testing.T) {
 		err := runTransactionCases(t, false)
 		if err == nil {
 			err = runHistories(t, 25)
+		}
+		if t.Logf("%s: %v", name, err); err == nil {
+			t.Errorf("the tests pass with the mutant %s", name)
+		}
+	}
+}
+
+// TestMutantsOfSteps removes one guarantee of compaction in steps at a time.
+func TestMutantsOfSteps(t *testing.T) {
+	defer func() { _ = SetMutant("") }()
+	for _, name := range []string{
+		"clean-open", "clean-aborted", "drop-tombstones", "keep-deleted", "forget-garbage", "widen-round",
+		"restart-round", "no-rest", "serve-hollow", "free-originals", "lazy-aborted",
+	} {
+		if err := SetMutant(name); err != nil {
+			t.Fatal(err)
+		}
+		err := runAllSteps(t, steppedSeeds)
+		for _, name := range slices.Sorted(maps.Keys(roundCases)) {
+			if err == nil {
+				err = roundCases[name](t)
+			}
 		}
 		if t.Logf("%s: %v", name, err); err == nil {
 			t.Errorf("the tests pass with the mutant %s", name)

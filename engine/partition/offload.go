@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"iter"
+	"slices"
 	"sort"
 
 	"dyno/engine/ids"
@@ -17,23 +19,29 @@ type HotBatch struct {
 // HotBatches lists the batches among the entries [first, last]. It uses only the in-memory index, so that the cold tier
 // can refer to the batches without reading them. Batches below the log start may be missing. It is safe for concurrent
 // use.
-func (p *Partition) HotBatches(first, last ids.LogIndex) (out []HotBatch) {
+func (p *Partition) HotBatches(first, last ids.LogIndex) []HotBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	x := &p.index
-	from := sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].index > first })
-	for i := max(from-1, 0); i < len(x.chunks) && x.chunks[i].index <= last; i++ {
-		for k, b := range x.chunks[i].batches {
-			at := hotPos{i, k}
-			if index := x.index(at); index >= first && index <= last {
-				out = append(out, HotBatch{index, x.offset(at), x.after(at), x.size(at), b.maxMS})
-				if last := &out[len(out)-1]; last.Base == last.End {
-					last.MaxTimestampMS = noTime // as in the header of a carrier
+	return slices.Collect(p.index.between(first, last))
+}
+
+// between yields the batches among the entries [first, last].
+func (x *hotIndex) between(first, last ids.LogIndex) iter.Seq[HotBatch] {
+	return func(yield func(HotBatch) bool) {
+		from := sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].index > first })
+		for i := max(from-1, 0); i < len(x.chunks) && x.chunks[i].index <= last; i++ {
+			for k, b := range x.chunks[i].batches {
+				at := hotPos{i, k}
+				out := HotBatch{x.index(at), x.offset(at), x.after(at), x.size(at), b.maxMS}
+				if out.Base == out.End {
+					out.MaxTimestampMS = noTime // as in the header of a carrier
+				}
+				if out.Index >= first && out.Index <= last && !yield(out) {
+					return
 				}
 			}
 		}
 	}
-	return out
 }
 
 // after returns the first offset that follows the batch at position p.
@@ -58,24 +66,29 @@ func (p *Partition) AdoptStart(start ids.Offset) {
 	p.setStart(min(start, p.index.end))
 }
 
-// Expired finds the applied entries that retention or compaction has made obsolete. These entries need not be kept. It
+// Expired finds the leading entries that retention or compaction has made obsolete. These entries need not be kept. It
 // returns the index of the last such entry and the offset after their records. ok is false if the cold tier holds
 // batches that are still needed. Expired is safe for concurrent use and waits for a running Apply.
 func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
+	start, keep := p.Obsolete().Front()
 	p.applying.Lock()
 	defer p.applying.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last, start := p.applied, p.liveStart()
-	if start > p.start { // the entries of the generation may directly follow the last batch below its horizon
-		last = min(last, p.generation.pieces[0].index-1)
-	}
-	switch x := &p.index; {
-	case start >= x.end:
-		return last, x.end, true
-	case start >= x.first():
+	x := &p.index
+	switch last, end = p.applied, x.end; {
+	case start < x.first() || keep <= p.moved:
+		return 0, 0, false
+	case start < x.end:
 		at := x.find(start)
-		return min(last, x.index(at)-1), x.offset(at), true
+		last, end = x.index(at)-1, x.offset(at)
 	}
-	return 0, 0, false
+	if last < keep {
+		return last, end, true
+	}
+	for b := range x.between(keep, last) {
+		end = b.Base
+		break
+	}
+	return keep - 1, end, true
 }

@@ -154,8 +154,11 @@ type extension struct {
 	openAt   map[ids.ProducerID]ids.Offset // the first offset of each open transaction
 	aborted  abortedIndex
 
+	published  ids.LogIndex // the last entry that this state includes
+	stepped    bool         // a command of a step was applied
 	generation *generation
-	unfinished []piece
+	unfinished []piece      // the pieces of a pass that is not committed
+	parts      []part       // the parts of a step that is not committed
 	carriers   []carrierRun // the carriers that may lie between batches that are still needed
 	dirtyBytes int64        // an estimate of the size of the batches above the horizon; 0 if there is no horizon
 }
@@ -185,7 +188,8 @@ func New(c Config) (*Partition, error) {
 	if err := p.restore(c.State); err != nil {
 		return nil, err
 	}
-	if c.Cold != nil && c.Cold.Start() > p.generation.horizon {
+	p.published = max(p.applied, p.seen)
+	if c.Cold != nil && c.Cold.Start() > p.generation.firstOriginal(p.start) {
 		// Retention may have deleted files after the state was saved. The command that advanced the log start will be
 		// applied again, but reads of the deleted offsets must fail even before then. Compaction saves the state
 		// before it deletes files.

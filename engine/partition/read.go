@@ -42,10 +42,18 @@ func (p *Partition) read(args ReadArgs) (ReadResult, error) {
 			limit = res.LastStable
 		}
 		var err error
+		live, passed := args, true
 		if args.Offset < min(g.horizon, limit) {
-			err = p.readCleaned(g, args, limit, &res)
-		} else if err = p.readLive(args, limit, &res); err == nil && args.Committed && extended && res.Bytes > 0 {
-			res.Aborted, err = p.abortedIn(args.Offset, endOffset(res.Batches[len(res.Batches)-1]))
+			live.Offset = g.horizon
+			passed, err = p.readCleaned(g, args, limit, &res)
+		}
+		if passed && err == nil && args.Offset < limit && live.Offset >= limit { // a forced recovery has lost the end
+			b, _ := Gap(args.Offset, limit)
+			res.Batches, res.Bytes = [][]byte{b}, len(b)
+		} else if passed && err == nil {
+			if err = p.readLive(g, live, limit, &res); err == nil && args.Committed && extended && res.Bytes > 0 {
+				res.Aborted, err = p.abortedIn(live.Offset, endOffset(res.Batches[len(res.Batches)-1]))
+			}
 		}
 		if err == nil {
 			return res, nil
@@ -79,7 +87,7 @@ var errMoved = fmt.Errorf("%w: the offsets were cleaned or deleted during the re
 
 // readLive reads the batches that the producers have sent, up to the given offset. After an error it returns the
 // batches that were already read, and the next read runs into the error again.
-func (p *Partition) readLive(args ReadArgs, limit ids.Offset, res *ReadResult) error {
+func (p *Partition) readLive(g *generation, args ReadArgs, limit ids.Offset, res *ReadResult) error {
 	at, one := args.Offset, args.One
 	for try := 0; at < limit && (one || res.Bytes < args.MaxBytes); {
 		sp := p.plan(at, limit, args.MaxBytes-res.Bytes, one)
@@ -102,6 +110,14 @@ func (p *Partition) readLive(args ReadArgs, limit ids.Offset, res *ReadResult) e
 		for _, b := range batches {
 			if sp.cold && baseOffset(b) >= limit {
 				return nil
+			}
+			if IsHollow(b) {
+				if len(res.Batches) > 0 {
+					return nil
+				} else if err := p.checkHollow(g, b, endOffset(b)); err != nil {
+					return err
+				}
+				b = withoutRecords(b)
 			}
 			if forced().has(mutCopyReads) {
 				b = copied(b)

@@ -79,6 +79,9 @@ func (m *Manager) Damaged(g ids.GroupID) *Damaged {
 	return m.damaged[g]
 }
 
+// IsDamaged reports whether the group's replica is closed because it is damaged.
+func (m *Manager) IsDamaged(g ids.GroupID) bool { return m.Damaged(g) != nil }
+
 // DamagedID returns the id of the group's closed replica, or 0 if there is none.
 func (m *Manager) DamagedID(g ids.GroupID) ids.ReplicaID {
 	m.mu.Lock()

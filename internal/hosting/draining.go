@@ -26,10 +26,28 @@ func (m *Manager) NoteFull(full []ids.NodeID, brokers []*metadata.Broker) {
 		}
 	}
 	if len(full) > 0 {
-		m.draining.Store(&nodes)
+		m.draining.Store(&drainingNodes{nodes, len(full)})
 	} else {
 		m.draining.Store(nil)
 	}
+}
+
+// drainingNodes lists the nodes that will not store further records. The first of them have a full disk.
+type drainingNodes struct {
+	all  []ids.NodeID
+	full int
+}
+
+// HasFullPeer reports whether another replica of the partition is on a node with a full disk.
+func (r *Replica) HasFullPeer() bool {
+	if d := r.manager.draining.Load(); d != nil {
+		for _, node := range r.Nodes() {
+			if slices.Contains(d.all[:d.full], node) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // dependsOn reports whether this replica is a leader that has no majority without the given nodes.

@@ -58,6 +58,8 @@ type Spec struct {
 // updated and removed only after Attach, and each replica by only one goroutine at a time. If there are damaged
 // replicas, that must be the same goroutine for all replicas.
 type Manager struct {
+	removals atomic.Int64
+
 	cfg Config
 
 	// Directory finds a replica by topic and partition without a lock. It omits the replicas that are being removed.
@@ -68,7 +70,7 @@ type Manager struct {
 	parkedFull     atomic.Uint64
 	damagedAtStart map[ids.GroupID]wal.Run // the groups with damaged entries in the WAL that were not opened yet
 
-	draining  atomic.Pointer[[]ids.NodeID]             // nil unless another node's disk is full; see NoteFull
+	draining  atomic.Pointer[drainingNodes]            // nil unless another node's disk is full; see NoteFull
 	producers atomic.Pointer[partition.ProducerBudget] // nil before Attach
 
 	mu      sync.Mutex // guards byGroup and damaged
@@ -142,6 +144,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 		Conf: ConfSince(conf, p.Since), Since: p.Since, VotePromise: m.cfg.VotePromise, Sites: sites,
 		Cold: ColdLog{r.Files, p.Group}, Snapshots: snapshots{r}, Essential: IsInternal(s.Name),
 		Heads: m.heads(p.Group, remains), HeadBytes: partition.ReplayBytes, Unreadable: r.unreadable,
+		FreesSpace: func() bool { return r.Settings().Compact },
 	}
 	if spec.Since > 0 {
 		spec.Term = p.Term
@@ -247,11 +250,15 @@ func (m *Manager) Remove(r *Replica) error {
 	if err := r.Files.Remove(); err != nil {
 		return fmt.Errorf("cannot remove the files of %s-%d: %w", r.Name, r.Number, err)
 	}
+	m.removals.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.byGroup, r.Group.ID())
 	return nil
 }
+
+// Removals returns how many replicas Remove has removed.
+func (m *Manager) Removals() int64 { return m.removals.Load() }
 
 // Close closes the files of all replicas and returns the first error. It does not stop the Raft groups, which is the
 // job of multiraft.Manager.

@@ -34,6 +34,8 @@ type Replica struct {
 	FileLock sync.Mutex
 	// Only the goroutine that tracks the in-sync replicas may use Leadership.
 	Leadership Leadership
+	// Loading counts the coordinators that are loading the partition. Compaction would make them start over.
+	Loading atomic.Int32
 
 	manager *Manager
 	nodes   atomic.Pointer[map[ids.ReplicaID]ids.NodeID] // the node of each replica, including joining and leaving ones
@@ -77,7 +79,7 @@ func (r *Replica) Append(a *partition.Append) error {
 	if err := r.checkSites(); err != nil {
 		return err
 	}
-	if draining := r.manager.draining.Load(); draining != nil && r.dependsOn(*draining) {
+	if draining := r.manager.draining.Load(); draining != nil && r.dependsOn(draining.all) {
 		return errMajorityDraining
 	}
 	if a.Wait == replica.WaitCommit {

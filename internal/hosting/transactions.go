@@ -64,10 +64,11 @@ func (r *Replica) MarkRestoring(ctx context.Context, m partition.Marker) error {
 	return r.SubmitMarker(m).Wait(ctx)
 }
 
-// SubmitCarrier appends a carrier from package partition. The append fails unless this replica leads in the given term.
-func (r *Replica) SubmitCarrier(term ids.Term, carrier []byte) Submitted {
+// SubmitCleaned appends a carrier or the command of a step. The append fails unless this replica leads in the given
+// term. If reserve is true, the entry may use the WAL's reserved segments.
+func (r *Replica) SubmitCleaned(term ids.Term, entry []byte, reserve bool) Submitted {
 	a := &partition.Append{OnlyTerm: term}
-	a.Data = carrier
+	a.Data, a.Reserve = entry, reserve
 	return r.submit(a)
 }
 

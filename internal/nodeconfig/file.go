@@ -120,6 +120,7 @@ type Limits struct {
 	ConnectionsMax  int `yaml:"connections_max,omitempty" doc:"limit on client connections (default up to 10000)"`
 
 	RetentionEvery time.Duration `yaml:"retention_every,omitempty" doc:"retention check interval (default 30s)"`
+	EraseWithin    time.Duration `yaml:"erase_within,omitempty" doc:"deadline to erase deleted records (default 24h)"`
 	// CatchUp is a pointer because 0 means unlimited, while an omitted key selects the default.
 	CatchUp *int64 `yaml:"catch_up_bytes_per_second,omitempty" doc:"catch-up rate limit, 0 for none (default 256 MiB)"`
 }
@@ -238,6 +239,7 @@ func (f *File) EngineConfig(log *slog.Logger) (engine.Config, error) {
 		Limits: engine.Limits{
 			RequestBytesMax: f.Limits.RequestBytesMax, ConnectionsMax: f.Limits.ConnectionsMax,
 			RetentionEvery: f.Limits.RetentionEvery, CatchUpBytesPerSecond: f.Limits.catchUp(),
+			EraseWithin: f.Limits.EraseWithin,
 		},
 		Scrub: engine.ScrubConfig(f.Scrub), Broker: f.Broker,
 	}

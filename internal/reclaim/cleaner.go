@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,39 +14,50 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/engine/store"
 	"dyno/internal/hosting"
-	"dyno/internal/problem"
 )
 
 // CleanerConfig holds the dependencies and the limits of a Cleaner.
 type CleanerConfig struct {
 	Replicas Replicas
 	Clock    Clock
-	// Limits returns the memory for the keys of one pass, and the bytes per second that a pass may read and append.
+	Sweeper  *Sweeper // may be nil
+	// Limits returns the memory for the keys of all rounds, and the bytes per second that they may read and append.
 	Limits func() (keyBytes int64, bytesPerSecond float64)
-	// Room returns the free disk space that a pass may use.
-	Room          func() int64
-	PieceBytes    int // see partition.Cleaning
-	EntryBytesMax int // the size of the largest entry that the log accepts
+	// Room returns the free disk space.
+	Room func() int64
+	// WALGrowth returns how much of that space the WAL may yet take. It may be nil.
+	WALGrowth func() int64
+	// SpareBytes returns how many more bytes the WAL accepts from its reserve, or math.MaxInt64 if the disk is not
+	// full. It may be nil.
+	SpareBytes func() int64
+	// Every is how often Clean looks for partitions that need cleaning, while it works on other partitions.
+	Every         time.Duration
+	StepBytes     int64 // see partition.Stepping
+	PieceBytes    int
+	EntryBytesMax int // the size of the largest entry that the log accepts from a pass
 	Logger        *slog.Logger
 
 	InflatedBytesMax int64 // see partition.Cleaning
 }
 
-// Cleaner runs log compaction for the partitions that this node leads, one partition at a time. On every replica it
-// deletes the files that compaction has made obsolete. One goroutine may call Clean, and another may call Sweep.
+// Cleaner runs log compaction for the partitions that this node leads. The partitions take turns after each step. Only
+// one goroutine may call Clean or CleanIfDue.
 type Cleaner struct {
 	cfg CleanerConfig
 
-	passes, failures, read, appended, freed atomic.Int64
+	passes, steps, failures, read, appended atomic.Int64
+
+	jobs   []*cleanJob
+	failed map[ids.GroupID]*failedRound // the partitions whose last step has failed
+	space  space
 
 	mu     sync.Mutex
-	failed map[ids.GroupID]*failedPass // the partitions whose last pass has failed
+	status map[ids.GroupID]CleanStatus
 }
 
-// failedPass delays the next pass of a partition, because each failed pass leaves garbage in the log.
-type failedPass struct {
+// failedRound delays the next round of a partition.
+type failedRound struct {
 	err   error
 	pause time.Duration
 	retry time.Time
@@ -54,280 +66,229 @@ type failedPass struct {
 const (
 	cleanPauseMin = 2 * time.Second
 	cleanPauseMax = 5 * time.Minute
-	// carrierTimeout is how long a pass waits for one piece to commit.
-	carrierTimeout = 30 * time.Second
 	// sparedDivisor divides the free disk space to give the most bytes of recent records that a partition spares.
-	// Compaction cannot free a full disk, so recent records must not fill the disk.
 	sparedDivisor = 8
+	// keysPerStep divides the memory for keys to give the largest step, and piecesPerStep divides a step into pieces.
+	keysPerStep, piecesPerStep = 2, 4
+	// cleanJobsMax limits Cleaner.jobs. Further partitions wait.
+	cleanJobsMax = 8
 )
 
-// NewCleaner returns a Cleaner. The caller runs Clean and Sweep at intervals.
+// NewCleaner returns a Cleaner. The caller runs Clean at intervals.
 func NewCleaner(cfg CleanerConfig) *Cleaner {
-	return &Cleaner{cfg: cfg, failed: map[ids.GroupID]*failedPass{}}
+	cfg.StepBytes = cmp.Or(cfg.StepBytes, partition.CompactedFileBytes)
+	return &Cleaner{cfg: cfg, failed: map[ids.GroupID]*failedRound{}}
 }
 
-// CleanerStats counts the work of a Cleaner since it was created.
+// CleanerStats counts the work of a Cleaner and its Sweeper since they were created.
 type CleanerStats struct {
-	Passes, Failures                     int64
+	Passes, Steps, Failures              int64
 	ReadBytes, AppendedBytes, FreedBytes int64
 }
 
 // Stats returns the counters.
 func (c *Cleaner) Stats() CleanerStats {
-	return CleanerStats{c.passes.Load(), c.failures.Load(), c.read.Load(), c.appended.Load(), c.freed.Load()}
+	return CleanerStats{c.passes.Load(), c.steps.Load(), c.failures.Load(), c.read.Load(), c.appended.Load(),
+		c.cfg.Sweeper.Freed()}
 }
 
-// Stuck returns the error of a partition's last pass if several passes in a row have failed, and otherwise nil.
-func (c *Cleaner) Stuck(g ids.GroupID) error {
+// CleanStatus describes the compaction of a partition that this node leads.
+type CleanStatus struct {
+	Err      error     // the error of the last step, if several attempts in a row have failed
+	Began    time.Time // when this node began or resumed the current round; zero if there is none
+	Progress float64   // see partition.Round.Progress
+}
+
+// Status describes the compaction of a partition. It is safe for concurrent use.
+func (c *Cleaner) Status(g ids.GroupID) CleanStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.failed[g]; f != nil && f.pause > 2*cleanPauseMin {
-		return f.err
-	}
-	return nil
+	return c.status[g]
 }
 
-// Clean runs one pass for each partition that this node leads and that needs cleaning. Followers only note which
-// records have arrived, so that a change of the leader does not postpone compaction.
+func (c *Cleaner) publish() {
+	status := map[ids.GroupID]CleanStatus{}
+	for _, j := range c.jobs {
+		if j.round != nil {
+			status[j.r.Group.ID()] = CleanStatus{Began: j.began, Progress: j.round.Progress()}
+		}
+	}
+	for g, f := range c.failed {
+		if f.pause > 2*cleanPauseMin {
+			status[g] = CleanStatus{Err: f.err}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.status = status
+}
+
+// Clean runs a round for each partition that this node leads and that needs cleaning, and returns when no round is
+// left. Followers only note which records have arrived, so that a change of the leader does not postpone compaction.
 func (c *Cleaner) Clean(ctx context.Context) {
-	still, room := map[ids.GroupID]*failedPass{}, sync.OnceValue(c.cfg.Room)
-	for _, r := range c.cfg.Replicas.List() {
-		if !r.Settings().Compact || ctx.Err() != nil {
+	var waiting []*hosting.Replica
+	for looked := (time.Time{}); ctx.Err() == nil; {
+		if looked.IsZero() || time.Since(looked) >= c.cfg.Every {
+			waiting, looked = c.survey(waiting), time.Now()
+		}
+		waiting = slices.DeleteFunc(waiting, func(r *hosting.Replica) bool { return c.admit(ctx, r) })
+		paused := 0
+		c.jobs = slices.DeleteFunc(c.jobs, func(j *cleanJob) bool {
+			if j.r.Loading.Load() > 0 {
+				paused++
+				return false
+			}
+			done, err := c.advance(j, c.failed[j.r.Group.ID()] != nil)
+			if done || err != nil {
+				c.noteResult(ctx, j.r, err)
+			}
+			return done || err != nil
+		})
+		if c.publish(); len(c.jobs)+len(waiting) == 0 {
+			return
+		} else if paused > 0 && paused == len(c.jobs) {
+			_ = sleep(ctx, busyInterval) // the loop checks the context
+		}
+	}
+}
+
+// survey measures the disk, and appends the partitions that may begin a round to the list of waiting partitions.
+func (c *Cleaner) survey(waiting []*hosting.Replica) []*hosting.Replica {
+	uncompacted := func(r *hosting.Replica) bool { return !r.Settings().Compact }
+	compacted := slices.DeleteFunc(c.cfg.Replicas.List(), uncompacted)
+	failed, known := map[ids.GroupID]*failedRound{}, map[*hosting.Replica]bool{}
+	for _, r := range waiting {
+		known[r] = true
+	}
+	for _, j := range c.jobs {
+		known[j.r] = true
+	}
+	c.measureSpace(compacted)
+	for _, r := range compacted {
+		spared := c.space.free / sparedDivisor
+		if c.isFull(r) {
+			spared = 0
+		}
+		if r.SpareRecent(time.Now(), spared); r.Group.Status().State != replica.Leader {
 			continue
 		}
-		r.SpareRecent(time.Now(), room()/sparedDivisor)
-		if r.Group.Status().State != replica.Leader {
-			continue
-		}
-		f := c.failed[r.Group.ID()] // only this goroutine changes the map
-		if f == nil || time.Now().After(f.retry) {
-			f = c.noteResult(ctx, r, f, c.CleanIfDue(ctx, r, f != nil))
-		}
+		f := c.failed[r.Group.ID()]
 		if f != nil {
-			still[r.Group.ID()] = f
+			failed[r.Group.ID()] = f
+		}
+		hasRoomAgain := f != nil && errors.Is(f.err, replica.ErrDiskFull) && c.spareBytes() == math.MaxInt64
+		if !known[r] && (f == nil || time.Now().After(f.retry) || hasRoomAgain) {
+			waiting = append(waiting, r)
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.failed = still
+	c.failed = failed
+	return waiting
 }
 
-// noteResult returns the failure that results from a pass, or nil. The third argument is the previous failure.
-func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, previous *failedPass, err error) *failedPass {
-	if err == nil || ctx.Err() != nil || r.Removed() || errors.Is(err, replica.ErrNotLeader) {
-		return nil
+// admit begins a round if the partition needs one. It returns false if the partition must wait for other rounds.
+//
+// A round takes at most three quarters of the memory that the other rounds have left, so that a huge partition does not
+// hold up small partitions.
+func (c *Cleaner) admit(ctx context.Context, r *hosting.Replica) bool {
+	all, _ := c.cfg.Limits()
+	left := all
+	for _, j := range c.jobs {
+		left -= j.keyBytes
 	}
-	if hosting.IsDamage(err) {
-		r.ReportDamage(err)
+	needed := r.KeyBytes()
+	granted := min(needed, left-left/4)
+	if len(c.jobs) > 0 && (len(c.jobs) == cleanJobsMax || granted < min(needed, all/8)) {
+		return false
 	}
-	c.failures.Add(1)
-	pause := cleanPauseMin
-	if previous != nil {
-		pause = min(2*previous.pause, cleanPauseMax)
+	j, err := c.begin(ctx, r, granted)
+	if j != nil {
+		c.jobs = append(c.jobs, j)
+	} else {
+		c.noteResult(ctx, r, err)
 	}
-	c.cfg.Logger.Warn("log compaction failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
-	return &failedPass{err, pause, time.Now().Add(pause)}
+	return true
 }
 
-// CleanIfDue runs one pass on a leader, if its partition needs cleaning. If the previous pass has failed, this pass
-// appends nothing before a rehearsal has succeeded. A lasting fault would otherwise fill the disk with garbage.
-func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefore bool) error {
-	if !r.NeedsCleaning(pastMS(c.cfg.Clock), r.Bytes()) {
-		return nil
+// begin returns a job for a leader whose partition needs cleaning, and otherwise nil.
+func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64) (*cleanJob, error) {
+	if !r.RoundDue(c.situation(r)) {
+		return nil, nil
 	}
-	// A new leader must first apply the entries of its predecessor, which may include a whole generation.
+	// A new leader must first apply the entries of its predecessor, which may include steps.
 	term := r.Group.Status().Term
 	limited, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	if _, err := r.Latest(limited); err != nil {
-		return err
+		return nil, err
 	}
-	if !r.NeedsCleaning(pastMS(c.cfg.Clock), r.Bytes()) {
-		return nil
+	now := c.situation(r)
+	if !r.RoundDue(now) {
+		return nil, nil
 	}
-	keyBytes, _ := c.cfg.Limits()
-	pace := pacer{ctx: ctx, limits: c.cfg.Limits}
-	pieces := pieceWriter{pace: &pace, r: r, term: term, began: r.Settings(), appended: &c.appended}
-	now := c.cfg.Clock.Clock() // a clock that is behind must not shorten the life of a tombstone
-	err := r.Partition.Clean(partition.Cleaning{
-		PastMS: pastMS(c.cfg.Clock), NowMS: now.Now + now.Doubt.Milliseconds(), KeyBytesMax: keyBytes,
-		PieceBytes: c.cfg.PieceBytes, InflatedBytesMax: c.cfg.InflatedBytesMax,
-		Pace: func(bytes int) error {
-			if c.read.Add(int64(bytes)); r.Group.Status().Term != term {
-				return replica.ErrNotLeader
-			}
-			return pace.spend(bytes)
-		},
-		Plan: func(inputBytes int64, rehearse func(func([]byte) error) error) error {
-			if !failedBefore && inputBytes <= c.cfg.Room() {
-				return nil
-			}
-			return c.rehearse(r, rehearse)
-		},
-		Append: pieces.append,
-	})
-	if err = cmp.Or(err, pieces.wait()); err == nil {
+	j := &cleanJob{c: c, ctx: ctx, r: r, term: term, settings: r.Settings(), keyBytes: keyBytes, began: time.Now(),
+		pacer: pacer{limits: c.cfg.Limits}}
+	if r.CleansInSteps() {
+		j.round = r.BeginRound(now, keyBytes, c.cfg.InflatedBytesMax)
+	}
+	return j, nil
+}
+
+// advance runs one step of a job, and reports whether the job is complete.
+func (c *Cleaner) advance(j *cleanJob, failedBefore bool) (done bool, err error) {
+	if j.round == nil {
+		done, err = true, c.wholePass(j, c.situation(j.r), failedBefore)
+	} else {
+		done, err = j.step(c.situation(j.r))
+	}
+	if done && err == nil {
 		c.passes.Add(1)
 	}
-	return err
+	return done, err
 }
 
-// rehearse checks that a pass can read its input, and that its result fits into the log and onto the disk.
-func (c *Cleaner) rehearse(r *hosting.Replica, run func(check func([]byte) error) error) error {
-	var total int64
-	err := run(func(carrier []byte) error {
-		if total += int64(len(carrier)); len(carrier) > c.cfg.EntryBytesMax {
-			return fmt.Errorf("%w: a cleaned batch needs %d bytes, and the log accepts %d", partition.ErrBatchTooLarge,
-				len(carrier), c.cfg.EntryBytesMax)
-		}
-		return nil
-	})
-	// An internal topic is small, and must not grow while the disk is full.
-	if room := c.cfg.Room(); err == nil && total > room && !hosting.IsInternal(r.Name) {
-		err = fmt.Errorf("the pass needs %d MB of free disk space, and %d MB are available", total>>20+1,
-			max(room, 0)>>20)
+// CleanIfDue runs one whole round on a leader, if its partition needs cleaning.
+func (c *Cleaner) CleanIfDue(ctx context.Context, r *hosting.Replica, failedBefore bool) error {
+	c.measureSpace([]*hosting.Replica{r})
+	keyBytes, _ := c.cfg.Limits()
+	j, err := c.begin(ctx, r, keyBytes)
+	for done := j == nil; !done && err == nil; {
+		done, err = c.advance(j, failedBefore)
 	}
 	return err
 }
 
-// pieceWriter appends the pieces of one pass. The pass reads the input of a piece while the previous piece commits.
-type pieceWriter struct {
-	pace     *pacer
-	r        *hosting.Replica
-	term     ids.Term
-	began    *partition.Settings
-	appended *atomic.Int64
-
-	pending []byte // the piece that is being committed, or nil
-	result  hosting.Submitted
+// noteResult records how a round has ended.
+func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, err error) {
+	previous := c.failed[r.Group.ID()]
+	delete(c.failed, r.Group.ID())
+	if err == nil || ctx.Err() != nil || r.Removed() || errors.Is(err, replica.ErrNotLeader) {
+		return
+	}
+	if hosting.IsDamage(err) {
+		r.ReportDamage(err)
+	}
+	pause := cleanPauseMin
+	if previous != nil {
+		pause = min(2*previous.pause, cleanPauseMax)
+	}
+	c.failed[r.Group.ID()] = &failedRound{err, pause, time.Now().Add(pause)}
+	c.failures.Add(1)
+	c.cfg.Logger.Warn("log compaction failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
 }
 
-// append waits for the rate limit and for the previous piece, and submits the next piece.
-func (w *pieceWriter) append(carrier []byte) error {
-	if err := cmp.Or(w.pace.spend(len(carrier)), w.wait()); err != nil {
-		return err
+// spareBytes calls CleanerConfig.SpareBytes.
+func (c *Cleaner) spareBytes() int64 {
+	if c.cfg.SpareBytes == nil {
+		return math.MaxInt64
 	}
-	return w.submit(carrier)
+	return c.cfg.SpareBytes()
 }
 
-// submit submits a piece, unless the topic's configs have changed during a wait.
-func (w *pieceWriter) submit(carrier []byte) error {
-	err := w.r.Settings().CheckPass(w.began)
-	if err == nil {
-		w.pending, w.result = carrier, w.r.SubmitCarrier(w.term, carrier)
-	}
-	return err
-}
-
-// wait waits for the commit of the pending piece. It retries while the leader is overloaded.
-func (w *pieceWriter) wait() error {
-	const overloadPause = 50 * time.Millisecond
-	ctx, cancel := context.WithTimeout(w.pace.ctx, carrierTimeout)
-	defer cancel()
-	for w.pending != nil {
-		carrier, err := w.pending, w.result.Wait(ctx)
-		if w.pending = nil; err == nil {
-			w.appended.Add(int64(len(carrier)))
-		} else if errors.Is(err, replica.ErrOverloaded) {
-			if err = sleep(ctx, overloadPause); err == nil {
-				err = w.submit(carrier)
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// pacer limits the rate of a pass. Time that the pass has spent on its work counts toward the wait.
-type pacer struct {
-	ctx    context.Context
-	limits func() (keyBytes int64, bytesPerSecond float64)
-	owed   float64 // the bytes that the time so far does not cover; negative for a small credit
-	at     time.Time
-}
-
-// spend waits in steps of at most a second, so that a new limit applies at once.
-func (p *pacer) spend(bytes int) error {
-	const creditSeconds = 0.05
-	for added := float64(bytes); ; added = 0 {
-		_, rate := p.limits()
-		p.owed, p.at = max(p.owed-rate*time.Since(p.at).Seconds(), -rate*creditSeconds)+added, time.Now()
-		if p.owed <= 0 {
-			return p.ctx.Err()
-		}
-		if err := sleep(p.ctx, time.Duration(min(p.owed/rate, 1)*float64(time.Second))+time.Microsecond); err != nil {
-			return err
-		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
-	}
-	return ctx.Err()
-}
-
-// Sweep deletes the obsolete files and the old refusals of all replicas. On leaders it also moves long lists of aborted
-// transactions from the partition's state into its log. Failures are reported, and the next call retries them.
-func (c *Cleaner) Sweep(ctx context.Context) {
-	var failure error
-	for _, r := range c.cfg.Replicas.List() {
-		r.ExpireRefusals(time.Now())
-		if r.Plain() || ctx.Err() != nil {
-			continue
-		}
-		err := c.deleteObsolete(r)
-		if s := r.Group.Status(); s.State == replica.Leader && err == nil {
-			err = appendAbortedLists(ctx, r, s.Term)
-		}
-		if hosting.NeedsRebuild(err) {
-			r.ReportDamage(err)
-		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
-			failure = fmt.Errorf("%s/%d: %w", r.Name, r.Number, err)
-		}
-	}
-	problem.Attempt(c.cfg.Logger, problem.TaskFailing, "free obsolete data", failure)
-}
-
-func appendAbortedLists(ctx context.Context, r *hosting.Replica, term ids.Term) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-	defer cancel()
-	for list := r.AbortedList(); list != nil && err == nil; list = r.AbortedList() {
-		err = r.SubmitCarrier(term, list).Wait(ctx)
-	}
-	return err
-}
-
-// deleteObsolete deletes the files that lie wholly below the horizon and before the current generation. The same
-// checkpoint stores the current state. With an older state, a restart would take the deleted offsets for expired.
-func (c *Cleaner) deleteObsolete(r *hosting.Replica) error {
-	g := r.Generation()
-	if g.Horizon == 0 {
-		return nil
-	}
-	r.FileLock.Lock()
-	defer r.FileLock.Unlock()
-	if r.Removed() || g != r.Generation() { // a snapshot may have replaced the files
-		return nil
-	}
-	state := r.CheckpointState
-	if mutated("stale-generation") {
-		state = nil
-	}
-	freed, err := r.Files.TruncateObsolete(g.Horizon, g.First, state)
-	if errors.Is(err, store.ErrStaged) {
-		if err = checkpoint(r); err == nil {
-			freed, err = r.Files.TruncateObsolete(g.Horizon, g.First, state)
-		}
-	}
-	if err == nil {
-		c.freed.Add(freed)
-	}
-	return err
+// stepBytes returns the sizes of a step and of a piece. Under a low rate limit a step is small, so
+// that the partitions take turns every few seconds.
+func (c *Cleaner) stepBytes() (step int64, piece int) {
+	keyBytes, rate := c.cfg.Limits()
+	step = max(min(c.cfg.StepBytes, keyBytes/keysPerStep), 1)
+	piece = int(min(int64(c.cfg.PieceBytes), step/piecesPerStep))
+	return max(int64(min(float64(step), rate)), 1), piece
 }

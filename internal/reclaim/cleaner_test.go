@@ -10,17 +10,17 @@ import (
 func TestPacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		p := pacer{ctx: t.Context(), limits: func() (int64, float64) {
+		p := pacer{limits: func() (int64, float64) {
 			if time.Since(start) < 20*time.Second {
 				return 0, 1000
 			}
 			return 0, 1e9
 		}}
 		for range 100 {
-			_ = p.spend(100)
+			_ = p.spend(t.Context(), 100)
 		}
 		paced := time.Since(start)
-		_ = p.spend(1e6)
+		_ = p.spend(t.Context(), 1e6)
 		if paced < 9900*time.Millisecond || paced > 10*time.Second || time.Since(start) > 22*time.Second {
 			t.Errorf("10,000 bytes took %v, and the large read ended after %v", paced, time.Since(start))
 		}

@@ -10,7 +10,6 @@ import (
 
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
-	"dyno/engine/store"
 	"dyno/internal/hosting"
 	"dyno/internal/problem"
 )
@@ -96,15 +95,11 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 			t.commands.Add(1)
 		}
 	}
-	r.FileLock.Lock()
-	defer r.FileLock.Unlock()
-	start := r.Offsets().LogStart
-	freed, err := r.Files.TruncateBefore(start)
-	if errors.Is(err, store.ErrStaged) { // under load, the files may always have entries awaiting a checkpoint
-		if err = checkpoint(r); err == nil {
-			freed, err = r.Files.TruncateBefore(start)
-		}
-	}
+	var freed int64
+	err := whenIdle(r, func() (err error) {
+		freed, err = r.Files.TruncateBefore(r.Offsets().LogStart)
+		return err
+	})
 	if err == nil {
 		t.freed.Add(freed)
 	} else if hosting.NeedsRebuild(err) {

@@ -1,7 +1,8 @@
 // Package reclaim frees the disk space of a node. The Offloader keeps the WAL within its size budget by handing
 // committed entries over to their partitions' files. Small batches are copied to the files. Large batches stay in their
 // WAL segment, which becomes a shared segment that the files refer to. Retention deletes the records that have expired
-// under their topic's retention settings.
+// under their topic's retention settings. The Cleaner runs log compaction on leaders, and the Sweeper frees its
+// obsolete entries on all replicas. The Eraser removes the last copies of deleted records from all files.
 //
 // The Offloader and Retention both work in synchronous rounds, and start goroutines only if they are configured with
 // several workers. The deterministic simulation and the benchmark that counts operations can therefore run the same
@@ -21,8 +22,9 @@
 //     stays in its segment, or that has expired, is not read at all.
 //   - Retention deletes only files that lie wholly below a log start that Raft has committed.
 //   - Damage never blocks the WAL. It is reported for repair, and only the damaged replica's entries may stay behind.
-//   - The space of the Reserve is used only to delete expired records, and never for copies of records.
+//   - The space of the Reserve is used only to delete records and to index shared segments, and never for copies.
 //   - An error from a replica that is being removed is ignored.
 //
-// Read next: offloader.go, pass.go, stage.go, deleteexpired.go, reserve.go, loop.go.
+// Read next: offloader.go, pass.go, stage.go, deleteexpired.go, reserve.go, loop.go, cleaner.go, sweeper.go,
+// eraser.go.
 package reclaim

@@ -31,8 +31,14 @@ func init() {
 //	not-shared   references point into a segment that was not shared
 //	skip-live    records are skipped although they have not expired
 //	stale-generation  compaction deletes files without saving the partition's state
+//	no-cleaning-reserve  the WAL holds nothing back for compaction
+//	never-move   records stay where they are, however many hollow entries follow them
+//	no-adoption  a follower with a full disk frees only what it knows to be obsolete
+//	keep-shared  shared segments are not erased
+//	forget-erasure  a restart forgets that an erasure is due
 func SetMutant(name string) error {
-	if !slices.Contains([]string{"", "three-reads", "early-cut", "not-shared", "skip-live", "stale-generation"}, name) {
+	if !slices.Contains([]string{"", "three-reads", "early-cut", "not-shared", "skip-live", "stale-generation",
+		"no-cleaning-reserve", "never-move", "no-adoption", "keep-shared", "forget-erasure"}, name) {
 		return fmt.Errorf("reclaim: unknown mutant %q", name)
 	}
 	mutant.Store(name)

@@ -23,6 +23,8 @@ type Replicas interface {
 	List() []*hosting.Replica
 	// DamagedCount returns the number of replicas that stay closed because their data is corrupt.
 	DamagedCount() int64
+	// IsDamaged reports whether a group has such a replica.
+	IsDamaged(ids.GroupID) bool
 }
 
 // Config configures an Offloader.
@@ -49,6 +51,8 @@ type Config struct {
 	LowOnSpace func() bool
 	// Reserve lets the Offloader delete expired records on a full disk. It may be nil.
 	Reserve *Reserve
+	// Sweeper frees obsolete entries with the space of the Reserve. It may be nil.
+	Sweeper *Sweeper
 	// ImageBytesMax is the size of the largest segment that may be cached in memory, or 0 for no limit. The entries of
 	// a larger segment are read individually.
 	ImageBytesMax int64
@@ -80,6 +84,8 @@ type Offloader struct {
 
 	image     *wal.Image
 	imageUsed time.Time // when the segment cache was last loaded; zero if it holds no memory
+
+	drainThrough atomic.Uint64 // the Eraser waits for the release of this segment
 
 	imageWithheld atomic.Int64 // lowers Config.ImageBytesMax
 
@@ -194,7 +200,7 @@ func (o *Offloader) Round(ctx context.Context) error {
 	log.SetLimit(o.cfg.BudgetBytes + o.pinned)
 	o.cfg.Reserve.restore()
 	collectErr := errors.Join(o.freeExpired(), o.collect(ctx))
-	for left := int(log.Size()/o.cfg.SegmentBytes) + 2; o.excess() > 0 || log.Full(); {
+	for left := int(log.Size()/o.cfg.SegmentBytes) + 2; o.excess() > 0 || log.Full() || o.draining(); {
 		if left <= 0 && o.roundPinned == 0 {
 			break // leave the segments written during this round to the next round
 		}
@@ -219,6 +225,12 @@ func (o *Offloader) Round(ctx context.Context) error {
 		collectErr = cmp.Or(collectErr, o.collect(ctx))
 	}
 	return collectErr
+}
+
+// draining reports whether the Eraser waits for the release of a segment. It is safe for concurrent use.
+func (o *Offloader) draining() bool {
+	through := o.drainThrough.Load()
+	return through > 0 && o.cfg.WAL.OldestSeq() <= through
 }
 
 // nextSegments chooses the WAL segments to offload next, up to the given limit.
@@ -246,7 +258,7 @@ func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err erro
 	}
 	last := p.lastSeq()
 	o.failed = err != nil
-	if hosting.IsDiskFull(err) && o.relocateOldest() == nil {
+	if hosting.IsDiskFull(err) && o.emptyWithoutRoom(ctx, p.segments[0]) == nil {
 		err, last = nil, p.segments[0].Seq
 	}
 	if err != nil {
@@ -258,6 +270,26 @@ func (o *Offloader) empty(ctx context.Context, p *pass) (released bool, err erro
 		return false, o.stillLive(p.segments[n].Seq, err)
 	}
 	return err == nil, err
+}
+
+// emptyWithoutRoom empties the oldest segment although the disk has no room for copies. Compaction frees space only in
+// the partitions' files, so a node with compacted partitions shares the segment if it cannot relocate the entries.
+func (o *Offloader) emptyWithoutRoom(ctx context.Context, seg wal.SegmentInfo) error {
+	log := o.cfg.WAL
+	if log.HeldBack() == 0 || o.cfg.Shared == nil {
+		return o.relocateOldest()
+	}
+	if log.NewestShared() < seg.Seq && o.relocateOldest() == nil { // the WAL does not get a shared file back
+		return nil
+	}
+	return o.cfg.Reserve.use(func() error {
+		pinned := o.roundPinned
+		p := o.newPass([]wal.SegmentInfo{seg})
+		if o.roundPinned, p.shareAll = pinned, true; p.stayingBytes() > max(log.Room()-o.cfg.SegmentBytes*3/2, 0) {
+			return wal.ErrDiskFull
+		}
+		return p.run(ctx)
+	})
 }
 
 // lowOnSpace reports whether the WAL's disk is full or nearly full.

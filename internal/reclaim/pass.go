@@ -28,6 +28,7 @@ type pass struct {
 	jobs     []*job          // in order of first appearance in the segments
 	byStream map[uint64]*job // nil for a stream without an open replica
 	metadata bool            // the segments have entries of the metadata group
+	shareAll bool            // the disk has no room for copies, so batches of any size stay in their segments
 }
 
 // job tracks the offloading of one replica's entries from a series of WAL segments.
@@ -117,6 +118,19 @@ func (p *pass) run(ctx context.Context) error {
 	return p.cut()
 }
 
+// stayingBytes returns at least the size of the entries that the pass would rewrite to the end of the WAL.
+func (p *pass) stayingBytes() (bytes int64) {
+	for _, seg := range p.segments {
+		for _, run := range seg.Runs {
+			if j := p.byStream[run.Stream]; ids.GroupID(run.Stream) != ids.MetadataGroup &&
+				(j == nil || offloadable(j.replica) < ids.LogIndex(run.Last)) {
+				bytes += run.Bytes
+			}
+		}
+	}
+	return bytes
+}
+
 // syncsPerWorker is how many checkpoints run at a time for each worker. A checkpoint spends its time waiting for syncs,
 // and concurrent syncs share one commit of the file system's journal and one flush of the disk.
 const syncsPerWorker = 16
@@ -136,6 +150,10 @@ func (p *pass) plan() ([][]part, error) {
 	// When space is low, copy instead of sharing. After copying, the WAL can reuse the segments, and the partition
 	// files may be on another disk that has more space.
 	share := p.cfg.Shared != nil && p.cfg.MayShare() && !p.lowOnSpace()
+	alongside := p.cfg.SharedBatchBytes / alongsideDivisor
+	if p.shareAll {
+		alongside = 0
+	}
 	for i := range p.segments {
 		plan[i] = p.parts(&p.segments[i])
 		var large int64
@@ -144,10 +162,10 @@ func (p *pass) plan() ([][]part, error) {
 				large += pt.bytes
 			}
 		}
-		if share && 2*large >= p.segments[i].Bytes {
+		if share && 2*large >= p.segments[i].Bytes || p.shareAll {
 			shared = append(shared, p.segments[i].Seq)
 			for k, pt := range plan[i] {
-				plan[i][k].refer = p.mayStay(pt, p.cfg.SharedBatchBytes/alongsideDivisor)
+				plan[i][k].refer = p.mayStay(pt, alongside)
 			}
 		}
 	}

@@ -64,8 +64,8 @@ func (r *Reserve) use(work func() error) error {
 	return work()
 }
 
-// freeExpired deletes the expired records of all replicas, from their files and from the WAL's index. It does so only
-// if a lack of disk space has stopped the WAL, the Offloader or retention.
+// freeExpired deletes the expired and obsolete records of all replicas, from their files and from the WAL's index. It
+// does so only if a lack of disk space has stopped the WAL, the Offloader, the Sweeper or retention.
 func (o *Offloader) freeExpired() error {
 	reserve := o.cfg.Reserve
 	if reserve == nil || !reserve.wanted.Swap(false) && !o.failed && !o.cfg.WAL.Full() {
@@ -84,6 +84,7 @@ func (o *Offloader) freeExpired() error {
 				}
 				return errors.Join(err, o.skipExpired(r))
 			})
+			err = errors.Join(err, o.cfg.Sweeper.free(r, func() need { return needsAll }))
 			if r.Files.Last() != before {
 				err = errors.Join(err, beginCut(r)())
 			}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"dyno/engine/ids"
+	"dyno/engine/partition"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
 	"dyno/wal"
@@ -47,12 +48,16 @@ func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) 
 	if err != nil {
 		return err
 	}
+	var obsolete *partition.Obsolete
+	if g := r.Generation(); g.Horizon > 0 && g.First <= r.Shown() && r.CleansInSteps() {
+		obsolete = r.Obsolete()
+	}
 	for len(refs) > 0 {
 		n := 1
 		for n < len(refs) && refs[n].Index == refs[0].Index+uint64(n) {
 			n++
 		}
-		if err := o.copyEntries(r, next, ids.LogIndex(refs[0].Index)-1); err != nil {
+		if err := o.copyEntries(r, next, ids.LogIndex(refs[0].Index)-1, obsolete); err != nil {
 			return err
 		}
 		if err := r.Files.Refer(refs[:n]); err != nil {
@@ -63,7 +68,7 @@ func (o *Offloader) stage(r *hosting.Replica, last ids.LogIndex, shared uint64) 
 		}
 		next, refs = ids.LogIndex(refs[n-1].Index)+1, refs[n:]
 	}
-	return o.copyEntries(r, next, last)
+	return o.copyEntries(r, next, last, obsolete)
 }
 
 // references returns a reference for each batch among the entries [first, last] that is in the shared segment. It does
@@ -87,8 +92,9 @@ func (o *Offloader) references(r *hosting.Replica, first, last ids.LogIndex, sha
 }
 
 // copyEntries appends the entries [first, last] to the partition's files. Their data points into the in-memory segment
-// cache. That is safe, because the store checks the CRC of each batch and does not retain the entries.
-func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) error {
+// cache. That is safe, because the store checks the CRC of each batch and does not retain the entries. If
+// obsolete is not nil, the entries that it covers are made hollow instead of being copied.
+func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex, obsolete *partition.Obsolete) error {
 	for first <= last {
 		list, err := o.image.Read(uint64(r.Group.ID()), uint64(first), uint64(last)+1, readBytes)
 		if damage, ok := errors.AsType[*wal.DamageError](err); ok && !o.cfg.WAL.Permanent(err) {
@@ -96,7 +102,7 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) er
 			return fmt.Errorf("%w: %w", errUnreadable, err)
 		} else if ok && damage.Index > 0 {
 			bad := ids.LogIndex(damage.Index)
-			if err = o.copyEntries(r, first, bad-1); err == nil {
+			if err = o.copyEntries(r, first, bad-1, obsolete); err == nil {
 				err = o.copyDamaged(r, bad, damage)
 			}
 			if first = bad + 1; err == nil {
@@ -111,7 +117,10 @@ func (o *Offloader) copyEntries(r *hosting.Replica, first, last ids.LogIndex) er
 		for i := range list {
 			e := &list[i]
 			out[i] = store.Entry{Index: ids.LogIndex(e.Index), Term: ids.Term(e.Term), Type: e.Type, Data: e.Data}
-			bytes += int64(len(e.Data))
+			if obsolete != nil && e.Type == 0 && obsolete.CoversEntry(out[i].Index, e.Data) && out[i].Check() == nil {
+				out[i].Data = obsolete.Hollow(e.Data)
+			}
+			bytes += int64(len(out[i].Data))
 		}
 		if err := r.Files.Append(out); err != nil {
 			return err

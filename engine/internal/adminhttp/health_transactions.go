@@ -62,5 +62,8 @@ func (a *assessment) checkLed(topic string, p ids.Partition, leader ids.NodeID) 
 	}
 	if led.CompactionError != "" {
 		a.add(compactionFailing, "Node %d cannot compact %s/%d: %s.", leader, topic, p, led.CompactionError)
+	} else if c := led.Compacting; c.TookMS > 0 {
+		a.add(compactionLong, "Node %d has been compacting %s/%d for %s, and has done %d %%.", leader, topic, p,
+			formatSeconds(c.TookMS/1000), c.Percent)
 	}
 }

@@ -47,6 +47,9 @@ func (h replicaHistory) next(p *partition.Partition) replicaHistory {
 	return h
 }
 
+// longRound is the duration from which a round of compaction shows in the status.
+const longRound = 30 * time.Minute
+
 // led describes a partition that this node leads.
 func (h *replicaHistory) led(n *Parts, r *hosting.Replica) admin.Led {
 	o := r.Offsets()
@@ -57,8 +60,10 @@ func (h *replicaHistory) led(n *Parts, r *hosting.Replica) admin.Led {
 	if held := time.Since(h.blockerSince); !h.blockerSince.IsZero() && held >= blockedMargin {
 		out.Blocker = admin.Blocker{Producer: h.blocker.Producer, First: h.blocker.First, HeldMS: held.Milliseconds()}
 	}
-	if err := n.Cleaner.Stuck(r.Group.ID()); err != nil {
-		out.CompactionError = err.Error()
+	if s := n.Cleaner.Status(r.Group.ID()); s.Err != nil {
+		out.CompactionError = s.Err.Error()
+	} else if took := time.Since(s.Began); !s.Began.IsZero() && took >= longRound {
+		out.Compacting = admin.Compacting{TookMS: took.Milliseconds(), Percent: int(100 * s.Progress)}
 	}
 	return out
 }

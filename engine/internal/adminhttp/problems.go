@@ -40,6 +40,7 @@ const (
 	outOfSync
 	transactionHanging
 	compactionFailing
+	compactionLong
 	consumerStuck
 	logLost
 	kindCount
@@ -77,6 +78,9 @@ var kinds = [kindCount]Problem{
 			"knows the transaction, end it with \"kafka-transactions abort\"."},
 	compactionFailing: {Kind: "compaction_failing", Title: "Compaction failing",
 		Action: "These partitions keep growing. Remove the cause that the error names, such as a lack of disk space."},
+	compactionLong: {Kind: "compaction_slow", Title: "Compaction slow",
+		Action: "These partitions are very large, and grow until their round has ended. Spread their keys over more " +
+			"partitions, or raise log.cleaner.io.max.bytes.per.second."},
 	consumerStuck: {Kind: "consumer_stuck", Title: "Consumer stuck",
 		Action: "Read the log of the consuming application, and restart the application. " +
 			"The command \"dyno group describe\" shows which member reads each partition."},

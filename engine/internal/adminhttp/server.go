@@ -72,6 +72,7 @@ type Parts struct {
 	Repairer     *repair.Repairer
 	Retention    *reclaim.Retention
 	Cleaner      *reclaim.Cleaner
+	Eraser       *reclaim.Eraser
 	Transactions *backend.Transactions
 	ClockJumps   *atomic.Int64
 	Variant      *variants.Produce

@@ -52,6 +52,15 @@ func (l groupLog) Compacted() bool { return l.h.Settings().Compact }
 // Horizon implements coordinator.CompactedLog.
 func (l groupLog) Horizon() ids.Offset { return l.h.Generation().Horizon }
 
+// Revision implements coordinator.RevisedLog.
+func (l groupLog) Revision() ids.LogIndex { return l.h.Generation().First }
+
+// PauseCompaction implements coordinator.RevisedLog.
+func (l groupLog) PauseCompaction() (resume func()) {
+	l.h.Loading.Add(1)
+	return func() { l.h.Loading.Add(-1) }
+}
+
 // appended implements partition.Reply.
 type appended func(ids.Offset, error)
 

@@ -272,12 +272,13 @@ func ServeOutline(
 	if !r.Plain() {
 		return out, nil
 	}
-	if start := r.Offsets().LogStart; req.From > start {
+	start := r.Offsets().LogStart
+	if req.From > start {
 		return out, fmt.Errorf("the partition begins at offset %d, but the backup begins later, at offset %d", start,
 			req.From)
 	}
-	o, err := r.Files.Outline(ctx, req.From)
-	if err != nil || !r.Plain() { // checked again, so that the check covers all entries of the outline
+	o, err := r.Files.Outline(ctx, start) // earlier batches may be hollow
+	if err != nil || !r.Plain() {         // checked again, so that the check covers all entries of the outline
 		return out, err
 	}
 	if last := min(req.To, o.Last.End); last > o.After.End {

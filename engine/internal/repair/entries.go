@@ -9,6 +9,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/partition"
 	"dyno/engine/store"
+	"dyno/internal/hosting"
 	"dyno/wal"
 )
 
@@ -23,6 +24,7 @@ type flaw struct {
 	cold          bool // the entries are in the partition's files and not in the WAL
 	// [base, end) is the offset range of a cold entry. It is empty for a command or a carrier.
 	base, end ids.Offset
+	hollow    bool // a cold entry has the size of a hollow entry
 }
 
 // piece is the result of verifying a part of a log.
@@ -77,7 +79,7 @@ func verifyFiles(files *store.Log, s span) (piece, error) {
 	p := piece{next: v.Next, bytes: v.Bytes, reads: v.Reads}
 	for _, d := range v.Damaged {
 		p.flaws = append(p.flaws, flaw{span: span{d.Entry, d.Entry + 1}, from: d.Base, to: d.End, state: Repairing,
-			reason: d.Error(), cold: true, base: d.Base, end: d.End})
+			reason: d.Error(), cold: true, base: d.Base, end: d.End, hollow: d.Bytes == int64(partition.HollowBytes)})
 	}
 	return p, err
 }
@@ -102,6 +104,10 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 			return err
 		})
 		switch {
+		case errors.Is(err, errHollowCopy):
+			j.needsRebuild(fmt.Errorf("entry %d: %w", first.Lo, err))
+			j.through, flaws = max(j.through, first.Lo), flaws[1:]
+			continue
 		case err != nil:
 			return left, err
 		case a == nil:
@@ -158,9 +164,51 @@ func (r *Repairer) replace(t *target, first flaw, copies []admin.Entry) (int, er
 	case len(entries) == 0:
 		return 0, errNoCopy
 	case first.cold:
-		return len(entries), t.open.Files.Repair(entries)
+		if e, o := &entries[0], t.open.Obsolete(); first.hollow && o.CoversEntry(e.Index, e.Data) {
+			e.Data, entries = o.Hollow(e.Data), entries[:1] // the other replica has not freed the entry yet
+		}
+		return repairFiles(t.open, entries)
 	}
-	return len(records), log.Restore(records)
+	err := log.Restore(records)
+	if errors.Is(err, wal.ErrWrongCopy) && t.group != ids.MetadataGroup && r.eitherHollow(t, &entries[0]) {
+		return 0, errHollowCopy
+	} else if errors.Is(err, wal.ErrWrongCopy) && len(records) > 1 { // a later copy may be hollow
+		return r.replace(t, first, copies[:1])
+	}
+	return len(records), err
+}
+
+// errHollowCopy means that a damaged entry in the WAL is obsolete, and that either it or its copy is hollow. The WAL
+// accepts only an identical copy, so a rebuild must move the copy to the partition's files.
+var errHollowCopy = errors.New("the damaged entry has been freed on another replica")
+
+func (r *Repairer) eitherHollow(t *target, e *store.Entry) bool {
+	places, _ := r.storage.Load().WAL.Places(uint64(t.group), uint64(e.Index), uint64(e.Index)+1)
+	return partition.IsHollow(e.Data) || len(places) == 1 && places[0].Bytes == int64(partition.HollowBytes)
+}
+
+// repairFiles writes the leading copies that are hollow, or the leading copies that are not hollow, and returns their
+// number. A hollow copy proves that the damaged batch is obsolete.
+func repairFiles(open *hosting.Replica, copies []store.Entry) (n int, err error) {
+	files, hollow, known := open.Files, partition.IsHollow(copies[0].Data), map[ids.LogIndex][]byte{}
+	for ; n < len(copies) && partition.IsHollow(copies[n].Data) == hollow; n++ {
+		known[copies[n].Index] = copies[n].Data
+	}
+	if !hollow {
+		return n, files.Repair(copies[:n])
+	}
+	open.FileLock.Lock()
+	defer open.FileLock.Unlock()
+	if !files.IsSealed(copies[0].Index) {
+		if err := errors.Join(files.Discard(), files.Seal(open.CheckpointState())); err != nil {
+			return 0, err
+		}
+	}
+	_, err = files.Hollow(copies[0].Index, store.Hollowing{
+		Covers:  func(index ids.LogIndex, _, _ ids.Offset) bool { return known[index] != nil },
+		Remains: func(batch []byte) []byte { return batch }, Known: known,
+	})
+	return n, err
 }
 
 // settle handles a damaged entry in the WAL of a stopped replica, of which no node has supplied a copy. If the entry

@@ -36,6 +36,7 @@ type job struct {
 	files        *store.Log     // the new files of a rebuild
 	begun        bool           // the new files have their start
 	startAfter   ids.LogIndex   // the new files must start after this entry
+	through      ids.LogIndex   // the new files must reach this entry, although it is in the WAL
 	ownStart     store.Boundary // the end of a damaged, expired entry that no replica has deleted
 	unreadable   time.Time      // since when the disk refuses to read batches that no other replica has
 	roomNeeded   int64          // the free disk space at which the rebuild may start

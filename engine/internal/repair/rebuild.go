@@ -47,11 +47,10 @@ func (j *job) dropObsolete(t *target, f flaw, a *answers) bool {
 	return true
 }
 
-// precedesLiveRecords reports whether all batches up to a cold entry are obsolete. An obsolete carrier may follow
-// batches that are still needed, so the entry's own position decides.
+// precedesLiveRecords reports whether all entries up to a cold entry are obsolete.
 func (t *target) precedesLiveRecords(f flaw) bool {
-	_, _, needed := t.open.Affected(f.Lo, f.base, max(f.end, f.base+1))
-	return !needed
+	offset, keep := t.open.Obsolete().Front()
+	return max(f.end, f.base+1) <= offset && f.Lo < keep
 }
 
 // abandonRebuild closes the new files. They are deleted when the partition is opened or rebuilt next.
@@ -79,7 +78,7 @@ func (r *Repairer) rebuildSome(ctx context.Context, j *job, t *target) (more boo
 		j.begun = false
 	}
 	info, _ := s.WAL.Info(uint64(t.group))
-	next, end := j.files.Last()+1, ids.LogIndex(max(info.First, 1)) // the WAL holds the entries from end on
+	next, end := j.files.Last()+1, max(ids.LogIndex(info.First), j.through+1) // the WAL supplies the rest
 	var a *answers
 	switch {
 	case !j.begun || next <= j.startAfter:
@@ -234,12 +233,16 @@ func (r *Repairer) finishFiles(ctx context.Context, j *job, t *target) (*answers
 		if err := files.Replace(); err != nil {
 			return err
 		}
+		if j.through > start.Index {
+			return s.SkipTo(t.group, last.Index, last.Term)
+		}
 		return s.SkipTo(t.group, start.Index, start.Term)
 	})
 	if err != nil {
 		return nil, errors.Join(err, files.Close())
 	}
 	j.rebuild, j.unreadable, j.roomNeeded, j.ownStart = nil, time.Time{}, 0, store.Boundary{}
+	j.through = 0
 	r.rebuilds.Add(1)
 	r.noteRepair(t, j.rebuildCause)
 	r.Log.Info("rebuilt the files of a partition", "topic", t.name, "partition", t.number)
