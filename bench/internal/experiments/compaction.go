@@ -14,7 +14,8 @@ import (
 var compaction = definition{
 	purpose: "the disk use, latency and disk writes of a compacted topic vs. a plain topic and Apache Kafka",
 	question: "While producers update 1 million keys at a quarter of the sustained rate, does compaction bound the " +
-		"disk use without slowing the producers? How many bytes does the disk write, compared with Apache Kafka?",
+		"disk use without slowing the producers? How many bytes does the disk write, compared with Apache Kafka? " +
+		"What does it cost to clean one large partition?",
 	expectation: "A node uses at most the WAL budget plus 2.5x the live data, and writes at most 2.1 bytes " +
 		"per produced byte. The producers' p99 is at most 1.5x their p99 on a topic without compaction.",
 	build: buildCompaction,
@@ -32,6 +33,10 @@ var compactionMeans = map[string]any{
 	"p99_is":                 "measured from the scheduled send time, after a warm-up of a tenth of the duration",
 	"kafka_is": "default settings, so it acknowledges without syncing, and its idle cleaner looks for work every " +
 		"15 s; with dyno's segment.bytes, and no delete delay",
+	"written_of_table_is": "bytes that the block device wrote for each replica while the old values of the newest " +
+		"1 % of the keys were removed and erased, divided by live_data",
+	"use_rise_is": "the peak of a node's disk use while the old values of two thirds of the keys were removed, minus " +
+		"its disk use before",
 	"checked_is": "after the load, the last value of every key of a compacted topic is verified",
 }
 
@@ -44,6 +49,10 @@ func buildCompaction(cfg lab.ExperimentConfig) lab.Experiment {
 		{name: "live_data", label: "live GB", scale: 1e-9, form: "%.2f"},
 		{name: "use_of_live", label: "use/live", scale: 1, form: "%.2f"},
 		{name: "write_amplification", label: "written/produced", scale: 1, form: "%.2f"},
+	})
+	p.E.Units, p.E.Columns = withOwn(p.E.Units, p.E.Columns, []ownQuantity{
+		{"written_of_table", "x", "lower", "written/table", 1, "%.3f"},
+		{"use_rise", "B", "lower", "rise in use MiB", 1.0 / conclusion.Mib, "%.0f"},
 	})
 	maps.Copy(p.E.Config, compactionMeans)
 	// Kafka never cleans the active segment, so a segment is a quarter of a partition's live data.
@@ -66,5 +75,22 @@ func buildCompaction(cfg lab.ExperimentConfig) lab.Experiment {
 	p.Usually("peak disk use above the WAL budget vs. the live data", "use_of_live", compacted, 2.5)
 	p.Usually("bytes written per produced byte and replica", "write_amplification", compacted, 2.1)
 	p.AtMost("producers' p99 with compaction vs. without", "response_p99", compacted, reference, 1.5)
+	addTable(p)
 	return p.E
+}
+
+// addTable adds the configurations that clean one large partition.
+func addTable(p *sustainedPlan) {
+	const row = "table"
+	setup := eightPartitions(3)
+	setup.Partitions, setup.Compacted, setup.Keyed, setup.Keys = 1, true, true, int(p.scaled(2_000_000))
+	setup.BudgetBytes, setup.SegmentBytes = gib, 32*conclusion.Mib
+	s := p.load(setup, 0, scenario.Client{Producers: 1})
+	p.E.Config["title_"+row] = fmt.Sprintf("3 nodes, one partition with %s keys", conclusion.Grouped(float64(s.Keys)))
+	stored := 2 * int64(s.Nodes*s.Keys*s.RecordBytes)
+	arm := p.add(row, "dyno", s, stored, s.Table).Arm
+	s.Kafka = true
+	p.add(row, "kafka", s, stored, s.Table)
+	p.Usually("bytes written to clean after updates to 1 % of the keys vs. the table", "written_of_table", arm, 0.05)
+	p.Usually("rise in disk use while the whole table is cleaned", "use_rise", arm, 128*conclusion.Mib)
 }

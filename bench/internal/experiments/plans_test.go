@@ -21,7 +21,7 @@ var sizes = map[string][3]int{
 	"idle": {4, 4, 6}, "kafka": {6, 6, 2}, "latency-throughput": {25, 7, 1},
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
-	"security": {8, 8, 14}, "sustained": {36, 36, 37}, "compaction": {3, 3, 3}, "transactions": {3, 3, 3},
+	"security": {8, 8, 14}, "sustained": {36, 36, 37}, "compaction": {5, 5, 5}, "transactions": {3, 3, 3},
 }
 
 // wantTargets lists the targets of the cluster experiments.
@@ -34,6 +34,8 @@ acks: response_p99 of rate/acks-all <= 2 of rate/acks-1
 compaction: use_of_live of updates/compacted <= 2.5
 compaction: write_amplification of updates/compacted <= 2.1
 compaction: response_p99 of updates/compacted <= 1.5 of updates/uncompacted
+compaction: written_of_table of table/dyno <= 0.05
+compaction: use_rise of table/dyno <= 1.3422e+08
 groups: join of join/classic <= 5e+09 always
 groups: join of join/consumer <= 1.2e+10 always
 groups: commit of commit/offsets <= 1e+05

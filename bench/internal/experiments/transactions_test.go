@@ -15,8 +15,9 @@ func TestLongTransactionsAndCompactionOnRealNodes(t *testing.T) {
 	measuredOnce(t, runInFakeLab(t, "transactions", cfg), map[string]string{
 		"three-nodes/transactional": "throughput commits commit_p99 committed_of_uncommitted",
 	})
-	cfg.Only = []string{"updates/compacted"}
+	cfg.Only = []string{"updates/compacted", "table/dyno"}
 	measuredOnce(t, runInFakeLab(t, "compaction", cfg), map[string]string{
 		"updates/compacted": "offered response_p99 disk_use live_data",
+		"table/dyno":        "live_data use_rise",
 	})
 }
