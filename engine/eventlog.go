@@ -11,6 +11,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
+	"dyno/internal/hosting"
 	"dyno/internal/problem"
 	"dyno/wal"
 )
@@ -60,6 +61,9 @@ func (l eventLog) Event(e events.Event) {
 		}
 		if e.Group == ids.MetadataGroup && errors.Is(e.Err, metadata.ErrNewer) {
 			l.life.Fail(e.Err) // this binary does not support the cluster's feature level
+		}
+		if e.Group == ids.MetadataGroup && hosting.IsDamage(e.Err) && !l.life.Serving() {
+			l.life.Fail(fmt.Errorf("%w: %w", errMetadataUnreadable, e.Err))
 		}
 	case events.ReplicaRolledBack:
 		problem.Note(l.log, problem.FilesLost, fmt.Sprint("group ", e.Group), errReplicaRolledBack)

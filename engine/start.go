@@ -70,6 +70,9 @@ func Open(c Config) (*Node, error) {
 	deadline := time.Now().Add(lifecycle.StartTimeout)
 	for pause := time.Second; ; pause = min(2*pause, spacePauseMax) {
 		n, err := openOnce(c)
+		for retries := 0; errors.Is(err, errMetadataUnreadable) && retries < unreadableRetriesMax; retries++ {
+			n, err = openOnce(c)
+		}
 		if !IsDiskFull(err) || time.Now().After(deadline) {
 			return n, err
 		}
@@ -78,6 +81,12 @@ func Open(c Config) (*Node, error) {
 		}
 	}
 }
+
+// errMetadataUnreadable means that the metadata's log was damaged after the start had checked it. The replica has
+// stopped, and only another start can repair it.
+var errMetadataUnreadable = errors.New("cannot replay the metadata")
+
+const unreadableRetriesMax = 3
 
 // prepareNode checks the configuration and the data directory, and returns a node that has not started anything.
 func prepareNode(c Config) (*Node, error) {
