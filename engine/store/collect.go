@@ -29,10 +29,6 @@ const (
 	// settleTimesMax bounds how long Collect postpones freeing space in a segment whose live bytes keep decreasing. The
 	// unit is Shared.SettleTime.
 	settleTimesMax = 20
-	// settleTimesCleaned is how long Collect postpones freeing space in a segment after compaction has deleted batches
-	// there, in the same unit. Partitions are cleaned one after the other, and each pass deletes all older batches of
-	// its partition. The whole segment is therefore usually free soon, but later than after retention.
-	settleTimesCleaned = 20
 )
 
 // trimState is the per-segment state that Collect keeps between calls.
@@ -42,9 +38,10 @@ type trimState struct {
 	urgent  bool  // trim without delay, e.g. because a log that used the segment was removed
 	failed  bool  // the last trim failed; only Collect(true) retries it
 	missing bool  // Collect has already reported that the segment's file is missing
+	// cleaned means that compaction has freed batches. It leaves other batches in place, so the segment is not about to
+	// become empty.
+	cleaned bool
 	decline decline
-
-	cleanedAt time.Time // when compaction last deleted batches in the segment
 }
 
 // decline tracks whether the live bytes of a segment are decreasing between calls of Collect.
@@ -80,7 +77,7 @@ func (p partlyDead) deadShare() float64 { return float64(p.dead()) / float64(max
 //     dead space (space that no log refers to).
 //   - If the dead space exceeds its bound, the emptiest segments are trimmed by punching holes. If the file system
 //     cannot punch holes or the batches are too small, the segments are packed instead. A segment whose live bytes are
-//     still decreasing, or that waits for further passes of compaction, is skipped; see SettleTime.
+//     still decreasing through retention is skipped; see SettleTime.
 //   - The segments of a removed log are trimmed regardless of the bound.
 //
 // If the argument thorough is true, Collect frees dead space even below the bound. Set it when the disk is nearly full.
@@ -119,7 +116,6 @@ type collection struct {
 	stats        SharedStats
 	partly       []partlyDead
 	dead         int64 // dead space in the segments of c.partly, in bytes
-	cleaning     int64 // the part of the dead space that waits for further passes of compaction
 	afterRemoval bool  // segments of a removed log were discarded
 	more         bool  // more segments are waiting to be trimmed
 	again        bool  // the next Collect must run even if no log changes
@@ -133,7 +129,7 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 			c.updateTrim(seg.Seq, func(t *trimState) { t.urgent = true })
 		}
 		if c.refs.cleaned[seg.Seq] {
-			c.updateTrim(seg.Seq, func(t *trimState) { t.cleanedAt = c.now() })
+			c.updateTrim(seg.Seq, func(t *trimState) { t.cleaned = true })
 		}
 		switch {
 		case seg.InLog && !forced().has(mutCollectInLog):
@@ -178,18 +174,14 @@ func (c *collection) deadMax() int64 {
 	return int64(deadMaxPunching * float64(c.stats.LiveBytes))
 }
 
-// settled returns the segments that may be trimmed now, because retention and compaction have stopped deleting their
+// settled returns the segments that may be trimmed now, because retention has stopped deleting their
 // batches, or because trimming them is urgent. The result waiting is the total dead space in all other segments.
 func (c *collection) settled() (list []partlyDead, waiting int64) {
 	now := c.now()
 	for _, p := range c.partly {
 		c.updateTrim(p.Seq, func(t *trimState) {
-			cleaning := now.Sub(t.cleanedAt) < settleTimesCleaned*c.SettleTime
-			if (t.decline.ongoing(p.live, now, c.SettleTime) || cleaning) && !t.urgent && !c.thorough {
+			if t.decline.ongoing(p.live, now, c.SettleTime) && !t.cleaned && !t.urgent && !c.thorough {
 				waiting, c.again = waiting+p.dead(), true
-				if cleaning {
-					c.cleaning += p.dead()
-				}
 			} else {
 				list = append(list, p)
 			}
@@ -283,10 +275,10 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 }
 
 // freeReusable deletes as many discarded segments as needed to keep the unused disk space within its bound.
-// The WAL first gets SettleTime to reuse them, and dead space that waits for compaction does not count. Otherwise the
-// WAL would keep deleting and creating segments.
+// The WAL first gets SettleTime to reuse them. Otherwise the WAL would
+// keep deleting and creating segments.
 func (c *collection) freeReusable() error {
-	keep, now := max(0, c.deadMax()-c.dead+c.cleaning), c.now()
+	keep, now := max(0, c.deadMax()-c.dead), c.now()
 	since := cmp.Or(c.surplusAt, now)
 	c.surplusAt = time.Time{}
 	switch {

@@ -116,7 +116,7 @@
 //
 // Dead space (space that no log refers to) stays below 0.2 times the live bytes, or below 0.9 times the live bytes if
 // the file system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still
-// decreasing, or in which compaction has recently deleted batches. Each file uses 16 bytes of memory for each
+// decreasing through retention. Each file uses 16 bytes of memory for each
 // segment that it refers to.
 //
 // # Hollow entries

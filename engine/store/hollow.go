@@ -154,7 +154,7 @@ func (l *Log) Hollow(index ids.LogIndex, h Hollowing) (freed int64, err error) {
 	}
 	merged.spans, merged.idxBytes = nil, 0
 	l.view.Store(&view{files: slices.Concat(v.files[:from], []*file{&merged}, v.files[end:])})
-	l.opt.Shared.Changed()
+	l.opt.Shared.obsolete([]*file{f})
 	return w.freed, err
 }
 

@@ -148,7 +148,7 @@ func (s *Shared) closed(l *Log) {
 	})
 }
 
-// obsolete notes the segments of files that compaction is about to delete.
+// obsolete notes the segments of files in which compaction frees batches.
 func (s *Shared) obsolete(files []*file) {
 	s.update(func() {
 		for _, f := range files {

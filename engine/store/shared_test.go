@@ -302,29 +302,21 @@ func TestTrimWaitsForRetention(t *testing.T) {
 	}
 }
 
-// Compaction needs longer than retention to go through the partitions, so its segments wait longer for their holes.
-func TestTrimWaitsForCompaction(t *testing.T) {
-	const partitions, settle = 8, 3 * time.Second
+// Compaction leaves other batches in place, so its segments do not wait for their holes.
+func TestTrimDoesNotWaitForCompaction(t *testing.T) {
+	const partitions = 8
 	n, now := newSharedNode(t, partitions), time.Now()
-	n.shared.SettleTime, n.shared.now = settle, func() time.Time { return now }
+	n.shared.SettleTime, n.shared.now = 3*time.Second, func() time.Time { return now }
 	n.fill(10, 12_000)
 	n.must(n.collect(false))
-	trimmed := func(after time.Duration) bool {
-		now = now.Add(after)
-		n.must(n.collect(false))
-		return n.shared.Stats().Punched+n.shared.Stats().Packed > 0
-	}
 	for p := range 5 {
 		last := n.models[p].last()
 		_, err := n.logs[p].TruncateObsolete(last.End, last.Index+1, nil)
 		before, _ := n.logs[p].Bounds()
-		n.must(errors.Join(err, n.models[p].cutTo(before)))
-		if trimmed(0) || trimmed(settleTimesCleaned*settle-1) {
-			t.Fatalf("after %d passes: %+v", p+1, n.shared.Stats())
-		}
+		n.must(errors.Join(err, n.models[p].cutTo(before), n.collect(false)))
 	}
-	if !trimmed(1) {
-		t.Errorf("after compaction has stopped: %+v", n.shared.Stats())
+	if s := n.shared.Stats(); s.Punched+s.Packed == 0 {
+		t.Errorf("after compaction: %+v", s)
 	}
 	n.must(n.check(0, partitions-1))
 }
