@@ -100,6 +100,13 @@ func (p *Partition) SpareRecent(now time.Time, bytesMax int64) {
 	}
 }
 
+// ArrivedBytes returns the size of the producers' batches that were applied since New. It is safe for concurrent use.
+func (p *Partition) ArrivedBytes() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.arrivals.bytes
+}
+
 // offsetAt estimates where the log ended when the given number of bytes had arrived. It returns 0 if that was before
 // the oldest sample.
 func (a *arrivals) offsetAt(bytes int64) ids.Offset {

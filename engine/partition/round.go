@@ -169,7 +169,7 @@ func (r *Round) mapKeys(c *Stepping) error {
 
 const (
 	// readBytes is the size of the cleaner's reads. The batches of one read are fetched from the disk in parallel.
-	readBytes   = 4 << 20
+	readBytes   = 1 << 20
 	sampleBytes = 1 << 20
 )
 

@@ -51,6 +51,7 @@ type Cleaner struct {
 	jobs   []*cleanJob
 	failed map[ids.GroupID]*failedRound // the partitions whose last step has failed
 	space  space
+	inflow inflow
 
 	mu     sync.Mutex
 	status map[ids.GroupID]CleanStatus
@@ -164,6 +165,7 @@ func (c *Cleaner) survey(waiting []*hosting.Replica) []*hosting.Replica {
 		known[j.r] = true
 	}
 	c.measureSpace(compacted)
+	c.inflow.measure(compacted, time.Now())
 	for _, r := range compacted {
 		spared := c.space.free / sparedDivisor
 		if c.isFull(r) {
@@ -225,8 +227,8 @@ func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64)
 	if !r.RoundDue(now) {
 		return nil, nil
 	}
-	j := &cleanJob{c: c, ctx: ctx, r: r, term: term, settings: r.Settings(), keyBytes: keyBytes, began: time.Now(),
-		pacer: pacer{limits: c.cfg.Limits}}
+	j := &cleanJob{c: c, ctx: ctx, r: r, term: term, settings: r.Settings(), keyBytes: keyBytes, began: time.Now()}
+	j.pacer.limits = j.limits
 	if r.CleansInSteps() {
 		j.round = r.BeginRound(now, keyBytes, c.cfg.InflatedBytesMax)
 	}
@@ -235,10 +237,11 @@ func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64)
 
 // advance runs one step of a job, and reports whether the job is complete.
 func (c *Cleaner) advance(j *cleanJob, failedBefore bool) (done bool, err error) {
-	if j.round == nil {
-		done, err = true, c.wholePass(j, c.situation(j.r), failedBefore)
+	if now := c.situation(j.r); j.round == nil {
+		done, err = true, c.wholePass(j, now, failedBefore)
 	} else {
-		done, err = j.step(c.situation(j.r))
+		j.rateMax = c.steadyRate(j, now)
+		done, err = j.step(now)
 	}
 	if done && err == nil {
 		c.passes.Add(1)

@@ -1,6 +1,7 @@
 package reclaim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ type cleanJob struct {
 	round    *partition.Round // nil below cluster level 10
 	began    time.Time
 	pacer    pacer
+	rateMax  float64 // see Cleaner.steadyRate
 
 	pending      []submitted // the entries that are being committed, oldest first
 	pendingBytes int
@@ -44,6 +46,12 @@ const (
 	reserveSteps  = 3
 	overloadPause = 50 * time.Millisecond
 )
+
+// limits is CleanerConfig.Limits with the job's own limit on the rate.
+func (j *cleanJob) limits() (keyBytes int64, bytesPerSecond float64) {
+	keyBytes, bytesPerSecond = j.c.cfg.Limits()
+	return keyBytes, min(bytesPerSecond, cmp.Or(j.rateMax, bytesPerSecond))
+}
 
 // pace counts a read, and waits for the rate limit.
 func (j *cleanJob) pace(bytes int) error {
