@@ -213,7 +213,7 @@ func (c *Cleaner) admit(ctx context.Context, r *hosting.Replica) bool {
 
 // begin returns a job for a leader whose partition needs cleaning, and otherwise nil.
 func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64) (*cleanJob, error) {
-	if !r.RoundDue(c.situation(r)) {
+	if r.Group.Status().State != replica.Leader || !r.RoundDue(c.situation(r)) {
 		return nil, nil
 	}
 	// A new leader must first apply the entries of its predecessor, which may include steps.
