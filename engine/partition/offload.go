@@ -66,11 +66,21 @@ func (p *Partition) AdoptStart(start ids.Offset) {
 	p.setStart(min(start, p.index.end))
 }
 
+// obsoleteFront is Obsolete.Front. It does not allocate for a log without carriers.
+func (p *Partition) obsoleteFront() (offset ids.Offset, keep ids.LogIndex) {
+	p.mu.Lock()
+	plain, o := !p.extended, Obsolete{Version: p.obsoleteVersion(), g: p.generation, known: p.published}
+	if p.mu.Unlock(); plain {
+		return o.Front()
+	}
+	return p.Obsolete().Front()
+}
+
 // Expired finds the leading entries that retention or compaction has made obsolete. These entries need not be kept. It
 // returns the index of the last such entry and the offset after their records. ok is false if the cold tier holds
 // batches that are still needed. Expired is safe for concurrent use and waits for a running Apply.
 func (p *Partition) Expired() (last ids.LogIndex, end ids.Offset, ok bool) {
-	start, keep := p.Obsolete().Front()
+	start, keep := p.obsoleteFront()
 	p.applying.Lock()
 	defer p.applying.Unlock()
 	p.mu.Lock()
