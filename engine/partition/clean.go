@@ -49,7 +49,7 @@ func (p *Partition) Clean(c Cleaning) error {
 	from, end, _ := p.uncleaned()
 	s := &pass{Cleaning: c, p: p, old: g, settings: p.Settings(), start: o.LogStart, horizon: from,
 		keys: newKeyMap(from, int64(max(end-from, 0)), c.KeyBytesMax)}
-	if err := p.eachLive(from, end, unlimited(c.Pace), s.note); err != nil {
+	if err := p.eachLive(from, end, unlimited(c.Pace, 0), s.note); err != nil {
 		return err
 	}
 	tombstoneMS := g.tombstoneMS()
@@ -86,7 +86,7 @@ func (s *pass) write(from ids.Offset) error {
 			return err
 		}
 	}
-	err := s.p.eachLive(from, s.horizon, unlimited(s.Pace), func(b []byte, aborted bool) (bool, error) {
+	err := s.p.eachLive(from, s.horizon, unlimited(s.Pace, 0), func(b []byte, aborted bool) (bool, error) {
 		if aborted {
 			return true, nil
 		}
@@ -133,7 +133,7 @@ func (s *pass) note(b []byte, aborted bool) (bool, error) {
 		return false, nil
 	}
 	s.horizon = endOffset(b)
-	return true, s.keys.putAll(b, s.InflatedBytesMax)
+	return true, s.keys.putAll(b, s.InflatedBytesMax, nil)
 }
 
 // copy adds the remaining records of a batch to the new generation. If expired is true, its tombstones are removed.

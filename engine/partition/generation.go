@@ -140,7 +140,7 @@ func (p *Partition) Generation() Generation {
 // false. The offset must not be before the piece. eachInPiece may read the disk.
 func (p *Partition) eachInPiece(g *generation, at piece, from ids.Offset, each func(b []byte) bool) error {
 	if at.original() {
-		return p.eachLive(from, at.end, unlimited(nil), func(b []byte, _ bool) (bool, error) { return each(b), nil })
+		return p.eachLive(from, at.end, unlimited(nil, 0), func(b []byte, _ bool) (bool, error) { return each(b), nil })
 	}
 	return p.eachCleaned(g, at, from, func(b []byte, _ int64) bool { return each(b) })
 }

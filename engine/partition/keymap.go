@@ -65,28 +65,35 @@ func (m *keyMap) find(key []byte) (*keySlot, keySlot) {
 	}
 }
 
-// putAll adds the keys of a batch for which reserve has returned true.
-func (m *keyMap) putAll(b []byte, inflatedBytesMax int64) error {
+// putAll adds the keys of a batch for which reserve has returned true. It passes each record to the sketches, which may
+// be nil.
+func (m *keyMap) putAll(b []byte, inflatedBytesMax int64, s *sketches) error {
 	if readInfo(b).Attributes&attrControl != 0 {
 		return nil
 	}
 	return eachRecord(b, inflatedBytesMax, func(r *Record) {
+		previous := ids.Offset(-1)
 		if r.Key != nil {
-			m.put(r.Key, r.Offset, r.Value == nil)
+			previous = m.put(r.Key, r.Offset, r.Value == nil)
+		}
+		if s != nil {
+			s.note(r, previous)
 		}
 	})
 }
 
-func (m *keyMap) put(key []byte, offset ids.Offset, tombstone bool) {
+// put returns the offset of the key's previous record, or -1.
+func (m *keyMap) put(key []byte, offset ids.Offset, tombstone bool) (previous ids.Offset) {
 	s, want := m.find(key)
 	if want.check |= s.check & 1; tombstone {
 		want.check |= 1
 	}
-	if s.after == 0 {
-		m.used++
+	if previous = m.base + ids.Offset(s.after) - 1; s.after == 0 {
+		m.used, previous = m.used+1, -1
 	}
 	want.after = uint32(offset-m.base) + 1
 	*s = want
+	return previous
 }
 
 // supersedes reports whether the table knows a record with this key after the given offset, and whether it

@@ -27,6 +27,8 @@ const (
 	mutServeHollow    // a lagging replica serves a hollow entry as if it had no records
 	mutFreeOriginals  // original batches count as obsolete below the horizon
 	mutLazyAborted    // transactional batches stay original batches
+	mutSketchForgets  // a unit that is not read again has no garbage
+	mutSketchDeleted  // a unit is not read again although it may hold values of deleted keys
 
 	// These deliberate bugs only waste resources. The performance gate must detect them with deterministic counters.
 	mutAllocate  // Stamp makes one extra allocation per batch

@@ -23,7 +23,8 @@ var mutantNames = map[string]mutant{
 	"clean-aborted": mutCleanAborted, "drop-tombstones": mutDropTombstones,
 	"keep-deleted": mutKeepDeleted, "forget-garbage": mutForgetGarbage, "widen-round": mutWidenRound,
 	"restart-round": mutRestartRound, "no-rest": mutNoRest, "serve-hollow": mutServeHollow,
-	"free-originals": mutFreeOriginals, "lazy-aborted": mutLazyAborted,
+	"free-originals": mutFreeOriginals, "lazy-aborted": mutLazyAborted, "sketch-forgets": mutSketchForgets,
+	"sketch-deleted": mutSketchDeleted,
 }
 
 // wasted keeps the compiler from optimizing away the allocation in the waste function.

@@ -73,7 +73,8 @@ func TestMutantsOfSteps(t *testing.T) {
 	defer func() { _ = SetMutant("") }()
 	for _, name := range []string{
 		"clean-open", "clean-aborted", "drop-tombstones", "keep-deleted", "forget-garbage", "widen-round",
-		"restart-round", "no-rest", "serve-hollow", "free-originals", "lazy-aborted",
+		"restart-round", "no-rest", "serve-hollow", "free-originals", "lazy-aborted", "sketch-forgets",
+		"sketch-deleted",
 	} {
 		if err := SetMutant(name); err != nil {
 			t.Fatal(err)

@@ -39,7 +39,7 @@ func (p *Partition) RecordsEnd(from, to ids.Offset) (end ids.Offset, err error) 
 	// The log can only be read forward, so the search moves backward in ranges that double in size.
 	for size := ids.Offset(2); to > from && end == 0 && err == nil; to, size = to-size, 2*size {
 		var last []byte
-		err = p.eachLive(max(from, to-size), to, unlimited(pace), func(b []byte, aborted bool) (bool, error) {
+		err = p.eachLive(max(from, to-size), to, unlimited(pace, 0), func(b []byte, aborted bool) (bool, error) {
 			if in := readInfo(b); !aborted && in.Attributes&attrControl == 0 && in.Records > 0 {
 				last = b
 			}

@@ -21,6 +21,7 @@ type Round struct {
 	settings *Settings
 	inflated int64
 	keys     *keyMap
+	sketches sketches
 
 	// The keys are mapped from begin to limit at most, and the next batch to map begins at mapped.
 	begin, mapped, limit ids.Offset
@@ -154,11 +155,12 @@ func (r *Round) mapKeys(c *Stepping) error {
 		if r.partial = leavesRecord && !r.keys.reserve(b); r.partial {
 			return false, nil
 		}
+		r.sketches.begin(b, aborted, c.PieceBytes, len(r.keys.slots))
 		if r.mapped, r.mappedBytes = endOffset(b), r.mappedBytes+int64(len(b)); !leavesRecord {
 			return true, nil
 		}
 		r.target = r.mapped
-		return true, r.keys.putAll(b, r.inflated)
+		return true, r.keys.putAll(b, r.inflated, &r.sketches)
 	})
 	if r.mapping = reads.paused; err == nil && !r.mapping {
 		perOffset := max(r.mappedBytes/int64(max(r.mapped-r.begin, 1)), r.p.sampleBytesPerOffset(r.target))
@@ -187,9 +189,13 @@ type scan struct {
 	pace   func(bytes int) error // may be nil
 	budget int64                 // about how many bytes may still be read
 	paused bool                  // eachLive has returned because the budget was used up
+	left   int64                 // if positive, the size of the batches that remain, so that no read goes beyond them
 }
 
-func unlimited(pace func(int) error) *scan { return &scan{pace: pace, budget: math.MaxInt64} }
+// unlimited returns a scan without a budget. The size of the batches is 0 if it is unknown.
+func unlimited(pace func(int) error, bytes int64) *scan {
+	return &scan{pace: pace, budget: math.MaxInt64, left: bytes}
+}
 
 // eachLive calls the callback for each batch in the offsets [from, to), until the callback returns false. The offsets
 // must be served by original batches, and be below the last stable offset.
@@ -199,8 +205,8 @@ func (p *Partition) eachLive(from, to ids.Offset, s *scan, each func(b []byte, a
 			return nil
 		}
 		committed := !forced().has(mutCleanOpen)
-		res, err := p.Read(ReadArgs{Offset: from, MaxBytes: int(min(readBytes, s.budget)), One: true,
-			Committed: committed})
+		most := min(readBytes, s.budget, cmp.Or(max(s.left, 0), readBytes))
+		res, err := p.Read(ReadArgs{Offset: from, MaxBytes: int(most), One: true, Committed: committed})
 		if errors.Is(err, ErrOffsetOutOfRange) && res.LogStart > from { // retention has passed the offset
 			from = res.LogStart
 			continue
@@ -208,7 +214,7 @@ func (p *Partition) eachLive(from, to ids.Offset, s *scan, each func(b []byte, a
 		if err == nil && len(res.Batches) == 0 {
 			err = errNoCarrier // the replica has installed a snapshot meanwhile
 		}
-		if s.budget -= int64(res.Bytes); err == nil && s.pace != nil {
+		if s.budget, s.left = s.budget-int64(res.Bytes), s.left-int64(res.Bytes); err == nil && s.pace != nil {
 			err = s.pace(res.Bytes)
 		}
 		if err != nil {

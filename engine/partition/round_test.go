@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"reflect"
@@ -251,6 +252,21 @@ var roundCases = map[string]func(t testing.TB) error{
 		s.set(0, 1000, longValue)
 		if s.must(s.settle()); s.appended > 10_000 || s.p.Generation().Horizon != 1000 {
 			return fmt.Errorf("%d bytes were appended up to %+v", s.appended, s.p.Generation())
+		}
+		return nil
+	},
+	"new records that stay are read once": func(t testing.TB) error {
+		s := newStepper(t, 0, unchanged)
+		s.set(0, 600, longValue)
+		for k := 0; k < 600; k += 10 {
+			s.set(k, k+1, longValue)
+		}
+		stored := int(s.p.HotBytes())
+		if s.must(s.round()); s.read > stored*11/10 {
+			return fmt.Errorf("%d bytes were read to clean %d bytes", s.read, stored)
+		}
+		if s.must(s.drain()); s.records() != 600 {
+			return fmt.Errorf("%d records are left after the deadline", s.records())
 		}
 		return nil
 	},
@@ -504,6 +520,8 @@ func TestTwoSurvivors(t *testing.T) {
 		}
 		got, err := readCommitted(follower.p, 1<<20)
 		want, leaderErr := readCommitted(leader.p, 1<<20)
+		// A follower that has lost a list of aborted transactions starts its log after that list's offsets.
+		maps.DeleteFunc(want, func(at ids.Offset, _ keyed) bool { return at < follower.p.Offsets().LogStart })
 		_, stateErr := New(Config{State: follower.p.State()})
 		if err = errors.Join(err, leaderErr, stateErr); err != nil || len(got) < len(want) ||
 			follower.p.current().steps != leader.p.current().steps {

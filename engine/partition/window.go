@@ -35,6 +35,7 @@ type window struct {
 type unit struct {
 	piece
 	from    ids.Offset
+	firstMS int64 // the largest timestamp of the first original batch
 	batches []unitBatch
 
 	dead        mask
@@ -83,8 +84,8 @@ func (w *window) clean() error {
 			return err
 		}
 	}
-	if w.at >= w.g.horizon && w.at < w.target && w.read < w.StepBytes {
-		if err := w.readOriginals(w.target, &scan{pace: w.Pace, budget: w.StepBytes - w.read}); err != nil {
+	for w.at >= w.g.horizon && w.at < w.target && w.read < w.StepBytes {
+		if err := w.readUncleaned(); err != nil {
 			return err
 		}
 	}
@@ -127,7 +128,7 @@ func (w *window) choose() []piece {
 
 func (w *window) readPiece(c piece) error {
 	if c.original() {
-		return w.readOriginals(c.end, unlimited(w.Pace))
+		return w.readOriginals(c.end, unlimited(w.Pace, c.bytes))
 	}
 	u := &unit{piece: c, from: w.at}
 	err := w.round.p.eachCleaned(w.g, c, w.at, func(b []byte, cleanedMS int64) bool {
@@ -143,6 +144,21 @@ func (w *window) readPiece(c piece) error {
 	return w.decide(u)
 }
 
+// readUncleaned handles the next unit above the horizon. Beyond the sketches, it handles the rest of the step.
+func (w *window) readUncleaned() error {
+	k := w.round.sketches.at(w.at)
+	if k == nil {
+		return w.readOriginals(w.target, &scan{pace: w.Pace, budget: w.StepBytes - w.read})
+	}
+	if k.from == w.at && k.end <= w.target {
+		if u := w.round.sketches.unit(k, w.round.settings); u != nil && !w.isSmall(u) && !w.worthRewriting(u) {
+			w.read += u.bytes
+			return w.decide(u)
+		}
+	}
+	return w.readOriginals(min(k.end, w.target), unlimited(w.Pace, k.bytes))
+}
+
 // readOriginals reads the original batches up to an offset.
 func (w *window) readOriginals(end ids.Offset, reads *scan) error {
 	u := &unit{piece: piece{maxMS: noTime}, from: w.at}
@@ -155,7 +171,7 @@ func (w *window) readOriginals(end ids.Offset, reads *scan) error {
 			u = &unit{piece: piece{maxMS: noTime}, from: w.at}
 		}
 		if len(u.batches) == 0 {
-			w.span.firstMS = ms
+			w.span.firstMS, u.firstMS = ms, ms
 		}
 		u.batches = append(u.batches, unitBatch{b, w.NowMS, aborted})
 		u.end, u.maxMS, u.bytes, w.read = endOffset(b), max(u.maxMS, ms), u.bytes+int64(len(b)), w.read+int64(len(b))
@@ -231,21 +247,28 @@ func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed 
 // earliest returns the earlier of two times, where 0 means no time.
 func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
+func (w *window) isSmall(u *unit) bool { return u.bytes < int64(w.PieceBytes/smallDivisor) }
+
+// worthRewriting reports whether a unit is rewritten regardless of its neighbours.
+func (w *window) worthRewriting(u *unit) bool {
+	maskFull := len(w.left)+len(u.dead) > w.PieceBytes/binary.MaxVarintLen32
+	return u.urgent || w.moves(u.index, u.from, u.original()) || u.index > 0 && len(u.batches) == 0 ||
+		u.garbage > 0 && (w.overdue || w.isSmall(u) || maskFull ||
+			float64(u.garbage) >= w.garbageShare(w.round.settings)*float64(u.bytes))
+}
+
 // decide rewrites a unit, keeps it, or holds it until the next unit is known.
 func (w *window) decide(u *unit) error {
 	if err := w.examine(u); err != nil {
 		return err
 	}
 	s, held := w.round.settings, w.held
-	small, near := u.bytes < int64(w.PieceBytes/smallDivisor), !exceedsSpan(s, u.maxMS-w.previous)
+	small, near := w.isSmall(u), !exceedsSpan(s, u.maxMS-w.previous)
 	w.at, w.held, w.tombstoneMS = u.end, nil, earliest(w.tombstoneMS, u.tombstoneMS)
 	if !u.empty() {
 		w.previous = u.maxMS
 	}
-	maskFull := len(w.left)+len(u.dead) > w.PieceBytes/binary.MaxVarintLen32
-	rewrite := u.urgent || w.moves(u.index, u.from, u.original()) || u.index > 0 && len(u.batches) == 0 ||
-		u.garbage > 0 && (w.overdue || small || maskFull || float64(u.garbage) >= w.garbageShare(s)*float64(u.bytes)) ||
-		u.empty() && w.rewrote && held == nil ||
+	rewrite := w.worthRewriting(u) || u.empty() && w.rewrote && held == nil ||
 		small && near && !u.empty() && (held == nil && w.rewrote || held != nil && held.index+u.index > 0)
 	if held != nil {
 		if err := w.settle(held, rewrite && near); err != nil {
@@ -345,7 +368,7 @@ func (b *pieceBuilder) keep(u *unit) error {
 		return err
 	}
 	if b.bytes == 0 {
-		b.span.firstMS, b.maxMS = latestKnown(u.batches[0].data), u.maxMS
+		b.span.firstMS, b.maxMS = u.firstMS, u.maxMS
 	}
 	b.end, b.maxMS, b.bytes = u.end, max(b.maxMS, u.maxMS), b.bytes+u.bytes
 	return err

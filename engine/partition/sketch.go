@@ -1,0 +1,97 @@
+package partition
+
+import (
+	"sort"
+
+	"dyno/engine/ids"
+)
+
+// While a round maps the keys, it learns which of the mapped records are superseded. A step can therefore keep a unit
+// of those records without reading the unit again. A sketch never causes a rewrite; in doubt, the step reads the unit.
+
+// sketch describes consecutive uncleaned batches of about one piece.
+type sketch struct {
+	from, end      ids.Offset
+	bytes          int64
+	firstMS, maxMS int64
+	// recordBytes and recordBytesMax are the sum and the maximum of the records' sizes before compression.
+	recordBytes, recordBytesMax int64
+	irregular                   bool // only window.examine can judge one of the batches
+}
+
+// sketches holds the sketches of the first batches of a round. It needs about a tenth of the key map's memory.
+type sketches struct {
+	list       []sketch
+	superseded []uint64 // one bit for each offset from the start of the first sketch
+	tombstones bool     // a key was deleted, so its older values must go
+	full       bool
+}
+
+// offsetsPerSlot and slotsPerSketch limit the sketches by the size of the key map.
+const offsetsPerSlot, slotsPerSketch, sketchesMin = 8, 128, 64
+
+// begin adds a batch to the last sketch or to a new sketch. The caller then notes each record of the batch.
+func (s *sketches) begin(b []byte, aborted bool, pieceBytes, slots int) {
+	in, ms, n := readInfo(b), latestKnown(b), len(s.list)
+	from := baseOffset(b)
+	if n > 0 {
+		from = s.list[0].from
+	}
+	s.full = s.full || int64(endOffset(b)-from) > int64(slots)*offsetsPerSlot || n > slots/slotsPerSketch+sketchesMin
+	if s.full {
+		return
+	}
+	if n == 0 || s.list[n-1].bytes+int64(len(b)) > int64(pieceBytes) || s.list[n-1].end != baseOffset(b) {
+		s.list = append(s.list, sketch{from: baseOffset(b), firstMS: ms, maxMS: ms})
+	}
+	k := &s.list[len(s.list)-1]
+	k.end, k.bytes, k.maxMS = endOffset(b), k.bytes+int64(len(b)), max(k.maxMS, ms)
+	k.irregular = k.irregular || aborted || in.Transactional() || in.Attributes&attrControl != 0 ||
+		int64(in.Records) != int64(endOffset(b)-baseOffset(b)) || in.lacksMaxTime()
+	for len(s.superseded)*64 < int(k.end-from) {
+		s.superseded = append(s.superseded, 0)
+	}
+}
+
+// note adds a record. The argument named previous is the offset of the key's previous record, or -1.
+func (s *sketches) note(r *Record, previous ids.Offset) {
+	if s.tombstones = s.tombstones || r.Value == nil; len(s.list) == 0 {
+		return
+	}
+	k := &s.list[len(s.list)-1]
+	if i := previous - s.list[0].from; i >= 0 && previous < k.end && !forced().has(mutSketchForgets) {
+		s.superseded[i/64] |= 1 << (i % 64)
+	}
+	if size := int64(len(r.rest)); !s.full {
+		k.recordBytes, k.recordBytesMax = k.recordBytes+size, max(k.recordBytesMax, size)
+		k.irregular = k.irregular || r.Key == nil
+	}
+}
+
+// at returns the sketch that holds an offset, or nil.
+func (s *sketches) at(offset ids.Offset) *sketch {
+	i := sort.Search(len(s.list), func(i int) bool { return s.list[i].end > offset })
+	if i == len(s.list) || s.list[i].from > offset {
+		return nil
+	}
+	return &s.list[i]
+}
+
+// unit returns a sketch as a unit without batches, whose garbage is an upper bound. It returns nil if the batches must
+// be read.
+func (s *sketches) unit(k *sketch, settings *Settings) *unit {
+	if k.irregular || s.tombstones && !forced().has(mutSketchDeleted) || exceedsSpan(settings, k.maxMS-k.firstMS) {
+		return nil
+	}
+	u := &unit{piece: piece{end: k.end, maxMS: k.maxMS, bytes: k.bytes}, from: k.from, firstMS: k.firstMS}
+	var dead int64
+	for offset := k.from; offset < k.end; offset++ {
+		if i := offset - s.list[0].from; s.superseded[i/64]>>(i%64)&1 != 0 {
+			u.dead, dead = u.dead.add(offsetRun{offset, offset + 1}), dead+1
+		}
+	}
+	if dead > 0 {
+		u.garbage = 1 + int64(float64(k.bytes)*min(1, float64(dead*k.recordBytesMax)/float64(k.recordBytes)))
+	}
+	return u
+}
