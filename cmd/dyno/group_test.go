@@ -63,7 +63,7 @@ func TestActiveGroups(t *testing.T) {
 			t.Fatal(err)
 		}
 		check(0, regexp.QuoteMeta(fmt.Sprintf("%q", name))+" +"+kind+" ", "group", "list")
-		check(0, `(?s)TYPE +`+kind+`\n.*MEMBERS +1\nLAG +4\n.*t +0 +2 +3 +1 +[^- ].*t +1 +- +3 +3 +[^- ]`,
+		check(0, `(?s)TYPE +`+kind+`\n.*MEMBERS +1\nLAG +4\n.*t +0 +2 +3 +1 +\S\S.*t +1 +- +3 +3 +\S\S`,
 			"group", "describe", name)
 		check(exitcode.Unavailable, "the group is active", "group", "reset-offsets", name, "--to", "earliest")
 		check(exitcode.Unavailable, "the group is active", "group", "delete", name)
