@@ -14,9 +14,8 @@ type sketch struct {
 	from, end      ids.Offset
 	bytes          int64
 	firstMS, maxMS int64
-	// recordBytes and recordBytesMax are the sum and the maximum of the records' sizes before compression.
-	recordBytes, recordBytesMax int64
-	irregular                   bool // only window.examine can judge one of the batches
+	recordCostMax  float64 // the most stored bytes that one record accounts for; see window.examine
+	irregular      bool    // only window.examine can judge one of the batches
 }
 
 // sketches holds the sketches of the first batches of a round. It needs about a tenth of the key map's memory.
@@ -25,6 +24,13 @@ type sketches struct {
 	superseded []uint64 // one bit for each offset from the start of the first sketch
 	tombstones bool     // a key was deleted, so its older values must go
 	full       bool
+	batch      batchSizes
+}
+
+// batchSizes describes the batch whose records are being noted. The sizes of records are those before compression.
+type batchSizes struct {
+	stored, recordBytes, recordBytesMax int
+	recordsLeft                         int32
 }
 
 // offsetsPerSlot and slotsPerSketch limit the sketches by the size of the key map.
@@ -44,6 +50,7 @@ func (s *sketches) begin(b []byte, aborted bool, pieceBytes, slots int) {
 	if n == 0 || s.list[n-1].bytes+int64(len(b)) > int64(pieceBytes) || s.list[n-1].end != baseOffset(b) {
 		s.list = append(s.list, sketch{from: baseOffset(b), firstMS: ms, maxMS: ms})
 	}
+	s.batch = batchSizes{stored: len(b), recordsLeft: in.Records}
 	k := &s.list[len(s.list)-1]
 	k.end, k.bytes, k.maxMS = endOffset(b), k.bytes+int64(len(b)), max(k.maxMS, ms)
 	k.irregular = k.irregular || aborted || in.Transactional() || in.Attributes&attrControl != 0 ||
@@ -62,9 +69,14 @@ func (s *sketches) note(r *Record, previous ids.Offset) {
 	if i := previous - s.list[0].from; i >= 0 && previous < k.end && !forced().has(mutSketchForgets) {
 		s.superseded[i/64] |= 1 << (i % 64)
 	}
-	if size := int64(len(r.rest)); !s.full {
-		k.recordBytes, k.recordBytesMax = k.recordBytes+size, max(k.recordBytesMax, size)
-		k.irregular = k.irregular || r.Key == nil
+	if s.full {
+		return
+	}
+	k.irregular = k.irregular || r.Key == nil
+	b := &s.batch
+	b.recordBytes, b.recordBytesMax = b.recordBytes+len(r.rest), max(b.recordBytesMax, len(r.rest))
+	if b.recordsLeft--; b.recordsLeft == 0 {
+		k.recordCostMax = max(k.recordCostMax, float64(b.stored)*float64(b.recordBytesMax)/float64(b.recordBytes))
 	}
 }
 
@@ -76,6 +88,10 @@ func (s *sketches) at(offset ids.Offset) *sketch {
 	}
 	return &s.list[i]
 }
+
+// If one record costs unevenFactor times the mean, the upper bound on the garbage can be far too high. A sketch is then
+// used only if that bound is a small share of its size.
+const unevenFactor, looseDivisor = 2, 50
 
 // unit returns a sketch as a unit without batches, whose garbage is an upper bound. It returns nil if the batches must
 // be read.
@@ -91,7 +107,11 @@ func (s *sketches) unit(k *sketch, settings *Settings) *unit {
 		}
 	}
 	if dead > 0 {
-		u.garbage = 1 + int64(float64(k.bytes)*min(1, float64(dead*k.recordBytesMax)/float64(k.recordBytes)))
+		u.garbage = min(k.bytes, 1+int64(float64(dead)*k.recordCostMax))
+	}
+	mean := float64(k.bytes) / float64(k.end-k.from)
+	if k.recordCostMax > unevenFactor*mean && u.garbage > k.bytes/looseDivisor {
+		return nil
 	}
 	return u
 }
