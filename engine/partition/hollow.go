@@ -169,6 +169,9 @@ func (o *Obsolete) CoversEntry(index ids.LogIndex, data []byte) bool {
 	return len(data) >= headerBytes && !isCommand(data) && o.Covers(index, baseOffset(data), endOffset(data))
 }
 
+// InRound reports whether a round of compaction is under way, so that more entries may soon become obsolete.
+func (o *Obsolete) InRound() bool { return o.g.target > max(o.g.cursor, o.Version.LogStart) }
+
 // MayCover reports whether Covers can be true for any entry from the given offset on.
 func (o *Obsolete) MayCover(offset ids.Offset) bool { return offset < o.Version.LogStart || o.carries }
 

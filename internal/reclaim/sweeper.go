@@ -67,6 +67,9 @@ const (
 	hollowDivisor, urgentHollowDivisor, hollowGainMin = 4, 32, 8 << 10
 	hollowDamagedMax                                  = 16
 	hollowPartsMax                                    = 16
+	// deferredBytesMax is how many obsolete bytes of a partition wait for the end of its round. By then their files can
+	// often be deleted, which saves reading the batches to make them hollow.
+	deferredBytesMax = 48 << 20
 	// obstructedBytesMin is the least cost of hollow entries for which the records before them are moved.
 	obstructedBytesMin = 1 << 20
 )
@@ -157,7 +160,8 @@ func (s *Sweeper) free(r *hosting.Replica, measure func() need) error {
 	if old.version == r.ObsoleteVersion() && old.last == r.Files.Last() && old.need >= n {
 		return nil
 	}
-	return s.freeFiles(r, n, func(f *fileUse) bool {
+	var deferred int64
+	return s.freeFiles(r, n, func(o *partition.Obsolete, f *fileUse) bool {
 		gain := f.CoveredBytes - f.CoveredBatches*hollowCost
 		switch {
 		case gain < hollowGainMin:
@@ -166,6 +170,9 @@ func (s *Sweeper) free(r *hosting.Replica, measure func() need) error {
 			return true
 		case n == needsSpace:
 			return gain >= f.Bytes/urgentHollowDivisor
+		case o.InRound() && deferred+gain <= deferredBytesMax:
+			deferred += gain
+			return false
 		}
 		return gain >= f.Bytes/hollowDivisor &&
 			(r.Files.IsSealed(f.First) || gain >= partition.CompactedFileBytes/hollowDivisor)
@@ -231,7 +238,7 @@ func (s *Sweeper) need() need {
 
 // erase frees all obsolete entries in the files of a replica. Below cluster level 10 it frees only whole files.
 func (s *Sweeper) erase(r *hosting.Replica) error {
-	err := s.freeFiles(r, needsAll, func(f *fileUse) bool { return f.CoveredBatches > 0 })
+	err := s.freeFiles(r, needsAll, func(_ *partition.Obsolete, f *fileUse) bool { return f.CoveredBatches > 0 })
 	return errors.Join(err, r.Files.Repunch())
 }
 
@@ -239,7 +246,7 @@ func (s *Sweeper) erase(r *hosting.Replica) error {
 var errNotShown = errors.New("the result of compaction has not reached enough sites (min.insync.sites)")
 
 // freeFiles deletes the obsolete leading files of a replica, and hollows each later file that the callback chooses.
-func (s *Sweeper) freeFiles(r *hosting.Replica, n need, wanted func(*fileUse) bool) error {
+func (s *Sweeper) freeFiles(r *hosting.Replica, n need, wanted func(*partition.Obsolete, *fileUse) bool) error {
 	o := r.Obsolete()
 	if o.Version.Revision > r.Shown() {
 		return nil
@@ -261,7 +268,7 @@ func (s *Sweeper) freeFiles(r *hosting.Replica, n need, wanted func(*fileUse) bo
 		} else if info.First <= info.Last && o.MayCover(info.Base) {
 			f.Coverage, err = r.Files.Covered(info.First, o.Covers)
 		}
-		if err == nil && wanted(&f) {
+		if err == nil && wanted(o, &f) {
 			err = s.hollow(r, o, info)
 			next.last = 0 // files may have merged, so the next sweep looks again
 		}
