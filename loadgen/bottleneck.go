@@ -211,20 +211,13 @@ func (s *session) scheduledRate(unsent int64) float64 {
 	return s.cfg.Rate
 }
 
-// backlogDelay returns how much longer than scheduled the cluster took to accept the records in Detail.Confirmed, minus
-// the usual response time. The usual response time is estimated as the 10th percentile, because a backlog does not yet
-// affect the fastest responses.
+// backlogDelay returns how much longer than scheduled the cluster took to accept the records in Detail.Confirmed.
 func (s *session) backlogDelay(r *Result) time.Duration {
 	asked := s.scheduledRate(r.Detail.Unsent)
 	if asked == 0 {
 		return 0
 	}
-	took := r.Detail.Window
-	if h := r.hists[seriesResponse]; h != nil {
-		over := s.ended.Sub(s.clk.wallAt(s.until))
-		took -= min(max(over, 0), time.Duration(h.ValueAtPercentile(10)))
-	}
-	return took - time.Duration(float64(r.Detail.Confirmed+s.tally.sum.TimedUncommitted)/asked*1e9)
+	return r.Detail.Window - time.Duration(float64(r.Detail.Confirmed+s.tally.sum.TimedUncommitted)/asked*1e9)
 }
 
 // Steady says whether the throughput finished warming up in the first half of the timed window, according to the MSER

@@ -123,7 +123,7 @@ func (s *session) markAfterWarmup() {
 		return
 	}
 	if s.warm = s.takeMark(); s.warm.err != nil {
-		s.stop() // throughput cannot be computed without the starting offsets
+		s.stop() // throughput cannot be computed without the starting counts
 	}
 }
 

@@ -125,14 +125,14 @@ type Config struct {
 	// ClientID is the client id of the producers, which quotas can refer to; default dyno-load. If ClientID is set, the
 	// consumers use it too.
 	ClientID string
+	Client   ClientSettings
 
 	// Spread is how many bytes of keyless records go to one partition before the producer moves to the next. The
-	// default is StickyBytes. A value of 1 changes the partition after every record.
+	// default is StickyBytes, or less if a slow or short run would otherwise leave partitions without records. A value
+	// of 1 changes the partition after every record.
 	Spread int
-	// RetryEvery sets both the client's retry backoff and its minimum interval between metadata refreshes. By default,
-	// franz-go uses a backoff that grows from 250 ms to 2.5 s, and a refresh interval of 5 s. Use a low value to
-	// measure the length of an outage. With Transactions, the defaults are those of Java clients: a backoff that grows
-	// from 100 ms to 1 s, and a refresh interval of 100 ms.
+	// RetryEvery sets both the producers' retry backoff and their minimum interval between metadata refreshes, instead
+	// of Client.RetryBackoff. Use a low value to measure the length of an outage.
 	RetryEvery time.Duration
 
 	TLS  TLSConfig
@@ -198,7 +198,8 @@ type Config struct {
 	// Progress, if set, is called about once a second from the run's collector goroutine; it must not block.
 	Progress func(Progress)
 
-	sizes recordSizes // derived from Workload by setDefaults
+	sizes      recordSizes // derived from Workload by setDefaults
+	fitsSpread bool        // Spread was not set
 }
 
 // System is a system other than Kafka that a run can send records to; see Config.System. A partition is any ordered
@@ -284,7 +285,7 @@ func (c *Config) setDefaults() {
 	c.Seed = cmp.Or(c.Seed, 1)
 	c.Compression = cmp.Or(c.Compression, "none")
 	c.Inflight = cmp.Or(c.Inflight, 5)
-	c.Spread = cmp.Or(c.Spread, StickyBytes)
+	c.fitsSpread, c.Spread = c.fitsSpread || c.Spread == 0, cmp.Or(c.Spread, StickyBytes)
 	c.DeliveryTimeout = cmp.Or(c.DeliveryTimeout, time.Minute)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 30*time.Second)
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, 10*time.Second)
@@ -397,7 +398,7 @@ func (c *Config) effective() map[string]any {
 		"backlog_bytes": c.Backlog, "backlog_drain": c.BacklogDrain, "batch_bytes": c.BatchBytes,
 		"client_id": c.ClientID, "agents": len(c.Agents), "transactions": c.Transactions,
 		"commit_every_ns": c.CommitEvery, "abort_share": c.AbortShare, "isolation": c.Isolation,
-		"tombstones": c.Tombstones,
+		"tombstones": c.Tombstones, "client": c.Client,
 	}
 	if s := c.Workload.Samples; s != nil {
 		optional["sample_values"], optional["sample_keys"] = len(s.values()), len(s.Keys)

@@ -117,7 +117,7 @@ func startConsumers(l *load, from []int64) (*consumers, error) {
 			opts = append(opts, kgo.DisableFetchCRCValidation()) // see load.readBack
 		}
 		if measure {
-			c.rec = recorders[i%len(recorders)]
+			c.rec, opts = recorders[i%len(recorders)], append(opts, l.cfg.Client.fetchOpts()...)
 		} else {
 			opts = append(opts, kgo.FetchMinBytes(verifierFetchMin), kgo.FetchMaxWait(verifierFetchWait))
 		}

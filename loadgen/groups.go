@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,9 @@ const (
 	leaveTimeout = 5 * time.Second
 )
 
+var errNoConsumerProtocol = errors.New("the cluster does not offer the group protocol consumer (KIP-848): omit " +
+	"--group-protocol")
+
 // groupIDs returns the ids of all groups of a run, topic by topic.
 func groupIDs(cfg *Config, run uint64) (ids []string) {
 	for topic := range cfg.topicCount() {
@@ -34,9 +38,8 @@ func groupIDs(cfg *Config, run uint64) (ids []string) {
 	return ids
 }
 
-// groups is the set of a process's group members. They behave like Java consumers with default settings: they use the
-// classic protocol with the range assignor, give up all partitions in a rebalance, and commit every 5 s and before a
-// rebalance.
+// groups is the set of a process's group members. They behave like Java consumers: they use the range assignor, and
+// commit every 5 s and before a rebalance.
 type groups struct {
 	load    *load
 	from    []int64   // the offset at which a group starts in each partition
@@ -71,12 +74,16 @@ func startGroups(l *load, from []int64) (*groups, error) {
 	running, g.stop = context.WithCancel(context.Background())
 	requests, g.abort = context.WithCancel(context.Background())
 	recorders := l.addRecorders(len(mine), seriesE2E)
+	opts := append(l.fetchOpts(), cfg.Client.fetchOpts()...)
+	if cfg.Client.GroupProtocol == ConsumerProtocol {
+		opts = append(opts, kgo.ServerSideBalancer())
+	}
 	for i, number := range mine {
 		group := int(number) / cfg.Consumers
 		m := &groupMember{groups: g, id: ids[group], row: g.next[group%cfg.Groups*len(from):][:len(from)],
 			rec: recorders[i%len(recorders)]}
 		var err error
-		m.cl, err = kgo.NewClient(append(l.fetchOpts(), kgo.WithContext(requests), kgo.WithHooks(m),
+		m.cl, err = kgo.NewClient(append(slices.Clip(opts), kgo.WithContext(requests), kgo.WithHooks(m),
 			kgo.ConsumerGroup(m.id), kgo.ConsumeTopics(l.layout.Names[group/cfg.Groups]),
 			kgo.Balancers(kgo.RangeBalancer()), kgo.BlockRebalanceOnPoll(), kgo.AdjustFetchOffsetsFn(m.startOffsets),
 			kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.commit), kgo.OnPartitionsLost(m.lost))...)
@@ -207,8 +214,11 @@ func (m *groupMember) startOffsets(_ context.Context, offsets map[string]map[int
 
 // OnBrokerWrite notes the group's coordinator. It implements kgo.HookBrokerWrite.
 func (m *groupMember) OnBrokerWrite(b kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if key == int16(kmsg.JoinGroup) {
+	if key == int16(kmsg.JoinGroup) || key == int16(kmsg.ConsumerGroupHeartbeat) {
 		m.coordinator.Store(b.NodeID)
+	}
+	if key == int16(kmsg.JoinGroup) && m.load.cfg.Client.GroupProtocol == ConsumerProtocol { // the client fell back
+		m.report.Do(func() { m.joined <- errNoConsumerProtocol })
 	}
 }
 

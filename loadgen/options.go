@@ -43,6 +43,17 @@ func ReadClientProperties(path string) (brokers []string, t TLSConfig, s SASLCon
 	return brokers, t, s, err
 }
 
+// UnusedClientProperties returns the names of the settings in a client.properties file that ReadClientProperties
+// ignores. It returns nil if the file cannot be read.
+func UnusedClientProperties(path string) []string {
+	names, _ := login.OtherProperties(path) // ReadClientProperties reports the error
+	return names
+}
+
+// ParseBrokers returns the host:port of each broker in a list as Kafka's tools accept it, such as
+// "PLAINTEXT://a:9092, PLAINTEXT://b:9092".
+func ParseBrokers(list string) []string { return login.Addresses(list) }
+
 // clientOpts returns the options common to all clients of a run: the brokers, authentication and the hook that captures
 // errors. Cancelling ctx aborts a request to a token endpoint. The function fails with ErrUsage or ErrUnreachable.
 //
@@ -198,10 +209,8 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	)
 	if every := cfg.RetryEvery; every > 0 {
 		opts = append(opts, kgo.MetadataMinAge(every), kgo.RetryBackoffFn(func(int) time.Duration { return every }))
-	} else if cfg.Transactions {
-		// A busy broker often rejects the first batches of a transaction with CONCURRENT_TRANSACTIONS. franz-go retries
-		// a batch only after a metadata refresh, so its default refresh interval would stall the producer for 5 s.
-		opts = append(opts, kgo.MetadataMinAge(javaBackoffMin), kgo.RetryBackoffFn(javaBackoff))
+	} else {
+		opts = append(opts, cfg.Client.retryOpts()...)
 	}
 	// Avoid periodic metadata refreshes by thousands of clients. A leader change still triggers a refresh.
 	if cfg.ClosedLoop > 0 {
@@ -221,28 +230,19 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	return append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(cfg.Inflight))
 }
 
-// javaBackoffMin is the default retry.backoff.ms of Java clients. Their backoff grows to 1 s.
-const javaBackoffMin = 100 * time.Millisecond
-
-func javaBackoff(tries int) time.Duration { return min(javaBackoffMin<<min(tries/2, 4), time.Second) }
-
 // fetchOpts returns the options common to all consumers. They keep control records, so that the position reaches the
 // end offset even if the log ends with a control record.
-//
-// The consumers look for a new leader as quickly as Java consumers do. With franz-go's default pauses of up to 5 s, the
-// end-to-end latency after a failover would mostly measure the client.
 func (t *target) fetchOpts() []kgo.Opt {
-	opts := slices.Clip(t.shared)
+	opts := slices.Concat(t.shared, t.cfg.Client.retryOpts())
 	if t.cfg.readsCommitted() {
 		opts = append(opts, readCommitted)
 	}
 	return append(opts,
 		kgo.ClientID(cmp.Or(t.cfg.ClientID, client.ID+"-reader")),
-		kgo.MetadataMinAge(javaBackoffMin),
-		kgo.RetryBackoffFn(javaBackoff),
+		kgo.Rack(t.cfg.Client.Rack),
 		kgo.KeepControlRecords(),
-		kgo.FetchMaxBytes(16<<20),
-		kgo.FetchMaxPartitionBytes(4<<20),
+		kgo.FetchMaxBytes(fetchMaxBytes),
+		kgo.FetchMaxPartitionBytes(partitionFetchBytes),
 	)
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -33,7 +34,7 @@ func (c topicConfigs) number(name string) float64 {
 }
 
 // preflight finds, before any record is sent, the reasons why the run could not do what it was asked to do. It also
-// fits the batch size to the topics.
+// fits the batch size and the spread to the topics.
 func (s *session) preflight(ctx context.Context) error {
 	cfg := s.cfg
 	if cfg.System != nil {
@@ -46,6 +47,7 @@ func (s *session) preflight(ctx context.Context) error {
 	if cfg.BatchBytes > 0 {
 		cfg.BatchBytes = max(cfg.BatchBytes, cfg.sizes.batch-batchRoom+batchHeaderBytes)
 	}
+	cfg.fitSpread(s.layout.Len())
 	explicit := cfg.BatchBytes > 0
 	for i := range s.topics.List {
 		topic := &s.topics.List[i]
@@ -119,6 +121,24 @@ func (c *Config) checkReadable(topic *client.Topic, configs topicConfigs) error 
 	}
 	return usage("topic %s has %s=%.0f, so retention would delete records before --verify reads them: %s",
 		topic.Name, limit, configs.number(limit), advice)
+}
+
+// A producer passes over its partitions at least sweepsMin times in the timed window, and once in every sweepEvery.
+const sweepsMin, sweepEvery = 10, 10 * time.Second
+
+// fitSpread lowers the default spread for a slow or short run, so that all brokers get their share of the records.
+func (c *Config) fitSpread(partitions int) {
+	records := math.Inf(1) // of all producers in one sweep
+	if c.Rate > 0 {
+		records = c.Rate * min(cmp.Or(c.Duration/sweepsMin, sweepEvery), sweepEvery).Seconds()
+	}
+	if c.Records > 0 {
+		records = min(records, float64(c.Records)/sweepsMin)
+	}
+	pairs := float64(partitions) * max(float64(c.Producers)/float64(c.topicCount()), 1) // of producer and partition
+	if c.fitsSpread {
+		c.Spread = int(max(min(records/pairs*float64(c.sizes.buffer), StickyBytes), 1))
+	}
 }
 
 // batchHeaderBytes bounds the size of a batch with one record, excluding the value and the user's keys and headers.

@@ -127,7 +127,7 @@ func (s *session) readAll(ctx context.Context, n *readCounts) error {
 	for i := range count {
 		readers.Go(func() {
 			r := reading{every(i, count, len(s.lead)), s.first, s.final, take, n.countUndecodable}
-			if err := s.read(ctx, r); err != nil {
+			if err := s.read(ctx, r, s.cfg.Client.fetchOpts()...); err != nil {
 				cancel(err)
 			}
 		})

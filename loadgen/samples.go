@@ -8,8 +8,8 @@ import (
 	"dyno/loadgen/internal/proof"
 )
 
-// Samples holds the user's own record contents. Each list is optional. A producer takes the entries of a list in turn,
-// and starts again at the end of the list.
+// Samples holds the user's own record contents. Each list is optional. The producers of a topic take the entries of a
+// list in turn, and start again at the end of the list.
 type Samples struct {
 	// Values are sent unchanged, and replace Workload.Size and Workload.Compressibility. The data that verification
 	// needs travels in a record header named ProofHeader, which adds 46 bytes to each record.
@@ -159,7 +159,7 @@ func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
 	}
 	s.rec.Value, crc = s.value[:s.size], s.body
 	if c != nil {
-		crc = c.apply(s, p.turn/p.topics, crc)
+		crc = c.apply(s, p.sample(), crc)
 	}
 	if p.draws.key != nil || c != nil && len(c.Keys) > 0 {
 		p.setKey(s)
@@ -170,6 +170,9 @@ func (p *producer) setContents(s *slot) (header []byte, crc uint32) {
 	}
 	return s.value, crc
 }
+
+// sample returns the number of the next record among all records of its topic, if all producers keep pace.
+func (p *producer) sample() int { return p.turn/p.topics*p.seats + p.seat }
 
 // apply gives the record in s the value and the record headers whose turn it is. It returns the record's new checksum.
 func (c *contents) apply(s *slot, turn int, crc uint32) uint32 {
@@ -197,7 +200,7 @@ func (c *contents) apply(s *slot, turn int, crc uint32) uint32 {
 
 // setKey sets the key of the record in s, and the partition that belongs to the key.
 func (p *producer) setKey(s *slot) {
-	id, c := p.turn/p.topics, p.load.contents
+	id, c := p.sample(), p.load.contents
 	if p.draws.key != nil {
 		id = p.draws.key()
 	}

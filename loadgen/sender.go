@@ -89,6 +89,9 @@ type producer struct {
 	firstTopic, topics int
 	first, partitions  int32
 
+	// The producer has the position seat among the seats writers of its topics, who divide the samples among them.
+	seat, seats int
+
 	turn   int   // counts the records; the topics take turns, and each round over them has the next samples
 	part   int32 // current partition for records without a key
 	pinned bool
@@ -130,7 +133,7 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 		every: int64(WakeEvery(cfg.Rate / float64(cfg.Producers))),
 	}
 	p.firstTopic, p.topics = roster.topicsOf(id)
-	p.turn = id * p.topics
+	p.seat, p.seats = roster.seat(id), roster.writers(p.firstTopic)
 	p.first, _ = l.layout.Range(p.firstTopic)
 	_, end := l.layout.Range(p.firstTopic + p.topics - 1)
 	p.partitions = end - p.first
@@ -186,7 +189,7 @@ func (p *producer) nextPartition(size int) int32 {
 	if p.pinned {
 		return part
 	}
-	p.room -= size
+	p.room -= max(size, 1)
 	if p.room <= 0 || p.load.cfg.ClosedLoop > 0 {
 		p.room = p.load.cfg.Spread
 		p.part += p.step

@@ -8,7 +8,7 @@ import (
 // result builds the result of the run.
 func (s *session) result(v *Verification) *Result {
 	cfg, sum, totals := s.cfg, &s.tally.sum, s.crew.totals()
-	lag, window := s.outcome.Lag, s.ended.Sub(s.warm.at)
+	lag, window := s.outcome.Lag, s.window()
 	r := &Result{acks: cfg.Acks, system: cfg.System, intervals: s.tally.intervals, begun: s.clk.wallAt(s.start)}
 	// The outcomes of a lost agent's last records are unknown.
 	r.Report = Report{Schema: JSONSchema, Acked: sum.Acked, Failed: sum.Failed,
@@ -55,6 +55,20 @@ func (s *session) result(v *Verification) *Result {
 	s.setBottleneck(r)
 	s.testSteadiness(r)
 	return r
+}
+
+// window returns the length of the timed window, which ends with the last acknowledgement. In an open loop, the usual
+// response time does not count, unless the throughput would then exceed the scheduled rate. That time is estimated as
+// the 10th percentile, because a backlog does not yet affect the fastest responses.
+func (s *session) window() time.Duration {
+	took, asked := s.ended.Sub(s.warm.at), s.scheduledRate(s.outcome.Lag.Unsent)
+	if asked == 0 {
+		return took
+	}
+	usual := time.Duration(s.tally.total[seriesResponse].ValueAtPercentile(10))
+	usual = min(max(s.ended.Sub(s.clk.wallAt(s.until)), 0), usual)
+	needed := time.Duration(float64(s.confirmed()+s.tally.sum.TimedUncommitted) / asked * 1e9)
+	return max(took-usual, min(took, needed))
 }
 
 func (s *session) setLatencies(r *Result) {

@@ -11,8 +11,8 @@ import (
 
 // mark is a snapshot at the start of the timed window. Each member of the crew holds its own counters of that moment.
 type mark struct {
-	ends  []int64
-	acked int64 // records of this run that had been acknowledged
+	ends  []int64 // nil if only the acknowledgements tell which records precede the timed window
+	acked int64   // records of this run that had been acknowledged
 	at    time.Time
 	io    ioMark
 	err   error
@@ -32,7 +32,8 @@ func (s *session) markIO() ioMark {
 // takeMark records the offsets and counters at the start of the timed window. It dates the end offsets to the midpoint
 // between the request and its response. In three cases it instead reuses the offsets that were listed before sending
 // began. A run without a warm-up needs no other offsets. A transactional run does not take its throughput from offsets.
-// A non-Kafka System has no other writer, and can take seconds to respond under load.
+// A non-Kafka System has no other writer, and can take seconds to respond under load. If the cluster
+// does not respond quickly, the mark has no offsets.
 func (s *session) takeMark() (m mark) {
 	s.marked()
 	m.io = s.markIO()
@@ -47,12 +48,16 @@ func (s *session) takeMark() (m mark) {
 	if s.cfg.Warmup == 0 || s.cfg.System != nil || s.cfg.Transactions || m.err != nil {
 		return m
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), s.adminTimeout())
+	ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
 	defer cancel()
-	m.ends, m.err = s.loaded.Ends(ctx)
-	m.at = s.clk.wallAt((asked + s.clk.now()) / 2)
+	if m.ends, _ = s.loaded.Ends(ctx); m.ends != nil { // the producers report an outage
+		m.at = s.clk.wallAt((asked + s.clk.now()) / 2)
+	}
 	return m
 }
+
+// markTimeout limits the listing of the offsets at the start of the timed window, and thereby the error of its time.
+const markTimeout = time.Second
 
 func (s *session) marked() {
 	if s.cfg.Marked != nil {
@@ -75,7 +80,7 @@ func (s *session) settle() error {
 	if err := s.awaitVisible(); err != nil {
 		s.endErr = fmt.Errorf("%w: failed to list the end offsets after the run: %w", ErrUnreachable, err)
 		s.final = s.outcome.Ends
-		if s.warm.ends == nil || span(s.warm.ends, s.final) <= 0 {
+		if s.warm.at.IsZero() || s.confirmed() <= 0 {
 			return s.endErr
 		}
 	}
@@ -87,14 +92,10 @@ func (s *session) settle() error {
 		return fmt.Errorf("%w: %d records were sent at acks 0, but none was stored; --acks 1 shows the brokers' reason",
 			ErrNothingAcked, t.Sent)
 	}
-	if s.warm.ends == nil && s.warm.err == nil { // the run was stopped during the warm-up
+	if s.warm.at.IsZero() { // the run was stopped during the warm-up
 		s.warm.ends, s.warm.acked, s.warm.at = s.final, sum.Acked, s.ended
 	}
-	if s.warm.err != nil {
-		return fmt.Errorf("%w: failed to list the offsets at the start of the timed window: %w", ErrUnreachable,
-			s.warm.err)
-	}
-	return nil
+	return s.warm.err
 }
 
 const (
@@ -170,6 +171,9 @@ func (s *session) confirmed() int64 {
 		return s.tally.sum.TimedCommitted
 	}
 	before := s.warm.acked
+	if s.warm.ends == nil {
+		return max(0, min(span(s.first, s.final), s.tally.sum.Acked)-before)
+	}
 	if s.cfg.System == nil {
 		before = min(before, span(s.first, s.warm.ends))
 	}

@@ -70,6 +70,8 @@ type workloadFile struct {
 	AbortShare   float64       `yaml:"abort-share" doc:"share of the transactions to abort, 0 to 1 (default 0)"`
 	Isolation    string        `yaml:"isolation" doc:"read_committed (default with transactions) or read_uncommitted"`
 	Tombstones   float64       `yaml:"tombstones" doc:"share of the records that delete their key, 0 to 1"`
+
+	Client clientFile `yaml:",inline"`
 }
 
 // WorkloadKeys lists the keys of a workload file and what they mean.
@@ -184,6 +186,8 @@ func (w *workloadReader) overridden(key string) bool {
 		return w.given(key) || w.given("values-from")
 	case key == "values-from":
 		return w.given(key) || w.given("size") || w.given("compressibility")
+	case key == inflightKey:
+		return w.given(key) || w.given("inflight")
 	case key == "topic-config": // a flag overrides only the config that it names
 		return false
 	case slices.Contains([]string{"groups", "rebalance-every", "backlog", "backlog-drain", "isolation"}, key):
@@ -241,6 +245,9 @@ func (w *workloadReader) apply(cfg *Config, key string) (err error) {
 	case "seed":
 		cfg.Seed = f.Seed
 	default:
+		if text, ok := f.Client.value(key); ok {
+			return cfg.SetClient(key, text)
+		}
 		return w.applyApplication(cfg, key)
 	}
 	return err

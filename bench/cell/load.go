@@ -33,10 +33,12 @@ type LoadSpec struct {
 	Records    int64   `json:"records"` // if set, the measurement ends after this many records
 	// Spread is the number of bytes that a producer sends to one partition before it moves to another partition. A
 	// value of 0 selects loadgen's default.
-	Spread int           `json:"spread"`
-	Warmup time.Duration `json:"warmup_ns"`
-	Window time.Duration `json:"window_ns"`
-	Seed   uint64        `json:"seed"`
+	Spread int `json:"spread"`
+	// FitSpread lowers the default spread at a low rate, so that every partition gets records.
+	FitSpread bool          `json:"fit_spread,omitempty"`
+	Warmup    time.Duration `json:"warmup_ns"`
+	Window    time.Duration `json:"window_ns"`
+	Seed      uint64        `json:"seed"`
 	// Capacity is the load generator's previously measured maximum rate. If it is 0, the rate is measured first.
 	Capacity float64       `json:"capacity"`
 	Probe    time.Duration `json:"probe_ns"` // how long to measure Capacity; 0 selects loadgen's default
@@ -97,7 +99,7 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 	c := loadgen.Config{
 		Brokers: s.Brokers, Topic: cmp.Or(s.Topic, LoadTopic), Create: !s.Existing, Partitions: s.Partitions, RF: s.RF,
 		Acks: acks, Rate: s.Rate, ClosedLoop: s.ClosedLoop, Duration: s.Window, Records: s.Records, Warmup: s.Warmup,
-		Producers: s.Producers, Spread: s.Spread, TLS: s.TLS, SASL: s.SASL,
+		Producers: s.Producers, Spread: s.spread(), TLS: s.TLS, SASL: s.SASL,
 		Seed: s.Seed, Workload: loadgen.Workload{Size: loadgen.Size{Fixed: s.SizeBytes}},
 		Capacity: s.Capacity, ProbeDuration: s.Probe, ConnectTimeout: s.Connect, Verify: !s.Unverified,
 		VerifyLive: s.Live, UntilSteady: s.UntilSteady, Pending: s.Buffered,
@@ -186,4 +188,11 @@ func (s *LoadSpec) run(ctx context.Context, cfg loadgen.Config, stopped <-chan s
 		err = nil
 	}
 	return res, err
+}
+
+func (s *LoadSpec) spread() int {
+	if s.Spread == 0 && !s.FitSpread {
+		return loadgen.StickyBytes
+	}
+	return s.Spread
 }

@@ -57,6 +57,8 @@ func (fl *clusterPairFlags) apply(cmd *cobra.Command) error {
 		fl.b.apply(&c.B.Brokers, &c.B.TLS, &c.B.SASL)); err != nil {
 		return err
 	}
+	fl.a.noteUnused(cmd)
+	fl.b.noteUnused(cmd)
 	for name, d := range map[string]*time.Duration{"settle": &c.Settle, "pause": &c.Pause} {
 		if given(name) && *d == 0 {
 			*d = -1 // none, rather than the default

@@ -133,6 +133,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.DurationVar(&cfg.Linger, "linger", 0, "how long the client waits to fill a batch")
 	f.IntVar(&cfg.Inflight, "inflight", 5, "produce requests in flight per connection (always 5 with --acks all)")
 	fl.application.add(cmd, cfg)
+	addClientFlags(cmd)
 	fl.cluster.add(cmd)
 	f.DurationVar(&cfg.ConnectTimeout, "connect-timeout", 0,
 		"timeout for connecting, and for every partition to have a leader (default 10s)")
@@ -158,6 +159,10 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 	}
 	cfg.Profile.Arrivals = loadgen.Arrivals(fl.arrivals)
 	if err := fl.cluster.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
+		return err
+	}
+	fl.cluster.noteUnused(cmd)
+	if err := applyClientFlags(cmd, cfg); err != nil {
 		return err
 	}
 	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers",

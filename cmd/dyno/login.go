@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -85,6 +86,9 @@ func (fl *clusterFlags) apply(brokers *[]string, t *loadgen.TLSConfig, s *loadge
 			*brokers = found
 		}
 	}
+	if parsed := loadgen.ParseBrokers(strings.Join(*brokers, ",")); len(parsed) > 0 {
+		*brokers = parsed
+	}
 	t.Enable = t.Enable || fl.tls.Enable
 	if fl.tls.Cert != "" || fl.tls.Key != "" {
 		t.Cert, t.Key = fl.tls.Cert, fl.tls.Key
@@ -101,4 +105,30 @@ func (fl *clusterFlags) apply(brokers *[]string, t *loadgen.TLSConfig, s *loadge
 		}
 	}
 	return nil
+}
+
+// settingFlags maps a client's settings to the flags that replace them, unless a flag has the setting's name.
+var settingFlags = map[string]string{
+	"linger.ms": "linger", "queue.buffering.max.ms": "linger", "compression.type": "compression",
+	"compression.codec": "compression", "batch.size": "batch-bytes", "request.required.acks": "acks",
+	"enable.idempotence": "acks", "isolation.level": "isolation", "group.id": "group-prefix",
+	"transactional.id": "transactions", "fetch.wait.max.ms": "fetch-max-wait-ms",
+	"max.in.flight.requests.per.connection": "inflight", "max.in.flight": "inflight",
+}
+
+// noteUnused names the settings in --command-config that a load does not apply, each with the flag to use instead.
+func (fl *clusterFlags) noteUnused(cmd *cobra.Command) {
+	if fl.config == "" {
+		return
+	}
+	names := loadgen.UnusedClientProperties(fl.config)
+	for i, name := range names {
+		if f := cmd.Flag(cmp.Or(settingFlags[name], strings.ReplaceAll(name, ".", "-"))); f != nil {
+			names[i] += " (use --" + f.Name + ")"
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: these settings in %s are not applied: %s\n",
+			textfile.PrintableLine(fl.config), strings.Join(names, ", "))
+	}
 }

@@ -71,13 +71,16 @@ func (p *pipeWriter) Write(b []byte) (int, error) {
 func stderrIsTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
 
 // run executes the command line and returns the exit code. The first shutdown signal cancels the command, and a second
-// signal kills the process.
+// signal kills the process. A second SIGHUP does not, because a terminal that closes causes two of them.
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), shutdownSignals()...)
 	defer stop()
 	context.AfterFunc(ctx, stop)
 	// Catch and discard SIGPIPE, so that a write to a closed pipe returns EPIPE instead of killing the process.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	if !signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	root := newRootCommand()
 	root.SetOut(&pipeWriter{os.Stdout, stop})
 	root.SetErr(&pipeWriter{os.Stderr, stop})

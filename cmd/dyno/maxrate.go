@@ -115,6 +115,7 @@ func (fl *maxrateFlags) apply(cmd *cobra.Command, cfg *bench.MaxrateConfig) (err
 	if err := fl.cluster.apply(&cfg.Brokers, &cfg.TLS, &cfg.SASL); err != nil {
 		return err
 	}
+	fl.cluster.noteUnused(cmd)
 	if len(cfg.Brokers) > 0 && (cmd.Flags().Changed("nodes") || cmd.Flags().Changed("dyno")) {
 		return usageError("--nodes and --dyno cannot be used with --brokers, which names a running cluster")
 	}

@@ -26,6 +26,10 @@ func keysOf(t reflect.Type, above string) []Key {
 	var out []Key
 	for i := range t.NumField() {
 		f := t.Field(i)
+		if f.Tag.Get("yaml") == ",inline" {
+			out = append(out, keysOf(f.Type, above)...)
+			continue
+		}
 		key := Key{above + keyName(f), f.Tag.Get("doc")}
 		out = append(out, key)
 		below := f.Type

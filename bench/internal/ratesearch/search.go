@@ -137,7 +137,7 @@ func (c *Config) spec() lab.LoadSpec {
 	return lab.LoadSpec{
 		Brokers: c.Brokers, Topic: c.Topic, Existing: !c.Create, Partitions: c.Partitions, RF: c.RF, Acks: c.Acks,
 		SizeBytes: c.RecordBytes, Producers: c.Producers, Warmup: c.Warmup, Window: c.Trial, Seed: c.Search.Seed,
-		TLS: c.TLS, SASL: c.SASL, Shape: c.shape,
+		TLS: c.TLS, SASL: c.SASL, Shape: c.shape, FitSpread: true,
 	}
 }
 

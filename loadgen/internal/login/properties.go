@@ -103,13 +103,7 @@ func ReadProperties(path string) (brokers []string, t TLS, s SASL, err error) {
 	if err != nil {
 		return nil, t, s, err
 	}
-	separator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
-	for b := range strings.FieldsFuncSeq(p.first("bootstrap.servers", "metadata.broker.list"), separator) {
-		if _, address, ok := strings.Cut(b, "://"); ok { // as in SASL_SSL://host:9092
-			b = address
-		}
-		brokers = append(brokers, b)
-	}
+	brokers = Addresses(p.first("bootstrap.servers", "metadata.broker.list"))
 	protocol := strings.ToUpper(cmp.Or(p.first("security.protocol"), "PLAINTEXT"))
 	if !slices.Contains([]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
 		p.fail("security.protocol: want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
@@ -121,6 +115,36 @@ func ReadProperties(path string) (brokers []string, t TLS, s SASL, err error) {
 		s = p.sasl()
 	}
 	return brokers, t, s, p.err
+}
+
+// Addresses returns the host:port of each broker in a list as Kafka's tools accept it. Commas or blanks separate the
+// brokers. A listener name, as in SASL_SSL://host:9092, has no effect.
+func Addresses(list string) (brokers []string) {
+	for b := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+		if _, address, ok := strings.Cut(b, "://"); ok {
+			b = strings.TrimSuffix(address, "/")
+		}
+		brokers = append(brokers, b)
+	}
+	return brokers
+}
+
+var (
+	// settingName matches the name of a client's setting. Any other key could be a part of a secret.
+	settingName = regexp.MustCompile(`^(acks|retries|[a-z]+(\.[a-z]+){1,6})$`)
+	loginName   = regexp.MustCompile(`^(bootstrap\.servers|metadata\.broker\.list|(security|ssl|sasl|config)\..*)$`)
+)
+
+// OtherProperties returns the sorted names of the settings in a client.properties file that concern neither the
+// brokers' addresses nor the login.
+func OtherProperties(path string) ([]string, error) {
+	p, err := readProperties(path)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.values)), func(name string) bool {
+		return !settingName.MatchString(name) || loginName.MatchString(name)
+	}), nil
 }
 
 // tls returns the TLS settings. It opens no store and resolves no password, because flags may replace the stores.

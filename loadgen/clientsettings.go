@@ -1,0 +1,162 @@
+package loadgen
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/internal/textfile"
+)
+
+// ClientSettings makes the clients behave like an application's clients. A zero field selects the default. The fetch
+// settings do not apply to a consumer that only verifies.
+type ClientSettings struct {
+	FetchMinBytes          int           `json:"fetch_min_bytes,omitempty"`           // default 1
+	FetchMaxBytes          int           `json:"fetch_max_bytes,omitempty"`           // default 16 MiB
+	MaxPartitionFetchBytes int           `json:"max_partition_fetch_bytes,omitempty"` // default 4 MiB
+	FetchMaxWait           time.Duration `json:"fetch_max_wait_ns,omitempty"`         // default 5 s
+	// Rack lets the consumers fetch from a follower in that rack (KIP-392).
+	Rack string `json:"rack,omitempty"`
+	// GroupProtocol is ClassicProtocol (the default) or ConsumerProtocol.
+	GroupProtocol string `json:"group_protocol,omitempty"`
+	// The pause before a retry doubles from RetryBackoff (default 100 ms) to RetryBackoffMax (default 1 s).
+	RetryBackoff    time.Duration `json:"retry_backoff_ns,omitempty"`
+	RetryBackoffMax time.Duration `json:"retry_backoff_max_ns,omitempty"`
+}
+
+// These are the values of ClientSettings.GroupProtocol.
+const (
+	ClassicProtocol  = "classic"
+	ConsumerProtocol = "consumer" // KIP-848
+)
+
+const (
+	// These are the defaults of retry.backoff.ms and retry.backoff.max.ms in Java clients.
+	javaBackoffMin, javaBackoffMax = 100 * time.Millisecond, time.Second
+
+	fetchMaxBytes, partitionFetchBytes = 16 << 20, 4 << 20
+	fetchBytesLimit                    = 100 << 20 // the largest response that franz-go accepts by default
+)
+
+// clientFile holds the client settings of a workload file.
+type clientFile struct {
+	FetchMinBytes  string `yaml:"fetch-min-bytes" doc:"bytes that a broker collects before it answers a fetch (default 1)"`
+	FetchMaxBytes  string `yaml:"fetch-max-bytes" doc:"maximum size of a fetch response (default 16MiB)"`
+	PartitionBytes string `yaml:"max-partition-fetch-bytes" doc:"maximum size of one partition's part of a fetch response (default 4MiB)"`
+	FetchMaxWait   string `yaml:"fetch-max-wait-ms" doc:"how long a broker waits for fetch-min-bytes (default 5000)"`
+	Rack           string `yaml:"client-rack" doc:"the consumers' rack, so that they can fetch from a follower"`
+	GroupProtocol  string `yaml:"group-protocol" doc:"with groups: classic, or consumer for KIP-848 (default classic)"`
+	Inflight       string `yaml:"max-in-flight-requests-per-connection" doc:"the same as --inflight"`
+	Backoff        string `yaml:"retry-backoff-ms" doc:"first pause before a retry (default 100)"`
+	BackoffMax     string `yaml:"retry-backoff-max-ms" doc:"longest pause before a retry (default 1000)"`
+}
+
+const inflightKey = "max-in-flight-requests-per-connection"
+
+// ClientKeys lists the settings that Config.SetClient accepts. They have Kafka's names, with hyphens for the dots.
+func ClientKeys() []textfile.Key { return textfile.Keys(clientFile{}) }
+
+// value returns the text of a key, or false if the key is not a client setting.
+func (f *clientFile) value(key string) (string, bool) {
+	for field, value := range reflect.ValueOf(f).Elem().Fields() {
+		if field.Tag.Get("yaml") == key {
+			return value.String(), true
+		}
+	}
+	return "", false
+}
+
+// SetClient parses one of the settings that ClientKeys lists. Errors wrap ErrUsage.
+func (c *Config) SetClient(name, text string) error {
+	s := &c.Client
+	if to := map[string]*string{"client-rack": &s.Rack, "group-protocol": &s.GroupProtocol}[name]; to != nil {
+		if *to = text; to == &s.GroupProtocol {
+			*to = strings.ToLower(text)
+		}
+		return nil
+	}
+	if to := map[string]*int{"fetch-min-bytes": &s.FetchMinBytes, "fetch-max-bytes": &s.FetchMaxBytes,
+		"max-partition-fetch-bytes": &s.MaxPartitionFetchBytes}[name]; to != nil {
+		n, err := ParseBytes(name, text)
+		*to = int(n)
+		return cmp.Or(err, positive(name, n))
+	}
+	n, err := strconv.ParseUint(strings.ReplaceAll(text, "_", ""), 10, 31)
+	to := map[string]*time.Duration{"fetch-max-wait-ms": &s.FetchMaxWait, "retry-backoff-ms": &s.RetryBackoff,
+		"retry-backoff-max-ms": &s.RetryBackoffMax}[name]
+	switch {
+	case to == nil && name != inflightKey:
+		return usage("unknown client setting %q", name)
+	case err != nil || n == 0:
+		return usage("%s %q: want a whole number above 0", name, text)
+	case to == nil:
+		c.Inflight = int(n)
+	default:
+		*to = time.Duration(n) * time.Millisecond
+	}
+	return nil
+}
+
+func (c *Config) validateClient() error {
+	s := &c.Client
+	for _, size := range []struct {
+		name  string
+		bytes int
+	}{{"fetch-min-bytes", s.FetchMinBytes}, {"fetch-max-bytes", s.FetchMaxBytes},
+		{"max-partition-fetch-bytes", s.MaxPartitionFetchBytes}} {
+		if size.bytes < 0 || size.bytes > fetchBytesLimit {
+			return usage("%s %d: want 1 to %d bytes", size.name, size.bytes, fetchBytesLimit)
+		}
+	}
+	outside := func(d time.Duration) bool { return d != 0 && (d < retryEveryMin || d > time.Minute) }
+	switch {
+	case outside(s.FetchMaxWait) || outside(s.RetryBackoff) || outside(s.RetryBackoffMax):
+		return usage("fetch-max-wait-ms, retry-backoff-ms and retry-backoff-max-ms: want 10 to 60000")
+	case s.FetchMinBytes > cmp.Or(s.FetchMaxBytes, fetchMaxBytes):
+		return usage("fetch-min-bytes %d exceeds fetch-max-bytes", s.FetchMinBytes)
+	case len(s.Rack) > nameBytesMax:
+		return usage("the client's rack has %d bytes, more than the limit of %d", len(s.Rack), nameBytesMax)
+	case s.GroupProtocol != "" && s.GroupProtocol != ClassicProtocol && s.GroupProtocol != ConsumerProtocol:
+		return usage("group-protocol %q: want %s or %s", s.GroupProtocol, ClassicProtocol, ConsumerProtocol)
+	case s.GroupProtocol != "" && c.Groups == 0:
+		return usage("a group protocol needs consumer groups: add --groups")
+	case s.GroupProtocol == ConsumerProtocol && c.RebalanceEvery != 0:
+		return usage("a member cannot force a rebalance with the group protocol consumer: omit --rebalance-every")
+	case len(s.fetchOpts()) > 0 && c.Consumers == 0:
+		return usage("the fetch settings apply only to consumers: add --consumers, --groups or --read")
+	}
+	return nil
+}
+
+// retryOpts makes a client retry as quickly as a Java client does. franz-go retries a batch only after a metadata
+// refresh, which by default happens at most every 5 s. A short fault would then look like a long stall of the broker.
+func (s *ClientSettings) retryOpts() []kgo.Opt {
+	least, most := cmp.Or(s.RetryBackoff, javaBackoffMin), cmp.Or(s.RetryBackoffMax, javaBackoffMax)
+	return []kgo.Opt{kgo.MetadataMinAge(min(least, most)), kgo.RetryBackoffFn(func(tries int) time.Duration {
+		// franz-go can pause twice for one failure, so the pause doubles only after every second try.
+		jitter := 0.8 + 0.4*rand.Float64()
+		return min(time.Duration(jitter*float64(least<<min(tries/2, 16))), most)
+	})}
+}
+
+// fetchOpts returns the fetch settings that differ from the defaults.
+func (s *ClientSettings) fetchOpts() (opts []kgo.Opt) {
+	if s.FetchMinBytes > 0 {
+		opts = append(opts, kgo.FetchMinBytes(int32(s.FetchMinBytes)))
+	}
+	if s.FetchMaxBytes > 0 {
+		opts = append(opts, kgo.FetchMaxBytes(int32(s.FetchMaxBytes)))
+	}
+	if s.MaxPartitionFetchBytes > 0 {
+		opts = append(opts, kgo.FetchMaxPartitionBytes(int32(s.MaxPartitionFetchBytes)))
+	}
+	if s.FetchMaxWait > 0 {
+		opts = append(opts, kgo.FetchMaxWait(s.FetchMaxWait))
+	}
+	return opts
+}
