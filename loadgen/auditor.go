@@ -49,7 +49,7 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 	o := l.offence(index, 0)
 	// A producer's count of sent records changes constantly, so we load it only when the next record comes from a
 	// different producer.
-	producer, seat, sent := -1, 0, uint64(0)
+	producer, seat, sent, keyed := -1, 0, uint64(0), l.cfg.Workload.keyed()
 	for _, r := range records {
 		p.holes, p.next = p.holes+max(0, r.Offset-p.next), r.Offset+1
 		if r.Attrs.IsControl() {
@@ -66,7 +66,7 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 		o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
 		// An intact record in the wrong partition, or in a topic that its producer does not write to, counts as
 		// corrupted.
-		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition
+		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition && (len(r.Key) > 0 || r.Key == nil || keyed)
 		if valid && int(h.Producer) != producer {
 			producer, seat, sent = int(h.Producer), roster.seat(int(h.Producer)), 0
 			if seat < len(p.seen) && roster.writer(p.topic, seat) == producer {
@@ -77,7 +77,9 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 			a.v.found(&a.v.Corrupted, "corrupted", o)
 			continue
 		}
-		a.see(p, seat, o)
+		if a.see(p, seat, o); l.cfg.System == nil && h.Retimed(r) {
+			a.v.found(&a.v.Retimed, "retimed", o)
+		}
 		if p.lastValues != nil {
 			a.seeKey(p, r, h, true)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -30,8 +31,9 @@ func auditorOf(cfg Config, sent int) (*auditor, *proof.Ledger) {
 func stamped(seqs ...uint64) (records []*kgo.Record) {
 	for i, seq := range seqs {
 		value, h := make([]byte, proof.HeaderBytes), proof.Header{Run: 1, Seq: seq}
+		h.Tag(1)
 		h.Stamp(value, nil, proof.BodyCRC(value))
-		records = append(records, &kgo.Record{Value: value, Offset: 11 + int64(i)})
+		records = append(records, &kgo.Record{Value: value, Offset: 11 + int64(i), Timestamp: time.UnixMilli(1)})
 	}
 	return records
 }

@@ -70,11 +70,14 @@ func (s *session) drive(ctx context.Context) error {
 	s.sentUntil = cmp.Or(s.until, s.clk.now())
 	s.draining.Store(true)
 	drainErr := s.drain(background)
+	var reached []int64
 	if s.cfg.consumes() && s.crew.failure() == nil {
-		s.awaitConsumers(ctx)
+		reached = s.awaitConsumers(ctx)
 	}
 	quit()
-	side.Wait()
+	if side.Wait(); reached != nil && s.cfg.Groups > 0 {
+		drainErr = errors.Join(drainErr, s.joinCoverage(reached))
+	}
 	if s.cfg.Warmup == 0 {
 		s.warm.at = s.clk.wallAt(s.start) // exclude the time in which the live consumers connected
 	}
@@ -143,9 +146,9 @@ func (s *session) drain(ctx context.Context) error {
 	})
 }
 
-// awaitConsumers waits for the live consumers to read all records. A timeout is recorded as an error in the result.
-// If the consumers of Config.VerifyLive time out, the verification also fails with ErrIncomplete.
-func (s *session) awaitConsumers(ctx context.Context) {
+// awaitConsumers waits for the live consumers to read all records. It returns the end offsets that they have reached,
+// or nil. A timeout is recorded as an error in the result, and makes a verification fail with ErrIncomplete.
+func (s *session) awaitConsumers(ctx context.Context) []int64 {
 	listing, cancel := context.WithTimeout(context.Background(), s.cfg.DrainTimeout)
 	defer cancel()
 	ends, err := s.loaded.Ends(listing)
@@ -156,9 +159,11 @@ func (s *session) awaitConsumers(ctx context.Context) {
 	if err == nil && s.cfg.Groups > 0 {
 		err = s.catchUp(ctx, ends, true)
 	}
-	if err != nil {
+	if s.unfinished = err; err != nil {
 		s.errs.Note(fmt.Errorf("live consumers: %w", err))
+		return nil
 	}
+	return ends
 }
 
 // catchUp waits until the groups, or else the consumers without a group, have reached the given end offsets, for at
@@ -253,12 +258,14 @@ func (s *session) sample(from, to int64) (*interval, error) {
 }
 
 // lag returns how many acknowledged records the consumers have yet to read, summed over all groups.
-func (s *session) lag() int64 {
-	readable := s.tally.sum.Acked
+func (s *session) lag() int64 { return max(0, s.cfg.readsEach()*s.readable()-s.tally.sum.Consumed) }
+
+// readable returns how many records each group is certain to find.
+func (s *session) readable() int64 {
 	if s.cfg.readsCommitted() {
-		readable -= s.tally.sum.Uncommitted
+		return s.tally.sum.Acked - s.tally.sum.Uncommitted
 	}
-	return max(0, s.cfg.readsEach()*readable-s.tally.sum.Consumed)
+	return s.tally.sum.Acked
 }
 
 // decide steers or stops the load after an interval.

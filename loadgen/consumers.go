@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,6 +85,7 @@ type consumers struct {
 type consumer struct {
 	*consumers
 	cl    *kgo.Client
+	opts  []kgo.Opt // in addition to target.readerOpts
 	rec   *recorder // records latencies; nil if the consumer only verifies
 	audit *auditor  // verifies records; nil without Config.VerifyLive
 }
@@ -111,18 +113,17 @@ func startConsumers(l *load, from []int64) (*consumers, error) {
 	}
 	for i, id := range every(l.part.Index, l.part.Of, n) {
 		partitions := every(int(id), n, len(from))
-		c, opts := &consumer{consumers: all}, l.readerOpts(partitions, from)
+		c := &consumer{consumers: all}
 		if l.cfg.VerifyLive {
 			c.audit = newAuditor(l, partitions, from)
-			opts = append(opts, kgo.DisableFetchCRCValidation()) // see load.readBack
 		}
 		if measure {
-			c.rec, opts = recorders[i%len(recorders)], append(opts, l.cfg.Client.fetchOpts()...)
+			c.rec, c.opts = recorders[i%len(recorders)], l.cfg.Client.fetchOpts()
 		} else {
-			opts = append(opts, kgo.FetchMinBytes(verifierFetchMin), kgo.FetchMaxWait(verifierFetchWait))
+			c.opts = []kgo.Opt{kgo.FetchMinBytes(verifierFetchMin), kgo.FetchMaxWait(verifierFetchWait)}
 		}
 		var err error
-		if c.cl, err = kgo.NewClient(opts...); err != nil {
+		if c.cl, err = kgo.NewClient(append(l.readerOpts(partitions, from), c.opts...)...); err != nil {
 			all.close()
 			return nil, usage("consumer: %w", err)
 		}
@@ -144,14 +145,19 @@ func (c *consumer) consume(ctx context.Context) {
 		}
 		now := c.load.clk.now()
 		var outOfRange []int32
+		wrongCRC := false
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			index, ours := c.load.layout.Index(p.Topic, p.Partition)
 			if ours && len(p.Records) > 0 {
+				noteExpired(c.rec, c.next[index].Load(), &p)
 				c.checkJump(ctx, index, p.Records[0].Offset)
 				c.process(index, p.Records, now)
 			}
 			if ours && errors.Is(p.Err, kerr.OffsetOutOfRange) {
 				outOfRange = append(outOfRange, index)
+			} else if ours && c.audit != nil && p.Err != nil && isWrongCRC(p.Err) {
+				c.audit.v.found(&c.audit.v.WrongCRC, "crc", c.load.offence(index, c.next[index].Load()))
+				wrongCRC = true
 			} else if p.Err != nil {
 				c.load.fetchErr.Note(fmt.Errorf("failed to consume partition %d: %w", p.Partition, p.Err))
 				if ours {
@@ -162,6 +168,31 @@ func (c *consumer) consume(ctx context.Context) {
 		if len(outOfRange) > 0 {
 			c.resume(ctx, outOfRange)
 		}
+		if wrongCRC {
+			c.ignoreCRCs()
+		}
+	}
+}
+
+// ignoreCRCs replaces the client with one that does not check the CRCs of batches; see load.readBack.
+func (c *consumer) ignoreCRCs() {
+	next := c.next.snapshot()
+	indexes := slices.DeleteFunc(slices.Clone(c.audit.indexes), func(i int32) bool { return next[i] == abandoned })
+	c.opts = append(c.opts, kgo.DisableFetchCRCValidation())
+	cl, err := kgo.NewClient(append(c.load.readerOpts(indexes, next), c.opts...)...)
+	if err != nil {
+		c.load.fetchErr.Note(err)
+		return
+	}
+	c.cl.Close()
+	c.cl = cl
+}
+
+// noteExpired counts the offsets between a consumer's position and the first fetched record that retention has deleted.
+// rec may be nil.
+func noteExpired(rec *recorder, position int64, p *kgo.FetchTopicPartition) {
+	if n := min(p.Records[0].Offset, p.LogStartOffset) - position; n > 0 {
+		rec.count(&counts{Expired: n})
 	}
 }
 
@@ -189,14 +220,14 @@ func (c *consumer) process(partition int32, records []*kgo.Record, now int64) {
 		c.audit.records(partition, records)
 	}
 	if c.rec != nil {
-		c.load.measure(c.rec, records, 0, now)
+		c.load.measure(c.rec, records, nil, now)
 	}
 	c.next[partition].Store(records[len(records)-1].Offset + 1)
 }
 
-// measure counts the run's records and records their end-to-end latencies. Records below the given offset have been
-// consumed before.
-func (l *load) measure(rec *recorder, records []*kgo.Record, seen, now int64) {
+// measure counts the run's records and records their end-to-end latencies. The records at the offsets in
+// seen have been consumed before.
+func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now int64) {
 	timedFrom := l.timedFrom.Load()
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
@@ -204,7 +235,7 @@ func (l *load) measure(rec *recorder, records []*kgo.Record, seen, now int64) {
 	for _, r := range records {
 		switch h := proof.Peek(r); {
 		case h.Run != l.run || r.Attrs.IsControl():
-		case r.Offset < seen:
+		case seen.has(r.Offset):
 			e.Redelivered++
 		default:
 			e.Consumed++
@@ -264,6 +295,9 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 // unread records, and lower if the log was truncated.
 func (c *consumer) moveTo(partition int32, to int64) {
 	from := c.next[partition].Load()
+	if to > from {
+		c.rec.count(&counts{Expired: to - from})
+	}
 	switch {
 	case from == abandoned:
 		return

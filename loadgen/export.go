@@ -127,6 +127,7 @@ func WritePercentiles(w io.Writer, h *hdr.Histogram) error {
 // WriteLog writes the per-second histograms as an HdrHistogram log, with one line per second and kind of latency. The
 // tags are response, service, delay and e2e. Payloads are V2-encoded in ns, and maxima are in ms. Start times are
 // absolute, in ms, so no base time is written. In a run without a schedule, the service lines equal the response lines.
+// The first kind of latency is repeated without a tag, because that is what HdrHistogram's tools read by default.
 func (r *Result) WriteLog(w io.Writer) error {
 	log := hdr.NewHistogramLogWriter(w)
 	if err := errors.Join(log.OutputLogFormatVersion(), log.OutputComment("[dyno load, values in ns]"),
@@ -135,6 +136,7 @@ func (r *Result) WriteLog(w io.Writer) error {
 	}
 	alias := r.hists[seriesService] != nil && r.hists[seriesService] == r.hists[seriesResponse]
 	begun := r.begun.UnixMilli()
+	first := series(slices.IndexFunc(r.hists[:], func(h *hdr.Histogram) bool { return h != nil }))
 	for _, iv := range r.seconds() {
 		for s := range seriesCount {
 			from := s
@@ -150,7 +152,11 @@ func (r *Result) WriteLog(w io.Writer) error {
 			h.SetTag(seriesNames[s])
 			h.SetStartTimeMs(begun + iv.StartNs/1e6)
 			h.SetEndTimeMs(begun + iv.EndNs/1e6)
-			if err := log.OutputIntervalHistogram(h); err != nil {
+			if err = log.OutputIntervalHistogram(h); err == nil && s == first {
+				h.SetTag("")
+				err = log.OutputIntervalHistogram(h)
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -193,16 +199,24 @@ func (r *Result) WritePrometheus(path string) error {
 			steady.Set(1)
 		}
 	}
-	latency := gauge("latency_seconds", "Latency quantiles of the timed window by series; see the load generator's "+
-		"documentation.", "series", "quantile")
-	for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E} {
-		if q == nil {
-			continue
+	reg.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
+		desc := prometheus.NewDesc("dyno_load_latency_seconds", "Latency quantiles of the timed window by series; "+
+			"see the load generator's documentation.", []string{"series"}, run)
+		for i, q := range []*Quantiles{r.Response, r.Service, r.Delay, r.E2E} {
+			if q == nil {
+				continue
+			}
+			var count int64
+			var sum float64
+			if h := r.hists[i]; h != nil {
+				count, sum = h.TotalCount(), h.Mean()*float64(h.TotalCount())/1e9
+			}
+			quantiles := map[float64]float64{}
+			for quantile, ns := range map[float64]int64{0.5: q.P50, 0.9: q.P90, 0.99: q.P99, 0.999: q.P999, 1: q.Max} {
+				quantiles[quantile] = float64(ns) / 1e9
+			}
+			out <- prometheus.MustNewConstSummary(desc, uint64(count), sum, quantiles, seriesNames[i])
 		}
-		quantiles := map[string]int64{"0.5": q.P50, "0.9": q.P90, "0.99": q.P99, "0.999": q.P999, "1": q.Max}
-		for quantile, ns := range quantiles {
-			latency.WithLabelValues(seriesNames[i], quantile).Set(float64(ns) / 1e9)
-		}
-	}
+	}))
 	return prometheus.WriteToTextfile(path, reg)
 }

@@ -42,8 +42,9 @@ func groupIDs(cfg *Config, run uint64) (ids []string) {
 // commit every 5 s and before a rebalance.
 type groups struct {
 	load    *load
-	from    []int64   // the offset at which a group starts in each partition
-	next    positions // one row for each group of a topic; the highest position that a member in this process reached
+	from    []int64    // the offset at which a group starts in each partition
+	next    positions  // one row for each group of a topic; the highest position that a member in this process reached
+	covered []coverage // in the same order
 	members []*groupMember
 	joined  chan error // receives once from each member: nil after its first assignment, or why it cannot join
 
@@ -59,10 +60,14 @@ type groupMember struct {
 	cl          *kgo.Client
 	id          string
 	row         positions
+	covered     []coverage // the group's row of groups.covered
 	rec         *recorder
 	report      sync.Once    // sends to groups.joined
 	coordinator atomic.Int32 // the broker that received the last JoinGroup request
 	revoked     atomic.Int64 // when the member gave up its partitions; 0 while it consumes
+
+	mu sync.Mutex
+	at map[int32]int64 // guarded by mu; the member's position in each partition that it has owned
 }
 
 // startGroups starts the members that belong to this process.
@@ -70,6 +75,7 @@ func startGroups(l *load, from []int64) (*groups, error) {
 	cfg, ids := l.cfg, groupIDs(l.cfg, l.run)
 	mine := every(l.part.Index, l.part.Of, cfg.members())
 	g := &groups{load: l, from: from, next: newPositions(cfg.Groups, from), joined: make(chan error, len(mine))}
+	g.covered = make([]coverage, len(g.next))
 	var running, requests context.Context
 	running, g.stop = context.WithCancel(context.Background())
 	requests, g.abort = context.WithCancel(context.Background())
@@ -81,7 +87,7 @@ func startGroups(l *load, from []int64) (*groups, error) {
 	for i, number := range mine {
 		group := int(number) / cfg.Consumers
 		m := &groupMember{groups: g, id: ids[group], row: g.next[group%cfg.Groups*len(from):][:len(from)],
-			rec: recorders[i%len(recorders)]}
+			covered: g.covered[group%cfg.Groups*len(from):], at: map[int32]int64{}, rec: recorders[i%len(recorders)]}
 		var err error
 		m.cl, err = kgo.NewClient(append(slices.Clip(opts), kgo.WithContext(requests), kgo.WithHooks(m),
 			kgo.ConsumerGroup(m.id), kgo.ConsumeTopics(l.layout.Names[group/cfg.Groups]),
@@ -166,9 +172,11 @@ func (m *groupMember) consume(ctx context.Context) {
 		now := l.clk.now()
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			if index, ours := l.layout.Index(p.Topic, p.Partition); ours && len(p.Records) > 0 {
-				seen := m.row[index].Load()
-				l.measure(m.rec, p.Records, seen, now)
-				m.row[index].Store(max(seen, p.Records[len(p.Records)-1].Offset+1))
+				end := p.Records[len(p.Records)-1].Offset + 1
+				from := min(m.moveTo(index, end), p.Records[0].Offset)
+				noteExpired(m.rec, from, &p)
+				l.measure(m.rec, p.Records, m.covered[index].pass(offsetRun{from, end}), now)
+				m.row[index].Store(max(m.row[index].Load(), end))
 			}
 			if p.Err != nil {
 				m.failed(p.Err)
@@ -182,6 +190,14 @@ func (m *groupMember) consume(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// moveTo sets the member's position in a partition, and returns the previous position.
+func (m *groupMember) moveTo(index int32, offset int64) (previous int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	previous, m.at[index] = m.at[index], offset
+	return previous
 }
 
 // fetchRetryPause is how long a member waits after a fetch that has returned only errors. A member cannot get past a
@@ -204,8 +220,13 @@ func (m *groupMember) startOffsets(_ context.Context, offsets map[string]map[int
 	map[string]map[int32]kgo.Offset, error) {
 	for topic, partitions := range offsets {
 		for partition, offset := range partitions {
-			if index, ours := m.load.layout.Index(topic, partition); ours && offset.EpochOffset().Offset < 0 {
+			index, ours := m.load.layout.Index(topic, partition)
+			if ours && offset.EpochOffset().Offset < 0 {
 				partitions[partition] = kgo.NewOffset().At(m.from[index])
+			}
+			if at := partitions[partition].EpochOffset().Offset; ours {
+				m.moveTo(index, at)
+				m.row[index].Store(max(m.row[index].Load(), at))
 			}
 		}
 	}
@@ -248,8 +269,6 @@ func (m *groupMember) assigned(context.Context, *kgo.Client, map[string][]int32)
 	l.witness.Events.Add(timeline.Entry{Event: Event{Kind: timeline.Rebalance, From: time.Duration(since),
 		To: time.Duration(now), Broker: m.coordinator.Load(), Text: m.id, Count: 1}})
 	if now >= l.timedFrom.Load() {
-		m.rec.mu.Lock()
-		defer m.rec.mu.Unlock()
-		m.rec.active.add(&counts{Pauses: 1, PauseMax: now - since})
+		m.rec.count(&counts{Pauses: 1, PauseMax: now - since})
 	}
 }

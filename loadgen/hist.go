@@ -48,6 +48,7 @@ type counts struct {
 	Censored    int64 // unacknowledged records whose response time was recorded as a lower bound
 	Consumed    int64
 	Redelivered int64 // records that a group received again; Consumed does not include them
+	Expired     int64 // offsets that retention deleted before a live consumer reached them
 	Pauses      int64 // pauses of group members for a rebalance
 	PauseMax    int64 // the longest such pause, in ns
 
@@ -112,6 +113,15 @@ func newRecorder(which ...series) *recorder {
 	return r
 }
 
+// count adds to the counters. It does nothing if r is nil.
+func (r *recorder) count(c *counts) {
+	if r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.active.add(c)
+	}
+}
+
 // swap switches to the other set of histograms, and returns the set that was active. The result is valid until the next
 // swap. Only the collector goroutine calls swap.
 func (r *recorder) swap() *epoch {
@@ -162,6 +172,12 @@ func QuantilesOf(h *hdr.Histogram) *Quantiles {
 	}
 	v := h.ValueAtPercentilesSlice([]float64{50, 90, 99, 99.9})
 	return &Quantiles{P50: v[0], P90: v[1], P99: v[2], P999: v[3], Max: h.Max()}
+}
+
+// FurtherQuantiles returns the percentiles in Detail.Percentiles by their names.
+func FurtherQuantiles() map[string]float64 {
+	return map[string]float64{"p75": 75, "p95": 95, "p98": 98, "p995": 99.5, "p9995": 99.95, "p9999": 99.99,
+		"p99999": 99.999}
 }
 
 // histogram is a histogram that encoding/gob can transfer.
@@ -262,6 +278,7 @@ func (c *counts) add(o *counts) {
 	c.Censored += o.Censored
 	c.Consumed += o.Consumed
 	c.Redelivered += o.Redelivered
+	c.Expired += o.Expired
 	c.Pauses += o.Pauses
 	c.PauseMax = max(c.PauseMax, o.PauseMax)
 	for outcome, n := range o.Transactions {

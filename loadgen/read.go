@@ -98,14 +98,6 @@ func (n *readCounts) count(o Offence, records []*kgo.Record) {
 	n.bytes += bytes
 }
 
-// countUndecodable counts a batch that cannot be decoded.
-func (n *readCounts) countUndecodable(o Offence) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.v.undecodable(o)
-	return nil
-}
-
 // records returns the number of records read so far.
 func (n *readCounts) records() int64 {
 	n.mu.Lock()
@@ -124,9 +116,15 @@ func (s *session) readAll(ctx context.Context, n *readCounts) error {
 	}
 	count := min(s.cfg.Consumers, len(s.lead))
 	take := func(index int32, records []*kgo.Record) { n.count(s.offence(index, 0), records) }
+	broken := func(index int32, offset int64, _ error) error {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.v.undecodable(s.offence(index, offset))
+		return nil
+	}
 	for i := range count {
 		readers.Go(func() {
-			r := reading{every(i, count, len(s.lead)), s.first, s.final, take, n.countUndecodable}
+			r := reading{every(i, count, len(s.lead)), s.first, s.final, take, broken}
 			if err := s.read(ctx, r, s.cfg.Client.fetchOpts()...); err != nil {
 				cancel(err)
 			}
@@ -198,7 +196,8 @@ func Reread(ctx context.Context, cfg Config, passes int, ready func() error) (re
 			}
 		}
 	}
-	broken := func(o Offence) error {
+	broken := func(index int32, offset int64, _ error) error {
+		o := s.offence(index, offset)
 		return fmt.Errorf("%w: partition %d: cannot decode the batch at offset %d", ErrIncomplete, o.Partition,
 			o.Offset)
 	}

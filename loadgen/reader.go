@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -26,7 +27,7 @@ type reading struct {
 	take func(index int32, records []*kgo.Record)
 	// broken receives the place of a batch that cannot be decoded. If it returns an error, the read fails with that
 	// error. Otherwise the rest of the partition is skipped.
-	broken func(Offence) error
+	broken func(index int32, offset int64, cause error) error
 }
 
 // read performs a read with a new client. It returns ErrIncomplete if no record arrives for too long, if a fetch fails,
@@ -104,9 +105,9 @@ func (t *target) fetch(ctx context.Context, r reading, more []kgo.Opt) error {
 				delete(next, index)
 			}
 		})
-		for _, index := range damaged {
+		for _, index := range slices.Sorted(maps.Keys(damaged)) {
 			if offset, unfinished := next[index]; unfinished {
-				if err := r.broken(t.offence(index, offset)); err != nil {
+				if err := r.broken(index, offset, damaged[index]); err != nil {
 					return err
 				}
 				delete(next, index)
@@ -122,10 +123,11 @@ func (t *target) fetch(ctx context.Context, r reading, more []kgo.Opt) error {
 }
 
 // undecodable returns the partitions whose fetched data could not be decoded, and the first error of any other kind.
-func (t *target) undecodable(fetches kgo.Fetches) (damaged []int32, err error) {
+func (t *target) undecodable(fetches kgo.Fetches) (damaged map[int32]error, err error) {
+	damaged = map[int32]error{}
 	fetches.EachError(func(topic string, partition int32, e error) {
 		if index, ours := t.layout.Index(topic, partition); ours && isUndecodable(e) {
-			damaged = append(damaged, index)
+			damaged[index] = e
 		} else {
 			err = cmp.Or(err, e)
 		}
@@ -143,3 +145,6 @@ func isUndecodable(err error) bool {
 		errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, io.EOF)
 	return !other
 }
+
+// isWrongCRC reports whether a partition's fetch error means that a batch has a wrong CRC.
+func isWrongCRC(err error) bool { return strings.HasPrefix(err.Error(), "encoded crc ") }

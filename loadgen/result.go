@@ -111,15 +111,18 @@ type Detail struct {
 	Consumption *Consumption `json:"consumption,omitempty"`
 	// Fleet describes the agents. It is nil if this process sent the load.
 	Fleet *Fleet `json:"fleet,omitempty"`
+	// Percentiles holds further quantiles of the response time and the end-to-end latency, in ns. A key is the name of
+	// the latency, "_", and one of the names that FurtherQuantiles returns.
+	Percentiles map[string]int64 `json:"percentiles_ns,omitempty"`
 	// Transactions is nil without Config.Transactions.
 	Transactions *Transactions `json:"transactions,omitempty"`
 }
 
 // document returns the object dyno.load/1, which consists of the Report and some fields of the Detail. The object
-// includes the Verification if transactions or keys were verified, because the Report has no fields for their findings.
+// includes the Verification if it has findings, or transactions or keys were verified, because the Report lacks fields.
 func (r *Result) document() any {
 	d, v := &r.Detail, r.Detail.Verification
-	if v != nil && v.Keys == 0 && d.Transactions == nil {
+	if v != nil && v.Keys == 0 && d.Transactions == nil && v.rareOffences() == "" {
 		v = nil
 	}
 	return struct {
@@ -149,8 +152,8 @@ func (r *Result) JSON() ([]byte, error) {
 //
 // At acks=all the producer is idempotent, so any lost, duplicated, reordered or corrupted record is a violation. It is
 // also a violation if a rejected record is in the log, or if a record is not at its acknowledged offset. A visible
-// aborted record, a torn transaction, and a stale or resurrected key are violations too. At acks 1 and 0, and for the
-// result of Read, only corruption is a violation.
+// aborted record, a torn transaction, and a stale or resurrected key are violations too, and so is a record that the
+// live consumers have missed. At acks 1 and 0, only corruption, a wrong CRC and a changed timestamp are violations.
 func (r *Result) Violation() string {
 	v := r.Detail.Verification
 	switch {
@@ -166,8 +169,8 @@ func (r *Result) Violation() string {
 	case r.acks == AcksAll && (!v.clean() || v.Refused+v.Misplaced > 0):
 		return fmt.Sprintf("%d lost, %d duplicated, %d reordered, %d corrupted of %d acknowledged%s",
 			v.Lost, v.Duplicated, v.Reordered, v.Corrupted, r.Acked, v.rareOffences())
-	case v.Corrupted > 0:
-		return fmt.Sprintf("%d corrupted of %d acknowledged", v.Corrupted, r.Acked)
+	case v.Corrupted+v.WrongCRC+v.Retimed > 0:
+		return fmt.Sprintf("%d corrupted of %d acknowledged%s", v.Corrupted, r.Acked, v.damage())
 	}
 	return ""
 }
@@ -185,6 +188,9 @@ func (r *Result) Incomplete() string {
 
 // rareOffences describes the kinds of violation that have no field in Report. It returns "" if there were none.
 func (v *Verification) rareOffences() (s string) {
+	if s = v.damage(); v.Missed > 0 {
+		s += fmt.Sprintf("; the consumers missed %d records that the log has", v.Missed)
+	}
 	if v.Refused > 0 {
 		s += fmt.Sprintf("; %d rejected but present", v.Refused)
 	}
@@ -199,6 +205,17 @@ func (v *Verification) rareOffences() (s string) {
 	}
 	if v.Keys > 0 {
 		s += fmt.Sprintf("; last values of %d keys: %d stale, %d resurrected", v.Keys, v.Stale, v.Resurrected)
+	}
+	return s
+}
+
+// damage describes the changes that the checksums in the records do not show.
+func (v *Verification) damage() (s string) {
+	if v.WrongCRC > 0 {
+		s += fmt.Sprintf("; %d partitions have a batch with a wrong CRC", v.WrongCRC)
+	}
+	if v.Retimed > 0 {
+		s += fmt.Sprintf("; %d with a changed timestamp", v.Retimed)
 	}
 	return s
 }
@@ -327,7 +344,7 @@ func writeOffences(w io.Writer, v *Verification) {
 			kind += "topic " + o.Topic + ", "
 		}
 		switch {
-		case o.Kind == "truncated":
+		case o.Kind == "truncated" || o.Kind == "crc":
 			fmt.Fprintf(w, "  %spartition %d, from %s\n", kind, o.Partition, at)
 			continue
 		case o.Kind == "torn":

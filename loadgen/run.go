@@ -27,12 +27,15 @@ type session struct {
 	crew  *crew
 	collector
 
-	first   []int64   // end offsets before anything was sent; for Read, the log start offsets
-	warm    mark      // offsets and counters at the start of the timed window
-	outcome outcome   // of all producers
-	behind  error     // why the live consumers did not reach the end offsets
-	final   []int64   // end offsets after the last response arrived
-	ended   time.Time // when the last record of the timed window was confirmed
+	first   []int64 // end offsets before anything was sent; for Read, the log start offsets
+	warm    mark    // offsets and counters at the start of the timed window
+	outcome outcome // of all producers
+	behind  error   // why the live consumers did not reach the end offsets
+	// unfinished is like behind, but includes the groups. passedOver counts the offsets that the groups have skipped.
+	unfinished error
+	passedOver int64
+	final      []int64   // end offsets after the last response arrived
+	ended      time.Time // when the last record of the timed window was confirmed
 	// endErr is set if the final end offsets could not be listed. The field final then holds end offsets that are
 	// derived from the acknowledged offsets.
 	endErr error
@@ -55,7 +58,8 @@ func newSession(cfg Config) *session {
 // result together with an error in these cases:
 //
 //   - The error is ErrInterrupted, and sending had begun.
-//   - The error is ErrIncomplete, or the cluster became unreachable at the end. The result then has no verification.
+//   - The error is ErrIncomplete, or the cluster became unreachable at the end. The result then has no verification,
+//     unless only the live consumers fell short.
 //   - An agent was lost after sending began. The other agents stop, and the result has no verification.
 //   - Only the deletion of the topic failed.
 //

@@ -177,6 +177,7 @@ func (p *producer) emit(s *slot, intended, now int64) {
 	s.intended, s.sent = intended, now
 	h := proof.Header{Run: l.run, Producer: p.id, Partition: uint32(s.rec.Partition), Seq: s.seq, Intended: intended,
 		Covered: s.covered}
+	h.Tag(s.rec.Timestamp.UnixMilli())
 	h.Stamp(header, s.rec.Key, crc)
 	p.sent.Add(1)
 	p.cl.TryProduce(p.ctx, &s.rec, s.promise)

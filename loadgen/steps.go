@@ -23,6 +23,7 @@ func init() {
 		samplesStep{}, planStep{}, pingStep{}, finishStep{}, checkStep{},
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
+		coverageStep{}, []offsetSet{},
 		pong{}, &sample{}, counters{}, &outcome{}, findings{},
 	} {
 		gob.Register(v)

@@ -85,6 +85,14 @@ func (s *session) setLatencies(r *Result) {
 	if s.cfg.Consumers > 0 && s.lag() == 0 { // missing records would make the latency look too low
 		r.E2E = QuantilesOf(r.hists[seriesE2E])
 	}
+	r.Detail.Percentiles = map[string]int64{}
+	for kind, q := range map[series]*Quantiles{seriesResponse: r.Response, seriesE2E: r.E2E} {
+		for name, percentile := range FurtherQuantiles() {
+			if q != nil {
+				r.Detail.Percentiles[seriesNames[kind]+"_"+name] = r.hists[kind].ValueAtPercentile(percentile)
+			}
+		}
+	}
 }
 
 // capacity returns the total rate at which the first process would reach its own maximum rate, or 0 if it is unknown.
@@ -108,8 +116,12 @@ func (s *session) errors(t totals) map[string]int64 {
 	all = addCounts(all, "", own)
 	// A live verification reports missing records itself, unless they are missing in a group.
 	if s.lag() > 0 && (!s.cfg.VerifyLive || s.cfg.Groups > 0) && s.crew.failure() == nil {
+		what := "stalled"
+		if s.unfinished == nil {
+			what = "missed records"
+		}
 		all = addCounts(all, "", map[string]int64{fmt.Sprintf(
-			"live consumers stalled: %d records consumed of %d acknowledged", sum.Consumed, sum.Consumed+s.lag()): 1})
+			"live consumers %s: %d records consumed of %d acknowledged", what, sum.Consumed, sum.Consumed+s.lag()): 1})
 	}
 	if n := s.unstored(); n > 0 {
 		all = addCounts(all, "", map[string]int64{"a record was written at acks 0, but was not stored": n})

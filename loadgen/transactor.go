@@ -191,9 +191,7 @@ func (t *transactor) settle(outcome transactionOutcome, asked int64) {
 		}
 	}
 	c.Transactions[outcome]++
-	p.rec.mu.Lock()
-	p.rec.active.add(&c)
-	p.rec.mu.Unlock()
+	p.rec.count(&c)
 	t.number++
 	t.touched, t.updates, t.failed, t.acked, t.timed = t.touched[:0], t.updates[:0], false, 0, 0
 }

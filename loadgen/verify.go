@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,8 +16,9 @@ import (
 
 // Offence identifies one record that failed verification.
 type Offence struct {
-	// Kind is lost, duplicated, reordered, corrupted, refused, misplaced, truncated, aborted, torn, stale or
-	// resurrected. A torn transaction has no partition, and Seq is its number among the transactions of its producer.
+	// Kind is lost, duplicated, reordered, corrupted, refused, misplaced, truncated, aborted, torn, stale,
+	// resurrected, retimed or crc. A torn transaction has no partition, and Seq is its number among the transactions of
+	// its producer.
 	Kind      string `json:"kind"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"` // -1 if the record is lost or a live consumer did not sample its offset
@@ -54,6 +56,13 @@ type Verification struct {
 	// Undecodable counts partitions with a batch that no client can decode. Each such partition also adds one to
 	// Corrupted. The records after the batch cannot be read, so they count as lost if they were acknowledged.
 	Undecodable int64 `json:"undecodable"`
+	// WrongCRC counts partitions with a batch whose CRC is wrong, which a Java consumer refuses to read. Once a live
+	// consumer has found such a batch, it checks only the checksums in the records.
+	WrongCRC int64 `json:"wrong_crc"`
+	// Retimed counts records whose timestamp differs from the producer's, although it is not a log append time.
+	Retimed int64 `json:"retimed"`
+	// Missed counts the records that the live consumers passed over although the log has them, summed over all groups.
+	Missed int64 `json:"missed"`
 	// Foreign counts records that another client wrote between the run's first and last offset. If this run created the
 	// topic, a record that no load generator wrote counts as corrupted instead.
 	Foreign int64 `json:"foreign"`
@@ -88,7 +97,8 @@ type Verification struct {
 // clean reports whether every record was read back intact, in order and exactly once. At acks 1 and 0 the result can be
 // false although no guarantee was violated.
 func (v *Verification) clean() bool {
-	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted+v.Aborted+v.Torn+v.Stale+v.Resurrected == 0
+	return v != nil && v.Lost+v.Duplicated+v.Reordered+v.Corrupted+v.Aborted+v.Torn+v.Stale+v.Resurrected+
+		v.WrongCRC+v.Retimed+v.Missed == 0
 }
 
 // found counts a record that failed verification. It also stores the details of the first offencesMax of each kind.
@@ -124,6 +134,8 @@ func (v *Verification) add(o *Verification) {
 	v.Refused += o.Refused
 	v.Misplaced += o.Misplaced
 	v.Undecodable += o.Undecodable
+	v.WrongCRC += o.WrongCRC
+	v.Retimed += o.Retimed
 	v.Foreign += o.Foreign
 	v.Unacked += o.Unacked
 	v.Unchecked += o.Unchecked
@@ -181,7 +193,24 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 	case err != nil || s.crew.failure() != nil:
 		return nil, err
 	}
-	return v, nil
+	return v, s.checkConsumers(v)
+}
+
+// checkConsumers counts the records that the live consumers have missed. It returns ErrIncomplete if they have not
+// reached the end offsets, unless the verification explains that.
+func (s *session) checkConsumers(v *Verification) error {
+	sum := &s.tally.sum
+	switch {
+	case s.cfg.Consumers == 0 || s.cfg.VerifyLive && s.cfg.Groups == 0 || s.cfg.Acks != AcksAll:
+	case s.unfinished != nil && v.clean() && s.backlog == nil:
+		return fmt.Errorf("%w: %w", ErrIncomplete, s.unfinished)
+	case s.unfinished != nil:
+	case slices.ContainsFunc(s.facts, func(f topicFacts) bool { return f.Compacted || f.MayCompact }):
+		v.Missed = s.passedOver // compaction may remove a record before a consumer reaches it
+	default:
+		v.Missed = max(0, s.lag()-sum.Expired-s.cfg.readsEach()*(v.Lost+v.Corrupted))
+	}
+	return nil
 }
 
 // reportVerified reports the progress of reading back, until the returned function is called.
@@ -258,10 +287,9 @@ func (l *load) finishLive(ctx context.Context, final, acked []int64) (_ *Verific
 
 // readBack reads this process's partitions after the window, and checks each record.
 //
-// The client's validation of batch checksums is disabled, because a fetch error would hide which records are damaged.
-// The checksum in each record detects the damage instead. A batch that cannot be decoded still causes a fetch error,
-// and no client can read past it. Such a batch counts as corrupted, and the acknowledged records from there to the end
-// of the partition count as lost.
+// After a batch with a wrong CRC, a second client reads the rest of the partition without checking CRCs. The checksum
+// in each record then shows which records are damaged. No client can read past a batch that cannot be decoded. Such a
+// batch counts as corrupted, and the acknowledged records from there to the end of the partition count as lost.
 func (l *load) readBack(ctx context.Context, from, to []int64) (*Verification, error) {
 	to, err := l.sealEnds(ctx, to)
 	if err == nil {
@@ -270,22 +298,32 @@ func (l *load) readBack(ctx context.Context, from, to []int64) (*Verification, e
 	if err != nil {
 		return nil, err
 	}
-	opts := []kgo.Opt{kgo.DisableFetchCRCValidation()}
+	var opts []kgo.Opt
 	if l.cfg.Transactions {
 		opts = append(opts, readCommitted)
 	}
 	indexes := every(l.part.Index, l.part.Of, len(from))
 	a := newAuditor(l, indexes, from)
-	r := reading{indexes: indexes, from: from, to: to}
+	r := reading{indexes: indexes, from: slices.Clone(from), to: to}
 	r.take = func(index int32, records []*kgo.Record) {
 		a.records(index, records)
 		l.verified.Add(int64(len(records)))
 	}
-	r.broken = func(o Offence) error {
-		a.v.undecodable(o)
+	var again []int32
+	r.broken = func(index int32, offset int64, cause error) error {
+		if !isWrongCRC(cause) {
+			a.v.undecodable(l.offence(index, offset))
+			return nil
+		}
+		a.v.found(&a.v.WrongCRC, "crc", l.offence(index, offset))
+		again, r.from[index] = append(again, index), offset
 		return nil
 	}
-	if err := l.read(ctx, r, opts...); err != nil {
+	if err = l.read(ctx, r, opts...); err == nil && len(again) > 0 {
+		r.indexes = again
+		err = l.read(ctx, r, append(opts, kgo.DisableFetchCRCValidation())...)
+	}
+	if err != nil {
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			err = fmt.Errorf("%w (if retention deleted the records, verify during the run with --verify-live)", err)
 		}

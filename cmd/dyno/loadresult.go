@@ -29,7 +29,7 @@ func (fl *loadResultFlags) add(cmd *cobra.Command) {
 	f.StringVar(&fl.out, "out", "",
 		"directory for report.html, summary.md, junit.xml, bench.txt, the histograms and the time series")
 	f.StringArrayVar(&fl.slo, "slo", nil, `exit with code 4 if this limit is missed; repeatable:
-  p99=10ms      response time: p50, p90, p99, p999 or max
+  p99=10ms      response time: p50, p90, p95, p99, p99.9, p99.99, max and others
   e2e-p99=50ms  end-to-end latency, with the same quantiles
   rate=0.99     lowest share of the requested rate
   errors=0      failed and unknown records; an error that a retry overcame does not count

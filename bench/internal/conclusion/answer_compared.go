@@ -6,6 +6,7 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"dyno/bench/gate"
@@ -156,6 +157,8 @@ func experimentAnswer(run *record.Run) Answer {
 		}
 		a.Text = fmt.Sprintf("%d of %d targets met. %s: %s, target %s", met, len(targets), a.Figures[0].About,
 			a.Figures[0].Value, TextOf(run, &targets[0]).Want)
+	} else if strings.HasPrefix(name, SearchName) {
+		a.Title, a.Figures = "The highest rate that meets "+fmt.Sprint(run.Config["slo"]), searchHeadlines(said)
 	} else if best, measure := bestHeadline(run); measure != "" {
 		a.Figures = []Headline{best}
 		a.Text = fmt.Sprintf("%s has the best %s of %d configurations", best.About, measure, len(run.Arms))
@@ -170,6 +173,19 @@ func experimentAnswer(run *record.Run) Answer {
 		a.Judgements = append([]Judgement{safetyOf(run)}, a.Judgements...)
 	}
 	return a
+}
+
+// searchRate matches the rates in the verdict of a search for the highest rate.
+var searchRate = regexp.MustCompile(`(holds|fails) at ([0-9.]*[0-9])`)
+
+// searchHeadlines returns the result of a search, given its verdict. The fastest trial is usually one that has failed.
+func searchHeadlines(verdict string) (list []Headline) {
+	about := map[string]string{"holds": "the highest rate that met the SLO", "fails": "the lowest rate that missed it"}
+	for _, m := range searchRate.FindAllStringSubmatch(verdict, 2) {
+		rate, _ := strconv.ParseFloat(m[2], 64) // the pattern matches only numbers
+		list = append(list, Headline{Value: Grouped(rate), Unit: "records/s", About: about[m[1]]})
+	}
+	return list
 }
 
 // targetTally matches the part of a verdict's text that counts the performance targets that were met.

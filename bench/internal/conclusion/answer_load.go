@@ -21,10 +21,12 @@ const (
 
 // LoadOutcome holds everything that decides the exit code of `dyno load`.
 type LoadOutcome struct {
-	Schema    string        `json:"schema"`
-	Violation string        `json:"violation,omitempty"` // see loadgen.Result.Violation
-	Problem   string        `json:"problem,omitempty"`   // why the run or its verification did not complete
-	Limits    []JudgedLimit `json:"limits,omitempty"`
+	Schema    string `json:"schema"`
+	Violation string `json:"violation,omitempty"` // see loadgen.Result.Violation
+	Problem   string `json:"problem,omitempty"`   // why the run or its verification did not complete
+	// Interrupted means that Problem only says that the user ended the run early. The records until then are judged.
+	Interrupted bool          `json:"interrupted,omitempty"`
+	Limits      []JudgedLimit `json:"limits,omitempty"`
 }
 
 // JudgeLoad judges the result of a load against the limits. err is the error that ended the run, or nil.
@@ -33,11 +35,17 @@ func JudgeLoad(r *loadgen.Result, limits []Limit, err error) *LoadOutcome {
 		Problem: cmp.Or(r.Detail.Failure, r.Incomplete())}
 	if r.Detail.Interrupted {
 		err = cmp.Or(err, loadgen.ErrInterrupted)
+		o.Interrupted = o.Problem == "" && err.Error() == loadgen.ErrInterrupted.Error() && r.Detail.Confirmed > 0 &&
+			r.Detail.Mode != ModeRead
 	}
 	if err != nil {
 		o.Problem = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	figures := LoadFigures(r)
+	for name, ns := range r.Detail.Percentiles {
+		title := strings.NewReplacer("e2e_", "end-to-end ", "_", " ").Replace(name)
+		figures = append(figures, LoadFigure{Unit: record.Unit{Name: name, Unit: "ns"}, Title: title, Value: float64(ns)})
+	}
 	for _, l := range limits {
 		o.Limits = append(o.Limits, l.judge(figures))
 	}
@@ -85,7 +93,10 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 	if r.Detail.Mode == ModeRead {
 		a.Title = fmt.Sprintf("Read of %.80v", settings["topic"])
 	}
-	if o.Problem != "" {
+	if o.Interrupted {
+		a.Text, a.Result = fmt.Sprintf("The run was interrupted. The figures cover its first %v.",
+			r.Detail.Window.Round(100*time.Millisecond)), record.Unclear
+	} else if o.Problem != "" {
 		a.Text, a.Result = fmt.Sprintf("The run did not complete: %.500s", o.Problem), record.Invalid
 	}
 	a.Figures = []Headline{{Value: Grouped(r.MsgsPerS), Unit: "records/s",
@@ -99,7 +110,7 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 	}
 	if missed := o.Missed(); missed != "" {
 		a.Judgements = append(a.Judgements, Judgement{record.Failed, "SLO missed", missed})
-	} else if len(o.Limits) > 0 && o.Problem == "" {
+	} else if len(o.Limits) > 0 && (o.Problem == "" || o.Interrupted) {
 		a.Judgements = append(a.Judgements, Judgement{record.OK, "SLO met", "the run stayed within every limit"})
 	}
 	a.Judgements = append(a.Judgements, o.safety(r))
@@ -151,7 +162,9 @@ func LoadChecklist(r *loadgen.Result, o *LoadOutcome) *gate.Checklist {
 	list := &gate.Checklist{Name: "load", Verdict: gate.Pass, Notes: loadCautions(r),
 		Text: fmt.Sprintf("%s: %s records/s, %s.", a.Title, a.Figures[0].Value, a.Figures[0].About)}
 	run := gate.Check{Name: "run", Verdict: gate.Pass, Text: "the run completed"}
-	if o.Problem != "" {
+	if o.Interrupted {
+		run.Verdict, run.Text = gate.Advisory, a.Text
+	} else if o.Problem != "" {
 		run.Verdict, run.Text = gate.Unmeasurable, o.Problem
 	}
 	verdicts := map[string]gate.Verdict{record.OK: gate.Pass, record.Failed: gate.Fail, record.Unclear: gate.Advisory}
@@ -163,9 +176,9 @@ func LoadChecklist(r *loadgen.Result, o *LoadOutcome) *gate.Checklist {
 		}
 		list.Checks = append(list.Checks, check)
 	}
-	if o.Violation != "" { // The precedence is that of the exit codes.
+	if o.Violation != "" {
 		list.Verdict = gate.Fail
-	} else if o.Problem != "" {
+	} else if o.Problem != "" && !o.Interrupted {
 		list.Verdict = gate.Unmeasurable
 	}
 	for _, f := range LoadFigures(r) {

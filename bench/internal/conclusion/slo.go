@@ -1,6 +1,7 @@
 package conclusion
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,22 +11,38 @@ import (
 	"dyno/loadgen"
 )
 
-// quantileNames lists the latency quantiles that an SLO can limit.
+// quantileNames lists the latency quantiles that every result shows. An SLO can also limit loadgen.FurtherQuantiles.
 var quantileNames = []string{"p50", "p90", "p99", "p999", "max"}
 
-// Quantile returns the named quantile in ns. The name must come from ParseQuantileLimit.
+// Quantile returns the named quantile in ns. The name must be in quantileNames.
 func Quantile(q *loadgen.Quantiles, name string) int64 {
 	return []int64{q.P50, q.P90, q.P99, q.P999, q.Max}[slices.Index(quantileNames, name)]
+}
+
+// ResponseQuantile returns a quantile of the response time in ns. The name must come from ParseQuantileLimit.
+func ResponseQuantile(r *loadgen.Report, d *loadgen.Detail, name string) int64 {
+	if slices.Contains(quantileNames, name) {
+		return Quantile(r.Response, name)
+	}
+	return d.Percentiles["response_"+name]
+}
+
+// percentileOf returns the percentile of a quantile's name, or 0 if an SLO cannot limit that quantile.
+func percentileOf(name string) float64 {
+	if i := slices.Index(quantileNames, name); i >= 0 {
+		return []float64{50, 90, 99, 99.9, 100}[i]
+	}
+	return loadgen.FurtherQuantiles()[name]
 }
 
 // ParseQuantileLimit parses a limit on a latency quantile, such as p99=10ms.
 func ParseQuantileLimit(text string) (name string, atMost time.Duration, err error) {
 	name, value, _ := strings.Cut(text, "=")
-	name = strings.ReplaceAll(strings.ToLower(name), ".", "") // p99.9 is p999
+	name = strings.Replace(strings.ToLower(name), "p99.", "p99", 1) // p99.9 is p999
 	atMost, err = time.ParseDuration(value)
-	if !slices.Contains(quantileNames, name) || err != nil || atMost <= 0 {
-		return "", 0, fmt.Errorf("want QUANTILE=TIME, such as p99=10ms; quantiles are %s",
-			strings.Join(quantileNames, ", "))
+	if percentileOf(name) == 0 || err != nil || atMost <= 0 {
+		return "", 0, errors.New("want QUANTILE=TIME, such as p99=10ms; quantiles are p50, p75, p90, p95, p98, p99, " +
+			"p99.5, p99.9, p99.95, p99.99, p99.999 and max")
 	}
 	return name, atMost, nil
 }

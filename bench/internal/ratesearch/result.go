@@ -82,6 +82,7 @@ func (s *search) publish() (*record.Run, error) {
 		s.Lab.CautionLast(fmt.Sprintf("%d trials come from an interrupted search on the same machine and commit",
 			s.Ledger.Resumed))
 	}
+	s.Lab.Cautions = joinBusy(s.Lab.Cautions)
 	s.Lab.Finish(run)
 	where, err := s.Seal(run, conclusion.SearchName, nil)
 	if err != nil {
@@ -97,6 +98,24 @@ func (s *search) publish() (*record.Run, error) {
 		return run, err
 	}
 	return run, lab.VerdictError(run)
+}
+
+// joinBusy replaces the cautions about a busy machine, of which each trial can have one, by one caution.
+func joinBusy(cautions []string) []string {
+	var trials, most int
+	rest := slices.DeleteFunc(slices.Clone(cautions), func(text string) bool {
+		var percent int
+		_, err := fmt.Sscanf(text, "other work used %d %% of the CPU before", &percent)
+		if err == nil {
+			trials, most = trials+1, max(most, percent)
+		}
+		return err == nil
+	})
+	if trials < 2 {
+		return cautions
+	}
+	return append(rest, fmt.Sprintf("other work used %d %% of the CPU before one trial, and disturbed %d trials in all",
+		most, trials))
 }
 
 // Verdict returns the verdict of the search. A violated guarantee fails the search. The search is invalid if the

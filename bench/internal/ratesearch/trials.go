@@ -154,7 +154,7 @@ func Embedded(b *lab.CellEnv, nodes int) loader {
 // Bound is one condition of an SLO: a quantile of the response time, measured from the scheduled send time, must not
 // exceed AtMost.
 type Bound struct {
-	Quantile string // p50, p90, p99, p999 or max
+	Quantile string // such as p50, p999 or max
 	AtMost   time.Duration
 }
 
@@ -214,7 +214,7 @@ func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
 			time.Duration(r.E2E.P50).Round(time.Millisecond)), false
 	}
 	for _, b := range slo {
-		if v := time.Duration(conclusion.Quantile(r.Response, b.Quantile)); v > b.AtMost {
+		if v := time.Duration(conclusion.ResponseQuantile(r, &res.Detail, b.Quantile)); v > b.AtMost {
 			return fmt.Sprintf("%s is %v", b.Quantile, v.Round(10*time.Microsecond)), false
 		}
 	}

@@ -17,7 +17,7 @@ import (
 //	16  u32 producer
 //	20  u32 partition the producer chose
 //	24  u64 sequence within (producer, partition), from 0 without gaps
-//	32  i64 intended start, ns on the run's clock
+//	32  i64 intended start, ns on the run's clock; the lowest 12 bits depend on the record's timestamp instead
 //
 // The checksum covers the body first. The body's checksum can therefore be computed once, and each reuse of the buffer
 // hashes only 32 header bytes and the key. A record header that a proxy appends is not covered.
@@ -43,6 +43,22 @@ type Header struct {
 	Seq       uint64
 	Intended  int64
 	Covered   uint8 // how many of the record's first record headers the checksum covers
+}
+
+// The tag of a timestamp is its remainder modulo a prime, so that no round shift of the timestamp keeps the tag. The
+// checksum cannot cover the timestamp, because a broker may replace it with the time of the append.
+const tagBits, tagModulus = 12, 4093
+
+// Tag makes the header depend on the record's timestamp. That changes Intended by about 4 us at most.
+func (h *Header) Tag(ms int64) {
+	h.Intended = h.Intended>>tagBits<<tagBits | int64(uint64(ms)%tagModulus)
+}
+
+// Retimed reports whether a record's timestamp has changed since its header was tagged, although the record does not
+// say that a broker has set it.
+func (h *Header) Retimed(r *kgo.Record) bool {
+	ms := r.Timestamp.UnixMilli()
+	return r.Attrs.TimestampType() == 0 && (ms <= 0 || h.Intended&(1<<tagBits-1) != ms%tagModulus)
 }
 
 // BodyCRC returns the checksum of the part of a value after the header. That part stays the same when the header is
