@@ -140,6 +140,12 @@ func (s *session) drain(ctx context.Context) error {
 		} else if o.Commits != nil {
 			s.outcome.Commits.h.Merge(o.Commits.h)
 		}
+		if s.outcome.Partitions == nil {
+			s.outcome.Partitions, o.Partitions = o.Partitions, nil
+		}
+		for i, p := range o.Partitions {
+			s.outcome.Partitions[i].add(p)
+		}
 		for i, end := range o.Ends {
 			s.outcome.Ends[i] = max(s.outcome.Ends[i], end)
 		}

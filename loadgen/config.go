@@ -182,7 +182,7 @@ type Config struct {
 	Capacity float64
 
 	// Events makes the run record stalls, errors, leader changes and rebalances in Detail.Events. The run then requests
-	// the topics' metadata about once a second.
+	// the topics' metadata about once a second. It also measures each broker; see Detail.Breakdown.
 	Events bool
 
 	// Agents, if set, send and consume the records instead of this process. Run closes their connections.
@@ -337,6 +337,8 @@ func (c *Config) slots() int {
 	}
 	return min(max(c.BufferedBytesMax/max(c.sizes.buffer, 64), 16), slotsMax)
 }
+
+func (c *Config) measuresBrokers() bool { return c.Events && c.System == nil }
 
 // consumes reports whether consumers read during the run.
 func (c *Config) consumes() bool { return c.Consumers > 0 || c.VerifyLive }

@@ -81,7 +81,7 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		return err
 	}
 	p.cl = cl
-	if cfg.Transactions {
+	if p.client.Store(cl); cfg.Transactions {
 		p.cl = newTransactor(p, cl)
 	}
 	if cfg.Acks == AcksAll {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -22,10 +21,13 @@ const watchedPerSecond = 2000
 // events combines the events of all processes, and adds the changes in the cluster's metadata. The methods add and note
 // of a nil *events do nothing.
 type events struct {
-	clk     *clock
-	layout  *client.Layout
-	log     *timeline.Log
-	dropped int64 // owned by the collector goroutine
+	clk    *clock
+	layout *client.Layout
+	log    *timeline.Log
+
+	// The collector goroutine owns these fields.
+	dropped int64
+	errors  map[int32]int64 // by broker
 
 	mu      sync.Mutex
 	leaders []leadership // guarded by mu; by partition index
@@ -55,7 +57,7 @@ func (l *leadership) at(ns int64) int32 {
 }
 
 func newEvents(clk *clock, layout *client.Layout, leaders []int32) *events {
-	e := &events{clk: clk, layout: layout, log: timeline.NewLog(clk.now)}
+	e := &events{clk: clk, layout: layout, log: timeline.NewLog(clk.now), errors: map[int32]int64{}}
 	for _, leader := range leaders {
 		e.leaders = append(e.leaders, leadership{leader: leader, epoch: -1})
 	}
@@ -75,7 +77,9 @@ func (e *events) add(entries []timeline.Entry, dropped int64) {
 		if entry.OfLeader {
 			entry.Broker, entry.OfLeader = e.leaders[entry.Broker].at(int64(entry.Known)), false
 		}
-		e.log.Add(entry)
+		if e.log.Add(entry); entry.Kind == timeline.Error {
+			e.errors[entry.Broker] += entry.Count
+		}
 	}
 }
 
@@ -104,12 +108,12 @@ func (e *events) watch(ctx context.Context, topics *client.Topics) {
 		for broker, since := range absentSince {
 			if since != 0 {
 				e.note(timeline.Absent, since, now, broker, "", 0)
-			} else if !slices.Contains(brokers, broker) {
+			} else if _, present := brokers[broker]; !present {
 				absentSince[broker] = now
 				e.note(timeline.Absent, now, now, broker, "", 1)
 			}
 		}
-		for _, broker := range brokers {
+		for broker := range brokers {
 			absentSince[broker] = 0
 		}
 	}

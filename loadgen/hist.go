@@ -34,6 +34,10 @@ func newHist() *hdr.Histogram { return hdr.New(histLow, histHigh, histDigits) }
 type epoch struct {
 	hist [seriesCount]*hdr.Histogram // nil for latencies that are not measured
 	counts
+
+	brokers  brokerLoads
+	latest   *brokerLoad // the element of brokers that was used last, or nil
+	latestID int32
 }
 
 // counts holds the counters of a period.
@@ -64,7 +68,11 @@ func (e *epoch) reset() {
 			h.Reset()
 		}
 	}
-	*e = epoch{hist: e.hist}
+	for _, b := range e.brokers {
+		b.Acked = 0
+		b.Service.h.Reset()
+	}
+	*e = epoch{hist: e.hist, brokers: e.brokers}
 }
 
 // record adds v to the histogram for one kind of latency, if that kind is measured. It does not allocate.
@@ -106,7 +114,7 @@ type recorder struct {
 
 // newRecorder returns a recorder for the given kinds of latency.
 func newRecorder(which ...series) *recorder {
-	r := &recorder{active: &epoch{}, idle: &epoch{}}
+	r := &recorder{active: &epoch{brokers: brokerLoads{}}, idle: &epoch{brokers: brokerLoads{}}}
 	for _, s := range which {
 		r.active.hist[s], r.idle.hist[s] = newHist(), newHist()
 	}
@@ -210,7 +218,7 @@ func (all *histograms) clear() {
 // scratch argument.
 func gather(recorders []*recorder, scratch *histograms) *sample {
 	scratch.clear()
-	out := &sample{Hists: map[series]histogram{}}
+	out := &sample{Hists: map[series]histogram{}, Brokers: brokerLoads{}}
 	for _, r := range recorders {
 		e := r.swap()
 		for s, h := range e.hist {
@@ -220,6 +228,7 @@ func gather(recorders []*recorder, scratch *histograms) *sample {
 			}
 		}
 		out.Counts.add(&e.counts)
+		out.Brokers.add(e.brokers)
 	}
 	return out
 }
@@ -228,11 +237,12 @@ func gather(recorders []*recorder, scratch *histograms) *sample {
 type tally struct {
 	scratch, total histograms
 	sum            counts
+	brokers        brokerLoads
 	history
 }
 
 func newTally() *tally {
-	t := &tally{}
+	t := &tally{brokers: brokerLoads{}}
 	t.total.clear()
 	return t
 }
@@ -246,6 +256,7 @@ func (t *tally) merge(samples ...*sample) (iv interval, err error) {
 			t.scratch[s].Merge(h.h)
 		}
 		count.add(&one.Counts)
+		t.brokers.add(one.Brokers)
 	}
 	t.sum.add(&count)
 	iv = interval{

@@ -194,6 +194,8 @@ type outcome struct {
 	Ends []int64 // 1 + the highest acknowledged offset of each partition
 	// Commits holds the commit latencies. It is nil if there are none.
 	Commits *histogram
+	// Partitions is nil unless the run measures brokers.
+	Partitions []partitionLoad
 }
 
 // add combines two outcomes. It takes the maximum of the times and of the offsets, and sums the other fields.
@@ -221,8 +223,14 @@ func (l *load) drain(ctx context.Context, timeout time.Duration) (*outcome, erro
 	if l.commits.h != nil {
 		o.Commits = &l.commits.histogram
 	}
+	if l.cfg.measuresBrokers() {
+		o.Partitions = make([]partitionLoad, l.layout.Len())
+	}
 	for _, p := range l.producers {
 		o.add(p.lag, p.last)
+		for i, served := range p.served {
+			o.Partitions[int(p.first)+i].add(served)
+		}
 		for i := range p.ledger.Parts {
 			end := &o.Ends[int(p.first)+i]
 			*end = max(*end, p.ledger.Parts[i].End)

@@ -11,7 +11,7 @@ import (
 
 // Progress describes the current phase and counts of a running load generator.
 type Progress struct {
-	Phase   string        `json:"phase"` // create, probe, join, warmup, measure, drain, verify, delete, read
+	Phase   string        `json:"phase"` // create, failover, probe, join, warmup, measure, drain, verify, delete, read
 	Elapsed time.Duration `json:"elapsed_ns"`
 	Of      time.Duration `json:"of_ns"` // planned duration; 0 if the run does not end at a fixed time
 	Sent    int64         `json:"sent"`
@@ -72,6 +72,8 @@ func (p *Progress) line() string {
 		return "probe the generator"
 	case "create", "delete":
 		return p.Phase + " the topics"
+	case "failover":
+		return "wait for new leaders, because a broker is down"
 	case "join":
 		return "wait for the consumer groups"
 	case "verify":

@@ -111,6 +111,10 @@ type Detail struct {
 	Consumption *Consumption `json:"consumption,omitempty"`
 	// Fleet describes the agents. It is nil if this process sent the load.
 	Fleet *Fleet `json:"fleet,omitempty"`
+	// Breakdown is nil without Config.Events.
+	Breakdown *Breakdown `json:"breakdown,omitempty"`
+	// Notes says what was unusual about the cluster at the start, such as a broker that was down.
+	Notes []string `json:"notes,omitempty"`
 	// Percentiles holds further quantiles of the response time and the end-to-end latency, in ns. A key is the name of
 	// the latency, "_", and one of the names that FurtherQuantiles returns.
 	Percentiles map[string]int64 `json:"percentiles_ns,omitempty"`
@@ -134,8 +138,10 @@ func (r *Result) document() any {
 		Fleet        *Fleet           `json:"fleet,omitempty"`
 		Transactions *Transactions    `json:"transactions,omitempty"`
 		Verification *Verification    `json:"verification,omitempty"`
+		Breakdown    *Breakdown       `json:"breakdown,omitempty"`
+		Notes        []string         `json:"notes,omitempty"`
 	}{&r.Report, addCounts(map[string]int64{}, "", d.Errors), d.Interrupted, d.Failure, d.Consumption, d.Fleet,
-		d.Transactions, v}
+		d.Transactions, v, d.Breakdown, d.Notes}
 }
 
 // JSON returns the object that `dyno load --json` prints, with a final newline.
@@ -276,6 +282,10 @@ func (r *Result) writeLoad(w io.Writer) {
 	r.writeCPU(w, d.Confirmed)
 	r.writeLimits(w)
 	writeEvents(w, d.Events)
+	d.Breakdown.writeFindings(w)
+	for _, note := range d.Notes {
+		fmt.Fprintf(w, "note\t%s\n", textfile.PrintableLine(note))
+	}
 	if d.Failure != "" {
 		fmt.Fprintf(w, "failed\t%s\n", textfile.PrintableLine(d.Failure))
 	}
@@ -287,6 +297,7 @@ func (r *Result) writeLoad(w io.Writer) {
 				ms(q.Max))
 		}
 	}
+	d.Breakdown.write(w)
 	d.Fleet.write(w, r.E2E != nil)
 }
 

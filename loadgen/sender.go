@@ -76,6 +76,7 @@ type producer struct {
 	load    *load
 	id      uint32
 	cl      Sender
+	client  atomic.Pointer[kgo.Client] // the current client behind cl; nil for a System
 	dialled connTracker
 	ctx     context.Context
 	free    *ring
@@ -110,6 +111,9 @@ type producer struct {
 	// heard holds the time of the last outcome in each partition. It is nil without Config.Events. The produce
 	// callbacks own it.
 	heard []int64
+	// served is owned by the callbacks too, and leaders by the sender. Both are nil unless the run measures brokers.
+	served  []partitionLoad
+	leaders []knownLeader
 }
 
 // lag measures how far a sender fell behind its schedule.
@@ -144,6 +148,9 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	if cfg.Events {
 		p.heard = make([]int64, p.partitions)
 	}
+	if cfg.measuresBrokers() {
+		p.served, p.leaders = make([]partitionLoad, p.partitions), make([]knownLeader, p.partitions)
+	}
 	if cfg.System != nil { // each client of a System connects only to the server that leads its partitions
 		p.step = int32(cfg.Producers)
 	}
@@ -173,7 +180,9 @@ func (p *producer) emit(s *slot, intended, now int64) {
 		s.part = p.nextPartition(len(s.rec.Value))
 	}
 	s.rec.Topic, s.rec.Partition = l.layout.Locate(p.first + s.part)
-	s.seq = p.ledger.Next(s.part)
+	if s.seq = p.ledger.Next(s.part); p.leaders != nil {
+		s.broker = p.leaderOf(s, now)
+	}
 	s.intended, s.sent = intended, now
 	h := proof.Header{Run: l.run, Producer: p.id, Partition: uint32(s.rec.Partition), Seq: s.seq, Intended: intended,
 		Covered: s.covered}
@@ -232,6 +241,9 @@ func (p *producer) settle(s *slot, err error) int64 {
 	e := p.rec.active
 	if fate != proof.Acked && s.intended >= p.load.win.warmEnd {
 		e.censor(p.load.horizon(now) - s.intended)
+	}
+	if p.served != nil && s.intended >= p.load.win.warmEnd {
+		p.noteBroker(e, s, now, fate == proof.Acked)
 	}
 	switch fate {
 	case proof.Acked:

@@ -21,6 +21,7 @@ type slot struct {
 	headers  []kgo.RecordHeader // reused for the record headers; nil without samples
 	covered  uint8              // how many of the record headers are the user's
 	part     int32
+	broker   int32 // the partition's leader when the record was sent; set only with producer.leaders
 	seq      uint64
 	intended int64
 	sent     int64

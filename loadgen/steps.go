@@ -100,6 +100,7 @@ type sampleStep struct{}
 type sample struct {
 	Counts  counts
 	Hists   map[series]histogram // the histograms that are not empty
+	Brokers brokerLoads
 	Events  []timeline.Entry
 	Dropped int64 // events that did not fit into Events
 	Totals  totals

@@ -209,6 +209,7 @@ func (t *transactor) reconnect(cause error) {
 		var cl *kgo.Client
 		if cl, err = kgo.NewClient(append(producerOpts(l.cfg, l.shared), t.p.transactionOpts()...)...); err == nil {
 			t.cl = cl
+			t.p.client.Store(cl)
 			_, _, err = cl.ProducerID(t.ctx)
 		}
 		if err != nil {

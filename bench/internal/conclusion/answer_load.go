@@ -114,6 +114,12 @@ func LoadAnswer(r *loadgen.Result, o *LoadOutcome) Answer {
 		a.Judgements = append(a.Judgements, Judgement{record.OK, "SLO met", "the run stayed within every limit"})
 	}
 	a.Judgements = append(a.Judgements, o.safety(r))
+	for _, text := range r.Detail.Breakdown.Outliers() {
+		a.Judgements = append(a.Judgements, Judgement{record.Unclear, "Slow broker", text})
+	}
+	if text := r.Detail.Breakdown.Unloaded(); text != "" {
+		a.Judgements = append(a.Judgements, Judgement{record.Unclear, "Broker without load", text})
+	}
 	a.Detail = strings.Join(loadCautions(r), " ")
 	return a
 }
@@ -143,6 +149,9 @@ func loadCautions(r *loadgen.Result) (list []string) {
 	if r.Saturated != loadgen.BottleneckNone && r.Saturated != "" {
 		list = append(list, fmt.Sprintf("The %s was the bottleneck (%s).", r.Saturated, r.Detail.Why))
 	}
+	for _, note := range r.Detail.Notes {
+		list = append(list, sentence(note))
+	}
 	if r.Steady != nil && !*r.Steady {
 		list = append(list, "The load was not steady, so the figures of the whole window mix different phases.")
 	}
@@ -156,11 +165,22 @@ func loadCautions(r *loadgen.Result) (list []string) {
 	return list
 }
 
+// sentence turns a statement that begins with an ASCII letter into a sentence.
+func sentence(text string) string {
+	first := min(len(text), 1)
+	return strings.ToUpper(text[:first]) + text[first:] + "."
+}
+
 // LoadChecklist converts a load to the form from which junit.xml and summary.md are rendered.
 func LoadChecklist(r *loadgen.Result, o *LoadOutcome) *gate.Checklist {
 	a, safety := LoadAnswer(r, o), o.safety(r)
 	list := &gate.Checklist{Name: "load", Verdict: gate.Pass, Notes: loadCautions(r),
 		Text: fmt.Sprintf("%s: %s records/s, %s.", a.Title, a.Figures[0].Value, a.Figures[0].About)}
+	for _, text := range append(r.Detail.Breakdown.Outliers(), r.Detail.Breakdown.Unloaded()) {
+		if text != "" {
+			list.Notes = append(list.Notes, sentence(text))
+		}
+	}
 	run := gate.Check{Name: "run", Verdict: gate.Pass, Text: "the run completed"}
 	if o.Interrupted {
 		run.Verdict, run.Text = gate.Advisory, a.Text

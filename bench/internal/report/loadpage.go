@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,7 +31,7 @@ func newLoadPage(loads []*loadDir) *loadPage {
 	if t := loadTimeline(loads); len(t.Panels) > 0 {
 		over.Figures = []draw.Figure{t.Figure()}
 	}
-	for _, s := range []section{againstLoad(loads), over, l.events(), l.limits(), latencySection(loads),
+	for _, s := range []section{againstLoad(loads), over, l.brokers(), l.events(), l.limits(), latencySection(loads),
 		l.figures("consumers", conclusion.GroupConsumers), l.agents(), l.records(),
 		{ID: "settings", Title: "Settings", Facts: l.settings()}} {
 		if len(s.Figures)+len(s.Tables)+len(s.Facts) > 0 {
@@ -147,6 +148,42 @@ func (l *loadDir) records() section {
 	return s
 }
 
+// brokers shows each broker's share of the load, and the slowest partitions.
+func (l *loadDir) brokers() section {
+	b := l.Detail.Breakdown
+	if b == nil {
+		return section{}
+	}
+	s := section{ID: "brokers", Title: "Brokers", Words: []string{"A record counts for the broker that led its " +
+		"partition when it was sent. The times are service times. The errors include those that a retry overcame."}}
+	t := draw.Table{Head: []string{"broker", "partitions", "records/s", "p50", "p99", "max", "errors"}}
+	plot := draw.Plot{Title: "Service time by broker", Text: "Each line shows the percentiles of one broker."}
+	for i := range b.Brokers {
+		one := &b.Brokers[i]
+		times := []string{"-", "-", "-"}
+		if q := one.Service; q != nil {
+			times = []string{conclusion.TimeWord(float64(q.P50)), conclusion.TimeWord(float64(q.P99)),
+				conclusion.TimeWord(float64(q.Max))}
+			plotBroker(&plot, one, i)
+		}
+		t.Rows = append(t.Rows, slices.Concat([]string{clip(one.Name()), fmt.Sprint(one.Partitions),
+			conclusion.Grouped(one.MsgsPerS)}, times, []string{whole(one.Errors)}))
+	}
+	if len(plot.Series) > 1 && len(plot.Series) <= plottedBrokersMax {
+		plot.Data = t
+		plot.Fit("", nil, "ms", draw.Log)
+		s.Figures = []draw.Figure{plot.Figure()}
+	}
+	s.table(t)
+	t = draw.Table{Title: "The slowest partitions", Head: []string{"partition", "broker", "records", "mean", "max"}}
+	for _, p := range b.Slowest {
+		t.Rows = append(t.Rows, []string{fmt.Sprint(clip(p.Topic), "/", p.Partition), fmt.Sprint(p.Broker),
+			whole(p.Records), conclusion.TimeWord(float64(p.Mean)), conclusion.TimeWord(float64(p.Max))})
+	}
+	s.table(t)
+	return s
+}
+
 // agents shows each agent beside the total.
 func (l *loadDir) agents() section {
 	f := l.Detail.Fleet
@@ -194,4 +231,16 @@ func clip(text string) string {
 		return string(letters[:lettersMax]) + "…"
 	}
 	return text
+}
+
+// plottedBrokersMax is the number of lines that a reader can tell apart.
+const plottedBrokersMax = 6
+
+func plotBroker(plot *draw.Plot, b *loadgen.BrokerResult, hue int) {
+	line, q := draw.Series{Name: fmt.Sprint("broker ", b.ID), Hue: hue, Line: true, Dots: true}, b.Service
+	for i, ns := range []int64{q.P50, q.P90, q.P99, q.P999} {
+		line.Points = append(line.Points, draw.Point{X: max(float64(i), math.Log10(2)),
+			Y: max(float64(ns)/1e6, spectrumMin)})
+	}
+	plot.X, plot.Series = percentileAxis(3), append(plot.Series, line)
 }

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -61,6 +62,21 @@ func DialAny(ctx context.Context, brokers []string, timeout time.Duration) error
 	return fmt.Errorf("%w: %s", ErrUnreachable, strings.Join(all, "; "))
 }
 
+// Unreachable returns the addresses that accept no TCP connection within the timeout.
+func Unreachable(ctx context.Context, addresses []string, timeout time.Duration) []string {
+	list := slices.Clone(addresses)
+	var wg sync.WaitGroup
+	for i, address := range addresses {
+		wg.Go(func() {
+			if DialAny(ctx, []string{address}, timeout) == nil {
+				list[i] = ""
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(list, func(address string) bool { return address == "" })
+}
+
 // Ping sends one request, and explains a failure. DialAny must have succeeded.
 func Ping(ctx context.Context, cl *kgo.Client, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -93,6 +109,8 @@ type Topics struct {
 	// Layout and Leaders are set by Await. Leaders holds the leader of each partition, by index.
 	Layout  *Layout
 	Leaders []int32
+	// Brokers holds the address of each live broker by its id, as of the last call of Create or Await.
+	Brokers map[int32]string
 	// List describes each topic, as of the last call of Create or Await.
 	List []Topic
 
@@ -115,6 +133,7 @@ type State struct {
 	Leaders  []int32 // the leader of each partition; -1 if it has none
 	Epochs   []int32 // the leader epoch of each partition
 	Replicas int     // the smallest replica count of any partition
+	Holders  []int32 // the brokers that have a replica, in ascending order
 	// Unreadable is true if the broker said that this user may not read the topic.
 	Unreadable bool
 
@@ -182,6 +201,7 @@ func (t *Topics) Await(ctx context.Context, coming bool) error {
 	}
 	var names []string
 	var counts []int
+	t.Leaders = nil
 	for i := range t.List {
 		topic := &t.List[i]
 		names, counts = append(names, topic.Name), append(counts, len(topic.Leaders))
@@ -227,10 +247,11 @@ func (t *Topics) await(ctx context.Context, enough func(error) bool) (name strin
 
 // refresh updates the states in t.List. It returns the first topic that cannot be used yet, and the reason.
 func (t *Topics) refresh(ctx context.Context) (name string, err error) {
-	_, states, err := t.describe(ctx, true)
+	brokers, states, err := t.describe(ctx, true)
 	if err != nil {
 		return t.List[0].Name, err
 	}
+	t.Brokers = brokers
 	for i, state := range slices.Backward(states) {
 		t.List[i].State = state
 		if state.err != nil {
@@ -240,13 +261,13 @@ func (t *Topics) refresh(ctx context.Context) (name string, err error) {
 	return name, err
 }
 
-// Describe returns the ids of the cluster's brokers, and the current state of each topic. It changes nothing in t.
-func (t *Topics) Describe(ctx context.Context) (brokers []int32, states []State, err error) {
+// Describe returns the cluster's brokers, and the current state of each topic. It changes nothing in t.
+func (t *Topics) Describe(ctx context.Context) (brokers map[int32]string, states []State, err error) {
 	return t.describe(ctx, false)
 }
 
 // describe implements Describe. The boolean argument also asks for the user's rights on each topic.
-func (t *Topics) describe(ctx context.Context, rights bool) (brokers []int32, states []State, err error) {
+func (t *Topics) describe(ctx context.Context, rights bool) (brokers map[int32]string, states []State, err error) {
 	for page := range paging.Split(t.List, func(topic Topic) int { return len(topic.Name) }) {
 		var some []State
 		if brokers, some, err = t.describePage(ctx, page, rights); err != nil {
@@ -258,8 +279,8 @@ func (t *Topics) describe(ctx context.Context, rights bool) (brokers []int32, st
 }
 
 // describePage describes some topics with one request.
-func (t *Topics) describePage(ctx context.Context, page []Topic, rights bool) (brokers []int32, states []State,
-	err error) {
+func (t *Topics) describePage(ctx context.Context, page []Topic, rights bool) (brokers map[int32]string,
+	states []State, err error) {
 	req, position := kmsg.NewPtrMetadataRequest(), map[string]int{}
 	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, rights
 	for i := range page {
@@ -271,8 +292,9 @@ func (t *Topics) describePage(ctx context.Context, page []Topic, rights bool) (b
 	if err != nil {
 		return nil, nil, err
 	}
+	brokers = map[int32]string{}
 	for _, b := range resp.Brokers {
-		brokers = append(brokers, b.NodeID)
+		brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 	}
 	for _, topic := range resp.Topics {
 		if topic.Topic == nil {
@@ -298,7 +320,9 @@ func stateOf(topic *kmsg.MetadataResponseTopic) State {
 		if i == 0 || len(p.Replicas) < s.Replicas {
 			s.Replicas = len(p.Replicas)
 		}
+		s.Holders = append(s.Holders, p.Replicas...)
 	}
+	s.Holders = slices.Clone(slices.Compact(slices.Sorted(slices.Values(s.Holders))))
 	switch leaderless := slices.Index(s.Leaders, -1); {
 	case topic.ErrorCode != 0:
 		s.err = kerr.ErrorForCode(topic.ErrorCode)
