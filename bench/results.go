@@ -2,6 +2,7 @@ package bench
 
 import (
 	"io"
+	"time"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/history"
@@ -120,6 +121,12 @@ func ParseLoadLimit(text string, cfg *loadgen.Config) (LoadLimit, error) {
 // JudgeLoad judges the result of a load against the limits. err is the error that ended the run, or nil.
 func JudgeLoad(r *loadgen.Result, limits []LoadLimit, err error) *LoadOutcome {
 	return conclusion.JudgeLoad(r, limits, err)
+}
+
+// GuardLoad returns a function for loadgen.Config.Watch that stops a load once one of the limits has been missed in
+// every second for the given time. JudgeLoad then counts that limit as missed.
+func GuardLoad(limits []LoadLimit, patience time.Duration) func(*loadgen.Second) string {
+	return conclusion.Guard(limits, patience)
 }
 
 // WriteLoad writes the measurements of a load, its outcome and its reports to dir.

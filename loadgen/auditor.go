@@ -17,6 +17,9 @@ type auditor struct {
 	indexes []int32 // the partitions that this auditor checks, in ascending order
 	parts   map[int32]*partitionAudit
 	v       Verification
+
+	gaps      int64        // the sum of Sightings.Gaps, minus the offsets that retention has deleted
+	published liveFindings // what the auditor has added to load.found
 }
 
 // partitionAudit holds what an auditor has read from one partition.
@@ -90,7 +93,9 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 func (a *auditor) see(p *partitionAudit, seat int, o Offence) {
 	v := &a.v
 	v.Read++
-	switch p.seen[seat].See(o.Seq, o.Offset) {
+	before := p.seen[seat].Gaps()
+	sighting := p.seen[seat].See(o.Seq, o.Offset)
+	switch a.gaps += p.seen[seat].Gaps() - before; sighting {
 	case proof.Duplicate:
 		v.found(&v.Duplicated, "duplicated", o)
 		return
@@ -122,7 +127,7 @@ func (a *auditor) compare(p *proof.Partition, o Offence) {
 // skip notes that retention deleted the given number of offsets of a partition before the consumer reached them.
 func (a *auditor) skip(partition int32, offsets int64) {
 	p := a.parts[partition]
-	p.skipped, p.next = p.skipped+offsets, p.next+offsets
+	p.skipped, p.next, a.gaps = p.skipped+offsets, p.next+offsets, a.gaps-offsets
 	for i := range p.seen {
 		p.seen[i].Skip()
 	}

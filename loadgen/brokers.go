@@ -124,9 +124,6 @@ const slowestMax = 5
 // breakdown returns the brokers' and the partitions' shares of a result.
 func (s *session) breakdown(r *Result) *Breakdown {
 	b, loads, led := &Breakdown{}, s.tally.brokers, map[int32]int{}
-	for broker := range s.topics.Brokers {
-		loads.of(broker)
-	}
 	for index, p := range s.outcome.Partitions {
 		topic, partition := s.layout.Locate(int32(index))
 		if led[s.lead[index]]++; p.Records == 0 {

@@ -23,21 +23,23 @@ const (
 // the drive method returns. All times are on the run's clock.
 type collector struct {
 	start, warmEnd int64
-	end            atomic.Int64       // of the timed window; 0 if Config.Records ends the run
-	until          int64              // when the timed window ended or was interrupted; 0 with Config.Records
-	sentUntil      int64              // equals the field until, or the time of the last send with Config.Records
-	stop           context.CancelFunc // stops the senders
-	sending        context.Context    // ends when the senders are stopped
-	draining       atomic.Bool        // the senders have returned
+	end            atomic.Int64           // of the timed window; 0 if Config.Records ends the run
+	until          int64                  // when the timed window ended or was interrupted; 0 with Config.Records
+	sentUntil      int64                  // equals the field until, or the time of the last send with Config.Records
+	stop           context.CancelFunc     // stops the senders
+	sending        context.Context        // ends when the senders are stopped
+	draining       atomic.Bool            // the senders have returned
+	stopped        atomic.Pointer[string] // the reason that Config.Watch gave
 	errs           client.Errors
 
-	tally         *tally
-	steered       steerStep // what the crew was last told
-	heard         int64     // the time of the last response
-	lagMax        int64
-	reachedSteady bool
-	backlog       *backlog // nil without Config.Backlog
-	events        *events  // nil without Config.Events
+	tally           *tally
+	steered         steerStep // what the crew was last told
+	heard           int64     // the time of the last response
+	lagMax          int64
+	silence, unread wait // for Config.Watch
+	reachedSteady   bool
+	backlog         *backlog // nil without Config.Backlog
+	events          *events  // nil without Config.Events
 }
 
 // drive runs the warm-up and the timed window, and then waits for the outstanding responses (the drain). It returns
@@ -64,7 +66,7 @@ func (s *session) drive(ctx context.Context) error {
 		s.stop()
 	}
 	io := s.markIO()
-	if s.until = s.end.Load(); ctx.Err() != nil {
+	if s.until = s.end.Load(); ctx.Err() != nil || s.stopped.Load() != nil {
 		s.until = min(s.until, s.clk.now())
 	}
 	s.sentUntil = cmp.Or(s.until, s.clk.now())
@@ -91,7 +93,12 @@ func (s *session) drive(ctx context.Context) error {
 func (s *session) openWindow(ctx context.Context) error {
 	cfg := s.cfg
 	s.tally = newTally()
-	if len(cfg.Agents) > 0 {
+	if cfg.measuresBrokers() {
+		for broker := range s.topics.Brokers {
+			s.tally.brokers.of(broker)
+		}
+	}
+	if len(cfg.Agents) > 0 && cfg.Warmup+cfg.Duration <= intervalsMax*collectEvery {
 		if err := s.tally.spool(cfg.UntilSteady); err != nil {
 			return err
 		}
@@ -219,6 +226,7 @@ func (s *session) collect(ctx context.Context) error {
 		}
 		iv, err := s.sample(from, now)
 		if err == nil {
+			s.watch(iv)
 			err = s.decide(iv)
 		}
 		if err != nil {
@@ -259,8 +267,7 @@ func (s *session) sample(from, to int64) (*interval, error) {
 			s.lagMax = max(s.lagMax, *iv.Lag)
 		}
 	}
-	s.tally.add(iv)
-	return &iv, nil
+	return &iv, s.tally.add(iv)
 }
 
 // lag returns how many acknowledged records the consumers have yet to read, summed over all groups.
@@ -317,7 +324,7 @@ func (s *session) progress(iv *interval) Progress {
 		Acked: s.tally.sum.Acked, Rate: float64(iv.Acked) / float64(iv.EndNs-iv.StartNs) * 1e9, Lag: s.lag(),
 	}
 	end := s.end.Load()
-	if end > 0 {
+	if end > 0 && !s.cfg.UntilStopped {
 		p.Of = max(s.cfg.Warmup+s.cfg.Duration, time.Duration(end-s.start))
 	}
 	if iv.Response != nil {

@@ -55,6 +55,8 @@ const (
 	bufferedMax        = 1 << 30 // limit on the total bytes that all producers buffer
 	slotsMax           = 1 << 16 // records that one producer may buffer, regardless of size
 
+	forever = 20 * 365 * 24 * time.Hour // the Duration of a run with UntilStopped
+
 	retryEveryMin = 10 * time.Millisecond // the minimum that franz-go accepts
 )
 
@@ -154,6 +156,9 @@ type Config struct {
 	// default is 60 s, or half of Duration if that is less.
 	SteadyFor time.Duration
 
+	// UntilStopped makes the timed window last until the context of Run ends, which is then not an interruption.
+	UntilStopped bool
+
 	// System, if set, receives the load instead of a Kafka cluster. The field Brokers then only indicates where the
 	// system runs, Kafka-specific settings are ignored, and the generator's capacity is not probed.
 	System System
@@ -197,6 +202,10 @@ type Config struct {
 
 	// Progress, if set, is called about once a second from the run's collector goroutine; it must not block.
 	Progress func(Progress)
+
+	// Watch, if set, is called after each second of the load from the run's collector goroutine. It must not block or
+	// retain its argument. If it returns a reason, the run stops sending and ends as usual; see Detail.Stopped.
+	Watch func(*Second) (stop string)
 
 	sizes      recordSizes // derived from Workload by setDefaults
 	fitsSpread bool        // Spread was not set
@@ -259,6 +268,9 @@ func (c *Config) setDefaults() {
 	c.Topic = cmp.Or(c.Topic, "dyno-load")
 	c.Partitions = cmp.Or(c.Partitions, 8)
 	c.RF = cmp.Or(c.RF, 1)
+	if c.UntilStopped && c.Records == 0 {
+		c.Duration = cmp.Or(c.Duration, forever)
+	}
 	if c.UntilSteady && c.Records == 0 {
 		c.Duration = cmp.Or(c.Duration, untilSteadyDefault)
 		c.SteadyFor = cmp.Or(c.SteadyFor, max(min(steadyForDefault, c.Duration/2), timeseries.SteadyMin))
@@ -380,6 +392,8 @@ func (c *Config) effective() map[string]any {
 	}
 	if c.Records > 0 {
 		m["records"] = c.Records
+	} else if c.UntilStopped {
+		m["until_stopped"] = true
 	} else {
 		m["duration_ns"] = c.Duration
 	}

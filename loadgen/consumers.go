@@ -171,6 +171,9 @@ func (c *consumer) consume(ctx context.Context) {
 		if wrongCRC {
 			c.ignoreCRCs()
 		}
+		if c.audit != nil {
+			c.audit.publish()
+		}
 	}
 }
 

@@ -160,8 +160,9 @@ type interval struct {
 	// Uncommitted counts the acknowledged records of the transactions that ended in this second without a commit.
 	Uncommitted int64 `json:"uncommitted,omitempty"`
 
-	encoded [seriesCount][]byte // histograms as V2 payloads; nil if empty, or if they are in a spool
-	spooled spooled
+	encoded  [seriesCount][]byte // histograms as V2 payloads; nil if empty, or if they are in a spool
+	spooled  spooled
+	absorbed int // the number of later seconds that were merged into this interval
 }
 
 // Quantiles are latencies in ns. A nil *Quantiles means that the latency was not measured.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
@@ -16,9 +17,12 @@ import (
 // history holds the intervals of a run. They are in memory, unless the spool method moves them to a temporary file. The
 // memory of the process then does not grow during the run.
 //
+// A history in memory has at most intervalsMax intervals. Whenever it is full, it doubles their length.
+//
 // In the file, each interval is a spoolHeader, the interval as JSON, and its encoded histograms.
 type history struct {
 	intervals []interval
+	doublings int
 	file      *os.File   // already unlinked; the garbage collector closes it once the result is unreachable
 	keep      bool       // also keep the intervals in memory, without their histograms
 	written   int        // the number of intervals in the file
@@ -51,16 +55,68 @@ func (h *history) spool(keep bool) (err error) {
 }
 
 // add appends an interval. If the file cannot be written, the interval and all later intervals stay in memory.
-func (h *history) add(iv interval) {
-	if h.file != nil && len(h.overflow) == 0 && h.write(&iv) == nil {
+func (h *history) add(iv interval) error {
+	if h.file == nil {
+		return h.addMerging(iv)
+	}
+	if len(h.overflow) == 0 && h.write(&iv) == nil {
 		h.written++
 		if iv.encoded = [seriesCount][]byte{}; !h.keep {
-			return
+			return nil
 		}
-	} else if h.file != nil {
+	} else {
 		h.overflow = append(h.overflow, iv)
 	}
 	h.intervals = append(h.intervals, iv)
+	return nil
+}
+
+// intervalsMax is six hours of seconds.
+const intervalsMax = 6 * 60 * 60
+
+func (h *history) addMerging(iv interval) error {
+	if n := len(h.intervals); n > 0 && h.intervals[n-1].seconds() < 1<<h.doublings {
+		return h.intervals[n-1].extend(&iv)
+	}
+	if len(h.intervals) == intervalsMax {
+		for i := range intervalsMax / 2 {
+			h.intervals[i] = h.intervals[2*i]
+			if err := h.intervals[i].extend(&h.intervals[2*i+1]); err != nil {
+				return err
+			}
+		}
+		h.intervals, h.doublings = slices.Delete(h.intervals, intervalsMax/2, intervalsMax), h.doublings+1
+	}
+	h.intervals = append(h.intervals, iv)
+	return nil
+}
+
+func (iv *interval) seconds() int { return 1 + iv.absorbed }
+
+// extend adds the following interval. The lag is the higher of the two.
+func (iv *interval) extend(next *interval) error {
+	iv.EndNs, iv.Warmup, iv.absorbed = next.EndNs, next.Warmup, iv.absorbed+next.seconds()
+	iv.Sent, iv.Acked, iv.Failed = iv.Sent+next.Sent, iv.Acked+next.Acked, iv.Failed+next.Failed
+	iv.Unknown, iv.Consumed = iv.Unknown+next.Unknown, iv.Consumed+next.Consumed
+	iv.Backpressure, iv.Uncommitted = iv.Backpressure+next.Backpressure, iv.Uncommitted+next.Uncommitted
+	if iv.Lag != nil && next.Lag != nil {
+		iv.Lag = new(max(*iv.Lag, *next.Lag))
+	}
+	for s, q := range []**Quantiles{&iv.Response, &iv.Service, &iv.Delay, &iv.E2E} {
+		h, err := iv.histogram(series(s))
+		more, nextErr := next.histogram(series(s))
+		if err = errors.Join(err, nextErr); err == nil && more != nil {
+			if h != nil {
+				more.Merge(h)
+			}
+			*q = QuantilesOf(more)
+			iv.encoded[s], err = more.EncodeV2()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (h *history) write(iv *interval) error {

@@ -61,6 +61,7 @@ type load struct {
 	groups   *groups    // nil without Config.Groups
 	gate     gate       // pauses the consumers while a backlog is built
 	fetchErr client.Errors
+	found    findingsBoard
 
 	samples  []byte // on an agent, the encoded samples until the plan arrives
 	ledgers  importedLedgers

@@ -103,6 +103,8 @@ type Detail struct {
 	Begun time.Time `json:"begun,omitzero"`
 	// Failure says why the run ended early, for example because an agent was lost. It is empty if the run completed.
 	Failure string `json:"failure,omitempty"`
+	// Stopped is the reason for which Config.Watch ended the run early, or "".
+	Stopped string `json:"stopped,omitempty"`
 	// Events lists what the clients noticed, in the order of their start. It is empty without Config.Events.
 	Events []Event `json:"events,omitempty"`
 	// EventsDropped counts the events that did not fit into Events.
@@ -140,8 +142,9 @@ func (r *Result) document() any {
 		Verification *Verification    `json:"verification,omitempty"`
 		Breakdown    *Breakdown       `json:"breakdown,omitempty"`
 		Notes        []string         `json:"notes,omitempty"`
+		Stopped      string           `json:"stopped,omitempty"`
 	}{&r.Report, addCounts(map[string]int64{}, "", d.Errors), d.Interrupted, d.Failure, d.Consumption, d.Fleet,
-		d.Transactions, v, d.Breakdown, d.Notes}
+		d.Transactions, v, d.Breakdown, d.Notes, d.Stopped}
 }
 
 // JSON returns the object that `dyno load --json` prints, with a final newline.
@@ -285,6 +288,9 @@ func (r *Result) writeLoad(w io.Writer) {
 	d.Breakdown.writeFindings(w)
 	for _, note := range d.Notes {
 		fmt.Fprintf(w, "note\t%s\n", textfile.PrintableLine(note))
+	}
+	if d.Stopped != "" {
+		fmt.Fprintf(w, "stopped\t%s\n", d.Stopped)
 	}
 	if d.Failure != "" {
 		fmt.Fprintf(w, "failed\t%s\n", textfile.PrintableLine(d.Failure))

@@ -98,7 +98,7 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 		r.Detail.Failure = lost.Error()
 		return r, lost
 	}
-	r.Detail.Interrupted = ctx.Err() != nil
+	r.Detail.Interrupted = ctx.Err() != nil && (!cfg.UntilStopped || r.Detail.Confirmed == 0)
 	if r.Detail.Interrupted && (err == nil || errors.Is(err, context.Canceled)) {
 		return r, ErrInterrupted
 	}

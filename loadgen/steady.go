@@ -109,10 +109,14 @@ func (s seconds) latencies(quantile func(*Quantiles) int64) []float64 {
 type verdicts [3]timeseries.Steadiness
 
 func (s seconds) test() verdicts {
+	each := collectEvery
+	if len(s) > 0 {
+		each *= time.Duration(s[0].seconds())
+	}
 	return verdicts{
-		timeseries.ThroughputSteadiness(s.rates(), collectEvery),
-		timeseries.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P50 }), collectEvery),
-		timeseries.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P99 }), collectEvery),
+		timeseries.ThroughputSteadiness(s.rates(), each),
+		timeseries.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P50 }), each),
+		timeseries.LatencySteadiness(s.latencies(func(q *Quantiles) int64 { return q.P99 }), each),
 	}
 }
 

@@ -114,13 +114,14 @@ type totals struct {
 	// connections. The two strings are the first error of a record and the first retried error.
 	Errors, Retried          map[string]int64
 	FirstError, FirstRetried string
+	Found                    liveFindings
 }
 
 func (sampleStep) apply(_ context.Context, l *load) (any, error) {
 	l.clk.adjust(l.clk.now())
 	s := gather(l.recorders, &l.scratch)
 	t := &s.Totals
-	t.Began = l.began.Load()
+	t.Began, t.Found = l.began.Load(), l.found.get()
 	for _, p := range l.producers {
 		t.Sent += p.sent.Load()
 		t.Full += p.full.Load()

@@ -49,6 +49,9 @@ func (s *session) result(v *Verification) *Result {
 		r.Detail.Begun = r.begun
 		r.Detail.Events, r.Detail.EventsDropped = s.events.result(s.start)
 	}
+	if why := s.stopped.Load(); why != nil {
+		r.Detail.Stopped = *why
+	}
 	if r.Detail.Notes = s.notes; cfg.measuresBrokers() {
 		r.Detail.Breakdown = s.breakdown(r)
 	}

@@ -139,6 +139,10 @@ func (c *Config) validateConsumers() error {
 
 func (c *Config) validateUntilSteady() error {
 	switch {
+	case c.UntilStopped && (c.Duration != forever || c.UntilSteady || c.Backlog > 0 || c.Profile.Arrivals == Step):
+		return usage("until-stopped excludes duration, records, until-steady, a backlog and step arrivals")
+	case c.UntilStopped && c.Verify && !c.VerifyLive:
+		return usage("a load without an end must verify as it goes: use --verify-live instead of --verify")
 	case !c.UntilSteady && c.SteadyFor != 0:
 		return usage("--steady-for has no effect without --until-steady")
 	case !c.UntilSteady:

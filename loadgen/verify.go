@@ -51,7 +51,8 @@ type Verification struct {
 	Corrupted  int64 `json:"corrupted"`
 	// Refused counts records that were read back although the broker had rejected them.
 	Refused int64 `json:"refused_present"`
-	// Misplaced counts records that were not at their acknowledged offset. Only one record in 512 is checked for this.
+	// Misplaced counts records that were not at their acknowledged offset. One record in 512 is checked for this,
+	// and fewer once a producer has written 262,144 records to a partition.
 	Misplaced int64 `json:"misplaced"`
 	// Undecodable counts partitions with a batch that no client can decode. Each such partition also adds one to
 	// Corrupted. The records after the batch cannot be read, so they count as lost if they were acknowledged.

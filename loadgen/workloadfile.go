@@ -177,9 +177,9 @@ func (w *workloadReader) overridden(key string) bool {
 	case slices.Contains(paces, key):
 		return slices.ContainsFunc(paces, w.given)
 	case slices.Contains(ends, key):
-		return slices.ContainsFunc(ends, w.given)
+		return slices.ContainsFunc(ends, w.given) || w.given("until-stopped")
 	case key == "until-steady" || key == "steady-for":
-		return w.given(key) || w.given("records")
+		return w.given(key) || w.given("records") || w.given("until-stopped")
 	case key == "arrivals":
 		return w.given("arrivals") || w.given("closed-loop") || w.given("saturate")
 	case key == "size" || key == "compressibility":

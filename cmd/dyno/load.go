@@ -27,6 +27,9 @@ const loadExamples = `  dyno load --brokers a:9092,b:9092 --topic t --create --p
   dyno load --brokers a:9092 --topic t --read --isolation read_committed
   dyno load --brokers a:9092 --topic state --create --topic-config cleanup.policy=compact --rate 5000 \
     --keys uniform:1000000 --tombstones 0.05 --verify
+  dyno load --brokers a:9092 --topic canary --rate 20 --consumers 1 --until-stopped --verify-live --metrics 9464
+  dyno load --brokers a:9092 --topic t --rate 50000 --duration 1h --slo p99=50ms --slo-stop-after 30s
+  dyno load --brokers a:9092 --topic t --rate 5000 --groups 1 --fetch-min-bytes 64KiB --group-protocol consumer
   dyno load --command-config client.properties --topic t --rate 5000
   dyno load --brokers a:9093 --topic t --tls-ca ca.pem --sasl scram-512:alice:password.txt --workload shop.yaml
 
@@ -119,6 +122,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 		"end the window once throughput and latency are steady; --duration is then the limit (default 10m)")
 	f.DurationVar(&cfg.SteadyFor, "steady-for", 0,
 		"with --until-steady: required steady period, at least 15s (default 60s, at most half of --duration)")
+	f.BoolVar(&cfg.UntilStopped, "until-stopped", false, "run until Ctrl-C or SIGTERM, and then judge the result as usual")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before the measurement window")
 	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")
 	f.IntVar(&cfg.Consumers, "consumers", 0,
@@ -213,7 +217,8 @@ func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 		"saturate", "arrivals", "duration", "records", "warmup", "producers", "seed", "keys", "compressibility",
 		"compression", "linger", "inflight", "verify", "workload", "verify-live", "until-steady", "steady-for",
 		"topic-config", "groups", "group-prefix", "rebalance-every", "backlog", "backlog-drain", "batch-bytes",
-		"values-from", "keys-from", "headers-from", "transactions", "commit-every", "abort-share", "tombstones"} {
+		"values-from", "keys-from", "headers-from", "transactions", "commit-every", "abort-share", "tombstones",
+		"until-stopped", "metrics", "group-protocol"} {
 		if cmd.Flags().Changed(name) {
 			return usageError("--read sends nothing: omit --%s", name)
 		}

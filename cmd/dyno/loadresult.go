@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"dyno/bench"
 	"dyno/bench/record"
@@ -19,6 +20,9 @@ type loadResultFlags struct {
 	out  string
 	json bool
 	slo  []string
+
+	stopAfter time.Duration
+	metrics   string
 }
 
 // exitSLO is the exit code of a load that missed a limit of --slo.
@@ -34,6 +38,10 @@ func (fl *loadResultFlags) add(cmd *cobra.Command) {
   rate=0.99     lowest share of the requested rate
   errors=0      failed and unknown records; an error that a retry overcame does not count
   lag=1000      highest consumer lag, in records`)
+	f.DurationVar(&fl.stopAfter, "slo-stop-after", 0,
+		"end the load early, and keep its result, once a limit of --slo has been missed in every second for this long")
+	f.StringVar(&fl.metrics, "metrics", "",
+		"serve Prometheus metrics during the load on this host:port, or on this port of the loopback interface")
 	f.BoolVar(&fl.json, "json", false, "print one JSON object (dyno.load/1) on standard output")
 }
 
@@ -49,6 +57,9 @@ func (fl *loadResultFlags) removeStaleOutput() error {
 func (fl *loadResultFlags) limits(cmd *cobra.Command, cfg *loadgen.Config) (limits []bench.LoadLimit, _ error) {
 	if len(fl.slo) > 0 && cmd.Flags().Lookup("read").Value.String() == "true" {
 		return nil, usageError("--read sends nothing: omit --slo")
+	}
+	if cmd.Flags().Changed("slo-stop-after") && (len(fl.slo) == 0 || fl.stopAfter < time.Second) {
+		return nil, usageError("--slo-stop-after %v: want at least 1s, and a limit such as --slo p99=50ms", fl.stopAfter)
 	}
 	for _, text := range fl.slo {
 		limit, err := bench.ParseLoadLimit(text, cfg)
@@ -71,6 +82,18 @@ func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate 
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 	}
+	if fl.stopAfter > 0 {
+		cfg.Watch = bench.GuardLoad(limits, fl.stopAfter)
+	}
+	if fl.metrics != "" {
+		metrics, err := loadgen.ServeMetrics(fl.metrics)
+		if err != nil {
+			return exitcode.Wrap(exitcode.Usage, err)
+		}
+		defer metrics.Close()
+		fmt.Fprintln(cmd.ErrOrStderr(), "metrics:", metrics.URL())
+		cfg.Watch = observed(metrics, cfg.Watch)
+	}
 	report, done := loadgen.NewProgress(cmd.ErrOrStderr(), stderrIsTerminal())
 	cfg.Progress = report
 	cfg.Events = true
@@ -92,6 +115,16 @@ func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate 
 		err = errors.Join(err, bench.WriteLoad(fl.out, r, outcome))
 	}
 	return loadError(outcome, err)
+}
+
+// observed returns a function for loadgen.Config.Watch that updates the metrics, and then calls guard unless it is nil.
+func observed(metrics *loadgen.Metrics, guard func(*loadgen.Second) string) func(*loadgen.Second) string {
+	return func(sec *loadgen.Second) string {
+		if metrics.Observe(sec); guard == nil {
+			return ""
+		}
+		return guard(sec)
+	}
 }
 
 // loadError returns the error and the exit code of a load. The cases are in the order of their precedence.

@@ -47,7 +47,11 @@ func JudgeLoad(r *loadgen.Result, limits []Limit, err error) *LoadOutcome {
 		figures = append(figures, LoadFigure{Unit: record.Unit{Name: name, Unit: "ns"}, Title: title, Value: float64(ns)})
 	}
 	for _, l := range limits {
-		o.Limits = append(o.Limits, l.judge(figures))
+		judged := l.judge(figures)
+		if why := r.Detail.Stopped; strings.HasPrefix(why, stoppedBy(l)) {
+			judged.Met, judged.Found = false, judged.Found+"; the load was stopped, because "+why
+		}
+		o.Limits = append(o.Limits, judged)
 	}
 	return o
 }

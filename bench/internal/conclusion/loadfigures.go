@@ -113,10 +113,11 @@ func LoadSettings(r *loadgen.Result) map[string]any {
 // counted, provided that the length of the schedule is known.
 func requestedRate(r *loadgen.Result) float64 {
 	var c struct {
-		Rate        float64
-		Profile     loadgen.Profile
-		Duration    time.Duration `json:"duration_ns"`
-		UntilSteady bool          `json:"until_steady"`
+		Rate         float64
+		Profile      loadgen.Profile
+		Duration     time.Duration `json:"duration_ns"`
+		UntilSteady  bool          `json:"until_steady"`
+		UntilStopped bool          `json:"until_stopped"`
 	}
 	d := &r.Detail
 	if raw, err := json.Marshal(d.Config); err != nil || json.Unmarshal(raw, &c) != nil {
@@ -132,7 +133,7 @@ func requestedRate(r *loadgen.Result) float64 {
 	switch {
 	case c.Rate == 0 || c.Profile.Arrivals == loadgen.Uniform || due == 0:
 		return c.Rate
-	case (d.Interrupted || d.Failure != "") && d.Window > 0:
+	case (d.Interrupted || d.Failure != "" || d.Stopped != "" || c.UntilStopped) && d.Window > 0:
 		return float64(due) / d.Window.Seconds()
 	case c.Duration == 0 || c.UntilSteady || d.Consumption != nil && d.Consumption.Backlog != nil:
 		return c.Rate

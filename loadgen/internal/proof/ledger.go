@@ -1,5 +1,10 @@
 package proof
 
+import (
+	"cmp"
+	"slices"
+)
+
 // Fate is the outcome of sending a record, as far as the producer knows.
 type Fate uint8
 
@@ -11,20 +16,18 @@ const (
 )
 
 // The ledger stores each record's Fate in two bits, in chunks of chunkRecords records. If all records of a chunk have
-// the same fate, the chunk drops its bitmap and stores the fate once. A healthy run therefore needs bitmaps only for
-// records in flight, at 256 B per chunk for each producer and partition. It also needs a 16 B chunk entry per 1,024
-// completed records, which is 0.125 bits per record. In the worst case, every chunk has mixed fates and keeps its 2
-// bits per record. A verified run also stores the acknowledged offset of one record in every offsetSampleEvery, which
-// adds 0.125 bits per record.
+// the same fate, the chunk drops its bitmap and stores the fate once. A chunk whose records were all acknowledged is
+// not stored at all, so a healthy run needs memory only for the records in flight. In the worst case, every chunk has
+// mixed fates and keeps its 2 bits per record. A verified run also stores some acknowledged offsets; see offsetSamples.
 const (
-	chunkRecords      = 1024
-	chunkWords        = chunkRecords * 2 / 64
-	offsetSampleEvery = 512
+	chunkRecords = 1024
+	chunkWords   = chunkRecords * 2 / 64
 )
 
 type fateBits [chunkWords]uint64
 
 type chunk struct {
+	index   uint64
 	bits    *fateBits // nil if all known outcomes are equal; the field uniform then holds that outcome
 	settled uint16    // number of records whose outcome is known (a fate other than Sent)
 	uniform Fate
@@ -32,10 +35,11 @@ type chunk struct {
 
 // Partition tracks the records that one producer sent to one partition.
 type Partition struct {
-	sent   uint64 // next sequence number; owned by the sender
-	chunks []chunk
+	sent   uint64  // next sequence number; owned by the sender
+	begun  uint64  // the number of chunks up to the last record with an outcome
+	chunks []chunk // those of the begun chunks that are not entirely acknowledged, in ascending order
 	End    int64   // 1 + the highest acknowledged offset
-	placed []int64 // 1 + the acknowledged offset of each sampled record; 0 if unknown
+	placed offsetSamples
 
 	// Uncommitted lists the records of transactions that were aborted or have an unknown outcome, in ascending order.
 	Uncommitted []Span
@@ -66,12 +70,38 @@ func (l *Ledger) Next(partition int32) uint64 {
 // Settle records the outcome of sending a record. It must be called at most once per record.
 func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 	p := &l.Parts[partition]
-	ci := int(seq / chunkRecords)
-	for len(p.chunks) <= ci {
-		p.chunks = append(p.chunks, chunk{})
+	for ; p.begun <= seq/chunkRecords; p.begun++ {
+		p.chunks = append(p.chunks, chunk{index: p.begun})
 	}
-	c := &p.chunks[ci]
-	i := seq % chunkRecords
+	at, _ := p.find(seq / chunkRecords)
+	c := &p.chunks[at]
+	if l.settle(c, seq%chunkRecords, f); c.allAcked() {
+		p.chunks = slices.Delete(p.chunks, at, at+1)
+	}
+}
+
+func (c *chunk) allAcked() bool { return c.settled == chunkRecords && c.uniform == Acked }
+
+// find returns the position of a chunk in p.chunks, and whether it is there.
+func (p *Partition) find(index uint64) (int, bool) {
+	if last := len(p.chunks) - 1; last >= 0 && p.chunks[last].index == index {
+		return last, true
+	}
+	return slices.BinarySearchFunc(p.chunks, index, func(c chunk, index uint64) int { return cmp.Compare(c.index, index) })
+}
+
+// chunk returns any chunk, whether it is stored or not.
+func (p *Partition) chunk(index uint64) chunk {
+	if at, stored := p.find(index); stored {
+		return p.chunks[at]
+	} else if index < p.begun {
+		return chunk{index: index, settled: chunkRecords, uniform: Acked}
+	}
+	return chunk{index: index}
+}
+
+// settle records the outcome of record i of a chunk.
+func (l *Ledger) settle(c *chunk, i uint64, f Fate) {
 	if c.bits == nil {
 		// Invariant: in a chunk without a bitmap, exactly the records [0, settled) have an outcome, and it is the same
 		// for all. Responses almost always arrive in order, so the bitmap is rarely needed.
@@ -90,25 +120,19 @@ func (l *Ledger) Settle(partition int32, seq uint64, f Fate) {
 }
 
 // Place records the offset from an acknowledgement. It always updates the partition's end offset. If sampling is
-// requested, it also stores the offset of one record in every offsetSampleEvery. Calls must be serialised, as for
-// Settle.
+// requested, it also stores the offsets of some records. Calls must be serialised, as for Settle.
 func (l *Ledger) Place(partition int32, seq uint64, offset int64, sample bool) {
-	p, i := &l.Parts[partition], int(seq/offsetSampleEvery)
-	p.End = max(p.End, offset+1)
-	if !sample || seq%offsetSampleEvery != 0 || offset < 0 {
-		return
+	p := &l.Parts[partition]
+	if p.End = max(p.End, offset+1); sample {
+		p.placed.set(seq, offset)
 	}
-	for len(p.placed) <= i {
-		p.placed = append(p.placed, 0)
-	}
-	p.placed[i] = offset + 1
 }
 
 // Misplaced reports whether the offset at which a record was read differs from its acknowledged offset. It returns
-// false if the acknowledged offset was not stored.
+// false if either offset is unknown.
 func (p *Partition) Misplaced(seq uint64, offset int64) bool {
-	i := int(seq / offsetSampleEvery)
-	return seq%offsetSampleEvery == 0 && i < len(p.placed) && p.placed[i] != 0 && p.placed[i] != offset+1
+	acked := p.placed.get(seq)
+	return acked >= 0 && offset >= 0 && acked != offset
 }
 
 // unfold allocates a chunk's bitmap, and writes the known outcomes of the chunk's records into it.
@@ -140,12 +164,7 @@ func (l *Ledger) fold(c *chunk) {
 
 // FateOf returns the outcome of a sent record.
 func (p *Partition) FateOf(seq uint64) Fate {
-	ci := int(seq / chunkRecords)
-	if ci >= len(p.chunks) {
-		return Sent
-	}
-	c := &p.chunks[ci]
-	i := seq % chunkRecords
+	c, i := p.chunk(seq/chunkRecords), seq%chunkRecords
 	if c.bits != nil {
 		return Fate(c.bits[i/32] >> (i % 32 * 2) & 3)
 	}

@@ -1,6 +1,10 @@
 package proof
 
-import "math"
+import (
+	"cmp"
+	"math"
+	"slices"
+)
 
 // Sighting says whether an intact record was read in order, out of order or more than once.
 type Sighting uint8
@@ -14,22 +18,25 @@ const (
 // Sightings tracks which records a reader has seen from one producer in one partition. It shares no state with the
 // producer's ledger, so a reader may update it during the run. It is compared with the ledger after the run.
 //
-// Sightings stores one bit per record, in chunks of chunkRecords records. A full chunk is replaced by a pointer to
-// seenFull. It also stores the offset of one record in every offsetSampleEvery. A healthy run therefore takes 24 bytes
-// per 1,024 records, and the worst case adds one bit per record.
+// Sightings stores one bit per record, in chunks of chunkRecords records. It drops a chunk whose records have all been
+// read, so its memory does not grow in a healthy run.
 type Sightings struct {
-	seen    []*seenBits // one bitmap per chunk of records; nil if none of them was read
+	begun   uint64      // the number of chunks up to the last record that was read
+	partial []seenChunk // those of the begun chunks that lack a record, in ascending order
 	spare   *seenBits   // a zeroed bitmap for reuse, released by the last chunk that became full
 	next    uint64      // 1 + the highest sequence number read
-	offsets []int64     // 1 + the offset of each sampled record; 0 if not seen
-	skips   []skip      // ranges that retention might have deleted, in ascending order
-	skipped bool        // true while the last skipped range has no end yet
+	read    uint64      // the number of different records read
+	offsets offsetSamples
+	skips   []skip // ranges that retention might have deleted, in ascending order
+	skipped bool   // true while the last skipped range has no end yet
+}
+
+type seenChunk struct {
+	index uint64
+	bits  *seenBits // nil if none of the records was read
 }
 
 type seenBits [chunkRecords / 64]uint64
-
-// seenFull is the shared bitmap of every chunk whose records have all been read.
-var seenFull seenBits
 
 // skip is a range of sequence numbers, [from, to), whose records retention might have deleted before they were read.
 // The range lies between the last record seen before the deleted offsets and the first record seen after them.
@@ -42,11 +49,8 @@ func (s *Sightings) See(seq uint64, offset int64) Sighting {
 		return Duplicate
 	}
 	s.mark(seq)
-	if seq%offsetSampleEvery == 0 {
-		s.offsets = grown(s.offsets, int(seq/offsetSampleEvery))
-		s.offsets[seq/offsetSampleEvery] = offset + 1
-	}
-	if seq < s.next {
+	s.offsets.set(seq, offset)
+	if s.read++; seq < s.next {
 		return Reordered
 	}
 	if s.skipped {
@@ -56,24 +60,31 @@ func (s *Sightings) See(seq uint64, offset int64) Sighting {
 	return Good
 }
 
-// grown extends the list to at least i+1 elements and returns it.
-func grown[T any](list []T, i int) []T {
-	if i < len(list) {
-		return list
+// Gaps returns how many records before the highest record that was read are missing.
+func (s *Sightings) Gaps() int64 { return int64(s.next - s.read) }
+
+// find returns the position of a chunk in s.partial, and whether it is there.
+func (s *Sightings) find(index uint64) (int, bool) {
+	if last := len(s.partial) - 1; last >= 0 && s.partial[last].index == index {
+		return last, true
 	}
-	return append(list, make([]T, i+1-len(list))...)
+	return slices.BinarySearchFunc(s.partial, index,
+		func(c seenChunk, index uint64) int { return cmp.Compare(c.index, index) })
 }
 
 func (s *Sightings) mark(seq uint64) {
-	ci, i := int(seq/chunkRecords), seq%chunkRecords
-	s.seen = grown(s.seen, ci)
-	if s.seen[ci] == nil {
+	for ; s.begun <= seq/chunkRecords; s.begun++ {
+		s.partial = append(s.partial, seenChunk{index: s.begun})
+	}
+	at, _ := s.find(seq / chunkRecords)
+	c, i := &s.partial[at], seq%chunkRecords
+	if c.bits == nil {
 		if s.spare == nil {
 			s.spare = new(seenBits)
 		}
-		s.seen[ci], s.spare = s.spare, nil
+		c.bits, s.spare = s.spare, nil
 	}
-	bits := s.seen[ci]
+	bits := c.bits
 	bits[i/64] |= 1 << (i % 64)
 	if bits[i/64] != math.MaxUint64 {
 		return
@@ -84,16 +95,17 @@ func (s *Sightings) mark(seq uint64) {
 		}
 	}
 	*bits = seenBits{}
-	s.seen[ci], s.spare = &seenFull, bits
+	s.partial, s.spare = slices.Delete(s.partial, at, at+1), bits
 }
 
 // Has reports whether the record with the given sequence number was read.
 func (s *Sightings) Has(seq uint64) bool {
-	ci, i := seq/chunkRecords, seq%chunkRecords
-	if ci >= uint64(len(s.seen)) || s.seen[ci] == nil {
+	if seq >= s.next {
 		return false
 	}
-	return s.seen[ci] == &seenFull || s.seen[ci][i/64]>>(i%64)&1 == 1
+	at, partial := s.find(seq / chunkRecords)
+	i := seq % chunkRecords
+	return !partial || s.partial[at].bits != nil && s.partial[at].bits[i/64]>>(i%64)&1 == 1
 }
 
 // Skip notes that the reader skips offsets of the partition because they were deleted.
@@ -107,12 +119,12 @@ func (s *Sightings) Skip() {
 // argument is true if the record might have been at one of the deleted offsets that were reported with Skip.
 func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) {
 	skips := s.skips
-	for ci := range p.chunks {
-		c := &p.chunks[ci]
-		if ci < len(s.seen) && s.seen[ci] == &seenFull || c.bits == nil && c.uniform != Acked {
+	for ci := range p.begun {
+		_, partial := s.find(ci)
+		if c := p.chunk(ci); ci < s.begun && !partial || c.bits == nil && c.uniform != Acked {
 			continue
 		}
-		for seq := uint64(ci) * chunkRecords; seq < uint64(ci+1)*chunkRecords; seq++ {
+		for seq := ci * chunkRecords; seq < (ci+1)*chunkRecords; seq++ {
 			if p.FateOf(seq) != Acked || s.Has(seq) {
 				continue
 			}
@@ -128,18 +140,14 @@ func (s *Sightings) Missing(p *Partition, found func(seq uint64, skipped bool)) 
 // These are the records that p does not list as acknowledged, and the records whose offset was sampled. The callback
 // gets the offset -1 if the offset was not sampled.
 func (s *Sightings) Suspects(p *Partition, found func(seq uint64, offset int64)) {
-	for ci := range s.seen {
+	for ci := range s.begun {
 		step := uint64(1)
-		if ci < len(p.chunks) && p.chunks[ci] == (chunk{settled: chunkRecords, uniform: Acked}) {
+		if c := p.chunk(ci); c.allAcked() {
 			step = offsetSampleEvery
 		}
-		for seq := uint64(ci) * chunkRecords; seq < uint64(ci+1)*chunkRecords; seq += step {
-			switch {
-			case !s.Has(seq):
-			case seq%offsetSampleEvery == 0:
-				found(seq, s.offsets[seq/offsetSampleEvery]-1)
-			case p.FateOf(seq) != Acked:
-				found(seq, -1)
+		for seq := ci * chunkRecords; seq < (ci+1)*chunkRecords; seq += step {
+			if offset := s.offsets.get(seq); s.Has(seq) && (offset >= 0 || p.FateOf(seq) != Acked) {
+				found(seq, offset)
 			}
 		}
 	}

@@ -12,8 +12,10 @@ func (p *Partition) MarshalBinary() ([]byte, error) {
 	put := func(v uint64) { b = binary.AppendUvarint(b, v) }
 	put(p.sent)
 	put(uint64(p.End))
+	put(p.begun)
 	put(uint64(len(p.chunks)))
 	for _, c := range p.chunks {
+		put(c.index)
 		put(uint64(c.settled))
 		if c.bits == nil {
 			put(uint64(c.uniform))
@@ -24,8 +26,9 @@ func (p *Partition) MarshalBinary() ([]byte, error) {
 			put(word)
 		}
 	}
-	put(uint64(len(p.placed)))
-	for _, offset := range p.placed {
+	put(uint64(p.placed.doublings))
+	put(uint64(len(p.placed.list)))
+	for _, offset := range p.placed.list {
 		put(uint64(offset))
 	}
 	put(uint64(len(p.Uncommitted)))
@@ -56,9 +59,9 @@ func (p *Partition) UnmarshalBinary(b []byte) (err error) {
 		b = b[n:]
 		return v
 	}
-	*p = Partition{sent: next(), End: int64(next())}
+	*p = Partition{sent: next(), End: int64(next()), begun: next()}
 	for n := next(); n > 0 && err == nil; n-- {
-		c := chunk{settled: uint16(next())}
+		c := chunk{index: next(), settled: uint16(next())}
 		if fate := next(); fate != mixed {
 			c.uniform = Fate(fate)
 		} else {
@@ -69,8 +72,9 @@ func (p *Partition) UnmarshalBinary(b []byte) (err error) {
 		}
 		p.chunks = append(p.chunks, c)
 	}
+	p.placed.doublings = uint8(next())
 	for n := next(); n > 0 && err == nil; n-- {
-		p.placed = append(p.placed, int64(next()))
+		p.placed.list = append(p.placed.list, int64(next()))
 	}
 	for n := next(); n > 0 && err == nil; n-- {
 		p.Uncommitted = append(p.Uncommitted, Span{next(), next(), next(), next() == 1})
