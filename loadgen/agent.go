@@ -94,8 +94,10 @@ func (s samplesStep) apply(_ context.Context, l *load) (any, error) {
 
 // planStep gives an agent everything that a load in the coordinator's process takes from the session.
 type planStep struct {
-	Config     Config // without the login, the samples and the agents
-	Login      []byte // from login.Pack
+	Config Config // without the login, the samples and the agents
+	// Login and PipelineLogin come from login.Pack.
+	Login, PipelineLogin []byte
+
 	Part       part
 	Partitions []int // of each topic
 	WallOffset time.Duration
@@ -107,6 +109,9 @@ const wallErrorMin = time.Second
 func (p planStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	cfg := &p.Config
 	if cfg.TLS, cfg.SASL, err = login.Unpack(p.Login); err != nil {
+		return nil, usage("%w", err)
+	}
+	if cfg.Pipeline.TLS, cfg.Pipeline.SASL, err = login.Unpack(p.PipelineLogin); err != nil {
 		return nil, usage("%w", err)
 	}
 	if len(l.samples) > 0 {

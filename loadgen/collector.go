@@ -73,7 +73,9 @@ func (s *session) drive(ctx context.Context) error {
 	s.draining.Store(true)
 	drainErr := s.drain(background)
 	var reached []int64
-	if s.cfg.consumes() && s.crew.failure() == nil {
+	if s.cfg.piped() && s.crew.failure() == nil {
+		s.awaitPipeline()
+	} else if s.cfg.consumes() && s.crew.failure() == nil {
 		reached = s.awaitConsumers(ctx)
 	}
 	quit()
@@ -142,6 +144,7 @@ func (s *session) drain(ctx context.Context) error {
 	s.outcome.Ends = append(s.outcome.Ends, s.first...)
 	return ask(ctx, s.crew, drainStep{}, func(_ *member, o *outcome) {
 		s.outcome.add(o.Lag, o.Last)
+		s.outcome.Possible += o.Possible
 		if s.outcome.Commits == nil {
 			s.outcome.Commits = o.Commits
 		} else if o.Commits != nil {

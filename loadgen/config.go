@@ -137,6 +137,8 @@ type Config struct {
 	// of Client.RetryBackoff. Use a low value to measure the length of an outage.
 	RetryEvery time.Duration
 
+	Pipeline Pipeline
+
 	TLS  TLSConfig
 	SASL SASLConfig
 
@@ -301,6 +303,7 @@ func (c *Config) setDefaults() {
 	c.DeliveryTimeout = cmp.Or(c.DeliveryTimeout, time.Minute)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 30*time.Second)
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, 10*time.Second)
+	c.setPipelineDefaults()
 	c.ProbeDuration = cmp.Or(c.ProbeDuration, max(time.Second, time.Duration(c.producersEach())*time.Millisecond))
 	c.Workload.setDefaults()
 	c.Profile.setDefaults()
@@ -414,7 +417,8 @@ func (c *Config) effective() map[string]any {
 		"backlog_bytes": c.Backlog, "backlog_drain": c.BacklogDrain, "batch_bytes": c.BatchBytes,
 		"client_id": c.ClientID, "agents": len(c.Agents), "transactions": c.Transactions,
 		"commit_every_ns": c.CommitEvery, "abort_share": c.AbortShare, "isolation": c.Isolation,
-		"tombstones": c.Tombstones, "client": c.Client,
+		"tombstones": c.Tombstones, "client": c.Client, "read_topic": c.Pipeline.Topic,
+		"read_brokers": c.Pipeline.Brokers, "read_transformed": c.Pipeline.Transforms,
 	}
 	if s := c.Workload.Samples; s != nil {
 		optional["sample_values"], optional["sample_keys"] = len(s.values()), len(s.Keys)

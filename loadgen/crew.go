@@ -98,6 +98,11 @@ func (c *crew) brief(ctx context.Context, s *session) (err error) {
 	if plan.Login, err = login.Pack(s.cfg.TLS, s.cfg.SASL); err != nil {
 		return usage("%w", err)
 	}
+	out := &plan.Config.Pipeline
+	if plan.PipelineLogin, err = login.Pack(out.TLS, out.SASL); err != nil {
+		return usage("%w", err)
+	}
+	out.TLS, out.SASL = TLSConfig{}, SASLConfig{}
 	var samples []byte
 	if w := &plan.Config.Workload; w.Samples != nil {
 		if samples, err = json.Marshal(w.Samples); err != nil {

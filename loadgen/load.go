@@ -59,6 +59,7 @@ type load struct {
 
 	cons     *consumers // the consumers without a group; nil if there are none
 	groups   *groups    // nil without Config.Groups
+	pipe     *pipe      // nil unless this process reads the output of a pipeline
 	gate     gate       // pauses the consumers while a backlog is built
 	fetchErr client.Errors
 	found    findingsBoard
@@ -113,6 +114,7 @@ func (l *load) close() {
 	}
 	l.cons.close()
 	l.groups.close()
+	l.pipe.close()
 }
 
 // openWindow sets the start and the end of the warm-up and the timed window.
@@ -193,6 +195,8 @@ type outcome struct {
 	Lag  lag
 	Last int64   // the time of the last acknowledgement; 0 if there was none
 	Ends []int64 // 1 + the highest acknowledged offset of each partition
+	// Possible counts the records that a read_committed consumer may find.
+	Possible int64
 	// Commits holds the commit latencies. It is nil if there are none.
 	Commits *histogram
 	// Partitions is nil unless the run measures brokers.
@@ -233,6 +237,7 @@ func (l *load) drain(ctx context.Context, timeout time.Duration) (*outcome, erro
 			o.Partitions[int(p.first)+i].add(served)
 		}
 		for i := range p.ledger.Parts {
+			o.Possible += p.ledger.Parts[i].Possible()
 			end := &o.Ends[int(p.first)+i]
 			*end = max(*end, p.ledger.Parts[i].End)
 		}

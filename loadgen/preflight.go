@@ -86,6 +86,8 @@ func (c *Config) checkExisting(topic *client.Topic, configs topicConfigs) error 
 // checkReadable rejects a topic whose records the run would be unable to read or to verify.
 func (c *Config) checkReadable(topic *client.Topic, configs topicConfigs) error {
 	switch {
+	case c.piped():
+		return nil
 	case topic.Unreadable && (c.Verify || c.Consumers > 0):
 		return client.Refusal(fmt.Errorf("this user may not read topic %s: grant the right Read, or run without "+
 			"verification and consumers", topic.Name))

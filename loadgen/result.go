@@ -113,6 +113,8 @@ type Detail struct {
 	Consumption *Consumption `json:"consumption,omitempty"`
 	// Fleet describes the agents. It is nil if this process sent the load.
 	Fleet *Fleet `json:"fleet,omitempty"`
+	// Pipeline is nil unless the run read its records from another topic.
+	Pipeline *PipelineResult `json:"pipeline,omitempty"`
 	// Breakdown is nil without Config.Events.
 	Breakdown *Breakdown `json:"breakdown,omitempty"`
 	// Notes says what was unusual about the cluster at the start, such as a broker that was down.
@@ -128,7 +130,7 @@ type Detail struct {
 // includes the Verification if it has findings, or transactions or keys were verified, because the Report lacks fields.
 func (r *Result) document() any {
 	d, v := &r.Detail, r.Detail.Verification
-	if v != nil && v.Keys == 0 && d.Transactions == nil && v.rareOffences() == "" {
+	if v != nil && v.Keys == 0 && d.Transactions == nil && d.Pipeline == nil && v.rareOffences() == "" {
 		v = nil
 	}
 	return struct {
@@ -143,8 +145,9 @@ func (r *Result) document() any {
 		Breakdown    *Breakdown       `json:"breakdown,omitempty"`
 		Notes        []string         `json:"notes,omitempty"`
 		Stopped      string           `json:"stopped,omitempty"`
+		Pipeline     *PipelineResult  `json:"pipeline,omitempty"`
 	}{&r.Report, addCounts(map[string]int64{}, "", d.Errors), d.Interrupted, d.Failure, d.Consumption, d.Fleet,
-		d.Transactions, v, d.Breakdown, d.Notes, d.Stopped}
+		d.Transactions, v, d.Breakdown, d.Notes, d.Stopped, d.Pipeline}
 }
 
 // JSON returns the object that `dyno load --json` prints, with a final newline.
@@ -170,6 +173,8 @@ func (r *Result) Violation() string {
 		return r.system.Violation(r)
 	case v == nil:
 		return ""
+	case r.Detail.Pipeline != nil:
+		return r.Detail.Pipeline.violation(r)
 	case r.Detail.Mode == modeRead:
 		if v.Corrupted > 0 {
 			return fmt.Sprintf("%d corrupted and %d good records", v.Corrupted, v.Read)
@@ -278,6 +283,7 @@ func (r *Result) writeLoad(w io.Writer) {
 		fmt.Fprintf(w, "live consumers\t%d records\n", *d.Live)
 	}
 	d.Consumption.write(w)
+	d.Pipeline.write(w)
 	r.writeVerification(w)
 	if d.Kept {
 		fmt.Fprintln(w, "topic\tkept despite --delete, so that its records can be inspected")

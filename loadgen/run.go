@@ -241,5 +241,9 @@ func (s *session) startConsumers(ctx context.Context) (err error) {
 	if s.cfg.Groups > 0 {
 		s.announce("join")
 	}
-	return s.crew.tell(ctx, consumeStep{s.first})
+	return ask(ctx, s.crew, consumeStep{s.first}, func(_ *member, note string) {
+		if note != "" {
+			s.notes = append(s.notes, note)
+		}
+	})
 }

@@ -188,6 +188,9 @@ func (p *producer) emit(s *slot, intended, now int64) {
 		Covered: s.covered}
 	h.Tag(s.rec.Timestamp.UnixMilli())
 	h.Stamp(header, s.rec.Key, crc)
+	if l.cfg.Pipeline.Transforms { // the pipeline may keep only the record headers
+		s.addCopy(header)
+	}
 	p.sent.Add(1)
 	p.cl.TryProduce(p.ctx, &s.rec, s.promise)
 }

@@ -23,7 +23,7 @@ func init() {
 		samplesStep{}, planStep{}, pingStep{}, finishStep{}, checkStep{},
 		prepareStep{}, consumeStep{}, windowStep{}, sendStep{}, sampleStep{},
 		steerStep{}, countersStep{}, drainStep{}, positionsStep{}, exportStep{}, importStep{}, verifyStep{},
-		coverageStep{}, []offsetSet{},
+		coverageStep{}, []offsetSet{}, pipeStep{},
 		pong{}, &sample{}, counters{}, &outcome{}, findings{},
 	} {
 		gob.Register(v)
@@ -63,10 +63,18 @@ func (p prepareStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	return capacity, nil
 }
 
-// consumeStep starts the live consumers at the given offsets, and waits until the members of groups have joined.
+// consumeStep starts the live consumers at the given offsets, and waits until the members of groups have joined. The
+// reply is a note for the user, or nil.
 type consumeStep struct{ From []int64 }
 
 func (c consumeStep) apply(ctx context.Context, l *load) (_ any, err error) {
+	if l.cfg.piped() {
+		note := ""
+		if l.verifierOf(0) == l.part.Index {
+			l.pipe, note, err = startPipe(ctx, l)
+		}
+		return note, err
+	}
 	if l.cons, err = startConsumers(l, c.From); err != nil || l.cfg.Groups == 0 {
 		return nil, err
 	}

@@ -49,6 +49,9 @@ func (s *session) result(v *Verification) *Result {
 		r.Detail.Begun = r.begun
 		r.Detail.Events, r.Detail.EventsDropped = s.events.result(s.start)
 	}
+	if cfg.piped() {
+		r.Detail.Pipeline = &PipelineResult{cfg.Pipeline.Topic, cfg.Pipeline.Timeout}
+	}
 	if why := s.stopped.Load(); why != nil {
 		r.Detail.Stopped = *why
 	}

@@ -66,7 +66,8 @@ func (c *Config) validate() error {
 // validateParts checks the nested settings, and the constraints that involve several settings.
 func (c *Config) validateParts() error {
 	if err := cmp.Or(c.Workload.validate(), c.Profile.validate(), checkLogin(&c.TLS, &c.SASL), c.validateTopics(),
-		c.validateConsumers(), c.validateTransactions(), c.validateCompaction(), c.validateClient()); err != nil {
+		c.validateConsumers(), c.validateTransactions(), c.validateCompaction(), c.validateClient(),
+		c.validatePipeline()); err != nil {
 		return err
 	}
 	_, compresses := codecs[c.Compression]

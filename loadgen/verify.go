@@ -162,7 +162,7 @@ func (s *session) verify(ctx context.Context) (*Verification, error) {
 	step := verifyStep{From: s.first, To: s.final}
 	if s.cfg.VerifyLive {
 		// At acks 1 and 0, the end offsets may have grown since the consumers last caught up.
-		if s.behind == nil {
+		if s.behind == nil && !s.cfg.piped() {
 			s.behind = s.catchUp(ctx, s.final, false)
 		}
 		if s.behind != nil {
@@ -247,7 +247,12 @@ type findings struct {
 
 func (v verifyStep) apply(ctx context.Context, l *load) (_ any, err error) {
 	var found *Verification
-	if l.cfg.VerifyLive {
+	if l.pipe != nil {
+		l.pipe.close()
+		found = l.pipe.audit.finish()
+	} else if l.cfg.piped() {
+		found = &Verification{}
+	} else if l.cfg.VerifyLive {
 		found, err = l.finishLive(ctx, v.To, v.Acked)
 	} else {
 		found, err = l.readBack(ctx, v.From, v.To)

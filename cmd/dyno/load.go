@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -53,6 +54,7 @@ type loadFlags struct {
 	saturate, read             bool
 	application                applicationFlags
 	cluster                    clusterFlags
+	pipeline                   pipelineFlags
 	result                     loadResultFlags
 	agents                     agentFlags
 }
@@ -146,6 +148,7 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 	f.BoolVar(&cfg.VerifyLive, "verify-live", false,
 		"verify every record during the load, so that retention can delete records before the run ends")
 	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload")
+	fl.pipeline.add(cmd, &cfg.Pipeline)
 	fl.result.add(cmd)
 	fl.agents.add(cmd)
 }
@@ -166,7 +169,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 		return err
 	}
 	fl.cluster.noteUnused(cmd)
-	if err := applyClientFlags(cmd, cfg); err != nil {
+	if err := cmp.Or(applyClientFlags(cmd, cfg), fl.pipeline.apply(&cfg.Pipeline)); err != nil {
 		return err
 	}
 	if err := noZeros(cmd, "rate", "closed-loop", "records", "duration", "producers",
@@ -174,7 +177,7 @@ func (fl *loadFlags) apply(cmd *cobra.Command, cfg *loadgen.Config) (err error) 
 		return err
 	}
 	for _, name := range []string{"topic", "group-prefix", "client-id", "values-from", "keys-from", "headers-from",
-		"isolation"} {
+		"isolation", "read-topic", "metrics"} {
 		if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
 			return usageError("--%s is empty: give a name", name)
 		}
@@ -218,7 +221,8 @@ func (fl *loadFlags) checkRead(cmd *cobra.Command) error {
 		"compression", "linger", "inflight", "verify", "workload", "verify-live", "until-steady", "steady-for",
 		"topic-config", "groups", "group-prefix", "rebalance-every", "backlog", "backlog-drain", "batch-bytes",
 		"values-from", "keys-from", "headers-from", "transactions", "commit-every", "abort-share", "tombstones",
-		"until-stopped", "metrics", "group-protocol"} {
+		"until-stopped", "metrics", "group-protocol", "read-topic", "read-brokers", "read-command-config",
+		"read-transformed", "read-timeout"} {
 		if cmd.Flags().Changed(name) {
 			return usageError("--read sends nothing: omit --%s", name)
 		}

@@ -33,7 +33,8 @@ func (fl *agentFlags) printManifest(cmd *cobra.Command, cfg loadgen.Config) erro
 		}
 		return nil
 	})
-	if err := cmp.Or(err, fl.validate(cfg), job.AddLogin(cfg.TLS, cfg.SASL, value("command-config"))); err != nil {
+	if err := cmp.Or(err, fl.validate(cfg), job.AddLogin(cfg.TLS, cfg.SASL, value("command-config")),
+		job.AddLogin(cfg.Pipeline.TLS, cfg.Pipeline.SASL, value("read-command-config"))); err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
 	manifest, steps, err := job.Render()

@@ -37,7 +37,8 @@ func (fl *loadResultFlags) add(cmd *cobra.Command) {
   e2e-p99=50ms  end-to-end latency, with the same quantiles
   rate=0.99     lowest share of the requested rate
   errors=0      failed and unknown records; an error that a retry overcame does not count
-  lag=1000      highest consumer lag, in records`)
+  lag=1000      highest consumer lag, in records
+  duplicated=0  duplicated records, for a pipeline or --acks 1; also reordered=0`)
 	f.DurationVar(&fl.stopAfter, "slo-stop-after", 0,
 		"end the load early, and keep its result, once a limit of --slo has been missed in every second for this long")
 	f.StringVar(&fl.metrics, "metrics", "",

@@ -139,6 +139,9 @@ func (o *LoadOutcome) safety(r *loadgen.Result) Judgement {
 		return Judgement{record.Unclear, "Records not all checked", r.Incomplete()}
 	case r.Detail.Mode == ModeRead:
 		return Judgement{record.OK, "Records intact", "no record that was read is corrupted"}
+	case r.Detail.Pipeline != nil && v.Lost == 0:
+		return Judgement{record.OK, "Records arrived", fmt.Sprintf("no acknowledged record is missing from topic "+
+			"%.80s; %d duplicated and %d reordered", r.Detail.Pipeline.Topic, v.Duplicated, v.Reordered)}
 	case v.Lost+v.Duplicated+v.Reordered > 0:
 		return Judgement{record.Unclear, "Records not safe", fmt.Sprintf(
 			"%d lost, %d duplicated and %d reordered, which this acks level allows", v.Lost, v.Duplicated, v.Reordered)}

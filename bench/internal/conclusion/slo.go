@@ -70,7 +70,7 @@ func ParseLimit(text string, cfg *loadgen.Config) (Limit, error) {
 			return l, fmt.Errorf("--slo %q: want a share of the requested rate between 0 and 1, such as rate=0.99",
 				text)
 		}
-	case "errors", "lag":
+	case "errors", "lag", "duplicated", "reordered":
 		n, err := strconv.ParseUint(value, 10, 63)
 		if l.Limit = float64(n); err != nil {
 			return l, fmt.Errorf("--slo %q: want a number of records, such as %s=0", text, name)
@@ -79,8 +79,8 @@ func ParseLimit(text string, cfg *loadgen.Config) (Limit, error) {
 		rest, e2e := strings.CutPrefix(strings.ToLower(text), "e2e-")
 		quantile, atMost, err := ParseQuantileLimit(rest)
 		if err != nil {
-			return l, fmt.Errorf("--slo %q: %w; other limits are e2e-QUANTILE=TIME, rate=SHARE, errors=RECORDS and "+
-				"lag=RECORDS", text, err)
+			return l, fmt.Errorf("--slo %q: %w; other limits are e2e-QUANTILE=TIME, rate=SHARE, errors=RECORDS, "+
+				"lag=RECORDS, duplicated=RECORDS and reordered=RECORDS", text, err)
 		}
 		l.Figure, l.Limit = "response_"+quantile, float64(atMost)
 		if e2e {
@@ -100,8 +100,10 @@ func (l *Limit) unmeasurable(cfg *loadgen.Config) string {
 		return "with --acks 0, brokers send no responses"
 	case kind == "rate" && cfg.Rate == 0:
 		return "the load requests no rate; add --rate"
-	case (kind == "e2e" || kind == "lag") && cfg.Consumers == 0 && cfg.Groups == 0:
+	case (kind == "e2e" || kind == "lag") && cfg.Consumers == 0 && cfg.Groups == 0 && cfg.Pipeline.Topic == "":
 		return "the load has no consumers; add --consumers or --groups"
+	case slices.Contains(faults, kind) && !cfg.Verify && !cfg.VerifyLive && cfg.Pipeline.Topic == "":
+		return "the load verifies no records; add --verify"
 	}
 	return ""
 }

@@ -38,6 +38,8 @@ func (l *Limit) missedIn(sec *loadgen.Second) (missed, measured bool) {
 		return float64(sec.Acked) < l.Limit*float64(sec.Due), sec.Due > 0
 	case "errors":
 		return sec.Errors > 0 && float64(sec.AllErrors) > l.Limit, sec.Errors+sec.Acked > 0
+	case "duplicated", "reordered":
+		return false, false
 	case "lag":
 		return float64(sec.Lag) > l.Limit, true
 	}

@@ -188,13 +188,16 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// ErrNoTopic is wrapped by the error of Await for a missing topic.
+var ErrNoTopic = errors.New("does not exist")
+
 // Await waits until every partition has a leader. The boolean argument says that the topics are still being created, so
 // Await waits for them to appear. Otherwise a missing topic is an error.
 func (t *Topics) Await(ctx context.Context, coming bool) error {
 	absent := func(err error) bool { return !coming && errors.Is(err, kerr.UnknownTopicOrPartition) }
 	name, err := t.await(ctx, absent)
 	if absent(err) {
-		return fmt.Errorf("%w: create it, or give --create", refusal{fmt.Errorf("topic %s does not exist", name)})
+		return fmt.Errorf("%w: create it, or give --create", refusal{fmt.Errorf("topic %s %w", name, ErrNoTopic)})
 	}
 	if err != nil {
 		return err

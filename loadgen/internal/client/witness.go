@@ -61,6 +61,9 @@ func NewWitness() *Witness {
 // Listen enables debug logging for a short time (listenFor), to capture the errors of retried batches.
 func (w *Witness) Listen() { w.until.Store(time.Now().Add(listenFor).UnixNano()) }
 
+// Quiet disables debug logging, for clients that produce nothing.
+func (w *Witness) Quiet() { w.until.Store(0) }
+
 // OnBrokerConnect records the error if a connection failed during the dial, the TLS handshake or authentication.
 func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
 	if isFailure(err) {

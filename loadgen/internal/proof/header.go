@@ -3,6 +3,7 @@
 package proof
 
 import (
+	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 
@@ -23,7 +24,7 @@ import (
 // hashes only 32 header bytes and the key. A record header that a proxy appends is not covered.
 //
 // If the value must stay unchanged, the header is detached: it is the value of a record header named Detached, and the
-// whole value is the body.
+// whole value is the body. If the value begins with the same bytes, the record header is only a copy.
 const (
 	Detached    = "dyno"
 	CoveredMax  = 255
@@ -139,6 +140,9 @@ func Peek(r *kgo.Record) Header {
 func split(r *kgo.Record) (header, body []byte) {
 	for i := len(r.Headers) - 1; i >= 0; i-- { // the user's own record headers come first, and may have the same name
 		if h := &r.Headers[i]; h.Key == Detached && len(h.Value) == HeaderBytes && hasMagic(h.Value) {
+			if bytes.HasPrefix(r.Value, h.Value) {
+				break
+			}
 			return h.Value, r.Value
 		}
 	}

@@ -22,3 +22,21 @@ func (p *Partition) SpanOf(seq uint64) *Span {
 
 // Certain reports whether the producer knows that a record was stored, and that its transaction, if any, was committed.
 func (p *Partition) Certain(seq uint64) bool { return p.FateOf(seq) == Acked && p.SpanOf(seq) == nil }
+
+// Possible counts the records that were neither rejected nor aborted.
+func (p *Partition) Possible() int64 {
+	n := int64(p.sent)
+	for _, span := range p.Uncommitted {
+		if span.Aborted {
+			n -= int64(span.To - span.From)
+		}
+	}
+	for _, c := range p.chunks {
+		for seq := c.index * chunkRecords; seq < min((c.index+1)*chunkRecords, p.sent); seq++ {
+			if span := p.SpanOf(seq); p.FateOf(seq) == Failed && (span == nil || !span.Aborted) {
+				n--
+			}
+		}
+	}
+	return n
+}
