@@ -19,6 +19,7 @@ func BenchmarkAgainstPlainClient(b *testing.B) {
 	for name, size := range map[string]int{"100B": 100, "1KiB": 1024} {
 		b.Run(name, func(b *testing.B) {
 			cfg := Config{Brokers: []string{"unused:1"}, Topic: "t", Workload: Workload{Size: Size{Fixed: size}}}
+			cfg.Events = true // as in dyno load
 			cfg.setDefaults()
 			var ratios []float64
 			for b.Loop() {

@@ -249,3 +249,29 @@ func TestLedgerSurvivesATransfer(t *testing.T) {
 		t.Error("a truncated ledger was accepted")
 	}
 }
+
+// The memory of a healthy run stays level, and misplaced records are still found.
+func TestHealthyRunStaysLevel(t *testing.T) {
+	const n = 7*24*60*60*10 + 1 // a week at 10 records/s
+	l, seen := NewLedger(1), Sightings{}
+	p := &l.Parts[0]
+	for range n {
+		seq := l.Next(0)
+		l.Settle(0, seq, Acked)
+		l.Place(0, seq, int64(seq), true)
+		seen.See(seq, int64(seq)+1)
+	}
+	if len(p.chunks) > 1 || len(seen.partial) > 1 || len(p.placed.list)+len(seen.offsets.list) > 2*offsetSamplesMax {
+		t.Errorf("%d and %d chunks, and %d offsets", len(p.chunks), len(seen.partial), len(p.placed.list))
+	}
+	var misplaced int
+	seen.Missing(p, func(seq uint64, _ bool) { t.Fatalf("record %d is missing", seq) })
+	seen.Suspects(p, func(seq uint64, offset int64) {
+		if p.Misplaced(seq, offset) {
+			misplaced++
+		}
+	})
+	if misplaced < offsetSamplesMax/2 {
+		t.Errorf("%d misplaced records were found", misplaced)
+	}
+}

@@ -1,0 +1,194 @@
+package loadtest
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Fault may change the response of a broker, and returns how long the response is delayed. The calls are serialised.
+type Fault func(broker int32, response kmsg.Response) time.Duration
+
+// FaultyCluster is like Cluster, but passes every response through a fault on its way to the client.
+func FaultyCluster(t testing.TB, fault Fault, opts ...kfake.Opt) *kfake.Cluster {
+	t.Helper()
+	p, brokers := &proxy{fault: fault}, int32(0)
+	t.Cleanup(p.relays.Wait)
+	return Cluster(t, append(opts, kfake.ListenFn(func(network, address string) (net.Listener, error) {
+		l, err := new(net.ListenConfig).Listen(t.Context(), network, address)
+		brokers++
+		return &faultyListener{l, p, brokers - 1, t.Context().Done()}, err
+	}))...)
+}
+
+// proxy owns the goroutines that relay the connections.
+type proxy struct {
+	mu     sync.Mutex
+	fault  Fault // guarded by mu
+	relays sync.WaitGroup
+}
+
+type faultyListener struct {
+	net.Listener
+	*proxy
+	broker int32
+	done   <-chan struct{}
+}
+
+// inFlightMax limits the requests and the delayed responses of a connection.
+const inFlightMax = 1024
+
+type delayed struct {
+	frame []byte
+	due   time.Time
+}
+
+func (l *faultyListener) Accept() (net.Conn, error) {
+	client, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	near, far := net.Pipe()
+	asked, out := make(chan []byte, inFlightMax), make(chan delayed, inFlightMax)
+	closed := make(chan struct{})
+	l.relays.Go(func() {
+		select {
+		case <-closed:
+		case <-l.done:
+		}
+		_, _ = client.Close(), near.Close()
+	})
+	l.relays.Go(func() {
+		defer close(closed)
+		for frame := readFrame(client); frame != nil; frame = readFrame(client) {
+			asked <- frame[4:12]
+			if _, err := near.Write(frame); err != nil {
+				return
+			}
+		}
+	})
+	l.relays.Go(func() {
+		defer close(out)
+		for frame := readFrame(near); frame != nil; frame = readFrame(near) {
+			out <- l.change(<-asked, frame)
+		}
+	})
+	l.relays.Go(func() {
+		defer client.Close()
+		for d := range out {
+			select {
+			case <-time.After(time.Until(d.due)):
+				_, _ = client.Write(d.frame) // the reader notices a closed connection
+			case <-closed:
+			}
+		}
+	})
+	return addressed{far, client}, nil
+}
+
+// addressed is a pipe with the addresses of a real connection.
+type addressed struct {
+	net.Conn
+	real net.Conn
+}
+
+func (a addressed) LocalAddr() net.Addr  { return a.real.LocalAddr() }
+func (a addressed) RemoteAddr() net.Addr { return a.real.RemoteAddr() }
+
+// readFrame returns a message with its length, or nil after an error.
+func readFrame(r io.Reader) []byte {
+	frame := make([]byte, 4)
+	if _, err := io.ReadFull(r, frame); err != nil {
+		return nil
+	}
+	frame = append(frame, make([]byte, binary.BigEndian.Uint32(frame))...)
+	if _, err := io.ReadFull(r, frame[4:]); err != nil {
+		return nil
+	}
+	return frame
+}
+
+// change applies the fault to a response, given the start of its request's header.
+func (l *faultyListener) change(request, frame []byte) delayed {
+	now, response := time.Now(), kmsg.ResponseForKey(int16(binary.BigEndian.Uint16(request)))
+	response.SetVersion(int16(binary.BigEndian.Uint16(request[2:])))
+	header := 8
+	if response.IsFlexible() {
+		header++
+	}
+	if response.Key() == int16(kmsg.ApiVersions) || response.ReadFrom(frame[header:]) != nil {
+		return delayed{frame, now}
+	}
+	l.mu.Lock()
+	delay := l.fault(l.broker, response)
+	l.mu.Unlock()
+	frame = response.AppendTo(frame[:header:header])
+	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+	return delayed{frame, now.Add(delay)}
+}
+
+// Batch is an uncompressed batch in a fetch response.
+type Batch struct {
+	Partition int32
+	kmsg.RecordBatch
+	List     []kmsg.Record
+	WrongCRC bool
+}
+
+// ChangeBatches passes each batch of a fetch response to a callback, which may change the batch. It skips control
+// batches, and ignores other responses.
+func ChangeBatches(response kmsg.Response, change func(*Batch)) {
+	fetch, _ := response.(*kmsg.FetchResponse)
+	if fetch == nil {
+		return
+	}
+	const control = 1 << 5
+	for _, topic := range fetch.Topics {
+		for i := range topic.Partitions {
+			p, out := &topic.Partitions[i], []byte{}
+			for rest := p.RecordBatches; len(rest) > 0; {
+				b := Batch{Partition: p.Partition}
+				if b.ReadFrom(rest) != nil {
+					break
+				}
+				if rest = rest[12+b.Length:]; b.Attributes&control == 0 {
+					b.decode()
+					change(&b)
+					b.encode()
+				}
+				out = b.AppendTo(out)
+			}
+			p.RecordBatches = out
+		}
+	}
+}
+
+func (b *Batch) decode() {
+	for rest := b.Records; len(rest) > 0; {
+		var r kmsg.Record
+		size, n := binary.Varint(rest)
+		_ = r.ReadFrom(rest[:n+int(size)]) // the fake cluster stores what a client has encoded
+		b.List, rest = append(b.List, r), rest[n+int(size):]
+	}
+}
+
+func (b *Batch) encode() {
+	b.Records, b.NumRecords = nil, int32(len(b.List))
+	for _, r := range b.List {
+		r.Length = 0
+		r.Length = int32(len(r.AppendTo(nil)) - 1)
+		b.Records = r.AppendTo(b.Records)
+	}
+	raw := b.AppendTo(nil)
+	b.Length, b.CRC = int32(len(raw)-12), int32(crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)))
+	if b.WrongCRC {
+		b.CRC++
+	}
+}

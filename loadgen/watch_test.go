@@ -1,0 +1,146 @@
+package loadgen_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/bench"
+	"dyno/loadgen"
+	"dyno/loadgen/internal/loadtest"
+)
+
+func scrape(ctx context.Context, url string) string {
+	request, _ := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err.Error()
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	return string(body)
+}
+
+// A canary shows a loss in its metrics while it runs, and is judged as usual when it is stopped.
+func TestCanary(t *testing.T) {
+	t.Parallel()
+	metrics, err := loadgen.ServeMetrics("0")
+	if err != nil || !strings.HasPrefix(metrics.URL(), "http://127.0.0.1:") {
+		t.Fatal(err)
+	}
+	defer metrics.Close()
+	address := strings.TrimSuffix(strings.TrimPrefix(metrics.URL(), "http://"), "/metrics")
+	if _, err := loadgen.ServeMetrics(address); !errors.Is(err, loadgen.ErrUsage) {
+		t.Errorf("a port in use gives the error %v", err)
+	}
+	cfg := loadtest.Records(loadtest.FaultyCluster(t, once(recordFaults["lost"].change)), 0)
+	cfg.Rate, cfg.Linger, cfg.UntilStopped, cfg.VerifyLive, cfg.Events = 500, 50*time.Millisecond, true, true, true
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	const want = `dyno_load_faulty_records{kind="lost"} 2`
+	var page string
+	cfg.Watch = func(sec *loadgen.Second) string {
+		if metrics.Observe(sec); ctx.Err() == nil {
+			if page = scrape(t.Context(), metrics.URL()); strings.Contains(page, want) {
+				stop()
+			}
+		}
+		return ""
+	}
+	r, err := loadgen.Run(ctx, cfg)
+	if err != nil || r.Detail.Interrupted || *r.Lost != 2 || r.Detail.Censored != 0 {
+		t.Fatalf("%v, %+v", err, r)
+	}
+	problems, err := promlint.New(strings.NewReader(page)).Lint()
+	if err != nil || len(problems) > 0 || !strings.Contains(page, want) ||
+		!strings.Contains(page, `dyno_load_broker_service_seconds_count{broker="0"}`) {
+		t.Errorf("%v, %v in:\n%s", err, problems, page)
+	}
+}
+
+// A load ends once a limit has been missed for a while, whether the cluster is slow or silent.
+func TestStopAfterMissedLimit(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		limit string
+		delay time.Duration
+	}{"slow": {"p95=20ms", 50 * time.Millisecond}, "silent": {"p99=20ms", time.Hour}, "rate": {"rate=0.9", time.Hour}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			responses := 0
+			cfg := loadtest.Config(loadtest.FaultyCluster(t, func(_ int32, response kmsg.Response) time.Duration {
+				if response.Key() != int16(kmsg.Produce) {
+					return 0
+				} else if responses++; responses < 5 {
+					return min(c.delay, 50*time.Millisecond)
+				}
+				return c.delay
+			}))
+			cfg.Rate, cfg.Duration, cfg.DrainTimeout, cfg.Verify = 100, time.Hour, time.Second, false
+			limit, err := bench.ParseLoadLimit(c.limit, &cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			cfg.Watch = bench.GuardLoad([]bench.LoadLimit{limit}, 2*time.Second)
+			r := loadtest.Run(t, cfg)
+			o := bench.JudgeLoad(r, []bench.LoadLimit{limit}, nil)
+			if want := c.limit + " was missed in every second for 2s"; r.Detail.Stopped != want || o.Problem != "" ||
+				!strings.Contains(o.Missed(), want) || r.Acked == 0 {
+				t.Errorf("stopped %q; outcome %+v", r.Detail.Stopped, o)
+			}
+		})
+	}
+}
+
+// A slow load reaches every partition, and names the broker that leads none and the address that is down.
+func TestSlowLoadReachesAllPartitions(t *testing.T) {
+	t.Parallel()
+	c := loadtest.Cluster(t, kfake.NumBrokers(3), kfake.SeedTopics(12, "wide"))
+	for partition := range int32(12) {
+		if err := c.MoveTopicPartition("wide", partition, partition%2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cfg, down := loadtest.Records(c, 60), loadtest.Refusing(t)
+	cfg.Topic, cfg.Rate, cfg.Events, cfg.Brokers = "wide", 200, true, append(cfg.Brokers, down)
+	r := loadtest.RunClean(t, cfg)
+	text, _, page := shown(t, r)
+	for _, want := range []string{"got no load, because it leads no partition", down + " was unreachable at the start"} {
+		if r.Detail.Breakdown.IdlePartitions != 0 || !strings.Contains(text, want) || !strings.Contains(page, want) {
+			t.Errorf("want %q, and no idle partition:\n%s", want, text)
+		}
+	}
+}
+
+// The fetch requests carry the user's settings, and a group uses the protocol that the user has chosen.
+func TestClientSettings(t *testing.T) {
+	t.Parallel()
+	c := loadtest.Cluster(t)
+	cfg := loadtest.Records(c, 100)
+	cfg.Groups, cfg.Verify = 1, false
+	for name, value := range map[string]string{"fetch-min-bytes": "2", "fetch-max-bytes": "1MiB", "client-rack": "Z",
+		"max-partition-fetch-bytes": "64KiB", "fetch-max-wait-ms": "123", "group-protocol": "CONSUMER"} {
+		if err := cfg.SetClient(name, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	loadtest.Watch(c, kmsg.JoinGroup, func(kmsg.Request) { t.Error("a member uses the classic protocol") })
+	loadtest.Watch(c, kmsg.Fetch, func(request kmsg.Request) {
+		f := request.(*kmsg.FetchRequest)
+		if f.MinBytes != 2 || f.MaxBytes != 1<<20 || f.MaxWaitMillis != 123 || f.Rack != "Z" ||
+			len(f.Topics) > 0 && f.Topics[0].Partitions[0].PartitionMaxBytes != 64<<10 {
+			t.Errorf("a consumer sends %+v", f)
+		}
+	})
+	if r := loadtest.Run(t, cfg); *r.Consumed != 100 {
+		t.Errorf("%d records were consumed", *r.Consumed)
+	}
+}
