@@ -69,7 +69,8 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 		o.Offset, o.Producer, o.Seq = r.Offset, h.Producer, h.Seq
 		// An intact record in the wrong partition, or in a topic that its producer does not write to, counts as
 		// corrupted.
-		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition && (len(r.Key) > 0 || r.Key == nil || keyed)
+		valid := verdict == proof.Intact && int32(h.Partition) == o.Partition &&
+			(len(r.Key) > 0 || r.Key == nil || keyed)
 		if valid && int(h.Producer) != producer {
 			producer, seat, sent = int(h.Producer), roster.seat(int(h.Producer)), 0
 			if seat < len(p.seen) && roster.writer(p.topic, seat) == producer {

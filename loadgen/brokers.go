@@ -181,7 +181,8 @@ func (b *Breakdown) findOutliers() {
 			slices.Sort(others)
 			own, usual := rule.of(one.Service), others[(len(others)-1)/2]
 			if own >= rule.factor*usual && own-usual >= int64(rule.margin) {
-				one.Outlier = fmt.Sprintf("its %s is %s, against %s on the other brokers", rule.name, ms(own), ms(usual))
+				one.Outlier = fmt.Sprintf("its %s is %s, against %s on the other brokers", rule.name, ms(own),
+					ms(usual))
 			}
 		}
 	}
@@ -226,7 +227,8 @@ func (b *Breakdown) Unloaded() string {
 		case one.Partitions == 0:
 			list = append(list, one.Name()+" got no load, because it leads no partition of the topics")
 		default:
-			list = append(list, fmt.Sprintf("%s got no load, although it leads %d partitions", one.Name(), one.Partitions))
+			list = append(list, fmt.Sprintf("%s got no load, although it leads %d partitions", one.Name(),
+				one.Partitions))
 		}
 	}
 	if more := len(list) - slowestMax; more > 0 {
@@ -259,7 +261,8 @@ func (b *Breakdown) write(w io.Writer) {
 		if q := one.Service; q != nil {
 			times = ms(q.P50) + "\t" + ms(q.P99) + "\t" + ms(q.Max)
 		}
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%d\n", one.Name(), one.Partitions, formatRate(one.MsgsPerS, 0), times, one.Errors)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%d\n", one.Name(), one.Partitions, formatRate(one.MsgsPerS, 0), times,
+			one.Errors)
 	}
 	var slowest []string
 	for _, p := range b.Slowest[:min(len(b.Slowest), 3)] {

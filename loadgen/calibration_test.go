@@ -90,7 +90,8 @@ var recordFaults = map[string]struct {
 	}, counts{reordered: 1}},
 	"value": {func(b *loadtest.Batch) { b.List[1].Value = append(slices.Clip(b.List[1].Value), 0) },
 		counts{corrupted: 1, lost: 1}},
-	"header":    {func(b *loadtest.Batch) { b.List[1].Headers[0].Value = []byte("other") }, counts{corrupted: 1, lost: 1}},
+	"header": {func(b *loadtest.Batch) { b.List[1].Headers[0].Value = []byte("other") },
+		counts{corrupted: 1, lost: 1}},
 	"key":       {func(b *loadtest.Batch) { b.List[1].Key = []byte("other") }, counts{corrupted: 1, lost: 1}},
 	"timestamp": {func(b *loadtest.Batch) { b.List[1].TimestampDelta64 += 1000 }, counts{retimed: 1}},
 	"crc":       {func(b *loadtest.Batch) { b.WrongCRC = true }, counts{wrongCRC: 1}},
@@ -124,7 +125,9 @@ func TestCalibrationOfRecords(t *testing.T) {
 				t.Parallel()
 				want, changes := fault.want, []func(*testing.T, *loadgen.Config){change}
 				if kind == "group" && name == "crc" { // the group cannot pass the batch, so the run waits
-					changes = append(changes, func(_ *testing.T, c *loadgen.Config) { c.DrainTimeout = 3 * time.Second })
+					changes = append(changes, func(_ *testing.T, c *loadgen.Config) {
+						c.DrainTimeout = 3 * time.Second
+					})
 				}
 				r := runFaulty(t, once(fault.change), changes...)
 				v := r.Detail.Verification
@@ -168,7 +171,8 @@ func TestCalibrationOfAborts(t *testing.T) {
 				}
 				return 0
 			}, loadKinds[kind], func(_ *testing.T, c *loadgen.Config) { c.Transactions, c.AbortShare = true, 1 })
-			if v := r.Detail.Verification; v.Aborted != 600 || !strings.Contains(r.Violation(), "600 aborted but visible") {
+			v := r.Detail.Verification
+			if v.Aborted != 600 || !strings.Contains(r.Violation(), "600 aborted but visible") {
 				t.Errorf("found %+v; violation %q", v, r.Violation())
 			}
 		})
@@ -195,7 +199,8 @@ func TestCalibrationOfCommittedOffsets(t *testing.T) {
 			}, loadKinds[kind], func(_ *testing.T, c *loadgen.Config) { c.Groups = 1 })
 			text, object, page := shown(t, r)
 			const want = "the consumers missed 30 records"
-			if !strings.Contains(text, want) || !strings.Contains(page, want) || !strings.Contains(object, `"missed":30`) {
+			if !strings.Contains(text, want) || !strings.Contains(page, want) ||
+				!strings.Contains(object, `"missed":30`) {
 				t.Errorf("want %q in:\n%s\n%s", want, text, object)
 			}
 		})

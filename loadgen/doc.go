@@ -80,9 +80,9 @@
 //     have finished. A live verifier tracks what it has read separately, and compares that with the ledger at the end.
 //   - Recording a latency does not allocate. With few clients, its lock is contended only once a second, when the
 //     histograms are swapped.
-//   - Record buffers (slots) and histograms have a fixed size. The ledger grows by about 0.125 bits per completed
-//     record, or 0.44 bits with verification. Each second adds a few kilobytes of encoded histograms. With
-//     agents, the session writes these to a temporary file and holds no ledger.
+//   - Record buffers (slots) and histograms have a fixed size. The ledger grows only with the records that were not
+//     acknowledged. Each second adds a few kilobytes of encoded histograms, up to a limit; see history. With agents,
+//     the session writes these to a temporary file and holds no ledger.
 //
 // # Files
 //
@@ -93,6 +93,8 @@
 //	samplefiles.go               reading samples from the user's files
 //	workloadfile.go              YAML workloads; openmessaging.go translates OpenMessaging Benchmark files
 //	options.go                   client options, and hints for failed connections
+//	clientsettings.go            the user's fetch, group and retry settings
+//	downbrokers.go               brokers that are down at the start
 //	run.go, preflight.go         Run and the session; the checks before anything is sent
 //	crew.go, steps.go            the session's loads; the requests that it makes of them
 //	agent.go, agentclock.go      the agent's side of the connection; keeping its clock in step
@@ -102,6 +104,8 @@
 //	slots.go, sender.go          one producer and its hot path
 //	transactor.go                a producer's transactions, and its recovery from errors
 //	consumers.go, groups.go      reading during the run, without and with consumer groups
+//	coverage.go, pipeline.go     what the groups have read; reading the output of a mirror or a stream job
+//	watch.go, metrics.go         each second of a running load, for the caller and for Prometheus
 //	collector.go, window.go      following the running load; the start and the end of the timed window
 //	hist.go, history.go          histograms and counts; the per-second series
 //	backlog.go, events.go        building and draining a backlog; stalls and changes in the cluster
@@ -112,6 +116,7 @@
 //	compaction.go                tombstones, and checking the last value of every key
 //	ledgers.go                   moving the producers' ledgers to the agents that verify
 //	summary.go, bottleneck.go    building the result; finding the bottleneck
+//	brokers.go                   each broker's and partition's share of the result
 //	result.go, export.go         the result and its table; result files
 //	consumption.go, fleet.go     the parts of the result that describe consumers and agents
 //	progress.go                  progress output

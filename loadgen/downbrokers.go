@@ -48,7 +48,8 @@ func (s *session) awaitFailover(ctx context.Context) error {
 	}
 	for _, broker := range distinct(holders) {
 		if _, live := t.Brokers[broker]; !live {
-			s.notes = append(s.notes, fmt.Sprintf("broker %d has replicas of the topics, but was down at the start", broker))
+			s.notes = append(s.notes, fmt.Sprintf("broker %d has replicas of the topics, but was down at the start",
+				broker))
 		}
 	}
 	return ctx.Err()

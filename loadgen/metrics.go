@@ -86,11 +86,13 @@ var (
 	silenceDesc  = describe("silence_seconds", "How long records have been waiting without any response.")
 	durationDesc = describe("duration_seconds", "Latencies of the records of the timed window.", "series")
 	verifiedDesc = describe("verified_records_total", "Intact records that the live verification has read.")
-	faultsDesc   = describe("faulty_records", "Records in which the live verification has found a fault so far.", "kind")
+	faultsDesc   = describe("faulty_records", "Records in which the live verification has found a fault so far.",
+		"kind")
 
 	brokerAckedDesc  = describe("broker_acked_records_total", "Acknowledged records of the timed window.", "broker")
-	brokerErrorsDesc = describe("broker_errors_total", "Failed records, retried batches and failed connections.", "broker")
-	brokerTimeDesc   = describe("broker_service_seconds", "Service times of the timed window.", "broker")
+	brokerErrorsDesc = describe("broker_errors_total", "Failed records, retried batches and failed connections.",
+		"broker")
+	brokerTimeDesc = describe("broker_service_seconds", "Service times of the timed window.", "broker")
 )
 
 // Observe publishes the state of the load after a second.

@@ -73,7 +73,8 @@ func Run(ctx context.Context, cfg Config) (r *Result, err error) {
 	s.crew = newCrew(s, abort)
 	defer s.close()
 	defer func() { err = s.cleanUp(context.WithoutCancel(ctx), r, err) }()
-	for _, step := range []func(context.Context) error{s.open, s.awaitFailover, s.preflight, s.prepare, s.startConsumers} {
+	for _, step := range []func(context.Context) error{s.open, s.awaitFailover, s.preflight, s.prepare,
+		s.startConsumers} {
 		err := step(ctx)
 		if lost := s.crew.failure(); lost != nil {
 			return nil, lost

@@ -57,7 +57,8 @@ func (s *session) watch(iv *interval) {
 	sum, end := &s.tally.sum, s.end.Load()
 	running := s.sending.Err() == nil && !s.draining.Load() && (end == 0 || iv.EndNs <= end)
 	sec := &Second{Length: time.Duration(iv.EndNs - iv.StartNs), Timed: running && iv.StartNs >= s.warmEnd, s: s,
-		Due: iv.Sent, Acked: iv.Acked, Errors: iv.Failed + iv.Unknown, AllErrors: sum.Failed + sum.Unknown, Lag: s.lag()}
+		Due: iv.Sent, Acked: iv.Acked, Errors: iv.Failed + iv.Unknown, AllErrors: sum.Failed + sum.Unknown,
+		Lag: s.lag()}
 	if s.backlog != nil && s.steered.Paused {
 		sec.Lag = 0
 	}

@@ -113,7 +113,8 @@ func TestSlowLoadReachesAllPartitions(t *testing.T) {
 	cfg.Topic, cfg.Rate, cfg.Events, cfg.Brokers = "wide", 200, true, append(cfg.Brokers, down)
 	r := loadtest.RunClean(t, cfg)
 	text, _, page := shown(t, r)
-	for _, want := range []string{"got no load, because it leads no partition", down + " was unreachable at the start"} {
+	wants := []string{"got no load, because it leads no partition", down + " was unreachable at the start"}
+	for _, want := range wants {
 		if r.Detail.Breakdown.IdlePartitions != 0 || !strings.Contains(text, want) || !strings.Contains(page, want) {
 			t.Errorf("want %q, and no idle partition:\n%s", want, text)
 		}

@@ -124,7 +124,8 @@ func addLoadFlags(cmd *cobra.Command, cfg *loadgen.Config, fl *loadFlags) {
 		"end the window once throughput and latency are steady; --duration is then the limit (default 10m)")
 	f.DurationVar(&cfg.SteadyFor, "steady-for", 0,
 		"with --until-steady: required steady period, at least 15s (default 60s, at most half of --duration)")
-	f.BoolVar(&cfg.UntilStopped, "until-stopped", false, "run until Ctrl-C or SIGTERM, and then judge the result as usual")
+	f.BoolVar(&cfg.UntilStopped, "until-stopped", false,
+		"run until Ctrl-C or SIGTERM, and then judge the result as usual")
 	f.DurationVar(&cfg.Warmup, "warmup", 0, "warm-up before the measurement window")
 	f.IntVar(&cfg.Producers, "producers", 0, "number of producers (default 2)")
 	f.IntVar(&cfg.Consumers, "consumers", 0,

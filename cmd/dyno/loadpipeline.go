@@ -17,8 +17,10 @@ type pipelineFlags struct{ cluster clusterFlags }
 
 func (fl *pipelineFlags) add(cmd *cobra.Command, p *loadgen.Pipeline) {
 	f := cmd.Flags()
-	f.StringVar(&p.Topic, "read-topic", "", "read and verify the records in this topic, to which a pipeline copies them")
-	f.StringSliceVar(&p.Brokers, "read-brokers", nil, "with --read-topic: bootstrap brokers, if it is on another cluster")
+	f.StringVar(&p.Topic, "read-topic", "",
+		"read and verify the records in this topic, to which a pipeline copies them")
+	f.StringSliceVar(&p.Brokers, "read-brokers", nil,
+		"with --read-topic: bootstrap brokers, if it is on another cluster")
 	f.StringVar(&fl.cluster.config, "read-command-config", "",
 		"with --read-topic: client.properties file with the brokers, TLS and SASL of that other cluster")
 	f.BoolVar(&p.Transforms, "read-transformed", false,

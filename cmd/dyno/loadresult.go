@@ -60,7 +60,8 @@ func (fl *loadResultFlags) limits(cmd *cobra.Command, cfg *loadgen.Config) (limi
 		return nil, usageError("--read sends nothing: omit --slo")
 	}
 	if cmd.Flags().Changed("slo-stop-after") && (len(fl.slo) == 0 || fl.stopAfter < time.Second) {
-		return nil, usageError("--slo-stop-after %v: want at least 1s, and a limit such as --slo p99=50ms", fl.stopAfter)
+		return nil, usageError("--slo-stop-after %v: want at least 1s, and a limit such as --slo p99=50ms",
+			fl.stopAfter)
 	}
 	for _, text := range fl.slo {
 		limit, err := bench.ParseLoadLimit(text, cfg)

@@ -44,7 +44,8 @@ func JudgeLoad(r *loadgen.Result, limits []Limit, err error) *LoadOutcome {
 	figures := LoadFigures(r)
 	for name, ns := range r.Detail.Percentiles {
 		title := strings.NewReplacer("e2e_", "end-to-end ", "_", " ").Replace(name)
-		figures = append(figures, LoadFigure{Unit: record.Unit{Name: name, Unit: "ns"}, Title: title, Value: float64(ns)})
+		figures = append(figures, LoadFigure{Unit: record.Unit{Name: name, Unit: "ns"}, Title: title,
+			Value: float64(ns)})
 	}
 	for _, l := range limits {
 		judged := l.judge(figures)

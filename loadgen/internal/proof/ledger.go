@@ -87,7 +87,9 @@ func (p *Partition) find(index uint64) (int, bool) {
 	if last := len(p.chunks) - 1; last >= 0 && p.chunks[last].index == index {
 		return last, true
 	}
-	return slices.BinarySearchFunc(p.chunks, index, func(c chunk, index uint64) int { return cmp.Compare(c.index, index) })
+	return slices.BinarySearchFunc(p.chunks, index, func(c chunk, index uint64) int {
+		return cmp.Compare(c.index, index)
+	})
 }
 
 // chunk returns any chunk, whether it is stored or not.
