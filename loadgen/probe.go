@@ -9,6 +9,7 @@ import (
 
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/nullsink"
+	"dyno/loadgen/internal/timeline"
 )
 
 // nullSinkBuffer is the size of the fake broker's read buffer for each connection. A load with many clients uses a
@@ -38,6 +39,9 @@ func probeCapacity(ctx context.Context, cfg *Config, layout *client.Layout, part
 	// Use the buffer size of a saturating run, because a larger buffer only takes longer to empty at the end.
 	c.BufferedBytesMax = min(c.BufferedBytesMax, max(saturatingBytesMax, c.sizes.most))
 	l := &load{target: target{cfg: &c, layout: layout, witness: client.NewWitness()}, clk: newClock(), part: part}
+	if c.Events { // the probe pays for the events as the run does
+		l.witness.Events = timeline.NewLog(l.clk.now)
+	}
 	if l.shared, err = clientOpts(ctx, &c, l.witness); err != nil {
 		return 0, err
 	}

@@ -31,7 +31,8 @@ var ErrUnreachable = errors.New("cannot reach the cluster")
 //
 // The error of a retried batch appears only in the client's debug log, and debug logging costs CPU for every response.
 // The Witness therefore enables debug logging only until the first batch is accepted, and for a short time (listenFor)
-// after a retry.
+// after a retry. With Events, debug logging also stays on while there are few responses. Otherwise the first error
+// after a healthy period is not seen.
 type Witness struct {
 	Refused Errors // errors of retried batches and failed connections
 	// Events, if set before the first client is created, receives each error and throttle with its time and broker.
@@ -40,6 +41,9 @@ type Witness struct {
 	until     atomic.Int64 // Unix time in ns until which debug logging is on; 0 if it is off
 	creations atomic.Int32 // number of CreateTopics requests written
 
+	responses, countedFrom atomic.Int64 // the produce responses since a Unix time in ns
+	busy                   atomic.Bool  // the previous count exceeded busyRate
+
 	mu        sync.Mutex
 	throttled time.Duration // guarded by mu; total throttle time, counting overlaps once
 	free      time.Time     // guarded by mu; when the latest throttle ends
@@ -47,6 +51,7 @@ type Witness struct {
 
 const (
 	listenFor     = 10 * time.Second
+	busyRate      = 2000 // produce responses per second
 	untilAccepted = math.MaxInt64
 	retriedMark   = "retrying@" // precedes each retry in the client's log: retrying@OFFSET,RECORDS(ERROR)}
 )
@@ -76,9 +81,20 @@ func (w *Witness) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.C
 
 // OnBrokerE2E records an event if a connection broke while a request was in flight. It ignores the error that the
 // client gives to the other requests on a connection that it has closed itself, for example to cancel a fetch.
-func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, _ int16, e2e kgo.BrokerE2E) {
+func (w *Witness) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
+	if w.Events != nil && key == int16(kmsg.Produce) {
+		w.countResponse()
+	}
 	if err := e2e.Err(); w.Events != nil && isFailure(err) && !strings.Contains(err.Error(), "connection has died") {
 		w.Events.Note(timeline.Error, b.NodeID, 0, withoutAddress(err))
+	}
+}
+
+func (w *Witness) countResponse() {
+	n, from, now := w.responses.Add(1), w.countedFrom.Load(), time.Now().UnixNano()
+	if took := time.Duration(now - from); took >= time.Second && w.countedFrom.CompareAndSwap(from, now) {
+		w.responses.Add(-n)
+		w.busy.Store(float64(n) > busyRate*took.Seconds())
 	}
 }
 
@@ -132,7 +148,7 @@ func (w *Witness) Throttled() time.Duration {
 
 // Level implements kgo.Logger.
 func (w *Witness) Level() kgo.LogLevel {
-	if w.until.Load() == 0 {
+	if w.until.Load() == 0 && (w.Events == nil || w.busy.Load()) {
 		return kgo.LogLevelInfo
 	}
 	return kgo.LogLevelDebug
