@@ -9,7 +9,6 @@ import (
 	"io"
 	"math"
 	"os"
-	"slices"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )
@@ -17,11 +16,12 @@ import (
 // history holds the intervals of a run. They are in memory, unless the spool method moves them to a temporary file. The
 // memory of the process then does not grow during the run.
 //
-// A history in memory has at most intervalsMax intervals. Whenever it is full, it doubles their length.
+// A history in memory has at most about intervalsMax intervals. Whenever it is full, it doubles their length.
 //
 // In the file, each interval is a spoolHeader, the interval as JSON, and its encoded histograms.
 type history struct {
 	intervals []interval
+	halved    []interval // the first pairs of a full history, merged
 	doublings int
 	file      *os.File   // already unlinked; the garbage collector closes it once the result is unreachable
 	keep      bool       // also keep the intervals in memory, without their histograms
@@ -75,19 +75,37 @@ func (h *history) add(iv interval) error {
 const intervalsMax = 6 * 60 * 60
 
 func (h *history) addMerging(iv interval) error {
-	if n := len(h.intervals); n > 0 && h.intervals[n-1].seconds() < 1<<h.doublings {
-		return h.intervals[n-1].extend(&iv)
+	lastIsOpen := func() bool {
+		return len(h.intervals) > 0 && h.intervals[len(h.intervals)-1].seconds() < 1<<h.doublings
 	}
-	if len(h.intervals) == intervalsMax {
-		for i := range intervalsMax / 2 {
-			h.intervals[i] = h.intervals[2*i]
-			if err := h.intervals[i].extend(&h.intervals[2*i+1]); err != nil {
-				return err
-			}
+	if len(h.intervals) >= intervalsMax && !lastIsOpen() {
+		if err := h.halve(); err != nil {
+			return err
 		}
-		h.intervals, h.doublings = slices.Delete(h.intervals, intervalsMax/2, intervalsMax), h.doublings+1
+	}
+	if lastIsOpen() {
+		return h.intervals[len(h.intervals)-1].extend(&iv)
 	}
 	h.intervals = append(h.intervals, iv)
+	return nil
+}
+
+// pairsAtOnce limits for how long halve delays the collector.
+const pairsAtOnce = 32
+
+// halve merges the next pairs of intervals. After the last pair, the merged intervals replace the history.
+func (h *history) halve() error {
+	for range pairsAtOnce {
+		rest := h.intervals[2*len(h.halved):]
+		if len(rest) < 2 {
+			h.intervals, h.halved, h.doublings = append(h.halved, rest...), nil, h.doublings+1
+			return nil
+		}
+		h.halved = append(h.halved, rest[0])
+		if err := h.halved[len(h.halved)-1].extend(&rest[1]); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

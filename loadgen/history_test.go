@@ -17,7 +17,7 @@ func TestHistoryOfWeek(t *testing.T) {
 		if second%bad == 1 {
 			iv.encoded[seriesResponse], _ = slow.EncodeV2()
 		}
-		if err := h.add(iv); err != nil || len(h.intervals) > intervalsMax {
+		if err := h.add(iv); err != nil || len(h.intervals) > intervalsMax+intervalsMax/pairsAtOnce {
 			t.Fatalf("%d intervals after %d s: %v", len(h.intervals), second, err)
 		}
 	}
