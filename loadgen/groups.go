@@ -106,7 +106,7 @@ func startGroups(l *load, from []int64) (*groups, error) {
 	return g, nil
 }
 
-// awaitJoined waits until each member has received its first assignment.
+// awaitJoined waits until each member has received its first assignment, and the assignments have settled.
 func (g *groups) awaitJoined(ctx context.Context) error {
 	timeout := g.load.cfg.ConnectTimeout + joinTimeout + time.Duration(len(g.members))*connectEach
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -125,7 +125,31 @@ func (g *groups) awaitJoined(ctx context.Context) error {
 				g.load.witness.Explain(ctx.Err()))
 		}
 	}
+	if g.load.cfg.Client.GroupProtocol != ConsumerProtocol {
+		return nil
+	}
+	settled := map[string]bool{}
+	for _, m := range g.members {
+		for !settled[m.id] && !m.groupIsStable(ctx) {
+			if !client.Sleep(ctx, stablePoll) {
+				return fmt.Errorf("%w: group %s did not become stable: %w", ErrUnreachable, m.id, ctx.Err())
+			}
+		}
+		settled[m.id] = true
+	}
 	return nil
+}
+
+const stablePoll = 100 * time.Millisecond
+
+// groupIsStable reports whether all members of the group own their final partitions. With KIP-848 a member's first
+// assignment can be empty, and partitions move with later heartbeats.
+func (m *groupMember) groupIsStable(ctx context.Context) bool {
+	request := kmsg.NewPtrConsumerGroupDescribeRequest()
+	request.Groups = []string{m.id}
+	response, err := request.RequestWith(ctx, m.cl)
+	return err == nil && len(response.Groups) == 1 && response.Groups[0].State == "Stable" &&
+		len(response.Groups[0].Members) >= m.load.cfg.Consumers
 }
 
 // forceRebalances makes every member rejoin its group periodically during the timed window. The rejoin of a group's
