@@ -94,9 +94,7 @@ func (a *auditor) records(index int32, records []*kgo.Record) {
 func (a *auditor) see(p *partitionAudit, seat int, o Offence) {
 	v := &a.v
 	v.Read++
-	before := p.seen[seat].Gaps()
-	sighting := p.seen[seat].See(o.Seq, o.Offset)
-	switch a.gaps += p.seen[seat].Gaps() - before; sighting {
+	switch a.sight(&p.seen[seat], o.Seq, o.Offset) {
 	case proof.Duplicate:
 		v.found(&v.Duplicated, "duplicated", o)
 		return
@@ -106,6 +104,14 @@ func (a *auditor) see(p *partitionAudit, seat int, o Offence) {
 	if !a.load.cfg.VerifyLive {
 		a.compare(a.load.ledgerOf(int(o.Producer), p.index), o)
 	}
+}
+
+// sight calls Sightings.See, and keeps count of the gaps.
+func (a *auditor) sight(seen *proof.Sightings, seq uint64, offset int64) proof.Sighting {
+	before := seen.Gaps()
+	sighting := seen.See(seq, offset)
+	a.gaps += seen.Gaps() - before
+	return sighting
 }
 
 // compare checks a record against its produce response. If the record was read more than once, it checks the first

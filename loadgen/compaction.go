@@ -42,7 +42,7 @@ func (c *Config) validateCompaction() error {
 func (c *Config) checkCompacted(topic string, configs topicConfigs) error {
 	var need string
 	switch w := &c.Workload; {
-	case !c.Verify || !configs.compacts():
+	case !c.Verify || !configs.compacts() || c.piped():
 		return nil
 	case w.Keys.Kind == "none" || w.Samples != nil && len(w.Samples.Keys) > 0:
 		need = "generated keys: give --keys, such as uniform:1000000, without --keys-from"

@@ -88,8 +88,8 @@ type pipe struct {
 	wg     sync.WaitGroup
 
 	// The goroutine owns these fields until it ends.
-	audit *auditor
-	via   map[ledgerKey]arrival // the latest record of each producer and source partition
+	audit   *auditor
+	highest map[route]uint64 // the highest sequence number that has arrived
 
 	received atomic.Int64 // different records of the run
 	mu       sync.Mutex
@@ -99,10 +99,10 @@ type pipe struct {
 // changedSeqMax limits the memory that a damaged sequence number can take.
 const changedSeqMax = 1 << 33
 
-// arrival says in which partition of the output a record was found.
-type arrival struct {
-	partition int32
-	seq       uint64
+// route is the way of a producer's records from a partition of the source to a partition of the output.
+type route struct {
+	producer       uint32
+	source, output int32
 }
 
 // startPipe starts reading at the end of the output. If that topic does not exist yet, the consumer waits for it. The
@@ -117,7 +117,8 @@ func startPipe(ctx context.Context, l *load) (_ *pipe, note string, err error) {
 	if t.shared, err = clientOpts(context.WithoutCancel(ctx), &cfg, t.witness); err != nil {
 		return nil, "", err
 	}
-	p := &pipe{load: l, rec: l.addRecorders(1, seriesE2E)[0], via: map[ledgerKey]arrival{}, next: map[int32]int64{},
+	p := &pipe{load: l, rec: l.addRecorders(1, seriesE2E)[0], highest: map[route]uint64{},
+		next:  map[int32]int64{},
 		audit: newAuditor(l, every(0, 1, l.layout.Len()), make([]int64, l.layout.Len()))}
 	if p.topics, err = client.NewTopics([]string{out.Topic}, t.shared, t.witness); err != nil {
 		return nil, "", usage("%w", err)
@@ -172,9 +173,7 @@ func (p *pipe) consume(ctx context.Context) {
 		fetches.EachPartition(func(part kgo.FetchTopicPartition) {
 			if n := len(part.Records); n > 0 {
 				p.process(part.Records, now)
-				p.mu.Lock()
-				p.next[part.Partition] = part.Records[n-1].Offset + 1
-				p.mu.Unlock()
+				p.setPosition(part.Partition, part.Records[n-1].Offset+1)
 			}
 			if part.Err == nil {
 				return
@@ -182,6 +181,7 @@ func (p *pipe) consume(ctx context.Context) {
 			p.load.fetchErr.Note(fmt.Errorf("failed to read the output of the pipeline: %w", part.Err))
 			if part.Partition >= 0 && isUndecodable(part.Err) {
 				p.audit.v.undecodable(Offence{Topic: part.Topic, Partition: part.Partition, Offset: -1})
+				p.setPosition(part.Partition, abandoned)
 				p.cl.PauseFetchPartitions(map[string][]int32{part.Topic: {part.Partition}})
 			}
 		})
@@ -189,6 +189,12 @@ func (p *pipe) consume(ctx context.Context) {
 			client.Sleep(ctx, fetchRetryPause)
 		}
 	}
+}
+
+func (p *pipe) setPosition(partition int32, offset int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.next[partition] = offset
 }
 
 // process audits and measures the records of one partition of the output.
@@ -215,16 +221,17 @@ func (p *pipe) process(records []*kgo.Record, now int64) {
 		if !known {
 			continue
 		}
-		if a.v.Read++; source.seen[h.Producer].See(h.Seq, -1) == proof.Duplicate {
+		a.v.Read++
+		if a.sight(&source.seen[h.Producer], h.Seq, -1) == proof.Duplicate {
 			a.v.found(&a.v.Duplicated, "duplicated", o)
 			continue
 		}
 		// Records have an order only within one partition of the output.
-		key := ledgerKey{int(h.Producer), source.index}
-		if last, ok := p.via[key]; ok && last.partition == r.Partition && last.seq > h.Seq {
+		if key := (route{h.Producer, source.index, r.Partition}); h.Seq < p.highest[key] {
 			a.v.found(&a.v.Reordered, "reordered", o)
+		} else {
+			p.highest[key] = h.Seq
 		}
-		p.via[key] = arrival{r.Partition, h.Seq}
 		p.received.Add(1)
 		if p.rec.active.Consumed++; h.Intended >= timedFrom {
 			p.rec.active.record(seriesE2E, now-h.Intended)
@@ -258,7 +265,7 @@ func (s pipeStep) apply(ctx context.Context, l *load) (any, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("the output of the pipeline: %w", err)
 	}
-	p.await(ctx, func() (left int64) {
+	unread := p.await(ctx, func() (left int64) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for partition, end := range ends {
@@ -266,20 +273,26 @@ func (s pipeStep) apply(ctx context.Context, l *load) (any, error) {
 		}
 		return left
 	})
+	if unread > 0 && p.received.Load() < s.Records { // the missing records may be among the unread ones
+		return nil, fmt.Errorf("failed to read the last %d offsets of the pipeline's output: %w", unread,
+			context.DeadlineExceeded)
+	}
 	return nil, nil
 }
 
-// await waits until nothing is left, or until that amount has not changed for Pipeline.Timeout.
-func (p *pipe) await(ctx context.Context, left func() int64) {
+// await waits until nothing is left, or until that amount has not changed for Pipeline.Timeout. It returns
+// what is left.
+func (p *pipe) await(ctx context.Context, left func() int64) int64 {
 	for since, before := time.Now(), int64(0); client.Sleep(ctx, 5*time.Millisecond); {
 		now := left()
 		if now != before {
 			since, before = time.Now(), now
 		}
 		if now <= 0 || time.Since(since) > p.load.cfg.Pipeline.Timeout {
-			return
+			break
 		}
 	}
+	return left()
 }
 
 // awaitPipeline waits for the records that may be in the pipeline. A record that does not arrive counts as lost.

@@ -62,7 +62,7 @@ func (s *session) preflight(ctx context.Context) error {
 			return err
 		}
 		s.facts = append(s.facts, topicFacts{Made: topic.Made, MayCompact: configs == nil && cfg.Workload.keyed(),
-			Compacted: configs.compacts(), KeepsKeys: configs.keepsKeys()})
+			Compacted: configs.compacts() && !cfg.piped(), KeepsKeys: configs.keepsKeys()})
 	}
 	return nil
 }
