@@ -77,12 +77,15 @@ type LoadShape struct {
 	Consumers      int               `json:"consumers"`
 	Groups         int               `json:"groups"`
 	RebalanceEvery time.Duration     `json:"rebalance_every_ns"`
+
+	Client   loadgen.ClientSettings `json:"client,omitzero"`
+	Inflight int                    `json:"inflight,omitempty"`
 }
 
 // ShapeOf returns the shape of a load. The shape shares the samples and the topic configs with c.
 func ShapeOf(c *loadgen.Config) *LoadShape {
 	return &LoadShape{c.Workload, c.Profile, c.Compression, c.Linger, c.BatchBytes, c.ClientID, c.Topics,
-		c.TopicConfigs, c.Consumers, c.Groups, c.RebalanceEvery}
+		c.TopicConfigs, c.Consumers, c.Groups, c.RebalanceEvery, c.Client, c.Inflight}
 }
 
 // LoadResult is what the load generator process reports after it has received all responses and verified the records.
@@ -109,6 +112,7 @@ func (s *LoadSpec) Config() (loadgen.Config, error) {
 		c.Workload, c.Profile, c.Compression, c.Linger = h.Workload, h.Profile, h.Compression, h.Linger
 		c.BatchBytes, c.ClientID, c.Topics, c.TopicConfigs = h.BatchBytes, h.ClientID, h.Topics, h.TopicConfigs
 		c.Consumers, c.Groups, c.RebalanceEvery = h.Consumers, h.Groups, h.RebalanceEvery
+		c.Client, c.Inflight = h.Client, h.Inflight
 	}
 	if s.Readers > 0 {
 		c.Create, c.Consumers, c.Transactions, c.CommitEvery = false, s.Readers, false, 0
@@ -181,6 +185,9 @@ func (s *LoadSpec) run(ctx context.Context, cfg loadgen.Config, stopped <-chan s
 	}
 	res, err := run(running, cfg)
 	switch {
+	case errors.Is(err, loadgen.ErrIncomplete) && res != nil && res.Detail.Verification != nil && ctx.Err() == nil &&
+		!errors.Is(err, loadgen.ErrUnreachable):
+		err = nil // only the consumers fell behind, which the result shows
 	case errors.Is(err, loadgen.ErrUnreachable), errors.Is(err, loadgen.ErrNothingAcked),
 		errors.Is(err, loadgen.ErrIncomplete):
 		err = fmt.Errorf("%w: %w", ErrSilent, err)
