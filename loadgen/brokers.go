@@ -101,8 +101,12 @@ const leaderAge = int64(20 * time.Millisecond)
 func (p *producer) leaderOf(s *slot, now int64) int32 {
 	known := &p.leaders[s.part]
 	if now >= known.until {
-		leader, _, _ := p.client.Load().PartitionLeader(s.rec.Topic, s.rec.Partition)
-		*known = knownLeader{max(leader, timeline.NoBroker), now + leaderAge}
+		// A new transactional client has no metadata before its first record, and reports neither a leader nor an
+		// error.
+		if leader, _, err := p.client.Load().PartitionLeader(s.rec.Topic, s.rec.Partition); leader >= 0 || err != nil {
+			known.broker = max(leader, timeline.NoBroker)
+		}
+		known.until = now + leaderAge
 	}
 	return known.broker
 }

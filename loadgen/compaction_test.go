@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -11,12 +12,14 @@ import (
 // keyedRecord returns a record of key 1 with the given sequence number, at that number plus 11.
 func keyedRecord(seq int, tombstone bool) *kgo.Record {
 	s := slot{value: make([]byte, proof.HeaderBytes)}
-	s.rec = kgo.Record{Key: s.key[:], Value: s.value, Offset: 11 + int64(seq)}
+	s.rec = kgo.Record{Key: s.key[:], Value: s.value, Offset: 11 + int64(seq), Timestamp: time.UnixMilli(1)}
 	putKey(s.rec.Key, 1)
 	if tombstone {
 		s.makeTombstone()
 	}
-	(&proof.Header{Run: 1, Seq: uint64(seq)}).Stamp(s.value, s.rec.Key, 0)
+	h := proof.Header{Run: 1, Seq: uint64(seq)}
+	h.Tag(1)
+	h.Stamp(s.value, s.rec.Key, 0)
 	return &s.rec
 }
 

@@ -103,6 +103,9 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		}
 	}
 	lead = lead[p.first : p.first+p.partitions]
+	for i := range p.leaders {
+		p.leaders[i].broker = lead[i]
+	}
 	spare := p.dialled.take(false)
 	if p.pinned { // the producer sends to only one partition, so it needs only one leader
 		lead = lead[p.part : p.part+1]

@@ -63,9 +63,9 @@ func (w *window) grace() int64 { return max(overrunMin, (w.end.Load()-w.warmEnd)
 
 // horizon returns the assumed completion time of an unacknowledged record, from which a lower bound on its response
 // time is computed. The result is the current time or the end of the timed window, whichever is later. If the run was
-// interrupted, the result is the current time.
+// interrupted or has no end, the result is the current time.
 func (l *load) horizon(now int64) int64 {
-	if l.stopped.Load() && !l.silent.Load() {
+	if l.stopped.Load() && !l.silent.Load() || l.cfg.UntilStopped {
 		return now
 	}
 	return max(now, l.win.end.Load())

@@ -209,7 +209,11 @@ func (s *session) checkConsumers(v *Verification) error {
 	case slices.ContainsFunc(s.facts, func(f topicFacts) bool { return f.Compacted || f.MayCompact }):
 		v.Missed = s.passedOver // compaction may remove a record before a consumer reaches it
 	default:
-		v.Missed = max(0, s.lag()-sum.Expired-s.cfg.readsEach()*(v.Lost+v.Corrupted))
+		stored := s.readable() + v.Unacked - v.Lost - v.Corrupted
+		if s.cfg.Transactions && s.cfg.readsCommitted() { // a record can be both unacknowledged and undecided
+			stored = v.Read - v.Duplicated - v.Aborted
+		}
+		v.Missed = max(0, s.cfg.readsEach()*stored-sum.Consumed-sum.Expired)
 	}
 	return nil
 }

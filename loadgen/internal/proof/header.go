@@ -50,9 +50,9 @@ type Header struct {
 // checksum cannot cover the timestamp, because a broker may replace it with the time of the append.
 const tagBits, tagModulus = 12, 4093
 
-// Tag makes the header depend on the record's timestamp. That changes Intended by about 4 us at most.
+// Tag makes the header depend on the record's timestamp. That raises Intended by about 4 us at most.
 func (h *Header) Tag(ms int64) {
-	h.Intended = h.Intended>>tagBits<<tagBits | int64(uint64(ms)%tagModulus)
+	h.Intended += (int64(uint64(ms)%tagModulus) - h.Intended) & (1<<tagBits - 1)
 }
 
 // Retimed reports whether a record's timestamp has changed since its header was tagged, although the record does not
