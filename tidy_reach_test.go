@@ -77,7 +77,7 @@ func onlyMutants(f *ast.File) bool {
 // leaksUnchecked lists the packages that start goroutines but have no leak check of their own, with the reason.
 var leaksUnchecked = map[string]string{
 	"engine/transport/transporttest": "the tests of the transports run it and check for leaks",
-	"loadgen/internal/loadtest":      "the tests of loadgen run it and check for leaks",
+	"internal/faultproxy":            "the tests of bench and loadgen run it and check for leaks",
 }
 
 // If a package starts goroutines, its TestMain fails when a goroutine leaks.

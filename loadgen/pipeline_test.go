@@ -43,7 +43,8 @@ func copyRecords(t *testing.T, from, to *kfake.Cluster, each func(nth int, r kgo
 func TestPipeline(t *testing.T) {
 	t.Parallel()
 	type records = []kgo.Record
-	type found struct{ lost, duplicated, corrupted, foreign int64 }
+	type found struct{ lost, duplicated, corrupted, foreign, reordered int64 }
+
 	for name, c := range map[string]struct {
 		each       func(nth int, r kgo.Record) records
 		transforms bool
@@ -82,17 +83,41 @@ func TestPipeline(t *testing.T) {
 				copyRecords(t, from, to, c.each)
 				cfg := loadtest.Records(from, 300)
 				cfg.Pipeline = loadgen.Pipeline{Topic: "out", Brokers: to.ListenAddrs(), Transforms: c.transforms}
-				if loadKinds[kind](t, &cfg); c.want.lost > 0 {
+				if kind == "agents" {
+					startAgents(t, &cfg, 2)
+				}
+				if c.want.lost > 0 {
 					cfg.Pipeline.Timeout = 5 * time.Second
 				}
 				r := loadtest.Run(t, cfg)
 				v := r.Detail.Verification
-				if got := (found{v.Lost, v.Duplicated, v.Corrupted, v.Foreign}); got != c.want || v.Reordered > 0 ||
+				if got := (found{v.Lost, v.Duplicated, v.Corrupted, v.Foreign, v.Reordered}); got != c.want ||
 					!strings.HasPrefix(r.Violation(), c.violation) || (r.Violation() == "") != (c.violation == "") ||
 					(r.E2E == nil) != (v.Lost > 0) {
 					t.Errorf("found %+v, want %+v; violation %q; e2e %v", v, c.want, r.Violation(), r.E2E)
 				}
 			})
 		}
+	}
+}
+
+// Every record that a later record has overtaken counts as reordered.
+func TestPipelineReorders(t *testing.T) {
+	t.Parallel()
+	from, to := loadtest.Cluster(t), loadtest.Cluster(t, kfake.SeedTopics(7, "out"))
+	var held []kgo.Record
+	copyRecords(t, from, to, func(_ int, r kgo.Record) []kgo.Record {
+		if r.Partition == 0 && len(held) <= 4 {
+			if held = append(held, r); len(held) <= 4 {
+				return nil
+			}
+			return append([]kgo.Record{r}, held[:4]...)
+		}
+		return []kgo.Record{r}
+	})
+	cfg := loadtest.Records(from, 300)
+	cfg.Producers, cfg.Pipeline = 1, loadgen.Pipeline{Topic: "out", Brokers: to.ListenAddrs()}
+	if r := loadtest.Run(t, cfg); *r.Reordered != 4 || r.Violation() != "" {
+		t.Errorf("%d records are reordered, want 4; violation %q", *r.Reordered, r.Violation())
 	}
 }

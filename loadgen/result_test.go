@@ -156,6 +156,10 @@ func readLog(t *testing.T, raw []byte) map[string]*hdr.Histogram {
 			t.Fatal(err)
 		}
 		if h == nil {
+			if sum[""] == nil || !sum[""].Equals(sum["response"]) {
+				t.Error("the lines without a tag do not repeat the response time")
+			}
+			delete(sum, "")
 			return sum
 		}
 		if h.EndTimeMs() <= h.StartTimeMs() {
@@ -239,7 +243,7 @@ func TestWriteDir(t *testing.T) {
 	}
 	for _, want := range []string{
 		`dyno_load_records{fate="acked",mode="open"} 200`, `dyno_load_records{fate="lost",mode="open"} 0`,
-		`dyno_load_latency_seconds{mode="open",quantile="0.99",series="response"} `,
+		`dyno_load_latency_seconds{mode="open",series="response",quantile="0.99"} `,
 		"dyno_load_records_per_second{", "# TYPE dyno_load_client_cpu_seconds gauge",
 	} {
 		if !strings.Contains(files["load.prom"], want) {
@@ -298,8 +302,8 @@ func TestLogFormat(t *testing.T) {
 			t.Errorf("line %d is not of the format: %s", i+1, line)
 		}
 	}
-	if data != 6 {
-		t.Errorf("%d data lines, want 2 s of 3 series", data)
+	if data != 8 {
+		t.Errorf("%d data lines, want 2 s of 3 series, and of the series without a tag", data)
 	}
 	java := "#[Histogram log format version 1.2]\n" +
 		"#[StartTime: 1441812279.474 (seconds since epoch), Wed Sep 09 08:24:39 PDT 2015]\n" +

@@ -1,10 +1,6 @@
 package loadgen_test
 
 import (
-	"context"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,8 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/bench"
-	"dyno/bench/gate"
+	"dyno/internal/faultproxy"
 	"dyno/loadgen"
 	"dyno/loadgen/internal/loadtest"
 )
@@ -21,12 +16,13 @@ import (
 // A distant cluster takes every record on time, so its latency is not missing throughput.
 func TestLatencyIsNotThroughput(t *testing.T) {
 	t.Parallel()
-	cfg := loadtest.Config(loadtest.FaultyCluster(t, func(_ int32, response kmsg.Response) time.Duration {
+	faulty := faultproxy.Option(t, func(_ int32, response kmsg.Response) time.Duration {
 		if response.Key() == int16(kmsg.Produce) {
 			return 2 * time.Second
 		}
 		return 0
-	}))
+	})
+	cfg := loadtest.Config(loadtest.Cluster(t, faulty))
 	cfg.Rate, cfg.Producers, cfg.Duration = 1, 1, time.Second
 	if r := loadtest.RunClean(t, cfg); r.MsgsPerS < 0.6 || r.MsgsPerS > 1.001 {
 		t.Errorf("%v records/s in %v", r.MsgsPerS, r.Detail.Window)
@@ -37,39 +33,17 @@ func TestLatencyIsNotThroughput(t *testing.T) {
 func TestOutageAtEndOfWarmup(t *testing.T) {
 	t.Parallel()
 	var marks atomic.Int32
-	cfg := loadtest.Config(loadtest.FaultyCluster(t, func(_ int32, response kmsg.Response) time.Duration {
+	faulty := faultproxy.Option(t, func(_ int32, response kmsg.Response) time.Duration {
 		if response.Key() == int16(kmsg.ListOffsets) && marks.Load() == 1 {
 			return 3 * time.Second
 		}
 		return 0
-	}))
+	})
+	cfg := loadtest.Config(loadtest.Cluster(t, faulty))
 	cfg.Rate, cfg.Warmup, cfg.Marked = 100, 200*time.Millisecond, func() { marks.Add(1) }
 	cfg.Duration = 2 * time.Second
 	if r := loadtest.RunClean(t, cfg); r.Detail.Confirmed == 0 || r.Detail.Confirmed > 220 {
 		t.Errorf("%d of %d records count for the window", r.Detail.Confirmed, r.Acked)
-	}
-}
-
-// The reports of an interrupted run judge what it has measured.
-func TestInterruptedRunIsJudged(t *testing.T) {
-	t.Parallel()
-	ctx, interrupt := context.WithCancel(t.Context())
-	defer interrupt()
-	cfg := loadtest.Config(loadtest.Cluster(t))
-	cfg.Rate, cfg.Duration, cfg.Acked = 100, time.Hour, func(int32, time.Duration) { interrupt() }
-	r, err := loadgen.Run(ctx, cfg)
-	if r == nil {
-		t.Fatal(err)
-	}
-	limit, _ := bench.ParseLoadLimit("errors=0", &cfg)
-	dir := t.TempDir()
-	if err := bench.WriteLoad(dir, r, bench.JudgeLoad(r, []bench.LoadLimit{limit}, err)); err != nil {
-		t.Fatal(err)
-	}
-	raw, _ := os.ReadFile(filepath.Join(dir, "summary.md"))
-	text := string(raw)
-	if strings.Contains(text, string(gate.Unmeasurable)) || !strings.Contains(text, "interrupted") {
-		t.Error(text)
 	}
 }
 
@@ -82,7 +56,9 @@ func TestEachSampleOnce(t *testing.T) {
 	}
 	cfg := loadtest.Records(c, 100)
 	cfg.Rate, cfg.Producers, cfg.Workload.Samples = 1000, 4, samples
-	loadtest.RunClean(t, cfg)
+	if r := loadtest.Run(t, cfg); r.Acked != 100 {
+		t.Fatalf("%d records were acknowledged, want 100", r.Acked)
+	}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(cfg.Brokers...), kgo.ConsumeTopics("t"))
 	if err != nil {
 		t.Fatal(err)

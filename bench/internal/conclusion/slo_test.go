@@ -77,7 +77,7 @@ func TestRateOfARamp(t *testing.T) {
 func TestRefusedLimits(t *testing.T) {
 	cfg := &loadgen.Config{Acks: loadgen.AcksNone}
 	for text, want := range map[string]string{
-		"": "want QUANTILE=TIME", "p98=1ms": "other limits are", "p99=10": "want QUANTILE=TIME", "p99<1ms": "want",
+		"": "want QUANTILE=TIME", "p97=1ms": "other limits are", "p99=10": "want QUANTILE=TIME", "p99<1ms": "want",
 		"e2e-rate=1": "want QUANTILE=TIME", "rate=5000": "between 0 and 1", "rate=NaN": "between 0 and 1",
 		"rate=0": "between 0 and 1", "rate=0,99": "between 0 and 1", "errors=-1": "number of records",
 		"errors": "number of records", "lag=1s": "number of records", "p99=1ms": "--acks 0", "rate=0.9": "add --rate",

@@ -135,7 +135,7 @@ func TestMaxrateGoesOnWhereItStopped(t *testing.T) {
 	}
 	if out := opt.Out.(*strings.Builder).String(); !strings.Contains(out, "failed: p99 is ") ||
 		!strings.Contains(out, "17 trials come from an interrupted search") ||
-		!strings.Contains(out, "% of the CPU before search") {
+		strings.Count(out, "other work used") != 1 || !strings.Contains(out, "and disturbed 17 trials in all") {
 		t.Errorf("the table of a resumed search:\n%s", out)
 	}
 	again := &kneeLoad{knee: 43_000}
@@ -296,7 +296,7 @@ func TestBoundsAndShares(t *testing.T) {
 			t.Errorf("%s: %v, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "p99", "p98=1ms", "p99=10", "p99=0s", "p99=-1ms", "=1ms"} {
+	for _, text := range []string{"", "p99", "p97=1ms", "p99=10", "p99=0s", "p99=-1ms", "=1ms"} {
 		if _, err := ParseBound(text); !errors.Is(err, process.ErrUsage) {
 			t.Errorf("%q: %v", text, err)
 		}

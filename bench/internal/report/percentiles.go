@@ -244,6 +244,9 @@ func readLog(path string) (*latencies, error) {
 			start = h.StartTimeMs()
 		}
 		tag := h.Tag()
+		if tag == "" { // repeats a tagged line
+			continue
+		}
 		if l.Total[tag] == nil {
 			l.Total[tag] = hdr.New(h.LowestTrackableValue(), h.HighestTrackableValue(), int(h.SignificantFigures()))
 		}

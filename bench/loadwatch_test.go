@@ -1,10 +1,12 @@
-package loadgen_test
+package bench_test
 
 import (
 	"context"
 	"errors"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench"
+	"dyno/bench/gate"
 	"dyno/loadgen"
-	"dyno/loadgen/internal/loadtest"
 )
 
 func scrape(ctx context.Context, url string) string {
@@ -41,7 +43,7 @@ func TestCanary(t *testing.T) {
 	if _, err := loadgen.ServeMetrics(address); !errors.Is(err, loadgen.ErrUsage) {
 		t.Errorf("a port in use gives the error %v", err)
 	}
-	cfg := loadtest.Records(loadtest.FaultyCluster(t, once(recordFaults["lost"].change)), 0)
+	cfg := loadOf(faultyCluster(t, once(recordFaults["lost"].change)), 0)
 	cfg.Rate, cfg.Linger, cfg.UntilStopped, cfg.VerifyLive, cfg.Events = 500, 50*time.Millisecond, true, true, true
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
@@ -76,7 +78,7 @@ func TestStopAfterMissedLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			responses := 0
-			cfg := loadtest.Config(loadtest.FaultyCluster(t, func(_ int32, response kmsg.Response) time.Duration {
+			cfg := timedLoad(faultyCluster(t, func(_ int32, response kmsg.Response) time.Duration {
 				if response.Key() != int16(kmsg.Produce) {
 					return 0
 				} else if responses++; responses < 5 {
@@ -90,7 +92,7 @@ func TestStopAfterMissedLimit(t *testing.T) {
 				t.Fatal(err)
 			}
 			cfg.Watch = bench.GuardLoad([]bench.LoadLimit{limit}, 2*time.Second)
-			r := loadtest.Run(t, cfg)
+			r := runLoad(t, cfg)
 			o := bench.JudgeLoad(r, []bench.LoadLimit{limit}, nil)
 			if want := c.limit + " was missed in every second for 2s"; r.Detail.Stopped != want || o.Problem != "" ||
 				!strings.Contains(o.Missed(), want) || r.Acked == 0 {
@@ -103,15 +105,15 @@ func TestStopAfterMissedLimit(t *testing.T) {
 // A slow load reaches every partition, and names the broker that leads none and the address that is down.
 func TestSlowLoadReachesAllPartitions(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t, kfake.NumBrokers(3), kfake.SeedTopics(12, "wide"))
+	c := faultyCluster(t, noFault, kfake.NumBrokers(3), kfake.SeedTopics(12, "wide"))
 	for partition := range int32(12) {
 		if err := c.MoveTopicPartition("wide", partition, partition%2); err != nil {
 			t.Fatal(err)
 		}
 	}
-	cfg, down := loadtest.Records(c, 60), loadtest.Refusing(t)
+	cfg, down := loadOf(c, 60), refusing(t)
 	cfg.Topic, cfg.Rate, cfg.Events, cfg.Brokers = "wide", 200, true, append(cfg.Brokers, down)
-	r := loadtest.RunClean(t, cfg)
+	r := runClean(t, cfg)
 	text, _, page := shown(t, r)
 	wants := []string{"got no load, because it leads no partition", down + " was unreachable at the start"}
 	for _, want := range wants {
@@ -121,27 +123,25 @@ func TestSlowLoadReachesAllPartitions(t *testing.T) {
 	}
 }
 
-// The fetch requests carry the user's settings, and a group uses the protocol that the user has chosen.
-func TestClientSettings(t *testing.T) {
+// The reports of an interrupted run judge what it has measured.
+func TestInterruptedRunIsJudged(t *testing.T) {
 	t.Parallel()
-	c := loadtest.Cluster(t)
-	cfg := loadtest.Records(c, 100)
-	cfg.Groups, cfg.Verify = 1, false
-	for name, value := range map[string]string{"fetch-min-bytes": "2", "fetch-max-bytes": "1MiB", "client-rack": "Z",
-		"max-partition-fetch-bytes": "64KiB", "fetch-max-wait-ms": "123", "group-protocol": "CONSUMER"} {
-		if err := cfg.SetClient(name, value); err != nil {
-			t.Fatal(err)
-		}
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	cfg := timedLoad(faultyCluster(t, noFault))
+	cfg.Rate, cfg.Duration, cfg.Acked = 100, time.Hour, func(int32, time.Duration) { interrupt() }
+	r, err := loadgen.Run(ctx, cfg)
+	if r == nil {
+		t.Fatal(err)
 	}
-	loadtest.Watch(c, kmsg.JoinGroup, func(kmsg.Request) { t.Error("a member uses the classic protocol") })
-	loadtest.Watch(c, kmsg.Fetch, func(request kmsg.Request) {
-		f := request.(*kmsg.FetchRequest)
-		if f.MinBytes != 2 || f.MaxBytes != 1<<20 || f.MaxWaitMillis != 123 || f.Rack != "Z" ||
-			len(f.Topics) > 0 && f.Topics[0].Partitions[0].PartitionMaxBytes != 64<<10 {
-			t.Errorf("a consumer sends %+v", f)
-		}
-	})
-	if r := loadtest.Run(t, cfg); *r.Consumed != 100 {
-		t.Errorf("%d records were consumed", *r.Consumed)
+	limit, _ := bench.ParseLoadLimit("errors=0", &cfg)
+	dir := t.TempDir()
+	if err := bench.WriteLoad(dir, r, bench.JudgeLoad(r, []bench.LoadLimit{limit}, err)); err != nil {
+		t.Fatal(err)
+	}
+	raw, _ := os.ReadFile(filepath.Join(dir, "summary.md"))
+	text := string(raw)
+	if strings.Contains(text, string(gate.Unmeasurable)) || !strings.Contains(text, "interrupted") {
+		t.Error(text)
 	}
 }

@@ -1,4 +1,5 @@
-package loadtest
+// Package faultproxy lets a test delay or change the responses of a fake Kafka cluster on their way to the client.
+package faultproxy
 
 import (
 	"encoding/binary"
@@ -16,16 +17,15 @@ import (
 // Fault may change the response of a broker, and returns how long the response is delayed. The calls are serialised.
 type Fault func(broker int32, response kmsg.Response) time.Duration
 
-// FaultyCluster is like Cluster, but passes every response through a fault on its way to the client.
-func FaultyCluster(t testing.TB, fault Fault, opts ...kfake.Opt) *kfake.Cluster {
-	t.Helper()
+// Option returns an option of one cluster that passes every response through a fault. The test must close the cluster.
+func Option(t testing.TB, fault Fault) kfake.Opt {
 	p, brokers := &proxy{fault: fault}, int32(0)
 	t.Cleanup(p.relays.Wait)
-	return Cluster(t, append(opts, kfake.ListenFn(func(network, address string) (net.Listener, error) {
+	return kfake.ListenFn(func(network, address string) (net.Listener, error) {
 		l, err := new(net.ListenConfig).Listen(t.Context(), network, address)
 		brokers++
 		return &faultyListener{l, p, brokers - 1, t.Context().Done()}, err
-	}))...)
+	})
 }
 
 // proxy owns the goroutines that relay the connections.

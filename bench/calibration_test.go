@@ -1,4 +1,4 @@
-package loadgen_test
+package bench_test
 
 import (
 	"bytes"
@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench"
+	"dyno/internal/faultproxy"
 	"dyno/loadgen"
-	"dyno/loadgen/internal/loadtest"
 )
 
 // These tests inject known faults between the generator and a cluster, and compare each result with the truth.
@@ -36,9 +36,9 @@ var loadKinds = map[string]func(*testing.T, *loadgen.Config){
 }
 
 // runFaulty runs a load of 600 records on three brokers, each of which leads one partition.
-func runFaulty(t *testing.T, fault loadtest.Fault, changes ...func(*testing.T, *loadgen.Config)) *loadgen.Result {
-	c := loadtest.FaultyCluster(t, fault, kfake.NumBrokers(3), kfake.SeedTopics(3, "plain"))
-	cfg := loadtest.Records(c, 600)
+func runFaulty(t *testing.T, fault faultproxy.Fault, changes ...func(*testing.T, *loadgen.Config)) *loadgen.Result {
+	c := faultyCluster(t, fault, kfake.NumBrokers(3), kfake.SeedTopics(3, "plain"))
+	cfg := loadOf(c, 600)
 	cfg.Topic, cfg.Events, cfg.Linger, cfg.DrainTimeout = "plain", true, 20*time.Millisecond, 20*time.Second
 	cfg.Workload.Size, cfg.Workload.Keys = loadgen.Size{Fixed: 100}, loadgen.Keys{Kind: "uniform", Count: 1 << 19}
 	cfg.Workload.Samples = &loadgen.Samples{Headers: [][]kgo.RecordHeader{{{Key: "trace", Value: []byte("1")}}}}
@@ -57,7 +57,7 @@ func runFaulty(t *testing.T, fault loadtest.Fault, changes ...func(*testing.T, *
 			t.Fatal(err)
 		}
 	}
-	return loadtest.Run(t, cfg)
+	return runLoad(t, cfg)
 }
 
 // shown returns the result as the terminal, the JSON object and the report show it.
@@ -78,23 +78,23 @@ type counts struct{ lost, duplicated, reordered, corrupted, retimed, wrongCRC in
 
 // A recordFault damages one batch with at least four records, which are not the last records of their partition.
 var recordFaults = map[string]struct {
-	change func(b *loadtest.Batch)
+	change func(b *faultproxy.Batch)
 	want   counts
 }{
-	"healthy": {func(*loadtest.Batch) {}, counts{}},
-	"lost":    {func(b *loadtest.Batch) { b.List = slices.Delete(b.List, 1, 3) }, counts{lost: 2}},
-	"duplicated": {func(b *loadtest.Batch) { b.List[2] = moved(b.List[1], b.List[2]) },
+	"healthy": {func(*faultproxy.Batch) {}, counts{}},
+	"lost":    {func(b *faultproxy.Batch) { b.List = slices.Delete(b.List, 1, 3) }, counts{lost: 2}},
+	"duplicated": {func(b *faultproxy.Batch) { b.List[2] = moved(b.List[1], b.List[2]) },
 		counts{duplicated: 1, lost: 1}},
-	"reordered": {func(b *loadtest.Batch) {
+	"reordered": {func(b *faultproxy.Batch) {
 		b.List[1], b.List[2] = moved(b.List[2], b.List[1]), moved(b.List[1], b.List[2])
 	}, counts{reordered: 1}},
-	"value": {func(b *loadtest.Batch) { b.List[1].Value = append(slices.Clip(b.List[1].Value), 0) },
+	"value": {func(b *faultproxy.Batch) { b.List[1].Value = append(slices.Clip(b.List[1].Value), 0) },
 		counts{corrupted: 1, lost: 1}},
-	"header": {func(b *loadtest.Batch) { b.List[1].Headers[0].Value = []byte("other") },
+	"header": {func(b *faultproxy.Batch) { b.List[1].Headers[0].Value = []byte("other") },
 		counts{corrupted: 1, lost: 1}},
-	"key":       {func(b *loadtest.Batch) { b.List[1].Key = []byte("other") }, counts{corrupted: 1, lost: 1}},
-	"timestamp": {func(b *loadtest.Batch) { b.List[1].TimestampDelta64 += 1000 }, counts{retimed: 1}},
-	"crc":       {func(b *loadtest.Batch) { b.WrongCRC = true }, counts{wrongCRC: 1}},
+	"key":       {func(b *faultproxy.Batch) { b.List[1].Key = []byte("other") }, counts{corrupted: 1, lost: 1}},
+	"timestamp": {func(b *faultproxy.Batch) { b.List[1].TimestampDelta64 += 1000 }, counts{retimed: 1}},
+	"crc":       {func(b *faultproxy.Batch) { b.WrongCRC = true }, counts{wrongCRC: 1}},
 }
 
 // moved returns a record at the offset of another record.
@@ -104,10 +104,10 @@ func moved(r, place kmsg.Record) kmsg.Record {
 }
 
 // once applies a change to the first suitable batch of partition 0, whenever that batch is fetched.
-func once(change func(*loadtest.Batch)) loadtest.Fault {
+func once(change func(*faultproxy.Batch)) faultproxy.Fault {
 	chosen := int64(-1)
 	return func(_ int32, response kmsg.Response) time.Duration {
-		loadtest.ChangeBatches(response, func(b *loadtest.Batch) {
+		faultproxy.ChangeBatches(response, func(b *faultproxy.Batch) {
 			if b.Partition == 0 && len(b.List) >= 4 && (chosen < 0 || chosen == b.FirstOffset) {
 				chosen = b.FirstOffset
 				change(b)
@@ -179,6 +179,20 @@ func TestCalibrationOfAborts(t *testing.T) {
 	}
 }
 
+// awaitOffset hides OFFSET_OUT_OF_RANGE in a fetch response, so that a consumer waits until the log reaches its offset.
+func awaitOffset(response kmsg.Response) (delay time.Duration) {
+	if fetch, ok := response.(*kmsg.FetchResponse); ok {
+		for _, topic := range fetch.Topics {
+			for i := range topic.Partitions {
+				if p := &topic.Partitions[i]; p.ErrorCode == kerr.OffsetOutOfRange.Code {
+					p.ErrorCode, delay = 0, 20*time.Millisecond
+				}
+			}
+		}
+	}
+	return delay
+}
+
 // A committed offset that is too high makes a group miss records.
 func TestCalibrationOfCommittedOffsets(t *testing.T) {
 	t.Parallel()
@@ -188,7 +202,7 @@ func TestCalibrationOfCommittedOffsets(t *testing.T) {
 			r := runFaulty(t, func(_ int32, response kmsg.Response) time.Duration {
 				fetched, _ := response.(*kmsg.OffsetFetchResponse)
 				if fetched == nil {
-					return 0
+					return awaitOffset(response)
 				}
 				for i, p := range fetched.Groups[0].Topics[0].Partitions {
 					if p.Partition == 1 && p.Offset < 0 {
@@ -221,7 +235,7 @@ var timingFaults = map[string]struct {
 		return time.Duration(max(0, 1-nth)) * time.Second
 	},
 		func(r *loadgen.Result, b *loadgen.BrokerResult) bool {
-			return b.Service.Max >= int64(time.Second) && hasEvent(r, "stall", b.ID, "")
+			return b.Service.Max >= int64(time.Second) && hasEvent(r, "stall", b.ID)
 		}},
 	"retriable error": {func(nth int, response *kmsg.ProduceResponse) time.Duration {
 		if nth == 0 {
@@ -229,13 +243,13 @@ var timingFaults = map[string]struct {
 		}
 		return 0
 	}, func(r *loadgen.Result, b *loadgen.BrokerResult) bool {
-		return b.Errors > 0 && hasEvent(r, "error", b.ID, "")
+		return b.Errors > 0 && hasEvent(r, "error", b.ID)
 	}},
 	"throttle": {func(nth int, response *kmsg.ProduceResponse) time.Duration {
 		response.ThrottleMillis = int32(max(0, 1-nth) * 200)
 		return 0
 	}, func(r *loadgen.Result, b *loadgen.BrokerResult) bool {
-		return r.Throttled > 0 && hasEvent(r, "throttle", b.ID, "")
+		return r.Throttled > 0 && hasEvent(r, "throttle", b.ID)
 	}},
 }
 
@@ -283,7 +297,7 @@ func BenchmarkCalibration(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				var first time.Time
-				cfg := loadtest.Config(loadtest.FaultyCluster(b, func(_ int32, response kmsg.Response) time.Duration {
+				cfg := timedLoad(faultyCluster(b, func(_ int32, response kmsg.Response) time.Duration {
 					if response.Key() != int16(kmsg.Produce) {
 						return 0
 					} else if first.IsZero() {
@@ -295,7 +309,7 @@ func BenchmarkCalibration(b *testing.B) {
 					return c.delay
 				}, kfake.NumBrokers(3)))
 				cfg.Rate, cfg.Duration, cfg.Warmup, cfg.Events = rate, window, time.Second, true
-				q := loadtest.RunClean(b, cfg).Response
+				q := runClean(b, cfg).Response
 				// The records that are due during a stall wait for its end, so their times are evenly spread.
 				for unit, pair := range map[string][2]int64{"p50-excess-ms": {q.P50, int64(c.delay)},
 					"p99-excess-ms": {q.P99, int64(c.delay + max(0, c.stall-window/100))},
