@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -287,9 +288,10 @@ func TestCalibrationOfBrokers(t *testing.T) {
 }
 
 // BenchmarkCalibration reports by how many ms the generator's figures exceed a delay and a stall that all brokers
-// have. The target is 5 % or 2 ms.
+// have. The target is 5 % or 2 ms. The maximum is compared both with the requested fault and with the longest time that
+// the brokers really took.
 func BenchmarkCalibration(b *testing.B) {
-	const rate, window = 100, 20 * time.Second
+	const rate, warmup, window = 100, time.Second, 20 * time.Second
 	for name, c := range map[string]struct{ delay, stall time.Duration }{
 		"delay=10ms": {10 * time.Millisecond, 0}, "delay=30ms": {30 * time.Millisecond, 0},
 		"stall=500ms": {0, 500 * time.Millisecond}, "stall=3s": {0, 3 * time.Second},
@@ -297,7 +299,8 @@ func BenchmarkCalibration(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				var first time.Time
-				cfg := timedLoad(faultyCluster(b, func(_ int32, response kmsg.Response) time.Duration {
+				var longest atomic.Int64
+				proxy := faultproxy.Timed(b, func(_ int32, response kmsg.Response) time.Duration {
 					if response.Key() != int16(kmsg.Produce) {
 						return 0
 					} else if first.IsZero() {
@@ -307,13 +310,19 @@ func BenchmarkCalibration(b *testing.B) {
 						return c.stall - into
 					}
 					return c.delay
-				}, kfake.NumBrokers(3)))
-				cfg.Rate, cfg.Duration, cfg.Warmup, cfg.Events = rate, window, time.Second, true
+				}, func(key kmsg.Key, took time.Duration) {
+					if key == kmsg.Produce && time.Since(first) >= warmup {
+						longest.Store(max(longest.Load(), int64(took)))
+					}
+				})
+				cfg := timedLoad(faultyCluster(b, noFault, kfake.NumBrokers(3), proxy))
+				cfg.Rate, cfg.Duration, cfg.Warmup, cfg.Events = rate, window, warmup, true
 				q := runClean(b, cfg).Response
 				// The records that are due during a stall wait for its end, so their times are evenly spread.
 				for unit, pair := range map[string][2]int64{"p50-excess-ms": {q.P50, int64(c.delay)},
-					"p99-excess-ms": {q.P99, int64(c.delay + max(0, c.stall-window/100))},
-					"max-excess-ms": {q.Max, int64(c.delay + c.stall)}} {
+					"p99-excess-ms":       {q.P99, int64(c.delay + max(0, c.stall-window/100))},
+					"max-excess-ms":       {q.Max, int64(c.delay + c.stall)},
+					"max-over-longest-ms": {q.Max, longest.Load()}} {
 					b.ReportMetric(float64(pair[0]-pair[1])/1e6, unit)
 				}
 			}

@@ -19,7 +19,13 @@ type Fault func(broker int32, response kmsg.Response) time.Duration
 
 // Option returns an option of one cluster that passes every response through a fault. The test must close the cluster.
 func Option(t testing.TB, fault Fault) kfake.Opt {
-	p, brokers := &proxy{fault: fault}, int32(0)
+	return Timed(t, fault, func(kmsg.Key, time.Duration) {})
+}
+
+// Timed is like Option, but also reports how long each request has really taken, from its arrival until its response
+// leaves. A busy machine makes that longer than the fault's delay. The reports are serialised with the faults.
+func Timed(t testing.TB, fault Fault, took func(kmsg.Key, time.Duration)) kfake.Opt {
+	p, brokers := &proxy{fault: fault, took: took}, int32(0)
 	t.Cleanup(p.relays.Wait)
 	return kfake.ListenFn(func(network, address string) (net.Listener, error) {
 		l, err := new(net.ListenConfig).Listen(t.Context(), network, address)
@@ -31,7 +37,8 @@ func Option(t testing.TB, fault Fault) kfake.Opt {
 // proxy owns the goroutines that relay the connections.
 type proxy struct {
 	mu     sync.Mutex
-	fault  Fault // guarded by mu
+	fault  Fault                         // guarded by mu
+	took   func(kmsg.Key, time.Duration) // guarded by mu
 	relays sync.WaitGroup
 }
 
@@ -45,7 +52,14 @@ type faultyListener struct {
 // inFlightMax limits the requests and the delayed responses of a connection.
 const inFlightMax = 1024
 
+type request struct {
+	key     kmsg.Key
+	version int16
+	arrived time.Time
+}
+
 type delayed struct {
+	request
 	frame []byte
 	due   time.Time
 }
@@ -56,7 +70,7 @@ func (l *faultyListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	near, far := net.Pipe()
-	asked, out := make(chan []byte, inFlightMax), make(chan delayed, inFlightMax)
+	asked, out := make(chan request, inFlightMax), make(chan delayed, inFlightMax)
 	closed := make(chan struct{})
 	l.relays.Go(func() {
 		select {
@@ -68,7 +82,8 @@ func (l *faultyListener) Accept() (net.Conn, error) {
 	l.relays.Go(func() {
 		defer close(closed)
 		for frame := readFrame(client); frame != nil; frame = readFrame(client) {
-			asked <- frame[4:12]
+			asked <- request{kmsg.Key(binary.BigEndian.Uint16(frame[4:])), int16(binary.BigEndian.Uint16(frame[6:])),
+				time.Now()}
 			if _, err := near.Write(frame); err != nil {
 				return
 			}
@@ -85,6 +100,9 @@ func (l *faultyListener) Accept() (net.Conn, error) {
 		for d := range out {
 			select {
 			case <-time.After(time.Until(d.due)):
+				l.mu.Lock()
+				l.took(d.key, time.Since(d.arrived))
+				l.mu.Unlock()
 				_, _ = client.Write(d.frame) // the reader notices a closed connection
 			case <-closed:
 			}
@@ -115,23 +133,23 @@ func readFrame(r io.Reader) []byte {
 	return frame
 }
 
-// change applies the fault to a response, given the start of its request's header.
-func (l *faultyListener) change(request, frame []byte) delayed {
-	now, response := time.Now(), kmsg.ResponseForKey(int16(binary.BigEndian.Uint16(request)))
-	response.SetVersion(int16(binary.BigEndian.Uint16(request[2:])))
+// change applies the fault to a response.
+func (l *faultyListener) change(r request, frame []byte) delayed {
+	now, response := time.Now(), r.key.Response()
+	response.SetVersion(r.version)
 	header := 8
 	if response.IsFlexible() {
 		header++
 	}
 	if response.Key() == int16(kmsg.ApiVersions) || response.ReadFrom(frame[header:]) != nil {
-		return delayed{frame, now}
+		return delayed{r, frame, now}
 	}
 	l.mu.Lock()
 	delay := l.fault(l.broker, response)
 	l.mu.Unlock()
 	frame = response.AppendTo(frame[:header:header])
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-	return delayed{frame, now.Add(delay)}
+	return delayed{r, frame, now.Add(delay)}
 }
 
 // Batch is an uncompressed batch in a fetch response.
