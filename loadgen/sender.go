@@ -97,9 +97,12 @@ type producer struct {
 	part   int32 // current partition for records without a key
 	pinned bool
 	step   int32 // amount added to the partition number when the producer switches partitions
-	room   int   // bytes left before the producer switches partitions
-	woke   int64 // when the sender last woke up
-	every  int64 // minimum ns between two wake-ups
+	// untouched counts the partitions that have yet to get their first record of the warm-up. The client holds back a
+	// partition's second batch until the first is acknowledged, and that wait must not fall into the timed window.
+	untouched int32
+	room      int   // bytes left before the producer switches partitions
+	woke      int64 // when the sender last woke up
+	every     int64 // minimum ns between two wake-ups
 
 	sent atomic.Int64
 	full atomic.Int64 // how often a record was due while no record buffer was free
@@ -147,6 +150,9 @@ func newProducer(l *load, id int, rec *recorder) *producer {
 	p.pinned = cfg.ClosedLoop > 0 && roster.writers(p.firstTopic) >= int(p.partitions)
 	if cfg.Events {
 		p.heard = make([]int64, p.partitions)
+	}
+	if cfg.measuresBrokers() && cfg.Warmup > 0 {
+		p.untouched = p.partitions
 	}
 	if cfg.measuresBrokers() {
 		p.served, p.leaders = make([]partitionLoad, p.partitions), make([]knownLeader, p.partitions)
@@ -203,6 +209,9 @@ func (p *producer) nextPartition(size int) int32 {
 		return part
 	}
 	p.room -= max(size, 1)
+	if p.untouched > 0 {
+		p.untouched, p.room = p.untouched-1, 0
+	}
 	if p.room <= 0 || p.load.cfg.ClosedLoop > 0 {
 		p.room = p.load.cfg.Spread
 		p.part += p.step
