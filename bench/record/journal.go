@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"dyno/internal/textfile"
 )
 
 // This file handles two kinds of JSON Lines file. Append-only files store the benchmark history and the gate's trials.
@@ -124,22 +126,4 @@ func (j *Journal) End(keep bool) error {
 
 // WriteWhole replaces a file atomically and durably. After a crash or a power failure, the file has either its old or
 // its new contents.
-func WriteWhole(path string, text []byte) error {
-	draft := path + ".new" // overwrites any temporary file left by an earlier crash
-	f, err := os.Create(draft)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(draft, path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(draft))
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
+func WriteWhole(path string, text []byte) error { return textfile.WriteWhole(path, text) }

@@ -13,7 +13,6 @@ import (
 	"reflect"
 	"strconv"
 
-	"dyno/bench/record"
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/internal/exitcode"
@@ -155,7 +154,7 @@ func (m Manifest) create(dir string) error {
 	if err != nil {
 		return err
 	}
-	return record.WriteWhole(filepath.Join(dir, manifestName), b)
+	return textfile.WriteWhole(filepath.Join(dir, manifestName), b)
 }
 
 // addr returns the loopback address of one of a node's ports. The port number is the node's Kafka port plus offset.

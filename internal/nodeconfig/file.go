@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"dyno/bench/record"
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
@@ -215,7 +214,7 @@ func (f *File) Write(name string) error {
 	if err != nil {
 		return fmt.Errorf("failed to write %s: %w", name, err)
 	}
-	return record.WriteWhole(name, b)
+	return textfile.WriteWhole(name, b)
 }
 
 // EngineConfig converts f to the configuration of the engine. It loads the certificates that f names. The logger

@@ -5,7 +5,7 @@
 // The function Text accepts UTF-8 and UTF-16, with or without a byte-order mark, and any line endings. It rejects all
 // other encodings, because they are ambiguous: the same byte means different characters in Windows-1252 and Latin-2.
 // Parse reads YAML into structs whose tags also document the keys. Secret reads a password. Certificates and KeyPair
-// read PEM files.
+// read PEM files. WriteWhole replaces a file atomically.
 //
 // Read next: yaml.go, then decode.go.
 package textfile
@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -149,4 +150,26 @@ func TrimmedSecret(path string) (secret string, trimmed bool, err error) {
 		return "", false, errors.New("the file has several lines: want only the secret")
 	}
 	return secret, secret != line, nil
+}
+
+// WriteWhole replaces a file atomically and durably. After a crash or a power failure, the file has either its old or
+// its new contents.
+func WriteWhole(path string, text []byte) error {
+	draft := path + ".new" // overwrites any temporary file left by an earlier crash
+	f, err := os.Create(draft)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		err = os.Rename(draft, path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(draft))
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
 }
