@@ -69,8 +69,10 @@ func buildPartitions(cfg lab.ExperimentConfig) lab.Experiment {
 		}
 	}
 	window, quiet, _ := idleCells(p, configs)
-	p.E.Config["rate"], p.E.Config["idle_window_s"], p.E.Config["idle_quiet_s"],
-		p.E.Config["idle_limit_s"] = partitionsRate, window.Seconds(), quiet.Seconds(), idleLimit.Seconds()
+	p.E.Config["rate"] = partitionsRate
+	p.E.Config["idle_window_s"] = window.Seconds()
+	p.E.Config["idle_quiet_s"] = quiet.Seconds()
+	p.E.Config["idle_limit_s"] = idleLimit.Seconds()
 	p.AtMost("syncs/s at a fixed rate, 512 partitions vs. 8", "fsyncs", loadName(512), loadName(8), 1.2)
 	if !cfg.Quick {
 		p.AtLeast("throughput at a fixed rate, 4,096 partitions vs. 8", "throughput", loadName(4096), loadName(8), 0.95)
