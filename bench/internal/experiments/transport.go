@@ -1,13 +1,17 @@
 package experiments
 
 import (
+	"crypto/x509/pkix"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/scenario"
+	"dyno/internal/tlsconn"
 )
 
 var transport = definition{
@@ -63,7 +67,7 @@ func buildTransport(cfg lab.ExperimentConfig) lab.Experiment {
 	return p.E
 }
 
-// transportArgs returns the arguments of `dyno up` for one configuration. If secure is set, it writes a certificate and
+// transportArgs returns the arguments of `dyno up` for one configuration. If secure is set, it writes certificates and
 // a settings file to dir.
 func transportArgs(dir, transport string, secure bool) ([]string, error) {
 	args := []string{"--transport", transport}
@@ -74,11 +78,13 @@ func transportArgs(dir, transport string, secure bool) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := filepath.Join(dir, "node.pem")
-	if err := process.WriteCertificate(file); err != nil {
+	ca, node, until := filepath.Join(dir, "ca"), filepath.Join(dir, "node"), time.Now().Add(24*time.Hour)
+	authority := tlsconn.NewAuthority("nodes", until)
+	err = errors.Join(authority.Write(ca), authority.Issue(pkix.Name{CommonName: "node"}, until).Write(node))
+	if err != nil {
 		return nil, err
 	}
 	more, err := process.SettingsArgs(dir,
-		fmt.Sprintf("peer_tls:\n  ca: %q\n  cert: %q\n  key: %q\n", file, file, file))
+		fmt.Sprintf("peer_tls:\n  ca: %q\n  cert: %q\n  key: %q\n", ca+".pem", node+".pem", node+".key"))
 	return append(args, more...), err
 }

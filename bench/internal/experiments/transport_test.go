@@ -4,28 +4,32 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"dyno/bench/internal/process"
+	"dyno/internal/nodeconfig"
 )
 
-// Both ends of a connection between nodes present the same certificate, which is also the only trusted CA.
-func TestCertificatesOfABed(t *testing.T) {
+// Both ends of a connection between nodes present the same certificate, which the configured CA has signed.
+func TestTransportCertificates(t *testing.T) {
 	args, err := transportArgs(t.TempDir(), "tcp", false)
 	if err != nil || strings.Join(args, " ") != "--transport tcp" {
 		t.Errorf("a plain cluster is started with %v: %v", args, err)
 	}
-	file := filepath.Join(t.TempDir(), "node.pem")
-	if err := process.WriteCertificate(file); err != nil {
-		t.Fatal(err)
-	}
-	pair, err := tls.LoadX509KeyPair(file, file)
+	args, err = transportArgs(t.TempDir(), "tcp", true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca, err := os.ReadFile(file)
+	settings, err := nodeconfig.Read(args[len(args)-1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := settings.PeerTLS
+	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca, err := os.ReadFile(files.CA)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +44,7 @@ func TestCertificatesOfABed(t *testing.T) {
 			t.Errorf("usage %d: %v", usage, err)
 		}
 	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(files.Key); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the key's file: %v, %v", info, err)
 	}
 }
