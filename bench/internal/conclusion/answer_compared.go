@@ -144,17 +144,13 @@ func experimentAnswer(run *record.Run) Answer {
 	for i := range targets[:min(len(targets), headlinesMax)] {
 		a.Figures = append(a.Figures, targetHeadline(run, &targets[i]))
 	}
-	said := run.Verdict.Text
-	if at := targetTally.FindStringIndex(said); at != nil { // The remaining text only lists invalid runs.
-		said = strings.TrimSuffix(said[:at[0]], "; ")
+	// A result stores the experiment's answer, the tally and the invalid repetitions as one text, in this order.
+	met, _, counted := tally(targets)
+	said, _, found := strings.Cut(run.Verdict.Text, counted)
+	if found {
+		said = strings.TrimSuffix(said, "; ")
 	}
 	if len(targets) > 0 {
-		met := 0
-		for _, t := range targets {
-			if t.Result == record.OK {
-				met++
-			}
-		}
 		a.Text = fmt.Sprintf("%d of %d targets met. %s: %s, target %s", met, len(targets), a.Figures[0].About,
 			a.Figures[0].Value, TextOf(run, &targets[0]).Want)
 	} else if strings.HasPrefix(name, SearchName) {
@@ -188,9 +184,6 @@ func searchHeadlines(verdict string) (list []Headline) {
 	return list
 }
 
-// targetTally matches the part of a verdict's text that counts the performance targets that were met.
-var targetTally = regexp.MustCompile(`\d+ of \d+ targets met|no target`)
-
 // sentenceMax is the maximum length of a verdict text that is used as the one-sentence summary.
 const sentenceMax = 160
 
@@ -200,10 +193,9 @@ var urgency = []string{record.Failed, record.Unclear, record.Invalid, record.OK}
 func targetHeadline(run *record.Run, t *record.Target) Headline {
 	text := TextOf(run, t)
 	if t.Repetitions == 0 && t.Result != record.Failed {
-		text.Found, text.Span = "-", "not measured"
+		text.Found, text.interval = "-", "not measured"
 	}
-	span, _, _ := strings.Cut(text.Span, " (") // The confidence level is shown in a separate table.
-	return Headline{Value: text.Found, About: t.Name, Range: span + "; target " + text.Want, Result: t.Result}
+	return Headline{Value: text.Found, About: t.Name, Range: text.interval + "; target " + text.Want, Result: t.Result}
 }
 
 // bestHeadline returns the configuration with the best median. It ranks by the first quantity that has a preferred
@@ -225,8 +217,7 @@ func bestHeadline(run *record.Run) (_ Headline, measure string) {
 			}
 		}
 		if at >= 0 {
-			_, unit, _ := strings.Cut(TitleOf(u), ", ")
-			return Headline{Value: Grouped(math.Abs(best) * ScaleOf(u)), Unit: unit, About: run.Arms[at].Name},
+			return Headline{Value: Grouped(math.Abs(best) * ScaleOf(u)), Unit: unitWord(u), About: run.Arms[at].Name},
 				NameOf(u.Name)
 		}
 	}

@@ -283,7 +283,7 @@ func TestMaximumRatioIsNotInverted(t *testing.T) {
 		armOf("with", "p99", 20, 30, 30, 30, 30, 40), armOf("without", "p99", 10, 10, 10, 10, 10, 10)}}
 	for limit, result := range map[float64]string{1.5: record.Failed, 3: record.Unclear, 4: record.OK} {
 		got := Settle(run, Goal{Measure: "p99", Arm: "with", Against: "without", AtMost: limit})
-		want := TargetText{"≤ " + Times(limit), "3.00x", "2.00 to 4.00 (97 %, n=6)"}
+		want := TargetText{"≤ " + Times(limit), "3.00x", "2.00 to 4.00 (97 %, n=6)", "2.00 to 4.00"}
 		if text := TextOf(run, &got); got.Result != result || text != want {
 			t.Errorf("got %s with %v, want %s with %v", got.Result, text, result, want)
 		}

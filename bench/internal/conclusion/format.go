@@ -57,10 +57,14 @@ func Join(texts ...string) string {
 }
 
 // TargetText is a performance target in text form: the required value, the measured value and its confidence interval.
-type TargetText struct{ Want, Found, Span string }
+type TargetText struct {
+	Want, Found, Span string
+	interval          string // Span without the confidence level and the number of repetitions
+}
 
 // TextOf formats a performance target and the value that the run measured for it.
 func TextOf(run *record.Run, t *record.Target) TargetText {
+	level := fmt.Sprintf(" (%.0f %%, n=%d)", 100*t.Coverage, t.Repetitions)
 	if !t.Bound() {
 		want := fmt.Sprintf("≥ %.2fx", t.AtLeast)
 		if t.Upper() {
@@ -73,27 +77,27 @@ func TextOf(run *record.Run, t *record.Target) TargetText {
 		case rounded && !t.Upper() && t.Ratio < t.AtLeast:
 			found = "just below " + found
 		}
-		return TargetText{want, found,
-			fmt.Sprintf("%.2f to %.2f (%.0f %%, n=%d)", t.Low, t.High, 100*t.Coverage, t.Repetitions)}
+		interval := fmt.Sprintf("%.2f to %.2f", t.Low, t.High)
+		return TargetText{want, found, interval + level, interval}
 	}
 	unit, _ := run.Unit(t.Measure)
 	show := func(v float64) string { return formatAmount(v, unit.Unit) }
-	x := TargetText{"≤ " + show(t.AtMost), show(t.Value),
-		fmt.Sprintf("%s to %s (%.0f %%, n=%d)", show(t.Low), show(t.High), 100*t.Coverage, t.Repetitions)}
+	x := TargetText{Want: "≤ " + show(t.AtMost), Found: show(t.Value), interval: show(t.Low) + " to " + show(t.High)}
 	if x.Found == show(t.AtMost) && t.Value > t.AtMost {
 		x.Found = "just above " + x.Found
 	}
 	if t.Worst {
-		x.Span = fmt.Sprintf("the worst of %d, best %s", t.Repetitions, show(t.Low))
+		x.interval, level = fmt.Sprintf("the worst of %d, best %s", t.Repetitions, show(t.Low)), ""
 	}
 	if t.Worst && t.Result == record.Failed && t.Repetitions == 0 {
-		x.Found, x.Span = "not measured", "no repetition reached the measurement"
+		x.Found, x.interval = "not measured", "no repetition reached the measurement"
 	}
 	if arm := run.Arm(t.Arm); t.Worst && arm != nil {
 		if _, broken := worstCaseSamples(arm, t.Measure); broken {
-			x.Span += ", and a repetition failed"
+			x.interval += ", and a repetition failed"
 		}
 	}
+	x.Span = x.interval + level
 	return x
 }
 

@@ -115,25 +115,39 @@ func Pairs(a, b *record.Arm, measure string) (as, bs []float64) {
 
 // Conclude evaluates all performance goals of an experiment and returns the overall verdict.
 func Conclude(run *record.Run, goals []Goal) record.Verdict {
-	v := record.Verdict{Result: record.OK}
-	count := map[string]int{}
+	var targets []record.Target
 	for _, g := range goals {
-		t := Settle(run, g)
-		count[t.Result]++
-		v.Targets = append(v.Targets, t)
+		targets = append(targets, Settle(run, g))
 	}
-	v.Text = fmt.Sprintf("%d of %d targets met, %d missed, %d unclear", count[record.OK], len(goals),
-		count[record.Failed],
-		count[record.Unclear]+count[record.Invalid])
+	return VerdictOf(run, targets)
+}
+
+// tally counts the targets that were met and missed. Results store its text, so the wording must not change.
+func tally(targets []record.Target) (met, missed int, text string) {
+	if len(targets) == 0 {
+		return 0, 0, "no target"
+	}
+	count := map[string]int{}
+	for _, t := range targets {
+		count[t.Result]++
+	}
+	met, missed = count[record.OK], count[record.Failed]
+	return met, missed, fmt.Sprintf("%d of %d targets met, %d missed, %d unclear", met, len(targets), missed,
+		len(targets)-met-missed)
+}
+
+// VerdictOf returns the verdict of a run whose targets have been evaluated. It names failed and invalid repetitions.
+func VerdictOf(run *record.Run, targets []record.Target) record.Verdict {
+	met, missed, text := tally(targets)
+	v := record.Verdict{Result: record.OK, Text: text, Targets: targets}
 	switch {
-	case len(goals) == 0:
-		v.Text = "no target"
+	case len(targets) == 0:
 		if slices.ContainsFunc(run.Arms, func(arm record.Arm) bool { return !MostlyGood(&arm) }) {
 			v.Result = record.Unclear
 		}
-	case count[record.Failed] > 0:
+	case missed > 0:
 		v.Result = record.Failed
-	case count[record.OK] < len(goals):
+	case met < len(targets):
 		v.Result = record.Unclear
 	}
 	for _, arm := range run.Arms {

@@ -101,14 +101,18 @@ func AboutOf(quantity string) string { return terms[quantity].about }
 
 // TitleOf returns the display name of a quantity, followed by the unit that its values have after scaling by ScaleOf.
 func TitleOf(u record.Unit) string {
-	unit, known := unitWords[u.Unit]
-	if !known && u.Unit != u.Name {
-		unit = u.Unit
+	if unit := unitWord(u); unit != "" {
+		return NameOf(u.Name) + ", " + unit
 	}
-	if unit == "" {
-		return NameOf(u.Name)
+	return NameOf(u.Name)
+}
+
+// unitWord returns the display form of a quantity's unit, or "" for a plain count.
+func unitWord(u record.Unit) string {
+	if word, known := unitWords[u.Unit]; known || u.Unit == u.Name {
+		return word
 	}
-	return NameOf(u.Name) + ", " + unit
+	return u.Unit
 }
 
 // ScaleOf returns the factor that converts a value for display: nanoseconds to milliseconds, and shares to percent.

@@ -3,7 +3,6 @@ package lab
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/record"
@@ -14,28 +13,17 @@ import (
 // alternative if the alternative is met. In a quick run, no target is met or missed. A configuration whose rate was
 // unstable cannot meet a target.
 func (e *Experiment) concludeLong(run *record.Run, quick bool) record.Verdict {
-	v := conclusion.Conclude(run, nil) // The verdict names any failed or invalid repetitions.
-	if len(e.Targets) == 0 {
-		return v
-	}
-	count := map[string]int{}
+	var targets []record.Target
 	for _, g := range e.Targets {
 		t := judgeLong(run, g, quick)
 		if alternative, ok := e.Alternatives[g.Name]; ok {
 			t = targetOrAlternative(run, t, judgeLong(run, alternative, quick))
 		}
-		count[t.Result]++
-		v.Targets = append(v.Targets, t)
+		targets = append(targets, t)
 	}
-	met, missed := count[record.OK], count[record.Failed]
-	tally := fmt.Sprintf("%d of %d targets met, %d missed, %d unclear",
-		met, len(e.Targets), missed, len(e.Targets)-met-missed)
-	v.Text = strings.Replace(v.Text, "no target", tally, 1)
-	switch {
-	case missed > 0:
-		v.Result = record.Failed
-	case met < len(e.Targets) && v.Result == record.OK:
-		v.Result = record.Unclear
+	v := conclusion.VerdictOf(run, targets)
+	if v.Result == record.OK { // Even if all targets are met, a configuration may lack valid repetitions.
+		v.Result = conclusion.VerdictOf(run, nil).Result
 	}
 	return v
 }
