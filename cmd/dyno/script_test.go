@@ -20,6 +20,7 @@ import (
 	"dyno/bench"
 	"dyno/internal/clusterctl"
 	"dyno/internal/localcluster"
+	"dyno/internal/proc"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -260,7 +261,7 @@ func freePorts(t *testing.T) int {
 		}
 		n := os.Getpid() + try
 		port := first + n%blocks*3*each + n/blocks%each
-		if free(port) && free(port+localcluster.RaftPortOffset) && free(port+localcluster.AdminPortOffset) {
+		if proc.PortsFree(port, 1) {
 			return port
 		}
 	}
@@ -281,12 +282,4 @@ func refusing(t *testing.T) int {
 		t.Fatal(err)
 	}
 	return bound.(*unix.SockaddrInet4).Port
-}
-
-func free(port int) bool {
-	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-	if err != nil {
-		return false
-	}
-	return l.Close() == nil
 }

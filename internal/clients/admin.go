@@ -53,7 +53,7 @@ func runAdminCalls(ctx context.Context, dyno, dir string, cl *client, nodes int)
 	callsCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	text, err := output(callsCtx, slices.Concat(cl.adminCalls, []string{c.brokers, strconv.Itoa(nodes)})...)
-	return text, errors.Join(err, c.up.term())
+	return text, errors.Join(err, c.stop())
 }
 
 // judgeAdminCalls evaluates the outputs of the adminCalls program, which are keyed by the number of nodes. Each call of

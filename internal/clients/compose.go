@@ -95,7 +95,7 @@ func startToxiproxy(ctx context.Context, dir string, c *cluster) (*process, erro
 	}
 	host, port, _ := strings.Cut(toxiproxyAddress, ":")
 	command := []string{filepath.Join(dir, "server"), "-host", host, "-port", port, "-config", file}
-	p, err := start(ctx, command, func(string) {}, func(error) {})
+	p, err := start(ctx, command, nil)
 	if err != nil {
 		return nil, err
 	}

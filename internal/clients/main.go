@@ -170,14 +170,14 @@ func runOn(ctx context.Context, dyno, dir string, nodes int, clients []*client) 
 	}
 	first := slices.IndexFunc(steps, func(s step) bool { return s.name == afterRestart })
 	together(sessions, steps[:first])
-	if err := c.up.term(); err != nil {
+	if err := c.stop(); err != nil {
 		return nil, err
 	}
 	if err := c.start(ctx); err != nil {
 		return nil, err
 	}
 	together(sessions, steps[first:])
-	return sessions, c.up.term()
+	return sessions, c.stop()
 }
 
 func together(sessions []*session, steps []step) {

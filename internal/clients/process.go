@@ -1,75 +1,64 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
+
+	"dyno/internal/proc"
 )
 
 // process is a child program that exits when its standard input is closed.
 type process struct {
-	cmd    *exec.Cmd
+	*proc.Process
 	in     io.WriteCloser
-	stderr bytes.Buffer  // complete once the program has exited
-	ended  chan struct{} // closed after the program has exited and its output was read
-	err    error         // the exit error; valid once the ended channel is closed
+	stderr bytes.Buffer // complete once the program has exited
 }
 
-// start runs a program, which is killed when ctx ends. It calls onLine for each line of standard output, and onExit
-// with the exit error. Both callbacks run on a separate goroutine that ends with the program.
-func start(ctx context.Context, command []string, onLine func(line string), onExit func(error)) (*process, error) {
-	p := &process{cmd: exec.CommandContext(ctx, command[0], command[1:]...), ended: make(chan struct{})}
-	p.cmd.Stderr = &p.stderr
-	// A child process must not outlive this process. Pdeathsig fires when the thread that started the child exits,
-	// which is safe here because Go keeps its threads alive.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	in, err := p.cmd.StdinPipe()
-	if err != nil {
+// exitTimeout limits the wait for a cluster to stop, and for the remaining output of a program that has exited.
+const exitTimeout = 5 * time.Minute
+
+// start runs a program, which is killed when ctx ends. Its standard output goes to out, which may be nil.
+func start(ctx context.Context, command []string, out io.Writer) (p *process, err error) {
+	p, cmd := &process{}, exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = out, &p.stderr, exitTimeout
+	// The program stays in this process group, so that Ctrl-C also reaches the children of a build tool.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
+	if p.in, err = cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	p.in = in
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
+	if p.Process, err = proc.Launch(filepath.Base(command[0]), cmd); err != nil {
 		return nil, err
 	}
-	if err := p.cmd.Start(); err != nil {
-		return nil, err
-	}
-	go func() {
-		defer close(p.ended)
-		lines := bufio.NewScanner(out)
-		for lines.Scan() {
-			onLine(lines.Text())
-		}
-		if err := p.cmd.Wait(); err != nil {
-			p.err = fmt.Errorf("%s: %w: %s", filepath.Base(command[0]), err, lastLines(p.stderr.String()))
-		}
-		onExit(p.err)
-	}()
 	return p, nil
+}
+
+// wait waits for the program to exit, and describes its failure.
+func (p *process) wait() error {
+	if <-p.Exited; p.Err != nil {
+		return fmt.Errorf("%s: %w: %s", p.Name, p.Err, lastLines(p.stderr.String()))
+	}
+	return nil
 }
 
 // end closes the program's standard input and waits for it to exit.
 func (p *process) end() error {
 	_ = p.in.Close() // already closed if the program has exited
-	<-p.ended
-	return p.err
+	return p.wait()
 }
 
 // term stops the program with SIGTERM and waits for it to exit.
 func (p *process) term() error {
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		return err
 	}
 	return p.end()
@@ -88,13 +77,13 @@ func lastLines(text string) string {
 
 // output runs a program to completion and returns its standard output.
 func output(ctx context.Context, command ...string) (string, error) {
-	var all []string
-	p, err := start(ctx, command, func(line string) { all = append(all, line) }, func(error) {})
+	var out strings.Builder
+	p, err := start(ctx, command, &out)
 	if err != nil {
 		return "", err
 	}
 	err = p.end()
-	return strings.Join(all, "\n"), err
+	return strings.TrimSuffix(out.String(), "\n"), err
 }
 
 // defaultSettings is the configuration of all nodes. A short heartbeat interval makes rebalances fast.
@@ -106,7 +95,7 @@ const auditACLs = "security: {authorization: audit}\n"
 // cluster is a test cluster that runs `dyno up` in its own directory. The directory is kept afterwards for debugging.
 type cluster struct {
 	command []string
-	up      *process
+	up      *proc.Process
 	brokers string
 	nodes   []*node
 }
@@ -139,27 +128,24 @@ func newClusterAt(ctx context.Context, dyno, dir string, nodes, port int, settin
 
 // start starts the cluster and waits until all nodes serve requests.
 func (c *cluster) start(ctx context.Context) (err error) {
-	firstLine := make(chan string, 1) // dyno up prints one line
-	c.up, err = start(ctx, c.command, func(line string) { firstLine <- line }, func(error) {})
-	if err != nil {
-		return err
-	}
-	select {
-	case line := <-firstLine:
-		return json.Unmarshal([]byte(line), &struct {
-			Bootstrap *string
-			Nodes     *[]*node
-		}{&c.brokers, &c.nodes})
-	case <-c.up.ended:
-		return fmt.Errorf("dyno up exited before the cluster was ready: %w", c.up.err)
-	}
+	c.up, err = proc.Up(ctx, exec.CommandContext(ctx, c.command[0], c.command[1:]...), &struct {
+		Bootstrap *string
+		Nodes     *[]*node
+	}{&c.brokers, &c.nodes})
+	return err
+}
+
+// stop stops `dyno up`. It fails if the process has already exited, or does not exit cleanly.
+func (c *cluster) stop() error {
+	_, err := c.up.End(syscall.SIGTERM, exitTimeout)
+	return err
 }
 
 // separate replaces the `dyno up` process with one `dyno serve` process for each node, so that the nodes can be
 // restarted one at a time. If extraConfig is not nil, it is called with each node's id, and its result is appended to
 // that node's configuration file.
 func (c *cluster) separate(ctx context.Context, dyno string, extraConfig func(id int) string) error {
-	if err := c.up.term(); err != nil { // dyno up has written the nodes' configuration files
+	if err := c.stop(); err != nil { // dyno up has written the nodes' configuration files
 		return err
 	}
 	for _, n := range c.nodes {
@@ -203,24 +189,6 @@ func (c *cluster) stopNodes() (err error) {
 	return err
 }
 
-// freePort finds a range of free Kafka ports, one for each node, and returns the first port. It also checks the Raft
-// and admin ports, which are 100 and 200 above each Kafka port.
-func freePort(nodes int) (int, error) {
-	for i := range 30 { // stay below the ephemeral ports; the pid makes concurrent runs try different ranges
-		if port := 23000 + (os.Getpid()+i)%30*300; free(port, nodes) {
-			return port, nil
-		}
-	}
-	return 0, fmt.Errorf("found no free ports for %d nodes", nodes)
-}
-
-func free(port, nodes int) bool {
-	for i := range 3 * nodes {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+i%nodes+i/nodes*100))
-		if err != nil {
-			return false
-		}
-		_ = l.Close()
-	}
-	return true
-}
+// freePort returns the first of the free Kafka ports for the given number of nodes. The process ID makes concurrent
+// runs try different ranges, which all lie below the ephemeral ports.
+func freePort(nodes int) (int, error) { return proc.FreePorts(23000+os.Getpid()%12*300, nodes) }

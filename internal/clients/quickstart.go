@@ -39,7 +39,7 @@ func quickStart(ctx context.Context, dyno, dir string) (result tally, err error)
 			result.Passed++
 		}
 	}
-	return result, c.up.term()
+	return result, c.stop()
 }
 
 // quickStart produces until the consumer has read from every partition, because most consumers start at the end of the

@@ -95,7 +95,7 @@ func (n *node) logFile() string { return filepath.Join(filepath.Dir(n.Config), "
 
 func (n *node) start(ctx context.Context, dyno string) (err error) {
 	serve := []string{"sh", "-c", `exec "$0" serve --config "$1" 2>>"$2"`, dyno, n.Config, n.logFile()}
-	n.run, err = start(ctx, serve, func(string) {}, func(error) {})
+	n.run, err = start(ctx, serve, nil)
 	return err
 }
 
@@ -118,9 +118,9 @@ func awaitOK(ctx context.Context, url string, server *process) error {
 		}
 		select {
 		case <-tick.C:
-		case <-server.ended:
-			return fmt.Errorf("%s never became ready, because the process %v exited: %w", url, server.cmd.Args,
-				server.err)
+		case <-server.Exited:
+			return fmt.Errorf("%s never became ready, because the process %v exited: %w", url, server.Cmd.Args,
+				server.wait())
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

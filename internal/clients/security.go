@@ -57,10 +57,10 @@ func security(ctx context.Context, dyno, dir string) (tally, error) {
 		err = run(append(logins, "logins")...)
 	}
 	settings += "security: {authorization: enforce, session_lifetime: 5s}\n"
-	err = errors.Join(err, c.up.term(), os.WriteFile(home+"/up/settings.yaml", []byte(settings), 0o600))
+	err = errors.Join(err, c.stop(), os.WriteFile(home+"/up/settings.yaml", []byte(settings), 0o600))
 	if err == nil {
 		if err = c.start(ctx); err == nil {
-			err = errors.Join(run(append(logins, "renewal")...), c.up.term())
+			err = errors.Join(run(append(logins, "renewal")...), c.stop())
 			table, _ := os.ReadFile(home + "/table.txt") // The file is missing only if logins.py has failed.
 			fmt.Fprint(os.Stdout, string(table))
 		}

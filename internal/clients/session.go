@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/proc"
+
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -98,11 +100,16 @@ func (s *session) name() string { return s.client.name + "-" + s.protocol }
 
 func (s *session) start(job string, args []string, onLine func(string)) (*process, error) {
 	command := append(append([]string{}, s.client.command...), job, s.cluster.brokers)
-	return start(s.ctx, append(command, args...), onLine, func(err error) {
-		if err != nil {
+	p, err := start(s.ctx, append(command, args...), &proc.Lines{OnLine: onLine})
+	if err != nil {
+		return nil, err
+	}
+	go func() {
+		if err := p.wait(); err != nil {
 			s.fail(err) // only the first cause is kept
 		}
-	})
+	}()
+	return p, nil
 }
 
 // await waits until the done callback returns true. It calls the callback whenever a member has read a record. The

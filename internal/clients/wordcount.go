@@ -51,16 +51,16 @@ type victim struct {
 // start starts the victim's process, which appends its standard error to the log file.
 func (v *victim) start(ctx context.Context) (err error) {
 	command := append([]string{"sh", "-c", `exec "$@" 2>>"$0"`, v.log}, v.command...)
-	v.run, err = start(ctx, command, func(string) {}, func(error) {})
+	v.run, err = start(ctx, command, nil)
 	return err
 }
 
 // kill ends the victim's process with SIGKILL. It fails if the process has already exited.
 func (v *victim) kill() error {
-	if err := v.run.cmd.Process.Kill(); err != nil {
+	if err := v.run.Cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("%s has exited by itself; see %s", v.name, v.log)
 	}
-	<-v.run.ended
+	<-v.run.Exited
 	return nil
 }
 

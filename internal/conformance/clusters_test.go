@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"os/exec"
 	"strconv"
@@ -18,14 +17,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
 	"dyno/internal/access"
+	"dyno/internal/proc"
 	"dyno/wal/vfs"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // kind describes a cluster on which scenarios run.
@@ -190,20 +190,9 @@ func startKafka(t *testing.T, k kind) *cluster {
 
 // freePorts returns the first port of a Kafka cluster, whose controllers listen 100 ports higher.
 func freePorts(t *testing.T, nodes int) int {
-	for first := 21000; first < 21100; first += nodes {
-		var err error
-		for i := 0; i < 2*nodes && err == nil; i++ {
-			var l net.Listener
-			if l, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", first+i%nodes+i/nodes*100)); err == nil {
-				err = l.Close()
-			}
-		}
-		if err == nil {
-			return first
-		}
-	}
-	t.Fatal("no ports are free for Kafka")
-	return 0
+	first, err := proc.FreePorts(21000, nodes)
+	must(t, err)
+	return first
 }
 
 func must(t *testing.T, err error) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dyno/bench/cell"
-	"dyno/bench/internal/process"
+	"dyno/internal/proc"
 	"dyno/loadgen"
 )
 
@@ -82,7 +82,7 @@ const (
 )
 
 // Ack is one acknowledged record. Sent is when the record was passed to the client, and At is when it was acknowledged.
-// Both are process.Monotonic times in ns.
+// Both are proc.Monotonic times in ns.
 type Ack struct {
 	Partition int32 `json:"p"`
 	Sent      int64 `json:"s"`
@@ -117,7 +117,7 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 	cfg.Duration, cfg.RetryEvery, cfg.BufferedBytesMax, cfg.ProbeDuration = steadyMax, SteadyRetry, SteadyBuffer, -1
 	cfg.Progress = func(p loadgen.Progress) { progress.Store(p) }
 	cfg.Acked = func(partition int32, service time.Duration) {
-		now := process.Monotonic()
+		now := proc.Monotonic()
 		select {
 		case acks <- Ack{partition, now - int64(service), now}:
 		default:

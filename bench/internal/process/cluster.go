@@ -1,13 +1,9 @@
 package process
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -20,6 +16,7 @@ import (
 	"time"
 
 	"dyno/bench/cell"
+	"dyno/internal/proc"
 )
 
 // Cluster is a set of brokers that were started by one `dyno up` process, which is a child of the benchmark process.
@@ -29,11 +26,11 @@ type Cluster struct {
 	// ClientProperties is the superuser's client.properties file. It is set only by `dyno up --secure`.
 	ClientProperties string `json:"client_properties,omitempty"`
 
-	dyno []string // executable and leading arguments
-	Up   *Process `json:"-"`
+	dyno []string      // executable and leading arguments
+	Up   *proc.Process `json:"-"`
 	// Restarted holds, by node index, the broker processes that the lab started itself rather than through `dyno up`.
 	// The entry is nil for a node that is a child of `dyno up`.
-	Restarted []*Process `json:"-"`
+	Restarted []*proc.Process `json:"-"`
 	// upChildren counts the children of `dyno up` that the lab has not stopped. `dyno up` exits when its last child
 	// exits.
 	upChildren atomic.Int32
@@ -59,53 +56,33 @@ func (n *Node) running() bool {
 }
 
 const (
-	startTimeout = 60 * time.Second // time allowed for all nodes to become ready after launch
-	stopTimeout  = 30 * time.Second // time for a node to shut down cleanly before it is killed
-	portFirst    = 21000
-	PortStep     = 10 // maximum number of nodes per cluster
-	portTries    = 200
-	RaftOffset   = 100 // the Raft port is the Kafka port + 100, the admin port is the Kafka port + 200
+	stopTimeout = 30 * time.Second // time for a node to shut down cleanly before it is killed
+	portFirst   = 21000
+	PortStep    = proc.PortStep
+	RaftOffset  = proc.RaftOffset
 )
 
 // StartCluster runs `dyno up` with the given number of nodes, data directory and extra arguments, and waits until all
 // nodes are ready. If the cluster does not start, the error wraps ErrStart and includes the child's stderr.
 func StartCluster(ctx context.Context, dyno []string, nodes int, dir string, more ...string) (*Cluster, error) {
-	port, err := reservePorts(nodes)
+	if nodes < 1 || nodes > PortStep {
+		return nil, fmt.Errorf("%w: %d nodes: want 1 to %d", ErrUsage, nodes, PortStep)
+	}
+	port, release, err := proc.ReservePorts(portFirst, nodes)
 	if err != nil {
 		return nil, err
 	}
-	defer reserved.Delete(port)
+	defer release()
 	args := append(dyno[1:len(dyno):len(dyno)], "up", "--nodes", strconv.Itoa(nodes),
 		"--data", dir, "--kafka-port", strconv.Itoa(port), "--json")
-	args = append(args, more...)
-	cmd, ready := exec.Command(dyno[0], args...), make(chan []byte, 1)
-	cmd.Stdout = &firstLine{ready: ready}
-	up, err := Launch("the broker", cmd)
-	if err != nil {
+	c := &Cluster{dyno: dyno}
+	if c.Up, err = proc.Up(ctx, exec.Command(dyno[0], append(args, more...)...), c); err != nil {
 		return nil, err
 	}
-	c := &Cluster{dyno: dyno, Up: up}
-	if err := c.await(ctx, ready); err != nil {
+	if err := c.adoptNodes(); err != nil {
 		return nil, errors.Join(err, c.Stop())
 	}
 	return c, nil
-}
-
-// firstLine is a writer that sends the first line to a channel and discards the rest.
-type firstLine struct {
-	ready chan<- []byte // capacity 1; set to nil after the line is sent
-	text  []byte
-}
-
-func (l *firstLine) Write(b []byte) (int, error) {
-	if l.ready != nil {
-		l.text = append(l.text, b...)
-		if line, _, whole := bytes.Cut(l.text, []byte("\n")); whole {
-			l.ready <- line
-			l.ready = nil
-		}
-	}
-	return len(b), nil
 }
 
 // SettingsArgs writes the node settings to a file in dir and returns the `dyno up` arguments that refer to the file.
@@ -121,23 +98,8 @@ func SettingsArgs(dir, settings string) ([]string, error) {
 	return []string{"--config", name}, nil
 }
 
-// await blocks until `dyno up` prints the node addresses, which it does once all nodes are ready.
-func (c *Cluster) await(ctx context.Context, ready <-chan []byte) error {
-	timer := time.NewTimer(startTimeout)
-	defer timer.Stop()
-	select {
-	case line := <-ready:
-		if err := json.Unmarshal(line, c); err != nil || c.Bootstrap == "" || len(c.Nodes) == 0 {
-			return fmt.Errorf("%w the broker: expected the listen addresses on stdout, got %.80q", ErrStart, line)
-		}
-	case <-c.Up.Exited:
-		exit := cmp.Or(c.Up.Err, errors.New("exit status 0"))
-		return fmt.Errorf("%w the broker (%w); %s", ErrStart, exit, c.Up.LastWords())
-	case <-timer.C:
-		return fmt.Errorf("%w the broker: not ready after %v; %s", ErrStart, startTimeout, c.Up.LastWords())
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// adoptNodes identifies the processes of the nodes that `dyno up` has started.
+func (c *Cluster) adoptNodes() error {
 	for i, n := range c.Nodes {
 		u, err := ReadUsage(n.PID)
 		if err != nil {
@@ -145,7 +107,7 @@ func (c *Cluster) await(ctx context.Context, ready <-chan []byte) error {
 		}
 		c.Nodes[i].startTicks = u.StartTicks
 	}
-	c.Restarted = make([]*Process, len(c.Nodes))
+	c.Restarted = make([]*proc.Process, len(c.Nodes))
 	c.upChildren.Store(int32(len(c.Nodes)))
 	return nil
 }
@@ -298,45 +260,7 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 
 // FreePorts finds free ports for the given number of nodes, and returns the first Kafka port. Each node's Raft port is
 // its Kafka port + 100, and its admin port is its Kafka port + 200.
-func FreePorts(nodes int) (int, error) {
-	port, err := reservePorts(nodes)
-	reserved.Delete(port)
-	return port, err
-}
-
-// reserved holds the first ports of the clusters that are starting, whose nodes may not listen yet.
-var reserved sync.Map
-
-// reservePorts is like FreePorts, but leaves the port in the set reserved.
-func reservePorts(nodes int) (int, error) {
-	if nodes < 1 || nodes > PortStep {
-		return 0, fmt.Errorf("%w: %d nodes: want 1 to %d", ErrUsage, nodes, PortStep)
-	}
-	for try := range portTries {
-		base := portFirst + try/PortStep*3*RaftOffset + try%PortStep*PortStep
-		if _, taken := reserved.LoadOrStore(base, true); taken {
-			continue
-		}
-		if blockFree(base, nodes) {
-			return base, nil
-		}
-		reserved.Delete(base)
-	}
-	return 0, fmt.Errorf("%w the broker: no free port range at or above %d", ErrStart, portFirst)
-}
-
-func blockFree(base, nodes int) bool {
-	for i := range nodes {
-		for offset := 0; offset <= 2*RaftOffset; offset += RaftOffset {
-			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(base+i+offset)))
-			if err != nil {
-				return false
-			}
-			l.Close()
-		}
-	}
-	return true
-}
+func FreePorts(nodes int) (int, error) { return proc.FreePorts(portFirst, nodes) }
 
 const (
 	// DefaultRepetitions is how many times a configuration with a performance target is measured. The range of six

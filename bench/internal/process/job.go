@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dyno/bench/cell"
+	"dyno/internal/proc"
 )
 
 // Job describes a unit of work that one child process runs.
@@ -170,7 +171,7 @@ func (j *Job) run(ctx context.Context, await func() error) (json.RawMessage, err
 		in.Close()
 		grace = cancelGrace
 	}
-	stopErr := p.waitOrStop(grace)
+	stopErr := waitOrStop(p, grace)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", j.Name, err)
@@ -182,7 +183,7 @@ func (j *Job) run(ctx context.Context, await func() error) (json.RawMessage, err
 
 // launch starts the child with pipes to its stdin and stdout. It does not use cmd.StdoutPipe, because Wait would close
 // that pipe before all output is read.
-func (j *Job) launch(ctx context.Context) (in io.WriteCloser, out *os.File, p *Process, err error) {
+func (j *Job) launch(ctx context.Context) (in io.WriteCloser, out *os.File, p *proc.Process, err error) {
 	cmd := exec.CommandContext(ctx, j.Argv[0], j.Argv[1:]...)
 	// Closing stdin cancels the child's work. A child that does not exit within cancelGrace is killed.
 	cmd.Cancel, cmd.WaitDelay = func() error { return in.Close() }, cancelGrace
@@ -195,7 +196,7 @@ func (j *Job) launch(ctx context.Context) (in io.WriteCloser, out *os.File, p *P
 	}
 	defer childOut.Close()
 	cmd.Stdout = childOut
-	if p, err = Launch(j.Name, cmd); err != nil {
+	if p, err = proc.Launch(j.Name, cmd); err != nil {
 		out.Close()
 	}
 	return in, out, p, err
@@ -274,7 +275,7 @@ func childError(e cell.Event) error {
 }
 
 // waitOrStop waits for the child to exit, and stops the child if the grace period expires first.
-func (p *Process) waitOrStop(grace time.Duration) error {
+func waitOrStop(p *proc.Process, grace time.Duration) error {
 	select {
 	case <-p.Exited:
 		return p.Err

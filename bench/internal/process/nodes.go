@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"dyno/internal/proc"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -40,7 +42,7 @@ func (c *Cluster) End(i int, sig syscall.Signal) (at int64, err error) {
 		return fail(errors.New("the process has already exited"))
 	}
 	c.upChildren.Add(-1)
-	at = Monotonic()
+	at = proc.Monotonic()
 	if err := unix.PidfdSendSignal(fd, sig, nil, 0); err != nil {
 		return fail(err)
 	}
@@ -77,7 +79,7 @@ func (c *Cluster) Start(i int) error { return c.serve(i, "--config", c.Nodes[i].
 func (c *Cluster) serve(i int, args ...string) error {
 	n := &c.Nodes[i]
 	args = slices.Concat(c.dyno[1:], []string{"serve"}, args)
-	p, err := Launch(fmt.Sprintf("node %d", n.ID), exec.Command(c.dyno[0], args...))
+	p, err := proc.Launch(fmt.Sprintf("node %d", n.ID), exec.Command(c.dyno[0], args...))
 	if err != nil {
 		return err
 	}
@@ -102,7 +104,7 @@ func Parallel(n int, do func(i int) error) error {
 	return errors.Join(errs...)
 }
 
-// AwaitReady waits up to startTimeout for node i to become ready.
+// AwaitReady waits up to proc.StartTimeout for node i to become ready.
 func (c *Cluster) AwaitReady(ctx context.Context, client *http.Client, i int) error {
 	return PollUntil(ctx, fmt.Sprintf("node %d is ready", c.Nodes[i].ID), func() (bool, error) {
 		if p := c.Restarted[i]; p != nil && p.Ended() {
@@ -143,10 +145,10 @@ func (c *Cluster) AwaitCaughtUp(ctx context.Context, client *http.Client, i int)
 	})
 }
 
-// PollUntil calls the ask callback until it returns true or an error, for up to startTimeout. The string argument
-// describes the awaited condition in the timeout error.
+// PollUntil calls the ask callback until it returns true or an error, for up to proc.StartTimeout. The string
+// argument describes the awaited condition in the timeout error.
 func PollUntil(ctx context.Context, what string, ask func() (bool, error)) error {
-	deadline := time.NewTimer(startTimeout)
+	deadline := time.NewTimer(proc.StartTimeout)
 	defer deadline.Stop()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -157,7 +159,7 @@ func PollUntil(ctx context.Context, what string, ask func() (bool, error)) error
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			return fmt.Errorf("timed out after %v waiting until %s", startTimeout, what)
+			return fmt.Errorf("timed out after %v waiting until %s", proc.StartTimeout, what)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -8,57 +8,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"dyno/bench/cell"
+	"dyno/internal/proc"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
-
-func TestStopKillsTheDeafAndItsGroup(t *testing.T) {
-	p, err := Launch("a deaf child", exec.Command("sh", "-c", "trap '' TERM; sleep 1000 & echo started >&2; wait"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for !strings.Contains(p.stderr.String(), "started") {
-		select {
-		case <-p.Exited:
-			t.Fatalf("it ended: %v", p.Err)
-		case <-time.After(time.Millisecond):
-		}
-	}
-	if err := p.Stop(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "was killed") {
-		t.Errorf("stop: %v", err)
-	}
-	over := time.After(10 * time.Second) // signal delivery is asynchronous
-	for groupLives(t, p.Cmd.Process.Pid) {
-		select {
-		case <-over:
-			t.Fatal("processes of the group are left")
-		case <-time.After(time.Millisecond):
-		}
-	}
-	if err := p.Stop(time.Second); err == nil {
-		t.Error("a second Stop lost the child's exit error")
-	}
-}
-
-// groupLives reports whether a process group has a live process. Zombies do not count.
-func groupLives(t *testing.T, pgrp int) bool {
-	t.Helper()
-	all, err := procfs.AllProcs()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return slices.ContainsFunc(all, func(p procfs.Proc) bool {
-		stat, err := p.Stat()
-		return err == nil && stat.PGRP == pgrp && stat.State != "Z"
-	})
-}
 
 // An interruption does not discard a result that has already arrived. The child exits only when its stdin is closed.
 func TestAnswerOutlivesAnInterruption(t *testing.T) {
@@ -119,7 +77,7 @@ func TestPrioritize(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := Launch("a child that waits", cmd)
+	p, err := proc.Launch("a child that waits", cmd)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"dyno/internal/proc"
 	"dyno/internal/textfile"
 
 	"github.com/prometheus/procfs"
@@ -71,7 +72,7 @@ func (s Shell) Start(onExit func()) (*Family, error) {
 	f := &Family{exited: make(chan struct{}), cmd: cmd, log: s.Log, watchdog: watchdog, seen: map[int]uint64{}}
 	go func() {
 		defer close(f.exited)
-		awaitExit(cmd.Process.Pid) // the shell is reaped last, so that its pid identifies the session until then
+		proc.AwaitExit(cmd.Process.Pid) // the shell is reaped last, so its pid identifies the session until then
 		onExit()
 	}()
 	return f, nil

@@ -8,6 +8,7 @@ import (
 
 	"dyno/bench/internal/process"
 	"dyno/bench/stats"
+	"dyno/internal/proc"
 )
 
 const (
@@ -33,11 +34,11 @@ func Grows(quiet time.Duration, more ...string) Events {
 			return err
 		}
 		o.phase.Store("quiet")
-		from := process.Monotonic()
+		from := proc.Monotonic()
 		if err := pause(ctx, quiet); err != nil {
 			return err
 		}
-		before, err := o.p99(ctx, from, process.Monotonic())
+		before, err := o.p99(ctx, from, proc.Monotonic())
 		if err != nil {
 			return err
 		}
@@ -46,7 +47,7 @@ func Grows(quiet time.Duration, more ...string) Events {
 			return err
 		}
 		o.phase.Store(fmt.Sprintf("a node joins and gets %d MB", plan.Bytes/1e6))
-		from = process.Monotonic()
+		from = proc.Monotonic()
 		if err := o.C.Add(ctx, o.B.Http, filepath.Join(o.B.Dir, "added"), more...); err != nil {
 			return err
 		}
@@ -54,7 +55,7 @@ func Grows(quiet time.Duration, more ...string) Events {
 		if err := o.awaitEven(ctx, evenTimeout+time.Duration(evenFactor*least)); err != nil {
 			return err
 		}
-		to := process.Monotonic()
+		to := proc.Monotonic()
 		during, err := o.p99(ctx, from, to)
 		if err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
+	"dyno/internal/proc"
 )
 
 // KafkaTool is like Saturated, but the client is the ProducerPerformance tool in KAFKA_HOME, with its default settings.
@@ -29,7 +30,7 @@ func (e Everyday) KafkaTool(ctx context.Context, c *SharedCluster) error {
 	}
 	return e.produce(ctx, c, func(lab.LoadSpec) (lab.Window, error) {
 		// The JVM flags are those of kafka-producer-perf-test.sh.
-		tool, err := process.Launch("ProducerPerformance", exec.Command(java, "-Xmx512M", "-XX:+UseG1GC",
+		tool, err := proc.Launch("ProducerPerformance", exec.Command(java, "-Xmx512M", "-XX:+UseG1GC",
 			"-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-cp", filepath.Join(libs, "*"),
 			"org.apache.kafka.tools.ProducerPerformance", "--topic", c.topic, "--num-records", "1000000000",
 			"--record-size", strconv.Itoa(e.RecordBytes), "--throughput", "-1",
@@ -43,7 +44,7 @@ func (e Everyday) KafkaTool(ctx context.Context, c *SharedCluster) error {
 }
 
 // followTool takes a sample every second, and returns the samples of the steady state.
-func (e Everyday) followTool(ctx context.Context, c *SharedCluster, tool *process.Process) (lab.Window, error) {
+func (e Everyday) followTool(ctx context.Context, c *SharedCluster, tool *proc.Process) (lab.Window, error) {
 	e.Warmup *= 3 // the client's JVM must warm up too
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -74,7 +75,7 @@ func (e Everyday) followTool(ctx context.Context, c *SharedCluster, tool *proces
 	return c.steadyPart(all, from), nil
 }
 
-func (c *SharedCluster) sampleTool(ctx context.Context, tool *process.Process) (s lab.Sample, err error) {
+func (c *SharedCluster) sampleTool(ctx context.Context, tool *proc.Process) (s lab.Sample, err error) {
 	if s.Acked, err = c.liveBytes(ctx, c.topic); err != nil {
 		return s, err
 	}

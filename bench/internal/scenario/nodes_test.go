@@ -12,6 +12,7 @@ import (
 
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
+	"dyno/internal/proc"
 )
 
 // A node has caught up only when it has reached the cluster's commit indexes and is in every ISR.
@@ -51,9 +52,9 @@ func TestLongNodesEndAndStart(t *testing.T) {
 	cycle := func(i int, sig syscall.Signal) {
 		t.Helper()
 		pid := c.Nodes[i].PID
-		before := process.Monotonic()
+		before := proc.Monotonic()
 		at, err := c.End(i, sig)
-		if err != nil || at < before || at > process.Monotonic() {
+		if err != nil || at < before || at > proc.Monotonic() {
 			t.Fatalf("end node %d at %d: %v", i, at, err)
 		}
 		if _, err := process.FetchPage(ctx, client, c.Nodes[i].Admin, "/readyz"); err == nil {

@@ -18,6 +18,7 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
 	"dyno/bench/stats"
+	"dyno/internal/proc"
 )
 
 // Outage holds the state of one measurement in which a producer writes at a fixed rate while nodes are stopped,
@@ -214,11 +215,11 @@ func Kills(n int) Events {
 				return fmt.Errorf("leader kill number %d: %w", i+1, err)
 			}
 			resumed = append(resumed, away...)
-			begun := process.Monotonic()
+			begun := proc.Monotonic()
 			if err := o.bringBack(ctx, victim); err != nil {
 				return err
 			}
-			rejoined = append(rejoined, float64(process.Monotonic()-begun))
+			rejoined = append(rejoined, float64(proc.Monotonic()-begun))
 		}
 		o.Found["resume_median"], o.Found["resume_worst"] = stats.Median(resumed), stats.Quantile(resumed, 1)
 		o.Found["rejoin"], o.Found["kills"], o.Found["killed_nodes"] = stats.Median(rejoined), float64(n),
@@ -245,7 +246,7 @@ func (o *Outage) Away(ctx context.Context, led []int, moment int64) ([]float64, 
 // the previous node has caught up and leadership has returned to the preferred leaders.
 func Rolls(ctx context.Context, o *Outage) error {
 	var took []float64
-	from := process.Monotonic()
+	from := proc.Monotonic()
 	for i := range o.C.Nodes {
 		o.phase.Store(fmt.Sprintf("restart node %d", o.C.Nodes[i].ID))
 		begun, err := o.C.End(i, syscall.SIGTERM)
@@ -255,7 +256,7 @@ func Rolls(ctx context.Context, o *Outage) error {
 		if err := o.bringBack(ctx, i); err != nil {
 			return err
 		}
-		took = append(took, float64(process.Monotonic()-begun))
+		took = append(took, float64(proc.Monotonic()-begun))
 		if err := process.PollUntil(ctx, "every partition is led by its preferred node", func() (bool, error) {
 			l, err := o.C.Layout(ctx, o.B.Http, i)
 			return err == nil && l.Preferred(), err
@@ -263,7 +264,7 @@ func Rolls(ctx context.Context, o *Outage) error {
 			return err
 		}
 	}
-	to := process.Monotonic()
+	to := proc.Monotonic()
 	// Wait for a record that is acknowledged after the restart. By then, the load generator has reported all earlier
 	// acknowledgements.
 	if _, err := o.awaitAcks(ctx, to, resumeTimeout); err != nil {
@@ -278,12 +279,12 @@ func Rolls(ctx context.Context, o *Outage) error {
 func Whole(sig syscall.Signal) Events {
 	return func(ctx context.Context, o *Outage) error {
 		o.phase.Store("stop all nodes")
-		begun := process.Monotonic()
+		begun := proc.Monotonic()
 		if err := o.C.Each(func(i int) error { _, err := o.C.End(i, sig); return err }); err != nil {
 			return err
 		}
 		o.phase.Store("start all nodes")
-		started := process.Monotonic()
+		started := proc.Monotonic()
 		if err := startAll(o.C); err != nil {
 			return err
 		}
@@ -292,7 +293,7 @@ func Whole(sig syscall.Signal) Events {
 		var serveErr error
 		wg.Go(func() {
 			serveErr = o.C.Each(func(i int) error { return o.C.AwaitReady(ctx, o.B.Http, i) })
-			serve = process.Monotonic()
+			serve = proc.Monotonic()
 		})
 		acked, err := o.awaitAcks(ctx, started, resumeTimeout)
 		wg.Wait()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dyno/bench/internal/process"
+	"dyno/internal/proc"
 )
 
 // ErrEnded means that a server exited unexpectedly.
@@ -31,7 +32,7 @@ type Work func(ctx context.Context, up []process.Node) error
 // stopTimeout. Errors: process.ErrStart, ErrEnded, context.Cause(ctx), or the callback's error.
 func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work) (err error) {
 	ctx, fail := context.WithCancelCause(ctx)
-	var up []*process.Process
+	var up []*proc.Process
 	var watched sync.WaitGroup
 	defer func() {
 		fail(nil)
@@ -43,7 +44,7 @@ func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work)
 	}()
 	nodes := make([]process.Node, len(cmds))
 	for i, cmd := range cmds {
-		p, err := process.Launch(fmt.Sprintf("node %d", i+1), cmd)
+		p, err := proc.Launch(fmt.Sprintf("node %d", i+1), cmd)
 		if err != nil {
 			return err
 		}
