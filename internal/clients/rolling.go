@@ -11,6 +11,8 @@ import (
 	"sync"
 	"text/tabwriter"
 	"time"
+
+	"dyno/internal/proc"
 )
 
 const (
@@ -156,9 +158,7 @@ func (w *waits) acknowledged(line string) {
 // longest sleeps for the given duration. It then returns the longest wait for an acknowledgement since the previous
 // call, including waits that are still in progress.
 func (s *session) longest(within time.Duration) (time.Duration, error) {
-	select {
-	case <-time.After(within):
-	case <-s.ctx.Done():
+	if proc.Sleep(s.ctx, within) != nil {
 		return 0, context.Cause(s.ctx)
 	}
 	w := s.waits

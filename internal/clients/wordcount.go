@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/proc"
+
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -160,7 +162,7 @@ func (w *wordCount) run(processCtx context.Context, duration time.Duration) erro
 // killInTurn kills one process in each interval, and restarts it. Each round kills all processes in a random order.
 // The kills begin after the first count, and the counts must keep arriving, so that the kills interrupt transactions.
 func (w *wordCount) killInTurn(ctx, processCtx context.Context, kills int) error {
-	for w.total.Load() == 0 && pause(ctx, lineInterval) {
+	for w.total.Load() == 0 && proc.Sleep(ctx, lineInterval) == nil {
 	}
 	var order []int
 	counted, countedAt := int64(0), time.Now()
@@ -170,7 +172,7 @@ func (w *wordCount) killInTurn(ctx, processCtx context.Context, kills int) error
 		}
 		v := &w.victims[order[0]]
 		order = order[1:]
-		if !pause(ctx, killInterval-downtime) {
+		if proc.Sleep(ctx, killInterval-downtime) != nil {
 			return nil
 		}
 		if total := w.total.Load(); total > counted {
@@ -182,22 +184,12 @@ func (w *wordCount) killInTurn(ctx, processCtx context.Context, kills int) error
 		if err := v.kill(); err != nil {
 			return err
 		}
-		pause(ctx, downtime)
+		_ = proc.Sleep(ctx, downtime) // the victim is restarted even if ctx has ended
 		if err := v.start(processCtx); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// pause waits for a duration, and returns false if ctx ends earlier.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // The last line of each partition consists of endWords words that begin with endPrefix. These words are spread over all

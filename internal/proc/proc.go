@@ -3,10 +3,12 @@
 package proc
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"sync"
+	"time"
 )
 
 // ErrStart means that a process could not be started or did not become ready.
@@ -54,4 +56,14 @@ func PortsFree(base, nodes int) bool {
 		_ = l.Close()
 	}
 	return true
+}
+
+// Sleep waits for d. It returns ctx.Err() if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

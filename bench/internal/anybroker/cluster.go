@@ -10,14 +10,15 @@ import (
 	"strings"
 	"time"
 
+	"dyno/bench/internal/process"
+	"dyno/internal/proc"
+	"dyno/internal/textfile"
+	"dyno/loadgen"
+
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"dyno/bench/internal/process"
-	"dyno/internal/textfile"
-	"dyno/loadgen"
 )
 
 // Endpoint says how to reach a running cluster.
@@ -88,10 +89,8 @@ func retry(ctx context.Context, timeout time.Duration, attempt func(context.Cont
 		if last == nil || limited.Err() == nil { // an earlier error says more than the timeout
 			last = err
 		}
-		select {
-		case <-limited.Done():
+		if proc.Sleep(limited, retryInterval) != nil {
 			return cmp.Or(context.Cause(ctx), last)
-		case <-time.After(retryInterval):
 		}
 	}
 }

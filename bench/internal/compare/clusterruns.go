@@ -10,14 +10,15 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
+	"dyno/internal/proc"
 	"dyno/loadgen"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -234,10 +235,8 @@ func (c *clusterRuns) run(ctx context.Context, name string, side paired.Side,
 	if c.sync {
 		syncAll()
 	}
-	select {
-	case <-ctx.Done():
-		return out, nil, ctx.Err()
-	case <-time.After(c.pause):
+	if err := proc.Sleep(ctx, c.pause); err != nil {
+		return out, nil, err
 	}
 	letter, cluster := letters[side], c.cluster(side)
 	var asking time.Duration // a stall may fall into the checks around the run

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"dyno/internal/proc"
 )
 
 // FreeBytes returns the space available to an unprivileged user on the file system that contains dir.
@@ -52,10 +54,8 @@ func WaitQuiet(ctx context.Context, rule QuietRule) (float64, error) {
 	deadline := time.Now().Add(rule.WaitMax)
 	for {
 		before := ReadPressures()
-		select {
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		case <-time.After(rule.Window):
+		if err := proc.Sleep(ctx, rule.Window); err != nil {
+			return 0, err
 		}
 		share := BusyShare(before, ReadPressures())
 		if share <= rule.Share || time.Now().After(deadline) {

@@ -14,14 +14,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
 	"dyno/bench/stats"
+	"dyno/internal/proc"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // This file measures consumer groups from the client side. Members are simulated on raw connections, because a client
@@ -90,7 +91,7 @@ func awaitCoordinator(ctx context.Context, bootstrap, group string) (string, err
 		if r := resp.(*kmsg.DescribeGroupsResponse); r.Groups[0].ErrorCode == 0 {
 			return at, nil
 		}
-		if err := pause(ctx, groupRetry); err != nil {
+		if err := proc.Sleep(ctx, groupRetry); err != nil {
 			return "", err
 		}
 	}
@@ -113,7 +114,7 @@ func findCoordinator(ctx context.Context, bootstrap, group string) (string, erro
 		if r := resp.(*kmsg.FindCoordinatorResponse); r.ErrorCode == 0 {
 			return net.JoinHostPort(r.Host, strconv.Itoa(int(r.Port))), nil
 		}
-		if err := pause(ctx, groupRetry); err != nil {
+		if err := proc.Sleep(ctx, groupRetry); err != nil {
 			return "", err
 		}
 	}
@@ -349,10 +350,10 @@ func Commit(ctx context.Context, b *lab.CellEnv, clients int, warmup, window tim
 				}
 			})
 		}
-		err := pause(run, warmup)
+		err := proc.Sleep(run, warmup)
 		from, errFrom := c.Sample(ctx, b.Http)
 		before := done.Load()
-		err = errors.Join(err, errFrom, pause(run, window))
+		err = errors.Join(err, errFrom, proc.Sleep(run, window))
 		to, errTo := c.Sample(ctx, b.Http)
 		n := float64(done.Load() - before)
 		stop()
@@ -399,7 +400,7 @@ func commitLoop(ctx context.Context, bootstrap, group string, done *atomic.Int64
 			done.Add(1)
 			offset++
 		case kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code, kerr.NotCoordinator.Code:
-			if err := pause(ctx, groupRetry); err != nil {
+			if err := proc.Sleep(ctx, groupRetry); err != nil {
 				return nil
 			}
 		default:

@@ -30,12 +30,12 @@ func Grows(quiet time.Duration, more ...string) Events {
 		if err := evictFromPageCache(o.B.Dir); err != nil {
 			return err
 		}
-		if err := pause(ctx, 2*quiet); err != nil {
+		if err := proc.Sleep(ctx, 2*quiet); err != nil {
 			return err
 		}
 		o.phase.Store("quiet")
 		from := proc.Monotonic()
-		if err := pause(ctx, quiet); err != nil {
+		if err := proc.Sleep(ctx, quiet); err != nil {
 			return err
 		}
 		before, err := o.p99(ctx, from, proc.Monotonic())
@@ -87,7 +87,7 @@ func (o *Outage) awaitEven(ctx context.Context, timeout time.Duration) error {
 		if err != nil || l.Even(len(o.C.Nodes)) && l.Preferred() {
 			return err
 		}
-		if err := pause(ctx, evenEvery); err != nil {
+		if err := proc.Sleep(ctx, evenEvery); err != nil {
 			return err
 		}
 	}

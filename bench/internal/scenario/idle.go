@@ -10,6 +10,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
+	"dyno/internal/proc"
 )
 
 const (
@@ -94,7 +95,7 @@ func AwaitQuiet(ctx context.Context, b *lab.CellEnv, c *process.Cluster, quiet t
 			b.Rep.Values["quiet_after"] = float64(since.Sub(begun))
 			return true, nil
 		}
-		if err := pause(ctx, quiet/idleSamples); err != nil {
+		if err := proc.Sleep(ctx, quiet/idleSamples); err != nil {
 			return false, err
 		}
 	}
@@ -113,7 +114,7 @@ func WatchIdle(ctx context.Context, b *lab.CellEnv, c *process.Cluster, window t
 	}
 	from, err := c.Used()
 	if err == nil {
-		err = pause(ctx, window)
+		err = proc.Sleep(ctx, window)
 	}
 	if err != nil {
 		return err

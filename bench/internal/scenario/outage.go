@@ -198,7 +198,7 @@ func Kills(n int) Events {
 		for i := range n {
 			o.phase.Store(fmt.Sprintf("kill %d of %d", i+1, n))
 			// A random delay keeps the kills from synchronizing with the cluster's heartbeats and periodic checks.
-			if err := pause(ctx, time.Duration(200+o.rng.IntN(1000))*time.Millisecond); err != nil {
+			if err := proc.Sleep(ctx, time.Duration(200+o.rng.IntN(1000))*time.Millisecond); err != nil {
 				return err
 			}
 			victim, led, err := o.Leader(ctx)
@@ -347,16 +347,4 @@ func (o *Outage) Leader(ctx context.Context) (node int, led []int, err error) {
 		return false, nil
 	})
 	return node, led, err
-}
-
-// pause waits for d. It returns ctx.Err() if ctx is done first.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

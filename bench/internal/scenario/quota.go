@@ -8,6 +8,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/stats"
+	"dyno/internal/proc"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -51,7 +52,7 @@ func (s Sustained) Quota(ctx context.Context, b *lab.CellEnv, limit, rate float6
 			"produce": t.start(ctx, "", t.spec(greedyUser, s.Clients[0], overtime))}
 		defer greedy["fetch"].Close()
 		defer greedy["produce"].Close()
-		if err := errors.Join(pause(ctx, s.Settle), other("beside", quotaTurns)); err != nil {
+		if err := errors.Join(proc.Sleep(ctx, s.Settle), other("beside", quotaTurns)); err != nil {
 			return err
 		}
 		for name, g := range greedy {

@@ -9,6 +9,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
+	"dyno/internal/proc"
 	"dyno/loadgen"
 )
 
@@ -119,7 +120,7 @@ func (c *SharedCluster) deleteTopic(ctx context.Context) error {
 	c.topic = ""
 	limit := c.usedBefore + 2*int64(c.Nodes)*c.BudgetBytes // dyno keeps its WAL and its spare segments.
 	for begun := time.Now(); ; {
-		if err := pause(ctx, time.Second); err != nil {
+		if err := proc.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 		used, err := allocatedBytes(c.trial.Dir)

@@ -13,6 +13,7 @@ import (
 	"dyno/bench/internal/process"
 	"dyno/bench/record"
 	"dyno/bench/stats"
+	"dyno/internal/proc"
 )
 
 // Sustained describes a workload for a cluster whose WAL has reached its size budget and whose retention is deleting
@@ -271,7 +272,7 @@ func checkReadable(ctx context.Context, b *lab.CellEnv, read func() (*lab.LoadRe
 	// Retention still deletes records after the load has ended, and a reader fails if retention deletes records that it
 	// has not read yet.
 	for range checkAttempts {
-		if err := pause(ctx, 2*lab.RetentionEvery); err != nil {
+		if err := proc.Sleep(ctx, 2*lab.RetentionEvery); err != nil {
 			return err
 		}
 		var res *lab.LoadResult

@@ -13,6 +13,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
+	"dyno/internal/proc"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -187,7 +188,7 @@ func (c *table) watch(ctx context.Context, d time.Duration) error {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		use, err := allocatedBytes(c.trial.Dir)
 		if c.peak = max(c.peak, use); err == nil {
-			err = pause(ctx, 200*time.Millisecond)
+			err = proc.Sleep(ctx, 200*time.Millisecond)
 		}
 		if err != nil {
 			return err

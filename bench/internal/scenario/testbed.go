@@ -13,6 +13,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
+	"dyno/internal/proc"
 	"dyno/loadgen"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -318,7 +319,7 @@ func (t *testbed) truncate(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("could not empty the topic after tuning the client: %w", err)
 	}
-	if err := pause(ctx, 2*lab.RetentionEvery); err != nil {
+	if err := proc.Sleep(ctx, 2*lab.RetentionEvery); err != nil {
 		return err
 	}
 	return machine.SyncFS(t.trial.Dir)

@@ -20,6 +20,7 @@ import (
 
 	"dyno/bench/internal/process"
 	"dyno/bench/peers/launch"
+	"dyno/internal/proc"
 	"dyno/loadgen"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -126,9 +127,7 @@ func (c *Config) await(ctx context.Context, addrs []string) (err error) {
 		if yes, err := joined(); yes || err != nil {
 			return err
 		}
-		select {
-		case <-time.After(attemptPause):
-		case <-ctx.Done():
+		if proc.Sleep(ctx, attemptPause) != nil {
 			return context.Cause(ctx)
 		}
 	}
