@@ -170,7 +170,7 @@ crash-groups: ## run consumer groups for ten minutes while a broker is killed ev
 .PHONY: gate
 gate: build ## fail if the work per record grew or, with BASE=rev, if the working tree is slower; for exit codes, call bin/dyno gate
 	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
-	$(DYNO) gate $(if $(BASE),$(COMMITS) $(if $(HEAD),--check time)) $(ARGS)
+	$(DYNO) gate $(if $(BASE),$(COMMITS) $(if $(HEAD),--check time)) --plain-progress $(ARGS)
 
 .PHONY: mutants
 mutants: ## check that the tests and the gate catch injected bugs and injected extra work
@@ -181,7 +181,7 @@ mutants: ## check that the tests and the gate catch injected bugs and injected e
 .PHONY: bench
 bench: build ## benchmark a local cluster; with BASE=rev, compare the working tree (or HEAD=rev) with that commit
 	$(if $(HEAD),$(if $(BASE),,$(error HEAD=$(HEAD) needs BASE=rev to compare with)))
-	$(if $(BASE),$(DYNO) compare $(COMMITS) $(ARGS),$(DYNO) bench $(ARGS))
+	$(DYNO) $(if $(BASE),compare $(COMMITS),bench) --plain-progress $(ARGS)
 
 # Six repetitions are the fewest that give a 95 % confidence interval for a median. To save time, batching omits A2.
 .PHONY: claims

@@ -129,6 +129,8 @@ func addLabFlags(cmd *cobra.Command, opt *bench.Options) {
 		"root of result directories (default results/local, or results with --record)")
 	f.StringVar(&opt.Data, "data", "",
 		"directory for the temporary data of brokers and logs (default the results root)")
+	f.BoolVar(&opt.PlainProgress, "plain-progress", false,
+		"without a terminal, print the progress as a few lines of text instead of JSON lines")
 }
 
 // labOptions sets the benchmark options that depend on this process: the path of its executable, and its output

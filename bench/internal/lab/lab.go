@@ -33,6 +33,8 @@ type Options struct {
 	Out      io.Writer // receives the human-readable report; required
 	Err      io.Writer // receives progress output; required
 	Terminal bool      // whether the Err writer is a terminal
+	// PlainProgress replaces the JSON lines of progress with a few lines of text. It has no effect on a terminal.
+	PlainProgress bool
 
 	settings
 }
@@ -85,7 +87,7 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 			"from %s: commit and run `make build` in a checkout of dyno, or omit --record",
 			process.ErrUsage, describeSource(opt.Source))
 	}
-	l := &Lab{Opt: opt, Child: opt.Child, started: time.Now(), Progress: NewProgress(opt.Err, opt.Terminal, steps)}
+	l := &Lab{Opt: opt, Child: opt.Child, started: time.Now(), Progress: NewProgress(opt, steps)}
 	if l.lock, err = Acquire(opt.Lock); err != nil {
 		return nil, err
 	}

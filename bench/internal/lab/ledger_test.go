@@ -57,7 +57,7 @@ func TestLedgerOfAnotherRunIsNotMixedIn(t *testing.T) {
 func TestLedgerThatCannotBeWrittenSaysWhatIsKept(t *testing.T) {
 	e := &Experiment{Name: "x",
 		Cells: []Cell{{Arm: "a", Measure: func(context.Context, *CellEnv) error { return nil }}}}
-	x := &Execution{Experiment: e, Lab: &Lab{Opt: &Options{}, Progress: NewProgress(io.Discard, false, 2)}}
+	x := &Execution{Experiment: e, Lab: &Lab{Opt: &Options{}, Progress: NewProgress(&Options{Err: io.Discard}, 2)}}
 	x.Lab.Opt.Quiet = machine.AnyLoad
 	var err error
 	if x.Lab.Work, err = NewWorkDir(t.TempDir()); err != nil {

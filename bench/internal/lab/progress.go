@@ -11,20 +11,21 @@ import (
 	"dyno/loadgen"
 )
 
-// progress prints the progress of a lab. On a terminal it redraws a single line; otherwise it prints one JSON object
-// per line. Say and Clear are safe for concurrent use, because loads may run concurrently. The other methods must be
-// called from one goroutine.
+// progress prints the progress of a lab. On a terminal it redraws a single line. Otherwise it prints one JSON object
+// per line, or a few lines of text if plain is set. Say and Clear are safe for concurrent use, because loads may run
+// concurrently. The other methods must be called from one goroutine.
 type progress struct {
 	mu       sync.Mutex
 	w        io.Writer
 	terminal bool
+	plain    bool
 	started  time.Time
 	Total    int           // total number of steps
 	Done     int           // finished steps
 	timed    int           // finished steps that were not restored from an earlier invocation
 	spent    time.Duration // total duration of the steps counted in the field timed
 	width    int           // width of the current terminal line
-	last     time.Time     // time of the last JSON line
+	last     time.Time     // time of the last line, unless on a terminal
 	where    string        // step name and phase that the last JSON line reported
 }
 
@@ -39,11 +40,17 @@ type progressEvent struct {
 	Left    float64 `json:"left_s,omitempty"` // estimated time left in the run; omitted until a step is done
 }
 
-// repeatInterval is the minimum time between two JSON lines of the same phase.
-const repeatInterval = 5 * time.Second
+const (
+	// repeatInterval is the minimum time between two JSON lines of the same phase.
+	repeatInterval = 5 * time.Second
+	// The time between two lines of text is a quarter of the elapsed time, within these limits. The upper limit suits
+	// CI systems that cancel a job after ten silent minutes.
+	plainIntervalMin, plainIntervalMax = 30 * time.Second, 4 * time.Minute
+)
 
-func NewProgress(w io.Writer, terminal bool, total int) *progress {
-	return &progress{w: w, terminal: terminal, started: time.Now(), Total: total}
+// NewProgress returns a progress that prints to opt.Err.
+func NewProgress(opt *Options, total int) *progress {
+	return &progress{w: opt.Err, terminal: opt.Terminal, plain: opt.PlainProgress, started: time.Now(), Total: total}
 }
 
 // Say reports the current step and phase. JSON lines are rate-limited within a phase.
@@ -51,17 +58,18 @@ func (r *progress) Say(name, phase, text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
+	elapsed := now.Sub(r.started)
 	n := progressEvent{Step: r.Done + 1, Of: r.Total, Name: name, Phase: phase, Text: text,
-		Elapsed: math.Round(now.Sub(r.started).Seconds()), Left: math.Round(r.left().Seconds())}
+		Elapsed: math.Round(elapsed.Seconds()), Left: math.Round(r.left().Seconds())}
 	if r.terminal {
-		line := fmt.Sprintf("[%d/%d] %s: %s", n.Step, n.Of, name, phase)
-		if text != "" {
-			line += ", " + text
+		r.draw(n.line())
+		return
+	}
+	if r.plain {
+		if now.Sub(r.last) >= min(max(elapsed/4, plainIntervalMin), plainIntervalMax) {
+			r.last = now
+			fmt.Fprintf(r.w, "%6v  %s\n", elapsed.Round(time.Second), n.line())
 		}
-		if n.Left > 0 {
-			line += fmt.Sprintf(", about %s left", r.left().Round(time.Second))
-		}
-		r.draw(line)
 		return
 	}
 	where := name + "\x00" + phase
@@ -74,6 +82,25 @@ func (r *progress) Say(name, phase, text string) {
 		panic(fmt.Sprintf("BUG: encode progress: %v", err))
 	}
 	fmt.Fprintf(r.w, "%s\n", raw)
+}
+
+// line formats the event as one line of limited width.
+func (n *progressEvent) line() string {
+	line := n.Name + ": " + n.Phase
+	if n.Of > 0 { // A comparison does not know its steps while it builds.
+		line = fmt.Sprintf("[%d/%d] %s", n.Step, n.Of, line)
+	}
+	if n.Text != "" {
+		line += ", " + n.Text
+	}
+	if n.Left > 0 {
+		line += fmt.Sprintf(", about %s left", time.Duration(n.Left)*time.Second)
+	}
+	const widest = 110
+	if runes := []rune(line); len(runes) > widest {
+		return string(runes[:widest-1]) + "…"
+	}
+	return line
 }
 
 // Step records a finished step and its duration.
@@ -106,10 +133,6 @@ func (r *progress) Clear() {
 
 // draw replaces the line on the terminal. The escape sequence CSI K erases the rest of the line (ECMA-48).
 func (r *progress) draw(line string) {
-	const widest = 110
-	if runes := []rune(line); len(runes) > widest {
-		line = string(runes[:widest-1]) + "…"
-	}
 	fmt.Fprintf(r.w, "\r\x1b[K%s", line)
 	r.width = len(line)
 }

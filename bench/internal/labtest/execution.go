@@ -28,13 +28,13 @@ func BareExecution(t *testing.T) *lab.Execution {
 	opt := &lab.Options{}
 	opt.Quiet = machine.AnyLoad
 	return &lab.Execution{Experiment: &lab.Experiment{Name: "x"}, Ledger: &lab.Ledger{},
-		Lab: &lab.Lab{Opt: opt, Work: work, Progress: lab.NewProgress(io.Discard, false, 1)}}
+		Lab: &lab.Lab{Opt: opt, Work: work, Progress: lab.NewProgress(&lab.Options{Err: io.Discard}, 1)}}
 }
 
 // BareEnvironment returns a minimal environment for one measurement. Its Lab contains only the command that starts a
 // child process.
 func BareEnvironment(child ...string) *lab.CellEnv {
-	return &lab.CellEnv{Lab: &lab.Lab{Progress: lab.NewProgress(io.Discard, false, 1), Child: child},
+	return &lab.CellEnv{Lab: &lab.Lab{Progress: lab.NewProgress(&lab.Options{Err: io.Discard}, 1), Child: child},
 		Rep: &record.Repetition{Status: record.OK, Values: map[string]float64{}}}
 }
 
