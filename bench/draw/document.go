@@ -2,7 +2,8 @@ package draw
 
 import (
 	"html"
-	"strings"
+
+	"dyno/internal/textfile"
 )
 
 // documentStyle is the style sheet of a stand-alone SVG chart, with the same colours as the HTML report. The chart
@@ -50,7 +51,7 @@ func (p *Strip) Document() []byte {
 // document returns a stand-alone SVG file. The callback draws the chart into a plot area of the given height.
 func document(heading, words string, area float64, chart func(*sheet)) []byte {
 	const textWidth = documentWidth - 2*documentMargin
-	title, text := wrap(heading, textWidth/(1.35*letterWidth)), wrap(words, textWidth/letterWidth)
+	title, text := textfile.Wrap(heading, textWidth/(1.35*letterWidth)), textfile.Wrap(words, textWidth/letterWidth)
 	top := float64(documentMargin + documentLine*len(title))
 	s := sheet{frame: frame{left: 62, right: documentWidth - 24, top: top, bottom: top + area},
 		width: documentWidth, margin: documentMargin}
@@ -84,16 +85,4 @@ func (s *sheet) legend(series []Series, y float64) {
 			x += keyWidth + letterWidth*float64(len(line.Name)) + gap
 		}
 	}
-}
-
-// wrap breaks text into lines of at most the given number of letters. A longer word gets its own line.
-func wrap(text string, letters float64) (lines []string) {
-	for _, word := range strings.Fields(text) {
-		if last := len(lines) - 1; last >= 0 && float64(len(lines[last])+1+len(word)) <= letters {
-			lines[last] += " " + word
-		} else {
-			lines = append(lines, word)
-		}
-	}
-	return lines
 }

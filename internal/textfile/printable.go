@@ -20,3 +20,15 @@ func Printable(text string) string {
 // PrintableLine is like Printable, but also replaces each run of white space with one space. The result fits into one
 // line or one cell of a table.
 func PrintableLine(text string) string { return strings.Join(strings.Fields(Printable(text)), " ") }
+
+// Wrap breaks text into lines of at most the given number of letters. A longer word gets its own line.
+func Wrap(text string, letters float64) (lines []string) {
+	for _, word := range strings.Fields(text) {
+		if last := len(lines) - 1; last >= 0 && float64(len(lines[last])+1+len(word)) <= letters {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return lines
+}

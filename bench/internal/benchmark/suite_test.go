@@ -114,7 +114,7 @@ func TestChangeComparesTheSameThing(t *testing.T) {
 			t.Errorf("%s:\n%s", name, b.String())
 		}
 		if tail := strings.Contains(b.String(),
-			"worse, beyond the noise   \n  Caution: This compares two single runs"); tail != c.tail {
+			"worse, beyond the noise\n  Caution: This compares two single runs"); tail != c.tail {
 			t.Errorf("%s:\n%s", name, b.String())
 		}
 	}

@@ -48,7 +48,8 @@ func TestOnlyTheSteadyStateIsCalledSustained(t *testing.T) {
 		if err := conclusion.WriteTable(&out, run); err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(out.String(), c.want) || strings.Contains(out.String(), "sustained") != c.sustained {
+		words := strings.Join(strings.Fields(out.String()), " ")
+		if !strings.Contains(words, c.want) || strings.Contains(words, "sustained") != c.sustained {
 			t.Errorf("want %q, and sustained %v:\n%s", c.want, c.sustained, &out)
 		}
 	}

@@ -241,7 +241,7 @@ func (c *session) print(run *record.Run, v *conclusion.Verdict, dir, report stri
 		fmt.Fprint(w, v.Attribution.Text())
 	}
 	for _, note := range run.Notes {
-		fmt.Fprintf(w, "note: %s\n", note)
+		conclusion.WriteWrapped(w, "", "note: "+note)
 	}
 	_, err := fmt.Fprintf(w, "result: %s (benchstat -col /arm %s)\nreport: %s\n%s: %s\n", dir,
 		filepath.Join(dir, record.BenchFile), report, v.Verdict, v.Text)
@@ -276,11 +276,11 @@ func (c *session) explain(w io.Writer, v *conclusion.Verdict) {
 		subject = "cluster"
 	}
 	fmt.Fprintf(w, v.Named(
-		"\nbase and head are medians. change: an interval from up to %d blocks that contains the true change from "+
+		"\nbase and head are medians. change: an interval from up to %d blocks that contains the true change from\n"+
 			"base to head with %.0f %% confidence.\n"+
 			"detectable: the smallest change that 95 of 100 such comparisons detect. Rows without a change are "+
 			"informational.\n"+
-			"By design, two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation; "+
+			"By design, two identical %ss look worse in at most %.1f %% of comparisons, before the confirmation;\n"+
 			"a %s that is worse by its bound passes in at most %.1f %%.\n"),
 		v.Decision.Look, 100*rule.PassConfidence, subject, 100*rule.Alpha, subject, 100*v.Decision.FalsePass)
 	if c.toolchain != "" && rule.Confirm > 0 && len(v.Decision.Findings) > 0 {

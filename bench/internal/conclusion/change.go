@@ -10,6 +10,7 @@ import (
 
 	"dyno/bench/record"
 	"dyno/bench/stats"
+	"dyno/internal/textfile"
 )
 
 // change is the difference in one measured quantity between a run and an earlier run.
@@ -72,15 +73,20 @@ func WriteChange(w io.Writer, now, then *record.Run) error {
 		return err
 	}
 	fmt.Fprintf(w, "\nCompared with the last run, %s (commit %.10s):\n", then.ID, then.Commit.Hash)
-	rows := ChangeRows(now, then)
-	for i := range rows {
-		rows[i][0] = "  " + rows[i][0]
+	const titleWidth = 44 // leaves room for the longest remark
+	changes := ChangeRows(now, then)
+	rows := [][]string{changes[0]}
+	for _, row := range changes[1:] {
+		for _, part := range textfile.Wrap(row[0], titleWidth) {
+			row[0] = "  " + part
+			rows, row = append(rows, row), make([]string, len(row))
+		}
 	}
 	if err := writeRows(w, 3, 0, rows); err != nil {
 		return err
 	}
 	for _, c := range ChangeCautions(now, then) {
-		fmt.Fprintln(w, "  Caution:", c)
+		WriteWrapped(w, "  ", "Caution: "+c)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"dyno/bench/record"
 	"dyno/bench/stats"
+	"dyno/internal/textfile"
 )
 
 // Column defines how a quantity is printed in a table. A table with few configurations prints the quantity as a row
@@ -80,26 +81,38 @@ func WriteTable(w io.Writer, run *record.Run) error {
 	a := AnswerOf(run, nil, nil)
 	fmt.Fprintf(w, "\n%s  %s\n\n", run.ID, a.Title)
 	for _, f := range a.Figures {
-		fmt.Fprintf(w, "  %s %s %s\n", f.Value, f.Unit, f.About)
+		WriteWrapped(w, "  ", f.Value+" "+f.Unit+" "+f.About)
 	}
 	for _, j := range a.Judgements {
-		fmt.Fprintf(w, "  %s: %s\n", j.Title, j.Why)
+		WriteWrapped(w, "  ", j.Title+": "+j.Why)
 	}
 	for _, text := range Uncounted(run) {
-		fmt.Fprintf(w, "  Not counted: %s\n", text)
+		WriteWrapped(w, "  ", "Not counted: "+text)
 	}
 	fmt.Fprintf(w, "\nmedian (range) of %v repetitions\n\n", run.Config["repetitions"])
 	measured := slices.DeleteFunc(slices.Clone(suiteRows), func(c Column) bool {
 		return !slices.ContainsFunc(run.Arms, func(arm record.Arm) bool { return c.Middle(&arm) != "-" })
 	})
 	rows := SideBySide(run, measured, func(c Column) string { return c.Label }, Column.CellText)
-	if err := writeRows(w, 3, 0, rows); err != nil {
+	// The last row describes the log space, which is too long for a cell.
+	if err := writeRows(w, 3, 0, rows[:len(rows)-1]); err != nil {
 		return err
 	}
+	for i, space := range rows[len(rows)-1][1:] {
+		WriteWrapped(w, "", SpaceTitle+" at "+rows[0][i+1]+": "+strings.ReplaceAll(space, ",", ", "))
+	}
 	for _, note := range run.Notes {
-		fmt.Fprintf(w, "note: %s\n", note)
+		WriteWrapped(w, "", "note: "+note)
 	}
 	return nil
+}
+
+// lineWidth is the number of columns that a CI log shows.
+const lineWidth = 120
+
+// WriteWrapped prints text after the indent. It continues a long text on further lines, which are indented more.
+func WriteWrapped(w io.Writer, indent, text string) {
+	fmt.Fprintln(w, indent+strings.Join(textfile.Wrap(text, lineWidth-2-float64(len(indent))), "\n  "+indent))
 }
 
 // SideBySide returns a table with one column per configuration and one row per quantity. The first row has the
@@ -135,7 +148,10 @@ const (
 func writeRows(w io.Writer, padding int, flags uint, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, padding, ' ', flags)
 	for _, row := range rows {
-		fmt.Fprintln(t, strings.Join(row, "\t")+"\t")
+		if flags&tabwriter.AlignRight != 0 { // A cell is aligned only if a tab follows it.
+			row = append(row, "")
+		}
+		fmt.Fprintln(t, strings.Join(row, "\t"))
 	}
 	return t.Flush()
 }
