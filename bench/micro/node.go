@@ -15,16 +15,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"dyno/bench/cell"
 	"dyno/engine"
 	"dyno/engine/enginetest"
 	"dyno/engine/ids"
+	"dyno/internal/proc"
 	"dyno/wal/vfs"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
@@ -114,22 +115,9 @@ func (n *node) prepare(ctx context.Context) error {
 
 // await polls the given condition until it returns true or an error, or until settleWait has passed.
 func await(ctx context.Context, ask func() (bool, error)) error {
-	deadline := time.Now().Add(settleWait)
-	tick := time.NewTicker(settleEvery)
-	defer tick.Stop()
-	for {
-		if yes, err := ask(); yes || err != nil {
-			return err
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the node is not ready after %v", settleWait)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+	ctx, cancel := context.WithTimeoutCause(ctx, settleWait, fmt.Errorf("the node is not ready after %v", settleWait))
+	defer cancel()
+	return proc.Poll(ctx, settleEvery, ask)
 }
 
 // spaceReady reports whether the node's log has prepared all of its spare segments, so that no segment is zero-filled

@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
+
+	"dyno/internal/proc"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -178,8 +179,6 @@ func (s *session) awaitGroupType(want string) error {
 		return err
 	}
 	defer cl.Close()
-	tick := time.NewTicker(askEvery)
-	defer tick.Stop()
 	for {
 		response, err := kmsg.NewPtrListGroupsRequest().RequestWith(s.ctx, cl)
 		if err == nil && slices.ContainsFunc(response.Groups, func(g kmsg.ListGroupsResponseGroup) bool {
@@ -187,9 +186,7 @@ func (s *session) awaitGroupType(want string) error {
 		}) {
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-s.ctx.Done():
+		if proc.Sleep(s.ctx, askEvery) != nil {
 			return fmt.Errorf("the group did not reach the type %s: %w", want, errors.Join(context.Cause(s.ctx), err))
 		}
 	}

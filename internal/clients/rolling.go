@@ -108,25 +108,18 @@ func (n *node) ready(ctx context.Context) error {
 
 // awaitOK polls a URL until the server answers with status 200, or until the server's process ends.
 func awaitOK(ctx context.Context, url string, server *process) error {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		resp, err := http.Get(url)
-		if err == nil {
-			_ = resp.Body.Close() // only the status code matters
-			if resp.StatusCode == http.StatusOK {
-				return nil
-			}
-		}
-		select {
-		case <-tick.C:
-		case <-server.Exited:
-			return fmt.Errorf("%s never became ready, because the process %v exited: %w", url, server.Cmd.Args,
+	return proc.Poll(ctx, 50*time.Millisecond, func() (bool, error) {
+		if server.Ended() {
+			return false, fmt.Errorf("%s never became ready, because the process %v exited: %w", url, server.Cmd.Args,
 				server.wait())
-		case <-ctx.Done():
-			return context.Cause(ctx)
 		}
-	}
+		resp, err := http.Get(url)
+		if err != nil {
+			return false, nil
+		}
+		_ = resp.Body.Close() // only the status code matters
+		return resp.StatusCode == http.StatusOK, nil
+	})
 }
 
 // The waits type tracks how long a producer's records wait for their acknowledgements.

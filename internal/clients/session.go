@@ -287,16 +287,12 @@ func (s *session) restart() error {
 
 // awaitCommit waits until the group has committed the offsets of more than the given number of records.
 func (s *session) awaitCommit(from int64) error {
-	tick := time.NewTicker(askEvery)
-	defer tick.Stop()
 	for {
 		offsets, err := s.committed()
 		if sum(offsets) > from {
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-s.ctx.Done():
+		if proc.Sleep(s.ctx, askEvery) != nil {
 			return fmt.Errorf("%w; the group must commit more than %d records, but has committed %d (last error: %v)",
 				context.Cause(s.ctx), from, sum(offsets), err)
 		}

@@ -67,3 +67,18 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 }
+
+// Poll calls ask at once and then in the given interval, until ask returns true or an error. If ctx ends first, Poll
+// returns context.Cause(ctx).
+func Poll(ctx context.Context, interval time.Duration, ask func() (bool, error)) error {
+	for tick := time.Tick(interval); ; {
+		if yes, err := ask(); yes || err != nil {
+			return err
+		}
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -148,22 +148,10 @@ func (c *Cluster) AwaitCaughtUp(ctx context.Context, client *http.Client, i int)
 // PollUntil calls the ask callback until it returns true or an error, for up to proc.StartTimeout. The string
 // argument describes the awaited condition in the timeout error.
 func PollUntil(ctx context.Context, what string, ask func() (bool, error)) error {
-	deadline := time.NewTimer(proc.StartTimeout)
-	defer deadline.Stop()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		if yes, err := ask(); yes || err != nil {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			return fmt.Errorf("timed out after %v waiting until %s", proc.StartTimeout, what)
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+	ctx, cancel := context.WithTimeoutCause(ctx, proc.StartTimeout,
+		fmt.Errorf("timed out after %v waiting until %s", proc.StartTimeout, what))
+	defer cancel()
+	return proc.Poll(ctx, pollInterval, ask)
 }
 
 // layout is the partition placement returned by GET /cluster. Nodes are identified by ID.

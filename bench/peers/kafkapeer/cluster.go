@@ -112,7 +112,7 @@ func (c *Config) await(ctx context.Context, addrs []string) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout,
 		fmt.Errorf("the brokers did not form a cluster within %v", readyTimeout))
 	defer cancel()
-	joined := func() (bool, error) {
+	return proc.Poll(ctx, attemptPause, func() (bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 		cl, err := kgo.NewClient(append(login, kgo.SeedBrokers(addrs...))...)
@@ -122,13 +122,5 @@ func (c *Config) await(ctx context.Context, addrs []string) (err error) {
 		defer cl.Close()
 		m, err := kadm.NewClient(cl).BrokerMetadata(ctx)
 		return err == nil && len(m.Brokers) == len(addrs), nil
-	}
-	for {
-		if yes, err := joined(); yes || err != nil {
-			return err
-		}
-		if proc.Sleep(ctx, attemptPause) != nil {
-			return context.Cause(ctx)
-		}
-	}
+	})
 }
