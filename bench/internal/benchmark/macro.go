@@ -351,8 +351,7 @@ func (m *Macro) withCluster(ctx context.Context, r Run, programOf func(int) (str
 		if rep.Status != record.Failed {
 			rep.Status, rep.Problem = record.Invalid, lost
 		}
-		m.lab.Progress.Clear()
-		fmt.Fprintf(m.lab.Opt.Err, "caution: %s: %s (%v); %s\n", RunName(t), lost, err, c.Up.LastWords())
+		m.lab.Warn(fmt.Sprintf("%s: %s (%v); %s", RunName(t), lost, err, c.Up.LastWords()))
 		err = nil
 	}
 	out.Status, out.Problem, out.Values = rep.Status, rep.Problem, m.declaredValues(rep.Values)

@@ -107,8 +107,7 @@ func (m *Micro) Run(ctx context.Context, runs []Run, programOf func(int) (string
 	m.Lab.Progress.Say(runs[0].Turn.Slot.String(), "measure", "")
 	outs, _, died, err := m.runChildren(ctx, runs, programOf)
 	if died != nil && err == nil {
-		m.Lab.Progress.Clear()
-		fmt.Fprintf(m.Lab.Opt.Err, "caution: %v\n", died)
+		m.Lab.Warn(fmt.Sprint(died))
 	}
 	return outs, err
 }

@@ -141,8 +141,7 @@ func (c *clusterRuns) close(ctx context.Context) (err error) {
 		if err := cluster.DeleteTopics(ctx); err != nil {
 			note := fmt.Sprintf("cluster %s: %v", letters[sides[i]], err)
 			c.lab.CautionLast(note)
-			c.lab.Progress.Clear()
-			fmt.Fprintln(c.lab.Opt.Err, "caution:", note)
+			c.lab.Warn(note)
 		}
 		cluster.Close()
 	}

@@ -113,8 +113,7 @@ func (c *execution) checkPastBudget(ctx context.Context) error {
 	default:
 		note := fmt.Sprintf("base %v; the verdict covers only the speed below the budget", err)
 		c.lab.CautionLast(note)
-		c.lab.Progress.Clear()
-		fmt.Fprintln(c.lab.Opt.Err, "caution:", note)
+		c.lab.Warn(note)
 		m.PastBudget, c.cfg.belowBudget = false, true
 		c.cfg.plan.Rule, err = c.cfg.rule()
 	}
