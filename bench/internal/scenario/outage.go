@@ -46,16 +46,9 @@ const (
 // `dyno up`.
 func onCluster(ctx context.Context, b *lab.CellEnv, work func(context.Context, *process.Cluster) error,
 	up ...string) error {
-	b.Lab.Progress.Say(b.Name, "start", "")
-	c, err := process.StartCluster(ctx, b.Dyno, process.DefaultNodes, filepath.Join(b.Dir, "cluster"), up...)
-	if err != nil {
-		return err
-	}
-	err = c.WhileUp(ctx, func(ctx context.Context) error { return work(ctx, c) })
-	if stopErr := c.Stop(); err == nil {
-		err = stopErr
-	}
-	return err
+	t := lab.Trial{Lab: b.Lab, Name: b.Name, Dyno: b.Dyno, Nodes: process.DefaultNodes, Up: up,
+		Dir: filepath.Join(b.Dir, "cluster")}
+	return t.WithCluster(ctx, work)
 }
 
 // MeasureOutage starts a dyno cluster and writes fill.Records records to it. It then runs the load described by spec
