@@ -7,8 +7,7 @@
 //	answer_compared.go  summarizes comparisons and experiments
 //	steady.go           checks whether a suite reached the steady state
 //	change.go           compares a run with the previous run
-//	quantities.go       defines the units and table columns of the measured quantities
-//	terms.go            defines the display names and descriptions of the quantities
+//	quantities.go       defines the units, table columns, display names and descriptions of the quantities
 //	table.go            prints the measurements as text tables
 //	format.go           formats sizes, targets and factors
 //	verdict.go          defines and writes the verdict of a comparison of two commits

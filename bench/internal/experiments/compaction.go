@@ -44,12 +44,12 @@ func buildCompaction(cfg lab.ExperimentConfig) lab.Experiment {
 	const row, reference = "updates", "updates/uncompacted"
 	p := newSustainedPlan(cfg)
 	p.E.Units = append(p.E.Units, conclusion.UnitsOf("response_p99")...)
-	_, p.E.Columns = withOwn(nil, conclusion.ColumnsOf("throughput", "response_p99", "errors"), []ownQuantity{
-		{name: "disk_use", label: "peak disk use GB", scale: 1e-9, form: "%.2f"},
-		{name: "live_data", label: "live GB", scale: 1e-9, form: "%.2f"},
-		{name: "use_of_live", label: "use/live", scale: 1, form: "%.2f"},
-		{name: "write_amplification", label: "written/produced", scale: 1, form: "%.2f"},
-	})
+	p.E.Columns = append(conclusion.ColumnsOf("throughput", "response_p99", "errors"), []conclusion.Column{
+		{Name: "disk_use", Label: "peak disk use GB", Scale: 1e-9, Form: "%.2f"},
+		{Name: "live_data", Label: "live GB", Scale: 1e-9, Form: "%.2f"},
+		{Name: "use_of_live", Label: "use/live", Scale: 1, Form: "%.2f"},
+		{Name: "write_amplification", Label: "written/produced", Scale: 1, Form: "%.2f"},
+	}...)
 	p.E.Units, p.E.Columns = withOwn(p.E.Units, p.E.Columns, []ownQuantity{
 		{"written_of_table", "x", "lower", "written/table", 1, "%.3f"},
 		{"use_rise", "B", "lower", "rise in use MiB", 1.0 / conclusion.Mib, "%.0f"},

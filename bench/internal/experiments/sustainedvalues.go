@@ -30,11 +30,7 @@ var sustainedMeans = map[string]any{
 
 // ownQuantity is a quantity that package conclusion does not list. A quantity without a label has no column in the
 // printed table.
-type ownQuantity struct {
-	name, unit, better, label string
-	scale                     float64
-	form                      string
-}
+type ownQuantity conclusion.Quantity
 
 // sustainedOwn lists the quantities that only the loads of scenario.Sustained measure.
 var sustainedOwn = []ownQuantity{
@@ -76,9 +72,9 @@ func sustainedQuantities() ([]record.Unit, []conclusion.Column) {
 // withOwn appends the units and the columns of the given quantities.
 func withOwn(units []record.Unit, columns []conclusion.Column, own []ownQuantity) ([]record.Unit, []conclusion.Column) {
 	for _, q := range own {
-		units = append(units, record.Unit{Name: q.name, Unit: q.unit, Better: q.better})
-		if q.label != "" {
-			columns = append(columns, conclusion.Column{Name: q.name, Label: q.label, Scale: q.scale, Form: q.form})
+		units = append(units, record.Unit{Name: q.Name, Unit: q.Unit, Better: q.Better})
+		if q.Label != "" {
+			columns = append(columns, conclusion.Column{Name: q.Name, Label: q.Label, Scale: q.Scale, Form: q.Form})
 		}
 	}
 	return units, columns
