@@ -82,7 +82,7 @@ func WriteChange(w io.Writer, now, then *record.Run) error {
 			rows, row = append(rows, row), make([]string, len(row))
 		}
 	}
-	if err := writeRows(w, 3, 0, rows); err != nil {
+	if err := WriteRows(w, 3, 0, rows); err != nil {
 		return err
 	}
 	for _, c := range ChangeCautions(now, then) {

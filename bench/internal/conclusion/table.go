@@ -95,7 +95,7 @@ func WriteTable(w io.Writer, run *record.Run) error {
 	})
 	rows := SideBySide(run, measured, func(c Column) string { return c.Label }, Column.CellText)
 	// The last row describes the log space, which is too long for a cell.
-	if err := writeRows(w, 3, 0, rows[:len(rows)-1]); err != nil {
+	if err := WriteRows(w, 3, 0, rows[:len(rows)-1]); err != nil {
 		return err
 	}
 	for i, space := range rows[len(rows)-1][1:] {
@@ -144,8 +144,8 @@ const (
 		"recycled space was, and zero-filling means that more space was being prepared at the same time"
 )
 
-// writeRows prints rows as aligned columns with the given padding.
-func writeRows(w io.Writer, padding int, flags uint, rows [][]string) error {
+// WriteRows prints rows as aligned columns with the given padding.
+func WriteRows(w io.Writer, padding int, flags uint, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, padding, ' ', flags)
 	for _, row := range rows {
 		if flags&tabwriter.AlignRight != 0 { // A cell is aligned only if a tab follows it.
@@ -195,7 +195,7 @@ func WriteExperiment(w io.Writer, run *record.Run, columns []Column) error {
 		}
 		rows = append(rows, row)
 	}
-	if err := writeRows(w, 2, tabwriter.AlignRight, rows); err != nil {
+	if err := WriteRows(w, 2, tabwriter.AlignRight, rows); err != nil {
 		return err
 	}
 	fmt.Fprint(w, "\nValues are medians. Intervals come from the order statistics of the repetitions; ratios use "+

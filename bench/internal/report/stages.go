@@ -6,7 +6,6 @@ import (
 	"io"
 	"math"
 	"slices"
-	"strings"
 	"text/tabwriter"
 
 	"dyno/bench/draw"
@@ -158,10 +157,8 @@ func WriteStages(w io.Writer, run *record.Run, dir string) error {
 		return err
 	}
 	fmt.Fprint(w, "\nwhere the time went\n\n")
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	for _, row := range append([][]string{s.Tables[0].Head}, s.Tables[0].Rows...) {
-		fmt.Fprintln(t, strings.Join(row, "\t")+"\t")
-	}
-	fmt.Fprintln(t, "remainder:", remainderAbout)
-	return t.Flush()
+	rows := append([][]string{s.Tables[0].Head}, s.Tables[0].Rows...)
+	err = conclusion.WriteRows(w, 2, tabwriter.AlignRight, rows)
+	fmt.Fprintln(w, "remainder:", remainderAbout)
+	return err
 }
