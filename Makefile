@@ -40,7 +40,7 @@ CONCURRENT := ./wal/... ./engine/... ./internal/hosting ./internal/reclaim ./int
 
 # Packages with tests that need the build tag mutants. The names of these tests contain "Mutants". The slowest
 # packages come first, so that they run while the other packages compile.
-MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./internal/txn/ ./engine/coordinator/
+MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./internal/txn/ ./engine/coordinator/ ./internal/mutant/
 
 # An overlay that makes the Go runtime deterministic, for the simulation of whole nodes.
 SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay

@@ -122,8 +122,8 @@ var imports = map[string][]string{
 		"internal/paging"},
 }
 
-// importedByAll is the package that needs no entry in imports, because any part of a node may report a problem.
-const importedByAll = "internal/problem"
+// importedByAll lists the packages that need no entry in imports, because any part of a node may use them.
+var importedByAll = []string{"internal/mutant", "internal/problem"}
 
 // never also applies to tests. No package at or below a key may import a package at or below one of the values.
 var never = map[string][]string{
@@ -236,7 +236,7 @@ func TestImports(t *testing.T) {
 					t.Errorf("%s: %s never imports %s", tr.at(i.Pos()), root, pkg)
 				}
 			}
-			if !s.test && !matches(pkg, allowed(s.dir)) && pkg != importedByAll {
+			if !s.test && !matches(pkg, allowed(s.dir)) && !matches(pkg, importedByAll) {
 				t.Errorf("%s: %s may not import %s; see the table in imports_test.go", tr.at(i.Pos()), s.dir, pkg)
 			}
 		}

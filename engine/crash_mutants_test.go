@@ -5,7 +5,7 @@ package engine
 import (
 	"testing"
 
-	"dyno/wal"
+	"dyno/internal/mutant"
 )
 
 // crashMutants lists mutants that each disable one WAL guarantee, with a seed of TestCrashPowerCuts that detects the
@@ -44,11 +44,11 @@ func TestCrashMutants(t *testing.T) {
 // wantCrash fails the test unless seed detects the mutant. On failure it searches for a seed that does.
 func wantCrash(t *testing.T, what, name string, seed uint64) {
 	t.Helper()
-	if err := wal.SetMutant(name); err != nil {
+	if err := mutant.Set(name); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		if err := wal.SetMutant(""); err != nil {
+		if err := mutant.Set(""); err != nil {
 			t.Fatal(err)
 		}
 	}()

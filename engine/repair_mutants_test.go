@@ -6,10 +6,8 @@ import (
 	"errors"
 	"testing"
 
-	"dyno/engine/internal/repair"
 	"dyno/engine/partition"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
+	"dyno/internal/mutant"
 )
 
 // TestRepairMutants disables one guarantee of the repair or of compaction at a time. One run of the guarantee's
@@ -22,27 +20,26 @@ func TestRepairMutants(t *testing.T) {
 		return func(t *testing.T) error { return onRepairBed(t, 1, deletions[name], erasing, sharing) }
 	}
 	for name, m := range map[string]struct {
-		set      func(string) error
 		scenario func(*testing.T) error
 		want     error
 	}{
-		"drop-unproven":    {repair.SetMutant, keepsOnlyCopy, errOpenedWithoutEntry},
-		"open-unrepaired":  {hosting.SetMutant, keepsOnlyCopy, errOpenedWithoutEntry},
-		"no-scrub":         {repair.SetMutant, unnoticed, errUnnoticedDamage},
-		"unchecked-shrink": {repair.SetMutant, shrink, errCopyDeleted},
-		"stale-generation": {reclaim.SetMutant, absentReplica, partition.ErrOffsetOutOfRange},
+		"drop-unproven":    {keepsOnlyCopy, errOpenedWithoutEntry},
+		"open-unrepaired":  {keepsOnlyCopy, errOpenedWithoutEntry},
+		"no-scrub":         {unnoticed, errUnnoticedDamage},
+		"unchecked-shrink": {shrink, errCopyDeleted},
+		"stale-generation": {absentReplica, partition.ErrOffsetOutOfRange},
 
-		"no-cleaning-reserve": {reclaim.SetMutant, reserveOfFullDisk, errNoReserve},
-		"no-adoption":         {reclaim.SetMutant, fullFollower, errFollowerStuck},
-		"never-move":          {reclaim.SetMutant, hotKeyBehindColdKey, errLogGrows},
-		"keep-shared":         {reclaim.SetMutant, deletion("delete topic"), errNotErased},
-		"forget-erasure":      {reclaim.SetMutant, deletion("delete records, with restarts"), errNotErased},
+		"no-cleaning-reserve": {reserveOfFullDisk, errNoReserve},
+		"no-adoption":         {fullFollower, errFollowerStuck},
+		"never-move":          {hotKeyBehindColdKey, errLogGrows},
+		"keep-shared":         {deletion("delete topic"), errNotErased},
+		"forget-erasure":      {deletion("delete records, with restarts"), errNotErased},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := m.set(name); err != nil {
+			if err := mutant.Set(name); err != nil {
 				t.Fatal(err)
 			}
-			defer func() { _ = m.set("") }()
+			defer func() { _ = mutant.Set("") }()
 			if err := m.scenario(t); !errors.Is(err, m.want) {
 				t.Errorf("the scenario returns %v, want: %v", err, m.want)
 			}

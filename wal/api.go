@@ -132,7 +132,6 @@ type Options struct {
 	// called before each segment, on Open's goroutine.
 	Progress func(done, total int64)
 
-	mut mutant // faults injected by a test; 0 outside tests
 	// overlapBytesMin is the minimum size of a write that starts while the rest of its frame is still being encoded.
 	// Tests set it to one page.
 	overlapBytesMin int

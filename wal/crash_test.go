@@ -86,8 +86,8 @@ func survived(l *wal.Log, d *load) (model, error) {
 }
 
 // crashCycles opens, loads and stops one log several times, usually with a power cut and sometimes with Close. Each
-// cycle begins with recovery. mut may enable a mutant. It returns the first failure.
-func crashCycles(seed uint64, mut func(wal.Options) wal.Options) error {
+// cycle begins with recovery. It returns the first failure.
+func crashCycles(seed uint64) error {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	m := vfs.NewMem(seed)
 	t := model{}
@@ -99,7 +99,7 @@ func crashCycles(seed uint64, mut func(wal.Options) wal.Options) error {
 		if clean {
 			c.at = 1 << 40
 		}
-		o := mut(small(vfs.NewFaulty(m, c.plan), "/data/wal"))
+		o := small(vfs.NewFaulty(m, c.plan), "/data/wal")
 		o = wal.ConfirmAfter(o, []time.Duration{1, time.Hour}[rng.IntN(2)])
 		o.Buffered = rng.IntN(2) == 0
 		o.Space = wal.Space(rng.IntN(3))
@@ -133,7 +133,7 @@ func crashCycles(seed uint64, mut func(wal.Options) wal.Options) error {
 		if clean {
 			d.acked = len(d.history)
 		}
-		if err := checkBitFlip(m, d, rng, mut); err != nil {
+		if err := checkBitFlip(m, d, rng); err != nil {
 			return fmt.Errorf("cycle %d, after a bit flip: %w", cycle, err)
 		}
 	}
@@ -142,14 +142,14 @@ func crashCycles(seed uint64, mut func(wal.Options) wal.Options) error {
 
 // checkBitFlip flips one bit below the log's durable watermark, on a copy of the disk. The log must either detect the
 // corruption or still hold all records.
-func checkBitFlip(m *vfs.Mem, d *load, rng *rand.Rand, mut func(wal.Options) wal.Options) error {
+func checkBitFlip(m *vfs.Mem, d *load, rng *rand.Rand) error {
 	m = m.Crash(0)
 	name, pos, ok := wal.DurableByte(m, "/data/wal", rng.Uint64())
 	if !ok {
 		return nil
 	}
 	flip(m, name, pos, byte(1)<<rng.IntN(8))
-	l, err := wal.Open(mut(small(m, "/data/wal")))
+	l, err := wal.Open(small(m, "/data/wal"))
 	if err != nil {
 		var de *wal.DamageError
 		if !errors.As(err, &de) {
@@ -183,88 +183,16 @@ func flip(fs vfs.FS, name string, pos int64, mask byte) {
 	}
 }
 
-func unbroken(o wal.Options) wal.Options { return o }
-
 // TestPowerCut cuts the power before random disk calls, over several cycles of one log. All acknowledged records must
 // survive in order, and no record may appear that was not submitted.
 func TestPowerCut(t *testing.T) {
 	if *crashSeed != 0 {
-		must(t, crashCycles(*crashSeed, unbroken))
+		must(t, crashCycles(*crashSeed))
 		return
 	}
 	for seed := range uint64(*crashSeeds) {
-		if err := crashCycles(seed+1, unbroken); err != nil {
+		if err := crashCycles(seed + 1); err != nil {
 			t.Fatalf("seed %d: %v", seed+1, err)
 		}
-	}
-}
-
-// mutants lists the deliberate bugs, each with a seed of crashCycles that detects it. The crash tests of other packages
-// use the same names.
-var mutants = []struct {
-	what, name string
-	mut        func(wal.Options) wal.Options
-	seed       uint64
-}{
-	{"an fdatasync that is left out", "no-sync", func(o wal.Options) wal.Options {
-		return wal.Mutant(o, wal.MutNoSync)
-	}, 2},
-	{"damage below the durable watermark, taken for a tear", "no-watermark", func(o wal.Options) wal.Options {
-		return wal.Mutant(o, wal.MutNoWatermark)
-	}, 1},
-	{"a segment's name that is not synced", "no-dirsync", func(o wal.Options) wal.Options {
-		return wal.Mutant(o, wal.MutNoDirSync)
-	}, 10},
-	{"an fdatasync that is left out where space was only allocated", "fresh-no-sync", func(o wal.Options) wal.Options {
-		return wal.Mutant(o, wal.MutFreshNoSync)
-	}, 21},
-	{"a record of an older use of its segment", "no-seq", func(o wal.Options) wal.Options {
-		return wal.Mutant(o, wal.MutNoSeq)
-	}, 32},
-}
-
-const (
-	// mutantTries is how often a seed is run, because the outcome also depends on the scheduler. Each seed above
-	// detected its mutant on the first try in 40 of 40 runs, with and without the race detector.
-	mutantTries = 10
-	// searchMax bounds the seeds that are tried for one mutant.
-	searchMax = 200
-)
-
-// detects runs a seed up to mutantTries times and returns the first error, or nil if all runs pass.
-func detects(seed uint64, mut func(wal.Options) wal.Options) error {
-	for range mutantTries {
-		if err := crashCycles(seed, mut); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// wantDetected fails the test if the seed does not detect the mutant, and then reports a seed that does.
-func wantDetected(t *testing.T, what string, seed uint64, mut func(wal.Options) wal.Options) {
-	t.Helper()
-	if err := detects(seed, mut); err != nil {
-		t.Logf("seed %d detects %s: %v", seed, what, err)
-		return
-	}
-	for other := range uint64(searchMax) {
-		if err := crashCycles(other+1, mut); err != nil {
-			t.Fatalf("seed %d no longer detects %s; use seed %d, which fails with: %v", seed, what, other+1, err)
-		}
-	}
-	t.Fatalf("no seed up to %d detects %s", searchMax, what)
-}
-
-// TestMutants checks that the crash test covers each guarantee: the listed seed must fail with the mutant and pass
-// without it.
-func TestMutants(t *testing.T) {
-	for _, m := range mutants {
-		t.Run(m.name, func(t *testing.T) {
-			wantDetected(t, m.what, m.seed, m.mut)
-			if err := crashCycles(m.seed, unbroken); err != nil {
-				t.Errorf("the seed also fails without the mutant: %v", err)
-			}
-		})
 	}
 }

@@ -211,7 +211,7 @@ func (l *Log) eraseShared(seq uint64, r *sharedReader, live []Extent) error {
 			if _, err := r.file.ReadAt(b, from); err != nil {
 				return err
 			}
-			if r.table == nil && int64(len(b)) == gap && holdsNoEntry(b, newSegKey(l.id, seq, 0), from) {
+			if r.table == nil && int64(len(b)) == gap && holdsNoEntry(b, newSegKey(l.id, seq), from) {
 				break
 			}
 			if err := clearPages(r.file, b, from); err != nil {

@@ -7,12 +7,6 @@ import (
 	"dyno/wal/vfs"
 )
 
-// Mutant returns o with the mutant m enabled.
-func Mutant(o Options, m mutant) Options {
-	o.mut = m
-	return o
-}
-
 // ConfirmAfter sets how long the log is idle before it confirms its last frame.
 func ConfirmAfter(o Options, d time.Duration) Options {
 	o.confirmAfter = d
@@ -24,20 +18,6 @@ func OverlapBytesMin(o Options, n int) Options {
 	o.overlapBytesMin = n
 	return o
 }
-
-const (
-	MutNoSync      = mutNoSync
-	MutNoWatermark = mutNoWatermark
-	MutNoDirSync   = mutNoDirSync
-	MutNoSeq       = mutNoSeq
-	MutFreshNoSync = mutFreshNoSync
-	MutZerosBehind = mutZerosBehind
-
-	MutSkipUncovered = mutSkipUncovered
-	MutAnyCopy       = mutAnyCopy
-	MutIgnoreCatalog = mutIgnoreCatalog
-	MutIgnoreNewest  = mutIgnoreNewest
-)
 
 // DurableByte picks a byte of a record below the durable watermark of the log in dir.
 func DurableByte(fsys vfs.FS, dir string, pick uint64) (name string, pos int64, ok bool) {

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"time"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -237,7 +238,7 @@ func (w *flusher) write(flags uint32) error {
 	if fresh := end - max(w.pos, w.seg.written); fresh > 0 {
 		c.allocatedBytes.Add(fresh)
 		w.intoAllocated = true
-		if !w.l.opts.mut.has(mutZerosBehind) {
+		if !mutant.ZerosBehind.On() {
 			w.seg.writtenTo(end, w.seg.size)
 		}
 	}
@@ -275,7 +276,7 @@ func (w *flusher) writeDirect(p []byte, off int64) (int64, error) {
 	if w.overlapped.to > 0 {
 		return int64(len(p)), w.finishOverlapped(off)
 	}
-	if half := len(p) / 2 / pageBytes * pageBytes; half > 0 && w.l.opts.mut.has(mutTwoWrites) {
+	if half := len(p) / 2 / pageBytes * pageBytes; half > 0 && mutant.TwoWrites.On() {
 		if n, err := w.seg.file.WriteDirect(p[:half], off); err != nil {
 			return int64(n), err
 		}
@@ -344,14 +345,14 @@ func (w *flusher) syncSegment() error {
 }
 
 func (w *flusher) datasync() (err error) {
-	if w.l.opts.mut.has(mutLockedSync) {
+	if mutant.LockedSync.On() {
 		w.l.queue.mu.Lock()
 		defer w.l.queue.mu.Unlock()
 	}
-	if !w.l.opts.mut.has(mutNoSync) && (!w.intoAllocated || !w.l.opts.mut.has(mutFreshNoSync)) {
+	if !mutant.NoSync.On() && (!w.intoAllocated || !mutant.FreshNoSync.On()) {
 		err = w.seg.file.Datasync()
 	}
-	if err == nil && w.l.opts.mut.has(mutTwoSyncs) {
+	if err == nil && mutant.TwoSyncs.On() {
 		err = w.seg.file.Datasync()
 	}
 	return err

@@ -3,6 +3,8 @@ package wal
 import (
 	"encoding/binary"
 	"hash/crc32"
+
+	"dyno/internal/mutant"
 )
 
 // These constants define the on-disk layout of records and frame headers. See "Records" and "Frames" in doc.go.
@@ -69,7 +71,7 @@ func (h *header) put(b []byte, k segKey, pos int64) {
 // recycled file fail this check. It does not verify the payload.
 func (h *header) get(b []byte, k segKey, pos int64) bool {
 	_ = b[headerBytes-1]
-	if binary.LittleEndian.Uint64(b[40:]) != k.seq && !k.anySeq {
+	if binary.LittleEndian.Uint64(b[40:]) != k.seq && !mutant.NoSeq.On() {
 		return false
 	}
 	want := binary.LittleEndian.Uint32(b)
@@ -94,17 +96,16 @@ func (h *header) get(b []byte, k segKey, pos int64) bool {
 // segKey identifies a segment of a log. It seeds the header checksums, so that a record is valid only in its own
 // segment.
 type segKey struct {
-	seq    uint64
-	seed   uint32 // crc32c of the log id and seq
-	anySeq bool   // accept any sequence number; set only by the mutant mutNoSeq
+	seq  uint64
+	seed uint32 // crc32c of the log id and seq
 }
 
-func newSegKey(id logID, seq uint64, mut mutant) segKey {
+func newSegKey(id logID, seq uint64) segKey {
 	b := binary.LittleEndian.AppendUint64(id[:], seq)
-	if mut.has(mutNoSeq) {
+	if mutant.NoSeq.On() {
 		b = b[:len(id)]
 	}
-	return segKey{seq: seq, seed: sum(b), anySeq: mut.has(mutNoSeq)}
+	return segKey{seq: seq, seed: sum(b)}
 }
 
 // point is a position in the log, given by a segment's sequence number and a byte offset in that segment.

@@ -41,7 +41,7 @@ func fuzzDisk(t testing.TB, segs ...[]byte) *vfs.Mem {
 
 // mend walks b as records and fixes their checksums, so that fuzzed headers and lengths pass the checksum test.
 func mend(b []byte, seq uint64) {
-	k := newSegKey(fuzzID, seq, 0)
+	k := newSegKey(fuzzID, seq)
 	for pos := int64(0); pos+headerBytes <= int64(len(b)); {
 		h := header{
 			size:   binary.LittleEndian.Uint32(b[pos+4:]),
@@ -139,7 +139,7 @@ func FuzzFrame(f *testing.F) {
 		}
 		defer file.Close()
 		whole := append(b, make([]byte, fuzzSegment-len(b))...)
-		s := &segment{segKey: newSegKey(fuzzID, 1, 0), name: "s", file: file, size: fuzzSegment}
+		s := &segment{segKey: newSegKey(fuzzID, 1), name: "s", file: file, size: fuzzSegment}
 		var win window
 		r, err := scan(s, &win, fuzzSegment, keepFrames, 0)
 		if err != nil {

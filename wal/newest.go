@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+
+	"dyno/internal/mutant"
 )
 
 // This file keeps the file NEWEST, which lists the segments that may hold the end of the log. A segment names only its
@@ -96,7 +98,7 @@ func (l *Log) listTail() error {
 // checkNewest fails if a listed segment that is not older than the tail is missing or has become shorter. That segment
 // may have held the end of the log.
 func (r *recovery) checkNewest() error {
-	if r.l.opts.mut.has(mutIgnoreNewest) {
+	if mutant.IgnoreNewest.On() {
 		return nil
 	}
 	n, tail := r.l.newest, uint64(0)

@@ -47,7 +47,6 @@ func (o *Options) setDefaults() {
 	if o.Progress == nil {
 		o.Progress = func(int64, int64) {}
 	}
-	o.mut |= forced()
 }
 
 func def(v *int64, d int64) {

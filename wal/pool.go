@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -343,7 +344,7 @@ func (p *pool) prepare(sp *spare) error {
 			return err
 		}
 	}
-	if !o.mut.has(mutNoDirSync) {
+	if !mutant.NoDirSync.On() {
 		if err := o.FS.SyncDir(o.Dir); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -313,7 +314,7 @@ func (l *Log) keepShared(s *segment) bool {
 	f, shared := l.shared.get(s.seq)
 	if shared && f.inLog {
 		l.shared.put(s.seq, sharedFile{})
-		if l.opts.mut.has(mutReuseShared) {
+		if mutant.ReuseShared.On() {
 			l.pool.addReleased(sharedName(s.seq, false), contents{})
 		}
 	}

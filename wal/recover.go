@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -74,7 +75,7 @@ func (r *recovery) run() (err error) {
 	if err := r.findTail(); err != nil {
 		return err
 	}
-	if r.endsBefore(c) && !r.l.opts.mut.has(mutIgnoreCatalog) {
+	if r.endsBefore(c) && !mutant.IgnoreCatalog.On() {
 		return r.missing(c.at.seq,
 			fmt.Sprintf("the segment was durable up to byte %d, but has become shorter", c.at.off))
 	}
@@ -224,7 +225,7 @@ func (r *recovery) addShared() error {
 			return &DamageError{File: name, Reason: "the segments that follow this shared segment are missing"}
 		}
 		if seq < r.oldest || f.packed {
-			if !f.packed && l.opts.mut.has(mutOpenReuses) {
+			if !f.packed && mutant.OpenReuses.On() {
 				l.pool.released = append(l.pool.released, path.Base(name))
 			}
 			continue
@@ -255,7 +256,7 @@ func (r *recovery) findTail() (err error) {
 		end = point{t.seq, r.end.end}
 		r.oldest = r.end.last.oldest
 	}
-	if r.l.opts.mut.has(mutNoWatermark) {
+	if mutant.NoWatermark.On() {
 		return nil
 	}
 	for i := max(r.tail, 0); i < len(r.all); i++ {
@@ -299,7 +300,7 @@ func (r *recovery) linkSegments() error {
 		if !ok || k >= i {
 			return r.missing(prev.seq, fmt.Sprintf("the segment is missing, but segment %d follows it", r.all[i].seq))
 		}
-		if !r.first[k].ok && !r.l.opts.mut.has(mutNoWatermark) {
+		if !r.first[k].ok && !mutant.NoWatermark.On() {
 			return &DamageError{File: r.all[k].name,
 				Reason: fmt.Sprintf("the first frame is bad, but segment %d follows it", r.all[i].seq)}
 		}
@@ -388,7 +389,7 @@ func (r *recovery) read(work <-chan int, tokens chan<- struct{}, stop <-chan str
 		}
 		s := r.all[r.chain[i]]
 		sc, err := scan(s, &win, r.limits[i], keepRecords, r.l.opts.HeadBytes)
-		if err == nil && sc.end != r.limits[i] && !r.l.opts.mut.has(mutNoWatermark) {
+		if err == nil && sc.end != r.limits[i] && !mutant.NoWatermark.On() {
 			err = &DamageError{File: s.name, Pos: sc.end,
 				Reason: fmt.Sprintf("%s, but the next segment shows that this segment was durable up to byte %d",
 					sc.why, r.limits[i])}
@@ -424,7 +425,7 @@ func (r *recovery) apply(i int, sc *scanned) error {
 func (r *recovery) finish() error {
 	l := r.l
 	for _, st := range l.streams {
-		if err := st.checkContiguous(); err != nil && !l.opts.mut.has(mutNoWatermark) {
+		if err := st.checkContiguous(); err != nil && !mutant.NoWatermark.On() {
 			return &DamageError{File: l.opts.Dir, Reason: err.Error()}
 		}
 		st.nextFirst, st.nextLast = st.first, st.last

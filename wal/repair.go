@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -138,7 +139,7 @@ func (l *Log) Restore(copies []Record) error {
 		moves[i] = newMovedEntry(c)
 		fits := c.Index == locs[i].index && c.Term == locs[i].term &&
 			(was.isUnknown() || was.typ == c.Type && was.dataSum == moves[i].dataSum && int(was.size) == len(c.Data))
-		if !fits && !l.opts.mut.has(mutAnyCopy) {
+		if !fits && !mutant.AnyCopy.On() {
 			return fmt.Errorf("entry %d of stream %d: %w", c.Index, id, ErrWrongCopy)
 		}
 	}

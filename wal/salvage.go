@@ -10,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -204,7 +205,7 @@ func (r *salvage) scanDurable(s *segment, limit int64) (sc scanned, err error) {
 		case next == sc.end && valid && (h.kind == KindEntry || h.kind == kindMoved) && end <= min(limit, s.size):
 			sc.records = append(sc.records, scannedRecord{stream: h.stream, change: c, damaged: true})
 			sc.end = end
-		case sc.end >= covered && !r.l.opts.mut.has(mutSkipUncovered):
+		case sc.end >= covered && !mutant.SkipUncovered.On():
 			return sc, &DamageError{File: s.name, Pos: sc.end, Reason: sc.why + ", and no catalog describes this part"}
 		case next == sc.end:
 			sc.end, sc.skippedTo = end, end

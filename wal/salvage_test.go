@@ -23,13 +23,12 @@ type salvageRun struct {
 	rng  *rand.Rand
 	disk *vfs.Mem
 	want model
-	mut  func(wal.Options) wal.Options
 
 	salvaged, refused int
 }
 
 func (r *salvageRun) open() (*wal.Log, error) {
-	o := r.mut(small(r.disk, "/wal"))
+	o := small(r.disk, "/wal")
 	o.Salvage = true
 	return wal.Open(o)
 }
@@ -177,8 +176,8 @@ func (r *salvageRun) cycle(l *wal.Log) (*wal.Log, error) {
 	return l, r.restore(l)
 }
 
-func salvageCycles(seed uint64, mut func(wal.Options) wal.Options) (r *salvageRun, err error) {
-	r = &salvageRun{rng: rand.New(rand.NewPCG(seed, 1)), disk: vfs.NewMem(seed), want: model{}, mut: mut}
+func salvageCycles(seed uint64) (r *salvageRun, err error) {
+	r = &salvageRun{rng: rand.New(rand.NewPCG(seed, 1)), disk: vfs.NewMem(seed), want: model{}}
 	l, err := r.open()
 	for i := 0; i < 4 && err == nil; i++ {
 		l, err = r.cycle(l)
@@ -194,7 +193,7 @@ func TestSalvage(t *testing.T) {
 	t.Parallel()
 	refused := 0
 	for seed := range uint64(*crashSeeds / 10) {
-		r, err := salvageCycles(seed, unbroken)
+		r, err := salvageCycles(seed)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
@@ -202,25 +201,6 @@ func TestSalvage(t *testing.T) {
 	}
 	if refused == 0 {
 		t.Error("no damage was beyond a salvage")
-	}
-}
-
-func TestSalvageMutants(t *testing.T) {
-	t.Parallel()
-	for name, mut := range map[string]func(wal.Options) wal.Options{
-		"skip-uncovered": func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutSkipUncovered) },
-		"any-copy":       func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutAnyCopy) },
-		"ignore-catalog": func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutIgnoreCatalog) },
-	} {
-		var err error
-		for seed := uint64(0); seed < 5000 && err == nil; seed++ {
-			if _, err = salvageCycles(seed, mut); err != nil {
-				t.Logf("seed %d detects %s: %v", seed, name, err)
-			}
-		}
-		if err == nil {
-			t.Errorf("no seed detects %s", name)
-		}
 	}
 }
 
@@ -314,10 +294,9 @@ func TestDeletedFilesDoNotStopTheLog(t *testing.T) {
 	})
 }
 
-// The newest segment is in no catalog yet. If its file is lost before a crash, Open must not take the previous segment
-// for the end of the log.
-func TestLostNewestSegment(t *testing.T) {
-	t.Parallel()
+// withLostNewestSegment calls check with the options of several logs of 80 entries that have lost segment 2, the
+// newest segment, before a crash.
+func withLostNewestSegment(t *testing.T, check func(what string, o wal.Options)) {
 	truncate := func(disk vfs.FS, name string) error {
 		f, err := disk.Open(name)
 		if err != nil {
@@ -338,17 +317,23 @@ func TestLostNewestSegment(t *testing.T) {
 			must(t, errors.Join(lose(disk, segment(2)), disk.SyncDir("/wal")))
 			o := small(disk, "/wal")
 			o.Salvage = true
-			if _, err := wal.Open(o); !errors.Is(err, wal.ErrCorrupt) || !strings.Contains(err.Error(), segment(2)) {
-				t.Errorf("%s, restarted %v: Open returned %v, want damage of %s", name, restarted, err, segment(2))
-			}
-			if err := wal.Dump(io.Discard, disk, "/wal", wal.DumpOptions{}); !errors.Is(err, wal.ErrCorrupt) {
-				t.Errorf("%s, restarted %v: Dump returned %v", name, restarted, err)
-			}
-			if in, _ := mustOpen(t, wal.Mutant(o, wal.MutIgnoreNewest)).Info(1); in.Last >= 80 {
-				t.Errorf("%s, restarted %v: the mutant has lost no entry: %+v", name, restarted, in)
-			}
+			check(fmt.Sprintf("%s, restarted %v", name, restarted), o)
 		}
 	}
+}
+
+// The newest segment is in no catalog yet. If its file is lost before a crash, Open must not take the previous segment
+// for the end of the log.
+func TestLostNewestSegment(t *testing.T) {
+	t.Parallel()
+	withLostNewestSegment(t, func(what string, o wal.Options) {
+		if _, err := wal.Open(o); !errors.Is(err, wal.ErrCorrupt) || !strings.Contains(err.Error(), segment(2)) {
+			t.Errorf("%s: Open returned %v, want damage of %s", what, err, segment(2))
+		}
+		if err := wal.Dump(io.Discard, o.FS, "/wal", wal.DumpOptions{}); !errors.Is(err, wal.ErrCorrupt) {
+			t.Errorf("%s: Dump returned %v, want %v", what, err, wal.ErrCorrupt)
+		}
+	})
 }
 
 // The pool deletes the prepared segment if the disk has no space for its zeros. That segment is not lost.

@@ -32,7 +32,7 @@ type segment struct {
 
 func (l *Log) newSegment(seq uint64, f vfs.File, size int64) *segment {
 	return &segment{
-		segKey: newSegKey(l.id, seq, l.opts.mut),
+		segKey: newSegKey(l.id, seq),
 		name:   path.Join(l.opts.Dir, segmentName(seq)),
 		file:   f,
 		size:   size,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -164,7 +165,7 @@ func (l *Log) share(seqs []uint64) error {
 		}
 		l.shared.put(seq, sharedFile{inLog: true})
 	}
-	if o.mut.has(mutShareNoDirSync) {
+	if mutant.ShareNoDirSync.On() {
 		return nil
 	}
 	return l.syncNames()
@@ -173,7 +174,7 @@ func (l *Log) share(seqs []uint64) error {
 // syncHead makes sure that the newest segment has a durable frame. Recovery then never mistakes a sealed segment for
 // the last segment of the log (invariant S2 in doc.go).
 func (w *flusher) syncHead() error {
-	if w.seg != nil && w.durable.seq == w.seg.seq || w.l.opts.mut.has(mutShareTail) {
+	if w.seg != nil && w.durable.seq == w.seg.seq || mutant.ShareTail.On() {
 		return nil
 	}
 	w.sync = true
@@ -248,7 +249,7 @@ func (l *Log) released(seq uint64) (sharedFile, error) {
 		return f, ErrReadOnly
 	case !ok:
 		return f, fmt.Errorf("segment %d is not shared: %w", seq, ErrInvalid)
-	case f.inLog && !l.opts.mut.has(mutTrimInLog):
+	case f.inLog && !mutant.TrimInLog.On():
 		return f, ErrLive
 	}
 	return f, nil

@@ -128,11 +128,11 @@ func (s *sharer) check() error {
 
 // cutSharing cuts the power, or kills the process, at one disk call of play. It then checks the log, writes enough to
 // reuse every free segment, cuts the power and checks again. done is true if play finished before that call.
-func cutSharing(at int64, seed uint64, kill bool, mut func(wal.Options) wal.Options) (done bool, err error) {
+func cutSharing(at int64, seed uint64, kill bool) (done bool, err error) {
 	c := &powerCutter{m: vfs.NewMem(seed), at: at, seed: seed, kill: kill}
 	s := &sharer{}
 	options := func(disk vfs.FS) wal.Options {
-		o := mut(small(disk, "/wal"))
+		o := small(disk, "/wal")
 		o.Space = wal.SpaceAllocated
 		return o
 	}
@@ -164,11 +164,11 @@ func cutSharing(at int64, seed uint64, kill bool, mut func(wal.Options) wal.Opti
 const callsBeforeSharing = 40
 
 // cutSharingEverywhere returns the first failure of a cut at any call.
-func cutSharingEverywhere(seeds uint64, mut func(wal.Options) wal.Options) error {
+func cutSharingEverywhere(seeds uint64) error {
 	for seed := range seeds {
 		for at, done := int64(callsBeforeSharing), false; !done; at++ {
 			var err error
-			if done, err = cutSharing(at, seed<<16+uint64(at), seed%3 == 2, mut); err != nil {
+			if done, err = cutSharing(at, seed<<16+uint64(at), seed%3 == 2); err != nil {
 				return fmt.Errorf("seed %d, call %d: %w", seed, at, err)
 			}
 		}
@@ -182,7 +182,7 @@ func TestSharedPowerCut(t *testing.T) {
 	if n, err := strconv.ParseUint(os.Getenv("DYNO_CRASH_SEEDS"), 10, 64); err == nil {
 		seeds = n
 	}
-	must(t, cutSharingEverywhere(seeds, unbroken))
+	must(t, cutSharingEverywhere(seeds))
 }
 
 // sharing returns a log whose segments 1 to 4 are shared and released.

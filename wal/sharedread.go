@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"sort"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -71,8 +72,8 @@ func (l *Log) openShared(seq uint64) (*sharedReader, error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("wal: cannot open shared segment %d: %w", seq, err)
 		}
-		if packed && !l.opts.mut.has(mutPackMoves) {
-			if r.table, err = readPackTable(r, newSegKey(l.id, seq, 0)); err != nil {
+		if packed && !mutant.PackMoves.On() {
+			if r.table, err = readPackTable(r, newSegKey(l.id, seq)); err != nil {
 				return nil, errors.Join(err, r.file.Close())
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -66,7 +67,7 @@ func (l *Log) punch(_ uint64, r *sharedReader, live []Extent) error {
 	}
 	for _, e := range append(slices.Clip(keep), Extent{Pos: size}) {
 		to := pageFloor(e.Pos)
-		if l.opts.mut.has(mutPunchTooMuch) {
+		if mutant.PunchTooMuch.On() {
 			to = pageCeil(e.Pos)
 		}
 		if to > from {
@@ -102,7 +103,7 @@ func (l *Log) pack(seq uint64, r *sharedReader, live []Extent) error {
 
 // dropUnpacked removes a segment's original file after Pack has created the packed copy.
 func (l *Log) dropUnpacked(seq uint64) error {
-	if !l.opts.mut.has(mutPackNoDirSync) {
+	if !mutant.PackNoDirSync.On() {
 		if err := l.syncNames(); err != nil {
 			return err
 		}
@@ -127,7 +128,7 @@ func (l *Log) writePacked(name string, seq uint64, r *sharedReader, live []Exten
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	table := encodePackTable(newSegKey(l.id, seq, 0), live)
+	table := encodePackTable(newSegKey(l.id, seq), live)
 	if _, err := out.WriteAt(table, 0); err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func (l *Log) writePacked(name string, seq uint64, r *sharedReader, live []Exten
 		}
 		pos, live = pos+bytes, live[n:]
 	}
-	if l.opts.mut.has(mutPackNoSync) {
+	if mutant.PackNoSync.On() {
 		return nil
 	}
 	return out.Datasync()

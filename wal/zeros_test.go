@@ -65,43 +65,38 @@ func TestRecordsWaitForZeros(t *testing.T) {
 	})
 }
 
-// TestZerosBehindTheEnd checks that an idle log zero-fills its segment only after the end of its records. The mutant
-// that does not track this position loses records.
-func TestZerosBehindTheEnd(t *testing.T) {
-	const records = 300
-	for name, mut := range map[string]func(wal.Options) wal.Options{
-		"whole":  unbroken,
-		"mutant": func(o wal.Options) wal.Options { return wal.Mutant(o, wal.MutZerosBehind) },
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			m := vfs.NewMem(1)
-			o := auto(vfs.NewFaulty(m, func(c vfs.Call) vfs.Fault {
-				if c.Op == vfs.OpWrite && c.Len >= 256<<10 {
-					time.Sleep(10 * time.Millisecond) // the records come before most of the zeros
-				}
-				return vfs.Fault{}
-			}), "/wal")
-			o.SegmentBytes, o.WriteBytesMax = 4<<20, 1<<20 // many large frames would stop the zero-filling
-			l := mustOpen(t, mut(o))
-			must(t, do(l, entries(1, 1, records, 1, 9000)...))
-			time.Sleep(time.Second)
-			if s := l.Stats(); s.SegmentsMade != 3 {
-				t.Errorf("%s: %d segments are zeroed", name, s.SegmentsMade)
-			}
-			must(t, l.Close())
-			o.FS, o.SegmentBytes = m, 4<<20
-			l, err := wal.Open(o)
-			if name == "mutant" {
-				if !errors.Is(err, wal.ErrCorrupt) {
-					t.Errorf("zeros over records: %v", err)
-				}
-				return
-			}
-			must(t, err)
-			wantEntries(t, l, 1, 1, records, 1, 9000)
-			must(t, l.Close())
-		})
+// recordsBeforeZeros is the number of entries that writeBeforeZeros appends.
+const recordsBeforeZeros = 300
+
+// writeBeforeZeros appends entries while the segment is being zero-filled, and closes the log when it is idle. It
+// returns the options that open the log again. It must run in a synctest bubble.
+func writeBeforeZeros(t *testing.T) wal.Options {
+	m := vfs.NewMem(1)
+	o := auto(vfs.NewFaulty(m, func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpWrite && c.Len >= 256<<10 {
+			time.Sleep(10 * time.Millisecond) // the records come before most of the zeros
+		}
+		return vfs.Fault{}
+	}), "/wal")
+	o.SegmentBytes, o.WriteBytesMax = 4<<20, 1<<20 // many large frames would stop the zero-filling
+	l := mustOpen(t, o)
+	must(t, do(l, entries(1, 1, recordsBeforeZeros, 1, 9000)...))
+	time.Sleep(time.Second)
+	if s := l.Stats(); s.SegmentsMade != 3 {
+		t.Errorf("%d segments are zeroed, want 3", s.SegmentsMade)
 	}
+	must(t, l.Close())
+	o.FS = m
+	return o
+}
+
+// TestZerosBehindTheEnd checks that an idle log zero-fills its segment only after the end of its records.
+func TestZerosBehindTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := mustOpen(t, writeBeforeZeros(t))
+		wantEntries(t, l, 1, 1, recordsBeforeZeros, 1, 9000)
+		must(t, l.Close())
+	})
 }
 
 // unreserved is a file system that does not reserve space: either Allocate does nothing, or the space it reserved is

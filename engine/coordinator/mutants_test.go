@@ -2,12 +2,16 @@
 
 package coordinator
 
-import "testing"
+import (
+	"testing"
+
+	"dyno/internal/mutant"
+)
 
 func TestMutantsOfTransactions(t *testing.T) {
-	defer func() { _ = SetMutant("") }()
+	defer func() { _ = mutant.Set("") }()
 	for _, name := range []string{"aborted-offsets", "unstable-offsets"} {
-		if err := SetMutant(name); err != nil {
+		if err := mutant.Set(name); err != nil {
 			t.Fatal(err)
 		}
 		if runStaged(t) == nil {

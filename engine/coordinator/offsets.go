@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // commitBytesMax limits the total size of the records for one OffsetCommit request. The records can be much larger than
@@ -29,7 +30,7 @@ func (s *Shard) answerCommit(ctx context.Context, req *kmsg.OffsetCommitRequest,
 	done := make(chan int16, 1)
 	list, code := s.commit(req, resp, w, done)
 	refused := code != codeNone // A group-level error takes precedence over a partition's metadata error.
-	if code == codeNone && len(list) > 0 && !forced().has(mutEarlyCommit) {
+	if code == codeNone && len(list) > 0 && !mutant.EarlyCommit.On() {
 		code = s.await(ctx, done)
 	}
 	for i := range resp.Topics {
@@ -225,7 +226,7 @@ func (s *Shard) committer(req *kmsg.OffsetCommitRequest) (*group, int16) {
 	alone := req.Generation < 0
 	g := s.groups[req.Group]
 	switch {
-	case forced().has(mutZombies):
+	case mutant.Zombies.On():
 		return g, codeNone
 	case g == nil && !alone && req.Version >= consumerCommitVersion:
 		return nil, codeGroupNotFound

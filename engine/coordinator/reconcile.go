@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // This file moves the members of a consumer group towards their target assignments. It does so in steps, so that no
@@ -49,10 +50,21 @@ func (s *Shard) updateTargets(g *group) {
 	}
 	g.assignor = g.preferredAssignor()
 	assignors[g.assignor](g)
-	if forced().has(mutLeftOut) {
-		g.leaveOut()
+	if mutant.LeftOut.On() {
+		g.mutantLeaveOut()
 	}
 	g.assignedEpoch, g.assignedAt = g.epoch, time.Now()
+}
+
+// mutantLeaveOut removes the last partition from every member's target assignment.
+func (g *group) mutantLeaveOut() {
+	given := partitionSet{}
+	for _, m := range g.consumers {
+		maps.Copy(given, m.target)
+	}
+	for _, m := range g.consumers {
+		delete(m.target, given.list()[len(given)-1])
+	}
 }
 
 // subscribedTopics returns the existing topics that the members subscribe to.
@@ -155,7 +167,7 @@ func (g *group) taken(m *consumer) partitionSet {
 		if m.held[p] || m.revoking[p] {
 			others--
 		}
-		if others > 0 && !forced().has(mutEarlyGrant) {
+		if others > 0 && !mutant.EarlyGrant.On() {
 			out[p] = true
 		}
 	}

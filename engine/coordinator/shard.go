@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/mutant"
 	"dyno/internal/problem"
 )
 
@@ -174,7 +175,7 @@ func (s *Shard) read() error {
 	s.reset()
 	s.mu.Unlock()
 	load := s.loadBatch
-	if forced().has(mutUnread) {
+	if mutant.Unread.On() {
 		load = func([]byte) error { return nil }
 	}
 	if err := Replay(s.ctx, s.cfg.Log, load); err != nil {

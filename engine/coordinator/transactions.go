@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/mutant"
 )
 
 // A transaction commits offsets as a transactional batch in the shard's log. The offsets are staged until the
@@ -55,7 +56,7 @@ func (s *Shard) transactionCommitter(req *kmsg.OffsetCommitRequest) (*group, int
 	case s.state != nil:
 		return nil, CodeOf(s.state)
 	case req.Generation < 0 && (g == nil || g.vacant() || req.MemberID == "" && req.InstanceID == nil),
-		forced().has(mutZombies):
+		mutant.Zombies.On():
 		return g, codeNone
 	case g == nil:
 		return nil, codeIllegalGeneration
@@ -152,7 +153,7 @@ func (s *Shard) applyMarker(m partition.Marker) {
 		g, list := key.group, key.group.staged[key.at]
 		switch i := slices.IndexFunc(list, func(o stagedOffset) bool { return o.producer == m.Producer }); {
 		case i < 0:
-		case m.Commit || forced().has(mutAbortedOffsets):
+		case m.Commit || mutant.AbortedOffsets.On():
 			s.keep(g, list[i].offset)
 			s.setStaged(g, key.at, list[i+1:])
 		default:
@@ -166,7 +167,7 @@ func (s *Shard) applyMarker(m partition.Marker) {
 // StableOffsets is like Offsets, but answers UNSTABLE_OFFSET_COMMIT for each partition that has an offset in an open
 // transaction. The new owner of the partition then waits for the outcome of that transaction.
 func (s *Shard) StableOffsets(ctx context.Context, req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
-	return s.offsets(ctx, req, !forced().has(mutUnstable))
+	return s.offsets(ctx, req, !mutant.UnstableOffsets.On())
 }
 
 // Batch returns a record batch with one record, for a Log. A nil value is a tombstone.

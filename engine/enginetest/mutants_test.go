@@ -12,11 +12,8 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"dyno/engine/multiraft"
-	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/internal/reclaim"
-	"dyno/wal"
+	"dyno/internal/mutant"
 )
 
 // Parts of scenarios. A scenario is a list of transcript commands, separated by semicolons.
@@ -41,50 +38,49 @@ var (
 // mutants lists the deliberate bugs. Each has a scenario that exposes it, and a part of the violation's text.
 var mutants = []struct {
 	name      string
-	set       func(string) error
 	violation string
 	cfg       Config
 	scenario  string
 }{
-	{"early-ack", replica.SetMutant, "is not committed at that offset", Config{},
+	{"early-ack", "is not committed at that offset", Config{},
 		lead + cutOff + "propose node=1 value=b"},
-	{"no-vote", replica.SetMutant, "has two leaders", Config{},
+	{"no-vote", "has two leaders", Config{},
 		"partition a=1 b=2; hold node=3; elect node=1; pass node=3; crash node=3; restart; release; elect node=2"},
-	{"index-only", replica.SetMutant, "is not committed at that offset", Config{},
+	{"index-only", "is not committed at that offset", Config{},
 		lead + cutOff + "propose node=1 value=b;" + replace + "heal; tick n=4 node=2; transfer from=2 to=1"},
-	{"reuse-read", replica.SetMutant, "stale linearizable read", Config{},
+	{"reuse-read", "stale linearizable read", Config{},
 		lead + cutOff + "read-index node=1; heal; propose node=1 value=b;" + cutOff +
 			"read-index node=1; tick n=5 node=1; heal; tick n=2 node=1"},
-	{"early-lead", replica.SetMutant, "but is applied at offset", Config{},
+	{"early-lead", "but is applied at offset", Config{},
 		lead + deafen + "propose node=1 value=b; crash node=1; hold node=3;" + replace +
 			"pass node=3; propose node=2 value=c; release"},
-	{"keep-producers", partition.SetMutant, "has epoch 0 and sequence 2", Config{},
+	{"keep-producers", "has epoch 0 and sequence 2", Config{},
 		lead + cutOff + "propose node=1 producer=1000 seq=1 value=b;" + replace +
 			"propose node=2 value=c; heal; tick n=4 node=2; transfer from=2 to=1;" +
 			"propose node=1 producer=1000 seq=2 value=b"},
-	{"no-sync", wal.SetMutant, "failed to start", Config{}, lead + fillSegments + "power-cut; restart"},
-	{"empty-restore", partition.SetMutant, "have different state", filing, snapshot},
-	{"snap-high", replica.SetMutant, "wrong high watermark", filing, snapshot},
-	{"not-shared", reclaim.SetMutant, "shared segments are missing", filing,
+	{"no-sync", "failed to start", Config{}, lead + fillSegments + "power-cut; restart"},
+	{"empty-restore", "have different state", filing, snapshot},
+	{"snap-high", "wrong high watermark", filing, snapshot},
+	{"not-shared", "shared segments are missing", filing,
 		lead + fillSegments + "reclaim; read node=1"},
-	{"skip-live", reclaim.SetMutant, "the read from offset 0 failed", filing,
+	{"skip-live", "the read from offset 0 failed", filing,
 		lead + fillSegments + "reclaim; read node=1"},
-	{"learner-votes", replica.SetMutant, "defines the membership", Config{Nodes: 4}, lead + "learner node=4"},
-	{"early-promote", multiraft.SetMutant, "entries behind commit index", Config{Nodes: 4, Lag: 1},
+	{"learner-votes", "defines the membership", Config{Nodes: 4}, lead + "learner node=4"},
+	{"early-promote", "entries behind commit index", Config{Nodes: 4, Lag: 1},
 		lead + "partition a=1 b=4; learner node=4; step n=2"},
-	{"quiet-lag", replica.SetMutant, "stops the heartbeats", Config{Replica: replica.Config{QuietTicks: 2}},
+	{"quiet-lag", "stops the heartbeats", Config{Replica: replica.Config{QuietTicks: 2}},
 		slowCopy + "; tick n=6 node=1"},
-	{"copies-sent", replica.SetMutant, "3 copies required", Config{MinInsync: 3}, slowCopy},
-	{"few-copies", replica.SetMutant, "3 copies required", Config{MinInsync: 3}, slowCopy},
-	{"one-site", replica.SetMutant, "fewer than MinSites", Config{MinSites: 2}, slowCopy},
-	{"long-lease", replica.SetMutant, "stale linearizable read", leasing,
+	{"copies-sent", "3 copies required", Config{MinInsync: 3}, slowCopy},
+	{"few-copies", "3 copies required", Config{MinInsync: 3}, slowCopy},
+	{"one-site", "fewer than MinSites", Config{MinSites: 2}, slowCopy},
+	{"long-lease", "stale linearizable read", leasing,
 		lease + cutOff + "outlast-promise;" + replace + "read-index node=1"},
-	{"lease-kept", replica.SetMutant, "stale linearizable read", leasing,
+	{"lease-kept", "stale linearizable read", leasing,
 		lease + deafen + "transfer from=1 to=2; read-index node=1"},
-	{"vote-in-lease", replica.SetMutant, "stale linearizable read", leasing,
+	{"vote-in-lease", "stale linearizable read", leasing,
 		lease + cutOff + replace + "read-index node=1"},
 	// Node 1 forgets that the removal of node 2 is committed, and only node 2 has the last entry.
-	{"no-removal-notice", replica.SetMutant, "did not converge", Config{Nodes: 2},
+	{"no-removal-notice", "did not converge", Config{Nodes: 2},
 		lead + "move nodes=1; hold node=1; step; propose node=1 value=b; pass node=1; crash node=1"},
 }
 
@@ -93,10 +89,10 @@ var mutants = []struct {
 func TestSimMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
-			defer m.set("")
+			defer mutant.Set("")
 			for _, m.cfg.Seed = range seeds(2) {
 				for _, name := range []string{"", m.name} {
-					if err := m.set(name); err != nil {
+					if err := mutant.Set(name); err != nil {
 						t.Fatal(err)
 					}
 					switch got := firstViolation(t, m.cfg, m.scenario); {

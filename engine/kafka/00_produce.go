@@ -11,6 +11,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/access"
+	"dyno/internal/mutant"
 	"dyno/internal/stages"
 )
 
@@ -207,7 +208,9 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	}
 	walkProduce(h, body, p.parts)
 	c.rd.kept = true
-	injectRequest()
+	if mutant.Delay.On() {
+		mutantDelay()
+	}
 	p.pending.Store(1)
 	grant := c.grant(keyProduce)
 	if in.txn != nil {
@@ -281,7 +284,12 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 			return codeOf(err), err
 		}
 	}
-	injectBatch(d.Batch.Records)
+	if mutant.SpinBatch.On() {
+		mutant.Spin(mutant.SpinBatch.Size())
+	}
+	if mutant.SpinRecord.On() {
+		mutant.Spin(mutant.SpinRecord.Size() * int64(d.Batch.Records))
+	}
 	if p.c.srv.cfg.Backend.DiskFull() {
 		return codeOf(replica.ErrDiskFull), replica.ErrDiskFull
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // Source identifies where an effective config value comes from.
@@ -268,7 +269,7 @@ func (v View) TopicSettings(t *Topic) Settings {
 		s.Compact, s.CompactOnly = false, false
 		// The restored records were accepted once already, so the topic's size limit does not apply to them. No record
 		// may expire before the restore is complete.
-		s.Restoring, s.RetentionMS, s.RetentionBytes = !forced().has(mutRestoreOpen), -1, -1
+		s.Restoring, s.RetentionMS, s.RetentionBytes = !mutant.RestoreOpen.On(), -1, -1
 		s.MaxMessageBytes = int(cmp.Or(v.BatchBytesMax, math.MaxInt32))
 	}
 	return s

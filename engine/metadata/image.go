@@ -14,6 +14,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/access"
+	"dyno/internal/mutant"
 )
 
 // Image is the cluster metadata after a given log entry has been applied. An Image and everything reachable from it is
@@ -252,7 +253,7 @@ func (m *Image) encode(remembered []appliedRequest) ([]byte, error) {
 	if m.access != nil {
 		s.Access = m.access.Stored()
 	}
-	if forced().has(mutForgetLevel) {
+	if mutant.ForgetLevel.On() {
 		s.V, s.Cluster.Level = LevelFirst, 0
 	}
 	for _, n := range slices.Sorted(maps.Keys(m.configs)) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // AddNode adds a new node id to the cluster. The node holds no replicas and is fenced until it starts. Readmit then
@@ -158,7 +159,7 @@ func (r *RemoveNode) apply(d *draft, _ int64) outcome {
 	case len(d.Cluster.Leaving) > 0:
 		return refuse(ErrMoving, "node %d is being removed", d.Cluster.Leaving[0].Node)
 	}
-	if held := d.HeldBy(r.Node); len(held) > 0 && !forced().has(mutRemoveFull) {
+	if held := d.HeldBy(r.Node); len(held) > 0 && !mutant.RemoveFull.On() {
 		return refuse(ErrHolds, "node %d: %v: run: dyno cluster rebalance --empty %d", r.Node, held, r.Node)
 	}
 	other := func(list []Replica) []Replica {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // apply is atomic: it applies either all reassignments of r or none of them.
@@ -19,7 +20,7 @@ func (r *Reassign) apply(d *draft, _ int64) outcome {
 	for _, c := range r.Partitions {
 		p := topics.partition(d, c.Topic, c.Partition)
 		*p = d.retarget(*p, c.Nodes)
-		if forced().has(mutFirstMove) {
+		if mutant.FirstMove.On() {
 			break
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/mutant"
 )
 
 // Move describes a replica reassignment in progress: the group's current members, its target members, and the leader's
@@ -61,7 +62,7 @@ func (m *Move) Next() Step {
 		case slices.Contains(m.Have.Voters, id):
 		case !slices.Contains(m.Have.Learners, id):
 			c.Learn = append(c.Learn, id)
-		case m.CaughtUp(id) && m.hasMembers(id) || activeMutant().has(mutEarlyPromote):
+		case m.CaughtUp(id) && m.hasMembers(id) || mutant.EarlyPromote.On():
 			c.Vote = append(c.Vote, id)
 		default:
 			waits = true // the learner is still catching up

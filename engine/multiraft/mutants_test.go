@@ -9,13 +9,14 @@ import (
 
 	"dyno/engine/replica"
 	"dyno/engine/replica/replicatest"
+	"dyno/internal/mutant"
 )
 
 // TestMutantsLinger measures how long proposals wait, in simulated time.
 func TestMutantsLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer func() {
-			if err := SetMutant(""); err != nil {
+			if err := mutant.Set(""); err != nil {
 				t.Error(err)
 			}
 		}()
@@ -26,7 +27,7 @@ func TestMutantsLinger(t *testing.T) {
 			name string
 			each time.Duration
 		}{{"", 0}, {"linger:3000", 3 * time.Microsecond}, {"early-promote", 0}} {
-			if err := SetMutant(c.name); err != nil {
+			if err := mutant.Set(c.name); err != nil {
 				t.Fatal(err)
 			}
 			begun := time.Now()
@@ -37,7 +38,7 @@ func TestMutantsLinger(t *testing.T) {
 				t.Errorf("%q: ten proposals, one after another, took %v, want %v", c.name, d, 10*c.each)
 			}
 		}
-		if SetMutant("linger") == nil || SetMutant("no-such:1") == nil {
+		if mutant.Set("linger") == nil || mutant.Set("no-such:1") == nil {
 			t.Error("a mutant without a duration or with an unknown name was accepted")
 		}
 		m.Close()

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
+	"dyno/internal/mutant"
 )
 
 // worker runs the replicas of a subset of the groups on one goroutine. Each pass over its mailbox, called a drain, has
@@ -114,10 +115,20 @@ func (w *worker) await() {
 		return
 	}
 	<-w.box.wake
-	if activeMutant().has(mutLinger) {
-		w.box.linger()
+	if mutant.Linger.On() {
+		w.box.mutantLinger()
 	}
 	w.in = w.box.take(w.in, len(w.unstepped) > 0)
+}
+
+// mutantLinger sleeps to let proposals accumulate before the worker takes them from the mailbox.
+func (b *mailbox) mutantLinger() {
+	b.mu.Lock()
+	proposed := len(b.in.props) > 0
+	b.mu.Unlock()
+	if proposed {
+		time.Sleep(time.Duration(mutant.Linger.Size()))
+	}
 }
 
 func (w *worker) drain(in *inbox) {

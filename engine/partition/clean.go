@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // Below cluster level 10, compaction replaces the whole generation in one pass. Its pieces are numbered, and the last
@@ -90,7 +91,7 @@ func (s *pass) write(from ids.Offset) error {
 		if aborted {
 			return true, nil
 		}
-		return true, s.copy(b, s.NowMS, forced().has(mutDropTombstones))
+		return true, s.copy(b, s.NowMS, mutant.DropTombstones.On())
 	})
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // CompactedFileBytes limits the size of a compacted partition's files, because the last file is freed late. It also
@@ -126,7 +127,7 @@ func (p *Partition) uncleanedDue(s *Settings, c *Situation) bool {
 	p.mu.Lock()
 	o, a := p.offsets(), &p.arrivals
 	from, end := max(p.generation.horizon, o.LogStart), min(a.spared, o.HighWatermark)
-	rested := a.cleanedMS > c.PastMS || c.PastMS-a.cleanedMS >= s.MaxCompactionLagMS/2 || forced().has(mutNoRest)
+	rested := a.cleanedMS > c.PastMS || c.PastMS-a.cleanedMS >= s.MaxCompactionLagMS/2 || mutant.NoRest.On()
 	matured := a.endAt(c.PastMS - s.MinCompactionLagMS)
 	p.mu.Unlock()
 	if from >= min(end, o.LastStable) {

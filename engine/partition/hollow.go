@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/mutant"
 )
 
 // Raft needs every entry from the first entry of the log on, and a range that never changes can keep that first entry
@@ -53,7 +54,7 @@ func (p *Partition) checkHollow(g *generation, data []byte, end ids.Offset) erro
 	epoch := ids.LeaderEpoch(binary.BigEndian.Uint32(data[HollowBytes-4:]))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.generation == g && end > p.start && p.epochs.latest() > epoch || forced().has(mutServeHollow) {
+	if p.generation == g && end > p.start && p.epochs.latest() > epoch || mutant.ServeHollow.On() {
 		return nil
 	}
 	return errNoCarrier
@@ -161,7 +162,7 @@ func (o *Obsolete) Covers(index ids.LogIndex, base, end ids.Offset) bool {
 		return index <= o.known && !needed
 	}
 	return end <= o.Version.LogStart ||
-		end <= o.g.horizon && (!o.g.from(end - 1)[0].original() || forced().has(mutFreeOriginals))
+		end <= o.g.horizon && (!o.g.from(end - 1)[0].original() || mutant.FreeOriginals.On())
 }
 
 // CoversEntry is like Covers for the data of any entry.

@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/mutant"
 )
 
 // Stamp implements replica.StateMachine. It writes the next offset into the batch in pr.Data, and writes the term as
@@ -47,7 +48,7 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 		return fmt.Errorf("%w: negative last offset delta %d", ErrInvalidBatch, in.LastOffsetDelta)
 	}
 	if base := baseOffset(data); leaderEpoch(data) == restoredEpoch && base != p.next &&
-		!forced().has(mutRestoreAnywhere) {
+		!mutant.RestoreAnywhere.On() {
 		return fmt.Errorf("%w: restored batch begins at offset %d, but the log ends at %d",
 			ErrOffsetOutOfRange, base, p.next)
 	}
@@ -68,14 +69,14 @@ func (p *Partition) stampBatch(a *Append, data []byte, nowMS int64) error {
 		return err
 	}
 	p.transactional = p.transactional || in.Transactional()
-	if forced().has(mutAllocate) {
-		waste()
+	if mutant.Allocate.On() {
+		mutant.Waste()
 	}
-	if forced().has(mutLeak) {
-		leak(a)
+	if mutant.Leak.On() {
+		mutantLeak(a)
 	}
-	if forced().has(mutDrip) {
-		drip(in.LastOffsetDelta + 1)
+	if mutant.Drip.On() {
+		mutantDrip(in.LastOffsetDelta + 1)
 	}
 	stamp(data, p.next, p.term.Epoch())
 	a.Base, a.LogStart = p.next, p.start
@@ -207,7 +208,7 @@ func (p *Partition) Follow() {
 
 // rollback drops all Raft proposals that have been assigned offsets but are not yet applied.
 func (p *Partition) rollback() {
-	if forced().has(mutKeepProducers) {
+	if mutant.KeepProducers.On() {
 		kept := maps.Clone(p.pending.last)
 		defer func() { p.pending.last = kept }()
 	}
@@ -222,7 +223,7 @@ func (p *Partition) rollback() {
 // Restore implements replica.StateMachine. It resets the partition to the end of the cold tier. The state argument is
 // the result of State on another replica. The high watermark never decreases. Errors: ErrCheckpoint, ErrDamaged.
 func (p *Partition) Restore(state []byte) error {
-	if forced().has(mutEmptyRestore) {
+	if mutant.EmptyRestore.On() {
 		state = nil
 	}
 	fresh, err := New(Config{Cold: p.cold, State: state, ProducersMax: p.producers.max,

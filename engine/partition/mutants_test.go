@@ -7,13 +7,15 @@ import (
 	"slices"
 	"testing"
 	"unsafe"
+
+	"dyno/internal/mutant"
 )
 
 // TestMutantsCopyReads counts the copies from the allocations of a read, and checks that the result does not alias the
 // log's memory.
 func TestMutantsCopyReads(t *testing.T) {
 	defer func() {
-		if err := SetMutant(""); err != nil {
+		if err := mutant.Set(""); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -33,7 +35,7 @@ func TestMutantsCopyReads(t *testing.T) {
 		name   string
 		copies float64
 	}{{"copy-reads", 1}, {"copy-reads:3", 3}} {
-		if err := SetMutant(c.name); err != nil {
+		if err := mutant.Set(c.name); err != nil {
 			t.Fatal(err)
 		}
 		if unsafe.SliceData(read()) == shared {
@@ -43,19 +45,19 @@ func TestMutantsCopyReads(t *testing.T) {
 			t.Errorf("%s: %v more allocations, want %v", c.name, n, c.copies)
 		}
 	}
-	if SetMutant("copy-reads:0") == nil || SetMutant("allocate:2") == nil {
+	if mutant.Set("copy-reads:0") == nil || mutant.Set("allocate:2") == nil {
 		t.Error("an invalid size was accepted")
 	}
 }
 
 // TestMutantsOfTransactions removes one guarantee of transactions or of compaction at a time.
 func TestMutantsOfTransactions(t *testing.T) {
-	defer func() { _ = SetMutant("") }()
+	defer func() { _ = mutant.Set("") }()
 	for _, name := range []string{
 		"zombie-writes", "unverified", "late-marker", "show-aborted", "show-open", "clean-open", "clean-aborted",
 		"drop-tombstones",
 	} {
-		if err := SetMutant(name); err != nil {
+		if err := mutant.Set(name); err != nil {
 			t.Fatal(err)
 		}
 		err := runTransactionCases(t, false)
@@ -70,13 +72,13 @@ func TestMutantsOfTransactions(t *testing.T) {
 
 // TestMutantsOfSteps removes one guarantee of compaction in steps at a time.
 func TestMutantsOfSteps(t *testing.T) {
-	defer func() { _ = SetMutant("") }()
+	defer func() { _ = mutant.Set("") }()
 	for _, name := range []string{
 		"clean-open", "clean-aborted", "drop-tombstones", "keep-deleted", "forget-garbage", "widen-round",
 		"restart-round", "no-rest", "serve-hollow", "free-originals", "lazy-aborted", "sketch-forgets",
 		"sketch-deleted",
 	} {
-		if err := SetMutant(name); err != nil {
+		if err := mutant.Set(name); err != nil {
 			t.Fatal(err)
 		}
 		err := runAllSteps(t, steppedSeeds)

@@ -6,6 +6,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/mutant"
 )
 
 // stamped is a Raft proposal that has been assigned its position in the log but is not yet applied.
@@ -173,7 +174,7 @@ func checkSequence(in *BatchInfo, q *pending, t *producers) (sequenceCheck, *sta
 		return unknownProducer, nil, nil, nil
 	}
 	switch {
-	case in.ProducerEpoch < epoch && !forced().has(mutZombieWrites):
+	case in.ProducerEpoch < epoch && !mutant.ZombieWrites.On():
 		return 0, nil, nil, fmt.Errorf("%w: producer %d has epoch %d, but the batch has epoch %d",
 			ErrProducerFenced, in.ProducerID, epoch, in.ProducerEpoch)
 	case in.ProducerEpoch != epoch:

@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/mutant"
 )
 
 // readRetryMax bounds how often one Read repeats its lookup because the entries moved to the cold tier in the meantime.
@@ -119,8 +120,8 @@ func (p *Partition) readLive(g *generation, args ReadArgs, limit ids.Offset, res
 				}
 				b = withoutRecords(b)
 			}
-			if forced().has(mutCopyReads) {
-				b = copied(b)
+			if mutant.CopyReads.On() {
+				b = mutantCopy(b)
 			}
 			res.Batches = append(res.Batches, b)
 			res.Bytes += len(b)

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // A round of compaction maps the keys of the uncleaned records up to an offset, its target. It then checks the log from
@@ -63,10 +64,10 @@ func (p *Partition) uncleaned() (from, limit ids.Offset, resumed bool) {
 	defer p.mu.Unlock()
 	g, o := p.generation, p.offsets()
 	from, limit = max(g.horizon, o.LogStart), min(o.LastStable, p.arrivals.spared)
-	if forced().has(mutCleanOpen) {
+	if mutant.CleanOpen.On() {
 		limit = o.HighWatermark
 	}
-	if resumed = g.target > max(g.cursor, o.LogStart); resumed && !forced().has(mutWidenRound) {
+	if resumed = g.target > max(g.cursor, o.LogStart); resumed && !mutant.WidenRound.On() {
 		limit = min(o.LastStable, g.target) // the earlier steps have not looked for later keys
 	}
 	return from, max(from, limit), resumed
@@ -80,7 +81,7 @@ func (p *Partition) BeginRound(c *Situation, keyBytesMax, inflatedBytesMax int64
 	r := &Round{p: p, settings: p.Settings(), inflated: inflatedLimit(inflatedBytesMax), begin: from, mapped: from,
 		limit: limit, target: from, mapping: true, beganMS: c.PastMS, sinceMS: max(c.PastMS, 1), resumed: resumed,
 		keys: newKeyMap(from, int64(limit-from), keyBytesMax)}
-	if resumed && !forced().has(mutRestartRound) {
+	if resumed && !mutant.RestartRound.On() {
 		r.cursor = p.current().cursor
 	}
 	return r
@@ -204,7 +205,7 @@ func (p *Partition) eachLive(from, to ids.Offset, s *scan, each func(b []byte, a
 		if s.paused = s.budget <= 0; s.paused {
 			return nil
 		}
-		committed := !forced().has(mutCleanOpen)
+		committed := !mutant.CleanOpen.On()
 		most := min(readBytes, s.budget, cmp.Or(max(s.left, 0), readBytes))
 		res, err := p.Read(ReadArgs{Offset: from, MaxBytes: int(most), One: true, Committed: committed})
 		if errors.Is(err, ErrOffsetOutOfRange) && res.LogStart > from { // retention has passed the offset
@@ -222,7 +223,7 @@ func (p *Partition) eachLive(from, to ids.Offset, s *scan, each func(b []byte, a
 		}
 		for i := 0; i < len(res.Batches) && from < to; i++ {
 			b := res.Batches[i]
-			if more, err := each(b, IsAborted(b, res.Aborted) && !forced().has(mutCleanAborted)); !more || err != nil {
+			if more, err := each(b, IsAborted(b, res.Aborted) && !mutant.CleanAborted.On()); !more || err != nil {
 				return err
 			}
 			from = endOffset(b)

@@ -4,6 +4,7 @@ import (
 	"sort"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // While a round maps the keys, it learns which of the mapped records are superseded. A step can therefore keep a unit
@@ -66,7 +67,7 @@ func (s *sketches) note(r *Record, previous ids.Offset) {
 		return
 	}
 	k := &s.list[len(s.list)-1]
-	if i := previous - s.list[0].from; i >= 0 && previous < k.end && !forced().has(mutSketchForgets) {
+	if i := previous - s.list[0].from; i >= 0 && previous < k.end && !mutant.SketchForgets.On() {
 		s.superseded[i/64] |= 1 << (i % 64)
 	}
 	if s.full {
@@ -96,7 +97,7 @@ const unevenFactor, looseDivisor = 2, 50
 // unit returns a sketch as a unit without batches, whose garbage is an upper bound. It returns nil if the batches must
 // be read.
 func (s *sketches) unit(k *sketch, settings *Settings) *unit {
-	if k.irregular || s.tombstones && !forced().has(mutSketchDeleted) || exceedsSpan(settings, k.maxMS-k.firstMS) {
+	if k.irregular || s.tombstones && !mutant.SketchDeleted.On() || exceedsSpan(settings, k.maxMS-k.firstMS) {
 		return nil
 	}
 	u := &unit{piece: piece{end: k.end, maxMS: k.maxMS, bytes: k.bytes}, from: k.from, firstMS: k.firstMS}

@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/mutant"
 )
 
 // A producer's transaction opens in a partition with its first transactional batch, and ends with a marker from the
@@ -89,7 +90,7 @@ func (p *Partition) viewOf(in *BatchInfo) (producerView, error) {
 	} else if s != nil {
 		v.epoch, v.open = s.epoch, s.attrs&attrTransactional != 0
 	}
-	if in.ProducerEpoch < v.epoch && !forced().has(mutZombieWrites) {
+	if in.ProducerEpoch < v.epoch && !mutant.ZombieWrites.On() {
 		return v, fmt.Errorf("%w: producer %d has epoch %d, but the batch has epoch %d",
 			ErrProducerFenced, in.ProducerID, v.epoch, in.ProducerEpoch)
 	}
@@ -99,7 +100,7 @@ func (p *Partition) viewOf(in *BatchInfo) (producerView, error) {
 // admit checks that a batch fits the state of its producer's transaction.
 func (v *producerView) admit(in *BatchInfo, verifiedMS int64) error {
 	switch {
-	case forced().has(mutUnverified):
+	case mutant.Unverified.On():
 	case v.open && (!in.Transactional() || in.ProducerEpoch != v.epoch):
 		return fmt.Errorf("%w: producer %d has an open transaction in epoch %d", ErrTransactionState, in.ProducerID,
 			v.epoch)
@@ -120,7 +121,7 @@ func (p *Partition) checkMarker(a *Append, in *BatchInfo, data []byte) error {
 		return fmt.Errorf("%w: the control batch is not a valid marker", ErrInvalidBatch)
 	}
 	v, err := p.viewOf(in)
-	if err == nil && m.CoordinatorEpoch >= 0 && m.DecidedMS <= v.markerMS && !forced().has(mutLateMarker) {
+	if err == nil && m.CoordinatorEpoch >= 0 && m.DecidedMS <= v.markerMS && !mutant.LateMarker.On() {
 		a.Base, a.LogStart = -1, p.start
 		return replica.ErrAgain
 	}
@@ -165,7 +166,7 @@ func (p *Partition) publishTransactional(in *BatchInfo, data []byte, base ids.Of
 	case !ends && i < 0:
 		p.addUnstable(unstable{in.ProducerID, in.ProducerEpoch, base, -1})
 	case ends && i >= 0:
-		if !m.Commit && !forced().has(mutShowAborted) {
+		if !m.Commit && !mutant.ShowAborted.On() {
 			p.aborted.recent = append(p.aborted.recent, Aborted{m.Producer, p.unstable[i].first, base})
 		}
 		p.unstable[i].marker = base
@@ -201,7 +202,7 @@ func (p *Partition) dropStable() {
 // lastStable returns the offset below which all transactions have ended. The caller holds p.mu.
 func (p *Partition) lastStable(hw ids.Offset) ids.Offset {
 	for i := range p.unstable {
-		if u := &p.unstable[i]; (u.marker < 0 || u.marker >= hw) && !forced().has(mutShowOpen) {
+		if u := &p.unstable[i]; (u.marker < 0 || u.marker >= hw) && !mutant.ShowOpen.On() {
 			return min(max(u.first, p.start), hw) // retention may pass an open transaction
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // window is the leader's state of one step. It reads its range as a series of units of about one piece, and either
@@ -191,7 +192,7 @@ func (w *window) examine(u *unit) error {
 	for i := range u.batches {
 		b := &u.batches[i]
 		in, last := readInfo(b.data), endOffset(b.data) == w.target
-		if u.original() && (in.Transactional() && !forced().has(mutLazyAborted) || in.Records == 0 ||
+		if u.original() && (in.Transactional() && !mutant.LazyAborted.On() || in.Records == 0 ||
 			in.lacksMaxTime()) {
 			u.urgent = true // the list of aborted transactions ends at the horizon, and a piece needs its true time
 		}
@@ -228,7 +229,7 @@ func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed 
 	case last:
 		u.urgent = u.urgent || r.Value == nil && u.original()
 		return false
-	case r.Key == nil || r.Offset < w.from || deleted && !forced().has(mutKeepDeleted):
+	case r.Key == nil || r.Offset < w.from || deleted && !mutant.KeepDeleted.On():
 		u.urgent = true
 		return true
 	case superseded || w.masked.has(r.Offset):
@@ -237,7 +238,7 @@ func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed 
 		return false
 	}
 	expired := w.PastMS-cleanedMS >= w.round.settings.DeleteRetentionMS && !u.original() ||
-		forced().has(mutDropTombstones)
+		mutant.DropTombstones.On()
 	if u.urgent = u.urgent || expired || u.original(); !expired { // only a carrier can store a tombstone's date
 		u.tombstoneMS = earliest(u.tombstoneMS, max(cleanedMS, 1))
 	}
@@ -318,7 +319,7 @@ func (w *window) finish() error {
 			return err
 		}
 	}
-	if err := w.out.flush(); err != nil || len(w.left) == 0 || forced().has(mutForgetGarbage) {
+	if err := w.out.flush(); err != nil || len(w.left) == 0 || mutant.ForgetGarbage.On() {
 		return err
 	}
 	if len(w.old) == 1 && w.old[0].mask >= w.MoveBefore && slices.Equal(w.left, w.masked) {

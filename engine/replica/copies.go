@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // If min.insync.replicas is above the majority, a proposal requires more copies than Raft needs to commit it. Such an
@@ -52,12 +53,12 @@ func (r *Replica) copiesOf(i ids.LogIndex) int {
 	if r.singleVoter.on {
 		return 1
 	}
-	if activeMutant().has(mutFewCopies) {
+	if mutant.FewCopies.On() {
 		return len(r.conf.Voters)
 	}
 	n := 0
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if activeMutant().has(mutCopiesSent) {
+		if mutant.CopiesSent.On() {
 			pr.Match = pr.Next - 1
 		}
 		if kind == raft.ProgressTypePeer && slices.Contains(r.conf.Voters, id) && ids.LogIndex(pr.Match) >= i {

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // lease holds the state of leader leases. While a leader holds a lease, no other leader can be elected. So the leader
@@ -70,7 +71,7 @@ const LeaseDriftMax = 0.1
 
 // leaseOf returns how long a leader lease lasts if the voters promise not to vote for the given duration.
 func leaseOf(promise time.Duration) time.Duration {
-	if activeMutant().has(mutLongLease) {
+	if mutant.LongLease.On() {
 		promise *= 8
 	}
 	return time.Duration(float64(promise) * (1 - LeaseDriftMax) / (1 + LeaseDriftMax))
@@ -80,7 +81,7 @@ func (r *Replica) leases() bool { return r.cfg.VotePromise > 0 }
 
 // promiseVote makes this replica refuse to vote for the duration Config.VotePromise, starting now.
 func (r *Replica) promiseVote() {
-	if r.leases() && !activeMutant().has(mutVoteInLease) {
+	if r.leases() && !mutant.VoteInLease.On() {
 		r.lease.promised, r.lease.ticks = r.cfg.Clock()+r.cfg.VotePromise, 0
 	}
 }
@@ -134,14 +135,14 @@ func (r *Replica) dropLease() {
 // noteTransfer records the term if m starts a leadership transfer. The leader may then hold no leader lease for the
 // rest of that term, even if the transfer is aborted.
 func (r *Replica) noteTransfer(m *raftpb.Message) {
-	if m.Type == raftpb.MsgTimeoutNow && !activeMutant().has(mutLeaseKept) {
+	if m.Type == raftpb.MsgTimeoutNow && !mutant.LeaseKept.On() {
 		r.lease.transferTerm = ids.Term(m.Term)
 	}
 }
 
 // mayLease reports whether this replica is allowed to hold a leader lease, under which it serves reads locally.
 func (r *Replica) mayLease() bool {
-	transferring := r.transferring && !activeMutant().has(mutLeaseKept)
+	transferring := r.transferring && !mutant.LeaseKept.On()
 	return r.leases() && r.leading() && !transferring && r.lease.transferTerm != r.role.Term
 }
 

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // Members lists the voters and learners of a Raft group. Outgoing is non-empty during a joint consensus change. Equal
@@ -140,7 +141,7 @@ func (r *Replica) applyConf(e *raftpb.Entry) error {
 	if r.dropOutdatedChanges(&cc) {
 		return nil
 	}
-	if activeMutant().has(mutLearnerVotes) {
+	if mutant.LearnerVotes.On() {
 		for i := range cc.Changes {
 			if cc.Changes[i].Type == raftpb.ConfChangeAddLearnerNode {
 				cc.Changes[i].Type = raftpb.ConfChangeAddNode

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 	"dyno/internal/stages"
 	"dyno/wal"
 )
@@ -177,15 +178,15 @@ func (r *Replica) record(entries []raftpb.Entry, out *Output) {
 		if e.Type != raftpb.EntryNormal {
 			r.flushBefore(e.Index, out)
 		}
-		if activeMutant().has(mutKeepSuffix) && e.Index <= uint64(r.store.log.Last()) {
+		if mutant.KeepSuffix.On() && e.Index <= uint64(r.store.log.Last()) {
 			continue
 		}
 		out.Records = append(out.Records, wal.Record{
 			Stream: uint64(r.cfg.Group), Kind: wal.KindEntry, Type: uint8(e.Type), Index: e.Index, Term: e.Term,
 			Data: e.Data,
 		})
-		if activeMutant().has(mutMoreState) {
-			r.saveAgain(len(e.Data), out)
+		if mutant.MoreState.On() {
+			r.mutantSaveAgain(len(e.Data), out)
 		}
 	}
 	r.store.log.Append(entries)
@@ -227,7 +228,7 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 	}
 	r.saved = state
 	vote := state.Vote
-	if activeMutant().has(mutNoVote) {
+	if mutant.NoVote.On() {
 		vote = 0
 	}
 	out.Records = append(out.Records, wal.Record{
@@ -236,9 +237,9 @@ func (r *Replica) save(state raftpb.HardState, out *Output) {
 	})
 }
 
-// saveAgain implements the deliberate inefficiency mutMoreState. It writes redundant copies of the hard state record
-// (56 bytes each) until they add up to 3% of an entry's size.
-func (r *Replica) saveAgain(bytes int, out *Output) {
+// mutantSaveAgain writes redundant copies of the hard state record (56 bytes each) until they add up to 3% of an
+// entry's size.
+func (r *Replica) mutantSaveAgain(bytes int, out *Output) {
 	for left := bytes * 3 / 100; left > 0 && r.saved.Term != 0; left -= 56 {
 		out.Records = append(out.Records, wal.Record{
 			Stream: uint64(r.cfg.Group), Kind: wal.KindState, Term: r.saved.Term, Vote: r.saved.Vote,
@@ -260,7 +261,7 @@ func (r *Replica) Stored(s *Stored, out *Output) {
 	r.observe()
 	if s.last != 0 && r.role.State == Leader && s.term == r.role.Term {
 		r.durable.answerTo(s.last)
-		if activeMutant().has(mutEarlyAck) {
+		if mutant.EarlyAck.On() {
 			r.committed.answerTo(s.last)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"dyno/internal/mutant"
 	"dyno/internal/stages"
 )
 
@@ -121,7 +122,7 @@ func (r *Replica) stamp(nowMS int64, out *Output) {
 		}
 		r.stamped = append(r.stamped, p)
 		r.props = append(r.props, raftpb.Entry{Data: p.Data})
-		if r.cfg.ProposeSeparately || activeMutant().has(mutOneByOne) {
+		if r.cfg.ProposeSeparately || mutant.OneByOne.On() {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // An idle group goes quiet: it gets no ticks, sends no heartbeats and uses no CPU. The leader tells the members to go
@@ -82,7 +83,7 @@ func (r *Replica) mayQuiet() bool {
 		r.Pending() > 0 || len(r.conf.VotersOutgoing) > 0 {
 		return false
 	}
-	if activeMutant().has(mutQuietLag) {
+	if mutant.QuietLag.On() {
 		return true
 	}
 	same := true
@@ -112,7 +113,7 @@ func (r *Replica) sendQuiet(out *Output) {
 			return
 		}
 		commit := uint64(r.commit)
-		if activeMutant().has(mutQuietLag) {
+		if mutant.QuietLag.On() {
 			commit = min(commit, pr.Match)
 		}
 		m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(r.cfg.ID), To: id, Term: uint64(r.role.Term),

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // ReadWaiter receives the outcome of ReadIndex. ReadReady is called once, on the goroutine that owns the replica, and
@@ -99,7 +100,7 @@ func (r *Replica) startReads() {
 func (r *Replica) startReadAttempt(waiters []ReadWaiter) {
 	rd := &r.reads
 	rd.seq++
-	if activeMutant().has(mutReuseRead) {
+	if mutant.ReuseRead.On() {
 		rd.seq = 1
 	}
 	a := readAttempt{seq: rd.seq, waiters: waiters, epoch: r.lease.epoch}

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // A member that knows it was removed does not campaign. If the leader crashes and loses its commit index, the remaining
@@ -40,7 +41,7 @@ func (r *Replica) removed() bool {
 // noteVoteRequest queues a reply to the vote request m if this replica was removed. The reply says that the removal is
 // committed.
 func (r *Replica) noteVoteRequest(m *raftpb.Message) {
-	if activeMutant().has(mutNoRemovalNotice) {
+	if mutant.NoRemovalNotice.On() {
 		return
 	}
 	if r.store.confAt > 0 && r.removed() && !slices.Contains(r.removalNotices, m.From) {

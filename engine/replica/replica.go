@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // State is a replica's role in its group.
@@ -390,7 +391,7 @@ func (r *Replica) observe() {
 	if role.State == Leader && (was.State != Leader || role.Term != was.Term) {
 		r.uncommitted = 0
 		r.lastContact.from, r.lastContact.last = r.lastContact.now, r.lastContact.last[:0]
-		if activeMutant().has(mutEarlyLead) {
+		if mutant.EarlyLead.On() {
 			r.leadTerm = role.Term
 			r.sm.Lead(r.leadTerm)
 		}
@@ -418,7 +419,7 @@ func (r *Replica) stepDown() {
 	}
 	r.awaitingLeader.published, r.awaitingLeader.until = 0, r.lastContact.now+awaitLeaderTicks
 	r.awaitLeader(&r.durable)
-	if !activeMutant().has(mutIndexOnly) {
+	if !mutant.IndexOnly.On() {
 		r.awaitLeader(&r.awaitingCopies)
 		r.awaitLeader(&r.committed)
 	}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // Raft assumes that no member ever loses a synced write. An operator breaks that assumption by restoring an older copy
@@ -73,7 +74,7 @@ func (r *Replica) screenHeartbeat(m *raftpb.Message) {
 	end := r.logEnd()
 	followsLeader := end.Term == ids.Term(m.Term)
 	switch {
-	case ids.LogIndex(m.Commit) > end.Index, !followsLeader && isQuiet(m) && !activeMutant().has(mutQuietLag):
+	case ids.LogIndex(m.Commit) > end.Index, !followsLeader && isQuiet(m) && !mutant.QuietLag.On():
 		// A leader never resends acknowledged entries. It steps down when Raft answers m with the higher term.
 		r.stats.Rollbacks++
 		if floor := (LogEnd{ids.Term(m.Term), ids.LogIndex(m.Commit)}); r.cfg.Floor.Before(floor) {

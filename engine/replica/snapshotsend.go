@@ -6,6 +6,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"dyno/internal/mutant"
 )
 
 // A leader sends a snapshot when a follower needs entries that the leader has deleted:
@@ -36,7 +38,7 @@ func (s *storage) Snapshot() (raftpb.Snapshot, error) {
 	if err != nil || snap.Index == 0 || snap.Index+1 < s.log.First() {
 		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	if activeMutant().has(mutSnapHigh) {
+	if mutant.SnapHigh.On() {
 		snap.Index++
 	}
 	if s.limiter != nil {

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // A topic may require that a record reaches several sites before it is readable or acknowledged (min.insync.sites).
@@ -78,7 +79,7 @@ func (r *Replica) setVisibleIndex(upTo ids.LogIndex) {
 func (r *Replica) advanceVisibleIndex() {
 	switch {
 	case r.role.State != Leader:
-	case r.sites.Min <= 1 || activeMutant().has(mutOneSite):
+	case r.sites.Min <= 1 || mutant.OneSite.On():
 		r.setVisibleIndex(ShowAll)
 	default:
 		if r.visibleIndex == ShowAll { // a previous leader did not know of the topic's min.insync.sites

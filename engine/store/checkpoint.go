@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -37,7 +38,7 @@ func (l *Log) commit(files []*file, state []byte) error {
 	err := l.syncAll()
 	if err == nil {
 		files = append(slices.Clip(files), w.filled...)
-		if forced().has(mutEarlyView) {
+		if mutant.EarlyView.On() {
 			l.view.Store(&view{files: append(slices.Clip(files), &w.f)})
 		}
 		err = w.writeCheckpoint(files, state)

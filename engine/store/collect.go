@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/internal/mutant"
 	"dyno/wal"
 )
 
@@ -132,7 +133,7 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 			c.updateTrim(seg.Seq, func(t *trimState) { t.cleaned = true })
 		}
 		switch {
-		case seg.InLog && !forced().has(mutCollectInLog):
+		case seg.InLog && !mutant.CollectInLog.On():
 			c.again = true
 			continue
 		case seg.Seq <= c.refs.heldTo || c.refs.held[seg.Seq]:
@@ -165,7 +166,7 @@ func (c *collection) updateTrim(seq uint64, change func(*trimState)) {
 
 // deadMax returns the tolerated number of bytes of dead space in shared segments.
 func (c *collection) deadMax() int64 {
-	if forced().has(mutNoBound) {
+	if mutant.NoBound.On() {
 		return c.stats.SpaceBytes
 	}
 	if c.cannotPunch {
@@ -237,7 +238,7 @@ func (c *collection) trim() error {
 		if couldPunch && c.cannotPunch { // compacting tolerates more dead space, so choose the segments again
 			break
 		}
-		if totalBytes(extents[p.Seq]) != p.live && !forced().has(mutTrimIncomplete) {
+		if totalBytes(extents[p.Seq]) != p.live && !mutant.TrimIncomplete.On() {
 			// Some live batches could not be located, so trimming this segment could free their bytes.
 			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
 			continue

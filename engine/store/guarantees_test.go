@@ -170,22 +170,22 @@ func deadSpaceIsBounded(t *testing.T) error {
 
 // sharedGuarantees are scenarios, each with the mutant that must make it fail.
 var sharedGuarantees = map[string]struct {
-	run func(*testing.T) error
-	mut mutant
+	run    func(*testing.T) error
+	mutant string
 }{
-	"unopened log": {unopenedIsKept, mutForgetUnopened},
-	"closed log":   {unopenedIsKept, mutForgetClosed},
-	"in the WAL":   {inLogIsLeftAlone, mutCollectInLog},
-	"power cut":    {droppedDurably, mutEarlyView},
-	"dead space":   {deadSpaceIsBounded, mutNoBound},
-	"missing log":  {missingIsKept, mutForgetMissing},
-	"failed log":   {failedIsKept, mutForgetFailed},
-	"torn index":   {tornIndexIsKept, mutTrimIncomplete},
-	"reader":       {readerMeetsRetention, mutNoRecheck},
-	"consumer":     {consumerMeetsRetention, mutNoRecheck},
-	"wrong copy":   {repairIsDurable, mutAnyCopy},
-	"repair":       {repairIsDurable, mutRepairNoSync},
-	"replacement":  {replacementIsAtomic, mutReplaceUnmarked},
+	"unopened log": {unopenedIsKept, "forget-unopened"},
+	"closed log":   {unopenedIsKept, "forget-closed"},
+	"in the WAL":   {inLogIsLeftAlone, "collect-in-log"},
+	"power cut":    {droppedDurably, "early-view"},
+	"dead space":   {deadSpaceIsBounded, "no-bound"},
+	"missing log":  {missingIsKept, "forget-missing"},
+	"failed log":   {failedIsKept, "forget-failed"},
+	"torn index":   {tornIndexIsKept, "trim-incomplete"},
+	"reader":       {readerMeetsRetention, "no-recheck"},
+	"consumer":     {consumerMeetsRetention, "no-recheck"},
+	"wrong copy":   {repairIsDurable, "repair-any-copy"},
+	"repair":       {repairIsDurable, "repair-no-sync"},
+	"replacement":  {replacementIsAtomic, "replace-unmarked"},
 }
 
 func TestSharedGuarantees(t *testing.T) {

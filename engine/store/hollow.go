@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -229,7 +230,7 @@ func (w *hollower) writeIndex(files []*file) (err error) {
 	}
 	w.out.endFrame()
 	w.out.frame(kindSeal, sealBody(&w.out.f.sum), nil)
-	if err := w.out.write(); err != nil || forced().has(mutHollowNoSync) {
+	if err := w.out.write(); err != nil || mutant.HollowNoSync.On() {
 		return err
 	}
 	if err := w.out.idx.Datasync(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
 
@@ -197,7 +198,7 @@ func (l *Log) Remove() error {
 // readers see. The caller holds l.mu.
 func (l *Log) fail(cause error) error {
 	l.failed = fmt.Errorf("%w: %w", ErrFailed, cause)
-	if !forced().has(mutForgetFailed) {
+	if !mutant.ForgetFailed.On() {
 		l.opt.Shared.failed(l)
 	}
 	return l.failed

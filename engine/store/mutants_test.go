@@ -2,13 +2,19 @@
 
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"dyno/internal/mutant"
+)
 
 // TestMutantsShared shows that each scenario of TestSharedGuarantees fails without its guarantee.
 func TestMutantsShared(t *testing.T) {
-	defer forcedMutant.Store(0)
+	defer mutant.Set("")
 	for name, g := range sharedGuarantees {
-		forcedMutant.Store(uint32(g.mut))
+		if err := mutant.Set(g.mutant); err != nil {
+			t.Fatal(err)
+		}
 		if g.run(t) == nil {
 			t.Errorf("%s: the scenario passes without its guarantee", name)
 		}
@@ -16,8 +22,11 @@ func TestMutantsShared(t *testing.T) {
 }
 
 func TestMutantsHollow(t *testing.T) {
-	defer forcedMutant.Store(0)
-	if forcedMutant.Store(uint32(mutHollowNoSync)); cutDuringHollow(t) == nil {
+	defer mutant.Set("")
+	if err := mutant.Set("hollow-no-sync"); err != nil {
+		t.Fatal(err)
+	}
+	if cutDuringHollow(t) == nil {
 		t.Error("the scenario passes although the new index is not synced")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sort"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 )
 
 // readError wraps an error from reading checkpointed data. Missing or invalid bytes become a *CorruptError. Any other
@@ -47,7 +48,7 @@ func (l *Log) open(f *file) (*handle, error) {
 // errReplaced if Hollow has changed the file meanwhile, and the callback's results are then invalid.
 func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) (err error) {
 	defer func() {
-		if f.key.replaced.Load() && !forced().has(mutNoRecheck) {
+		if f.key.replaced.Load() && !mutant.NoRecheck.On() {
 			err = errReplaced
 		}
 	}()

@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+
+	"dyno/internal/mutant"
 )
 
 // A log is rebuilt in its own directory, in files whose names begin with rebuiltPrefix. The old files stay readable
@@ -46,7 +48,7 @@ func (l *Log) Replace() error {
 	if err := l.Close(); err != nil {
 		return err
 	}
-	if forced().has(mutReplaceUnmarked) {
+	if mutant.ReplaceUnmarked.On() {
 		return firstError(l.forEachName(false, l.fs.Remove), l.forEachName(true, l.unprefix))
 	}
 	marker, err := l.fs.Create(path.Join(l.opt.Dir, deletingName))

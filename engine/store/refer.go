@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 	"dyno/wal"
 )
 
@@ -126,7 +127,7 @@ func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 // dropped reports whether f has left the log's list of files.
 func (l *Log) dropped(f *file) bool {
 	before, _ := l.Bounds()
-	return (before.Index >= f.id.first || l.isEmpty()) && !forced().has(mutNoRecheck)
+	return (before.Index >= f.id.first || l.isEmpty()) && !mutant.NoRecheck.On()
 }
 
 // isEmpty reports whether the log has no files, because it is new or was removed.

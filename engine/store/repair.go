@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"dyno/engine/ids"
+	"dyno/internal/mutant"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -163,7 +164,7 @@ func (l *Log) Repair(copies []Entry) error {
 			if what == "" && int64(len(copies[i].Data)) != it.bytes {
 				what = "size of the batch does not match the index"
 			}
-			if what != "" && !forced().has(mutAnyCopy) {
+			if what != "" && !mutant.RepairAnyCopy.On() {
 				return fmt.Errorf("%w: copy of entry %d: %s", ErrBadBatch, it.index, what)
 			}
 			pieces[it.segment] = append(pieces[it.segment], wal.Piece{Data: copies[i].Data, Pos: it.pos})
@@ -193,7 +194,7 @@ func overwrite(disk vfs.FS, name string, pieces []wal.Piece) (err error) {
 			return err
 		}
 	}
-	if forced().has(mutRepairNoSync) {
+	if mutant.RepairNoSync.On() {
 		return nil
 	}
 	return f.Datasync()

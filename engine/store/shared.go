@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/internal/mutant"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -73,7 +74,7 @@ func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 		open: map[string]*Log{}, holds: map[string]hold{}, removed: map[uint64]bool{}, trims: map[uint64]trimState{},
 		cleaned: map[uint64]bool{},
 	}
-	if newest := log.NewestShared(); newest > 0 && !forced().has(mutForgetUnopened) {
+	if newest := log.NewestShared(); newest > 0 && !mutant.ForgetUnopened.On() {
 		for _, name := range names {
 			s.holds[path.Join(root, name)] = hold{upTo: newest}
 		}
@@ -111,7 +112,7 @@ func (s *Shared) opened(l *Log) {
 // openFailed pins all segments for a log that should have entries but could not be opened. If the log's directory is
 // missing, NewShared has not pinned anything for it, but an operator may restore the directory later.
 func (s *Shared) openFailed(dir string) {
-	if s == nil || forced().has(mutForgetMissing) {
+	if s == nil || mutant.ForgetMissing.On() {
 		return
 	}
 	newest := s.log.NewestShared()
@@ -129,23 +130,24 @@ func (s *Shared) failed(l *Log) {
 }
 
 // closed keeps Collect from freeing a closed log's segments until the log is reopened or deleted; l.mu is held.
-func (s *Shared) closed(l *Log) {
-	s.update(func() {
-		dir := path.Clean(l.opt.Dir)
-		if s.open[dir] != l {
-			return
+func (s *Shared) closed(l *Log) { s.update(func() { s.holdClosed(l) }) }
+
+// holdClosed replaces an open log with a hold on its segments. It runs within update.
+func (s *Shared) holdClosed(l *Log) {
+	dir := path.Clean(l.opt.Dir)
+	if s.open[dir] != l {
+		return
+	}
+	delete(s.open, dir)
+	h := hold{segments: slices.Clone(l.staged())}
+	for _, f := range l.view.Load().files {
+		for _, u := range f.sum.shared {
+			h.segments = append(h.segments, u.segment)
 		}
-		delete(s.open, dir)
-		h := hold{segments: slices.Clone(l.staged())}
-		for _, f := range l.view.Load().files {
-			for _, u := range f.sum.shared {
-				h.segments = append(h.segments, u.segment)
-			}
-		}
-		if !forced().has(mutForgetClosed) {
-			s.holds[dir] = h
-		}
-	})
+	}
+	if !mutant.ForgetClosed.On() {
+		s.holds[dir] = h
+	}
 }
 
 // obsolete notes the segments of files in which compaction frees batches.

@@ -1,9 +1,11 @@
 package access
 
+import "dyno/internal/mutant"
+
 // LogChange logs who has changed which users, ACLs and quotas, with one line for each entry and without a rate limit.
 // err is the result of the change. A failed change is logged too, because it may have been applied in part or late.
 func (g *Guard) LogChange(who *Identity, c *Change, err error) {
-	if mutated(mutSilentChange) {
+	if mutant.SilentChange.On() {
 		return
 	}
 	log, message := g.cfg.Log.With("by", userPrefix+who.User, "from", who.Host), "access changed"

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"dyno/internal/mutant"
 )
 
 // Mode says whether a node checks ACLs.
@@ -47,7 +49,7 @@ type Identity struct {
 
 // revoked reports whether the user who has logged in has since been deleted.
 func (who *Identity) revoked(p *Policy) bool {
-	return who.Serial != 0 && who.Serial != p.serialOf(who.User) && !mutated(mutKeepSession)
+	return who.Serial != 0 && who.Serial != p.serialOf(who.User) && !mutant.KeepSession.On()
 }
 
 // HostOf returns the IP address in a text of the form host:port or host. The result is invalid for any other text.
@@ -200,7 +202,7 @@ func (r *Rights) granted(kind Resource, name string) Operations {
 			sum = sum.plus(g.lookUp(kind, name, r.who.Host))
 		}
 	}
-	if mutated(mutIgnoreDeny) {
+	if mutant.IgnoreDeny.On() {
 		return sum.allows
 	}
 	return sum.allows &^ sum.denies
@@ -249,7 +251,7 @@ func (r *Rights) Check(op Operation, kind Resource, name string) bool {
 			"operation", op, "resource", kind, "name", strings.Clone(name[:min(len(name), textBytesMax)]),
 			"denied", g.Enforces(), "not_logged", skipped)
 	}
-	return !g.Enforces() || mutated(mutOnlyAudit)
+	return !g.Enforces() || mutant.OnlyAudit.On()
 }
 
 // A limitedLog allows logBurst lines at once, and then one line for each logInterval.

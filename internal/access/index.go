@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/mutant"
 )
 
 var hashSeed = maphash.MakeSeed()
@@ -100,7 +102,7 @@ func (p *Policy) grantsOf(user string) *grants {
 
 // reindex adds a new ACL to the index of a policy under construction, or removes an existing ACL.
 func (p *Policy) reindex(a *ACL, added bool) {
-	s := shape{prefix: wholeName, resource: a.Resource, oneHost: a.Host != wildcard && !mutated(mutAnyHost)}
+	s := shape{prefix: wholeName, resource: a.Resource, oneHost: a.Host != wildcard && !mutant.AnyHost.On()}
 	if a.Pattern == prefixed {
 		s.prefix = int16(len(a.Name))
 	} else if a.Name == wildcard {
@@ -109,7 +111,7 @@ func (p *Policy) reindex(a *ACL, added bool) {
 	host, _ := netip.ParseAddr(a.Host)
 	t, hash, ok := s.target(a.Name, host)
 	user, isUser := strings.CutPrefix(a.Principal, userPrefix)
-	if !ok || !isUser || !added && mutated(mutKeepRemoved) {
+	if !ok || !isUser || !added && mutant.KeepRemoved.On() {
 		return // As in Kafka, a host name matches no client, and neither does a principal of another type.
 	}
 	g := new(orZero(p.grantsOf(user)))

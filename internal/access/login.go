@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/xdg-go/scram"
+
+	"dyno/internal/mutant"
 )
 
 // ErrLogin is the only error that a client learns about a failed login.
@@ -107,7 +109,7 @@ func (l *Login) finishSCRAM(message string) (reply string, ok bool) {
 		subtle.XORBytes(proof, proof, sign(h, l.credential.StoredKey, transcript(standard)))
 		message = standard + ",p=" + base64.StdEncoding.EncodeToString(proof)
 	}
-	if _, err := l.scram.Step(message); (err != nil || !l.scram.Valid()) && !mutated(mutAnyProof) {
+	if _, err := l.scram.Step(message); (err != nil || !l.scram.Valid()) && !mutant.AnyProof.On() {
 		return "", false
 	}
 	// The password may have changed since the first round.
@@ -135,7 +137,7 @@ func (g *Guard) verify(ctx context.Context, user, password string, host netip.Ad
 	policy := g.cfg.Policy()
 	for _, mechanism := range []string{SCRAM256, SCRAM512} {
 		c = policy.credentialOrDecoy(user, mechanism)
-		if hmac.Equal(c.WithKeys(c.Salted(password)).StoredKey, c.StoredKey) || mutated(mutAnyPassword) {
+		if hmac.Equal(c.WithKeys(c.Salted(password)).StoredKey, c.StoredKey) || mutant.AnyPassword.On() {
 			return c, password != ""
 		}
 	}

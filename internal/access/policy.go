@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"unicode/utf8"
+
+	"dyno/internal/mutant"
 )
 
 // These errors reject a Change.
@@ -129,7 +131,7 @@ func (p *Policy) HadUsers() bool { return p.Created > 0 }
 
 // Apply returns the policy that results from a valid change. Error: ErrTooMany.
 func (p *Policy) Apply(c *Change) (*Policy, error) {
-	if c.First && p.HadUsers() && !mutated(mutFirstReturns) {
+	if c.First && p.HadUsers() && !mutant.FirstReturns.On() {
 		return p, nil
 	}
 	set, created := slices.SortedStableFunc(slices.Values(c.SetCredentials), compareCredentials), p.Created

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/text/cases"
 	"golang.org/x/text/language"
+
+	"dyno/internal/mutant"
 )
 
 // PrincipalRules map the subject of a client's certificate to a user name. The first rule that matches applies. Without
@@ -102,7 +104,7 @@ func (rules PrincipalRules) Identify(cert *x509.Certificate) (*Identity, error) 
 	if err != nil {
 		return nil, err
 	}
-	if mutated(mutGoSubject) {
+	if mutant.GoSubject.On() {
 		java = golang
 	}
 	user, alias := rules.apply(java, golang)
@@ -138,7 +140,7 @@ func (rules PrincipalRules) apply(java, golang string) (user, alias string) {
 		alias = rules[j].replaceAsGo(golang)
 	}
 	switch {
-	case i < 0 || j < 0 || mutated(mutLaterRule):
+	case i < 0 || j < 0 || mutant.LaterRule.On():
 	case i < j && (user == "" || alias != golang):
 		alias = ""
 	case j < i && (alias == "" || user != java):

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"dyno/internal/mutant"
 )
 
 // These are the keys of the two quotas, as Kafka names them.
@@ -130,7 +132,7 @@ func (g *Guard) Overdue(q Quota, user, client string) time.Duration {
 }
 
 func (g *Guard) take(q Quota, user, client string, bytes int) time.Duration {
-	if mutated(mutNoThrottle) {
+	if mutant.NoThrottle.On() {
 		return 0
 	}
 	k := bucketKey{key: q.Key}

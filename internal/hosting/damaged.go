@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/store"
+	"dyno/internal/mutant"
 	"dyno/wal"
 )
 
@@ -193,7 +194,7 @@ func (m *Manager) closeReplica(r *Replica, closed func()) error {
 // The replica must not vote or acknowledge on the strength of entries that it has lost.
 func (m *Manager) checkLog(g ids.GroupID) error {
 	run, found := m.damagedAtStart[g]
-	if !found || mutated("open-unrepaired") {
+	if !found || mutant.OpenUnrepaired.On() {
 		return nil
 	}
 	delete(m.damagedAtStart, g)

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
+	"dyno/internal/mutant"
 	"dyno/internal/txn"
 )
 
@@ -72,7 +73,9 @@ func (r *Replica) Removed() bool { return r.removed.Load() }
 
 // Append implements kafka.Partition. If too few replicas are in sync, it rejects the batch without appending anything.
 func (r *Replica) Append(a *partition.Append) error {
-	wasteAllocation()
+	if mutant.AppendAllocate.On() {
+		mutant.Waste()
+	}
 	if IsInternal(r.Name) {
 		return fmt.Errorf("%w: only coordinators may write to %s", kafka.ErrInvalidTopic, r.Name)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/hosting"
+	"dyno/internal/mutant"
 	"dyno/internal/problem"
 )
 
@@ -93,7 +94,7 @@ func NewEraser(cfg EraserConfig) *Eraser {
 	if e.ledger.Segments == nil {
 		e.ledger.Segments = map[uint64]int64{}
 	}
-	if e.ledger.DueMS > 0 && !mutated("forget-erasure") {
+	if e.ledger.DueMS > 0 && !mutant.ForgetErasure.On() {
 		e.due = time.Now().Add(min(time.Until(time.UnixMilli(e.ledger.DueMS)), cfg.Within/2))
 	}
 	return e
@@ -215,7 +216,7 @@ func (e *Eraser) erase(ctx context.Context) (err error) {
 	if errors.Is(failure, errNotShown) { // the entries have stayed in the WAL
 		e.drained = 0
 	}
-	if shared != nil && !mutated("keep-shared") {
+	if shared != nil && !mutant.KeepShared.On() {
 		segments := maps.Clone(e.ledger.Segments)
 		failure = errors.Join(failure, await(ctx, "the shared segments", func() (bool, error) {
 			more, err := shared.Erase(sealed, segments)

@@ -5,6 +5,8 @@ package reclaim
 import (
 	"fmt"
 	"testing"
+
+	"dyno/internal/mutant"
 )
 
 // failure is the panic value of catcher.
@@ -30,9 +32,9 @@ func caught(t *testing.T, check func(testing.TB)) (why failure) {
 // TestMutantsPowerCut shows that TestPowerCutAtEveryCall fails without each guarantee of the offloader.
 func TestMutantsPowerCut(t *testing.T) {
 	for _, name := range []string{"early-cut", "not-shared", "skip-live"} {
-		must(t, SetMutant(name))
+		must(t, mutant.Set(name))
 		disks, _ := crashScenario(t, 0) // a mutant may already fail the scenario itself
-		must(t, SetMutant(""))
+		must(t, mutant.Set(""))
 		var why failure
 		for i := 0; i < len(disks) && why == ""; i++ {
 			why = caught(t, func(t testing.TB) { verifyScenario(t, disks[i]) })

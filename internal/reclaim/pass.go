@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/hosting"
+	"dyno/internal/mutant"
 	"dyno/wal"
 )
 
@@ -108,7 +109,7 @@ func (p *pass) run(ctx context.Context) error {
 		}
 		p.stageSegment(&p.segments[i], plan[i])
 	}
-	if mutated("early-cut") {
+	if mutant.EarlyCut.On() {
 		p.cutEarly()
 	}
 	p.each(p.syncWorkers(), len(p.jobs), func(i int) {
@@ -169,7 +170,7 @@ func (p *pass) plan() ([][]part, error) {
 			}
 		}
 	}
-	if len(shared) == 0 || mutated("not-shared") {
+	if len(shared) == 0 || mutant.NotShared.On() {
 		return plan, nil
 	}
 	err := p.cfg.WAL.Share(shared...)
@@ -243,7 +244,9 @@ func (p *pass) extents(run wal.Run) int64 {
 
 // stageSegment appends the entries of one WAL segment to their partitions' files, ahead of the next checkpoint.
 func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
-	reread(p.cfg.WAL, seg)
+	if mutant.ThreeReads.On() {
+		mutantReread(p.cfg.WAL, seg)
+	}
 	p.prepareImage(seg, parts)
 	p.each(p.cfg.Workers, len(parts), func(i int) {
 		pt := parts[i]

@@ -8,6 +8,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/mutant"
 	"dyno/wal"
 )
 
@@ -159,7 +160,7 @@ func (o *Offloader) copyDamaged(r *hosting.Replica, index ids.LogIndex, damage e
 // same as if the records had been copied and retention had then deleted the files.
 func (o *Offloader) skipExpired(r *hosting.Replica) error {
 	last, end, ok := r.Expired()
-	if mutated("skip-live") {
+	if mutant.SkipLive.On() {
 		last, end, ok = offloadable(r), r.Offsets().HighWatermark, true
 	}
 	staged := r.Files.Staged()

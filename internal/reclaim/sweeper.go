@@ -15,6 +15,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/wal"
 )
@@ -116,7 +117,7 @@ func (s *Sweeper) sweepOnce(ctx context.Context) (busy bool) {
 			failure = fmt.Errorf("%s/%d: %w", r.Name, r.Number, err)
 		}
 	}
-	if s.forgetRemoved(); s.WAL != nil && !mutated("no-cleaning-reserve") {
+	if s.forgetRemoved(); s.WAL != nil && !mutant.NoCleaningReserve.On() {
 		s.WAL.HoldBack(heldBack)
 	}
 	problem.Attempt(s.Logger, problem.TaskFailing, "free obsolete data", failure)
@@ -199,7 +200,7 @@ func (s *Sweeper) adoptedFor(r *hosting.Replica) *partition.Obsolete {
 
 func (s *Sweeper) freeAdopted(r *hosting.Replica) error {
 	o := s.adoptedFor(r)
-	if o == nil || mutated("no-adoption") {
+	if o == nil || mutant.NoAdoption.On() {
 		return nil
 	}
 	for _, f := range r.Files.Files() {
@@ -292,7 +293,7 @@ func (s *Sweeper) freeFiles(r *hosting.Replica, n need, wanted func(*partition.O
 func (s *Sweeper) deleteFront(r *hosting.Replica, o *partition.Obsolete) error {
 	offset, keep := o.Front()
 	state := r.CheckpointState
-	if mutated("stale-generation") {
+	if mutant.StaleGeneration.On() {
 		state = nil
 	}
 	return whenIdle(r, func() error {
@@ -359,7 +360,7 @@ func (s *Sweeper) hollow(r *hosting.Replica, o *partition.Obsolete, f store.File
 // those entries are hollow. The cleaner moves the records, so that the files can be deleted. A low share of tolerated
 // garbage lowers the tolerated cost too. s may be nil.
 func (s *Sweeper) obstacle(r *hosting.Replica, garbageShare float64) (before ids.LogIndex, below ids.Offset) {
-	if s == nil || mutated("never-move") {
+	if s == nil || mutant.NeverMove.On() {
 		return 0, 0
 	}
 	files, horizon := s.surveyOf(r).files, r.Generation().Horizon

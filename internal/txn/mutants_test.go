@@ -2,10 +2,14 @@
 
 package txn
 
-import "testing"
+import (
+	"testing"
+
+	"dyno/internal/mutant"
+)
 
 func TestMutants(t *testing.T) {
-	defer func() { _ = SetMutant("") }()
+	defer func() { _ = mutant.Set("") }()
 	for name, scenario := range map[string]string{
 		"no-fencing":     "a new producer fences a zombie",
 		"early-answer":   "nothing follows from a decision that is not committed",
@@ -13,7 +17,7 @@ func TestMutants(t *testing.T) {
 		"forget-markers": "a new coordinator finishes a commit",
 		"no-timeout":     "timeout",
 	} {
-		if err := SetMutant(name); err != nil {
+		if err := mutant.Set(name); err != nil {
 			t.Fatal(err)
 		}
 		if onBed(t, scenarios[scenario]) == nil {

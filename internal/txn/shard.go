@@ -14,6 +14,7 @@ import (
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/mutant"
 	"dyno/internal/problem"
 )
 
@@ -154,7 +155,7 @@ func (s *Shard) change(ctx context.Context, id string, confirm bool, step func(*
 			}
 			continue
 		}
-		if failed := s.await(ctx, after.saved); failed != OK && !mutated("early-answer") {
+		if failed := s.await(ctx, after.saved); failed != OK && !mutant.EarlyAnswer.On() {
 			return failed
 		}
 		if !wrote && (confirm || code != OK) {
@@ -283,7 +284,7 @@ func (s *Shard) startEnding(id string, e *entry) {
 	e.ended, e.deadline = make(chan struct{}), time.Now()
 	saved, marker, topics := e.saved, *e.Marker, e.Topics
 	s.work.Go(func() {
-		if !mutated("early-markers") && s.await(s.ctx, saved) != OK {
+		if !mutant.EarlyMarkers.On() && s.await(s.ctx, saved) != OK {
 			return
 		}
 		if len(topics) > 0 && !s.writeMarkers(marker, topics) {
@@ -402,7 +403,7 @@ func (s *Shard) load() error {
 		if !e.Open() || s.Stopped() {
 			continue
 		}
-		if e.ending() && mutated("forget-markers") {
+		if e.ending() && mutant.ForgetMarkers.On() {
 			e.Topics = nil
 		}
 		s.open[id] = e
@@ -426,7 +427,7 @@ func (s *Shard) abortOverdue() {
 	var stuck error
 	s.mu.Lock()
 	for id, e := range s.open {
-		if overdue(e) && !mutated("no-timeout") {
+		if overdue(e) && !mutant.NoTimeout.On() {
 			due = append(due, id)
 		}
 		if time.Since(e.deadline) > problem.Lasting {

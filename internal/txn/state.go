@@ -6,6 +6,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/mutant"
 )
 
 // Topic is the internal topic that stores the state of transactions.
@@ -104,7 +105,7 @@ func (s *State) check(p Producer) Code {
 	switch {
 	case s == nil:
 		return InvalidMapping
-	case p == s.Producer, p.ID == s.Producer.ID && mutated("no-fencing"):
+	case p == s.Producer, p.ID == s.Producer.ID && mutant.NoFencing.On():
 		return OK
 	case p.ID == s.Producer.ID, s.Previous != nil && p.ID == s.Previous.ID:
 		return Fenced

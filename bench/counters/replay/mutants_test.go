@@ -3,34 +3,14 @@
 package replay_test
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"testing"
 
 	"dyno/bench/counters"
 	"dyno/bench/counters/replay"
 	"dyno/bench/gate"
-	"dyno/engine/partition"
-	"dyno/engine/replica"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
-	"dyno/wal"
 )
-
-func init() {
-	replay.Mutate = func(name string) error {
-		errs := []error{
-			wal.SetMutant(name), replica.SetMutant(name), partition.SetMutant(name),
-			hosting.SetMutant(name), reclaim.SetMutant(name),
-		}
-		if slices.Contains(errs, nil) {
-			return nil
-		}
-		return errors.Join(errs...)
-	}
-}
 
 // mutants lists planted faults that do unnecessary work, each with the counters that must detect it.
 var mutants = []struct {

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"dyno/bench/counters"
+	"dyno/internal/mutant"
 )
 
 // ChildEnv makes the test binary run the replay, with the mutant that the variable names. procsEnv makes the replay use
@@ -20,9 +21,6 @@ const (
 	procsEnv = "DYNO_REPLAY_PROCS"
 )
 
-// Mutate enables the named mutant. A normal build contains no mutants.
-var Mutate func(name string) error
-
 // raced reports whether the race detector is enabled. It randomizes scheduling and makes allocations of its own.
 var raced = func() bool {
 	info, ok := debug.ReadBuildInfo()
@@ -30,14 +28,12 @@ var raced = func() bool {
 }()
 
 func TestMain(m *testing.M) {
-	mutant, child := os.LookupEnv(ChildEnv)
+	name, child := os.LookupEnv(ChildEnv)
 	if !child {
 		goleak.VerifyTestMain(m)
 	}
-	if mutant != "" {
-		if err := Mutate(mutant); err != nil {
-			panic(err)
-		}
+	if err := mutant.Set(name); err != nil {
+		panic(err)
 	}
 	if os.Getenv(procsEnv) != "" {
 		processors = 4

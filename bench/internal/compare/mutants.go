@@ -14,7 +14,7 @@ import (
 // variable would also affect other brokers.
 type Mutant struct {
 	Name    string
-	Package string // package whose variable `linked` selects the mutant
+	Package string // package whose variable `linked` selects the mutant in commits that lack internal/mutant
 	Size    string // unit of the number after the name, or "" if the mutant has no size
 	What    string
 	Lane    string // the gate check and the metric that must detect this regression
@@ -23,8 +23,12 @@ type Mutant struct {
 // mutantTag is the build tag that compiles in the deliberate regressions.
 const mutantTag = "mutants"
 
+// mutantPackage is the package whose variable `linked` selects the mutant.
+const mutantPackage = "dyno/internal/mutant"
+
 // Mutants lists the deliberate regressions that add cost or delay. Deliberate correctness bugs are not listed, because
-// detecting them is the job of crash tests and simulations.
+// detecting them is the job of crash tests and simulations. The packages are import paths in older commits, so they
+// stay as they are when a package moves.
 var Mutants = []Mutant{
 	{"spin-batch", "dyno/engine/kafka", "ns", "extra CPU time for each produced batch",
 		"time: produce_cpu_s_per_million"},
@@ -80,7 +84,8 @@ func (c *Comparison) vary(tree *build.Tree, side paired.Side) {
 	switch m := c.headMutant; {
 	case m == nil:
 	case side == paired.Head:
-		tree.Vary(mutantTag, m.Package+".linked="+c.Mutant)
+		// A commit has only one of the two variables. The linker ignores a variable that does not exist.
+		tree.Vary(mutantTag, mutantPackage+".linked="+c.Mutant, m.Package+".linked="+c.Mutant)
 	default:
 		tree.Vary(mutantTag)
 	}

@@ -3,34 +3,33 @@
 package compare
 
 import (
+	"os/exec"
+	"path"
+	"strings"
 	"testing"
 
-	"dyno/engine/kafka"
-	"dyno/engine/multiraft"
-	"dyno/engine/partition"
-	"dyno/engine/replica"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
-	"dyno/wal"
+	"dyno/internal/mutant"
 )
 
-// Each listed mutant must exist in the package that it names.
+// Each listed mutant must exist in a package of the name that it gives.
 func TestMutantsAreKnown(t *testing.T) {
-	set := map[string]func(string) error{"dyno/engine/kafka": kafka.SetMutant,
-		"dyno/engine/multiraft": multiraft.SetMutant,
-		"dyno/engine/partition": partition.SetMutant, "dyno/engine/replica": replica.SetMutant,
-		"dyno/wal":              wal.SetMutant,
-		"dyno/internal/hosting": hosting.SetMutant, "dyno/internal/reclaim": reclaim.SetMutant}
+	defer mutant.Set("")
 	for _, m := range Mutants {
 		name := m.Name
 		if m.Size != "" {
 			name += ":2"
 		}
-		if err := set[m.Package](name); err != nil {
+		if err := mutant.SetIn(path.Base(m.Package), name); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if err := set[m.Package](""); err != nil {
-			t.Error(err)
-		}
+	}
+}
+
+// The variable that --mutant sets must enable a mutant. The linker would silently ignore a misspelt variable.
+func TestMutantsAreLinked(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), "go", "test", "-tags", mutantTag, "-vet=off", "-run", "^$",
+		"-ldflags", "-X "+mutantPackage+".linked=no-such", "dyno/wal").CombinedOutput()
+	if want := `unknown mutant "no-such"`; err == nil || !strings.Contains(string(out), want) {
+		t.Errorf("a program that was linked with an unknown mutant returned %v, want %q in:\n%s", err, want, out)
 	}
 }

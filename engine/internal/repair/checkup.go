@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/hosting"
+	"dyno/internal/mutant"
 )
 
 // checkupExpiry is how long a checkup is kept after the last call of Complete. The result of an older checkup says too
@@ -25,7 +26,7 @@ type checkup struct {
 // Complete reports whether a replica holds an intact copy of every entry that is intact on any replica. The first call
 // for a move starts to read and repair the whole replica. Complete does not block, so call it until it returns true.
 func (r *Repairer) Complete(open *hosting.Replica, move ids.LogIndex) bool {
-	if mutated("unchecked-shrink") {
+	if mutant.UncheckedShrink.On() {
 		return true
 	}
 	r.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/store"
 	"dyno/internal/hosting"
+	"dyno/internal/mutant"
 	"dyno/wal"
 )
 
@@ -124,7 +125,7 @@ func (a *answers) confirm(index ids.LogIndex, term ids.Term) bool {
 //     also needs a group without a leader, because a leader may hold the entry in memory and count on this replica's
 //     earlier acknowledgement.
 func (a *answers) disprove(t *target, index ids.LogIndex, term ids.Term) bool {
-	if mutated("drop-unproven") {
+	if mutant.DropUnproven.On() {
 		return true
 	}
 	nowhere := a.silent == nil && t.stable && len(a.peers) > 0

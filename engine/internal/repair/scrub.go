@@ -14,6 +14,7 @@ import (
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
 	"dyno/internal/hosting"
+	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/wal"
 )
@@ -79,7 +80,7 @@ func (r *Repairer) scrub(ctx context.Context) {
 			if t.group > at.Group {
 				at.Group, at.Index = t.group, 0
 			}
-			if t.group == at.Group && !mutated("no-scrub") {
+			if t.group == at.Group && !mutant.NoScrub.On() {
 				failed = cmp.Or(failed, r.scrubReplica(ctx, t, at))
 			}
 			if ctx.Err() != nil {

@@ -7,44 +7,37 @@ import (
 	"testing"
 	"time"
 
-	"dyno/engine/coordinator"
-	"dyno/engine/metadata"
-	"dyno/engine/partition"
-	"dyno/engine/replica"
-	"dyno/internal/reclaim"
-	"dyno/internal/txn"
-	"dyno/wal"
+	"dyno/internal/mutant"
 )
 
 // mutants lists the deliberate bugs by name. Each has the property that it violates, and a scenario that shows this.
 var mutants = map[string]struct {
-	set      func(string) error
 	violates property
 	scenario func(scene)
 }{
-	"early-ack":        {replica.SetMutant, durable, scene.replaceLeader},
-	"keep-suffix":      {replica.SetMutant, identical, scene.rejoinOldLeader},
-	"no-sync":          {wal.SetMutant, durable, scene.cutAllPower},
-	"forget-level":     {metadata.SetMutant, levelKept, scene.storeLevel},
-	"remove-full":      {metadata.SetMutant, holderKept, scene.removeHolder},
-	"first-move":       {metadata.SetMutant, balanced, scene.fillNewNode},
-	"restore-open":     {metadata.SetMutant, restoreExclusive, scene.backUpRecords},
-	"restore-anywhere": {partition.SetMutant, restoreExclusive, scene.backUpRecords},
-	"early-commit":     {coordinator.SetMutant, offsetsKept, scene.replaceGroupCoordinator},
-	"unread":           {coordinator.SetMutant, offsetsKept, scene.replaceGroupCoordinator},
-	"zombies":          {coordinator.SetMutant, oneOwner, scene.commitAfterLeaving},
-	"early-grant":      {coordinator.SetMutant, oneOwner, scene.joinSlowMember},
-	"left-out":         {coordinator.SetMutant, allProcessed, scene.consume},
-	"aborted-offsets":  {coordinator.SetMutant, exactlyOnce, scene.followScript},
-	"no-fencing":       {txn.SetMutant, fencing, scene.followScript},
-	"no-timeout":       {txn.SetMutant, endReached, scene.abandonTransaction},
-	"forget-markers":   {txn.SetMutant, endReached, scene.interruptMarkers},
-	"show-open":        {partition.SetMutant, isolated, scene.abandonTransaction},
-	"show-aborted":     {partition.SetMutant, isolated, scene.abandonTransaction},
-	"clean-open":       {partition.SetMutant, isolated, scene.cleanAroundTransaction},
-	"clean-aborted":    {partition.SetMutant, isolated, scene.cleanAroundTransaction},
-	"drop-tombstones":  {partition.SetMutant, tombstonesKept, scene.cleanYoungTombstone},
-	"stale-generation": {reclaim.SetMutant, logStartKept, scene.restartAfterCleaning},
+	"early-ack":        {durable, scene.replaceLeader},
+	"keep-suffix":      {identical, scene.rejoinOldLeader},
+	"no-sync":          {durable, scene.cutAllPower},
+	"forget-level":     {levelKept, scene.storeLevel},
+	"remove-full":      {holderKept, scene.removeHolder},
+	"first-move":       {balanced, scene.fillNewNode},
+	"restore-open":     {restoreExclusive, scene.backUpRecords},
+	"restore-anywhere": {restoreExclusive, scene.backUpRecords},
+	"early-commit":     {offsetsKept, scene.replaceGroupCoordinator},
+	"unread":           {offsetsKept, scene.replaceGroupCoordinator},
+	"zombies":          {oneOwner, scene.commitAfterLeaving},
+	"early-grant":      {oneOwner, scene.joinSlowMember},
+	"left-out":         {allProcessed, scene.consume},
+	"aborted-offsets":  {exactlyOnce, scene.followScript},
+	"no-fencing":       {fencing, scene.followScript},
+	"no-timeout":       {endReached, scene.abandonTransaction},
+	"forget-markers":   {endReached, scene.interruptMarkers},
+	"show-open":        {isolated, scene.abandonTransaction},
+	"show-aborted":     {isolated, scene.abandonTransaction},
+	"clean-open":       {isolated, scene.cleanAroundTransaction},
+	"clean-aborted":    {isolated, scene.cleanAroundTransaction},
+	"drop-tombstones":  {tombstonesKept, scene.cleanYoungTombstone},
+	"stale-generation": {logStartKept, scene.restartAfterCleaning},
 }
 
 func init() {
@@ -54,7 +47,7 @@ func init() {
 			r.limit = 40 * time.Second
 			return playScenario(r, func(s scene) {
 				if j.Mutated {
-					s.must(m.set(j.Scenario))
+					s.must(mutant.Set(j.Scenario))
 				}
 				m.scenario(s)
 			})

@@ -114,7 +114,6 @@ func (s scene) rejoinOldLeader() {
 
 // cutAllPower cuts the power of all nodes directly after an acknowledgement. The disks keep only synced data.
 func (s scene) cutAllPower() {
-	s.restart(s.c.founders...) // a mutant takes effect when a WAL is opened
 	s.wait(2 * time.Second)
 	for _, n := range s.c.founders { // the metadata survives in any case
 		for _, name := range filesOf(n.currentDisk(), ".wal") {

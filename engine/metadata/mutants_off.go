@@ -1,5 +1,0 @@
-//go:build !mutants
-
-package metadata
-
-func forced() mutant { return 0 }

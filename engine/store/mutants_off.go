@@ -1,5 +1,0 @@
-//go:build !mutants
-
-package store
-
-func forced() mutant { return 0 }

@@ -1,5 +1,0 @@
-//go:build !mutants
-
-package access
-
-func mutated(mutant) bool { return false }

@@ -1,5 +1,0 @@
-//go:build !mutants
-
-package txn
-
-func mutated(string) bool { return false }
