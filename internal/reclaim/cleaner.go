@@ -59,14 +59,17 @@ type Cleaner struct {
 
 // failedRound delays the next round of a partition.
 type failedRound struct {
-	err   error
-	pause time.Duration
-	retry time.Time
+	err      error
+	failures int // the number of attempts in a row that have failed
+	pause    time.Duration
+	retry    time.Time
 }
 
 const (
 	cleanPauseMin = 2 * time.Second
 	cleanPauseMax = 5 * time.Minute
+	// cleanFailuresShown is the number of failures in a row from which CleanStatus has the error.
+	cleanFailuresShown = 3
 	// sparedDivisor divides the free disk space to give the most bytes of recent records that a partition spares.
 	sparedDivisor = 8
 	// keysPerStep divides the memory for keys to give the largest step, and piecesPerStep divides a step into pieces.
@@ -115,7 +118,7 @@ func (c *Cleaner) publish() {
 		}
 	}
 	for g, f := range c.failed {
-		if f.pause > 2*cleanPauseMin {
+		if f.failures >= cleanFailuresShown {
 			status[g] = CleanStatus{Err: f.err}
 		}
 	}
@@ -270,11 +273,11 @@ func (c *Cleaner) noteResult(ctx context.Context, r *hosting.Replica, err error)
 	if hosting.IsDamage(err) {
 		r.ReportDamage(err)
 	}
-	pause := cleanPauseMin
+	failures, pause := 1, cleanPauseMin
 	if previous != nil {
-		pause = min(2*previous.pause, cleanPauseMax)
+		failures, pause = previous.failures+1, min(2*previous.pause, cleanPauseMax)
 	}
-	c.failed[r.Group.ID()] = &failedRound{err, pause, time.Now().Add(pause)}
+	c.failed[r.Group.ID()] = &failedRound{err, failures, pause, time.Now().Add(pause)}
 	c.failures.Add(1)
 	c.cfg.Logger.Warn("log compaction failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
 }
