@@ -122,8 +122,8 @@ var imports = map[string][]string{
 		"internal/paging"},
 }
 
-// importedByAll lists the packages that need no entry in imports, because any part of a node may use them.
-var importedByAll = []string{"internal/mutant", "internal/problem"}
+// importedByAll lists the packages that need no entry in imports, because any package may use them.
+var importedByAll = []string{"internal/mutant", "internal/problem", "internal/sleep"}
 
 // never also applies to tests. No package at or below a key may import a package at or below one of the values.
 var never = map[string][]string{

@@ -12,6 +12,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
+	"dyno/internal/sleep"
 )
 
 // Shard coordinates the consumer groups that are stored in one partition of __consumer_offsets. It is valid only during
@@ -123,10 +124,7 @@ func (s *Shard) run() {
 		}
 		s.cfg.Logger.Error("failed to load consumer groups; will retry", "err", err)
 		problem.Attempt(s.cfg.Logger, problem.CoordinatorFailing, task, err)
-		select {
-		case <-time.After(loadRetryInterval):
-		case <-s.ctx.Done():
-		}
+		sleep.For(s.ctx, loadRetryInterval)
 	}
 	problem.Clear(s.cfg.Logger, problem.CoordinatorFailing, task)
 	s.work.Go(s.housekeep)

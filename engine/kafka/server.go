@@ -17,6 +17,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/internal/access"
+	"dyno/internal/sleep"
 	"dyno/internal/stages"
 )
 
@@ -173,12 +174,10 @@ func (s *Server) accept(e *Endpoint) {
 			return
 		default:
 			s.closeLog.acceptFailed(s.cfg.Log, err)
-			select {
-			case <-time.After(pause):
-				pause = min(2*pause, time.Second)
-			case <-s.ctx.Done():
+			if !sleep.For(s.ctx, pause) {
 				return
 			}
+			pause = min(2*pause, time.Second)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"dyno/engine/metadata"
 	"dyno/internal/paging"
+	"dyno/internal/sleep"
 )
 
 // Source describes the cluster and the topics that Backup copies.
@@ -259,7 +260,7 @@ func (b *backupJob) awaitStable(ctx context.Context, names []string) error {
 			}
 		}
 		if len(b.unstableEnds) == 0 || time.Since(begun) > min(b.retryTimeout, stableWaitMax) ||
-			!sleep(ctx, retryInterval) {
+			!sleep.For(ctx, retryInterval) {
 			break
 		}
 	}

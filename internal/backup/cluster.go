@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/paging"
+	"dyno/internal/sleep"
 )
 
 const (
@@ -121,7 +122,7 @@ func (c *cluster) requestLeader(ctx context.Context, topic string, part int32, r
 func (c *cluster) retry(ctx context.Context, work func() error) error {
 	for begun := time.Now(); ; {
 		err := work()
-		if err == nil || !isRetriable(err) || time.Since(begun) > c.retryTimeout || !sleep(ctx, retryInterval) {
+		if err == nil || !isRetriable(err) || time.Since(begun) > c.retryTimeout || !sleep.For(ctx, retryInterval) {
 			return err
 		}
 	}
@@ -134,17 +135,6 @@ func isRetriable(err error) bool {
 		return answered.Retriable
 	}
 	return !errors.Is(err, context.Canceled)
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // These special timestamps make ListOffsets return the start or end offset of a partition.

@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"dyno/internal/awskeys"
+	"dyno/internal/sleep"
 )
 
 // bucket is a backup location in S3 or an S3-compatible store.
@@ -126,7 +127,7 @@ func (b *bucket) retryWhileBusy(ctx context.Context, request func() error) error
 		var answer minio.ErrorResponse
 		busy := errors.As(err, &answer) &&
 			(answer.StatusCode == http.StatusServiceUnavailable || answer.StatusCode == http.StatusTooManyRequests)
-		if !busy || time.Since(begun) >= b.timeout || !sleep(ctx, time.Second) {
+		if !busy || time.Since(begun) >= b.timeout || !sleep.For(ctx, time.Second) {
 			return err
 		}
 	}

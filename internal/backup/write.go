@@ -15,6 +15,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
+	"dyno/internal/sleep"
 )
 
 const (
@@ -268,7 +269,7 @@ func (r *restoreJob) send(ctx context.Context, p partRef, at, end int64, some []
 			return now, nil
 		case !errors.Is(err, kerr.OffsetOutOfRange) || time.Since(begun) > r.retryTimeout:
 			return at, err
-		case !sleep(ctx, retryInterval): // wait, because an earlier request is still being replicated
+		case !sleep.For(ctx, retryInterval): // wait, because an earlier request is still being replicated
 			return at, ctx.Err()
 		}
 	}

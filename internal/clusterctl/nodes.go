@@ -14,6 +14,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/internal/exitcode"
+	"dyno/internal/sleep"
 )
 
 const (
@@ -157,10 +158,8 @@ func Moving(p engine.PartitionLayout) bool {
 
 // pause waits for pollInterval, or until ctx is done.
 func pause(ctx context.Context) error {
-	select {
-	case <-time.After(pollInterval):
-		return nil
-	case <-ctx.Done():
+	if !sleep.For(ctx, pollInterval) {
 		return exitcode.Wrap(exitcode.Unavailable, ctx.Err())
 	}
+	return nil
 }

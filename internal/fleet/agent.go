@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen"
 )
 
@@ -54,7 +55,7 @@ func (a *Agent) dial(ctx context.Context) (net.Conn, error) {
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: min(answerTimeout, a.Timeout)}, // enables TCP keep-alive
 		Config: tlsConfig(a.Key.agent, a.Key.coordinator)}
 	var logged time.Time
-	for begin := time.Now(); ; pause(ctx, redialEvery) {
+	for begin := time.Now(); ; sleep.For(ctx, redialEvery) {
 		conn, err := dialer.DialContext(ctx, "tcp", a.Coordinator)
 		left := a.Timeout - time.Since(begin)
 		switch {

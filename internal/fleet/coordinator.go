@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen"
 )
 
@@ -185,7 +186,7 @@ func (l *lobby) accept(ctx context.Context, listener net.Listener) {
 	for ctx.Err() == nil {
 		conn, err := listener.Accept()
 		if err != nil {
-			pause(ctx, pingEvery) // the process may be out of file descriptors
+			sleep.For(ctx, pingEvery) // the process may be out of file descriptors
 			continue
 		}
 		select {
@@ -244,11 +245,4 @@ func (l *lobby) admit(p *peer, hello message) error {
 func (l *lobby) refuse(p *peer, reason error) {
 	l.Log.Printf("refused agent %s: %v", p.name, reason)
 	p.refuse(reason)
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

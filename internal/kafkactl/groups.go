@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/sleep"
 )
 
 const coordinatorPoll = 100 * time.Millisecond
@@ -86,10 +88,8 @@ func (c *Client) group(ctx context.Context, name string) (*groupDetail, error) {
 		if !kerr.IsRetriable(err) {
 			return d, err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, coordinatorPoll) {
 			return nil, err
-		case <-time.After(coordinatorPoll):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/sleep"
 )
 
 // CleanerConfig holds the dependencies and the limits of a Cleaner.
@@ -151,7 +152,7 @@ func (c *Cleaner) Clean(ctx context.Context) {
 		if c.publish(); len(c.jobs)+len(waiting) == 0 {
 			return
 		} else if paused > 0 && paused == len(c.jobs) {
-			_ = sleep(ctx, busyInterval) // the loop checks the context
+			sleep.For(ctx, busyInterval) // the loop checks the context
 		}
 	}
 }

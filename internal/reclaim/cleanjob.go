@@ -11,6 +11,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/sleep"
 )
 
 // cleanJob is one round of compaction that this node runs as the leader of a partition.
@@ -84,8 +85,8 @@ func (j *cleanJob) awaitRoom(bytes int) error {
 		if time.Now().After(end) {
 			return fmt.Errorf("%w: the space that is reserved for compaction is used up", replica.ErrDiskFull)
 		}
-		if err := sleep(j.ctx, overloadPause); err != nil {
-			return err
+		if !sleep.For(j.ctx, overloadPause) {
+			return j.ctx.Err()
 		}
 	}
 	return nil
@@ -124,7 +125,8 @@ func (j *cleanJob) settle(bytesMax int) error {
 		if err == nil {
 			j.c.appended.Add(int64(len(oldest.entry)))
 		} else if errors.Is(err, replica.ErrOverloaded) {
-			if err = sleep(ctx, overloadPause); err == nil {
+			sleep.For(ctx, overloadPause)
+			if err = ctx.Err(); err == nil {
 				err = j.r.Settings().CheckPass(j.settings)
 			}
 			if err == nil {
@@ -178,18 +180,8 @@ func (p *pacer) spend(ctx context.Context, bytes int) error {
 		if p.owed <= 0 {
 			return ctx.Err()
 		}
-		if err := sleep(ctx, time.Duration(min(p.owed/rate, 1)*float64(time.Second))+time.Microsecond); err != nil {
-			return err
+		if !sleep.For(ctx, time.Duration(min(p.owed/rate, 1)*float64(time.Second))+time.Microsecond) {
+			return ctx.Err()
 		}
 	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
-	}
-	return ctx.Err()
 }

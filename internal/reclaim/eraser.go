@@ -14,6 +14,7 @@ import (
 	"dyno/internal/hosting"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
+	"dyno/internal/sleep"
 )
 
 // EraserConfig holds the dependencies of an Eraser.
@@ -257,8 +258,8 @@ func await(ctx context.Context, what string, done func() (bool, error)) error {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
-		if err := sleep(ctx, erasePoll); err != nil {
-			return err
+		if !sleep.For(ctx, erasePoll) {
+			return ctx.Err()
 		}
 	}
 	return fmt.Errorf("timeout while waiting for %s", what)

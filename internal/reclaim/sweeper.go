@@ -17,6 +17,7 @@ import (
 	"dyno/internal/hosting"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
+	"dyno/internal/sleep"
 	"dyno/wal"
 )
 
@@ -86,7 +87,7 @@ func (s *Sweeper) Freed() int64 {
 // Sweep frees the obsolete entries and the old refusals of all replicas. On leaders it also moves long lists of aborted
 // transactions from the partition's state into its log. Failures are reported, and the next call retries them.
 func (s *Sweeper) Sweep(ctx context.Context) {
-	for s.sweepOnce(ctx) && sleep(ctx, busyInterval) == nil {
+	for s.sweepOnce(ctx) && sleep.For(ctx, busyInterval) {
 	}
 }
 

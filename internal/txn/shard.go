@@ -16,6 +16,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
+	"dyno/internal/sleep"
 )
 
 // Config configures a Shard. All fields are required, except the shares.
@@ -259,9 +260,7 @@ const (
 // retry repeats an attempt until it succeeds. It returns false if the shard stops first.
 func (s *Shard) retry(attempt func() bool) bool {
 	for pause := markPauseMin; !attempt(); pause = min(2*pause, markPauseMax) {
-		select {
-		case <-time.After(pause):
-		case <-s.ctx.Done():
+		if !sleep.For(s.ctx, pause) {
 			return false
 		}
 	}
@@ -355,9 +354,7 @@ func (s *Shard) loadUntilDone() bool {
 		}
 		s.cfg.Logger.Error("failed to load transactions; will retry", "err", err)
 		problem.Attempt(s.cfg.Logger, problem.CoordinatorFailing, task, err)
-		select {
-		case <-time.After(timeoutInterval):
-		case <-s.ctx.Done():
+		if !sleep.For(s.ctx, timeoutInterval) {
 			return false
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/internal/access"
 	"dyno/internal/problem"
+	"dyno/internal/sleep"
 )
 
 // Access connects the node's access.Guard to the metadata, and implements kafka.AccessBackend. It also stores what the
@@ -74,7 +75,7 @@ func (a *Access) Publish(listeners string, log *slog.Logger) (*lifecycle.Loop, e
 	}
 	log.Info("will store the node's listeners and first user in the metadata later", "reason", err)
 	return lifecycle.Go(func(ctx context.Context) {
-		for lifecycle.Sleep(ctx, publishRetry) && publish(ctx) != nil {
+		for sleep.For(ctx, publishRetry) && publish(ctx) != nil {
 		}
 	}), nil
 }

@@ -7,10 +7,10 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
-	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/internal/hosting"
+	"dyno/internal/sleep"
 	"dyno/internal/txn"
 )
 
@@ -106,7 +106,7 @@ func (t *Transactions) awaitSites(ctx context.Context, h *hosting.Replica, index
 			return true
 		}
 		// The pause grows with the wait, so the polling adds at most a quarter to the round trip between the sites.
-		if !lifecycle.Sleep(ctx, max(time.Millisecond, time.Since(start)/4)) {
+		if !sleep.For(ctx, max(time.Millisecond, time.Since(start)/4)) {
 			return false
 		}
 	}

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"dyno/engine/ids"
-	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/placement"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/sleep"
 )
 
 // CreateTopics implements kafka.Backend. When it returns, this node hosts its replicas of the new topics, and the
@@ -60,7 +60,7 @@ func (b *Backend) awaitLeaders(ctx context.Context, topic ids.TopicID, from int)
 				break
 			}
 		}
-		if !ok || from >= len(t.Partitions) || !lifecycle.Sleep(ctx, firstElectionPoll) {
+		if !ok || from >= len(t.Partitions) || !sleep.For(ctx, firstElectionPoll) {
 			return
 		}
 	}

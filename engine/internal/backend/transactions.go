@@ -19,6 +19,7 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/sleep"
 	"dyno/internal/txn"
 )
 
@@ -204,7 +205,7 @@ func (t *Transactions) Join(ctx context.Context, j txn.Join) (startMS int64, cod
 		} else {
 			refreshed = t.backend.Meta.CatchUp(ctx) == nil
 		}
-		if !resp.Code.Retriable() || !lifecycle.Sleep(ctx, joinPause) {
+		if !resp.Code.Retriable() || !sleep.For(ctx, joinPause) {
 			return resp.StartMS, resp.Code
 		}
 	}
@@ -343,7 +344,7 @@ func (t *Transactions) veto(ctx context.Context, p txn.Producer) error {
 			n++
 		case !code.Retriable():
 			return fmt.Errorf("%w: the transaction of producer %d has committed", partition.ErrTransactionState, p.ID)
-		case !lifecycle.Sleep(ctx, joinPause):
+		case !sleep.For(ctx, joinPause):
 			return fmt.Errorf("%w: the coordinator of %s/%d does not answer", replica.ErrTimeout, txn.Topic, n)
 		}
 	}

@@ -14,10 +14,10 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
-	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/repair"
 	"dyno/engine/partition"
 	"dyno/internal/hosting"
+	"dyno/internal/sleep"
 )
 
 // Checksum is the response of GET /checksum: the CRC32C of a replica's stored record batches in [From, To). All
@@ -117,7 +117,7 @@ func awaitChecksum(ctx context.Context, h batchReader, from, to ids.Offset, gene
 	partBytes int64) (Checksum, error) {
 	limited, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	for (h.Offsets().HighWatermark < to || h.Generation().First < generation) && lifecycle.Sleep(limited, catchUpPoll) {
+	for (h.Offsets().HighWatermark < to || h.Generation().First < generation) && sleep.For(limited, catchUpPoll) {
 	}
 	if has := h.Generation().First; has < generation {
 		return Checksum{}, fmt.Errorf("%w: generation %d was requested, and the replica has generation %d",

@@ -8,11 +8,11 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
-	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
+	"dyno/internal/sleep"
 )
 
 const (
@@ -59,7 +59,7 @@ func Drain(ctx context.Context, cfg *Config, clients func() kafka.Stats) error {
 		if left == 0 {
 			break
 		}
-		if !lifecycle.Sleep(ctx, drainPoll) {
+		if !sleep.For(ctx, drainPoll) {
 			return fmt.Errorf("%w: %d leaderships could not be transferred", replica.ErrTimeout, left)
 		}
 	}
@@ -93,7 +93,7 @@ func (d drainer) waitUntilSafeToStop(ctx context.Context) {
 		if first {
 			d.Log.Info("delaying the stop: other replicas are not in sync yet", "partitions", left)
 		}
-		if !lifecycle.Sleep(ctx, drainPoll) {
+		if !sleep.For(ctx, drainPoll) {
 			return
 		}
 	}
@@ -136,7 +136,7 @@ func (d drainer) linger(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lingerMax)
 	defer cancel()
 	last, lastAt := requests(), time.Now()
-	for time.Since(lastAt) < lingerIdle && lifecycle.Sleep(ctx, drainPoll) {
+	for time.Since(lastAt) < lingerIdle && sleep.For(ctx, drainPoll) {
 		if now := requests(); now != last {
 			last, lastAt = now, time.Now()
 		}

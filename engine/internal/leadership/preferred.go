@@ -15,6 +15,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
 	"dyno/internal/hosting"
+	"dyno/internal/sleep"
 )
 
 // A partition's first replica is its preferred leader. Any other leader transfers the leadership once the preferred
@@ -94,7 +95,7 @@ func (e *Elector) ElectLeader(ctx context.Context, topic string, p ids.Partition
 		if err := r.Group.RequestTransfer(first.ID); err != nil && !errors.Is(err, replica.ErrNotLeader) {
 			return err
 		}
-		if !lifecycle.Sleep(ctx, electPoll) {
+		if !sleep.For(ctx, electPoll) {
 			return fmt.Errorf("%w: node %d does not lead %s-%d yet", replica.ErrTimeout, first.Node, topic, p)
 		}
 		if leader, _ := r.Leader(); leader == first.Node {
@@ -114,7 +115,7 @@ func (e *Elector) forward(ctx context.Context, topic ids.TopicID, p ids.Partitio
 			err := e.Client.Elect(ctx, leader, admin.Elect{Topic: t.Name, Partition: p})
 			return metastore.DecodeError(err, electionErrors...)
 		}
-		if !lifecycle.Sleep(ctx, electPoll) {
+		if !sleep.For(ctx, electPoll) {
 			return replica.ErrTimeout
 		}
 	}

@@ -45,16 +45,6 @@ func (l *Loop) Close() error {
 	return nil
 }
 
-// Sleep waits for d. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // Signal is a channel that wakes a background goroutine. It has capacity 1 and is never closed.
 type Signal chan struct{}
 

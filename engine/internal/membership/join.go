@@ -11,6 +11,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
+	"dyno/internal/sleep"
 )
 
 // admissionInterval is the pause between two attempts of a starting node to get admitted by the other nodes.
@@ -47,7 +48,7 @@ func (m *Manager) AwaitAdmission() (added bool, err error) {
 			m.Log.Info("waiting for a majority of the nodes: start the other nodes",
 				"listen", m.ListenAddr, "nodes", fmt.Sprint(m.Configured))
 		}
-		if !lifecycle.Sleep(ctx, admissionInterval) {
+		if !sleep.For(ctx, admissionInterval) {
 			return false, fmt.Errorf("join cluster %q: %w: no majority of the nodes %v answered; start the other "+
 				"nodes, correct --peers, or check that they can reach the --raft address",
 				m.Dir.ClusterID, lifecycle.ErrNotReady, m.Configured)

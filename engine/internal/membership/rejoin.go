@@ -14,6 +14,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
+	"dyno/internal/sleep"
 	"dyno/wal"
 )
 
@@ -120,7 +121,7 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 			logged = last.Error()
 			m.Log.Warn(waitingForReadmission, "err", last)
 		}
-		if !lifecycle.Sleep(ctx, rejoinInterval) {
+		if !sleep.For(ctx, rejoinInterval) {
 			return nil, fmt.Errorf("%w: no majority of the other nodes readmitted this node: %v; %s",
 				lifecycle.ErrNotReady, last, recoverAdvice)
 		}

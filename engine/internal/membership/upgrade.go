@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"dyno/engine/ids"
-	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
+	"dyno/internal/sleep"
 )
 
 // The cluster feature level (metadata/level.go) keeps nodes from writing data that an older dyno cannot read. An
@@ -33,7 +33,7 @@ const (
 func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
 	for {
 		level, err = m.upgradeOnce(ctx)
-		if !errors.Is(err, metadata.ErrStaleBroker) || !lifecycle.Sleep(ctx, upgradeRetry) {
+		if !errors.Is(err, metadata.ErrStaleBroker) || !sleep.For(ctx, upgradeRetry) {
 			return level, err
 		}
 	}
@@ -74,7 +74,7 @@ func (m *Manager) levelOf(ctx context.Context, node ids.NodeID) (int, error) {
 		if err == nil {
 			return max(w.Level, metadata.LevelFirst), nil
 		}
-		if !lifecycle.Sleep(ctx, upgradeRetry) {
+		if !sleep.For(ctx, upgradeRetry) {
 			return 0, err
 		}
 	}

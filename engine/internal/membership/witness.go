@@ -19,6 +19,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/multiraft"
 	"dyno/internal/problem"
+	"dyno/internal/sleep"
 	"dyno/wal"
 )
 
@@ -190,7 +191,7 @@ func (m *Manager) CheckRollback() error {
 // StartAsking starts the goroutine that asks the nodes that CheckRollback has not reached, once they send a message.
 func (m *Manager) StartAsking() *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
-		for w := &m.witness; ; lifecycle.Sleep(ctx, admissionInterval) {
+		for w := &m.witness; ; sleep.For(ctx, admissionInterval) {
 			select {
 			case <-ctx.Done():
 				return
@@ -221,7 +222,7 @@ func (m *Manager) StartSavingMarks() *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
 		var saved map[ids.NodeID]admin.Mark
 		for w, running := &m.witness, true; running; {
-			running = lifecycle.Sleep(ctx, marksEvery)
+			running = sleep.For(ctx, marksEvery)
 			img := m.Meta.Image()
 			w.mu.Lock()
 			maps.DeleteFunc(w.marks, func(node ids.NodeID, _ admin.Mark) bool { return img.Stranger(node) })

@@ -10,6 +10,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/lifecycle"
+	"dyno/internal/sleep"
 	"dyno/wal"
 )
 
@@ -63,7 +64,7 @@ func (r *Repairer) Metadata(ctx context.Context) error {
 		if !logged {
 			r.Log.Warn("the metadata is damaged; waiting for a node that has a good copy", "reason", damage[0].Reason)
 		}
-		if !lifecycle.Sleep(ctx, pauseMin) {
+		if !sleep.For(ctx, pauseMin) {
 			return fmt.Errorf("%w: the metadata is damaged: %s", lifecycle.ErrNotReady, damage[0].Reason)
 		}
 	}

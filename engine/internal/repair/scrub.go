@@ -12,10 +12,10 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
-	"dyno/engine/internal/lifecycle"
 	"dyno/internal/hosting"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
+	"dyno/internal/sleep"
 	"dyno/wal"
 )
 
@@ -64,7 +64,7 @@ func (r *Repairer) scrub(ctx context.Context) {
 		if at.Group == 0 {
 			pause = max(pause, min(r.ScrubEvery-time.Since(at.Began), r.ScrubEvery))
 		}
-		if !lifecycle.Sleep(ctx, pause) {
+		if !sleep.For(ctx, pause) {
 			return
 		}
 		if at.Group == 0 {
@@ -105,7 +105,7 @@ func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) error
 		r.setPosition(at)
 		r.scrubbedBytes.Add(p.bytes)
 		cost := max(p.bytes, p.reads*readCost)
-		lifecycle.Sleep(ctx, time.Duration(cost*int64(time.Second)/r.ScrubBytesPerSecond))
+		sleep.For(ctx, time.Duration(cost*int64(time.Second)/r.ScrubBytesPerSecond))
 	})
 	if err == nil && t.open != nil {
 		if err = t.open.Files.CheckEmptyFile(); hosting.IsDamage(err) {

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/sleep"
 )
 
 // firstClient is the lowest of the 100 IDs of client hosts.
@@ -73,18 +75,11 @@ func (r *run) produce(ctx context.Context, id int) {
 			r.facts.ack(position{p, rec.Offset}, value)
 		})
 		if rng.IntN(4) == 0 {
-			pause(ctx, time.Duration(rng.IntN(60))*time.Millisecond)
+			sleep.For(ctx, time.Duration(rng.IntN(60))*time.Millisecond)
 		}
 	}
 	if err := cl.Flush(r.timeout()); err != nil {
 		r.t.violation("flush producer %d: %v", id, err)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -101,7 +96,7 @@ func (r *run) churnMembers(ctx context.Context, group string, slot int) {
 		life, cancel := context.WithTimeout(ctx, length)
 		r.runMember(life, h, group, rng)
 		cancel()
-		pause(ctx, time.Duration(rng.IntN(2000))*time.Millisecond)
+		sleep.For(ctx, time.Duration(rng.IntN(2000))*time.Millisecond)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
@@ -269,10 +270,8 @@ func eventually(ctx context.Context, f func() error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, 100*time.Millisecond) {
 			return err
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing/synctest"
 	"time"
+
+	"dyno/internal/sleep"
 )
 
 // collectEvery is the number of network deliveries between two garbage collections. Unlike the size of the heap, that
@@ -18,7 +20,7 @@ func startCollector(t *trace) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for ; ctx.Err() == nil; pause(ctx, time.Second) {
+		for ; ctx.Err() == nil; sleep.For(ctx, time.Second) {
 			if t.deliveries.Load() >= collectEvery {
 				synctest.Wait()
 				t.deliveries.Store(0)

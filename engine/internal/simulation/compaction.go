@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"dyno/internal/sleep"
 )
 
 const (
@@ -112,7 +114,7 @@ func (r *run) updateKeys(ctx context.Context) {
 		return
 	}
 	defer cl.Close()
-	for ; ctx.Err() == nil; pause(ctx, between(rng, 0, 200*time.Millisecond)) {
+	for ; ctx.Err() == nil; sleep.For(ctx, between(rng, 0, 200*time.Millisecond)) {
 		p := compactedParts[rng.IntN(len(compactedParts))]
 		for range 1 + rng.IntN(10) {
 			cl.Produce(context.Background(), r.history.add(newWrite(rng, p, always)), func(rec *kgo.Record, err error) {
@@ -142,7 +144,7 @@ func (r *run) sampleReplicas(ctx context.Context) {
 		return
 	}
 	defer cl.Close()
-	for rng := r.newRand(13); ctx.Err() == nil; pause(ctx, between(rng, 0, 300*time.Millisecond)) {
+	for rng := r.newRand(13); ctx.Err() == nil; sleep.For(ctx, between(rng, 0, 300*time.Millisecond)) {
 		v := view{part: historyParts[rng.IntN(len(historyParts))], node: 1 + rng.IntN(len(r.c.nodes))}
 		if !v.compacted() || rng.IntN(4) == 0 { // the read may begin inside a transaction or at a removed offset
 			v.from = max(0, r.history.end(v.part)-rng.Int64N(200))
@@ -286,7 +288,7 @@ func (r *run) awaitViews(ctx context.Context, parts []part, checked property, ch
 				}
 			}
 			if err != nil {
-				pause(ctx, wait) // each attempt reads whole replicas
+				sleep.For(ctx, wait) // each attempt reads whole replicas
 				wait += 100 * time.Millisecond
 			}
 			return err

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -38,7 +39,7 @@ func (r *run) injectDamage(ctx context.Context) {
 	v.unlucky = r.c.founders[v.rng.IntN(len(r.c.founders))]
 	meanPause := time.Duration(100+v.rng.IntN(1500)) * time.Millisecond
 	for {
-		if pause(ctx, time.Duration(v.rng.Int64N(int64(2*meanPause)))); ctx.Err() != nil {
+		if sleep.For(ctx, time.Duration(v.rng.Int64N(int64(2*meanPause)))); ctx.Err() != nil {
 			return
 		}
 		if v.rng.IntN(3) == 0 {
@@ -256,7 +257,7 @@ func (r *run) verifyRepaired(ctx context.Context) error {
 				passes[n.id] = s.ScrubPasses
 			}
 			if done := s.ScrubPasses - passes[n.id]; len(s.Damage) > 0 || done < 2 {
-				pause(ctx, time.Second)
+				sleep.For(ctx, time.Second)
 				return fmt.Errorf("after %d passes of the scrub, this damage is left: %+v", done, s.Damage)
 			}
 			return nil

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/internal/sleep"
 )
 
 // injectFaults injects random faults until ctx is done. Faults may overlap.
@@ -12,7 +13,7 @@ func (r *run) injectFaults(ctx context.Context) {
 	rng := r.newRand(1)
 	meanPause := time.Duration(500 + rng.IntN(5000)) // mean pause between faults, in milliseconds
 	for {
-		pause(ctx, time.Duration(rng.Int64N(int64(2*meanPause*time.Millisecond))))
+		sleep.For(ctx, time.Duration(rng.Int64N(int64(2*meanPause*time.Millisecond))))
 		if ctx.Err() != nil {
 			return
 		}
@@ -67,7 +68,7 @@ const diskBytes = 1 << 40
 // fillDisks repeatedly fills the disk of a random node for some seconds, until ctx is done.
 func (r *run) fillDisks(ctx context.Context) {
 	for rng := r.newRand(14); ; {
-		if pause(ctx, between(rng, 0, r.cfg.Length)); ctx.Err() != nil {
+		if sleep.For(ctx, between(rng, 0, r.cfg.Length)); ctx.Err() != nil {
 			return
 		}
 		n := r.c.founders[rng.IntN(len(r.c.founders))]
@@ -77,7 +78,7 @@ func (r *run) fillDisks(ctx context.Context) {
 		r.facts.fault("full disk")
 		free, _ := n.currentDisk().Free(dataDir)
 		n.currentDisk().SetRoom(diskBytes - free + rng.Int64N(segmentBytes))
-		pause(ctx, between(rng, 0, 8*time.Second))
+		sleep.For(ctx, between(rng, 0, 8*time.Second))
 		n.currentDisk().SetRoom(diskBytes)
 	}
 }
@@ -96,7 +97,7 @@ func (r *run) clearFaults() {
 // fault instead.
 func (r *run) later(ctx context.Context, after time.Duration, f func()) {
 	r.c.tasks.Go(func() {
-		pause(ctx, after)
+		sleep.For(ctx, after)
 		if ctx.Err() == nil {
 			f()
 		}

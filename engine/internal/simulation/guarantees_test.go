@@ -18,6 +18,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/sleep"
 )
 
 // inCluster runs f in a synctest bubble, with a serving cluster and a client.
@@ -86,7 +87,7 @@ func TestWipedWhileAnotherIsDown(t *testing.T) {
 		}
 		wiped.start()
 		behind.start()
-		pause(r.timeout(), time.Minute)
+		sleep.For(r.timeout(), time.Minute)
 		if !wiped.starting() || !behind.starting() {
 			t.Fatalf("the nodes did not wait for the third node: node %d: %v, node %d, which was wiped: %v", behind.id,
 				behind.checkReady(), wiped.id, wiped.checkReady())
@@ -117,7 +118,7 @@ func TestLeaderCountsByItself(t *testing.T) {
 		if _, err := kadm.NewClient(cl).CreateTopic(r.timeout(), 3, 3, configs, "t"); err != nil {
 			t.Fatal(err)
 		}
-		pause(r.timeout(), 10*time.Second) // each node leads its preferred partitions and has published that
+		sleep.For(r.timeout(), 10*time.Second) // each node leads its preferred partitions and has published that
 		silent := r.controller(t, 1)
 		parts := r.layout(t, silent).Partitions
 		p := parts[slices.IndexFunc(parts, func(p engine.PartitionLayout) bool { return int(p.Leader) != silent })]
@@ -139,7 +140,7 @@ func TestLeaderCountsByItself(t *testing.T) {
 		}
 		r.c.net.cut(leader, silent, true)
 		r.c.net.cut(silent, leader, true)
-		pause(r.timeout(), 15*time.Second)
+		sleep.For(r.timeout(), 15*time.Second)
 		for _, now := range r.layout(t, leader).Partitions {
 			if now.Partition == p.Partition && len(now.ISR) != 3 {
 				t.Fatalf("the leader's metadata has %v in sync, want all", now.ISR)
@@ -168,9 +169,9 @@ func TestDrainEnds(t *testing.T) {
 				if _, err := kadm.NewClient(cl).CreateTopic(r.timeout(), 9, 3, nil, "t"); err != nil {
 					t.Fatal(err)
 				}
-				pause(r.timeout(), 10*time.Second) // each node leads its preferred partitions
+				sleep.For(r.timeout(), 10*time.Second) // each node leads its preferred partitions
 				r.c.isolate(c.away)
-				pause(r.timeout(), 20*time.Second)
+				sleep.For(r.timeout(), 20*time.Second)
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 				defer cancel()
 				began := time.Now()
@@ -181,7 +182,7 @@ func TestDrainEnds(t *testing.T) {
 				if c.heir == 0 {
 					return
 				}
-				pause(r.timeout(), 2*time.Second) // new leaders are published
+				sleep.For(r.timeout(), 2*time.Second) // new leaders are published
 				for _, p := range r.layout(t, int(c.heir)).Partitions {
 					if p.Leader != c.heir {
 						t.Errorf("partition %d is led by node %d, want %d", p.Partition, p.Leader, c.heir)
@@ -199,7 +200,7 @@ func TestTwoStop(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.c.isolate(3)
-		pause(r.timeout(), 20*time.Second)
+		sleep.For(r.timeout(), 20*time.Second)
 		one, two := r.c.nodes[0].proc.run, r.c.nodes[1].proc.run
 		terms := func() (out []ids.Term) {
 			for _, p := range one.Status().Replicas {
@@ -209,7 +210,7 @@ func TestTwoStop(t *testing.T) {
 		}
 		before, first := terms(), make(chan error, 1)
 		go func() { first <- two.Drain(r.timeout()) }()
-		pause(r.timeout(), time.Second) // node 2 is now waiting for node 3
+		sleep.For(r.timeout(), time.Second) // node 2 is now waiting for node 3
 		if err := errors.Join(one.Drain(r.timeout()), <-first); err != nil {
 			t.Fatal(err)
 		}
@@ -235,9 +236,9 @@ func TestPlanOfAFormerController(t *testing.T) {
 				fmt.Sprint("/cluster/rebalance?fewer_racks=true&empty=", other))
 			planned <- err
 		}()
-		pause(r.timeout(), time.Second)
+		sleep.For(r.timeout(), time.Second)
 		r.c.isolate(first)
-		pause(r.timeout(), 2*time.Second)
+		sleep.For(r.timeout(), 2*time.Second)
 		if now := r.controller(t, slow); now == first {
 			t.Fatalf("node %d is still the controller", first)
 		}
@@ -245,7 +246,7 @@ func TestPlanOfAFormerController(t *testing.T) {
 		if err := <-planned; err == nil || !strings.Contains(err.Error(), engine.ErrRebalance.Error()) {
 			t.Errorf("the plan of a former controller: %v, want ErrRebalance", err)
 		}
-		pause(r.timeout(), 5*time.Second)
+		sleep.For(r.timeout(), 5*time.Second)
 		s := r.layout(t, slow)
 		for _, b := range s.Brokers {
 			if b.State != "serving" || b.Holds != 1 {
@@ -263,7 +264,7 @@ func TestReady(t *testing.T) {
 		if err := produce(r.timeout(), cl, "t", "one"); err != nil {
 			t.Fatal(err)
 		}
-		pause(r.timeout(), 10*time.Second)
+		sleep.For(r.timeout(), 10*time.Second)
 		ready := func(id int) error { _, err := r.request(r.timeout(), http.MethodGet, id, "/readyz"); return err }
 		controller := r.controller(t, 1)
 		leader := controller%3 + 1 // not the controller: a node that cannot reach the controller does not start
@@ -273,12 +274,12 @@ func TestReady(t *testing.T) {
 		if _, err := kadm.NewClient(cl).AlterPartitionAssignments(r.timeout(), want); err != nil {
 			t.Fatal(err)
 		}
-		pause(r.timeout(), 30*time.Second)
+		sleep.For(r.timeout(), 30*time.Second)
 		if now := int(r.layout(t, 1).Partitions[0].Leader); now != leader {
 			t.Fatalf("node %d leads, want %d", now, leader)
 		}
 		last.cutPower()
-		pause(r.timeout(), 15*time.Second)
+		sleep.For(r.timeout(), 15*time.Second)
 		r.c.net.cut(leader, last.id, true)
 		r.c.net.cut(last.id, leader, true)
 		if err := r.c.serve(r.timeout(), []*node{last}); err != nil {

@@ -15,6 +15,7 @@ import (
 	"dyno/engine"
 	"dyno/engine/events"
 	"dyno/engine/replica"
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
@@ -49,13 +50,13 @@ func (r *run) underLoad(mishap func() error) error {
 	clients.Go(func() { r.updateKeys(ctx) })
 	clients.Go(func() { r.sampleReplicas(ctx) })
 	clients.Go(func() {
-		for ; ctx.Err() == nil; pause(ctx, 300*time.Millisecond) {
+		for ; ctx.Err() == nil; sleep.For(ctx, 300*time.Millisecond) {
 			_ = r.commitKeys(r.timeout(), writtenParts) // the history allows for an unknown outcome
 		}
 	})
-	pause(ctx, 200*time.Millisecond)
+	sleep.For(ctx, 200*time.Millisecond)
 	err := mishap()
-	pause(ctx, time.Second)
+	sleep.For(ctx, time.Second)
 	stop()
 	if clients.Wait(); err != nil {
 		return err
@@ -66,7 +67,7 @@ func (r *run) underLoad(mishap func() error) error {
 // rollBack takes a snapshot of a running node's disk, and later restarts the node from that snapshot.
 func (r *run) rollBack(n *node, rng *rand.Rand) error {
 	snapshot := n.currentDisk().Crash(rng.Uint64())
-	pause(r.timeout(), between(rng, time.Second, 2*time.Second)) // the other nodes see the WAL grow
+	sleep.For(r.timeout(), between(rng, time.Second, 2*time.Second)) // the other nodes see the WAL grow
 	r.t.note("node %d", n.id)
 	r.facts.fault("disk rolled back")
 	n.cutPower()
@@ -74,7 +75,7 @@ func (r *run) rollBack(n *node, rng *rand.Rand) error {
 	n.disk = snapshot
 	n.rolledBack.Store(true)
 	n.mu.Unlock()
-	pause(r.timeout(), between(rng, 0, time.Second))
+	sleep.For(r.timeout(), between(rng, 0, time.Second))
 	return r.c.serve(r.timeout(), []*node{n})
 }
 
@@ -113,7 +114,7 @@ func (r *run) loseWAL(n *node, rng *rand.Rand) error {
 			return err
 		}
 	}
-	pause(r.timeout(), between(rng, 0, time.Second))
+	sleep.For(r.timeout(), between(rng, 0, time.Second))
 	n.start()
 	err := eventually(r.timeout(), func() error {
 		if wholeDirectory && errors.Is(n.checkReady(), engine.ErrWiped) { // follow the advice of the error
@@ -124,7 +125,7 @@ func (r *run) loseWAL(n *node, rng *rand.Rand) error {
 		return n.checkReady()
 	})
 	if err == nil && rng.IntN(2) == 0 {
-		pause(r.timeout(), between(rng, 0, 500*time.Millisecond))
+		sleep.For(r.timeout(), between(rng, 0, 500*time.Millisecond))
 		n.cutPower()
 		n.start()
 	}
@@ -138,7 +139,7 @@ func (r *run) shrinkDamaged(rng *rand.Rand) error {
 	var n *node
 	var p position
 	for value := ""; n == nil; {
-		if pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
+		if sleep.For(ctx, 100*time.Millisecond); ctx.Err() != nil {
 			return errors.New("found no batch to damage")
 		}
 		if p, value, _ = r.facts.anyAcked(rng); p.topic == "a" { // the other topic needs replicas on two sites
@@ -169,6 +170,6 @@ func (r *run) move(ctx context.Context, p part, to ...int32) error {
 	}); err != nil {
 		return fmt.Errorf("move %v to %v: %w", p, to, err)
 	}
-	pause(ctx, 500*time.Millisecond) // all nodes and the client's cache learn of the move
+	sleep.For(ctx, 500*time.Millisecond) // all nodes and the client's cache learn of the move
 	return r.settle(ctx)
 }

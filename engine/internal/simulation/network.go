@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"dyno/internal/sleep"
 )
 
 // network carries bytes between hosts as TCP does: in order and with a delay. While a link is cut, nothing is
@@ -90,10 +92,8 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	for {
 		pause, cut := h.net.dialDelay(h, to)
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pause) {
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
-		case <-time.After(pause):
 		}
 		if !cut {
 			return h.net.connect(h, to, addr)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"dyno/internal/sleep"
 )
 
 // operate performs random administrative operations until ctx is done. It moves replicas, creates and deletes topics,
@@ -18,7 +20,7 @@ import (
 func (r *run) operate(ctx context.Context) {
 	rng := r.newRand(2)
 	for number := 0; ; number++ {
-		pause(ctx, time.Duration(rng.IntN(3000))*time.Millisecond)
+		sleep.For(ctx, time.Duration(rng.IntN(3000))*time.Millisecond)
 		if ctx.Err() != nil {
 			return
 		}
@@ -72,7 +74,7 @@ func (r *run) operate(ctx context.Context) {
 func (r *run) churnNode(ctx context.Context, n *node) {
 	rng := r.newRand(4)
 	for {
-		pause(ctx, time.Duration(rng.IntN(8000))*time.Millisecond)
+		sleep.For(ctx, time.Duration(rng.IntN(8000))*time.Millisecond)
 		if ctx.Err() != nil {
 			return
 		}
@@ -125,7 +127,7 @@ func (r *run) changeMembership(path, done string) bool {
 			r.t.violation("%s: no response: %v", path, err)
 			return false
 		}
-		pause(ctx, 100*time.Millisecond)
+		sleep.For(ctx, 100*time.Millisecond)
 	}
 }
 
@@ -148,7 +150,7 @@ func (r *run) watch(ctx context.Context, group string) {
 		once, cancel := context.WithTimeout(ctx, 5*time.Second)
 		_, _ = r.offsets(once, group) // the group may have no coordinator at the moment
 		cancel()
-		pause(ctx, 50*time.Millisecond)
+		sleep.For(ctx, 50*time.Millisecond)
 	}
 }
 
@@ -169,7 +171,7 @@ func (r *run) offsets(ctx context.Context, group string) (kadm.OffsetResponses, 
 			r.t.count(offsetsKept)
 			continue
 		}
-		pause(ctx, 200*time.Millisecond) // the response to a commit that lowered the offset may be in flight
+		sleep.For(ctx, 200*time.Millisecond) // the response to a commit that lowered the offset may be in flight
 		if _, now := r.facts.committed(group); now == rewinds {
 			r.t.expect(offsetsKept, false, "group %s: offset of %v is %d, but %d was accepted", group, p, at.At, o)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/admin"
+	"dyno/internal/sleep"
 )
 
 // loseNodes permanently destroys at least half of the nodes while clients write and a partition moves, and then forces
@@ -50,7 +51,7 @@ func (r *run) loseNodes() error {
 	delete(surviving, p)
 	move.Assign(p.topic, p.partition, []int32{int32(left[0].id), int32(lost[0].id), int32(lost[len(lost)-1].id)})
 	_, _ = r.admin.AlterPartitionAssignments(work, move) // the move may be rejected
-	pause(work, time.Duration(rng.IntN(300))*time.Millisecond)
+	sleep.For(work, time.Duration(rng.IntN(300))*time.Millisecond)
 	var ids []string
 	for _, n := range lost {
 		n.destroy()
@@ -63,7 +64,7 @@ func (r *run) loseNodes() error {
 		}
 	}
 	r.facts.fault("nodes lost")
-	pause(work, time.Duration(rng.IntN(15_000))*time.Millisecond)
+	sleep.For(work, time.Duration(rng.IntN(15_000))*time.Millisecond)
 	stop()
 	writers.Wait()
 	loss, err := r.forceRecovery(left[0].id, strings.Join(ids, ","))
@@ -92,7 +93,7 @@ func (r *run) prepareLoss(survivors []*node) (map[part]int64, error) {
 			surviving[part{replica.Topic, int32(replica.Partition)}] = int64(replica.HighWatermark)
 		}
 	}
-	defer pause(ctx, 200*time.Millisecond) // the slowest replica gets the records too
+	defer sleep.For(ctx, 200*time.Millisecond) // the slowest replica gets the records too
 	parts := among(historyParts, surviving)
 	return surviving, errors.Join(r.commitKeys(ctx, parts), r.abandonKeys(ctx, parts))
 }

@@ -15,6 +15,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/admin"
+	"dyno/internal/sleep"
 )
 
 // TestLostSite permanently loses one of two sites. The nodes of the other site must recover, even if they are a
@@ -42,7 +43,7 @@ func loseSite(t *testing.T, r *run, cl *kgo.Client, alive []int, restarted bool)
 		}
 		r.fill(t, cl, topic, "before")
 	}
-	pause(r.timeout(), 2*time.Second) // let the leaders publish their state to the metadata
+	sleep.For(r.timeout(), 2*time.Second) // let the leaders publish their state to the metadata
 	var left []*node
 	lost := ""
 	for _, n := range c.founders {
@@ -58,7 +59,7 @@ func loseSite(t *testing.T, r *run, cl *kgo.Client, alive []int, restarted bool)
 	for _, n := range left {
 		n.start()
 	}
-	pause(r.timeout(), 20*time.Second)
+	sleep.For(r.timeout(), 20*time.Second)
 
 	loss := r.lose(t, alive[0], "dry=true&lost="+lost)
 	if loss.Metadata != (len(alive) < 3) || loss.Whole == 0 || loss.Behind.Count+loss.Gone.Count == 0 {

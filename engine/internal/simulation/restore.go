@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/backup"
+	"dyno/internal/sleep"
 )
 
 // store is an in-memory backup.Place that injects latency and errors. A Put may fail after it has stored the object.
@@ -37,7 +38,7 @@ func (s *store) roundTrip(ctx context.Context) error {
 	s.mu.Lock()
 	wait, fails := time.Duration(s.rng.IntN(200))*time.Millisecond, s.rng.IntN(50) == 0
 	s.mu.Unlock()
-	pause(ctx, wait)
+	sleep.For(ctx, wait)
 	if fails {
 		return errStore
 	}
@@ -108,7 +109,7 @@ func (c *completedBackup) end(p part) int64 {
 // takeBackups takes backups until ctx is done. A random timeout interrupts some of the backups.
 func (r *run) takeBackups(ctx context.Context) {
 	for rng := r.newRand(7); ctx.Err() == nil; {
-		pause(ctx, time.Duration(rng.IntN(10_000))*time.Millisecond)
+		sleep.For(ctx, time.Duration(rng.IntN(10_000))*time.Millisecond)
 		once, cancel := context.WithTimeout(ctx, time.Duration(rng.IntN(20_000))*time.Millisecond)
 		if err := r.backUp(once); err != nil {
 			r.t.note("backup: %v", err)
@@ -135,7 +136,7 @@ func (r *run) backUp(ctx context.Context) (err error) {
 		return err
 	}
 	// The response to a commit that lowered an offset may still be in flight, so wait for it.
-	pause(context.Background(), 200*time.Millisecond)
+	sleep.For(context.Background(), 200*time.Millisecond)
 	if _, now := r.facts.committed(""); now != rewinds {
 		c.offsets = nil
 	}
@@ -250,7 +251,7 @@ type droppingConn struct {
 func (b droppingConn) Write(p []byte) (int, error) {
 	n, err := b.Conn.Write(p)
 	if err == nil && kmsg.Key(binary.BigEndian.Uint16(p[4:])) == kmsg.Produce && b.sent.Add(1)%4 == 0 {
-		pause(context.Background(), 50*time.Millisecond)
+		sleep.For(context.Background(), 50*time.Millisecond)
 		err = b.Close()
 	}
 	return n, err
@@ -269,7 +270,7 @@ func (r *run) runEarlyClient(cl *kgo.Client) {
 		})
 	}
 	for ctx.Err() == nil && cl.PollFetches(ctx).NumRecords() == 0 {
-		pause(ctx, 100*time.Millisecond)
+		sleep.For(ctx, 100*time.Millisecond)
 	}
 	r.store.mu.Lock()
 	r.store.served = true

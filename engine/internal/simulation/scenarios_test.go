@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"dyno/internal/sleep"
 )
 
 // scene is a cluster of three nodes without random faults, on which a scenario runs. A scenario only causes events. The
@@ -46,7 +48,7 @@ func (s scene) must(err error) {
 	}
 }
 
-func (s scene) wait(d time.Duration) { pause(context.Background(), d) }
+func (s scene) wait(d time.Duration) { sleep.For(context.Background(), d) }
 
 func (s scene) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := s.newClient(s.newHost(), opts...)

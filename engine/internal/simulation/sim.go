@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"dyno/internal/sleep"
 )
 
 // Config configures one simulation run. A zero field selects the default.
@@ -141,7 +143,7 @@ func (r *run) withCluster(nodes, started int, configs map[string]string, f func(
 func (r *run) runSecondStage() error {
 	ctx := r.timeout()
 	for r.upgrade(ctx, 1); r.level.Load() == 0 && ctx.Err() == nil; r.upgrade(ctx, 1) {
-		pause(ctx, time.Second)
+		sleep.For(ctx, time.Second)
 	}
 	if r.history == nil {
 		r.c.clocks.catchUp()

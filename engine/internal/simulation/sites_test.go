@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/sleep"
 )
 
 // TestSites checks the behavior that docs/cluster.md describes for two sites with a round trip of 30 ms. The smaller
@@ -29,8 +31,8 @@ func TestSites(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		pause(r.timeout(), time.Second) // let all replicas learn which records are visible
-		small := 2                      // nodes 1 and 3 are the other site
+		sleep.For(r.timeout(), time.Second) // let all replicas learn which records are visible
+		small := 2                          // nodes 1 and 3 are the other site
 		for _, other := range []int{1, 3, near.id} {
 			c.net.cut(small, other, true)
 			c.net.cut(other, small, true)
@@ -41,7 +43,7 @@ func TestSites(t *testing.T) {
 		waits := make(chan error, 1)
 		cl.Produce(r.timeout(), &kgo.Record{Topic: "both", Value: []byte("waits")},
 			func(_ *kgo.Record, err error) { waits <- err })
-		pause(r.timeout(), 30*time.Second)
+		sleep.For(r.timeout(), 30*time.Second)
 		select {
 		case err := <-waits:
 			t.Fatalf("produce returned while only one site had the record: %v", err)

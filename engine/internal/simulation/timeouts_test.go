@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine"
+	"dyno/internal/sleep"
 )
 
 // TestTimeouts checks that a leader that is unreachable for one second is replaced with the LAN preset, and kept with
@@ -38,9 +39,9 @@ func TestTimeouts(t *testing.T) {
 					c.net.cut(before, n.id, true)
 					c.net.cut(n.id, before, true)
 				}
-				pause(r.timeout(), time.Second)
+				sleep.For(r.timeout(), time.Second)
 				c.net.heal()
-				pause(r.timeout(), time.Second)
+				sleep.For(r.timeout(), time.Second)
 				if after := r.controller(t, 1); (after == before) != kept {
 					t.Errorf("node %d led before, and node %d after", before, after)
 				}
@@ -53,7 +54,7 @@ func TestTimeouts(t *testing.T) {
 func TestCutOffLeaderAnswersListOffsets(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, r *run, cl *kgo.Client) {
 		r.create(t, cl, "t", "1")
-		pause(r.timeout(), 10*time.Second) // The partition becomes idle.
+		sleep.For(r.timeout(), 10*time.Second) // The partition becomes idle.
 		topics, err := kadm.NewClient(cl).ListTopics(r.timeout(), "t")
 		if err != nil {
 			t.Fatal(err)

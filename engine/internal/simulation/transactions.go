@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"dyno/internal/sleep"
 )
 
 const (
@@ -133,7 +135,7 @@ func (r *run) transact(ctx context.Context, slot int) {
 	defer zombies.Wait()
 	fenced := make(chan bool, 1) // tells the previous producer whether its successor has taken over the id
 	defer func() { fenced <- false }()
-	for rng, number := r.newRand(4000+slot), 0; ctx.Err() == nil; pause(ctx, 50*time.Millisecond) {
+	for rng, number := r.newRand(4000+slot), 0; ctx.Err() == nil; sleep.For(ctx, 50*time.Millisecond) {
 		p, opts := r.newProducer(ctx, fmt.Sprintf("writer-%d-%d", slot, number), rng)
 		var err error
 		if p.cl, err = kgo.NewClient(opts...); err != nil {
@@ -171,7 +173,7 @@ func (p *producer) runTransactions(ctx context.Context) error {
 		}
 		err := p.sendRandom(ctx)
 		for err == nil && p.rng.IntN(3) == 0 {
-			pause(ctx, between(p.rng, 0, 100*time.Millisecond))
+			sleep.For(ctx, between(p.rng, 0, 100*time.Millisecond))
 			err = p.sendRandom(ctx)
 		}
 		if left == 0 || ctx.Err() != nil || err != nil && p.old { // a failed batch could arrive in the next transaction
@@ -180,7 +182,7 @@ func (p *producer) runTransactions(ctx context.Context) error {
 		switch fate := p.rng.IntN(200); {
 		case err != nil:
 		case fate == 0: // the commit races with the timeout
-			pause(ctx, between(p.rng, transactionTimeout, transactionTimeout+time.Second))
+			sleep.For(ctx, between(p.rng, transactionTimeout, transactionTimeout+time.Second))
 		case fate < 3:
 			err = p.sendToDeletedTopic(ctx)
 		case fate < 6:
@@ -189,7 +191,7 @@ func (p *producer) runTransactions(ctx context.Context) error {
 		if err := p.end(ctx, err == nil && p.rng.IntN(4) > 0); err != nil {
 			return err
 		}
-		pause(ctx, between(p.rng, 0, 100*time.Millisecond))
+		sleep.For(ctx, between(p.rng, 0, 100*time.Millisecond))
 	}
 }
 
@@ -221,7 +223,7 @@ func (p *producer) sendToDeletedTopic(ctx context.Context) error {
 // the id, the zombie tries to commit that transaction and a new transaction. No record of either may become visible.
 func (p *producer) runZombie(ctx context.Context, fenced <-chan bool) {
 	defer p.cl.Close()
-	pause(ctx, between(p.rng, 50*time.Millisecond, 60*time.Millisecond)) // the successor starts now
+	sleep.For(ctx, between(p.rng, 50*time.Millisecond, 60*time.Millisecond)) // the successor starts now
 	for range p.rng.IntN(3) {
 		_ = p.sendRandom(ctx) // errors are expected
 	}
@@ -240,7 +242,7 @@ func (p *producer) runZombie(ctx context.Context, fenced <-chan bool) {
 // churnCopiers runs a series of group members until ctx is done. They copy the ledger exactly once, by committing their
 // offsets in the transactions that hold the copies.
 func (r *run) churnCopiers(ctx context.Context, slot int) {
-	for rng := r.newRand(5000 + slot); ctx.Err() == nil; pause(ctx, between(rng, 0, time.Second)) {
+	for rng := r.newRand(5000 + slot); ctx.Err() == nil; sleep.For(ctx, between(rng, 0, time.Second)) {
 		p, opts := r.newProducer(ctx, fmt.Sprint("copier-", slot), rng)
 		s, err := kgo.NewGroupTransactSession(append(opts,
 			kgo.ConsumerGroup(copierGroup), kgo.ConsumeTopics(ledgerTopic), protocol(groups[r.cfg.Seed%2]),
@@ -267,7 +269,7 @@ func (r *run) churnCopiers(ctx context.Context, slot int) {
 
 // copyOnce copies some records in one transaction. After an error the outcome is unknown, so the session must end.
 func (p *producer) copyOnce(ctx context.Context, s *kgo.GroupTransactSession) error {
-	pause(ctx, between(p.rng, 0, 100*time.Millisecond))
+	sleep.For(ctx, between(p.rng, 0, 100*time.Millisecond))
 	records := s.PollRecords(ctx, 1+p.rng.IntN(20)).Records()
 	if err := ctx.Err(); err != nil || len(records) == 0 {
 		return err

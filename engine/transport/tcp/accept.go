@@ -1,12 +1,13 @@
 package tcp
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
 	"runtime/pprof"
 	"time"
+
+	"dyno/internal/sleep"
 )
 
 const (
@@ -34,18 +35,9 @@ func (t *Transport) accept() {
 		default:
 			t.logs.warn("failed to accept a peer connection", fmt.Errorf("%w: %w", errListener, err),
 				"node", t.cfg.Node)
-			sleep(t.ctx, pause)
+			sleep.For(t.ctx, pause)
 			pause = min(2*pause, acceptPauseMax)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 }
 
