@@ -13,11 +13,12 @@ import (
 // imports lists the packages of the module that each package may import outside its tests. A name that ends in /...
 // stands for all packages below it. A package without an entry may import no package of the module.
 var imports = map[string][]string{
-	"wal":                        {"wal/vfs"},
-	"engine/events":              {"engine/ids"},
-	"engine/replica":             {"engine/ids", "internal/stages", "wal"},
-	"engine/transport":           {"engine/ids"},
-	"engine/transport/...":       {"engine/ids", "engine/internal/socket", "engine/transport"},
+	"wal":              {"wal/vfs"},
+	"engine/events":    {"engine/ids"},
+	"engine/replica":   {"engine/ids", "internal/stages", "wal"},
+	"engine/transport": {"engine/ids"},
+	"engine/transport/...": {"engine/ids", "engine/internal/socket", "engine/transport",
+		"engine/transport/internal/drops"},
 	"engine/admin":               {"engine/ids"},
 	"engine/gossip":              {"engine/ids"},
 	"engine/replica/replicatest": {"engine/ids", "engine/replica", "wal"},

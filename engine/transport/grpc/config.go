@@ -1,6 +1,7 @@
 package grpctransport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,25 +59,18 @@ func (c *Config) setDefaults() {
 			return d.DialContext(ctx, "tcp", addr)
 		}
 	}
-	orDefault(&c.QueueBytesMax, transport.QueueBytesMax)
-	orDefault(&c.MessageBytesMax, 64<<20)
-	orDefault(&c.FrameBytes, 256<<10)
-	orDefault(&c.WindowBytes, 4<<20)
-	orDefault(&c.StreamsMax, 4096)
-	orDefault(&c.DialTimeout, 3*time.Second)
-	orDefault(&c.BackoffMin, 20*time.Millisecond)
-	orDefault(&c.BackoffMax, time.Second)
-	orDefault(&c.PingEvery, 10*time.Second)
-	orDefault(&c.PingTimeout, 3*time.Second)
+	c.QueueBytesMax = cmp.Or(c.QueueBytesMax, transport.QueueBytesMax)
+	c.MessageBytesMax = cmp.Or(c.MessageBytesMax, 64<<20)
+	c.FrameBytes = cmp.Or(c.FrameBytes, 256<<10)
+	c.WindowBytes = cmp.Or(c.WindowBytes, 4<<20)
+	c.StreamsMax = cmp.Or(c.StreamsMax, 4096)
+	c.DialTimeout = cmp.Or(c.DialTimeout, 3*time.Second)
+	c.BackoffMin = cmp.Or(c.BackoffMin, 20*time.Millisecond)
+	c.BackoffMax = cmp.Or(c.BackoffMax, time.Second)
+	c.PingEvery = cmp.Or(c.PingEvery, 10*time.Second)
+	c.PingTimeout = cmp.Or(c.PingTimeout, 3*time.Second)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
-	}
-}
-
-func orDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
 	}
 }
 

@@ -147,3 +147,10 @@ func (l *lines) count(line string) (n int) {
 	}
 	return n
 }
+
+// report holds the arguments of one call of Unreachable.
+type report struct {
+	node    ids.NodeID
+	group   ids.GroupID
+	replica ids.ReplicaID
+}

@@ -87,7 +87,7 @@ func (l *link) put(batch []transport.Envelope) {
 	} else {
 		counts.overflowed.Add(uint64(len(batch) - n))
 	}
-	l.t.reports.add(l.to, batch[n:])
+	l.report(batch[n:])
 }
 
 // run is the writer goroutine, which opens streams and sends the queued messages.
@@ -175,7 +175,7 @@ func (l *link) flush() {
 		n := l.t.cfg.frame(rest)
 		if n == 0 {
 			counts.tooLarge.Add(1)
-			l.t.reports.add(l.to, rest[:1])
+			l.report(rest[:1])
 			l.release(sizeOf(rest[:1]))
 			rest = rest[1:]
 			continue
@@ -214,7 +214,7 @@ func (c *Config) frame(batch []transport.Envelope) (n int) {
 // drop counts and reports envelopes that were taken from the queue but cannot be sent.
 func (l *link) drop(batch []transport.Envelope) {
 	l.t.counts.lanes[l.lane].unsent.Add(uint64(len(batch)))
-	l.t.reports.add(l.to, batch)
+	l.report(batch)
 	l.release(sizeOf(batch))
 }
 
@@ -337,4 +337,9 @@ func kindOf(err error) error {
 		}
 	}
 	return ErrUnreachable
+}
+
+// report queues the calls of Unreachable for a dropped batch.
+func (l *link) report(batch []transport.Envelope) {
+	l.t.reports.Add(l.to, len(batch), func(i int) *transport.Envelope { return &batch[i] })
 }

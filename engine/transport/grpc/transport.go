@@ -3,6 +3,8 @@ package grpctransport
 import (
 	"context"
 	"fmt"
+	"math"
+	"runtime/pprof"
 	"sync"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/transport"
+	"dyno/engine/transport/internal/drops"
 )
 
 // headersBytesMax bounds the size of the other side's handshake headers.
@@ -22,7 +25,7 @@ type Transport struct {
 	ctx     context.Context // cancelled by Close; the parent context of all outbound streams
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup // counts the stream handlers, and the writer, reader and report goroutines
-	reports *reports
+	reports *drops.Reporter
 	scratch scratch
 	counts  counters
 
@@ -46,7 +49,7 @@ func New(cfg Config) (*Transport, error) {
 		return nil, err
 	}
 	t := &Transport{
-		cfg: cfg, reports: newReports(),
+		cfg: cfg, reports: drops.New(math.MaxInt),
 		links: map[linkKey]*link{}, slots: map[linkKey]*slot{}, loggedRefusals: map[ids.NodeID]error{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -92,7 +95,10 @@ func (t *Transport) Start(h transport.Handler) {
 	}
 	t.handler = h
 	if t.ctx.Err() == nil {
-		t.wg.Go(func() { t.reports.run(t.ctx, h) })
+		t.wg.Go(func() {
+			pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("raft-transport", "reports")))
+			t.reports.Run(t.ctx, h)
+		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -66,15 +67,15 @@ func (c *Config) setDefaults() {
 		d := net.Dialer{KeepAlive: -1} // the tune function configures keep-alive later
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
-	setDefault(&c.QueueBytesMax, 64<<20)
-	setDefault(&c.FrameBytesMax, 64<<20)
-	setDefault(&c.ConnectionsMax, 4096)
-	setDefault(&c.HandshakeTimeout, 2*time.Second)
-	setDefault(&c.ReconnectMin, 50*time.Millisecond)
-	setDefault(&c.ReconnectMax, time.Second)
-	setDefault(&c.WriteTimeout, 5*time.Second)
-	setDefault(&c.KeepAlive, 10*time.Second)
-	setDefault(&c.Log, slog.Default())
+	c.QueueBytesMax = cmp.Or(c.QueueBytesMax, 64<<20)
+	c.FrameBytesMax = cmp.Or(c.FrameBytesMax, 64<<20)
+	c.ConnectionsMax = cmp.Or(c.ConnectionsMax, 4096)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 2*time.Second)
+	c.ReconnectMin = cmp.Or(c.ReconnectMin, 50*time.Millisecond)
+	c.ReconnectMax = cmp.Or(c.ReconnectMax, time.Second)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, 5*time.Second)
+	c.KeepAlive = cmp.Or(c.KeepAlive, 10*time.Second)
+	c.Log = cmp.Or(c.Log, slog.Default())
 }
 
 // frameMax returns the size of the largest frame that this node accepts on a lane.
@@ -83,13 +84,6 @@ func (c *Config) frameMax(lane transport.Lane) int {
 		return transport.SnapshotBytesMax
 	}
 	return c.FrameBytesMax
-}
-
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
 }
 
 func (c *Config) validate() error {

@@ -23,7 +23,7 @@
 //	acceptor: accept.go → handshake.go → inbound.go
 //	reader, one per accepted connection: socket → slab.go → decode.go → Receive;
 //	  calls Down when a control lane closes, if the handler is an Observer
-//	reporter: report.go → Unreachable
+//	reporter: package drops → Unreachable
 //
 // A lane is a class of traffic; see transport.Lane. A connection belongs to one peer and one lane, and carries messages
 // only from the node that dialled. Each lane therefore preserves its order, and a full lane does not delay the other

@@ -235,3 +235,10 @@ func ended(t testing.TB, nc net.Conn) {
 		t.Fatal("the connection was not closed")
 	}
 }
+
+// report holds the arguments of one call of Unreachable.
+type report struct {
+	node    ids.NodeID
+	group   ids.GroupID
+	replica ids.ReplicaID
+}

@@ -51,11 +51,7 @@ func (l *lane) send(batch []transport.Envelope) {
 		return
 	}
 	l.t.count.overflowed.Add(uint64(len(batch) - n))
-	dropped := map[report]struct{}{}
-	for i := range batch[n:] {
-		dropped[reportOf(l.peer.id, &batch[n+i])] = struct{}{}
-	}
-	l.t.reports.add(dropped)
+	l.t.reports.Add(l.peer.id, len(batch)-n, func(i int) *transport.Envelope { return &batch[n+i] })
 }
 
 // write is the writer goroutine, which connects to the peer and sends the queued messages.
@@ -205,11 +201,7 @@ func (l *lane) refuse(items []item) {
 		return
 	}
 	l.t.count.tooLarge.Add(uint64(len(refused)))
-	dropped := map[report]struct{}{}
-	for _, i := range refused {
-		dropped[reportOf(l.peer.id, &items[i].envelope)] = struct{}{}
-	}
-	l.t.reports.add(dropped)
+	l.t.reports.Add(l.peer.id, len(refused), func(i int) *transport.Envelope { return &items[refused[i]].envelope })
 }
 
 // drop discards items[i:] and reports them as dropped. It updates the counter and frees the queue space before it
@@ -217,11 +209,7 @@ func (l *lane) refuse(items []item) {
 func (l *lane) drop(items []item, i int) {
 	l.t.count.unreachable.Add(uint64(len(items) - i))
 	l.release(sizeOf(items[i:]))
-	dropped := map[report]struct{}{}
-	for k := i; k < len(items); k++ {
-		dropped[reportOf(l.peer.id, &items[k].envelope)] = struct{}{}
-	}
-	l.t.reports.add(dropped)
+	l.t.reports.Add(l.peer.id, len(items)-i, func(k int) *transport.Envelope { return &items[i+k].envelope })
 	l.recycle(items)
 }
 

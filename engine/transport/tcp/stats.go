@@ -72,7 +72,7 @@ func (t *Transport) Stats() Stats {
 		ReceivedMessages: c.receivedMessages.Load(), ReceivedFrames: c.receivedFrames.Load(),
 		ReceivedBytes: c.receivedBytes.Load(), Writes: c.writes.Load(), Reads: c.reads.Load(),
 		Overflowed: c.overflowed.Load(), Unreachable: c.unreachable.Load(), TooLarge: c.tooLarge.Load(),
-		LostReports: t.reports.lostReports(),
+		LostReports: t.reports.Lost(),
 		Outbound:    c.outbound.Load(), Inbound: c.inbound.Load(),
 		Connects: c.connects.Load(), ConnectsFailed: c.connectsFailed.Load(), Accepted: c.accepted.Load(),
 		Lost: c.lost.Load(), Stalled: c.stalled.Load(), Replaced: c.replaced.Load(),

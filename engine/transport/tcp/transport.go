@@ -5,11 +5,13 @@ import (
 	"errors"
 	"maps"
 	"net"
+	"runtime/pprof"
 	"slices"
 	"sync"
 
 	"dyno/engine/ids"
 	"dyno/engine/transport"
+	"dyno/engine/transport/internal/drops"
 )
 
 // Transport implements transport.Transport over TCP. It owns its listener, all
@@ -18,7 +20,7 @@ type Transport struct {
 	cfg     Config
 	handler transport.Handler // set by Start, before any goroutine starts
 	count   counters
-	reports *reporter
+	reports *drops.Reporter
 	logs    logs
 
 	ctx    context.Context // cancelled by Close
@@ -37,6 +39,10 @@ type Transport struct {
 
 var _ transport.Transport = (*Transport)(nil)
 
+// reportsMax bounds the pending reports of dropped messages. If a report is lost, Raft still notices the dropped
+// messages, because the responses are missing.
+const reportsMax = 64 << 10
+
 // New validates cfg and returns a transport, which does nothing until Start. It takes ownership of the listener, even
 // if it returns an error. It fails with ErrConfig.
 func New(cfg Config) (*Transport, error) {
@@ -48,7 +54,7 @@ func New(cfg Config) (*Transport, error) {
 		return nil, err
 	}
 	t := &Transport{
-		cfg: cfg, reports: newReporter(), logs: newLogs(cfg.Log),
+		cfg: cfg, reports: drops.New(reportsMax), logs: newLogs(cfg.Log),
 		peers: map[ids.NodeID]*peer{}, conns: map[net.Conn]struct{}{}, inbounds: map[route]*inbound{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -65,7 +71,10 @@ func (t *Transport) Start(h transport.Handler) {
 		panic("BUG: transport started twice")
 	}
 	t.spawn(t.accept)
-	t.spawn(t.report)
+	t.spawn(func() {
+		pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("dyno", "transport reporter")))
+		t.reports.Run(t.ctx, h)
+	})
 }
 
 // Send implements transport.Transport. It briefly holds two locks, copies batch, and never waits for the network. After
