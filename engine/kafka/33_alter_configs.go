@@ -22,24 +22,16 @@ var shapeAlterConfigs = []field{
 func handleAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.AlterConfigsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	ctx, cancel := c.deadline(-1)
-	defer cancel()
-	times := map[resource]int{}
-	for i := range req.Resources {
-		times[resource{int8(req.Resources[i].ResourceType), req.Resources[i].ResourceName}]++
-	}
-	for i := range req.Resources {
-		q := &req.Resources[i]
-		rr := kmsg.NewAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = q.ResourceType, q.ResourceName
-		ops := make([]ConfigOp, len(q.Configs))
-		for j := range q.Configs {
-			ops[j] = ConfigOp{Name: q.Configs[j].Name, Op: opSet, Value: q.Configs[j].Value}
+	changes := make([]configChange, len(req.Resources))
+	for i, q := range req.Resources {
+		changes[i].ResourceType, changes[i].ResourceName = q.ResourceType, q.ResourceName
+		for _, config := range q.Configs {
+			changes[i].Configs = append(changes[i].Configs,
+				kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: config.Name, Op: opSet, Value: config.Value})
 		}
-		on := resource{int8(q.ResourceType), q.ResourceName}
-		err := on.alter(ctx, c, append(ops, on.deleteOthers(c.srv.cfg.Backend, ops)...), times[on], req.ValidateOnly)
-		rr.ErrorCode, rr.ErrorMessage = c.fail(codeOf(err)), message(err)
-		resp.Resources = append(resp.Resources, rr)
+	}
+	for _, result := range c.alterConfigs(changes, true, req.ValidateOnly) {
+		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(result))
 	}
 	return resp
 }

@@ -24,26 +24,37 @@ var shapeIncrementalAlterConfigs = []field{
 func handleIncrementalAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.IncrementalAlterConfigsRequest)
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+	resp.Resources = c.alterConfigs(req.Resources, false, req.ValidateOnly)
+	return resp
+}
+
+// AlterConfigs converts its request and its response from and to these types.
+type (
+	configChange = kmsg.IncrementalAlterConfigsRequestResource
+	configResult = kmsg.IncrementalAlterConfigsResponseResource
+)
+
+// alterConfigs changes each resource in turn. If replace is true, it also deletes the keys that a change does not list.
+func (c *conn) alterConfigs(changes []configChange, replace, validate bool) (results []configResult) {
 	ctx, cancel := c.deadline(-1)
 	defer cancel()
 	times := map[resource]int{}
-	for i := range req.Resources {
-		times[resource{int8(req.Resources[i].ResourceType), req.Resources[i].ResourceName}]++
+	for _, q := range changes {
+		times[resource{int8(q.ResourceType), q.ResourceName}]++
 	}
-	for i := range req.Resources {
-		q := &req.Resources[i]
-		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = q.ResourceType, q.ResourceName
-		ops := make([]ConfigOp, len(q.Configs))
-		for j := range q.Configs {
-			ops[j] = ConfigOp{Name: q.Configs[j].Name, Op: int8(q.Configs[j].Op), Value: q.Configs[j].Value}
+	for _, q := range changes {
+		on, ops := resource{int8(q.ResourceType), q.ResourceName}, make([]ConfigOp, len(q.Configs))
+		for i, config := range q.Configs {
+			ops[i] = ConfigOp{Name: config.Name, Op: int8(config.Op), Value: config.Value}
 		}
-		on := resource{int8(q.ResourceType), q.ResourceName}
-		err := on.alter(ctx, c, ops, times[on], req.ValidateOnly)
-		rr.ErrorCode, rr.ErrorMessage = c.fail(codeOf(err)), message(err)
-		resp.Resources = append(resp.Resources, rr)
+		if replace {
+			ops = append(ops, on.deleteOthers(c.srv.cfg.Backend, ops)...)
+		}
+		err := on.alter(ctx, c, ops, times[on], validate)
+		results = append(results, configResult{ResourceType: q.ResourceType, ResourceName: q.ResourceName,
+			ErrorCode: c.fail(codeOf(err)), ErrorMessage: message(err)})
 	}
-	return resp
+	return results
 }
 
 // resource identifies the topic, broker or consumer group whose configs a request changes.
