@@ -29,9 +29,10 @@ import (
 // A special timestamp that the request's version does not support gets UNSUPPORTED_VERSION. A duplicate partition gets
 // INVALID_REQUEST. The leader and leader epoch are checked as in Fetch.
 var shapeListOffsets = []field{
-	is(kindI32), is(kindI8).from(2),
-	array(is(kindString), array(is(kindI32), is(kindI32).from(4), is(kindI64))),
-	is(kindI32).from(10),
+	i32("ReplicaID"), i8("IsolationLevel").from(2),
+	array("Topics", text("Topic"),
+		array("Partitions", i32("Partition"), i32("CurrentLeaderEpoch").from(4), i64("Timestamp"))),
+	i32("TimeoutMillis").from(10),
 }
 
 // These special timestamps request an offset such as the earliest or latest. Source: Kafka's ListOffsetsRequest.

@@ -27,14 +27,12 @@ import (
 //
 // Differs from Kafka: a topic that this request creates is returned with its partitions, not with a retriable error.
 var shapeMetadata = []field{
-	{kind: kindArray, removed: 1, of: metadataTopic},
-	{kind: kindNullArray, min: 1, of: metadataTopic},
-	is(kindI8).from(4), is(kindI8).from(8).until(11), is(kindI8).from(8),
+	array("Topics", metadataTopic...).until(1), nullArray("Topics", metadataTopic...).from(1),
+	boolean("AllowAutoTopicCreation").from(4), boolean("IncludeClusterAuthorizedOperations").from(8).until(11),
+	boolean("IncludeTopicAuthorizedOperations").from(8),
 }
 
-var metadataTopic = []field{
-	is(kindUUID).from(10), is(kindString).until(10), is(kindNullString).from(10),
-}
+var metadataTopic = []field{uuid("TopicID").from(10), text("Topic").until(10), nullText("Topic").from(10)}
 
 func handleMetadata(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.MetadataRequest)

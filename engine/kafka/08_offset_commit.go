@@ -14,8 +14,10 @@ import (
 // client outside the group commits with generation -1, which is allowed only while the group has no members. An unknown
 // topic or partition is UNKNOWN_TOPIC_OR_PARTITION.
 var shapeOffsetCommit = []field{
-	is(kindString), is(kindI32), is(kindString), is(kindNullString).from(7), is(kindI64).until(5),
-	array(is(kindString), array(is(kindI32), is(kindI64), is(kindI32).from(6), is(kindNullString))),
+	text("Group"), i32("Generation"), text("MemberID"), nullText("InstanceID").from(7),
+	i64("RetentionTimeMillis").until(5),
+	array("Topics", text("Topic"),
+		array("Partitions", i32("Partition"), i64("Offset"), i32("LeaderEpoch").from(6), nullText("Metadata"))),
 }
 
 func handleOffsetCommit(c *conn, r kmsg.Request) kmsg.Response {

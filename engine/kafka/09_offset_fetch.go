@@ -18,12 +18,11 @@ import (
 // Differs from Kafka: the coordinator confirms its leadership before it responds, so an OffsetFetch never returns an
 // older committed offset than an earlier OffsetFetch did.
 var shapeOffsetFetch = []field{
-	is(kindString).until(8),
-	array(is(kindString), list(kindI32)).until(2),
-	nullArray(is(kindString), list(kindI32)).from(2).until(8),
-	array(is(kindString), is(kindNullString).from(9), is(kindI32).from(9),
-		nullArray(is(kindString), list(kindI32))).from(8),
-	is(kindI8).from(7),
+	text("Group").until(8),
+	array("Topics", topicAndPartitions...).until(2), nullArray("Topics", topicAndPartitions...).from(2).until(8),
+	array("Groups", text("Group"), nullText("MemberID").from(9), i32("MemberEpoch").from(9),
+		nullArray("Topics", topicAndPartitions...)).from(8),
+	boolean("RequireStable").from(7),
 }
 
 func handleOffsetFetch(c *conn, r kmsg.Request) kmsg.Response {

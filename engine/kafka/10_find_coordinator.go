@@ -19,7 +19,9 @@ import (
 // Differs from Kafka: a request for a single group waits up to a second while its coordinator is elected (see
 // coordinatorWait). A request for the coordinator of a share group gets INVALID_REQUEST, which clients do not retry.
 // So does a request for the coordinator of a transaction, as long as the cluster's level is too low.
-var shapeFindCoordinator = []field{is(kindString).until(4), is(kindI8).from(1), list(kindString).from(4)}
+var shapeFindCoordinator = []field{
+	text("CoordinatorKey").until(4), i8("CoordinatorType").from(1), list("CoordinatorKeys", kindString).from(4),
+}
 
 // coordinatorWait is how long a request for a single group waits for a coordinator to be elected. The client gets its
 // answer sooner this way, because after an error it would back off. A request for several groups does not wait.

@@ -5,8 +5,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // JoinGroup (11): versions 0-9. The response is sent when the group's next generation begins. As in Kafka, all later
 // responses on the same connection wait until then. See coordinator/classic.go.
 var shapeJoinGroup = []field{
-	is(kindString), is(kindI32), is(kindI32).from(1), is(kindString), is(kindNullString).from(5), is(kindString),
-	array(is(kindString), is(kindBytes)), is(kindNullString).from(8),
+	text("Group"), i32("SessionTimeoutMillis"), i32("RebalanceTimeoutMillis").from(1),
+	text("MemberID"), nullText("InstanceID").from(5), text("ProtocolType"),
+	array("Protocols", text("Name"), blob("Metadata")), nullText("Reason").from(8),
 }
 
 func handleJoinGroup(c *conn, r kmsg.Request) kmsg.Response {

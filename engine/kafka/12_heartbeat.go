@@ -3,7 +3,7 @@ package kafka
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // Heartbeat (12): versions 0-4. See coordinator/classic.go.
-var shapeHeartbeat = []field{is(kindString), is(kindI32), is(kindString), is(kindNullString).from(3)}
+var shapeHeartbeat = []field{text("Group"), i32("Generation"), text("MemberID"), nullText("InstanceID").from(3)}
 
 func handleHeartbeat(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.HeartbeatRequest)

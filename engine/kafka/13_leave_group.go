@@ -5,8 +5,8 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // LeaveGroup (13): versions 0-5. From version 3 a request may remove several members, and may identify static members
 // by instance id. See coordinator/classic.go.
 var shapeLeaveGroup = []field{
-	is(kindString), is(kindString).until(3),
-	array(is(kindString), is(kindNullString), is(kindNullString).from(5)).from(3),
+	text("Group"), text("MemberID").until(3),
+	array("Members", text("MemberID"), nullText("InstanceID"), nullText("Reason").from(5)).from(3),
 }
 
 func handleLeaveGroup(c *conn, r kmsg.Request) kmsg.Response {

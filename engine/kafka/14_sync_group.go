@@ -5,8 +5,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // SyncGroup (14): versions 0-5. The response is sent once the group leader has submitted the assignment and a quorum
 // has stored it. See coordinator/classic.go.
 var shapeSyncGroup = []field{
-	is(kindString), is(kindI32), is(kindString), is(kindNullString).from(3),
-	is(kindNullString).from(5), is(kindNullString).from(5), array(is(kindString), is(kindBytes)),
+	text("Group"), i32("Generation"), text("MemberID"), nullText("InstanceID").from(3),
+	nullText("ProtocolType").from(5), nullText("Protocol").from(5),
+	array("GroupAssignment", text("MemberID"), blob("MemberAssignment")),
 }
 
 func handleSyncGroup(c *conn, r kmsg.Request) kmsg.Response {

@@ -10,7 +10,7 @@ import (
 //
 // Behaviour follows GroupMetadataManager.describeGroups of Kafka 4.0. An unknown group has the state "Dead". From
 // version 6, it also gets the error GROUP_ID_NOT_FOUND. Member subscriptions are returned only for a stable group.
-var shapeDescribeGroups = []field{list(kindString), is(kindI8).from(3)}
+var shapeDescribeGroups = []field{list("Groups", kindString), boolean("IncludeAuthorizedOperations").from(3)}
 
 // groupOperations is the bit set of the operations on a group: READ, DESCRIBE, DELETE, DESCRIBE_CONFIGS and
 // ALTER_CONFIGS. Source: Kafka's AclEntry.supportedOperations.

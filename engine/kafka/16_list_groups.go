@@ -12,7 +12,7 @@ import (
 
 // ListGroups (16): versions 0-5. Each broker lists only the groups that it coordinates, so clients query every broker.
 // Groups can be filtered by state from version 4, and by type from version 5.
-var shapeListGroups = []field{list(kindString).from(4), list(kindString).from(5)}
+var shapeListGroups = []field{list("StatesFilter", kindString).from(4), list("TypesFilter", kindString).from(5)}
 
 func handleListGroups(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ListGroupsRequest)

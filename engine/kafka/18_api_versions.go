@@ -14,7 +14,7 @@ import (
 // the non-flexible header in every version.
 //
 // The only feature is transaction.version. Clients that know KIP-890 use it to choose the protocol of transactions.
-var shapeApiVersions = []field{is(kindString).from(3), is(kindString).from(3)}
+var shapeApiVersions = []field{text("ClientSoftwareName").from(3), text("ClientSoftwareVersion").from(3)}
 
 func handleApiVersions(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ApiVersionsRequest)

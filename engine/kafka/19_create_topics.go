@@ -26,10 +26,10 @@ import (
 // From version 5 the response includes the partition count, replication factor and configs. With validate_only nothing
 // is created. Any broker accepts the request and forwards it to the controller.
 var shapeCreateTopics = []field{
-	array(is(kindString), is(kindI32), is(kindI16),
-		array(is(kindI32), list(kindI32)),
-		array(is(kindString), is(kindNullString))),
-	is(kindI32), is(kindI8),
+	array("Topics", text("Topic"), i32("NumPartitions"), i16("ReplicationFactor"),
+		array("ReplicaAssignment", i32("Partition"), list("Replicas", kindI32)),
+		array("Configs", text("Name"), nullText("Value"))),
+	i32("TimeoutMillis"), boolean("ValidateOnly"),
 }
 
 func handleCreateTopics(c *conn, r kmsg.Request) kmsg.Response {

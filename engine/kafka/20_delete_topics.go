@@ -18,9 +18,8 @@ import (
 // INVALID_REQUEST if it is listed twice, has both a name and an id, or has neither. The response waits until the
 // deletion is committed.
 var shapeDeleteTopics = []field{
-	array(is(kindNullString), is(kindUUID)).from(6),
-	list(kindString).until(6),
-	is(kindI32),
+	list("TopicNames", kindString).until(6), array("Topics", nullText("Topic"), uuid("TopicID")).from(6),
+	i32("TimeoutMillis"),
 }
 
 func handleDeleteTopics(c *conn, r kmsg.Request) kmsg.Response {

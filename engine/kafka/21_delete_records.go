@@ -16,7 +16,7 @@ import (
 // Differs from Kafka: a short timeout does not end the wait for the followers. Kafka deletes the records even if it
 // reports REQUEST_TIMED_OUT, and dyno needs the followers to delete them.
 var shapeDeleteRecords = []field{
-	array(is(kindString), array(is(kindI32), is(kindI64))), is(kindI32),
+	array("Topics", text("Topic"), array("Partitions", i32("Partition"), i64("Offset"))), i32("TimeoutMillis"),
 }
 
 func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {

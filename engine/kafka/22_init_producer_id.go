@@ -21,7 +21,8 @@ import (
 // CONCURRENT_TRANSACTIONS. If the end of a transaction has raised the epoch, and the producer names its previous epoch,
 // the request raises the epoch again. Kafka returns the epoch of the markers instead.
 var shapeInitProducerID = []field{
-	is(kindNullString), is(kindI32), is(kindI64).from(3), is(kindI16).from(3),
+	nullText("TransactionalID"), i32("TransactionTimeoutMillis"),
+	i64("ProducerID").from(3), i16("ProducerEpoch").from(3),
 }
 
 func handleInitProducerID(c *conn, r kmsg.Request) kmsg.Response {

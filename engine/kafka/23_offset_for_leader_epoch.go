@@ -20,8 +20,9 @@ import (
 // reported an end offset that is too low, clients would assume that the log was truncated. Such a leader therefore
 // waits up to a second for the entry. If the wait times out, it returns OFFSET_NOT_AVAILABLE, which clients retry.
 var shapeEpochEnd = []field{
-	is(kindI32).from(3),
-	array(is(kindString), array(is(kindI32), is(kindI32), is(kindI32))),
+	i32("ReplicaID").from(3),
+	array("Topics", text("Topic"),
+		array("Partitions", i32("Partition"), i32("CurrentLeaderEpoch"), i32("LeaderEpoch"))),
 }
 
 // settleTimeout is how long a request waits for a new leader to apply the first Raft entry of its term.

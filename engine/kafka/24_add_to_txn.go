@@ -17,8 +17,10 @@ import (
 // Differs from Kafka: versions 4 and 5 of AddPartitionsToTxn are not served, because only Kafka's brokers send them. A
 // request waits up to 2 s for the previous transaction to end, before it fails with CONCURRENT_TRANSACTIONS.
 var (
-	shapeAddPartitions = []field{is(kindString), is(kindI64), is(kindI16), array(is(kindString), list(kindI32))}
-	shapeAddOffsets    = []field{is(kindString), is(kindI64), is(kindI16), is(kindString)}
+	shapeAddPartitions = []field{
+		text("TransactionalID"), i64("ProducerID"), i16("ProducerEpoch"), array("Topics", topicAndPartitions...),
+	}
+	shapeAddOffsets = []field{text("TransactionalID"), i64("ProducerID"), i16("ProducerEpoch"), text("Group")}
 )
 
 func handleAddPartitions(c *conn, r kmsg.Request) kmsg.Response {

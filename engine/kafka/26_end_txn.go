@@ -19,9 +19,10 @@ import (
 //   - WriteTxnMarkers only aborts an open transaction, as kafka-transactions does (KIP-664). Nodes send their markers
 //     over the peer port. A commit marker is INVALID_REQUEST.
 var (
-	shapeEndTxn       = []field{is(kindString), is(kindI64), is(kindI16), is(kindI8)}
+	shapeEndTxn       = []field{text("TransactionalID"), i64("ProducerID"), i16("ProducerEpoch"), boolean("Commit")}
 	shapeWriteMarkers = []field{
-		array(is(kindI64), is(kindI16), is(kindI8), array(is(kindString), list(kindI32)), is(kindI32)),
+		array("Markers", i64("ProducerID"), i16("ProducerEpoch"), boolean("Committed"),
+			array("Topics", topicAndPartitions...), i32("CoordinatorEpoch")),
 	}
 )
 

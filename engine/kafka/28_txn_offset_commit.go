@@ -17,9 +17,10 @@ import (
 // each request with the transaction's coordinator. From version 5 the request also adds the group's partition to the
 // transaction (KIP-890). The offsets take effect when the transaction commits.
 var shapeTxnOffsetCommit = []field{
-	is(kindString), is(kindString), is(kindI64), is(kindI16),
-	is(kindI32).from(3), is(kindString).from(3), is(kindNullString).from(3),
-	array(is(kindString), array(is(kindI32), is(kindI64), is(kindI32).from(2), is(kindNullString))),
+	text("TransactionalID"), text("Group"), i64("ProducerID"), i16("ProducerEpoch"),
+	i32("Generation").from(3), text("MemberID").from(3), nullText("InstanceID").from(3),
+	array("Topics", text("Topic"),
+		array("Partitions", i32("Partition"), i64("Offset"), i32("LeaderEpoch").from(2), nullText("Metadata"))),
 }
 
 // These versions of TxnOffsetCommit correspond to produceAbortable and produceJoins.

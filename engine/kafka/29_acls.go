@@ -18,12 +18,14 @@ import (
 // an existing ACL succeeds. The response to a change is sent once this node enforces the change.
 var (
 	aclFilter = []field{
-		is(kindI8), is(kindNullString), is(kindI8), is(kindNullString), is(kindNullString), is(kindI8), is(kindI8),
+		i8("ResourceType"), nullText("ResourceName"), i8("ResourcePatternType"),
+		nullText("Principal"), nullText("Host"), i8("Operation"), i8("PermissionType"),
 	}
 	shapeCreateACLs = []field{
-		array(is(kindI8), is(kindString), is(kindI8), is(kindString), is(kindString), is(kindI8), is(kindI8)),
+		array("Creations", i8("ResourceType"), text("ResourceName"), i8("ResourcePatternType"),
+			text("Principal"), text("Host"), i8("Operation"), i8("PermissionType")),
 	}
-	shapeDeleteACLs = []field{array(aclFilter...)}
+	shapeDeleteACLs = []field{array("Filters", aclFilter...)}
 )
 
 var errAuthorizationOff = errors.New("authorization is off on this broker; see security.authorization")

@@ -24,8 +24,8 @@ import (
 //
 // Differs from Kafka: if a request lists a resource more than once, only the first occurrence is answered.
 var shapeDescribeConfigs = []field{
-	array(is(kindI8), is(kindString), nullList(kindString)),
-	is(kindI8), is(kindI8).from(3),
+	array("Resources", i8("ResourceType"), text("ResourceName"), nullList("ConfigNames", kindString)),
+	boolean("IncludeSynonyms"), boolean("IncludeDocumentation").from(3),
 }
 
 // Resource types that have configs. Source: Kafka's ConfigResource.Type.

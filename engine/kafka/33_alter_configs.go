@@ -15,8 +15,8 @@ import (
 // Differs from Kafka: the config restore.source is never deleted implicitly. A client that does not know this key
 // therefore cannot accidentally open a partly restored topic to other clients.
 var shapeAlterConfigs = []field{
-	array(is(kindI8), is(kindString), array(is(kindString), is(kindNullString))),
-	is(kindI8),
+	array("Resources", i8("ResourceType"), text("ResourceName"), array("Configs", text("Name"), nullText("Value"))),
+	boolean("ValidateOnly"),
 }
 
 func handleAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {

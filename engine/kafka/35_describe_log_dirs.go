@@ -11,7 +11,7 @@ import (
 // DescribeLogDirs (35): versions 1-4. Each node has exactly one log directory. A replica's size is the size of its
 // records, whether they are in the node's shared log or in the replica's own files. A null topic list requests all
 // topics. Partitions that this node does not host are omitted.
-var shapeDescribeLogDirs = []field{nullArray(is(kindString), list(kindI32))}
+var shapeDescribeLogDirs = []field{nullArray("Topics", topicAndPartitions...)}
 
 func handleDescribeLogDirs(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DescribeLogDirsRequest)

@@ -16,8 +16,8 @@ import (
 // created. An explicit assignment must cover every new partition, match the topic's replication factor and use only
 // registered brokers, or the error is INVALID_REPLICA_ASSIGNMENT.
 var shapeCreatePartitions = []field{
-	array(is(kindString), is(kindI32), nullArray(list(kindI32))),
-	is(kindI32), is(kindI8),
+	array("Topics", text("Topic"), i32("Count"), nullArray("Assignment", list("Replicas", kindI32))),
+	i32("TimeoutMillis"), boolean("ValidateOnly"),
 }
 
 func handleCreatePartitions(c *conn, r kmsg.Request) kmsg.Response {

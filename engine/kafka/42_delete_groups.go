@@ -3,7 +3,7 @@ package kafka
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // DeleteGroups (42): versions 0-2. Deleting a group that has members fails with NON_EMPTY_GROUP.
-var shapeDeleteGroups = []field{list(kindString)}
+var shapeDeleteGroups = []field{list("Groups", kindString)}
 
 func handleDeleteGroups(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DeleteGroupsRequest)

@@ -22,7 +22,7 @@ import (
 // ELIGIBLE_LEADERS_NOT_AVAILABLE, because a replica that may lack acknowledged records must never lead. Elections run
 // sequentially and share the request's timeout.
 var shapeElectLeaders = []field{
-	is(kindI8).from(1), nullArray(is(kindString), list(kindI32)), is(kindI32),
+	i8("ElectionType").from(1), nullArray("Topics", topicAndPartitions...), i32("TimeoutMillis"),
 }
 
 // Election types. Source: Kafka's ElectionType.

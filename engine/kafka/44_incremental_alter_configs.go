@@ -17,8 +17,9 @@ import (
 // INVALID_REQUEST is also returned for a duplicate key or resource, an unknown operation, a SET without a value, an
 // empty topic name, the id of a different broker, and an unsupported resource type.
 var shapeIncrementalAlterConfigs = []field{
-	array(is(kindI8), is(kindString), array(is(kindString), is(kindI8), is(kindNullString))),
-	is(kindI8),
+	array("Resources", i8("ResourceType"), text("ResourceName"),
+		array("Configs", text("Name"), i8("Op"), nullText("Value"))),
+	boolean("ValidateOnly"),
 }
 
 func handleIncrementalAlterConfigs(c *conn, r kmsg.Request) kmsg.Response {

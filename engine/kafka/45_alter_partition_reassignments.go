@@ -20,8 +20,8 @@ import (
 // An empty list, a duplicate broker or an unregistered broker is INVALID_REPLICA_ASSIGNMENT. A version 1 request may
 // forbid changing the number of replicas; such a change is then INVALID_REPLICATION_FACTOR (KIP-860).
 var shapeAlterReassignments = []field{
-	is(kindI32), is(kindI8).from(1),
-	array(is(kindString), array(is(kindI32), nullList(kindI32))),
+	i32("TimeoutMillis"), boolean("AllowReplicationFactorChange").from(1),
+	array("Topics", text("Topic"), array("Partitions", i32("Partition"), nullList("Replicas", kindI32))),
 }
 
 func handleAlterReassignments(c *conn, r kmsg.Request) kmsg.Response {

@@ -9,9 +9,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // ones, are omitted without an error.
 //
 // Differs from Kafka: a duplicate topic is answered once.
-var shapeListReassignments = []field{
-	is(kindI32), nullArray(is(kindString), list(kindI32)),
-}
+var shapeListReassignments = []field{i32("TimeoutMillis"), nullArray("Topics", topicAndPartitions...)}
 
 func handleListReassignments(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ListPartitionReassignmentsRequest)

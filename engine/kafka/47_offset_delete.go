@@ -4,7 +4,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // OffsetDelete (47): version 0. Deleting an offset of a topic that a member subscribes to fails with
 // GROUP_SUBSCRIBED_TO_TOPIC.
-var shapeOffsetDelete = []field{is(kindString), array(is(kindString), array(is(kindI32)))}
+var shapeOffsetDelete = []field{text("Group"), array("Topics", text("Topic"), array("Partitions", i32("Partition")))}
 
 func handleOffsetDelete(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.OffsetDeleteRequest)

@@ -20,9 +20,13 @@ import (
 //
 // Differs from Kafka: only producer_byte_rate and consumer_byte_rate exist, so an IP address cannot have a quota.
 var (
-	shapeDescribeQuotas = []field{array(is(kindString), is(kindI8), is(kindNullString)), is(kindI8)}
-	shapeAlterQuotas    = []field{
-		array(array(is(kindString), is(kindNullString)), array(is(kindString), is(kindI64), is(kindI8))), is(kindI8),
+	shapeDescribeQuotas = []field{
+		array("Components", text("EntityType"), i8("MatchType"), nullText("Match")), boolean("Strict"),
+	}
+	shapeAlterQuotas = []field{
+		array("Entries", array("Entity", text("Type"), nullText("Name")),
+			array("Ops", text("Key"), i64("Value"), boolean("Remove"))),
+		boolean("ValidateOnly"),
 	}
 )
 

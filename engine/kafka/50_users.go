@@ -20,10 +20,10 @@ import (
 // Differs from Kafka: the names ANONYMOUS and * are refused, because they have a special meaning in ACLs. Deleting
 // the last password of the superusers is POLICY_VIOLATION, even if the user is listed twice.
 var (
-	shapeDescribeUsers = []field{nullArray(is(kindString))}
+	shapeDescribeUsers = []field{nullArray("Users", text("Name"))}
 	shapeAlterUsers    = []field{
-		array(is(kindString), is(kindI8)),
-		array(is(kindString), is(kindI8), is(kindI32), is(kindBytes), is(kindBytes)),
+		array("Deletions", text("Name"), i8("Mechanism")),
+		array("Upsertions", text("Name"), i8("Mechanism"), i32("Iterations"), blob("Salt"), blob("SaltedPassword")),
 	}
 )
 

@@ -12,7 +12,9 @@ import (
 // the brokers. A client may ask for its authorized operations. From version 2, it may also ask for the fenced brokers.
 // A request for controller endpoints is MISMATCHED_ENDPOINT_TYPE, and an unknown endpoint type is
 // UNSUPPORTED_ENDPOINT_TYPE.
-var shapeDescribeCluster = []field{is(kindI8), is(kindI8).from(1), is(kindI8).from(2)}
+var shapeDescribeCluster = []field{
+	boolean("IncludeClusterAuthorizedOperations"), i8("EndpointType").from(1), boolean("IncludeFencedBrokers").from(2),
+}
 
 // Endpoint types. Source: KIP-919.
 const (

@@ -17,10 +17,11 @@ import (
 // Behaviour follows KafkaApis and TransactionStateManager of Kafka 4.1 (KIP-664). ListTransactions lists the ids that
 // this node coordinates. Any replica answers DescribeProducers.
 var (
-	shapeDescribeProducers    = []field{array(is(kindString), list(kindI32))}
-	shapeDescribeTransactions = []field{list(kindString)}
+	shapeDescribeProducers    = []field{array("Topics", topicAndPartitions...)}
+	shapeDescribeTransactions = []field{list("TransactionalIDs", kindString)}
 	shapeListTransactions     = []field{
-		list(kindString), list(kindI64), is(kindI64).from(1), is(kindNullString).from(2),
+		list("StateFilters", kindString), list("ProducerIDFilters", kindI64),
+		i64("DurationFilterMillis").from(1), nullText("TransactionalIDPattern").from(2),
 	}
 )
 

@@ -12,9 +12,10 @@ import (
 // heartbeat caused. See coordinator/consumer.go. Subscribing to a forbidden topic by name is
 // TOPIC_AUTHORIZATION_FAILED. A regular expression does not match forbidden topics.
 var shapeConsumerGroupHeartbeat = []field{
-	is(kindString), is(kindString), is(kindI32), is(kindNullString), is(kindNullString), is(kindI32),
-	nullList(kindString), is(kindNullString).from(1), is(kindNullString),
-	nullArray(is(kindUUID), list(kindI32)),
+	text("Group"), text("MemberID"), i32("MemberEpoch"), nullText("InstanceID"), nullText("RackID"),
+	i32("RebalanceTimeoutMillis"),
+	nullList("SubscribedTopicNames", kindString), nullText("SubscribedTopicRegex").from(1), nullText("ServerAssignor"),
+	nullArray("Topics", uuid("TopicID"), list("Partitions", kindI32)),
 }
 
 func handleConsumerGroupHeartbeat(c *conn, r kmsg.Request) kmsg.Response {

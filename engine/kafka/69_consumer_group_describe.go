@@ -10,7 +10,7 @@ import (
 
 // ConsumerGroupDescribe (69): versions 0-1. An unknown group or a classic group is GROUP_ID_NOT_FOUND, which makes
 // clients fall back to DescribeGroups. A group that is assigned a forbidden topic is TOPIC_AUTHORIZATION_FAILED.
-var shapeConsumerGroupDescribe = []field{list(kindString), is(kindI8)}
+var shapeConsumerGroupDescribe = []field{list("Groups", kindString), boolean("IncludeAuthorizedOperations")}
 
 func handleConsumerGroupDescribe(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.ConsumerGroupDescribeRequest)

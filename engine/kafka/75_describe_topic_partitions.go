@@ -14,8 +14,10 @@ import (
 // empty list requests all topics. A response has at most 2,000 partitions, or fewer if the client asks, and ends with a
 // cursor for the next page. The lists of eligible leader replicas are always empty. Forbidden topics come
 // last, and are reported even if the page is full.
-var shapeDescribeTopicPartitions = []field{array(is(kindString)), is(kindI32),
-	{kind: kindNullStruct, of: []field{is(kindString), is(kindI32)}}}
+var shapeDescribeTopicPartitions = []field{
+	array("Topics", text("Topic")), i32("ResponsePartitionLimit"),
+	nullStruct("Cursor", text("Topic"), i32("Partition")),
+}
 
 const describePartitionsMax = 2000
 

@@ -10,11 +10,15 @@ import (
 // the feature is disabled, so tools that probe for a feature keep working.
 
 var (
-	principal = []field{is(kindString), is(kindString)}
+	principal = []field{text("PrincipalType"), text("PrincipalName")}
 
-	shapeCreateToken = []field{is(kindNullString).from(3), is(kindNullString).from(3), array(principal...), is(kindI64)}
-	shapeChangeToken = []field{is(kindBytes), is(kindI64)}
-	shapeListTokens  = []field{nullArray(principal...)}
+	shapeCreateToken = []field{
+		nullText("OwnerPrincipalType").from(3), nullText("OwnerPrincipalName").from(3),
+		array("Renewers", principal...), i64("MaxLifetimeMillis"),
+	}
+	shapeRenewToken  = []field{blob("HMAC"), i64("RenewTimeMillis")}
+	shapeExpireToken = []field{blob("HMAC"), i64("ExpiryPeriodMillis")}
+	shapeListTokens  = []field{nullArray("Owners", principal...)}
 )
 
 // handleTokens rejects the delegation token APIs (keys 38 to 41). As in Kafka, only a client that has logged in

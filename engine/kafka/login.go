@@ -31,8 +31,8 @@ import (
 //
 // The connection's reader goroutine runs the login, because it must know the client before it submits a Produce.
 var (
-	shapeHandshake = []field{is(kindString)}
-	shapeLogin     = []field{is(kindBytes)}
+	shapeHandshake = []field{text("Mechanism")}
+	shapeLogin     = []field{blob("SASLAuthBytes")}
 )
 
 const (

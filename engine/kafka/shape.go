@@ -7,7 +7,7 @@ const (
 	kindI8 kind = iota // int8 and bool
 	kindI16
 	kindI32
-	kindI64
+	kindI64 // int64 and float64
 	kindUUID
 	kindString
 	kindNullString
@@ -20,6 +20,7 @@ const (
 // field describes one field of a Kafka request. The field exists from API version field.min up to, but not including,
 // version field.removed. If field.removed is 0, the field exists in all later versions.
 type field struct {
+	name         string // the name in kmsg; it is only for readers, and a test checks it
 	kind         kind
 	min, removed int16
 	of           []field // the fields of a struct or of an array element
@@ -102,10 +103,27 @@ func (w *shapeWalker) array(f *field) {
 }
 
 // These helper functions build the field values that describe a request's layout.
-func array(of ...field) field       { return field{kind: kindArray, of: of} }
-func nullArray(of ...field) field   { return field{kind: kindNullArray, of: of} }
-func list(k kind) field             { return field{kind: kindArray, of: []field{{kind: k}}, bare: true} }
-func nullList(k kind) field         { return field{kind: kindNullArray, of: []field{{kind: k}}, bare: true} }
-func is(k kind) field               { return field{kind: k} }
+func boolean(name string) field  { return field{name: name, kind: kindI8} }
+func i8(name string) field       { return field{name: name, kind: kindI8} }
+func i16(name string) field      { return field{name: name, kind: kindI16} }
+func i32(name string) field      { return field{name: name, kind: kindI32} }
+func i64(name string) field      { return field{name: name, kind: kindI64} }
+func uuid(name string) field     { return field{name: name, kind: kindUUID} }
+func text(name string) field     { return field{name: name, kind: kindString} }
+func nullText(name string) field { return field{name: name, kind: kindNullString} }
+func blob(name string) field     { return field{name: name, kind: kindBytes} }
+
+func nullStruct(name string, of ...field) field {
+	return field{name: name, kind: kindNullStruct, of: of}
+}
+func array(name string, of ...field) field     { return field{name: name, kind: kindArray, of: of} }
+func nullArray(name string, of ...field) field { return field{name: name, kind: kindNullArray, of: of} }
+func list(name string, of kind) field          { return array(name, field{kind: of}).primitive() }
+func nullList(name string, of kind) field      { return nullArray(name, field{kind: of}).primitive() }
+
+func (f field) primitive() field    { f.bare = true; return f }
 func (f field) from(v int16) field  { f.min = v; return f }
 func (f field) until(v int16) field { f.removed = v; return f }
+
+// topicAndPartitions is an array element that many requests share.
+var topicAndPartitions = []field{text("Topic"), list("Partitions", kindI32)}

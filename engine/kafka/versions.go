@@ -94,8 +94,8 @@ func init() {
 
 		// APIs of disabled features; see disabled.go.
 		38: {"CreateDelegationToken", 1, 3, 2, shapeCreateToken, handleTokens},
-		39: {"RenewDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
-		40: {"ExpireDelegationToken", 1, 2, 2, shapeChangeToken, handleTokens},
+		39: {"RenewDelegationToken", 1, 2, 2, shapeRenewToken, handleTokens},
+		40: {"ExpireDelegationToken", 1, 2, 2, shapeExpireToken, handleTokens},
 		41: {"DescribeDelegationToken", 1, 3, 2, shapeListTokens, handleTokens},
 	}
 }
