@@ -15,6 +15,8 @@ import (
 
 // These tests check that the pages, files, results, experiments and counters that the docs name exist.
 
+const index = "docs/README.md"
+
 // pages returns the Markdown files of the manual.
 func pages(t *testing.T) []string {
 	t.Helper()
@@ -22,7 +24,7 @@ func pages(t *testing.T) []string {
 	if err != nil || len(list) == 0 {
 		t.Fatalf("no pages in docs: %v", err)
 	}
-	return append(list, "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md")
+	return append(list, "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "results/README.md")
 }
 
 func read(t *testing.T, name string) string {
@@ -40,14 +42,14 @@ func exists(name string) bool {
 }
 
 var (
-	pageLink = regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
+	pageLink = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
 	resultID = regexp.MustCompile(`\b20[0-9]{6}\.[0-9]{2}-[a-z][a-z-]*[a-z]\b`)
 	pageFile = regexp.MustCompile("`(/?[a-z][a-z0-9_./-]*\\.go)\\b")
 	docFile  = regexp.MustCompile(`(^|[\s(:])(/?[a-z0-9][a-z0-9_./-]*\.go)\b`)
 )
 
 // Every link, result id and Go file name in the docs refers to something that exists. A file name without a directory
-// in a doc.go refers to the same package. README.md links to every page.
+// in a doc.go refers to the same package. The index links to every page of the manual.
 func TestDocsNameWhatExists(t *testing.T) {
 	tr := load(t)
 	results := func(where, text string) {
@@ -57,10 +59,10 @@ func TestDocsNameWhatExists(t *testing.T) {
 			}
 		}
 	}
-	front := read(t, "README.md")
+	listed := read(t, index)
 	for _, page := range pages(t) {
-		if page != "README.md" && !strings.Contains(front, "("+page+")") {
-			t.Errorf("README.md has no link to %s: add a row to its first table", page)
+		if path.Dir(page) == "docs" && page != index && !strings.Contains(listed, "("+path.Base(page)+")") {
+			t.Errorf("%s has no link to %s: add a row to one of its tables", index, page)
 		}
 		text := read(t, page)
 		results(page, text)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs the commands of docs/kubernetes.md in a temporary namespace, and checks the cluster after each step.
-# `make test-kubernetes` runs this script. The last section of that page describes its variables.
+# `make test-kubernetes` runs this script. CONTRIBUTING.md describes its variables.
 set -euo pipefail
 
 [ -n "${IMAGE:-}" ] || { echo "name an image that the cluster can pull: make test-kubernetes IMAGE=NAME:TAG" >&2; exit 64; }
