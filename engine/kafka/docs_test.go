@@ -1,34 +1,39 @@
 package kafka
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"testing"
 )
 
-// TestDocs: docs/kafka.md lists the APIs that are served, with their versions, and no others.
+var rewrite = flag.Bool("rewrite", false, "regenerate the table of APIs in docs/kafka.md")
+
+// TestDocs checks that docs/kafka.md lists the APIs that are served, with their versions. With -rewrite it updates the
+// page.
 func TestDocs(t *testing.T) {
-	text, err := os.ReadFile("../../docs/kafka.md")
+	const path = "../../docs/kafka.md"
+	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var want []string
+	table := "| API | key | versions |\n|---|---|---|\n"
 	for key, a := range apis {
 		if a.name != "" {
-			want = append(want, fmt.Sprintf("| %s | %d | %d to %d |", a.name, key, a.min, a.max))
+			table += fmt.Sprintf("| %s | %d | %d to %d |\n", a.name, key, a.min, a.max)
 		}
 	}
-	got := regexp.MustCompile(`(?m)^\| [A-Za-z]+ \| \d+ \| \d+ to \d+ \|$`).FindAllString(string(text), -1)
-	for _, row := range want {
-		if !slices.Contains(got, row) {
-			t.Errorf("docs/kafka.md lacks the row %s", row)
-		}
-	}
-	for _, row := range got {
-		if !slices.Contains(want, row) {
-			t.Errorf("docs/kafka.md has the row %s, which does not match the served APIs", row)
+	at := regexp.MustCompile(`(?s)<!-- APIs[^\n]*-->\n(.*?)<!-- end -->`).FindSubmatchIndex(page)
+	switch {
+	case at == nil:
+		t.Fatalf("%s has no marker for the APIs", path)
+	case string(page[at[2]:at[3]]) == table:
+	case !*rewrite:
+		t.Errorf("%s: the APIs are out of date: run this test with -rewrite", path)
+	default:
+		if err := os.WriteFile(path, []byte(string(page[:at[2]])+table+string(page[at[3]:])), 0o644); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
