@@ -13,9 +13,14 @@ import (
 	"dyno/bench/counters"
 )
 
-// These tests check that the pages, files, results, experiments and counters that the docs name exist.
+// These tests check that the pages, headings, files, results, experiments and counters that the docs name exist, and
+// that the README and the guides stay short.
 
-const index = "docs/README.md"
+const (
+	index          = "docs/README.md"
+	readmeBytesMax = 6_000
+	guidesBytesMax = 150_000
+)
 
 // pages returns the Markdown files of the manual.
 func pages(t *testing.T) []string {
@@ -88,6 +93,56 @@ func TestDocsNameWhatExists(t *testing.T) {
 				t.Errorf("%s: no file %s", s.name, m[2])
 			}
 		}
+	}
+}
+
+var (
+	codeBlock    = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+	heading      = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchors = regexp.MustCompile(`[^\pL\pN _-]`)
+)
+
+// anchors returns the anchors that GitHub derives from the headings of a page.
+func anchors(text string) []string {
+	var list []string
+	for _, m := range heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(text, ""), -1) {
+		list = append(list, strings.ReplaceAll(notInAnchors.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+	}
+	return list
+}
+
+// Every link with an anchor leads to a heading.
+func TestDocsAnchorsExist(t *testing.T) {
+	for _, page := range pages(t) {
+		for _, m := range pageLink.FindAllStringSubmatch(read(t, page), -1) {
+			target := page
+			if m[1] != "" {
+				target = path.Join(path.Dir(page), m[1])
+			}
+			if m[2] != "" && exists(target) && !slices.Contains(anchors(read(t, target)), m[2]) {
+				t.Errorf("%s: %s has no heading for #%s", page, target, m[2])
+			}
+		}
+	}
+}
+
+// The README and the guides stay within their limits. A guide is any page that the index does not list as a reference.
+func TestDocsAreShort(t *testing.T) {
+	if size := len(read(t, "README.md")); size > readmeBytesMax {
+		t.Errorf("README.md has %d bytes, want at most %d", size, readmeBytesMax)
+	}
+	_, reference, ok := strings.Cut(read(t, index), "\n## Reference\n")
+	if !ok {
+		t.Fatalf("%s has no section Reference", index)
+	}
+	total := 0
+	for _, page := range pages(t) {
+		if path.Dir(page) == "docs" && page != index && !strings.Contains(reference, "("+path.Base(page)+")") {
+			total += len(read(t, page))
+		}
+	}
+	if total > guidesBytesMax {
+		t.Errorf("the guides have %d bytes, want at most %d", total, guidesBytesMax)
 	}
 }
 
