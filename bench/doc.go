@@ -26,7 +26,7 @@
 //	commits of another broker      internal/compare/project.go; dyno.yaml is read in internal/anybroker
 //	exact counters                 counters/replay; their verdict is in gate/decide_counters.go
 //	latency in simulated time      internal/simtime
-//	faults that test the gate      internal/compare/mutants.go, and the mutants_* files of each package
+//	faults that test the gate      internal/compare/mutants.go, and dyno/internal/mutant
 //	history of main, gate trials   internal/history
 //	experiments                    internal/experiments, one file each
 //	the order of repetitions       internal/lab/experiment.go
