@@ -122,7 +122,7 @@ func (c *cluster) fetchAll(w *workload, m *meter) error {
 	for i, n := range c.nodes {
 		next, sums := map[int]int64{}, map[int]uint32{}
 		for p := i; p < partitions; p += len(c.nodes) {
-			next[p] = int64(n.parts[p].Offsets().LogStart)
+			next[p] = int64(n.host.Offsets(p).LogStart)
 		}
 		if err := n.fetchToEnd(next, sums, w.sent, m); err != nil {
 			return fmt.Errorf("node %d: %w", n.id, err)
@@ -140,7 +140,7 @@ func (n *node) fetchToEnd(next map[int]int64, sums, sent map[int]uint32, m *mete
 			return err
 		}
 	}
-	return verifyFetched(next, sums, sent, func(p int) int64 { return int64(n.parts[p].Offsets().HighWatermark) })
+	return verifyFetched(next, sums, sent, func(p int) int64 { return int64(n.host.Offsets(p).HighWatermark) })
 }
 
 // verifyFetched checks that each partition in the map next was read to its end and matches the produced data. It
@@ -171,7 +171,7 @@ func (n *node) fetchRequest(next map[int]int64) *kmsg.FetchRequest {
 	req.Version, req.MaxBytes, req.MinBytes = fetchVersion, fetchBytesMax, 1
 	t := kmsg.NewFetchRequestTopic()
 	t.TopicID = topicID
-	for p := range n.parts { // iterate in partition order, because map order is random
+	for p := range n.host.Partitions() { // iterate in partition order, because map order is random
 		offset, ok := next[p]
 		if !ok {
 			continue

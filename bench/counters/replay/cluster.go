@@ -33,7 +33,7 @@ func openCluster(s shape) (*cluster, error) {
 		c.nodes = append(c.nodes, node)
 	}
 	for p := range s.partitions {
-		c.leader(p).parts[p].Group.Campaign()
+		c.leader(p).host.Group(p).Campaign()
 		if err := c.run(); err != nil {
 			return nil, err
 		}
@@ -42,8 +42,8 @@ func openCluster(s shape) (*cluster, error) {
 }
 
 func (c *cluster) checkLeaders() error {
-	for p := range c.nodes[0].parts {
-		if s := c.leader(p).parts[p].Group.Status(); s.State != replica.Leader {
+	for p := range c.nodes[0].host.Partitions() {
+		if s := c.leader(p).host.Group(p).Status(); s.State != replica.Leader {
 			return fmt.Errorf("partition %d: node %d should be the leader but is %s", p, c.leader(p).id, s.State)
 		}
 	}
@@ -131,14 +131,14 @@ func (c *cluster) settle() error {
 }
 
 func (c *cluster) checkHighWatermarks() error {
-	for p := range c.nodes[0].parts {
-		want := c.leader(p).parts[p].Offsets()
+	for p := range c.nodes[0].host.Partitions() {
+		want := c.leader(p).host.Offsets(p)
 		if want.HighWatermark != want.LogEnd {
 			return fmt.Errorf("partition %d: high watermark %d has not reached log end %d", p, want.HighWatermark,
 				want.LogEnd)
 		}
 		for _, n := range c.nodes {
-			if got := n.parts[p].Offsets().HighWatermark; got != want.HighWatermark {
+			if got := n.host.Offsets(p).HighWatermark; got != want.HighWatermark {
 				return fmt.Errorf("partition %d: node %d has high watermark %d, but the leader has %d", p, n.id, got,
 					want.HighWatermark)
 			}

@@ -86,8 +86,8 @@ func (r *everydayRun) read(m *meter) error {
 // follow opens a fetch session for all partitions, and fetches each new batch of partition 0.
 func (r *everydayRun) follow(m *meter) error {
 	n, next, sums := r.c.nodes[0], map[int]int64{}, map[int]uint32{0: r.sent[0]}
-	end := func(p int) int64 { return int64(n.parts[p].Offsets().HighWatermark) }
-	for p := range n.parts {
+	end := func(p int) int64 { return int64(n.host.Offsets(p).HighWatermark) }
+	for p := range n.host.Partitions() {
 		next[p] = end(p)
 	}
 	var id, epoch int32

@@ -3,7 +3,6 @@ package replay
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"testing/synctest"
@@ -12,31 +11,23 @@ import (
 	"dyno/engine/enginetest"
 	"dyno/engine/ids"
 	"dyno/engine/kafka"
-	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
-	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/engine/store"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 
 // node is a broker without sockets, timers or randomness. It consists of a Kafka server on an in-memory connection, a
 // Raft group manager with one worker, and a log and partition files on an in-memory disk.
 type node struct {
-	id        ids.NodeID
-	disk      *disk
-	log       *enginetest.HeldLog
-	end       *endpoint
-	mgr       *multiraft.Manager
-	replicas  *hosting.Manager
-	parts     []*hosting.Replica // indexed by partition
-	paced     *pacedReplicas
-	offloader *reclaim.Offloader
-	retention *reclaim.Retention
-	front     *kafka.Server
-	client    *conn
+	id     ids.NodeID
+	disk   *disk
+	log    *enginetest.HeldLog
+	end    *endpoint
+	mgr    *multiraft.Manager
+	host   *enginetest.Host
+	paced  *pacer
+	front  *kafka.Server
+	client *conn
 
 	// These fields let withWorkerPaused pause the Raft worker, by making the worker run a function that blocks.
 	ask, held, free chan struct{} // unbuffered
@@ -68,27 +59,11 @@ type shape struct {
 	mailboxBytes      int64 // 0 for the default, without send windows
 }
 
-// spec returns the replica configuration for partition p.
-func (s *shape) spec(p int) hosting.Spec {
-	placement := &metadata.Partition{Group: ids.MetadataGroup + 1 + ids.GroupID(p)}
-	for n := 1; n <= s.nodes; n++ {
-		id := ids.ReplicaID(100*(p+1) + n)
-		placement.Replicas = append(placement.Replicas, metadata.Replica{ID: id, Node: ids.NodeID(n)})
-	}
-	return hosting.Spec{
-		Name: topic, Topic: topicID, Number: ids.Partition(p), Placement: placement,
-		Settings: partition.Settings{
-			RetentionMS: -1, RetentionBytes: s.retentionBytes, SegmentBytes: s.fileBytes,
-			MaxMessageBytes: 1 << 20, CompressionType: "producer",
-		},
-	}
-}
-
 // openNode starts a node with a replica of every partition. It does not clean up after an error, so the process must
 // then exit.
 func openNode(id ids.NodeID, s *shape) (*node, error) {
 	n := &node{
-		id: id, disk: newDisk(), end: newEndpoint(s.nodes), client: newConn(), replicas: hosting.NewManager(),
+		id: id, disk: newDisk(), end: newEndpoint(s.nodes), client: newConn(),
 		ask: make(chan struct{}), held: make(chan struct{}), free: make(chan struct{}), holder: make(chan struct{}),
 	}
 	log, err := wal.Open(wal.Options{FS: n.disk, Dir: "wal", SegmentBytes: segmentBytes})
@@ -108,10 +83,16 @@ func openNode(id ids.NodeID, s *shape) (*node, error) {
 	if n.mgr, err = multiraft.New(cfg); err != nil {
 		return nil, err
 	}
-	if err := n.host(s); err != nil {
+	n.paced = &pacer{wake: make(chan struct{})}
+	n.host, err = enginetest.OpenHost(enginetest.HostConfig{
+		Node: id, Nodes: s.nodes, Partitions: s.partitions, Cluster: "replay", Topic: topic, TopicID: topicID,
+		FileBytes: s.fileBytes, RetentionBytes: s.retentionBytes, FS: n.disk, WAL: log, SegmentBytes: segmentBytes,
+		Raft: n.mgr, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)), BeforeLookup: n.paced.wait,
+	})
+	if err != nil {
 		return nil, err
 	}
-	n.front, err = kafka.Serve(kafka.Config{Listener: newListener(n.client), Backend: backend{n: n}})
+	n.front, err = kafka.Serve(kafka.Config{Listener: newListener(n.client), Backend: n.host.Backend()})
 	if err != nil {
 		return nil, err
 	}
@@ -120,43 +101,12 @@ func openNode(id ids.NodeID, s *shape) (*node, error) {
 	return n, nil
 }
 
-// host opens the replicas, and sets up the offloader and retention. The WAL's size budget is zero, so each round of the
-// offloader empties every sealed segment, and the WAL never throttles appends.
-func (n *node) host(s *shape) error {
-	storage := &hosting.Storage{
-		WAL: n.log.Log, FS: n.disk, Dir: "parts", Cache: store.NewCache(0),
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-	}
-	if err := n.disk.MkdirAll(storage.Dir); err != nil {
-		return err
-	}
-	var err error
-	if storage.Shared, err = store.NewShared(storage.WAL, n.disk, storage.Dir); err != nil {
-		return err
-	}
-	n.replicas.Attach(hosting.Config{Node: n.id, Storage: storage, Raft: n.mgr})
-	for p := range s.partitions {
-		r, err := n.replicas.Open(s.spec(p))
-		if err != nil {
-			return fmt.Errorf("open partition %d: %w", p, err)
-		}
-		n.parts = append(n.parts, r)
-		synctest.Wait()
-	}
-	n.paced = &pacedReplicas{Manager: n.replicas, wake: make(chan struct{})}
-	n.offloader = reclaim.NewOffloader(reclaim.Config{
-		WAL: n.log.Log, SegmentBytes: segmentBytes, Replicas: n.paced, Shared: storage.Shared,
-	})
-	n.retention = reclaim.NewRetention(n.replicas, n.mgr, storage.Logger)
-	return nil
-}
-
 // pauseLoop runs in its own goroutine and pauses the worker each time it receives from n.ask.
 func (n *node) pauseLoop() {
 	defer close(n.holder)
 	for range n.ask {
 		// The call cannot fail, because the manager is closed only after this goroutine has exited.
-		_ = n.parts[0].Group.Call(context.Background(), n.block)
+		_ = n.host.Group(0).Call(context.Background(), n.block)
 	}
 }
 
@@ -184,39 +134,5 @@ func (n *node) close() error {
 			time.Sleep(tick) // the worker or the log is waiting for a timer
 		}
 	}
-	return errors.Join(err, <-ended, n.log.Close(), n.replicas.Close())
+	return errors.Join(err, <-ended, n.log.Close(), n.host.Close())
 }
-
-// backend implements kafka.Backend for a node.
-type backend struct {
-	kafka.Backend // nil; the server calls only the methods defined below
-	n             *node
-}
-
-// Cluster implements kafka.Backend.
-func (b backend) Cluster() kafka.Cluster { return kafka.Cluster{ID: "replay", Self: b.n.id} }
-
-// Topic implements kafka.Backend.
-func (b backend) Topic(string) (kafka.Topic, bool) { return kafka.Topic{}, false }
-
-// TopicByID implements kafka.Backend.
-func (b backend) TopicByID(ids.TopicID) (kafka.Topic, bool) { return kafka.Topic{}, false }
-
-// Partition implements kafka.Backend.
-func (b backend) Partition(topic []byte, p ids.Partition) (kafka.Partition, error) {
-	if h := b.n.replicas.Directory.ByNameBytes(topic, p); h != nil {
-		return h, nil
-	}
-	return nil, kafka.ErrUnknownTopic
-}
-
-// PartitionByID implements kafka.Backend.
-func (b backend) PartitionByID(id ids.TopicID, p ids.Partition) (kafka.Partition, error) {
-	if h := b.n.replicas.Directory.ByID(id, p); h != nil {
-		return h, nil
-	}
-	return nil, kafka.ErrUnknownTopic
-}
-
-// DiskFull implements kafka.Backend.
-func (b backend) DiskFull() bool { return b.n.log.Full() }

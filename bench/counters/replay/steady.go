@@ -12,8 +12,6 @@ import (
 
 	"dyno/bench/counters"
 	"dyno/engine/enginetest"
-	"dyno/engine/ids"
-	"dyno/internal/hosting"
 )
 
 // steadyLoad is a workload that keeps one node in the steady state. Each of its cycles writes a few WAL segments,
@@ -84,7 +82,7 @@ func (l steadyLoad) play(s *counters.Set) error {
 	}
 	for cycle := range l.warmCycles + steadyRecords/l.cycleRecords {
 		runtime.GC() // the collector is off, and reusing memory is much faster than mapping more
-		freed := c.nodes[0].retention.Stats().FreedBytes
+		freed := c.nodes[0].host.ExpiredBytes()
 		for _, x := range phases {
 			if cycle == l.warmCycles {
 				clear(x.meter.sum)
@@ -93,7 +91,7 @@ func (l steadyLoad) play(s *counters.Set) error {
 				return fmt.Errorf("cycle %d: %s: %w", cycle, x.name, err)
 			}
 		}
-		if cycle >= l.warmCycles && c.nodes[0].retention.Stats().FreedBytes == freed {
+		if cycle >= l.warmCycles && c.nodes[0].host.ExpiredBytes() == freed {
 			return fmt.Errorf("cycle %d: retention deleted nothing", cycle)
 		}
 	}
@@ -143,7 +141,7 @@ func (r *steadyRun) fetch(m *meter) error { return r.c.nodes[0].fetchToEnd(r.nex
 // offload runs one round of each node's offloader, which empties all sealed segments of the WAL.
 func (c *cluster) offload(m *meter) error {
 	return c.background(m, func(n *node) error {
-		if err := n.offloader.Round(context.Background()); err != nil {
+		if err := n.host.Offload(context.Background()); err != nil {
 			return err
 		}
 		if seg, ok := n.log.Oldest(); ok {
@@ -156,7 +154,7 @@ func (c *cluster) offload(m *meter) error {
 // retain runs one round of each node's retention.
 func (c *cluster) retain(m *meter) error {
 	return c.background(m, func(n *node) error {
-		n.retention.Round(context.Background())
+		n.host.Expire(context.Background())
 		return nil
 	})
 }
@@ -192,29 +190,27 @@ func (c *cluster) background(m *meter, work func(*node) error) error {
 	return nil
 }
 
-// pacedReplicas lets the offloader look up replicas only while the Raft worker is paused. The worker then handles all
+// pacer lets the offloader look up replicas only while the Raft worker is paused. The worker then handles all
 // of the offloader's log truncations in a single pass over its mailbox, so the truncations share one sync regardless of
 // scheduling.
-type pacedReplicas struct {
-	*hosting.Manager
+type pacer struct {
 	wake chan struct{} // unbuffered
 
 	// The offloader and the replay both access these fields. synctest.Wait orders their accesses.
 	waiting, running bool
 }
 
-// Get implements reclaim.Replicas.
-func (p *pacedReplicas) Get(g ids.GroupID) *hosting.Replica {
+// wait is called by the offloader before each lookup.
+func (p *pacer) wait() {
 	if !p.running {
 		p.waiting = true
 		<-p.wake
 	}
-	return p.Manager.Get(g)
 }
 
-// resume lets an offloader that is blocked in Get continue until it needs the Raft worker. It reports whether the
+// resume lets an offloader that is blocked in wait continue until it needs the Raft worker. It reports whether the
 // offloader was blocked.
-func (p *pacedReplicas) resume(n *node) bool {
+func (p *pacer) resume(n *node) bool {
 	if !p.waiting {
 		return false
 	}
