@@ -35,12 +35,12 @@ COPY_JARS   := org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-depen
 S3SERVER    := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
 # Packages that start goroutines or share memory. `make race` tests them.
-CONCURRENT := ./wal/... ./engine/... ./internal/hosting ./internal/reclaim ./internal/txn ./internal/localcluster ./internal/proc ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \
+CONCURRENT := ./wal/... ./engine/... ./internal/localcluster ./internal/proc ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \
 	$(addprefix ./bench/internal/,benchmark compare lab machine process scenario)
 
 # Packages with tests that need the build tag mutants. The names of these tests contain "Mutants". The slowest
 # packages come first, so that they run while the other packages compile.
-MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./internal/txn/ ./engine/coordinator/ ./internal/mutant/
+MUTATED := ./internal/access/ ./bench/counters/replay/ ./engine/enginetest/ ./wal/ ./engine/internal/reclaim/ ./engine/ ./engine/store/ ./engine/kafka/ ./engine/multiraft/ ./engine/partition/ ./bench/internal/compare/ ./engine/internal/txn/ ./engine/coordinator/ ./internal/mutant/
 
 # An overlay that makes the Go runtime deterministic, for the simulation of whole nodes.
 SEEDED   = $(GO) run ./engine/internal/simulation/overlay .cache/overlay
@@ -105,7 +105,7 @@ stress: ## repeat the tests for TIME (10m) next to BUSY busy loops (one per core
 .PHONY: test-buckets
 test-buckets: ## test backup and restore against an S3 server; the first run builds the server in 150 CPU-seconds
 	GOBIN="$(CURDIR)/bin" $(GO) install $(S3SERVER)
-	DYNO_S3_SERVER="$(CURDIR)/bin/versitygw" $(GO) test -count 1 -timeout 5m -run 'TestS3$$' ./internal/backup
+	DYNO_S3_SERVER="$(CURDIR)/bin/versitygw" $(GO) test -count 1 -timeout 5m -run 'TestS3$$' ./engine/backup
 
 .PHONY: test-monitoring
 test-monitoring: build ## test the alerts and the dashboard against a real cluster; needs prometheus and promtool
@@ -160,7 +160,7 @@ sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed
 
 .PHONY: crash
 crash: mutants ## simulate CUTS (200) power cuts, kill a broker KILLS (50) times, and run the mutants
-	DYNO_CRASH_SEEDS=$(CUTS) $(GO) test -count 1 -timeout 30m -run 'Crash|PowerCut' ./engine/ ./engine/store/ ./internal/reclaim/ ./wal/...
+	DYNO_CRASH_SEEDS=$(CUTS) $(GO) test -count 1 -timeout 30m -run 'Crash|PowerCut' ./engine/ ./engine/store/ ./engine/internal/reclaim/ ./wal/...
 	DYNO_LONG=1 DYNO_KILLS=$(KILLS) $(GO) test -count 1 -timeout 30m -run Crash -v ./cmd/dyno/
 
 .PHONY: crash-groups

@@ -32,15 +32,15 @@ var imports = map[string][]string{
 	"engine/coordinator":     {"engine/ids", "engine/partition", "engine/replica"},
 	"engine/coordinator/...": {"engine/ids", "engine/partition", "engine/replica"},
 	"engine/kafka": {"engine/coordinator", "engine/ids", "engine/partition", "engine/replica",
-		"engine/internal/socket", "internal/access", "internal/stages", "internal/tlsconn", "internal/txn"},
-	"internal/txn": {"engine/coordinator", "engine/ids", "engine/partition"},
-	"engine/enginetest": {"engine", "engine/...", "internal/hosting", "internal/reclaim", "wal",
+		"engine/internal/socket", "internal/access", "internal/stages", "internal/tlsconn", "engine/internal/txn"},
+	"engine/internal/txn": {"engine/coordinator", "engine/ids", "engine/partition"},
+	"engine/enginetest": {"engine", "engine/...", "engine/internal/hosting", "engine/internal/reclaim", "wal",
 		"wal/..."},
 	"engine/internal/simulation": {"engine", "engine/admin", "engine/events", "engine/ids", "engine/metadata",
-		"engine/replica", "internal/backup", "wal", "wal/vfs"},
-	"engine": {"engine/...", "internal/access", "internal/hosting", "internal/reclaim",
+		"engine/replica", "engine/backup", "wal", "wal/vfs"},
+	"engine": {"engine/...", "internal/access", "engine/internal/hosting", "engine/internal/reclaim",
 		"internal/tlsconn", "wal", "wal/..."},
-	"engine/internal/metastore/metatest": {"engine/...", "internal/hosting/...", "internal/hosting", "wal/vfs"},
+	"engine/internal/metastore/metatest": {"engine/...", "engine/internal/hosting/...", "engine/internal/hosting", "wal/vfs"},
 	"loadgen": {"internal/timeseries", "internal/textfile", "loadgen/internal/client",
 		"loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof", "loadgen/internal/rpc",
 		"loadgen/internal/timeline"},
@@ -53,8 +53,8 @@ var imports = map[string][]string{
 	"bench/draw":     {"internal/textfile"},
 	"bench/raftcell": {"bench/cell"},
 	"bench/counters": {"bench/record"},
-	"bench/counters/replay": {"bench/counters", "bench/record", "engine/...", "internal/hosting",
-		"internal/reclaim", "wal", "wal/..."},
+	"bench/counters/replay": {"bench/counters", "bench/record", "engine/...", "engine/internal/hosting",
+		"engine/internal/reclaim", "wal", "wal/..."},
 	"bench/gate":             {"bench/stats", "bench/counters", "internal/textfile"},
 	"bench/internal/machine": {"internal/proc", "wal/vfs"},
 	"bench/record":           {"bench/internal/machine", "internal/textfile"},
@@ -101,7 +101,7 @@ var imports = map[string][]string{
 		"loadgen"},
 	"bench/...": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/...", "internal/proc"},
 	"cmd/dyno": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench", "bench/...",
-		"internal/backup", "internal/textfile", "internal/clusterctl", "internal/countergate", "internal/exitcode",
+		"engine/backup", "internal/textfile", "internal/clusterctl", "internal/countergate", "internal/exitcode",
 		"internal/access", "internal/fleet", "internal/kafkactl", "internal/localcluster", "internal/nodeconfig"},
 	"internal/clusterctl": {"engine", "engine/admin", "engine/ids", "engine/metadata",
 		"internal/exitcode", "internal/textfile"},
@@ -112,14 +112,14 @@ var imports = map[string][]string{
 		"internal/access", "internal/nodeconfig", "internal/textfile", "internal/tlsconn", "wal/vfs"},
 	"internal/nodeconfig": {"engine", "engine/ids", "engine/metadata", "engine/variants",
 		"internal/access", "internal/exitcode", "internal/textfile", "internal/tlsconn", "wal"},
-	"internal/clients":             {"internal/proc", "internal/tlsconn", "loadgen"},
-	"internal/tlsconn":             {"internal/textfile"},
-	"internal/hosting":             {"engine/...", "internal/txn", "wal", "wal/vfs"},
-	"internal/hosting/hostingtest": {"engine/...", "internal/hosting", "wal", "wal/vfs"},
-	"internal/reclaim":             {"engine/...", "internal/hosting", "wal", "wal/vfs"},
-	"internal/awskeys":             {"internal/textfile"},
-	"internal/fleet":               {"internal/textfile", "loadgen"},
-	"internal/backup": {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys",
+	"internal/clients":                    {"internal/proc", "internal/tlsconn", "loadgen"},
+	"internal/tlsconn":                    {"internal/textfile"},
+	"engine/internal/hosting":             {"engine/...", "engine/internal/txn", "wal", "wal/vfs"},
+	"engine/internal/hosting/hostingtest": {"engine/...", "engine/internal/hosting", "wal", "wal/vfs"},
+	"engine/internal/reclaim":             {"engine/...", "engine/internal/hosting", "wal", "wal/vfs"},
+	"internal/awskeys":                    {"internal/textfile"},
+	"internal/fleet":                      {"internal/textfile", "loadgen"},
+	"engine/backup": {"engine/ids", "engine/metadata", "engine/partition", "internal/awskeys",
 		"internal/paging"},
 }
 
@@ -208,8 +208,8 @@ func allowed(dir string) []string {
 		return list
 	}
 	if layer(dir) >= 0 { // TestControlPlane checks the order
-		return []string{"engine/...", "internal/access", "internal/hosting", "internal/reclaim", "internal/textfile",
-			"internal/stages", "internal/tlsconn", "internal/txn", "wal", "wal/vfs"}
+		return []string{"engine/...", "internal/access", "engine/internal/hosting", "engine/internal/reclaim", "internal/textfile",
+			"internal/stages", "internal/tlsconn", "engine/internal/txn", "wal", "wal/vfs"}
 	}
 	for pattern, list := range imports {
 		if root, all := strings.CutSuffix(pattern, "/..."); all && strings.HasPrefix(dir, root+"/") {

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 )
 
 // shiftedClock provides Config.Now. It returns the real time plus an offset that the test sets.

@@ -15,11 +15,11 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/reclaim"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/transport/transporttest"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
 )
 
 // table writes to the compacted topic c of a repairBed, and knows the last value of each key.

@@ -14,9 +14,9 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/txn"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
-	"dyno/internal/txn"
 )
 
 // coordinatorBed is a single node on a simulated clock. It has the topic t, and one coordinator of each kind.

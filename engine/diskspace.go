@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/reclaim"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
-	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 	"dyno/wal"
 )

@@ -20,9 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/txn"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
-	"dyno/internal/txn"
 )
 
 // healthCluster is a cluster of three nodes in a synctest bubble.

@@ -15,10 +15,10 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/txn"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
-	"dyno/internal/txn"
 )
 
 func (b *repairBed) allowInternalDeletion() {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/wal/vfs"
 )
 

@@ -9,12 +9,12 @@ import (
 	"dyno/engine/internal/adminhttp"
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/membership"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/reconcile"
 	"dyno/engine/internal/repair"
-	"dyno/internal/hosting"
 )
 
 // peerService implements admin.Node. It dispatches each RPC from another node to the component that handles the RPC.

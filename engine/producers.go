@@ -8,10 +8,10 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/partition"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 )
 

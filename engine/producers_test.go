@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 )
 
 // firstBatches appends the first batch of each of the producers [from, to) to the topic t.

@@ -13,13 +13,13 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/reclaim"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
 )
 
 const (

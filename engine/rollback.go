@@ -8,8 +8,8 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 )
 

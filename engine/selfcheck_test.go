@@ -19,10 +19,10 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/txn"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/internal/problem"
-	"dyno/internal/txn"
 	"dyno/wal/vfs"
 )
 

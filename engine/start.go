@@ -19,6 +19,7 @@ import (
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/membership"
@@ -33,7 +34,6 @@ import (
 	"dyno/engine/store"
 	"dyno/engine/variants"
 	"dyno/internal/access"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 	"dyno/wal"
 )

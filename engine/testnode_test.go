@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"dyno/engine/ids"
-	"dyno/internal/hosting"
+	"dyno/engine/internal/hosting"
 	"dyno/wal/vfs"
 )
 

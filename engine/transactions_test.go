@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"dyno/engine/internal/txn"
 	"dyno/engine/partition"
-	"dyno/internal/txn"
 )
 
 func oneTransactionShard(c *Config) {

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"dyno/internal/backup"
+	"dyno/engine/backup"
 	"dyno/internal/clusterctl"
 	"dyno/internal/exitcode"
 	"dyno/loadgen"

@@ -5,7 +5,7 @@ package main
 import (
 	"fmt"
 
-	"dyno/internal/backup"
+	"dyno/engine/backup"
 
 	"github.com/spf13/cobra"
 )

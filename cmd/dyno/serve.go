@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dyno/engine"
-	"dyno/internal/backup"
+	"dyno/engine/backup"
 	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/wal"
 )
 

@@ -12,11 +12,11 @@ import (
 	"testing/synctest"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/reclaim"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
 	"dyno/wal"
 )
 

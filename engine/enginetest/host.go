@@ -7,13 +7,13 @@ import (
 	"testing/synctest"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/reclaim"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )

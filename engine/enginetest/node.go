@@ -10,13 +10,13 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/reclaim"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
-	"dyno/internal/hosting"
-	"dyno/internal/reclaim"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )

@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/wal/vfs"
 )
 

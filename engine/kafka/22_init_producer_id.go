@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/engine/internal/txn"
 	"dyno/internal/access"
-	"dyno/internal/txn"
 )
 
 // InitProducerId (22): versions 0-5.

@@ -5,8 +5,8 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/txn"
 	"dyno/internal/access"
-	"dyno/internal/txn"
 )
 
 // AddPartitionsToTxn (24): versions 0-3. AddOffsetsToTxn (25): versions 0-4.

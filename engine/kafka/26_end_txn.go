@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
-	"dyno/internal/txn"
+	"dyno/engine/internal/txn"
 )
 
 // EndTxn (26): versions 0-5. WriteTxnMarkers (27): version 1.

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/coordinator"
+	"dyno/engine/internal/txn"
 	"dyno/internal/access"
-	"dyno/internal/txn"
 )
 
 // TxnOffsetCommit (28): versions 0-5.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/engine/internal/txn"
 	"dyno/internal/access"
-	"dyno/internal/txn"
 )
 
 // DescribeProducers (61): version 0. DescribeTransactions (65): version 0. ListTransactions (66): versions 0-2.

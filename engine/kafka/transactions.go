@@ -9,9 +9,9 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/txn"
 	"dyno/engine/partition"
 	"dyno/internal/access"
-	"dyno/internal/txn"
 )
 
 // Transactions locates the coordinators of transactions. It is safe for concurrent use.

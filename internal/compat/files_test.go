@@ -21,7 +21,7 @@ import (
 	"dyno/bench/record"
 	"dyno/engine"
 	"dyno/engine/admin"
-	"dyno/internal/backup"
+	"dyno/engine/backup"
 	"dyno/internal/compat"
 	"dyno/loadgen"
 )

@@ -15,9 +15,9 @@ import (
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 	"dyno/engine/internal/metastore/metatest"
+	"dyno/engine/internal/txn"
 	"dyno/engine/metadata"
 	"dyno/internal/problem"
-	"dyno/internal/txn"
 )
 
 // healthyFacts returns a function that describes a healthy cluster of three nodes. Node 2 leads the partitions of

@@ -7,7 +7,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
-	"dyno/internal/txn"
+	"dyno/engine/internal/txn"
 )
 
 const (

@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/reconcile"
@@ -18,7 +19,6 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
 	"dyno/internal/access"
-	"dyno/internal/hosting"
 	"dyno/wal"
 )
 

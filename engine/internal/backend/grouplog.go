@@ -6,9 +6,9 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 )
 
 // groupLog implements coordinator.Log on a partition of an internal topic. It accepts appends only during the

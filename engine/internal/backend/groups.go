@@ -10,13 +10,13 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/internal/access"
-	"dyno/internal/hosting"
 )
 
 // Groups implements kafka.Groups. A node coordinates the consumer groups that are stored in the partitions of

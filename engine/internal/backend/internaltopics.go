@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/txn"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/placement"
-	"dyno/internal/hosting"
-	"dyno/internal/txn"
 )
 
 // storesState reports whether a topic belongs to the coordinators. Below the level of transactions, a topic with the

@@ -7,8 +7,8 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/metastore/metatest"
+	"dyno/engine/internal/txn"
 	"dyno/engine/metadata"
-	"dyno/internal/txn"
 )
 
 // An older dyno has let a user create a topic with the name of the internal topic.

@@ -9,10 +9,10 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/kafka"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 )
 
 // shardSet holds one coordinator (a shard) for each partition of an internal topic that this node leads. One goroutine

@@ -7,11 +7,11 @@ import (
 
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/txn"
 	"dyno/engine/metadata"
-	"dyno/internal/hosting"
 	"dyno/internal/sleep"
-	"dyno/internal/txn"
 )
 
 // transactionSites implements txn.Sites for one partition of txn.Topic. It only watches the progress of the followers,

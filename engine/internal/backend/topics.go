@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/placement"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/sleep"
 )
 

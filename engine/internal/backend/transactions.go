@@ -13,14 +13,14 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/txn"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/sleep"
-	"dyno/internal/txn"
 )
 
 // Transactions implements kafka.Transactions. A node coordinates the transactional ids that are stored in the

@@ -14,9 +14,9 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/repair"
 	"dyno/engine/partition"
-	"dyno/internal/hosting"
 	"dyno/internal/sleep"
 )
 

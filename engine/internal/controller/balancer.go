@@ -10,11 +10,11 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/txn"
 	"dyno/engine/metadata"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
-	"dyno/internal/txn"
 )
 
 // balancer rebalances the cluster automatically in four cases:

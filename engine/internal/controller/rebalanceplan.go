@@ -9,10 +9,10 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/engine/placement"
-	"dyno/internal/hosting"
 )
 
 // freeSpaceDivisor makes a rebalance plan leave a tenth of each node's free disk space unused.

@@ -11,11 +11,11 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/engine/placement"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 )
 
 // ErrRebalance means that a rebalance was refused. If the controller loses its leadership while it records a large

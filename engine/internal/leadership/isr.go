@@ -8,9 +8,9 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 )
 

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 )
 
 // start returns a single node that leads all partitions of one topic.

@@ -9,11 +9,11 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/multiraft"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 )
 
 const (

@@ -9,12 +9,12 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/sleep"
 )
 

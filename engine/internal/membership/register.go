@@ -10,9 +10,9 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 )
 

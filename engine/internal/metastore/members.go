@@ -6,9 +6,9 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
-	"dyno/internal/hosting"
 )
 
 // ErrNotMember means that the cluster does not include this node.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/txn"
 	"dyno/engine/metadata"
-	"dyno/internal/hosting"
-	"dyno/internal/txn"
 )
 
 // Down reports whether a node is fenced or not registered.

@@ -14,10 +14,10 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
-	"dyno/internal/hosting"
 	"dyno/wal"
 )
 

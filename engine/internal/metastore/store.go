@@ -12,10 +12,10 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
-	"dyno/internal/hosting"
 	"dyno/wal"
 )
 

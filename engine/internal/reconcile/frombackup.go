@@ -12,11 +12,11 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 )
 
 // A new replica normally receives all records from its leader. If a Backup is configured, the replica first copies the

@@ -12,6 +12,7 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
@@ -19,7 +20,6 @@ import (
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 )
 

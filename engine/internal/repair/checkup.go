@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
-	"dyno/internal/hosting"
+	"dyno/engine/internal/hosting"
 	"dyno/internal/mutant"
 )
 

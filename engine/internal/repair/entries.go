@@ -7,9 +7,9 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/wal"
 )
 

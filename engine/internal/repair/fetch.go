@@ -9,8 +9,8 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/internal/mutant"
 	"dyno/wal"
 )

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/wal"
 )
 

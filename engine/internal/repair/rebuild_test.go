@@ -3,8 +3,8 @@ package repair
 import (
 	"testing"
 
+	"dyno/engine/internal/hosting/hostingtest"
 	"dyno/engine/store"
-	"dyno/internal/hosting/hostingtest"
 	"dyno/wal/vfs"
 )
 

@@ -14,10 +14,10 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/internal/problem"
 	"dyno/wal"
 )

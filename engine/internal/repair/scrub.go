@@ -12,7 +12,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
-	"dyno/internal/hosting"
+	"dyno/engine/internal/hosting"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/internal/sleep"

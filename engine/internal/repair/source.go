@@ -8,9 +8,9 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
 	"dyno/engine/replica"
 	"dyno/engine/store"
-	"dyno/internal/hosting"
 	"dyno/wal"
 )
 

@@ -18,7 +18,7 @@
 //
 // # Determinism
 //
-// The nodes contain no special code for the simulation, except for internal/txn/epoch_seeded.go.
+// The nodes contain no special code for the simulation, except for engine/internal/txn/epoch_seeded.go.
 // All goroutines run in a testing/synctest bubble, whose clock
 // advances only when all of them are blocked. The bubble leaves the order of simultaneous events to chance, so the
 // program in the overlay directory patches the Go runtime to derive this order from the seed. Each run has its own

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/internal/backup"
+	"dyno/engine/backup"
 	"dyno/internal/sleep"
 )
 

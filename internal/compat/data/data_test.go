@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"dyno/engine"
+	"dyno/engine/backup"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
-	"dyno/internal/backup"
 	"dyno/wal/vfs"
 
 	"github.com/klauspost/compress/zstd"

@@ -14,9 +14,9 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/admin"
+	"dyno/engine/backup"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
-	"dyno/internal/backup"
 	"dyno/wal"
 	"dyno/wal/vfs"
 

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"dyno/internal/backup"
+	"dyno/engine/backup"
 )
 
 // TestRestoreAtOldLevel restores transactions into a cluster of level 8. The restore must write no placeholder, and

@@ -9,12 +9,12 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/internal/hosting/hostingtest"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
-	"dyno/internal/hosting"
-	"dyno/internal/hosting/hostingtest"
 	"dyno/wal/vfs"
 )
 

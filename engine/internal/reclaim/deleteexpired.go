@@ -1,0 +1,124 @@
+package reclaim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/internal/hosting"
+	"dyno/engine/multiraft"
+	"dyno/engine/replica"
+	"dyno/internal/problem"
+)
+
+// Clock provides the cluster time. multiraft.Manager implements it.
+type Clock interface{ Clock() multiraft.Clock }
+
+// Retention enforces the retention settings of topics. The leader of a partition proposes a new log
+// start, and every replica deletes the files that lie wholly below its log start.
+type Retention struct {
+	replicas Replicas
+	clock    Clock
+	logger   *slog.Logger
+
+	// Workers is how many replicas Round handles at a time, so that their commands and their syncs overlap. If Workers
+	// is 0 or 1, Round starts no goroutine. Set it before the first round.
+	Workers int
+	// Reserve is the Offloader's Config.Reserve. If it is set, the Offloader deletes the files that Retention cannot
+	// delete on a full disk. Set it before the first round.
+	Reserve *Reserve
+
+	commands, freed atomic.Int64
+	failure         atomic.Pointer[error] // the last failure of the current round
+}
+
+// RetentionStats counts the work of a Retention since it was created.
+type RetentionStats struct {
+	Commands   int64 // commands from Partition.Housekeep replicated through Raft
+	FreedBytes int64 // bytes of batches deleted
+}
+
+// commandTimeout is how long retention waits for one command to commit. It keeps a partition that cannot commit from
+// delaying the other partitions for long.
+const commandTimeout = 5 * time.Second
+
+// NewRetention returns a Retention. The caller runs Round at intervals.
+func NewRetention(replicas Replicas, clock Clock, logger *slog.Logger) *Retention {
+	return &Retention{replicas: replicas, clock: clock, logger: logger}
+}
+
+// Stats returns the counters.
+func (t *Retention) Stats() RetentionStats {
+	s := RetentionStats{Commands: t.commands.Load(), FreedBytes: t.freed.Load()}
+	if t.Reserve != nil {
+		s.FreedBytes += t.Reserve.freed.Load()
+	}
+	return s
+}
+
+// Round enforces retention once on all replicas. Failures are logged, and the next call retries them.
+func (t *Retention) Round(ctx context.Context) {
+	list := t.replicas.List()
+	inParallel(t.Workers, len(list), func(i int) {
+		r := list[i]
+		err := t.Enforce(ctx, r)
+		if hosting.IsDiskFull(err) && t.Reserve != nil {
+			t.Reserve.wanted.Store(true)
+		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
+			t.logger.Warn("retention failed; will retry", "topic", r.Name, "partition", r.Number, "err", err)
+		} else {
+			return
+		}
+		failure := fmt.Errorf("%s/%d: %w", r.Name, r.Number, err)
+		t.failure.Store(&failure)
+	})
+	var err error
+	if failure := t.failure.Swap(nil); failure != nil {
+		err = *failure
+	}
+	problem.Round(t.logger, problem.TaskFailing, "apply retention", err)
+}
+
+// Enforce enforces retention on one replica. On a leader, it waits until its Raft proposals are applied.
+func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
+	if r.Removed() {
+		return nil
+	}
+	if r.Group.Status().State == replica.Leader {
+		for _, command := range r.Housekeep(pastMS(t.clock), r.LogFiles()) {
+			if err := propose(ctx, r, command); err != nil {
+				return err
+			}
+			t.commands.Add(1)
+		}
+	}
+	var freed int64
+	err := whenIdle(r, func() (err error) {
+		freed, err = r.Files.TruncateBefore(r.Offsets().LogStart)
+		return err
+	})
+	if err == nil {
+		t.freed.Add(freed)
+	} else if hosting.NeedsRebuild(err) {
+		r.ReportDamage(err)
+	}
+	return err
+}
+
+// pastMS returns a lower bound on the current time, in milliseconds. If the nodes' clocks differ too much to give a
+// bound, pastMS returns 0, and no record expires by time.
+func pastMS(clock Clock) int64 {
+	if c := clock.Clock(); c.Sure {
+		return c.Past
+	}
+	return 0
+}
+
+func propose(ctx context.Context, r *hosting.Replica, command []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	return r.Command(ctx, command)
+}

@@ -1,0 +1,266 @@
+package reclaim
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/internal/mutant"
+	"dyno/internal/problem"
+	"dyno/internal/sleep"
+)
+
+// EraserConfig holds the dependencies of an Eraser.
+type EraserConfig struct {
+	Offloader *Offloader
+	Sweeper   *Sweeper
+	// Removals returns how many replicas the node has removed or rebuilt since it started.
+	Removals func() int64
+	// Within is the longest time for which removed records may stay in the node's files.
+	Within time.Duration
+	// Saved is the argument of the last call of Save, or nil. Save stores its argument durably.
+	Saved  []byte
+	Save   func([]byte) error
+	Logger *slog.Logger
+}
+
+// Eraser removes the last copies of the records that compaction, retention or the removal of a replica has deleted.
+// Such records stay in the WAL, in its recycled and shared segments, and in files that also hold needed records. When
+// half of the time for a deletion has passed, the Eraser takes these steps:
+//
+//  1. Erase the WAL's spare files, and each file that the WAL releases from now on.
+//  2. Seal the WAL's current segment, and wait until the Offloader has released it and all older segments.
+//  3. Delete or hollow all obsolete entries in the partitions' files.
+//  4. Erase everything in the shared segments that no file refers to.
+//
+// If nothing was deleted, the Eraser writes nothing. Only one goroutine may call Round.
+type Eraser struct {
+	cfg      EraserConfig
+	ledger   ledger
+	unsaved  bool
+	removals int64
+	due      time.Time                 // zero if nothing waits to be erased
+	drained  uint64                    // the result of drain, or 0 if a deletion has followed
+	seen     map[ids.GroupID]deletions // the result of the previous look
+	erasures atomic.Int64
+}
+
+// ledger is what the Eraser remembers across a restart. It is stored as JSON.
+type ledger struct {
+	Format int   `json:"format"`
+	DueMS  int64 `json:"due_ms,omitempty"`
+	// Replicas describes each replica at the last erasure, or when the Eraser first saw the replica.
+	Replicas map[ids.GroupID]deletions `json:"replicas"`
+	// Segments is the argument of store.Shared.Erase.
+	Segments map[uint64]int64 `json:"segments"`
+}
+
+const ledgerFormat = 1
+
+// deletions tells how far a replica's records were deleted.
+type deletions struct {
+	LogStart ids.Offset   `json:"start,omitempty"`
+	Revision ids.LogIndex `json:"revision,omitempty"`
+	LagMS    int64        `json:"lag_ms,omitempty"`  // max.compaction.lag.ms, if it shortens EraserConfig.Within
+	Hollows  bool         `json:"hollows,omitempty"` // an erasure can free batches in the middle of a file
+
+	closed bool
+}
+
+const (
+	// eraseWithinMin limits how far max.compaction.lag.ms shortens the time, because each erasure offloads the WAL.
+	eraseWithinMin = 10 * time.Second
+	erasePoll      = 100 * time.Millisecond
+	// eraseTimeout limits each wait of an erasure. eraseRetryMax limits the pause after a failure.
+	eraseTimeout, eraseRetryMax = 10 * time.Minute, 10 * time.Minute
+)
+
+// NewEraser returns an Eraser. The caller runs Round every few seconds, once the node has opened its replicas. If the
+// saved state is damaged, the Eraser assumes that something waits to be erased.
+func NewEraser(cfg EraserConfig) *Eraser {
+	e := &Eraser{cfg: cfg}
+	if cfg.Saved != nil && (json.Unmarshal(cfg.Saved, &e.ledger) != nil || e.ledger.Format != ledgerFormat) {
+		e.ledger = ledger{DueMS: 1}
+	}
+	if e.ledger.Format = ledgerFormat; e.ledger.Replicas == nil {
+		e.ledger.Replicas = map[ids.GroupID]deletions{}
+	}
+	if e.ledger.Segments == nil {
+		e.ledger.Segments = map[uint64]int64{}
+	}
+	if e.ledger.DueMS > 0 && !mutant.ForgetErasure.On() {
+		e.due = time.Now().Add(min(time.Until(time.UnixMilli(e.ledger.DueMS)), cfg.Within/2))
+	}
+	return e
+}
+
+// Erasures returns the number of completed erasures. It is safe for concurrent use.
+func (e *Eraser) Erasures() int64 { return e.erasures.Load() }
+
+// Round notes new deletions, and erases their records if that is due.
+func (e *Eraser) Round(ctx context.Context) {
+	now := e.look()
+	if !maps.Equal(now, e.seen) {
+		e.seen, e.drained = now, 0
+	}
+	var err error
+	if !e.due.IsZero() && !time.Now().Before(e.due) {
+		if err = e.erase(ctx); ctx.Err() != nil {
+			return
+		} else if err == nil {
+			e.due, e.ledger.DueMS, e.ledger.Replicas, e.unsaved, e.drained = time.Time{}, 0, maps.Clone(now), true, 0
+			e.erasures.Add(1)
+		} else {
+			e.due = time.Now().Add(min(time.Since(time.UnixMilli(e.ledger.DueMS))+time.Second, eraseRetryMax))
+		}
+		problem.Attempt(e.cfg.Logger, problem.TaskFailing, "erase deleted records", err)
+	}
+	if e.unsaved { // on a full disk, the next round tries again
+		data, _ := json.Marshal(&e.ledger)
+		e.unsaved = e.cfg.Save(data) != nil
+	}
+}
+
+// look returns the current deletions of all replicas, and schedules an erasure if there are new deletions.
+func (e *Eraser) look() map[ids.GroupID]deletions {
+	removals, replicas := e.cfg.Removals(), e.cfg.Offloader.cfg.Replicas
+	now := map[ids.GroupID]deletions{}
+	for _, r := range replicas.List() {
+		g, v := r.Group.ID(), r.ObsoleteVersion()
+		d := deletions{LogStart: v.LogStart, Revision: v.Revision, Hollows: r.CleansInSteps()}
+		if s := r.Settings(); s.Compact && s.MaxCompactionLagMS < e.cfg.Within.Milliseconds() {
+			d.LagMS = s.MaxCompactionLagMS
+		}
+		old, known := e.ledger.Replicas[g]
+		if d.LogStart > old.LogStart || d.Revision > old.Revision ||
+			d.Hollows && !old.Hollows && (d.LogStart > 0 || d.Revision > 0) {
+			e.schedule(d.LagMS)
+		}
+		if now[g] = d; !known || old.LagMS != d.LagMS {
+			old.LagMS = d.LagMS
+			e.ledger.Replicas[g], e.unsaved = old, true
+		}
+	}
+	for g, old := range e.ledger.Replicas {
+		if _, open := now[g]; !open && replicas.Get(g) == nil && !replicas.IsDamaged(g) {
+			e.schedule(old.LagMS)
+		} else if !open {
+			old.closed = true // its entries stay in the WAL, so the WAL must be emptied again once it is open
+			now[g] = old
+		}
+	}
+	if removals != e.removals { // the replica may have existed only between two rounds
+		e.removals, e.drained = removals, 0
+		e.schedule(0)
+	}
+	return now
+}
+
+func (e *Eraser) schedule(lagMS int64) {
+	within := e.cfg.Within
+	if lagMS > 0 {
+		within = min(within, max(time.Duration(lagMS)*time.Millisecond, eraseWithinMin))
+	}
+	due := time.Now().Add(within / 2)
+	if e.due.IsZero() || due.Before(e.due) && due.UnixMilli() < e.ledger.DueMS {
+		e.due, e.ledger.DueMS, e.unsaved = due, due.UnixMilli(), true
+	}
+}
+
+// drain takes the first two steps. It returns the last segment that has left the WAL.
+func (e *Eraser) drain(ctx context.Context) (sealed uint64, err error) {
+	o := e.cfg.Offloader
+	if err := e.awaitSpares(ctx); err != nil {
+		return 0, err
+	}
+	if sealed, err = o.cfg.WAL.Seal(); err != nil {
+		return 0, fmt.Errorf("cannot begin a new WAL segment: %w", err)
+	}
+	o.drainThrough.Store(sealed)
+	if err := await(ctx, "the offloader", func() (bool, error) { return !o.draining(), nil }); err != nil {
+		return 0, err
+	}
+	return sealed, nil
+}
+
+func (e *Eraser) awaitSpares(ctx context.Context) error {
+	log := e.cfg.Offloader.cfg.WAL
+	return await(ctx, "the WAL's spare segments", func() (bool, error) {
+		if err := log.FreeReusable(0); err != nil {
+			return false, err
+		}
+		return log.SparesErased()
+	})
+}
+
+// erase takes all steps. A retry skips the first two steps if the WAL has not been used since, so that a lasting
+// failure does not keep an idle node writing.
+func (e *Eraser) erase(ctx context.Context) (err error) {
+	o := e.cfg.Offloader
+	log, shared := o.cfg.WAL, o.cfg.Shared
+	log.EraseSpares(true)
+	defer log.EraseSpares(false)
+	if _, rotated := log.Oldest(); e.drained == 0 || rotated || log.OldestSeq() != e.drained+1 {
+		if e.drained, err = e.drain(ctx); err != nil {
+			return err
+		}
+	}
+	sealed := e.drained
+	failure := e.eraseFiles(ctx, o.cfg.Replicas.List())
+	if errors.Is(failure, errNotShown) { // the entries have stayed in the WAL
+		e.drained = 0
+	}
+	if shared != nil && !mutant.KeepShared.On() {
+		segments := maps.Clone(e.ledger.Segments)
+		failure = errors.Join(failure, await(ctx, "the shared segments", func() (bool, error) {
+			more, err := shared.Erase(sealed, segments)
+			return !more, err
+		}))
+		e.ledger.Segments = segments
+	}
+	if n := o.cfg.Replicas.DamagedCount(); n > 0 {
+		failure = errors.Join(failure, fmt.Errorf("%d replicas wait for their repair", n))
+	}
+	return errors.Join(failure, e.awaitSpares(ctx), log.SyncNames())
+}
+
+// eraseFiles frees all obsolete entries of the replicas. They have left the WAL, unless they wait for another site.
+func (e *Eraser) eraseFiles(ctx context.Context, list []*hosting.Replica) (failure error) {
+	for _, r := range list {
+		v := r.ObsoleteVersion()
+		if ctx.Err() != nil || v.LogStart == 0 && v.Revision == 0 {
+			continue
+		}
+		err := errNotShown
+		if v.Revision <= r.Shown() {
+			err = e.cfg.Sweeper.erase(r)
+		}
+		if hosting.IsDamage(err) {
+			r.ReportDamage(err)
+		}
+		if err != nil && !r.Removed() && !errors.Is(failure, errNotShown) {
+			failure = fmt.Errorf("%s/%d: %w", r.Name, r.Number, err)
+		}
+	}
+	return failure
+}
+
+// await polls the callback until it returns true or an error.
+func await(ctx context.Context, what string, done func() (bool, error)) error {
+	for end := time.Now().Add(eraseTimeout); time.Now().Before(end); {
+		if ok, err := done(); ok || err != nil {
+			return err
+		}
+		if !sleep.For(ctx, erasePoll) {
+			return ctx.Err()
+		}
+	}
+	return fmt.Errorf("timeout while waiting for %s", what)
+}

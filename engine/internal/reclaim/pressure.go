@@ -1,0 +1,72 @@
+package reclaim
+
+import (
+	"math"
+
+	"dyno/engine/internal/hosting"
+	"dyno/engine/partition"
+)
+
+// min.cleanable.dirty.ratio lets garbage grow as large as the needed records, which a crowded disk cannot hold. The
+// cleaner therefore also derives its thresholds from the slack: the space that the needed records leave on the disk.
+
+// space describes the disk and the compacted partitions on it.
+type space struct {
+	free          int64
+	slack         int64 // the free space that the WAL will not take, plus other
+	needed, other int64 // see partition.Partition.Reclaimable
+}
+
+const (
+	// A round is due once the uncleaned records fill slackUncleaned of the slack. A piece is rewritten once its garbage
+	// would fill slackGarbage of the slack, if all pieces had as much. Pieces lose records with age, so on average they
+	// have half of that garbage.
+	slackUncleaned, slackGarbage = 0.25, 0.7
+	// On a full disk, the garbage that justifies a rewrite is divided by fullDivisor. garbageShareMin limits the bytes
+	// that are written to free one byte.
+	fullDivisor, garbageShareMin = 4, 0.02
+)
+
+func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
+	s := space{}
+	for _, r := range compacted {
+		needed, other := r.Reclaimable(r.Bytes())
+		s.needed, s.other = s.needed+needed, s.other+other
+	}
+	if len(compacted) > 0 {
+		s.free = min(c.cfg.Room(), math.MaxInt64/2)
+		if s.slack = s.free; c.cfg.WALGrowth != nil {
+			s.slack -= c.cfg.WALGrowth()
+		}
+		s.slack = max(s.slack, s.free/2, 0) + s.other
+	}
+	c.space = s
+}
+
+// isFull reports whether the disk of any replica of the partition is full.
+func (c *Cleaner) isFull(r *hosting.Replica) bool {
+	return c.spareBytes() < math.MaxInt64 || r.HasFullPeer()
+}
+
+// situation describes the present for the cleaning of a partition.
+func (c *Cleaner) situation(r *hosting.Replica) *partition.Situation {
+	clock, s, full := c.cfg.Clock.Clock(), c.space, c.isFull(r) // a clock that is behind must not date a tombstone
+	now := &partition.Situation{PastMS: pastMS(c.cfg.Clock), NowMS: clock.Now + clock.Doubt.Milliseconds(),
+		StoredBytes: r.Bytes()}
+	if !r.CleansInSteps() {
+		return now
+	}
+	needed, other := r.Reclaimable(now.StoredBytes)
+	share := min(float64(needed+other)/float64(max(s.needed+s.other, 1)), 1)
+	now.UncleanedBytesMax = max(int64(slackUncleaned*share*float64(s.slack)), int64(c.cfg.PieceBytes))
+	now.GarbageShareMax = slackGarbage * float64(s.slack) / float64(max(s.needed+s.slack, 1))
+	if s.slack > 4*s.needed { // the topic's ratio decides, however high it is
+		now.GarbageShareMax = 1
+	}
+	if full {
+		now.UncleanedBytesMax, now.GarbageShareMax = 1, min(now.GarbageShareMax, slackGarbage)/fullDivisor
+	}
+	now.GarbageShareMax = max(now.GarbageShareMax, garbageShareMin)
+	now.MoveBefore, now.MoveBelow = c.cfg.Sweeper.obstacle(r, now.GarbageShareMax)
+	return now
+}

@@ -1,0 +1,102 @@
+package reclaim
+
+import (
+	"errors"
+	"io/fs"
+	"sync/atomic"
+
+	"dyno/engine/internal/hosting"
+	"dyno/wal/vfs"
+)
+
+// Reserve is a file without content that holds back disk space for deleting expired records. Such a deletion writes a
+// checkpoint before it frees anything, and would therefore fail on a completely full disk. The Offloader deletes the
+// file to make room for the checkpoints, and creates it again before it copies any record. Only the Offloader's
+// goroutine uses the space, so copies of records cannot take it. A nil Reserve holds back nothing.
+type Reserve struct {
+	FS    vfs.FS
+	Dir   string // on the disk of the partitions' files
+	Bytes int64
+
+	held   int64        // the size of the file; owner: the Offloader
+	wanted atomic.Bool  // retention has failed for lack of space
+	freed  atomic.Int64 // bytes of batches that the Offloader has deleted in place of retention
+}
+
+const reserveFile = "/reserve"
+
+// restore grows the file to its full size, or as far as the free space allows. It ignores errors, because a node works
+// without the file, and because the next round tries again.
+func (r *Reserve) restore() {
+	if r == nil || r.held == r.Bytes {
+		return
+	}
+	free, err := r.FS.Free(r.Dir)
+	if err != nil || free == 0 {
+		return
+	}
+	f, err := r.FS.Open(r.Dir + reserveFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		f, err = r.FS.Create(r.Dir + reserveFile)
+	}
+	if err != nil {
+		return
+	}
+	if size := min(r.Bytes, r.held+free); f.Allocate(0, size) == nil {
+		r.held = size
+	}
+	_ = f.Close()
+}
+
+// Release deletes the file, and reports whether it has done so. No Offloader may be running on another goroutine.
+func (r *Reserve) Release() bool {
+	r.held = 0
+	return r.FS.Remove(r.Dir+reserveFile) == nil
+}
+
+// use calls work. If the disk is too full for it, use calls work again with the reserved space.
+func (r *Reserve) use(work func() error) error {
+	err := work()
+	if r == nil || !hosting.IsDiskFull(err) || !r.Release() {
+		return err
+	}
+	defer r.restore()
+	return work()
+}
+
+// freeExpired deletes the expired and obsolete records of all replicas, from their files and from the WAL's index. It
+// does so only if a lack of disk space has stopped the WAL, the Offloader, the Sweeper or retention.
+func (o *Offloader) freeExpired() error {
+	reserve := o.cfg.Reserve
+	if reserve == nil || !reserve.wanted.Swap(false) && !o.failed && !o.cfg.WAL.Full() {
+		return nil
+	}
+	list := o.cfg.Replicas.List()
+	return reserve.use(func() error {
+		var failure atomic.Pointer[error]
+		inParallel(o.cfg.Workers, len(list), func(i int) {
+			r := list[i]
+			before := r.Files.Last()
+			err := withFiles(r, func() error {
+				freed, err := r.Files.TruncateBefore(r.Offsets().LogStart)
+				if err == nil {
+					reserve.freed.Add(freed)
+				}
+				return errors.Join(err, o.skipExpired(r))
+			})
+			err = errors.Join(err, o.cfg.Sweeper.free(r, func() need { return needsAll }))
+			if r.Files.Last() != before {
+				err = errors.Join(err, beginCut(r)())
+			}
+			if hosting.NeedsRebuild(err) {
+				r.ReportDamage(err)
+			} else if hosting.IsDiskFull(err) { // retention and offloading report all other errors
+				failure.Store(&err)
+			}
+		})
+		if err := failure.Load(); err != nil {
+			return *err
+		}
+		return nil
+	})
+}
