@@ -35,7 +35,7 @@ COPY_JARS   := org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-depen
 S3SERVER    := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
 # Packages that start goroutines or share memory. `make race` tests them.
-CONCURRENT := ./wal/... ./engine/... ./internal/localcluster ./internal/proc ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \
+CONCURRENT := ./wal/... ./engine/... ./cmd/internal/localcluster ./internal/proc ./loadgen/... ./bench/cell ./bench/counters/replay ./bench/micro \
 	$(addprefix ./bench/internal/,benchmark compare lab machine process scenario)
 
 # Packages with tests that need the build tag mutants. The names of these tests contain "Mutants". The slowest

@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/pprof/profile"
 
-	"dyno/internal/pproftest"
+	"dyno/bench/internal/pproftest"
 )
 
 // program maps each call stack, written from the leaf to the root, to its cost in CPU-s per million records.

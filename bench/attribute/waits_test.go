@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/internal/pproftest"
+	"dyno/bench/internal/pproftest"
 
 	"github.com/google/pprof/profile"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/google/pprof/profile"
 
 	"dyno/bench/draw"
-	"dyno/internal/pproftest"
+	"dyno/bench/internal/pproftest"
 )
 
 var rects = regexp.MustCompile(

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"strings"
 
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/kafkactl"
 	"dyno/internal/access"
-	"dyno/internal/exitcode"
-	"dyno/internal/kafkactl"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

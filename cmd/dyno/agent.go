@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"dyno/bench/record"
-	"dyno/internal/exitcode"
-	"dyno/internal/fleet"
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/fleet"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

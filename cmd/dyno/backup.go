@@ -8,9 +8,9 @@ import (
 	"errors"
 	"fmt"
 
+	"dyno/cmd/internal/clusterctl"
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine/backup"
-	"dyno/internal/clusterctl"
-	"dyno/internal/exitcode"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

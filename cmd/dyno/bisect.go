@@ -9,7 +9,7 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/bisect"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )

@@ -5,8 +5,8 @@ package main
 import (
 	"errors"
 
-	"dyno/internal/clusterctl"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/clusterctl"
+	"dyno/cmd/internal/exitcode"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

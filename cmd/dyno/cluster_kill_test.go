@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/nodeconfig"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )

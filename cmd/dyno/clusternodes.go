@@ -6,7 +6,7 @@ import (
 	"context"
 	"fmt"
 
-	"dyno/internal/clusterctl"
+	"dyno/cmd/internal/clusterctl"
 
 	"github.com/spf13/cobra"
 )

@@ -12,8 +12,8 @@ import (
 	"dyno/bench"
 	"dyno/bench/gate"
 	"dyno/bench/paired"
-	"dyno/internal/exitcode"
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/nodeconfig"
 
 	"github.com/spf13/cobra"
 )

@@ -19,7 +19,7 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/gate"
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
 )

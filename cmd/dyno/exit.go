@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 	"dyno/internal/textfile"
 
 	"github.com/spf13/cobra"

@@ -7,9 +7,9 @@ import (
 	"io"
 	"strings"
 
+	"dyno/cmd/internal/localcluster"
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/internal/localcluster"
 	"dyno/wal/vfs"
 
 	"github.com/spf13/cobra"

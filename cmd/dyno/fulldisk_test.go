@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/engine/transport/transporttest"
-	"dyno/internal/nodeconfig"
 )
 
 // TestLongFullDisk fills the disk of one of three processes. That disk is a small tmpfs in the private mount namespace

@@ -12,8 +12,8 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/gate"
-	"dyno/internal/countergate"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/countergate"
+	"dyno/cmd/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )

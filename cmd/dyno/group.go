@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"dyno/internal/kafkactl"
+	"dyno/cmd/internal/kafkactl"
 
 	"github.com/spf13/cobra"
 )

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
-	"dyno/internal/exitcode"
 	"dyno/wal/vfs"
 
 	"github.com/twmb/franz-go/pkg/kgo"

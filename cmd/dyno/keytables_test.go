@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"dyno/bench"
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
 )

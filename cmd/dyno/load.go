@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"dyno/internal/fleet"
+	"dyno/cmd/internal/fleet"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

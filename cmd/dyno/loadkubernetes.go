@@ -7,8 +7,8 @@ import (
 	"os"
 	"strings"
 
-	"dyno/internal/exitcode"
-	"dyno/internal/fleet"
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/fleet"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

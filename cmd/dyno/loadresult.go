@@ -9,7 +9,7 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/record"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"dyno/bench"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 	"dyno/loadgen"
 )
 

@@ -7,7 +7,7 @@ import (
 	"io"
 	"log/slog"
 
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/nodeconfig"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/grpclog"

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/internal/exitcode"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/grpclog"

@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 	"dyno/internal/textfile"
 	"dyno/loadgen"
 

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"syscall"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"

@@ -6,7 +6,7 @@ import (
 	"cmp"
 
 	"dyno/bench"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"dyno/cmd/internal/clusterctl"
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/engine"
-	"dyno/internal/clusterctl"
-	"dyno/internal/nodeconfig"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"

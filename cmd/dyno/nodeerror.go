@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"syscall"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/internal/exitcode"
 	"dyno/wal/vfs"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/nodeconfig"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"

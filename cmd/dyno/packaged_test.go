@@ -11,8 +11,8 @@ import (
 	"testing/fstest"
 	"time"
 
-	"dyno/internal/localcluster"
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/localcluster"
+	"dyno/cmd/internal/nodeconfig"
 
 	"github.com/goccy/go-yaml"
 )

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"dyno/internal/localcluster"
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/localcluster"
+	"dyno/cmd/internal/nodeconfig"
 )
 
 // internal/compat/record.sh copies promises_test.go into older commits, which declare these types in this package. That

@@ -7,7 +7,7 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/record"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"dyno/bench"
-	"dyno/internal/clusterctl"
-	"dyno/internal/localcluster"
+	"dyno/cmd/internal/clusterctl"
+	"dyno/cmd/internal/localcluster"
 	"dyno/internal/proc"
 
 	"github.com/rogpeppe/go-internal/testscript"

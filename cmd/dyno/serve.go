@@ -10,9 +10,9 @@ import (
 	"runtime/debug"
 	"time"
 
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/engine"
 	"dyno/engine/backup"
-	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 
 	"github.com/spf13/cobra"

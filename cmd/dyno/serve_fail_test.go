@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
-	"dyno/internal/exitcode"
 	"dyno/wal"
 	"dyno/wal/vfs"
 

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/internal/nodeconfig"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"

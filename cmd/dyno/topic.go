@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"dyno/internal/exitcode"
-	"dyno/internal/kafkactl"
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/kafkactl"
 	"dyno/loadgen"
 
 	"github.com/spf13/cobra"

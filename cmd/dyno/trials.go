@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"dyno/bench"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 
 	"github.com/spf13/cobra"
 )

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"os/signal"
 
-	"dyno/internal/exitcode"
-	"dyno/internal/fleet"
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/fleet"
 
 	"github.com/spf13/cobra"
 )

@@ -5,8 +5,8 @@ package main
 import (
 	"log/slog"
 
-	"dyno/internal/localcluster"
-	"dyno/internal/nodeconfig"
+	"dyno/cmd/internal/localcluster"
+	"dyno/cmd/internal/nodeconfig"
 
 	"github.com/spf13/cobra"
 )

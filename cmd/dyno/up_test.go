@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"dyno/internal/exitcode"
-	"dyno/internal/localcluster"
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/localcluster"
 )
 
 // upProcess is a running `dyno up --json`.

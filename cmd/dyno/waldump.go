@@ -7,8 +7,8 @@ import (
 	"io"
 	"path/filepath"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
-	"dyno/internal/exitcode"
 	"dyno/wal"
 	"dyno/wal/vfs"
 

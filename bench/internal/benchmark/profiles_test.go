@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"dyno/bench/attribute"
+	"dyno/bench/internal/pproftest"
 	"dyno/bench/internal/process"
-	"dyno/internal/pproftest"
 )
 
 // A broker that lacks one route, and answers another with text, still yields its remaining profile.

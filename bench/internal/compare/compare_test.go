@@ -16,10 +16,10 @@ import (
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
+	"dyno/bench/internal/pproftest"
 	"dyno/bench/internal/process"
 	"dyno/bench/paired"
 	"dyno/bench/record"
-	"dyno/internal/pproftest"
 
 	"github.com/google/pprof/profile"
 )

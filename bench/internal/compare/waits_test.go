@@ -16,8 +16,8 @@ import (
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
+	"dyno/bench/internal/pproftest"
 	"dyno/bench/paired"
-	"dyno/internal/pproftest"
 )
 
 // sleepyToy is a toy whose head sleeps longer. It has neither block nor mutex profiles.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/internal/nodeconfig"
+	"github.com/goccy/go-yaml"
 )
 
 // Both ends of a connection between nodes present the same certificate, which the configured CA has signed.
@@ -20,7 +20,13 @@ func TestTransportCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	settings, err := nodeconfig.Read(args[len(args)-1])
+	var settings struct {
+		PeerTLS struct{ CA, Cert, Key string } `yaml:"peer_tls"`
+	}
+	text, err := os.ReadFile(args[len(args)-1])
+	if err == nil {
+		err = yaml.Unmarshal(text, &settings)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

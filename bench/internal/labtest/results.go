@@ -10,10 +10,10 @@ import (
 
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/pproftest"
 	"dyno/bench/internal/report"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
-	"dyno/internal/pproftest"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 )

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
-	"dyno/internal/exitcode"
 )
 
 var errForeignProcess = errors.New("an unrelated process responds on the admin port")

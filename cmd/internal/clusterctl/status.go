@@ -14,9 +14,9 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/internal/exitcode"
 )
 
 const (

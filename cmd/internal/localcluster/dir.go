@@ -13,10 +13,10 @@ import (
 	"reflect"
 	"strconv"
 
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/engine"
 	"dyno/engine/ids"
-	"dyno/internal/exitcode"
-	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 	"dyno/wal/vfs"
 

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/engine"
-	"dyno/internal/exitcode"
-	"dyno/internal/nodeconfig"
 	"dyno/wal/vfs"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"dyno/bench"
 	"dyno/bench/gate"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 )
 
 // TestMain plays a replay that fails with the error output in $REPLAY_SAYS.

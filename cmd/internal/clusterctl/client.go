@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 )
 
 // notFoundBody is the response of net/http for an unknown path.

@@ -17,7 +17,7 @@ import (
 	"dyno/bench/counters"
 	"dyno/bench/gate"
 	"dyno/bench/record"
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 )
 
 const (

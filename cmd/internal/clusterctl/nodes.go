@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
-	"dyno/internal/exitcode"
 	"dyno/internal/sleep"
 )
 

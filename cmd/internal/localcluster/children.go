@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
-	"dyno/internal/exitcode"
 )
 
 // child is the process of one node.

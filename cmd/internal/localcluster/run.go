@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 )
 
 const (

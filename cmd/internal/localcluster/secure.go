@@ -15,8 +15,8 @@ import (
 
 	"github.com/magiconair/properties"
 
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/internal/access"
-	"dyno/internal/nodeconfig"
 	"dyno/internal/textfile"
 	"dyno/internal/tlsconn"
 )

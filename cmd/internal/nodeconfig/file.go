@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/variants"
-	"dyno/internal/exitcode"
 	"dyno/internal/textfile"
 	"dyno/wal"
 

@@ -30,7 +30,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 	"dyno/internal/textfile"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 )
 
 func TestStatus(t *testing.T) {

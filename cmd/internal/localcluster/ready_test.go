@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
+	"dyno/cmd/internal/nodeconfig"
 	"dyno/engine"
-	"dyno/internal/exitcode"
-	"dyno/internal/nodeconfig"
 
 	"go.uber.org/goleak"
 )

@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"strings"
 
-	"dyno/internal/exitcode"
+	"dyno/cmd/internal/exitcode"
 )
 
 // FormatJSON is the log format with one JSON object per line.

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/internal/access"
-	"dyno/internal/exitcode"
 	"dyno/internal/textfile"
 	"dyno/internal/tlsconn"
 )

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/gossip"
-	"dyno/internal/exitcode"
 )
 
 // TestPrintCluster checks that the gossip state has its own table, which is omitted for a single node, and that the

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/metadata"
-	"dyno/internal/exitcode"
 )
 
 // TestRemoveNodeFailures checks how RemoveNode fails if the cluster does not empty the node. The tests of cmd/dyno
