@@ -12,7 +12,7 @@ SEEDS    ?= 1000
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
-SLOW     ?= ./bench/... ./cmd/dyno ./engine ./engine/enginetest ./engine/internal/adminhttp ./internal/clients ./internal/compat/upgrade ./internal/conformance ./internal/timeseries ./wal
+SLOW     ?= ./bench/... ./cmd/dyno ./engine ./engine/enginetest ./engine/internal/adminhttp ./check/clients ./check/compat/upgrade ./check/conformance ./internal/timeseries ./wal
 # The number of packages that make test-slow runs at a time. Tests that start clusters need the machine to themselves.
 SLOWPROCS ?= 1
 # Extra build tags for the simulation of whole nodes. With SIMTAGS=mutants, make sim reuses the build of make mutants.
@@ -83,7 +83,7 @@ test race lint mutants: export GOGC = 400
 
 # The packages that wait longest start first. More packages run than there are cores, because many tests wait for
 # timers. The compiler and the linker run at a lower priority, so they fill these gaps without delaying the tests.
-FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./internal/... ./bench/internal/... ./wal
+FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); 4 to 6 minutes on 2 cores on a fresh clone
 	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec nice -vet=off -timeout 10m $(FIRST) ./...
@@ -117,15 +117,15 @@ test-kubernetes: build ## follow docs/kubernetes.md with IMAGE on the cluster of
 
 .PHONY: clients
 clients: build ## run Kafka clients and their own test suites; ARGS="java sarama-tests" selects clients
-	$(GO) run ./internal/clients $(DYNO) bin/clients $(ARGS)
+	$(GO) run ./check/clients $(DYNO) bin/clients $(ARGS)
 
 # Apache Kafka for make conformance: the distribution in KAFKA_HOME if that is set, otherwise jars from Maven.
 KAFKA := $(or $(KAFKA_HOME),$(CURDIR)/bin/kafka)
 
 .PHONY: conformance
 conformance: build-peers ## compare dyno's responses with Apache Kafka's on one and three nodes; ARGS="-seeds 2000", -seed N, -rewrite
-	$(if $(KAFKA_HOME),,mvn -q -B -f internal/conformance/pom.xml $(COPY_JARS) -DoutputDirectory="$(KAFKA)/libs")
-	KAFKA_HOME="$(KAFKA)" $(GO) test -count 1 -timeout 2h -v -run Live ./internal/conformance -peers "$(CURDIR)/bin/dyno-peers" $(ARGS)
+	$(if $(KAFKA_HOME),,mvn -q -B -f check/conformance/pom.xml $(COPY_JARS) -DoutputDirectory="$(KAFKA)/libs")
+	KAFKA_HOME="$(KAFKA)" $(GO) test -count 1 -timeout 2h -v -run Live ./check/conformance -peers "$(CURDIR)/bin/dyno-peers" $(ARGS)
 
 .PHONY: race
 race: ## run the tests of the concurrent packages under the race detector; RUN=regexp selects tests

@@ -5,7 +5,7 @@ import (
 	"dyno/cmd/internal/nodeconfig"
 )
 
-// internal/compat/record.sh copies promises_test.go into older commits, which declare these types in this package. That
+// check/compat/record.sh copies promises_test.go into older commits, which declare these types in this package. That
 // file therefore refers to the types by these names, and the aliases must stay in a separate file.
 type (
 	nodeFile    = nodeconfig.File

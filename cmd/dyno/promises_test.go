@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"dyno/bench"
-	"dyno/internal/compat"
+	"dyno/check/compat"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
