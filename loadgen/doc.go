@@ -86,40 +86,22 @@
 //
 // # Files
 //
-// In the order in which a run uses them:
+// A file's prefix names its topic.
 //
-//	config.go, validate.go       the configuration and its rules
-//	workload.go, samples.go      the record distributions; the user's own values, keys and headers
-//	samplefiles.go               reading samples from the user's files
-//	workloadfile.go              YAML workloads; openmessaging.go translates OpenMessaging Benchmark files
-//	options.go                   client options, and hints for failed connections
-//	clientsettings.go            the user's fetch, group and retry settings
-//	downbrokers.go               brokers that are down at the start
-//	run.go, preflight.go         Run and the session; the checks before anything is sent
-//	crew.go, steps.go            the session's loads; the requests that it makes of them
-//	agent.go, agentclock.go      the agent's side of the connection; keeping its clock in step
-//	load.go, roster.go           one process's share of the run; which producer writes to which topic
-//	probe.go, connect.go         measuring the generator's capacity; connecting the producers
-//	schedule.go, machine.go      intended times; the clock and this machine's resource usage
-//	slots.go, sender.go          one producer and its hot path
-//	transactor.go                a producer's transactions, and its recovery from errors
-//	consumers.go, groups.go      reading during the run, without and with consumer groups
-//	coverage.go, pipeline.go     what the groups have read; reading the output of a mirror or a stream job
-//	watch.go, metrics.go         each second of a running load, for the caller and for Prometheus
-//	collector.go, window.go      following the running load; the start and the end of the timed window
-//	hist.go, history.go          histograms and counts; the per-second series
-//	backlog.go, events.go        building and draining a backlog; stalls and changes in the cluster
-//	steady.go                    the steadiness test and its phases
-//	reader.go, read.go           reading between fixed offsets; Read and Reread
-//	auditor.go, verify.go        checking the records that were read; the findings
-//	transactions.go              the settings, results and checks of transactions
-//	compaction.go                tombstones, and checking the last value of every key
-//	ledgers.go                   moving the producers' ledgers to the agents that verify
-//	summary.go, bottleneck.go    building the result; finding the bottleneck
-//	brokers.go                   each broker's and partition's share of the result
-//	result.go, export.go         the result and its table; result files
-//	consumption.go, fleet.go     the parts of the result that describe consumers and agents
-//	progress.go                  progress output
+//	config.go, validate.go    the configuration and its rules
+//	options.go                client options; clientsettings.go has the user's fetch, group and retry settings
+//	workload*.go              the record distributions, the user's own records, and workload files
+//	run.go, preflight.go      Run and the session; the checks before anything is sent, with downbrokers.go
+//	load.go, probe.go         one process's share of the run; measuring the generator's capacity
+//	agent*.go                 the session's loads, the requests that it makes of them, and the agent's side
+//	produce*.go               one producer: its hot path, buffers, schedule, connections and transactions
+//	consume*.go               reading during the run, through a pipeline, between fixed offsets, and func Read
+//	collector.go, window.go   following the running load; the start and the end of the timed window
+//	hist.go, history.go       histograms and counts; the per-second series
+//	events.go, machine.go     stalls and changes in the cluster; the clock and this machine's resource usage
+//	watch.go, metrics.go      each second of a running load, for the caller and for Prometheus; see also progress.go
+//	verify*.go                checking the records, transactions and keys that were read
+//	result*.go                building the result, its parts, its table and its files
 //
 // The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
 // (the record header and the ledger of outcomes), timeline (the log of events), rpc (calls to an agent) and nullsink

@@ -26,7 +26,7 @@ type target struct {
 func (t *target) roster() roster { return roster{t.cfg.Producers, len(t.layout.Names)} }
 
 // load is the part of a run that one process sends and consumes: the whole run, or one agent's share. It makes no
-// decisions. A session drives it through the steps in steps.go. The capacity probe also uses this type.
+// decisions. A session drives it through the steps in agent_steps.go. The capacity probe also uses this type.
 //
 // A load owns its sender goroutines, for which the send method waits, and its consumers, for which the close method
 // waits.
