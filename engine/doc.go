@@ -13,8 +13,8 @@
 //	internal/adminhttp    the HTTP pages
 //
 // A package in this list imports only packages listed above it. The data path is in packages kafka, partition, replica,
-// multiraft, store and wal. Package dyno/engine/internal/hosting combines the data path into one partition replica. Package
-// dyno/engine/internal/reclaim has retention and the offloader, which moves old data out of the WAL.
+// multiraft, store and wal. Package dyno/engine/internal/hosting combines the data path into one partition replica.
+// Package dyno/engine/internal/reclaim has retention and the offloader, which moves old data out of the WAL.
 //
 // The caller formats an empty directory once, calls Open, watches Node.Failed, and calls Node.Close.
 //

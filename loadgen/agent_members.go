@@ -13,7 +13,7 @@ import (
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 
-	"dyno/loadgen/internal/client"
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/login"
 	"dyno/loadgen/internal/rpc"
 )
@@ -231,7 +231,7 @@ func (m *member) cpu() float64 { return max(0, m.final.CPU-m.warm.CPU) }
 func (m *member) keepTime(ctx context.Context, clk *clock) {
 	synced := sync.OnceFunc(func() { close(m.synced) })
 	defer synced()
-	for n, shift := 0, int64(0); n < firstPings || client.Sleep(ctx, pingEvery); n++ {
+	for n, shift := 0, int64(0); n < firstPings || sleep.For(ctx, pingEvery); n++ {
 		sent := clk.now()
 		reply, err := m.remote.Call(ctx, pingStep{shift})
 		if err != nil {

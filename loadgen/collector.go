@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 )
 
@@ -131,7 +132,7 @@ func (s *session) openWindow(ctx context.Context) error {
 }
 
 func (s *session) markAfterWarmup() {
-	if !client.Sleep(s.sending, time.Duration(s.warmEnd-s.clk.now())) {
+	if !sleep.For(s.sending, time.Duration(s.warmEnd-s.clk.now())) {
 		return
 	}
 	if s.warm = s.takeMark(); s.warm.err != nil {
@@ -187,7 +188,7 @@ func (s *session) awaitConsumers(ctx context.Context) []int64 {
 // unless ctx has ended.
 func (s *session) catchUp(ctx context.Context, ends []int64, groups bool) error {
 	poll := 5 * time.Millisecond * time.Duration(1+min(len(s.cfg.Agents), 20))
-	for since, before := time.Now(), int64(0); ; client.Sleep(context.Background(), poll) {
+	for since, before := time.Now(), int64(0); ; sleep.For(context.Background(), poll) {
 		var next []int64 // a group's partition can move between agents, so the highest position counts
 		err := ask(context.Background(), s.crew, positionsStep{groups}, func(_ *member, positions []int64) {
 			next = append(next, positions[len(next):]...)

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"dyno/loadgen/internal/client"
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/proof"
 )
 
@@ -288,7 +288,7 @@ func (c *consumer) resume(ctx context.Context, partitions []int32) {
 		c.load.fetchErr.Note(errors.Join(fmt.Errorf("fetch failed: %w", kerr.OffsetOutOfRange), beginsErr, endsErr))
 	}
 	if len(at) == 0 {
-		client.Sleep(ctx, refetchPause)
+		sleep.For(ctx, refetchPause)
 		return
 	}
 	c.cl.SetOffsets(at)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"dyno/loadgen/internal/client"
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/proof"
 )
 
@@ -138,7 +138,7 @@ func (s *session) readAll(ctx context.Context, n *readCounts) error {
 
 func (s *session) reportRead(going context.Context, n *readCounts) {
 	total, begun, before := span(s.first, s.final), time.Now(), int64(0)
-	for client.Sleep(going, collectEvery) {
+	for sleep.For(going, collectEvery) {
 		now := n.records()
 		s.cfg.Progress(Progress{Phase: modeRead, Elapsed: time.Since(begun), Sent: total, Acked: now,
 			Rate: float64(now-before) / collectEvery.Seconds()})

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/loadgen/internal/client"
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/timeline"
 )
 
@@ -131,7 +131,7 @@ func (g *groups) awaitJoined(ctx context.Context) error {
 	settled := map[string]bool{}
 	for _, m := range g.members {
 		for !settled[m.id] && !m.groupIsStable(ctx) {
-			if !client.Sleep(ctx, stablePoll) {
+			if !sleep.For(ctx, stablePoll) {
 				return fmt.Errorf("%w: group %s did not become stable: %w", ErrUnreachable, m.id, ctx.Err())
 			}
 		}
@@ -156,7 +156,7 @@ func (m *groupMember) groupIsStable(ctx context.Context) bool {
 // leader starts a rebalance. The times are on the run's clock, so all agents act together.
 func (g *groups) forceRebalances(ctx context.Context) {
 	l, every := g.load, int64(g.load.cfg.RebalanceEvery)
-	for client.Sleep(ctx, time.Duration(every-l.clk.now()%every)) {
+	for sleep.For(ctx, time.Duration(every-l.clk.now()%every)) {
 		if l.clk.now() < l.timedFrom.Load() || l.stopped.Load() {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/sleep"
 	"dyno/internal/textfile"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
@@ -186,7 +187,7 @@ func (p *pipe) consume(ctx context.Context) {
 			}
 		})
 		if p.audit.publish(); fetches.NumRecords() == 0 {
-			client.Sleep(ctx, fetchRetryPause)
+			sleep.For(ctx, fetchRetryPause)
 		}
 	}
 }
@@ -283,7 +284,7 @@ func (s pipeStep) apply(ctx context.Context, l *load) (any, error) {
 // await waits until nothing is left, or until that amount has not changed for Pipeline.Timeout. It returns
 // what is left.
 func (p *pipe) await(ctx context.Context, left func() int64) int64 {
-	for since, before := time.Now(), int64(0); client.Sleep(ctx, 5*time.Millisecond); {
+	for since, before := time.Now(), int64(0); sleep.For(ctx, 5*time.Millisecond); {
 		now := left()
 		if now != before {
 			since, before = time.Now(), now

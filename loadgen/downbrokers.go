@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 )
 
@@ -34,7 +35,7 @@ func (s *session) awaitFailover(ctx context.Context) error {
 	// Kafka notices a dead broker after 9 s.
 	waiting, cancel := context.WithTimeout(ctx, s.cfg.ConnectTimeout+s.adminTimeout())
 	defer cancel()
-	for slices.ContainsFunc(t.List, canFailOver) && client.Sleep(waiting, failoverPoll) {
+	for slices.ContainsFunc(t.List, canFailOver) && sleep.For(waiting, failoverPoll) {
 		if s.announce("failover"); t.Await(waiting, false) == nil {
 			s.layout, s.lead = t.Layout, t.Leaders
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/timeline"
 )
@@ -95,7 +96,7 @@ func (e *events) note(kind timeline.Kind, from, to int64, broker int32, text str
 func (e *events) watch(ctx context.Context, topics *client.Topics) {
 	pause := collectEvery * time.Duration(1+e.layout.Len()/watchedPerSecond)
 	absentSince := map[int32]int64{} // every broker seen so far; 0 while it is present
-	for last := false; !last; client.Sleep(ctx, pause) {
+	for last := false; !last; sleep.For(ctx, pause) {
 		last = ctx.Err() != nil
 		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pause)
 		brokers, states, err := topics.Describe(request)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
 )
@@ -153,7 +154,7 @@ func (l *load) send(ctx context.Context) error {
 	defer context.AfterFunc(ctx, l.stop)()
 	ctx = l.sending
 	for l.clk.now() < l.win.start { // an agent's clock may be set back during the sleep
-		if !client.Sleep(ctx, time.Duration(l.win.start-l.clk.now())) {
+		if !sleep.For(ctx, time.Duration(l.win.start-l.clk.now())) {
 			return nil
 		}
 	}

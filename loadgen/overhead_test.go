@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/nullsink"
 )
@@ -61,9 +62,9 @@ func plainRate(b *testing.B, cfg Config) float64 {
 			_ = cl.Flush(b.Context())
 		})
 	}
-	client.Sleep(b.Context(), cfg.ProbeDuration/5)
+	sleep.For(b.Context(), cfg.ProbeDuration/5)
 	begun, before := time.Now(), acked.Load()
-	client.Sleep(b.Context(), cfg.ProbeDuration*4/5)
+	sleep.For(b.Context(), cfg.ProbeDuration*4/5)
 	stopped.Store(true)
 	wg.Wait()
 	return float64(acked.Load()-before) / time.Since(begun).Seconds()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/nullsink"
 	"dyno/loadgen/internal/timeline"
@@ -64,7 +65,7 @@ func (l *load) saturateFor(ctx context.Context, d time.Duration) (float64, error
 	var from, before int64
 	var marker sync.WaitGroup
 	marker.Go(func() {
-		if client.Sleep(ctx, d/5) {
+		if sleep.For(ctx, d/5) {
 			from, before = l.clk.now(), l.acked()
 		}
 	})

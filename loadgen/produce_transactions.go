@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/proof"
 )
@@ -116,7 +117,7 @@ func (t *transactor) begin() bool {
 	l := t.p.load
 	if t.unwatch == nil { // A sender that waits for an unresponsive cluster must return, so that the run can end.
 		t.unwatch = context.AfterFunc(l.sending, func() {
-			client.Sleep(t.ctx, l.cfg.DrainTimeout)
+			sleep.For(t.ctx, l.cfg.DrainTimeout)
 			t.cancel()
 		})
 	}
@@ -203,7 +204,7 @@ func (t *transactor) reconnect(cause error) {
 	for err := cause; err != nil; {
 		l.errs.Note(err)
 		t.cl.Close()
-		if !client.Sleep(t.ctx, reconnectPause) {
+		if !sleep.For(t.ctx, reconnectPause) {
 			return
 		}
 		var cl *kgo.Client

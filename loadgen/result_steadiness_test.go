@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"dyno/internal/sleep"
 	"dyno/loadgen"
-	"dyno/loadgen/internal/client"
 	"dyno/loadgen/internal/loadtest"
 )
 
@@ -36,7 +36,7 @@ func (p *paced) Connect(ctx context.Context, producer, partition int) (loadgen.S
 func (s *pacedSender) TryProduce(ctx context.Context, r *kgo.Record, promise func(*kgo.Record, error)) {
 	delay := time.Duration(1e9 / s.system.rate(time.Since(s.system.begun).Seconds()))
 	s.Sender.TryProduce(ctx, r, func(r *kgo.Record, err error) {
-		client.Sleep(ctx, delay) // in virtual time
+		sleep.For(ctx, delay) // in virtual time
 		promise(r, err)
 	})
 }

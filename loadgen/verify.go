@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"dyno/loadgen/internal/client"
+	"dyno/internal/sleep"
 )
 
 // Offence identifies one record that failed verification.
@@ -223,7 +223,7 @@ func (s *session) reportVerified(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var reporter sync.WaitGroup
 	reporter.Go(func() {
-		for begun := time.Now(); s.cfg.Progress != nil && !s.cfg.VerifyLive && client.Sleep(ctx, collectEvery); {
+		for begun := time.Now(); s.cfg.Progress != nil && !s.cfg.VerifyLive && sleep.For(ctx, collectEvery); {
 			p := Progress{Phase: "verify", Elapsed: time.Since(begun), Sent: span(s.first, s.final)}
 			if ask(ctx, s.crew, countersStep{}, func(_ *member, c counters) { p.Acked += c.Verified }) == nil {
 				s.cfg.Progress(p)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"dyno/loadgen/internal/client"
+	"dyno/internal/sleep"
 )
 
 // mark is a snapshot at the start of the timed window. Each member of the crew holds its own counters of that moment.
@@ -111,7 +111,7 @@ func (s *session) awaitVisible() error {
 	defer cancel()
 	clk := s.clk
 	begun, left := clk.now(), int64(-1)
-	for moved := begun; ; client.Sleep(ctx, 20*time.Millisecond) {
+	for moved := begun; ; sleep.For(ctx, 20*time.Millisecond) {
 		ends, err := s.loaded.Ends(ctx)
 		if err != nil {
 			return err

@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"dyno/internal/sleep"
 )
 
 // ErrStart means that a process could not be started or did not become ready.
@@ -58,14 +60,10 @@ func PortsFree(base, nodes int) bool {
 	return true
 }
 
-// Sleep waits for d. It returns ctx.Err() if ctx ends first.
+// Sleep waits for d. It returns ctx.Err() if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	sleep.For(ctx, d)
+	return ctx.Err()
 }
 
 // Poll calls ask at once and then in the given interval, until ask returns true or an error. If ctx ends first, Poll

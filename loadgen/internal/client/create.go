@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/sleep"
 )
 
 const (
@@ -180,5 +182,5 @@ func (t *Topics) deleteOnce(ctx context.Context, name string) (wait time.Duratio
 func pause(ctx context.Context, wait time.Duration) bool {
 	wait = max(wait, throttledWaitMin)
 	end, limited := ctx.Deadline()
-	return (!limited || time.Until(end) >= wait) && Sleep(ctx, wait)
+	return (!limited || time.Until(end) >= wait) && sleep.For(ctx, wait)
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/internal/sleep"
 )
 
 // These special timestamps make ListOffsets return the start or end offset of a partition (KIP-79).
@@ -43,7 +45,7 @@ func (t *Topics) offsets(ctx context.Context, which int64) ([]int64, error) {
 		last = fmt.Errorf("failed to list offsets of %s: %d of %d partitions failed, starting with partition %d: %w",
 			topic, len(ask), len(list), partition, err)
 		var answered *kerr.Error
-		if errors.As(err, &answered) && !answered.Retriable || !Sleep(ctx, pollInterval) {
+		if errors.As(err, &answered) && !answered.Retriable || !sleep.For(ctx, pollInterval) {
 			return nil, last
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/internal/paging"
+	"dyno/internal/sleep"
 )
 
 // ID is the default Kafka client id of the load generator.
@@ -176,18 +177,6 @@ func (t *Topics) Made() (names []string) {
 	return names
 }
 
-// Sleep waits for d. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // ErrNoTopic is wrapped by the error of Await for a missing topic.
 var ErrNoTopic = errors.New("does not exist")
 
@@ -236,7 +225,7 @@ func (t *Topics) await(ctx context.Context, enough func(error) bool) (name strin
 		default:
 			failures++
 		}
-		if Sleep(ctx, pollInterval) {
+		if sleep.For(ctx, pollInterval) {
 			continue
 		}
 		// DialAny succeeded, so a timeout means that the broker is running but does not respond.
