@@ -40,7 +40,8 @@ var imports = map[string][]string{
 		"engine/replica", "engine/backup", "wal", "wal/vfs"},
 	"engine": {"engine/...", "internal/access", "engine/internal/hosting", "engine/internal/reclaim",
 		"internal/tlsconn", "wal", "wal/..."},
-	"engine/internal/metastore/metatest": {"engine/...", "engine/internal/hosting/...", "engine/internal/hosting", "wal/vfs"},
+	"engine/internal/metastore/metatest": {"engine/...", "engine/internal/hosting/...", "engine/internal/hosting",
+		"wal/vfs"},
 	"loadgen": {"internal/timeseries", "internal/textfile", "loadgen/internal/client",
 		"loadgen/internal/login", "loadgen/internal/nullsink", "loadgen/internal/proof", "loadgen/internal/rpc",
 		"loadgen/internal/timeline"},
@@ -101,8 +102,10 @@ var imports = map[string][]string{
 		"loadgen"},
 	"bench/...": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench/...", "internal/proc"},
 	"cmd/dyno": {"engine", "engine/...", "wal", "wal/...", "loadgen", "bench", "bench/...",
-		"engine/backup", "internal/textfile", "cmd/internal/clusterctl", "cmd/internal/countergate", "cmd/internal/exitcode",
-		"internal/access", "cmd/internal/fleet", "cmd/internal/kafkactl", "cmd/internal/localcluster", "cmd/internal/nodeconfig"},
+		"engine/backup", "internal/textfile", "cmd/internal/clusterctl", "cmd/internal/countergate",
+		"cmd/internal/exitcode",
+		"internal/access", "cmd/internal/fleet", "cmd/internal/kafkactl", "cmd/internal/localcluster",
+		"cmd/internal/nodeconfig"},
 	"cmd/internal/clusterctl": {"engine", "engine/admin", "engine/ids", "engine/metadata",
 		"cmd/internal/exitcode", "internal/textfile"},
 	"cmd/internal/kafkactl": {"internal/access", "cmd/internal/exitcode", "internal/paging", "internal/textfile"},
@@ -226,7 +229,8 @@ func allowed(dir string) []string {
 		return list
 	}
 	if layer(dir) >= 0 { // TestControlPlane checks the order
-		return []string{"engine/...", "internal/access", "engine/internal/hosting", "engine/internal/reclaim", "internal/textfile",
+		return []string{"engine/...", "internal/access", "engine/internal/hosting", "engine/internal/reclaim",
+			"internal/textfile",
 			"internal/stages", "internal/tlsconn", "engine/internal/txn", "wal", "wal/vfs"}
 	}
 	for pattern, list := range imports {
