@@ -36,7 +36,7 @@
 //	reports                        internal/report; charts are in draw, CPU profiles in flame
 //	processes and clusters         internal/process
 //	the machine description        internal/machine
-//	allowed imports of peers       the bench/peers rows in /imports_test.go
+//	allowed imports of peers       the bench/peers rows in /check/lint/imports_test.go
 //	pull request benchmarks        /.github/workflows/perf.yml
 //	checks for every change        /.ci/run
 //

@@ -1,6 +1,6 @@
 // Command dyno-peers runs the logs and brokers of other projects, called peers, through the same benchmarks as dyno.
 // All systems are then measured in the same run on the same machine. The command is a separate module, so that its
-// dependencies do not become dependencies of dyno. imports_test.go in the repository root lists the dyno packages that
+// dependencies do not become dependencies of dyno. check/lint/imports_test.go lists the dyno packages that
 // it may import.
 //
 // The subcommands are:

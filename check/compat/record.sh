@@ -14,7 +14,7 @@ git worktree add --quiet --detach "$then" "$commit"
 # generate MODULE INTO writes the programs for all importable packages of a module.
 generate() {
 	packages=$(cd "$then/$1" && go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
-	go run ./check/compat/api/generate "$then/$1" "$2" $(echo "$packages" | grep -v -e /internal/ -e /check/)
+	go run ./check/compat/api/generate "$then/$1" "$2" $(echo "$packages" | grep -v -e /internal/ -e /check/ -e /engine/backup)
 }
 generate . check/compat/api
 generate bench/peers bench/peers/internal/api
@@ -22,6 +22,10 @@ generate bench/peers bench/peers/internal/api
 rm -rf "$then/check/compat"
 tar -c check/compat cmd/dyno/promises_test.go cmd/dyno/testdata/promises cmd/dyno/testdata/script/promises.txt |
 	tar -x -C "$then"
+if [ ! -d "$then/engine/backup" ]; then # the commit has two packages at their earlier paths
+	sed -i 's|dyno/engine/backup|dyno/internal/backup|; s|cmd/internal/kafkactl|internal/kafkactl|' \
+		"$then"/check/compat/*.go "$then"/check/compat/data/*.go
+fi
 (
 	cd "$then"
 	export DYNO_RECORD_PROMISES=1

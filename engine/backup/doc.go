@@ -4,6 +4,8 @@
 // The package reaches a cluster only through the Kafka protocol. A backup never modifies the source cluster, and
 // never deletes objects from a Place.
 //
+// The package is importable only because both the command and the simulation use it. Its names may change.
+//
 // # Layout of a Place
 //
 //	backups/<time>.json                        the manifest of a finished backup; written last
