@@ -221,3 +221,16 @@ func TestManyProducers(t *testing.T) {
 		t.Errorf("20 producers buffer %d bytes each", few.BufferedBytesMax)
 	}
 }
+
+// The client's settings are keys of a workload file, and a flag takes precedence.
+func TestWorkloadFileSetsClient(t *testing.T) {
+	var cfg Config
+	err := apply(t,
+		"rate: 1\ngroup-protocol: consumer\nfetch-min-bytes: 64KiB\nclient-rack: a\nretry-backoff-ms: 50\n",
+		&cfg, "client-rack")
+	want := ClientSettings{GroupProtocol: ConsumerProtocol, FetchMinBytes: 64 << 10,
+		RetryBackoff: 50 * time.Millisecond}
+	if err != nil || cfg.Client != want {
+		t.Errorf("got %+v, %v; want %+v", cfg.Client, err, want)
+	}
+}

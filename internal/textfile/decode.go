@@ -23,11 +23,11 @@ func (d *Document) Decode(dst any) error {
 // dotted key prefix that leads from the top level to dst.
 func (d *Document) fields(entries []entry, dst reflect.Value, root reflect.Type, path string) error {
 	for _, e := range entries {
-		i := fieldOf(dst.Type(), e.name)
-		if i < 0 {
+		field := fieldOf(dst, e.name)
+		if !field.IsValid() {
 			return d.fail(e.key, "unknown key %q: %s", e.name, suggestKey(root, path, e.name))
 		}
-		if err := d.set(dst.Field(i), e, root, path+e.name); err != nil {
+		if err := d.set(field, e, root, path+e.name); err != nil {
 			return err
 		}
 	}

@@ -26,7 +26,7 @@ func keysOf(t reflect.Type, above string) []Key {
 	var out []Key
 	for i := range t.NumField() {
 		f := t.Field(i)
-		if f.Tag.Get("yaml") == ",inline" {
+		if isInline(f) {
 			out = append(out, keysOf(f.Type, above)...)
 			continue
 		}
@@ -48,14 +48,22 @@ func keyName(f reflect.StructField) string {
 	return name
 }
 
-func fieldOf(t reflect.Type, key string) int {
-	for i := range t.NumField() {
-		if keyName(t.Field(i)) == key {
-			return i
+// fieldOf returns the field of a struct that has the given key, or the zero Value.
+func fieldOf(v reflect.Value, key string) reflect.Value {
+	for f, value := range v.Fields() {
+		if isInline(f) {
+			if inner := fieldOf(value, key); inner.IsValid() {
+				return inner
+			}
+		} else if keyName(f) == key {
+			return value
 		}
 	}
-	return -1
+	return reflect.Value{}
 }
+
+// isInline reports whether the keys of a nested struct stand beside the keys of its parent.
+func isInline(f reflect.StructField) bool { return f.Tag.Get("yaml") == ",inline" }
 
 // describeType describes the values of a field type for an error message.
 func describeType(t reflect.Type) string {
