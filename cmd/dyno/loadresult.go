@@ -92,7 +92,7 @@ func (fl *loadResultFlags) run(cmd *cobra.Command, cfg loadgen.Config, generate 
 		if err != nil {
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
-		defer metrics.Close()
+		defer func() { _ = metrics.Close() }() // the result does not depend on the last scrape
 		fmt.Fprintln(cmd.ErrOrStderr(), "metrics:", metrics.URL())
 		cfg.Watch = observed(metrics, cfg.Watch)
 	}
