@@ -1,15 +1,10 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
 	"encoding/binary"
-	"encoding/pem"
+	"errors"
 	"fmt"
 	"log/slog"
-	"math/big"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,6 +16,7 @@ import (
 	"dyno/bench/gate"
 	"dyno/cmd/internal/nodeconfig"
 	"dyno/internal/textfile"
+	"dyno/internal/tlsconn"
 	"dyno/loadgen"
 )
 
@@ -80,21 +76,14 @@ func kinds(t *testing.T) []inputKind {
 // issued returns a self-signed CA certificate and its key.
 func issued(t *testing.T) (certificate, key string) {
 	t.Helper()
-	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
+	path := filepath.Join(t.TempDir(), "ca")
+	writeErr := tlsconn.NewAuthority("ca", time.Now().Add(time.Hour)).Write(path)
+	certPEM, certErr := os.ReadFile(path + ".pem")
+	keyPEM, keyErr := os.ReadFile(path + ".key")
+	if err := errors.Join(writeErr, certErr, keyErr); err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), IsCA: true, BasicConstraintsValid: true}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, k.Public(), k)
-	if err != nil {
-		t.Fatal(err)
-	}
-	private, err := x509.MarshalPKCS8PrivateKey(k)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})),
-		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}))
+	return string(certPEM), string(keyPEM)
 }
 
 // inUTF16 encodes text as UTF-16, which Windows editors call "Unicode".

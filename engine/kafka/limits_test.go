@@ -1,14 +1,10 @@
 package kafka
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
-	"math/big"
 	"net"
 	"runtime"
 	"testing"
@@ -19,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/partition"
+	"dyno/internal/tlsconn"
 )
 
 // TestConfig checks that an invalid Config is rejected with ErrConfig.
@@ -385,26 +382,13 @@ func TestAppendWhileClosing(t *testing.T) {
 // TestTLS produces and consumes over TLS, big batches included, and checks
 // that plain text is refused.
 func TestTLS(t *testing.T) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, _ := x509.ParseCertificate(der)
-	pool := x509.NewCertPool()
-	pool.AddCert(cert)
+	until := time.Now().Add(time.Hour)
+	ca := tlsconn.NewAuthority("ca", until)
 	s, n, addr := start(t, func(c *Config) {
-		c.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+		c.TLS = &tls.Config{Certificates: []tls.Certificate{ca.Issue(pkix.Name{CommonName: "node"}, until).Pair()}}
 	})
 	n.add("t", 1)
-	dialTLS := kgo.DialTLSConfig(&tls.Config{RootCAs: pool})
+	dialTLS := kgo.DialTLSConfig(&tls.Config{RootCAs: ca.Pool()})
 	cl := client(t, addr, dialTLS, kgo.DefaultProduceTopic("t"))
 	ctx := within(t, 10*time.Second)
 	for i := range 2000 {

@@ -5,6 +5,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -55,6 +56,18 @@ func must[T any](v T, err error) T {
 		panic("BUG: generate a certificate: " + err.Error())
 	}
 	return v
+}
+
+// Pair returns the certificate and its key for a tls.Config.
+func (c *Certificate) Pair() tls.Certificate {
+	return tls.Certificate{Certificate: [][]byte{c.cert.Raw}, PrivateKey: c.key, Leaf: c.cert}
+}
+
+// Pool returns a pool that trusts only this CA.
+func (ca *Certificate) Pool() *x509.CertPool {
+	pool := x509.NewCertPool()
+	pool.AddCert(ca.cert)
+	return pool
 }
 
 // Write stores the certificate in the PEM file path+".pem", and its key in path+".key", which only the owner can read.

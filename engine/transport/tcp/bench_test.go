@@ -49,7 +49,7 @@ func BenchmarkSend(b *testing.B) {
 			b.Run(fmt.Sprintf("data=%d/batch=%d/tls=%v", c.size, c.batch, secure), func(b *testing.B) {
 				change := func(*Config) {}
 				if secure {
-					change = newAuthority(b).secure
+					change = mutualTLS()
 				}
 				lane, env := transport.Bulk, appendOf(1, 1, c.size)
 				if c.size == 0 {
