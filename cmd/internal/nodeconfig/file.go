@@ -60,7 +60,7 @@ type File struct {
 
 // Peer identifies one node of the cluster and its address.
 type Peer struct {
-	Node int32  `yaml:"node" doc:"ID of one node in the peers list, which must name all nodes and this node too"`
+	Node int32  `yaml:"node" doc:"ID of one node in the peers list, which must name this node, and in a new cluster all nodes"`
 	Raft string `yaml:"raft" doc:"Raft address (host:port) of one node in the peers list"`
 }
 
