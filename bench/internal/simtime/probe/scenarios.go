@@ -55,7 +55,9 @@ func closedLoop(r *run) {
 		must(produce(cl, t.record(i, smallBytes))())
 		r.repeat(0, func(int) { s.measure(produce(cl, t.record(i, smallBytes))) })
 	}
-	r.window(30*ms, 300*ms)
+	// The window spans several WAL segments. In a shorter window, the few syncs that prepare one segment would decide
+	// the p99.
+	r.window(30*ms, 1500*ms)
 }
 
 func keyed(r *run) {
