@@ -29,7 +29,7 @@ import (
 //     that vote came before h, the voter had a higher term and would not have responded. If the vote comes after h, the
 //     promise has expired. If the leader itself votes, it first steps down, which ends the lease.
 //  3. The promise is enforced by this package, not by Raft. Raft's own rule (CheckQuorum) forbids a vote only while a
-//     leader is known. A voter forgets its leader after ForgetLeader (electionretry.go), after any message with a
+//     leader is known. A voter forgets its leader after ForgetLeader (election.go), after any message with a
 //     higher term, and after a restart. The promise is measured by the clock, because ticks may arrive in bursts and a
 //     quiet (idle) group gets no ticks. A group may therefore go quiet while its leader holds a lease. A restarted
 //     replica does not remember its promise, so it makes a new promise. A candidate's vote for itself counts like any

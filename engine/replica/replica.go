@@ -280,25 +280,6 @@ func (r *Replica) Unreachable(peer ids.ReplicaID) {
 	}
 }
 
-// Campaign starts an election without waiting for the election timeout. A replica that has promised not to vote
-// (lease.go) campaigns when the promise expires, unless there is a leader by then. A candidate does not restart its
-// election, because the votes of the running election, including its own, may still be waiting for a sync.
-func (r *Replica) Campaign() {
-	if r.err != nil || r.singleVoter.on {
-		return
-	}
-	r.observe()
-	switch {
-	case r.role.State == Candidate, r.belowFloor():
-	case r.votePromised() && !r.sole:
-		r.Wake()
-		r.electionRetry = electionRetry{in: 1, left: 1}
-	default:
-		r.Wake()
-		r.fail(r.guard(func() error { _ = r.node.Campaign(); return nil }))
-	}
-}
-
 // Transfer starts a leadership transfer to a peer. The transfer is complete when the result of Role changes. Raft
 // aborts the transfer after an election timeout. Transfer fails with ErrNotLeader if this replica is not the leader.
 func (r *Replica) Transfer(to ids.ReplicaID) error {

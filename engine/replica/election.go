@@ -2,6 +2,25 @@ package replica
 
 import "dyno/engine/ids"
 
+// Campaign starts an election without waiting for the election timeout. A replica that has promised not to vote
+// (lease.go) campaigns when the promise expires, unless there is a leader by then. A candidate does not restart its
+// election, because the votes of the running election, including its own, may still be waiting for a sync.
+func (r *Replica) Campaign() {
+	if r.err != nil || r.singleVoter.on {
+		return
+	}
+	r.observe()
+	switch {
+	case r.role.State == Candidate, r.belowFloor():
+	case r.votePromised() && !r.sole:
+		r.Wake()
+		r.electionRetry = electionRetry{in: 1, left: 1}
+	default:
+		r.Wake()
+		r.fail(r.guard(func() error { _ = r.node.Campaign(); return nil }))
+	}
+}
+
 // If the leader's process has died, a follower need not wait for its election timeout. The follower forgets the leader
 // so that it can grant votes immediately (CheckQuorum and PreVote reject vote requests while a leader is known). It
 // then campaigns after a delay that differs for each follower. If the leader is in fact alive, the follower recognizes
