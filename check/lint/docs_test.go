@@ -56,6 +56,7 @@ var (
 // Every link, result id and Go file name in the docs refers to something that exists. A file name without a directory
 // in a doc.go refers to the same package. The index links to every page of the manual.
 func TestDocsNameWhatExists(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	results := func(where, text string) {
 		for _, id := range resultID.FindAllString(text, -1) {
@@ -113,6 +114,7 @@ func anchors(text string) []string {
 
 // Every link with an anchor leads to a heading.
 func TestDocsAnchorsExist(t *testing.T) {
+	atRoot(t)
 	for _, page := range pages(t) {
 		for _, m := range pageLink.FindAllStringSubmatch(read(t, page), -1) {
 			target := page
@@ -128,6 +130,7 @@ func TestDocsAnchorsExist(t *testing.T) {
 
 // The README and the guides stay within their limits. A guide is any page that the index does not list as a reference.
 func TestDocsAreShort(t *testing.T) {
+	atRoot(t)
 	if size := len(read(t, "README.md")); size > readmeBytesMax {
 		t.Errorf("README.md has %d bytes, want at most %d", size, readmeBytesMax)
 	}
@@ -155,6 +158,7 @@ func (tr *tree) has(name string) bool {
 
 // A doc.go describes the goroutines of its package. The module bench/peers is exempt.
 func TestGoroutinesAreDocumented(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	docs := make(map[string]string)
 	for _, s := range tr.files {
@@ -178,6 +182,7 @@ var (
 
 // Each step of a produced record in ARCHITECTURE.md names an existing experiment or counter that measures the step.
 func TestStepsAreMeasured(t *testing.T) {
+	atRoot(t)
 	known := bench.Experiments()
 	for _, c := range counters.Metrics() {
 		known = append(known, c.Name)

@@ -90,6 +90,7 @@ var separations = []struct {
 }
 
 func TestImports(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	for _, s := range tr.files {
 		for _, i := range s.file.Imports {
@@ -155,6 +156,7 @@ func locate(pkg string) position {
 }
 
 func TestEveryPackageHasALayer(t *testing.T) {
+	atRoot(t)
 	reported := map[string]bool{}
 	for _, s := range load(t).files {
 		if p := locate(s.dir); layers[p.top] != nil && p.name == "" && !s.test && !reported[s.dir] {
@@ -201,6 +203,7 @@ func controlLayer(dir string) int {
 
 // The control plane consists of small layers, and only Node itself can reach all of them.
 func TestControlPlane(t *testing.T) {
+	atRoot(t)
 	tr, lines := load(t), map[string]int{}
 	for _, s := range tr.files {
 		if at := controlLayer(s.dir); at >= 0 {

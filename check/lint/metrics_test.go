@@ -21,6 +21,7 @@ var rewrite = flag.Bool("rewrite", false, "regenerate the table in docs/metrics.
 // docs/metrics.md lists every metric of a node, with its labels and its help text. The table comes from the source
 // code, because a node exports many metrics only in certain states. With -rewrite, the test updates the page.
 func TestMetricsTable(t *testing.T) {
+	atRoot(t)
 	const name = "docs/metrics.md"
 	rows := metricRows(t)
 	table := "| metric | labels | meaning |\n|---|---|---|\n"

@@ -17,6 +17,7 @@ var mutatedLine = regexp.MustCompile(`(?m)^(?:MUTATED|SIMULATED) := (.*)$`)
 
 // `make mutants`, which CI runs, includes every test that needs the build tag mutants.
 func TestMutantsAreRun(t *testing.T) {
+	atRoot(t)
 	makefile, err := os.ReadFile("Makefile")
 	if err != nil {
 		t.Fatal(err)
@@ -82,6 +83,7 @@ var leaksUnchecked = map[string]string{
 
 // If a package starts goroutines, its TestMain fails when a goroutine leaks.
 func TestGoroutinesAreChecked(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	starts, checked := make(map[string]string), make(map[string]bool)
 	for _, s := range tr.files {

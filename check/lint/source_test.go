@@ -4,7 +4,7 @@ package lint_test
 
 import (
 	"bytes"
-	"fmt"
+	"errors"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -24,14 +24,9 @@ import (
 
 const module = "dyno/"
 
-// TestMain runs the tests at the root of the repository.
-func TestMain(m *testing.M) {
-	if err := os.Chdir("../.."); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	m.Run()
-}
+// atRoot moves a test to the root of the repository. TestMain cannot do that: the go command would not see the change
+// of directory, and would keep a cached PASS after a file has changed.
+func atRoot(t *testing.T) { t.Chdir("../..") }
 
 // raftpbIn are the packages that may use Raft's wire types. bench/peers needs them for etcd's WAL.
 var raftpbIn = []string{"engine/replica", "engine/multiraft", "engine/transport", "bench/peers", "check/compat/api"}
@@ -85,6 +80,9 @@ func load(t *testing.T) *tree {
 }
 
 var parseTree = sync.OnceValues(func() (*tree, error) {
+	if !exists("go.mod") {
+		return nil, errors.New("the test must call atRoot first")
+	}
 	tr := &tree{fset: token.NewFileSet()}
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -125,6 +123,7 @@ func (tr *tree) at(p token.Pos) string { return tr.fset.Position(p).String() }
 func below(dir, root string) bool { return dir == root || strings.HasPrefix(dir, root+"/") }
 
 func TestPackageDocs(t *testing.T) {
+	atRoot(t)
 	documented, first := make(map[string]bool), make(map[string]string)
 	for _, s := range load(t).files {
 		if s.test && s.dir != "check/lint" {
@@ -146,6 +145,7 @@ func TestPackageDocs(t *testing.T) {
 }
 
 func TestSizes(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	check := func(what, where string, lines, limit int) {
 		if lines > limit {
@@ -165,6 +165,7 @@ func TestSizes(t *testing.T) {
 
 // Go lines fit into lineWidthMax columns. Generated files and lines inside raw strings are exempt.
 func TestLineWidth(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	for _, s := range tr.files {
 		if ast.IsGenerated(s.file) {
@@ -246,6 +247,7 @@ var rules = []rule{
 var rawAtomic = regexp.MustCompile(`^(Add|Load|Store|Swap|CompareAndSwap|And|Or)(Int|Uint|Pointer)`)
 
 func TestForbiddenCalls(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	for i := range tr.files {
 		for _, r := range rules {
@@ -288,6 +290,7 @@ var emulatesLatency = []string{"loadgen/run_test.go", labtest + "/brokers.go"}
 
 // A test waits for an event instead of sleeping. Sleeping is allowed only on the virtual clock of testing/synctest.
 func TestNoSleeps(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	for _, s := range tr.files {
 		virtual := slices.ContainsFunc(s.file.Imports, func(i *ast.ImportSpec) bool {
@@ -354,6 +357,7 @@ var (
 
 // No file may contain a path or the name of the machine that it was written on, or a marker of unfinished work.
 func TestTexts(t *testing.T) {
+	atRoot(t)
 	tr := load(t)
 	host, err := os.Hostname()
 	if err != nil {
@@ -411,6 +415,7 @@ func distinctiveHost(host string) bool {
 
 // Every committed result has a manifest that this dyno can read.
 func TestResults(t *testing.T) {
+	atRoot(t)
 	runs, err := filepath.Glob("results/[0-9]*.*-*") // skips the lab's temporary files
 	if err != nil {
 		t.Fatal(err)
@@ -429,6 +434,7 @@ var (
 
 // Every make target has a line of help, and the docs name only targets that exist.
 func TestMakefile(t *testing.T) {
+	atRoot(t)
 	b, err := os.ReadFile("Makefile")
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 // TestPerfWorkflow runs the workflow steps that read the gate's output. For every kind of output, the job must report
 // the outcome and fail if the gate has failed.
 func TestPerfWorkflow(t *testing.T) {
+	atRoot(t)
 	raw, err := os.ReadFile(".github/workflows/perf.yml")
 	if err != nil {
 		t.Fatal(err)
@@ -86,6 +87,7 @@ func TestPerfWorkflow(t *testing.T) {
 
 // A release is built only after .ci/run has passed on its commit.
 func TestReleaseNeedsChecks(t *testing.T) {
+	atRoot(t)
 	type job struct {
 		Needs, Uses string
 		Steps       []struct{ Run string }
