@@ -109,6 +109,9 @@ type Verdict struct {
 	Targets []Target `json:"targets,omitempty"`
 	Factors []Factor `json:"factors,omitempty"`
 	Fits    []Fit    `json:"fits,omitempty"`
+	// A search for the highest rate sets these fields, in records/s. Each is 0 if the search has found no such rate.
+	HoldsAt float64 `json:"holds_at,omitempty"` // the highest rate that met the SLO
+	FailsAt float64 `json:"fails_at,omitempty"` // the lowest rate at which the cluster missed the SLO
 }
 
 // Fit is a fit of the Universal Scalability Law, which models throughput as a function of the number of producers. It

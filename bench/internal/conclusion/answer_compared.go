@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"dyno/bench/gate"
@@ -154,7 +152,7 @@ func experimentAnswer(run *record.Run) Answer {
 		a.Text = fmt.Sprintf("%d of %d targets met. %s: %s, target %s", met, len(targets), a.Figures[0].About,
 			a.Figures[0].Value, TextOf(run, &targets[0]).Want)
 	} else if strings.HasPrefix(name, SearchName) {
-		a.Title, a.Figures = "The highest rate that meets "+fmt.Sprint(run.Config["slo"]), searchHeadlines(said)
+		a.Title, a.Figures = "The highest rate that meets "+fmt.Sprint(run.Config["slo"]), searchHeadlines(&run.Verdict)
 	} else if best, measure := bestHeadline(run); measure != "" {
 		a.Figures = []Headline{best}
 		a.Text = fmt.Sprintf("%s has the best %s of %d configurations", best.About, measure, len(run.Arms))
@@ -171,16 +169,15 @@ func experimentAnswer(run *record.Run) Answer {
 	return a
 }
 
-// searchRate matches the rates in the verdict of a search for the highest rate.
-var searchRate = regexp.MustCompile(`(holds|fails) at ([0-9.]*[0-9])`)
-
-// searchHeadlines returns the result of a search, given its verdict. The fastest trial is usually one that has failed.
-func searchHeadlines(verdict string) (list []Headline) {
-	about := map[string]string{"holds": "the highest rate that met the SLO", "fails": "the lowest rate that missed it"}
-	for _, m := range searchRate.FindAllStringSubmatch(verdict, 2) {
-		rate, _ := strconv.ParseFloat(m[2], 64) // the pattern matches only numbers
-		list = append(list, Headline{Value: Grouped(rate), Unit: "records/s", About: about[m[1]]})
+// searchHeadlines returns the result of a search. The fastest trial is usually one that has failed.
+func searchHeadlines(v *record.Verdict) (list []Headline) {
+	add := func(rate float64, about string) {
+		if rate > 0 {
+			list = append(list, Headline{Value: Grouped(rate), Unit: "records/s", About: about})
+		}
 	}
+	add(v.HoldsAt, "the highest rate that met the SLO")
+	add(v.FailsAt, "the lowest rate that missed it")
 	return list
 }
 

@@ -9,9 +9,8 @@ import (
 // The headline of a search is its result, not its fastest trial.
 func TestAnswerOfSearch(t *testing.T) {
 	run := &record.Run{ID: "20260101.01-maxrate", Units: []record.Unit{{Name: "throughput", Better: "higher"}},
-		Config: map[string]any{"slo": "p99<=10ms"},
-		Verdict: record.Verdict{
-			Text: "p99<=10ms holds at 12000 records/s and fails at 13000; a longer trial confirmed it"},
+		Config:  map[string]any{"slo": "p99<=10ms"},
+		Verdict: record.Verdict{HoldsAt: 12000, FailsAt: 13000},
 		Arms: []record.Arm{{Name: "search/64000",
 			Repetitions: []record.Repetition{{Status: record.OK, Values: map[string]float64{"throughput": 64000}}}}}}
 	if f := AnswerOf(run, nil, nil).Figures; len(f) != 2 || f[0].Value != "12,000" || f[1].Value != "13,000" {

@@ -135,9 +135,10 @@ func (s *Trials) Verdict() record.Verdict {
 		return record.Verdict{Result: record.Invalid,
 			Text: fmt.Sprintf("%s held at no rate that was measured: %s", slo, a.Why)}
 	case !a.Confirmed:
-		return record.Verdict{Result: record.Invalid, Text: text + ", which no longer trial confirmed: " + a.Why}
+		return record.Verdict{Result: record.Invalid, HoldsAt: a.Low,
+			Text: text + ", which no longer trial confirmed: " + a.Why}
 	case a.High > 0 && s.generatorLimited(a.High):
-		return record.Verdict{Result: record.Invalid, Text: text +
+		return record.Verdict{Result: record.Invalid, HoldsAt: a.Low, Text: text +
 			fmt.Sprintf(", and at %s the generator is the bottleneck: the cluster may hold more", formatRate(a.High))}
 	case a.High > 0:
 		text += fmt.Sprintf(" and fails at %s; a longer trial confirmed the lower end", formatRate(a.High))
@@ -145,7 +146,7 @@ func (s *Trials) Verdict() record.Verdict {
 	if a.Why != "" {
 		text += "; " + a.Why
 	}
-	return record.Verdict{Result: record.OK, Text: text}
+	return record.Verdict{Result: record.OK, Text: text, HoldsAt: a.Low, FailsAt: a.High}
 }
 
 func (s *search) report(run *record.Run, dir string) *maxrateReport {

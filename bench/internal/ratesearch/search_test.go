@@ -86,6 +86,7 @@ func TestMaxrateFindsTheKnee(t *testing.T) {
 		t.Errorf("the lower end was measured %d times", n)
 	}
 	if run.Verdict.Result != record.OK || !strings.Contains(run.Verdict.Text, "holds at "+low) ||
+		formatRate(run.Verdict.HoldsAt) != low || run.Verdict.FailsAt <= run.Verdict.HoldsAt ||
 		strings.Contains(out, "wider") {
 		t.Errorf("%+v\n%s", run.Verdict, out)
 	}
