@@ -36,12 +36,11 @@
 //	reports                        internal/report; charts are in draw, CPU profiles in flame
 //	processes and clusters         internal/process
 //	the machine description        internal/machine
-//	allowed imports of peers       the bench/peers rows in /check/lint/imports_test.go
+//	allowed imports of peers       /check/lint/imports_test.go
 //	pull request benchmarks        /.github/workflows/perf.yml
 //	checks for every change        /.ci/run
 //
-// The internal packages are layered. Each may import only the packages before it in this list: machine, process,
-// conclusion, report, lab, benchmark, scenario, ratesearch, experiments, anybroker, simtime, compare, history.
+// The packages are layered. /check/lint/imports_test.go has their order.
 //
 // # Measurement design
 //

@@ -1,7 +1,7 @@
 // Command dyno-peers runs the logs and brokers of other projects, called peers, through the same benchmarks as dyno.
 // All systems are then measured in the same run on the same machine. The command is a separate module, so that its
-// dependencies do not become dependencies of dyno. check/lint/imports_test.go lists the dyno packages that
-// it may import.
+// dependencies do not become dependencies of dyno. check/lint/imports_test.go limits which packages of dyno it
+// may import.
 //
 // The subcommands are:
 //
