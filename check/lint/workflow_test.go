@@ -11,10 +11,8 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// TestPerfWorkflow runs the workflow steps that read the gate's output. For every kind of output, the job must report
-// the outcome and fail if the gate has failed.
-func TestPerfWorkflow(t *testing.T) {
-	atRoot(t)
+// perfSteps returns the scripts of the gate's job, by the name of their step.
+func perfSteps(t *testing.T) map[string]string {
 	raw, err := os.ReadFile(".github/workflows/perf.yml")
 	if err != nil {
 		t.Fatal(err)
@@ -29,6 +27,14 @@ func TestPerfWorkflow(t *testing.T) {
 	for _, s := range flow.Jobs["gate"].Steps {
 		steps[s.Name] = s.Run
 	}
+	return steps
+}
+
+// TestPerfWorkflow runs the workflow steps that read the gate's output. For every kind of output, the job must report
+// the outcome and fail if the gate has failed.
+func TestPerfWorkflow(t *testing.T) {
+	atRoot(t)
+	steps := perfSteps(t)
 	const counters, latency, timed = "results/local/gate-x/", "results/local/gate-latency/", "results/local/"
 	for name, c := range map[string]struct {
 		code    string
