@@ -155,6 +155,12 @@ func duration(profiles []*profile.Profile) (ns int64) {
 	return ns
 }
 
+// waitHelpers lists the prefixes of functions that stand in for the packages net and time, also in older commits. The
+// caller of such a function is the function that waits.
+var waitHelpers = []string{
+	"dyno/engine/internal/socket.", "dyno/internal/sleep.", "dyno/engine/internal/lifecycle.Sleep",
+}
+
 // add adds the profiles of one side in one block.
 func (t *waitTable) add(block, side int, source Source, profiles []*profile.Profile) {
 	scale := 1000 / float64(duration(profiles))
@@ -162,8 +168,7 @@ func (t *waitTable) add(block, side int, source Source, profiles []*profile.Prof
 		for _, sample := range p.Sample {
 			names := functionNames(sample)
 			ours := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
-				// Package socket stands in for package net, so its caller is the function that waits.
-				return !strings.HasPrefix(n, t.own) || strings.HasPrefix(n, "dyno/engine/internal/socket.")
+				return !strings.HasPrefix(n, t.own) || calls([]string{n}, waitHelpers...)
 			})
 			if len(ours) == 0 || calls(names, "net/http/pprof.", "github.com/felixge/fgprof.") {
 				continue

@@ -91,6 +91,18 @@ func TestACallerThatWaitsLessIsNotBlamed(t *testing.T) {
 	}
 }
 
+// A wait in a shared helper belongs to the helper's caller, so idle callers of the helper do not hide it.
+func TestTheCallerOfAHelperIsBlamed(t *testing.T) {
+	const helper = ";dyno/internal/sleep.For;runtime.selectgo"
+	w, err := FindWaits(waitBlocks(waited{BlockProfile, "dyno/e.run;dyno/e.send" + helper, 0, 50},
+		waited{BlockProfile, "dyno/e.scrub;dyno/engine/internal/lifecycle.Sleep;runtime.selectgo", 1000, 0},
+		waited{BlockProfile, "dyno/e.scrub" + helper, 0, 1000},
+		waited{BlockProfile, "dyno/e.run;runtime.selectgo", 900, 850}), "dyno/", 1)
+	if err != nil || len(w.Named) != 1 || !strings.Contains(w.Cause(), "e.send waits") {
+		t.Errorf("want only the wait of e.send, got the error %v and\n%s", err, w.Text())
+	}
+}
+
 func TestWaitsWithMissingProfiles(t *testing.T) {
 	blocks := waitBlocks(waited{WallProfile, "d/run;d/submit;sync.(*Mutex).Lock;runtime.gopark", 1, 300})
 	for _, b := range blocks {

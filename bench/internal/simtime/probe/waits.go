@@ -87,6 +87,8 @@ func (s *site) name() string {
 		switch name := f.Function; {
 		case modelWaits[name] != "":
 			kind = modelWaits[name]
+		case name == "dyno/internal/sleep.For", name == "dyno/engine/internal/lifecycle.Sleep":
+			// These helpers stand in for time.Sleep, in newer and in older commits.
 		case strings.HasPrefix(name, "dyno/"):
 			callers = append(callers, receiverMarks.Replace(name[strings.LastIndex(name, "/")+1:]))
 		case strings.Contains(name, "grpc") || strings.Contains(name, "memberlist"):
