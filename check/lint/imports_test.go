@@ -70,11 +70,15 @@ var separations = []struct {
 	why      string
 }{
 	{core, []string{"engine/admin", "engine/events", "engine/gossip", "engine/internal", "engine/multiraft",
-		"engine/store", "engine/transport", "wal/vfs"}, "the core is pure logic"},
+		"engine/store", "engine/transport", "internal/textfile", "internal/tlsconn", "wal/vfs"},
+		"the core is pure logic"},
+	{[]string{"engine", "loadgen", "wal"}, []string{"internal/faultproxy", "internal/proc"},
+		"only the lab and the tests start servers"},
 	{[]string{"engine/metadata", "engine/partition", "engine/placement"}, []string{"wal"},
 		"state machines and plans do not depend on the storage of the log"},
 	{[]string{"engine/coordinator", "engine/internal/txn", "engine/kafka"},
-		[]string{"engine/metadata", "engine/multiraft", "engine/store", "engine/transport", "wal"},
+		[]string{"engine/admin", "engine/events", "engine/gossip", "engine/metadata", "engine/multiraft",
+			"engine/placement", "engine/store", "engine/transport", "wal"},
 		"the Kafka server and the coordinators reach the node through interfaces"},
 	{[]string{"engine/admin", "engine/gossip", "engine/transport"}, []string{"engine/replica", "wal"},
 		"the network only carries messages"},
