@@ -35,6 +35,9 @@ func FreePorts(first, nodes int) (int, error) {
 
 // ReservePorts is like FreePorts, but other calls in this process skip the ports until release is called.
 func ReservePorts(first, nodes int) (port int, release func(), err error) {
+	if nodes < 1 || nodes > PortStep {
+		return 0, func() {}, fmt.Errorf("%w the broker with %d nodes: want 1 to %d", ErrStart, nodes, PortStep)
+	}
 	for try := range portTries {
 		base := first + try/PortStep*3*RaftOffset + try%PortStep*PortStep
 		if _, taken := reserved.LoadOrStore(base, true); taken {

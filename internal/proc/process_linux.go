@@ -168,7 +168,7 @@ func Monotonic() int64 {
 	return ts.Nano()
 }
 
-// Lines is a writer that calls OnLine for each complete line, without its line ending.
+// Lines is a writer that calls OnLine for each line that ends in a newline, without that newline.
 type Lines struct {
 	OnLine func(line string)
 	rest   string

@@ -104,6 +104,12 @@ func TestReservedAndBoundPortsAreSkipped(t *testing.T) {
 		t.Errorf("got port %d with the error %v, want another port than the reserved one", other, err)
 	}
 	release()
+	if _, kept := reserved.Load(port); kept {
+		t.Errorf("port %d is still reserved after its release", port)
+	}
+	if _, err := FreePorts(first, PortStep+1); !errors.Is(err, ErrStart) {
+		t.Errorf("got the error %v for more nodes than a range has ports, want ErrStart", err)
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
