@@ -32,7 +32,7 @@ type HostConfig struct {
 	SegmentBytes int64 // of the WAL
 	Raft         *multiraft.Manager
 	Logger       *slog.Logger
-	// BeforeLookup is called whenever the offloader looks up a replica. It may block.
+	// BeforeLookup, if set, is called whenever the offloader looks up a replica. It may block.
 	BeforeLookup func()
 }
 
@@ -95,7 +95,9 @@ type watchedReplicas struct {
 
 // Get implements reclaim.Replicas.
 func (w watchedReplicas) Get(g ids.GroupID) *hosting.Replica {
-	w.before()
+	if w.before != nil {
+		w.before()
+	}
 	return w.Manager.Get(g)
 }
 
