@@ -186,21 +186,21 @@ bench: build ## benchmark a local cluster; with BASE=rev, compare the working tr
 # Six repetitions are the fewest that give a 95 % confidence interval for a median. To save time, batching omits A2.
 .PHONY: claims
 claims: build ## what does a lock cost, and what does batching gain? 9 minutes; ARGS=--record writes to results/
-	$(DYNO) experiment rwlock --only headline --repetitions 6 $(ARGS)
-	$(DYNO) experiment batching --only headline/A-origin,headline/B-unlocked,headline/C-events,headline/D-group-commit,headline/D2-not-nested,headline/E-timer,headline/F-natural --repetitions 6 $(ARGS)
+	$(DYNO) experiment rwlock --only headline --repetitions 6 --plain-progress $(ARGS)
+	$(DYNO) experiment batching --only headline/A-origin,headline/B-unlocked,headline/C-events,headline/D-group-commit,headline/D2-not-nested,headline/E-timer,headline/F-natural --repetitions 6 --plain-progress $(ARGS)
 
 # The experiments that need Apache Kafka run last, and only if KAFKA_HOME is set.
 .PHONY: experiments
 experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--record runs them in full and writes to results/
 	names=$$($(DYNO) experiment --list) && for name in $$names; do \
 		case $$name in compaction | kafka | security | sustained | transactions) continue ;; esac; \
-		$(DYNO) experiment $$name $(QUICK) $(ARGS) || exit 1; \
+		$(DYNO) experiment $$name $(QUICK) --plain-progress $(ARGS) || exit 1; \
 	done
-	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment security $(QUICK) $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment sustained $(QUICK) $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment transactions $(QUICK) $(ARGS))
-	$(if $(KAFKA_HOME),$(DYNO) experiment compaction $(QUICK) $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment security $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment sustained $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment transactions $(QUICK) --plain-progress $(ARGS))
+	$(if $(KAFKA_HOME),$(DYNO) experiment compaction $(QUICK) --plain-progress $(ARGS))
 
 .PHONY: report
 report: build ## list the results, or regenerate the report of DIR=results/…
