@@ -16,7 +16,7 @@ const experimentLong = `Measure the cost of a design choice in a log or a broker
 
 %s
 An experiment compares several configurations in turn, with fresh processes and data for each repetition, and
-reads back everything that it wrote. Most take 15 minutes; rwlock and batching take an hour each. --quick is a
+reads back everything that it wrote. Most take 15 minutes; rwlock takes 40, and batching 80. --quick is a
 smoke test that takes a minute. After an interruption, the same command resumes.
 
 The experiment sustained is different. It consists of scenarios, called rows, that each run for several minutes.
