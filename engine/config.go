@@ -73,7 +73,7 @@ type Config struct {
 	Log *slog.Logger
 	// Listener receives rare events, such as leader changes. It may be nil.
 	Listener events.Listener
-	// Now is the wall clock; see clock.go for its uses. The default is time.Now.
+	// Now is the wall clock; see clockskew.go for its uses. The default is time.Now.
 	Now func() time.Time
 	// BootTime is a monotonic clock that keeps running while the machine is suspended. The default is CLOCK_BOOTTIME.
 	BootTime func() time.Duration
@@ -176,7 +176,7 @@ type Limits struct {
 	EraseWithin time.Duration
 	// CatchUpBytesPerSecond limits the total rate at which the node sends snapshots and entries that are no longer in
 	// memory. The default is 256 MiB, and NoLimit disables the limit. The limit must be well above the rate at which
-	// clients write, because a lagging replica also receives new records this way. See multiraft/limiter.go.
+	// clients write, because a lagging replica also receives new records this way. See multiraft/catchupthrottle.go.
 	CatchUpBytesPerSecond int64
 }
 

@@ -21,8 +21,8 @@
 // # Goroutines
 //
 // The flusher (flusher.go) is the only goroutine that writes segments, the index and the list of segments. The pool
-// (pool.go) creates segments before they are needed. Log owns both goroutines, and Close waits for them. Open reads the
-// segments on temporary goroutines, one per processor and at least two.
+// (segmentpool.go) creates segments before they are needed. Log owns both goroutines, and Close waits for them. Open
+// reads the segments on temporary goroutines, one per processor and at least two.
 //
 // # The directory
 //
@@ -306,6 +306,6 @@
 // index uses 8 bytes of memory per live entry and about 300 bytes per stream. See BenchmarkGroupCommit and
 // BenchmarkRecovery.
 //
-// Read next: flusher.go (the loop), frame.go (the format), zeros.go, index.go, recover.go,
+// Read next: flusher.go (the loop), frame.go (the format), zerofill.go, index.go, recover.go,
 // share.go, salvage.go, and crash_test.go and share_test.go, which cut the power at every call.
 package wal

@@ -16,9 +16,9 @@ import (
 //	    for each submission, in order:
 //	        check it against the submissions admitted before it
 //	        encode its records into the frame; when the frame is full: flush
-//	    flush, then pause if the log exceeds its size limit (pace.go)
+//	    flush, then pause if the log exceeds its size limit (backpressure.go)
 //	}
-//	flush = write the frame, or its unwritten remainder (overlap.go); one
+//	flush = write the frame, or its unwritten remainder (overlappedwrite.go); one
 //	        fdatasync if any submission of the frame asked for it; make the
 //	        records visible; call Done, in order
 //
@@ -271,7 +271,7 @@ func (w *flusher) writePages(end int64) (n int64, err error) {
 }
 
 // writeDirect writes p, which consists of whole pages, at position off. It uses a single system call, unless parts of
-// the frame are already being written (see overlap.go).
+// the frame are already being written (see overlappedwrite.go).
 func (w *flusher) writeDirect(p []byte, off int64) (int64, error) {
 	if w.overlapped.to > 0 {
 		return int64(len(p)), w.finishOverlapped(off)

@@ -20,8 +20,8 @@
 // A backup holds the batches that a consumer with read_committed sees, so its offsets may have gaps. Placeholders keep
 // the offsets and timestamps of markers and aborted records (see partition.Placeholder). A manifest has format 3 if an
 // object has placeholders, format 2 if there are only gaps, and otherwise format 1. A restore widens the batch after
-// each gap, because a partition's batches must be consecutive. copy.go has the rules that keep a backup correct while
-// compaction runs.
+// each gap, because a partition's batches must be consecutive. backuppartition.go has the rules that keep a backup
+// correct while compaction runs.
 //
 // # Goroutines
 //
@@ -39,5 +39,6 @@
 //   - A topic that is being restored is closed to clients until a majority of the replicas has acknowledged all of its
 //     records (see restore.source in engine/metadata). An interrupted restore resumes from each partition's log end.
 //
-// Read next: backup.go, copy.go and restore.go. The broker's side of a restore is in package engine/partition.
+// Read next: backup.go, backuppartition.go and restore.go. The broker's side of a restore is in package
+// engine/partition.
 package backup

@@ -16,15 +16,15 @@
 // # Storage
 //
 // A shard's state is determined entirely by the records in its partition. Offsets and classic groups use Kafka's record
-// format (records.go), and groups of the consumer protocol use dyno's own (consumerrecords.go). A new leader loads the
+// format (records.go), and groups of the consumer protocol use dyno's own (consumer_records.go). A new leader loads the
 // records and takes over: members stay in their groups, and an unfinished rebalance restarts. A commit or an assignment
 // is acknowledged only after a quorum has it on disk:
 //
 //	OffsetCommit, SyncGroup of the leader -> record -> Log.Append -> committed -> state, response
 //
-// From cluster level 8 on, the node compacts the log by key, and transactions can commit offsets (transactions.go).
+// From cluster level 8 on, the node compacts the log by key, and transactions can commit offsets (txnoffsets.go).
 // Below that level, the shard rewrites the live records and truncates the log before them, when the log is several
-// times as large as those records (compact.go).
+// times as large as those records (logrewrite.go).
 //
 // Each shard owns three goroutines. One handles session and rebalance deadlines, one delivers the results of appends,
 // and one expires offsets and compacts the log. Close waits for them.
@@ -36,9 +36,9 @@
 //   - An assignment is returned only in its own generation, and only after it is committed.
 //   - An offset fetch never returns an older commit than an earlier fetch did, because the shard confirms its
 //     leadership before it answers.
-//   - Any state that clients can create expires, and counts against a Budget (sizes.go).
+//   - Any state that clients can create expires, and counts against a Budget (memorysizes.go).
 //   - A request of one member does not visit all members of a large group, unless it starts or ends a rebalance or
-//     writes the record of a classic group (deadlines.go).
+//     writes the record of a classic group (timerheap.go).
 //
-// Read next: classic.go (the life cycle of a generation), then offsets.go.
+// Read next: classic_rebalance.go (the life cycle of a generation), then offsetcommit.go.
 package coordinator

@@ -62,8 +62,8 @@ type group struct {
 	syncDeadline time.Time         // members must send SyncGroup by this time
 	stored       []byte            // the group metadata record last submitted to the log, or nil
 
-	// The following fields hold the state of the consumer protocol; see consumer.go. The instances and kind fields
-	// above are used by both protocols.
+	// The following fields hold the state of the consumer protocol; see consumer_heartbeat.go. The instances and kind
+	// fields above are used by both protocols.
 	consumers     map[string]*consumer
 	epoch         int32                  // the group's current epoch
 	savedEpoch    int32                  // the epoch last submitted to the log
@@ -255,40 +255,6 @@ func (g *group) byID() []*member {
 	}
 	slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.id, b.id) })
 	return list
-}
-
-// nextDeadline returns the group's earliest deadline, if it has one.
-func (g *group) nextDeadline(session time.Duration) (at time.Time, ok bool) {
-	earlier := func(t time.Time) {
-		if !ok || t.Before(at) {
-			at, ok = t, true
-		}
-	}
-	for _, m := range g.members {
-		if !m.waits() {
-			earlier(m.lastSeen.Add(m.session))
-		}
-	}
-	for _, m := range g.consumers {
-		earlier(m.lastSeen.Add(m.sessionOr(session)))
-		if !m.deadline.IsZero() {
-			earlier(m.deadline)
-		}
-	}
-	for _, until := range g.pending {
-		earlier(until)
-	}
-	switch g.phase {
-	case joining:
-		earlier(g.joinDeadline)
-	case completing:
-		earlier(g.syncDeadline)
-	case stable:
-		if g.waitsForSync() {
-			earlier(g.syncDeadline)
-		}
-	}
-	return at, ok
 }
 
 // waitsForSync reports whether the group still expects a SyncGroup request from any member in this generation.

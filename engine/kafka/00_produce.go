@@ -33,8 +33,8 @@ import (
 //     acks=1, the request counts against the byte limits until the local log has stored it, so TCP backpressure slows a
 //     client that never waits. All acks=0 requests also share the limit Acks0BytesMax. That limit keeps them from
 //     overloading the log, because an acks=0 client cannot retry a rejected batch.
-//   - The client's timeout limits the wait for followers (see timeouts.go). A partition whose append has not completed
-//     in time gets REQUEST_TIMED_OUT, and its batch may still be committed.
+//   - The client's timeout limits the wait for followers (see request_timeouts.go). A partition whose append has not
+//     completed in time gets REQUEST_TIMED_OUT, and its batch may still be committed.
 //   - The connection's reader goroutine validates compressed records and applies the topic's compression.type and
 //     message.timestamp.type. Doing this work on the log's goroutines would delay other clients.
 //   - If another node leads the partition, the error is NOT_LEADER_OR_FOLLOWER. From version 10 the response includes
@@ -69,7 +69,7 @@ import (
 //	writer:  encode the response into the chunk, writev
 //
 // Batches are read from the socket into the connection's read buffer (a slab), and the log's pwritev writes those same
-// bytes. slab.go describes the only user-space copy that can occur.
+// bytes. read_buffer.go describes the only user-space copy that can occur.
 
 // produce is a Produce request that the server has read from the socket and not yet answered.
 type produce struct {

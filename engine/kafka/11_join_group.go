@@ -3,7 +3,7 @@ package kafka
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // JoinGroup (11): versions 0-9. The response is sent when the group's next generation begins. As in Kafka, all later
-// responses on the same connection wait until then. See coordinator/classic.go.
+// responses on the same connection wait until then. See coordinator/classic_rebalance.go.
 var shapeJoinGroup = []field{
 	text("Group"), i32("SessionTimeoutMillis"), i32("RebalanceTimeoutMillis").from(1),
 	text("MemberID"), nullText("InstanceID").from(5), text("ProtocolType"),

@@ -2,7 +2,7 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// Heartbeat (12): versions 0-4. See coordinator/classic.go.
+// Heartbeat (12): versions 0-4. See coordinator/classic_heartbeat_leave.go.
 var shapeHeartbeat = []field{text("Group"), i32("Generation"), text("MemberID"), nullText("InstanceID").from(3)}
 
 func handleHeartbeat(c *conn, r kmsg.Request) kmsg.Response {

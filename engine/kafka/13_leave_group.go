@@ -3,7 +3,7 @@ package kafka
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // LeaveGroup (13): versions 0-5. From version 3 a request may remove several members, and may identify static members
-// by instance id. See coordinator/classic.go.
+// by instance id. See coordinator/classic_heartbeat_leave.go.
 var shapeLeaveGroup = []field{
 	text("Group"), text("MemberID").until(3),
 	array("Members", text("MemberID"), nullText("InstanceID"), nullText("Reason").from(5)).from(3),

@@ -3,7 +3,7 @@ package kafka
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // SyncGroup (14): versions 0-5. The response is sent once the group leader has submitted the assignment and a quorum
-// has stored it. See coordinator/classic.go.
+// has stored it. See coordinator/classic_rebalance.go.
 var shapeSyncGroup = []field{
 	text("Group"), i32("Generation"), text("MemberID"), nullText("InstanceID").from(3),
 	nullText("ProtocolType").from(5), nullText("Protocol").from(5),

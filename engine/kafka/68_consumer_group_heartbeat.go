@@ -9,7 +9,7 @@ import (
 )
 
 // ConsumerGroupHeartbeat (68): versions 0-1. The response is sent once a quorum has stored the changes that the
-// heartbeat caused. See coordinator/consumer.go. Subscribing to a forbidden topic by name is
+// heartbeat caused. See coordinator/consumer_heartbeat.go. Subscribing to a forbidden topic by name is
 // TOPIC_AUTHORIZATION_FAILED. A regular expression does not match forbidden topics.
 var shapeConsumerGroupHeartbeat = []field{
 	text("Group"), text("MemberID"), i32("MemberEpoch"), nullText("InstanceID"), nullText("RackID"),

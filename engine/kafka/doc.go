@@ -17,10 +17,10 @@
 //
 // # One connection
 //
-//	reader: socket → slab.go → frame → request.go ─┬ Produce: submitted to the log immediately
-//	                                               └ other requests: decoded into a call
-//	                                   ring.go: queues both in arrival order
-//	writer: head of the ring: wait for its result, or run it → out.go → one writev
+//	reader: socket → read_buffer.go → frame → request.go ─┬ Produce: submitted to the log immediately
+//	                                                      └ other requests: decoded into a call
+//	                                   request_queue.go: queues both in arrival order
+//	writer: head of the ring: wait for its result, or run it → response_buffer.go → one writev
 //
 // Requests are pipelined: the reader does not wait for responses. Responses are sent in request order, as the protocol
 // requires. The ring is the connection's request queue, and a call is any queued request other than Produce. The writer
@@ -29,16 +29,17 @@
 //
 // # Security
 //
-// A listener (endpoint.go) may require TLS and a SASL login, which the reader runs (login.go). permissions.go names the
-// permission of each API, and throttle.go applies quotas. Package access makes the decisions.
+// A listener (advertised_listeners.go) may require TLS and a SASL login, which the reader runs (sasl_handshake.go).
+// permissions.go names the permission of each API, and conn_pause.go applies quotas. Package access makes the
+// decisions.
 //
 // # Invariants
 //
 //   - A request has no effect on a resource, and reveals nothing about it, unless the client has the permission.
 //   - A request has no effect until it has been decoded completely.
 //   - Every Backend error becomes a non-zero Kafka code, and only errors.go does this mapping.
-//   - A batch is not copied between read(2) and the log, except as described in slab.go. The log owns the bytes once
-//     Append has accepted them.
+//   - A batch is not copied between read(2) and the log, except as described in read_buffer.go. The log owns the bytes
+//     once Append has accepted them.
 //   - Every resource that a client can consume has a limit in Config and a counter in Stats. At a limit the server
 //     stops reading from the connection, so TCP backpressure slows the client. A client that violates the protocol or
 //     misses a deadline is disconnected.

@@ -9,7 +9,7 @@ import "time"
 //
 // While the budget is exhausted, responses are limited to a fair share, so that many consumers get a turn, and so that
 // small reservations cannot keep a large reservation waiting forever. Clients that do not read their responses are
-// disconnected; see stalled.go.
+// disconnected; see slow_clients.go.
 
 // fairShare returns the size limit of a response while the budget is exhausted. It is also the smallest reservation,
 // because a Fetch reads its first batch whole, however few bytes it asks for.

@@ -92,7 +92,7 @@ func init() {
 		65: {"DescribeTransactions", 0, 0, 0, shapeDescribeTransactions, handleDescribeTransactions},
 		66: {"ListTransactions", 0, 2, 0, shapeListTransactions, handleListTransactions},
 
-		// APIs of disabled features; see disabled.go.
+		// APIs of disabled features; see 38_delegation_tokens.go.
 		38: {"CreateDelegationToken", 1, 3, 2, shapeCreateToken, handleTokens},
 		39: {"RenewDelegationToken", 1, 2, 2, shapeRenewToken, handleTokens},
 		40: {"ExpireDelegationToken", 1, 2, 2, shapeExpireToken, handleTokens},

@@ -34,7 +34,7 @@
 //   - Group and replica ids increase and are never reused. Apply allocates the ids of new partitions in partition
 //     order, then in replica order.
 //   - An entry that cannot be decoded (unknown type, newer version, garbage) stops the group; it is never skipped. A
-//     record enters the log only if every node of the cluster can read it; see level.go.
+//     record enters the log only if every node of the cluster can read it; see featurelevel.go.
 //   - A retried request is not applied again while its id is among the last RememberedMax request ids. A later retry is
 //     treated as a new request and validated against the current state.
 //

@@ -81,8 +81,8 @@ type Config struct {
 	// entries that Raft is already waiting for. The default is 32 MiB.
 	ReadAheadBytesMax int64
 	// SendBytesMax limits the unacknowledged bytes that a worker sends to all peers together, and the uncommitted bytes
-	// of its groups; see flow.go. Entries from the disk use the rest of MailboxBytesMax, which the peers should have
-	// too, so the value should be about half of MailboxBytesMax. 0 means no limit.
+	// of its groups; see flowcontrol.go. Entries from the disk use the rest of MailboxBytesMax, which the peers should
+	// have too, so the value should be about half of MailboxBytesMax. 0 means no limit.
 	SendBytesMax int64
 	// EntryBytesMax limits the size of one proposal's data. It must be below the log's maximum record size. The default
 	// is 32 MiB.
@@ -91,8 +91,8 @@ type Config struct {
 	// proposal with Reserve. If not, the entry is dropped. If AdmitOversize is nil, a leader's entry stops its replica.
 	AdmitOversize func(bytes int) bool
 	// CatchUpBytesPerSecond limits the rate at which this node sends data to replicas that are catching up (see
-	// limiter.go). Zero means no limit. The limit applies to all entries that are no longer in memory, so a replica
-	// never catches up if the limit is below the clients' write rate.
+	// catchupthrottle.go). Zero means no limit. The limit applies to all entries that are no longer in memory, so a
+	// replica never catches up if the limit is below the clients' write rate.
 	CatchUpBytesPerSecond int64
 	// Clock is a monotonic clock with an arbitrary origin. It must be safe for concurrent use. The default is the
 	// monotonic clock of package time, which stops while the machine is suspended.
@@ -198,7 +198,7 @@ type Spec struct {
 	// reads. If Heads returns no records, the entries are read from the log. If Heads is nil, Raft replays the log.
 	Heads func(lo, hi ids.LogIndex) []wal.Record
 	// HeadBytes, if set, is the number of bytes at the start of an entry that StateMachine.Apply reads. Apply may then
-	// get shortened entries at any time; see heads.go.
+	// get shortened entries at any time; see entryheads.go.
 	HeadBytes int
 	// Unreadable is called if entries cannot be read for a peer that is catching up. If it returns true, the replica
 	// keeps running, and Raft asks for the entries again later. If it returns false or is nil, the replica stops. It

@@ -51,7 +51,7 @@
 // The log usually has more reserved space than these exceptions need, and Config.SpareBytes reports the rest. Followers
 // use a part of it for the entries that their leaders have already accepted. Essential groups, which store consumer
 // groups, keep accepting proposals until it is used up. A part of it is held back for groups whose leaders free space
-// by appending entries (Spec.FreesSpace); see reserve.go.
+// by appending entries (Spec.FreesSpace); see diskreserve.go.
 //
 // Every append is allowed to use the log's reserved space. So there is still space for entries that Raft has already
 // accepted, for votes, for a new leader's first entry and for deletions. Reads keep working. If the reserved space runs
@@ -60,5 +60,5 @@
 // plus the log's own queue.
 //
 // Read next: worker.go for the worker's loop, group.go for the API, grouplog.go for reading entries, directory.go for
-// the lookup on the produce path, flow.go for the send windows, and snapshotinstall.go for snapshots.
+// the lookup on the produce path, flowcontrol.go for the send windows, and snapshotinstall.go for snapshots.
 package multiraft

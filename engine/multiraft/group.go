@@ -32,7 +32,7 @@ type Group struct {
 	counted   replica.Stats // replica stats already added to the worker's counters
 	windows   []*window     // buffers of entries read ahead for lagging peers
 
-	links       []*link // see flow.go
+	links       []*link // see flowcontrol.go
 	uncommitted int64   // bytes that are counted in worker.uncommitted
 
 	// The worker writes these fields after each iteration of its loop, and any goroutine may read them.

@@ -234,45 +234,8 @@ func (l *groupLog) wrap(op string, i ids.LogIndex, err error) error {
 	return fmt.Errorf("cannot %s of group %d at index %d: %w", op, l.stream, i, err)
 }
 
-// Append implements replica.Log. The entries extend the log or replace its tail.
-func (l *groupLog) Append(entries []raftpb.Entry) {
-	bytes := int64(0)
-	for i := range entries {
-		bytes += entryBytes + int64(len(entries[i].Data))
-	}
-	lo, end := ids.LogIndex(entries[0].Index), &entries[len(entries)-1]
-	l.mu.Lock()
-	if lo <= l.last {
-		l.dropFrom(lo)
-	}
-	l.seq++
-	seq := l.seq
-	l.runs = append(l.runs, entryRun{seq, entries[:len(entries):len(entries)]})
-	l.last, l.lastTerm = ids.LogIndex(end.Index), ids.Term(end.Term)
-	l.mu.Unlock()
-	l.tail.add(tailRun{l, seq, bytes})
-}
-
 // entryBytes is the memory overhead of one cached entry, in bytes, in addition to the entry's data.
 const entryBytes = 56
-
-// dropFrom removes the cached entries with index lo or higher.
-func (l *groupLog) dropFrom(lo ids.LogIndex) {
-	l.gen++
-	l.dropHeadsFrom(lo)
-	n := len(l.runs)
-	for n > 0 && l.runs[n-1].first() >= lo {
-		n--
-	}
-	clear(l.runs[n:])
-	l.runs = l.runs[:n]
-	if n > 0 {
-		if r := &l.runs[n-1]; r.end() > lo {
-			keep := lo - r.first()
-			r.entries = r.entries[:keep:keep]
-		}
-	}
-}
 
 // evict drops the cached entries of the append with the sequence number seq, and of all earlier appends.
 func (l *groupLog) evict(seq uint64) {
@@ -282,43 +245,6 @@ func (l *groupLog) evict(seq uint64) {
 		l.dropRuns(1)
 	}
 	l.mu.Unlock()
-}
-
-// dropRuns removes the cached entries of the n oldest appends. It only reslices l.runs, and copies nothing. The
-// remaining elements are copied when l.runs next outgrows its capacity.
-func (l *groupLog) dropRuns(n int) {
-	clear(l.runs[:n])
-	l.runs = l.runs[n:]
-	if len(l.runs) == 0 {
-		l.runs = nil
-	}
-}
-
-// cut records that the group's oldest entries were removed from the WAL. The arguments are the index of the new first
-// entry and the term of the entry before it.
-func (l *groupLog) cut(first ids.LogIndex, prev ids.Term) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.first, l.prev = first, prev
-	n := 0
-	for n < len(l.runs) && l.runs[n].end() <= first {
-		n++
-	}
-	if n > 0 {
-		l.dropRuns(n)
-	}
-}
-
-// Reset implements replica.Log.
-func (l *groupLog) Reset(index ids.LogIndex, term ids.Term) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.first, l.prev, l.last, l.lastTerm = index+1, term, index, term
-	l.gen++
-	l.dropHeadsFrom(0)
-	if n := len(l.runs); n > 0 {
-		l.dropRuns(n)
-	}
 }
 
 // sequentialLog is a Log with the method wal.Log.ReadInto.

@@ -9,7 +9,7 @@ import "sync/atomic"
 type tailCache struct {
 	max           int64
 	led, followed runQueue
-	heads         runQueue // the runs that were evicted before they were applied; see heads.go
+	heads         runQueue // the runs that were evicted before they were applied; see entryheads.go
 	headBytes     int64    // the memory of the heads that still exist
 
 	withheld atomic.Int64 // lowers max; any goroutine may set it

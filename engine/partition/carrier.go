@@ -13,9 +13,10 @@ import (
 )
 
 // A carrier is a log entry that holds bulk data of the partition itself: a piece of compacted records
-// (generation.go), a mask (mask.go), or a list of aborted transactions (aborted.go). It has the form of a record batch
-// that covers no offsets. The log therefore stores, replicates, verifies and repairs it like any batch. Consumers never
-// receive a carrier. Carriers require cluster level 8, and the carriers of a step require level 10.
+// (compaction_generation.go), a mask (compaction_mask.go), or a list of aborted transactions (abortedindex.go). It has
+// the form of a record batch that covers no offsets. The log therefore stores, replicates, verifies and repairs it like
+// any batch. Consumers never receive a carrier. Carriers require cluster level 8, and the carriers of a step require
+// level 10.
 //
 // Apply needs only the header. The header's fields have these meanings:
 //

@@ -17,9 +17,9 @@ import (
 //	        base (8), max ms (8), first sequence (4), last offset delta (4)
 //	crc32c of the preceding bytes (4)
 //
-// extension.go describes versions 2 and 4, which add transactions and log compaction. Version 3 is written after a
-// command of kindKeep, which requires cluster level 9. It puts two fields before a state of another version, and the
-// checksum covers them too:
+// checkpoint_extension.go describes versions 2 and 4, which add transactions and log compaction. Version 3 is written
+// after a command of kindKeep, which requires cluster level 9. It puts two fields before a state of another version,
+// and the checksum covers them too:
 //
 //	version 3 (1), expiry of producers in ms (8)
 //

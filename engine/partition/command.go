@@ -15,7 +15,7 @@ import (
 //	kind 2, version 1: body = the leader's clock in ms, 8 bytes big-endian
 //	kind 3, version 1: body = the expiry of producers in ms; from this entry on, only expiry removes a producer
 //	kind 4, version 1: body = a time in ms to which the replicated clock is set, without ageing any producer
-//	kinds 5 to 7, version 1: the entries of a step of compaction; see step.go
+//	kinds 5 to 7, version 1: the entries of a step of compaction; see compaction_step.go
 //
 // Kinds 3 and 4 require cluster level 9, and the later kinds require level 10.
 //

@@ -56,7 +56,7 @@
 //	full disk   needs reserved WAL segments         needs a reserved file
 //
 // The records keep everything in the one log that Raft, repair and verify already handle. The price is that needed and
-// obsolete entries alternate in that log; hollow.go says how the obsolete entries are freed.
+// obsolete entries alternate in that log; compaction_obsolete.go says how the obsolete entries are freed.
 //
 // # Invariants
 //
@@ -70,7 +70,8 @@
 //     are read from the cold tier, and later batches are read from the log. Moved advances this boundary, and a read
 //     that races with Moved repeats its lookup.
 //
-// Read next: machine.go (the life of a batch), pending.go (why a rollback restores the exact previous state),
-// checkpoint.go (why the replay after a restart is correct), transactions.go (why no transaction hangs), generation.go
-// and round.go (compaction), budget.go (why no recent producer is forgotten).
+// Read next: assignoffsets.go and highwatermark.go (the life of a batch), pendingproposals.go (why a rollback restores
+// the exact previous state), checkpoint.go (why the replay after a restart is correct), transactions.go (why no
+// transaction hangs), compaction_generation.go and compaction_round.go (compaction), producerbudget.go (why no recent
+// producer is forgotten).
 package partition

@@ -1,5 +1,5 @@
-// Package placement decides which nodes hold the replicas of each partition. Assign (assign.go) places new partitions.
-// Balance (rebalance.go, rebalance_trim.go) plans a rebalance of existing partitions.
+// Package placement decides which nodes hold the replicas of each partition. Assign (assignreplicas.go) places new
+// partitions. Balance (rebalance.go, rebalance_trim.go) plans a rebalance of existing partitions.
 //
 // Both are pure functions: they use no clock, randomness or state. The same input therefore gives the same result on
 // every node, and tests can try every case. The package does not move data, does not know Raft or Kafka, and does not

@@ -23,7 +23,7 @@ type Config struct {
 	// therefore not applied again.
 	Members *Members
 	// Since is the first replica id that was assigned when an operator last forced the group to recover from a lost
-	// majority (see renew.go). Lower ids belong to former members. Since is 0 if recovery was never forced.
+	// majority (see forcedrecovery.go). Lower ids belong to former members. Since is 0 if recovery was never forced.
 	Since ids.ReplicaID
 	// Term is a term that the group is known to have reached. If the stored term is lower, the replica starts at Term.
 	Term ids.Term
@@ -35,7 +35,7 @@ type Config struct {
 	HeartbeatTicks int // ticks between heartbeats; default 5
 
 	// QuietTicks is how many ticks a group must be idle before it stops its ticks and heartbeats ("goes quiet"; see
-	// quiet.go). If QuietTicks is 0, heartbeats never stop. Otherwise the caller must report failed nodes with
+	// idlegroup.go). If QuietTicks is 0, heartbeats never stop. Otherwise the caller must report failed nodes with
 	// PeerDown.
 	QuietTicks int
 

@@ -73,7 +73,7 @@
 //   - RawNode panics on errors from its Storage. Process and Step convert a panic that follows a storage error into
 //     ErrDamaged.
 //   - RawNode panics, or acknowledges a log that it does not have, if a member has lost synced writes. Step checks each
-//     message first; see rollback.go.
+//     message first; see diskrollback.go.
 //
 // Read next: process.go, then propose.go, then package multiraft. A leader sends snapshots in snapshotsend.go, and a
 // follower installs them in snapshotinstall.go.

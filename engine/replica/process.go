@@ -202,7 +202,7 @@ func (r *Replica) Flush(out *Output) {
 
 func (r *Replica) flush(out *Output) {
 	state := r.newest
-	if uint64(r.visibleIndex) < state.Commit { // see visibility.go
+	if uint64(r.visibleIndex) < state.Commit { // see minsites.go
 		// A snapshot may carry a membership whose index is beyond the end of the log.
 		state.Commit = min(state.Commit, max(r.saved.Commit, uint64(r.visibleIndex), uint64(r.store.confAt)))
 	}

@@ -134,7 +134,7 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 	r.reads.seed, r.reads.replica = cfg.ReadSeed, uint64(cfg.ID)
 	r.observe()
 	if cfg.Sites.Min > 1 {
-		r.setVisibleIndex(max(r.applied, r.commit)) // visible before the restart; see visibility.go
+		r.setVisibleIndex(max(r.applied, r.commit)) // visible before the restart; see minsites.go
 	}
 	r.SetSites(cfg.Sites)
 	r.promiseVote()
@@ -278,34 +278,6 @@ func (r *Replica) Unreachable(peer ids.ReplicaID) {
 		r.node.ReportUnreachable(uint64(peer))
 		r.node.ReportSnapshot(uint64(peer), raft.SnapshotFailure) // in case a snapshot was dropped
 	}
-}
-
-// Transfer starts a leadership transfer to a peer. The transfer is complete when the result of Role changes. Raft
-// aborts the transfer after an election timeout. Transfer fails with ErrNotLeader if this replica is not the leader.
-func (r *Replica) Transfer(to ids.ReplicaID) error {
-	if r.err != nil {
-		return r.err
-	}
-	r.observe()
-	if r.role.State != Leader {
-		return &NotLeaderError{Leader: r.role.Leader}
-	}
-	r.Wake()
-	return r.guard(func() error { r.node.TransferLeader(uint64(to)); return nil })
-}
-
-// RequestTransfer is like Transfer but works on any member. A follower forwards the request to its leader, and that
-// message may be lost. RequestTransfer fails with ErrNotLeader if no leader is known.
-func (r *Replica) RequestTransfer(to ids.ReplicaID) error {
-	if r.err != nil {
-		return r.err
-	}
-	r.observe()
-	if r.role.Leader == 0 || r.singleVoter.on {
-		return r.notLeader()
-	}
-	r.Wake()
-	return r.guard(func() error { r.node.TransferLeader(uint64(to)); return nil })
 }
 
 // Stop stops the replica. All pending proposals and reads, and all later calls, fail with err. Stop is idempotent.

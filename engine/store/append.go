@@ -83,58 +83,6 @@ func (l *Log) stageAll(n int, stage func(i int) error) error {
 	return nil
 }
 
-// ensureWriter opens the last file for writing. If the log has no files, it creates the first one with the given id.
-func (l *Log) ensureWriter(id fileID) error {
-	if l.w != nil {
-		return nil
-	}
-	tail := l.view.Load().tail()
-	if tail == nil {
-		return l.createFile(&writer{}, id)
-	}
-	w := &writer{f: *tail, durable: tail.idxBytes, logPos: tail.sum.logBytes, logStart: tail.sum.logBytes}
-	w.f.sum.runs, w.f.spans = slices.Clip(w.f.sum.runs), slices.Clip(w.f.spans)
-	w.f.sum.shared = slices.Clone(w.f.sum.shared) // clone, because appends modify the last element
-	if i := slices.IndexFunc(w.f.spans, func(s span) bool { return s.maxMS > 0 }); i >= 0 {
-		w.firstMS = w.f.spans[i].maxMS
-	}
-	var err error
-	if w.log, err = l.fs.Open(tail.key.path + logSuffix); err != nil {
-		return err
-	}
-	w.open = append(w.open, w.log)
-	l.w = w
-	if w.idx, err = l.fs.Open(tail.key.path + idxSuffix); err != nil {
-		return err
-	}
-	w.open = append(w.open, w.idx)
-	w.startFrame()
-	return nil
-}
-
-// createFile creates the data file and index file with the given id, makes them the current files of w, and sets l.w.
-func (l *Log) createFile(w *writer, id fileID) error {
-	l.w = w
-	if err := l.makeDir(); err != nil {
-		return err
-	}
-	w.f = *l.newFile(id)
-	w.created = append(w.created, &file{id: id, key: w.f.key})
-	w.durable, w.logPos, w.logStart, w.firstMS = 0, 0, 0, 0
-	var err error
-	if w.log, err = l.fs.Create(w.f.key.path + logSuffix); err != nil {
-		return err
-	}
-	w.open = append(w.open, w.log)
-	if w.idx, err = l.fs.Create(w.f.key.path + idxSuffix); err != nil {
-		return err
-	}
-	w.open = append(w.open, w.idx)
-	w.idxBuf = appendFrame(w.idxBuf[:0], kindHead, 0, 0, id.body())
-	w.startFrame()
-	return nil
-}
-
 func (l *Log) makeDir() error {
 	if len(l.view.Load().files) > 0 {
 		return nil
@@ -215,28 +163,9 @@ func (w *writer) addEntry(m *meta) {
 // many checkpoints store a large caller state, or if many entries have no batch.
 const idxBytesMax = 16 << 20
 
-// hasRoom reports whether the entry fits into the current file. An empty file accepts any entry.
-func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
-	if last, _, _ := w.position(); last < w.f.id.first {
-		return true
-	}
-	if w.f.idxBytes > idxBytesMax {
-		return false
-	}
-	used := w.f.sum.batchBytes() + w.build.bytes
-	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
-}
-
 // timedFilesMax bounds how many files are rolled between two checkpoints because they span more than Options.FileMS. A
 // bound is needed because each rolled file stays open until the next checkpoint syncs it.
 const timedFilesMax = 32
-
-// exceedsTimeSpan reports whether the entry would make the file span more than fileMS. The span is limited because
-// time-based retention keeps a file until its newest batch expires.
-func (w *writer) exceedsTimeSpan(m *meta, fileMS int64) bool {
-	return fileMS > 0 && w.firstMS > 0 && m.kind == entryBatch && m.maxMS-w.firstMS > fileMS &&
-		len(w.filled) < timedFilesMax
-}
 
 // position returns the index and term of the last staged entry and the offset after it.
 func (w *writer) position() (ids.LogIndex, ids.Term, ids.Offset) {
@@ -291,20 +220,6 @@ func (w *writer) write() error {
 		w.idxBuf = w.idxBuf[:0]
 	}
 	return nil
-}
-
-// roll seals the current file and creates the next file. Both changes become durable with the next checkpoint.
-func (l *Log) roll() error {
-	w := l.w
-	w.endFrame()
-	w.frame(kindSeal, sealBody(&w.f.sum), nil)
-	if err := w.write(); err != nil {
-		return err
-	}
-	full := w.f
-	full.spans, full.idxBytes, full.kAt, full.kLen = nil, 0, 0, 0
-	w.filled = append(w.filled, &full)
-	return l.createFile(w, fileID{first: full.sum.last + 1, prevTerm: full.sum.lastTerm, base: full.sum.end})
 }
 
 func (w *writer) close() error {

@@ -68,7 +68,7 @@
 //	            2. if files were created, sync the directory
 //	            3. append K to the last .idx and sync it
 //	            4. publish the new view to readers
-//	Remove      first create a file named REMOVED, see remove.go
+//	Remove      first create a file named REMOVED, see deletelog.go
 //	Truncate*   write a K with the new first index, as above; then delete the
 //	            files below it and sync the directory
 //
@@ -115,7 +115,7 @@
 //  5. After each read, a reader checks that its file is still part of the log (see readShared).
 //
 // Dead space (space that no log refers to) stays below 0.2 times the live bytes, or below 0.9 times the live bytes if
-// the file system cannot punch holes (collect.go). This bound excludes segments whose live bytes are still
+// the file system cannot punch holes (deadspace.go). This bound excludes segments whose live bytes are still
 // decreasing through retention. Each file uses 16 bytes of memory for each
 // segment that it refers to.
 //
@@ -148,6 +148,6 @@
 //   - After a failed sync the content of the files is unknown. The log rejects all writes and never syncs the same
 //     descriptor again.
 //
-// Read next: append.go, checkpoint.go, recover.go, collect.go, and crash_test.go, which cuts the power at every disk
+// Read next: append.go, checkpoint.go, recover.go, deadspace.go, and crash_test.go, which cuts the power at every disk
 // call.
 package store

@@ -4,10 +4,10 @@
 // A Policy holds the cluster's users, ACLs and quotas. It is immutable, and is part of the metadata image. A Guard
 // combines the current Policy with the settings of one node:
 //
-//   - Guard.Login and Guard.CheckPassword authenticate a client (login.go). The result is an Identity.
-//   - PrincipalRules.Identify returns the Identity of a certificate (principal.go, subject.go).
-//   - Guard.Rights tells what an Identity may do (guard.go, index.go).
-//   - Guard.Throttle counts a client's bytes against its quota (quota.go).
+//   - Guard.Login and Guard.CheckPassword authenticate a client (sasl_scram_plain.go). The result is an Identity.
+//   - PrincipalRules.Identify returns the Identity of a certificate (principalmapping.go, certsubject.go).
+//   - Guard.Rights tells what an Identity may do (authorizer.go, aclindex.go).
+//   - Guard.Throttle counts a client's bytes against its quota (throttletime.go).
 //
 // # Invariants
 //

@@ -1,4 +1,4 @@
-// Package tlsconn provides the TLS connections of a node (conn.go), reloads their certificates (files.go), and
+// Package tlsconn provides the TLS connections of a node (conn.go), reloads their certificates (certreload.go), and
 // generates certificates for a local cluster (authority.go).
 //
 // Package crypto/tls makes one system call for each record of 16 KiB, in both directions. A Conn puts buffers below the

@@ -1,10 +1,10 @@
 // Package controller makes the decisions that belong to the controller, the node that leads the metadata group.
 //
-//	fence.go              fences a broker that has stopped answering
+//	fencebrokers.go       fences a broker that has stopped answering
 //	balancer.go           decides when the cluster needs a rebalance
 //	rebalancerequest.go   handles a request for a rebalance and records the plan
 //	rebalanceplan.go      computes and checks the plan, with package placement
-//	sizes.go              collects the sizes of the partitions for the plan
+//	partitionsizes.go     collects the sizes of the partitions for the plan
 //
 // A rebalance plan is stored as ordinary reassignments, which the partition leaders carry out (package leadership). It
 // therefore survives a restart, the cluster status shows its progress, and canceling its reassignments stops it.

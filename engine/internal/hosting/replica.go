@@ -2,7 +2,6 @@ package hosting
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -16,7 +15,6 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
-	"dyno/internal/mutant"
 )
 
 // Replica is one partition replica on this node: its state machine, its Raft group, and the files
@@ -70,46 +68,6 @@ func (r *Replica) TopicOf() (string, ids.TopicID) { return r.Name, r.Topic }
 // Removed reports whether the replica is being removed, or closed for a repair. From then on any operation on the
 // replica may fail.
 func (r *Replica) Removed() bool { return r.removed.Load() }
-
-// Append implements kafka.Partition. If too few replicas are in sync, it rejects the batch without appending anything.
-func (r *Replica) Append(a *partition.Append) error {
-	if mutant.AppendAllocate.On() {
-		mutant.Waste()
-	}
-	if IsInternal(r.Name) {
-		return fmt.Errorf("%w: only coordinators may write to %s", kafka.ErrInvalidTopic, r.Name)
-	}
-	if err := r.checkSites(); err != nil {
-		return err
-	}
-	if draining := r.manager.draining.Load(); draining != nil && r.dependsOn(draining.all) {
-		return errMajorityDraining
-	}
-	if a.Wait == replica.WaitCommit {
-		least := r.Settings().MinInsyncReplicas
-		if least > r.inSyncCount() && r.leads() { // a follower returns a not-leader error instead
-			return fmt.Errorf("%w: %d replicas are in sync, but min.insync.replicas is %d",
-				partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
-		}
-		if voters := len(r.Group.Members().Voters); least > ids.Majority(voters) {
-			a.Copies = least
-		}
-		a.Shown = r.sites.Load().Min > 1
-	}
-	r.proposeKeep()
-	var err error
-	if r.Interceptor != nil {
-		err = r.Interceptor.Append(a)
-	} else {
-		err = r.Group.Propose(a.Bind())
-	}
-	if errors.Is(err, multiraft.ErrTooLarge) {
-		err = fmt.Errorf("%w: %w", partition.ErrBatchTooLarge, err)
-	}
-	return err
-}
-
-func (r *Replica) leads() bool { return r.Group.Role().State == replica.Leader }
 
 // CheckpointState returns the state to store with a checkpoint of the partition's files. It consists of the partition's
 // state and the Raft group's membership. The membership is omitted if it has never changed. The membership can reflect
@@ -183,53 +141,3 @@ func (r *Replica) Latest(ctx context.Context) (partition.Offsets, error) {
 	r.awaitVisible(ctx)
 	return r.Offsets(), nil
 }
-
-// DeleteRecords implements kafka.Partition.
-func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error) {
-	if IsInternal(r.Name) { // deleting records would make the next coordinator lose its state
-		return 0, fmt.Errorf("%w: cannot delete records of the internal topic %s", kafka.ErrInvalidTopic, r.Name)
-	}
-	if r.Settings().CompactOnly {
-		return 0, fmt.Errorf("%w: the cleanup.policy of %s does not include delete", kafka.ErrPolicy, r.Name)
-	}
-	o, err := r.Latest(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if offset == -1 {
-		offset = o.HighWatermark
-	}
-	if offset < 0 || offset > o.HighWatermark {
-		return 0, fmt.Errorf("%w: cannot delete records before offset %d: the high watermark is %d",
-			partition.ErrOffsetOutOfRange, offset, o.HighWatermark)
-	}
-	if err := r.Command(ctx, partition.LogStartCommand(offset)); err != nil {
-		return 0, err
-	}
-	return r.Offsets().LogStart, nil
-}
-
-// Command replicates a partition command, such as advancing the log start, and waits until this replica has applied it.
-// Commands help to free disk space, so on a full disk they are allowed to use the WAL's reserved segment.
-func (r *Replica) Command(ctx context.Context, data []byte) error {
-	c := &command{done: make(chan error, 1)}
-	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}
-	if err := r.Group.Propose(&c.Proposal); err != nil {
-		return err
-	}
-	select {
-	case err := <-c.done:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", replica.ErrTimeout, context.Cause(ctx))
-	}
-}
-
-// command is the Raft proposal of a partition command, with a channel for its result.
-type command struct {
-	replica.Proposal
-	done chan error // capacity 1
-}
-
-// Proposed implements replica.Waiter.
-func (c *command) Proposed(_ *replica.Proposal, err error) { c.done <- err }

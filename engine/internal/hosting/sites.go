@@ -13,7 +13,7 @@ import (
 )
 
 // In a topic with min.insync.sites=N, a record becomes visible once N sites store it. With acks=all, the record is also
-// acknowledged at that point (see replica/visibility.go). While fewer than N sites are in sync, the topic rejects all
+// acknowledged at that point (see replica/minsites.go). While fewer than N sites are in sync, the topic rejects all
 // records regardless of acks, because records that cannot become visible would only pile up.
 
 // heldBytesMax limits how many bytes of a partition may wait for replication to other sites. The limit is needed

@@ -1,12 +1,12 @@
 // Package leadership does the periodic work of a partition's leader, and moves leaderships between nodes.
 //
-//	loop.go           runs the steps below in rounds; each round reads the state of all led groups once
-//	diskfull.go       transfers all leaderships while the disk is full
-//	isr.go            tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
-//	preferred.go      returns leaderships to the preferred replicas
-//	executemoves.go   carries out reassignments, and with them the plan of a rebalance
+//	loop.go                 runs the steps below in rounds; each round reads the state of all led groups once
+//	diskfull.go             transfers all leaderships while the disk is full
+//	isr.go                  tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
+//	preferredleader.go      returns leaderships to the preferred replicas
+//	executereassignment.go  carries out reassignments, and with them the plan of a rebalance
 //
-// Outside the rounds, gracefulstop.go drains a node, readiness.go decides when a restarted node is ready, and
+// Outside the rounds, controlledshutdown.go drains a node, readiness.go decides when a restarted node is ready, and
 // fullpeers.go finds the other nodes whose disks are full.
 //
 // # Invariants

@@ -1,13 +1,13 @@
 // Package membership makes a node a member of its cluster, and stops a node that is no longer a member.
 //
-//	join.go             a node without a WAL asks whether it may take part
-//	rejoin.go           a node that was added, or has lost its WAL, gets new replicas
-//	witness.go          the nodes find out whether one of them runs on an older copy of its data directory
-//	rollback.go         such a node rejoins, or catches up with the replicas that it has
-//	register.go         a node publishes its addresses, and registers again after it was fenced
-//	forcedrecovery.go   the surviving nodes continue after a majority is permanently lost
-//	givenup.go          the nodes that such a recovery has given up stop if they return
-//	upgrade.go          the cluster feature level rises once every node supports the new level
+//	join.go               a node without a WAL asks whether it may take part
+//	rejoin.go             a node that was added, or has lost its WAL, gets new replicas
+//	rollbackdetection.go  the nodes find out whether one of them runs on an older copy of its data directory
+//	rollback.go           such a node rejoins, or catches up with the replicas that it has
+//	register.go           a node publishes its addresses, and registers again after it was fenced
+//	forcedrecovery.go     the surviving nodes continue after a majority is permanently lost
+//	splitbrain.go         the nodes that such a recovery has given up stop if they return
+//	upgrade.go            the cluster feature level rises once every node supports the new level
 //
 // At startup, a node calls Rejoin, AwaitAdmission, CheckRollback, StartLeaderCheck, Register and
 // StartRegistrationCheck, in this order. A node that an operator has added calls Rejoin again after AwaitAdmission.

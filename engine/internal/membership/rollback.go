@@ -18,9 +18,9 @@ import (
 	"dyno/wal"
 )
 
-// A node that was rolled back (witness.go) records that fact in meta.json and starts again. It has forgotten votes and
-// acknowledgements, so it rejoins like a node that has lost its WAL (rejoin.go). It keeps its replicas instead if the
-// cluster cannot do without them:
+// A node that was rolled back (rollbackdetection.go) records that fact in meta.json and starts again. It has forgotten
+// votes and acknowledgements, so it rejoins like a node that has lost its WAL (rejoin.go). It keeps its replicas
+// instead if the cluster cannot do without them:
 //
 //   - A partition has no majority without the node, for example because it has one replica.
 //   - All nodes answer, but one of them was rolled back too, or they do not readmit the node. That happens if a whole

@@ -13,7 +13,7 @@ import (
 	"dyno/internal/sleep"
 )
 
-// The cluster feature level (metadata/level.go) keeps nodes from writing data that an older dyno cannot read. An
+// The cluster feature level (metadata/featurelevel.go) keeps nodes from writing data that an older dyno cannot read. An
 // operator raises the level. A new cluster raises its level itself, once all of its nodes have registered.
 
 const (

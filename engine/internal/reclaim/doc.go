@@ -25,6 +25,6 @@
 //   - The space of the Reserve is used only to delete records and to index shared segments, and never for copies.
 //   - An error from a replica that is being removed is ignored.
 //
-// Read next: offloader.go, pass.go, stage.go, deleteexpired.go, reserve.go, loop.go, cleaner.go, sweeper.go,
-// eraser.go.
+// Read next: offloader.go, offloadpass.go, offloadstage.go, retention.go, diskreserve.go, loop.go, cleaner.go,
+// sweeper.go, eraser.go.
 package reclaim

@@ -102,7 +102,7 @@ type Offloader struct {
 	failed     bool      // offloading failed last time, so the next pass handles only one segment
 	thoroughAt time.Time // time of the last call of store.Shared.Collect(true)
 
-	inLoop      bool       // see collect.go
+	inLoop      bool       // see deadspace.go
 	collected   chan error // capacity 1; receives the result of the second goroutine; nil if there is none
 	stopCollect context.CancelFunc
 }

@@ -1,7 +1,7 @@
 // Package reconcile keeps the replicas of a node in line with the metadata. It opens the replicas that the metadata
 // places on the node, deletes all other replicas, and applies changed settings (reconciler.go). A new topic needs only
-// a partial round (partial.go). A new replica can first copy its records from a backup (frombackup.go). Package hosting
-// implements the replicas themselves.
+// a partial round (changedtopics.go). A new replica can first copy its records from a backup (frombackup.go). Package
+// hosting implements the replicas themselves.
 //
 // # Invariants
 //

@@ -48,7 +48,7 @@ type Reconciler struct {
 	copier        copier
 	conflicts     map[ids.GroupID]*conflict
 	visited       *metadata.Image // the metadata of the last round
-	fullRoundDue  time.Time       // zero if the last round was full; see partial.go
+	fullRoundDue  time.Time       // zero if the last round was full; see changedtopics.go
 
 	mu      sync.Mutex    // guards the fields below
 	applied ids.LogIndex  // metadata log index that the last reconciliation acted on

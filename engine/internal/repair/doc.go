@@ -9,10 +9,10 @@
 //	an index, or a missing file        the files are rebuilt (rebuild.go)              runs, unless it is starting
 //	the metadata's log or snapshot     entries or a snapshot are fetched (metadata.go) runs, unless it is starting
 //
-// A copy comes from any node that has a replica, whether that replica leads, follows or is closed (source.go,
-// fetch.go). Repair therefore needs no leader, and replicas that are all damaged in different places repair each other.
-// Raft guarantees that two entries with the same index and term are identical. The method follows "Protocol-Aware
-// Recovery for Consensus-Based Storage" (Alagappan et al., FAST 2018).
+// A copy comes from any node that has a replica, whether that replica leads, follows or is closed (servecopies.go,
+// fetchcopies.go). Repair therefore needs no leader, and replicas that are all damaged in different places repair each
+// other. Raft guarantees that two entries with the same index and term are identical. The method follows
+// "Protocol-Aware Recovery for Consensus-Based Storage" (Alagappan et al., FAST 2018).
 //
 // # Invariants
 //

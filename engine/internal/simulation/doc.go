@@ -18,7 +18,7 @@
 //
 // # Determinism
 //
-// The nodes contain no special code for the simulation, except for engine/internal/txn/epoch_seeded.go.
+// The nodes contain no special code for the simulation, except for engine/internal/txn/firstepoch_seeded.go.
 // All goroutines run in a testing/synctest bubble, whose clock
 // advances only when all of them are blocked. The bubble leaves the order of simultaneous events to chance, so the
 // program in the overlay directory patches the Go runtime to derive this order from the seed. Each run has its own
@@ -37,6 +37,6 @@
 //	make sim SEED=7 # one seed; writes the trace to bin/sim-7.txt
 //	make mutants    # includes the scenarios
 //
-// Read next: properties.go, sim.go, clients.go, faults.go, damage.go, verify.go, mishaps.go, recovery.go, restore.go.
-// For transactions and compaction, read history.go, transactions.go, compaction.go and script.go.
+// Read next: properties.go, sim.go, clients.go, faults.go, damage.go, verify.go, replicaloss.go, recovery.go,
+// restore.go. For transactions and compaction, read history.go, transactions.go, compaction.go and script.go.
 package simulation

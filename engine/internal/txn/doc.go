@@ -33,5 +33,6 @@
 //   - Each goroutine ends before Close returns. There is one for timeouts, one for the expiry of ids, and one for each
 //     transaction that is ending.
 //
-// Read next: requests.go, then shard.go.
+// Read next: initproducerid.go, addpartitions_describe.go, endtxn.go, writemarkers.go, timeouts_expiry.go, then
+// shard.go.
 package txn

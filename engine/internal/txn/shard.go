@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,8 +13,6 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/partition"
 	"dyno/internal/mutant"
-	"dyno/internal/problem"
-	"dyno/internal/sleep"
 )
 
 // Config configures a Shard. All fields are required, except the shares.
@@ -202,15 +198,6 @@ func (s *Shard) await(ctx context.Context, done <-chan struct{}) Code {
 	}
 }
 
-// takeProducer assigns the spare producer id to p. It returns false if there is none. The caller holds s.mu.
-func (s *Shard) takeProducer(p *Producer) bool {
-	if s.spare == ids.NoProducer {
-		return false
-	}
-	*p, s.spare = Producer{s.spare, firstEpoch}, ids.NoProducer
-	return true
-}
-
 // save changes the state of an id, and appends its record. The caller holds s.mu.
 func (s *Shard) save(id string, next State) {
 	e := s.entries[id]
@@ -251,228 +238,9 @@ func (s *Shard) append(id string, value []byte) chan struct{} {
 	return saved
 }
 
-// The pauses between the attempts to write markers double from markPauseMin to markPauseMax.
-const (
-	markPauseMin = 10 * time.Millisecond
-	markPauseMax = 500 * time.Millisecond
-)
-
-// retry repeats an attempt until it succeeds. It returns false if the shard stops first.
-func (s *Shard) retry(attempt func() bool) bool {
-	for pause := markPauseMin; !attempt(); pause = min(2*pause, markPauseMax) {
-		if !sleep.For(s.ctx, pause) {
-			return false
-		}
-	}
-	return true
-}
-
-// writeMarkers writes the markers of a committed decision. It returns false if the shard stops first.
-func (s *Shard) writeMarkers(marker partition.Marker, topics []Partitions) bool {
-	left := topics
-	mark := func() bool {
-		left = s.cfg.Mark(s.ctx, marker, left)
-		return len(left) == 0
-	}
-	return s.retry(func() bool { return s.cfg.Sites.AwaitState(s.ctx, topics) }) && s.retry(mark) &&
-		s.retry(func() bool { return s.cfg.Sites.AwaitOffsets(s.ctx, topics) })
-}
-
-// startEnding starts the goroutine that writes the markers of a decision. The caller holds s.mu.
-func (s *Shard) startEnding(id string, e *entry) {
-	e.ended, e.deadline = make(chan struct{}), time.Now()
-	saved, marker, topics := e.saved, *e.Marker, e.Topics
-	s.work.Go(func() {
-		if !mutant.EarlyMarkers.On() && s.await(s.ctx, saved) != OK {
-			return
-		}
-		if len(topics) > 0 && !s.writeMarkers(marker, topics) {
-			return
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		next := e.State
-		if next.Phase, next.Topics = CompleteAbort, nil; marker.Commit {
-			next.Phase = CompleteCommit
-		}
-		if !s.Stopped() {
-			s.save(id, next)
-			close(e.ended)
-			e.ended = nil
-		}
-	})
-}
-
-const (
-	// timeoutInterval is how often the shard looks for transactions that have timed out, and retries a failed load.
-	timeoutInterval = time.Second
-	// expiryInterval is how often the shard looks for unused transactional ids. appendsMax limits the pending
-	// appends of the timeouts and of the expiry.
-	expiryInterval = time.Minute
-	appendsMax     = 128
-)
-
-// run loads the log, and then enforces the timeouts.
-func (s *Shard) run() {
-	if !s.loadUntilDone() {
-		return
-	}
-	s.work.Go(func() { s.every(expiryInterval, s.expire) })
-	s.every(timeoutInterval, s.abortOverdue)
-	problem.Clear(s.cfg.Logger, problem.TaskFailing, s.task(endTask))
-}
-
-// every calls a function periodically until the shard stops.
-func (s *Shard) every(interval time.Duration, do func()) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			do()
-		case <-s.ctx.Done():
-			return
-		}
-	}
-}
-
-const endTask = "end the transactions"
-
 // task names an operation on the shard's partition, for the report of a problem.
 func (s *Shard) task(operation string) string {
 	return fmt.Sprintf("%s of %s/%d", operation, Topic, s.cfg.Partition)
-}
-
-// loadUntilDone retries the load until it succeeds. It returns false if the shard stops first.
-func (s *Shard) loadUntilDone() bool {
-	task := s.task("load the transactions")
-	defer problem.Clear(s.cfg.Logger, problem.CoordinatorFailing, task)
-	for err := s.load(); err != nil; err = s.load() {
-		if s.Stopped() || coordinator.CodeOf(err) == int16(NotCoordinator) {
-			s.cancel()
-			return false
-		}
-		s.cfg.Logger.Error("failed to load transactions; will retry", "err", err)
-		problem.Attempt(s.cfg.Logger, problem.CoordinatorFailing, task, err)
-		if !sleep.For(s.ctx, timeoutInterval) {
-			return false
-		}
-	}
-	return true
-}
-
-// load reads the states from the log, and resumes the open transactions.
-func (s *Shard) load() error {
-	if s.cfg.Barrier && s.await(s.ctx, s.append("", nil)) != OK { // no client can use the empty id
-		return coordinator.ErrLost
-	}
-	values := map[string][]byte{}
-	err := coordinator.Replay(s.ctx, s.cfg.Log, func(b []byte) error {
-		if _, isMarker := partition.ParseMarker(b); isMarker {
-			return nil
-		}
-		return partition.EachRecord(b, func(r *partition.Record) {
-			if r.Value == nil {
-				delete(values, string(r.Key))
-			} else {
-				values[string(r.Key)] = slices.Clone(r.Value)
-			}
-		})
-	})
-	if err != nil {
-		return err
-	}
-	entries := make(map[string]*entry, len(values))
-	for id, value := range values {
-		e := new(entry)
-		if json.Unmarshal(value, &e.State) != nil || e.Phase == "" || e.ending() && e.Marker == nil {
-			return fmt.Errorf("the record with the key %.100q is not the state of a transaction; if the topic holds "+
-				"your own data, copy the topic and delete it", id)
-		}
-		entries[id], values[id] = e, nil
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.entries, s.loaded = entries, true
-	for id, e := range entries {
-		s.cfg.IDMemory.Charge(idBytes + len(id))
-		s.cfg.OpenMemory.Charge(topicsSize(e.Topics))
-		if !e.Open() || s.Stopped() {
-			continue
-		}
-		if e.ending() && mutant.ForgetMarkers.On() {
-			e.Topics = nil
-		}
-		s.open[id] = e
-		if e.ending() {
-			s.startEnding(id, e)
-			continue
-		}
-		left := min(e.StartMS+int64(e.TimeoutMS)-s.cfg.NowMS(), int64(e.TimeoutMS))
-		e.deadline = time.Now().Add(time.Duration(left) * time.Millisecond)
-	}
-	s.cfg.IDMemory.Activate()
-	s.cfg.OpenMemory.Activate()
-	return nil
-}
-
-// abortOverdue aborts the transactions that have timed out, and fences their producers. It reports a transaction
-// that does not end as a problem.
-func (s *Shard) abortOverdue() {
-	overdue := func(e *entry) bool { return e != nil && e.Phase == Ongoing && time.Now().After(e.deadline) }
-	var due []string
-	var stuck error
-	s.mu.Lock()
-	for id, e := range s.open {
-		if overdue(e) && !mutant.NoTimeout.On() {
-			due = append(due, id)
-		}
-		if time.Since(e.deadline) > problem.Lasting {
-			stuck = fmt.Errorf("the transaction %.100q stays in the state %s; check that its partitions accept writes",
-				id, e.Phase)
-		}
-	}
-	s.mu.Unlock()
-	problem.Attempt(s.cfg.Logger, problem.TaskFailing, s.task(endTask), stuck)
-	for step := range slices.Chunk(due, appendsMax) {
-		ctx, cancel := context.WithTimeout(s.ctx, endingWait)
-		var aborts sync.WaitGroup
-		for _, id := range step {
-			aborts.Go(func() {
-				s.change(ctx, id, false, func(e *entry) Code { // after a failure, the next round tries again
-					if !overdue(e) {
-						return OK
-					}
-					return s.decide(id, e, decision{bump: true, forced: true, previous: new(e.Producer)})
-				})
-			})
-		}
-		aborts.Wait()
-		cancel()
-	}
-}
-
-// expire deletes the transactional ids that have been unused for Settings.Expiry.
-func (s *Shard) expire() {
-	before := s.cfg.PastMS() - s.cfg.Settings().Expiry.Milliseconds()
-	s.mu.Lock()
-	all := slices.Collect(maps.Keys(s.entries))
-	s.mu.Unlock()
-	for step := range slices.Chunk(all, appendsMax) {
-		var saved chan struct{}
-		s.mu.Lock()
-		for _, id := range step {
-			if e := s.entries[id]; !e.Open() && e.UpdateMS <= before && !s.Stopped() {
-				delete(s.entries, id)
-				s.cfg.IDMemory.Charge(-idBytes - len(id))
-				saved = s.append(id, nil)
-			}
-		}
-		s.mu.Unlock()
-		if s.await(s.ctx, saved) != OK {
-			return
-		}
-	}
 }
 
 // Len returns the number of transactional ids.

@@ -63,14 +63,6 @@ func (s *visibility) hold(index ids.LogIndex, end ids.Offset, size int) {
 	}
 }
 
-// highWatermark returns the offset after the last record that readers may see. The caller holds p.mu.
-func (p *Partition) highWatermark() ids.Offset {
-	if p.visibility.upTo == replica.ShowAll {
-		return p.index.end
-	}
-	return p.visibility.end
-}
-
 // ShowsAllBefore reports whether this replica's high watermark has reached every record that consumers may have seen on
 // the previous leader. It is safe for concurrent use.
 func (p *Partition) ShowsAllBefore() bool {

@@ -39,7 +39,7 @@ var _ [ReplayBytes - stepCommandBytes]struct{} // Apply receives only ReplayByte
 // end of a range is also the end of a piece.
 type checkedRange struct {
 	end ids.Offset
-	// mask is the carrier that lists the range's garbage, or 0; see mask.go.
+	// mask is the carrier that lists the range's garbage, or 0; see compaction_mask.go.
 	mask ids.LogIndex
 	// garbage is the size of the superseded records that are still stored. None was superseded before garbageMS.
 	garbage, garbageMS int64

@@ -34,10 +34,10 @@ type Proposal struct {
 	// retention, and for entries that a node must commit during startup. Such entries must be few and small, so that
 	// they do not exhaust the reserved space.
 	Reserve bool
-	// Shown, if true, delays the notification of a WaitCommit waiter until readers can see the entry (visibility.go).
+	// Shown, if true, delays the notification of a WaitCommit waiter until readers can see the entry (minsites.go).
 	Shown bool
 	// Copies is the number of voters that must have stored the entry durably before a WaitCommit waiter is notified. It
-	// matters only if it exceeds a majority; see copies.go.
+	// matters only if it exceeds a majority; see minisrwait.go.
 	Copies int
 	// Trace is set if the proposal belongs to a sampled request. The replica only passes it on in Output.Traces.
 	Trace *stages.Trace

@@ -18,8 +18,8 @@ import (
 const diskFullRetry = time.Second
 
 // pool creates segments before they are needed. Its goroutine allocates files, zero-fills them if time permits
-// (zeros.go), and recycles released segments. It keeps one segment ready: the file is open and has its final name, and
-// that name is durable. The flusher can switch to that segment without a system call, even if its zero-filling is
+// (zerofill.go), and recycles released segments. It keeps one segment ready: the file is open and has its final name,
+// and that name is durable. The flusher can switch to that segment without a system call, even if its zero-filling is
 // incomplete.
 //
 // Invariant: the pool hands out its last segment only for an Append that sets Reserve, and only if the disk is known to

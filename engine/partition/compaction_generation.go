@@ -16,9 +16,9 @@ import (
 //     transaction and no tombstone that is the last record of its key.
 //   - The piece is empty.
 //
-// Each step of compaction (step.go) makes a new generation current, at the same log index on each replica. A replica
-// therefore never cleans on its own. It applies every step, or a snapshot that replaces all of its data. So it cannot
-// miss a tombstone and keep the record that the tombstone has deleted, however long it was away.
+// Each step of compaction (compaction_step.go) makes a new generation current, at the same log index on each replica. A
+// replica therefore never cleans on its own. It applies every step, or a snapshot that replaces all of its data. So it
+// cannot miss a tombstone and keep the record that the tombstone has deleted, however long it was away.
 //
 // The body of a piece's carrier is a sequence of cleaned batches. Each batch is preceded by the time at which it was
 // first cleaned (8 bytes, in ms), from which the retention of its tombstones runs. A cleaned batch keeps its base

@@ -19,12 +19,12 @@ import (
 // converges on its assignment independently, one step per heartbeat:
 //
 //	epoch     The group's epoch, which grows when a member joins, leaves or changes its subscription.
-//	target    The partitions that a member should own in that epoch (assign.go).
+//	target    The partitions that a member should own in that epoch (assignors.go).
 //	revoking  The partitions that the member must release first. Until then, it stays in its old epoch.
 //	held      The partitions that the member may read. A partition is added once no other member owns it.
 //
 // The behaviour follows GroupMetadataManager.consumerGroupHeartbeat and CurrentAssignmentBuilder of Kafka 4.1. Such a
-// group may also have classic members; see migration.go.
+// group may also have classic members; see protocolmigration.go.
 
 // consumer is a member of a group that uses the consumer protocol.
 type consumer struct {
@@ -316,17 +316,6 @@ func (g *group) findConsumer(id string, instance *string) (*consumer, int16) {
 	return m, codeNone
 }
 
-// staticConsumer returns the static member with the given instance id, or nil if there is none.
-func (g *group) staticConsumer(instance *string) *consumer {
-	if instance == nil {
-		return nil
-	}
-	if id, ok := g.instances[*instance]; ok {
-		return g.consumers[id]
-	}
-	return nil
-}
-
 // sender returns the member that sent a heartbeat. If the member is unknown or fenced, sender rejects the heartbeat and
 // returns nil.
 func (g *group) sender(b *heartbeat) *consumer {
@@ -392,16 +381,6 @@ func (g *group) add(m *consumer) {
 	g.setInstance(m, m.instance)
 	if g.epoch == 0 { // In an existing group, the new member's subscription starts the next epoch instead.
 		g.bump()
-	}
-}
-
-func (g *group) setInstance(m *consumer, instance *string) {
-	if m.instance != nil && g.instances[*m.instance] == m.id {
-		delete(g.instances, *m.instance)
-	}
-	m.instance = instance
-	if instance != nil {
-		put(&g.instances, *instance, m.id)
 	}
 }
 
@@ -553,29 +532,4 @@ func (g *group) checkMember(id string, epoch int32) (*consumer, int16) {
 		return nil, codeStaleMemberEpoch
 	}
 	return m, codeNone
-}
-
-// expireConsumers evicts each member that has let its session expire or has not released its partitions in time.
-func (s *Shard) expireConsumers(g *group, now time.Time) {
-	session := s.cfg.settings(g.name).ConsumerSession
-	var gone []*consumer
-	for _, m := range g.consumers {
-		if now.Sub(m.lastSeen) >= m.sessionOr(session) || !m.deadline.IsZero() && !now.Before(m.deadline) {
-			gone = append(gone, m)
-		}
-	}
-	if len(gone) == 0 {
-		return
-	}
-	s.counts.Expired += uint64(len(gone))
-	s.evict(g, gone...)
-}
-
-// evict removes members that have timed out or that a LeaveGroup request names. It returns a channel that reports when
-// the removal is committed.
-func (s *Shard) evict(g *group, members ...*consumer) <-chan int16 {
-	w := newBatch(s.cfg.NowMS())
-	g.removeConsumers(w, members...)
-	s.downgrade(g, w)
-	return s.persist(g, w)
 }

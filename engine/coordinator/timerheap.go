@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"container/heap"
-	"maps"
 	"time"
 )
 
@@ -106,39 +105,4 @@ func (s *Shard) runDeadlines() time.Duration {
 		s.review(g)
 	}
 	return idleSleep
-}
-
-// handleDeadlines handles a group's expired session, sync and join deadlines. mu must be held.
-func (s *Shard) handleDeadlines(g *group, now time.Time) {
-	absent := (g.phase == completing || g.phase == stable && g.waitsForSync()) && !now.Before(g.syncDeadline)
-	if absent {
-		g.syncDeadline = now.Add(max(g.rebalanceTimeout(), time.Second))
-	}
-	var gone []*member
-	for _, m := range g.members {
-		if !m.waits() && now.Sub(m.lastSeen) >= m.session || absent && !m.hasSynced {
-			gone = append(gone, m)
-		}
-	}
-	if len(gone) > 0 {
-		s.counts.Expired += uint64(len(gone))
-		s.remove(g, now, gone...)
-	}
-	s.expireConsumers(g, now)
-	pending := len(g.pending)
-	maps.DeleteFunc(g.pending, func(_ string, until time.Time) bool { return !now.Before(until) })
-	if g.phase != joining {
-		return
-	}
-	switch {
-	case now.Before(g.joinDeadline):
-		if len(g.pending) < pending {
-			s.rebalance(g, now) // the rebalance may have been waiting only for the expired member ids
-		}
-	case g.initial && g.grown && g.delayLeft > 0: // a member joined during the initial delay, so extend the delay
-		wait := min(s.cfg.Settings().InitialDelay, g.delayLeft)
-		g.joinDeadline, g.delayLeft, g.grown = now.Add(wait), g.delayLeft-wait, false
-	default:
-		s.startGeneration(g, now)
-	}
 }

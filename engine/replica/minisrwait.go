@@ -14,7 +14,7 @@ import (
 // entry is committed, applied and visible to consumers like any other entry. Only the notification of its waiter is
 // delayed, until enough voters have stored the entry durably. If this replica loses leadership first, the waiter fails
 // with ErrNotLeader, and the proposer does not learn that the entry is committed. The delayed proposals wait in the
-// queue awaitingCopies, along with proposals that wait for their entry to become visible (visibility.go).
+// queue awaitingCopies, along with proposals that wait for their entry to become visible (minsites.go).
 
 // answerCommitted notifies the waiters of the committed entries up to the given index. If a proposal requires more
 // durable copies than its entry has so far, the notification is deferred.

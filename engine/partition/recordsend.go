@@ -6,19 +6,6 @@ import (
 	"dyno/engine/ids"
 )
 
-// OldestOpen returns the producer and the first offset of the open transaction that holds back the last stable offset.
-// The result is false if no transaction is open. OldestOpen is safe for concurrent use.
-func (p *Partition) OldestOpen() (producer ids.ProducerID, first ids.Offset, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, u := range p.unstable {
-		if u.marker < 0 {
-			return u.producer, u.first, true
-		}
-	}
-	return ids.NoProducer, 0, false
-}
-
 // recordsEndBytesMax limits how many bytes one call of RecordsEnd reads.
 const recordsEndBytesMax = 64 << 20
 

@@ -1,0 +1,92 @@
+package hosting
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"dyno/engine/ids"
+	"dyno/engine/kafka"
+	"dyno/engine/multiraft"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
+	"dyno/internal/mutant"
+)
+
+// Append implements kafka.Partition. If too few replicas are in sync, it rejects the batch without appending anything.
+func (r *Replica) Append(a *partition.Append) error {
+	if mutant.AppendAllocate.On() {
+		mutant.Waste()
+	}
+	if IsInternal(r.Name) {
+		return fmt.Errorf("%w: only coordinators may write to %s", kafka.ErrInvalidTopic, r.Name)
+	}
+	if err := r.checkSites(); err != nil {
+		return err
+	}
+	if draining := r.manager.draining.Load(); draining != nil && r.dependsOn(draining.all) {
+		return errMajorityDraining
+	}
+	if a.Wait == replica.WaitCommit {
+		least := r.Settings().MinInsyncReplicas
+		if least > r.inSyncCount() && r.leads() { // a follower returns a not-leader error instead
+			return fmt.Errorf("%w: %d replicas are in sync, but min.insync.replicas is %d",
+				partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
+		}
+		if voters := len(r.Group.Members().Voters); least > ids.Majority(voters) {
+			a.Copies = least
+		}
+		a.Shown = r.sites.Load().Min > 1
+	}
+	r.proposeKeep()
+	var err error
+	if r.Interceptor != nil {
+		err = r.Interceptor.Append(a)
+	} else {
+		err = r.Group.Propose(a.Bind())
+	}
+	if errors.Is(err, multiraft.ErrTooLarge) {
+		err = fmt.Errorf("%w: %w", partition.ErrBatchTooLarge, err)
+	}
+	return err
+}
+
+func (r *Replica) leads() bool { return r.Group.Role().State == replica.Leader }
+
+// SetInSync records which nodes the leader considers in sync. It copies the slice.
+func (r *Replica) SetInSync(nodes []ids.NodeID) {
+	if p := r.inSync.Load(); p == nil || !slices.Equal(*p, nodes) {
+		kept := slices.Clone(nodes)
+		r.inSync.Store(&kept)
+	}
+}
+
+// InSync returns the nodes that were last passed to SetInSync, or nil before the first call of SetInSync.
+func (r *Replica) InSync() []ids.NodeID {
+	if p := r.inSync.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// inSyncCount returns the number of in-sync replicas. Until SetInSync is first called, a leader assumes that all
+// replicas are in sync, because a majority has just elected it.
+func (r *Replica) inSyncCount() int {
+	if p := r.inSync.Load(); p != nil {
+		return len(*p)
+	}
+	return len(r.Nodes())
+}
+
+// WasInSync returns the nodes that were in sync at the leader's previous check in the current term. During the term's
+// first check, it returns the in-sync set from the cluster metadata, or all nodes if that set is empty.
+func (r *Replica) WasInSync(published []ids.NodeID) []ids.NodeID {
+	switch {
+	case r.Leadership.rounds > 1:
+		return r.InSync()
+	case len(published) > 0:
+		return published
+	}
+	return slices.Collect(maps.Values(r.Nodes()))
+}

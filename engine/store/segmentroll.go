@@ -1,0 +1,90 @@
+package store
+
+import (
+	"slices"
+)
+
+// ensureWriter opens the last file for writing. If the log has no files, it creates the first one with the given id.
+func (l *Log) ensureWriter(id fileID) error {
+	if l.w != nil {
+		return nil
+	}
+	tail := l.view.Load().tail()
+	if tail == nil {
+		return l.createFile(&writer{}, id)
+	}
+	w := &writer{f: *tail, durable: tail.idxBytes, logPos: tail.sum.logBytes, logStart: tail.sum.logBytes}
+	w.f.sum.runs, w.f.spans = slices.Clip(w.f.sum.runs), slices.Clip(w.f.spans)
+	w.f.sum.shared = slices.Clone(w.f.sum.shared) // clone, because appends modify the last element
+	if i := slices.IndexFunc(w.f.spans, func(s span) bool { return s.maxMS > 0 }); i >= 0 {
+		w.firstMS = w.f.spans[i].maxMS
+	}
+	var err error
+	if w.log, err = l.fs.Open(tail.key.path + logSuffix); err != nil {
+		return err
+	}
+	w.open = append(w.open, w.log)
+	l.w = w
+	if w.idx, err = l.fs.Open(tail.key.path + idxSuffix); err != nil {
+		return err
+	}
+	w.open = append(w.open, w.idx)
+	w.startFrame()
+	return nil
+}
+
+// createFile creates the data file and index file with the given id, makes them the current files of w, and sets l.w.
+func (l *Log) createFile(w *writer, id fileID) error {
+	l.w = w
+	if err := l.makeDir(); err != nil {
+		return err
+	}
+	w.f = *l.newFile(id)
+	w.created = append(w.created, &file{id: id, key: w.f.key})
+	w.durable, w.logPos, w.logStart, w.firstMS = 0, 0, 0, 0
+	var err error
+	if w.log, err = l.fs.Create(w.f.key.path + logSuffix); err != nil {
+		return err
+	}
+	w.open = append(w.open, w.log)
+	if w.idx, err = l.fs.Create(w.f.key.path + idxSuffix); err != nil {
+		return err
+	}
+	w.open = append(w.open, w.idx)
+	w.idxBuf = appendFrame(w.idxBuf[:0], kindHead, 0, 0, id.body())
+	w.startFrame()
+	return nil
+}
+
+// hasRoom reports whether the entry fits into the current file. An empty file accepts any entry.
+func (w *writer) hasRoom(m *meta, fileBytes int64) bool {
+	if last, _, _ := w.position(); last < w.f.id.first {
+		return true
+	}
+	if w.f.idxBytes > idxBytesMax {
+		return false
+	}
+	used := w.f.sum.batchBytes() + w.build.bytes
+	return m.kind != entryBatch || used == 0 || used+m.bytes <= fileBytes
+}
+
+// exceedsTimeSpan reports whether the entry would make the file span more than fileMS. The span is limited because
+// time-based retention keeps a file until its newest batch expires.
+func (w *writer) exceedsTimeSpan(m *meta, fileMS int64) bool {
+	return fileMS > 0 && w.firstMS > 0 && m.kind == entryBatch && m.maxMS-w.firstMS > fileMS &&
+		len(w.filled) < timedFilesMax
+}
+
+// roll seals the current file and creates the next file. Both changes become durable with the next checkpoint.
+func (l *Log) roll() error {
+	w := l.w
+	w.endFrame()
+	w.frame(kindSeal, sealBody(&w.f.sum), nil)
+	if err := w.write(); err != nil {
+		return err
+	}
+	full := w.f
+	full.spans, full.idxBytes, full.kAt, full.kLen = nil, 0, 0, 0
+	w.filled = append(w.filled, &full)
+	return l.createFile(w, fileID{first: full.sum.last + 1, prevTerm: full.sum.lastTerm, base: full.sum.end})
+}
