@@ -7,13 +7,15 @@
 // A comparison runs two commits, base and head, in blocks of four runs. Its steps are implemented in these places:
 //
 //	building both commits identically    build
-//	the order of the runs                gate/order.go
+//	the order of the runs                gate/random_order.go
 //	running and logging the blocks       paired
-//	the workload of one run              internal/benchmark/macro.go (three brokers), micro (one broker)
-//	the phase past the WAL budget        internal/benchmark/pastbudget.go
-//	the verdict                          gate/decide_timing.go
-//	the result files                     internal/compare/result.go, internal/conclusion/verdict.go
-//	the functions that caused a FAIL     internal/compare/attribute.go, attribute
+//	the workload of one run              internal/benchmark/compare_default.go, internal/benchmark/compare_long.go
+//	the workload of --micro              micro (one broker instead of three)
+//	the phase past the WAL budget        internal/benchmark/past_wal_budget.go
+//	PASS or FAIL, by default             gate/passfail_timing_default.go
+//	PASS or FAIL, --long and --micro     gate/passfail_timing_long.go
+//	the result files                     internal/compare/write_result.go, internal/conclusion/write_verdict_files.go
+//	the functions that caused a FAIL     internal/compare/profiled_runs.go, attribute
 //	the commit that caused a FAIL        bisect
 //
 // In the micro benchmark, each commit supplies its own benchmark code. The other benchmarks measure both commits with
@@ -23,14 +25,14 @@
 // Other topics:
 //
 //	comparing running clusters     internal/compare/clusters.go; topics and settings are in internal/anybroker
-//	commits of another broker      internal/compare/project.go; dyno.yaml is read in internal/anybroker
-//	exact counters                 counters/replay; their verdict is in gate/decide_counters.go
+//	commits of another broker      internal/compare/other_broker_commits.go; dyno.yaml is read in internal/anybroker
+//	exact counters                 counters/replay; their verdict is in gate/passfail_counters.go
 //	latency in simulated time      internal/simtime
 //	faults that test the gate      internal/compare/mutants.go, and dyno/internal/mutant
 //	history of main, gate trials   internal/history
 //	experiments                    internal/experiments, one file each
-//	the order of repetitions       internal/lab/experiment.go
-//	the produce suite              internal/benchmark/suite.go
+//	the order of repetitions       internal/lab/repetition_order.go
+//	the produce suite              internal/benchmark/produce_suite.go
 //	steady-state storage sizes     internal/lab/storage.go
 //	the maximum rate search        internal/ratesearch runs the trials that its subpackage maxrate chooses
 //	reports                        internal/report; charts are in draw, CPU profiles in flame

@@ -10,9 +10,9 @@
 //  2. Call NewBuilder with a directory for the source trees. The caller removes the directory afterwards.
 //  3. Call Checkout for each commit, and then Link as often as needed.
 //
-// Invariants: git is run in one place (tools.go), and its output does not depend on the user's configuration. The
+// Invariants: git is run in one place (run_git.go), and its output does not depend on the user's configuration. The
 // index, the working tree and the refs are never modified. Objects are added only by Snapshot, and if a partial clone
 // lacks files of a commit that is being built. No process outlives the call that started it.
 //
-// Read next: tools.go, repo.go, worktree.go, tree.go, identity.go.
+// Read next: run_git.go, repo.go, uncommitted_changes.go, checkout_compile.go, identical_binaries.go.
 package build

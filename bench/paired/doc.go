@@ -23,5 +23,5 @@
 // Invariants: a block is accepted completely or not at all. A valid run is never excluded because of its measured
 // values. If the process is killed, the ledger on disk is enough to resume the comparison in the same order.
 //
-// Read next: plan.go, ledger.go, attempt.go, run.go.
+// Read next: plan.go, resume_ledger.go, attempt.go, run_blocks.go.
 package paired

@@ -15,5 +15,5 @@
 // Every measured value has a declared unit. No file contains an absolute path, or a host name other than the addresses
 // of clusters that the user compares. Readers reject unknown fields and other schema versions.
 //
-// Read next: run.go for the schema, and bench/internal/machine/environment.go for the description of the machine.
+// Read next: schema.go for the schema, and bench/internal/machine/environment.go for the description of the machine.
 package record

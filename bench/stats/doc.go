@@ -1,12 +1,12 @@
 // Package stats contains the statistics of the benchmark lab:
 //
-//   - stats.go: summaries of a few repetitions
-//   - bootstrap.go: a confidence interval for any statistic
+//   - median_interval.go: summaries of a few repetitions
+//   - bootstrap_interval.go: a confidence interval for any statistic
 //   - pvalues.go: p-values for randomised paired blocks, and corrections for multiple tests
-//   - shift.go: the estimated size of a change, with confidence bounds
+//   - shift_confidence_interval.go: the estimated size of a change, with confidence bounds
 //   - distributions.go: binomial intervals and the quantiles of standard distributions
-//   - changes.go: change points in a history of results
-//   - usl.go: a model of how throughput grows with load
+//   - change_points.go: change points in a history of results
+//   - scalability_law.go: a model of how throughput grows with load
 //   - steady.go: the end of a warm-up and the phases of a series, re-exported from internal/timeseries
 //
 // The tests compare the results with gonum. Only the tests import gonum, so a library update cannot change a report.

@@ -8,5 +8,5 @@
 //
 // Invariant: a Cluster loads and deletes only topics that it has created.
 //
-// Read next: load.go, cluster.go, project.go.
+// Read next: load.go, cluster.go, dyno_yaml.go.
 package anybroker

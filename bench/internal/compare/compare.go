@@ -1,7 +1,7 @@
 // Package compare compares the performance of two commits or of two clusters. It runs both in the order that package
-// gate prescribes, and writes the verdict. All kinds of comparison share session.go and result.go. They differ in their
-// paired.Environment: environment.go for commits of dyno, project.go for commits of another broker, and clusters.go for
-// running clusters.
+// gate prescribes, and writes the verdict. All kinds of comparison share session.go and write_result.go. They differ in
+// their paired.Environment: dyno_commits.go for commits of dyno, other_broker_commits.go for commits of another broker,
+// and clusters.go for running clusters.
 package compare
 
 import (

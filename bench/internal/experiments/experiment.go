@@ -1,6 +1,6 @@
 // Package experiments defines the experiments that `dyno experiment` runs, one per file. An experiment consists of a
 // question, an expectation, and a function that builds its targets and its cells, which are the configurations to
-// measure. See kafka.go for a short example.
+// measure. See versus_kafka.go for a short example.
 package experiments
 
 import (

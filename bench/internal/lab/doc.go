@@ -3,9 +3,9 @@
 //   - A Lab (lab.go) reserves the machine for one run. It holds the machine-wide lock and a work directory, checks
 //     disk space, prints progress, and writes the result directory atomically.
 //   - A Trial (trial.go) applies one load to one cluster, samples the generator and the brokers, and judges the result.
-//     Its Generator (generator.go) runs the load and takes the samples. A Window of samples (window.go) yields rates,
-//     CPU time and disk traffic. sustained.go takes a cluster past its WAL budget. The benchmark suite, comparisons
-//     and experiments share this code, also if the cluster is Apache Kafka.
+//     Its Generator (generator.go) runs the load and takes the samples. A Window of samples (measurement_window.go)
+//     yields rates, CPU time and disk traffic. sustained.go takes a cluster past its WAL budget. The benchmark suite,
+//     comparisons and experiments share this code, also if the cluster is Apache Kafka.
 //   - An Execution (execution.go) runs the repetitions of an Experiment in an order derived from the seed.
 //     Configurations with the same Fixture (fixture.go) share one cluster in each repetition.
 //

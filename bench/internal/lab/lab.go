@@ -6,21 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/report"
 	"dyno/bench/record"
-
-	"golang.org/x/sys/unix"
 )
 
 // Options configures the directories and the output of a lab. A zero field selects the default.
@@ -257,50 +251,4 @@ func (e *Interrupted) Left() string {
 		return fmt.Sprintf("none of %d %s is kept", e.Of, what)
 	}
 	return fmt.Sprintf("%d of %d %s are kept: rerun the same command to resume", e.Kept, e.Of, what)
-}
-
-// lockName is the name of the machine-wide lab lock. The lock is an abstract socket, so it leaves no file behind and
-// the kernel releases it when the process exits. It is visible to all users in the network namespace.
-const lockName = "@dyno-lab"
-
-// Acquire takes the lab lock, which ensures that only one lab measures on this machine. Closing the returned value
-// releases the lock. If the lock is held, Acquire returns an ErrBusy error that names the holder.
-func Acquire(name string) (io.Closer, error) {
-	l, err := net.Listen("unix", name)
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf(
-			"%w: another benchmark is running (%s), and the two would distort each other. Wait for it to finish",
-			process.ErrBusy, lockHolder(name))
-	}
-	if err != nil {
-		return nil, fmt.Errorf("acquire the lab lock: %w", err)
-	}
-	return l, nil
-}
-
-// lockHolder describes the process that listens on the lock. The holder never calls accept, but the kernel completes
-// the connection anyway and reports the peer's credentials (unix(7)).
-func lockHolder(name string) string {
-	const unknown = "unknown process"
-	c, err := net.Dial("unix", name)
-	if err != nil {
-		return unknown
-	}
-	defer c.Close()
-	raw, err := c.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return unknown
-	}
-	var pid int32
-	err = raw.Control(func(fd uintptr) {
-		if cred, cerr := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); cerr == nil {
-			pid = cred.Pid
-		}
-	})
-	if err != nil || pid == 0 {
-		return unknown
-	}
-	cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-	words := strings.Fields(strings.ReplaceAll(string(cmdline), "\x00", " "))
-	return fmt.Sprintf("process %d: %.80s", pid, strings.Join(words, " "))
 }

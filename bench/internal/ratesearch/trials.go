@@ -10,12 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/ratesearch/maxrate"
 	"dyno/bench/record"
-	"dyno/loadgen"
 )
 
 // Trials runs the trials of a rate search. Each trial is a fixed-rate load on an existing cluster or on fresh brokers.
@@ -149,76 +147,6 @@ func Embedded(b *lab.CellEnv, nodes int) loader {
 		}
 		return m.Load, values, b.Lab.Work.Settle(t.Dir)
 	}
-}
-
-// Bound is one condition of an SLO: a quantile of the response time, measured from the scheduled send time, must not
-// exceed AtMost.
-type Bound struct {
-	Quantile string // such as p50, p999 or max
-	AtMost   time.Duration
-}
-
-// ParseBound parses an SLO condition such as p99=10ms. Error: ErrUsage.
-func ParseBound(text string) (Bound, error) {
-	name, d, err := conclusion.ParseQuantileLimit(text)
-	if err != nil {
-		return Bound{}, fmt.Errorf("%w: SLO %q: %w", process.ErrUsage, text, err)
-	}
-	return Bound{name, d}, nil
-}
-
-func (b Bound) String() string { return fmt.Sprintf("%s<=%v", b.Quantile, b.AtMost) }
-
-func SloText(slo []Bound) string {
-	words := make([]string, len(slo))
-	for i, b := range slo {
-		words[i] = b.String()
-	}
-	return strings.Join(words, ",")
-}
-
-// backlogShareMax limits the share of a trial's records that can still be unacknowledged when the measurement ends. A
-// larger share means that the backlog is growing. A single slow response is not enough to reach the limit.
-const backlogShareMax = 0.05
-
-// expectedInFlight returns the number of records that would be in flight at any time if all had the median response
-// time.
-func expectedInFlight(res *lab.LoadResult) float64 {
-	if res.Detail.Window <= 0 || res.Report.Response == nil {
-		return 0
-	}
-	return float64(res.Detail.Confirmed) * float64(res.Report.Response.P50) / float64(res.Detail.Window)
-}
-
-// judgeRate returns the reason why a fixed-rate load missed the SLO, or "" if it met the SLO. Every bound must be met,
-// every record must be acknowledged, the backlog must not grow, any consumers must keep up, and the generator must not
-// be the bottleneck. The second result is true if the generator was the bottleneck, in which case the trial says
-// nothing about the cluster. Verification failures are not handled here, because they end the search.
-func judgeRate(slo []Bound, res *lab.LoadResult) (why string, generator bool) {
-	r := &res.Report
-	switch behind := lab.DescribeAnomalies(res); {
-	case r.Saturated == loadgen.BottleneckGenerator:
-		return "the generator is the bottleneck: " + res.Detail.Why, true
-	case behind != "":
-		return behind, false
-	case r.Saturated != loadgen.BottleneckNone:
-		return "the backlog grows: " + res.Detail.Why, false
-	case float64(res.Detail.After)-expectedInFlight(res) > backlogShareMax*float64(res.Detail.Confirmed):
-		return fmt.Sprintf("the backlog grows: %d of %d records were answered after the window",
-			res.Detail.After, res.Detail.Confirmed), false
-	case r.E2E == nil && res.Detail.Consumption != nil:
-		return "the consumers fall behind: they did not receive every record", false
-	case r.E2E != nil && float64(r.E2E.P50-r.Response.P50) > backlogShareMax*float64(res.Detail.Window):
-		// The median ignores a short pause, but it grows with the window if the consumers are too slow.
-		return fmt.Sprintf("the consumers fall behind: the median end-to-end latency is %v",
-			time.Duration(r.E2E.P50).Round(time.Millisecond)), false
-	}
-	for _, b := range slo {
-		if v := time.Duration(conclusion.ResponseQuantile(r, &res.Detail, b.Quantile)); v > b.AtMost {
-			return fmt.Sprintf("%s is %v", b.Quantile, v.Round(10*time.Microsecond)), false
-		}
-	}
-	return "", false
 }
 
 // ParseShare parses a fraction such as 5% or 0.05. Error: ErrUsage.

@@ -22,7 +22,7 @@ import (
 // Setup describes a cluster and a topic with a retention limit. Every partition has a replica on every node.
 type Setup struct {
 	Kafka       bool // Apache Kafka instead of dyno
-	Secure      bool // SASL_SSL, TLS between nodes, and ACLs; see secure.go
+	Secure      bool // SASL_SSL, TLS between nodes, and ACLs; see tls_acls.go
 	Nodes       int
 	Partitions  int
 	RecordBytes int

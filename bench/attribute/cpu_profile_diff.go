@@ -10,7 +10,7 @@
 //  2. The per-block differences in each function's flat and cumulative cost are tested with a sign-flip test. The false
 //     discovery rate over all tests is limited to 5 %.
 //  3. An increase that is offset by a decrease in a caller, in a callee or in a removed function is a cost shift
-//     (shifts.go). The remaining increases are reported, and no cost is reported twice.
+//     (refactorings.go). The remaining increases are reported, and no cost is reported twice.
 //
 // The caller must randomize the run order of each block independently, and base and head must do the same work in every
 // block.
@@ -18,11 +18,12 @@
 // Invariants: if base and head are the same program, a function is falsely reported in at most 5 of 100 comparisons.
 // Renaming a function, or moving code between a caller and a callee, is not reported as a regression.
 //
-// FindWaits (waits.go) compares wall-clock, block and mutex profiles, to find a regression that costs no CPU time.
+// FindWaits (wait_profile_diff.go) compares wall-clock, block and mutex profiles, to find a regression that costs no
+// CPU time.
 //
 // Sources: FBDetect (SOSP 2024) for cost shifts; Benjamini and Hochberg, 1995.
 //
-// Read next: stacks.go, shifts.go.
+// Read next: stacks.go, refactorings.go.
 package attribute
 
 import (

@@ -36,7 +36,7 @@ import (
 // the cost per record. In the other phases the two clusters take turns.
 type Macro struct {
 	// PastBudget adds a last phase to each run, which measures throughput after the WAL has exceeded its size budget
-	// (gate.Sustained). See pastbudget.go.
+	// (gate.Sustained). See past_wal_budget.go.
 	PastBudget bool
 
 	lab            *lab.Lab
