@@ -88,20 +88,25 @@
 //
 // A file's prefix names its topic.
 //
-//	config.go, validate.go    the configuration and its rules
-//	options.go                client options; clientsettings.go has the user's fetch, group and retry settings
-//	workload*.go              the record distributions, the user's own records, and workload files
-//	run.go, preflight.go      Run and the session; the checks before anything is sent, with downbrokers.go
-//	load.go, probe.go         one process's share of the run; measuring the generator's capacity
+//	config*.go                the configuration and its rules
+//	client*.go                client options, TLS and SASL, and the user's fetch, group and retry settings
+//	workload*.go              the size and key distributions, the user's own records, and workload files
+//	run*.go                   Run and the session; the warm-up and the drain; one process's senders (the type load)
+//	topics_create_delete.go   creating the run's topics, and deleting its topics and groups
+//	preflight*.go             the checks before anything is sent
+//	generator_capacity.go     measuring the generator's own maximum rate
 //	agent*.go                 the session's loads, the requests that it makes of them, and the agent's side
-//	produce*.go               one producer: its hot path, buffers, schedule, connections and transactions
-//	consume*.go               reading during the run, through a pipeline, between fixed offsets, and func Read
-//	collector.go, window.go   following the running load; the start and the end of the timed window
-//	hist.go, history.go       histograms and counts; the per-second series
-//	events.go, machine.go     stalls and changes in the cluster; the clock and this machine's resource usage
-//	watch.go, metrics.go      each second of a running load, for the caller and for Prometheus; see also progress.go
+//	produce*.go               one producer: its hot path, buffers, schedule, partitioner, acks and transactions
+//	consume*.go               reading during the run, through a pipeline or between fixed offsets; func Read; the lag
+//	throughput.go             the end offsets at the start and the end of the timed window, which give the throughput
+//	latency_histograms.go     histograms and counts
+//	persecond*.go             collecting each second's sample, keeping the series, and calling Config.Watch
+//	prometheus_metrics.go     the metrics of a running load; progress.go prints its progress
+//	events_stalls.go          stalls and changes in the cluster
+//	clock.go, sleeper*.go     the run's clock, and sleeping until a record is due
+//	machine_resources.go      this machine's resource usage
 //	verify*.go                checking the records, transactions and keys that were read
-//	result*.go                building the result, its parts, its table and its files
+//	result*.go                building the result, its parts, its violations, its table, its JSON and its files
 //
 // The internal packages are login (TLS and SASL settings), client (topic administration and client diagnostics), proof
 // (the record header and the ledger of outcomes), timeline (the log of events), rpc (calls to an agent) and nullsink

@@ -2,6 +2,8 @@ package loadgen
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -117,4 +119,135 @@ func (a *arrivals) stepTime(count float64) float64 {
 		count -= in
 	}
 	return a.span + count/a.rate
+}
+
+const (
+	wakeMin       = 100 * time.Microsecond
+	wakeMax       = time.Millisecond
+	wakePerRecord = 8 // the wake-up interval in ns is this factor times the sender's records/s
+)
+
+// WakeEvery returns the minimum interval between two wake-ups of a sender with the given mean rate in records/s. It is
+// 100 us up to 12,500 records/s, and grows to 1 ms at 125,000 records/s. Records that fall due in between are sent in
+// one burst, and their wait counts as delay and response time. At high rates, more frequent wake-ups and the small
+// requests that they cause would cost more CPU than the added precision is worth.
+func WakeEvery(rate float64) time.Duration {
+	return time.Duration(min(max(wakePerRecord*rate, float64(wakeMin)), float64(wakeMax)))
+}
+
+// lag measures how far a sender fell behind its schedule.
+type lag struct {
+	Late    int64 // number of records that were delayed by more than lateNs
+	LateFor int64 // ns for which the sender was late
+	Blocked int64 // ns spent waiting for a free record buffer
+	Final   int64 // ns by which the last record was late
+	Unsent  int64 // number of records that were scheduled but never sent, including the warm-up
+}
+
+// followSchedule sends records on schedule until the timed window ends or the sender has sent its share of
+// Config.Records. A late record is sent immediately and keeps its intended time.
+func (p *producer) followSchedule(ctx context.Context) (err error) {
+	l := p.load
+	sl, err := newSleeper(l.clk)
+	if err != nil {
+		l.stop()
+		return err
+	}
+	defer func() { err = errors.Join(err, sl.close()) }()
+	a := newArrivals(l.cfg, int(p.id))
+	quota, timed := share(l.win.records, int(p.id), l.cfg.Producers), l.win.end.Load() > 0
+	var due [256]int64
+	var last int64
+	for {
+		a.fill(due[:])
+		for i, at := range due {
+			at += l.win.start
+			if timed && at >= l.win.end.Load() || l.win.records > 0 && quota <= 0 {
+				return nil
+			}
+			now, err := p.awaitDue(at, sl)
+			if err != nil {
+				return err
+			}
+			if timed && at >= l.win.end.Load() { // the timed window was shortened while the sender slept
+				return nil
+			}
+			var s *slot
+			if !l.stopped.Load() && !(timed && now > l.win.end.Load()+l.win.grace()) {
+				if s = p.free.pop(); s == nil {
+					s = p.waitSlot(ctx)
+					now = l.clk.now()
+				}
+			}
+			if s == nil {
+				p.countUnsent(a, due[i:], quota)
+				return nil
+			}
+			p.lag.note(now-at, now-last)
+			last = now
+			if at >= l.win.warmEnd {
+				quota--
+			}
+			p.emit(s, at, now)
+		}
+	}
+}
+
+// countUnsent accounts for the rest of the schedule when a sender stops early. Every record that is due before
+// l.horizon counts as unsent. For each unsent record in the timed window, a lower bound is recorded as its response
+// time. If Config.Records limits the run, the argument named quota caps the timed window's unsent records.
+func (p *producer) countUnsent(a *arrivals, due []int64, quota int64) {
+	l := p.load
+	end := l.horizon(l.clk.now())
+	if l.stopped.Load() && !l.silent.Load() && end-due[0]-l.win.start < finalLagMax {
+		return // the sender was on schedule when it was stopped
+	}
+	until := end
+	if l.win.end.Load() > 0 {
+		until = min(end, l.win.end.Load())
+	}
+	var next [256]int64
+	for {
+		p.rec.mu.Lock()
+		for _, at := range due {
+			at += l.win.start
+			if at >= until || l.win.records > 0 && quota <= 0 {
+				p.rec.mu.Unlock()
+				return
+			}
+			p.lag.Unsent++
+			if at >= l.win.warmEnd {
+				quota--
+				p.rec.active.censor(end - at)
+			}
+		}
+		p.rec.mu.Unlock()
+		a.fill(next[:])
+		due = next[:]
+	}
+}
+
+// awaitDue sleeps until the given time, and returns the current time.
+func (p *producer) awaitDue(at int64, sl *sleeper) (int64, error) {
+	now := p.load.clk.now()
+	if at <= now {
+		return now, nil
+	}
+	for wake := max(at, p.woke+p.every); now < wake && !p.load.stopped.Load(); now = p.load.clk.now() {
+		if err := sl.until(wake); err != nil {
+			return now, err
+		}
+	}
+	p.woke = now
+	return now, nil
+}
+
+// The note method updates the statistics of late sends. The first argument is how late the send was, and the second is
+// the time since the previous send, both in ns.
+func (l *lag) note(behind, since int64) {
+	l.Final = behind
+	if behind > lateNs {
+		l.Late++
+		l.LateFor += min(since, behind)
+	}
 }

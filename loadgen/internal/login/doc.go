@@ -14,6 +14,5 @@
 //   - Tokens and AWS keys are reloaded for later logins, so they can be replaced during a run. Packed tokens and keys
 //     cannot be replaced.
 //
-// Read next: login.go, then token.go (OAUTHBEARER), aws.go (AWS_MSK_IAM), tls.go, keystore.go, properties.go
-// and pack.go.
+// Read next: sasl.go, then oauthbearer.go, aws_msk_iam.go, tls.go, keystore.go, properties.go and pack_for_agents.go.
 package login

@@ -10,11 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/sleep"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"dyno/internal/sleep"
-	"dyno/loadgen/internal/proof"
 )
 
 const (
@@ -226,28 +225,6 @@ func (c *consumer) process(partition int32, records []*kgo.Record, now int64) {
 		c.load.measure(c.rec, records, nil, now)
 	}
 	c.next[partition].Store(records[len(records)-1].Offset + 1)
-}
-
-// measure counts the run's records and records their end-to-end latencies. The records at the offsets in
-// seen have been consumed before.
-func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now int64) {
-	timedFrom := l.timedFrom.Load()
-	rec.mu.Lock()
-	defer rec.mu.Unlock()
-	e := rec.active
-	for _, r := range records {
-		switch h := proof.Peek(r); {
-		case h.Run != l.run || r.Attrs.IsControl():
-		case seen.has(r.Offset):
-			e.Redelivered++
-		default:
-			e.Consumed++
-			// Between two agents, an error of the clocks can make a latency slightly negative. It then counts as 0.
-			if h.Intended >= timedFrom && h.Intended <= now+int64(time.Second) {
-				e.record(seriesE2E, now-h.Intended)
-			}
-		}
-	}
 }
 
 // handleError handles a partition's fetch error other than OFFSET_OUT_OF_RANGE.

@@ -5,9 +5,9 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"dyno/loadgen/internal/proof"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // slot is a reusable record buffer with its produce callback (promise). The value is filled once, and only its header
@@ -134,4 +134,17 @@ func newSlots(n int, w *Workload, seed, producer uint64) []slot {
 		s.body = proof.BodyCRC(s.value)
 	}
 	return slots
+}
+
+// waitSlot counts a backpressure event and blocks until record buffers are free. It returns one of them, or nil if ctx
+// ends first.
+func (p *producer) waitSlot(ctx context.Context) *slot {
+	p.full.Add(1)
+	from := p.load.clk.now()
+	err := p.free.wait(ctx, min(max(len(p.slots)/8, 1), refillMax))
+	p.lag.Blocked += p.load.clk.now() - from
+	if err != nil {
+		return nil
+	}
+	return p.free.pop()
 }

@@ -184,3 +184,22 @@ func writeEvents(w io.Writer, list []Event) {
 		fmt.Fprintf(w, "events\t%s\n", strings.Join(parts, "; "))
 	}
 }
+
+// stallMin is how long a partition must acknowledge nothing, while a record is waiting, to count as stalled.
+const stallMin = 500 * time.Millisecond
+
+// noteEvents records a failed record, and a stall that ends with the record's outcome.
+func (p *producer) noteEvents(s *slot, now int64, err error) {
+	note := func(kind timeline.Kind, from int64, text string) {
+		p.load.witness.Events.Add(timeline.Entry{OfLeader: true, Known: time.Duration(p.heard[s.part]),
+			Event: Event{Kind: kind, From: time.Duration(from), To: time.Duration(now), Broker: p.first + s.part,
+				Text: text, Count: 1}})
+	}
+	if since := max(s.sent+int64(p.load.cfg.Linger), p.heard[s.part]); now-since >= int64(stallMin) {
+		note(timeline.Stall, since, "")
+	}
+	if err != nil {
+		note(timeline.Error, now, err.Error())
+	}
+	p.heard[s.part] = now
+}

@@ -1,0 +1,95 @@
+package loadgen
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"dyno/loadgen/internal/client"
+	"dyno/loadgen/internal/login"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// ParseBrokers returns the host:port of each broker in a list as Kafka's tools accept it, such as
+// "PLAINTEXT://a:9092, PLAINTEXT://b:9092".
+func ParseBrokers(list string) []string { return login.Addresses(list) }
+
+// clientOpts returns the options common to all clients of a run: the brokers, authentication and the hook that captures
+// errors. Cancelling ctx aborts a request to a token endpoint. The function fails with ErrUsage or ErrUnreachable.
+//
+// By default, franz-go treats an EOF before the first response as a misconfiguration and fails the records. A run
+// checks the connection before it starts producers, so an EOF means that a broker is restarting. AlwaysRetryEOF makes
+// the client retry it.
+func clientOpts(ctx context.Context, cfg *Config, witness *client.Witness) ([]kgo.Opt, error) {
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(cfg.Brokers...),
+		kgo.DisableClientMetrics(),
+		kgo.AlwaysRetryEOF(),
+		kgo.WithHooks(witness),
+		kgo.WithLogger(witness),
+		kgo.DialTimeout(max(cfg.ConnectTimeout/3, time.Second)), // leave time to try other brokers if one hangs
+	}
+	in, err := LoginOpts(ctx, cfg.TLS, cfg.SASL)
+	return append(opts, in...), err
+}
+
+// Connect returns a client that has logged in to a broker. It uses only the fields Brokers, TLS, SASL and
+// ConnectTimeout of cfg. The client waits for one broker for a quarter of that timeout, so that a dead broker leaves
+// time for other requests. Connect fails with ErrUsage or ErrUnreachable. The caller must close the client.
+func Connect(ctx context.Context, cfg Config) (*kgo.Client, error) {
+	if len(cfg.Brokers) == 0 || slices.Contains(cfg.Brokers, "") {
+		return nil, usage("no brokers, or an empty address: give --brokers host:port,…")
+	}
+	cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, 10*time.Second)
+	opts, err := LoginOpts(ctx, cfg.TLS, cfg.SASL)
+	if err != nil {
+		return nil, err
+	}
+	each := min(max(cfg.ConnectTimeout/4, time.Second), 15*time.Minute) // the range that franz-go accepts
+	if err := client.DialAny(ctx, cfg.Brokers, each); err != nil {
+		return nil, err
+	}
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(cfg.Brokers...), kgo.ClientID("dyno"),
+		kgo.DisableClientMetrics(), kgo.MetadataMinAge(javaBackoffMin),
+		kgo.DialTimeout(each), kgo.RequestTimeoutOverhead(each), kgo.RetryTimeout(each))...)
+	if err != nil {
+		return nil, usage("%w", err)
+	}
+	if err := client.Ping(ctx, cl, cfg.ConnectTimeout); err != nil {
+		cl.Close()
+		return nil, cfg.advise(err)
+	}
+	return cl, nil
+}
+
+// fetchOpts returns the options common to all consumers. They keep control records, so that the position reaches the
+// end offset even if the log ends with a control record.
+func (t *target) fetchOpts() []kgo.Opt {
+	opts := slices.Concat(t.shared, t.cfg.Client.retryOpts())
+	if t.cfg.readsCommitted() {
+		opts = append(opts, readCommitted)
+	}
+	return append(opts,
+		kgo.ClientID(cmp.Or(t.cfg.ClientID, client.ID+"-reader")),
+		kgo.Rack(t.cfg.Client.Rack),
+		kgo.KeepControlRecords(),
+		kgo.FetchMaxBytes(fetchMaxBytes),
+		kgo.FetchMaxPartitionBytes(partitionFetchBytes),
+	)
+}
+
+// readerOpts returns the options of a client that reads the partitions with the given indexes, without a group. The
+// last argument holds the offset of every partition at which reading starts.
+func (t *target) readerOpts(indexes []int32, from []int64) []kgo.Opt {
+	at := map[string]map[int32]kgo.Offset{}
+	for _, index := range indexes {
+		topic, partition := t.layout.Locate(index)
+		if at[topic] == nil {
+			at[topic] = map[int32]kgo.Offset{}
+		}
+		at[topic][partition] = kgo.NewOffset().At(from[index])
+	}
+	return append(t.fetchOpts(), kgo.ConsumePartitions(at), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+}

@@ -1,0 +1,97 @@
+package loadgen
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"dyno/internal/sleep"
+	"dyno/loadgen/internal/proof"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// awaitConsumers waits for the live consumers to read all records. It returns the end offsets that they have reached,
+// or nil. A timeout is recorded as an error in the result, and makes a verification fail with ErrIncomplete.
+func (s *session) awaitConsumers(ctx context.Context) []int64 {
+	listing, cancel := context.WithTimeout(context.Background(), s.cfg.DrainTimeout)
+	defer cancel()
+	ends, err := s.loaded.Ends(listing)
+	if err == nil && (s.cfg.Groups == 0 || s.cfg.VerifyLive) {
+		s.behind = s.catchUp(ctx, ends, false)
+		err = s.behind
+	}
+	if err == nil && s.cfg.Groups > 0 {
+		err = s.catchUp(ctx, ends, true)
+	}
+	if s.unfinished = err; err != nil {
+		s.errs.Note(fmt.Errorf("live consumers: %w", err))
+		return nil
+	}
+	return ends
+}
+
+// catchUp waits until the groups, or else the consumers without a group, have reached the given end offsets, for at
+// most Config.DrainTimeout. With a live verification or a backlog, the timeout restarts whenever the consumers advance,
+// unless ctx has ended.
+func (s *session) catchUp(ctx context.Context, ends []int64, groups bool) error {
+	poll := 5 * time.Millisecond * time.Duration(1+min(len(s.cfg.Agents), 20))
+	for since, before := time.Now(), int64(0); ; sleep.For(context.Background(), poll) {
+		var next []int64 // a group's partition can move between agents, so the highest position counts
+		err := ask(context.Background(), s.crew, positionsStep{groups}, func(_ *member, positions []int64) {
+			next = append(next, positions[len(next):]...)
+			for i, at := range positions {
+				next[i] = max(next[i], at)
+			}
+		})
+		var left int64
+		for i, at := range next {
+			left += max(0, ends[i%len(ends)]-at)
+		}
+		if left < before && (s.cfg.VerifyLive || s.cfg.Backlog > 0) && ctx.Err() == nil {
+			since = time.Now()
+		}
+		before = left
+		switch {
+		case err != nil || left == 0 || s.crew.failure() != nil:
+			return cmp.Or(s.crew.failure(), err)
+		case time.Since(since) > s.cfg.DrainTimeout:
+			return fmt.Errorf("live consumers stopped %d records short of the end offsets: %w", left,
+				context.DeadlineExceeded)
+		}
+	}
+}
+
+// lag returns how many acknowledged records the consumers have yet to read, summed over all groups.
+func (s *session) lag() int64 { return max(0, s.cfg.readsEach()*s.readable()-s.tally.sum.Consumed) }
+
+// readable returns how many records each group is certain to find.
+func (s *session) readable() int64 {
+	if s.cfg.readsCommitted() {
+		return s.tally.sum.Acked - s.tally.sum.Uncommitted
+	}
+	return s.tally.sum.Acked
+}
+
+// measure counts the run's records and records their end-to-end latencies. The records at the offsets in
+// seen have been consumed before.
+func (l *load) measure(rec *recorder, records []*kgo.Record, seen offsetSet, now int64) {
+	timedFrom := l.timedFrom.Load()
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	e := rec.active
+	for _, r := range records {
+		switch h := proof.Peek(r); {
+		case h.Run != l.run || r.Attrs.IsControl():
+		case seen.has(r.Offset):
+			e.Redelivered++
+		default:
+			e.Consumed++
+			// Between two agents, an error of the clocks can make a latency slightly negative. It then counts as 0.
+			if h.Intended >= timedFrom && h.Intended <= now+int64(time.Second) {
+				e.record(seriesE2E, now-h.Intended)
+			}
+		}
+	}
+}

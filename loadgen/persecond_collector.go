@@ -1,0 +1,156 @@
+package loadgen
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"dyno/loadgen/internal/client"
+)
+
+const (
+	collectEvery = time.Second
+	// startDelay is how long the first record is delayed so that live consumers can connect, and so that all agents
+	// learn the start time before it arrives.
+	startDelay = 300 * time.Millisecond
+)
+
+// collector is the part of a session that follows the running load. Its goroutine owns the fields below the times until
+// the drive method returns. All times are on the run's clock.
+type collector struct {
+	start, warmEnd int64
+	end            atomic.Int64           // of the timed window; 0 if Config.Records ends the run
+	until          int64                  // when the timed window ended or was interrupted; 0 with Config.Records
+	sentUntil      int64                  // equals the field until, or the time of the last send with Config.Records
+	stop           context.CancelFunc     // stops the senders
+	sending        context.Context        // ends when the senders are stopped
+	draining       atomic.Bool            // the senders have returned
+	stopped        atomic.Pointer[string] // the reason that Config.Watch gave
+	errs           client.Errors
+
+	tally           *tally
+	steered         steerStep // what the crew was last told
+	heard           int64     // the time of the last response
+	lagMax          int64
+	silence, unread wait // for Config.Watch
+	reachedSteady   bool
+	backlog         *backlog // nil without Config.Backlog
+	events          *events  // nil without Config.Events
+}
+
+// collect gathers the crew's measurements once a second, and a last time when ctx ends.
+func (s *session) collect(ctx context.Context) error {
+	tick := time.NewTicker(collectEvery)
+	defer tick.Stop()
+	for from, over := s.start, false; !over; {
+		select {
+		case <-ctx.Done():
+			over = true
+		case <-tick.C:
+		}
+		now := s.clk.now()
+		if now <= from { // the load has not started, because the consumers are still connecting
+			continue
+		}
+		iv, err := s.sample(from, now)
+		if err == nil {
+			s.watch(iv)
+			err = s.decide(iv)
+		}
+		if err != nil {
+			s.stop()
+			return err
+		}
+		if s.cfg.Progress != nil {
+			s.cfg.Progress(s.progress(iv))
+		}
+		from = now
+	}
+	return nil
+}
+
+// sample takes the crew's latest measurements, and adds them to the history as the interval [from, to).
+func (s *session) sample(from, to int64) (*interval, error) {
+	before := s.crew.totals()
+	var samples []*sample
+	err := ask(context.Background(), s.crew, sampleStep{}, func(m *member, one *sample) {
+		samples = append(samples, one)
+		m.note(one)
+		s.events.add(one.Events, one.Dropped)
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.events.add(s.witness.Events.Take())
+	iv, err := s.tally.merge(samples...)
+	if err != nil {
+		return nil, err
+	}
+	after := s.crew.totals()
+	iv.StartNs, iv.EndNs, iv.Warmup = from, to, to <= s.warmEnd
+	iv.Sent, iv.Backpressure = after.Sent-before.Sent, after.Full-before.Full
+	if s.cfg.Consumers > 0 {
+		iv.Lag = new(s.lag())
+		if !iv.Warmup {
+			s.lagMax = max(s.lagMax, *iv.Lag)
+		}
+	}
+	return &iv, s.tally.add(iv)
+}
+
+// decide steers or stops the load after an interval.
+func (s *session) decide(iv *interval) error {
+	cfg, now, totals, sum := s.cfg, iv.EndNs, s.crew.totals(), &s.tally.sum
+	next := steerStep{End: s.steered.End, Silent: s.steered.Silent}
+	running := s.sending.Err() == nil && !s.draining.Load()
+	switch {
+	case s.backlog != nil && running:
+		next = s.backlog.next(now, s.lag(), sum)
+	case cfg.UntilSteady && running && now < next.End && s.tally.timed(s.warmEnd, next.End).levelFor(cfg.SteadyFor):
+		s.reachedSteady, next.End = true, min(next.End, s.clk.now())
+	}
+	if iv.Acked+iv.Failed+iv.Unknown > 0 || sum.answered() == totals.Sent {
+		s.heard = now
+		return s.steer(next)
+	}
+	next.Listen = true
+	// If the cluster is silent, stop only a run that is limited by a record count. A run with a duration ends by
+	// itself, and the cluster may recover before then.
+	refused := totals.FirstRetried != "" && sum.Acked == 0 && now-s.start > int64(cfg.ConnectTimeout)
+	next.Silent = !refused && next.End == 0 && now-s.heard > int64(cfg.DrainTimeout)
+	err := s.steer(next)
+	if refused || next.Silent {
+		s.stop()
+	}
+	return err
+}
+
+// steer tells the crew about a change, if there is one.
+func (s *session) steer(next steerStep) error {
+	if next == s.steered && !next.Listen {
+		return nil
+	}
+	s.steered = next
+	s.end.Store(next.End)
+	return s.crew.tell(context.Background(), next)
+}
+
+func (s *session) progress(iv *interval) Progress {
+	p := Progress{
+		Phase: "measure", Elapsed: time.Duration(iv.EndNs - s.start), Sent: s.crew.totals().Sent,
+		Acked: s.tally.sum.Acked, Rate: float64(iv.Acked) / float64(iv.EndNs-iv.StartNs) * 1e9, Lag: s.lag(),
+	}
+	end := s.end.Load()
+	if end > 0 && !s.cfg.UntilStopped {
+		p.Of = max(s.cfg.Warmup+s.cfg.Duration, time.Duration(end-s.start))
+	}
+	if iv.Response != nil {
+		p.P99 = iv.Response.P99
+	}
+	if s.sending.Err() != nil || s.draining.Load() || end > 0 && iv.EndNs > end {
+		p.Phase = "drain"
+	} else if iv.Warmup {
+		p.Phase = "warmup"
+	}
+	return p
+}

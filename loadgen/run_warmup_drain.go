@@ -1,0 +1,131 @@
+package loadgen
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"dyno/internal/sleep"
+)
+
+// drive runs the warm-up and the timed window, and then waits for the outstanding responses (the drain). It returns
+// when every record has an outcome. If ctx is cancelled, sending stops and the drain begins.
+func (s *session) drive(ctx context.Context) error {
+	background := context.WithoutCancel(ctx)
+	if err := s.openWindow(background); err != nil {
+		return err
+	}
+	s.sending, s.stop = context.WithCancel(ctx)
+	defer s.stop()
+	collecting, quit := context.WithCancel(background)
+	var side sync.WaitGroup
+	var collectErr error
+	side.Go(func() { collectErr = s.collect(collecting) })
+	if s.events != nil && s.topics != nil {
+		side.Go(func() { s.events.watch(collecting, s.topics) })
+	}
+	if s.cfg.Warmup > 0 {
+		side.Go(s.markAfterWarmup)
+	}
+	sendErr := s.crew.tell(s.sending, sendStep{})
+	if sendErr != nil {
+		s.stop()
+	}
+	io := s.markIO()
+	if s.until = s.end.Load(); ctx.Err() != nil || s.stopped.Load() != nil {
+		s.until = min(s.until, s.clk.now())
+	}
+	s.sentUntil = cmp.Or(s.until, s.clk.now())
+	s.draining.Store(true)
+	drainErr := s.drain(background)
+	var reached []int64
+	if s.cfg.piped() && s.crew.failure() == nil {
+		s.awaitPipeline()
+	} else if s.cfg.consumes() && s.crew.failure() == nil {
+		reached = s.awaitConsumers(ctx)
+	}
+	quit()
+	if side.Wait(); reached != nil && s.cfg.Groups > 0 {
+		drainErr = errors.Join(drainErr, s.joinCoverage(reached))
+	}
+	if s.cfg.Warmup == 0 {
+		s.warm.at = s.clk.wallAt(s.start) // exclude the time in which the live consumers connected
+	}
+	if from := s.warm.io; from.at > 0 && io.at > from.at {
+		s.io = min(1, float64(io.stalled-from.stalled)*1e3/float64(io.at-from.at))
+	}
+	return errors.Join(sendErr, drainErr, collectErr, s.tally.restore())
+}
+
+// openWindow fixes the start and the end of the timed window, and tells the crew.
+func (s *session) openWindow(ctx context.Context) error {
+	cfg := s.cfg
+	s.tally = newTally()
+	if cfg.measuresBrokers() {
+		for broker := range s.topics.Brokers {
+			s.tally.brokers.of(broker)
+		}
+	}
+	if len(cfg.Agents) > 0 && cfg.Warmup+cfg.Duration <= intervalsMax*collectEvery {
+		if err := s.tally.spool(cfg.UntilSteady); err != nil {
+			return err
+		}
+	}
+	if cfg.Warmup == 0 {
+		s.warm = s.takeMark()
+	}
+	s.start = s.clk.now()
+	if cfg.consumes() || len(cfg.Agents) > 0 {
+		s.start += int64(startDelay) + s.crew.startMargin()
+	}
+	s.warmEnd, s.heard = s.start+int64(cfg.Warmup), s.start
+	if cfg.Duration > 0 {
+		s.steered.End = s.warmEnd + int64(cfg.Duration)
+	}
+	if cfg.Events {
+		s.events = newEvents(s.clk, s.layout, s.lead)
+	}
+	if err := s.crew.tell(ctx, windowStep{s.start, s.warmEnd, s.steered.End}); err != nil {
+		return err
+	}
+	s.end.Store(s.steered.End)
+	if cfg.Backlog == 0 {
+		return nil
+	}
+	s.backlog = &backlog{cfg: cfg, from: s.warmEnd, events: s.events}
+	return s.steer(s.backlog.next(s.start, 0, &s.tally.sum))
+}
+
+func (s *session) markAfterWarmup() {
+	if !sleep.For(s.sending, time.Duration(s.warmEnd-s.clk.now())) {
+		return
+	}
+	if s.warm = s.takeMark(); s.warm.err != nil {
+		s.stop() // throughput cannot be computed without the starting counts
+	}
+}
+
+// drain waits for the outstanding responses, and sets s.outcome.
+func (s *session) drain(ctx context.Context) error {
+	s.outcome.Ends = append(s.outcome.Ends, s.first...)
+	return ask(ctx, s.crew, drainStep{}, func(_ *member, o *outcome) {
+		s.outcome.add(o.Lag, o.Last)
+		s.outcome.Possible += o.Possible
+		if s.outcome.Commits == nil {
+			s.outcome.Commits = o.Commits
+		} else if o.Commits != nil {
+			s.outcome.Commits.h.Merge(o.Commits.h)
+		}
+		if s.outcome.Partitions == nil {
+			s.outcome.Partitions, o.Partitions = o.Partitions, nil
+		}
+		for i, p := range o.Partitions {
+			s.outcome.Partitions[i].add(p)
+		}
+		for i, end := range o.Ends {
+			s.outcome.Ends[i] = max(s.outcome.Ends[i], end)
+		}
+	})
+}
