@@ -1,8 +1,9 @@
 // Package clusterctl is the client side of the `dyno cluster` commands. It sends requests to the admin HTTP address of
 // one node, waits for long operations, and prints the results. The cluster plans and performs every change.
 //
-// Each command is a method of Client. client.go and login.go have the requests, health.go and status.go the read-only
-// commands, replicas.go the commands that move replicas, and nodes.go the commands that change the set of nodes.
+// Each command is a method of Client. client.go and login.go have the requests, status.go and verify.go the read-only
+// commands, move_transfer.go, rebalance.go and recover.go the commands that change a partition's replicas or leader,
+// and nodes.go the commands that change the set of nodes or upgrade the cluster.
 //
 // # Invariants
 //

@@ -4,117 +4,197 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
-	"dyno/cmd/internal/exitcode"
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/textfile"
 )
 
-const (
-	verifyDialTimeout    = 5 * time.Second
-	verifyReplicaTimeout = 10 * time.Minute // how long a node may take to checksum one replica
-)
+// movesShownMax limits the moves that Status lists, unless it lists all partitions.
+const movesShownMax = 20
 
-// Verify compares the checksums of all replicas of a topic, or of all topics if topic is empty, and prints the result.
-// If replicas are damaged, differ or do not respond, the error has the code exitcode.Violation. If only log
-// compaction has prevented a comparison, the code is exitcode.Unavailable.
-func (c *Client) Verify(ctx context.Context, topic string) error {
-	client, login := c.connect(&http.Transport{
-		DialContext: (&net.Dialer{Timeout: verifyDialTimeout}).DialContext, ResponseHeaderTimeout: verifyReplicaTimeout,
-		DialTLSContext: c.dialNode,
-	})
-	defer login.base.CloseIdleConnections()
-	done := 0
-	list, err := engine.CompareReplicas(ctx, client, c.Admin, topic, func(*engine.Compared) {
-		done++
-		if c.Terminal {
-			fmt.Fprintf(c.Progress, "\r%d partitions read", done)
-		}
-	})
-	if c.Terminal {
-		fmt.Fprint(c.Progress, "\r\033[K")
-	}
-	if err = cmp.Or(login.refused, err); err != nil { // A refused login says nothing about the replicas.
-		return exitcode.Wrap(exitcode.Unavailable, err)
-	}
-	if c.JSON {
-		err = json.NewEncoder(c.Out).Encode(list)
-	} else {
-		err = printChecksums(c.Out, list)
-	}
-	differ, compacting := 0, 0
-	for i := range list {
-		if list[i].Compacting {
-			compacting++
-		} else if !list[i].Same {
-			differ++
-		}
-	}
-	if err == nil && differ > 0 {
-		err = exitcode.Errorf(exitcode.Violation,
-			"%d of %d partitions have replicas that are damaged, differ or did not respond",
-			differ, len(list))
-	} else if err == nil && compacting > 0 {
-		err = exitcode.Errorf(exitcode.Unavailable,
-			"%d of %d partitions were not compared, because log compaction kept changing them: "+
-				"try again, or raise min.compaction.lag.ms of their topics for a while", compacting, len(list))
-	}
-	return err
-}
-
-func printChecksums(w io.Writer, list []engine.Compared) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "TOPIC\tPARTITION\tREPLICAS\tFROM\tTO\tBYTES\tCRC32C\tVERDICT")
-	for _, c := range list {
-		verdict := "same"
-		if !c.Same {
-			verdict = c.Problem
-		}
-		if len(c.Copying) > 0 {
-			verdict += "; still being copied to node " + formatNodes(c.Copying)
-		}
-		var r engine.Checksum
-		if len(c.Replicas) > 0 {
-			r = c.Replicas[0]
-		}
-		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%08x\t%s\n",
-			c.Topic, c.Partition, len(c.Replicas), r.From, r.To, r.Bytes, r.CRC32C, verdict)
-	}
-	if err := t.Flush(); err != nil {
+// Status prints the health of the cluster, its problems, its nodes, the oldest open transactions and the moves in
+// progress. If c.Partitions is set, it also lists all partitions. If the queried node is still starting, Status prints
+// the health and returns an error.
+func (c *Client) Status(ctx context.Context) error {
+	s, err := fetch[engine.ClusterStatus](ctx, c, http.MethodGet, "/cluster", nil)
+	if errors.As(err, new(*url.Error)) || errors.Is(err, errLogin) { // the next request would fail too
 		return err
 	}
-	return printFoundDamage(w, list)
+	health, _ := fetch[engine.Health](ctx, c, http.MethodGet, "/cluster/health", nil) // nil from an older node
+	if err != nil {
+		if health != nil && !c.JSON {
+			printHealth(c.Out, health)
+		}
+		return err
+	}
+	if health != nil {
+		addHealth(s, health)
+	}
+	if c.JSON {
+		enc := json.NewEncoder(c.Out)
+		enc.SetIndent("", "  ")
+		return enc.Encode(s)
+	}
+	if err := printStatus(c.Out, s); err != nil {
+		return err
+	}
+	return printPartitions(c.Out, s, c.Partitions)
 }
 
-// printFoundDamage lists each damaged range, if there are any.
-func printFoundDamage(w io.Writer, list []engine.Compared) error {
-	var rows strings.Builder
-	for _, c := range list {
-		for _, node := range slices.Sorted(maps.Keys(c.Damage)) {
-			for _, d := range c.Damage[node] {
-				offsets := "unknown"
-				if d.From >= 0 {
-					offsets = fmt.Sprintf("%d to %d", d.From, d.To-1)
-				}
-				fmt.Fprintf(&rows, "%d\t%s\t%d\t%s\t%s\n", node, c.Topic, c.Partition, offsets, d.Reason)
-			}
+// addHealth adds the health to s. Without a majority, the metadata still says that dead nodes serve, lead and are in
+// sync, so addHealth corrects these fields for the nodes that are down.
+func addHealth(s *engine.ClusterStatus, h *engine.Health) {
+	s.Health, s.Stale = h, s.Stale || h.Stale
+	down := map[ids.NodeID]bool{}
+	for _, n := range h.Nodes {
+		down[n.Node] = n.State == engine.StateDown
+	}
+	for i := range s.Brokers {
+		if b := &s.Brokers[i]; down[b.Node] && b.State != "fenced" {
+			b.State, b.Leads = engine.StateDown, 0
 		}
 	}
-	if rows.Len() == 0 {
-		return nil
+	for i := range s.Partitions {
+		p := &s.Partitions[i]
+		if down[p.Leader] {
+			p.Leader = 0
+		}
+		p.ISR = slices.DeleteFunc(p.ISR, func(n ids.NodeID) bool { return down[n] })
+		p.Offline = slices.DeleteFunc(slices.Clone(p.Replicas), func(n ids.NodeID) bool {
+			return !down[n] && !slices.Contains(p.Offline, n)
+		})
 	}
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "\nNODE\tTOPIC\tPARTITION\tOFFSETS\tDAMAGE\n%s\nThe nodes have begun to repair this damage. "+
-		"To follow the repair, run: dyno cluster status\n", &rows)
+}
+
+// printHealth prints the summary and the problems.
+func printHealth(w io.Writer, h *engine.Health) {
+	text := textfile.PrintableLine
+	fmt.Fprintln(w, text(h.Summary))
+	for _, p := range h.Problems {
+		fmt.Fprintf(w, "\n%s\n", text(p.Title))
+		for _, detail := range p.Details {
+			fmt.Fprintf(w, "  %s\n", text(detail))
+		}
+		if p.More() > 0 {
+			fmt.Fprintf(w, "  There are %d more.\n", p.More())
+		}
+		fmt.Fprintf(w, "  What to do: %s See %q in docs/runbook.md.\n", text(p.Action), p.Title)
+	}
+	fmt.Fprintln(w)
+}
+
+// printStatus prints the health, the nodes, and the gossip state of the queried node.
+func printStatus(w io.Writer, s *engine.ClusterStatus) error {
+	t, text := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), textfile.PrintableLine
+	if s.Health != nil {
+		printHealth(t, s.Health)
+	} else if s.Controller == 0 {
+		fmt.Fprintf(t, "critical: no majority; node %d knows no controller\n", s.Seen)
+	}
+	fmt.Fprintf(t, "cluster %s, level %d, controller %s, seen by node %d\n",
+		text(s.ID), max(s.Level, 1), formatNode(s.Controller), s.Seen)
+	if s.Stale || s.Controller == 0 {
+		fmt.Fprintln(t, "This node has no current metadata, so its lists of nodes and replicas may be out of date.")
+	}
+	if s.Upgrade != "" {
+		fmt.Fprintln(t, text(s.Upgrade))
+	}
+	fmt.Fprintln(t, "\nNODE\tSTATE\tKAFKA\tADMIN\tRACK\tLEADS\tHOLDS\tDISK FREE\tVERSION")
+	for _, b := range s.Brokers {
+		disk, version := "unknown", ""
+		if s.Health != nil {
+			for _, n := range s.Health.Nodes {
+				if n.Node == b.Node {
+					b.State, b.Leads, version = n.State, n.Leads, n.Version
+				}
+				if n.Node == b.Node && n.Disk.FreeBytes >= 0 && n.Disk.SizeBytes > 0 {
+					disk = FormatBytes(n.Disk.FreeBytes) + " of " + FormatBytes(n.Disk.SizeBytes)
+				}
+			}
+		}
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n",
+			b.Node, text(b.State), text(b.Kafka), text(b.Admin), text(b.Rack), b.Leads, b.Holds, disk,
+			text(cmp.Or(version, "unknown")))
+	}
+	printGossip(t, s)
+	if s.Health != nil && s.Health.OpenTransactions > 0 {
+		printTransactions(t, s.Health)
+	}
+	return t.Flush()
+}
+
+// printTransactions prints the number of open transactions and the oldest of them.
+func printTransactions(w io.Writer, h *engine.Health) {
+	text := textfile.PrintableLine
+	fmt.Fprintf(w, "\nopen transactions: %d; the oldest are:\n", h.OpenTransactions)
+	fmt.Fprintln(w, "TRANSACTIONAL ID\tSTATE\tAGE\tTOPICS")
+	for _, t := range h.Transactions {
+		topics := strings.Join(t.Topics, ",")
+		if t.MoreTopics > 0 {
+			topics += fmt.Sprintf(" and %d more", t.MoreTopics)
+		}
+		age := time.Duration(t.AgeMS/1000) * time.Second
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", text(t.ID), text(t.State), age, text(topics))
+	}
+}
+
+// printGossip prints what the queried node has learned by probing. A node's load in gossip may be old, so it is shown
+// only if the queried node is too old to report the health.
+func printGossip(w io.Writer, s *engine.ClusterStatus) {
+	text, loadHeader := textfile.PrintableLine, ""
+	if s.Health == nil {
+		loadHeader = "\tLEADS\tHOLDS\tBYTES IN/S\tDISK FREE GB"
+	}
+	if len(s.Gossip) > 0 { // a single node has no gossip
+		fmt.Fprintln(w, "\nNODE (GOSSIP)\tSTATE\tFOR\tRAFT\tKAFKA\tRACK"+loadHeader)
+	}
+	for _, m := range s.Gossip {
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s",
+			m.Node, m.State, time.Since(m.Since).Round(time.Second), text(m.Peer), text(m.Kafka), text(m.Rack))
+		if l := m.Load; s.Health == nil {
+			fmt.Fprintf(w, "\t%d\t%d\t%d\t%.1f", l.Leaders, l.Replicas, l.InBytes, float64(l.DiskFree)/1e9)
+		}
+		fmt.Fprintln(w)
+	}
+}
+
+// printPartitions prints all partitions, or only the first partitions that are being moved.
+func printPartitions(w io.Writer, s *engine.ClusterStatus, all bool) error {
+	t, shown, moves := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), 0, 0
+	policies := map[string]string{}
+	for i := 0; s.Health != nil && i < len(s.Health.Topics); i++ {
+		policies[s.Health.Topics[i].Name] = textfile.PrintableLine(s.Health.Topics[i].CleanupPolicy)
+	}
+	for _, p := range s.Partitions {
+		moving := ""
+		if len(p.Adding)+len(p.Removing) > 0 {
+			moving = fmt.Sprintf("+%s -%s", formatNodes(p.Adding), formatNodes(p.Removing))
+			moves++
+		}
+		if !all && (moving == "" || moves > movesShownMax) {
+			continue
+		}
+		if shown == 0 {
+			fmt.Fprintln(t, "\nTOPIC\tPARTITION\tLEADER\tEPOCH\tREPLICAS\tIN SYNC\tOFFLINE\tMOVING\tCLEANUP")
+		}
+		shown++
+		fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", textfile.PrintableLine(p.Topic), p.Partition,
+			formatNode(p.Leader), p.Epoch, formatNodes(p.Replicas), formatNodes(p.ISR), formatNodes(p.Offline), moving,
+			policies[p.Topic])
+	}
+	if shown < len(s.Partitions) {
+		fmt.Fprintf(t, "\npartitions: %d, being moved: %d; --partitions lists them all\n", len(s.Partitions), moves)
+	}
 	return t.Flush()
 }
 

@@ -1,59 +1,59 @@
 package clusterctl
 
 import (
-	"fmt"
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"dyno/cmd/internal/exitcode"
-	"dyno/engine"
-	"dyno/engine/gossip"
 )
 
-// TestPrintCluster checks that the gossip state has its own table, which is omitted for a single node, and that the
-// upgrade hint appears at the top.
-func TestPrintCluster(t *testing.T) {
-	s := engine.ClusterStatus{ID: "lab", Level: 1, Upgrade: "so it can be raised", Seen: 1, Controller: 2,
-		Brokers: []engine.BrokerStatus{{Node: 3, State: "serving", Kafka: "h:1"}}}
-	var out strings.Builder
-	if err := printStatus(&out, &s); err != nil || strings.Contains(out.String(), "GOSSIP") {
-		t.Errorf("%v\n%s", err, out.String())
-	}
-	s.Gossip = []gossip.Member{{
-		Info: gossip.Info{Node: 3, Peer: "h:2", Kafka: "h:1", Rack: "r",
-			Load: gossip.Load{Leaders: 4, Replicas: 5, InBytes: 6, DiskFree: 7_500_000_000}},
-		State: gossip.Dead, Since: time.Now().Add(-time.Minute),
-	}}
-	out.Reset()
-	if err := printStatus(&out, &s); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{`^cluster lab, level 1, .*\nso it can be raised\n\n`, `(?m)^3 +serving +h:1 `,
-		`(?m)^NODE \(GOSSIP\) +STATE `, `(?m)^3 +dead +1m0s +h:2 +h:1 +r +4 +5 +6 +7\.5$`} {
-		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("no %s in\n%s", want, out.String())
+func TestStatus(t *testing.T) {
+	const cluster = `{"id": "lab", "seen_by": 1, "brokers": [{"node": 2, "state": "serving", "leads": 4, "rack": "r\u001b"}],
+		"partitions": [{"topic": "still", "leader": 2, "replicas": [1, 2], "isr": [1, 2]},
+			{"topic": "moving", "replicas": [2, 3], "adding": [3]}]}`
+	const health = `{"summary": "critical: no majority", "stale": true, "nodes": [{"node": 2, "state": "down"}],
+		"topics": [{"name": "still", "cleanup_policy": "compact"}], "open_transactions": 12, "transactions":
+			[{"id": "x\u001b", "state": "Ongoing", "age_ms": 61500, "topics": ["a", "b"], "more_topics": 1}],
+		"problems": [{"title": "No majority", "count": 3, "details": ["a\u001b[2J\nb"], "action": "Start."}]}`
+	for _, c := range []struct {
+		name            string
+		client          Client
+		cluster, health string // empty if the node does not serve the route
+		want, not       string
+	}{
+		{"text", Client{}, cluster, health, `^critical: no majority\n\nNo majority\n  a.\[2J b\n  There are 2 more.\n` +
+			`  What to do: Start.(?s:.*)out of date(?s:.*)\n2 +down +r. +0 (?s:.*)\nmoving +0 `, "still|serving|\x1b"},
+		{"all partitions", Client{Partitions: true}, cluster, health, `\nstill +0 +unknown +0 +1,2 +1 +2 `, "--partitions"},
+		{"cleanup policy", Client{Partitions: true}, cluster, health, `\nstill .* compact\n`, "moving.*compact"},
+		{"transactions", Client{}, cluster, health, `open transactions: 12(?s:.*)\nx. +Ongoing +1m1s +a,b and 1 more\n`,
+			"\x1b"},
+		{"JSON", Client{JSON: true}, cluster, health, `(?s)^\{.*"still".*"summary": "critical: no majority"`, "serving"},
+		{"older node", Client{}, cluster, "", `^critical: no majority`, "What to do"},
+		{"starting node", Client{}, "", health, `^critical: no majority\n`, "NODE"},
+		{"starting node, JSON", Client{JSON: true}, "", health, `^$`, "."},
+	} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body := map[string]string{"/cluster": c.cluster, "/cluster/health": c.health}[r.URL.Path]
+			if body == "" {
+				http.NotFound(w, r)
+			} else {
+				_ = json.NewEncoder(w).Encode(json.RawMessage(body))
+			}
+		}))
+		var out strings.Builder
+		c.client.Admin, c.client.Out = node.Listener.Addr().String(), &out
+		err := c.client.Status(t.Context())
+		node.Close()
+		if c.cluster != "" && err != nil || c.cluster == "" && exitcode.Of(err) != exitcode.Unavailable {
+			t.Errorf("%s: %v", c.name, err)
 		}
-	}
-}
-
-// TestVerifyWhileCompacting checks that a partition that compaction keeps changing does not count as different.
-func TestVerifyWhileCompacting(t *testing.T) {
-	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/checksum" {
-			w.WriteHeader(http.StatusPreconditionFailed)
-			return
+		got := out.String()
+		if !regexp.MustCompile(c.want).MatchString(got) || regexp.MustCompile(c.not).MatchString(got) {
+			t.Errorf("%s: want %s without %q:\n%s", c.name, c.want, c.not, got)
 		}
-		fmt.Fprintf(w, `{"brokers": [{"node": 1, "admin": %q}], "partitions": [{"topic": "t", "replicas": [1]}]}`, r.Host)
-	}))
-	defer node.Close()
-	var out strings.Builder
-	c := Client{Admin: node.Listener.Addr().String(), Out: &out}
-	if err := c.Verify(t.Context(), ""); exitcode.Of(err) != exitcode.Unavailable ||
-		!strings.Contains(out.String(), "not compared: log compaction") {
-		t.Errorf("%v\n%s", err, &out)
 	}
 }

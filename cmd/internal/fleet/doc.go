@@ -3,7 +3,7 @@
 //
 // An agent reaches the coordinator in one of two ways:
 //
-//   - The agent dials the coordinator (Join). Both ends then prove that they hold the shared key; see key.go.
+//   - The agent dials the coordinator (Join). Both ends then prove that they hold the shared key; see sharedkey.go.
 //   - The coordinator starts the agent as a process, locally or through ssh, and uses the process's standard input and
 //     output (ServeStdio). No key is needed, because the pipes are private and ssh authenticates and encrypts.
 //

@@ -7,7 +7,7 @@
 //   - Tables and JSON never contain a raw control character. Only Consume can write raw bytes, and never to a terminal.
 //   - An error without an exit code means that the cluster failed or rejected a request.
 //
-// Read next: topics.go, groups.go, reset.go, produce.go, consume.go, users.go, acls.go and quotas.go.
+// Read next: topics.go, groups.go, groups_resetoffsets.go, produce.go, consume.go, users.go, acls.go and quotas.go.
 package kafkactl
 
 import (

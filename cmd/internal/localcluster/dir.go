@@ -157,19 +157,6 @@ func (m Manifest) create(dir string) error {
 	return textfile.WriteWhole(filepath.Join(dir, manifestName), b)
 }
 
-// addr returns the loopback address of one of a node's ports. The port number is the node's Kafka port plus offset.
-func (c *Config) addr(id, offset int) string {
-	return "127.0.0.1:" + strconv.Itoa(c.KafkaPort+id-1+offset)
-}
-
-// bootstrap returns the Kafka addresses of all nodes.
-func (c *Config) bootstrap() (addrs []string) {
-	for id := 1; id <= c.Nodes; id++ {
-		addrs = append(addrs, c.addr(id, 0))
-	}
-	return addrs
-}
-
 // prepareNode formats the data directory of a node if necessary, and writes the node's configuration. It keeps the
 // settings that the user added to node.yaml. If c.ConfigFile is set, the given common settings replace the user's
 // settings. The password is empty unless the cluster is secure.

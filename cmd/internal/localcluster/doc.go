@@ -1,8 +1,8 @@
 // Package localcluster implements `dyno up`. It runs a cluster on the loopback interface, with one `dyno serve` child
 // process for each node. It does not restart a node that exits. It runs only on Linux.
 //
-// Run prepares the cluster directory (dir.go), starts the nodes (children.go), waits until they serve (ready.go), and
-// then reports each node that exits.
+// Run prepares the cluster directory (dir.go), assigns the ports (ports.go), starts the nodes (processes.go), waits
+// until they serve (ready.go), and then reports each node that exits.
 //
 // # The directory
 //

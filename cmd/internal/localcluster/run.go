@@ -17,9 +17,6 @@ import (
 )
 
 const (
-	// RaftPortOffset and AdminPortOffset are added to the Kafka port of a node to get its other ports.
-	RaftPortOffset  = 100
-	AdminPortOffset = 200
 	// StopTimeout is how long the nodes may take to exit after SIGTERM before they are killed.
 	StopTimeout = 30 * time.Second
 

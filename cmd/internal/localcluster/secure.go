@@ -5,20 +5,18 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-
-	"github.com/magiconair/properties"
 
 	"dyno/cmd/internal/nodeconfig"
 	"dyno/internal/access"
 	"dyno/internal/textfile"
 	"dyno/internal/tlsconn"
+
+	"github.com/magiconair/properties"
 )
 
 const (
@@ -91,18 +89,4 @@ func (s secrets) writeClientFiles(bootstrap []string, password string) error {
 		s.path("ca.pem"))
 	return errors.Join(os.WriteFile(s.path("../"+ClientProperties), []byte(java.String()), 0o600),
 		os.WriteFile(s.path("../kcat.conf"), []byte(kcat), 0o600))
-}
-
-// shiftPorts returns the listeners with their ports raised by n, so that each node has its own ports.
-func shiftPorts(listeners []nodeconfig.Listener, n int) []nodeconfig.Listener {
-	listeners = slices.Clone(listeners)
-	for i := range listeners {
-		for _, addr := range []*string{&listeners[i].Listen, &listeners[i].Advertised} {
-			host, port, _ := net.SplitHostPort(*addr)
-			if number, _ := strconv.Atoi(port); number > 0 {
-				*addr = net.JoinHostPort(host, strconv.Itoa(number+n))
-			}
-		}
-	}
-	return listeners
 }

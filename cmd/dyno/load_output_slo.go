@@ -25,9 +25,6 @@ type loadResultFlags struct {
 	metrics   string
 }
 
-// exitSLO is the exit code of a load that missed a limit of --slo.
-const exitSLO = 4
-
 func (fl *loadResultFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&fl.out, "out", "",
@@ -127,21 +124,6 @@ func observed(metrics *loadgen.Metrics, guard func(*loadgen.Second) string) func
 		}
 		return guard(sec)
 	}
-}
-
-// loadError returns the error and the exit code of a load. The cases are in the order of their precedence.
-func loadError(outcome *bench.LoadOutcome, err error) error {
-	switch {
-	case outcome.Violation != "":
-		return exitcode.Wrap(exitcode.Violation, errors.Join(fmt.Errorf("violation: %s", outcome.Violation), err))
-	case errors.Is(err, loadgen.ErrUsage):
-		return exitcode.Wrap(exitcode.Usage, err)
-	case err != nil:
-		return exitcode.Wrap(exitcode.Unavailable, err)
-	case outcome.Missed() != "":
-		return exitcode.Errorf(exitSLO, "SLO missed: %s", outcome.Missed())
-	}
-	return nil
 }
 
 // ensureWritable creates dir and checks that it is writable. Otherwise a bad directory would be noticed only at the end

@@ -2,32 +2,15 @@ package main
 
 import (
 	"fmt"
-	"strings"
 
 	"dyno/cmd/internal/exitcode"
-	"dyno/internal/textfile"
 
 	"github.com/spf13/cobra"
 )
 
-// exitAbort is the exit code that makes `git bisect run` stop. Package exitcode has the codes that all commands share.
-const exitAbort = 128
-
 // usageError returns an error about invalid flags or arguments.
 func usageError(format string, args ...any) error {
 	return exitcode.Errorf(exitcode.Usage, format, args...)
-}
-
-// loggedError is an error that the command has already written to its log, so it is not printed again.
-type loggedError struct{ error }
-
-func (e loggedError) Unwrap() error { return e.error }
-
-// oneLine formats err as a single line. Joined errors would otherwise span several lines. The error may quote a
-// broker or an agent, so control characters are replaced.
-func oneLine(err error) string {
-	lines := strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' })
-	return textfile.Printable(strings.Join(lines, "; "))
 }
 
 func noArgs(cmd *cobra.Command, args []string) error {
