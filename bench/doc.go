@@ -12,9 +12,9 @@
 //	the workload of one run              internal/benchmark/compare_default.go, internal/benchmark/compare_long.go
 //	the workload of --micro              micro (one broker instead of three)
 //	the phase past the WAL budget        internal/benchmark/past_wal_budget.go
-//	PASS or FAIL, by default             gate/passfail_timing_default.go
-//	PASS or FAIL, --long and --micro     gate/passfail_timing_long.go
-//	the result files                     internal/compare/write_result.go, internal/conclusion/write_verdict_files.go
+//	PASS or FAIL, by default             gate/verdict_timing_default.go
+//	PASS or FAIL, --long and --micro     gate/verdict_timing_long.go
+//	the result files                     internal/compare/write_result.go, internal/conclusion/comparison_files.go
 //	the functions that caused a FAIL     internal/compare/profiled_runs.go, attribute
 //	the commit that caused a FAIL        bisect
 //
@@ -26,7 +26,7 @@
 //
 //	comparing running clusters     internal/compare/clusters.go; topics and settings are in internal/anybroker
 //	commits of another broker      internal/compare/other_broker_commits.go; dyno.yaml is read in internal/anybroker
-//	exact counters                 counters/replay; their verdict is in gate/passfail_counters.go
+//	exact counters                 counters/replay; their verdict is in gate/verdict_counters.go
 //	latency in simulated time      internal/simtime
 //	faults that test the gate      internal/compare/mutants.go, and dyno/internal/mutant
 //	history of main, gate trials   internal/history

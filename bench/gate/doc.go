@@ -3,11 +3,11 @@
 // starts no goroutine, so the same rule and evidence always produce the same decision.
 //
 //	Judge          the timing gate, which compares benchmark measurements:
-//	               passfail_timing_default.go decides after each block (make bench BASE=); see Sequential
-//	               passfail_latency_tails.go adds the tests for stalls and for the pooled p99
-//	               passfail_timing_long.go decides after fixed numbers of blocks (--long, --micro), and defines Judge
-//	Redo           passfail_invalid_runs.go: ends a comparison that has too many invalid or disturbed runs
-//	JudgeCounters  passfail_counters.go: the counter gate, which compares the exact counts of a replay
+//	               verdict_timing_default.go decides after each block (make bench BASE=); see Sequential
+//	               verdict_latency_tails.go adds the tests for stalls and for the pooled p99
+//	               verdict_timing_long.go decides after fixed numbers of blocks (--long, --micro), and defines Judge
+//	Redo           verdict_invalid_runs.go: ends a comparison that has too many invalid or disturbed runs
+//	JudgeCounters  verdict_counters.go: the counter gate, which compares the exact counts of a replay
 //	Report         report.go, render_table_markdown.go and render_junit.go: the output of both gates
 //
 // # Terms

@@ -187,64 +187,6 @@ func (w *window) readOriginals(end ids.Offset, reads *scan) error {
 	return w.decide(u)
 }
 
-// examine finds the garbage of a unit.
-func (w *window) examine(u *unit) error {
-	for i := range u.batches {
-		b := &u.batches[i]
-		in, last := readInfo(b.data), endOffset(b.data) == w.target
-		if u.original() && (in.Transactional() && !mutant.LazyAborted.On() || in.Records == 0 ||
-			in.lacksMaxTime()) {
-			u.urgent = true // the list of aborted transactions ends at the horizon, and a piece needs its true time
-		}
-		if control := in.Attributes&attrControl != 0; b.gone || control || in.Records == 0 {
-			if b.gone = b.gone || !last || !control; b.gone {
-				u.garbage += int64(len(b.data))
-			}
-			continue
-		}
-		left, all, dead, previousDead := in.Records, 0, 0, false
-		err := eachRecord(b.data, w.round.inflated, func(r *Record) {
-			left, all = left-1, all+len(r.rest)
-			removed := w.judge(u, r, b.cleanedMS, last && left == 0)
-			if run := (offsetRun{r.Offset, r.Offset + 1}); removed && previousDead {
-				u.dead[len(u.dead)-1].end, dead = run.end, dead+len(r.rest)
-			} else if removed {
-				u.dead, dead = u.dead.add(run), dead+len(r.rest)
-			}
-			previousDead = removed
-		})
-		if err != nil {
-			return err
-		}
-		b.gone, u.garbage = dead == all, u.garbage+(int64(len(b.data))*int64(dead)+int64(all)-1)/int64(all)
-	}
-	return nil
-}
-
-// judge reports whether a record may be removed. The last record below the target stays, so that a consumer reaches
-// the end of the log.
-func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed bool) {
-	superseded, deleted := w.round.keys.supersedes(r.Key, r.Offset)
-	switch {
-	case last:
-		u.urgent = u.urgent || r.Value == nil && u.original()
-		return false
-	case r.Key == nil || r.Offset < w.from || deleted && !mutant.KeepDeleted.On():
-		u.urgent = true
-		return true
-	case superseded || w.masked.has(r.Offset):
-		return true
-	case r.Value != nil:
-		return false
-	}
-	expired := w.PastMS-cleanedMS >= w.round.settings.DeleteRetentionMS && !u.original() ||
-		mutant.DropTombstones.On()
-	if u.urgent = u.urgent || expired || u.original(); !expired { // only a carrier can store a tombstone's date
-		u.tombstoneMS = earliest(u.tombstoneMS, max(cleanedMS, 1))
-	}
-	return expired
-}
-
 // earliest returns the earlier of two times, where 0 means no time.
 func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 

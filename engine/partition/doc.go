@@ -56,7 +56,7 @@
 //	full disk   needs reserved WAL segments         needs a reserved file
 //
 // The records keep everything in the one log that Raft, repair and verify already handle. The price is that needed and
-// obsolete entries alternate in that log; compaction_obsolete.go says how the obsolete entries are freed.
+// obsolete entries alternate in that log; hollowentries.go says how the obsolete entries are freed.
 //
 // # Invariants
 //

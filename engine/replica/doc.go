@@ -69,12 +69,12 @@
 //     delays its own reads and drops read requests from learners.
 //   - With AsyncStorageWrites a candidate requests votes before its own vote is durable, and two other voters can elect
 //     it. The candidate may then lose power, forget the term, and win the same term again with a different log. So
-//     MsgVote is held back until the candidate's vote is durable; see process.go.
+//     MsgVote is held back until the candidate's vote is durable; see ready_commit_apply.go.
 //   - RawNode panics on errors from its Storage. Process and Step convert a panic that follows a storage error into
 //     ErrDamaged.
 //   - RawNode panics, or acknowledges a log that it does not have, if a member has lost synced writes. Step checks each
 //     message first; see diskrollback.go.
 //
-// Read next: process.go, then propose.go, then package multiraft. A leader sends snapshots in snapshotsend.go, and a
-// follower installs them in snapshotinstall.go.
+// Read next: ready_commit_apply.go, then propose.go, then package multiraft. A leader sends snapshots in
+// snapshotsend.go, and a follower installs them in snapshotinstall.go.
 package replica

@@ -10,6 +10,6 @@
 //	quantities.go           defines the units, table columns, display names and descriptions of the quantities
 //	table.go                prints the measurements as text tables
 //	format.go               formats sizes, targets and factors
-//	write_verdict_files.go  defines and writes the verdict of a comparison of two commits
+//	comparison_files.go  defines and writes the verdict of a comparison of two commits
 //	names.go                defines the names of arms, parameters, values and files in results
 package conclusion

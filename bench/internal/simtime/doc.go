@@ -6,7 +6,7 @@
 //	                    scenarios
 //	process.go          runs one scenario with one seed, and stops a probe that spins or hangs
 //	check.go            adds seeds until each metric is decided, and names the waits of a regression
-//	passfail_metric.go  decides one metric
+//	judge_metric.go     decides one metric
 //
 // Check runs the probes from goroutines that have ended when it returns. docs/gate-latency.md has the model.
 package simtime

@@ -25,7 +25,7 @@ import (
 // An invalid run yields no measurement, so its block is retried. A PASS requires that the head commit has few invalid
 // runs, because discarding those runs could hide its worst results.
 //
-// With Rule.Sequential, every block is followed by an analysis; see passfail_timing_default.go.
+// With Rule.Sequential, every block is followed by an analysis; see verdict_timing_default.go.
 //
 // With Rule.Control, the A/A blocks can keep a metric from counting as worse or as bounded.
 //

@@ -21,7 +21,7 @@ type Sequential struct {
 	// Seconds ends an undecided comparison once its blocks have taken this long, but not before Patience blocks.
 	Seconds  float64 `json:"seconds"`
 	Patience int     `json:"patience"`
-	// Tails adds the tests of passfail_latency_tails.go.
+	// Tails adds the tests of verdict_latency_tails.go.
 	Tails bool `json:"tails,omitempty"`
 	// LinkSeconds is added to the time of the blocks for each start of the brokers.
 	LinkSeconds float64 `json:"link_seconds,omitempty"`
