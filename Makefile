@@ -83,10 +83,12 @@ test race lint mutants: export GOGC = 400
 
 # The packages that wait longest start first. More packages run than there are cores, because many tests wait for
 # timers. The compiler and the linker run at a lower priority, so they fill these gaps without delaying the tests.
+# With one thread each, and no garbage collection below 1 GiB, they need less CPU time.
+TOOLEXEC := nice env GOMAXPROCS=1 GOGC=off GOMEMLIMIT=1GiB
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); 4 to 6 minutes on 2 cores on a fresh clone
-	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec nice -vet=off -timeout 10m $(FIRST) ./...
+	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "$(TOOLEXEC)" -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
 test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log
