@@ -6,4 +6,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// An idle node would collect the heap of all tests and release its pages, which the other nodes need again at once.
+	freeOSMemory = func() {}
+	goleak.VerifyTestMain(m)
+}

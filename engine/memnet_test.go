@@ -12,21 +12,29 @@ import (
 )
 
 // memNetwork connects nodes and clients in memory, so that a test can run in a synctest bubble.
-type memNetwork struct{ listeners sync.Map } // address → *bufconn.Listener
+type memNetwork struct{ listeners sync.Map } // address → *bufconn.Listener, while it is open
 
 type memListener struct {
 	*bufconn.Listener
-	addr net.Addr
+	addr   net.Addr
+	forget func()
 }
 
 func (l memListener) Addr() net.Addr { return l.addr }
+
+// Close also removes the listener from the network, because bufconn allocates both buffers of a connection before it
+// refuses the connection.
+func (l memListener) Close() error {
+	l.forget()
+	return l.Listener.Close()
+}
 
 // Listen implements Network.
 func (m *memNetwork) Listen(addr string) (net.Listener, error) {
 	tcp, err := net.ResolveTCPAddr("tcp", addr)
 	l := bufconn.Listen(128 << 10)
 	m.listeners.Store(addr, l)
-	return memListener{l, tcp}, err
+	return memListener{l, tcp, func() { m.listeners.CompareAndDelete(addr, l) }}, err
 }
 
 // Dial implements Network.

@@ -27,8 +27,11 @@ const (
 	trimRounds   = 30
 )
 
+// freeOSMemory is a variable for tests, in which many nodes share one heap.
+var freeOSMemory = debug.FreeOSMemory
+
 func startMemoryTrimmer(raft *multiraft.Manager, t transport.Transport) *lifecycle.Loop {
-	r := &memoryTrimmer{free: debug.FreeOSMemory, trimLists: func() {
+	r := &memoryTrimmer{free: freeOSMemory, trimLists: func() {
 		raft.TrimMemory()
 		if t, ok := t.(interface{ TrimMemory() }); ok { // the gRPC transport cannot trim gRPC's buffers
 			t.TrimMemory()
