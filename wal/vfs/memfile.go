@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"bytes"
 	"io"
 	"maps"
 	"syscall"
@@ -76,14 +77,23 @@ func (n *memInode) zero(i int) {
 	n.pages[i] = nil
 }
 
+// replace overwrites all of page i. Unlike own, it neither clears the new page nor copies the old content into it.
+func (n *memInode) replace(i int, content []byte) {
+	n.markDirty(i)
+	n.pages[i], n.owned[i] = (*memPage)(bytes.Clone(content)), true
+}
+
 func (n *memInode) write(p []byte, off int64) {
 	for len(p) > 0 {
 		i, at := int(off/pageBytes), int(off%pageBytes)
 		c := pageBytes
-		if at == 0 && len(p) >= pageBytes && *(*memPage)(p) == (memPage{}) {
-			n.zero(i)
-		} else {
+		switch {
+		case at != 0 || len(p) < pageBytes:
 			c = copy(n.own(i)[at:], p)
+		case *(*memPage)(p) == memPage{}:
+			n.zero(i)
+		default:
+			n.replace(i, p[:pageBytes])
 		}
 		p, off = p[c:], off+int64(c)
 	}
