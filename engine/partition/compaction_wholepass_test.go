@@ -52,6 +52,9 @@ func (l *fakeLog) submit(data []byte, verifiedMS int64) (*Append, error) {
 	return a, err
 }
 
+// clientDecompressor is shared by all reads, because each new decompressor builds its own zstd decoder.
+var clientDecompressor = kgo.DefaultDecompressor()
+
 // readCommitted reads a partition as franz-go does with read_committed. It fails unless the reader reaches the last
 // stable offset.
 func readCommitted(p *Partition, maxBytes int) (map[ids.Offset]keyed, error) {
@@ -67,7 +70,7 @@ func readCommitted(p *Partition, maxBytes int) (map[ids.Offset]keyed, error) {
 				ProducerID: int64(a.Producer), FirstOffset: int64(a.First)})
 		}
 		opts := kgo.ProcessFetchPartitionOpts{Offset: int64(at), IsolationLevel: kgo.ReadCommitted()}
-		fp, next := kgo.ProcessFetchPartition(opts, rp, kgo.DefaultDecompressor(), nil)
+		fp, next := kgo.ProcessFetchPartition(opts, rp, clientDecompressor, nil)
 		if fp.Err != nil || ids.Offset(next) <= at {
 			return nil, fmt.Errorf("the reader is stuck at offset %d: %w", at, fp.Err)
 		}
