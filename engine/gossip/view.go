@@ -200,7 +200,7 @@ func (w *wire) pullLocalState() ([]pushNode, error) {
 		return nil, ErrClosed
 	}
 	var header []byte
-	if err := codec.NewEncoderBytes(&header, msgpack).Encode(pushHeader{}); err != nil {
+	if err := codec.NewEncoderBytes(&header, &codec.MsgpackHandle{}).Encode(pushHeader{}); err != nil {
 		return nil, err
 	}
 	if _, err := here.Write(append([]byte{pushPull}, header...)); err != nil {
@@ -209,16 +209,13 @@ func (w *wire) pullLocalState() ([]pushNode, error) {
 	return readNodes(here)
 }
 
-// msgpack is shared because a handle caches what it has learned about each type. It is safe for concurrent use.
-var msgpack = &codec.MsgpackHandle{}
-
 func readNodes(r io.Reader) ([]pushNode, error) {
 	in := bufio.NewReader(r)
 	if kind, err := in.ReadByte(); err != nil || kind != pushPull {
 		return nil, fmt.Errorf("%w: cannot read push/pull response of type %d: %w", ErrMalformed, kind,
 			cmp.Or(err, ErrMalformed))
 	}
-	dec := codec.NewDecoder(in, msgpack)
+	dec := codec.NewDecoder(in, &codec.MsgpackHandle{})
 	var h pushHeader
 	if err := dec.Decode(&h); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
