@@ -58,14 +58,14 @@ func (s *SASL) bearer(ctx context.Context, t *TLS) (sasl.Mechanism, error) {
 	}
 	give := func(context.Context) (string, error) { return s.secret() }
 	if s.TokenURL != "" {
-		src, err := newTokenSource(s, secret, t)
+		src, err := NewTokenSource(s, secret, t)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := src.token(ctx); err != nil {
+		if _, err := src.Token(ctx); err != nil {
 			return nil, err
 		}
-		give = src.token
+		give = src.Token
 	}
 	return bearer{oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
 		token, err := give(ctx)
@@ -97,8 +97,8 @@ func local(host string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// tokenSource caches an OAuth token, and fetches a new token shortly before the cached token expires.
-type tokenSource struct {
+// TokenSource caches an OAuth token, and fetches a new token shortly before the cached token expires.
+type TokenSource struct {
 	name   string // the endpoint as it appears in errors
 	from   clientcredentials.Config
 	client *http.Client
@@ -107,8 +107,8 @@ type tokenSource struct {
 	last *oauth2.Token
 }
 
-// newTokenSource returns a tokenSource that trusts the system's CAs and the brokers' CA, if one is configured.
-func newTokenSource(s *SASL, secret string, t *TLS) (*tokenSource, error) {
+// NewTokenSource returns a TokenSource that trusts the system's CAs and the brokers' CA, if one is configured.
+func NewTokenSource(s *SASL, secret string, t *TLS) (*TokenSource, error) {
 	roots, err := x509.SystemCertPool()
 	if err != nil || roots == nil {
 		roots = x509.NewCertPool()
@@ -124,9 +124,9 @@ func newTokenSource(s *SASL, secret string, t *TLS) (*tokenSource, error) {
 	}
 	plain := at.Scheme == "http"
 	dialer := &net.Dialer{Timeout: endpointWaitMax, Control: func(_, address string, _ syscall.RawConn) error {
-		return checkAddress(address, plain)
+		return CheckAddress(address, plain)
 	}}
-	src := &tokenSource{name: at.Scheme + "://" + at.Host + at.Path, turn: make(chan struct{}, 1), client: &http.Client{
+	src := &TokenSource{name: at.Scheme + "://" + at.Host + at.Path, turn: make(chan struct{}, 1), client: &http.Client{
 		Timeout: endpointWaitMax,
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, DisableKeepAlives: true,
@@ -140,9 +140,9 @@ func newTokenSource(s *SASL, secret string, t *TLS) (*tokenSource, error) {
 	return src, nil
 }
 
-// checkAddress checks the resolved address of the endpoint before it is dialled. Plain HTTP is allowed only to loopback
+// CheckAddress checks the resolved address of the endpoint before it is dialled. Plain HTTP is allowed only to loopback
 // addresses. Link-local addresses are rejected, because cloud metadata services serve the machine's credentials there.
-func checkAddress(address string, plain bool) error {
+func CheckAddress(address string, plain bool) error {
 	at, err := netip.ParseAddrPort(address)
 	switch ip := at.Addr().Unmap(); {
 	case err != nil:
@@ -155,9 +155,9 @@ func checkAddress(address string, plain bool) error {
 	return nil
 }
 
-// token returns a token that is valid for at least a few more seconds. Only one caller at a time contacts the endpoint,
+// Token returns a token that is valid for at least a few more seconds. Only one caller at a time contacts the endpoint,
 // while other callers wait. Cancelling ctx aborts both the wait and the request.
-func (t *tokenSource) token(ctx context.Context) (string, error) {
+func (t *TokenSource) Token(ctx context.Context) (string, error) {
 	select {
 	case t.turn <- struct{}{}:
 	case <-ctx.Done():

@@ -1,4 +1,4 @@
-package login
+package login_test
 
 import (
 	"io"
@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"dyno/loadgen/internal/login"
 )
 
 // This test only checks addresses and opens no connection.
@@ -19,7 +21,7 @@ func TestMayAsk(t *testing.T) {
 		{"192.0.2.1:443", false, true},
 		{"192.0.2.1:80", true, false}, {"[fe80::7]:443", false, false}, {"[::ffff:169.254.7.7]:443", false, false},
 	} {
-		if err := checkAddress(c.address, c.plain); (err == nil) != c.clear {
+		if err := login.CheckAddress(c.address, c.plain); (err == nil) != c.clear {
 			t.Errorf("%s, plain %v: %v", c.address, c.plain, err)
 		}
 	}
@@ -36,11 +38,11 @@ func TestEndpointIsJudged(t *testing.T) {
 	t.Cleanup(s.Close)
 	for host, want := range map[string]string{"127.0.0.1": "", "0.0.0.0": "resolves to a non-loopback address"} {
 		at := strings.Replace(s.URL, "127.0.0.1", host, 1)
-		src, err := newTokenSource(&SASL{User: "ann", TokenURL: at}, "s3cret", &TLS{})
+		src, err := login.NewTokenSource(&login.SASL{User: "ann", TokenURL: at}, "s3cret", &login.TLS{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = src.token(t.Context())
+		_, err = src.Token(t.Context())
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", at, err, want)
 		}
