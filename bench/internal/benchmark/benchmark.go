@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"os"
 
 	"dyno/bench/build"
@@ -15,8 +16,14 @@ import (
 
 // FileHash returns a short hash of a file's contents.
 func FileHash(path string) (string, error) {
-	b, err := os.ReadFile(path)
-	return fmt.Sprintf("%.8x", sha256.Sum256(b)), err
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	h := sha256.New()
+	_, err = io.Copy(h, f)
+	return fmt.Sprintf("%.8x", h.Sum(nil)), err
 }
 
 // Measures describes the workload and the measured values of each run in a comparison.

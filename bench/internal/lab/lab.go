@@ -38,6 +38,8 @@ type settings struct {
 	Source record.Commit     // commit under test; default is the commit of this program
 	Lock   string            // name of the machine-wide lock
 	Quiet  machine.QuietRule // defines when the machine counts as idle
+
+	Probe func(dir string) (machine.Probes, error) // measures the speed of the machine
 }
 
 func (o *Options) SetDefaults() {
@@ -53,6 +55,9 @@ func (o *Options) SetDefaults() {
 	o.Source = cmp.Or(o.Source, record.Source())
 	o.Lock = cmp.Or(o.Lock, lockName)
 	o.Quiet = cmp.Or(o.Quiet, machine.DefaultQuiet)
+	if o.Probe == nil {
+		o.Probe = machine.Probe
+	}
 }
 
 // Lab is a reservation of the machine for one run. It holds the machine-wide lock, a work directory, the environment at
@@ -113,7 +118,7 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 	if l.Env, err = machine.Capture(l.Work.Path); err != nil {
 		return nil, err
 	}
-	l.Env.Probes, err = machine.Probe(l.Work.Path)
+	l.Env.Probes, err = opt.Probe(l.Work.Path)
 	return l, err
 }
 

@@ -352,6 +352,7 @@ func FakeLab(t *testing.T, way string) lab.Options {
 		Child: []string{os.Args[0], "child"}, Out: &strings.Builder{}, Err: &strings.Builder{},
 	}
 	opt.Lock, opt.Quiet = fmt.Sprintf("@dyno-lab-test-%s-%d", t.Name(), os.Getpid()), machine.AnyLoad
+	opt.Probe = probeOnce
 	t.Cleanup(func() {
 		if pids := alive(mark); len(pids) > 0 {
 			t.Errorf("processes still running after the test: %v", pids)
@@ -360,13 +361,28 @@ func FakeLab(t *testing.T, way string) lab.Options {
 	return opt
 }
 
+// probed holds the speed of the machine after the first successful probe.
+var probed atomic.Pointer[machine.Probes]
+
+// probeOnce is like machine.Probe, but all labs of a test binary share one measurement.
+func probeOnce(dir string) (machine.Probes, error) {
+	if p := probed.Load(); p != nil {
+		return *p, nil
+	}
+	p, err := machine.Probe(dir)
+	if err == nil {
+		probed.Store(&p)
+	}
+	return p, err
+}
+
 // alive lists the processes, other than the current process, whose environment contains the given marker.
 func alive(mark string) []string {
 	var found []string
-	paths, _ := filepath.Glob("/proc/[0-9]*/environ")
-	for _, p := range paths {
-		pid := filepath.Base(filepath.Dir(p))
-		raw, err := os.ReadFile(p)
+	dirs, _ := filepath.Glob("/proc/[0-9]*")
+	for _, dir := range dirs {
+		pid := filepath.Base(dir)
+		raw, err := os.ReadFile(filepath.Join(dir, "environ"))
 		if err == nil && pid != strconv.Itoa(os.Getpid()) && strings.Contains("\x00"+string(raw), "\x00"+mark+"\x00") {
 			found = append(found, pid)
 		}
