@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"dyno/bench"
 	"dyno/bench/attribute"
 	"dyno/bench/internal/benchmark"
+	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
@@ -27,7 +27,7 @@ import (
 var self = os.Args[0] // the test binary acts as the measured programs
 
 func TestMain(m *testing.M) {
-	labtest.PlayDyno(bench.ServeChild)
+	labtest.PlayDyno(experiments.ServeChild)
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }
 

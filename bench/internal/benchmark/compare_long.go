@@ -147,7 +147,7 @@ var macroUnits = []record.Unit{
 }
 
 func (m *Macro) Units() (units []record.Unit) {
-	known := record.Run{Units: slices.Concat(macroUnits, lab.SustainedUnits)}
+	known := record.Run{Units: slices.Concat(macroUnits, conclusion.SustainedUnits)}
 	for _, c := range m.Columns() {
 		u, _ := known.Unit(c.Name)
 		units = append(units, u)

@@ -245,10 +245,10 @@ func RunSuite(ctx context.Context, opt lab.Options, cfg SuiteConfig) (_ *record.
 func (s *suite) experiment() *lab.Experiment {
 	e := &lab.Experiment{
 		Name: suiteName, Question: suiteQuestion, Expectation: s.cfg.expectation(), Config: s.cfg.described(),
-		Units: lab.LoadUnits, DiskNeed: s.cfg.diskNeed(s.cfg.Window), Anew: true,
+		Units: conclusion.LoadUnits, DiskNeed: s.cfg.diskNeed(s.cfg.Window), Anew: true,
 	}
 	if !s.cfg.Burst {
-		e.Units = lab.SustainedUnits
+		e.Units = conclusion.SustainedUnits
 		e.Cells = []lab.Cell{{Arm: conclusion.ArmSaturate, Params: s.cfg.params(), Repetitions: s.cfg.Repetitions,
 			Measure: s.measureSteady}}
 		return e

@@ -16,6 +16,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/record"
 )
 
@@ -160,7 +161,7 @@ func TestLongSuiteReachesTheSteadyState(t *testing.T) {
 	if full.Status == record.OK && half.Values["offered"] != full.Values["throughput"]/2 {
 		t.Errorf("half load %+v after %v records/s", half, full.Values["throughput"])
 	}
-	page := labtest.DrawnReport(t, filepath.Join(opt.Results, run.ID), "")
+	page := reporttest.DrawnReport(t, filepath.Join(opt.Results, run.ID), "")
 	staged := strings.Contains(page, `id="stages"`) && strings.Contains(fmt.Sprint(opt.Out), "full load, slowest 1 %")
 	if full.Status == record.OK && !staged {
 		t.Errorf("the report or the output lacks the stages %v", full.Stages)

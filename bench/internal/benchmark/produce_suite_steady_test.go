@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/lab"
 	"dyno/bench/record"
 )
 
@@ -17,10 +16,11 @@ func resultOf(cfg SuiteConfig, edit func(values map[string]float64)) *record.Run
 		conclusion.ValueReclaimed: 2, conclusion.ValueFreed: 1, conclusion.ValueDiskTraffic: 3.05,
 		conclusion.ValueDiskWrite: 570}
 	edit(values)
-	return &record.Run{Kind: record.KindSuite, Config: cfg.described(), Units: lab.SustainedUnits, Arms: []record.Arm{{
-		Name: conclusion.ArmSaturate, Params: cfg.params(),
-		Repetitions: []record.Repetition{{Number: 1, Status: record.OK, Values: values}},
-	}}}
+	return &record.Run{Kind: record.KindSuite, Config: cfg.described(), Units: conclusion.SustainedUnits,
+		Arms: []record.Arm{{
+			Name: conclusion.ArmSaturate, Params: cfg.params(),
+			Repetitions: []record.Repetition{{Number: 1, Status: record.OK, Values: values}},
+		}}}
 }
 
 func TestOnlyTheSteadyStateIsCalledSustained(t *testing.T) {

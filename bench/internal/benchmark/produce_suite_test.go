@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/lab"
 	"dyno/bench/record"
 )
 
@@ -78,7 +77,7 @@ func TestEveryHalfFollowsTheLastSaturate(t *testing.T) {
 func TestChangeComparesTheSameThing(t *testing.T) {
 	build := func(cfg SuiteConfig, offered, p99 float64) *record.Run {
 		cfg.setDefaults()
-		return &record.Run{Config: cfg.described(), Units: lab.LoadUnits,
+		return &record.Run{Config: cfg.described(), Units: conclusion.LoadUnits,
 			Arms: []record.Arm{{Name: conclusion.ArmHalf, Params: cfg.params(), Repetitions: []record.Repetition{
 				{Status: record.OK,
 					Values: map[string]float64{"offered": offered, "response_p99": p99, "throughput": offered}}}}}}

@@ -25,6 +25,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/paired"
 	"dyno/bench/record"
 	"dyno/engine/metadata"
@@ -167,7 +168,7 @@ func TestCompareClusters(t *testing.T) {
 		"equal: min.insync.replicas, quotas, TLS"}
 	first, _, _ := strings.Cut(opt.Err.(*strings.Builder).String(), `"name":"block`)
 	out, dir := opt.Out.(*strings.Builder).String(), filepath.Join(opt.Results, v.Result)
-	summary, page := readText(t, opt.Results, conclusion.SummaryFile), labtest.DrawnReport(t, dir, "")
+	summary, page := readText(t, opt.Results, conclusion.SummaryFile), reporttest.DrawnReport(t, dir, "")
 	wantWords(t, "the output before the first run", first, lines...)
 	wantWords(t, "the output", out,
 		append(lines, "control: A differs from itself", "not loaded until they were steady")...)

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/bench"
+	"dyno/bench/bisect"
 	"dyno/bench/build"
 	"dyno/bench/gate"
 	"dyno/bench/internal/anybroker"
@@ -19,6 +19,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/internal/gittest"
 
 	"github.com/goccy/go-yaml"
@@ -115,7 +116,7 @@ func TestCompareCommitsOfAnotherBroker(t *testing.T) {
 	if m := v.Metrics[0]; m.Name != "broker_cpu" || m.Head < 0.5*0.012*1e6 {
 		t.Errorf("the CPU time of the broker is missing, or belongs to the wrong commit: %+v", m)
 	}
-	wantWords(t, "the report", labtest.DrawnReport(t, filepath.Join(opt.Results, v.Result), ""),
+	wantWords(t, "the report", reporttest.DrawnReport(t, filepath.Join(opt.Results, v.Result), ""),
 		">dyno compare --base "+v.Base, "from an interrupted invocation")
 }
 
@@ -188,7 +189,7 @@ func TestLongAnotherBroker(t *testing.T) {
 		t.Skip("set DYNO_LONG=1")
 	}
 	opt, cfg, r := projectComparison(t, "fine", "unbuildable", "fine", "slow", "crash")
-	found, err := bench.Bisect(t.Context(), opt, bench.BisectConfig{Repo: r.Dir, Base: "c0", Head: "c3",
+	found, err := bisect.Run(t.Context(), opt, bisect.Config{Repo: r.Dir, Base: "c0", Head: "c3",
 		Project: cfg.Project, Metric: "broker_cpu"})
 	if err != nil || len(found.Candidates) != 1 || found.Candidates[0].Hash != r.Git("rev-parse", "c3") {
 		t.Errorf("%+v, %v\n%s", found, err, opt.Out)

@@ -17,6 +17,7 @@ import (
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/pproftest"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/paired"
 )
 
@@ -55,7 +56,7 @@ func TestLongFailNamesTheWait(t *testing.T) {
 	}
 	for name, text := range map[string]string{"the output": opt.Out.(*strings.Builder).String(),
 		"the summary": readText(t, opt.Results, conclusion.SummaryFile),
-		"the report":  labtest.DrawnReport(t, filepath.Join(opt.Results, v.Result), "")} {
+		"the report":  reporttest.DrawnReport(t, filepath.Join(opt.Results, v.Result), "")} {
 		wantWords(t, name, text, "likely cause: dyno/toy.nap sleeps", "80.0", "The mutex profiles were left out",
 			"dyno/toy.slow")
 	}

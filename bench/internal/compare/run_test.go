@@ -9,15 +9,16 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/bench"
 	"dyno/bench/build"
 	"dyno/bench/gate"
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/process"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/paired"
 	"dyno/bench/record"
 	"dyno/bench/stats"
@@ -28,7 +29,7 @@ import (
 
 func TestMain(m *testing.M) {
 	playBroker()
-	labtest.PlayDyno(bench.ServeChild)
+	labtest.PlayDyno(experiments.ServeChild)
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }
 
@@ -149,7 +150,7 @@ func toyResult(t *testing.T, opt *lab.Options, v *conclusion.Verdict) {
 	if info, err := os.Stat(filepath.Join(dir, conclusion.VerdictFile)); err != nil || info.Size() == 0 {
 		t.Errorf("verdict of the result: %v", err)
 	}
-	if page := labtest.DrawnReport(t, dir, ""); !strings.Contains(page, "one block") ||
+	if page := reporttest.DrawnReport(t, dir, ""); !strings.Contains(page, "one block") ||
 		strings.Count(page, `class="mark ring c0"`) != 1 {
 		t.Error("the report does not show the block that was compared")
 	}

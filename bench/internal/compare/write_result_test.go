@@ -8,6 +8,7 @@ import (
 
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/labtest"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/paired"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
@@ -29,7 +30,7 @@ func TestBothPercentileCurves(t *testing.T) {
 		t.Fatal(err)
 	}
 	chart := regexp.MustCompile(`(?s)<figcaption>Response time by percentile.*?</figure>`).
-		FindString(labtest.DrawnReport(t, filepath.Join(opt.Results, v.Result), ""))
+		FindString(reporttest.DrawnReport(t, filepath.Join(opt.Results, v.Result), ""))
 	for _, want := range []string{"mark line c0", "mark line c1", `>base</th>.*"p99">6\.8.*"records">2000<`,
 		`>head</th>.*"p99">41.*"records">2000<`} {
 		if !regexp.MustCompile(want).MatchString(chart) {

@@ -128,6 +128,20 @@ func UnitsOf(names ...string) []record.Unit {
 	return list
 }
 
+// LoadUnits declares the units of the values that are measured on a cluster under load. The values that the load
+// generator measures come first, followed by the values from lab.Window.Values.
+var LoadUnits = UnitsOf(
+	"throughput", "bandwidth", "response_p50", "response_p99", "response_p999", "offered", "acked", "lost",
+	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
+	"broker_cpu", "client_cpu", "objects_per_batch", "wal_bytes", "disk_bytes", "wal_allocated", "broker_rss",
+	"entries_per_proposal", "proposals_per_batch", "polls", "mutex_wait", "broker_cpu_1", "broker_cpu_2",
+	"broker_cpu_3", ValueOther, ValueStolen,
+)
+
+// SustainedUnits declares the units of the values that a lab.Trial reports if Trial.Sustained is set.
+var SustainedUnits = slices.Concat(LoadUnits,
+	UnitsOf(ValueDiskTraffic, ValueDiskWrite, ValueDiskRead, ValueReclaimed, ValueFreed, ValueUnchecked, ValueSteady))
+
 // ColumnsOf returns the table columns of the named quantities. A name may be followed by a colon and a heading or
 // printf format that overrides the default, as in "acked:records".
 func ColumnsOf(names ...string) []Column {

@@ -47,7 +47,7 @@ var acksLosses = []struct {
 
 func buildAcks(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Units = slices.Concat(lab.LoadUnits, []record.Unit{{Name: "errors", Unit: "errors", Better: "lower"}})
+	p.E.Units = slices.Concat(conclusion.LoadUnits, []record.Unit{{Name: "errors", Unit: "errors", Better: "lower"}})
 	p.E.Columns = conclusion.ColumnsOf("throughput", "response_p50", "response_p99", "response_p999", "fsyncs",
 		"broker_cpu", "client_cpu",
 		"acked", "lost", "duplicated", "reordered", "errors")

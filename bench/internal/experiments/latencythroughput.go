@@ -53,7 +53,7 @@ var (
 
 func buildLatency(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewPlan(cfg)
-	p.E.Units = slices.Concat(lab.LoadUnits,
+	p.E.Units = slices.Concat(conclusion.LoadUnits,
 		conclusion.UnitsOf(conclusion.ValueRateLow, conclusion.ValueRateHigh, conclusion.ValueTrials))
 	p.E.Columns = conclusion.ColumnsOf("offered", "throughput:achieved/s", "response_p50", "response_p99",
 		"response_p999", conclusion.ValueRateLow,

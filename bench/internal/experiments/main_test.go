@@ -3,13 +3,13 @@ package experiments_test
 import (
 	"testing"
 
-	"dyno/bench"
+	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/labtest"
 
 	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
-	labtest.PlayDyno(bench.ServeChild)
+	labtest.PlayDyno(experiments.ServeChild)
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }

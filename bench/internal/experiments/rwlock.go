@@ -57,7 +57,7 @@ func buildRwlock(cfg lab.ExperimentConfig) lab.Experiment {
 	p := scenario.NewSlowPlan(cfg)
 	p.E.Config["nodes"], p.E.Config["rf"] = "1 and 3", "1 and 3"
 	p.E.Config["claimed"] = "15.7x: from 1174 to about 18500 records/s"
-	p.E.Units = slices.Concat(lab.LoadUnits, conclusion.UnitsOf("lookup", "lookup_writes"))
+	p.E.Units = slices.Concat(conclusion.LoadUnits, conclusion.UnitsOf("lookup", "lookup_writes"))
 	p.SlowHeadline(scenario.Shape{SizeBytes: 256, Partitions: 1, Clients: 128, Nodes: 1}, rwlockConfigs...)
 	for _, f := range []struct {
 		family string

@@ -14,6 +14,7 @@ import (
 
 	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/report"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/record"
 
 	"github.com/chromedp/cdproto/cdp"
@@ -120,13 +121,13 @@ func pages(t *testing.T) map[string]page {
 		}
 		out[name] = page{path, charts}
 	}
-	path, err := report.Write(labtest.RecordedLoad(t, root))
+	path, err := report.Write(reporttest.RecordedLoad(t, root))
 	draw("load", 7, path, err)
-	path, err = report.Write(labtest.RecordedExperiment(t, root))
+	path, err = report.Write(reporttest.RecordedExperiment(t, root))
 	draw("experiment", 30, path, err)
-	path, err = report.Write(labtest.RecordedComparison(t, root))
+	path, err = report.Write(reporttest.RecordedComparison(t, root))
 	draw("comparison", 4, path, err)
-	path, err = report.Write(labtest.Sustained(t, root))
+	path, err = report.Write(reporttest.Sustained(t, root))
 	draw("sustained", 2, path, err)
 	path, err = report.Write(copyOfUpgrade(t))
 	draw("upgrade", 2, path, err)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/bench/internal/labtest"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/record"
 )
 
@@ -25,9 +25,9 @@ func madeTrends() []*Trend {
 
 func TestIndex(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "results")
-	dir := labtest.RecordedLoad(t, filepath.Dir(root))
+	dir := reporttest.RecordedLoad(t, filepath.Dir(root))
 	broken := filepath.Join(root, "20261128.01-broken")
-	labtest.CopyFile(t, filepath.Join(dir, "detail.json"), filepath.Join(broken, record.RunFile))
+	reporttest.CopyFile(t, filepath.Join(dir, "detail.json"), filepath.Join(broken, record.RunFile))
 	entries, err := record.List(root)
 	if err != nil {
 		t.Fatal(err)

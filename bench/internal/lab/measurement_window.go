@@ -119,16 +119,6 @@ func (w Window) AddCPU(values map[string]float64) {
 	values["client_cpu"] = 1e6 * (w.Last().ClientCPU - w[0].ClientCPU) / w.Records()
 }
 
-// LoadUnits declares the units of the values that are measured on a cluster under load. The values that the load
-// generator measures come first, followed by the values from Window.Values.
-var LoadUnits = conclusion.UnitsOf(
-	"throughput", "bandwidth", "response_p50", "response_p99", "response_p999", "offered", "acked", "lost",
-	"duplicated", "reordered", "corrupted", "fsyncs", "fsync_mean", "entries_per_sync", "records_per_sync",
-	"broker_cpu", "client_cpu", "objects_per_batch", "wal_bytes", "disk_bytes", "wal_allocated", "broker_rss",
-	"entries_per_proposal", "proposals_per_batch", "polls", "mutex_wait", "broker_cpu_1", "broker_cpu_2",
-	"broker_cpu_3", conclusion.ValueOther, conclusion.ValueStolen,
-)
-
 // ratios are the values computed as the increase of one broker counter divided by the increase of another.
 var ratios = []struct {
 	name, of, per string

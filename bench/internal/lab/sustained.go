@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,11 +20,6 @@ const (
 	MetricReclaimed = "dyno_moved_segments_total"
 	MetricFreed     = "dyno_retention_freed_bytes_total"
 )
-
-// SustainedUnits declares the units of the values that a Trial reports if Trial.Sustained is set.
-var SustainedUnits = slices.Concat(LoadUnits, conclusion.UnitsOf(conclusion.ValueDiskTraffic, conclusion.ValueDiskWrite,
-	conclusion.ValueDiskRead, conclusion.ValueReclaimed, conclusion.ValueFreed, conclusion.ValueUnchecked,
-	conclusion.ValueSteady))
 
 // These are the sizes of the file used to measure the disk's raw rate. Only long runs use the larger size.
 const (
@@ -124,7 +118,7 @@ func (w Window) Steady(values map[string]float64) (_ Window, level string) {
 	return w, "but the rate was NOT level (mean records/s: " + strings.Join(phases, ", ") + ")"
 }
 
-// addSustained adds the throughput of each second and the values of SustainedUnits to a repetition.
+// addSustained adds the throughput of each second and the values of conclusion.SustainedUnits to a repetition.
 func (t *Trial) addSustained(rep *record.Repetition, m TrialResult) {
 	if len(m.series) > 0 {
 		rep.Series = map[string][]float64{"throughput": m.series}

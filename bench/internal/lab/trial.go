@@ -35,7 +35,7 @@ type Trial struct {
 	// Overload keeps the result valid if some records could not be sent in time. For an unsent record, a lower bound on
 	// its response time is recorded.
 	Overload bool
-	// Sustained makes the trial also report per-second throughput and the values listed in SustainedUnits.
+	// Sustained makes the trial also report per-second throughput and the values of conclusion.SustainedUnits.
 	Sustained bool
 	// SkipDiskRate saves a few seconds by not measuring the disk's raw rates, even if Sustained is set.
 	SkipDiskRate bool

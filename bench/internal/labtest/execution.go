@@ -4,14 +4,17 @@ import (
 	"encoding/json"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"dyno/bench/internal/benchmark"
+	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/machine"
+	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 )
 
@@ -67,4 +70,21 @@ func (w *WatchWriter) Write(b []byte) (int, error) {
 		w.once.Do(w.Act)
 	}
 	return len(b), nil
+}
+
+// ArmRun returns a run in which all repetitions of a configuration have the given throughput.
+func ArmRun(throughput map[string]float64, params func(name string) map[string]string) *record.Run {
+	run := &record.Run{Units: slices.Concat(conclusion.LoadUnits, conclusion.UnitsOf("lookup"))}
+	for name, v := range throughput {
+		arm := record.Arm{Name: name}
+		if params != nil {
+			arm.Params = params(name)
+		}
+		for i := range scenario.SlowReps {
+			arm.Repetitions = append(arm.Repetitions, record.Repetition{Number: i + 1, Order: i + 1, Status: record.OK,
+				Values: map[string]float64{"throughput": v, "lookup": v, "response_p99": 1e9 / v}})
+		}
+		run.Arms = append(run.Arms, arm)
+	}
+	return run
 }

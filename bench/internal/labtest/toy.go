@@ -18,6 +18,7 @@ import (
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/paired"
 	"dyno/bench/record"
 	"dyno/internal/gittest"
@@ -145,7 +146,7 @@ func (l *ToyBenchmark) once(ctx context.Context, r benchmark.Run,
 	if r.Profile != nil {
 		out.Values = map[string]float64{benchmark.ValueProfiled: cost}
 		for process := range 2 {
-			StoreProfile(l.t, r.Profile.File(r.Dir, process+1),
+			reporttest.StoreProfile(l.t, r.Profile.File(r.Dir, process+1),
 				map[string]int64{"dyno/toy.work": int64(1e9 * noisy(90, 0.01)),
 					"dyno/toy.slow": int64(1e9 * noisy(cost-90, 0.01))})
 		}

@@ -164,7 +164,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Config) (_ *record.Run, err e
 	}
 	s := &search{cfg: &cfg, Trials: &Trials{Plan: plan, Slo: cfg.SLO, Spec: cfg.spec(), Long: cfg.Confirm}}
 	e := &lab.Experiment{Name: conclusion.SearchName, Question: searchQuestion, Expectation: searchExpected,
-		Config: cfg.described(), Units: slices.Concat(lab.LoadUnits, trialUnits),
+		Config: cfg.described(), Units: slices.Concat(conclusion.LoadUnits, trialUnits),
 		DiskNeed: cfg.diskNeed(maxrate.Trial{Rate: cfg.Search.Start})}
 	if len(cfg.Brokers) > 0 {
 		e.Fresh = externalLedgerAge

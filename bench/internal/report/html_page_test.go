@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/report"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/record"
 )
 
@@ -34,14 +34,14 @@ var foreign = regexp.MustCompile(`(?i)<script|\bsrc\s*=|\bhref\s*=\s*"?[^#"]|htt
 func TestSectionsFollowTheResult(t *testing.T) {
 	root := t.TempDir()
 	for _, c := range []struct{ name, dir, want, word string }{
-		{"load", labtest.RecordedLoad(t, root), "load arms price profile measured",
+		{"load", reporttest.RecordedLoad(t, root), "load arms price profile measured",
 			"Response time by percentile, all repetitions combined"},
-		{"experiment", labtest.RecordedExperiment(t, root), "arms scaling price factors measured",
+		{"experiment", reporttest.RecordedExperiment(t, root), "arms scaling price factors measured",
 			"<title>throughput with lock read against none: 1.05x, "},
-		{"comparison", labtest.RecordedComparison(t, root), "comparison where measured",
+		{"comparison", reporttest.RecordedComparison(t, root), "comparison where measured",
 			"Where head takes more CPU time"},
 	} {
-		text := labtest.DrawnReport(t, c.dir, "")
+		text := reporttest.DrawnReport(t, c.dir, "")
 		var ids []string
 		for _, m := range regexp.MustCompile(`<section aria-labelledby="(\w+)">`).FindAllStringSubmatch(text, -1) {
 			ids = append(ids, m[1])
@@ -72,8 +72,8 @@ func TestSectionsFollowTheResult(t *testing.T) {
 }
 
 func TestComparisonSection(t *testing.T) {
-	dir := labtest.RecordedComparison(t, t.TempDir())
-	text := html.UnescapeString(labtest.DrawnReport(t, dir, ""))
+	dir := reporttest.RecordedComparison(t, t.TempDir())
+	text := html.UnescapeString(reporttest.DrawnReport(t, dir, ""))
 	for _, word := range []string{
 		"Yes: CPU to produce 5.8 to 6.31 s per million records", "+5.1 to +11.2 %: worse", "-3.0 to +2.1 %: better",
 		": within its limit", "fails from +2 % if confirmed", "passes within +5 %",
@@ -100,14 +100,14 @@ func TestComparisonSection(t *testing.T) {
 
 func TestAgainst(t *testing.T) {
 	root := t.TempDir()
-	dir := labtest.RecordedLoad(t, root)
+	dir := reporttest.RecordedLoad(t, root)
 	const id = "20261126.02-produce"
 	other := filepath.Join(root, "results", id)
-	labtest.CopyFile(t, filepath.Join(dir, record.RunFile), filepath.Join(other, record.RunFile))
-	labtest.RewriteRun(t, other, func(run *record.Run) {
+	reporttest.CopyFile(t, filepath.Join(dir, record.RunFile), filepath.Join(other, record.RunFile))
+	reporttest.RewriteRun(t, other, func(run *record.Run) {
 		run.ID, run.Config["window_s"], run.Environment.Go.Version = id, 7, "go1.25.0"
 	})
-	text := labtest.DrawnReport(t, dir, other)
+	text := reporttest.DrawnReport(t, dir, other)
 	for _, word := range []string{"Compared with " + id, "Go settings differ", "go1.25.0", "window_s",
 		"Configuration: 12 equal, 1 different"} {
 		if !strings.Contains(text, word) {
@@ -117,9 +117,9 @@ func TestAgainst(t *testing.T) {
 	if strings.Contains(text, "CPU cost per record") {
 		t.Error("the report has a differential flame graph although one profile is missing")
 	}
-	labtest.StoreProfile(t, filepath.Join(root, "profiles", id, report.CpuProfile),
+	reporttest.StoreProfile(t, filepath.Join(root, "profiles", id, report.CpuProfile),
 		map[string]int64{"runtime.goexit;dyno/wal.(*Log).flush;syscall.Syscall6": 9})
-	if text := labtest.DrawnReport(t, dir, other); !strings.Contains(text,
+	if text := reporttest.DrawnReport(t, dir, other); !strings.Contains(text,
 		"CPU cost per record, "+id+" vs. 20261126.01-produce") || !strings.Contains(text, "more3") {
 		t.Error("the report lacks the differential flame graph")
 	}
@@ -134,8 +134,8 @@ var cellNames = regexp.MustCompile(` data-name="[^"]*"`)
 // The report plots the offered rate next to the acknowledged rate, and always states whether there was backpressure.
 // All time axes start with the load, even if the latency log starts later.
 func TestLoadSection(t *testing.T) {
-	dir := labtest.RecordedComparison(t, t.TempDir())
-	labtest.WriteLog(t, filepath.Join(dir, "latency.hlog"), 4)
+	dir := reporttest.RecordedComparison(t, t.TempDir())
+	reporttest.WriteLog(t, filepath.Join(dir, "latency.hlog"), 4)
 	write := func(name, text string) {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -159,7 +159,7 @@ func TestLoadSection(t *testing.T) {
 	} {
 		write("series.jsonl", second+c.more)
 		write("detail.json", `{"config":{"mode":"open","rate":120,"profile":{"arrivals":"`+c.arrivals+`"}}}`)
-		text := cellNames.ReplaceAllString(labtest.DrawnReport(t, dir, ""), "")
+		text := cellNames.ReplaceAllString(reporttest.DrawnReport(t, dir, ""), "")
 		for _, word := range c.words {
 			if !strings.Contains(text, word) {
 				t.Errorf("%s arrivals: the report lacks %q", c.arrivals, word)

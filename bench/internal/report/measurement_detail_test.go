@@ -16,8 +16,8 @@ import (
 	"unicode/utf8"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/report"
+	"dyno/bench/internal/report/reporttest"
 	"dyno/bench/record"
 	"dyno/loadgen"
 
@@ -29,7 +29,7 @@ func oldLoad(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, name := range []string{"load.json", "detail.json", "series.jsonl", "latency.hlog"} {
-		labtest.CopyFile(t, filepath.Join("..", "..", "..", "results", "20261126.01-produce", name),
+		reporttest.CopyFile(t, filepath.Join("..", "..", "..", "results", "20261126.01-produce", name),
 			filepath.Join(dir, name))
 	}
 	return dir
@@ -105,7 +105,7 @@ func benchmarks(t *testing.T, dir string) (list []*benchfmt.Result) {
 func TestOldLoad(t *testing.T) {
 	dir := oldLoad(t)
 	edit(t, dir, "load.json", map[string]any{"msgs_per_s": 1234.5, "added_later": true})
-	page := labtest.DrawnReport(t, dir, "")
+	page := reporttest.DrawnReport(t, dir, "")
 	contains(t, "report.html", page, "Records safe", "What the clients saw", "Latency by percentile", "1,234")
 	if found := foreign.FindString(page); found != "" {
 		t.Errorf("report.html contains %q", found)
@@ -134,7 +134,7 @@ func TestOldLoadWithLostRecords(t *testing.T) {
 		dir := oldLoad(t)
 		edit(t, dir, "detail.json", map[string]any{"config": map[string]any{"acks": acks},
 			"verification": loadgen.Verification{Lost: 3}})
-		contains(t, "report.html", labtest.DrawnReport(t, dir, ""), "Records not safe", "3 lost")
+		contains(t, "report.html", reporttest.DrawnReport(t, dir, ""), "Records not safe", "3 lost")
 		contains(t, "summary.md", read(t, dir, "summary.md"), "dyno load: "+verdict)
 	}
 }
@@ -159,7 +159,7 @@ func TestTwoLoads(t *testing.T) {
 		edit(t, d, "load.json", map[string]any{"msgs_per_s": rate})
 		edit(t, d, "detail.json", map[string]any{"config": map[string]any{"acks": "all", "linger_ns": rate * 1e6}})
 	}
-	contains(t, "report.html", labtest.DrawnReport(t, dir, other), "Two single runs give no verdict", "-10.0 %",
+	contains(t, "report.html", reporttest.DrawnReport(t, dir, other), "Two single runs give no verdict", "-10.0 %",
 		"Settings: 2 equal, 1 different", `"other run">1s<`, `"this run">900ms<`, "acknowledged, this run",
 		"acknowledged, other run", "p99, other run", "response, this run", "response, other run")
 }
@@ -176,7 +176,7 @@ func TestTextOfALoadStaysText(t *testing.T) {
 		t.Fatal(err)
 	}
 	edit(t, dir, "detail.json", map[string]any{"mode": text})
-	labtest.DrawnReport(t, dir, "")
+	reporttest.DrawnReport(t, dir, "")
 	for _, name := range report.LoadFiles[1:] {
 		got := read(t, dir, name)
 		if !utf8.ValidString(got) || strings.ContainsAny(got, "\r\x1b\x00\u0085\u202e") ||
@@ -227,14 +227,16 @@ func dayLong(t *testing.T, dir string, nth int64) {
 func TestDayOfLoad(t *testing.T) { checkDayOfLoad(t, 50) }
 
 func TestLongDayOfLoad(t *testing.T) {
-	labtest.Long(t)
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("takes ten seconds or more: make test-slow runs it")
+	}
 	checkDayOfLoad(t, 1)
 }
 
 func checkDayOfLoad(t *testing.T, nth int64) {
 	dir := oldLoad(t)
 	dayLong(t, dir, nth)
-	page := labtest.DrawnReport(t, dir, "")
+	page := reporttest.DrawnReport(t, dir, "")
 	if len(page) > 300<<10 {
 		t.Errorf("report.html has %d bytes", len(page))
 	}

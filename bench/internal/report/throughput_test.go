@@ -9,13 +9,13 @@ import (
 	"strings"
 	"testing"
 
-	"dyno/bench/internal/labtest"
 	"dyno/bench/internal/report"
+	"dyno/bench/internal/report/reporttest"
 )
 
 func TestThroughputOverTime(t *testing.T) {
-	dir := labtest.Sustained(t, t.TempDir())
-	page := html.UnescapeString(labtest.DrawnReport(t, dir, ""))
+	dir := reporttest.Sustained(t, t.TempDir())
+	page := html.UnescapeString(reporttest.DrawnReport(t, dir, ""))
 	for _, want := range []string{
 		"Three nodes <b>", "in steps of 5 s", "150,000 for dyno, 50,000 for Apache Kafka.", // the median repetition
 		"raw write rate is 600 MB/s. That is 200,000 records/s", "raw disk rate, 600 MB/s",
@@ -33,7 +33,7 @@ func TestThroughputOverTime(t *testing.T) {
 
 func TestStandAloneChart(t *testing.T) {
 	root := t.TempDir()
-	dir, path := labtest.Sustained(t, root), filepath.Join(root, "chart.svg")
+	dir, path := reporttest.Sustained(t, root), filepath.Join(root, "chart.svg")
 	for name, title := range map[string]string{"": "Three nodes <b>", "small": "small"} {
 		if err := report.WriteChart(dir, name, path); err != nil {
 			t.Fatal(err)
@@ -52,7 +52,8 @@ func TestStandAloneChart(t *testing.T) {
 			}
 		}
 	}
-	for want, dir := range map[string]string{"are large, small": dir, "did not record": labtest.RecordedLoad(t, root)} {
+	for want, dir := range map[string]string{"are large, small": dir,
+		"did not record": reporttest.RecordedLoad(t, root)} {
 		err := report.WriteChart(dir, "x", path)
 		if !errors.Is(err, report.ErrNoChart) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -62,7 +63,7 @@ func TestStandAloneChart(t *testing.T) {
 
 func TestChartOfProducePaths(t *testing.T) {
 	root := t.TempDir()
-	dir, path := labtest.RecordedExperiment(t, root), filepath.Join(root, "chart.svg")
+	dir, path := reporttest.RecordedExperiment(t, root), filepath.Join(root, "chart.svg")
 	if err := report.WriteChart(dir, "", path); err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package scenario_test
 import (
 	"testing"
 
-	"dyno/bench"
+	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/labtest"
 
 	"go.uber.org/goleak"
@@ -12,6 +12,6 @@ import (
 // This test binary also runs the tests of the packages lab and process that need labtest. In their own directories,
 // those tests would make go test compile every package between the tested package and labtest a second time.
 func TestMain(m *testing.M) {
-	labtest.PlayDyno(bench.ServeChild)
+	labtest.PlayDyno(experiments.ServeChild)
 	goleak.VerifyTestMain(m, goleak.Cleanup(labtest.RemoveDyno))
 }

@@ -34,7 +34,7 @@ const ManyPartitions = 1000
 // NewPlan returns a plan with the defaults for experiments on clusters.
 func NewPlan(cfg lab.ExperimentConfig) *Plan {
 	p := &Plan{Cfg: cfg, reps: process.DefaultRepetitions, Warmup: 2 * time.Second, window: 5 * time.Second,
-		E: lab.Experiment{Units: lab.LoadUnits, Columns: clusterColumns}}
+		E: lab.Experiment{Units: conclusion.LoadUnits, Columns: clusterColumns}}
 	if cfg.Quick {
 		p.Warmup, p.window, p.probe = 200*time.Millisecond, lab.WindowMin, 200*time.Millisecond
 	}

@@ -1,18 +1,17 @@
-package labtest
+// Package reporttest creates results for tests and renders their reports. It does not import the lab, so the tests of
+// package report build without the lab and the engine.
+package reporttest
 
 import (
 	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"dyno/bench/internal/conclusion"
-	"dyno/bench/internal/lab"
 	"dyno/bench/internal/pproftest"
 	"dyno/bench/internal/report"
-	"dyno/bench/internal/scenario"
 	"dyno/bench/record"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
@@ -52,7 +51,6 @@ func WriteLog(t *testing.T, path string, seconds int) {
 
 // CopyFile copies a file and creates its parent directories. Report tests copy the repository's recorded results, and
 // then add any features that those results lack.
-
 func CopyFile(t *testing.T, from, to string) {
 	t.Helper()
 	raw, err := os.ReadFile(from)
@@ -124,7 +122,7 @@ func RecordedComparison(t *testing.T, root string) string {
 	t.Helper()
 	const id = "20261220.06-compare-micro"
 	dir := recorded(t, root, id, record.RunFile, conclusion.VerdictFile)
-	CopyFile(t, filepath.Join("..", "labtest", "testdata", conclusion.CountersFile),
+	CopyFile(t, filepath.Join("..", "report", "reporttest", "testdata", conclusion.CountersFile),
 		filepath.Join(dir, conclusion.CountersFile))
 	v, err := report.ReadVerdict(dir)
 	if err != nil {
@@ -147,7 +145,7 @@ func Sustained(t *testing.T, root string) string {
 	t.Helper()
 	dir := recorded(t, root, "20261220.02-kafka", record.RunFile)
 	RewriteRun(t, dir, func(run *record.Run) {
-		run.Arms, run.Units, run.Verdict.Targets, run.Verdict.Factors = nil, lab.SustainedUnits, nil, nil
+		run.Arms, run.Units, run.Verdict.Targets, run.Verdict.Factors = nil, conclusion.SustainedUnits, nil, nil
 		run.Config["title_large"] = "Three nodes <b>"
 		for _, c := range []struct {
 			block, size, system string
@@ -203,21 +201,4 @@ func DrawnReport(t *testing.T, dir, other string) string {
 		t.Fatal(err)
 	}
 	return string(raw)
-}
-
-// ArmRun returns a run in which all repetitions of a configuration have the given throughput.
-func ArmRun(throughput map[string]float64, params func(name string) map[string]string) *record.Run {
-	run := &record.Run{Units: slices.Concat(lab.LoadUnits, conclusion.UnitsOf("lookup"))}
-	for name, v := range throughput {
-		arm := record.Arm{Name: name}
-		if params != nil {
-			arm.Params = params(name)
-		}
-		for i := range scenario.SlowReps {
-			arm.Repetitions = append(arm.Repetitions, record.Repetition{Number: i + 1, Order: i + 1, Status: record.OK,
-				Values: map[string]float64{"throughput": v, "lookup": v, "response_p99": 1e9 / v}})
-		}
-		run.Arms = append(run.Arms, arm)
-	}
-	return run
 }
