@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -225,7 +226,7 @@ func (w *writer) write() error {
 func (w *writer) close() error {
 	var first error
 	for _, f := range w.open {
-		first = firstError(first, f.Close())
+		first = cmp.Or(first, f.Close())
 	}
 	w.open = nil
 	return first
@@ -254,13 +255,13 @@ func (l *Log) discard(cause error) error {
 	}
 	err := w.close()
 	for _, f := range slices.Backward(w.created) {
-		err = firstError(err, removePair(l.fs, f.key.path))
+		err = cmp.Or(err, removePair(l.fs, f.key.path))
 	}
 	if len(w.created) > 0 {
-		err = firstError(err, l.fs.SyncDir(l.opt.Dir))
+		err = cmp.Or(err, l.fs.SyncDir(l.opt.Dir))
 	}
 	if tail := l.view.Load().tail(); tail != nil {
-		err = firstError(err, cutFile(l.fs, tail.key.path+idxSuffix, tail.idxBytes),
+		err = cmp.Or(err, cutFile(l.fs, tail.key.path+idxSuffix, tail.idxBytes),
 			cutFile(l.fs, tail.key.path+logSuffix, tail.sum.logBytes))
 	}
 	if err != nil {
@@ -294,7 +295,7 @@ func cutFile(disk vfs.FS, name string, size int64) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = firstError(err, f.Close()) }()
+	defer func() { err = cmp.Or(err, f.Close()) }()
 	if err := f.Truncate(size); err != nil {
 		return err
 	}

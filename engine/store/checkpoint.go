@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -47,7 +48,7 @@ func (l *Log) commit(files []*file, state []byte) error {
 		return l.discard(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
 	}
 	l.w = nil
-	if err = firstError(err, w.close()); err != nil {
+	if err = cmp.Or(err, w.close()); err != nil {
 		return l.fail(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
 	}
 	f := w.f

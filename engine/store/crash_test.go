@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -234,7 +235,7 @@ func staleCheckpoint(seed uint64) error {
 	// The first run syncs the log and record of "one", the log of "two", and then the record of "two". The power is cut
 	// at that last sync, so the frames before the record can be torn.
 	l, err := Open(Options{FS: cut(4), Dir: "p"})
-	if err := firstError(err, l.Append(first), l.Checkpoint([]byte("one")), l.Append(again)); err != nil {
+	if err := cmp.Or(err, l.Append(first), l.Checkpoint([]byte("one")), l.Append(again)); err != nil {
 		return err
 	}
 	if err := l.Checkpoint([]byte("two")); !errors.Is(err, vfs.ErrPowerCut) {
@@ -248,7 +249,7 @@ func staleCheckpoint(seed uint64) error {
 	if l.Last() == next.last().Index {
 		return next.check(l)
 	}
-	if err := firstError(done.check(l), l.Append(again)); err != nil {
+	if err := cmp.Or(done.check(l), l.Append(again)); err != nil {
 		return err
 	}
 	l, err = Open(Options{FS: disk.PowerCut(seed + 1), Dir: "p"})
@@ -409,7 +410,7 @@ func TestLostCheckpoint(t *testing.T) {
 			t.Fatalf("sync %d failed, the files ended at %d: %v", nth, last, err)
 		}
 		left := m.entries[last:]
-		if err := firstError(again.Append(left), again.Checkpoint(m.state)); err != nil {
+		if err := cmp.Or(again.Append(left), again.Checkpoint(m.state)); err != nil {
 			t.Fatalf("sync %d failed, after that: %v", nth, err)
 		}
 		m.staged = 0

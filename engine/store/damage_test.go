@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -22,7 +23,7 @@ func filled(t testing.TB, disk vfs.FS) *model {
 			es = append(es, m.next([]int{1, 1, 2, 0, 3}[i], round == 2 && i == 1, 2, int64(100*round+i), 100+30*i))
 		}
 		m.state = fmt.Appendf(nil, "state %d", round)
-		if err := firstError(l.Append(es), l.Checkpoint(m.state)); err != nil {
+		if err := cmp.Or(l.Append(es), l.Checkpoint(m.state)); err != nil {
 			t.Fatal(err)
 		}
 		m.staged = 0
@@ -80,7 +81,7 @@ func writeAll(t testing.TB, files map[string][]byte) *vfs.Mem {
 			t.Fatal(err)
 		}
 		_, err = f.WriteAt(b, 0)
-		if err := firstError(err, f.Close()); err != nil {
+		if err := cmp.Or(err, f.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -101,7 +101,7 @@ func (s *Shared) Collect(thorough bool) (more bool, err error) {
 	segments := s.log.Shared()
 	c := collection{Shared: s, refs: s.references(), thorough: thorough}
 	c.stats = SharedStats{Discarded: stats.Discarded, Punched: stats.Punched, Packed: stats.Packed}
-	err = firstError(c.discard(segments), c.trim(), c.freeReusable(), c.reportMissing())
+	err = cmp.Or(c.discard(segments), c.trim(), c.freeReusable(), c.reportMissing())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stats, s.changed = c.stats, s.changed || c.more || c.again
@@ -149,7 +149,7 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 				delete(c.trims, seg.Seq)
 				continue
 			}
-			first, c.again = firstError(first, err), true
+			first, c.again = cmp.Or(first, err), true
 		}
 		c.stats.Segments++
 		c.stats.SpaceBytes += seg.Space
@@ -243,7 +243,7 @@ func (c *collection) trim() error {
 			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
 			continue
 		}
-		first = firstError(first, c.trimOne(p, extents[p.Seq]))
+		first = cmp.Or(first, c.trimOne(p, extents[p.Seq]))
 	}
 	return first
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"container/list"
 	"path"
 	"sync"
@@ -75,12 +76,12 @@ func (c *Cache) acquire(key *fileKey) (*handle, error) {
 	}
 	if c.gone(key) { // vfs.RemoveLarge may be truncating the files
 		if _, err := key.fs.Stat(key.path + idxSuffix); err != nil {
-			return nil, firstError(err, log.Close(), idx.Close())
+			return nil, cmp.Or(err, log.Close(), idx.Close())
 		}
 	}
 	h := c.put(&handle{key: key, log: log, idx: idx})
 	if h.log != log { // another reader opened the files first
-		if err := firstError(log.Close(), idx.Close()); err != nil {
+		if err := cmp.Or(log.Close(), idx.Close()); err != nil {
 			c.release(h)
 			return nil, err
 		}
@@ -93,7 +94,7 @@ func (k *fileKey) open() (log, idx vfs.File, err error) {
 		return nil, nil, err
 	}
 	if idx, err = k.fs.Open(k.path + idxSuffix); err != nil {
-		return nil, nil, firstError(err, log.Close())
+		return nil, nil, cmp.Or(err, log.Close())
 	}
 	return log, idx, nil
 }
@@ -237,13 +238,4 @@ func closeAll(hs []*handle) {
 	for _, h := range hs {
 		h.close()
 	}
-}
-
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -108,7 +109,7 @@ func (m *model) check(l *Log) error {
 	if state, err := l.State(); err != nil || !bytes.Equal(state, m.state) {
 		return fmt.Errorf("state %q, want %q: %v", state, m.state, err)
 	}
-	if err := firstError(m.checkEntries(l, 700), m.checkEntries(l, 1<<20)); err != nil {
+	if err := cmp.Or(m.checkEntries(l, 700), m.checkEntries(l, 1<<20)); err != nil {
 		return err
 	}
 	return m.checkOffsets(l)
@@ -150,7 +151,7 @@ func (m *model) batches() (out [][]byte) {
 }
 
 func (m *model) checkOffsets(l *Log) error {
-	return firstError(m.checkOffsetsInto(l, nil), m.checkOffsetsInto(l, dirty))
+	return cmp.Or(m.checkOffsetsInto(l, nil), m.checkOffsetsInto(l, dirty))
 }
 
 // dirty stands for a pool of used buffers.

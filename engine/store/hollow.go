@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -169,7 +170,7 @@ func (l *Log) Repunch() (first error) {
 				return l.punch(f.key.path+logSuffix, holesOf(spans))
 			})
 			f.key.unpunched.Store(err != nil)
-			first = firstError(first, err)
+			first = cmp.Or(first, err)
 		}
 	}
 	return first
@@ -220,7 +221,7 @@ func (w *hollower) writeIndex(files []*file) (err error) {
 	if w.out.idx, err = l.fs.Create(w.name); err != nil {
 		return err
 	}
-	defer func() { err = firstError(err, w.out.idx.Close()) }()
+	defer func() { err = cmp.Or(err, w.out.idx.Close()) }()
 	w.out.idxBuf = appendFrame(nil, kindHead, 0, 0, first.id.body())
 	w.out.startFrame()
 	for _, f := range files {
@@ -368,7 +369,7 @@ func (l *Log) punch(name string, holes []wal.Extent) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = firstError(err, data.Close()) }()
+	defer func() { err = cmp.Or(err, data.Close()) }()
 	for _, hole := range holes {
 		if err := vfs.Erase(data, hole.Pos, hole.Bytes); err != nil {
 			return err
@@ -431,7 +432,7 @@ func (l *Log) readHollowed(name string, f *file) (spans []span, complete bool, e
 	}
 	defer idx.Close()
 	size, err := idx.Size()
-	if err = firstError(err, idx.Datasync()); err != nil {
+	if err = cmp.Or(err, idx.Datasync()); err != nil {
 		return nil, false, err
 	}
 	s := tailScan{file: f, cur: f.sum}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"sort"
@@ -191,7 +192,7 @@ func (l *Log) Remove() error {
 	defer l.mu.Unlock()
 	err := l.close()
 	l.view.Store(&view{})
-	return firstError(err, l.opt.Shared.Remove(l.fs, l.opt.Dir))
+	return cmp.Or(err, l.opt.Shared.Remove(l.fs, l.opt.Dir))
 }
 
 // fail makes the log reject all further writes. After a failure, the disk may hold a newer checkpoint than the one that

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -33,7 +34,7 @@ func TestAppendRefuses(t *testing.T) {
 		disk, m := vfs.NewMem(1), &model{}
 		l := mustOpen(t, disk, 0)
 		e := good(m)
-		if err := firstError(l.Append([]Entry{e}), l.Checkpoint(nil)); err != nil {
+		if err := cmp.Or(l.Append([]Entry{e}), l.Checkpoint(nil)); err != nil {
 			t.Fatal(err)
 		}
 		m.staged = 0
@@ -46,7 +47,7 @@ func TestAppendRefuses(t *testing.T) {
 		if err := m.cutBack(1).check(l); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if err := firstError(l.Append([]Entry{ok}), l.Checkpoint(nil)); err != nil {
+		if err := cmp.Or(l.Append([]Entry{ok}), l.Checkpoint(nil)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := m.cutBack(2).check(l); err != nil {
@@ -71,7 +72,7 @@ func TestDiskFull(t *testing.T) {
 	for range 10 {
 		first = append(first, m.next(1, false, 1, 5, 300))
 	}
-	if err := firstError(l.Append(first), l.Checkpoint([]byte("a"))); err != nil {
+	if err := cmp.Or(l.Append(first), l.Checkpoint([]byte("a"))); err != nil {
 		t.Fatal(err)
 	}
 	m.state, m.staged = []byte("a"), 0
@@ -87,7 +88,7 @@ func TestDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk.SetRoom(1 << 30)
-	if err := firstError(l.Append(second), l.Checkpoint([]byte("b"))); err != nil {
+	if err := cmp.Or(l.Append(second), l.Checkpoint([]byte("b"))); err != nil {
 		t.Fatal(err)
 	}
 	m.state, m.staged = []byte("b"), 0
@@ -261,7 +262,7 @@ func TestReaders(t *testing.T) {
 			es = append(es, m.next([]int{1, 1, 1, 0, 2}[len(es)%5], false, 2, int64(round), 200))
 		}
 		m.entries, m.before = nil, m.last()
-		if err := firstError(l.Append(es), l.Checkpoint(nil)); err != nil {
+		if err := cmp.Or(l.Append(es), l.Checkpoint(nil)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := l.TruncateBefore(max(m.before.End-100, 0)); err != nil {
@@ -323,7 +324,7 @@ func BenchmarkAppendCheckpoint(b *testing.B) {
 			at.Index, at.End = at.Index+1, at.End+16
 		}
 		b.StartTimer()
-		if err := firstError(l.Append(es), l.Checkpoint([]byte("state"))); err != nil {
+		if err := cmp.Or(l.Append(es), l.Checkpoint([]byte("state"))); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 
 	"dyno/engine/ids"
@@ -31,12 +32,8 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.FS == nil {
-		o.FS = vfs.OS()
-	}
-	if o.FileBytes == 0 {
-		o.FileBytes = 128 << 20
-	}
+	o.FS = cmp.Or(o.FS, vfs.OS())
+	o.FileBytes = cmp.Or(o.FileBytes, 128<<20)
 	if o.Cache == nil {
 		o.Cache = NewCache(0)
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path"
@@ -33,7 +34,7 @@ func Rebuild(o Options) (*Log, error) {
 	l := &Log{opt: o, fs: o.FS}
 	l.SetFileLimits(o.FileBytes, o.FileMS)
 	l.view.Store(&view{})
-	if err := firstError(l.makeDir(), l.finishReplacement()); err != nil {
+	if err := cmp.Or(l.makeDir(), l.finishReplacement()); err != nil {
 		return nil, err
 	}
 	if err := l.forEachName(true, l.fs.Remove); err != nil {
@@ -49,13 +50,13 @@ func (l *Log) Replace() error {
 		return err
 	}
 	if mutant.ReplaceUnmarked.On() {
-		return firstError(l.forEachName(false, l.fs.Remove), l.forEachName(true, l.unprefix))
+		return cmp.Or(l.forEachName(false, l.fs.Remove), l.forEachName(true, l.unprefix))
 	}
 	marker, err := l.fs.Create(path.Join(l.opt.Dir, deletingName))
 	if err != nil {
 		return err
 	}
-	return firstError(marker.Close(), l.finishReplacement())
+	return cmp.Or(marker.Close(), l.finishReplacement())
 }
 
 // finishReplacement completes a Replace that has created its marker.

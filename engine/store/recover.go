@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -154,7 +155,7 @@ func (l *Log) readTail(name fileID) (*file, checkpoint, error) {
 	}
 	if end < size {
 		if damage, err := durableBeyond(disk, end, size); err != nil || damage {
-			return nil, checkpoint{}, firstError(err, &CorruptError{File: f.key.path + idxSuffix, Pos: end,
+			return nil, checkpoint{}, cmp.Or[error](err, &CorruptError{File: f.key.path + idxSuffix, Pos: end,
 				What: "frame is invalid, but a later frame shows that it was durable"})
 		}
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -122,7 +123,7 @@ func (l *Log) CheckFiles(shared map[uint64]bool) (suspect []FileInfo, err error)
 	for _, f := range l.view.Load().files {
 		logSize, logErr := l.fs.Stat(f.key.path + logSuffix)
 		idxSize, idxErr := l.fs.Stat(f.key.path + idxSuffix)
-		switch err := firstError(logErr, idxErr); {
+		switch err := cmp.Or(logErr, idxErr); {
 		case l.opt.Cache.gone(f.key):
 			continue
 		case errors.Is(err, fs.ErrNotExist):
@@ -172,10 +173,10 @@ func (l *Log) Repair(copies []Entry) error {
 		var err error
 		for segment, list := range pieces {
 			if segment == 0 {
-				err = firstError(err, overwrite(l.fs, f.key.path+logSuffix, list))
+				err = cmp.Or(err, overwrite(l.fs, f.key.path+logSuffix, list))
 				l.opt.Cache.evictKey(f.key) // the handle may belong to a file that someone has replaced
 			} else {
-				err = firstError(err, l.opt.Shared.log.RestoreShared(segment, list))
+				err = cmp.Or(err, l.opt.Shared.log.RestoreShared(segment, list))
 			}
 		}
 		return err
@@ -188,7 +189,7 @@ func overwrite(disk vfs.FS, name string, pieces []wal.Piece) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = firstError(err, f.Close()) }()
+	defer func() { err = cmp.Or(err, f.Close()) }()
 	for _, p := range pieces {
 		if _, err := f.WriteAt(p.Data, p.Pos); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -25,7 +26,7 @@ func damageEveryBatch(t *testing.T, disk vfs.FS, l *Log) (damaged []ids.LogIndex
 		} else if err == nil {
 			err = f.Truncate(10)
 		}
-		if err = firstError(err, f.Datasync(), f.Close()); err != nil {
+		if err = cmp.Or(err, f.Datasync(), f.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -83,10 +84,10 @@ func rebuild(disk vfs.FS, m *model) (fetched int, err error) {
 		if got, err = Salvage(o, at, m.last().Index+1, 300); len(got.Entries) == 0 {
 			got.Entries, fetched = m.entries[at-1:at], fetched+1
 		}
-		err = firstError(err, l.Append(got.Entries))
+		err = cmp.Or(err, l.Append(got.Entries))
 	}
-	if err = firstError(err, l.Checkpoint(m.state)); err != nil {
-		return 0, firstError(err, l.Close())
+	if err = cmp.Or(err, l.Checkpoint(m.state)); err != nil {
+		return 0, cmp.Or(err, l.Close())
 	}
 	return fetched, l.Replace()
 }
@@ -103,7 +104,7 @@ func TestRebuild(t *testing.T) {
 			disk := writeAll(t, files)
 			b[i] ^= 1
 			fetched, err := rebuild(disk, m)
-			if err = firstError(err, reread(t, disk, m)); err != nil || fetched > 5 {
+			if err = cmp.Or(err, reread(t, disk, m)); err != nil || fetched > 5 {
 				t.Fatalf("%s byte %d: %d entries were fetched: %v", name, i, fetched, err)
 			}
 		}
@@ -156,7 +157,7 @@ func TestAppendDamaged(t *testing.T) {
 	lost, next := m.next(1, false, 2, 500, 100), m.next(1, false, 2, 501, 100)
 	ref := Ref{Base: base, End: base + 2, MaxTimestampMS: batchMS(lost.Data)}
 	ref.Index, ref.Term, ref.Bytes = uint64(lost.Index), uint64(lost.Term), int64(len(lost.Data))
-	if err := firstError(l.AppendDamaged([]Ref{ref}), l.Append([]Entry{next}), l.Checkpoint(m.state)); err != nil {
+	if err := cmp.Or(l.AppendDamaged([]Ref{ref}), l.Append([]Entry{next}), l.Checkpoint(m.state)); err != nil {
 		t.Fatal(err)
 	}
 	m.staged = 0
@@ -164,7 +165,7 @@ func TestAppendDamaged(t *testing.T) {
 	if _, err := l.ReadOffset(base+2, 1, true); err != nil || !errors.Is(lostErr, ErrCorrupt) {
 		t.Errorf("reading the damaged batch: %v; reading the next batch: %v", lostErr, err)
 	}
-	if err := firstError(l.Repair([]Entry{lost}), m.check(l)); err != nil {
+	if err := cmp.Or(l.Repair([]Entry{lost}), m.check(l)); err != nil {
 		t.Error(err)
 	}
 }

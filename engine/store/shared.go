@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -242,7 +243,7 @@ func (r *references) extents(segments map[uint64]bool) (map[uint64][]wal.Extent,
 				})
 			})
 			if !errors.Is(err, ErrCompacted) { // retention just deleted the file, which triggers another Collect
-				first = firstError(first, err)
+				first = cmp.Or(first, err)
 			}
 		}
 	}

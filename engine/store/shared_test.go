@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -146,7 +147,7 @@ func (n *sharedNode) expire(p int, part float64) {
 func (n *sharedNode) collect(thorough bool) (first error) {
 	for range 100 {
 		more, err := n.shared.Collect(thorough)
-		first, thorough = firstError(first, err), false
+		first, thorough = cmp.Or(first, err), false
 		if !more {
 			return first
 		}
