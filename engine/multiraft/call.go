@@ -25,6 +25,20 @@ func (g *Group) Call(ctx context.Context, f func()) error {
 	}
 }
 
+// ask runs f on the group's worker, makes the worker process the replica's output, and returns f's result. It fails
+// with ErrStopped after Close.
+func (g *Group) ask(f func() error) error {
+	result := make(chan error, 1)
+	ok := g.w.box.call(func() {
+		result <- f()
+		g.w.touch(g)
+	})
+	if !ok {
+		return replica.ErrStopped
+	}
+	return <-result
+}
+
 // Lead describes a group as its leader sees it at one point in time, including the progress of each member.
 type Lead struct {
 	Term    ids.Term
@@ -66,4 +80,19 @@ func (m *Manager) Led(ctx context.Context, f func(*Group, Lead)) error {
 		}
 	}
 	return nil
+}
+
+// Lead returns the leader's state, including each member's progress. The result has no members if this replica is not
+// the leader. Unlike Manager.Led, Lead waits only for the group's own worker. It returns the same errors as Call.
+func (g *Group) Lead(ctx context.Context) (Lead, error) {
+	var lead Lead
+	err := g.Call(ctx, func() {
+		if role := g.role.Load(); role.State == replica.Leader {
+			lead = Lead{role.Term, ids.LogIndex(g.commit.Load()), g.rep.Progress(nil)}
+		}
+	})
+	if err != nil {
+		return Lead{}, err // the worker may still write to the lead variable
+	}
+	return lead, nil
 }

@@ -1,6 +1,7 @@
 package multiraft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -106,30 +107,18 @@ func (c *Config) setDefaults() {
 	if c.Listener == nil {
 		c.Listener = events.Discard
 	}
-	if c.Workers == 0 {
-		c.Workers = DefaultWorkers()
-	}
+	c.Workers = cmp.Or(c.Workers, DefaultWorkers())
 	if c.SpareBytes == nil {
 		c.SpareBytes = func() int64 { return 0 }
 	}
 	if c.HeldBytes == nil {
 		c.HeldBytes = func() int64 { return 0 }
 	}
-	if c.ReadAheadBytesMax == 0 {
-		c.ReadAheadBytesMax = aheadBytesMax
-	}
-	if c.Tick == 0 {
-		c.Tick = TickDefault
-	}
-	if c.TailBytes == 0 {
-		c.TailBytes = 64 << 20
-	}
-	if c.MailboxBytesMax == 0 {
-		c.MailboxBytesMax = 64 << 20
-	}
-	if c.EntryBytesMax == 0 {
-		c.EntryBytesMax = 32 << 20
-	}
+	c.ReadAheadBytesMax = cmp.Or(c.ReadAheadBytesMax, aheadBytesMax)
+	c.Tick = cmp.Or(c.Tick, TickDefault)
+	c.TailBytes = cmp.Or(c.TailBytes, 64<<20)
+	c.MailboxBytesMax = cmp.Or(c.MailboxBytesMax, 64<<20)
+	c.EntryBytesMax = cmp.Or(c.EntryBytesMax, 32<<20)
 	if c.Clock == nil {
 		start := time.Now()
 		c.Clock = func() time.Duration { return time.Since(start) }

@@ -244,29 +244,13 @@ func (g *Group) Campaign() {
 // Transfer starts a leadership transfer to another voter and returns once the transfer has started. Poll Status to
 // learn when it is complete. Transfer fails with ErrNotLeader if this replica is not the leader.
 func (g *Group) Transfer(to ids.ReplicaID) error {
-	result := make(chan error, 1)
-	ok := g.w.box.call(func() {
-		result <- g.rep.Transfer(to)
-		g.w.touch(g)
-	})
-	if !ok {
-		return replica.ErrStopped
-	}
-	return <-result
+	return g.ask(func() error { return g.rep.Transfer(to) })
 }
 
 // RequestTransfer asks the leader to transfer leadership to another voter, and returns without waiting for a response.
 // It fails with ErrNotLeader if no leader is known.
 func (g *Group) RequestTransfer(to ids.ReplicaID) error {
-	result := make(chan error, 1)
-	ok := g.w.box.call(func() {
-		result <- g.rep.RequestTransfer(to)
-		g.w.touch(g)
-	})
-	if !ok {
-		return replica.ErrStopped
-	}
-	return <-result
+	return g.ask(func() error { return g.rep.RequestTransfer(to) })
 }
 
 // Status describes the role and log position of this node's replica of a group. Its fields are not read atomically, so

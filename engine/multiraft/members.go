@@ -68,15 +68,7 @@ func (g *Group) ChangeMembers(c Change) error {
 	add(raftpb.ConfChangeAddLearnerNode, c.Learn)
 	add(raftpb.ConfChangeAddNode, c.Vote)
 	add(raftpb.ConfChangeRemoveNode, c.Remove)
-	result := make(chan error, 1)
-	ok := g.w.box.call(func() {
-		result <- g.rep.ChangeMembers(cc)
-		g.w.touch(g)
-	})
-	if !ok {
-		return replica.ErrStopped
-	}
-	return <-result
+	return g.ask(func() error { return g.rep.ChangeMembers(cc) })
 }
 
 // ReadChange decodes the membership change in a log entry with the given type and data (see wal.Record). ok is false if

@@ -2,6 +2,8 @@ package multiraft
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -222,9 +224,5 @@ func (l *MemoryLog) Info(stream uint64) (wal.Info, bool) {
 func (l *MemoryLog) Streams() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var list []uint64
-	for id := range l.streams {
-		list = append(list, id)
-	}
-	return list
+	return slices.Collect(maps.Keys(l.streams))
 }
