@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -185,34 +186,30 @@ const NoLimit = -1
 
 func (c *Config) setDefaults() {
 	if len(c.Listeners) == 0 {
-		orDefault(&c.KafkaAddr, "127.0.0.1:9092")
+		c.KafkaAddr = cmp.Or(c.KafkaAddr, "127.0.0.1:9092")
 	}
-	orDefault(&c.RaftAddr, "127.0.0.1:9192")
-	orDefault(&c.AdminAddr, "127.0.0.1:9292")
-	orDefault(&c.PeerTransport, TransportTCP)
-	orDefault(&c.Gossip.ProbeInterval, time.Duration(c.Timeouts.scale())*time.Second)
-	orDefault(&c.Gossip.NewsInterval, 500*time.Millisecond)
-	orDefault(&c.WAL.SegmentBytes, segmentBytesDefault)
-	orDefault(&c.WAL.BudgetBytes, budgetBytesDefault)
-	orDefault(&c.WAL.SpareSegments, 2)
-	orDefault(&c.WAL.MoveEvery, 100*time.Millisecond)
-	orDefault(&c.Limits.MemoryBytes, debug.SetMemoryLimit(-1))
+	c.RaftAddr = cmp.Or(c.RaftAddr, "127.0.0.1:9192")
+	c.AdminAddr = cmp.Or(c.AdminAddr, "127.0.0.1:9292")
+	c.PeerTransport = cmp.Or(c.PeerTransport, TransportTCP)
+	c.Gossip.ProbeInterval = cmp.Or(c.Gossip.ProbeInterval, time.Duration(c.Timeouts.scale())*time.Second)
+	c.Gossip.NewsInterval = cmp.Or(c.Gossip.NewsInterval, 500*time.Millisecond)
+	c.WAL.SegmentBytes = cmp.Or(c.WAL.SegmentBytes, segmentBytesDefault)
+	c.WAL.BudgetBytes = cmp.Or(c.WAL.BudgetBytes, budgetBytesDefault)
+	c.WAL.SpareSegments = cmp.Or(c.WAL.SpareSegments, 2)
+	c.WAL.MoveEvery = cmp.Or(c.WAL.MoveEvery, 100*time.Millisecond)
+	c.Limits.MemoryBytes = cmp.Or(c.Limits.MemoryBytes, debug.SetMemoryLimit(-1))
 	memory := c.memory()
-	orDefault(&c.WAL.TailBytes, memory.tail)
-	orDefault(&c.Limits.RequestBytesMax, memory.kafka.FrameBytesMax)
-	orDefault(&c.Limits.ConnectionsMax, memory.kafka.ConnectionsMax)
-	orDefault(&c.Limits.RetentionEvery, 30*time.Second)
-	orDefault(&c.Limits.EraseWithin, 24*time.Hour)
-	orDefault(&c.Limits.CatchUpBytesPerSecond, 256<<20)
-	orDefault(&c.Scrub.BytesPerSecond, 4<<20)
-	orDefault(&c.Scrub.Every, time.Hour)
+	c.WAL.TailBytes = cmp.Or(c.WAL.TailBytes, memory.tail)
+	c.Limits.RequestBytesMax = cmp.Or(c.Limits.RequestBytesMax, memory.kafka.FrameBytesMax)
+	c.Limits.ConnectionsMax = cmp.Or(c.Limits.ConnectionsMax, memory.kafka.ConnectionsMax)
+	c.Limits.RetentionEvery = cmp.Or(c.Limits.RetentionEvery, 30*time.Second)
+	c.Limits.EraseWithin = cmp.Or(c.Limits.EraseWithin, 24*time.Hour)
+	c.Limits.CatchUpBytesPerSecond = cmp.Or(c.Limits.CatchUpBytesPerSecond, 256<<20)
+	c.Scrub.BytesPerSecond = cmp.Or(c.Scrub.BytesPerSecond, 4<<20)
+	c.Scrub.Every = cmp.Or(c.Scrub.Every, time.Hour)
 	c.saturate()
-	if c.FS == nil {
-		c.FS = vfs.OS()
-	}
-	if c.Log == nil {
-		c.Log = slog.Default()
-	}
+	c.FS = cmp.Or(c.FS, vfs.OS())
+	c.Log = cmp.Or(c.Log, slog.Default())
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -225,13 +222,6 @@ func (c *Config) setDefaults() {
 }
 
 func (c *Config) memory() memoryBudgets { return divideMemory(c.Limits.MemoryBytes) }
-
-func orDefault[T comparable](p *T, v T) {
-	var zero T
-	if *p == zero {
-		*p = v
-	}
-}
 
 func (c *Config) validate() error {
 	if c.DataDir == "" {

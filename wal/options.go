@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -22,36 +23,20 @@ const (
 )
 
 func (o *Options) setDefaults() {
-	if o.FS == nil {
-		o.FS = vfs.OS()
-	}
-	def(&o.SegmentBytes, 64<<20)
-	def(&o.QueueBytesMax, min(64<<20, o.SegmentBytes/2))
-	def(&o.WriteBytesMax, 12<<20)
-	def(&o.HeadsBytesMax, 128<<20)
-	if o.SpareSegments == 0 {
-		o.SpareSegments = 2
-	}
-	if o.RecycleMax == 0 {
-		o.RecycleMax = 4
-	}
-	if o.confirmAfter == 0 {
-		o.confirmAfter = 2 * time.Millisecond
-	}
-	if o.overlapBytesMin == 0 {
-		o.overlapBytesMin = overlapBytesMin
-	}
+	o.FS = cmp.Or(o.FS, vfs.OS())
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, 64<<20)
+	o.QueueBytesMax = cmp.Or(o.QueueBytesMax, min(64<<20, o.SegmentBytes/2))
+	o.WriteBytesMax = cmp.Or(o.WriteBytesMax, 12<<20)
+	o.HeadsBytesMax = cmp.Or(o.HeadsBytesMax, 128<<20)
+	o.SpareSegments = cmp.Or(o.SpareSegments, 2)
+	o.RecycleMax = cmp.Or(o.RecycleMax, 4)
+	o.confirmAfter = cmp.Or(o.confirmAfter, 2*time.Millisecond)
+	o.overlapBytesMin = cmp.Or(o.overlapBytesMin, overlapBytesMin)
 	if o.Notice == nil {
 		o.Notice = func(Notice) {}
 	}
 	if o.Progress == nil {
 		o.Progress = func(int64, int64) {}
-	}
-}
-
-func def(v *int64, d int64) {
-	if *v == 0 {
-		*v = d
 	}
 }
 

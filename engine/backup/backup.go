@@ -57,9 +57,7 @@ func (s *Source) selects(topic string) bool {
 // It returns the manifest and the number of bytes stored by this call. It fails with ErrUsage, ErrDamaged, or an error
 // from the cluster or the backup location.
 func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64, err error) {
-	if src.ObjectBytes == 0 {
-		src.ObjectBytes = 32 << 20
-	}
+	src.ObjectBytes = cmp.Or(src.ObjectBytes, 32<<20)
 	src.RetryTimeout = cmp.Or(src.RetryTimeout, defaultRetryTimeout)
 	list, err := listObjects(ctx, to)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -64,9 +65,7 @@ func connect(ctx context.Context, opts []kgo.Opt, retryTimeout time.Duration) (*
 		cl.Close()
 		return nil, all, fmt.Errorf("cannot reach the cluster: %w", err)
 	}
-	for name, t := range all.Topics {
-		c.topics[name] = t
-	}
+	maps.Copy(c.topics, all.Topics)
 	return c, all, nil
 }
 
@@ -130,8 +129,7 @@ func (c *cluster) retry(ctx context.Context, work func() error) error {
 
 // isRetriable reports whether err may be transient.
 func isRetriable(err error) bool {
-	var answered *kerr.Error
-	if errors.As(err, &answered) {
+	if answered, ok := errors.AsType[*kerr.Error](err); ok {
 		return answered.Retriable
 	}
 	return !errors.Is(err, context.Canceled)

@@ -404,10 +404,7 @@ func (r *restoreJob) alter(ctx context.Context, topic string, ops []kadm.AlterCo
 		return err
 	}
 	one, err := all.On(topic, nil)
-	if err == nil {
-		err = one.Err
-	}
-	return err
+	return cmp.Or(err, one.Err)
 }
 
 const (

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -220,11 +221,7 @@ func (s *Shard) rebalance(g *group, now time.Time) {
 // startGeneration starts the next generation with the members that have joined. Static members that have not joined
 // stay in the group until their sessions expire.
 func (s *Shard) startGeneration(g *group, now time.Time) {
-	for id, m := range g.members {
-		if m.joining == nil && m.instance == nil {
-			delete(g.members, id)
-		}
-	}
+	maps.DeleteFunc(g.members, func(_ string, m *member) bool { return m.joining == nil && m.instance == nil })
 	if len(g.members) == 0 {
 		s.makeEmpty(g)
 		return

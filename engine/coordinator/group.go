@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -249,12 +250,7 @@ func (g *group) rebalanceTimeout() (most time.Duration) {
 
 // byID returns the members sorted by id.
 func (g *group) byID() []*member {
-	list := make([]*member, 0, len(g.members))
-	for _, m := range g.members {
-		list = append(list, m)
-	}
-	slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.id, b.id) })
-	return list
+	return slices.SortedFunc(maps.Values(g.members), func(a, b *member) int { return strings.Compare(a.id, b.id) })
 }
 
 // waitsForSync reports whether the group still expects a SyncGroup request from any member in this generation.

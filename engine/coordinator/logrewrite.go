@@ -1,8 +1,10 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -78,10 +80,7 @@ func (s *Shard) rewrite(ctx context.Context, names []string) (at ids.Offset, lef
 	r := &rewriter{s: s, w: newBatch(s.cfg.NowMS()), written: make(chan error, 1)}
 	if names == nil {
 		s.written = 0
-		for name := range s.groups {
-			names = append(names, name)
-		}
-		slices.Sort(names)
+		names = slices.Sorted(maps.Keys(s.groups))
 		r.add(groupKey(""), nil) // a no-op record provides an offset for the truncation even if there are no groups
 		for key, value := range s.foreign {
 			r.add([]byte(key), value)
@@ -143,9 +142,7 @@ func (r *rewriter) flush() {
 // end counts a completed append. It is called once per batch, and once more after Shard.rewrite has added all records.
 // The last call sends the first error, or nil, to r.written.
 func (r *rewriter) end(err error) {
-	if r.err == nil {
-		r.err = err
-	}
+	r.err = cmp.Or(r.err, err)
 	r.ended++
 	if r.ended == r.batches+1 {
 		r.written <- r.err

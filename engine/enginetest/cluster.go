@@ -1,6 +1,7 @@
 package enginetest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -56,26 +57,18 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	def(&c.Nodes, 3)
-	def(&c.Partitions, 1)
-	def(&c.Replicas, min(3, c.Nodes))
-	def(&c.SegmentBytes, 256<<10)
-	def(&c.TailBytes, 32<<10)
-	def(&c.FileBytes, 1<<10)
-	if c.Lag == 0 {
-		c.Lag = 16
-	}
-	def(&c.Replica.ElectionTicks, 10)
-	def(&c.Replica.HeartbeatTicks, 2)
-	def(&c.Replica.SnapshotTicks, 50)
-	def(&c.Replica.MessageBytesMax, 8<<10)
-	def(&c.Replica.InflightBytesMax, 16<<10)
-}
-
-func def[T int | int64](p *T, value T) {
-	if *p == 0 {
-		*p = value
-	}
+	c.Nodes = cmp.Or(c.Nodes, 3)
+	c.Partitions = cmp.Or(c.Partitions, 1)
+	c.Replicas = cmp.Or(c.Replicas, min(3, c.Nodes))
+	c.SegmentBytes = cmp.Or(c.SegmentBytes, 256<<10)
+	c.TailBytes = cmp.Or(c.TailBytes, 32<<10)
+	c.FileBytes = cmp.Or(c.FileBytes, 1<<10)
+	c.Lag = cmp.Or(c.Lag, 16)
+	c.Replica.ElectionTicks = cmp.Or(c.Replica.ElectionTicks, 10)
+	c.Replica.HeartbeatTicks = cmp.Or(c.Replica.HeartbeatTicks, 2)
+	c.Replica.SnapshotTicks = cmp.Or(c.Replica.SnapshotTicks, 50)
+	c.Replica.MessageBytesMax = cmp.Or(c.Replica.MessageBytesMax, 8<<10)
+	c.Replica.InflightBytesMax = cmp.Or(c.Replica.InflightBytesMax, 16<<10)
 }
 
 // Cluster consists of the nodes, the network between them, and the invariant checker. Its methods and those of its

@@ -2,6 +2,7 @@ package enginetest
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -146,11 +147,11 @@ func Simulate(cfg SimConfig) *SimResult {
 	if cfg.Files && cfg.Sharing == ShareBySeed {
 		cfg.Sharing = ShareAlways + Sharing(rng.IntN(3))
 	}
-	def(&cfg.Nodes, 3)
-	def(&cfg.Partitions, 4)
-	def(&cfg.SegmentBytes, 64<<10)
-	def(&cfg.Operations, 2000)
-	def(&cfg.Faults, 20)
+	cfg.Nodes = cmp.Or(cfg.Nodes, 3)
+	cfg.Partitions = cmp.Or(cfg.Partitions, 4)
+	cfg.SegmentBytes = cmp.Or(cfg.SegmentBytes, 64<<10)
+	cfg.Operations = cmp.Or(cfg.Operations, 2000)
+	cfg.Faults = cmp.Or(cfg.Faults, 20)
 	s := &Sim{cfg: cfg, rng: rng, moves: cfg.Moves && cfg.Nodes > 1}
 	s.res.Faults = map[string]int{}
 	s.faultRate = 2 + s.rng.IntN(7)

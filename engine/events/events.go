@@ -114,25 +114,33 @@ type MemberChanged struct {
 	Peer  string // address on which the node accepts connections from other nodes
 }
 
+// ReplicaRolledBack is emitted when a leader shows that a replica lacks entries that the replica has acknowledged. The
+// replica keeps running, and receives the entries again.
+type ReplicaRolledBack struct {
+	Group   ids.GroupID
+	Replica ids.ReplicaID
+}
+
 // DrainPhase is emitted when a graceful shutdown enters a new phase.
 type DrainPhase struct {
 	Phase string // "fence", "wait", "transfer", "leave", "linger"
 	Left  int    // number of Raft groups that remain to be handled
 }
 
-func (BecameLeader) Name() string    { return "became_leader" }
-func (BecameFollower) Name() string  { return "became_follower" }
-func (LeaderChanged) Name() string   { return "leader_changed" }
-func (ISRChanged) Name() string      { return "isr_changed" }
-func (ReplicaDamaged) Name() string  { return "replica_damaged" }
-func (NodeSilent) Name() string      { return "node_silent" }
-func (NodeHeard) Name() string       { return "node_heard" }
-func (SyncStalled) Name() string     { return "sync_stalled" }
-func (Muted) Name() string           { return "muted" }
-func (LogFailed) Name() string       { return "log_failed" }
-func (DiskFull) Name() string        { return "disk_full" }
-func (DiskRoom) Name() string        { return "disk_room" }
-func (SnapshotSent) Name() string    { return "snapshot_sent" }
-func (SnapshotApplied) Name() string { return "snapshot_applied" }
-func (MemberChanged) Name() string   { return "member_changed" }
-func (DrainPhase) Name() string      { return "drain_phase" }
+func (BecameLeader) Name() string      { return "became_leader" }
+func (BecameFollower) Name() string    { return "became_follower" }
+func (LeaderChanged) Name() string     { return "leader_changed" }
+func (ISRChanged) Name() string        { return "isr_changed" }
+func (ReplicaDamaged) Name() string    { return "replica_damaged" }
+func (NodeSilent) Name() string        { return "node_silent" }
+func (NodeHeard) Name() string         { return "node_heard" }
+func (SyncStalled) Name() string       { return "sync_stalled" }
+func (Muted) Name() string             { return "muted" }
+func (LogFailed) Name() string         { return "log_failed" }
+func (DiskFull) Name() string          { return "disk_full" }
+func (DiskRoom) Name() string          { return "disk_room" }
+func (SnapshotSent) Name() string      { return "snapshot_sent" }
+func (SnapshotApplied) Name() string   { return "snapshot_applied" }
+func (MemberChanged) Name() string     { return "member_changed" }
+func (DrainPhase) Name() string        { return "drain_phase" }
+func (ReplicaRolledBack) Name() string { return "replica_rolled_back" }

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -66,23 +67,16 @@ const (
 )
 
 func (c *Config) setDefaults() {
-	setDefault(&c.ProbeInterval, time.Second)
-	setDefault(&c.NewsInterval, 500*time.Millisecond)
-	setDefault(&c.MembersMax, 1024)
-	setDefault(&c.ConnectionsMax, 256)
-	setDefault(&c.Log, slog.Default())
+	c.ProbeInterval = cmp.Or(c.ProbeInterval, time.Second)
+	c.NewsInterval = cmp.Or(c.NewsInterval, 500*time.Millisecond)
+	c.MembersMax = cmp.Or(c.MembersMax, 1024)
+	c.ConnectionsMax = cmp.Or(c.ConnectionsMax, 256)
+	c.Log = cmp.Or(c.Log, slog.Default())
 	if c.Load == nil {
 		c.Load = func() Load { return Load{} }
 	}
 	if c.Changed == nil {
 		c.Changed = func(Member) {}
-	}
-}
-
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
 	}
 }
 

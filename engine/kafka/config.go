@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -95,40 +96,33 @@ type Config struct {
 var ErrConfig = errors.New("invalid kafka server config")
 
 func (c *Config) setDefaults() {
-	def(&c.FrameBytesMax, 100<<20)
-	def(&c.PlainFrameBytesMax, min(2<<20, c.FrameBytesMax))
-	def(&c.SlabBytes, 256<<10)
-	def(&c.RequestPartitionsMax, 50_000)
-	def(&c.FetchBytesMax, 55<<20)
-	def(&c.FetchBrokerBytesMax, 1<<30)
-	def(&c.InflightMax, 256)
-	def(&c.InflightBytesMax, 64<<20)
-	def(&c.BrokerBytesMax, 1<<30)
-	def(&c.PartialBytesMax, max(c.BrokerBytesMax/2, 1))
-	def(&c.Acks0BytesMax, 16<<20)
-	def(&c.ConnectionsMax, 10_000)
-	def(&c.IdleTimeout, 10*time.Minute)
-	def(&c.FrameTimeout, 30*time.Second)
-	def(&c.WriteTimeout, 30*time.Second)
-	def(&c.StallTimeout, 2*time.Second)
-	def(&c.DecodersMax, runtime.GOMAXPROCS(0))
-	def(&c.RequestTimeout, 30*time.Second)
-	def(&c.TimeoutMax, 5*time.Minute)
-	def(&c.DrainTimeout, 5*time.Second)
-	def(&c.LoginTimeout, min(10*time.Second, c.FrameTimeout))
+	c.FrameBytesMax = cmp.Or(c.FrameBytesMax, 100<<20)
+	c.PlainFrameBytesMax = cmp.Or(c.PlainFrameBytesMax, min(2<<20, c.FrameBytesMax))
+	c.SlabBytes = cmp.Or(c.SlabBytes, 256<<10)
+	c.RequestPartitionsMax = cmp.Or(c.RequestPartitionsMax, 50_000)
+	c.FetchBytesMax = cmp.Or(c.FetchBytesMax, 55<<20)
+	c.FetchBrokerBytesMax = cmp.Or(c.FetchBrokerBytesMax, 1<<30)
+	c.InflightMax = cmp.Or(c.InflightMax, 256)
+	c.InflightBytesMax = cmp.Or(c.InflightBytesMax, 64<<20)
+	c.BrokerBytesMax = cmp.Or(c.BrokerBytesMax, 1<<30)
+	c.PartialBytesMax = cmp.Or(c.PartialBytesMax, max(c.BrokerBytesMax/2, 1))
+	c.Acks0BytesMax = cmp.Or(c.Acks0BytesMax, 16<<20)
+	c.ConnectionsMax = cmp.Or(c.ConnectionsMax, 10_000)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, 10*time.Minute)
+	c.FrameTimeout = cmp.Or(c.FrameTimeout, 30*time.Second)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, 30*time.Second)
+	c.StallTimeout = cmp.Or(c.StallTimeout, 2*time.Second)
+	c.DecodersMax = cmp.Or(c.DecodersMax, runtime.GOMAXPROCS(0))
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, 30*time.Second)
+	c.TimeoutMax = cmp.Or(c.TimeoutMax, 5*time.Minute)
+	c.DrainTimeout = cmp.Or(c.DrainTimeout, 5*time.Second)
+	c.LoginTimeout = cmp.Or(c.LoginTimeout, min(10*time.Second, c.FrameTimeout))
 	c.Endpoints = slices.Clone(c.Endpoints)
 	if c.Listener != nil {
 		c.Endpoints = slices.Insert(c.Endpoints, 0, Endpoint{Name: DefaultListener, Listener: c.Listener, TLS: c.TLS})
 	}
 	if c.NowMS == nil {
 		c.NowMS = func() int64 { return time.Now().UnixMilli() }
-	}
-}
-
-func def[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
 	}
 }
 

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"sync"
@@ -43,16 +44,12 @@ func takeWriter(codec Codec, level int) (w any, pool *sync.Pool) {
 	var err error
 	switch codec {
 	case CodecGzip:
-		if r == 0 {
-			r = gzip.DefaultCompression
-		}
+		r = cmp.Or(r, gzip.DefaultCompression)
 		w, err = gzip.NewWriterLevel(io.Discard, r)
 	case CodecLZ4:
 		w, err = newLZ4Writer(r)
 	case CodecZstd:
-		if r == 0 {
-			r = int(zstd.SpeedDefault)
-		}
+		r = cmp.Or(r, int(zstd.SpeedDefault))
 		w, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.EncoderLevel(r)), zstd.WithEncoderConcurrency(1),
 			zstd.WithWindowSize(2<<20))
 	}

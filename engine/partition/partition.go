@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"sync"
@@ -67,18 +68,10 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	if c.ProducersMax == 0 {
-		c.ProducersMax = 16384
-	}
-	if c.ProducerExpiryMS == 0 {
-		c.ProducerExpiryMS = 24 * 60 * 60 * 1000
-	}
-	if c.ParkedMax == 0 {
-		c.ParkedMax = 1024
-	}
-	if c.AbortedPerList == 0 {
-		c.AbortedPerList = abortedPerList
-	}
+	c.ProducersMax = cmp.Or(c.ProducersMax, 16384)
+	c.ProducerExpiryMS = cmp.Or(c.ProducerExpiryMS, 24*60*60*1000)
+	c.ParkedMax = cmp.Or(c.ParkedMax, 1024)
+	c.AbortedPerList = cmp.Or(c.AbortedPerList, abortedPerList)
 	if c.Budget == nil {
 		c.Budget = NewProducerBudget(math.MaxInt64)
 	}

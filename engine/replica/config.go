@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -88,22 +89,16 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	def(&c.ElectionTicks, 30)
-	def(&c.HeartbeatTicks, 5)
-	def(&c.MessageBytesMax, 256<<10)
-	def(&c.InflightMessagesMax, 256)
-	def(&c.InflightBytesMax, 8<<20)
-	def(&c.UncommittedBytesMax, 32<<20)
-	def(&c.ApplyBytesMax, 4<<20)
-	def(&c.QueueBytesMax, 32<<20)
-	def(&c.ReadsMax, 10_000)
-	def(&c.SnapshotTicks, 100)
-}
-
-func def[T int | int64](p *T, value T) {
-	if *p == 0 {
-		*p = value
-	}
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, 30)
+	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 5)
+	c.MessageBytesMax = cmp.Or(c.MessageBytesMax, 256<<10)
+	c.InflightMessagesMax = cmp.Or(c.InflightMessagesMax, 256)
+	c.InflightBytesMax = cmp.Or(c.InflightBytesMax, 8<<20)
+	c.UncommittedBytesMax = cmp.Or(c.UncommittedBytesMax, 32<<20)
+	c.ApplyBytesMax = cmp.Or(c.ApplyBytesMax, 4<<20)
+	c.QueueBytesMax = cmp.Or(c.QueueBytesMax, 32<<20)
+	c.ReadsMax = cmp.Or(c.ReadsMax, 10_000)
+	c.SnapshotTicks = cmp.Or(c.SnapshotTicks, 100)
 }
 
 func (c *Config) validate() error {

@@ -117,8 +117,7 @@ func (p *Process) Stop(grace time.Duration) error {
 	if !p.signalAndWait(syscall.SIGTERM, grace) {
 		return fmt.Errorf("%s did not stop within %v and was killed", p.Name, grace)
 	}
-	var exit *exec.ExitError
-	if errors.As(p.Err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](p.Err); ok {
 		if st, ok := exit.Sys().(syscall.WaitStatus); ok && st.Signaled() && st.Signal() == syscall.SIGTERM {
 			return nil
 		}

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"io"
 	"math/rand/v2"
 	"sync"
@@ -313,9 +314,7 @@ func (x *faultyFile) write(bufs [][]byte, off int64, call func() (int64, error))
 	}
 	fault := x.f.nextFault(OpWrite, x.name, off, total)
 	if fault.Short > 0 && fault.Short < total {
-		if fault.Err == nil {
-			fault.Err = io.ErrShortWrite
-		}
+		fault.Err = cmp.Or(fault.Err, io.ErrShortWrite)
 		n, err := x.inner.Writev(cut(bufs, fault.Short), off)
 		if err == nil {
 			err = memErr("write", x.name, fault.Err)

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"io/fs"
@@ -326,10 +327,7 @@ func (m *Mem) SyncDir(dir string) error {
 }
 
 func (op nameOp) name() string {
-	if op.add != "" {
-		return op.add
-	}
-	return op.del
+	return cmp.Or(op.add, op.del)
 }
 
 func (op nameOp) apply(names map[string]*memInode) {
@@ -401,12 +399,7 @@ func (m *Mem) Tree() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var b strings.Builder
-	names := make([]string, 0, len(m.now))
-	for name := range m.now {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range sortedNames(m.now) {
 		if n := m.now[name]; !n.dir {
 			fmt.Fprintf(&b, "%s %d\n", name, n.size)
 		}

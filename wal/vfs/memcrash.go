@@ -53,9 +53,7 @@ func (m *Mem) crash(seed uint64) *Mem {
 	c := NewMem(rng.Uint64())
 	c.room = m.room
 	names := make(map[string]*memInode, len(m.synced))
-	for name, n := range m.synced {
-		names[name] = n
-	}
+	maps.Copy(names, m.synced)
 	p := chance(rng)
 	for _, op := range m.ops {
 		if rng.Float64() < p {
@@ -104,7 +102,7 @@ func (n *memInode) crash(rng *rand.Rand) *memInode {
 	count := int((c.size + pageBytes - 1) / pageBytes)
 	c.pages = make([]*memPage, count)
 	copy(c.pages, n.syncedPages)
-	for _, i := range sortedPages(n.dirty) {
+	for _, i := range slices.Sorted(maps.Keys(n.dirty)) { // in a fixed order, like sortedNames
 		if pg := n.tear(i, p, rng); i < count {
 			c.pages[i] = pg
 		}
@@ -143,11 +141,7 @@ func (n *memInode) tear(i int, p float64, rng *rand.Rand) *memPage {
 	return out
 }
 
-// sortedNames and sortedPages give a fixed iteration order, so that a seed always produces the same disk.
+// sortedNames gives a fixed iteration order, so that a seed always produces the same disk.
 func sortedNames(names map[string]*memInode) []string {
 	return slices.Sorted(maps.Keys(names))
-}
-
-func sortedPages(pages map[int][]*memPage) []int {
-	return slices.Sorted(maps.Keys(pages))
 }

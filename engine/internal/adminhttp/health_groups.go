@@ -94,10 +94,7 @@ func compareLags(x, y GroupHealth) int {
 	if order := cmp.Or(min(len(y.Stuck), 1)-min(len(x.Stuck), 1), cmp.Compare(y.Lag, x.Lag)); order != 0 {
 		return order
 	}
-	if x.Name != y.Name {
-		return cmp.Compare(x.Name, y.Name)
-	}
-	return cmp.Compare(x.Topic, y.Topic)
+	return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.Topic, y.Topic))
 }
 
 // ends collects what the leaders have reported about their partitions.

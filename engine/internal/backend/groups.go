@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -143,11 +144,20 @@ func (g *Groups) Stats() coordinator.Stats {
 }
 
 // Positions returns the committed offsets of the groups that this node coordinates.
-func (g *Groups) Positions() (list []coordinator.Position) {
+func (g *Groups) Positions() []coordinator.Position { return slices.Collect(g.EachPosition) }
+
+// EachPosition yields the result of Positions, but holds the positions of only one shard at a time. The positions of
+// a group are adjacent.
+func (g *Groups) EachPosition(yield func(coordinator.Position) bool) {
+	var list []coordinator.Position
 	for _, s := range g.opened() {
-		list = append(list, s.Positions()...)
+		list = s.AppendPositions(list[:0])
+		for _, p := range list {
+			if !yield(p) {
+				return
+			}
+		}
 	}
-	return list
 }
 
 // visible reports whether a member of a consumer group may describe a topic. A member has no user if its last heartbeat

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -280,10 +281,7 @@ func (m *Manager) Get(g ids.GroupID) *Replica {
 // All returns all replicas, including the replicas that are being removed, sorted by Raft group id.
 func (m *Manager) All() []*Replica {
 	m.mu.Lock()
-	list := make([]*Replica, 0, len(m.byGroup))
-	for _, r := range m.byGroup {
-		list = append(list, r)
-	}
+	list := slices.AppendSeq(make([]*Replica, 0, len(m.byGroup)), maps.Values(m.byGroup))
 	m.mu.Unlock()
 	slices.SortFunc(list, func(a, b *Replica) int { return cmp.Compare(a.Group.ID(), b.Group.ID()) })
 	return list

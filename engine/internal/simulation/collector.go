@@ -3,10 +3,10 @@ package simulation
 import (
 	"context"
 	"runtime"
-	"sync"
 	"testing/synctest"
 	"time"
 
+	"dyno/engine/internal/lifecycle"
 	"dyno/internal/sleep"
 )
 
@@ -15,11 +15,9 @@ import (
 const collectEvery = 20_000
 
 // startCollector collects garbage only while all other goroutines are blocked, so that a collection cannot change their
-// order. The returned function stops the collector and waits for it.
-func startCollector(t *trace) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() {
+// order. Closing the result stops the collector and waits for it.
+func startCollector(t *trace) *lifecycle.Loop {
+	return lifecycle.Go(func(ctx context.Context) {
 		for ; ctx.Err() == nil; sleep.For(ctx, time.Second) {
 			if t.deliveries.Load() >= collectEvery {
 				synctest.Wait()
@@ -28,5 +26,4 @@ func startCollector(t *trace) (stop func()) {
 			}
 		}
 	})
-	return func() { cancel(); wg.Wait() }
 }

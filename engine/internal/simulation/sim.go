@@ -60,14 +60,12 @@ func Simulate(cfg Config) *Result { return simulate(cfg, (*run).play, properties
 
 // simulate calls play with a new run, which must check each of the required properties.
 func simulate(cfg Config, play func(*run) error, required ...property) *Result {
-	if cfg.Length == 0 {
-		cfg.Length = 30 * time.Second
-	}
+	cfg.Length = cmp.Or(cfg.Length, 30*time.Second)
 	seedRuntime(cfg.Seed + 1)
 	t := newTrace()
 	t.messages, t.onViolation = cfg.Messages, cfg.OnViolation
 	if seeded {
-		defer startCollector(t)()
+		defer startCollector(t).Close()
 	}
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
 	r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}

@@ -129,16 +129,14 @@ func (l *logTest) reads() {
 
 func (l *logTest) limits() {
 	l.add(1, 9, 1, true)
-	for _, max := range []int64{0, 1, 3, 5, 6, 7} {
-		got, err := l.log.Entries(1, 10, max)
-		if err != nil || len(got) < 1 || len(got) > max1(int(max/3)) {
+	for _, limit := range []int64{0, 1, 3, 5, 6, 7} {
+		got, err := l.log.Entries(1, 10, limit)
+		if err != nil || len(got) < 1 || len(got) > max(int(limit/3), 1) {
 			l.t.Fatalf("wrong result from Entries with a limit of %d bytes: got %d entries of 3 bytes each, error %v",
-				max, len(got), err)
+				limit, len(got), err)
 		}
 	}
 }
-
-func max1(n int) int { return max(n, 1) }
 
 func (l *logTest) replaces() {
 	l.add(1, 6, 1, true)

@@ -165,8 +165,7 @@ func (t *Transport) read(in *inbound, stream grpc.ServerStream) error {
 	}
 	t.cfg.Log.Debug("inbound stream opened", "node", t.cfg.Node, "peer", in.from, "lane", in.lane)
 	t.heardFrom(in.from)
-	t.wg.Add(1)
-	go t.receive(in, stream)
+	t.wg.Go(func() { t.receive(in, stream) })
 	select {
 	case <-in.done:
 		return in.err
@@ -189,7 +188,6 @@ func (t *Transport) leave(in *inbound) {
 // receive delivers messages to the handler until the stream ends, and then unlocks the stream's slot. The flow-control
 // window provides backpressure: nothing is read while Receive runs, and the peer can send at most WindowBytes more.
 func (t *Transport) receive(in *inbound, stream grpc.ServerStream) {
-	defer t.wg.Done()
 	defer close(in.done)
 	defer func() { <-in.slot.token }()
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.ctx, pprof.Labels("raft-transport-reader", label(in.from, in.lane))))

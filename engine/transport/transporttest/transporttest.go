@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 
@@ -202,12 +203,7 @@ func dropsOverflow(t *testing.T, factory Factory) {
 	nodes[0].Send(2, transport.Control,
 		[]transport.Envelope{{Group: 9, Message: raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: 2}}})
 	boxes[1].wait(func() bool {
-		for _, e := range boxes[1].got {
-			if e.Group == 9 {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(boxes[1].got, func(e transport.Envelope) bool { return e.Group == 9 })
 	})
 	boxes[1].mu.Lock()
 	defer boxes[1].mu.Unlock()
