@@ -15,9 +15,9 @@ import (
 const collectEvery = 20_000
 
 // startCollector collects garbage only while all other goroutines are blocked, so that a collection cannot change their
-// order. Closing the result stops the collector and waits for it.
-func startCollector(t *trace) *lifecycle.Loop {
-	return lifecycle.Go(func(ctx context.Context) {
+// order. The returned function stops the collector and waits for it.
+func startCollector(t *trace) (stop func()) {
+	loop := lifecycle.Go(func(ctx context.Context) {
 		for ; ctx.Err() == nil; sleep.For(ctx, time.Second) {
 			if t.deliveries.Load() >= collectEvery {
 				synctest.Wait()
@@ -26,4 +26,5 @@ func startCollector(t *trace) *lifecycle.Loop {
 			}
 		}
 	})
+	return func() { _ = loop.Close() } // Close never fails
 }

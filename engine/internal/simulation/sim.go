@@ -65,7 +65,7 @@ func simulate(cfg Config, play func(*run) error, required ...property) *Result {
 	t := newTrace()
 	t.messages, t.onViolation = cfg.Messages, cfg.OnViolation
 	if seeded {
-		defer startCollector(t).Close()
+		defer startCollector(t)()
 	}
 	r := &run{cfg: cfg, t: t, facts: newFacts(t)}
 	r.store = &store{t: t, rng: r.newRand(6), objects: map[string][]byte{}}
