@@ -64,6 +64,8 @@ type (
 	// TrialLine records one trial of the regression gate, in which a commit is compared with itself. Normally every
 	// FAIL is a false alarm. If a deliberate regression (Mutant) was built into the head binary, every PASS is a miss.
 	TrialLine = history.TrialLine
+	// WorkflowSource says where the workflow of another broker gets dyno.
+	WorkflowSource = anybroker.Source
 )
 
 const (
@@ -167,7 +169,13 @@ func Gate(base string, head string) CompareConfig {
 // InitProject writes dyno.yaml, a workload and a GitHub workflow to the repository that contains dir. It keeps the
 // files that exist, and returns a line about each file.
 func InitProject(ctx context.Context, dir string) ([]string, error) {
-	return anybroker.WriteStarter(ctx, dir)
+	return InitProjectFrom(ctx, dir, WorkflowSource{})
+}
+
+// InitProjectFrom is InitProject for a workflow that gets dyno from the given source. It returns ErrUsage if the source
+// is invalid, or if a source is given and the workflow exists.
+func InitProjectFrom(ctx context.Context, dir string, source WorkflowSource) ([]string, error) {
+	return anybroker.WriteStarterFrom(ctx, dir, source)
 }
 
 // ParseBound parses an SLO condition such as p99=10ms. Error: ErrUsage.

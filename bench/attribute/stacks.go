@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"dyno/internal/timeseries"
+
 	"github.com/google/pprof/profile"
 )
 
@@ -58,13 +60,7 @@ func (s sides) add(o sides) {
 // rise returns the cost increase from the base commit to the head commit, for each block of runs.
 func (s sides) rise() costs { return minus(s[1], s[0]) }
 
-func (c costs) mean() float64 {
-	sum := 0.0
-	for _, v := range c {
-		sum += v
-	}
-	return sum / float64(len(c))
-}
+func (c costs) mean() float64 { return timeseries.Sum(c) / float64(len(c)) }
 
 // table holds the call stacks of all CPU profiles, with their costs in each block of runs.
 type table struct {

@@ -133,8 +133,7 @@ func (b *bisection) judge(ctx context.Context, check string, c build.Commit, met
 	report func(Judged)) (j Judged, err error) {
 	for effort := 0; effort <= effortMax; effort++ {
 		j, err = b.cfg.judges[check](ctx, b, c, metric, effort)
-		var bad *benchmark.BadHead
-		if errors.As(err, &bad) && ctx.Err() == nil && !errors.Is(err, process.ErrNoSpace) {
+		if errors.As(err, new(*benchmark.BadHead)) && ctx.Err() == nil && !errors.Is(err, process.ErrNoSpace) {
 			j, err = Judged{Answer: Skip, Metric: metric, Text: err.Error()}, nil
 		}
 		if err != nil {

@@ -149,8 +149,7 @@ func (t *Tree) Link(ctx context.Context, layout uint32, out string) error {
 	}
 	_, err = runTool(ctx, t.path, environ("GOWORK=off", "GOGC=400", "GOTOOLCHAIN="+t.b.toolchain),
 		append(argv, "-ldflags="+flags, "-o", out, t.b.pkg)...)
-	var failed *toolError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*toolError](err); ok {
 		return fmt.Errorf("%s %w: %w", t.Commit.Short(), ErrBuild, failed)
 	}
 	return err

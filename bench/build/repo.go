@@ -64,8 +64,7 @@ func (c Commit) Short() string {
 // Open opens the repository that contains dir. Errors: ErrNoRepository, ErrOwner, ErrTool.
 func Open(ctx context.Context, dir string) (*Repo, error) {
 	root, err := runGit(ctx, dir, offline, "rev-parse", "--show-toplevel")
-	var said *toolError
-	if errors.As(err, &said) {
+	if said, ok := errors.AsType[*toolError](err); ok {
 		return nil, fmt.Errorf("%w: run this in a checkout of dyno, or of a broker with a dyno.yaml (%v)",
 			ErrNoRepository, said)
 	}
@@ -100,9 +99,8 @@ func (r *Repo) Resolve(ctx context.Context, rev string) (Commit, error) {
 	if err == nil { // rev-parse accepts a full hash even if the object does not exist
 		found, err = r.list(ctx, "--no-walk", strings.TrimSpace(object))
 	}
-	var failed *toolError
 	switch {
-	case errors.As(err, &failed):
+	case errors.As(err, new(*toolError)):
 		return Commit{}, r.missingRevisionError(ctx, rev)
 	case err != nil:
 		return Commit{}, err
@@ -176,8 +174,7 @@ type Line struct {
 // ErrTool, ErrOwner.
 func (r *Repo) History(ctx context.Context, base, head Commit) ([]Line, error) {
 	_, err := r.git(ctx, "merge-base", "--is-ancestor", base.Hash, head.Hash)
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.ExitCode() == 1 {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
 		err = fmt.Errorf("%w: %s is not an ancestor of %s", ErrNoRevision, base.Short(), head.Short())
 		if shallow, _ := r.git(ctx, "rev-parse", "--is-shallow-repository"); shallow == "true\n" {
 			err = fmt.Errorf("%w in this shallow clone: run `git fetch --unshallow` to fetch the full history", err)

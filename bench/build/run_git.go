@@ -94,8 +94,7 @@ var offline = []string{"GIT_NO_LAZY_FETCH=1", "GIT_ALLOW_PROTOCOL="}
 // commands go through this function. Errors: ctx.Err(), ErrTool if git is not installed, ErrOwner, and *toolError.
 func runGit(ctx context.Context, dir string, env []string, args ...string) (string, error) {
 	out, err := runTool(ctx, dir, environ(slices.Concat(gitEnv, env)...), slices.Concat(gitArgv, args)...)
-	var failed *toolError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*toolError](err); ok {
 		if refused := ownershipError(failed.stderr); refused != nil {
 			return "", refused
 		}
@@ -125,8 +124,7 @@ func (r *Repo) git(ctx context.Context, args ...string) (string, error) {
 // remote, as it does for any checkout. If that fetch fails, the error is ErrAbsent.
 func (r *Repo) gitContent(ctx context.Context, env []string, args ...string) (string, error) {
 	out, err := runGit(ctx, r.root, env, args...)
-	var failed *toolError
-	if errors.As(err, &failed) && strings.Contains(failed.stderr, "promisor remote") {
+	if failed, ok := errors.AsType[*toolError](err); ok && strings.Contains(failed.stderr, "promisor remote") {
 		return "", fmt.Errorf("%w: this clone is partial, and git could not fetch the missing objects: check that "+
 			"`git fetch` works (%w)", ErrAbsent, err)
 	}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"dyno/wal/vfs"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -72,7 +74,7 @@ func openFiles(ctx context.Context, dir string, streams int, bytes int64) (Log, 
 			return nil, errors.Join(fmt.Errorf("prepare partition %d: %w", i, err), l.Close())
 		}
 	}
-	return l, syncDir(dir)
+	return l, vfs.OS().SyncDir(dir)
 }
 
 func partPath(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("%04d.log", i)) }

@@ -97,7 +97,7 @@ func (spec *RawSpec) prepare() (*os.File, error) {
 		err = os.Rename(made, spec.path())
 	}
 	if err == nil {
-		err = syncDir(spec.Dir)
+		err = vfs.OS().SyncDir(spec.Dir)
 	}
 	if err != nil {
 		return nil, err
@@ -196,13 +196,4 @@ func (spec *RawSpec) verify(ctx context.Context, res *Result) error {
 		res.Verified++
 	}
 	return nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
 }

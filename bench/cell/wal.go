@@ -1,6 +1,7 @@
 package cell
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,9 +97,7 @@ func (l *walLog) warmUp(ctx context.Context, spares int64) error {
 	if err != nil {
 		return err
 	}
-	if spares == 0 {
-		spares = 2 // the default of wal.Options
-	}
+	spares = cmp.Or(spares, 2) // the default of wal.Options
 	tick := time.NewTicker(look)
 	defer tick.Stop()
 	for zeros, same := int64(-1), 0; same < still; same++ {

@@ -3,6 +3,8 @@ package stats
 import (
 	"math"
 	"slices"
+
+	"dyno/internal/timeseries"
 )
 
 // stakes are the shares of its wealth that a Bet risks on each score. A high stake proves a large shift after few
@@ -82,9 +84,6 @@ func SequentialBound(y []float64, alpha float64) float64 {
 // TrimmedMean returns the mean of y without its lowest and its highest fifth. It is about as robust and as precise as
 // HodgesLehmann, and cheap enough to be computed after each of hundreds of values.
 func TrimmedMean(y []float64) float64 {
-	sum, kept := 0.0, slices.Sorted(slices.Values(y))[len(y)/5:len(y)-len(y)/5]
-	for _, v := range kept {
-		sum += v
-	}
-	return sum / float64(len(kept))
+	kept := slices.Sorted(slices.Values(y))[len(y)/5 : len(y)-len(y)/5]
+	return timeseries.Sum(kept) / float64(len(kept))
 }

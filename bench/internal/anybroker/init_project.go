@@ -74,14 +74,10 @@ func (s Source) fill(text []byte) []byte {
 //go:embed starter
 var starter embed.FS
 
-// WriteStarter writes a project file, a workload and a GitHub workflow to the repository that contains dir. It keeps
-// the files that exist, and returns a line about each file.
-func WriteStarter(ctx context.Context, dir string) ([]string, error) {
-	return WriteStarterFrom(ctx, dir, Source{})
-}
-
-// WriteStarterFrom is WriteStarter for a workflow that gets dyno from the given source. It writes nothing and returns
-// ErrUsage if the source is invalid, or if the workflow exists and so would not get the source.
+// WriteStarterFrom writes a project file, a workload and a GitHub workflow to the repository that contains dir. The
+// workflow gets dyno from the given source. It keeps the files that exist, and returns a line about each file. It
+// writes nothing and returns ErrUsage if the source is invalid, or if the workflow exists and so would not get the
+// source.
 func WriteStarterFrom(ctx context.Context, dir string, source Source) (lines []string, err error) {
 	if err := source.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", process.ErrUsage, err)

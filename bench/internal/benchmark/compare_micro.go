@@ -1,6 +1,7 @@
 package benchmark
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -88,9 +89,7 @@ func (m *Micro) Check(ctx context.Context, p *Program, dir string) error {
 	if err != nil {
 		return err
 	}
-	if m.Work == "" {
-		m.Work = did
-	} else if did != m.Work {
+	if m.Work = cmp.Or(m.Work, did); did != m.Work {
 		return fmt.Errorf("%w: the --micro workload of head (%s) differs from that of base (%s), so their times "+
 			"cannot be compared: omit --micro", process.ErrUsage, did, m.Work)
 	}

@@ -1,6 +1,7 @@
 package benchmark
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -168,8 +169,5 @@ func (m *Macro) profileConsume(ctx context.Context, u *underTest, seconds int,
 	var takeErr error
 	err := m.read(ctx, []*underTest{u}, turns, func() { beside.Go(func() { takeErr = take(ctx, u.cluster) }) })
 	beside.Wait()
-	if err == nil {
-		err = takeErr
-	}
-	return err
+	return cmp.Or(err, takeErr)
 }

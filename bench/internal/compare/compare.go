@@ -257,7 +257,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 		return nil, err
 	}
 	opt.SetDefaults()
-	fmt.Fprintln(opt.Err, cfg.duration())
+	fmt.Fprintln(opt.Err, "once both commits are built, "+cfg.estimate(cfg.minutes))
 	opt.Source = sourceOf(head)
 	c := &execution{session: session{cfg: &cfg, base: base, head: head},
 		programs: map[paired.Side]*benchmark.Program{}, next: &pendingLink{}}
@@ -315,11 +315,6 @@ func sourceOf(head build.Commit) record.Commit {
 	return record.Commit{Hash: cmp.Or(head.SnapshotOf, head.Hash), Dirty: head.Uncommitted()}
 }
 
-// duration returns a message that estimates how long the comparison takes on two cores.
-func (c *Comparison) duration() string {
-	return "once both commits are built, " + c.estimate(c.minutes)
-}
-
 // estimate says how long a verdict takes. The callback returns the minutes that a number of blocks takes.
 func (c *Comparison) estimate(minutes func(blocks int) int) string {
 	rule := &c.plan.Rule
@@ -336,7 +331,7 @@ func (c *Comparison) estimate(minutes func(blocks int) int) string {
 		minutes(rule.Confirm))
 }
 
-// minutes estimates the duration of the given number of four-run blocks, rounded up to whole minutes.
+// minutes estimates the duration of the given number of four-run blocks on two cores, rounded up to whole minutes.
 func (c *Comparison) minutes(blocks int) int {
 	block := benchmark.MacroBlock
 	if c.Micro {

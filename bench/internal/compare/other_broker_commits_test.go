@@ -148,7 +148,7 @@ func TestProjectFiles(t *testing.T) {
 		t.Errorf("without a file: %v", err)
 	}
 	r.Write("dyno-workload.yaml", "rate: 7\n")
-	lines, err := anybroker.WriteStarter(t.Context(), r.Dir)
+	lines, err := anybroker.WriteStarterFrom(t.Context(), r.Dir, anybroker.Source{})
 	wantWords(t, "init", fmt.Sprint(lines, err), "wrote dyno.yaml", "kept dyno-workload.yaml", "<nil>")
 	var workflow struct{ Jobs map[string]any }
 	if err := yaml.Unmarshal([]byte(readText(t, r.Dir, ".github/workflows/dyno.yml")), &workflow); err != nil ||

@@ -156,7 +156,7 @@ func TestRwlockAnswers(t *testing.T) {
 	at := map[string]float64{"headline/none": 18000, "headline/read": 17000, "headline/read-writer": 16000,
 		"headline/mutex":     15000,
 		"headline/exclusive": 1500, "headline/origin": 1200, "map/rwmutex-4": 90, "map/copied-shards-4": 30}
-	text, factors := rwlockAnswer(labtest.ArmRun(at, nil))
+	text, factors := rwlockAnswer(labtest.ArmRun(at))
 	for _, word := range []string{"15.7x is not reached: 1,200 to 18,000 records/s, 15.00x",
 		"commit window: 1,200 to 17,000 records/s, 14.17x", "the read lock: 17,000 to 18,000 records/s, 1.06x",
 		"the window explains 96 % of the claim, and the read lock 2 %", "a writer: 16,000 to", "a mutex: 15,000 to",
@@ -171,7 +171,7 @@ func TestRwlockAnswers(t *testing.T) {
 		t.Errorf("factors %+v", factors)
 	}
 	delete(at, "headline/origin")
-	if text, factors = rwlockAnswer(labtest.ArmRun(at, nil)); strings.Contains(text, "claimed") || len(factors) != 4 {
+	if text, factors = rwlockAnswer(labtest.ArmRun(at)); strings.Contains(text, "claimed") || len(factors) != 4 {
 		t.Errorf("without the origin: %s, %+v", text, factors)
 	}
 }
@@ -181,7 +181,7 @@ func TestBatchingAnswers(t *testing.T) {
 	for i, v := range []float64{30, 300, 600, 3000, 6000, 600, 9000} {
 		at[scenario.HeadlineName(batchingConfigs[i])] = v
 	}
-	text, factors := batchingAnswer(labtest.ArmRun(at, nil))
+	text, factors := batchingAnswer(labtest.ArmRun(at))
 	for _, word := range []string{"270x is reached: 30 to 9,000 records/s, 300.0x",
 		"the lock: 30 to 300 records/s, 10.00x", "a timer: 6,000 to 600 records/s, 0.100x",
 		"(D2 to F): 6,000 to 9,000 records/s, 1.50x", "(A to A2): 30 to 150 records/s, 5.00x",
@@ -195,11 +195,11 @@ func TestBatchingAnswers(t *testing.T) {
 		t.Errorf("factors %+v", factors)
 	}
 	at["headline/A-origin"] = 100
-	if text, _ = batchingAnswer(labtest.ArmRun(at, nil)); !strings.Contains(text, "270x is not reached") {
+	if text, _ = batchingAnswer(labtest.ArmRun(at)); !strings.Contains(text, "270x is not reached") {
 		t.Error(text)
 	}
 	delete(at, "headline/C-events")
-	if text, _ = batchingAnswer(labtest.ArmRun(at, nil)); text != "" {
+	if text, _ = batchingAnswer(labtest.ArmRun(at)); text != "" {
 		t.Errorf("without an arm: %s", text)
 	}
 }

@@ -68,9 +68,7 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentCo
 		return nil, fmt.Errorf("%w: cannot run %d repetitions: want 1 to %d", process.ErrUsage, cfg.Repetitions,
 			lab.RepetitionsMax)
 	}
-	if cfg.Seed == 0 {
-		cfg.Seed = 1
-	}
+	cfg.Seed = cmp.Or(cfg.Seed, 1)
 	e := plan(name, cfg)
 	if err := cmp.Or(checkBase(&e, cfg), e.Select(cfg)); err != nil {
 		return nil, err

@@ -332,10 +332,8 @@ func fakeAdmin(requests *atomic.Int64, id ids.NodeID, way string, layout *engine
 }
 
 func flagValue(args []string, name string) string {
-	for i, a := range args {
-		if a == name && i+1 < len(args) {
-			return args[i+1]
-		}
+	if i := slices.Index(args, name); i >= 0 && i+1 < len(args) {
+		return args[i+1]
 	}
 	return ""
 }

@@ -73,13 +73,10 @@ func (w *WatchWriter) Write(b []byte) (int, error) {
 }
 
 // ArmRun returns a run in which all repetitions of a configuration have the given throughput.
-func ArmRun(throughput map[string]float64, params func(name string) map[string]string) *record.Run {
+func ArmRun(throughput map[string]float64) *record.Run {
 	run := &record.Run{Units: slices.Concat(conclusion.LoadUnits, conclusion.UnitsOf("lookup"))}
 	for name, v := range throughput {
 		arm := record.Arm{Name: name}
-		if params != nil {
-			arm.Params = params(name)
-		}
 		for i := range scenario.SlowReps {
 			arm.Repetitions = append(arm.Repetitions, record.Repetition{Number: i + 1, Order: i + 1, Status: record.OK,
 				Values: map[string]float64{"throughput": v, "lookup": v, "response_p99": 1e9 / v}})

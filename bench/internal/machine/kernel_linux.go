@@ -3,6 +3,8 @@ package machine
 import (
 	"os"
 
+	"dyno/wal/vfs"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -19,3 +21,5 @@ func memoryMiB() int64 {
 	}
 	return int64(info.Totalram) * int64(info.Unit) >> 26 << 6
 }
+
+func availableBytes(dir string) (int64, error) { return vfs.OS().Free(dir) }

@@ -27,7 +27,8 @@ func (p *page) load() (section, error) {
 		return s, err
 	}
 	seconds, err := readSeries(filepath.Join(p.dir, "series.jsonl"))
-	detail, detailErr := readDetail(filepath.Join(p.dir, "detail.json"))
+	var detail detail
+	_, detailErr := readJSON(filepath.Join(p.dir, "detail.json"), "", &detail)
 	if which := detail.repetitionName(p.Run); which != "" {
 		s.Title += ": " + which
 	}
@@ -133,11 +134,6 @@ type detail struct {
 			Arrivals string `json:"arrivals"`
 		} `json:"profile"`
 	} `json:"config"`
-}
-
-func readDetail(path string) (d detail, err error) {
-	_, err = readJSON(path, "", &d)
-	return d, err
 }
 
 // offered returns the scheduled rate of an open-loop load. It returns 0 if the load had no schedule or a varying rate.

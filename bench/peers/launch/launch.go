@@ -3,6 +3,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,9 +39,7 @@ func While(ctx context.Context, cmds []*exec.Cmd, end syscall.Signal, work Work)
 		fail(nil)
 		ended := process.Parallel(len(up), func(i int) error { _, err := up[i].End(end, stopTimeout); return err })
 		watched.Wait()
-		if err == nil {
-			err = ended
-		}
+		err = cmp.Or(err, ended)
 	}()
 	nodes := make([]process.Node, len(cmds))
 	for i, cmd := range cmds {
