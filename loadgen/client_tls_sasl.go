@@ -86,15 +86,7 @@ func checkLogin(t *TLSConfig, s *SASLConfig) error {
 
 // advise appends a hint to a connection error, if the cause of the error suggests a setting that would fix it.
 func (c *Config) advise(err error) error {
-	var (
-		answered  *kerr.Error
-		handshake client.HandshakeError
-		authority x509.UnknownAuthorityError
-		name      x509.HostnameError
-		ended     *kgo.ErrFirstReadEOF
-		remote    *net.OpError
-		hint      string
-	)
+	var hint string
 	switch {
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		hint = "choose another mechanism with --sasl"
@@ -104,15 +96,16 @@ func (c *Config) advise(err error) error {
 		hint = "the user needs write permission on the topic, and before Kafka 2.8 also IdempotentWrite on the cluster"
 	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
 		hint = "the user needs write permission on transactional ids that start with " + cmp.Or(c.ClientID, client.ID)
-	case errors.As(err, &answered) || !errors.As(err, &handshake) || errors.Is(err, login.ErrToken):
+	case errors.As(err, new(*kerr.Error)) || !errors.As(err, new(client.HandshakeError)) ||
+		errors.Is(err, login.ErrToken):
 		return err
-	case errors.As(err, &authority):
+	case errors.As(err, new(x509.UnknownAuthorityError)):
 		hint = "give the CA's PEM file with --tls-ca"
-	case errors.As(err, &name):
+	case errors.As(err, new(x509.HostnameError)):
 		hint = "set --tls-server-name to the name in the certificate"
-	case errors.As(err, &ended):
+	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
 		hint = "check --tls and --sasl"
-	case errors.As(err, &remote) && c.TLS.On():
+	case errors.As(err, new(*net.OpError)) && c.TLS.On():
 		hint = "give a client certificate that the brokers trust with --tls-cert and --tls-key"
 	case !c.TLS.On() && c.SASL.Mechanism == "":
 		hint = "add --tls, or --tls-ca FILE, if the brokers use TLS"

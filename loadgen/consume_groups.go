@@ -208,10 +208,7 @@ func (m *groupMember) consume(ctx context.Context) {
 		})
 		m.cl.AllowRebalance()
 		if fetches.Err() != nil && fetches.NumRecords() == 0 {
-			select {
-			case <-time.After(fetchRetryPause):
-			case <-ctx.Done():
-			}
+			sleep.For(ctx, fetchRetryPause)
 		}
 	}
 }

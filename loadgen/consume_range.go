@@ -137,12 +137,9 @@ func (t *target) undecodable(fetches kgo.Fetches) (damaged map[int32]error, err 
 
 // isUndecodable reports whether a partition's fetch error means that the client got a batch and could not decode it.
 func isUndecodable(err error) bool {
-	var answered *kerr.Error
-	var loss *kgo.ErrDataLoss
-	var network net.Error
-	other := errors.As(err, &answered) || errors.As(err, &loss) || errors.As(err, &network) ||
-		errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
-		errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, io.EOF)
+	other := errors.As(err, new(*kerr.Error)) || errors.As(err, new(*kgo.ErrDataLoss)) ||
+		errors.As(err, new(net.Error)) || errors.Is(err, context.Canceled) ||
+		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrClientClosed) || errors.Is(err, io.EOF)
 	return !other
 }
 

@@ -97,8 +97,7 @@ func (p *producer) connect(ctx context.Context, lead []int32) error {
 		})
 	}
 	for range topics {
-		var refused *kerr.Error
-		if err := <-answers; ctx.Err() != nil || errors.As(err, &refused) {
+		if err := <-answers; ctx.Err() != nil || errors.As(err, new(*kerr.Error)) {
 			return err
 		}
 	}

@@ -37,7 +37,7 @@ func ServeMetrics(address string) (*Metrics, error) {
 		return nil, usage("cannot serve the metrics: %w; choose another address with --metrics", err)
 	}
 	m, registry, mux := &Metrics{listener: listener}, prometheus.NewRegistry(), http.NewServeMux()
-	registry.MustRegister(m.collector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(latestMetrics{m}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesMax}))
 	m.server = &http.Server{Handler: mux, ReadHeaderTimeout: scrapeTimeout, WriteTimeout: scrapeTimeout}
 	m.serving.Go(func() { _ = m.server.Serve(listener) }) // returns when Close is called
@@ -60,8 +60,6 @@ func (m *Metrics) Close() error {
 
 // latestMetrics is a collector that describes no metrics in advance.
 type latestMetrics struct{ *Metrics }
-
-func (m *Metrics) collector() prometheus.Collector { return latestMetrics{m} }
 
 func (latestMetrics) Describe(chan<- *prometheus.Desc) {}
 

@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"slices"
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
@@ -82,10 +83,8 @@ type Detail struct {
 // Histogram returns the named histogram for the whole timed window. The names are response, service, delay and e2e. The
 // result is nil if that latency was not measured. The caller must not change the histogram.
 func (r *Result) Histogram(name string) *hdr.Histogram {
-	for s, n := range seriesNames {
-		if n == name {
-			return r.hists[s]
-		}
+	if s := slices.Index(seriesNames[:], name); s >= 0 {
+		return r.hists[s]
 	}
 	return nil
 }

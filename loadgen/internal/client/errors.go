@@ -25,12 +25,10 @@ func isTimeout(err error) bool {
 
 // isTransient reports whether a retry may succeed, as when a broker is restarting or the cluster is not ready.
 func isTransient(err error) bool {
-	var answered *kerr.Error
-	if errors.As(err, &answered) {
+	if answered, ok := errors.AsType[*kerr.Error](err); ok {
 		return answered.Retriable
 	}
-	var system *os.SyscallError
-	return isTimeout(err) || errors.As(err, &system)
+	return isTimeout(err) || errors.As(err, new(*os.SyscallError))
 }
 
 // HandshakeError means that a broker is reachable, but the connection fails because of TLS, authentication or the

@@ -143,11 +143,10 @@ func (t *Topics) await(ctx context.Context, enough func(error) bool) (name strin
 		if last == nil || !isTimeout(err) {
 			name, last = failing, err
 		}
-		var answered *kerr.Error
 		switch {
 		case isTransient(err):
 			failures = 0
-		case errors.As(err, &answered), failures == permanentErrorsMax-1:
+		case errors.As(err, new(*kerr.Error)), failures == permanentErrorsMax-1:
 			return name, topicError("topic "+name, handshakeError(err))
 		default:
 			failures++
