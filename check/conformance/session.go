@@ -344,9 +344,7 @@ func (s *session) learn(client string, resp kmsg.Response) {
 
 func (s *session) learnMember(client, id string, epoch int32) {
 	s.variables[client], s.variables[client+".epoch"] = id, int64(epoch)
-	if s.members[id] == "" {
-		s.members[id] = client
-	}
+	s.members[id] = cmp.Or(s.members[id], client)
 }
 
 func (s *session) learnProducer(client string, id int64, epoch int16) {

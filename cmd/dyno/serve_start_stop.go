@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dyno/engine"
+	"dyno/internal/sleep"
 )
 
 // drainTimeout bounds how long a stopping node tries to transfer its partition leaderships to other nodes.
@@ -27,9 +28,7 @@ func runServe(ctx context.Context, c engine.Config) error {
 			return err
 		}
 		c.Log.Warn("the disk is full; opening the node again", "err", err)
-		select {
-		case <-time.After(reopenPause):
-		case <-ctx.Done():
+		if !sleep.For(ctx, reopenPause) {
 			return nil
 		}
 	}

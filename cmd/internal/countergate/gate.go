@@ -2,6 +2,7 @@ package countergate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,10 +45,7 @@ type Config struct {
 // report in the directory c.Out. If the argument named base names a commit, the report also lists how the baseline has
 // changed since that commit. A verdict other than PASS is returned as an error with the verdict's exit code.
 func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err error) {
-	in := gate.Counters{BaseName: c.Baseline, HeadName: "this program"}
-	if c.Counters != "" {
-		in.HeadName = c.Counters
-	}
+	in := gate.Counters{BaseName: c.Baseline, HeadName: cmp.Or(c.Counters, "this program")}
 	// Read the baseline first, so that a missing file is reported before the workload replays, which take seconds.
 	if in.Base, err = readSet(c.Baseline); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("failed to read baseline: %w; run this command in the root of a dyno checkout, "+

@@ -1,6 +1,7 @@
 package localcluster
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/x509/pkix"
 	"errors"
@@ -67,9 +68,7 @@ func (s secrets) apply(f *nodeconfig.File) {
 		{Name: secureListener, Protocol: "SASL_SSL", Listen: f.Kafka, Cert: cert, Key: key}}, others...)
 	f.Kafka, f.AdminTLS = "", nodeconfig.AdminTLS{Cert: cert, Key: key}
 	f.PeerTLS = nodeconfig.TLS{CA: s.path("peer-ca.pem"), Cert: s.path("peer.pem"), Key: s.path("peer.key")}
-	if f.Security.Authorization == "" {
-		f.Security.Authorization = string(access.Enforce)
-	}
+	f.Security.Authorization = cmp.Or(f.Security.Authorization, string(access.Enforce))
 	if principal := "User:" + AdminUser; !slices.Contains(f.Security.SuperUsers, principal) {
 		f.Security.SuperUsers = append(slices.Clip(f.Security.SuperUsers), principal)
 	}
