@@ -441,7 +441,12 @@ func TestLostEntryBelowLogStart(t *testing.T) {
 }
 
 // A running replica drops a damaged entry that the other replicas have already deleted.
-func TestRepairDropsDeletedEntry(t *testing.T) {
+func TestRepairDropsDeletedEntry(t *testing.T) { dropDeletedEntries(t, 1) }
+
+// The rebuild also starts if the damaged entries are in more places than one turn of a repair can verify.
+func TestRepairDropsScatteredDeletedEntries(t *testing.T) { dropDeletedEntries(t, 20) }
+
+func dropDeletedEntries(t *testing.T, damaged int) {
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
 		b.stop(2)
 		b.cfg[1].WAL.BudgetBytes = 64 << 20 // node 2 keeps the entry in its WAL
@@ -452,7 +457,9 @@ func TestRepairDropsDeletedEntry(t *testing.T) {
 		}
 		b.write(2 * bedRecords)
 		pass(time.Minute)
-		b.flip(2, bedRecords)
+		for i := range damaged {
+			b.flip(2, bedRecords+2*i)
+		}
 		pass(10 * time.Second)
 		if first := b.localReplica(2, "t").Files.First(); first <= bedRecords || len(b.nodes[1].repairer.Damage()) > 0 {
 			return fmt.Errorf("node 2 starts at entry %d, and lists %+v", first, b.nodes[1].repairer.Damage())

@@ -91,7 +91,8 @@ func (r *Repairer) remains(t *target, index ids.LogIndex) (wal.Record, bool) {
 	return left, ok && t.group != ids.MetadataGroup && e.HasConsistentHeader()
 }
 
-// repairEntries replaces damaged entries of one piece, and returns the flaws that are left.
+// repairEntries replaces damaged entries of one piece, and returns the flaws that are left. An entry that only a rebuild
+// can remove goes to j.later. Otherwise its next report would start another pass, and the rebuild would never begin.
 func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws []flaw) (left []flaw, err error) {
 	for len(flaws) > 0 {
 		first, n := flaws[0], 1
@@ -106,7 +107,7 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 		switch {
 		case errors.Is(err, errHollowCopy):
 			j.needsRebuild(fmt.Errorf("entry %d: %w", first.Lo, err))
-			j.through, flaws = max(j.through, first.Lo), flaws[1:]
+			j.through, j.later, flaws = max(j.through, first.Lo), addSpan(j.later, first.span), flaws[1:]
 			continue
 		case err != nil:
 			return left, err
@@ -115,7 +116,7 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 			r.repairedEntries.Add(int64(done))
 			continue
 		case j.dropObsolete(t, first, a):
-			flaws = flaws[1:]
+			j.later, flaws = addSpan(j.later, first.span), flaws[1:]
 			continue
 		case t.stopped:
 			if dropped, err := r.settle(t, first.Lo, a); dropped || err != nil {

@@ -25,7 +25,7 @@ type job struct {
 	closed   *hosting.Damaged // the closed replica that the last turn has seen
 
 	todo  []span // the entries that the current pass has yet to verify
-	later []span // entries in the files of a closed replica, which are verified once the replica is open
+	later []span // entries that are verified once the replica is open and no rebuild is pending
 	found []flaw // what the current pass has left damaged so far
 	left  []flaw // what the previous pass has left damaged
 
