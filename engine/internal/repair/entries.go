@@ -91,8 +91,9 @@ func (r *Repairer) remains(t *target, index ids.LogIndex) (wal.Record, bool) {
 	return left, ok && t.group != ids.MetadataGroup && e.HasConsistentHeader()
 }
 
-// repairEntries replaces damaged entries of one piece, and returns the flaws that are left. An entry that only a rebuild
-// can remove goes to j.later. Otherwise its next report would start another pass, and the rebuild would never begin.
+// repairEntries replaces damaged entries of one piece, and returns the flaws that are left. An entry that only a
+// rebuild can remove goes to j.later. Otherwise its next report would start another pass, and the rebuild would never
+// begin.
 func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws []flaw) (left []flaw, err error) {
 	for len(flaws) > 0 {
 		first, n := flaws[0], 1
