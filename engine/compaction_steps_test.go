@@ -167,6 +167,36 @@ func TestRepairWithHollowCopy(t *testing.T) {
 	}
 }
 
+// A running replica has damaged entries in its WAL, in more places than one turn of a repair can verify. The other
+// replicas have made these entries hollow. The repair must start a rebuild instead of fetching the copies repeatedly.
+func TestRepairScatteredEntriesWithHollowCopies(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		var away ids.NodeID
+		c := coldAndHot(b, func(c *table) {
+			away = c.leader("c", 0)%3 + 1
+			c.alter("min.compaction.lag.ms", "2000")
+			for i := range 40 {
+				c.set("hot", recordValue(5000+i))
+			}
+			pass(time.Second)
+			c.stop(away)
+		})
+		c.start(away)
+		for i := range 20 {
+			b.overwriteAll(away, 5000+2*i)
+		}
+		repairer := b.nodes[away-1].repairer
+		if _, err := repairer.Verify(b.ctx(), c.localReplica(away, "c")); err != nil { // reports all places at once
+			return err
+		}
+		pass(time.Minute)
+		if d, s := repairer.Damage(), repairer.Stats(); len(d) > 0 || s.Rebuilds == 0 || s.FetchedBytes > 200<<10 {
+			return fmt.Errorf("node %d lists %+v after %+v; want a rebuild that fetches at most 200 KiB", away, d, s)
+		}
+		return c.checkAll()
+	}, eagerCleaner)
+}
+
 var errLogGrows = errors.New("hollow entries pile up")
 
 // hotKeyBehindColdKey updates one key very often, so that the hollow entries would outgrow the table.
