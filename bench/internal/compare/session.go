@@ -76,7 +76,8 @@ func (c *session) announceSnapshots() {
 // identical writes the verdict PASS, without measuring, for two commits that cannot differ in speed.
 func (c *session) identical(why string) (*conclusion.Verdict, error) {
 	v := c.verdict()
-	v.Verdict, v.Identical, v.Text = gate.Pass, true, conclusion.Join("identical: nothing was run, "+why, c.cfg.Caveat)
+	v.Verdict, v.Identical = gate.Pass, true
+	v.Text = conclusion.Join("identical: nothing was timed, "+why, c.cfg.Caveat)
 	v.Notes = c.snapshotNotes()
 	c.lab.Progress.Clear()
 	fmt.Fprintf(c.lab.Opt.Out, "\nbase %s\nhead %s\n%s: %s\n", c.base.Short(), c.head.Short(), v.Verdict, v.Text)

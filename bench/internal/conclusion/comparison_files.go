@@ -38,7 +38,7 @@ type Verdict struct {
 	Head    string       `json:"head"`
 	// Fingerprint identifies the machine.
 	Fingerprint string `json:"fingerprint"`
-	Identical   bool   `json:"identical"` // both commits build the same binary, so nothing was run
+	Identical   bool   `json:"identical"` // both commits build the same binary, so nothing was timed
 	// the head commit had significantly more invalid runs than base
 	Behind bool `json:"behind,omitempty"`
 	// valid blocks of runs, including those that measure noise or confirm a regression
