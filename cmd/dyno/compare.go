@@ -33,7 +33,7 @@ Ctrl-C, the same command resumes.
 
 The output lists each metric for both commits and how much worse head is. The last line is the verdict.
 After a FAIL, or with --attribute, twelve more blocks run with CPU profiling to identify the functions that became
-slower. docs/compare.md describes the method.
+slower. docs/methods.md describes the method.
 
 In the repository of another broker or proxy, --base compares its commits as its dyno.yaml describes. See
 dyno init --help and docs/gate-any-broker.md.

@@ -77,7 +77,7 @@ func addMaxrateFlags(cmd *cobra.Command, cfg *bench.MaxrateConfig, fl *maxrateFl
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringArrayVar(&fl.slo, "slo", nil,
-		"response time limit for p50, p90, p99, p999 or max, such as p99=10ms; repeatable")
+		"response time limit, such as p99=10ms, for p50, p90, p95, p99, p99.9, p99.99, max and others; repeatable")
 	f.StringVar(&fl.bad, "bad", "5%", "share of the trials at one rate that are allowed to miss the SLO")
 	f.StringVar(&fl.width, "width", "3%", "width of the interval, as a share of its upper end")
 	f.StringSliceVar(&cfg.Brokers, "brokers", nil,
