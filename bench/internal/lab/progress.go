@@ -87,7 +87,7 @@ func (r *progress) Say(name, phase, text string) {
 // line formats the event as one line of limited width.
 func (n *progressEvent) line() string {
 	line := n.Name + ": " + n.Phase
-	if n.Of > 0 { // A comparison does not know its steps while it builds.
+	if n.Step <= n.Of { // A comparison does not know its steps while it builds, or when it begins further blocks.
 		line = fmt.Sprintf("[%d/%d] %s", n.Step, n.Of, line)
 	}
 	if n.Text != "" {

@@ -32,8 +32,12 @@ func TestPlainProgress(t *testing.T) {
 		r.Total = 3
 		r.Step(40 * time.Second)
 		r.Say("block 2", "measure", "")
+		time.Sleep(30 * time.Second)
+		r.Done = 3
+		r.Say("confirmation 1", "link", "")
 		r.Clear()
-		const want = "    0s  base: build, b6b370fdee\n   30s  [2/3] block 2: measure, about 1m20s left\n"
+		const want = "    0s  base: build, b6b370fdee\n   30s  [2/3] block 2: measure, about 1m20s left\n" +
+			"  1m0s  confirmation 1: link\n"
 		if b.String() != want {
 			t.Errorf("got %q, want %q", &b, want)
 		}
