@@ -1,0 +1,30 @@
+package wal
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dyno/wal/vfs"
+)
+
+// A goroutine that waits for one of these locks must not stop the simulated clock that the holder waits for.
+func TestSlowLocksLetSimulatedTimePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, err := Open(Options{FS: vfs.NewMem(1), Dir: "/log", SegmentBytes: 1 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		for _, lock := range []slowLock{l.trimming, l.reclaim} {
+			start := time.Now()
+			lock.Lock()
+			time.AfterFunc(time.Second, lock.Unlock)
+			lock.Lock()
+			lock.Unlock()
+			if waited := time.Since(start); waited != time.Second {
+				t.Errorf("the second Lock waited for %v, want 1s", waited)
+			}
+		}
+	})
+}
