@@ -21,10 +21,10 @@ func TestSlowLocksLetSimulatedTimePass(t *testing.T) {
 			lock.Lock()
 			time.AfterFunc(time.Second, lock.Unlock)
 			lock.Lock()
-			lock.Unlock()
 			if waited := time.Since(start); waited != time.Second {
 				t.Errorf("the second Lock waited for %v, want 1s", waited)
 			}
+			lock.Unlock()
 		}
 	})
 }
