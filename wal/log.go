@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
@@ -48,9 +49,9 @@ type Log struct {
 	damaged    []Run                      // the entries that Open found damaged; immutable after Open
 
 	// trimming keeps repairs away from a file that Punch or Pack is changing. It is taken before reclaim.
-	trimming slowLock
+	trimming sleep.Mutex
 	// reclaim serializes the operations that change or replace the files of sealed segments, and guards catalogs.
-	reclaim  slowLock
+	reclaim  sleep.Mutex
 	catalogs catalogWriter
 
 	newest newest // the content of the file NEWEST; the pool's goroutine owns it while that goroutine runs
@@ -92,7 +93,7 @@ func openLog(opts Options, salvage bool) (*Log, error) {
 		opened:      time.Now(),
 		streams:     map[uint64]*stream{},
 	}
-	l.trimming, l.reclaim = make(slowLock, 1), make(slowLock, 1)
+	l.trimming, l.reclaim = sleep.NewMutex(), sleep.NewMutex()
 	l.pool = newPool(l)
 	w := newFlusher(l)
 	if err := l.open(w, salvage); err != nil {
@@ -341,10 +342,3 @@ func (l *Log) closeFiles() error {
 	}
 	return errors.Join(errs...)
 }
-
-// slowLock is a mutex whose holder may wait for the flusher, which may wait for a timer. Unlike a sync.Mutex, a channel
-// lets the clock of testing/synctest advance while another goroutine waits for the lock. Its capacity must be 1.
-type slowLock chan struct{}
-
-func (l slowLock) Lock()   { l <- struct{}{} }
-func (l slowLock) Unlock() { <-l }

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
@@ -16,7 +17,7 @@ func TestSlowLocksLetSimulatedTimePass(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
-		for _, lock := range []slowLock{l.trimming, l.reclaim} {
+		for _, lock := range []sleep.Mutex{l.trimming, l.reclaim} {
 			start := time.Now()
 			lock.Lock()
 			time.AfterFunc(time.Second, lock.Unlock)

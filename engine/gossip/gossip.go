@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"dyno/engine/ids"
+	"dyno/internal/sleep"
 )
 
 // Seed identifies a node that is dialled in order to join the cluster's gossip.
@@ -106,7 +107,7 @@ type Gossip struct {
 	wg      sync.WaitGroup           // the run and joiner goroutines
 	once    sync.Once
 
-	updateMu sync.Mutex // serializes calls of UpdateNode, which is not safe for concurrent use
+	updateMu sleep.Mutex // serializes calls of UpdateNode, which is not safe for concurrent use
 
 	mu        sync.Mutex // guards the fields below; never held during a callback or a memberlist call
 	self      Info
@@ -126,7 +127,7 @@ func Start(c Config) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{
-		cfg: c, self: c.Self, admitted: map[string]uint64{},
+		cfg: c, self: c.Self, admitted: map[string]uint64{}, updateMu: sleep.NewMutex(),
 		wake: make(chan struct{}, 1), repeat: make(chan struct{}, 1), stop: make(chan struct{}),
 	}
 	g.self.Version = version

@@ -1,4 +1,4 @@
-// Package sleep provides a sleep that a context can cancel.
+// Package sleep provides a sleep that a context can cancel, and a mutex whose holder may sleep.
 package sleep
 
 import (
@@ -14,3 +14,16 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 	return ctx.Err() == nil
 }
+
+// Mutex is a lock whose holder may wait for a timer, directly or through another goroutine such as the WAL's flusher.
+// Unlike a sync.Mutex, it lets the clock of testing/synctest advance while another goroutine waits for the lock.
+type Mutex chan struct{}
+
+// NewMutex returns an unlocked Mutex.
+func NewMutex() Mutex { return make(Mutex, 1) }
+
+// Lock waits until the mutex is free, and takes it.
+func (m Mutex) Lock() { m <- struct{}{} }
+
+// Unlock releases the mutex.
+func (m Mutex) Unlock() { <-m }

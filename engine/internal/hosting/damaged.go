@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"dyno/engine/ids"
 	"dyno/engine/store"
 	"dyno/internal/mutant"
+	"dyno/internal/sleep"
 	"dyno/wal"
 )
 
@@ -23,8 +23,8 @@ type Damaged struct {
 
 	id ids.ReplicaID // guarded by Manager.mu
 
-	files   sync.Mutex // held while the replica's data is changed or deleted
-	removed bool       // guarded by files
+	files   sleep.Mutex // held while the replica's data is changed or deleted
+	removed bool        // guarded by files
 
 	// reopen is set when the replica may be opened again. It holds what is left of the entries without a good copy.
 	reopen atomic.Pointer[[]wal.Record]
@@ -67,8 +67,9 @@ func (d *Damaged) MayReopen() bool { return d.reopen.Load() != nil }
 
 // MarkDamaged records that the replica described by s is closed because its data is damaged.
 func (m *Manager) MarkDamaged(s Spec, cause error, before *Checkpoint) {
+	d := &Damaged{Spec: s, Cause: cause, Before: before, id: s.Placement.On(m.cfg.Node), files: sleep.NewMutex()}
 	m.mu.Lock()
-	m.damaged[s.Placement.Group] = &Damaged{Spec: s, Cause: cause, Before: before, id: s.Placement.On(m.cfg.Node)}
+	m.damaged[s.Placement.Group] = d
 	m.mu.Unlock()
 	m.cfg.report(s.Placement.Group, cause)
 }
