@@ -81,8 +81,7 @@ func (spec *AppendSpec) check() error {
 	switch {
 	case spec.Appenders < 1 || spec.Streams < 1 || spec.RecordBytes < stampBytes:
 		return fmt.Errorf("invalid spec: too few appenders (%d), streams (%d) or bytes per record (%d)", spec.Appenders,
-			spec.Streams,
-			spec.RecordBytes)
+			spec.Streams, spec.RecordBytes)
 	case spec.Records < int64(spec.Appenders):
 		return fmt.Errorf("fewer records (%d) than appenders (%d)", spec.Records, spec.Appenders)
 	case spec.Mode != Usual && spec.Mode != Batched:

@@ -210,8 +210,7 @@ func (c *checker) checkRuns(b *Block, of programOwner) error {
 			return fmt.Errorf("run %d reuses binary %s: base and head must be relinked for each block", i+1, r.Program)
 		case i >= 2 && r.Program != b.Runs[3-i].Program: // ABBA and BAAB are both palindromes
 			return fmt.Errorf("run %d used binary %s, but the same commit's other run in the block used %s", i+1,
-				r.Program,
-				b.Runs[3-i].Program)
+				r.Program, b.Runs[3-i].Program)
 		case r.Dir != "" && c.dirs[r.Dir]:
 			return fmt.Errorf("run %d reuses directory %q", i+1, r.Dir)
 		}

@@ -93,8 +93,7 @@ func (r *reading) once(sent int) error {
 		}
 		if before := places[i-1]; r.keys[before] >= r.keys[at] || before.offset+1 != at.offset {
 			return fmt.Errorf("records out of order: key %d at position %v follows key %d at position %v", r.keys[at],
-				at,
-				r.keys[before], before)
+				at, r.keys[before], before)
 		}
 	}
 	if len(places) != sent {

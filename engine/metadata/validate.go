@@ -86,17 +86,14 @@ func checkAssignment(parts [][]ids.NodeID) error {
 	for p, nodes := range parts {
 		if len(nodes) != rf {
 			return fmt.Errorf("%w: partition %d has %d replicas, but partition 0 has %d", ErrInvalidReplicas, p,
-				len(nodes),
-				rf)
+				len(nodes), rf)
 		}
 		for i, n := range nodes {
 			if n <= 0 {
 				return fmt.Errorf("%w: partition %d: node id %d is not positive", ErrInvalidReplicas, p, n)
 			}
-			for _, m := range nodes[:i] {
-				if m == n {
-					return fmt.Errorf("%w: partition %d lists node %d twice", ErrInvalidReplicas, p, n)
-				}
+			if slices.Contains(nodes[:i], n) {
+				return fmt.Errorf("%w: partition %d lists node %d twice", ErrInvalidReplicas, p, n)
 			}
 		}
 	}
@@ -178,8 +175,7 @@ func (r *AddPartitions) check() error {
 	}
 	if r.From < 1 || int(r.From)+len(r.Partitions) > PartitionsMax {
 		return fmt.Errorf("%w: cannot extend %d partitions by %d: want 1 to %d in total", ErrInvalidCount, r.From,
-			len(r.Partitions),
-			PartitionsMax)
+			len(r.Partitions), PartitionsMax)
 	}
 	return nil
 }

@@ -149,8 +149,7 @@ func verifyFetched(next map[int]int64, sums, sent map[int]uint32, end func(p int
 	for p, at := range next {
 		if sums[p] != sent[p] || at != end(p) {
 			return fmt.Errorf("partition %d: fetched data differs from produced data (read to offset %d, log end %d)",
-				p,
-				at, end(p))
+				p, at, end(p))
 		}
 	}
 	return nil

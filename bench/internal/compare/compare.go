@@ -276,8 +276,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 		return nil, err
 	case same && cfg.Mutant != "":
 		return nil, fmt.Errorf("%w: the head commit does not contain mutant %s: choose a later commit",
-			process.ErrUsage,
-			cfg.Mutant)
+			process.ErrUsage, cfg.Mutant)
 	case same && !cfg.Anyway:
 		return c.identical("both commits make the same instructions, data and symbols")
 	}

@@ -295,8 +295,7 @@ func (b *Backend) placeAdded(rec *metadata.AddPartitions, t *metadata.Topic, cou
 	}
 	if len(rec.Partitions) != count {
 		return fmt.Errorf("%w: %d partitions are to be added, but the assignment lists %d", kafka.ErrInvalidReplicas,
-			count,
-			len(rec.Partitions))
+			count, len(rec.Partitions))
 	}
 	if rf := len(rec.Partitions[0]); rf != want {
 		return fmt.Errorf("%w: the assignment has %d replicas per partition, but the topic requires %d",

@@ -290,8 +290,7 @@ func (r *run) verifyRestore() error {
 	for at := range r.lastBackup.acked {
 		if at.offset >= r.lastBackup.end(at.part) {
 			return fmt.Errorf("record %v was acknowledged before the backup began, but the backup ends at offset %d",
-				at,
-				r.lastBackup.end(at.part))
+				at, r.lastBackup.end(at.part))
 		}
 	}
 	for _, p := range r.parts {

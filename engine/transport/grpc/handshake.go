@@ -91,8 +91,7 @@ func (h hello) checkAnswer(got hello) error {
 	}
 	if got.from != h.to || got.to != h.from || got.lane != h.lane {
 		return fmt.Errorf("%w: called node %d on lane %v, but node %d answered on lane %v", ErrWrongNode, h.to, h.lane,
-			got.from,
-			got.lane)
+			got.from, got.lane)
 	}
 	return nil
 }
