@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
@@ -183,23 +184,28 @@ func TestNotify(t *testing.T) {
 	}
 }
 
-// TestManyMembers checks that hundreds of unresponsive members cost no goroutines, and no memory beyond the limit.
+// TestManyMembers checks that hundreds of unresponsive members cost no goroutines, and no memory beyond the limit. It
+// counts the goroutines when all of them are blocked, so that no dial is in progress.
 func TestManyMembers(t *testing.T) {
-	a := start(t, "bed", 1, nil, func(c *Config) { c.MembersMax = 200 })
-	until(t, "node 1 has seen itself", func() bool { return a.state(1) == Alive })
-	before := runtime.NumGoroutine()
-	c := dialAs(t, a, "bed", packetConn)
-	for id := ids.NodeID(2); id < 502; id++ {
-		sendPacket(t, c, aliveOf(t, Info{Cluster: "bed", Node: id, Incarnation: 1, Peer: "127.0.0.1:1"}))
-	}
-	until(t, "the limit is met", func() bool { return a.Stats().Refused.Limit > 0 && len(a.Members()) >= 199 })
-	until(t, "they are probed", func() bool { return a.Stats().DialsFailed > 5 })
-	if n := len(a.Members()); n > 200 {
-		t.Errorf("%d members", n)
-	}
-	if n := runtime.NumGoroutine(); n > before+100 { // allow for goroutines that are dialling
-		t.Errorf("%d goroutines, %d before", n, before)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		network := memNetwork{}
+		a := start(t, "bed", 1, nil, network.listen("node:1"), func(c *Config) { c.MembersMax = 200 })
+		c := dialAs(t, a, "bed", packetConn)
+		synctest.Wait()
+		before := runtime.NumGoroutine()
+		for id := ids.NodeID(2); id < 502; id++ {
+			sendPacket(t, c, aliveOf(t, Info{Cluster: "bed", Node: id, Incarnation: 1, Peer: "down:1"}))
+		}
+		until(t, "the limit is met", func() bool { return a.Stats().Refused.Limit > 0 && len(a.Members()) >= 199 })
+		until(t, "they are dialled", func() bool { return a.Stats().DialsFailed > 200 })
+		synctest.Wait()
+		if n := len(a.Members()); n > 200 {
+			t.Errorf("%d members", n)
+		}
+		if n := runtime.NumGoroutine(); n > before+10 { // allow for the goroutines of a probe
+			t.Errorf("%d goroutines, %d before", n, before)
+		}
+	})
 }
 
 // aliveOf returns memberlist's alive message for a node.
@@ -342,7 +348,7 @@ func TestTrim(t *testing.T) {
 // dialAs connects and sends the hello of a node of the given cluster.
 func dialAs(t *testing.T, to *node, cluster string, kind byte) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", to.addr)
+	c, err := to.cfg.Dial(t.Context(), to.cfg.Self.Peer)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/test/bufconn"
+
 	"dyno/engine/ids"
 )
 
@@ -74,6 +76,26 @@ func (n *node) dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", addr)
+}
+
+// memNetwork connects nodes without sockets, for tests in simulated time. Its keys are the nodes' addresses.
+type memNetwork map[string]*bufconn.Listener
+
+// listen adds an address to the network, and returns the option of start that puts a node there. All calls of listen
+// must come before the first node starts.
+func (m memNetwork) listen(addr string) func(*Config) {
+	m[addr] = bufconn.Listen(64 << 10)
+	return func(c *Config) {
+		_ = c.Listener.Close()
+		c.Self.Peer, c.Listener, c.Dial = addr, m[addr], m.dial
+	}
+}
+
+func (m memNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
+	if m[addr] == nil {
+		return nil, errCut
+	}
+	return m[addr].DialContext(ctx)
 }
 
 // isolate cuts the node off from the others, or connects it again.
