@@ -192,7 +192,7 @@ func TestManyMembers(t *testing.T) {
 		a := start(t, "bed", 1, nil, network.listen("node:1"), func(c *Config) { c.MembersMax = 200 })
 		c := dialAs(t, a, "bed", packetConn)
 		synctest.Wait()
-		before := runtime.NumGoroutine()
+		before := bubbleGoroutines()
 		for id := ids.NodeID(2); id < 502; id++ {
 			sendPacket(t, c, aliveOf(t, Info{Cluster: "bed", Node: id, Incarnation: 1, Peer: "down:1"}))
 		}
@@ -202,10 +202,17 @@ func TestManyMembers(t *testing.T) {
 		if n := len(a.Members()); n > 200 {
 			t.Errorf("%d members", n)
 		}
-		if n := runtime.NumGoroutine(); n > before+10 { // allow for the goroutines of a probe
+		if n := bubbleGoroutines(); n > before+10 { // allow for the goroutines of a probe
 			t.Errorf("%d goroutines, %d before", n, before)
 		}
 	})
+}
+
+// bubbleGoroutines counts the goroutines that run in simulated time. runtime.NumGoroutine is not exact: it includes
+// finished goroutines while the garbage collector frees their stacks.
+func bubbleGoroutines() int {
+	stacks := make([]byte, 4<<20)
+	return strings.Count(string(stacks[:runtime.Stack(stacks, true)]), "synctest bubble")
 }
 
 // aliveOf returns memberlist's alive message for a node.
