@@ -14,8 +14,17 @@ const listDegree = 8
 
 // List is an immutable sorted list. Successive policies share most of its memory. The zero value is an empty list.
 type List[T entry] struct {
-	tree  *btree.BTreeG[T]
+	tree  sortedTree[T]
 	bytes int64
+}
+
+// sortedTree hides a *btree.BTreeG from importers, each of which would otherwise compile all of the B-tree's methods.
+// For the same reason, editList is not a method.
+type sortedTree[T entry] interface {
+	Len() int
+	Get(key T) (T, bool)
+	Ascend(yield btree.ItemIteratorG[T])
+	AscendRange(from, to T, yield btree.ItemIteratorG[T])
 }
 
 // Len returns the number of entries.
@@ -40,32 +49,33 @@ func (l List[T]) find(key T) (found T, ok bool) {
 	return l.tree.Get(key)
 }
 
-// edit returns a list with some entries removed and others set. It reports each entry that it has removed or added, but
-// not an entry that it has replaced.
-func (l List[T]) edit(remove, set []T, compare func(a, b T) int, report func(e T, added bool)) List[T] {
+// editList returns a list with some entries removed and others set. It reports each entry that it has removed or added,
+// but not an entry that it has replaced.
+func editList[T entry](l List[T], remove, set []T, compare func(a, b T) int, report func(e T, added bool)) List[T] {
+	tree, _ := l.tree.(*btree.BTreeG[T])
 	switch {
 	case len(remove)+len(set) == 0:
 		return l
-	case l.tree == nil:
-		l.tree = btree.NewG(listDegree, func(a, b T) bool { return compare(a, b) < 0 })
+	case tree == nil:
+		tree = btree.NewG(listDegree, func(a, b T) bool { return compare(a, b) < 0 })
 	default:
-		l.tree = new(*l.tree).Clone() // Clone writes to its receiver, which other goroutines read.
+		tree = new(*tree).Clone() // Clone writes to its receiver, which other goroutines read.
 	}
 	for i := range remove {
-		if old, found := l.tree.Delete(remove[i]); found {
+		if old, found := tree.Delete(remove[i]); found {
 			l.bytes -= old.storedBytes()
 			report(remove[i], false)
 		}
 	}
 	for i := range set {
 		l.bytes += set[i].storedBytes()
-		if old, found := l.tree.ReplaceOrInsert(set[i]); found {
+		if old, found := tree.ReplaceOrInsert(set[i]); found {
 			l.bytes -= old.storedBytes()
 		} else {
 			report(set[i], true)
 		}
 	}
-	return l
+	return List[T]{tree, l.bytes}
 }
 
 // TextBytes is at least the total size of texts in JSON, without their quotes.

@@ -158,10 +158,10 @@ func (p *Policy) Apply(c *Change) (*Policy, error) {
 // edit returns a changed copy of the policy. The second argument holds c.SetCredentials with their serial numbers.
 func (p *Policy) edit(c *Change, credentials []Credential) *Policy {
 	next := Policy{Decoy: p.Decoy, Created: p.Created, index: p.index, serials: p.serials}
-	next.ACLs = p.ACLs.edit(copyEach(c.RemoveACLs), copyEach(c.AddACLs), (*ACL).compare, next.reindex)
-	next.Quotas = p.Quotas.edit(c.RemoveQuotas, c.SetQuotas, compareQuotas, func(Quota, bool) {})
+	next.ACLs = editList(p.ACLs, copyEach(c.RemoveACLs), copyEach(c.AddACLs), (*ACL).compare, next.reindex)
+	next.Quotas = editList(p.Quotas, c.RemoveQuotas, c.SetQuotas, compareQuotas, func(Quota, bool) {})
 	var users []string
-	next.Credentials = p.Credentials.edit(c.RemoveCredentials, credentials, compareCredentials,
+	next.Credentials = editList(p.Credentials, c.RemoveCredentials, credentials, compareCredentials,
 		func(k Credential, _ bool) { users = append(users, k.User) })
 	for _, user := range users {
 		var serial *int64
