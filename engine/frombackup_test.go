@@ -3,9 +3,11 @@ package engine
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"hash/crc32"
 	"log/slog"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -180,9 +182,12 @@ func testFromBackup(t *testing.T, change func(*memBackup), begun func(*testClust
 // checksum returns the checksum of a node's replica of partition 0.
 func (c *testCluster) checksum(topic string, id ids.NodeID) Checksum {
 	c.t.Helper()
-	sum, err := checksum.ReplicaChecksum(c.ctx(), c.localReplica(id, topic), -1, -1)
-	if err != nil {
-		c.t.Fatal(err)
+	w := httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(c.ctx(), "GET", "/checksum?partition=0&topic="+topic, nil)
+	checksum.Handler{Replicas: c.nodes[id-1].replicas}.ServeHTTP(w, r) // Node stays 0, so equal replicas compare equal.
+	var sum Checksum
+	if err := json.Unmarshal(w.Body.Bytes(), &sum); err != nil {
+		c.t.Fatalf("GET /checksum on node %d returned status %d: %s", id, w.Code, w.Body)
 	}
 	return sum
 }

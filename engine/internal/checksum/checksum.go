@@ -35,7 +35,7 @@ type Checksum struct {
 	Generation ids.LogIndex `json:"generation,omitempty"`
 }
 
-// checksumPiece is the number of bytes that ReplicaChecksum reads at a time.
+// checksumPiece is the number of bytes that checksumOf reads at a time.
 const checksumPiece = 1 << 20
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -47,15 +47,6 @@ var (
 	errCompacted = errors.New("checksum interrupted: log compaction has changed the partition")
 )
 
-// ReplicaChecksum returns the checksum of the batches in the offset range [from, to). Both offsets must be batch
-// boundaries. If from is negative, the range begins at the log start. If to is negative, the range ends at the high
-// watermark. The read stops early if ctx ends, or if log compaction changes a batch.
-func ReplicaChecksum(ctx context.Context, h *hosting.Replica, from, to ids.Offset) (Checksum, error) {
-	sum, err := checksumOf(ctx, h, from, to, 0)
-	sum.Topic, sum.Partition = h.Name, h.Number
-	return sum, err
-}
-
 // batchReader is the part of a replica that a checksum needs.
 type batchReader interface {
 	Generation() partition.Generation
@@ -63,8 +54,10 @@ type batchReader interface {
 	Read(partition.ReadArgs) (partition.ReadResult, error)
 }
 
-// checksumOf implements ReplicaChecksum. If partBytes is not 0, the range ends early after about that many bytes, and
-// errCompacted comes with a complete checksum.
+// checksumOf returns the checksum of the batches in the offset range [from, to). Both offsets must be batch boundaries.
+// If from is negative, the range begins at the log start. If to is negative, the range ends at the high watermark. The
+// read stops early if ctx ends, or if log compaction changes a batch. If partBytes is not 0, the range ends early after
+// about that many bytes, and errCompacted comes with a complete checksum.
 func checksumOf(ctx context.Context, h batchReader, from, to ids.Offset, partBytes int64) (Checksum, error) {
 	generation, o := h.Generation(), h.Offsets()
 	if from < 0 {
