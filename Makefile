@@ -81,14 +81,13 @@ build-peers: ## build bin/dyno-peers, a separate module that runs the systems th
 # Collecting garbage less often saves CPU time in the compiler, the linker, the linters and the tests.
 test race lint mutants: export GOGC = 400
 
-# The packages that wait longest start first. More packages run than there are cores, because many tests wait for
-# timers. The compiler and the linker run at a lower priority, so they fill these gaps without delaying the tests.
-# With one thread each, and no garbage collection below 1 GiB, they need less CPU time.
-TOOLEXEC := nice env GOMAXPROCS=1 GOGC=off GOMEMLIMIT=1GiB
+# The packages that wait longest start first. check/toolexec.sh explains how the tests and the compiler share the cores.
+TOOLEXEC := "$(CURDIR)/check/toolexec.sh" "$(CURDIR)/.cache/cores"
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); 3 to 6 minutes on 2 cores on a fresh clone
-	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "$(TOOLEXEC)" -vet=off -timeout 10m $(FIRST) ./...
+	@mkdir -p .cache/cores
+	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec '$(TOOLEXEC)' -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
 test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log
