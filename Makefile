@@ -85,7 +85,7 @@ test race lint mutants: export GOGC = 400
 TOOLEXEC := "$(CURDIR)/check/toolexec.sh" "$(CURDIR)/.cache/cores"
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
 .PHONY: test
-test: ## run all but the long tests, without vet (see make lint); 3 to 6 minutes on 2 cores on a fresh clone
+test: ## run all but the long tests, without vet (see make lint); 3 to 5 minutes on 2 cores, or 6 if Go has compiled nothing yet
 	@mkdir -p .cache/cores
 	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec '$(TOOLEXEC)' -vet=off -timeout 10m $(FIRST) ./...
 
