@@ -82,12 +82,11 @@ build-peers: ## build bin/dyno-peers, a separate module that runs the systems th
 test race lint mutants: export GOGC = 400
 
 # The packages that wait longest start first. check/toolexec.sh explains how the tests and the compiler share the cores.
-TOOLEXEC := "$(CURDIR)/check/toolexec.sh" "$(CURDIR)/.cache/cores"
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
 .PHONY: test
 test: ## run all but the long tests, without vet (see make lint); 3 to 5 minutes on 2 cores, or 6 if Go has compiled nothing yet
-	@mkdir -p .cache/cores
-	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec '$(TOOLEXEC)' -vet=off -timeout 10m $(FIRST) ./...
+	locks=$$(mktemp -d) && trap 'rm -rf "$$locks"' EXIT && \
+	$(GO) test -p $$(($(PROCS) + 3)) -parallel 6 -toolexec "\"$$PWD/check/toolexec.sh\" \"$$locks\"" -vet=off -timeout 10m $(FIRST) ./...
 
 .PHONY: test-long
 test-long: ## run all tests with their long settings, then the engine tests with a 1 MiB log

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Runs the compiler or the linker for `make test`, through go test -toolexec.
+# Runs a build tool, such as the compiler or the linker, for `make test`, through go test -toolexec.
 #
 #	check/toolexec.sh LOCKDIR TOOL [ARGUMENT...]
 #
 # make test runs more packages than there are cores, because many tests wait for timers. The tools run at a lower
-# priority, so they fill these gaps without delaying the tests. Tools that take turns on a core need about a sixth more
+# priority, so they fill these gaps without delaying the tests. Tools that share a core need about a sixth more
 # CPU time, so each tool holds one of the lock files in LOCKDIR, and there is one file for each core.
 set -eu
 locks=$1
@@ -14,7 +14,7 @@ shift
 export GOMAXPROCS=1 GOGC=off GOMEMLIMIT=1GiB
 
 # The tool inherits descriptor 9, so the lock is released when the tool exits.
-cores=$(nproc)
+cores=$(OMP_NUM_THREADS= nproc) # The variable would override the number of cores.
 for slot in $(seq "$cores"); do
 	exec 9>"$locks/$slot"
 	if flock -n 9; then exec nice "$@"; fi
