@@ -4,7 +4,7 @@
 #	check/toolexec.sh LOCKDIR TOOL [ARGUMENT...]
 #
 # make test runs more packages than there are cores, because many tests wait for timers. The tools run at a lower
-# priority, so they fill these gaps without delaying the tests. Tools that share a core need about a sixth more
+# priority, so they fill these gaps without delaying the tests. Tools that share a core need about a tenth more
 # CPU time, so each tool holds one of the lock files in LOCKDIR, and there is one file for each core.
 set -eu
 locks=$1
