@@ -1,4 +1,4 @@
-// Package compat checks that dyno is still backward compatible with commits c5677a4, f48b346 and b6b370f.
+// Package compat checks that dyno is still backward compatible with commits c5677a4, f48b346, b6b370f and c7d9b05.
 //
 // Each kind of interface has a list in testdata, with one item per line. record.sh adds the items of a commit by
 // running these tests at that commit. New items are always allowed, but a missing item would break a user's program,

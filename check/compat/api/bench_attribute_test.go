@@ -23,6 +23,7 @@ var ( // attribute.Attribution
 	_ *[]attribute.Rename                                                           = &new(attribute.Attribution).Renamed
 	_ *string                                                                       = &new(attribute.Attribution).Profiles
 	_ *string                                                                       = &new(attribute.Attribution).Phase
+	_ **attribute.Waits                                                             = &new(attribute.Attribution).Waits
 	_ func(*attribute.Attribution) string                                           = (*attribute.Attribution).Headline
 	_ func(*attribute.Attribution) string                                           = (*attribute.Attribution).Markdown
 	_ func(*attribute.Attribution) (head []string, rows [][]string, below []string) = (*attribute.Attribution).Table
@@ -48,6 +49,7 @@ var ( // attribute.Change
 
 var _ *error = &attribute.ErrBlocks
 var _ *error = &attribute.ErrProfile
+var _ func(blocks []attribute.WaitBlock, own string, seed uint64) (*attribute.Waits, error) = attribute.FindWaits
 
 var ( // attribute.Function
 	_ *attribute.Function
@@ -92,9 +94,55 @@ var ( // attribute.Side
 	_ *float64            = &new(attribute.Side).CPU
 )
 
+var ( // attribute.Source
+	_ *attribute.Source
+	_ = (*string)((*attribute.Source)(nil))
+	_ map[attribute.Source]bool
+)
+
+var _ *[]attribute.Source = &attribute.Sources
+
+var ( // attribute.Wait
+	_ *attribute.Wait
+	_ *string             = &new(attribute.Wait).Function
+	_ *attribute.WaitKind = &new(attribute.Wait).Kind
+	_ *string             = &new(attribute.Wait).From
+	_ *float64            = &new(attribute.Wait).Base
+	_ *float64            = &new(attribute.Wait).Head
+	_ *float64            = &new(attribute.Wait).Q
+	_ *string             = &new(attribute.Wait).Doubt
+	_ map[attribute.Wait]bool
+)
+
+var ( // attribute.WaitBlock
+	_ *attribute.WaitBlock
+	_ = (*[2]map[attribute.Source][]*profile.Profile)((*attribute.WaitBlock)(nil))
+)
+
+var ( // attribute.WaitKind
+	_ *attribute.WaitKind
+	_ = (*string)((*attribute.WaitKind)(nil))
+	_ map[attribute.WaitKind]bool
+)
+
+var ( // attribute.Waits
+	_ *attribute.Waits
+	_ *[]attribute.Wait                                                       = &new(attribute.Waits).Named
+	_ *[]string                                                               = &new(attribute.Waits).Missing
+	_ *string                                                                 = &new(attribute.Waits).Phase
+	_ func(*attribute.Waits) string                                           = (*attribute.Waits).Cause
+	_ func(*attribute.Waits) string                                           = (*attribute.Waits).Headline
+	_ func(*attribute.Waits) string                                           = (*attribute.Waits).Markdown
+	_ func(*attribute.Waits) (head []string, rows [][]string, below []string) = (*attribute.Waits).Table
+	_ func(*attribute.Waits) string                                           = (*attribute.Waits).Text
+)
+
 func init() {
 	constants = append(constants, []constant{
+		{"dyno/bench/attribute/BlockProfile", attribute.BlockProfile, attribute.Source("block")},
 		{"dyno/bench/attribute/FalseDiscoveries", attribute.FalseDiscoveries, float64(0.05)},
+		{"dyno/bench/attribute/MutexProfile", attribute.MutexProfile, attribute.Source("mutex")},
 		{"dyno/bench/attribute/Schema", attribute.Schema, "dyno.attribution/1"},
+		{"dyno/bench/attribute/WallProfile", attribute.WallProfile, attribute.Source("fgprof")},
 	}...)
 }

@@ -23,8 +23,10 @@ var ( // build.Commit
 	_ *string    = &new(build.Commit).Hash
 	_ *string    = &new(build.Commit).Name
 	_ *time.Time = &new(build.Commit).At
+	_ *string    = &new(build.Commit).SnapshotOf
 	_ map[build.Commit]bool
 	_ func(build.Commit) string = (build.Commit).Short
+	_ func(build.Commit) bool   = (build.Commit).Uncommitted
 )
 
 var _ func(a string, b string) (string, error) = build.Difference
@@ -44,6 +46,7 @@ var ( // build.Line
 	_ *string       = &new(build.Line).Subject
 	_ map[build.Line]bool
 	_ func(build.Line) string = (build.Line).Short
+	_ func(build.Line) bool   = (build.Line).Uncommitted
 )
 
 var _ func(ctx context.Context, repo *build.Repo, dir string, pkg string) (*build.Builder, error) = build.NewBuilder
@@ -52,17 +55,23 @@ var _ func(ctx context.Context, dir string) (*build.Repo, error) = build.Open
 var ( // build.Repo
 	_ *build.Repo
 	_ map[build.Repo]bool
+	_ func(*build.Repo, context.Context) (names []string, err error)                       = (*build.Repo).ChangedFiles
 	_ func(*build.Repo, context.Context, build.Commit, string) error                       = (*build.Repo).Export
 	_ func(*build.Repo, context.Context, build.Commit, string) ([]byte, error)             = (*build.Repo).File
 	_ func(*build.Repo, context.Context, build.Commit, build.Commit) ([]build.Line, error) = (*build.Repo).History
 	_ func(*build.Repo, context.Context) error                                             = (*build.Repo).RequireClean
 	_ func(*build.Repo, context.Context, string) (build.Commit, error)                     = (*build.Repo).Resolve
 	_ func(*build.Repo) string                                                             = (*build.Repo).Root
+	_ func(*build.Repo, context.Context, ...string) (build.Commit, error)                  = (*build.Repo).Snapshot
+	_ func(*build.Repo, context.Context) ([]string, error)                                 = (*build.Repo).SourcePaths
 )
 
 var ( // build.Tree
 	_ *build.Tree
 	_ *build.Commit                                            = &new(build.Tree).Commit
+	_ func(*build.Tree) string                                 = (*build.Tree).Dir
+	_ func(*build.Tree, context.Context) (string, error)       = (*build.Tree).GoRoot
 	_ func(*build.Tree, context.Context, uint32, string) error = (*build.Tree).Link
+	_ func(*build.Tree, string, string)                        = (*build.Tree).Overlay
 	_ func(*build.Tree, string, ...string)                     = (*build.Tree).Vary
 )

@@ -43,26 +43,36 @@ var ( // cell.Event
 var _ *cell.System = &cell.Files
 var _ func(attach func(*loadgen.Config) error) cell.Work = cell.Load
 
+var ( // cell.LoadProgress
+	_ *cell.LoadProgress
+	_ *loadgen.Progress = &new(cell.LoadProgress).Progress
+	_ *float64          = &new(cell.LoadProgress).ClientCPU
+	_ map[cell.LoadProgress]bool
+)
+
 var ( // cell.LoadResult
 	_ *cell.LoadResult
 	_ *loadgen.Report = &new(cell.LoadResult).Report
 	_ *loadgen.Detail = &new(cell.LoadResult).Detail
 	_ *string         = &new(cell.LoadResult).Violation
+	_ *string         = &new(cell.LoadResult).Response
 )
 
 var ( // cell.LoadShape
 	_ *cell.LoadShape
-	_ *loadgen.Workload  = &new(cell.LoadShape).Workload
-	_ *loadgen.Profile   = &new(cell.LoadShape).Profile
-	_ *string            = &new(cell.LoadShape).Compression
-	_ *time.Duration     = &new(cell.LoadShape).Linger
-	_ *int               = &new(cell.LoadShape).BatchBytes
-	_ *string            = &new(cell.LoadShape).ClientID
-	_ *int               = &new(cell.LoadShape).Topics
-	_ *map[string]string = &new(cell.LoadShape).TopicConfigs
-	_ *int               = &new(cell.LoadShape).Consumers
-	_ *int               = &new(cell.LoadShape).Groups
-	_ *time.Duration     = &new(cell.LoadShape).RebalanceEvery
+	_ *loadgen.Workload       = &new(cell.LoadShape).Workload
+	_ *loadgen.Profile        = &new(cell.LoadShape).Profile
+	_ *string                 = &new(cell.LoadShape).Compression
+	_ *time.Duration          = &new(cell.LoadShape).Linger
+	_ *int                    = &new(cell.LoadShape).BatchBytes
+	_ *string                 = &new(cell.LoadShape).ClientID
+	_ *int                    = &new(cell.LoadShape).Topics
+	_ *map[string]string      = &new(cell.LoadShape).TopicConfigs
+	_ *int                    = &new(cell.LoadShape).Consumers
+	_ *int                    = &new(cell.LoadShape).Groups
+	_ *time.Duration          = &new(cell.LoadShape).RebalanceEvery
+	_ *loadgen.ClientSettings = &new(cell.LoadShape).Client
+	_ *int                    = &new(cell.LoadShape).Inflight
 )
 
 var ( // cell.LoadSpec
@@ -79,6 +89,7 @@ var ( // cell.LoadSpec
 	_ *int                                         = &new(cell.LoadSpec).ClosedLoop
 	_ *int64                                       = &new(cell.LoadSpec).Records
 	_ *int                                         = &new(cell.LoadSpec).Spread
+	_ *bool                                        = &new(cell.LoadSpec).FitSpread
 	_ *time.Duration                               = &new(cell.LoadSpec).Warmup
 	_ *time.Duration                               = &new(cell.LoadSpec).Window
 	_ *uint64                                      = &new(cell.LoadSpec).Seed
@@ -88,6 +99,11 @@ var ( // cell.LoadSpec
 	_ *string                                      = &new(cell.LoadSpec).Out
 	_ *bool                                        = &new(cell.LoadSpec).Live
 	_ *bool                                        = &new(cell.LoadSpec).UntilSteady
+	_ *bool                                        = &new(cell.LoadSpec).Unverified
+	_ *int                                         = &new(cell.LoadSpec).Buffered
+	_ *time.Duration                               = &new(cell.LoadSpec).CommitEvery
+	_ *int                                         = &new(cell.LoadSpec).Readers
+	_ *string                                      = &new(cell.LoadSpec).Isolation
 	_ **cell.LoadShape                             = &new(cell.LoadSpec).Shape
 	_ *loadgen.TLSConfig                           = &new(cell.LoadSpec).TLS
 	_ *loadgen.SASLConfig                          = &new(cell.LoadSpec).SASL

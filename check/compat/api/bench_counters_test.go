@@ -24,6 +24,7 @@ var ( // counters.Counter
 
 var _ *error = &counters.ErrReplay
 var _ *error = &counters.ErrSet
+var _ *error = &counters.ErrWorkload
 var _ func(base *counters.Counter, head *counters.Counter) bool = counters.Exceeds
 
 var ( // counters.Kind
@@ -57,6 +58,7 @@ var ( // counters.Set
 	_ *string                                       = &new(counters.Set).Go
 	_ *string                                       = &new(counters.Set).Arch
 	_ *[]counters.Counter                           = &new(counters.Set).Counters
+	_ *string                                       = &new(counters.Set).Note
 	_ func(*counters.Set, string) *counters.Counter = (*counters.Set).Find
 	_ func(*counters.Set, io.Writer) error          = (*counters.Set).Write
 )
@@ -79,6 +81,7 @@ func init() {
 		{"dyno/bench/counters/Allocs", counters.Allocs, "allocs"},
 		{"dyno/bench/counters/Bytes", counters.Bytes, counters.Kind(1)},
 		{"dyno/bench/counters/Call", counters.Call, counters.Kind(0)},
+		{"dyno/bench/counters/FailurePrefix", counters.FailurePrefix, "replay: "},
 		{"dyno/bench/counters/KeptBytes", counters.KeptBytes, "kept-bytes"},
 		{"dyno/bench/counters/KeptFloor", counters.KeptFloor, 393216},
 		{"dyno/bench/counters/Schema", counters.Schema, "dyno.replay/1"},

@@ -19,6 +19,13 @@ var ( // draw.Axis
 	_ *[]draw.Tick = &new(draw.Axis).Ticks
 )
 
+var ( // draw.Bar
+	_ *draw.Bar
+	_ *string    = &new(draw.Bar).Name
+	_ *string    = &new(draw.Bar).Note
+	_ *[]float64 = &new(draw.Bar).Values
+)
+
 var ( // draw.Figure
 	_ *draw.Figure
 	_ *string        = &new(draw.Figure).Title
@@ -122,6 +129,16 @@ var ( // draw.Span
 	_ map[draw.Span]bool
 )
 
+var ( // draw.Stack
+	_ *draw.Stack
+	_ *string                       = &new(draw.Stack).Title
+	_ *string                       = &new(draw.Stack).Text
+	_ *string                       = &new(draw.Stack).Label
+	_ *[]string                     = &new(draw.Stack).Parts
+	_ *[]draw.Bar                   = &new(draw.Stack).Bars
+	_ func(*draw.Stack) draw.Figure = (*draw.Stack).Figure
+)
+
 var ( // draw.Strip
 	_ *draw.Strip
 	_ *string                               = &new(draw.Strip).Title
@@ -130,6 +147,7 @@ var ( // draw.Strip
 	_ *[]draw.Row                           = &new(draw.Strip).Rows
 	_ *[]draw.Rule                          = &new(draw.Strip).Rules
 	_ *string                               = &new(draw.Strip).Wanted
+	_ func(*draw.Strip) []byte              = (*draw.Strip).Document
 	_ func(*draw.Strip) draw.Figure         = (*draw.Strip).Figure
 	_ func(*draw.Strip, string, draw.Scale) = (*draw.Strip).Fit
 )

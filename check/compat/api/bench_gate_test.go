@@ -22,6 +22,7 @@ var ( // gate.Block
 	_ *bool       = &new(gate.Block).Discarded
 	_ *bool       = &new(gate.Block).Cut
 	_ *[]gate.Run = &new(gate.Block).Runs
+	_ *float64    = &new(gate.Block).Seconds
 )
 
 var ( // gate.Check
@@ -60,15 +61,17 @@ var ( // gate.Counters
 
 var ( // gate.Decision
 	_ *gate.Decision
-	_ *int            = &new(gate.Decision).Version
-	_ *gate.Verdict   = &new(gate.Decision).Verdict
-	_ *string         = &new(gate.Decision).Reason
-	_ *gate.Need      = &new(gate.Decision).Need
-	_ *int            = &new(gate.Decision).Look
-	_ *float64        = &new(gate.Decision).FalsePass
-	_ *int            = &new(gate.Decision).Redone
-	_ *[]gate.Finding = &new(gate.Decision).Findings
-	_ *gate.Rule      = &new(gate.Decision).Rule
+	_ *int                                    = &new(gate.Decision).Version
+	_ *gate.Verdict                           = &new(gate.Decision).Verdict
+	_ *string                                 = &new(gate.Decision).Reason
+	_ *gate.Need                              = &new(gate.Decision).Need
+	_ *int                                    = &new(gate.Decision).Look
+	_ *float64                                = &new(gate.Decision).FalsePass
+	_ *int                                    = &new(gate.Decision).Redone
+	_ *[]gate.Finding                         = &new(gate.Decision).Findings
+	_ **gate.Tails                            = &new(gate.Decision).Tails
+	_ *gate.Rule                              = &new(gate.Decision).Rule
+	_ func(*gate.Decision) (metrics []string) = (*gate.Decision).Settled
 )
 
 var _ func() gate.Rule = gate.Default
@@ -106,7 +109,15 @@ var ( // gate.Finding
 	_ *[]float64   = &new(gate.Finding).Nulls
 	_ *float64     = &new(gate.Finding).Control
 	_ *bool        = &new(gate.Finding).Withheld
+	_ *int         = &new(gate.Finding).SettledAt
 	_ **[2]float64 = &new(gate.Finding).NullRange
+)
+
+var ( // gate.Histogram
+	_ *gate.Histogram
+	_ *int                                = &new(gate.Histogram).First
+	_ *[]int64                            = &new(gate.Histogram).Counts
+	_ func(*gate.Histogram, int64, int64) = (*gate.Histogram).Add
 )
 
 var _ func(r gate.Rule, e *gate.Evidence) (*gate.Decision, error) = gate.Judge
@@ -166,6 +177,7 @@ var ( // gate.Row
 	_ **[2]float64  = &new(gate.Row).Interval
 	_ *gate.Verdict = &new(gate.Row).Verdict
 	_ *string       = &new(gate.Row).Note
+	_ **float64     = &new(gate.Row).Bound
 	_ map[gate.Row]bool
 	_ func(*gate.Row) bool = (*gate.Row).Still
 )
@@ -183,6 +195,7 @@ var ( // gate.Rule
 	_ *bool                                              = &new(gate.Rule).Control
 	_ *float64                                           = &new(gate.Rule).NullChance
 	_ *float64                                           = &new(gate.Rule).RedoShare
+	_ **gate.Sequential                                  = &new(gate.Rule).Sequential
 	_ func(gate.Rule, gate.Metric, float64, int) float64 = (gate.Rule).Detectable
 	_ func(gate.Rule) float64                            = (gate.Rule).FalsePass
 	_ func(gate.Rule) float64                            = (gate.Rule).IntervalConfidence
@@ -190,6 +203,7 @@ var ( // gate.Rule
 	_ func(gate.Rule) error                              = (gate.Rule).Reachable
 	_ func(gate.Rule, uint64, int, int) gate.Slot        = (gate.Rule).Slot
 	_ func(gate.Rule, int) int                           = (gate.Rule).Slots
+	_ func(gate.Rule, int) int                           = (gate.Rule).Start
 )
 
 var ( // gate.Run
@@ -200,7 +214,24 @@ var ( // gate.Run
 	_ *int64              = &new(gate.Run).At
 	_ *map[string]float64 = &new(gate.Run).Values
 	_ *string             = &new(gate.Run).Invalid
+	_ *gate.Histogram     = &new(gate.Run).Responses
+	_ *float64            = &new(gate.Run).LongestMS
+	_ *bool               = &new(gate.Run).Lagged
 )
+
+var ( // gate.Sequential
+	_ *gate.Sequential
+	_ *int     = &new(gate.Sequential).PerStart
+	_ *int     = &new(gate.Sequential).PassFrom
+	_ *float64 = &new(gate.Sequential).Seconds
+	_ *int     = &new(gate.Sequential).Patience
+	_ *bool    = &new(gate.Sequential).Tails
+	_ *float64 = &new(gate.Sequential).LinkSeconds
+	_ *bool    = &new(gate.Sequential).Narrows
+	_ map[gate.Sequential]bool
+)
+
+var _ func(metrics []gate.Metric, blockSeconds float64, restarts bool) gate.Rule = gate.SequentialRule
 
 var ( // gate.Side
 	_ *gate.Side
@@ -221,6 +252,25 @@ var ( // gate.Slot
 )
 
 var _ func() gate.Metric = gate.Sustained
+
+var ( // gate.Tail
+	_ *gate.Tail
+	_ *float64 = &new(gate.Tail).P99MS
+	_ *int     = &new(gate.Tail).Stalls
+	_ *float64 = &new(gate.Tail).LongestMS
+	_ map[gate.Tail]bool
+)
+
+var ( // gate.Tails
+	_ *gate.Tails
+	_ *gate.Tail    = &new(gate.Tails).Base
+	_ *gate.Tail    = &new(gate.Tails).Head
+	_ *gate.Verdict = &new(gate.Tails).Pooled
+	_ *gate.Verdict = &new(gate.Tails).Stalls
+	_ map[gate.Tails]bool
+	_ func(*gate.Tails, gate.Verdict) string = (*gate.Tails).Text
+)
+
 var _ func(blocks []gate.Block, number int) (tries int, discarded int) = gate.Tried
 
 var ( // gate.Verdict

@@ -10,6 +10,7 @@ import (
 	gate "dyno/bench/gate"
 	paired "dyno/bench/paired"
 	json "encoding/json"
+	hdrhistogramgo "github.com/HdrHistogram/hdrhistogram-go"
 	iter "iter"
 	time "time"
 )
@@ -113,6 +114,7 @@ var ( // paired.Ledger
 	_ func(*paired.Ledger) map[string]float64                 = (*paired.Ledger).Load
 	_ func(*paired.Ledger) string                             = (*paired.Ledger).Path
 	_ func(*paired.Ledger) (n int)                            = (*paired.Ledger).Redone
+	_ func(*paired.Ledger, *paired.Plan) ([]byte, error)      = (*paired.Ledger).ResponseLog
 	_ func(*paired.Ledger) (runs []*paired.Run)               = (*paired.Ledger).Stored
 	_ func(*paired.Ledger) ([]byte, error)                    = (*paired.Ledger).Text
 )
@@ -152,13 +154,18 @@ var _ func(root string, want paired.Header, force bool) (*paired.Ledger, error) 
 
 var ( // paired.Outcome
 	_ *paired.Outcome
-	_ *string             = &new(paired.Outcome).Program
-	_ *string             = &new(paired.Outcome).Dir
-	_ *time.Time          = &new(paired.Outcome).Began
-	_ *float64            = &new(paired.Outcome).Seconds
-	_ *string             = &new(paired.Outcome).Status
-	_ *string             = &new(paired.Outcome).Problem
-	_ *map[string]float64 = &new(paired.Outcome).Values
+	_ *string                                                = &new(paired.Outcome).Program
+	_ *string                                                = &new(paired.Outcome).Dir
+	_ *time.Time                                             = &new(paired.Outcome).Began
+	_ *float64                                               = &new(paired.Outcome).Seconds
+	_ *string                                                = &new(paired.Outcome).Status
+	_ *string                                                = &new(paired.Outcome).Problem
+	_ *map[string]float64                                    = &new(paired.Outcome).Values
+	_ *string                                                = &new(paired.Outcome).Response
+	_ *gate.Histogram                                        = &new(paired.Outcome).Responses
+	_ *float64                                               = &new(paired.Outcome).LongestMS
+	_ *bool                                                  = &new(paired.Outcome).Lagged
+	_ func(*paired.Outcome, *hdrhistogramgo.Histogram) error = (*paired.Outcome).SetResponse
 )
 
 var ( // paired.Plan
@@ -188,12 +195,13 @@ var ( // paired.Reading
 
 var ( // paired.Run
 	_ *paired.Run
-	_ *paired.Slot            = &new(paired.Run).Slot
-	_ *int                    = &new(paired.Run).Try
-	_ *int                    = &new(paired.Run).Place
-	_ *paired.Side            = &new(paired.Run).Side
-	_ *paired.Outcome         = &new(paired.Run).Outcome
-	_ func(paired.Run) string = (paired.Run).String
+	_ *paired.Slot                                       = &new(paired.Run).Slot
+	_ *int                                               = &new(paired.Run).Try
+	_ *int                                               = &new(paired.Run).Place
+	_ *paired.Side                                       = &new(paired.Run).Side
+	_ *paired.Outcome                                    = &new(paired.Run).Outcome
+	_ func(*paired.Run, *hdrhistogramgo.Histogram) error = (*paired.Run).SetResponse
+	_ func(paired.Run) string                            = (paired.Run).String
 )
 
 var ( // paired.Side
@@ -238,6 +246,7 @@ var ( // paired.Turn
 	_ *map[string]float64      = &new(paired.Turn).Load
 	_ *int                     = &new(paired.Turn).Done
 	_ *int                     = &new(paired.Turn).Of
+	_ *[]string                = &new(paired.Turn).Settled
 	_ func(paired.Turn) string = (paired.Turn).String
 )
 

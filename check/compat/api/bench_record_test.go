@@ -215,6 +215,7 @@ var ( // record.Repetition
 	_ *string               = &new(record.Repetition).Problem
 	_ *map[string]float64   = &new(record.Repetition).Values
 	_ *map[string][]float64 = &new(record.Repetition).Series
+	_ *[]record.StageBand   = &new(record.Repetition).Stages
 )
 
 var ( // record.Residual
@@ -249,6 +250,14 @@ var ( // record.Run
 
 var _ func() record.Commit = record.Source
 var _ func(path string) record.Commit = record.SourceOf
+
+var ( // record.StageBand
+	_ *record.StageBand
+	_ *int64            = &new(record.StageBand).Requests
+	_ *int64            = &new(record.StageBand).Records
+	_ *map[string]int64 = &new(record.StageBand).MeanNS
+)
+
 var _ func(path string, head int, lines []int) (*record.Journal, error) = record.StartJournal[int, int]
 var _ func(root string) error = record.Sweep
 
@@ -269,7 +278,9 @@ var ( // record.Target
 	_ *int     = &new(record.Target).Repetitions
 	_ *string  = &new(record.Target).Result
 	_ map[record.Target]bool
-	_ func(*record.Target) bool = (*record.Target).Bound
+	_ func(*record.Target) bool    = (*record.Target).Bound
+	_ func(*record.Target) float64 = (*record.Target).Measured
+	_ func(*record.Target) bool    = (*record.Target).Upper
 )
 
 var ( // record.Unit
@@ -288,6 +299,8 @@ var ( // record.Verdict
 	_ *[]record.Target = &new(record.Verdict).Targets
 	_ *[]record.Factor = &new(record.Verdict).Factors
 	_ *[]record.Fit    = &new(record.Verdict).Fits
+	_ *float64         = &new(record.Verdict).HoldsAt
+	_ *float64         = &new(record.Verdict).FailsAt
 )
 
 var _ func(got string, want string) error = record.WantSchema

@@ -11,6 +11,14 @@ import (
 )
 
 var _ func(p []float64) []float64 = stats.BenjaminiHochberg
+
+var ( // stats.Bet
+	_ *stats.Bet
+	_ map[stats.Bet]bool
+	_ func(*stats.Bet, float64) = (*stats.Bet).Add
+	_ func(*stats.Bet) float64  = (*stats.Bet).P
+)
+
 var _ func(k int, n int, p float64) float64 = stats.BinomialTail
 var _ func(runs []int, statistic func([]int) float64, confidence float64, seed uint64) (low float64, high float64) = stats.Bootstrap[int]
 
@@ -61,6 +69,14 @@ var ( // stats.Phase
 
 var _ func(xs []float64, q float64) float64 = stats.Quantile
 var _ func(a []float64, b []float64) []float64 = stats.Ratios
+var _ func(y []float64, alpha float64) float64 = stats.SequentialBound
+
+var ( // stats.ShiftBet
+	_ *stats.ShiftBet
+	_ func(*stats.ShiftBet, float64) = (*stats.ShiftBet).Add
+	_ func(*stats.ShiftBet) float64  = (*stats.ShiftBet).P
+)
+
 var _ func(y []float64, confidence float64, seed uint64) (low float64, high float64) = stats.ShiftInterval
 var _ func(y []float64, seed uint64) float64 = stats.SignFlip
 
@@ -74,6 +90,7 @@ var ( // stats.Steadiness
 
 var _ func(p float64, df float64) float64 = stats.StudentQuantile
 var _ func(rates []float64, step time.Duration) stats.Steadiness = stats.ThroughputSteadiness
+var _ func(y []float64) float64 = stats.TrimmedMean
 
 var ( // stats.USL
 	_ *stats.USL

@@ -59,12 +59,16 @@ var ( // bench.Cell
 	_ *float64                                    = &new(bench.Cell).RecordsPerSyncMax
 	_ *func(dir string, seed uint64) []bench.Task = &new(bench.Cell).Jobs
 	_                                             = &new(bench.Cell).Measure
+	_                                             = &new(bench.Cell).Fixture
+	_ *string                                     = &new(bench.Cell).Set
 	_ *bool                                       = &new(bench.Cell).First
 	_ *bool                                       = &new(bench.Cell).NeedsDyno
 	_ *bool                                       = &new(bench.Cell).NeedsPeers
 	_ *int64                                      = &new(bench.Cell).DiskNeed
 	_ func(*bench.Cell, *record.Repetition)       = (*bench.Cell).Check
 )
+
+var _ func(ctx context.Context, opt bench.Options, cfg bench.CompareConfig) (*gate.Report, error) = bench.CheckLatency
 
 var ( // bench.ClustersConfig
 	_ *bench.ClustersConfig
@@ -96,10 +100,13 @@ var ( // bench.CompareConfig
 	_ *bool                  = &new(bench.CompareConfig).Anyway
 	_ *string                = &new(bench.CompareConfig).Metric
 	_ *string                = &new(bench.CompareConfig).Mutant
+	_ *bool                  = &new(bench.CompareConfig).WorkingTree
 	_ *string                = &new(bench.CompareConfig).Attribute
 	_ *[]byte                = &new(bench.CompareConfig).Counters
+	_ *string                = &new(bench.CompareConfig).Caveat
 	_ *string                = &new(bench.CompareConfig).Project
 	_ **bench.ClustersConfig = &new(bench.CompareConfig).Clusters
+	_ *bool                  = &new(bench.CompareConfig).Long
 )
 
 var _ func(lines []bench.TrialLine) (counts []*bench.TrialCount) = bench.CountTrials
@@ -157,6 +164,7 @@ var ( // bench.ExperimentConfig
 	_ *string                                = &new(bench.ExperimentConfig).Peers
 	_ *[]string                              = &new(bench.ExperimentConfig).Dyno
 	_ *uint64                                = &new(bench.ExperimentConfig).Seed
+	_ *string                                = &new(bench.ExperimentConfig).BaseDyno
 	_ *time.Duration                         = &new(bench.ExperimentConfig).Duration
 	_ *[]string                              = &new(bench.ExperimentConfig).With
 	_ func(*bench.ExperimentConfig, int) int = (*bench.ExperimentConfig).Headline
@@ -176,10 +184,13 @@ var ( // bench.Fault
 )
 
 var _ func(ctx context.Context, dir string) (string, error) = bench.FindProject
+var _ func(opt bench.Options) error = bench.ForgetLatencies
 var _ func(opt bench.Options) error = bench.ForgetVerdict
 var _ func(base string, head string) bench.CompareConfig = bench.Gate
 
 var _ *record.Target = (*bench.Goal)(nil)
+
+var _ func(limits []bench.LoadLimit, patience time.Duration) func(*loadgen.Second) string = bench.GuardLoad
 
 var ( // bench.HistoryLine
 	_ *bench.HistoryLine
@@ -199,6 +210,7 @@ var ( // bench.HistoryLine
 )
 
 var _ func(ctx context.Context, dir string) ([]string, error) = bench.InitProject
+var _ func(ctx context.Context, dir string, source bench.WorkflowSource) ([]string, error) = bench.InitProjectFrom
 
 var ( // bench.Interrupted
 	_ *bench.Interrupted
@@ -212,6 +224,7 @@ var ( // bench.Interrupted
 	_ func(*bench.Interrupted) error  = (*bench.Interrupted).Unwrap
 )
 
+var _ func(name string) bool = bench.IsLatencyMetric
 var _ func(r *loadgen.Result, limits []bench.LoadLimit, err error) *bench.LoadOutcome = bench.JudgeLoad
 
 var _ *bisect.Judged = (*bench.Judged)(nil)
@@ -231,6 +244,7 @@ var ( // bench.LoadOutcome
 	_ *string                                   = &new(bench.LoadOutcome).Schema
 	_ *string                                   = &new(bench.LoadOutcome).Violation
 	_ *string                                   = &new(bench.LoadOutcome).Problem
+	_ *bool                                     = &new(bench.LoadOutcome).Interrupted
 	_                                           = &new(bench.LoadOutcome).Limits
 	_ func(*bench.LoadOutcome) string           = (*bench.LoadOutcome).Missed
 	_ func(*bench.LoadOutcome, io.Writer) error = (*bench.LoadOutcome).WriteLimits
@@ -282,18 +296,20 @@ var _ *[]bench.Mutant = &bench.Mutants
 
 var ( // bench.Options
 	_ *bench.Options
-	_ *string              = &new(bench.Options).Results
-	_ *string              = &new(bench.Options).Profiles
-	_ *string              = &new(bench.Options).Data
-	_ *bool                = &new(bench.Options).Record
-	_ *[]string            = &new(bench.Options).Child
-	_ *io.Writer           = &new(bench.Options).Out
-	_ *io.Writer           = &new(bench.Options).Err
-	_ *bool                = &new(bench.Options).Terminal
-	_ *record.Commit       = &new(bench.Options).Source
-	_ *string              = &new(bench.Options).Lock
-	_                      = &new(bench.Options).Quiet
-	_ func(*bench.Options) = (*bench.Options).SetDefaults
+	_ *string                                  = &new(bench.Options).Results
+	_ *string                                  = &new(bench.Options).Profiles
+	_ *string                                  = &new(bench.Options).Data
+	_ *bool                                    = &new(bench.Options).Record
+	_ *[]string                                = &new(bench.Options).Child
+	_ *io.Writer                               = &new(bench.Options).Out
+	_ *io.Writer                               = &new(bench.Options).Err
+	_ *bool                                    = &new(bench.Options).Terminal
+	_ *bool                                    = &new(bench.Options).PlainProgress
+	_ *record.Commit                           = &new(bench.Options).Source
+	_ *string                                  = &new(bench.Options).Lock
+	_                                          = &new(bench.Options).Quiet
+	_ *func(dir string) (record.Probes, error) = &new(bench.Options).Probe
+	_ func(*bench.Options)                     = (*bench.Options).SetDefaults
 )
 
 var _ func(text string) (bench.Bound, error) = bench.ParseBound
@@ -305,6 +321,7 @@ var _ func(root string) ([]bench.HistoryLine, error) = bench.ReadHistory
 var _ func(file string) (string, error) = bench.ReadSettings
 var _ func(root string) ([]bench.TrialLine, error) = bench.ReadTrials
 var _ func(ctx context.Context, opt bench.Options, cfg bench.CompareConfig, root string) (*bench.HistoryLine, error) = bench.RecordHistory
+var _ func(ctx context.Context, opt bench.Options, cfg bench.CompareConfig, root string) (*bench.HistoryLine, error) = bench.RecordLatencyHistory
 var _ func(ctx context.Context, w io.Writer, dir string, blocks int, worse float64, count int) error = bench.ResampleResult
 var _ func(ctx context.Context, w io.Writer, root string, micro bool, taken float64, worse float64, count int) error = bench.ResampleTrials
 var _ func(ctx context.Context, name string, opt bench.Options, cfg bench.ExperimentConfig) (_ *record.Run, err error) = bench.RunExperiment
@@ -360,6 +377,7 @@ var ( // bench.TrialCount
 	_ *string               = &new(bench.TrialCount).Work
 	_ *float64              = &new(bench.TrialCount).StealMax
 	_ *string               = &new(bench.TrialCount).Fingerprint
+	_ *bool                 = &new(bench.TrialCount).Sequential
 	_ *int                  = &new(bench.TrialCount).Trials
 	_ *map[gate.Verdict]int = &new(bench.TrialCount).Verdicts
 	_ *float64              = &new(bench.TrialCount).FailLow
@@ -384,6 +402,7 @@ var ( // bench.TrialLine
 	_ *string             = &new(bench.TrialLine).Text
 	_ *int                = &new(bench.TrialLine).Blocks
 	_ *int                = &new(bench.TrialLine).Redone
+	_ *bool               = &new(bench.TrialLine).Sequential
 	_ *map[string]float64 = &new(bench.TrialLine).Changes
 )
 
@@ -409,11 +428,23 @@ var ( // bench.Verdict
 	_ **attribute.Attribution                                               = &new(bench.Verdict).Attribution
 	_                                                                       = &new(bench.Verdict).Clusters
 	_ *time.Time                                                            = &new(bench.Verdict).Committed
+	_ func(*bench.Verdict, string) string                                   = (*bench.Verdict).ChangeText
 	_ func(*bench.Verdict) []string                                         = (*bench.Verdict).Conditions
 	_ func(*bench.Verdict, string) (_ gate.Finding, _ gate.Metric, ok bool) = (*bench.Verdict).Found
+	_ func(*bench.Verdict) (list []string)                                  = (*bench.Verdict).MedianCautions
 	_ func(*bench.Verdict, string) string                                   = (*bench.Verdict).Named
+	_ func(*bench.Verdict) string                                           = (*bench.Verdict).Reason
 	_ func(*bench.Verdict) *gate.Report                                     = (*bench.Verdict).Report
 	_ func(*bench.Verdict, string) error                                    = (*bench.Verdict).Write
+)
+
+var ( // bench.WorkflowSource
+	_ *bench.WorkflowSource
+	_ *string = &new(bench.WorkflowSource).Git
+	_ *string = &new(bench.WorkflowSource).Ref
+	_ *string = &new(bench.WorkflowSource).Archive
+	_ *string = &new(bench.WorkflowSource).SHA256
+	_ map[bench.WorkflowSource]bool
 )
 
 var _ func(dir string, name string, path string) error = bench.WriteChart

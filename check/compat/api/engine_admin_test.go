@@ -9,7 +9,6 @@ import (
 	context "context"
 	admin "dyno/engine/admin"
 	ids "dyno/engine/ids"
-	json "encoding/json"
 	grpc "google.golang.org/grpc"
 	net "net"
 	time "time"
@@ -38,11 +37,13 @@ var ( // admin.Changed
 
 var ( // admin.Client
 	_ *admin.Client
+	_ func(*admin.Client, context.Context, ids.NodeID) (admin.Report, error)                  = (*admin.Client).BriefReport
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Change) (admin.Changed, error)   = (*admin.Client).Change
 	_ func(*admin.Client) error                                                               = (*admin.Client).Close
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Copy) (admin.Copied, error)      = (*admin.Client).Copy
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Elect) error                     = (*admin.Client).Elect
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Hello) (admin.Welcome, error)    = (*admin.Client).Hello
+	_ func(*admin.Client, context.Context, ids.NodeID, admin.Ends) (admin.Lags, error)        = (*admin.Client).Lags
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Lost) (admin.Loss, error)        = (*admin.Client).Lose
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Outline) (admin.Outlined, error) = (*admin.Client).Outline
 	_ func(*admin.Client, context.Context, ids.NodeID, admin.Rebalance) (admin.Plan, error)   = (*admin.Client).Rebalance
@@ -56,6 +57,13 @@ var ( // admin.ClientConfig
 	_ *admin.ClientConfig
 	_ *func(ids.NodeID) (addr string, ok bool)                  = &new(admin.ClientConfig).Addr
 	_ *func(ctx context.Context, addr string) (net.Conn, error) = &new(admin.ClientConfig).Dial
+)
+
+var ( // admin.Compacting
+	_ *admin.Compacting
+	_ *int64 = &new(admin.Compacting).TookMS
+	_ *int   = &new(admin.Compacting).Percent
+	_ map[admin.Compacting]bool
 )
 
 var ( // admin.Copied
@@ -122,6 +130,11 @@ var ( // admin.Elect
 	_ map[admin.Elect]bool
 )
 
+var ( // admin.Ends
+	_ *admin.Ends
+	_ = (*map[string]map[ids.Partition]admin.Led)((*admin.Ends)(nil))
+)
+
 var ( // admin.Entry
 	_ *admin.Entry
 	_ *ids.LogIndex = &new(admin.Entry).Index
@@ -144,6 +157,18 @@ var ( // admin.Error
 	_ func(*admin.Error) string = (*admin.Error).Error
 )
 
+var ( // admin.GroupLag
+	_ *admin.GroupLag
+	_ *string          = &new(admin.GroupLag).Name
+	_ *string          = &new(admin.GroupLag).Topic
+	_ *string          = &new(admin.GroupLag).State
+	_ *int             = &new(admin.GroupLag).Members
+	_ *ids.NodeID      = &new(admin.GroupLag).Coordinator
+	_ *int64           = &new(admin.GroupLag).Lag
+	_ *[]ids.Partition = &new(admin.GroupLag).Stuck
+	_ *int64           = &new(admin.GroupLag).IdleSeconds
+)
+
 var ( // admin.GroupOffset
 	_ *admin.GroupOffset
 	_ *string        = &new(admin.GroupOffset).Group
@@ -158,9 +183,10 @@ var ( // admin.GroupOffset
 
 var ( // admin.Hello
 	_ *admin.Hello
-	_ *string     = &new(admin.Hello).Cluster
-	_ *ids.NodeID = &new(admin.Hello).Node
-	_ *string     = &new(admin.Hello).Directory
+	_ *string           = &new(admin.Hello).Cluster
+	_ *ids.NodeID       = &new(admin.Hello).Node
+	_ *string           = &new(admin.Hello).Directory
+	_ **admin.Testimony = &new(admin.Hello).Testimony
 	_ map[admin.Hello]bool
 )
 
@@ -178,15 +204,42 @@ var ( // admin.Kind
 	_ map[admin.Kind]bool
 )
 
+var ( // admin.LagReporter
+	_ *admin.LagReporter
+	_ admin.LagReporter = interface {
+		BriefReport(ctx context.Context) (admin.Report, error)
+		Lags(ctx context.Context, ends admin.Ends) (admin.Lags, error)
+	}(nil)
+	_ map[admin.LagReporter]bool
+	_ func(admin.LagReporter, context.Context) (admin.Report, error)           = (admin.LagReporter).BriefReport
+	_ func(admin.LagReporter, context.Context, admin.Ends) (admin.Lags, error) = (admin.LagReporter).Lags
+)
+
+var ( // admin.Lags
+	_ *admin.Lags
+	_ *[]admin.GroupLag = &new(admin.Lags).Groups
+	_ *int              = &new(admin.Lags).LeftOut
+)
+
 var ( // admin.Led
 	_ *admin.Led
-	_ *ids.Partition = &new(admin.Led).Partition
-	_ *ids.Offset    = &new(admin.Led).End
-	_ *ids.Offset    = &new(admin.Led).OldEnd
-	_ *int64         = &new(admin.Led).Trailing
-	_ *admin.Blocker = &new(admin.Led).Blocker
-	_ *string        = &new(admin.Led).CompactionError
+	_ *ids.Partition    = &new(admin.Led).Partition
+	_ *ids.Offset       = &new(admin.Led).End
+	_ *ids.Offset       = &new(admin.Led).OldEnd
+	_ *int64            = &new(admin.Led).Trailing
+	_ *admin.Blocker    = &new(admin.Led).Blocker
+	_ *string           = &new(admin.Led).CompactionError
+	_ *admin.Compacting = &new(admin.Led).Compacting
 	_ map[admin.Led]bool
+)
+
+var ( // admin.LogState
+	_ *admin.LogState
+	_ *ids.GroupID  = &new(admin.LogState).Group
+	_ *ids.Term     = &new(admin.LogState).Term
+	_ *ids.LogIndex = &new(admin.LogState).Last
+	_ *ids.Term     = &new(admin.LogState).LastTerm
+	_ map[admin.LogState]bool
 )
 
 var ( // admin.Loss
@@ -202,6 +255,13 @@ var ( // admin.Lost
 	_ *admin.Lost
 	_ *[]ids.NodeID = &new(admin.Lost).Nodes
 	_ *bool         = &new(admin.Lost).DryRun
+)
+
+var ( // admin.Mark
+	_ *admin.Mark
+	_ *uint64 = &new(admin.Mark).Log
+	_ *uint64 = &new(admin.Mark).Position
+	_ map[admin.Mark]bool
 )
 
 var ( // admin.Member
@@ -295,6 +355,16 @@ var ( // admin.Position
 	_ map[admin.Position]bool
 )
 
+var ( // admin.Problem
+	_ *admin.Problem
+	_ *string   = &new(admin.Problem).Kind
+	_ *string   = &new(admin.Problem).Title
+	_ *bool     = &new(admin.Problem).Critical
+	_ *int      = &new(admin.Problem).Count
+	_ *[]string = &new(admin.Problem).Details
+	_ *string   = &new(admin.Problem).Action
+)
+
 var ( // admin.Rates
 	_ *admin.Rates
 	_ *float64 = &new(admin.Rates).RecordsIn
@@ -339,12 +409,19 @@ var ( // admin.Report
 	_ *ids.NodeID          = &new(admin.Report).Controller
 	_ *admin.Disk          = &new(admin.Report).Disk
 	_ *int                 = &new(admin.Report).OldLogs
+	_ *string              = &new(admin.Report).LogLoss
 	_ *[]admin.TopicReport = &new(admin.Report).Topics
 	_ *[]admin.GroupOffset = &new(admin.Report).Positions
 	_ *int                 = &new(admin.Report).GroupsLeftOut
 	_ *[]admin.Damage      = &new(admin.Report).Damage
 	_ *int                 = &new(admin.Report).OpenTransactions
 	_ *[]admin.Transaction = &new(admin.Report).Transactions
+	_ *[]admin.Problem     = &new(admin.Report).Problems
+	_ *string              = &new(admin.Report).Version
+	_ *string              = &new(admin.Report).AdminName
+	_ *int                 = &new(admin.Report).Groups
+	_ *map[string]string   = &new(admin.Report).Settings
+	_ *int64               = &new(admin.Report).BatchBytesMax
 )
 
 var ( // admin.Reporter
@@ -360,57 +437,7 @@ var ( // admin.Sizes
 	_ *admin.Sizes
 	_ *[]admin.TopicSizes = &new(admin.Sizes).Topics
 	_ *int64              = &new(admin.Sizes).Free
-)
-
-var ( // admin.State
-	_ *admin.State
-	_ = (*string)((*admin.State)(nil))
-	_ map[admin.State]bool
-)
-
-var ( // admin.TopicReport
-	_ *admin.TopicReport
-	_ *ids.TopicID = &new(admin.TopicReport).ID
-	_ *int64       = &new(admin.TopicReport).Bytes
-	_ *admin.Rates = &new(admin.TopicReport).Rates
-	_ *[]admin.Led = &new(admin.TopicReport).Led
-)
-
-var ( // admin.TopicSizes
-	_ *admin.TopicSizes
-	_ *ids.TopicID  = &new(admin.TopicSizes).Topic
-	_ *[]int64      = &new(admin.TopicSizes).Bytes
-	_ *[]ids.Offset = &new(admin.TopicSizes).Starts
-)
-
-var ( // admin.Transaction
-	_ *admin.Transaction
-	_ *string   = &new(admin.Transaction).ID
-	_ *string   = &new(admin.Transaction).State
-	_ *int64    = &new(admin.Transaction).AgeMS
-	_ *[]string = &new(admin.Transaction).Topics
-	_ *int      = &new(admin.Transaction).MoreTopics
-)
-
-var ( // admin.Transactor
-	_ *admin.Transactor
-	_ admin.Transactor = interface {
-		Transact(ctx context.Context, request json.RawMessage) (response any, err error)
-	}(nil)
-	_ map[admin.Transactor]bool
-	_ func(admin.Transactor, context.Context, json.RawMessage) (response any, err error) = (admin.Transactor).Transact
-)
-
-var ( // admin.Welcome
-	_ *admin.Welcome
-	_ *ids.NodeID      = &new(admin.Welcome).Node
-	_ *admin.State     = &new(admin.Welcome).State
-	_ *string          = &new(admin.Welcome).Directory
-	_ *int             = &new(admin.Welcome).Level
-	_ *ids.Term        = &new(admin.Welcome).Term
-	_ *ids.LogIndex    = &new(admin.Welcome).Last
-	_ **admin.Rejoined = &new(admin.Welcome).Place
-	_ map[admin.Welcome]bool
+	_ *int64              = &new(admin.Sizes).ProducerPercent
 )
 
 func init() {
@@ -430,11 +457,5 @@ func init() {
 		{"dyno/engine/admin/Overloaded", admin.Overloaded, admin.Kind("overloaded")},
 		{"dyno/engine/admin/PlanMovesMax", admin.PlanMovesMax, 1000},
 		{"dyno/engine/admin/Refused", admin.Refused, admin.Kind("refused")},
-		{"dyno/engine/admin/Stopped", admin.Stopped, admin.Kind("stopped")},
-		{"dyno/engine/admin/Stranger", admin.Stranger, admin.State("stranger")},
-		{"dyno/engine/admin/Timeout", admin.Timeout, admin.Kind("timeout")},
-		{"dyno/engine/admin/TooLarge", admin.TooLarge, admin.Kind("too_large")},
-		{"dyno/engine/admin/Unknown", admin.Unknown, admin.Kind("unknown")},
-		{"dyno/engine/admin/Unsure", admin.Unsure, admin.State("unsure")},
 	}...)
 }

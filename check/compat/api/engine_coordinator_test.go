@@ -17,11 +17,25 @@ import (
 
 var _ func(nowMS int64, key []byte, value []byte) []byte = coordinator.Batch
 
+var ( // coordinator.Budget
+	_ *coordinator.Budget
+	_ *int64        = &new(coordinator.Budget).Bytes
+	_ *string       = &new(coordinator.Budget).Name
+	_ *string       = &new(coordinator.Budget).Remedy
+	_ **slog.Logger = &new(coordinator.Budget).Logger
+	_ map[coordinator.Budget]bool
+	_ func(*coordinator.Budget, coordinator.Priority) int64 = (*coordinator.Budget).Limit
+	_ func(*coordinator.Budget) int64                       = (*coordinator.Budget).Refused
+	_ func(*coordinator.Budget, int) coordinator.Share      = (*coordinator.Budget).Share
+	_ func(*coordinator.Budget) int64                       = (*coordinator.Budget).Used
+)
+
 var ( // coordinator.Client
 	_ *coordinator.Client
 	_ *string = &new(coordinator.Client).ID
 	_ *string = &new(coordinator.Client).Host
 	_ *string = &new(coordinator.Client).User
+	_ *string = &new(coordinator.Client).Alias
 	_ map[coordinator.Client]bool
 )
 
@@ -41,6 +55,9 @@ var ( // coordinator.CompactedLog
 var ( // coordinator.Config
 	_ *coordinator.Config
 	_ *coordinator.Log                                 = &new(coordinator.Config).Log
+	_ *ids.Partition                                   = &new(coordinator.Config).Partition
+	_ *coordinator.Share                               = &new(coordinator.Config).OffsetMemory
+	_ *coordinator.Share                               = &new(coordinator.Config).MemberMemory
 	_ *func() coordinator.Settings                     = &new(coordinator.Config).Settings
 	_ *func(group string, of *coordinator.Settings)    = &new(coordinator.Config).Own
 	_ *func() bool                                     = &new(coordinator.Config).Migrates
@@ -105,7 +122,24 @@ var ( // coordinator.Position
 	_ map[coordinator.Position]bool
 )
 
+var ( // coordinator.Priority
+	_ *coordinator.Priority
+	_ = (*int)((*coordinator.Priority)(nil))
+	_ map[coordinator.Priority]bool
+)
+
 var _ func(ctx context.Context, log coordinator.Log, each func(batch []byte) error) error = coordinator.Replay
+
+var ( // coordinator.RevisedLog
+	_ *coordinator.RevisedLog
+	_ coordinator.RevisedLog = interface {
+		PauseCompaction() (resume func())
+		Revision() ids.LogIndex
+	}(nil)
+	_ map[coordinator.RevisedLog]bool
+	_ func(coordinator.RevisedLog) (resume func()) = (coordinator.RevisedLog).PauseCompaction
+	_ func(coordinator.RevisedLog) ids.LogIndex    = (coordinator.RevisedLog).Revision
+)
 
 var ( // coordinator.Settings
 	_ *coordinator.Settings
@@ -122,6 +156,7 @@ var ( // coordinator.Settings
 
 var ( // coordinator.Shard
 	_ *coordinator.Shard
+	_ func(*coordinator.Shard, []coordinator.Position) []coordinator.Position                                                                 = (*coordinator.Shard).AppendPositions
 	_ func(*coordinator.Shard)                                                                                                                = (*coordinator.Shard).Close
 	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse                                         = (*coordinator.Shard).Commit
 	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetCommitRequest, ids.ProducerID, int16, int64) *kmsg.OffsetCommitResponse           = (*coordinator.Shard).CommitInTransaction
@@ -136,11 +171,20 @@ var ( // coordinator.Shard
 	_ func(*coordinator.Shard, *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse                                                              = (*coordinator.Shard).Leave
 	_ func(*coordinator.Shard, []string, []string) ([]kmsg.ListGroupsResponseGroup, error)                                                    = (*coordinator.Shard).List
 	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup                                  = (*coordinator.Shard).Offsets
-	_ func(*coordinator.Shard) (list []coordinator.Position)                                                                                  = (*coordinator.Shard).Positions
+	_ func(*coordinator.Shard) []coordinator.Position                                                                                         = (*coordinator.Shard).Positions
 	_ func(*coordinator.Shard, context.Context, *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup                                  = (*coordinator.Shard).StableOffsets
 	_ func(*coordinator.Shard) error                                                                                                          = (*coordinator.Shard).State
 	_ func(*coordinator.Shard) coordinator.Stats                                                                                              = (*coordinator.Shard).Stats
 	_ func(*coordinator.Shard, <-chan struct{}, *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse                                               = (*coordinator.Shard).Sync
+)
+
+var ( // coordinator.Share
+	_ *coordinator.Share
+	_ map[coordinator.Share]bool
+	_ func(*coordinator.Share)                                 = (*coordinator.Share).Activate
+	_ func(*coordinator.Share, int, coordinator.Priority) bool = (*coordinator.Share).Admits
+	_ func(*coordinator.Share, int)                            = (*coordinator.Share).Charge
+	_ func(*coordinator.Share)                                 = (*coordinator.Share).Reset
 )
 
 var ( // coordinator.Stats
@@ -171,6 +215,9 @@ var ( // coordinator.TransactionalLog
 
 func init() {
 	constants = append(constants, []constant{
+		{"dyno/engine/coordinator/Create", coordinator.Create, coordinator.Priority(0)},
+		{"dyno/engine/coordinator/Extend", coordinator.Extend, coordinator.Priority(1)},
 		{"dyno/engine/coordinator/Topic", coordinator.Topic, "__consumer_offsets"},
+		{"dyno/engine/coordinator/Update", coordinator.Update, coordinator.Priority(2)},
 	}...)
 }

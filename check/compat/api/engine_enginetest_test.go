@@ -9,6 +9,7 @@ import (
 	context "context"
 	enginetest "dyno/engine/enginetest"
 	ids "dyno/engine/ids"
+	kafka "dyno/engine/kafka"
 	metadata "dyno/engine/metadata"
 	multiraft "dyno/engine/multiraft"
 	partition "dyno/engine/partition"
@@ -16,6 +17,8 @@ import (
 	store "dyno/engine/store"
 	transport "dyno/engine/transport"
 	wal "dyno/wal"
+	vfs "dyno/wal/vfs"
+	slog "log/slog"
 	regexp "regexp"
 	time "time"
 )
@@ -62,40 +65,46 @@ var ( // enginetest.Cold
 	_ **store.Log = &new(enginetest.Cold).Log
 	_ *int        = &new(enginetest.Cold).Partition
 	_ map[enginetest.Cold]bool
-	_ func(enginetest.Cold, []store.Entry) error                                              = (enginetest.Cold).Append
-	_ func(enginetest.Cold, []store.Ref) error                                                = (enginetest.Cold).AppendDamaged
-	_ func(enginetest.Cold) (before store.Boundary, last store.Boundary)                      = (enginetest.Cold).Bounds
-	_ func(enginetest.Cold, int64, ids.Offset) ([]byte, error)                                = (enginetest.Cold).ByTime
-	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).CheckEmptyFile
-	_ func(enginetest.Cold, map[uint64]bool) (suspect []store.FileInfo, err error)            = (enginetest.Cold).CheckFiles
-	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).CheckIndex
-	_ func(enginetest.Cold, []byte) error                                                     = (enginetest.Cold).Checkpoint
-	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Close
-	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Discard
-	_ func(enginetest.Cold) (ids.LogIndex, ids.Offset)                                        = (enginetest.Cold).End
-	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) ([]wal.Record, error)          = (enginetest.Cold).Entries
-	_ func(enginetest.Cold) []store.FileInfo                                                  = (enginetest.Cold).Files
-	_ func(enginetest.Cold) ids.LogIndex                                                      = (enginetest.Cold).First
-	_ func(enginetest.Cold, *store.Outline, []byte) error                                     = (enginetest.Cold).Follow
-	_ func(enginetest.Cold) bool                                                              = (enginetest.Cold).HasFilled
-	_ func(enginetest.Cold) ids.LogIndex                                                      = (enginetest.Cold).Last
-	_ func(enginetest.Cold, ids.Offset) ([]byte, error)                                       = (enginetest.Cold).MaxTime
-	_ func(enginetest.Cold, context.Context, ids.Offset) (o store.Outline, err error)         = (enginetest.Cold).Outline
-	_ func(enginetest.Cold, ids.LogIndex) ([]byte, error)                                     = (enginetest.Cold).ReadEntry
-	_ func(enginetest.Cold, ids.Offset, int, bool) ([][]byte, error)                          = (enginetest.Cold).ReadOffset
-	_ func(enginetest.Cold, []store.Ref) error                                                = (enginetest.Cold).Refer
-	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Remove
-	_ func(enginetest.Cold, []store.Entry) error                                              = (enginetest.Cold).Repair
-	_ func(enginetest.Cold) error                                                             = (enginetest.Cold).Replace
-	_ func(enginetest.Cold, int64, int64)                                                     = (enginetest.Cold).SetFileLimits
-	_ func(enginetest.Cold) store.Boundary                                                    = (enginetest.Cold).Staged
-	_ func(enginetest.Cold) ids.Offset                                                        = (enginetest.Cold).Start
-	_ func(enginetest.Cold) ([]byte, error)                                                   = (enginetest.Cold).State
-	_ func(enginetest.Cold, ids.LogIndex) (ids.Term, error)                                   = (enginetest.Cold).Term
-	_ func(enginetest.Cold, store.Boundary, []byte) error                                     = (enginetest.Cold).TruncateAll
-	_ func(enginetest.Cold, ids.Offset) (freed int64, err error)                              = (enginetest.Cold).TruncateBefore
-	_ func(enginetest.Cold, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error) = (enginetest.Cold).TruncateObsolete
-	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)  = (enginetest.Cold).Verify
+	_ func(enginetest.Cold, []store.Entry) error                                                                         = (enginetest.Cold).Append
+	_ func(enginetest.Cold, []store.Ref) error                                                                           = (enginetest.Cold).AppendDamaged
+	_ func(enginetest.Cold) (before store.Boundary, last store.Boundary)                                                 = (enginetest.Cold).Bounds
+	_ func(enginetest.Cold, int64, ids.Offset) (found []byte, err error)                                                 = (enginetest.Cold).ByTime
+	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).CheckEmptyFile
+	_ func(enginetest.Cold, map[uint64]bool) (suspect []store.FileInfo, err error)                                       = (enginetest.Cold).CheckFiles
+	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).CheckIndex
+	_ func(enginetest.Cold, []byte) error                                                                                = (enginetest.Cold).Checkpoint
+	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).Close
+	_ func(enginetest.Cold, ids.LogIndex, func(ids.LogIndex, ids.Offset, ids.Offset) bool) (c store.Coverage, err error) = (enginetest.Cold).Covered
+	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).Discard
+	_ func(enginetest.Cold) (ids.LogIndex, ids.Offset)                                                                   = (enginetest.Cold).End
+	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) ([]wal.Record, error)                                     = (enginetest.Cold).Entries
+	_ func(enginetest.Cold) []store.FileInfo                                                                             = (enginetest.Cold).Files
+	_ func(enginetest.Cold) ids.LogIndex                                                                                 = (enginetest.Cold).First
+	_ func(enginetest.Cold, *store.Outline, []byte) error                                                                = (enginetest.Cold).Follow
+	_ func(enginetest.Cold) bool                                                                                         = (enginetest.Cold).HasFilled
+	_ func(enginetest.Cold, ids.LogIndex, store.Hollowing) (freed int64, err error)                                      = (enginetest.Cold).Hollow
+	_ func(enginetest.Cold, ids.LogIndex) bool                                                                           = (enginetest.Cold).IsSealed
+	_ func(enginetest.Cold) ids.LogIndex                                                                                 = (enginetest.Cold).Last
+	_ func(enginetest.Cold, ids.Offset) (found []byte, err error)                                                        = (enginetest.Cold).MaxTime
+	_ func(enginetest.Cold, context.Context, ids.Offset) (o store.Outline, err error)                                    = (enginetest.Cold).Outline
+	_ func(enginetest.Cold, ids.LogIndex) ([]byte, error)                                                                = (enginetest.Cold).ReadEntry
+	_ func(enginetest.Cold, ids.Offset, int, bool) ([][]byte, error)                                                     = (enginetest.Cold).ReadOffset
+	_ func(enginetest.Cold, ids.Offset, int, bool, func(int) []byte) (out [][]byte, err error)                           = (enginetest.Cold).ReadOffsetInto
+	_ func(enginetest.Cold, []store.Ref) error                                                                           = (enginetest.Cold).Refer
+	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).Remove
+	_ func(enginetest.Cold, []store.Entry) error                                                                         = (enginetest.Cold).Repair
+	_ func(enginetest.Cold) error                                                                                        = (enginetest.Cold).Replace
+	_ func(enginetest.Cold) (first error)                                                                                = (enginetest.Cold).Repunch
+	_ func(enginetest.Cold, []byte) error                                                                                = (enginetest.Cold).Seal
+	_ func(enginetest.Cold, int64, int64)                                                                                = (enginetest.Cold).SetFileLimits
+	_ func(enginetest.Cold) store.Boundary                                                                               = (enginetest.Cold).Staged
+	_ func(enginetest.Cold) ids.Offset                                                                                   = (enginetest.Cold).Start
+	_ func(enginetest.Cold) ([]byte, error)                                                                              = (enginetest.Cold).State
+	_ func(enginetest.Cold, ids.LogIndex) (ids.Term, error)                                                              = (enginetest.Cold).Term
+	_ func(enginetest.Cold, store.Boundary, []byte) error                                                                = (enginetest.Cold).TruncateAll
+	_ func(enginetest.Cold, ids.Offset) (freed int64, err error)                                                         = (enginetest.Cold).TruncateBefore
+	_ func(enginetest.Cold, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error)                            = (enginetest.Cold).TruncateObsolete
+	_ func(enginetest.Cold, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)                             = (enginetest.Cold).Verify
 )
 
 var ( // enginetest.Config
@@ -107,6 +116,7 @@ var ( // enginetest.Config
 	_ *bool           = &new(enginetest.Config).ByHand
 	_ *int64          = &new(enginetest.Config).SegmentBytes
 	_ *int64          = &new(enginetest.Config).TailBytes
+	_ *int64          = &new(enginetest.Config).SendBytesMax
 	_ *bool           = &new(enginetest.Config).Files
 	_ *int64          = &new(enginetest.Config).FileBytes
 	_ *bool           = &new(enginetest.Config).NoHoles
@@ -143,49 +153,92 @@ var _ func() (names []string) = enginetest.FaultKinds
 
 var ( // enginetest.HeldLog
 	_ *enginetest.HeldLog
-	_ **wal.Log                                                                           = &new(enginetest.HeldLog).Log
-	_ func(enginetest.HeldLog) (out wal.Files, err error)                                 = (enginetest.HeldLog).CheckFiles
-	_ func(enginetest.HeldLog) error                                                      = (enginetest.HeldLog).Close
-	_ func(enginetest.HeldLog) []wal.Run                                                  = (enginetest.HeldLog).Damaged
-	_ func(enginetest.HeldLog, uint64) error                                              = (enginetest.HeldLog).Discard
-	_ func(enginetest.HeldLog)                                                            = (enginetest.HeldLog).DropHeads
-	_ func(enginetest.HeldLog) error                                                      = (enginetest.HeldLog).Err
-	_ func(enginetest.HeldLog) <-chan struct{}                                            = (enginetest.HeldLog).Failed
-	_ func(enginetest.HeldLog, int64) error                                               = (enginetest.HeldLog).FreeReusable
-	_ func(enginetest.HeldLog) bool                                                       = (enginetest.HeldLog).Full
-	_ func(enginetest.HeldLog, uint64, uint64, uint64) []wal.Record                       = (enginetest.HeldLog).Heads
-	_ func(enginetest.HeldLog, uint64) (wal.Info, bool)                                   = (enginetest.HeldLog).Info
-	_ func(enginetest.HeldLog) *wal.Image                                                 = (enginetest.HeldLog).NewImage
-	_ func(enginetest.HeldLog) (newest uint64)                                            = (enginetest.HeldLog).NewestShared
-	_ func(enginetest.HeldLog, uint64) (wal.SegmentInfo, bool)                            = (enginetest.HeldLog).Next
-	_ func(enginetest.HeldLog) (wal.SegmentInfo, bool)                                    = (enginetest.HeldLog).Oldest
-	_ func(enginetest.HeldLog, uint64, []wal.Extent) (space int64, err error)             = (enginetest.HeldLog).Pack
-	_ func(*enginetest.HeldLog) bool                                                      = (*enginetest.HeldLog).Pass
-	_ func(enginetest.HeldLog, error) bool                                                = (enginetest.HeldLog).Permanent
-	_ func(enginetest.HeldLog, uint64, uint64, uint64) ([]wal.Place, error)               = (enginetest.HeldLog).Places
-	_ func(enginetest.HeldLog, uint64, []wal.Extent) (space int64, err error)             = (enginetest.HeldLog).Punch
-	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) ([]wal.Record, error)       = (enginetest.HeldLog).Read
-	_ func(enginetest.HeldLog, uint64, []wal.Extent) ([]wal.Piece, error)                 = (enginetest.HeldLog).ReadShared
-	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).RecordBytesMax
-	_ func(enginetest.HeldLog, uint64) error                                              = (enginetest.HeldLog).Release
-	_ func(enginetest.HeldLog, uint64) (int, error)                                       = (enginetest.HeldLog).ReleaseThrough
-	_ func(enginetest.HeldLog, uint64, uint64) (r wal.Record, ok bool, err error)         = (enginetest.HeldLog).Remains
-	_ func(enginetest.HeldLog, []wal.Record) error                                        = (enginetest.HeldLog).Restore
-	_ func(enginetest.HeldLog, uint64, []wal.Piece) error                                 = (enginetest.HeldLog).RestoreShared
-	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).Reusable
-	_ func(enginetest.HeldLog, uint64, uint64, uint64) error                              = (enginetest.HeldLog).Rewrite
-	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).Room
-	_ func(enginetest.HeldLog) error                                                      = (enginetest.HeldLog).SaveCatalog
-	_ func(enginetest.HeldLog, int64)                                                     = (enginetest.HeldLog).SetLimit
-	_ func(enginetest.HeldLog, ...uint64) error                                           = (enginetest.HeldLog).Share
-	_ func(enginetest.HeldLog) []wal.SharedSegment                                        = (enginetest.HeldLog).Shared
-	_ func(enginetest.HeldLog) int64                                                      = (enginetest.HeldLog).Size
-	_ func(enginetest.HeldLog) time.Duration                                              = (enginetest.HeldLog).Stalled
-	_ func(enginetest.HeldLog) wal.Stats                                                  = (enginetest.HeldLog).Stats
-	_ func(enginetest.HeldLog) []uint64                                                   = (enginetest.HeldLog).Streams
-	_ func(*enginetest.HeldLog, *wal.Append) error                                        = (*enginetest.HeldLog).Submit
-	_ func(enginetest.HeldLog, uint64, uint64) (uint64, error)                            = (enginetest.HeldLog).Term
-	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) (v wal.Verified, err error) = (enginetest.HeldLog).Verify
+	_ **wal.Log                                                                                                      = &new(enginetest.HeldLog).Log
+	_ func(enginetest.HeldLog) (out wal.Files, err error)                                                            = (enginetest.HeldLog).CheckFiles
+	_ func(enginetest.HeldLog, int64) error                                                                          = (enginetest.HeldLog).CheckMargin
+	_ func(enginetest.HeldLog) error                                                                                 = (enginetest.HeldLog).Close
+	_ func(enginetest.HeldLog) []wal.Run                                                                             = (enginetest.HeldLog).Damaged
+	_ func(enginetest.HeldLog, uint64) error                                                                         = (enginetest.HeldLog).Discard
+	_ func(enginetest.HeldLog)                                                                                       = (enginetest.HeldLog).DropHeads
+	_ func(enginetest.HeldLog) wal.Position                                                                          = (enginetest.HeldLog).Durable
+	_ func(enginetest.HeldLog, uint64, []wal.Extent) (space int64, err error)                                        = (enginetest.HeldLog).EraseShared
+	_ func(enginetest.HeldLog, bool)                                                                                 = (enginetest.HeldLog).EraseSpares
+	_ func(enginetest.HeldLog) error                                                                                 = (enginetest.HeldLog).Err
+	_ func(enginetest.HeldLog) <-chan struct{}                                                                       = (enginetest.HeldLog).Failed
+	_ func(enginetest.HeldLog, int64) error                                                                          = (enginetest.HeldLog).FreeReusable
+	_ func(enginetest.HeldLog) bool                                                                                  = (enginetest.HeldLog).Full
+	_ func(enginetest.HeldLog, uint64, uint64, uint64) []wal.Record                                                  = (enginetest.HeldLog).Heads
+	_ func(enginetest.HeldLog) int64                                                                                 = (enginetest.HeldLog).HeldBack
+	_ func(enginetest.HeldLog, int)                                                                                  = (enginetest.HeldLog).HoldBack
+	_ func(enginetest.HeldLog, uint64) (wal.Info, bool)                                                              = (enginetest.HeldLog).Info
+	_ func(enginetest.HeldLog, wal.Position) bool                                                                    = (enginetest.HeldLog).Lacked
+	_ func(enginetest.HeldLog) *wal.Image                                                                            = (enginetest.HeldLog).NewImage
+	_ func(enginetest.HeldLog) (newest uint64)                                                                       = (enginetest.HeldLog).NewestShared
+	_ func(enginetest.HeldLog, uint64) (wal.SegmentInfo, bool)                                                       = (enginetest.HeldLog).Next
+	_ func(enginetest.HeldLog) (wal.SegmentInfo, bool)                                                               = (enginetest.HeldLog).Oldest
+	_ func(enginetest.HeldLog) uint64                                                                                = (enginetest.HeldLog).OldestSeq
+	_ func(enginetest.HeldLog, uint64, []wal.Extent) (space int64, err error)                                        = (enginetest.HeldLog).Pack
+	_ func(*enginetest.HeldLog) bool                                                                                 = (*enginetest.HeldLog).Pass
+	_ func(enginetest.HeldLog, error) bool                                                                           = (enginetest.HeldLog).Permanent
+	_ func(enginetest.HeldLog, uint64, uint64, uint64) ([]wal.Place, error)                                          = (enginetest.HeldLog).Places
+	_ func(enginetest.HeldLog, uint64, []wal.Extent) (space int64, err error)                                        = (enginetest.HeldLog).Punch
+	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) ([]wal.Record, error)                                  = (enginetest.HeldLog).Read
+	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64, func(bytes int) []byte) ([]wal.Record, error)          = (enginetest.HeldLog).ReadInto
+	_ func(enginetest.HeldLog, uint64, []wal.Extent) ([]wal.Piece, error)                                            = (enginetest.HeldLog).ReadShared
+	_ func(enginetest.HeldLog, uint64, []wal.Extent, []wal.Extent, func(bytes int) []byte, func([]byte) error) error = (enginetest.HeldLog).ReadSharedInto
+	_ func(enginetest.HeldLog) int64                                                                                 = (enginetest.HeldLog).RecordBytesMax
+	_ func(enginetest.HeldLog, uint64) error                                                                         = (enginetest.HeldLog).Release
+	_ func(enginetest.HeldLog, uint64) (int, error)                                                                  = (enginetest.HeldLog).ReleaseThrough
+	_ func(enginetest.HeldLog, uint64, uint64) (r wal.Record, ok bool, err error)                                    = (enginetest.HeldLog).Remains
+	_ func(enginetest.HeldLog, []wal.Record) error                                                                   = (enginetest.HeldLog).Restore
+	_ func(enginetest.HeldLog, uint64, []wal.Piece) error                                                            = (enginetest.HeldLog).RestoreShared
+	_ func(enginetest.HeldLog) int64                                                                                 = (enginetest.HeldLog).Reusable
+	_ func(enginetest.HeldLog, uint64, uint64, uint64) error                                                         = (enginetest.HeldLog).Rewrite
+	_ func(enginetest.HeldLog) int64                                                                                 = (enginetest.HeldLog).Room
+	_ func(enginetest.HeldLog) error                                                                                 = (enginetest.HeldLog).SaveCatalog
+	_ func(enginetest.HeldLog) (seq uint64, err error)                                                               = (enginetest.HeldLog).Seal
+	_ func(enginetest.HeldLog, int64)                                                                                = (enginetest.HeldLog).SetLimit
+	_ func(enginetest.HeldLog, ...uint64) error                                                                      = (enginetest.HeldLog).Share
+	_ func(enginetest.HeldLog) []wal.SharedSegment                                                                   = (enginetest.HeldLog).Shared
+	_ func(enginetest.HeldLog) int64                                                                                 = (enginetest.HeldLog).Size
+	_ func(enginetest.HeldLog) (bool, error)                                                                         = (enginetest.HeldLog).SparesErased
+	_ func(enginetest.HeldLog) time.Duration                                                                         = (enginetest.HeldLog).Stalled
+	_ func(enginetest.HeldLog) wal.Stats                                                                             = (enginetest.HeldLog).Stats
+	_ func(enginetest.HeldLog) []uint64                                                                              = (enginetest.HeldLog).Streams
+	_ func(*enginetest.HeldLog, *wal.Append) error                                                                   = (*enginetest.HeldLog).Submit
+	_ func(enginetest.HeldLog) error                                                                                 = (enginetest.HeldLog).SyncNames
+	_ func(enginetest.HeldLog, uint64, uint64) (uint64, error)                                                       = (enginetest.HeldLog).Term
+	_ func(enginetest.HeldLog, uint64, uint64, uint64, int64) (v wal.Verified, err error)                            = (enginetest.HeldLog).Verify
+)
+
+var ( // enginetest.Host
+	_ *enginetest.Host
+	_ func(*enginetest.Host) kafka.Backend          = (*enginetest.Host).Backend
+	_ func(*enginetest.Host) error                  = (*enginetest.Host).Close
+	_ func(*enginetest.Host, context.Context)       = (*enginetest.Host).Expire
+	_ func(*enginetest.Host) int64                  = (*enginetest.Host).ExpiredBytes
+	_ func(*enginetest.Host, int) *multiraft.Group  = (*enginetest.Host).Group
+	_ func(*enginetest.Host, context.Context) error = (*enginetest.Host).Offload
+	_ func(*enginetest.Host, int) partition.Offsets = (*enginetest.Host).Offsets
+	_ func(*enginetest.Host) int                    = (*enginetest.Host).Partitions
+)
+
+var ( // enginetest.HostConfig
+	_ *enginetest.HostConfig
+	_ *ids.NodeID         = &new(enginetest.HostConfig).Node
+	_ *int                = &new(enginetest.HostConfig).Nodes
+	_ *int                = &new(enginetest.HostConfig).Partitions
+	_ *string             = &new(enginetest.HostConfig).Cluster
+	_ *string             = &new(enginetest.HostConfig).Topic
+	_ *ids.TopicID        = &new(enginetest.HostConfig).TopicID
+	_ *int64              = &new(enginetest.HostConfig).FileBytes
+	_ *int64              = &new(enginetest.HostConfig).RetentionBytes
+	_ *vfs.FS             = &new(enginetest.HostConfig).FS
+	_ **wal.Log           = &new(enginetest.HostConfig).WAL
+	_ *int64              = &new(enginetest.HostConfig).SegmentBytes
+	_ **multiraft.Manager = &new(enginetest.HostConfig).Raft
+	_ **slog.Logger       = &new(enginetest.HostConfig).Logger
+	_ *func()             = &new(enginetest.HostConfig).BeforeLookup
 )
 
 var ( // enginetest.Latest
@@ -232,6 +285,8 @@ var ( // enginetest.Node
 	_ func(*enginetest.Node) int                                                               = (*enginetest.Node).Waiting
 	_ func(*enginetest.Node, uint64) error                                                     = (*enginetest.Node).Wipe
 )
+
+var _ func(cfg enginetest.HostConfig) (_ *enginetest.Host, err error) = enginetest.OpenHost
 
 var ( // enginetest.Put
 	_ *enginetest.Put

@@ -145,6 +145,14 @@ var ( // events.ReplicaDamaged
 	_ func(events.ReplicaDamaged) string = (events.ReplicaDamaged).Name
 )
 
+var ( // events.ReplicaRolledBack
+	_ *events.ReplicaRolledBack
+	_ *ids.GroupID   = &new(events.ReplicaRolledBack).Group
+	_ *ids.ReplicaID = &new(events.ReplicaRolledBack).Replica
+	_ map[events.ReplicaRolledBack]bool
+	_ func(events.ReplicaRolledBack) string = (events.ReplicaRolledBack).Name
+)
+
 var ( // events.SnapshotApplied
 	_ *events.SnapshotApplied
 	_ *ids.GroupID  = &new(events.SnapshotApplied).Group

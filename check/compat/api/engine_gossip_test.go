@@ -41,6 +41,7 @@ var ( // gossip.Gossip
 	_ func(*gossip.Gossip) error                             = (*gossip.Gossip).Close
 	_ func(*gossip.Gossip, ids.NodeID) (gossip.Member, bool) = (*gossip.Gossip).Lookup
 	_ func(*gossip.Gossip) []gossip.Member                   = (*gossip.Gossip).Members
+	_ func(*gossip.Gossip, ids.NodeID, string) bool          = (*gossip.Gossip).Runs
 	_ func(*gossip.Gossip) gossip.Stats                      = (*gossip.Gossip).Stats
 )
 

@@ -222,6 +222,47 @@ var ( // kafka.NewTopic
 	_ *map[string]*string = &new(kafka.NewTopic).Configs
 )
 
+var ( // kafka.Notifier
+	_ *kafka.Notifier
+	_ kafka.Notifier = interface {
+		Append(a *partition.Append) error
+		ByTime(timestampMS int64) (partition.TimedOffset, error)
+		Bytes() int64
+		DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Offset, error)
+		EpochEnd(epoch ids.LeaderEpoch) partition.EpochEnd
+		Latest(ctx context.Context) (partition.Offsets, error)
+		Leader() (node ids.NodeID, epoch ids.LeaderEpoch)
+		MaxTime() (partition.TimedOffset, error)
+		Offsets() partition.Offsets
+		Read(args partition.ReadArgs) (partition.ReadResult, error)
+		Refused(b []byte, err error) (forgot bool)
+		Settings() *partition.Settings
+		Subscribe(partition.Subscriber)
+		Unread(offset ids.Offset, committed bool) (bytes int64, known bool)
+		Unsubscribe(partition.Subscriber)
+		Unwatch(ch chan<- struct{})
+		Watch(ch chan<- struct{})
+	}(nil)
+	_ map[kafka.Notifier]bool
+	_ func(kafka.Notifier, *partition.Append) error                          = (kafka.Notifier).Append
+	_ func(kafka.Notifier, int64) (partition.TimedOffset, error)             = (kafka.Notifier).ByTime
+	_ func(kafka.Notifier) int64                                             = (kafka.Notifier).Bytes
+	_ func(kafka.Notifier, context.Context, ids.Offset) (ids.Offset, error)  = (kafka.Notifier).DeleteRecords
+	_ func(kafka.Notifier, ids.LeaderEpoch) partition.EpochEnd               = (kafka.Notifier).EpochEnd
+	_ func(kafka.Notifier, context.Context) (partition.Offsets, error)       = (kafka.Notifier).Latest
+	_ func(kafka.Notifier) (node ids.NodeID, epoch ids.LeaderEpoch)          = (kafka.Notifier).Leader
+	_ func(kafka.Notifier) (partition.TimedOffset, error)                    = (kafka.Notifier).MaxTime
+	_ func(kafka.Notifier) partition.Offsets                                 = (kafka.Notifier).Offsets
+	_ func(kafka.Notifier, partition.ReadArgs) (partition.ReadResult, error) = (kafka.Notifier).Read
+	_ func(kafka.Notifier, []byte, error) (forgot bool)                      = (kafka.Notifier).Refused
+	_ func(kafka.Notifier) *partition.Settings                               = (kafka.Notifier).Settings
+	_ func(kafka.Notifier, partition.Subscriber)                             = (kafka.Notifier).Subscribe
+	_ func(kafka.Notifier, ids.Offset, bool) (bytes int64, known bool)       = (kafka.Notifier).Unread
+	_ func(kafka.Notifier, partition.Subscriber)                             = (kafka.Notifier).Unsubscribe
+	_ func(kafka.Notifier, chan<- struct{})                                  = (kafka.Notifier).Unwatch
+	_ func(kafka.Notifier, chan<- struct{})                                  = (kafka.Notifier).Watch
+)
+
 var ( // kafka.Partition
 	_ *kafka.Partition
 	_ kafka.Partition = interface {
@@ -281,7 +322,9 @@ var ( // kafka.Server
 	_ *kafka.Server
 	_ func(*kafka.Server) net.Addr    = (*kafka.Server).Addr
 	_ func(*kafka.Server) error       = (*kafka.Server).Close
+	_ func(*kafka.Server, int64)      = (*kafka.Server).ScaleBuffers
 	_ func(*kafka.Server) kafka.Stats = (*kafka.Server).Snapshot
+	_                                 = (*kafka.Server).Stages
 )
 
 var ( // kafka.Stats
@@ -310,6 +353,9 @@ var ( // kafka.Stats
 	_ *int64            = &new(kafka.Stats).RecompressWaits
 	_ *int64            = &new(kafka.Stats).RefusalsForgotten
 	_ *int64            = &new(kafka.Stats).ConnectionsLimitRefused
+	_ *int64            = &new(kafka.Stats).FetchVisits
+	_ *int64            = &new(kafka.Stats).FetchSessions
+	_ *int64            = &new(kafka.Stats).FetchSessionsDeclined
 )
 
 var ( // kafka.Topic

@@ -10,6 +10,20 @@ import (
 	ids "dyno/engine/ids"
 	metadata "dyno/engine/metadata"
 	replica "dyno/engine/replica"
+	time "time"
+)
+
+var ( // metadata.SetGroupConfigs
+	_ *metadata.SetGroupConfigs
+	_ *string            = &new(metadata.SetGroupConfigs).Group
+	_ *map[string]string = &new(metadata.SetGroupConfigs).Set
+	_ *[]string          = &new(metadata.SetGroupConfigs).Delete
+)
+
+var ( // metadata.SetISR
+	_ *metadata.SetISR
+	_ *ids.NodeID              = &new(metadata.SetISR).Node
+	_ *[]metadata.PartitionISR = &new(metadata.SetISR).Partitions
 )
 
 var ( // metadata.SetListeners
@@ -47,6 +61,8 @@ var ( // metadata.Settings
 	_ *int64   = &new(metadata.Settings).MinCompactionLagMS
 	_ *int64   = &new(metadata.Settings).MaxCompactionLagMS
 	_ *float64 = &new(metadata.Settings).MinDirtyRatio
+	_ *bool    = &new(metadata.Settings).CleanInSteps
+	_ *int64   = &new(metadata.Settings).ProducerExpiryMS
 	_ map[metadata.Settings]bool
 )
 
@@ -61,8 +77,10 @@ var ( // metadata.State
 	_ func(*metadata.State) ids.LogIndex                                                           = (*metadata.State).Applied
 	_ func(*metadata.State, []replica.Entry) error                                                 = (*metadata.State).Apply
 	_ func(*metadata.State, context.Context, ids.LogIndex) error                                   = (*metadata.State).Await
+	_ func(*metadata.State) int64                                                                  = (*metadata.State).BytesMax
 	_ func(*metadata.State) metadata.Counts                                                        = (*metadata.State).Counts
 	_ func(*metadata.State)                                                                        = (*metadata.State).Follow
+	_ func(*metadata.State) (encode func() ([]byte, error))                                        = (*metadata.State).Freeze
 	_ func(*metadata.State) *metadata.Image                                                        = (*metadata.State).Image
 	_ func(*metadata.State, ids.Term)                                                              = (*metadata.State).Lead
 	_ func(*metadata.State, metadata.RequestID, int64, metadata.Record) (*metadata.Pending, error) = (*metadata.State).Prepare
@@ -97,9 +115,10 @@ var ( // metadata.Value
 	_ *string          = &new(metadata.Value).Value
 	_ *metadata.Source = &new(metadata.Value).Source
 	_ map[metadata.Value]bool
-	_ func(metadata.Value) bool    = (metadata.Value).Bool
-	_ func(metadata.Value) float64 = (metadata.Value).Float
-	_ func(metadata.Value) int64   = (metadata.Value).Int
+	_ func(metadata.Value) bool                         = (metadata.Value).Bool
+	_ func(metadata.Value, time.Duration) time.Duration = (metadata.Value).Duration
+	_ func(metadata.Value) float64                      = (metadata.Value).Float
+	_ func(metadata.Value) int64                        = (metadata.Value).Int
 )
 
 var ( // metadata.View

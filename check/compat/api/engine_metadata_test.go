@@ -11,6 +11,7 @@ import (
 	metadata "dyno/engine/metadata"
 	replica "dyno/engine/replica"
 	iter "iter"
+	time "time"
 )
 
 var ( // metadata.AddNode
@@ -79,6 +80,7 @@ var ( // metadata.ChangeAccess
 	_ *bool                              = &new(metadata.ChangeAccess).First
 	_ *[]byte                            = &new(metadata.ChangeAccess).Decoy
 	_ func(*metadata.ChangeAccess) error = (*metadata.ChangeAccess).Check
+	_ func(*metadata.ChangeAccess) int64 = (*metadata.ChangeAccess).GrowthMax
 )
 
 var ( // metadata.ChangeKind
@@ -123,6 +125,7 @@ var _ func(err error) metadata.Code = metadata.CodeOf
 var ( // metadata.Config
 	_ *metadata.Config
 	_ *func(*metadata.Image, []metadata.Change) = &new(metadata.Config).OnChange
+	_ *int64                                    = &new(metadata.Config).BytesMax
 )
 
 var ( // metadata.Counts
@@ -205,6 +208,7 @@ var ( // metadata.Image
 	_ func(*metadata.Image, ids.NodeID) (*metadata.Broker, bool)                         = (*metadata.Image).Broker
 	_ func(*metadata.Image, ids.NodeID) map[string]string                                = (*metadata.Image).BrokerConfigs
 	_ func(*metadata.Image) []*metadata.Broker                                           = (*metadata.Image).Brokers
+	_ func(*metadata.Image) int64                                                        = (*metadata.Image).Bytes
 	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).CanSpare
 	_ func(*metadata.Image, *metadata.Image) iter.Seq2[*metadata.Topic, *metadata.Topic] = (*metadata.Image).ChangedTopics
 	_ func(*metadata.Image, string) error                                                = (*metadata.Image).CheckNewTopic
@@ -216,6 +220,7 @@ var ( // metadata.Image
 	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).MetadataOn
 	_ func(*metadata.Image) ids.ReplicaID                                                = (*metadata.Image).NextReplica
 	_ func(*metadata.Image) []metadata.Replica                                           = (*metadata.Image).Observers
+	_                                                                                    = (*metadata.Image).Policy
 	_ func(*metadata.Image, *metadata.Image) bool                                        = (*metadata.Image).SameNodes
 	_ func(*metadata.Image) (taking int)                                                 = (*metadata.Image).Short
 	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).Stranger
@@ -227,6 +232,8 @@ var ( // metadata.Image
 	_ func(*metadata.Image) []metadata.Replica                                           = (*metadata.Image).Voters
 	_ func(*metadata.Image, ids.NodeID) bool                                             = (*metadata.Image).Votes
 )
+
+var _ func(source string, cluster string, topic string) bool = metadata.IsCopiedRestoreSource
 
 var ( // metadata.Key
 	_ *metadata.Key
@@ -397,6 +404,8 @@ var ( // metadata.RequestID
 )
 
 var _ func(table []metadata.Key, now map[string]string, ops []metadata.Op) (set map[string]string, del []string, err error) = metadata.ResolveOps
+var _ func(backup string, cluster string, topic string) string = metadata.RestoreSource
+var _ func(source string) string = metadata.RestoredBackup
 
 var ( // metadata.Result
 	_ *metadata.Result
@@ -412,19 +421,6 @@ var ( // metadata.SetBrokerConfigs
 	_ *[]string          = &new(metadata.SetBrokerConfigs).Delete
 )
 
-var ( // metadata.SetGroupConfigs
-	_ *metadata.SetGroupConfigs
-	_ *string            = &new(metadata.SetGroupConfigs).Group
-	_ *map[string]string = &new(metadata.SetGroupConfigs).Set
-	_ *[]string          = &new(metadata.SetGroupConfigs).Delete
-)
-
-var ( // metadata.SetISR
-	_ *metadata.SetISR
-	_ *ids.NodeID              = &new(metadata.SetISR).Node
-	_ *[]metadata.PartitionISR = &new(metadata.SetISR).Partitions
-)
-
 func init() {
 	constants = append(constants, []constant{
 		{"dyno/engine/metadata/AccessSet", metadata.AccessSet, metadata.ChangeKind(14)},
@@ -434,6 +430,8 @@ func init() {
 		{"dyno/engine/metadata/BrokersMax", metadata.BrokersMax, 1000},
 		{"dyno/engine/metadata/ClusterMade", metadata.ClusterMade, metadata.ChangeKind(1)},
 		{"dyno/engine/metadata/ClusterPartitionsMax", metadata.ClusterPartitionsMax, 100000},
+		{"dyno/engine/metadata/DeleteInternalKey", metadata.DeleteInternalKey, "internal.topic.delete.enable"},
+		{"dyno/engine/metadata/DurationMax", metadata.DurationMax, time.Duration(3153600000000000000)},
 		{"dyno/engine/metadata/GoneKey", metadata.GoneKey, "auto.rebalance.gone.ms"},
 		{"dyno/engine/metadata/GroupConfigsSet", metadata.GroupConfigsSet, metadata.ChangeKind(13)},
 		{"dyno/engine/metadata/GroupsMax", metadata.GroupsMax, 10000},
@@ -441,14 +439,16 @@ func init() {
 		{"dyno/engine/metadata/ISRSet", metadata.ISRSet, metadata.ChangeKind(9)},
 		{"dyno/engine/metadata/ImageRestored", metadata.ImageRestored, metadata.ChangeKind(8)},
 		{"dyno/engine/metadata/LevelAccess", metadata.LevelAccess, 7},
+		{"dyno/engine/metadata/LevelBudgets", metadata.LevelBudgets, 9},
 		{"dyno/engine/metadata/LevelFirst", metadata.LevelFirst, 1},
 		{"dyno/engine/metadata/LevelGroups", metadata.LevelGroups, 2},
 		{"dyno/engine/metadata/LevelMixed", metadata.LevelMixed, 6},
-		{"dyno/engine/metadata/LevelNewest", metadata.LevelNewest, 8},
+		{"dyno/engine/metadata/LevelNewest", metadata.LevelNewest, 10},
 		{"dyno/engine/metadata/LevelNodes", metadata.LevelNodes, 3},
 		{"dyno/engine/metadata/LevelRaised", metadata.LevelRaised, metadata.ChangeKind(12)},
 		{"dyno/engine/metadata/LevelShared", metadata.LevelShared, 5},
 		{"dyno/engine/metadata/LevelSites", metadata.LevelSites, 4},
+		{"dyno/engine/metadata/LevelSteps", metadata.LevelSteps, 10},
 		{"dyno/engine/metadata/LevelTransactions", metadata.LevelTransactions, 8},
 		{"dyno/engine/metadata/ListenersMax", metadata.ListenersMax, 16},
 		{"dyno/engine/metadata/MetaReplicasSet", metadata.MetaReplicasSet, metadata.ChangeKind(11)},

@@ -56,23 +56,28 @@ var ( // multiraft.Cold
 
 var ( // multiraft.Config
 	_ *multiraft.Config
-	_ *ids.NodeID           = &new(multiraft.Config).Node
-	_ *multiraft.Log        = &new(multiraft.Config).Log
-	_ *transport.Transport  = &new(multiraft.Config).Transport
-	_ *events.Listener      = &new(multiraft.Config).Listener
-	_ *int                  = &new(multiraft.Config).Workers
-	_ *time.Duration        = &new(multiraft.Config).Tick
-	_ *time.Duration        = &new(multiraft.Config).Poll
-	_ *replica.Config       = &new(multiraft.Config).Replica
-	_ *int64                = &new(multiraft.Config).TailBytes
-	_ *int64                = &new(multiraft.Config).MailboxBytesMax
-	_ *int64                = &new(multiraft.Config).DrainBytesMax
-	_ *func() int64         = &new(multiraft.Config).SpareBytes
-	_ *int64                = &new(multiraft.Config).ReadAheadBytesMax
-	_ *int                  = &new(multiraft.Config).EntryBytesMax
-	_ *int64                = &new(multiraft.Config).CatchUpBytesPerSecond
-	_ *func() time.Duration = &new(multiraft.Config).Clock
-	_ *func() int64         = &new(multiraft.Config).NowMS
+	_ *ids.NodeID                                = &new(multiraft.Config).Node
+	_ *multiraft.Log                             = &new(multiraft.Config).Log
+	_ *transport.Transport                       = &new(multiraft.Config).Transport
+	_ *events.Listener                           = &new(multiraft.Config).Listener
+	_ *multiraft.Witness                         = &new(multiraft.Config).Witness
+	_ *func(ids.GroupID) (multiraft.Floor, bool) = &new(multiraft.Config).Floor
+	_ *int                                       = &new(multiraft.Config).Workers
+	_ *time.Duration                             = &new(multiraft.Config).Tick
+	_ *time.Duration                             = &new(multiraft.Config).Poll
+	_ *replica.Config                            = &new(multiraft.Config).Replica
+	_ *int64                                     = &new(multiraft.Config).TailBytes
+	_ *int64                                     = &new(multiraft.Config).MailboxBytesMax
+	_ *int64                                     = &new(multiraft.Config).DrainBytesMax
+	_ *func() int64                              = &new(multiraft.Config).SpareBytes
+	_ *func() int64                              = &new(multiraft.Config).HeldBytes
+	_ *int64                                     = &new(multiraft.Config).ReadAheadBytesMax
+	_ *int64                                     = &new(multiraft.Config).SendBytesMax
+	_ *int                                       = &new(multiraft.Config).EntryBytesMax
+	_ *func(bytes int) bool                      = &new(multiraft.Config).AdmitOversize
+	_ *int64                                     = &new(multiraft.Config).CatchUpBytesPerSecond
+	_ *func() time.Duration                      = &new(multiraft.Config).Clock
+	_ *func() int64                              = &new(multiraft.Config).NowMS
 )
 
 var _ func() int = multiraft.DefaultWorkers
@@ -91,32 +96,41 @@ var _ *error = &multiraft.ErrExists
 var _ *error = &multiraft.ErrNoGroup
 var _ *error = &multiraft.ErrTooLarge
 
+var ( // multiraft.Floor
+	_ *multiraft.Floor
+	_ *ids.Term       = &new(multiraft.Floor).Term
+	_ *replica.LogEnd = &new(multiraft.Floor).End
+	_ map[multiraft.Floor]bool
+)
+
 var ( // multiraft.Group
 	_ *multiraft.Group
-	_ func(*multiraft.Group, ids.LogIndex) (wait func() error)                              = (*multiraft.Group).BeginCompact
-	_ func(*multiraft.Group, replica.ReadWaiter)                                            = (*multiraft.Group).BeginReadIndex
-	_ func(*multiraft.Group) (first ids.LogIndex, last ids.LogIndex)                        = (*multiraft.Group).Bounds
-	_ func(*multiraft.Group, context.Context, func()) error                                 = (*multiraft.Group).Call
-	_ func(*multiraft.Group)                                                                = (*multiraft.Group).Campaign
-	_ func(*multiraft.Group, multiraft.Change) error                                        = (*multiraft.Group).ChangeMembers
-	_ func(*multiraft.Group, ids.LogIndex) error                                            = (*multiraft.Group).Compact
-	_ func(*multiraft.Group) ids.GroupID                                                    = (*multiraft.Group).ID
-	_ func(*multiraft.Group, context.Context) (multiraft.Lead, error)                       = (*multiraft.Group).Lead
-	_ func(*multiraft.Group) *replica.Members                                               = (*multiraft.Group).Members
-	_ func(*multiraft.Group, ids.ReplicaID) ids.NodeID                                      = (*multiraft.Group).NodeOf
-	_ func(*multiraft.Group, *replica.Proposal) error                                       = (*multiraft.Group).Propose
-	_ func(*multiraft.Group, []*replica.Proposal)                                           = (*multiraft.Group).ProposeAll
-	_ func(*multiraft.Group, ids.LogIndex, ids.LogIndex, int64) ([]replica.Entry, error)    = (*multiraft.Group).Read
-	_ func(*multiraft.Group, context.Context) (ids.LogIndex, error)                         = (*multiraft.Group).ReadIndex
-	_ func(*multiraft.Group, ids.ReplicaID, ids.ReplicaID, []ids.ReplicaID, ids.Term) error = (*multiraft.Group).Renew
-	_ func(*multiraft.Group) ids.ReplicaID                                                  = (*multiraft.Group).Replica
-	_ func(*multiraft.Group, ids.ReplicaID) error                                           = (*multiraft.Group).RequestTransfer
-	_ func(*multiraft.Group, []multiraft.Member)                                            = (*multiraft.Group).SetMembers
-	_ func(*multiraft.Group, replica.Sites)                                                 = (*multiraft.Group).SetSites
-	_ func(*multiraft.Group) multiraft.Status                                               = (*multiraft.Group).Status
-	_ func(*multiraft.Group, error)                                                         = (*multiraft.Group).Stop
-	_ func(*multiraft.Group, ids.LogIndex) (ids.Term, error)                                = (*multiraft.Group).Term
-	_ func(*multiraft.Group, ids.ReplicaID) error                                           = (*multiraft.Group).Transfer
+	_ func(*multiraft.Group, ids.LogIndex) (wait func() error)                                                   = (*multiraft.Group).BeginCompact
+	_ func(*multiraft.Group, replica.ReadWaiter)                                                                 = (*multiraft.Group).BeginReadIndex
+	_ func(*multiraft.Group) (first ids.LogIndex, last ids.LogIndex)                                             = (*multiraft.Group).Bounds
+	_ func(*multiraft.Group, context.Context, func()) error                                                      = (*multiraft.Group).Call
+	_ func(*multiraft.Group)                                                                                     = (*multiraft.Group).Campaign
+	_ func(*multiraft.Group, multiraft.Change) error                                                             = (*multiraft.Group).ChangeMembers
+	_ func(*multiraft.Group, ids.LogIndex) error                                                                 = (*multiraft.Group).Compact
+	_ func(*multiraft.Group) ids.GroupID                                                                         = (*multiraft.Group).ID
+	_ func(*multiraft.Group, context.Context) (multiraft.Lead, error)                                            = (*multiraft.Group).Lead
+	_ func(*multiraft.Group) *replica.Members                                                                    = (*multiraft.Group).Members
+	_ func(*multiraft.Group, ids.ReplicaID) ids.NodeID                                                           = (*multiraft.Group).NodeOf
+	_ func(*multiraft.Group, *replica.Proposal) error                                                            = (*multiraft.Group).Propose
+	_ func(*multiraft.Group, []*replica.Proposal)                                                                = (*multiraft.Group).ProposeAll
+	_ func(*multiraft.Group, ids.LogIndex, ids.LogIndex, int64) ([]replica.Entry, error)                         = (*multiraft.Group).Read
+	_ func(*multiraft.Group, context.Context) (ids.LogIndex, error)                                              = (*multiraft.Group).ReadIndex
+	_ func(*multiraft.Group, ids.LogIndex, ids.LogIndex, int64, func(bytes int) []byte) ([]replica.Entry, error) = (*multiraft.Group).ReadInto
+	_ func(*multiraft.Group, ids.ReplicaID, ids.ReplicaID, []ids.ReplicaID, ids.Term) error                      = (*multiraft.Group).Renew
+	_ func(*multiraft.Group) ids.ReplicaID                                                                       = (*multiraft.Group).Replica
+	_ func(*multiraft.Group, ids.ReplicaID) error                                                                = (*multiraft.Group).RequestTransfer
+	_ func(*multiraft.Group) replica.Role                                                                        = (*multiraft.Group).Role
+	_ func(*multiraft.Group, []multiraft.Member)                                                                 = (*multiraft.Group).SetMembers
+	_ func(*multiraft.Group, replica.Sites)                                                                      = (*multiraft.Group).SetSites
+	_ func(*multiraft.Group) multiraft.Status                                                                    = (*multiraft.Group).Status
+	_ func(*multiraft.Group, error)                                                                              = (*multiraft.Group).Stop
+	_ func(*multiraft.Group, ids.LogIndex) (ids.Term, error)                                                     = (*multiraft.Group).Term
+	_ func(*multiraft.Group, ids.ReplicaID) error                                                                = (*multiraft.Group).Transfer
 )
 
 var ( // multiraft.Health
@@ -174,9 +188,17 @@ var ( // multiraft.Manager
 	_ func(*multiraft.Manager, ids.NodeID)                                                     = (*multiraft.Manager).NodeDown
 	_ func(*multiraft.Manager, multiraft.Spec, replica.StateMachine) (*multiraft.Group, error) = (*multiraft.Manager).Open
 	_ func(*multiraft.Manager, context.Context, ids.GroupID) error                             = (*multiraft.Manager).Remove
+	_ func(*multiraft.Manager, int64)                                                          = (*multiraft.Manager).ScaleTail
 	_ func(*multiraft.Manager) multiraft.Stats                                                 = (*multiraft.Manager).Stats
 	_ func(*multiraft.Manager)                                                                 = (*multiraft.Manager).Tick
 	_ func(*multiraft.Manager)                                                                 = (*multiraft.Manager).TrimMemory
+)
+
+var ( // multiraft.Mark
+	_ *multiraft.Mark
+	_ *uint64       = &new(multiraft.Mark).Log
+	_ *wal.Position = &new(multiraft.Mark).Position
+	_ map[multiraft.Mark]bool
 )
 
 var ( // multiraft.Member
@@ -258,9 +280,11 @@ var ( // multiraft.Spec
 	_ *replica.Sites                                       = &new(multiraft.Spec).Sites
 	_ *multiraft.Cold                                      = &new(multiraft.Spec).Cold
 	_ *func(lo ids.LogIndex, hi ids.LogIndex) []wal.Record = &new(multiraft.Spec).Heads
+	_ *int                                                 = &new(multiraft.Spec).HeadBytes
 	_ *func(error) bool                                    = &new(multiraft.Spec).Unreadable
 	_ *multiraft.Snapshots                                 = &new(multiraft.Spec).Snapshots
 	_ *bool                                                = &new(multiraft.Spec).Essential
+	_ *func() bool                                         = &new(multiraft.Spec).FreesSpace
 )
 
 var ( // multiraft.Stats
@@ -278,6 +302,9 @@ var ( // multiraft.Stats
 	_ *uint64 = &new(multiraft.Stats).SentSnaps
 	_ *uint64 = &new(multiraft.Stats).Elected
 	_ *uint64 = &new(multiraft.Stats).Abandoned
+	_ *uint64 = &new(multiraft.Stats).DiskReads
+	_ *uint64 = &new(multiraft.Stats).Rejected
+	_ *uint64 = &new(multiraft.Stats).Held
 	_ *uint64 = &new(multiraft.Stats).Refused
 	_ *uint64 = &new(multiraft.Stats).Overload
 	_ *uint64 = &new(multiraft.Stats).Dropped
@@ -308,6 +335,19 @@ var ( // multiraft.Step
 	_ *bool              = &new(multiraft.Step).Barrier
 	_ *bool              = &new(multiraft.Step).Done
 	_ map[multiraft.Step]bool
+)
+
+var ( // multiraft.Witness
+	_ *multiraft.Witness
+	_ multiraft.Witness = interface {
+		Admits(ids.NodeID) bool
+		MarkFor(ids.NodeID) multiraft.Mark
+		Saw(ids.NodeID, multiraft.Mark)
+	}(nil)
+	_ map[multiraft.Witness]bool
+	_ func(multiraft.Witness, ids.NodeID) bool            = (multiraft.Witness).Admits
+	_ func(multiraft.Witness, ids.NodeID) multiraft.Mark  = (multiraft.Witness).MarkFor
+	_ func(multiraft.Witness, ids.NodeID, multiraft.Mark) = (multiraft.Witness).Saw
 )
 
 func init() {

@@ -10,6 +10,7 @@ import (
 	partition "dyno/engine/partition"
 	replica "dyno/engine/replica"
 	atomic "sync/atomic"
+	time "time"
 )
 
 var ( // partition.Aborted
@@ -48,11 +49,36 @@ var ( // partition.BatchInfo
 	_ *int32          = &new(partition.BatchInfo).BaseSequence
 	_ *int32          = &new(partition.BatchInfo).Records
 	_ map[partition.BatchInfo]bool
+	_ func(*partition.BatchInfo) bool = (*partition.BatchInfo).HasDeleteHorizon
 	_ func(*partition.BatchInfo) bool = (*partition.BatchInfo).Sparse
 	_ func(*partition.BatchInfo) bool = (*partition.BatchInfo).Transactional
 )
 
 var _ func(b []byte) (base ids.Offset, end ids.Offset) = partition.BatchRange
+
+var ( // partition.BufferedCold
+	_ *partition.BufferedCold
+	_ partition.BufferedCold = interface {
+		ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(bytes int) []byte) ([][]byte, error)
+	}(nil)
+	_ map[partition.BufferedCold]bool
+	_ func(partition.BufferedCold, ids.Offset, int, bool, func(bytes int) []byte) ([][]byte, error) = (partition.BufferedCold).ReadOffsetInto
+)
+
+var ( // partition.BufferedHot
+	_ *partition.BufferedHot
+	_ partition.BufferedHot = interface {
+		ReadInto(lo ids.LogIndex, hi ids.LogIndex, maxBytes int64, alloc func(bytes int) []byte) ([]replica.Entry, error)
+	}(nil)
+	_ map[partition.BufferedHot]bool
+	_ func(partition.BufferedHot, ids.LogIndex, ids.LogIndex, int64, func(bytes int) []byte) ([]replica.Entry, error) = (partition.BufferedHot).ReadInto
+)
+
+var ( // partition.Buffers
+	_ *partition.Buffers
+	_ func(*partition.Buffers, int) []byte = (*partition.Buffers).Lend
+	_ func(*partition.Buffers)             = (*partition.Buffers).Release
+)
 
 var ( // partition.Cleaning
 	_ *partition.Cleaning
@@ -95,14 +121,16 @@ var ( // partition.Cold
 
 var ( // partition.Config
 	_ *partition.Config
-	_ *partition.Settings = &new(partition.Config).Settings
-	_ *partition.Cold     = &new(partition.Config).Cold
-	_ *[]byte             = &new(partition.Config).State
-	_ *int                = &new(partition.Config).ProducersMax
-	_ *int64              = &new(partition.Config).ProducerExpiryMS
-	_ *int                = &new(partition.Config).ParkedMax
-	_ **atomic.Uint64     = &new(partition.Config).ParkedFull
-	_ *int                = &new(partition.Config).AbortedPerList
+	_ *partition.Settings        = &new(partition.Config).Settings
+	_ *partition.Cold            = &new(partition.Config).Cold
+	_ *[]byte                    = &new(partition.Config).State
+	_ *int                       = &new(partition.Config).ProducersMax
+	_ *int64                     = &new(partition.Config).ProducerExpiryMS
+	_ *int                       = &new(partition.Config).ParkedMax
+	_ **atomic.Uint64            = &new(partition.Config).ParkedFull
+	_ *int                       = &new(partition.Config).AbortedPerList
+	_ **partition.ProducerBudget = &new(partition.Config).Budget
+	_ *bool                      = &new(partition.Config).AdmitAll
 )
 
 var _ func(b []byte, each func(r *partition.Record)) error = partition.EachRecord
@@ -171,6 +199,7 @@ var ( // partition.HotBatch
 )
 
 var _ func(b []byte, list []partition.Aborted) bool = partition.IsAborted
+var _ func(data []byte) bool = partition.IsHollow
 
 var ( // partition.LogFile
 	_ *partition.LogFile
@@ -195,7 +224,37 @@ var ( // partition.Marker
 )
 
 var _ func(b []byte, limit int) (out []int32, err error) = partition.MissingKeys
+
+var ( // partition.Needed
+	_ *partition.Needed
+	_ map[partition.Needed]bool
+)
+
 var _ func(c partition.Config) (*partition.Partition, error) = partition.New
+var _ func(bytes int64) *partition.ProducerBudget = partition.NewProducerBudget
+
+var ( // partition.Obsolete
+	_ *partition.Obsolete
+	_ *partition.ObsoleteVersion                                                                         = &new(partition.Obsolete).Version
+	_ func(*partition.Obsolete, ids.LogIndex, ids.Offset, ids.Offset) bool                               = (*partition.Obsolete).Covers
+	_ func(*partition.Obsolete, ids.LogIndex, []byte) bool                                               = (*partition.Obsolete).CoversEntry
+	_ func(*partition.Obsolete) (offset ids.Offset, keep ids.LogIndex)                                   = (*partition.Obsolete).Front
+	_ func(*partition.Obsolete, []byte) []byte                                                           = (*partition.Obsolete).Hollow
+	_ func(*partition.Obsolete) bool                                                                     = (*partition.Obsolete).InRound
+	_ func(*partition.Obsolete, ids.Offset) bool                                                         = (*partition.Obsolete).MayCover
+	_ func(*partition.Obsolete, ids.LogIndex, ids.LogIndex, ids.Offset, ids.Offset) (n partition.Needed) = (*partition.Obsolete).Needed
+)
+
+var _ func(state []byte) (*partition.Obsolete, error) = partition.ObsoleteIn
+
+var ( // partition.ObsoleteVersion
+	_ *partition.ObsoleteVersion
+	_ *ids.Offset   = &new(partition.ObsoleteVersion).LogStart
+	_ *int64        = &new(partition.ObsoleteVersion).Steps
+	_ *ids.LogIndex = &new(partition.ObsoleteVersion).Revision
+	_ *ids.LogIndex = &new(partition.ObsoleteVersion).Pending
+	_ map[partition.ObsoleteVersion]bool
+)
 
 var ( // partition.Offsets
 	_ *partition.Offsets
@@ -217,43 +276,68 @@ var ( // partition.Partition
 	_ func(*partition.Partition, ids.LogIndex, ids.Offset, ids.Offset) (from ids.Offset, to ids.Offset, needed bool) = (*partition.Partition).Affected
 	_ func(*partition.Partition) ids.LogIndex                                                                        = (*partition.Partition).Applied
 	_ func(*partition.Partition, []replica.Entry) error                                                              = (*partition.Partition).Apply
+	_ func(*partition.Partition) int64                                                                               = (*partition.Partition).ArrivedBytes
 	_ func(*partition.Partition, partition.Hot)                                                                      = (*partition.Partition).Attach
+	_ func(*partition.Partition, *partition.Situation, int64, int64) *partition.Round                                = (*partition.Partition).BeginRound
 	_ func(*partition.Partition, int64) (partition.TimedOffset, error)                                               = (*partition.Partition).ByTime
 	_ func(*partition.Partition, partition.Cleaning) error                                                           = (*partition.Partition).Clean
+	_ func(*partition.Partition) bool                                                                                = (*partition.Partition).CleansInSteps
 	_ func(*partition.Partition, int)                                                                                = (*partition.Partition).CountSent
 	_ func(*partition.Partition, ids.LeaderEpoch) partition.EpochEnd                                                 = (*partition.Partition).EpochEnd
+	_ func(*partition.Partition, time.Time)                                                                          = (*partition.Partition).ExpireRefusals
 	_ func(*partition.Partition) (last ids.LogIndex, end ids.Offset, ok bool)                                        = (*partition.Partition).Expired
 	_ func(*partition.Partition)                                                                                     = (*partition.Partition).Follow
 	_ func(*partition.Partition) partition.Generation                                                                = (*partition.Partition).Generation
 	_ func(*partition.Partition)                                                                                     = (*partition.Partition).GiveUpBefore
 	_ func(*partition.Partition) int64                                                                               = (*partition.Partition).HeldBytes
-	_ func(*partition.Partition, ids.LogIndex, ids.LogIndex) (out []partition.HotBatch)                              = (*partition.Partition).HotBatches
+	_ func(*partition.Partition, ids.LogIndex, ids.LogIndex) []partition.HotBatch                                    = (*partition.Partition).HotBatches
 	_ func(*partition.Partition) int64                                                                               = (*partition.Partition).HotBytes
 	_ func(*partition.Partition, int64, []partition.LogFile) [][]byte                                                = (*partition.Partition).Housekeep
 	_ func(*partition.Partition, ids.ProducerID, int16) bool                                                         = (*partition.Partition).InTransaction
+	_ func(*partition.Partition) []byte                                                                              = (*partition.Partition).KeepCommand
+	_ func(*partition.Partition) int64                                                                               = (*partition.Partition).KeyBytes
 	_ func(*partition.Partition, ids.Term)                                                                           = (*partition.Partition).Lead
 	_ func(*partition.Partition) (partition.TimedOffset, error)                                                      = (*partition.Partition).MaxTime
 	_ func(*partition.Partition, ids.LogIndex)                                                                       = (*partition.Partition).Moved
 	_ func(*partition.Partition, int64, int64) bool                                                                  = (*partition.Partition).NeedsCleaning
+	_ func(*partition.Partition) *partition.Obsolete                                                                 = (*partition.Partition).Obsolete
+	_ func(*partition.Partition) partition.ObsoleteVersion                                                           = (*partition.Partition).ObsoleteVersion
 	_ func(*partition.Partition) partition.Offsets                                                                   = (*partition.Partition).Offsets
 	_ func(*partition.Partition) (producer ids.ProducerID, first ids.Offset, ok bool)                                = (*partition.Partition).OldestOpen
 	_ func(*partition.Partition) bool                                                                                = (*partition.Partition).Plain
 	_ func(*partition.Partition) (list []partition.ProducerState)                                                    = (*partition.Partition).Producers
 	_ func(*partition.Partition, partition.ReadArgs) (partition.ReadResult, error)                                   = (*partition.Partition).Read
+	_ func(*partition.Partition, int64) (needed int64, other int64)                                                  = (*partition.Partition).Reclaimable
 	_ func(*partition.Partition, ids.Offset, ids.Offset) (end ids.Offset, err error)                                 = (*partition.Partition).RecordsEnd
 	_ func(*partition.Partition, []byte, error) (forgot bool)                                                        = (*partition.Partition).Refused
+	_ func(*partition.Partition)                                                                                     = (*partition.Partition).ReleaseBudget
 	_ func(*partition.Partition, []byte) error                                                                       = (*partition.Partition).Restore
+	_ func(*partition.Partition, *partition.Situation) bool                                                          = (*partition.Partition).RoundDue
+	_ func(*partition.Partition, []byte, []byte) bool                                                                = (*partition.Partition).SameEntry
+	_ func(*partition.Partition, int64)                                                                              = (*partition.Partition).SetPeerUse
 	_ func(*partition.Partition, partition.Settings)                                                                 = (*partition.Partition).SetSettings
 	_ func(*partition.Partition) *partition.Settings                                                                 = (*partition.Partition).Settings
 	_ func(*partition.Partition, ids.LogIndex)                                                                       = (*partition.Partition).Show
 	_ func(*partition.Partition) ids.LogIndex                                                                        = (*partition.Partition).Shown
 	_ func(*partition.Partition) bool                                                                                = (*partition.Partition).ShowsAllBefore
+	_ func(*partition.Partition, time.Time, int64)                                                                   = (*partition.Partition).SpareRecent
 	_ func(*partition.Partition, ids.Term, int64, *replica.Proposal) error                                           = (*partition.Partition).Stamp
 	_ func(*partition.Partition) []byte                                                                              = (*partition.Partition).State
+	_ func(*partition.Partition, partition.Subscriber)                                                               = (*partition.Partition).Subscribe
 	_ func(*partition.Partition) partition.Traffic                                                                   = (*partition.Partition).TakeTraffic
+	_ func(*partition.Partition, ids.Offset, bool) (bytes int64, known bool)                                         = (*partition.Partition).Unread
 	_ func(*partition.Partition, int)                                                                                = (*partition.Partition).Unstamp
+	_ func(*partition.Partition, partition.Subscriber)                                                               = (*partition.Partition).Unsubscribe
 	_ func(*partition.Partition, chan<- struct{})                                                                    = (*partition.Partition).Unwatch
 	_ func(*partition.Partition, chan<- struct{})                                                                    = (*partition.Partition).Watch
+)
+
+var _ func(at ids.Offset, timestampMS int64) []byte = partition.Placeholder
+
+var ( // partition.ProducerBudget
+	_ *partition.ProducerBudget
+	_ map[partition.ProducerBudget]bool
+	_ func(*partition.ProducerBudget) partition.ProducerStats = (*partition.ProducerBudget).Stats
 )
 
 var ( // partition.ProducerState
@@ -267,12 +351,24 @@ var ( // partition.ProducerState
 	_ map[partition.ProducerState]bool
 )
 
+var ( // partition.ProducerStats
+	_ *partition.ProducerStats
+	_ *int64 = &new(partition.ProducerStats).Producers
+	_ *int64 = &new(partition.ProducerStats).Max
+	_ *int64 = &new(partition.ProducerStats).Admitted
+	_ *int64 = &new(partition.ProducerStats).Refused
+	_ map[partition.ProducerStats]bool
+	_ func(partition.ProducerStats) int64 = (partition.ProducerStats).Bytes
+	_ func(partition.ProducerStats) int64 = (partition.ProducerStats).Percent
+)
+
 var ( // partition.ReadArgs
 	_ *partition.ReadArgs
-	_ *ids.Offset = &new(partition.ReadArgs).Offset
-	_ *int        = &new(partition.ReadArgs).MaxBytes
-	_ *bool       = &new(partition.ReadArgs).One
-	_ *bool       = &new(partition.ReadArgs).Committed
+	_ *ids.Offset         = &new(partition.ReadArgs).Offset
+	_ *int                = &new(partition.ReadArgs).MaxBytes
+	_ *bool               = &new(partition.ReadArgs).One
+	_ *bool               = &new(partition.ReadArgs).Committed
+	_ **partition.Buffers = &new(partition.ReadArgs).Buffers
 	_ map[partition.ReadArgs]bool
 )
 
@@ -305,6 +401,14 @@ var ( // partition.Reply
 
 var _ func(b []byte) = partition.Restore
 var _ func(s *partition.Settings, start ids.Offset, files []partition.LogFile, nowMS int64) ids.Offset = partition.Retain
+
+var ( // partition.Round
+	_ *partition.Round
+	_ func(*partition.Round) error                                       = (*partition.Round).Check
+	_ func(*partition.Round) float64                                     = (*partition.Round).Progress
+	_ func(*partition.Round, *partition.Stepping) (done bool, err error) = (*partition.Round).Step
+)
+
 var _ func(b []byte, nowMS int64) partition.BatchInfo = partition.SetAppendTime
 
 var ( // partition.Settings
@@ -328,32 +432,46 @@ var ( // partition.Settings
 	_ *int64   = &new(partition.Settings).MinCompactionLagMS
 	_ *int64   = &new(partition.Settings).MaxCompactionLagMS
 	_ *float64 = &new(partition.Settings).MinDirtyRatio
+	_ *bool    = &new(partition.Settings).CleanInSteps
+	_ *int64   = &new(partition.Settings).ProducerExpiryMS
 	_ map[partition.Settings]bool
 	_ func(*partition.Settings, *partition.Settings) error = (*partition.Settings).CheckPass
+	_ func(*partition.Settings) error                      = (*partition.Settings).CheckPlaceholders
 	_ func(*partition.Settings) int64                      = (*partition.Settings).FileMS
+)
+
+var ( // partition.Situation
+	_ *partition.Situation
+	_ *int64        = &new(partition.Situation).PastMS
+	_ *int64        = &new(partition.Situation).NowMS
+	_ *int64        = &new(partition.Situation).StoredBytes
+	_ *float64      = &new(partition.Situation).GarbageShareMax
+	_ *int64        = &new(partition.Situation).UncleanedBytesMax
+	_ *ids.LogIndex = &new(partition.Situation).MoveBefore
+	_ *ids.Offset   = &new(partition.Situation).MoveBelow
+	_ map[partition.Situation]bool
 )
 
 var _ func(state []byte, offset ids.Offset) bool = partition.StateExplains
 
-var ( // partition.TimedOffset
-	_ *partition.TimedOffset
-	_ *ids.Offset      = &new(partition.TimedOffset).Offset
-	_ *int64           = &new(partition.TimedOffset).TimestampMS
-	_ *ids.LeaderEpoch = &new(partition.TimedOffset).Epoch
-	_ map[partition.TimedOffset]bool
+var ( // partition.Stepping
+	_ *partition.Stepping
+	_ *partition.Situation      = &new(partition.Stepping).Situation
+	_ *int64                    = &new(partition.Stepping).StepBytes
+	_ *int                      = &new(partition.Stepping).PieceBytes
+	_ *func(bytes int) error    = &new(partition.Stepping).Pace
+	_ *func(entry []byte) error = &new(partition.Stepping).Append
+	_ *func(entry []byte) error = &new(partition.Stepping).Commit
 )
 
-var _ func(b []byte, from int64, to int64, limit int) ([]int32, error) = partition.TimestampsOutside
-
-var ( // partition.Traffic
-	_ *partition.Traffic
-	_ *int64 = &new(partition.Traffic).RecordsIn
-	_ *int64 = &new(partition.Traffic).BytesIn
-	_ *int64 = &new(partition.Traffic).BytesOut
-	_ map[partition.Traffic]bool
+var ( // partition.Subscriber
+	_ *partition.Subscriber
+	_ partition.Subscriber = interface {
+		Notify()
+	}(nil)
+	_ map[partition.Subscriber]bool
+	_ func(partition.Subscriber) = (partition.Subscriber).Notify
 )
-
-var _ func(b []byte, from ids.Offset, to ids.Offset) ([]byte, error) = partition.Widen
 
 func init() {
 	constants = append(constants, []constant{
@@ -364,6 +482,7 @@ func init() {
 		{"dyno/engine/partition/CodecZstd", partition.CodecZstd, partition.Codec(4)},
 		{"dyno/engine/partition/CompactedFileBytes", partition.CompactedFileBytes, 33554432},
 		{"dyno/engine/partition/HeadBytes", partition.HeadBytes, 61},
+		{"dyno/engine/partition/HollowBytes", partition.HollowBytes, int(77)},
 		{"dyno/engine/partition/ReplayBytes", partition.ReplayBytes, 78},
 	}...)
 }

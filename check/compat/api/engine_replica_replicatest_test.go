@@ -31,6 +31,7 @@ var ( // replicatest.Machine
 	_ *func(p *replica.Proposal) error                                     = &new(replicatest.Machine).Refuse
 	_ *error                                                               = &new(replicatest.Machine).Broken
 	_ *func(e replica.Entry)                                               = &new(replicatest.Machine).Seen
+	_ *int                                                                 = &new(replicatest.Machine).HeadBytes
 	_ func(*replicatest.Machine) ids.LogIndex                              = (*replicatest.Machine).Applied
 	_ func(*replicatest.Machine, []replica.Entry) error                    = (*replicatest.Machine).Apply
 	_ func(*replicatest.Machine) (list []string)                           = (*replicatest.Machine).Calls

@@ -22,6 +22,7 @@ var ( // replica.Config
 	_ **replica.Members                                               = &new(replica.Config).Members
 	_ *ids.ReplicaID                                                  = &new(replica.Config).Since
 	_ *ids.Term                                                       = &new(replica.Config).Term
+	_ *replica.LogEnd                                                 = &new(replica.Config).Floor
 	_ *int                                                            = &new(replica.Config).ElectionTicks
 	_ *int                                                            = &new(replica.Config).HeartbeatTicks
 	_ *int                                                            = &new(replica.Config).QuietTicks
@@ -52,6 +53,7 @@ var ( // replica.Entry
 
 var _ *error = &replica.ErrAgain
 var _ *error = &replica.ErrCompacted
+var _ *error = &replica.ErrConflict
 var _ *error = &replica.ErrDamaged
 var _ *error = &replica.ErrDiskFull
 var _ *error = &replica.ErrDropped
@@ -68,6 +70,31 @@ var ( // replica.HardState
 	_ *ids.ReplicaID = &new(replica.HardState).Vote
 	_ *ids.LogIndex  = &new(replica.HardState).Commit
 	_ map[replica.HardState]bool
+)
+
+var ( // replica.HeadCache
+	_ *replica.HeadCache
+	_ replica.HeadCache = interface {
+		Append(entries []raftpb.Entry)
+		Entries(lo ids.LogIndex, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error)
+		First() ids.LogIndex
+		Heads(lo ids.LogIndex, hi ids.LogIndex) (entries []raftpb.Entry, omitted int64)
+		InMemory(i ids.LogIndex) bool
+		Last() ids.LogIndex
+		Reset(index ids.LogIndex, term ids.Term)
+		State() replica.HardState
+		Term(i ids.LogIndex) (ids.Term, error)
+	}(nil)
+	_ map[replica.HeadCache]bool
+	_ func(replica.HeadCache, []raftpb.Entry)                                                     = (replica.HeadCache).Append
+	_ func(replica.HeadCache, ids.LogIndex, ids.LogIndex, int64) ([]raftpb.Entry, error)          = (replica.HeadCache).Entries
+	_ func(replica.HeadCache) ids.LogIndex                                                        = (replica.HeadCache).First
+	_ func(replica.HeadCache, ids.LogIndex, ids.LogIndex) (entries []raftpb.Entry, omitted int64) = (replica.HeadCache).Heads
+	_ func(replica.HeadCache, ids.LogIndex) bool                                                  = (replica.HeadCache).InMemory
+	_ func(replica.HeadCache) ids.LogIndex                                                        = (replica.HeadCache).Last
+	_ func(replica.HeadCache, ids.LogIndex, ids.Term)                                             = (replica.HeadCache).Reset
+	_ func(replica.HeadCache) replica.HardState                                                   = (replica.HeadCache).State
+	_ func(replica.HeadCache, ids.LogIndex) (ids.Term, error)                                     = (replica.HeadCache).Term
 )
 
 var ( // replica.Incoming
@@ -111,6 +138,14 @@ var ( // replica.Log
 	_ func(replica.Log, ids.LogIndex, ids.Term)                                    = (replica.Log).Reset
 	_ func(replica.Log) replica.HardState                                          = (replica.Log).State
 	_ func(replica.Log, ids.LogIndex) (ids.Term, error)                            = (replica.Log).Term
+)
+
+var ( // replica.LogEnd
+	_ *replica.LogEnd
+	_ *ids.Term     = &new(replica.LogEnd).Term
+	_ *ids.LogIndex = &new(replica.LogEnd).Index
+	_ map[replica.LogEnd]bool
+	_ func(replica.LogEnd, replica.LogEnd) bool = (replica.LogEnd).Before
 )
 
 var ( // replica.Members
@@ -159,6 +194,7 @@ var ( // replica.Output
 	_ *bool                 = &new(replica.Output).Later
 	_ *[]raftpb.Message     = &new(replica.Output).Messages
 	_ *[]wal.Record         = &new(replica.Output).Records
+	_                       = &new(replica.Output).Traces
 	_ *[]replica.Stored     = &new(replica.Output).Stored
 	_ *[]replica.Incoming   = &new(replica.Output).Snapshots
 	_ func(*replica.Output) = (*replica.Output).Reset
@@ -192,11 +228,12 @@ var ( // replica.Progress
 var ( // replica.Proposal
 	_ *replica.Proposal
 	_ *[]byte                        = &new(replica.Proposal).Data
-	_ *replica.Wait                  = &new(replica.Proposal).Wait
 	_ *replica.Waiter                = &new(replica.Proposal).Waiter
+	_ *replica.Wait                  = &new(replica.Proposal).Wait
 	_ *bool                          = &new(replica.Proposal).Reserve
-	_ *int                           = &new(replica.Proposal).Copies
 	_ *bool                          = &new(replica.Proposal).Shown
+	_ *int                           = &new(replica.Proposal).Copies
+	_                                = &new(replica.Proposal).Trace
 	_ *ids.LogIndex                  = &new(replica.Proposal).Index
 	_ *ids.Term                      = &new(replica.Proposal).Term
 	_ func(*replica.Proposal, error) = (*replica.Proposal).Refuse
@@ -222,8 +259,10 @@ var ( // replica.Replica
 	_ func(*replica.Replica, *replica.Output)                                               = (*replica.Replica).Flush
 	_ func(*replica.Replica)                                                                = (*replica.Replica).Heartbeat
 	_ func(*replica.Replica, error, *replica.Output)                                        = (*replica.Replica).Installed
+	_ func(*replica.Replica, int64)                                                         = (*replica.Replica).LimitUncommitted
 	_ func(*replica.Replica) replica.Members                                                = (*replica.Replica).Members
 	_ func(*replica.Replica) ids.LogIndex                                                   = (*replica.Replica).MembersAt
+	_ func(*replica.Replica) int64                                                          = (*replica.Replica).MessageBytesMax
 	_ func(*replica.Replica) bool                                                           = (*replica.Replica).NeedsTick
 	_ func(*replica.Replica, ids.ReplicaID, int)                                            = (*replica.Replica).PeerDown
 	_ func(*replica.Replica) int                                                            = (*replica.Replica).Pending
@@ -243,6 +282,7 @@ var ( // replica.Replica
 	_ func(*replica.Replica, *replica.Stored, *replica.Output)                              = (*replica.Replica).Stored
 	_ func(*replica.Replica) (due bool)                                                     = (*replica.Replica).Tick
 	_ func(*replica.Replica, ids.ReplicaID) error                                           = (*replica.Replica).Transfer
+	_ func(*replica.Replica) int64                                                          = (*replica.Replica).Uncommitted
 	_ func(*replica.Replica, ids.ReplicaID)                                                 = (*replica.Replica).Unreachable
 	_ func(*replica.Replica)                                                                = (*replica.Replica).Wake
 )
@@ -253,6 +293,15 @@ var ( // replica.Role
 	_ *ids.Term      = &new(replica.Role).Term
 	_ *ids.ReplicaID = &new(replica.Role).Leader
 	_ map[replica.Role]bool
+)
+
+var ( // replica.Shortener
+	_ *replica.Shortener
+	_ replica.Shortener = interface {
+		SameEntry(a []byte, b []byte) bool
+	}(nil)
+	_ map[replica.Shortener]bool
+	_ func(replica.Shortener, []byte, []byte) bool = (replica.Shortener).SameEntry
 )
 
 var _ *replica.VisibilityLimiter = (*replica.Shower)(nil)
@@ -309,6 +358,9 @@ var ( // replica.Stats
 	_ *uint64 = &new(replica.Stats).ReadsFull
 	_ *uint64 = &new(replica.Stats).LeaseReads
 	_ *uint64 = &new(replica.Stats).Snapshots
+	_ *uint64 = &new(replica.Stats).Rollbacks
+	_ *uint64 = &new(replica.Stats).DiskReads
+	_ *uint64 = &new(replica.Stats).Rejected
 	_ map[replica.Stats]bool
 )
 

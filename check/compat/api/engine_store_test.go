@@ -52,6 +52,15 @@ var ( // store.CorruptError
 	_ func(*store.CorruptError) error  = (*store.CorruptError).Unwrap
 )
 
+var ( // store.Coverage
+	_ *store.Coverage
+	_ *int64 = &new(store.Coverage).CoveredBatches
+	_ *int64 = &new(store.Coverage).CoveredBytes
+	_ *int64 = &new(store.Coverage).OtherBatches
+	_ *int64 = &new(store.Coverage).WastedBytes
+	_ map[store.Coverage]bool
+)
+
 var ( // store.Entry
 	_ *store.Entry
 	_ *ids.LogIndex            = &new(store.Entry).Index
@@ -83,43 +92,56 @@ var ( // store.FileInfo
 	_ map[store.FileInfo]bool
 )
 
+var ( // store.Hollowing
+	_ *store.Hollowing
+	_ *func(index ids.LogIndex, base ids.Offset, end ids.Offset) bool = &new(store.Hollowing).Covers
+	_ *func(batch []byte) []byte                                      = &new(store.Hollowing).Remains
+	_ *map[ids.LogIndex][]byte                                        = &new(store.Hollowing).Known
+)
+
 var ( // store.Log
 	_ *store.Log
 	_ map[store.Log]bool
-	_ func(*store.Log, []store.Entry) error                                              = (*store.Log).Append
-	_ func(*store.Log, []store.Ref) error                                                = (*store.Log).AppendDamaged
-	_ func(*store.Log) (before store.Boundary, last store.Boundary)                      = (*store.Log).Bounds
-	_ func(*store.Log, int64, ids.Offset) ([]byte, error)                                = (*store.Log).ByTime
-	_ func(*store.Log) error                                                             = (*store.Log).CheckEmptyFile
-	_ func(*store.Log, map[uint64]bool) (suspect []store.FileInfo, err error)            = (*store.Log).CheckFiles
-	_ func(*store.Log) error                                                             = (*store.Log).CheckIndex
-	_ func(*store.Log, []byte) error                                                     = (*store.Log).Checkpoint
-	_ func(*store.Log) error                                                             = (*store.Log).Close
-	_ func(*store.Log) error                                                             = (*store.Log).Discard
-	_ func(*store.Log) (ids.LogIndex, ids.Offset)                                        = (*store.Log).End
-	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (out []store.Entry, err error) = (*store.Log).Entries
-	_ func(*store.Log) []store.FileInfo                                                  = (*store.Log).Files
-	_ func(*store.Log) ids.LogIndex                                                      = (*store.Log).First
-	_ func(*store.Log, *store.Outline, []byte) error                                     = (*store.Log).Follow
-	_ func(*store.Log) bool                                                              = (*store.Log).HasFilled
-	_ func(*store.Log) ids.LogIndex                                                      = (*store.Log).Last
-	_ func(*store.Log, ids.Offset) ([]byte, error)                                       = (*store.Log).MaxTime
-	_ func(*store.Log, context.Context, ids.Offset) (o store.Outline, err error)         = (*store.Log).Outline
-	_ func(*store.Log, ids.LogIndex) ([]byte, error)                                     = (*store.Log).ReadEntry
-	_ func(*store.Log, ids.Offset, int, bool) ([][]byte, error)                          = (*store.Log).ReadOffset
-	_ func(*store.Log, []store.Ref) error                                                = (*store.Log).Refer
-	_ func(*store.Log) error                                                             = (*store.Log).Remove
-	_ func(*store.Log, []store.Entry) error                                              = (*store.Log).Repair
-	_ func(*store.Log) error                                                             = (*store.Log).Replace
-	_ func(*store.Log, int64, int64)                                                     = (*store.Log).SetFileLimits
-	_ func(*store.Log) store.Boundary                                                    = (*store.Log).Staged
-	_ func(*store.Log) ids.Offset                                                        = (*store.Log).Start
-	_ func(*store.Log) ([]byte, error)                                                   = (*store.Log).State
-	_ func(*store.Log, ids.LogIndex) (ids.Term, error)                                   = (*store.Log).Term
-	_ func(*store.Log, store.Boundary, []byte) error                                     = (*store.Log).TruncateAll
-	_ func(*store.Log, ids.Offset) (freed int64, err error)                              = (*store.Log).TruncateBefore
-	_ func(*store.Log, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error) = (*store.Log).TruncateObsolete
-	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)  = (*store.Log).Verify
+	_ func(*store.Log, []store.Entry) error                                                                         = (*store.Log).Append
+	_ func(*store.Log, []store.Ref) error                                                                           = (*store.Log).AppendDamaged
+	_ func(*store.Log) (before store.Boundary, last store.Boundary)                                                 = (*store.Log).Bounds
+	_ func(*store.Log, int64, ids.Offset) (found []byte, err error)                                                 = (*store.Log).ByTime
+	_ func(*store.Log) error                                                                                        = (*store.Log).CheckEmptyFile
+	_ func(*store.Log, map[uint64]bool) (suspect []store.FileInfo, err error)                                       = (*store.Log).CheckFiles
+	_ func(*store.Log) error                                                                                        = (*store.Log).CheckIndex
+	_ func(*store.Log, []byte) error                                                                                = (*store.Log).Checkpoint
+	_ func(*store.Log) error                                                                                        = (*store.Log).Close
+	_ func(*store.Log, ids.LogIndex, func(ids.LogIndex, ids.Offset, ids.Offset) bool) (c store.Coverage, err error) = (*store.Log).Covered
+	_ func(*store.Log) error                                                                                        = (*store.Log).Discard
+	_ func(*store.Log) (ids.LogIndex, ids.Offset)                                                                   = (*store.Log).End
+	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (out []store.Entry, err error)                            = (*store.Log).Entries
+	_ func(*store.Log) []store.FileInfo                                                                             = (*store.Log).Files
+	_ func(*store.Log) ids.LogIndex                                                                                 = (*store.Log).First
+	_ func(*store.Log, *store.Outline, []byte) error                                                                = (*store.Log).Follow
+	_ func(*store.Log) bool                                                                                         = (*store.Log).HasFilled
+	_ func(*store.Log, ids.LogIndex, store.Hollowing) (freed int64, err error)                                      = (*store.Log).Hollow
+	_ func(*store.Log, ids.LogIndex) bool                                                                           = (*store.Log).IsSealed
+	_ func(*store.Log) ids.LogIndex                                                                                 = (*store.Log).Last
+	_ func(*store.Log, ids.Offset) (found []byte, err error)                                                        = (*store.Log).MaxTime
+	_ func(*store.Log, context.Context, ids.Offset) (o store.Outline, err error)                                    = (*store.Log).Outline
+	_ func(*store.Log, ids.LogIndex) ([]byte, error)                                                                = (*store.Log).ReadEntry
+	_ func(*store.Log, ids.Offset, int, bool) ([][]byte, error)                                                     = (*store.Log).ReadOffset
+	_ func(*store.Log, ids.Offset, int, bool, func(int) []byte) (out [][]byte, err error)                           = (*store.Log).ReadOffsetInto
+	_ func(*store.Log, []store.Ref) error                                                                           = (*store.Log).Refer
+	_ func(*store.Log) error                                                                                        = (*store.Log).Remove
+	_ func(*store.Log, []store.Entry) error                                                                         = (*store.Log).Repair
+	_ func(*store.Log) error                                                                                        = (*store.Log).Replace
+	_ func(*store.Log) (first error)                                                                                = (*store.Log).Repunch
+	_ func(*store.Log, []byte) error                                                                                = (*store.Log).Seal
+	_ func(*store.Log, int64, int64)                                                                                = (*store.Log).SetFileLimits
+	_ func(*store.Log) store.Boundary                                                                               = (*store.Log).Staged
+	_ func(*store.Log) ids.Offset                                                                                   = (*store.Log).Start
+	_ func(*store.Log) ([]byte, error)                                                                              = (*store.Log).State
+	_ func(*store.Log, ids.LogIndex) (ids.Term, error)                                                              = (*store.Log).Term
+	_ func(*store.Log, store.Boundary, []byte) error                                                                = (*store.Log).TruncateAll
+	_ func(*store.Log, ids.Offset) (freed int64, err error)                                                         = (*store.Log).TruncateBefore
+	_ func(*store.Log, ids.Offset, ids.LogIndex, func() []byte) (freed int64, err error)                            = (*store.Log).TruncateObsolete
+	_ func(*store.Log, ids.LogIndex, ids.LogIndex, int64) (v store.Verified, err error)                             = (*store.Log).Verify
 )
 
 var _ func(max int) *store.Cache = store.NewCache
@@ -177,11 +199,12 @@ var ( // store.SalvagedCheckpoint
 
 var ( // store.Shared
 	_ *store.Shared
-	_ *time.Duration                                   = &new(store.Shared).SettleTime
-	_ func(*store.Shared)                              = (*store.Shared).Changed
-	_ func(*store.Shared, bool) (more bool, err error) = (*store.Shared).Collect
-	_ func(*store.Shared, vfs.FS, string) error        = (*store.Shared).Remove
-	_ func(*store.Shared) store.SharedStats            = (*store.Shared).Stats
+	_ *time.Duration                                                       = &new(store.Shared).SettleTime
+	_ func(*store.Shared)                                                  = (*store.Shared).Changed
+	_ func(*store.Shared, bool) (more bool, err error)                     = (*store.Shared).Collect
+	_ func(*store.Shared, uint64, map[uint64]int64) (more bool, err error) = (*store.Shared).Erase
+	_ func(*store.Shared, vfs.FS, string) error                            = (*store.Shared).Remove
+	_ func(*store.Shared) store.SharedStats                                = (*store.Shared).Stats
 )
 
 var ( // store.SharedStats

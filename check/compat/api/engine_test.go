@@ -54,6 +54,13 @@ var ( // engine.BrokerStatus
 	_ map[engine.BrokerStatus]bool
 )
 
+var ( // engine.CertificatesInUse
+	_ *engine.CertificatesInUse
+	_ *[]*x509.Certificate = &new(engine.CertificatesInUse).Chain
+	_ *[]*x509.Certificate = &new(engine.CertificatesInUse).CAs
+	_ *error               = &new(engine.CertificatesInUse).Refused
+)
+
 var ( // engine.Checksum
 	_ *engine.Checksum
 	_ *ids.NodeID    = &new(engine.Checksum).Node
@@ -85,14 +92,14 @@ var _ func(ctx context.Context, client *http.Client, admin string, topic string,
 
 var ( // engine.Compared
 	_ *engine.Compared
-	_ *string            = &new(engine.Compared).Topic
-	_ *ids.Partition     = &new(engine.Compared).Partition
-	_ *[]engine.Checksum = &new(engine.Compared).Replicas
-	_ *bool              = &new(engine.Compared).Same
-	_ *string            = &new(engine.Compared).Problem
-	_                    = &new(engine.Compared).Damage
-	_ *[]ids.NodeID      = &new(engine.Compared).Copying
-	_ *bool              = &new(engine.Compared).Compacting
+	_ *string                        = &new(engine.Compared).Topic
+	_ *ids.Partition                 = &new(engine.Compared).Partition
+	_ *[]engine.Checksum             = &new(engine.Compared).Replicas
+	_ *bool                          = &new(engine.Compared).Same
+	_ *string                        = &new(engine.Compared).Problem
+	_ *map[ids.NodeID][]admin.Damage = &new(engine.Compared).Damage
+	_ *[]ids.NodeID                  = &new(engine.Compared).Copying
+	_ *bool                          = &new(engine.Compared).Compacting
 )
 
 var ( // engine.Config
@@ -100,6 +107,7 @@ var ( // engine.Config
 	_ *string                = &new(engine.Config).DataDir
 	_ *ids.NodeID            = &new(engine.Config).NodeID
 	_ *string                = &new(engine.Config).ClusterID
+	_ *string                = &new(engine.Config).Version
 	_ *[]engine.Peer         = &new(engine.Config).Peers
 	_ *string                = &new(engine.Config).KafkaAddr
 	_ *string                = &new(engine.Config).RaftAddr
@@ -185,6 +193,7 @@ var ( // engine.Health
 	_ *[]admin.Transaction = &new(engine.Health).Transactions
 )
 
+var _ func(err error) bool = engine.IsDiskFull
 var _ func(m *engine.Meta) = engine.Leases
 
 var ( // engine.Limits
@@ -193,6 +202,7 @@ var ( // engine.Limits
 	_ *int           = &new(engine.Limits).RequestBytesMax
 	_ *int           = &new(engine.Limits).ConnectionsMax
 	_ *time.Duration = &new(engine.Limits).RetentionEvery
+	_ *time.Duration = &new(engine.Limits).EraseWithin
 	_ *int64         = &new(engine.Limits).CatchUpBytesPerSecond
 	_ map[engine.Limits]bool
 )
@@ -219,7 +229,9 @@ var ( // engine.Meta
 	_ *bool       = &new(engine.Meta).Leases
 	_ *int        = &new(engine.Meta).Life
 	_             = &new(engine.Meta).Place
+	_             = &new(engine.Meta).Loss
 	_ map[engine.Meta]bool
+	_ func(*engine.Meta) bool = (*engine.Meta).RolledBack
 )
 
 var _ func(pair tls.Certificate, pool *x509.CertPool) *tls.Config = engine.MutualTLS
@@ -310,11 +322,12 @@ var ( // engine.ScrubConfig
 
 var ( // engine.SecurityConfig
 	_ *engine.SecurityConfig
-	_ *engine.Authorization = &new(engine.SecurityConfig).Authorization
-	_ *[]string             = &new(engine.SecurityConfig).SuperUsers
-	_ *time.Duration        = &new(engine.SecurityConfig).SessionLifetime
-	_ **tls.Config          = &new(engine.SecurityConfig).AdminTLS
-	_ *bool                 = &new(engine.SecurityConfig).PeerPlaintext
+	_ *engine.Authorization                       = &new(engine.SecurityConfig).Authorization
+	_ *[]string                                   = &new(engine.SecurityConfig).SuperUsers
+	_ *time.Duration                              = &new(engine.SecurityConfig).SessionLifetime
+	_ **tls.Config                                = &new(engine.SecurityConfig).AdminTLS
+	_ *bool                                       = &new(engine.SecurityConfig).PeerPlaintext
+	_ *map[string]func() engine.CertificatesInUse = &new(engine.SecurityConfig).Certificates
 )
 
 var ( // engine.Status

@@ -24,6 +24,7 @@ var ( // tcp.Config
 	_ *func(ctx context.Context, addr string) (net.Conn, error) = &new(tcp.Config).Dial
 	_ *int64                                                    = &new(tcp.Config).QueueBytesMax
 	_ *int                                                      = &new(tcp.Config).FrameBytesMax
+	_ *bool                                                     = &new(tcp.Config).LargeSnapshots
 	_ *int                                                      = &new(tcp.Config).ConnectionsMax
 	_ *time.Duration                                            = &new(tcp.Config).HandshakeTimeout
 	_ *time.Duration                                            = &new(tcp.Config).ReconnectMin

@@ -108,5 +108,6 @@ func init() {
 		{"dyno/engine/transport/Lanes", transport.Lanes, 3},
 		{"dyno/engine/transport/QueueBytesMax", transport.QueueBytesMax, 16777216},
 		{"dyno/engine/transport/Snapshot", transport.Snapshot, transport.Lane(2)},
+		{"dyno/engine/transport/SnapshotBytesMax", transport.SnapshotBytesMax, 2147483647},
 	}...)
 }

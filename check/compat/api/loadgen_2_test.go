@@ -6,11 +6,112 @@
 package api_test
 
 import (
+	context "context"
+	tls "crypto/tls"
 	loadgen "dyno/loadgen"
 	hdrhistogramgo "github.com/HdrHistogram/hdrhistogram-go"
+	kgo "github.com/twmb/franz-go/pkg/kgo"
 	io "io"
 	time "time"
 )
+
+var ( // loadgen.Sender
+	_ *loadgen.Sender
+	_ loadgen.Sender = interface {
+		Close()
+		Flush(ctx context.Context) error
+		TryProduce(ctx context.Context, r *kgo.Record, promise func(*kgo.Record, error))
+	}(nil)
+	_ map[loadgen.Sender]bool
+	_ func(loadgen.Sender)                                                         = (loadgen.Sender).Close
+	_ func(loadgen.Sender, context.Context) error                                  = (loadgen.Sender).Flush
+	_ func(loadgen.Sender, context.Context, *kgo.Record, func(*kgo.Record, error)) = (loadgen.Sender).TryProduce
+)
+
+var _ func(ctx context.Context, conn io.ReadWriteCloser, progress func(loadgen.Progress)) error = loadgen.ServeAgent
+var _ func(address string) (*loadgen.Metrics, error) = loadgen.ServeMetrics
+
+var ( // loadgen.Size
+	_ *loadgen.Size
+	_ *int     = &new(loadgen.Size).Fixed
+	_ *int     = &new(loadgen.Size).Mean
+	_ *float64 = &new(loadgen.Size).Sigma
+	_ *int     = &new(loadgen.Size).Max
+	_ map[loadgen.Size]bool
+	_ func(*loadgen.Size) string = (*loadgen.Size).String
+)
+
+var ( // loadgen.StablePhase
+	_ *loadgen.StablePhase
+	_ *time.Duration      = &new(loadgen.StablePhase).From
+	_ *time.Duration      = &new(loadgen.StablePhase).To
+	_ *bool               = &new(loadgen.StablePhase).Final
+	_ *float64            = &new(loadgen.StablePhase).MsgsPerS
+	_ *float64            = &new(loadgen.StablePhase).BytesPerS
+	_ **loadgen.Quantiles = &new(loadgen.StablePhase).Response
+	_ map[loadgen.StablePhase]bool
+)
+
+var ( // loadgen.Steadiness
+	_ *loadgen.Steadiness
+	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).Throughput
+	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).P50
+	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).P99
+	_ **loadgen.StablePhase = &new(loadgen.Steadiness).Stable
+)
+
+var ( // loadgen.Steady
+	_ *loadgen.Steady
+	_ *bool = &new(loadgen.Steady).Checked
+	_ *bool = &new(loadgen.Steady).Stable
+	_ *int  = &new(loadgen.Steady).TransientS
+	_ map[loadgen.Steady]bool
+)
+
+var ( // loadgen.System
+	_ *loadgen.System
+	_ loadgen.System = interface {
+		Close()
+		Connect(ctx context.Context, producer int, partition int) (loadgen.Sender, error)
+		Ends(ctx context.Context) ([]int64, error)
+		Prepare(ctx context.Context, partitions int) error
+		Read(ctx context.Context, ends []int64, take func(*kgo.Record)) error
+		Violation(r *loadgen.Result) string
+	}(nil)
+	_ map[loadgen.System]bool
+	_ func(loadgen.System)                                                    = (loadgen.System).Close
+	_ func(loadgen.System, context.Context, int, int) (loadgen.Sender, error) = (loadgen.System).Connect
+	_ func(loadgen.System, context.Context) ([]int64, error)                  = (loadgen.System).Ends
+	_ func(loadgen.System, context.Context, int) error                        = (loadgen.System).Prepare
+	_ func(loadgen.System, context.Context, []int64, func(*kgo.Record)) error = (loadgen.System).Read
+	_ func(loadgen.System, *loadgen.Result) string                            = (loadgen.System).Violation
+)
+
+var ( // loadgen.TLSConfig
+	_ *loadgen.TLSConfig
+	_ *bool   = &new(loadgen.TLSConfig).Enable
+	_ *string = &new(loadgen.TLSConfig).CA
+	_ *string = &new(loadgen.TLSConfig).Cert
+	_ *string = &new(loadgen.TLSConfig).Key
+	_ *string = &new(loadgen.TLSConfig).ServerName
+	_ *bool   = &new(loadgen.TLSConfig).AnyName
+	_ *string = &new(loadgen.TLSConfig).Properties
+	_ map[loadgen.TLSConfig]bool
+	_ func(*loadgen.TLSConfig) (*tls.Config, error) = (*loadgen.TLSConfig).Load
+	_ func(*loadgen.TLSConfig) bool                 = (*loadgen.TLSConfig).On
+)
+
+var ( // loadgen.Transactions
+	_ *loadgen.Transactions
+	_ *int64              = &new(loadgen.Transactions).Committed
+	_ *int64              = &new(loadgen.Transactions).Aborted
+	_ *int64              = &new(loadgen.Transactions).Unknown
+	_ *int64              = &new(loadgen.Transactions).Excluded
+	_ **loadgen.Quantiles = &new(loadgen.Transactions).Commit
+	_ map[loadgen.Transactions]bool
+)
+
+var _ func(path string) []string = loadgen.UnusedClientProperties
 
 var ( // loadgen.Verification
 	_ *loadgen.Verification
@@ -22,6 +123,9 @@ var ( // loadgen.Verification
 	_ *int64             = &new(loadgen.Verification).Refused
 	_ *int64             = &new(loadgen.Verification).Misplaced
 	_ *int64             = &new(loadgen.Verification).Undecodable
+	_ *int64             = &new(loadgen.Verification).WrongCRC
+	_ *int64             = &new(loadgen.Verification).Retimed
+	_ *int64             = &new(loadgen.Verification).Missed
 	_ *int64             = &new(loadgen.Verification).Foreign
 	_ *int64             = &new(loadgen.Verification).Unacked
 	_ *int64             = &new(loadgen.Verification).Unchecked
@@ -51,6 +155,8 @@ var _ func(w io.Writer, h *hdrhistogramgo.Histogram) error = loadgen.WritePercen
 
 func init() {
 	constants = append(constants, []constant{
+		{"dyno/loadgen/Step", loadgen.Step, loadgen.Arrivals("step")},
+		{"dyno/loadgen/StickyBytes", loadgen.StickyBytes, 65536},
 		{"dyno/loadgen/Uniform", loadgen.Uniform, loadgen.Arrivals("uniform")},
 	}...)
 }

@@ -7,7 +7,6 @@ package api_test
 
 import (
 	context "context"
-	tls "crypto/tls"
 	loadgen "dyno/loadgen"
 	hdrhistogramgo "github.com/HdrHistogram/hdrhistogram-go"
 	kgo "github.com/twmb/franz-go/pkg/kgo"
@@ -73,6 +72,44 @@ var ( // loadgen.Bottleneck
 	_ map[loadgen.Bottleneck]bool
 )
 
+var ( // loadgen.Breakdown
+	_ *loadgen.Breakdown
+	_ *[]loadgen.BrokerResult                  = &new(loadgen.Breakdown).Brokers
+	_ *[]loadgen.PartitionResult               = &new(loadgen.Breakdown).Slowest
+	_ *int                                     = &new(loadgen.Breakdown).IdlePartitions
+	_ func(*loadgen.Breakdown) (list []string) = (*loadgen.Breakdown).Outliers
+	_ func(*loadgen.Breakdown) string          = (*loadgen.Breakdown).Unloaded
+)
+
+var ( // loadgen.BrokerResult
+	_ *loadgen.BrokerResult
+	_ *int32              = &new(loadgen.BrokerResult).ID
+	_ *string             = &new(loadgen.BrokerResult).Address
+	_ *int                = &new(loadgen.BrokerResult).Partitions
+	_ *int64              = &new(loadgen.BrokerResult).Acked
+	_ *float64            = &new(loadgen.BrokerResult).MsgsPerS
+	_ **loadgen.Quantiles = &new(loadgen.BrokerResult).Service
+	_ *int64              = &new(loadgen.BrokerResult).Errors
+	_ *string             = &new(loadgen.BrokerResult).Outlier
+	_ map[loadgen.BrokerResult]bool
+	_ func(*loadgen.BrokerResult) string = (*loadgen.BrokerResult).Name
+)
+
+var _ = loadgen.ClientKeys
+
+var ( // loadgen.ClientSettings
+	_ *loadgen.ClientSettings
+	_ *int           = &new(loadgen.ClientSettings).FetchMinBytes
+	_ *int           = &new(loadgen.ClientSettings).FetchMaxBytes
+	_ *int           = &new(loadgen.ClientSettings).MaxPartitionFetchBytes
+	_ *time.Duration = &new(loadgen.ClientSettings).FetchMaxWait
+	_ *string        = &new(loadgen.ClientSettings).Rack
+	_ *string        = &new(loadgen.ClientSettings).GroupProtocol
+	_ *time.Duration = &new(loadgen.ClientSettings).RetryBackoff
+	_ *time.Duration = &new(loadgen.ClientSettings).RetryBackoffMax
+	_ map[loadgen.ClientSettings]bool
+)
+
 var ( // loadgen.Config
 	_ *loadgen.Config
 	_ *[]string                                     = &new(loadgen.Config).Brokers
@@ -109,14 +146,17 @@ var ( // loadgen.Config
 	_ *int                                          = &new(loadgen.Config).Inflight
 	_ *int                                          = &new(loadgen.Config).BatchBytes
 	_ *string                                       = &new(loadgen.Config).ClientID
+	_ *loadgen.ClientSettings                       = &new(loadgen.Config).Client
 	_ *int                                          = &new(loadgen.Config).Spread
 	_ *time.Duration                                = &new(loadgen.Config).RetryEvery
+	_ *loadgen.Pipeline                             = &new(loadgen.Config).Pipeline
 	_ *loadgen.TLSConfig                            = &new(loadgen.Config).TLS
 	_ *loadgen.SASLConfig                           = &new(loadgen.Config).SASL
 	_ *bool                                         = &new(loadgen.Config).Verify
 	_ *bool                                         = &new(loadgen.Config).VerifyLive
 	_ *bool                                         = &new(loadgen.Config).UntilSteady
 	_ *time.Duration                                = &new(loadgen.Config).SteadyFor
+	_ *bool                                         = &new(loadgen.Config).UntilStopped
 	_ *loadgen.System                               = &new(loadgen.Config).System
 	_ *int                                          = &new(loadgen.Config).Pending
 	_ *int                                          = &new(loadgen.Config).BufferedBytesMax
@@ -130,6 +170,8 @@ var ( // loadgen.Config
 	_ *func(partition int32, service time.Duration) = &new(loadgen.Config).Acked
 	_ *func()                                       = &new(loadgen.Config).Marked
 	_ *func(loadgen.Progress)                       = &new(loadgen.Config).Progress
+	_ *func(*loadgen.Second) (stop string)          = &new(loadgen.Config).Watch
+	_ func(*loadgen.Config, string, string) error   = (*loadgen.Config).SetClient
 	_ func(loadgen.Config) (names []string)         = (loadgen.Config).TopicNames
 	_ func(loadgen.Config) error                    = (loadgen.Config).Validate
 )
@@ -149,33 +191,38 @@ var ( // loadgen.Consumption
 
 var ( // loadgen.Detail
 	_ *loadgen.Detail
-	_ *string                = &new(loadgen.Detail).Schema
-	_ *string                = &new(loadgen.Detail).Mode
-	_ *any                   = &new(loadgen.Detail).Config
-	_ *time.Duration         = &new(loadgen.Detail).Window
-	_ *int64                 = &new(loadgen.Detail).Confirmed
-	_ *int                   = &new(loadgen.Detail).Partitions
-	_ *int64                 = &new(loadgen.Detail).Backpressure
-	_ *int64                 = &new(loadgen.Detail).Unsent
-	_ *int64                 = &new(loadgen.Detail).After
-	_ *int64                 = &new(loadgen.Detail).Censored
-	_ *int64                 = &new(loadgen.Detail).Late
-	_ *int64                 = &new(loadgen.Detail).Overflow
-	_ *float64               = &new(loadgen.Detail).Capacity
-	_ *string                = &new(loadgen.Detail).Why
-	_ *loadgen.Steady        = &new(loadgen.Detail).Steady
-	_ *map[string]int64      = &new(loadgen.Detail).Errors
-	_ **loadgen.Verification = &new(loadgen.Detail).Verification
-	_ **int64                = &new(loadgen.Detail).Live
-	_ *bool                  = &new(loadgen.Detail).Interrupted
-	_ *bool                  = &new(loadgen.Detail).Kept
-	_ *time.Time             = &new(loadgen.Detail).Begun
-	_ *string                = &new(loadgen.Detail).Failure
-	_ *[]loadgen.Event       = &new(loadgen.Detail).Events
-	_ *int64                 = &new(loadgen.Detail).EventsDropped
-	_ **loadgen.Consumption  = &new(loadgen.Detail).Consumption
-	_ **loadgen.Fleet        = &new(loadgen.Detail).Fleet
-	_ **loadgen.Transactions = &new(loadgen.Detail).Transactions
+	_ *string                  = &new(loadgen.Detail).Schema
+	_ *string                  = &new(loadgen.Detail).Mode
+	_ *any                     = &new(loadgen.Detail).Config
+	_ *time.Duration           = &new(loadgen.Detail).Window
+	_ *int64                   = &new(loadgen.Detail).Confirmed
+	_ *int                     = &new(loadgen.Detail).Partitions
+	_ *int64                   = &new(loadgen.Detail).Backpressure
+	_ *int64                   = &new(loadgen.Detail).Unsent
+	_ *int64                   = &new(loadgen.Detail).After
+	_ *int64                   = &new(loadgen.Detail).Censored
+	_ *int64                   = &new(loadgen.Detail).Late
+	_ *int64                   = &new(loadgen.Detail).Overflow
+	_ *float64                 = &new(loadgen.Detail).Capacity
+	_ *string                  = &new(loadgen.Detail).Why
+	_ *loadgen.Steady          = &new(loadgen.Detail).Steady
+	_ *map[string]int64        = &new(loadgen.Detail).Errors
+	_ **loadgen.Verification   = &new(loadgen.Detail).Verification
+	_ **int64                  = &new(loadgen.Detail).Live
+	_ *bool                    = &new(loadgen.Detail).Interrupted
+	_ *bool                    = &new(loadgen.Detail).Kept
+	_ *time.Time               = &new(loadgen.Detail).Begun
+	_ *string                  = &new(loadgen.Detail).Failure
+	_ *string                  = &new(loadgen.Detail).Stopped
+	_ *[]loadgen.Event         = &new(loadgen.Detail).Events
+	_ *int64                   = &new(loadgen.Detail).EventsDropped
+	_ **loadgen.Consumption    = &new(loadgen.Detail).Consumption
+	_ **loadgen.Fleet          = &new(loadgen.Detail).Fleet
+	_ **loadgen.PipelineResult = &new(loadgen.Detail).Pipeline
+	_ **loadgen.Breakdown      = &new(loadgen.Detail).Breakdown
+	_ *[]string                = &new(loadgen.Detail).Notes
+	_ *map[string]int64        = &new(loadgen.Detail).Percentiles
+	_ **loadgen.Transactions   = &new(loadgen.Detail).Transactions
 )
 
 var _ *error = &loadgen.ErrAgent
@@ -206,6 +253,8 @@ var ( // loadgen.Fleet
 	_ *time.Duration         = &new(loadgen.Fleet).ClockError
 )
 
+var _ func() map[string]float64 = loadgen.FurtherQuantiles
+
 var ( // loadgen.Keys
 	_ *loadgen.Keys
 	_ *string  = &new(loadgen.Keys).Kind
@@ -218,6 +267,15 @@ var ( // loadgen.Keys
 )
 
 var _ func(ctx context.Context, t loadgen.TLSConfig, s loadgen.SASLConfig) (opts []kgo.Opt, err error) = loadgen.LoginOpts
+
+var ( // loadgen.Metrics
+	_ *loadgen.Metrics
+	_ map[loadgen.Metrics]bool
+	_ func(*loadgen.Metrics) error            = (*loadgen.Metrics).Close
+	_ func(*loadgen.Metrics, *loadgen.Second) = (*loadgen.Metrics).Observe
+	_ func(*loadgen.Metrics) string           = (*loadgen.Metrics).URL
+)
+
 var _ func(w io.Writer, terminal bool) (report func(loadgen.Progress), done func()) = loadgen.NewProgress
 
 var ( // loadgen.Offence
@@ -234,10 +292,22 @@ var ( // loadgen.Offence
 
 var _ = loadgen.OpenMessagingKeys
 var _ func(s string) (loadgen.Acks, error) = loadgen.ParseAcks
+var _ func(list string) []string = loadgen.ParseBrokers
 var _ func(setting string, text string) (int64, error) = loadgen.ParseBytes
 var _ func(text string) (loadgen.Keys, error) = loadgen.ParseKeys
 var _ func(text string) (loadgen.SASLConfig, error) = loadgen.ParseSASL
 var _ func(text string) (loadgen.Size, error) = loadgen.ParseSize
+
+var ( // loadgen.PartitionResult
+	_ *loadgen.PartitionResult
+	_ *string        = &new(loadgen.PartitionResult).Topic
+	_ *int32         = &new(loadgen.PartitionResult).Partition
+	_ *int32         = &new(loadgen.PartitionResult).Broker
+	_ *int64         = &new(loadgen.PartitionResult).Records
+	_ *time.Duration = &new(loadgen.PartitionResult).Mean
+	_ *time.Duration = &new(loadgen.PartitionResult).Max
+	_ map[loadgen.PartitionResult]bool
+)
 
 var ( // loadgen.Phase
 	_ *loadgen.Phase
@@ -247,6 +317,23 @@ var ( // loadgen.Phase
 	_ *float64       = &new(loadgen.Phase).Start
 	_ *float64       = &new(loadgen.Phase).End
 	_ map[loadgen.Phase]bool
+)
+
+var ( // loadgen.Pipeline
+	_ *loadgen.Pipeline
+	_ *string             = &new(loadgen.Pipeline).Topic
+	_ *[]string           = &new(loadgen.Pipeline).Brokers
+	_ *loadgen.TLSConfig  = &new(loadgen.Pipeline).TLS
+	_ *loadgen.SASLConfig = &new(loadgen.Pipeline).SASL
+	_ *bool               = &new(loadgen.Pipeline).Transforms
+	_ *time.Duration      = &new(loadgen.Pipeline).Timeout
+)
+
+var ( // loadgen.PipelineResult
+	_ *loadgen.PipelineResult
+	_ *string        = &new(loadgen.PipelineResult).Topic
+	_ *time.Duration = &new(loadgen.PipelineResult).Timeout
+	_ map[loadgen.PipelineResult]bool
 )
 
 var ( // loadgen.Profile
@@ -367,99 +454,19 @@ var ( // loadgen.Samples
 	_ *map[string]string    = &new(loadgen.Samples).Sources
 )
 
-var ( // loadgen.Sender
-	_ *loadgen.Sender
-	_ loadgen.Sender = interface {
-		Close()
-		Flush(ctx context.Context) error
-		TryProduce(ctx context.Context, r *kgo.Record, promise func(*kgo.Record, error))
-	}(nil)
-	_ map[loadgen.Sender]bool
-	_ func(loadgen.Sender)                                                         = (loadgen.Sender).Close
-	_ func(loadgen.Sender, context.Context) error                                  = (loadgen.Sender).Flush
-	_ func(loadgen.Sender, context.Context, *kgo.Record, func(*kgo.Record, error)) = (loadgen.Sender).TryProduce
-)
-
-var _ func(ctx context.Context, conn io.ReadWriteCloser, progress func(loadgen.Progress)) error = loadgen.ServeAgent
-
-var ( // loadgen.Size
-	_ *loadgen.Size
-	_ *int     = &new(loadgen.Size).Fixed
-	_ *int     = &new(loadgen.Size).Mean
-	_ *float64 = &new(loadgen.Size).Sigma
-	_ *int     = &new(loadgen.Size).Max
-	_ map[loadgen.Size]bool
-	_ func(*loadgen.Size) string = (*loadgen.Size).String
-)
-
-var ( // loadgen.StablePhase
-	_ *loadgen.StablePhase
-	_ *time.Duration      = &new(loadgen.StablePhase).From
-	_ *time.Duration      = &new(loadgen.StablePhase).To
-	_ *bool               = &new(loadgen.StablePhase).Final
-	_ *float64            = &new(loadgen.StablePhase).MsgsPerS
-	_ *float64            = &new(loadgen.StablePhase).BytesPerS
-	_ **loadgen.Quantiles = &new(loadgen.StablePhase).Response
-	_ map[loadgen.StablePhase]bool
-)
-
-var ( // loadgen.Steadiness
-	_ *loadgen.Steadiness
-	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).Throughput
-	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).P50
-	_ *[]loadgen.Phase      = &new(loadgen.Steadiness).P99
-	_ **loadgen.StablePhase = &new(loadgen.Steadiness).Stable
-)
-
-var ( // loadgen.Steady
-	_ *loadgen.Steady
-	_ *bool = &new(loadgen.Steady).Checked
-	_ *bool = &new(loadgen.Steady).Stable
-	_ *int  = &new(loadgen.Steady).TransientS
-	_ map[loadgen.Steady]bool
-)
-
-var ( // loadgen.System
-	_ *loadgen.System
-	_ loadgen.System = interface {
-		Close()
-		Connect(ctx context.Context, producer int, partition int) (loadgen.Sender, error)
-		Ends(ctx context.Context) ([]int64, error)
-		Prepare(ctx context.Context, partitions int) error
-		Read(ctx context.Context, ends []int64, take func(*kgo.Record)) error
-		Violation(r *loadgen.Result) string
-	}(nil)
-	_ map[loadgen.System]bool
-	_ func(loadgen.System)                                                    = (loadgen.System).Close
-	_ func(loadgen.System, context.Context, int, int) (loadgen.Sender, error) = (loadgen.System).Connect
-	_ func(loadgen.System, context.Context) ([]int64, error)                  = (loadgen.System).Ends
-	_ func(loadgen.System, context.Context, int) error                        = (loadgen.System).Prepare
-	_ func(loadgen.System, context.Context, []int64, func(*kgo.Record)) error = (loadgen.System).Read
-	_ func(loadgen.System, *loadgen.Result) string                            = (loadgen.System).Violation
-)
-
-var ( // loadgen.TLSConfig
-	_ *loadgen.TLSConfig
-	_ *bool   = &new(loadgen.TLSConfig).Enable
-	_ *string = &new(loadgen.TLSConfig).CA
-	_ *string = &new(loadgen.TLSConfig).Cert
-	_ *string = &new(loadgen.TLSConfig).Key
-	_ *string = &new(loadgen.TLSConfig).ServerName
-	_ *bool   = &new(loadgen.TLSConfig).AnyName
-	_ *string = &new(loadgen.TLSConfig).Properties
-	_ map[loadgen.TLSConfig]bool
-	_ func(*loadgen.TLSConfig) (*tls.Config, error) = (*loadgen.TLSConfig).Load
-	_ func(*loadgen.TLSConfig) bool                 = (*loadgen.TLSConfig).On
-)
-
-var ( // loadgen.Transactions
-	_ *loadgen.Transactions
-	_ *int64              = &new(loadgen.Transactions).Committed
-	_ *int64              = &new(loadgen.Transactions).Aborted
-	_ *int64              = &new(loadgen.Transactions).Unknown
-	_ *int64              = &new(loadgen.Transactions).Excluded
-	_ **loadgen.Quantiles = &new(loadgen.Transactions).Commit
-	_ map[loadgen.Transactions]bool
+var ( // loadgen.Second
+	_ *loadgen.Second
+	_ *time.Duration = &new(loadgen.Second).Length
+	_ *bool          = &new(loadgen.Second).Timed
+	_ *int64         = &new(loadgen.Second).Due
+	_ *int64         = &new(loadgen.Second).Acked
+	_ *int64         = &new(loadgen.Second).Errors
+	_ *int64         = &new(loadgen.Second).AllErrors
+	_ *int64         = &new(loadgen.Second).Lag
+	_ *time.Duration = &new(loadgen.Second).Silence
+	_ *time.Duration = &new(loadgen.Second).Unread
+	_ map[loadgen.Second]bool
+	_ func(*loadgen.Second, string, float64) (time.Duration, bool) = (*loadgen.Second).Percentile
 )
 
 func init() {
@@ -472,13 +479,13 @@ func init() {
 		{"dyno/loadgen/BottleneckGenerator", loadgen.BottleneckGenerator, loadgen.Bottleneck("generator")},
 		{"dyno/loadgen/BottleneckNone", loadgen.BottleneckNone, loadgen.Bottleneck("none")},
 		{"dyno/loadgen/Burst", loadgen.Burst, loadgen.Arrivals("burst")},
+		{"dyno/loadgen/ClassicProtocol", loadgen.ClassicProtocol, "classic"},
+		{"dyno/loadgen/ConsumerProtocol", loadgen.ConsumerProtocol, "consumer"},
 		{"dyno/loadgen/JSONSchema", loadgen.JSONSchema, "dyno.load/1"},
 		{"dyno/loadgen/Poisson", loadgen.Poisson, loadgen.Arrivals("poisson")},
 		{"dyno/loadgen/ProofHeader", loadgen.ProofHeader, "dyno"},
 		{"dyno/loadgen/ReadCommitted", loadgen.ReadCommitted, "read_committed"},
 		{"dyno/loadgen/ReadUncommitted", loadgen.ReadUncommitted, "read_uncommitted"},
 		{"dyno/loadgen/SampleBytesMax", loadgen.SampleBytesMax, 268435456},
-		{"dyno/loadgen/Step", loadgen.Step, loadgen.Arrivals("step")},
-		{"dyno/loadgen/StickyBytes", loadgen.StickyBytes, 65536},
 	}...)
 }

@@ -18,6 +18,7 @@ var ( // wal.Append
 	_ *bool         = &new(wal.Append).Sync
 	_ *bool         = &new(wal.Append).Reserve
 	_ *func(error)  = &new(wal.Append).Done
+	_ *wal.SyncTime = &new(wal.Append).LastSync
 )
 
 var ( // wal.DamageError
@@ -99,47 +100,60 @@ var ( // wal.Kind
 
 var ( // wal.Log
 	_ *wal.Log
-	_ func(*wal.Log) (out wal.Files, err error)                                 = (*wal.Log).CheckFiles
-	_ func(*wal.Log) error                                                      = (*wal.Log).Close
-	_ func(*wal.Log) []wal.Run                                                  = (*wal.Log).Damaged
-	_ func(*wal.Log, uint64) error                                              = (*wal.Log).Discard
-	_ func(*wal.Log)                                                            = (*wal.Log).DropHeads
-	_ func(*wal.Log) error                                                      = (*wal.Log).Err
-	_ func(*wal.Log) <-chan struct{}                                            = (*wal.Log).Failed
-	_ func(*wal.Log, int64) error                                               = (*wal.Log).FreeReusable
-	_ func(*wal.Log) bool                                                       = (*wal.Log).Full
-	_ func(*wal.Log, uint64, uint64, uint64) []wal.Record                       = (*wal.Log).Heads
-	_ func(*wal.Log, uint64) (wal.Info, bool)                                   = (*wal.Log).Info
-	_ func(*wal.Log) *wal.Image                                                 = (*wal.Log).NewImage
-	_ func(*wal.Log) (newest uint64)                                            = (*wal.Log).NewestShared
-	_ func(*wal.Log, uint64) (wal.SegmentInfo, bool)                            = (*wal.Log).Next
-	_ func(*wal.Log) (wal.SegmentInfo, bool)                                    = (*wal.Log).Oldest
-	_ func(*wal.Log, uint64, []wal.Extent) (space int64, err error)             = (*wal.Log).Pack
-	_ func(*wal.Log, error) bool                                                = (*wal.Log).Permanent
-	_ func(*wal.Log, uint64, uint64, uint64) ([]wal.Place, error)               = (*wal.Log).Places
-	_ func(*wal.Log, uint64, []wal.Extent) (space int64, err error)             = (*wal.Log).Punch
-	_ func(*wal.Log, uint64, uint64, uint64, int64) ([]wal.Record, error)       = (*wal.Log).Read
-	_ func(*wal.Log, uint64, []wal.Extent) ([]wal.Piece, error)                 = (*wal.Log).ReadShared
-	_ func(*wal.Log) int64                                                      = (*wal.Log).RecordBytesMax
-	_ func(*wal.Log, uint64) error                                              = (*wal.Log).Release
-	_ func(*wal.Log, uint64) (int, error)                                       = (*wal.Log).ReleaseThrough
-	_ func(*wal.Log, uint64, uint64) (r wal.Record, ok bool, err error)         = (*wal.Log).Remains
-	_ func(*wal.Log, []wal.Record) error                                        = (*wal.Log).Restore
-	_ func(*wal.Log, uint64, []wal.Piece) error                                 = (*wal.Log).RestoreShared
-	_ func(*wal.Log) int64                                                      = (*wal.Log).Reusable
-	_ func(*wal.Log, uint64, uint64, uint64) error                              = (*wal.Log).Rewrite
-	_ func(*wal.Log) int64                                                      = (*wal.Log).Room
-	_ func(*wal.Log) error                                                      = (*wal.Log).SaveCatalog
-	_ func(*wal.Log, int64)                                                     = (*wal.Log).SetLimit
-	_ func(*wal.Log, ...uint64) error                                           = (*wal.Log).Share
-	_ func(*wal.Log) []wal.SharedSegment                                        = (*wal.Log).Shared
-	_ func(*wal.Log) int64                                                      = (*wal.Log).Size
-	_ func(*wal.Log) time.Duration                                              = (*wal.Log).Stalled
-	_ func(*wal.Log) wal.Stats                                                  = (*wal.Log).Stats
-	_ func(*wal.Log) []uint64                                                   = (*wal.Log).Streams
-	_ func(*wal.Log, *wal.Append) error                                         = (*wal.Log).Submit
-	_ func(*wal.Log, uint64, uint64) (uint64, error)                            = (*wal.Log).Term
-	_ func(*wal.Log, uint64, uint64, uint64, int64) (v wal.Verified, err error) = (*wal.Log).Verify
+	_ func(*wal.Log) (out wal.Files, err error)                                                            = (*wal.Log).CheckFiles
+	_ func(*wal.Log, int64) error                                                                          = (*wal.Log).CheckMargin
+	_ func(*wal.Log) error                                                                                 = (*wal.Log).Close
+	_ func(*wal.Log) []wal.Run                                                                             = (*wal.Log).Damaged
+	_ func(*wal.Log, uint64) error                                                                         = (*wal.Log).Discard
+	_ func(*wal.Log)                                                                                       = (*wal.Log).DropHeads
+	_ func(*wal.Log) wal.Position                                                                          = (*wal.Log).Durable
+	_ func(*wal.Log, uint64, []wal.Extent) (space int64, err error)                                        = (*wal.Log).EraseShared
+	_ func(*wal.Log, bool)                                                                                 = (*wal.Log).EraseSpares
+	_ func(*wal.Log) error                                                                                 = (*wal.Log).Err
+	_ func(*wal.Log) <-chan struct{}                                                                       = (*wal.Log).Failed
+	_ func(*wal.Log, int64) error                                                                          = (*wal.Log).FreeReusable
+	_ func(*wal.Log) bool                                                                                  = (*wal.Log).Full
+	_ func(*wal.Log, uint64, uint64, uint64) []wal.Record                                                  = (*wal.Log).Heads
+	_ func(*wal.Log) int64                                                                                 = (*wal.Log).HeldBack
+	_ func(*wal.Log, int)                                                                                  = (*wal.Log).HoldBack
+	_ func(*wal.Log, uint64) (wal.Info, bool)                                                              = (*wal.Log).Info
+	_ func(*wal.Log, wal.Position) bool                                                                    = (*wal.Log).Lacked
+	_ func(*wal.Log) *wal.Image                                                                            = (*wal.Log).NewImage
+	_ func(*wal.Log) (newest uint64)                                                                       = (*wal.Log).NewestShared
+	_ func(*wal.Log, uint64) (wal.SegmentInfo, bool)                                                       = (*wal.Log).Next
+	_ func(*wal.Log) (wal.SegmentInfo, bool)                                                               = (*wal.Log).Oldest
+	_ func(*wal.Log) uint64                                                                                = (*wal.Log).OldestSeq
+	_ func(*wal.Log, uint64, []wal.Extent) (space int64, err error)                                        = (*wal.Log).Pack
+	_ func(*wal.Log, error) bool                                                                           = (*wal.Log).Permanent
+	_ func(*wal.Log, uint64, uint64, uint64) ([]wal.Place, error)                                          = (*wal.Log).Places
+	_ func(*wal.Log, uint64, []wal.Extent) (space int64, err error)                                        = (*wal.Log).Punch
+	_ func(*wal.Log, uint64, uint64, uint64, int64) ([]wal.Record, error)                                  = (*wal.Log).Read
+	_ func(*wal.Log, uint64, uint64, uint64, int64, func(bytes int) []byte) ([]wal.Record, error)          = (*wal.Log).ReadInto
+	_ func(*wal.Log, uint64, []wal.Extent) ([]wal.Piece, error)                                            = (*wal.Log).ReadShared
+	_ func(*wal.Log, uint64, []wal.Extent, []wal.Extent, func(bytes int) []byte, func([]byte) error) error = (*wal.Log).ReadSharedInto
+	_ func(*wal.Log) int64                                                                                 = (*wal.Log).RecordBytesMax
+	_ func(*wal.Log, uint64) error                                                                         = (*wal.Log).Release
+	_ func(*wal.Log, uint64) (int, error)                                                                  = (*wal.Log).ReleaseThrough
+	_ func(*wal.Log, uint64, uint64) (r wal.Record, ok bool, err error)                                    = (*wal.Log).Remains
+	_ func(*wal.Log, []wal.Record) error                                                                   = (*wal.Log).Restore
+	_ func(*wal.Log, uint64, []wal.Piece) error                                                            = (*wal.Log).RestoreShared
+	_ func(*wal.Log) int64                                                                                 = (*wal.Log).Reusable
+	_ func(*wal.Log, uint64, uint64, uint64) error                                                         = (*wal.Log).Rewrite
+	_ func(*wal.Log) int64                                                                                 = (*wal.Log).Room
+	_ func(*wal.Log) error                                                                                 = (*wal.Log).SaveCatalog
+	_ func(*wal.Log) (seq uint64, err error)                                                               = (*wal.Log).Seal
+	_ func(*wal.Log, int64)                                                                                = (*wal.Log).SetLimit
+	_ func(*wal.Log, ...uint64) error                                                                      = (*wal.Log).Share
+	_ func(*wal.Log) []wal.SharedSegment                                                                   = (*wal.Log).Shared
+	_ func(*wal.Log) int64                                                                                 = (*wal.Log).Size
+	_ func(*wal.Log) (bool, error)                                                                         = (*wal.Log).SparesErased
+	_ func(*wal.Log) time.Duration                                                                         = (*wal.Log).Stalled
+	_ func(*wal.Log) wal.Stats                                                                             = (*wal.Log).Stats
+	_ func(*wal.Log) []uint64                                                                              = (*wal.Log).Streams
+	_ func(*wal.Log, *wal.Append) error                                                                    = (*wal.Log).Submit
+	_ func(*wal.Log) error                                                                                 = (*wal.Log).SyncNames
+	_ func(*wal.Log, uint64, uint64) (uint64, error)                                                       = (*wal.Log).Term
+	_ func(*wal.Log, uint64, uint64, uint64, int64) (v wal.Verified, err error)                            = (*wal.Log).Verify
 )
 
 var ( // wal.Notice
@@ -157,6 +171,7 @@ var ( // wal.Options
 	_ *vfs.FS                        = &new(wal.Options).FS
 	_ *string                        = &new(wal.Options).Dir
 	_ *int64                         = &new(wal.Options).SegmentBytes
+	_ *int64                         = &new(wal.Options).OversizeBytesMax
 	_ *int                           = &new(wal.Options).SpareSegments
 	_ *wal.Space                     = &new(wal.Options).Space
 	_ *int                           = &new(wal.Options).RecycleMax
@@ -185,6 +200,13 @@ var ( // wal.Place
 	_ *uint64     = &new(wal.Place).Segment
 	_ *wal.Extent = &new(wal.Place).Extent
 	_ map[wal.Place]bool
+)
+
+var ( // wal.Position
+	_ *wal.Position
+	_ = (*uint64)((*wal.Position)(nil))
+	_ map[wal.Position]bool
+	_ func(wal.Position) string = (wal.Position).String
 )
 
 var ( // wal.Record
@@ -265,6 +287,13 @@ var ( // wal.Stats
 	_ *int64         = &new(wal.Stats).Segments
 	_ *int64         = &new(wal.Stats).SegmentBytes
 	_ map[wal.Stats]bool
+)
+
+var ( // wal.SyncTime
+	_ *wal.SyncTime
+	_ *time.Time     = &new(wal.SyncTime).Start
+	_ *time.Duration = &new(wal.SyncTime).Took
+	_ map[wal.SyncTime]bool
 )
 
 var ( // wal.Verified

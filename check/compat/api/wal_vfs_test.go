@@ -11,6 +11,13 @@ import (
 	time "time"
 )
 
+var ( // vfs.Advice
+	_ *vfs.Advice
+	_ = (*int)((*vfs.Advice)(nil))
+	_ map[vfs.Advice]bool
+)
+
+var _ func(f vfs.File, advice vfs.Advice, off int64, n int64) = vfs.Advise
 var _ func(n int) []byte = vfs.Aligned
 
 var ( // vfs.Call
@@ -24,6 +31,17 @@ var ( // vfs.Call
 	_ map[vfs.Call]bool
 )
 
+var ( // vfs.Copier
+	_ *vfs.Copier
+	_ vfs.Copier = interface {
+		CopiesOnWrite(name string) bool
+		WriteInPlace(dir string)
+	}(nil)
+	_ map[vfs.Copier]bool
+	_ func(vfs.Copier, string) bool = (vfs.Copier).CopiesOnWrite
+	_ func(vfs.Copier, string)      = (vfs.Copier).WriteInPlace
+)
+
 var _ func(fsys vfs.FS, dir string) bool = vfs.CopiesOnWrite
 
 var ( // vfs.DirectRead
@@ -34,6 +52,7 @@ var ( // vfs.DirectRead
 	_ *error  = &new(vfs.DirectRead).Err
 )
 
+var _ func(f vfs.File, off int64, n int64) error = vfs.Erase
 var _ *error = &vfs.ErrLocked
 var _ *error = &vfs.ErrPowerCut
 
@@ -194,6 +213,7 @@ var ( // vfs.Protector
 
 var _ func(f vfs.File, off int64, n int64) error = vfs.Punch
 var _ func(f vfs.File, reads []vfs.DirectRead) error = vfs.ReadBatch
+var _ func(disk vfs.FS, name string) error = vfs.RemoveLarge
 var _ func(seed uint64, p float64, err error, ops ...vfs.Op) vfs.Plan = vfs.Seeded
 
 var ( // vfs.Sizer
@@ -219,11 +239,14 @@ var ( // vfs.Sparse
 	_ func(vfs.Sparse) (int64, error)      = (vfs.Sparse).Space
 )
 
+var _ func(f vfs.File, off int64) bool = vfs.Uncached
+var _ func(fsys vfs.FS, dir string) = vfs.WriteInPlace
 var _ func(f vfs.File, off int64, n int64) error = vfs.Zeros
 
 func init() {
 	constants = append(constants, []constant{
 		{"dyno/wal/vfs/DirectAlign", vfs.DirectAlign, 4096},
+		{"dyno/wal/vfs/DontNeed", vfs.DontNeed, vfs.Advice(4)},
 		{"dyno/wal/vfs/OpAllocate", vfs.OpAllocate, vfs.Op(14)},
 		{"dyno/wal/vfs/OpCreate", vfs.OpCreate, vfs.Op(0)},
 		{"dyno/wal/vfs/OpDatasync", vfs.OpDatasync, vfs.Op(12)},
@@ -240,5 +263,7 @@ func init() {
 		{"dyno/wal/vfs/OpSyncDir", vfs.OpSyncDir, vfs.Op(7)},
 		{"dyno/wal/vfs/OpTruncate", vfs.OpTruncate, vfs.Op(13)},
 		{"dyno/wal/vfs/OpWrite", vfs.OpWrite, vfs.Op(11)},
+		{"dyno/wal/vfs/Random", vfs.Random, vfs.Advice(1)},
+		{"dyno/wal/vfs/WillNeed", vfs.WillNeed, vfs.Advice(3)},
 	}...)
 }

@@ -310,7 +310,7 @@ func oldCluster(t *testing.T, commit, name string, nodes int) *cluster {
 var commits = []struct {
 	hash         string
 	level, cases int
-}{{"c5677a4", 1, 5}, {"f48b346", 4, 10}, {"b6b370f", 8, 11}}
+}{{"c5677a4", 1, 5}, {"f48b346", 4, 10}, {"b6b370f", 8, 11}, {"c7d9b05", 10, 11}}
 
 // TestOldData checks that current nodes open the directories of earlier versions, return every record and accept more.
 // The directories must not use any new format until the cluster's level is raised. Every record must survive a reclaim
@@ -360,9 +360,23 @@ func TestOldData(t *testing.T) {
 
 // TestOldFeatures checks that stored transactions, compacted records, users, ACLs and quotas are whole and stay usable,
 // at their own level and at the newest level.
-func TestOldFeatures(t *testing.T) {
+func TestOldFeatures(t *testing.T) { forCommitsWithFeatures(t, checkOldFeatures) }
+
+// forCommitsWithFeatures runs a subtest for each commit that has transactions and compaction.
+func forCommitsWithFeatures(t *testing.T, test func(t *testing.T, commit string)) {
 	t.Parallel()
-	c := oldCluster(t, "b6b370f", "features", 3)
+	for _, commit := range commits {
+		if commit.level >= metadata.LevelTransactions {
+			t.Run(commit.hash, func(t *testing.T) {
+				t.Parallel()
+				test(t, commit.hash)
+			})
+		}
+	}
+}
+
+func checkOldFeatures(t *testing.T, commit string) {
+	c := oldCluster(t, commit, "features", 3)
 	c.listenForLogins()
 	check := func(ended int, version string) {
 		c.start()
@@ -381,13 +395,14 @@ func TestOldFeatures(t *testing.T) {
 	check(transactions+3, "new")
 }
 
-// TestOldBackupWithGaps restores a backup of format 2, which has a compacted topic and a topic with transactions.
+// TestOldBackupWithGaps restores the backups that have a compacted topic and a topic with transactions.
 func TestOldBackupWithGaps(t *testing.T) {
-	t.Parallel()
-	c, _ := restoreOld(t, "b6b370f")
-	c.holdsTable("stored")
-	c.transact(transactions, transactions+3)
-	c.holdsLedger(transactions + 3)
+	forCommitsWithFeatures(t, func(t *testing.T, commit string) {
+		c, _ := restoreOld(t, commit)
+		c.holdsTable("stored")
+		c.transact(transactions, transactions+3)
+		c.holdsLedger(transactions + 3)
+	})
 }
 
 // restoreOld restores the backup of a commit into a new cluster, and checks the records and the group's offsets.

@@ -40,7 +40,7 @@ const smallWAL = "wal: {segment_bytes: 2097152, budget_bytes: 4194304, tail_byte
 // TestLongUpgrade checks that no record is lost or rejected while the nodes are upgraded, rolled back and upgraded
 // again, and while the cluster's level is raised. The nodes reclaim their WAL throughout. A consumer group must resume
 // at its committed offsets. The level can be raised only when all nodes run the new version, and afterwards the old
-// version must refuse to start.
+// version must refuse to start, unless it has the newest level too.
 func TestLongUpgrade(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("takes minutes: make test-slow runs it")
@@ -49,6 +49,7 @@ func TestLongUpgrade(t *testing.T) {
 	t.Run("c5677a4", func(t *testing.T) { upgrade(t, build(t, "c5677a4"), 1, today) })
 	t.Run("f48b346", func(t *testing.T) { upgrade(t, build(t, "f48b346"), 4, today) })
 	t.Run("b6b370f", func(t *testing.T) { upgrade(t, build(t, "b6b370f"), 8, today) })
+	t.Run("c7d9b05", func(t *testing.T) { upgrade(t, build(t, "c7d9b05"), 10, today) })
 }
 
 // upgrade runs the test from the old binary then, whose newest level is oldLevel, to the current binary today.
@@ -64,7 +65,7 @@ func upgrade(t *testing.T, then string, oldLevel int, today string) {
 		c.replace("again", today, 1, 2)
 		refusal := fmt.Sprintf("node 3 can read level %d, not %d", oldLevel, metadata.LevelNewest)
 		out, err := c.raise(today)
-		if err == nil || !strings.Contains(out, refusal) {
+		if oldLevel < metadata.LevelNewest && (err == nil || !strings.Contains(out, refusal)) {
 			t.Errorf("raise the level with one old node: %v, %s", err, out)
 		}
 		c.replace("again", today, 3)
@@ -81,7 +82,9 @@ func upgrade(t *testing.T, then string, oldLevel int, today string) {
 		}
 		c.replace("raised", today, 1, 2, 3)
 	})
-	c.refuses(c.nodes[2], then, today)
+	if oldLevel < metadata.LevelNewest {
+		c.refuses(c.nodes[2], then, today)
+	}
 	if read += c.read("up", wrote["up"]-read); read != wrote["up"] {
 		t.Errorf("a group has read %d of %d records", read, wrote["up"])
 	}
