@@ -44,6 +44,7 @@ var dataPath = [][]string{
 }
 
 var lab = [][]string{
+	{"internal/limiteddisk"},
 	{"build", "draw", "stats", "internal/machine", "internal/pproftest", "internal/simtime/probe/wire"},
 	{"attribute", "flame", "record", "internal/ratesearch/maxrate"},
 	{"counters", "maxrate"},

@@ -33,6 +33,7 @@ Exit codes: 0 success, 1 a record was lost, duplicated, reordered or corrupted, 
 const benchExamples = `  dyno bench
   dyno bench --full-size   # the default WAL budget for 10 minutes, on 45 GiB of disk
   dyno bench --burst       # empty brokers, below their WAL budget
+  sudo dyno bench --disk 125MB/s,3000iops,2ms   # each broker on a disk like a cloud volume
   dyno bench peers
   dyno bench --repetitions 5 --profile
   dyno bench --nodes 1 --partitions 1 --producers 4
@@ -100,6 +101,7 @@ func newBenchCommand() *cobra.Command {
 	f.BoolVar(&cfg.Profile, "profile", false, "add a profiled repetition; its measurements are discarded")
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary to measure (default the running binary)")
+	addDiskFlag(cmd, &opt)
 	addLabFlags(cmd, &opt)
 	cmd.AddCommand(newBenchChildCommand())
 	return cmd
@@ -133,6 +135,12 @@ func addLabFlags(cmd *cobra.Command, opt *bench.Options) {
 		"without a terminal, print the progress as a few lines of text instead of JSON lines")
 }
 
+func addDiskFlag(cmd *cobra.Command, opt *bench.Options) {
+	cmd.Flags().Var(&opt.Disk, "disk", "give each broker a disk of its own with these limits, such as "+
+		"125MB/s,3000iops,2ms (also called cloud); each part is optional; with a latency or the word queue, reads "+
+		"and writes share the limits; needs root")
+}
+
 // labOptions sets the benchmark options that depend on this process: the path of its executable, and its output
 // streams.
 func labOptions(cmd *cobra.Command, opt *bench.Options) error {
@@ -143,7 +151,7 @@ func labOptions(cmd *cobra.Command, opt *bench.Options) error {
 	opt.Child = []string{exe, "bench", "child"}
 	opt.Out, opt.Err = cmd.OutOrStdout(), cmd.ErrOrStderr()
 	opt.Terminal = stderrIsTerminal()
-	return nil
+	return exitcode.Wrap(exitcode.Usage, opt.CheckDisk())
 }
 
 // peersProgram returns the path of the dyno-peers binary, which `make build-peers` puts next to the dyno binary.

@@ -48,6 +48,7 @@ Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or co
 const compareExamples = `  dyno compare --base main                       # the working tree against main
   dyno compare --base HEAD~1 --micro             # the last commit, in minutes
   dyno compare --base v1.2 --head v1.3 --blocks 24
+  sudo dyno compare --base main --disk cloud     # each broker on a disk with 125MB/s,3000iops,2ms
   dyno compare --a old:9092 --b new:9092 --workload shop.yaml
   dyno compare --a-config old.properties --b-config new.properties --saturate
   dyno compare --a host:9092 --switch ./set-flush.sh --rate 20000
@@ -135,6 +136,7 @@ func addCompareFlags(cmd *cobra.Command, fl *compareFlags) {
 		"inject a fault into the head commit to test its detection, NAME or NAME:SIZE (see docs/gate.md)")
 	f.BoolVar(&fl.cfg.Force, "force", false, "resume a comparison that was started on another machine")
 	f.BoolVar(&fl.cfg.Anyway, "anyway", false, "measure even if both commits build the same executable")
+	addDiskFlag(cmd, &fl.opt)
 	addLabFlags(cmd, &fl.opt)
 }
 

@@ -98,6 +98,7 @@ func newExperimentCommand() *cobra.Command {
 		"for sustained: an earlier dyno binary; adds the rows that compare with it, which --only base selects")
 	f.StringVar(&cfg.Peers, "peers", "", "path of dyno-peers, which runs the other systems (default next to dyno)")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed for the order of the runs and for the payloads")
+	addDiskFlag(cmd, &opt)
 	addLabFlags(cmd, &opt)
 	return cmd
 }

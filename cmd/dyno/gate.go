@@ -41,6 +41,7 @@ const gateExamples = `  dyno gate                                      # check t
   dyno gate --base main --micro                  # also compare latency and CPU time with main, in minutes
   dyno gate --base main --check latency --all    # only the latency check, with all its figures
   dyno gate --base main --check time             # only the time check, with three brokers under load
+  sudo dyno gate --base main --disk cloud        # the time check on disks with 125MB/s,3000iops,2ms
   dyno gate --write-baseline                     # accept an intended increase, then commit the file`
 
 type gateFlags struct {
@@ -234,10 +235,13 @@ func (f *gateFlags) validate(cmd *cobra.Command) error {
 		return usageError("--config configures brokers, but --micro starts none: omit --micro")
 	case f.check == checkLatency && (f.time.cfg.Config != "" || f.time.cfg.Micro || f.write):
 		return usageError("the latency check takes none of --config, --micro and --write-baseline")
+	case !f.time.opt.Disk.IsZero() && (f.check == checkCounters || f.check == checkLatency || f.time.cfg.Micro):
+		return usageError("--disk applies only to the time check with brokers: use --base REV, without --micro, " +
+			"--check counters or --check latency")
 	case f.counts() && head:
 		return usageError("the counter check measures the running binary, not --head: add --check time, or omit --head")
 	}
-	return checkSettings(f.time.cfg.Config)
+	return cmp.Or(f.time.opt.CheckDisk(), checkSettings(f.time.cfg.Config))
 }
 
 // removeStaleOutput removes the reports that earlier runs of the selected checks wrote. It is called before the

@@ -72,7 +72,7 @@ func (p *Project) StartNodes(ctx context.Context, c *Checkout, dir string) (*Nod
 			env = append(env, "DYNO_PORT"+suffix+"="+all[i], "DYNO_PORTS"+suffix+"="+strings.Join(all, " "))
 		}
 		shells = append(shells, process.Shell{Script: p.Ready, Dir: c.dir, Env: env, Log: data + "-ready.log"})
-		if err := os.Mkdir(data, 0o755); err != nil {
+		if err := os.MkdirAll(data, 0o755); err != nil { // The lab may have mounted a disk there.
 			return n, err
 		}
 		node, err := process.Shell{Script: p.Start, Dir: c.dir, Env: env, Log: data + ".log"}.Start(

@@ -102,6 +102,7 @@ func (q *Quick) Concurrent() int { return RunsPerBlock }
 type brokers struct {
 	dir, program string
 	clusters     []*process.Cluster // with the default WAL budget and, if that phase is measured, with a small budget
+	dirs         []string           // the directories of the clusters
 	warm         []*phase           // the phases whose topics are filled
 }
 
@@ -168,7 +169,7 @@ func (q *Quick) start(ctx context.Context, pair []Run, programOf func(int) (stri
 		trials = append(trials, q.smallBudgetTrial)
 	}
 	for _, r := range pair {
-		b := &brokers{clusters: make([]*process.Cluster, len(trials))}
+		b := &brokers{clusters: make([]*process.Cluster, len(trials)), dirs: make([]string, len(trials))}
 		if b.dir, err = q.lab.Work.Fresh(); err != nil {
 			return err
 		}
@@ -181,6 +182,7 @@ func (q *Quick) start(ctx context.Context, pair []Run, programOf func(int) (stri
 		if err != nil {
 			return err
 		}
+		b.dirs[kind] = t.Dir
 		if b.clusters[kind], err = t.Start(ctx); r.Turn.Side == paired.Head && errors.Is(err, process.ErrStart) {
 			return &BadHead{err}
 		}

@@ -156,10 +156,13 @@ func (q *Quick) runPhase(ctx context.Context, p *phase, r *quickRun) error {
 	if r.Profile != nil {
 		run = (*Quick).profiled
 	}
+	disks, dir := &q.lab.Disks, r.dirs[p.cluster]
+	before := disks.Counters(dir)
 	err := c.WhileUp(ctx, func(ctx context.Context) (err error) {
 		_, err = run(q, ctx, p, r)
 		return err
 	})
+	disks.Counters(dir).AddSince(before, r.out.Values)
 	if lost := c.Lost(); (err != nil || lost != "") && ctx.Err() == nil && r.out.Status != paired.Failed {
 		r.out.Status, r.out.Problem = paired.Invalid, cmp.Or(lost, "the brokers stopped answering")
 		q.lab.Warn(fmt.Sprintf("%s: %s (%s); %s", RunName(r.Turn), r.out.Problem,
@@ -238,8 +241,8 @@ func (q *Quick) produceSampled(ctx context.Context, p *phase, r *quickRun) (got 
 		if total, err := r.clusters[p.cluster].Sample(ctx, q.http); err == nil {
 			s := lab.Sample{Brokers: total}
 			s.Acked = acked
-			s.Written, _ = machine.DiskWritten(r.dir)
-			s.Read, _ = machine.DiskRead(r.dir)
+			s.Written, _ = machine.DiskWritten(r.dirs[p.cluster])
+			s.Read, _ = machine.DiskRead(r.dirs[p.cluster])
 			w = append(w, s)
 		}
 	}

@@ -429,6 +429,9 @@ func (m *Macro) saturate(ctx context.Context, u *underTest, records int64) error
 // declaredValues returns the values for which this benchmark declares a unit.
 func (m *Macro) declaredValues(values map[string]float64) map[string]float64 {
 	out := map[string]float64{}
+	for i, use := range conclusion.DiskUses(values) { // The lab declares these units.
+		use.AddTo(out, i+1)
+	}
 	for _, u := range append(m.Units(), record.Unit{Name: ValueProfiled}) {
 		if v, ok := values[u.Name]; ok {
 			out[u.Name] = v

@@ -242,6 +242,15 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	if err := ForgetVerdict(opt); err != nil {
 		return nil, err
 	}
+	switch {
+	case opt.Disk.IsZero():
+	case cfg.Clusters != nil:
+		return nil, fmt.Errorf("%w: --disk applies only to brokers that dyno starts, not to running clusters",
+			process.ErrUsage)
+	case cfg.Micro:
+		return nil, fmt.Errorf("%w: --disk gives brokers their disks, but --micro starts none: omit --micro",
+			process.ErrUsage)
+	}
 	if cfg.Clusters != nil {
 		return runClusters(ctx, opt, &cfg)
 	}

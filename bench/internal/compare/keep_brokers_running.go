@@ -60,7 +60,7 @@ func (k *keptRunning) Rest(context.Context, paired.Slot) error               { r
 // Look counts the running brokers as the lab's own work. The kernel does so only after they have exited.
 func (k *keptRunning) Look() paired.Reading {
 	r := paired.Look()
-	r.Own += k.quick.CPU()
+	r.Own += k.quick.CPU() + k.lab.Disks.CPU()
 	return r
 }
 

@@ -147,6 +147,9 @@ func (p *projectRuns) start(ctx context.Context, name string, side paired.Side) 
 	if err != nil {
 		return err
 	}
+	if err := p.lab.Disks.MountNodes(n.dir, p.project.Nodes); err != nil {
+		return err
+	}
 	p.running[side] = n
 	if n.Nodes, err = p.project.StartNodes(ctx, p.checkouts[side], n.dir); err != nil {
 		return err
@@ -202,7 +205,9 @@ func (p *projectRuns) run(name string, t paired.Turn, n *projectNodes) (out pair
 			return out, err
 		}
 	}
+	before := p.lab.Disks.Counters(n.dir)
 	out, _, err = p.load.Run(n.Alive, p.lab, name, cfg, n.CPU)
+	p.lab.Disks.Counters(n.dir).AddSince(before, out.Values)
 	return out, err
 }
 

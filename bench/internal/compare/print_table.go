@@ -35,6 +35,9 @@ func (c *session) print(run *record.Run, v *conclusion.Verdict, dir, report stri
 	if v.Decision != nil && v.Decision.Tails != nil {
 		fmt.Fprintln(w, "\ntails:", v.Decision.Tails.Text(""))
 	}
+	if err := conclusion.WriteDisks(w, run); err != nil {
+		return err
+	}
 	c.explain(w, v)
 	if v.Attribution != nil {
 		fmt.Fprint(w, v.Attribution.Text())

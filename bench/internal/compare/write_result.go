@@ -53,6 +53,9 @@ func (c *session) described() map[string]any {
 	if c.cfg.Long {
 		d["long"] = true
 	}
+	if disk := c.lab.Opt.Disk; !disk.IsZero() {
+		d[conclusion.ConfigDisk] = disk.String()
+	}
 	if c.cfg.Mutant != "" {
 		d["mutant"] = c.cfg.Mutant
 	}

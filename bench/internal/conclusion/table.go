@@ -101,6 +101,9 @@ func WriteTable(w io.Writer, run *record.Run) error {
 	for i, space := range rows[len(rows)-1][1:] {
 		WriteWrapped(w, "", SpaceTitle+" at "+rows[0][i+1]+": "+strings.ReplaceAll(space, ",", ", "))
 	}
+	if err := WriteDisks(w, run); err != nil {
+		return err
+	}
 	for _, note := range run.Notes {
 		WriteWrapped(w, "", "note: "+note)
 	}
@@ -196,6 +199,9 @@ func WriteExperiment(w io.Writer, run *record.Run, columns []Column) error {
 		rows = append(rows, row)
 	}
 	if err := WriteRows(w, 2, tabwriter.AlignRight, rows); err != nil {
+		return err
+	}
+	if err := WriteDisks(w, run); err != nil {
 		return err
 	}
 	fmt.Fprint(w, "\nValues are medians. Intervals come from the order statistics of the repetitions; ratios use "+

@@ -3,9 +3,11 @@ package experiments
 import (
 	"context"
 	"io"
+	"os"
 
 	"dyno/bench/cell"
 	"dyno/bench/internal/lab"
+	"dyno/bench/internal/limiteddisk"
 	"dyno/bench/internal/scenario"
 	"dyno/bench/micro"
 	"dyno/bench/raftcell"
@@ -14,6 +16,9 @@ import (
 // ServeChild is the main function of a child process that takes a measurement. It reads one request from stdin, writes
 // events to out, and returns when the work is done or the parent has exited.
 func ServeChild(ctx context.Context, out io.Writer) error {
+	if limiteddisk.IsKeeper() {
+		return limiteddisk.Keep(os.Stdin, out)
+	}
 	in, err := cell.Stdin()
 	if err != nil {
 		return err

@@ -87,6 +87,9 @@ func (b *CellEnv) Load(ctx context.Context, nodes int, spec LoadSpec, up ...stri
 // work measures a configuration that has no Measure function. It runs a fixed amount of work, with one process per job.
 func (c *Cell) work(ctx context.Context, b *CellEnv) error {
 	b.Lab.Progress.Say(b.Name, "measure", "")
+	if err := b.Lab.Disks.Mount(b.Dir, 1); err != nil {
+		return err
+	}
 	var device uint64
 	hasDisk := false
 	results, err := process.RunJobs[cell.Result](ctx, c.jobs(b), func() {

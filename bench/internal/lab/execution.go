@@ -141,6 +141,7 @@ func (x *Execution) measure(ctx context.Context, t Turn, shared any) (LedgerLine
 		measure = c.work
 	}
 	begun := time.Now()
+	x.Lab.Disks.takeUse() // The use by earlier repetitions does not count.
 	err = measure(ctx, b)
 	switch {
 	case errors.Is(err, process.ErrViolation):
@@ -150,6 +151,9 @@ func (x *Execution) measure(ctx context.Context, t Turn, shared any) (LedgerLine
 	}
 	if rep.Seconds == 0 {
 		rep.Seconds = time.Since(begun).Seconds()
+	}
+	if rep.Status == record.OK {
+		b.addDiskUse(c.Arm)
 	}
 	line.Phase, line.Observed = b.Phase, b.Observed
 	return line, x.Lab.Work.Settle(dir)

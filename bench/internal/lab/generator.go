@@ -129,6 +129,9 @@ func (g *Generator) sample(ctx context.Context, pid int, s Sample) (err error) {
 	}
 	s.Written, _ = machine.DiskWritten(g.trial.Dir)
 	s.Read, _ = machine.DiskRead(g.trial.Dir)
+	if l := g.trial.Lab; l != nil {
+		s.Disks = l.Disks.Counters(g.trial.Dir)
+	}
 	s.Machine = machine.ReadPressures()
 	g.samples = append(g.samples, s)
 	select {

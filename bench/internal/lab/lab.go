@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/limiteddisk"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 	"dyno/bench/internal/report"
@@ -29,6 +31,9 @@ type Options struct {
 	Terminal bool      // whether the Err writer is a terminal
 	// PlainProgress replaces the JSON lines of progress with a few lines of text. It has no effect on a terminal.
 	PlainProgress bool
+	// Disk, if set, gives each broker a disk of its own with these limits. Disk.Set reads the limits from a text such
+	// as "125MB/s,3000iops,2ms". Such disks need root.
+	Disk limiteddisk.Limits
 
 	settings
 }
@@ -66,6 +71,7 @@ type Lab struct {
 	Opt         *Options
 	lock        io.Closer
 	Work        *workDir
+	Disks       Disks
 	Child       []string
 	Progress    *progress
 	Env         record.Environment
@@ -86,6 +92,9 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 			"from %s: commit and run `make build` in a checkout of dyno, or omit --record",
 			process.ErrUsage, describeSource(opt.Source))
 	}
+	if err := opt.CheckDisk(); err != nil {
+		return nil, err
+	}
 	l := &Lab{Opt: opt, Child: opt.Child, started: time.Now(), Progress: NewProgress(opt, steps)}
 	if l.lock, err = Acquire(opt.Lock); err != nil {
 		return nil, err
@@ -98,6 +107,7 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 	if l.Work, err = NewWorkDir(opt.Data); err != nil {
 		return nil, err
 	}
+	l.Disks.limits, l.Disks.keeper, l.Work.disks = opt.Disk, opt.Child, &l.Disks
 	if err := record.Sweep(opt.Results); err != nil {
 		return nil, err
 	}
@@ -118,6 +128,8 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 	if l.Env, err = machine.Capture(l.Work.Path); err != nil {
 		return nil, err
 	}
+	l.Env.Facts.Disk = opt.Disk.String()
+	l.Env.Fingerprint = l.Env.Facts.Fingerprint()
 	l.Env.Probes, err = opt.Probe(l.Work.Path)
 	return l, err
 }
@@ -181,6 +193,10 @@ func (l *Lab) Finish(run *record.Run) {
 	run.Environment = l.Env
 	if l.Prioritized.Load() {
 		run.Config["generator_nice"] = process.PriorityNice
+	}
+	if !l.Opt.Disk.IsZero() {
+		run.Config[conclusion.ConfigDisk] = l.Opt.Disk.String()
+		conclusion.DeclareDiskUnits(run)
 	}
 	run.Started = l.started.UTC().Truncate(time.Second)
 	run.Seconds = time.Since(l.started).Seconds()

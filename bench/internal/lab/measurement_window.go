@@ -38,7 +38,8 @@ type Sample struct {
 	cell.LoadProgress
 	AckedToOthers int64 // records acknowledged to other generators on the cluster; set by the caller of Generate
 	Brokers       process.Total
-	Written, Read uint64 // bytes that the data directory's block device wrote and read; 0 if it has no counters
+	Written, Read uint64       // bytes that the data directory's block device wrote and read; 0 if it has no counters
+	Disks         DiskCounters // empty unless the brokers have disks of their own
 	Machine       machine.Pressures
 }
 
@@ -173,6 +174,7 @@ func (w Window) Values(recordBytes int) (map[string]float64, error) {
 	if written, _, ok := w.Traffic(recordBytes); ok {
 		out["disk_bytes"] = written
 	}
+	w.Last().Disks.AddSince(w[0].Disks, out)
 	w.addCPUShares(out)
 	return out, nil
 }

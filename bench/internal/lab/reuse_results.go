@@ -98,6 +98,9 @@ func (e *Experiment) reuse(run *record.Run, cfg ExperimentConfig) error {
 // copyFrom returns a Cell.Measure function that copies a repetition from an earlier run.
 func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) error {
 	return func(_ context.Context, b *CellEnv) error {
+		if then, now := run.Environment.Facts.Disk, b.Lab.Env.Facts.Disk; then != now {
+			return fmt.Errorf("%w: --with: %s was measured with --disk %q, not %q", process.ErrUsage, run.ID, then, now)
+		}
 		if then, now := run.Environment.Fingerprint, b.Lab.Env.Fingerprint; then != now {
 			return fmt.Errorf("%w: --with: %s was measured on another machine or file system (fingerprint %s, want %s)",
 				process.ErrUsage, run.ID, then, now)

@@ -47,8 +47,11 @@ func (t *Trial) PastBudget(storage Storage, base string) error {
 }
 
 // MeasureDisk measures the raw rates of the disk with a file of the given size. The rates are 0 if the file system has
-// no direct I/O.
+// no direct I/O, or if the brokers have disks of their own, whose limits are known.
 func (t *Trial) MeasureDisk(ctx context.Context, size int64) (machine.Rates, error) {
+	if !t.Lab.Opt.Disk.IsZero() {
+		return machine.Rates{}, nil
+	}
 	t.Lab.Progress.Say(t.Name, "measure the disk", "")
 	rates, err := machine.DiskRates(ctx, filepath.Dir(t.Dir), size)
 	if errors.Is(err, errors.ErrUnsupported) {

@@ -74,6 +74,9 @@ func (m *TrialResult) Kept() error {
 // Start starts the brokers.
 func (t *Trial) Start(ctx context.Context) (*process.Cluster, error) {
 	t.Lab.Progress.Say(t.Name, "start", "")
+	if err := t.Lab.Disks.mountCluster(t.Dir, t.Nodes, t.Up); err != nil {
+		return nil, err
+	}
 	return process.StartCluster(ctx, t.Dyno, t.Nodes, t.Dir, t.Up...)
 }
 

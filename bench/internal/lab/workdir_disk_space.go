@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/limiteddisk"
 	"dyno/bench/internal/machine"
 	"dyno/bench/internal/process"
 
@@ -63,6 +64,8 @@ type workDir struct {
 	Path string
 	made string // the root directory if the lab created it, otherwise ""
 	Next int
+
+	disks *Disks // the disks that are mounted in the directory
 }
 
 const (
@@ -73,7 +76,7 @@ const (
 // NewWorkDir creates a work directory in root. It first deletes the work directory of an earlier lab, if there is one.
 // It returns ErrUsage if a directory of that name exists but was not created by a lab.
 func NewWorkDir(root string) (*workDir, error) {
-	w := &workDir{Path: filepath.Join(root, WorkName)}
+	w := &workDir{Path: filepath.Join(root, WorkName), disks: &Disks{}}
 	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {
 		w.made = root
 	}
@@ -85,6 +88,9 @@ func NewWorkDir(root string) (*workDir, error) {
 	if len(names) > 0 && !marked { // an empty directory can remain if a lab died before writing the marker
 		return nil, fmt.Errorf("%w: %s was not created by a dyno benchmark: move it, or choose another directory "+
 			"with --data", process.ErrUsage, w.Path)
+	}
+	if err == nil {
+		err = limiteddisk.Sweep()
 	}
 	if err == nil {
 		err = w.remove()
@@ -126,20 +132,23 @@ func (w *workDir) Fresh() (string, error) {
 	return dir, nil
 }
 
-// Settle deletes a data directory and syncs the file system, so that block discards (TRIM) and write-back do not affect
-// the next measurement.
+// Settle deletes a data directory with its disks and syncs the file system, so that block discards (TRIM) and
+// write-back do not affect the next measurement.
 func (w *workDir) Settle(dir string) error {
+	if err := w.disks.remove(dir); err != nil {
+		return err
+	}
 	if os.Remove(dir) == nil { // the directory was empty
 		return nil
 	}
 	err := os.RemoveAll(dir)
-	return errors.Join(err, machine.SyncFS(w.Path))
+	return errors.Join(err, machine.SyncHostFS(w.Path))
 }
 
 // Close removes the work directory. It also removes the parent directory if that directory is empty and was created by
 // the lab.
 func (w *workDir) Close() error {
-	err := w.remove()
+	err := errors.Join(w.disks.remove(w.Path), w.remove())
 	if w.made != "" {
 		_ = os.Remove(w.made)
 	}

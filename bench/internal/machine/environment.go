@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 
+	"dyno/bench/internal/limiteddisk"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -44,6 +46,9 @@ type Facts struct {
 	Rotational   string `json:"rotational"`
 	Governor     string `json:"governor"`
 	ClockSource  string `json:"clock_source"`
+	// Disk holds the limits of each broker's own disk, if the brokers have such disks. Results with different limits
+	// therefore have different fingerprints.
+	Disk string `json:"disk,omitempty"`
 }
 
 // GoFacts describe the toolchain and its settings for the measured processes.
@@ -262,14 +267,28 @@ func (fs filesystem) queue(name string) string {
 }
 
 // DiskWritten returns the number of bytes written since boot to the block device under dir. ok is false if the device
-// reports no statistics.
-func DiskWritten(dir string) (bytes uint64, ok bool) { return diskBytes(dir, 6) }
+// reports no statistics. If brokers have disks of their own in dir, it returns the sum of these disks.
+func DiskWritten(dir string) (bytes uint64, ok bool) { return diskBytes(dir, fieldWritten) }
 
 // DiskRead is like DiskWritten, but returns the number of bytes read.
-func DiskRead(dir string) (bytes uint64, ok bool) { return diskBytes(dir, 2) }
+func DiskRead(dir string) (bytes uint64, ok bool) { return diskBytes(dir, fieldRead) }
+
+const fieldRead, fieldWritten = 2, 6
 
 // diskBytes reads a sector count from the given field of the device's statistics and converts it to bytes.
 func diskBytes(dir string, field int) (bytes uint64, ok bool) {
+	mounts := limiteddisk.MountsBelow(dir)
+	if len(mounts) == 0 {
+		return deviceBytes(dir, field)
+	}
+	for _, m := range mounts {
+		n, _ := deviceBytes(m.Dir, field) // A loop device always has statistics.
+		bytes += n
+	}
+	return bytes, true
+}
+
+func deviceBytes(dir string, field int) (bytes uint64, ok bool) {
 	fs, err := filesystemOf(dir)
 	if err != nil || fs.sys == "" {
 		return 0, false

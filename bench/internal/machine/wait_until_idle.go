@@ -2,10 +2,12 @@ package machine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
 
+	"dyno/bench/internal/limiteddisk"
 	"dyno/internal/proc"
 )
 
@@ -18,7 +20,16 @@ func FreeBytes(dir string) (int64, error) {
 	return free, nil
 }
 
-func SyncFS(dir string) error {
+// SyncFS syncs the file system that contains dir, and the brokers' own disks in dir.
+func SyncFS(dir string) (err error) {
+	for _, m := range limiteddisk.MountsBelow(dir) {
+		err = errors.Join(err, SyncHostFS(m.Dir))
+	}
+	return errors.Join(err, SyncHostFS(dir))
+}
+
+// SyncHostFS syncs only the file system that contains dir.
+func SyncHostFS(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err

@@ -60,7 +60,7 @@ type section struct {
 var sections = []func(*page) (section, error){
 	(*page).against, (*page).change, (*page).comparison, (*page).settings, (*page).waits, (*page).attribution,
 	(*page).throughput, (*page).load, (*page).stages, (*page).arms, (*page).rates, (*page).scaling,
-	(*page).latencyByThroughput, (*page).factors, (*page).profile, (*page).measured,
+	(*page).latencyByThroughput, (*page).factors, (*page).disks, (*page).profile, (*page).measured,
 }
 
 // Write renders report.html in dir from the result's files and profiles, and returns the path of the report. The report

@@ -29,7 +29,7 @@ func reproduceCommands(run *record.Run) []string {
 	switch {
 	case run.Kind == record.KindSuite:
 		line := "bin/dyno bench " + name + flags(run.Config, "nodes", "partitions", "size=record_bytes", "repetitions",
-			"window=window_s", "warmup=warmup_s") + producers(run) + storageFlags(run)
+			"window=window_s", "warmup=warmup_s", conclusion.ConfigDisk) + producers(run) + storageFlags(run)
 		if len(run.Seeds) > 0 {
 			line += fmt.Sprintf(" --seed %d", run.Seeds[0])
 		}
@@ -41,7 +41,8 @@ func reproduceCommands(run *record.Run) []string {
 	}
 	name, quick := strings.CutSuffix(name, "-quick")
 	line := "bin/dyno experiment " + strings.TrimSuffix(name, "-part") +
-		flags(run.Config, "only", "repetitions="+conclusion.ConfigAsked, "duration=duration_s", "seed")
+		flags(run.Config, "only", "repetitions="+conclusion.ConfigAsked, "duration=duration_s", conclusion.ConfigDisk,
+			"seed")
 	if quick {
 		line += " --quick"
 	}
@@ -150,7 +151,7 @@ func repeatComparison(run *record.Run) (lines []string) {
 	if run.Config["start_warmup_s"] != nil {
 		warmup = "warmup=start_warmup_s"
 	}
-	line += flags(run.Config, "mutant", "window=window_s", warmup)
+	line += flags(run.Config, "mutant", "window=window_s", warmup, conclusion.ConfigDisk)
 	if c.Settings != "" {
 		lines = append(lines, "cat > settings.yaml <<'END'\n"+strings.TrimRight(c.Settings, "\n")+"\nEND")
 		line += " --config settings.yaml"
@@ -185,7 +186,7 @@ func repeatSearch(run *record.Run) string {
 	}
 	return line + producers(run) + flags(run.Config, "nodes", "partitions", "rf", "acks", size, "bad",
 		"width", "start", "lowest", "highest", "trial=trial_s", "confirm=confirm_s", "warmup=warmup_s",
-		"trials-max=trials_max", "seed")
+		"trials-max=trials_max", conclusion.ConfigDisk, "seed")
 }
 
 func factRows(env *record.Environment) [][2]string {
@@ -194,7 +195,7 @@ func factRows(env *record.Environment) [][2]string {
 		{"fingerprint", env.Fingerprint}, {"kernel", f.Kernel}, {"CPU", f.CPU}, {"cores", fmt.Sprint(f.Cores)},
 		{"memory", fmt.Sprintf("%d MiB", f.MemoryMiB)}, {"virtual machine", fmt.Sprint(f.Virtual)},
 		{"file system", f.Filesystem + " " + f.MountOptions}, {"write cache", f.WriteCache},
-		{"I/O scheduler", f.Scheduler},
+		{"I/O scheduler", f.Scheduler}, {"disk of each broker", f.Disk},
 		{"governor", f.Governor}, {"clock source", f.ClockSource},
 		{"Go", fmt.Sprintf("%s, GOMAXPROCS %d, GOGC %s, GOMEMLIMIT %s", g.Version, g.GOMAXPROCS, g.GOGC, g.GOMEMLIMIT)},
 		{"probe: 4 KiB write and fdatasync", fmt.Sprintf("growing %.0f µs, fallocated %.0f µs, written %.0f µs",

@@ -47,8 +47,12 @@ func Grows(quiet time.Duration, more ...string) Events {
 			return err
 		}
 		o.phase.Store(fmt.Sprintf("a node joins and gets %d MB", plan.Bytes/1e6))
+		dir := filepath.Join(o.B.Dir, "added")
+		if err := o.B.Lab.Disks.Mount(dir, len(o.C.Nodes)+1); err != nil {
+			return err
+		}
 		from = proc.Monotonic()
-		if err := o.C.Add(ctx, o.B.Http, filepath.Join(o.B.Dir, "added"), more...); err != nil {
+		if err := o.C.Add(ctx, o.B.Http, filepath.Join(dir, "data"), more...); err != nil {
 			return err
 		}
 		least := plan.Seconds * float64(time.Second)

@@ -29,14 +29,14 @@ func eachFile(dir string, visit func(path string) error) error {
 // allocatedBytes returns the disk space of the files below dir. Holes do not count, and a file with several hard
 // links counts once.
 func allocatedBytes(dir string) (total int64, err error) {
-	seen := map[uint64]bool{}
+	seen := map[[2]uint64]bool{}
 	err = eachFile(dir, func(path string) error {
 		var st unix.Stat_t
 		if err := unix.Lstat(path, &st); err != nil {
 			return err
 		}
-		if !seen[st.Ino] {
-			seen[st.Ino] = true
+		if file := [2]uint64{uint64(st.Dev), st.Ino}; !seen[file] {
+			seen[file] = true
 			total += st.Blocks * 512 // stat(2) counts blocks of 512 bytes.
 		}
 		return nil

@@ -43,7 +43,9 @@ type servers struct {
 // nodeName returns the name of server i.
 func nodeName(i int) string { return fmt.Sprintf(nodeNames, i+1) }
 
-func (s *servers) dir(i int) string { return filepath.Join(s.Config.Dir, nodeName(i)) }
+func (s *servers) dir(i int) string {
+	return filepath.Join(s.Config.Dir, fmt.Sprint("node-", i+1), "data") // The lab may mount a disk at node-N.
+}
 
 // url returns the URL of server i. The port offset is 0 for clients and process.RaftOffset for routes, the connections
 // between servers.
