@@ -189,13 +189,14 @@ claims: build ## what does a lock cost, and what does batching gain? 9 minutes; 
 	$(DYNO) experiment rwlock --only headline --repetitions 6 --plain-progress $(ARGS)
 	$(DYNO) experiment batching --only headline/A-origin,headline/B-unlocked,headline/C-events,headline/D-group-commit,headline/D2-not-nested,headline/E-timer,headline/F-natural --repetitions 6 --plain-progress $(ARGS)
 
-# The experiments that need Apache Kafka run last, and only if KAFKA_HOME is set.
+# The experiments that need Apache Kafka run last, and only if KAFKA_HOME is set. Only root runs disk.
 .PHONY: experiments
 experiments: build build-peers ## smoke-test every experiment (--quick); ARGS=--record runs them in full and writes to results/
 	names=$$($(DYNO) experiment --list) && for name in $$names; do \
-		case $$name in compaction | kafka | security | sustained | transactions) continue ;; esac; \
+		case $$name in compaction | disk | kafka | security | sustained | transactions) continue ;; esac; \
 		$(DYNO) experiment $$name $(QUICK) --plain-progress $(ARGS) || exit 1; \
 	done
+	if [ "$$(id -u)" = 0 ]; then $(DYNO) experiment disk $(QUICK) --plain-progress $(ARGS); fi
 	$(if $(KAFKA_HOME),$(DYNO) experiment kafka $(QUICK) --plain-progress $(ARGS))
 	$(if $(KAFKA_HOME),$(DYNO) experiment security $(QUICK) --plain-progress $(ARGS))
 	$(if $(KAFKA_HOME),$(DYNO) experiment sustained $(QUICK) --plain-progress $(ARGS))

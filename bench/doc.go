@@ -37,6 +37,7 @@
 //	the maximum rate search        internal/ratesearch runs the trials that its subpackage maxrate chooses
 //	reports                        internal/report; charts are in draw, CPU profiles in flame
 //	processes and clusters         internal/process
+//	the disks of --disk            internal/limiteddisk; internal/lab/broker_disks.go mounts them for brokers
 //	the machine description        internal/machine
 //	allowed imports of peers       /check/lint/imports_test.go
 //	pull request benchmarks        /.github/workflows/perf.yml

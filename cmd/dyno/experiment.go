@@ -24,6 +24,10 @@ All rows together take three hours and 50 GB of disk, and need Java and KAFKA_HO
 with --only, and combine their results with --with. The experiments compaction, security and transactions are
 shorter, but work in the same way.
 
+The experiment disk gives each broker a disk with 20MB/s,3000iops, or with the limits of --disk, and needs root. It
+includes Apache Kafka if KAFKA_HOME is set. Its rows are ingest, partitions, beside, cold and commits; add -1 or -3 to a
+row to select the number of nodes.
+
 The command prints a table, the expected and the actual outcome, and the path of an HTML report. A missed
 expectation is a valid result, so the exit code is still 0.
 Exit codes: 0 success, 1 the data read back differs from the data written, 64 usage error, 69 could not run.`
@@ -31,6 +35,7 @@ Exit codes: 0 success, 1 the data read back differs from the data written, 64 us
 const experimentExamples = `  dyno experiment transport --quick           # a smoke test, in a minute
   dyno experiment batching --only headline    # only the key configurations, in about ten minutes
   dyno experiment recovery
+  sudo dyno experiment disk --only ingest-1 --disk 20MB/s,3000iops,2ms   # producers on a slow network volume
   dyno experiment sustained --only three-nodes                    # one row: dyno and Apache Kafka, 10 minutes each
   dyno experiment sustained --only everyday,saturated             # everyday loads beside Apache Kafka, in two hours
   dyno experiment sustained --with results/local/A,results/local/B  # combine the rows of two results`
@@ -89,7 +94,7 @@ func newExperimentCommand() *cobra.Command {
 			"(default all)")
 	f.IntVar(&cfg.Repetitions, "repetitions", 0,
 		"repetitions of the main configurations (default 3 to 10, depending on the experiment)")
-	f.DurationVar(&cfg.Duration, "duration", 0, "for sustained: length of each load (default 1m to 10m per row)")
+	f.DurationVar(&cfg.Duration, "duration", 0, "for sustained and disk: length of each load (default 20s to 10m)")
 	f.StringSliceVar(&cfg.With, "with", nil,
 		"for sustained: directories of earlier results to include; only the rows in --only are then measured")
 	cfg.Dyno = make([]string, 1)

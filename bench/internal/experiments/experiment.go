@@ -25,12 +25,14 @@ type definition struct {
 	question    string
 	expectation string // the prediction, written before the experiment first ran
 	build       func(lab.ExperimentConfig) lab.Experiment
+	// prepare, if set, adapts the experiment and the options to each other and to this machine.
+	prepare func(*lab.Experiment, *lab.Options, lab.ExperimentConfig) error
 }
 
 // experiments contains all experiments by name.
 var experiments = map[string]definition{
-	"acks": acks, "batching": batching, "compaction": compaction, "fsync": fsync, "groups": groups, "growth": growth,
-	"idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
+	"acks": acks, "batching": batching, "compaction": compaction, "disk": disk, "fsync": fsync, "groups": groups,
+	"growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication,
 	"rwlock": rwlock, "security": security,
 	"sustained": sustained, "transactions": transactions, "transport": transport,
@@ -70,6 +72,11 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentCo
 	}
 	cfg.Seed = cmp.Or(cfg.Seed, 1)
 	e := plan(name, cfg)
+	if prepare := experiments[name].prepare; prepare != nil {
+		if err := prepare(&e, &opt, cfg); err != nil {
+			return nil, err
+		}
+	}
 	if err := cmp.Or(checkBase(&e, cfg), e.Select(cfg)); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os/exec"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -88,6 +89,12 @@ func (c *Cluster) serve(i int, args ...string) error {
 	u, err := ReadUsage(n.PID)
 	n.startTicks = u.StartTicks
 	return err
+}
+
+// Part returns a view of the nodes with the indexes from up to but excluding to. It serves only for loads and samples.
+func (c *Cluster) Part(from, to int) *Cluster {
+	return &Cluster{Bootstrap: strings.Join(c.Brokers()[from:to], ","), Nodes: c.Nodes[from:to], Up: c.Up,
+		ClientProperties: c.ClientProperties}
 }
 
 // Each calls the given function for every node index in parallel.

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,10 @@ type Setup struct {
 	// BudgetBytes is the size limit of a dyno node's WAL. Both dyno's and Kafka's topic retention are derived from it.
 	BudgetBytes  int64
 	SegmentBytes int64 // segment.bytes of the topic
+	// WALSegmentBytes, if set, overrides the size of dyno's WAL segments, which is otherwise derived from the budget.
+	WALSegmentBytes int64
+	Settings        string // further settings of a dyno node, as YAML
+	KeepAll         bool   // the topic has no retention limit
 	// Growing keeps the brokers' default interval between retention checks, because the load deletes no records.
 	Growing bool
 	// MemoryBytes, if set, gives each dyno node the GOMEMLIMIT that it would choose in a container of this size.
@@ -75,6 +80,9 @@ const (
 // the partition would still hold that many bytes afterwards. A partition can therefore exceed the limit by up to
 // SegmentBytes.
 func (s Setup) RetentionBytes() int64 {
+	if s.KeepAll {
+		return -1
+	}
 	return (lab.RetainedBudgets*s.BudgetBytes + int64(s.Partitions) - 1) / int64(s.Partitions)
 }
 
@@ -85,6 +93,8 @@ type testbed struct {
 	trial   *lab.Trial
 	cluster *process.Cluster
 	admin   *kadm.Client
+	// survivors, if set, lists the nodes that loads connect to and sample, because another node has been stopped.
+	survivors *process.Cluster
 
 	acked     atomic.Int64 // records acknowledged to all generators
 	freeAtRun int64        // free disk space before the brokers started, in bytes
@@ -137,7 +147,8 @@ func (t *testbed) configure() (err error) {
 		storage := lab.NewStorage(t.BudgetBytes, t.Nodes, t.Partitions, t.Nodes)
 		storage.Retention = 0 // createTopic sets the limits in the same way for both systems.
 		storage.DefaultChecks = t.Growing
-		return t.trial.Limit(storage, "")
+		storage.WALSegment = cmp.Or(t.WALSegmentBytes, storage.WALSegment)
+		return t.trial.Limit(storage, t.Settings)
 	}
 	t.trial.Dyno = []string{t.env.Peers, "kafka"}
 	if t.Growing { // By default, Kafka keeps the files of a deleted topic for a minute.
@@ -222,8 +233,10 @@ func (t *testbed) say(phase, text string) { t.env.Lab.Progress.Say(t.env.Name, p
 
 // start starts a load generator on the cluster. The argument phase names the load in the progress output.
 func (t *testbed) start(ctx context.Context, phase string, spec lab.LoadSpec) *lab.Generator {
-	return t.trial.Generate(ctx, t.cluster, spec, lab.SampleKernel, t.track(phase))
+	return t.trial.Generate(ctx, t.sampled(), spec, lab.SampleKernel, t.track(phase))
 }
+
+func (t *testbed) sampled() *process.Cluster { return cmp.Or(t.survivors, t.cluster) }
 
 // track returns the progress callback of one load. The callback counts the records of concurrent loads, prints the
 // progress unless phase is empty, and watches the free disk space.

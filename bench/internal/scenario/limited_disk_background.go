@@ -1,0 +1,319 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"syscall"
+	"time"
+
+	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
+	"dyno/bench/internal/process"
+	"dyno/internal/proc"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// Background is a kind of work that competes with producers for a disk.
+type Background struct {
+	Name     string
+	Nodes    int  // the least number of nodes
+	ReadOnly bool // the work writes nothing
+	// Metered says that the work's own progress is measured. Otherwise only the traffic of the disks is known.
+	Metered bool
+
+	settings string                                // for dyno's nodes
+	prepare  func(*diskbed, context.Context) error // runs before the quiet load
+	arm      func(*diskbed, context.Context) error // if set, runs between the quiet load and the second load
+	// run performs the work during the second load, for about one window at most. It returns the bytes of progress on
+	// one disk.
+	run func(*diskbed, context.Context) (float64, error)
+}
+
+const (
+	besideShare = 0.25 // the producers' share of the bandwidth
+	// The scrub would start in the middle of a measurement, so it is off unless it is the measured work.
+	noScrub       = "scrub: {off: true}\n"
+	progressEvery = 500 * time.Millisecond
+)
+
+// ColdConsumer is the only Background that Kafka runs too.
+var ColdConsumer = Background{Name: "consumer", Nodes: 1, ReadOnly: true, Metered: true, settings: noScrub,
+	prepare: (*diskbed).writeBacklog, run: (*diskbed).consume}
+
+// Backgrounds lists the kinds of background work.
+var Backgrounds = []Background{
+	ColdConsumer,
+	{Name: "compaction", Nodes: 1, settings: noScrub, prepare: (*diskbed).writeUpdates, run: (*diskbed).compact},
+	// The default cap on the scrub's rate would hide how the broker shares the disk.
+	{Name: "scrub", Nodes: 1, ReadOnly: true, Metered: true,
+		settings: "scrub: {off: true, every: 3s, bytes_per_second: 1000000000}\n",
+		prepare:  (*diskbed).writeBacklog, arm: (*diskbed).restartWithScrub, run: (*diskbed).scrub},
+	// By default, a broker may wait for a day before it erases the deleted records.
+	{Name: "deletion", Nodes: 1, settings: noScrub + "limits: {erase_within: 10s}\n",
+		prepare: (*diskbed).writeInterleaved, run: (*diskbed).deleteBacklog},
+	{Name: "catch-up", Nodes: 3, Metered: true, settings: noScrub, prepare: (*diskbed).createBacklog,
+		arm: (*diskbed).writeWithoutFollower, run: (*diskbed).catchUp},
+	{Name: "move", Nodes: 3, Metered: true, settings: noScrub, prepare: (*diskbed).writeOnOneNode,
+		run: (*diskbed).move},
+}
+
+// Beside produces at a quarter of the bandwidth, first alone and then beside background work that starts with a cold
+// page cache. It measures both p99s, and the work's share of the bandwidth that the producers leave.
+func (d LimitedDisk) Beside(ctx context.Context, b *lab.CellEnv, w Background) error {
+	d.Settings += w.settings
+	return markInvalid(ctx, b, d.with(ctx, b, func(ctx context.Context, t *diskbed) error {
+		if err := w.prepare(t, ctx); err != nil {
+			return err
+		}
+		if err := t.passBudget(ctx); err != nil {
+			return err
+		}
+		own, err := t.quiet(ctx)
+		if err == nil && w.arm != nil {
+			err = w.arm(t, ctx)
+		}
+		if err == nil {
+			err = t.dropCache()
+		}
+		if err != nil {
+			return err
+		}
+		return t.beside(ctx, w, own)
+	}))
+}
+
+// quiet measures the p99 without background work. It returns the bytes/s that a node writes for the producers.
+func (t *diskbed) quiet(ctx context.Context) (own float64, err error) {
+	before, err := t.metrics(ctx)
+	if err != nil {
+		return 0, err
+	}
+	p, err := t.paced(ctx, "produce alone", diskClient, t.rate(besideShare), t.load.Window/2, nil)
+	if err != nil {
+		return 0, err
+	}
+	t.env.Rep.Values["quiet_p99"] = p.p99()
+	after, err := t.metrics(ctx)
+	stored := float64(p.Report.Acked) * float64(t.RecordBytes*t.Nodes)
+	return besideShare * t.bandwidth * max(1, (after[lab.MetricWritten]-before[lab.MetricWritten])/stored), err
+}
+
+// beside runs the second load. own is the result of quiet.
+func (t *diskbed) beside(ctx context.Context, w Background, own float64) error {
+	var progress, seconds float64
+	disks, use := &t.env.Lab.Disks, map[string]float64{}
+	p, err := t.paced(ctx, "produce beside the "+w.Name, diskClient, t.rate(besideShare), 0, func() (err error) {
+		begun, before := time.Now(), disks.Counters(t.trial.Dir)
+		progress, err = w.run(t, ctx)
+		seconds = time.Since(begun).Seconds()
+		disks.Counters(t.trial.Dir).AddSince(before, use)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	t.note(p, t.rate(besideShare))
+	v, spare, queue := t.env.Rep.Values, t.bandwidth-own, t.env.Lab.Opt.Disk.Queue
+	v["p99_of_quiet"], v["work_time"] = p.p99()/v["quiet_p99"], seconds*1e9
+	if spare <= 0 {
+		return fmt.Errorf("%w: the producers alone need the whole disk", process.ErrInvalid)
+	}
+	for _, u := range conclusion.DiskUses(use) {
+		read, written := u.ReadBytes/u.Seconds, u.WrittenBytes/u.Seconds-own
+		share := (read + written) / spare
+		if !queue {
+			share = max(read/t.bandwidth, written/spare)
+		}
+		v["traffic_of_spare"] = max(v["traffic_of_spare"], share)
+	}
+	if w.ReadOnly && !queue { // The producers take nothing from the limit on reads.
+		spare = t.bandwidth
+	}
+	if w.Metered {
+		v["work_rate"], v["work_of_spare"] = progress/seconds/1e6, progress/seconds/spare
+	}
+	return nil
+}
+
+// during calls the begin callback, and then waits until a metric of the brokers has grown by the given amount, but at
+// most for one window. It returns the growth.
+func (t *diskbed) during(ctx context.Context, metric string, amount float64, begin func() error) (float64, error) {
+	before, err := t.metrics(ctx)
+	if err == nil {
+		err = before.Need(metric)
+	}
+	if err == nil {
+		err = begin()
+	}
+	grown := 0.0
+	for begun := time.Now(); err == nil && grown < amount && time.Since(begun) < t.load.Window; {
+		if err = proc.Sleep(ctx, progressEvery); err == nil {
+			var now process.Counters
+			now, err = t.metrics(ctx)
+			grown = now[metric] - before[metric]
+		}
+	}
+	return grown, err
+}
+
+func (t *diskbed) consume(ctx context.Context) (float64, error) {
+	spec := t.spec(backlogTopic, Client{}, 0)
+	spec.Readers = 1
+	g := t.start(ctx, "", spec)
+	defer g.Close()
+	_, _ = g.After(t.load.Window) // If the reader ends sooner, g.Finish returns its outcome.
+	res, err := g.Finish()
+	if err != nil {
+		return 0, err
+	}
+	return float64(res.Detail.Verification.Read) * float64(t.RecordBytes) / float64(t.Nodes), noteRead(t.env, res)
+}
+
+// writeUpdates writes a backlog with about three values for each key, so that compaction rewrites every part of it.
+func (t *diskbed) writeUpdates(ctx context.Context) error {
+	defer func(keys int) { t.Keys = keys }(t.Keys)
+	t.Keys = int(t.backlogBytes()) / t.RecordBytes / 3
+	return t.writeBacklog(ctx)
+}
+
+func (t *diskbed) compact(ctx context.Context) (float64, error) {
+	return t.during(ctx, "dyno_compaction_passes_total", float64(t.Partitions), func() error {
+		res, err := t.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")},
+			{Name: "segment.ms", Value: new("1000")}}, backlogTopic)
+		if err == nil {
+			err = res[0].Err
+		}
+		if err != nil {
+			return fmt.Errorf("turn on compaction: %w", err)
+		}
+		return nil
+	})
+}
+
+var scrubOff = regexp.MustCompile(`(\boff"?: )true`)
+
+// restartWithScrub turns on the scrub, which begins at about the end of the next warm-up.
+func (t *diskbed) restartWithScrub(ctx context.Context) error {
+	c := t.cluster
+	t.say("restart with the scrub", "")
+	err := c.Each(func(i int) error {
+		if _, err := c.End(i, syscall.SIGTERM); err != nil {
+			return err
+		}
+		config, err := os.ReadFile(c.Nodes[i].Config)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(c.Nodes[i].Config, scrubOff.ReplaceAll(config, []byte("${1}false")), 0o600)
+	})
+	if err == nil {
+		err = startAll(c)
+	}
+	if err != nil {
+		return err
+	}
+	return c.Each(func(i int) error { return c.AwaitReady(ctx, t.env.Http, i) })
+}
+
+func (t *diskbed) scrub(ctx context.Context) (float64, error) {
+	const endless = 1e18 // Each pass follows the previous pass at once.
+	read, err := t.during(ctx, "dyno_scrub_bytes_total", endless, func() error { return nil })
+	return read / float64(t.Nodes), err
+}
+
+func (t *diskbed) createBacklog(ctx context.Context) error {
+	return t.createTopic(ctx, backlogTopic, -1)
+}
+
+// writeInterleaved writes the backlog and the producers' topic at once, so that their batches alternate on the disk.
+func (t *diskbed) writeInterleaved(ctx context.Context) error {
+	if err := t.createBacklog(ctx); err != nil {
+		return err
+	}
+	return process.Parallel(2, func(i int) error {
+		return t.write(ctx, []string{backlogTopic, process.LoadTopic}[i], fillShare/2, t.backlogBytes()/2)
+	})
+}
+
+func (t *diskbed) deleteBacklog(ctx context.Context) (float64, error) {
+	if _, err := t.admin.DeleteTopic(ctx, backlogTopic); err != nil {
+		return 0, fmt.Errorf("delete topic %s: %w", backlogTopic, err)
+	}
+	return 0, proc.Sleep(ctx, t.load.Window)
+}
+
+// writeWithoutFollower stops the last node, and writes the backlog to the other nodes.
+func (t *diskbed) writeWithoutFollower(ctx context.Context) error {
+	last := t.Nodes - 1
+	t.survivors = t.cluster.Part(0, last)
+	if _, err := t.cluster.End(last, syscall.SIGTERM); err != nil {
+		return err
+	}
+	return t.write(ctx, backlogTopic, fillShare, t.backlogBytes())
+}
+
+func (t *diskbed) catchUp(ctx context.Context) (float64, error) {
+	return t.receive(ctx, t.Nodes-1, func() error { return t.cluster.Start(t.Nodes - 1) })
+}
+
+// receive calls the begin callback, and then waits until the node with the given index has received the backlog, but at
+// most for one window. It returns the bytes that the node has appended beyond the producers' records. The senders'
+// counters would include the bytes that are in transit or sent twice.
+func (t *diskbed) receive(ctx context.Context, node int, begin func() error) (received float64, err error) {
+	appended := func() float64 {
+		total, _ := t.cluster.Part(node, node+1).Sample(ctx, t.env.Http) // A node that is not up has appended nothing.
+		return total.Seen[lab.MetricSubmitted]
+	}
+	before, begun := appended(), time.Now()
+	for err = begin(); err == nil && received < float64(t.backlogBytes()) && time.Since(begun) < t.load.Window; {
+		err = proc.Sleep(ctx, progressEvery)
+		received = max(0, appended()-before-besideShare*t.bandwidth*time.Since(begun).Seconds())
+	}
+	return received, err
+}
+
+// writeOnOneNode writes a backlog whose partitions have their only replica on the first node.
+func (t *diskbed) writeOnOneNode(ctx context.Context) error {
+	if _, err := t.admin.CreateTopic(ctx, int32(t.Partitions), 1, nil, backlogTopic); err != nil {
+		return fmt.Errorf("create topic %s: %w", backlogTopic, err)
+	}
+	if err := t.assignBacklog(ctx, 1); err != nil {
+		return err
+	}
+	err := process.PollUntil(ctx, "the empty backlog is on node 1", func() (bool, error) {
+		topics, err := t.admin.ListTopics(ctx, backlogTopic)
+		moved := 0
+		topics.EachPartition(func(p kadm.PartitionDetail) {
+			if p.Leader == 1 && len(p.Replicas) == 1 {
+				moved++
+			}
+		})
+		return moved == t.Partitions, err
+	})
+	if err != nil {
+		return err
+	}
+	return t.write(ctx, backlogTopic, fillShare, t.backlogBytes())
+}
+
+func (t *diskbed) assignBacklog(ctx context.Context, node int32) error {
+	var req kadm.AlterPartitionAssignmentsReq
+	for p := range int32(t.Partitions) {
+		req.Assign(backlogTopic, p, []int32{node})
+	}
+	res, err := t.admin.AlterPartitionAssignments(ctx, req)
+	if err == nil {
+		err = res.Error()
+	}
+	if err != nil {
+		return fmt.Errorf("move topic %s to node %d: %w", backlogTopic, node, err)
+	}
+	return nil
+}
+
+func (t *diskbed) move(ctx context.Context) (float64, error) {
+	return t.receive(ctx, 1, func() error { return t.assignBacklog(ctx, 2) })
+}
