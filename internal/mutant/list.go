@@ -17,6 +17,7 @@ const (
 	reclaim     part = "reclaim"
 	txn         part = "txn"
 	access      part = "access"
+	iosched     part = "iosched"
 )
 
 // bug declares a mutant without a size.
@@ -39,6 +40,8 @@ var (
 	TrimInLog      = wal.bug("trim-in-log")      // a shared segment may be trimmed or discarded before its release
 	PackMoves      = wal.bug("pack-moves")       // positions are not translated in a packed segment
 	PackNoDirSync  = wal.bug("pack-no-dirsync")  // Pack removes the original before the packed file has a durable name
+	KeepPacking    = wal.bug("keep-packing")     // a copy in progress survives a change of its segment
+	ReuseOpen      = wal.bug("reuse-open")       // the original of a packed segment is reused while it has readers
 	SkipUncovered  = wal.bug("skip-uncovered")   // a salvage skips damaged records that no catalog describes
 	AnyCopy        = wal.bug("any-copy")         // Restore accepts any data as the copy of an entry
 	IgnoreCatalog  = wal.bug("ignore-catalog")   // recovery accepts a log that ends before the catalog's position
@@ -186,6 +189,7 @@ var (
 	TwoSyncs       = wal.bug("two-syncs")                 // each fdatasync is called twice
 	TwoWrites      = wal.bug("two-writes")                // a frame takes two writes, unless writing overlaps encoding
 	LockedSync     = wal.bug("locked-sync")               // Submit blocks while a sync is running
+	NoPacing       = iosched.bug("no-pacing")             // all disk I/O is admitted at once
 	OneByOne       = replica.bug("one-by-one")            // each proposal gets its own message
 	MoreState      = replica.bug("more-state")            // redundant hard state records add 3% to the bytes per entry
 	Linger         = multiraft.sized("linger", nanos)     // the worker sleeps to collect more proposals into a batch

@@ -25,5 +25,19 @@ func NewMutex() Mutex { return make(Mutex, 1) }
 // Lock waits until the mutex is free, and takes it.
 func (m Mutex) Lock() { m <- struct{}{} }
 
+// LockUnless is like Lock, but gives up and returns the context's error when ctx ends.
+func (m Mutex) LockUnless(ctx context.Context) error {
+	select {
+	case m <- struct{}{}:
+		if ctx.Err() != nil {
+			m.Unlock()
+			return ctx.Err()
+		}
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // Unlock releases the mutex.
 func (m Mutex) Unlock() { <-m }

@@ -14,6 +14,11 @@ const freeStepBytes = 1 << 20
 // open elsewhere or has another name stays intact. An Open that is concurrent with RemoveLarge may return a truncated
 // file.
 func RemoveLarge(disk FS, name string) error {
+	pace := func() {}
+	if s, ok := disk.(*scheduledFS); ok {
+		disk, pace = s.FS, s.waitToFree
+	}
+	pace()
 	if _, ok := disk.(osFS); !ok {
 		return disk.Remove(name)
 	}
@@ -25,18 +30,19 @@ func RemoveLarge(disk FS, name string) error {
 	if err := disk.Remove(name); err != nil {
 		return err
 	}
-	shrinkUnused(f)
+	shrinkUnused(f, pace)
 	return nil
 }
 
-// shrinkUnused truncates a file in steps, if f is the only way to reach it.
-func shrinkUnused(f *os.File) {
+// shrinkUnused truncates a file in steps, if f is the only way to reach it. It calls pace after each step.
+func shrinkUnused(f *os.File, pace func()) {
 	var st unix.Stat_t
 	if unix.Fstat(int(f.Fd()), &st) != nil || st.Nlink > 0 || st.Size <= freeStepBytes || !openedOnce(f) {
 		return
 	}
 	for size := (st.Size - 1) / freeStepBytes * freeStepBytes; size > 0 && f.Truncate(size) == nil; {
 		size -= freeStepBytes
+		pace()
 	}
 }
 

@@ -21,6 +21,9 @@ type DirectRead struct {
 // latencies of scattered reads then overlap, including any delay caused by the sync of a different file. ReadBatch
 // blocks on I/O. After an error, the buffers must not be reused.
 func ReadBatch(f File, reads []DirectRead) error {
+	if s, ok := f.(*scheduledFile); ok {
+		return s.readBatch(reads)
+	}
 	for part := range slices.Chunk(reads, asyncOpsMax) {
 		if o, ok := f.(*osFile); ok && len(part) > 1 {
 			if err := o.readTogether(part); err != nil {

@@ -1,0 +1,33 @@
+// Package iosched schedules the disk I/O of one node. It does no I/O itself: a caller asks for its turn before each
+// operation. vfs.Scheduled does that for every call of a file.
+//
+// # Admission
+//
+// An operation costs its bytes, or a fixed price if it is small. All operations are charged to one token bucket, which
+// fills at nine tenths of the disk's limit and holds 3 ms of it. The classes differ in when they are admitted:
+//
+//   - Commits and metadata are admitted at once.
+//   - The fair classes wait for tokens, and share them equally. They do not wait if nothing was committed for half a
+//     second, because no latency needs protection then.
+//   - The idle classes get the tokens that no fair class waits for.
+//
+// Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
+// class. Callers divide their I/O into pieces of 3 ms (see Scheduler.Piece), which bounds the work that a commit finds
+// in front of it. While a commit is overdue, only the guaranteed shares are admitted.
+//
+// # Learning the limit
+//
+// A disk shows its limit only by delaying requests. The scheduler times commits and idle work, and judges each window
+// of 100 ms (limit.go):
+//
+//   - If two windows in a row had stalls while the bucket was in use, the limit becomes the rate that the disk has
+//     delivered in those windows.
+//   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps.
+//   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
+//     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
+//
+// A stated limit is the starting point and the ceiling of this process. A value that is too high is cut like any other
+// rate, and a value that is far too low is ignored once the disk has disproved it.
+//
+// All methods are safe for concurrent use. A nil Scheduler admits everything at once.
+package iosched

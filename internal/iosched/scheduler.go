@@ -1,0 +1,292 @@
+package iosched
+
+import (
+	"math"
+	"sync"
+	"time"
+
+	"dyno/internal/mutant"
+)
+
+const (
+	// usable is the share of the disk's limit at which the token bucket fills.
+	usable = 0.9
+	// pieceTime is the disk time of one piece, and also the capacity of the token bucket.
+	pieceTime = 3 * time.Millisecond
+	// debtMax is how far the bucket can be overdrawn, so that waiting work resumes soon after an overload.
+	debtMax = 100 * time.Millisecond
+	// quietAfter is the time without a commit after which the fair classes stop waiting.
+	quietAfter = 500 * time.Millisecond
+	// opBytesDefault is the price of a small operation, unless both limits are stated.
+	opBytesDefault = 8 << 10
+	// The size of a piece is a multiple of pageBytes between these bounds.
+	pieceBytesMin, pieceBytesMax, pageBytes = 16 << 10, 1 << 20, 4 << 10
+	// prepaidMax limits the credit from appends that never happen.
+	prepaidMax = 2 << 20
+	// timerSlack is how late a timer may fire before the delay is blamed on the processors.
+	timerSlack = 2 * time.Millisecond
+)
+
+// Limits are the stated limits of a disk, for reads and writes together. A value of 0 is not stated.
+type Limits struct{ BytesPerSecond, OpsPerSecond int64 }
+
+// Scheduler admits the operations on one disk. It has no goroutine: a timer admits the operations that wait.
+type Scheduler struct {
+	opBytes float64
+	epoch   time.Time // all times are durations since epoch
+
+	mu              sync.Mutex
+	started, closed bool
+	behind          bool // see SetBehind
+	limit           limit
+	bucket          bucket // is charged for every operation
+	queues          [Classes]queue
+	waiting         int     // the number of waiters in all queues; each waiter is a blocked goroutine
+	turn            float64 // the value of queue.served at the last admission
+	timer           *time.Timer
+	timerDue        time.Duration // 0 if the timer is not set
+
+	window      window
+	windowStart time.Duration
+	latencies   [Classes][2]latency // of operations with and without bytes
+	commits     commits
+	admissions  int64         // counts the operations of the classes that can wait
+	lastFair    time.Duration // when a fair class was last admitted
+	prepaid     int64         // see Prepay
+	saturated   time.Duration // see Stats.Saturated
+}
+
+// bucket is a token bucket, represented by the time at which it has tokens again.
+type bucket time.Duration
+
+func (b *bucket) charge(now, cost time.Duration) {
+	*b = bucket(min(max(time.Duration(*b), now-pieceTime)+cost, now+max(debtMax, cost)))
+}
+
+// queue is the state of one class.
+type queue struct {
+	waiters    []waiter
+	served     float64       // the cost that was admitted, for fair shares; idle time earns no credit
+	guaranteed time.Duration // when the guaranteed share admits the next operation
+	stats      ClassStats
+}
+
+type waiter struct {
+	bytes, ops int64
+	since      time.Duration
+	admitted   chan struct{}
+}
+
+// New returns a Scheduler. Until Start is called, it delays only idle work.
+func New(stated Limits) *Scheduler {
+	s := &Scheduler{opBytes: opBytesDefault, epoch: time.Now().Add(-time.Hour)}
+	rate := float64(stated.BytesPerSecond)
+	switch ops := float64(stated.OpsPerSecond); {
+	case rate > 0 && ops > 0:
+		s.opBytes = min(rate/ops, pieceBytesMax)
+	case ops > 0: // a cloud volume's usual ratio; the bandwidth is learnt
+		s.opBytes = 40 << 10
+	}
+	s.limit, s.windowStart = newLimit(rate), s.now()
+	s.timer = time.AfterFunc(time.Hour, s.onTimer)
+	s.timer.Stop()
+	return s
+}
+
+func (s *Scheduler) now() time.Duration { return time.Since(s.epoch) }
+
+// Start makes the fair classes wait for their turns. A node calls it when it begins to serve clients.
+func (s *Scheduler) Start() { s.change(func() { s.started = true }) }
+
+// Close admits all waiting and future operations at once, so that the work of a node can end.
+func (s *Scheduler) Close() { s.change(func() { s.closed = true }) }
+
+// SetBehind tells whether the WAL exceeds its budget. Checkpoints are then guaranteed half of the disk.
+func (s *Scheduler) SetBehind(behind bool) { s.change(func() { s.behind = behind }) }
+
+func (s *Scheduler) change(change func()) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+	s.dispatch(s.now())
+}
+
+// Wait blocks until the class may transfer the given bytes in the given number of operations.
+func (s *Scheduler) Wait(c Class, bytes, ops int64) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	now := s.now()
+	if s.advance(now); s.tryAdmit(c, bytes, ops, now) {
+		s.mu.Unlock()
+		return
+	}
+	q, admitted := &s.queues[c], make(chan struct{})
+	q.waiters, s.waiting = append(q.waiters, waiter{bytes, ops, now, admitted}), s.waiting+1
+	s.dispatch(now)
+	s.mu.Unlock()
+	<-admitted
+}
+
+// Prepay is Wait for bytes that the caller is about to append to the WAL. They count for the caller's class, and the
+// following commits cost that much less.
+func (s *Scheduler) Prepay(c Class, bytes int64) {
+	s.Wait(c, bytes, 0)
+	s.change(func() { s.prepaid = min(s.prepaid+bytes, prepaidMax) })
+}
+
+// tryAdmit admits an operation that need not wait.
+func (s *Scheduler) tryAdmit(c Class, bytes, ops int64, now time.Duration) bool {
+	q := &s.queues[c]
+	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < q.guaranteed && (s.waiting > 0 || !s.hasSpare(now))) {
+		return false
+	}
+	s.admit(c, bytes, ops, now)
+	return true
+}
+
+// exempt reports whether a class needs no tokens at present.
+func (s *Scheduler) exempt(c Class, now time.Duration) bool {
+	return c.immediate() || s.closed || mutant.NoPacing.On() ||
+		!c.Idle() && (!s.started || now-s.commits.last >= quietAfter)
+}
+
+// hasSpare reports whether the disk has time for an operation beyond the guaranteed shares.
+func (s *Scheduler) hasSpare(now time.Duration) bool {
+	return now >= time.Duration(s.bucket) && !s.commits.overdue(now)
+}
+
+func (s *Scheduler) cost(bytes, ops int64) float64 {
+	return max(float64(bytes), float64(ops)*s.opBytes)
+}
+
+// diskTime returns how long the given share of the disk needs for a cost.
+func (s *Scheduler) diskTime(cost, share float64) time.Duration {
+	return time.Duration(cost / (share * s.limit.rate) * float64(time.Second))
+}
+
+func (s *Scheduler) admit(c Class, bytes, ops int64, now time.Duration) {
+	if c == Commit {
+		paid := min(s.prepaid, bytes)
+		s.prepaid, bytes = s.prepaid-paid, bytes-paid
+	}
+	q, cost, share := &s.queues[c], s.cost(bytes, ops), classes[c].share
+	if c == Commit {
+		s.commits.bucket.charge(now, s.diskTime(cost, usable))
+	}
+	if c == Checkpoint && s.behind {
+		share = behindShare
+	}
+	s.bucket.charge(now, s.diskTime(cost, usable))
+	q.guaranteed = min(max(q.guaranteed, now-pieceTime), now) + s.diskTime(cost, share)
+	if q.served = max(q.served, s.turn); !c.immediate() {
+		s.turn, q.served, s.admissions = q.served, q.served+cost, s.admissions+1
+		if !c.Idle() {
+			s.lastFair = now
+		}
+	}
+	s.window.cost += cost
+	q.stats.Bytes, q.stats.Ops = q.stats.Bytes+bytes, q.stats.Ops+ops
+}
+
+// dispatch admits the waiters whose turn has come, and sets the timer for the next waiter.
+func (s *Scheduler) dispatch(now time.Duration) {
+	for s.waiting > 0 {
+		c, ok := s.next(now)
+		if !ok {
+			s.window.waited = true
+			s.setTimer(now)
+			return
+		}
+		q := &s.queues[c]
+		w := q.waiters[0]
+		q.waiters[0], q.waiters, s.waiting = waiter{}, q.waiters[1:], s.waiting-1
+		q.stats.Waited += now - w.since
+		s.admit(c, w.bytes, w.ops, now)
+		close(w.admitted)
+	}
+}
+
+// next returns the class whose first waiter is to be admitted now.
+func (s *Scheduler) next(now time.Duration) (best Class, ok bool) {
+	spare := s.hasSpare(now)
+	for c := range Classes {
+		switch q := &s.queues[c]; {
+		case len(q.waiters) == 0:
+		case s.exempt(c, now) || now >= q.guaranteed:
+			return c, true
+		case spare && (!ok || c.Idle() == best.Idle() && q.served < s.queues[best].served):
+			best, ok = c, true // the fair classes come first in the order of the loop
+		}
+	}
+	return best, ok
+}
+
+// setTimer makes the timer fire when the next waiter can be admitted. The end of an overdue commit calls dispatch.
+func (s *Scheduler) setTimer(now time.Duration) {
+	due := now + windowLength
+	if at := time.Duration(s.bucket); at > now {
+		due = min(due, at)
+	}
+	for c := range Classes {
+		if q := &s.queues[c]; len(q.waiters) > 0 {
+			due = min(due, q.guaranteed)
+		}
+	}
+	if s.timerDue == 0 || due < s.timerDue {
+		s.timerDue = due
+		s.timer.Reset(due - now)
+	}
+}
+
+func (s *Scheduler) onTimer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.now()
+	if late := now - s.timerDue; s.timerDue > 0 && late > timerSlack { // such a pause has also delayed the commits
+		s.window.stall -= late
+	}
+	s.timerDue = 0
+	s.advance(now)
+	s.dispatch(now)
+}
+
+// advance ends the current window if it is long enough. A window includes the whole of an overdue commit.
+func (s *Scheduler) advance(now time.Duration) {
+	w := &s.window
+	if w.length = now - s.windowStart; w.length < windowLength || s.commits.overdue(now) {
+		return
+	}
+	s.limit.judge(*w)
+	if s.limit.known && w.length < quietAfter+w.stall && (w.stall >= stallMin || s.fairWaiting() || s.commits.spaced) {
+		s.saturated += w.length
+	}
+	*w, s.windowStart, s.commits.spaced = window{}, now, false
+}
+
+func (s *Scheduler) fairWaiting() bool {
+	for c := range Classes {
+		if !c.Idle() && len(s.queues[c].waiters) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Piece returns the most bytes that the class should transfer in one operation. The result is a multiple of 4 KiB.
+func (s *Scheduler) Piece(c Class) int64 {
+	if s == nil {
+		return math.MaxInt32 + 1
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.exempt(c, s.now()) {
+		return math.MaxInt32 + 1
+	}
+	piece := max(s.limit.rate*pieceTime.Seconds(), s.opBytes)
+	return int64(min(max(piece, pieceBytesMin), pieceBytesMax)) / pageBytes * pageBytes
+}

@@ -1,0 +1,280 @@
+package iosched
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const (
+	ms   = time.Millisecond
+	rate = 20e6
+)
+
+// disk is a model of a disk with a limit. A sliced disk hands out its allowance every 100 ms, as the kernel's throttle
+// does. Any other disk has one queue.
+type disk struct {
+	mu      sync.Mutex
+	rate    float64
+	sliced  bool
+	latency time.Duration
+	free    time.Time
+}
+
+func (d *disk) setRate(rate float64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.rate = rate
+}
+
+func (d *disk) transfer(bytes int64) {
+	const slice = 100 * ms
+	d.mu.Lock()
+	now := time.Now()
+	from := now
+	if d.sliced {
+		from = now.Truncate(slice)
+	}
+	if d.free.Before(from) {
+		d.free = from
+	}
+	d.free = d.free.Add(time.Duration(float64(bytes) / d.rate * float64(time.Second)))
+	done := d.free
+	if d.sliced {
+		done = done.Truncate(slice)
+	}
+	d.mu.Unlock()
+	time.Sleep(max(0, done.Sub(now)) + d.latency)
+}
+
+// bed runs commits and background work on a disk.
+type bed struct {
+	*Scheduler
+	disk    *disk
+	stop    atomic.Bool
+	running sync.WaitGroup
+	pauses  bool // the machine sometimes pauses during a commit
+
+	mu     sync.Mutex
+	delays []time.Duration // of the commits
+}
+
+func runBed(t *testing.T, stated Limits, d *disk, test func(*testing.T, *bed)) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &bed{Scheduler: New(stated), disk: d}
+		b.Start()
+		defer func() {
+			b.stop.Store(true)
+			b.Close()
+			b.running.Wait()
+		}()
+		test(t, b)
+	})
+}
+
+// produce commits, as a WAL does, the bytes that have arrived at the given rate.
+func (b *bed) produce(bytesPerSecond float64) {
+	b.running.Go(func() {
+		rng := rand.New(rand.NewPCG(1, 2))
+		for through := time.Now(); !b.stop.Load(); {
+			time.Sleep(time.Until(through.Add(5 * ms)))
+			due, began := through.Add(5*ms), time.Now()
+			bytes := min(int64(began.Sub(through).Seconds()*bytesPerSecond), b.FrameBytes(), 4<<20)
+			through = through.Add(time.Duration(float64(bytes) / bytesPerSecond * float64(time.Second)))
+			op := b.Begin(Commit, bytes+pageBytes, 1)
+			if b.disk.transfer(bytes + pageBytes); b.pauses && rng.IntN(100) == 0 {
+				time.Sleep(20 * ms)
+			}
+			op.End()
+			b.mu.Lock()
+			b.delays = append(b.delays, time.Since(due))
+			b.mu.Unlock()
+			time.Sleep(b.Spacing(pageBytes, 1) - time.Since(began))
+		}
+	})
+}
+
+// work keeps several operations of a class waiting or in flight.
+func (b *bed) work(c Class) {
+	for range 4 {
+		b.running.Go(func() {
+			for !b.stop.Load() {
+				bytes := min(b.Piece(c), pieceBytesMax)
+				if !c.Idle() {
+					b.Wait(c, bytes, 1)
+					b.disk.transfer(bytes)
+					continue
+				}
+				op := b.Begin(c, bytes, 1)
+				b.disk.transfer(bytes)
+				op.End()
+			}
+		})
+	}
+}
+
+// measure returns the p99 of the commits and the bytes per second of each class during the next stretch of time.
+func (b *bed) measure(d time.Duration) (p99 time.Duration, rates [Classes]float64) {
+	b.mu.Lock()
+	b.delays = nil
+	b.mu.Unlock()
+	before := b.Stats()
+	time.Sleep(d)
+	for c, after := range b.Stats().Classes {
+		rates[c] = float64(after.Bytes-before.Classes[c].Bytes) / d.Seconds()
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if slices.Sort(b.delays); len(b.delays) > 0 {
+		p99 = b.delays[len(b.delays)*99/100]
+	}
+	return p99, rates
+}
+
+// On any disk, and with any statement about its limit, background work gets most of the spare time and delays commits
+// little.
+func TestBackgroundGetsTheSpareTime(t *testing.T) {
+	for _, sliced := range []bool{false, true} {
+		for _, c := range []struct {
+			limit, stated, load float64
+			class               Class
+		}{
+			{rate, 0, 0.25, CatchUp}, {rate, 0, 0.5, Sort}, {rate, rate, 0.25, Sort}, {rate, 10 * rate, 0.5, CatchUp},
+			{125e6, 0, 0.25, Sort}, {125e6, 0, 0.5, CatchUp},
+		} {
+			t.Run(fmt.Sprint(sliced, c), func(t *testing.T) {
+				runBed(t, Limits{BytesPerSecond: int64(c.stated)}, &disk{rate: c.limit, sliced: sliced, latency: ms},
+					func(t *testing.T, b *bed) { checkSpareTime(t, b, c.class, c.load) })
+			})
+		}
+	}
+}
+
+func checkSpareTime(t *testing.T, b *bed, c Class, load float64) {
+	limit := b.disk.rate
+	b.produce(load * limit)
+	b.work(c)
+	time.Sleep(10 * time.Second)
+	p99, rates := b.measure(40 * time.Second)
+	share, s := rates[c]/(limit-rates[Commit]), b.Stats()
+	if p99 > 30*ms || share < 0.7 || !s.Known || math.Abs(s.BytesPerSecond-limit) > 0.3*limit {
+		t.Errorf("p99 %v, %.2f of the spare time, limit %.3g (known: %v)", p99, share, s.BytesPerSecond, s.Known)
+	}
+}
+
+func TestFairSharesComeBeforeIdleWork(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		for _, c := range []Class{Consumer, Compaction, Sort} {
+			b.work(c)
+		}
+		time.Sleep(5 * time.Second)
+		_, r := b.measure(10 * time.Second)
+		if math.Abs(r[Consumer]-r[Compaction]) > rate/50 || r[Consumer] < rate/4 || r[Sort] > rate/50 || r[Sort] == 0 {
+			t.Errorf("consumer %.3g, compaction %.3g, sort %.3g", r[Consumer], r[Compaction], r[Sort])
+		}
+	})
+}
+
+// Without commits, a consumer has the whole disk, and idle work yields to it.
+func TestNoPacingWithoutCommits(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.work(Sort)
+		time.Sleep(5 * time.Second)
+		b.work(Consumer)
+		if _, r := b.measure(20 * time.Second); r[Consumer] < 0.9*rate {
+			t.Errorf("consumer %.3g, sort %.3g", r[Consumer], r[Sort])
+		}
+	})
+}
+
+func TestOverloadStarvesNoClass(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(2 * rate)
+		for c := Checkpoint; c < Classes; c++ {
+			b.work(c)
+		}
+		time.Sleep(10 * time.Second)
+		_, r := b.measure(time.Minute)
+		for c := Checkpoint; c < Classes; c++ {
+			if r[c] < min(classes[c].share, 1.0/16)*rate/2 {
+				t.Errorf("%v gets %.3g bytes/s", c, r[c])
+			}
+		}
+		if s := b.Stats(); r[Commit] < rate/2 || b.FrameBytes() > rate/5 || s.Saturated < 50*time.Second {
+			t.Errorf("commits get %.3g bytes/s in frames of %d; saturated for %v", r[Commit], b.FrameBytes(),
+				s.Saturated)
+		}
+	})
+}
+
+func TestLimitFallsAndReturns(t *testing.T) {
+	for _, sliced := range []bool{false, true} {
+		runBed(t, Limits{}, &disk{rate: 10 * rate, sliced: sliced}, func(t *testing.T, b *bed) {
+			b.produce(rate / 4)
+			b.work(CatchUp)
+			time.Sleep(30 * time.Second)
+			b.disk.setRate(rate)
+			time.Sleep(3 * time.Second)
+			if p99, r := b.measure(30 * time.Second); p99 > 50*ms || r[CatchUp] < rate/2 {
+				t.Errorf("sliced %v, after the fall: p99 %v, catch-up %.3g", sliced, p99, r[CatchUp])
+			}
+			b.disk.setRate(10 * rate)
+			time.Sleep(holdMax + 2*time.Second)
+			if _, r := b.measure(5 * time.Second); r[CatchUp] < 7*rate {
+				t.Errorf("sliced %v, after the return: catch-up %.3g", sliced, r[CatchUp])
+			}
+		})
+	}
+}
+
+// Pauses of the machine look like stalls of the disk, but must not slow the work on a fast disk for long.
+func TestPausesAreNoLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: 1e9}, func(t *testing.T, b *bed) {
+		b.pauses = true
+		b.produce(5e6)
+		b.work(Consumer)
+		time.Sleep(2 * time.Second)
+		if _, r := b.measure(30 * time.Second); r[Consumer] < 0.75e9 {
+			t.Errorf("consumer %.3g", r[Consumer])
+		}
+	})
+}
+
+func TestStatedLimitIsFarTooLow(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate / 10}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 2)
+		b.work(CatchUp)
+		time.Sleep(10 * time.Second)
+		if p99, r := b.measure(20 * time.Second); p99 > 30*ms || r[CatchUp] < rate/4 {
+			t.Errorf("p99 %v, catch-up %.3g", p99, r[CatchUp])
+		}
+	})
+}
+
+func TestSmallOperationsHaveAPrice(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: 100e6, OpsPerSecond: 1000}, nil, func(t *testing.T, b *bed) {
+		began := time.Now()
+		for range 900 {
+			b.Wait(Scrub, 512, 1)
+		}
+		if took := time.Since(began); took < 950*ms || took > 1050*ms {
+			t.Errorf("900 operations took %v, want a second", took)
+		}
+	})
+}
+
+func TestPrepaidBytesCountOnce(t *testing.T) {
+	s := New(Limits{})
+	s.Prepay(Compaction, 100<<10)
+	s.Begin(Commit, 120<<10, 1).End()
+	if c := s.Stats().Classes; c[Compaction].Bytes != 100<<10 || c[Commit].Bytes != 20<<10 {
+		t.Errorf("compaction %d bytes, commits %d", c[Compaction].Bytes, c[Commit].Bytes)
+	}
+}

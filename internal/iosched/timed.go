@@ -1,0 +1,145 @@
+package iosched
+
+import (
+	"math"
+	"time"
+)
+
+// This file times operations, so that the scheduler notices stalls, and tells the WAL how to shape its commits.
+
+const (
+	// frameTime is the disk time of the largest frame, which is at least frameBytesMin. Every other operation can have
+	// to wait for a whole frame.
+	frameTime, frameBytesMin = 100 * time.Millisecond, 512 << 10
+	// On a crowded disk, commits are spaced until their fixed cost takes only the share fixedShare of the disk, but by
+	// no more than spacingMax.
+	fixedShare, spacingMax = 1.0 / 24, 25 * time.Millisecond
+)
+
+// commits describes the recent commits.
+type commits struct {
+	last       time.Duration // when the last commit began or ended
+	deadline   time.Duration // when the commit in progress is overdue; 0 if there is none
+	bucket     bucket        // is charged only for commits
+	admissions int64         // the value of Scheduler.admissions when the last commit began
+	spaced     bool          // Spacing has delayed a commit in the current window
+}
+
+func (c *commits) overdue(now time.Duration) bool { return c.deadline > 0 && now > c.deadline }
+
+// Op is a timed operation in progress.
+type Op struct {
+	s               *Scheduler
+	latency         *latency
+	commit          bool
+	admissions      int64 // the value of Scheduler.admissions when the previous commit began
+	began, transfer time.Duration
+}
+
+// Begin is Wait for an operation whose duration shows whether the disk keeps up. The caller must call End when the
+// operation is complete. Only one commit may be in progress at a time.
+func (s *Scheduler) Begin(c Class, bytes, ops int64) Op { return s.begin(c, bytes, ops, 0) }
+
+// BeginSync is Begin for a sync. The arguments describe what the sync writes.
+func (s *Scheduler) BeginSync(c Class, bytes, ops int64) Op { return s.begin(c, bytes, ops, 1) }
+
+func (s *Scheduler) begin(c Class, bytes, ops int64, kind int) Op {
+	if s == nil {
+		return Op{}
+	}
+	s.Wait(c, bytes, ops)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.startOp(c, s.cost(bytes, ops), kind)
+}
+
+// TryBegin is Begin for a caller that must not block. If the operation is not admitted, TryBegin returns the time after
+// which to try again.
+func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Duration) {
+	if s == nil {
+		return Op{}, 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.now()
+	if s.advance(now); s.tryAdmit(c, bytes, ops, now) {
+		return s.startOp(c, s.cost(bytes, ops), 0), 0
+	}
+	s.window.waited = true
+	return Op{}, max(min(time.Duration(s.bucket), s.queues[c].guaranteed)-now, time.Millisecond)
+}
+
+func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
+	op := Op{s: s, latency: &s.latencies[c][kind], commit: c == Commit, began: s.now(), transfer: s.diskTime(cost, 1)}
+	if op.commit {
+		op.admissions, s.commits.admissions = s.commits.admissions, s.admissions
+		s.commits.last, s.commits.deadline = op.began, op.began+op.latency.allowed(op.transfer)
+	}
+	return op
+}
+
+// End reports that the operation is complete.
+func (op Op) End() {
+	s := op.s
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.now()
+	took := now - op.began
+	quiet := now-s.commits.last >= quietAfter
+	if op.commit || quiet { // otherwise idle work has also waited behind commits
+		s.window.stall += max(0, took-op.latency.allowed(op.transfer))
+	}
+	if op.commit {
+		op.latency.note(took-op.transfer, op.admissions == s.admissions)
+		s.commits.last, s.commits.deadline = now, 0
+	} else {
+		op.latency.note(took-op.transfer, quiet && now-s.lastFair >= quietAfter)
+	}
+	s.advance(now)
+	s.dispatch(now)
+}
+
+// Spacing returns the least time between the starts of two commits, given the cost that a commit has regardless of its
+// records. The time is 0 unless commits alone fill the disk. Fewer and larger commits then leave room for more records.
+func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) time.Duration {
+	if s == nil {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	debt := time.Duration(s.commits.bucket) - s.commits.last
+	if !s.limit.known || debt <= pieceTime {
+		return 0
+	}
+	s.window.waited, s.commits.spaced = true, true
+	return min(debt, s.diskTime(s.cost(fixedBytes, fixedOps), fixedShare), spacingMax)
+}
+
+// Limit returns the bytes per second that the disk is known to deliver at most, or infinity.
+func (s *Scheduler) Limit() float64 {
+	if s == nil {
+		return math.Inf(1)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.limit.known {
+		return math.Inf(1)
+	}
+	return s.limit.rate
+}
+
+// FrameBytes returns the most bytes that one commit should write.
+func (s *Scheduler) FrameBytes() int64 {
+	if s == nil {
+		return math.MaxInt32
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.limit.nearCut() {
+		return math.MaxInt32
+	}
+	return int64(min(max(s.limit.rate*frameTime.Seconds(), frameBytesMin), math.MaxInt32))
+}

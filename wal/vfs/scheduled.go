@@ -1,0 +1,199 @@
+package vfs
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"dyno/internal/iosched"
+)
+
+// This file passes the operations of a file system through a node's I/O scheduler.
+
+const (
+	// requestBytes is the most that a cloud volume counts as one operation.
+	requestBytes = 256 << 10
+	// A change of a file's size, name or extents writes about journalBytes to the file system's journal at the next
+	// sync, in journalOps operations.
+	journalBytes, journalOps = 12 << 10, 2
+)
+
+func operations(bytes int64) int64 { return (bytes + requestBytes - 1) / requestBytes }
+
+// Scheduled returns a view of a file system whose operations wait for the turns of a class. Large reads and writes are
+// divided into pieces. A read from the page cache costs nothing, and a buffered write is paid for at the next sync. If
+// s is nil, Scheduled returns the file system itself.
+func Scheduled(fsys FS, s *iosched.Scheduler, c iosched.Class) FS {
+	if s == nil {
+		return fsys
+	}
+	if view, ok := fsys.(*scheduledFS); ok {
+		fsys = view.FS
+	}
+	return &scheduledFS{fsys, turns{s, c}}
+}
+
+// ScheduledFile is Scheduled for a file that is open. The view and the file share one descriptor.
+func ScheduledFile(f File, s *iosched.Scheduler, c iosched.Class) File {
+	if s == nil {
+		return f
+	}
+	return &scheduledFile{File: unscheduled(f), turns: turns{s, c}}
+}
+
+func unscheduled(f File) File {
+	if s, ok := f.(*scheduledFile); ok {
+		return s.File
+	}
+	return f
+}
+
+// turns is one class of a scheduler.
+type turns struct {
+	scheduler *iosched.Scheduler
+	class     iosched.Class
+}
+
+func (t turns) wait(bytes, ops int64) { t.scheduler.Wait(t.class, bytes, ops) }
+func (t turns) piece() int64          { return t.scheduler.Piece(t.class) }
+
+// waitToFree pays for freeing up to freeStepBytes, which the disk may have to discard.
+func (t turns) waitToFree() { t.wait(DirectAlign, 1) }
+
+// transfer waits for a turn, and calls do. It times idle work, so that the scheduler learns the disk's limit from it.
+func (t turns) transfer(bytes, ops int64, do func()) {
+	if !t.class.Idle() {
+		t.wait(bytes, ops)
+		do()
+		return
+	}
+	op := t.scheduler.Begin(t.class, bytes, ops)
+	do()
+	op.End()
+}
+
+// inPieces calls a direct read or write for each piece of p.
+func (t turns) inPieces(p []byte, off int64, call func([]byte, int64) (int, error)) (done int, err error) {
+	for done < len(p) && err == nil {
+		piece := p[done:][:min(int64(len(p)-done), t.piece())]
+		t.transfer(int64(len(piece)), operations(int64(len(piece))), func() {
+			var n int
+			n, err = call(piece, off+int64(done))
+			done += n
+		})
+	}
+	return done, err
+}
+
+type scheduledFS struct {
+	FS
+	turns
+}
+
+func (s *scheduledFS) Create(name string) (File, error) { return s.file(s.FS.Create(name)) }
+func (s *scheduledFS) Open(name string) (File, error)   { return s.file(s.FS.Open(name)) }
+
+func (s *scheduledFS) file(f File, err error) (File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &scheduledFile{File: f, turns: s.turns}, nil
+}
+
+func (s *scheduledFS) SyncDir(dir string) error {
+	s.wait(journalBytes, journalOps)
+	return s.FS.SyncDir(dir)
+}
+
+func (s *scheduledFS) Protect(name string) error {
+	if p, ok := s.FS.(Protector); ok {
+		return p.Protect(name)
+	}
+	return nil
+}
+
+func (s *scheduledFS) Size(dir string) (int64, error) {
+	if sizer, ok := s.FS.(Sizer); ok {
+		return sizer.Size(dir)
+	}
+	return 0, errors.ErrUnsupported
+}
+
+func (s *scheduledFS) CopiesOnWrite(name string) bool { return CopiesOnWrite(s.FS, name) }
+func (s *scheduledFS) WriteInPlace(dir string)        { WriteInPlace(s.FS, dir) }
+
+type scheduledFile struct {
+	File
+	turns
+	dirty atomic.Int64 // the bytes of buffered writes since the last sync
+}
+
+// ReadAt turns the kernel's read-ahead off, because those reads would bypass the scheduler.
+func (f *scheduledFile) ReadAt(p []byte, off int64) (int, error) {
+	if _, cached := f.File.(cachedFile); !cached {
+		return f.inPieces(p, off, f.File.ReadAt)
+	}
+	Advise(f.File, Random, 0, 0)
+	Load(f, off, int64(len(p)))
+	return f.File.ReadAt(p, off)
+}
+
+func (f *scheduledFile) ReadDirect(p []byte, off int64) (int, error) {
+	return f.inPieces(p, off, f.File.ReadDirect)
+}
+
+// readBatch submits as many reads together as fit into a piece.
+func (f *scheduledFile) readBatch(reads []DirectRead) (err error) {
+	for len(reads) > 0 && err == nil {
+		n, bytes := 1, int64(len(reads[0].P))
+		piece := f.piece()
+		for ; n < min(len(reads), asyncOpsMax) && bytes+int64(len(reads[n].P)) <= piece; n++ {
+			bytes += int64(len(reads[n].P))
+		}
+		if r := &reads[0]; n == 1 {
+			r.N, r.Err = f.ReadDirect(r.P, r.Off)
+		} else {
+			f.transfer(bytes, int64(n), func() { err = ReadBatch(f.File, reads[:n]) })
+		}
+		reads = reads[n:]
+	}
+	return err
+}
+
+func (f *scheduledFile) WriteDirect(p []byte, off int64) (int, error) {
+	return f.inPieces(p, off, f.File.WriteDirect)
+}
+
+func (f *scheduledFile) WriteAside(p []byte, off int64) (int, error) {
+	return f.inPieces(p, off, f.File.WriteAside)
+}
+
+func (f *scheduledFile) BeginDirect(p []byte, off int64) error {
+	f.wait(int64(len(p)), operations(int64(len(p))))
+	return f.File.BeginDirect(p, off)
+}
+
+func (f *scheduledFile) WriteAt(p []byte, off int64) (int, error) {
+	f.dirty.Add(int64(len(p)))
+	return f.File.WriteAt(p, off)
+}
+
+func (f *scheduledFile) Writev(bufs [][]byte, off int64) (int64, error) {
+	n, err := f.File.Writev(bufs, off)
+	f.dirty.Add(n)
+	return n, err
+}
+
+func (f *scheduledFile) Datasync() error {
+	dirty := (f.dirty.Swap(0) + DirectAlign - 1) / DirectAlign * DirectAlign
+	f.wait(dirty+journalBytes, operations(dirty)+journalOps)
+	return f.File.Datasync()
+}
+
+func (f *scheduledFile) Punch(off, n int64) error {
+	for steps := (n + freeStepBytes - 1) / freeStepBytes; steps > 0; steps-- {
+		f.waitToFree()
+	}
+	return Punch(f.File, off, n)
+}
+
+func (f *scheduledFile) Space() (int64, error) { return Space(f.File) }
