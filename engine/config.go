@@ -59,6 +59,7 @@ type Config struct {
 	Timeouts Timeouts
 	Gossip   GossipConfig
 	WAL      WALConfig
+	Disk     DiskConfig
 	Limits   Limits
 	Scrub    ScrubConfig
 	// Broker holds Kafka broker configs by name, such as num.partitions. Dynamic configs override these values.
@@ -149,13 +150,22 @@ type WALConfig struct {
 	// TailBytes is the size of the in-memory cache of the newest WAL entries. The default is an eighth of
 	// Limits.MemoryBytes, and at most 128 MiB.
 	TailBytes int64
-	// SharedBatchBytes is a threshold for a partition's mean batch size; the default is 12 KiB. At or above it, batches
-	// stay in the WAL segment where they were written. Below it, they are copied to the partition's own files.
-	// Adjacent batches of at least 2 KiB count as one batch.
+	// SharedBatchBytes is a threshold for the mean batch size in a shared segment; the default is 12 KiB. A segment
+	// with smaller batches is sorted by partition in idle time. Adjacent batches of a partition count as one batch. A
+	// value of at least SegmentBytes disables shared segments, so that every batch is copied to its partition's files.
 	SharedBatchBytes int64
+	// SortAfter is how long a segment must have been out of the WAL before it is sorted; the default is 5 min.
+	SortAfter time.Duration
 	// Salvage lets a single node start with a damaged WAL, although nothing can repair the damaged batches. By default
 	// it refuses, so that the operator can restore a copy first. A node that has peers always salvages its WAL.
 	Salvage bool
+}
+
+// DiskConfig states the limits of the node's disk, for reads and writes together. The node learns the limits that are
+// not stated.
+type DiskConfig struct {
+	BytesPerSecond int64
+	OpsPerSecond   int64
 }
 
 // GossipConfig sets how often nodes probe each other, and thus how soon they detect a failure; see package gossip.
@@ -196,6 +206,8 @@ func (c *Config) setDefaults() {
 	c.WAL.SegmentBytes = cmp.Or(c.WAL.SegmentBytes, segmentBytesDefault)
 	c.WAL.BudgetBytes = cmp.Or(c.WAL.BudgetBytes, budgetBytesDefault)
 	c.WAL.SpareSegments = cmp.Or(c.WAL.SpareSegments, 2)
+	c.WAL.SharedBatchBytes = cmp.Or(c.WAL.SharedBatchBytes, sharedBatchBytesDefault)
+	c.WAL.SortAfter = cmp.Or(c.WAL.SortAfter, 5*time.Minute)
 	c.WAL.MoveEvery = cmp.Or(c.WAL.MoveEvery, 100*time.Millisecond)
 	c.Limits.MemoryBytes = cmp.Or(c.Limits.MemoryBytes, debug.SetMemoryLimit(-1))
 	memory := c.memory()
@@ -256,7 +268,8 @@ func (c *Config) validate() error {
 		{"WAL tail bytes", c.WAL.TailBytes}, {"memory bytes", c.Limits.MemoryBytes},
 		{"gossip probe interval", int64(c.Gossip.ProbeInterval)},
 		{"gossip news interval", int64(c.Gossip.NewsInterval)},
-		{"WAL shared batch bytes", c.WAL.SharedBatchBytes},
+		{"WAL shared batch bytes", c.WAL.SharedBatchBytes}, {"time before sorting", int64(c.WAL.SortAfter)},
+		{"disk bytes per second", c.Disk.BytesPerSecond}, {"disk operations per second", c.Disk.OpsPerSecond},
 		{"WAL move interval", int64(c.WAL.MoveEvery)}, {"request bytes", int64(c.Limits.RequestBytesMax)},
 		{"connections", int64(c.Limits.ConnectionsMax)}, {"retention interval", int64(c.Limits.RetentionEvery)},
 		{"time for erasing", int64(c.Limits.EraseWithin)},

@@ -20,7 +20,7 @@ const (
 func (c *Config) saturate() {
 	for _, d := range []*time.Duration{
 		&c.Gossip.ProbeInterval, &c.Gossip.NewsInterval, &c.Limits.RetentionEvery, &c.Scrub.Every,
-		&c.Limits.EraseWithin,
+		&c.Limits.EraseWithin, &c.WAL.SortAfter,
 	} {
 		if *d > 0 {
 			*d = min(max(*d, intervalMin), intervalMax)
@@ -28,6 +28,7 @@ func (c *Config) saturate() {
 	}
 	for _, n := range []*int64{
 		&c.WAL.BudgetBytes, &c.WAL.TailBytes, &c.Limits.CatchUpBytesPerSecond, &c.Scrub.BytesPerSecond,
+		&c.Disk.BytesPerSecond, &c.Disk.OpsPerSecond,
 	} {
 		*n = min(*n, bytesMax)
 	}

@@ -137,6 +137,7 @@ func TestDiskFullForSegments(t *testing.T) {
 		return vfs.Fault{}
 	}, nil))
 	b.topic("t", 1)
+	until(t, "the spare segments are ready", func() bool { return !strings.Contains(b.mem.Tree(), ".tmp") })
 	full.Store(true)
 	want := b.fill("t", 0, 500) // the client retries rejected batches
 	b.wantValues("t", 0, 0, want...)

@@ -131,7 +131,7 @@ func TestLoseObserver(t *testing.T) {
 // it serves again once the files are restored.
 func TestLoseWithDamage(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, smallLog)
+	c := newTestCluster(t, 3, smallLog, copying) // so that the partition's files are all that must be restored
 	until(t, "the cluster reaches the newest level", func() bool {
 		return c.nodes[0].meta.Image().Level() == metadata.LevelNewest
 	})

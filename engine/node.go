@@ -28,6 +28,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/variants"
 	"dyno/internal/access"
+	"dyno/internal/iosched"
 	"dyno/internal/problem"
 	"dyno/wal"
 )
@@ -57,6 +58,7 @@ type Node struct {
 	admin        *adminhttp.Server
 	log          *wal.Log
 	logDamage    error // why the WAL could not be opened
+	disk         *iosched.Scheduler
 	storage      *hosting.Storage
 	raft         *multiraft.Manager
 	variant      *variants.Produce // nil unless the node runs an experiment
@@ -93,6 +95,7 @@ func (n *Node) Close() error {
 	n.close.Do(func() {
 		n.life.SetProgress("stopping")
 		n.life.SetServing(false)
+		n.disk.Close()
 		for _, f := range slices.Backward(n.closers) {
 			n.closeErr = cmp.Or(n.closeErr, f())
 		}

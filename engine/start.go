@@ -34,8 +34,10 @@ import (
 	"dyno/engine/store"
 	"dyno/engine/variants"
 	"dyno/internal/access"
+	"dyno/internal/iosched"
 	"dyno/internal/problem"
 	"dyno/wal"
+	"dyno/wal/vfs"
 )
 
 const (
@@ -95,7 +97,8 @@ func prepareNode(c Config) (*Node, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	dir, err := datadir.Open(c.FS, c.DataDir, c.ClusterID, c.NodeID)
+	disk := iosched.New(iosched.Limits(c.Disk))
+	dir, err := datadir.Open(vfs.Scheduled(c.FS, disk, iosched.Metadata), c.DataDir, c.ClusterID, c.NodeID)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +106,7 @@ func prepareNode(c Config) (*Node, error) {
 	c.Log = log
 	c.fitDisk(given, dir)
 	n := newNode(c, dir)
-	n.problems = problems
+	n.problems, n.disk = problems, disk
 	return n, nil
 }
 
@@ -131,6 +134,7 @@ func openOnce(c Config) (*Node, error) {
 		}
 	}
 	n.life.SetServing(true)
+	n.disk.Start()
 	n.logSizing()
 	n.logger.Info("serving", "cluster", n.dir.ClusterID, "kafka", n.KafkaAddr(), "admin", n.AdminAddr())
 	return n, nil
@@ -228,7 +232,7 @@ func (n *Node) listenAdmin() error {
 func (n *Node) openLog() error {
 	life, dir := n.life, path.Join(n.dir.Home(), datadir.WALDir)
 	log, err := wal.Open(wal.Options{
-		FS: logDisk(&n.cfg), Dir: dir,
+		FS: logDisk(&n.cfg), Dir: dir, Scheduler: n.disk,
 		SegmentBytes: n.cfg.WAL.SegmentBytes, SpareSegments: n.cfg.WAL.SpareSegments, Space: n.cfg.WAL.Space,
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
@@ -250,7 +254,7 @@ func (n *Node) openLog() error {
 	})
 	n.storage = &hosting.Storage{
 		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir), Cache: store.NewCache(0),
-		Logger: n.logger,
+		Logger: n.logger, Scheduler: n.disk,
 	}
 	n.storage.FileBytesMax = fileBytesMax(n.cfg.FS, n.storage.Dir)
 	n.storage.Shared, err = store.NewShared(log, n.storage.FS, n.storage.Dir)
@@ -428,6 +432,7 @@ func (n *Node) startLoops() error {
 	}
 	n.startRetention()
 	n.startOffloader()
+	n.startSorter()
 	n.startCleaner()
 	n.startEraser()
 	n.startProducerWatch()

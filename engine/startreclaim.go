@@ -20,6 +20,7 @@ import (
 	"dyno/engine/metadata"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/engine/store"
 )
 
 const (
@@ -32,6 +33,10 @@ const (
 	lowSpaceSegments = 16
 	// settleTime is how long a shared segment's live bytes must be unchanged before its unused ranges are freed.
 	settleTime = 3 * time.Second
+	// sharedBatchBytesDefault is just below the Java client's default batch size of 16 KiB.
+	sharedBatchBytesDefault = 12 << 10
+	// sortInterval is how often the node looks for segments to sort, unless they are due sooner.
+	sortInterval = 2 * time.Second
 	// reserveDivisor divides the WAL segment size to give the size of reclaim.Reserve.
 	reserveDivisor = 4
 )
@@ -94,7 +99,8 @@ func (n *Node) startCleaner() {
 	meta, dir, segmentBytes, keyBytesMax := n.meta, n.dir, n.cfg.WAL.SegmentBytes, n.cfg.memory().keys
 	log, budget, every := n.log, n.cfg.WAL.BudgetBytes, min(cleanInterval, n.cfg.Limits.RetentionEvery)
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
-		Sweeper: n.sweeper, Every: every, StepBytes: min(partition.CompactedFileBytes, segmentBytes/2),
+		Scheduler: n.disk,
+		Sweeper:   n.sweeper, Every: every, StepBytes: min(partition.CompactedFileBytes, segmentBytes/2),
 		WALGrowth: func() int64 { return max(0, budget-log.Size()) },
 		SpareBytes: func() int64 {
 			if log.Full() { // the rest is for the offloader and for essential groups
@@ -204,19 +210,38 @@ func (n *Node) startOffloader() {
 	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, lowSpaceSegments) }
 	n.sweeper = &reclaim.Sweeper{Replicas: n.replicas, Logger: n.logger, WAL: n.log, LowOnSpace: lowOnSpace,
 		Reserve: n.retention.Reserve}
+	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
 		CompactMetadata: n.meta.Compact, Reserve: n.retention.Reserve, ImageBytesMax: n.cfg.memory().image,
 
-		Shared: n.storage.Shared, SharedBatchBytes: n.cfg.WAL.SharedBatchBytes,
-		MayShare:   func() bool { return node.meta.Image().Level() >= metadata.LevelShared },
+		Shared:     n.storage.Shared,
+		MayShare:   func() bool { return shares && node.meta.Image().Level() >= metadata.LevelShared },
 		LowOnSpace: lowOnSpace, Sweeper: n.sweeper,
 		Workers: reclaimWorkers, StagedMax: stagedMax(),
 	})
+	n.storage.Shared.Sorting = &store.Sorting{
+		Allowed:    func() bool { return node.meta.Image().Level() >= metadata.LevelSorted },
+		LowOnSpace: lowOnSpace, After: n.cfg.WAL.SortAfter, RunBytes: n.cfg.WAL.SharedBatchBytes,
+		BufferBytes: n.offloader.ImageBytesMax,
+	}
 	n.offloadLoop = reclaim.StartLoop(n.offloader, reclaim.LoopConfig{
 		Node: node, Every: n.cfg.WAL.MoveEvery, Wake: n.wake.offloader, Logger: n.logger,
 	})
 	n.onClose(n.offloadLoop.Close)
+}
+
+// startSorter starts the goroutine that sorts shared segments by partition.
+func (n *Node) startSorter() {
+	shared, logger := n.storage.Shared, n.logger
+	n.onClose(lifecycle.Every(min(sortInterval, n.cfg.WAL.SortAfter), func(ctx context.Context) {
+		for more := true; more; {
+			var err error
+			if more, err = shared.Sort(ctx); err != nil && !hosting.IsDiskFull(err) {
+				logger.Warn("could not sort a shared segment; its records stay where they are", "err", err)
+			}
+		}
+	}).Close)
 }
 
 // reclaimNode implements reclaim.Node.

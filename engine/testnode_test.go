@@ -69,8 +69,11 @@ func testLog() WALConfig {
 func smallLog(c *Config) {
 	c.WAL = WALConfig{SegmentBytes: 64 << 10, BudgetBytes: 128 << 10, SpareSegments: 1, MoveEvery: time.Millisecond,
 		TailBytes: 32 << 10}
-	c.WAL.SharedBatchBytes = 4000 // most tests then have both shared and copied batches
+	c.WAL.SharedBatchBytes, c.WAL.SortAfter = 4000, 50*time.Millisecond // most tests then have sorted segments too
 }
+
+// copying disables shared segments, so that every batch is copied to its partition's files.
+func copying(c *Config) { c.WAL.SharedBatchBytes = 1 << 30 }
 
 // faulty injects the faults of plan into the node's disk. It stores the wrapper in *at if at is not nil.
 func faulty(plan vfs.Plan, at **vfs.Faulty) func(*Config) {

@@ -3,6 +3,7 @@ package wal
 import (
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
 
@@ -126,6 +127,9 @@ type Options struct {
 	// DropHeads is called. Default: 0; maximum: 255. HeadsBytesMax bounds the cache's size. Default: 128 MiB.
 	HeadBytes     int
 	HeadsBytesMax int64
+	// Scheduler paces the log's background work, and all reads through a View. Default: a scheduler that paces only
+	// the zero-filling.
+	Scheduler *iosched.Scheduler
 	// Notice, if set, is called for rare events such as a stalled sync, a full disk or corruption. It must not block.
 	Notice func(Notice)
 	// Progress, if set, receives the number of bytes that Open has read so far and the total number to read. It is
@@ -136,7 +140,7 @@ type Options struct {
 	// Tests set it to one page.
 	overlapBytesMin int
 	// confirmAfter is how long the log must be idle before it writes an empty frame that confirms the previous frame as
-	// durable. Default: 2 ms. Tests use 1 ns to confirm immediately, or an hour to never confirm.
+	// durable. Default: 50 ms. Tests use 1 ns to confirm immediately, or an hour to never confirm.
 	confirmAfter time.Duration
 }
 

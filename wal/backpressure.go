@@ -1,6 +1,8 @@
 package wal
 
-import "time"
+import (
+	"time"
+)
 
 // A log exceeds its size limit if records arrive faster than the caller offloads and releases old segments. Writing and
 // offloading compete for the same disk, and the flusher wins because it issues more I/O. Above the limit, the flusher
@@ -12,7 +14,8 @@ import "time"
 //
 // The overshoot is (size - limit) divided by the limit. For a small limit, the divisor is the size of
 // overshootSegmentsMin segments instead. A pause is proportional to the size of its frame, so the pause after a small
-// frame is always short.
+// frame is always short. On a disk with a known limit, the last two rates are at most a half and a quarter of that
+// limit.
 const (
 	paceHalf             = 50e6 // write rate in bytes per second when the log is 50 % over its limit
 	paceMin              = 20e6 // lowest write rate; not 0, because the caller may be unable to free space
@@ -26,14 +29,16 @@ const (
 // limit. A limit of 0 disables throttling. Internal operations such as Release do not wait for the throttle.
 func (l *Log) SetLimit(bytes int64) { l.limit.Store(bytes) }
 
-// pauseFor returns the throttling delay after writing a frame, given the sizes of the frame and of the log.
-func pauseFor(frame, size, limit, segment int64) time.Duration {
+// pauseFor returns the throttling delay after writing a frame, given the sizes of the frame and of the log, and the
+// disk's limit in bytes per second.
+func pauseFor(frame, size, limit, segment int64, disk float64) time.Duration {
 	over := float64(size - limit)
 	if limit == 0 || over <= 0 {
 		return 0
 	}
 	room := float64(max(limit, overshootSegmentsMin*segment))
-	return time.Duration(float64(frame) / max(paceMin, paceHalf*(room-over)/over) * float64(time.Second))
+	rate := max(min(paceMin, disk/4), min(paceHalf, disk/2)*(room-over)/over)
+	return time.Duration(float64(frame) / rate * float64(time.Second))
 }
 
 // pause throttles the flusher for the frames written since the last call, if the log exceeds its size limit.
@@ -46,11 +51,16 @@ func (w *flusher) pause() {
 	if limit == 0 {
 		return
 	}
-	more := pauseFor(fresh, l.size(), limit, l.opts.SegmentBytes) // no lock: only the flusher changes l.segs
-	if more == 0 {
+	size := l.size() // no lock: only the flusher changes l.segs
+	if behind := size > limit; behind != w.behind {
+		w.behind = behind
+		l.opts.Scheduler.SetBehind(behind)
+	}
+	if !w.behind {
 		w.pauseDue = 0
 		return
 	}
+	more := pauseFor(fresh, size, limit, l.opts.SegmentBytes, l.opts.Scheduler.Limit())
 	w.pauseDue = min(w.pauseDue+more, pauseMax)
 	if w.pauseDue < pauseMin {
 		return
@@ -60,4 +70,22 @@ func (w *flusher) pause() {
 	rested := time.Since(start)
 	w.pauseDue = max(0, w.pauseDue-rested)
 	l.counters.restTime.Add(int64(rested))
+}
+
+// journalCost returns what the last sync has written besides the frames. A sync of unwritten space changes the file's
+// extents, which the file system records in its journal.
+func (w *flusher) journalCost() (bytes, ops int64) {
+	if w.journals {
+		return 12 << 10, 2
+	}
+	return 0, 0
+}
+
+// space delays the next frame if commits alone fill the disk; see iosched.Scheduler.Spacing. Each commit writes a
+// partial page, and often the journal. The argument is the time at which the last commit began.
+func (w *flusher) space(began time.Time) {
+	bytes, ops := w.journalCost()
+	if wait := w.l.opts.Scheduler.Spacing(bytes+pageBytes, ops+1) - w.idleSince.Sub(began); wait > 0 {
+		w.l.queue.pause(wait)
+	}
 }

@@ -8,19 +8,64 @@ import (
 
 // This file reads a consumer's extents through the page cache, so that further consumers need no disk. The kernel's own
 // read-ahead would mostly load the batches of other streams, so the log tells the kernel what to load.
+//
+// Small batches of many streams are interleaved, and reading each batch alone would exhaust the disk's operations. When
+// readers keep missing the same chunk of a segment, the log therefore loads the whole chunk, which then serves the
+// readers of the other streams.
 
-// prefetch starts to load the extents, unless the last extent suggests that they are in the page cache.
-func prefetch(f vfs.File, extents []Extent) {
+const (
+	chunkBytes = 1 << 20
+	// chunkMisses is the number of small reads from a chunk at which the whole chunk is loaded. A reader of one stream
+	// in a hundred stays below it.
+	chunkMisses = 16
+	// smallReadBytes is the size up to which a read costs about as much as a larger read.
+	smallReadBytes = 24 << 10
+	// chunksMax limits the entries of missedChunks.
+	chunksMax = 16 << 10
+)
+
+// missedChunks counts the small reads that went to the disk. When it is full, it forgets all chunks.
+type missedChunks struct {
+	mu     sync.Mutex
+	misses map[chunkID]int
+}
+
+type chunkID struct {
+	seq    uint64
+	number int64
+}
+
+// add counts a miss, and reports whether the chunk is to be loaded.
+func (c *missedChunks) add(id chunkID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.misses == nil || len(c.misses) >= chunksMax {
+		c.misses = map[chunkID]int{}
+	}
+	if c.misses[id]++; c.misses[id] < chunkMisses {
+		return false
+	}
+	delete(c.misses, id)
+	return true
+}
+
+// prefetch starts to load extents of a segment, unless the last extent suggests that they are in the page cache.
+func (l *Log) prefetch(f vfs.File, seq uint64, extents []Extent) {
 	if len(extents) == 0 {
 		return
 	}
-	vfs.Advise(f, vfs.Random, 0, 0)
 	if last := extents[len(extents)-1]; !vfs.Uncached(f, last.Pos+last.Bytes/2) {
 		return
 	}
+	// A load of pages that are being written could leave stale bytes in the cache.
+	sealed := seq < l.Durable().point().seq
 	for len(extents) > 0 {
 		n := countNearbyExtents(extents)
-		vfs.Advise(f, vfs.WillNeed, extents[0].Pos, extents[n-1].end()-extents[0].Pos)
+		span := Extent{extents[0].Pos, extents[n-1].end() - extents[0].Pos}
+		id := chunkID{seq, span.Pos / chunkBytes}
+		if vfs.Load(f, span.Pos, span.Bytes) && sealed && span.Bytes <= smallReadBytes && l.missed.add(id) {
+			vfs.Load(f, id.number*chunkBytes, chunkBytes)
+		}
 		extents = extents[n:]
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"syscall"
 
+	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
 
@@ -70,7 +71,7 @@ func (l *Log) SaveCatalog() error {
 		return err
 	})
 	if err == nil && len(c.segments) > 0 {
-		err = overwriteOrReplace(l.opts.FS, l.catalogPath(w.next), c.encode(l.id))
+		err = overwriteOrReplace(l.disk(iosched.Metadata), l.catalogPath(w.next), c.encode(l.id))
 	}
 	if err != nil {
 		return fmt.Errorf("wal: cannot save the catalog: %w", err)

@@ -49,7 +49,7 @@
 // allocated but was never written) also changes the file system's metadata, and the sync has to wait for that change.
 // The log therefore allocates each new file and, if time permits, fills it with zeros before writing records. The pool
 // zero-fills upcoming segments. The flusher zero-fills the rest of the current segment when nothing is queued.
-// Neither writes zeros while frames are large; see zeropolicy.go.
+// Neither writes zeros while frames are large; see zeroworth.go.
 //
 // If there is no time for zero-filling, the log writes to unwritten space. Unwritten space also reads as zeros, so
 // recovery need not distinguish it from zero-filled space.

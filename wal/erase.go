@@ -193,25 +193,18 @@ func (l *Log) eraseShared(seq uint64, r *sharedReader, live []Extent) error {
 	if err := l.punch(seq, r, live); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
-	keep, err := r.translate(live)
+	from, keep, err := r.bounds(live)
 	if err != nil {
 		return err
 	}
-	size, err := r.file.Size()
-	if err != nil {
-		return err
-	}
-	from, buf := int64(0), make([]byte, 1<<20)
-	if r.table != nil {
-		from = packTableBytes(len(r.table.extents))
-	}
-	for _, e := range append(slices.Clip(keep), Extent{Pos: size}) {
+	buf := make([]byte, 1<<20)
+	for _, e := range keep {
 		for gap := e.Pos - from; gap >= entryBytesMin && from < e.Pos; from += int64(len(buf)) {
 			b := buf[:min(int64(len(buf)), e.Pos-from)]
 			if _, err := r.file.ReadAt(b, from); err != nil {
 				return err
 			}
-			if r.table == nil && int64(len(b)) == gap && holdsNoEntry(b, newSegKey(l.id, seq), from) {
+			if r.packed == nil && int64(len(b)) == gap && holdsNoEntry(b, newSegKey(l.id, seq), from) {
 				break
 			}
 			if err := clearPages(r.file, b, from); err != nil {

@@ -333,8 +333,8 @@ func TestFormat(t *testing.T) {
 		want   error
 		text   string
 	}{
-		"newer": {func(b []byte) []byte { b[8] = 3; return b }, wal.ErrFormat,
-			"has version 3, but this program supports only versions 1 to 2"},
+		"newer": {func(b []byte) []byte { b[8] = 4; return b }, wal.ErrFormat,
+			"has version 4, but this program supports only versions 1 to 3"},
 		"foreign": {func(b []byte) []byte {
 			return []byte("something else")
 		}, wal.ErrFormat, "is not the format file of a dyno log"},

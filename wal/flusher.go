@@ -2,9 +2,11 @@ package wal
 
 import (
 	"fmt"
+	"math"
 	"runtime"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
@@ -22,10 +24,10 @@ import (
 //	        fdatasync if any submission of the frame asked for it; make the
 //	        records visible; call Done, in order
 //
-// There is no batching timer: the submissions that arrive during one sync form the next frame, so frames grow with the
-// load and with the disk's latency. When no submission has arrived for Options.confirmAfter, the flusher confirms the
+// There is no batching timer while the disk has room (see space): the submissions that arrive during one sync form the
+// next frame. When no submission has arrived for Options.confirmAfter, the flusher confirms the
 // last frame by writing an empty, unsynced frame with the durable watermark. Writing the empty frame immediately would
-// slow a synchronous client down by a tenth: a 4 KiB write would take 120 us instead of 109 us.
+// double the writes of a client that sends one record at a time.
 type flusher struct {
 	l *Log
 
@@ -61,6 +63,10 @@ type flusher struct {
 	vote  [voteBytes]byte // scratch buffer for encoding the vote of a state record
 	stall *time.Timer     // fires when a sync has taken longer than stallAfter
 
+	idleSince    time.Time // when the last submission was written
+	zerosAt      time.Time // when the next piece of zeros may be written
+	behind       bool      // the last argument of iosched.Scheduler.SetBehind
+	journals     bool      // the last sync also had to write the file system's journal
 	lastSync     SyncTime
 	frameMax     int64  // the current limit on a frame's size; see chooseFrameMax
 	meanFrame    int64  // see noteFrame
@@ -110,7 +116,7 @@ func (w *flusher) chooseFrameMax(set []*Append) {
 			backlog += a.bytes
 		}
 	}
-	w.frameMax = w.l.opts.frameLimit(backlog, w.l.size(), w.l.limit.Load())
+	w.frameMax = min(w.l.opts.frameLimit(backlog, w.l.size(), w.l.limit.Load()), w.l.opts.Scheduler.FrameBytes())
 	w.sizeArena(w.seg.size)
 }
 
@@ -118,7 +124,8 @@ func (w *flusher) chooseFrameMax(set []*Append) {
 // bottleneck, and fewer syncs leave it more time for writes. Frames stay small if the log is far above its size limit,
 // because one pause could not throttle a large frame enough.
 func (o *Options) frameLimit(backlog, size, limit int64) int64 {
-	if backlog > usualFrameBytesMax && pauseFor(o.WriteBytesMax, size, limit, o.SegmentBytes) <= pauseMax {
+	if backlog > usualFrameBytesMax &&
+		pauseFor(o.WriteBytesMax, size, limit, o.SegmentBytes, math.Inf(1)) <= pauseMax {
 		return o.WriteBytesMax
 	}
 	return min(o.WriteBytesMax, usualFrameBytesMax)
@@ -126,6 +133,7 @@ func (o *Options) frameLimit(backlog, size, limit int64) int64 {
 
 func newFlusher(l *Log) *flusher {
 	w := &flusher{l: l, frameMax: l.opts.frameLimit(0, 0, 0), page: make([]byte, 0, pageBytes)}
+	w.idleSince, w.zerosAt = time.Now(), time.Now().Add(l.opts.confirmAfter/zerosAfterDivisor)
 	w.sizeArena(l.opts.SegmentBytes)
 	w.stall = time.AfterFunc(stallAfter, func() {
 		l.opts.Notice(Notice{Kind: "sync_stall", Text: "sync is taking longer than " + stallAfter.String()})
@@ -142,8 +150,8 @@ func (w *flusher) run() {
 	var set []*Append
 	for {
 		var ok bool
-		if w.unconfirmed() || w.needsZeros() {
-			quiet.Reset(w.l.opts.confirmAfter)
+		if due := w.nextIdleStep(); !due.IsZero() {
+			quiet.Reset(time.Until(due))
 		}
 		if set, ok = w.l.queue.take(set); !ok {
 			break
@@ -152,13 +160,17 @@ func (w *flusher) run() {
 			w.idleStep()
 			continue
 		}
+		began := time.Now()
 		w.chooseFrameMax(set)
 		w.overlaps = len(set) == 1 && w.l.opts.singleLarge(set[0])
 		for _, a := range set {
 			w.add(a)
 		}
 		w.flush()
+		w.idleSince = time.Now()
+		w.zerosAt = w.idleSince.Add(w.l.opts.confirmAfter / zerosAfterDivisor)
 		w.pause()
+		w.space(began)
 		w.checkDiskSpace()
 	}
 	w.shutdown()
@@ -223,9 +235,12 @@ func (w *flusher) write(flags uint32) error {
 	}
 	f.put(w.iov[0], w.seg.segKey, w.pos)
 	end := w.pos + w.bytes
+	pages := pageCeil(end) - pageFloor(w.pos)
+	op := w.l.opts.Scheduler.Begin(iosched.Commit, pages, 1)
 	w.l.ioStarted()
 	n, err := w.writePages(end)
 	w.l.ioDone()
+	op.End()
 	if err != nil {
 		return w.l.fail("write", err)
 	}
@@ -330,9 +345,13 @@ func (w *flusher) syncSegment() error {
 	}
 	start := time.Now()
 	w.stall.Reset(stallAfter)
+	w.journals = w.intoAllocated
+	bytes, ops := w.journalCost()
+	op := w.l.opts.Scheduler.BeginSync(iosched.Commit, bytes, ops)
 	w.l.ioStarted()
 	err := w.datasync()
 	w.l.ioDone()
+	op.End()
 	w.stall.Stop()
 	if err != nil {
 		return w.l.fail("sync", err)
@@ -419,40 +438,29 @@ func (w *flusher) acknowledge() {
 	}
 }
 
-// idleStep runs when nothing is queued. The first call writes an empty frame that confirms the last frame as durable.
-// Each later call zero-fills one piece of the segment's unwritten space.
-func (w *flusher) idleStep() {
+// zerosAfterDivisor divides Options.confirmAfter to give the idle time after which the flusher writes zeros.
+const zerosAfterDivisor = 25
+
+// nextIdleStep returns when idleStep has work, or the zero time.
+func (w *flusher) nextIdleStep() (due time.Time) {
 	if w.unconfirmed() {
-		w.confirm()
-		return
+		due = w.idleSince.Add(w.l.opts.confirmAfter)
 	}
-	s := w.seg
-	if !w.needsZeros() {
-		return
+	if w.needsZeros() && (due.IsZero() || w.zerosAt.Before(due)) {
+		due = w.zerosAt
 	}
-	before := s.written
-	w.l.ioStarted()
-	err := s.fillMore(s.file, zeroPieceBytes, s.size)
-	w.l.ioDone()
-	if isNoSpace(err) {
-		s.written = s.size // stop zero-filling; the segment stays usable, but writes to it are slower
-		return
-	}
-	if err != nil {
-		_ = w.l.fail("write zeros", err)
-		return
-	}
-	w.l.counters.zeroBytes.Add(s.written - before)
-	if s.missing(s.size) == 0 {
-		w.l.counters.segmentsMade.Add(1)
-	}
-	w.l.queue.wake() // zero-fill the next piece later; new submissions take priority
+	return due
 }
 
-// needsZeros reports whether the current segment has unwritten space that should be zero-filled.
-func (w *flusher) needsZeros() bool {
-	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated &&
-		!w.l.largeFrames.Load() && w.l.Err() == nil
+// idleStep runs when nothing is queued. It writes the empty frame that confirms the last frame as durable, or
+// zero-fills one piece of the segment's unwritten space.
+func (w *flusher) idleStep() {
+	now := time.Now()
+	if w.unconfirmed() && now.Sub(w.idleSince) >= w.l.opts.confirmAfter {
+		w.confirm()
+	} else if w.needsZeros() && !now.Before(w.zerosAt) {
+		w.zerosAt = now.Add(w.zeroPiece())
+	}
 }
 
 // confirm writes an empty frame whose durable watermark covers the previous frame. Corruption of the previous frame

@@ -1,6 +1,9 @@
 package wal
 
-import "testing"
+import (
+	"math"
+	"testing"
+)
 
 // A pause has a maximum length, so a throttled log must not write frames that would need a longer pause.
 func TestFramesFitIntoOnePause(t *testing.T) {
@@ -9,7 +12,7 @@ func TestFramesFitIntoOnePause(t *testing.T) {
 	o.setDefaults()
 	for size := int64(0); size <= 3*limit; size += limit / 20 {
 		frame := o.frameLimit(backlog, size, limit)
-		if pause := pauseFor(frame, size, limit, o.SegmentBytes); pause > pauseMax {
+		if pause := pauseFor(frame, size, limit, o.SegmentBytes, math.Inf(1)); pause > pauseMax {
 			t.Errorf("a log of %d bytes writes frames of %d bytes, which need a pause of %v", size, frame, pause)
 		}
 		if size <= limit+limit/4 && frame != o.WriteBytesMax {

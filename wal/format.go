@@ -20,6 +20,7 @@ const (
 	tmpSuffix     = ".tmp"
 	formatVersion = 1 // version of a new directory
 	formatShared  = 2 // version of a directory that may have shared segments
+	formatSorted  = 3 // version of a directory that may have sorted segments
 	formatBytes   = 40
 )
 
@@ -44,9 +45,9 @@ func decodeFormat(name string, b []byte) (id logID, version uint32, err error) {
 	if len(b) < 12 || [8]byte(b[:8]) != formatMagic {
 		return id, 0, fmt.Errorf("%s is not the format file of a dyno log: %w", name, ErrFormat)
 	}
-	if version = binary.LittleEndian.Uint32(b[8:]); version < formatVersion || version > formatShared {
+	if version = binary.LittleEndian.Uint32(b[8:]); version < formatVersion || version > formatSorted {
 		return id, 0, fmt.Errorf("%s has version %d, but this program supports only versions %d to %d: %w",
-			name, version, formatVersion, formatShared, ErrFormat)
+			name, version, formatVersion, formatSorted, ErrFormat)
 	}
 	if len(b) != formatBytes || binary.LittleEndian.Uint32(b[36:]) != sum(b[:36]) {
 		return id, 0, &DamageError{File: name, Reason: "checksum of the format file does not match"}
@@ -129,4 +130,19 @@ func parseHex(s string, ok bool) (uint64, bool) {
 	}
 	n, err := strconv.ParseUint(s, 16, 64)
 	return n, err == nil && n > 0
+}
+
+// raiseFormat durably raises the version of the directory, unless it is high enough. The caller holds l.reclaim.
+func (l *Log) raiseFormat(version uint32) error {
+	if l.version >= version {
+		return nil
+	}
+	if l.opts.ReadOnly {
+		return ErrReadOnly
+	}
+	err := writeFormat(l.opts.FS, l.opts.Dir, l.id, version)
+	if err == nil {
+		l.version = version
+	}
+	return err
 }

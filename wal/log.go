@@ -21,6 +21,7 @@ type Log struct {
 
 	version uint32 // format version of the directory; after Open, the reclaim mutex guards it
 	shared  sharedSet
+	missed  missedChunks
 
 	queue       *queue
 	pool        *pool
@@ -38,7 +39,6 @@ type Log struct {
 
 	opened  time.Time
 	ioSince atomic.Int64 // start of the current write or sync, in ns since the log was opened; 0 if idle
-	ioTime  atomic.Int64 // total duration of completed writes and syncs, in ns
 
 	closeOnce sync.Once
 	closeErr  error
@@ -50,6 +50,7 @@ type Log struct {
 
 	// trimming keeps repairs away from a file that Punch or Pack is changing. It is taken before reclaim.
 	trimming sleep.Mutex
+	packings map[uint64]*packing // by segment; guarded by trimming
 	// reclaim serializes the operations that change or replace the files of sealed segments, and guards catalogs.
 	reclaim  sleep.Mutex
 	catalogs catalogWriter
@@ -92,6 +93,7 @@ func openLog(opts Options, salvage bool) (*Log, error) {
 		failed:      make(chan struct{}),
 		opened:      time.Now(),
 		streams:     map[uint64]*stream{},
+		packings:    map[uint64]*packing{},
 	}
 	l.trimming, l.reclaim = sleep.NewMutex(), sleep.NewMutex()
 	l.pool = newPool(l)
@@ -278,10 +280,7 @@ func (l *Log) Stalled() time.Duration {
 
 // ioStarted and ioDone mark the start and the end of a write or sync.
 func (l *Log) ioStarted() { l.ioSince.Store(max(1, int64(time.Since(l.opened)))) }
-func (l *Log) ioDone() {
-	l.ioTime.Add(int64(l.Stalled()))
-	l.ioSince.Store(0)
-}
+func (l *Log) ioDone()    { l.ioSince.Store(0) }
 
 // Failed returns a channel that is closed when the log fails. Err then returns the cause.
 func (l *Log) Failed() <-chan struct{} { return l.failed }

@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 )
 
@@ -56,7 +57,7 @@ func (l *Log) loadNewest() (n newest, err error) {
 // no space for the list, the log continues without one.
 func (l *Log) saveNewest(n newest) error {
 	name := path.Join(l.opts.Dir, newestName)
-	err := overwriteOrReplace(l.opts.FS, name, n.encode(l.id))
+	err := overwriteOrReplace(l.disk(iosched.Metadata), name, n.encode(l.id))
 	if isNoSpace(err) {
 		err = errors.Join(l.opts.FS.RemoveAll(name), l.syncNames())
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
 
@@ -30,8 +31,11 @@ func (o *Options) setDefaults() {
 	o.HeadsBytesMax = cmp.Or(o.HeadsBytesMax, 128<<20)
 	o.SpareSegments = cmp.Or(o.SpareSegments, 2)
 	o.RecycleMax = cmp.Or(o.RecycleMax, 4)
-	o.confirmAfter = cmp.Or(o.confirmAfter, 2*time.Millisecond)
+	o.confirmAfter = cmp.Or(o.confirmAfter, 50*time.Millisecond)
 	o.overlapBytesMin = cmp.Or(o.overlapBytesMin, overlapBytesMin)
+	if o.Scheduler == nil {
+		o.Scheduler = iosched.New(iosched.Limits{})
+	}
 	if o.Notice == nil {
 		o.Notice = func(Notice) {}
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+
+	"dyno/internal/iosched"
 )
 
 const (
@@ -26,17 +28,34 @@ type loc struct {
 // Read returns the entries [lo, hi) of a stream. It returns at most maxBytes of Data, but always at least one entry. hi
 // may be beyond the last entry. The caller owns the returned memory. Read verifies the checksums of every record and
 // returns a *DamageError (ErrCorrupt) on a mismatch. It returns ErrCompacted if lo is below the first entry, and
-// ErrUnavailable if lo is beyond the last entry or the stream is unknown. It blocks on I/O without holding a lock.
+// ErrUnavailable if lo is beyond the last entry or the stream is unknown. It blocks on I/O without holding a lock, and
+// does not wait for the scheduler.
 func (l *Log) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
+	return l.View(iosched.Commit, 0).Read(id, lo, hi, maxBytes)
+}
+
+// Read implements Log.Read for a class.
+func (v View) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 	if lo >= hi {
 		return nil, nil
 	}
-	locs, err := l.locate(id, lo, hi, maxBytes)
+	locs, err := v.log.locate(id, lo, hi, maxBytes)
 	if err != nil {
 		return nil, err
 	}
-	defer l.unpin(locs)
-	return l.readAll(id, locs)
+	defer v.log.unpin(locs)
+	if v.class != iosched.Commit { // a commit must not wait for a whole chunk
+		v.prefetch(nil, locs)
+	}
+	return v.readAll(id, locs)
+}
+
+// prefetch starts to load the records at locs. It uses the given slice as a buffer.
+func (v View) prefetch(extents []Extent, locs []loc) {
+	for ; len(locs) > 0; locs = locs[len(extents):] {
+		extents = extentsInSegment(extents[:0], locs)
+		v.log.prefetch(v.file(locs[0].seg.file), locs[0].seg.seq, extents)
+	}
 }
 
 // ReadInto is like Read, for a caller that reads a stream sequentially. It takes the memory for the entries' Data from
@@ -53,23 +72,19 @@ func (l *Log) ReadInto(id, lo, hi uint64, maxBytes int64, alloc func(bytes int) 
 	next := lo + uint64(len(locs))
 	ahead, _ := l.locate(id, next, next+uint64(len(locs)), maxBytes) // the stream may end here
 	defer l.unpin(ahead)
-	extents := make([]Extent, 0, len(locs))
-	for _, rest := range [][]loc{locs, ahead} {
-		for ; len(rest) > 0; rest = rest[len(extents):] {
-			extents = extentsInSegment(extents[:0], rest)
-			prefetch(rest[0].seg.file, extents)
-		}
-	}
+	v, extents := l.View(iosched.Consumer, 0), make([]Extent, 0, len(locs))
+	v.prefetch(extents, locs)
+	v.prefetch(extents, ahead)
 	out := make([]Record, len(locs))
 	for i := 0; i < len(locs); {
 		extents = extentsInSegment(extents[:0], locs[i:])
-		err := readCached(locs[i].seg.file, extents, alloc, func(e Extent, data []byte) (err error) {
+		err := readCached(v.file(locs[i].seg.file), extents, alloc, func(e Extent, data []byte) (err error) {
 			out[i], err = decodeRecord(id, &locs[i], data, e.Pos)
 			i++
 			return err
 		})
 		if err != nil {
-			return l.readAll(id, locs) // finds out which record is damaged
+			return v.readAll(id, locs) // finds out which record is damaged
 		}
 	}
 	return out, nil
@@ -137,7 +152,7 @@ func (l *Log) unpin(locs []loc) {
 }
 
 // readAll reads the records at locs, combining nearby records into one read.
-func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
+func (v View) readAll(id uint64, locs []loc) ([]Record, error) {
 	out := make([]Record, 0, len(locs))
 	for singly := false; len(locs) > 0; {
 		n := countNearby(locs)
@@ -148,7 +163,7 @@ func (l *Log) readAll(id uint64, locs []loc) ([]Record, error) {
 		last := &locs[n-1].at
 		buf := make([]byte, last.pos()+headerBytes+int64(last.size)-start)
 		seg := locs[0].seg
-		if _, err := seg.file.ReadAt(buf, start); err != nil {
+		if _, err := v.file(seg.file).ReadAt(buf, start); err != nil {
 			if errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO) {
 				if singly = n > 1; singly { // find out which record cannot be read
 					continue

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
@@ -124,7 +125,7 @@ func newMovedEntry(r *Record) movedEntry {
 // move copies the entries at locs to the end of the log.
 func (l *Log) move(id uint64, locs []loc) error {
 	moves := make([]movedEntry, len(locs))
-	recs, err := l.readAll(id, locs)
+	recs, err := l.View(iosched.Checkpoint, 0).readAll(id, locs)
 	damaged := l.opts.Salvage && l.Permanent(err)
 	if err != nil && !damaged {
 		return err

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
@@ -58,30 +60,36 @@ type Verified struct {
 
 // Verify checks the entries [lo, hi) of a stream on the disk, bypassing the page cache. It checks at most maxBytes of
 // data, but at least one entry. Damage is a result and not an error. Errors: ErrCompacted, ErrUnavailable, disk errors.
-func (l *Log) Verify(id, lo, hi uint64, maxBytes int64) (v Verified, err error) {
+func (l *Log) Verify(id, lo, hi uint64, maxBytes int64) (Verified, error) {
+	return l.View(iosched.Repair, 0).Verify(id, lo, hi, maxBytes)
+}
+
+// Verify implements Log.Verify for a class.
+func (v View) Verify(id, lo, hi uint64, maxBytes int64) (out Verified, err error) {
+	l := v.log
 	locs, err := l.locate(id, lo, max(hi, lo+1), maxBytes)
 	if err != nil {
-		return v, err
+		return out, err
 	}
 	defer l.unpin(locs)
 	var disk vfs.OnDisk
 	for rest := locs; len(rest) > 0; {
 		part := rest[:countNearby(rest)]
-		rest, disk.File = rest[len(part):], patchedFile{part[0].seg.file}
+		rest, disk.File = rest[len(part):], patchedFile{v.file(part[0].seg.file)}
 		start, last := part[0].at.pos(), part[len(part)-1]
 		buf := make([]byte, last.at.pos()+last.at.bytes()-start)
 		if _, err := disk.ReadAt(buf, start); err != nil && !errors.Is(err, io.EOF) {
-			return v, fmt.Errorf("wal: cannot verify stream %d: %w", id, err)
+			return out, fmt.Errorf("wal: cannot verify stream %d: %w", id, err)
 		}
 		for i := range part {
 			_, err := decodeRecord(id, &part[i], buf, start)
 			if damage, ok := errors.AsType[*DamageError](err); ok {
-				v.Damaged = append(v.Damaged, damage)
+				out.Damaged = append(out.Damaged, damage)
 			}
 		}
-		v.Next, v.Bytes, v.Reads = last.index+1, v.Bytes+int64(len(buf)), v.Reads+1
+		out.Next, out.Bytes, out.Reads = last.index+1, out.Bytes+int64(len(buf)), out.Reads+1
 	}
-	return v, nil
+	return out, nil
 }
 
 // Remains returns what the log holds of a damaged entry. The data has the right length, but any byte may be wrong. If
@@ -153,6 +161,7 @@ func (l *Log) Restore(copies []Record) error {
 func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 	l.trimming.Lock()
 	defer l.trimming.Unlock()
+	l.stopPacking(seq)
 	l.reclaim.Lock()
 	defer l.reclaim.Unlock()
 	if _, shared := l.shared.get(seq); !shared && l.sealed(seq) != nil { // Open has replaced the missing file
@@ -160,8 +169,14 @@ func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 			return err
 		}
 	}
-	r, err := l.openShared(seq)
+	r, err := l.View(iosched.Metadata, 0).openShared(seq)
+	if err == nil && r.packed != nil && r.packed.all == nil { // find out whether a sorted table is lost
+		if _, err = r.packed.readBlocks(r.packed.blocks); err != nil {
+			err = cmp.Or(r.close(), err)
+		}
+	}
 	if err == nil {
+		defer l.shared.addReader(seq, -1)
 		extents := make([]Extent, len(pieces))
 		for i, p := range pieces {
 			extents[i] = Extent{p.Pos, int64(len(p.Data))}

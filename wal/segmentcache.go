@@ -6,6 +6,8 @@ import (
 	"io"
 	"sync"
 
+	"dyno/internal/iosched"
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
@@ -33,13 +35,15 @@ type Image struct {
 
 // imagePiece tracks whether one chunk of imagePieceBytes has been read from the segment into an Image.
 type imagePiece struct {
-	reading sync.Mutex // held while the piece is read from disk, so that other readers wait
-	read    bool       // the piece has been loaded; guarded by the reading mutex
+	reading sleep.Mutex // held while the piece is read from disk, so that other readers wait
+	read    bool        // the piece has been loaded; guarded by the reading mutex
 }
 
 // NewImage returns an empty image. Until Load is called, Image.Read behaves like Log.Read. The image allocates its
 // buffer when the first entry is read.
 func (l *Log) NewImage() *Image { return &Image{log: l} }
+
+func (m *Image) view() View { return m.log.View(iosched.Checkpoint, 0) }
 
 // Load selects segment seq as the segment to cache. It must be the oldest sealed segment; otherwise Load returns
 // ErrNotOldest and leaves the image empty. Loading the same segment again keeps the cached data. Load does no I/O. It
@@ -61,6 +65,9 @@ func (m *Image) Turn(seq uint64) bool {
 	s := m.log.sealed(seq)
 	if s != nil && s != m.seg {
 		m.pieces = make([]imagePiece, (s.size+imagePieceBytes-1)/imagePieceBytes)
+		for i := range m.pieces {
+			m.pieces[i].reading = sleep.NewMutex()
+		}
 		m.size = pageCeil(s.size) // a truncated segment may end in the middle of a page
 	}
 	m.seg = s
@@ -98,13 +105,13 @@ func (m *Image) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 // cache, which may still have an intact copy.
 func (m *Image) readSegment(id uint64, locs []loc) ([]Record, error) {
 	if locs[0].seg != m.seg {
-		return m.log.readAll(id, locs)
+		return m.view().readAll(id, locs)
 	}
 	out, err := m.readRecords(id, locs)
 	if err == nil {
 		return out, nil
 	}
-	out, cacheErr := m.log.readAll(id, locs)
+	out, cacheErr := m.view().readAll(id, locs)
 	if cacheErr == nil {
 		return out, nil
 	}
@@ -165,7 +172,7 @@ func (m *Image) loadPiece(buf []byte, k int64) error {
 		return nil
 	}
 	at := k * imagePieceBytes
-	c, err := m.seg.file.ReadDirect(buf[at:min(at+imagePieceBytes, m.size)], at)
+	c, err := m.view().file(m.seg.file).ReadDirect(buf[at:min(at+imagePieceBytes, m.size)], at)
 	switch {
 	case err == nil, errors.Is(err, io.EOF) && at+int64(c) >= m.seg.size:
 		piece.read = true

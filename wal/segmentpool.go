@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
@@ -39,14 +40,15 @@ type pool struct {
 	released   []string // files of released segments that are not yet renamed to spares
 	reusable   []string // names of discarded shared segments; Log.FreeReusable limits their number
 	nextSeq    uint64
-	nextNum    uint64 // number in the next spare's name
-	full       bool   // the last attempt to create a file found the disk full
-	noFD       bool   // the last step found no free file descriptor
-	filling    bool   // zeros are being written to the ready segment
-	wanted     bool   // the flusher is waiting for a segment
-	zeroedOnly bool   // only fully zeroed files are handed out
-	err        error  // once set, the get method always returns this error
-	zeroPolicy zeroPolicy
+	nextNum    uint64        // number in the next spare's name
+	full       bool          // the last attempt to create a file found the disk full
+	noFD       bool          // the last step found no free file descriptor
+	filling    bool          // zeros are being written to the ready segment
+	wanted     bool          // the flusher is waiting for a segment
+	zeroedOnly bool          // only fully zeroed files are handed out
+	err        error         // once set, the get method always returns this error
+	running    bool          // the pool's goroutine has started
+	zerosRetry time.Duration // when to try again to write zeros
 	bursts     bursts
 	heldBack   int // see Log.HoldBack
 	erasing    erasing
@@ -220,6 +222,9 @@ func (p *pool) fail(err error) {
 func (p *pool) run() {
 	defer close(p.done)
 	vfs.WriteInPlace(p.l.opts.FS, p.l.opts.Dir)
+	p.mu.Lock()
+	p.running = true
+	p.mu.Unlock()
 	var retry, quiet <-chan time.Time
 	for noFD := false; ; {
 		worked, err := p.step()
@@ -241,7 +246,7 @@ func (p *pool) run() {
 			retry = time.After(diskFullRetry)
 		}
 		if !worked && !noFD && quiet == nil && p.needsZeros() {
-			quiet = time.After(p.zerosInterval())
+			quiet = time.After(p.zerosRetry)
 		}
 		p.mu.Unlock()
 		if worked {
@@ -345,7 +350,7 @@ func (p *pool) prepare(sp *spare) error {
 		}
 	}
 	if !mutant.NoDirSync.On() {
-		if err := o.FS.SyncDir(o.Dir); err != nil {
+		if err := p.l.disk(iosched.Metadata).SyncDir(o.Dir); err != nil {
 			return err
 		}
 	}
@@ -412,7 +417,7 @@ func (p *pool) recycle(name string) error {
 	}
 	switch {
 	case !keep:
-		err = vfs.RemoveLarge(o.FS, full)
+		err = vfs.RemoveLarge(p.l.disk(iosched.Metadata), full) // the pool must not wait
 	case kept != name:
 		err = o.FS.Rename(full, path.Join(o.Dir, kept))
 	}

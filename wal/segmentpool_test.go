@@ -53,26 +53,23 @@ func TestNextSegmentBeforeSpare(t *testing.T) {
 	}
 }
 
-// TestZerosInPieces checks that a spare that is not needed yet is filled in small pieces, which delay a commit only
-// briefly, and that the first spares are filled in large pieces.
+// TestZerosInPieces checks that spares are filled in small pieces, which delay a commit only briefly.
 func TestZerosInPieces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const segment = 4 << 20
-		writes := map[string]int{}
+		var largest, total int64
 		fsys := vfs.NewFaulty(vfs.NewMem(1), func(c vfs.Call) vfs.Fault {
 			if name := path.Base(c.Name); c.Op == vfs.OpWrite && name != "FORMAT.tmp" && name != "NEWEST" {
-				writes[name]++ // only on the pool's goroutine
+				largest, total = max(largest, c.Len), total+c.Len // only on the pool's goroutine
 			}
 			return vfs.Fault{}
 		})
 		l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
-		synctest.Wait() // until the spares are ready
-		want := map[string]int{"0000000000000001.wal": segment >> 20, "spare-00000002.tmp": segment >> 20,
-			"spare-00000003.tmp": segment / (256 << 10)}
-		if !maps.Equal(writes, want) {
-			t.Errorf("writes of zeros by file: %v, want %v", writes, want)
-		}
+		time.Sleep(time.Second)
 		must(t, l.Close())
+		if largest > 256<<10 || total != 3*segment {
+			t.Errorf("%d bytes of zeros in writes of up to %d bytes, want three segments", total, largest)
+		}
 	})
 }
 
@@ -99,7 +96,8 @@ func TestZerosAreSynced(t *testing.T) {
 			return vfs.Fault{}
 		})
 		l := mustOpen(t, wal.Options{FS: fsys, Dir: "/wal", SegmentBytes: segment, SpareSegments: 2})
-		synctest.Wait() // until the spares are ready
+		time.Sleep(time.Second) // until the spares are ready
+		synctest.Wait()
 		want := map[string]int{"0000000000000001.wal": 3, "spare-00000001.tmp": 1, "spare-00000002.tmp": 3,
 			"spare-00000003.tmp": 3}
 		if !maps.Equal(syncs, want) {

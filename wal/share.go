@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
@@ -42,12 +43,15 @@ type SharedSegment struct {
 	InLog bool
 	// Space is the disk space that the segment uses, in bytes. It is 0 while InLog is true.
 	Space int64
+	// Packed means that Pack or Sort has replaced the segment's file.
+	Packed bool
 }
 
 // sharedSet tracks the segments whose files are kept after their release (see Log.Share).
 type sharedSet struct {
 	mu    sync.Mutex
 	files map[uint64]sharedFile // guarded by mu
+	open  map[uint64]int        // the number of readers of each segment; guarded by mu
 }
 
 // sharedFile is the state of one shared segment.
@@ -71,6 +75,34 @@ func (s *sharedSet) put(seq uint64, f sharedFile) {
 		s.files = map[uint64]sharedFile{}
 	}
 	s.files[seq] = f
+}
+
+// noteSpace caches the disk space of a file, unless the file has changed since the caller got its state.
+func (s *sharedSet) noteSpace(seq uint64, was sharedFile, space int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f, ok := s.files[seq]; ok && f == was {
+		f.space = space
+		s.files[seq] = f
+	}
+}
+
+// addReader changes the number of readers of a segment.
+func (s *sharedSet) addReader(seq uint64, n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open == nil {
+		s.open = map[uint64]int{}
+	}
+	if s.open[seq] += n; s.open[seq] == 0 {
+		delete(s.open, seq)
+	}
+}
+
+func (s *sharedSet) isOpen(seq uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open[seq] > 0
 }
 
 func (s *sharedSet) remove(seq uint64) {
@@ -146,11 +178,8 @@ func (l *Log) share(seqs []uint64) error {
 		return err
 	}
 	o := &l.opts
-	if l.version < formatShared {
-		if err := writeFormat(o.FS, o.Dir, l.id, formatShared); err != nil {
-			return err
-		}
-		l.version = formatShared
+	if err := l.raiseFormat(formatShared); err != nil {
+		return err
 	}
 	for _, seq := range seqs {
 		if _, done := l.shared.get(seq); done {
@@ -183,7 +212,7 @@ func (w *flusher) syncHead() error {
 
 // syncNames syncs the directory. A failed sync cannot be retried, so it puts the log into its permanent error state.
 func (l *Log) syncNames() error {
-	err := l.opts.FS.SyncDir(l.opts.Dir)
+	err := l.disk(iosched.Metadata).SyncDir(l.opts.Dir)
 	if err != nil && !vfs.NoDescriptor(err) {
 		return l.fail("sync the directory", err)
 	}
@@ -222,7 +251,7 @@ func (l *Log) Shared() []SharedSegment {
 		if !f.inLog && f.space == 0 {
 			f.space = l.measure(seq, f)
 		}
-		out = append(out, SharedSegment{Seq: seq, InLog: f.inLog, Space: f.space})
+		out = append(out, SharedSegment{Seq: seq, InLog: f.inLog, Space: f.space, Packed: f.packed})
 	}
 	return out
 }
@@ -234,11 +263,12 @@ func (l *Log) measure(seq uint64, f sharedFile) int64 {
 		return l.opts.SegmentBytes
 	}
 	defer file.Close()
-	if f.space, err = vfs.Space(file); err != nil {
+	space, err := vfs.Space(file)
+	if err != nil {
 		return l.opts.SegmentBytes
 	}
-	l.shared.put(seq, f)
-	return f.space
+	l.shared.noteSpace(seq, f, space)
+	return space
 }
 
 // released returns the state of a shared segment that the log does not use any more.
@@ -259,6 +289,9 @@ func (l *Log) released(seq uint64) (sharedFile, error) {
 // If the file has no holes, the log keeps it for reuse as a new segment, which saves the zero-filling; see Reusable.
 // Other files are deleted.
 func (l *Log) Discard(seq uint64) error {
+	l.trimming.Lock()
+	defer l.trimming.Unlock()
+	l.stopPacking(seq)
 	f, err := l.released(seq)
 	if err != nil {
 		return fmt.Errorf("wal: cannot discard segment %d: %w", seq, err)
@@ -277,10 +310,11 @@ func (l *Log) Discard(seq uint64) error {
 
 // removeSegment deletes the file with the given base name, if it exists.
 func (l *Log) removeSegment(name string) error {
-	if err := vfs.RemoveLarge(l.opts.FS, path.Join(l.opts.Dir, name)); !errors.Is(err, fs.ErrNotExist) {
-		return err
+	err := vfs.RemoveLarge(l.disk(iosched.Reclaim), path.Join(l.opts.Dir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // isWhole reports whether a shared segment is fully allocated, so that writes to it cannot run out of space.

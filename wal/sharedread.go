@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"sort"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal/vfs"
 )
@@ -25,11 +25,16 @@ type Piece struct {
 // caller must verify the data, and must check after the read that it still references the extents. If the segment is
 // missing or too short, ReadShared returns a *DamageError.
 func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
-	r, err := l.openShared(seq)
+	return l.View(iosched.Repair, 0).ReadShared(seq, extents)
+}
+
+// ReadShared implements Log.ReadShared for a class.
+func (v View) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
+	r, err := v.openShared(seq)
 	if err != nil {
 		return nil, err
 	}
-	defer r.file.Close()
+	defer r.close()
 	return r.read(extents)
 }
 
@@ -40,64 +45,73 @@ func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
 func (l *Log) ReadSharedInto(
 	seq uint64, extents, ahead []Extent, alloc func(bytes int) []byte, each func([]byte) error,
 ) error {
-	r, err := l.openShared(seq)
+	return l.View(iosched.Consumer, 0).ReadSharedInto(seq, extents, ahead, alloc, each)
+}
+
+// ReadSharedInto implements Log.ReadSharedInto for a class.
+func (v View) ReadSharedInto(
+	seq uint64, extents, ahead []Extent, alloc func(bytes int) []byte, each func([]byte) error,
+) error {
+	r, err := v.openShared(seq)
 	if err != nil {
 		return err
 	}
-	defer r.file.Close()
+	defer r.close()
 	if extents, err = r.translate(extents); err != nil {
 		return err
 	}
 	ahead, _ = r.translate(ahead) // a later read reports the error
-	prefetch(r.file, extents)
-	prefetch(r.file, ahead)
+	v.log.prefetch(r.file, seq, extents)
+	v.log.prefetch(r.file, seq, ahead)
 	return readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
 }
 
 // sharedReader reads from the open file of a shared segment, whether or not the file is packed.
 type sharedReader struct {
-	name  string
-	file  vfs.File
-	table *packTable // nil unless the segment is packed
+	View
+	seq    uint64
+	name   string
+	file   vfs.File
+	packed *packedFile // nil unless the segment is packed
 }
 
 // openShared opens the segment's .shared file or, if that file is missing, its .packed file. Pack creates the .packed
 // file before it removes the .shared file, so a segment that is being packed is always found.
-func (l *Log) openShared(seq uint64) (*sharedReader, error) {
-	for _, packed := range []bool{false, true} {
-		r := &sharedReader{name: l.sharedPath(seq, packed)}
-		var err error
-		if r.file, err = l.opts.FS.Open(r.name); errors.Is(err, fs.ErrNotExist) {
-			continue
-		} else if err != nil {
-			return nil, fmt.Errorf("wal: cannot open shared segment %d: %w", seq, err)
-		}
-		if packed && !mutant.PackMoves.On() {
-			if r.table, err = readPackTable(r, newSegKey(l.id, seq)); err != nil {
-				return nil, errors.Join(err, r.file.Close())
-			}
-		}
-		return r, nil
+func (v View) openShared(seq uint64) (*sharedReader, error) {
+	l := v.log
+	l.shared.addReader(seq, 1)
+	r, err := &sharedReader{View: v, seq: seq}, fs.ErrNotExist
+	packed := true
+	for tries := 0; tries < 2 && errors.Is(err, fs.ErrNotExist); tries++ {
+		packed = !packed
+		r.name = l.sharedPath(seq, packed)
+		r.file, err = l.opts.FS.Open(r.name)
 	}
-	return nil, &DamageError{File: l.sharedPath(seq, false), Reason: "the shared segment is missing"}
+	if err != nil {
+		if l.shared.addReader(seq, -1); errors.Is(err, fs.ErrNotExist) {
+			return nil, &DamageError{File: l.sharedPath(seq, false), Reason: "the shared segment is missing"}
+		}
+		return nil, fmt.Errorf("wal: cannot open shared segment %d: %w", seq, err)
+	}
+	if r.file = v.file(r.file); packed && !mutant.PackMoves.On() {
+		if r.packed, err = openPacked(r, newSegKey(l.id, seq)); err != nil {
+			return nil, errors.Join(err, r.close())
+		}
+	}
+	return r, nil
+}
+
+func (r *sharedReader) close() error {
+	defer r.log.shared.addReader(r.seq, -1)
+	return r.file.Close()
 }
 
 // translate converts extents from their original positions to their positions in the file, which differ after Pack.
 func (r *sharedReader) translate(extents []Extent) ([]Extent, error) {
-	if r.table == nil {
+	if r.packed == nil {
 		return extents, nil
 	}
-	t := r.table
-	out := make([]Extent, len(extents))
-	for i, e := range extents {
-		k := sort.Search(len(t.extents), func(k int) bool { return t.extents[k].Pos >= e.Pos })
-		if k == len(t.extents) || t.extents[k] != e {
-			return nil, &DamageError{File: r.name,
-				Reason: fmt.Sprintf("bytes %d to %d are missing from the packed segment", e.Pos, e.end())}
-		}
-		out[i] = Extent{t.at[k], e.Bytes}
-	}
-	return out, nil
+	return r.packed.translate(r.owner, extents)
 }
 
 // read reads the extents. It combines nearby extents into one request and submits all requests together. It bypasses

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
+	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
 
@@ -16,13 +18,9 @@ const (
 	// zeroSyncBytes is the number of zero bytes written between two syncs. The limit keeps a concurrent commit from
 	// waiting for a whole segment of zeros.
 	zeroSyncBytes = 8 << 20
-	// zeroPieceBytes is the size of one write of zeros if at least two segments are fully zeroed. With fewer zeroed
-	// segments, zeroUrgentBytes applies. The sizes are a compromise. On a disk that serves requests serially, a large
-	// write delays a commit for longer, but much smaller writes cannot keep up with a log under load.
+	// zeroPieceBytes is the largest write of zeros. zeroUrgentBytes applies if a commit may soon need the file.
 	zeroPieceBytes  = 256 << 10
 	zeroUrgentBytes = 1 << 20
-	// zeroLoadedBytes applies while the log is under load, unless the log cannot use a segment without zeros.
-	zeroLoadedBytes = 32 << 10
 )
 
 // Space selects how segments are prepared. The first write to space that is allocated but unwritten also changes the
@@ -196,20 +194,76 @@ func isNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// fill writes the next chunk of zeros to a file that is not fully zero-filled, if zeroPolicy allows it now.
+// beginZeros asks the scheduler for the next piece of zeros. It returns the size of the piece, or else the time after
+// which to ask again. Neither the pool nor the flusher may wait for a turn.
+func (l *Log) beginZeros() (op iosched.Op, bytes int64, retry time.Duration) {
+	bytes = min(l.opts.Scheduler.Piece(iosched.Zeros), zeroPieceBytes)
+	op, retry = l.opts.Scheduler.TryBegin(iosched.Zeros, bytes, 1)
+	return op, bytes, retry
+}
+
+// zeroPiece zero-fills one piece of the current segment if the disk has time. It returns the time until the next piece.
+func (w *flusher) zeroPiece() time.Duration {
+	op, n, retry := w.l.beginZeros()
+	if retry > 0 {
+		return retry
+	}
+	s, before := w.seg, w.seg.written
+	w.l.ioStarted()
+	err := s.fillMore(s.file, n, s.size)
+	w.l.ioDone()
+	op.End()
+	switch {
+	case isNoSpace(err):
+		s.written = s.size // stop zero-filling; the segment stays usable, but writes to it are slower
+	case err != nil:
+		_ = w.l.fail("write zeros", err)
+	default:
+		if w.l.counters.zeroBytes.Add(s.written - before); s.missing(s.size) == 0 {
+			w.l.counters.segmentsMade.Add(1)
+		}
+	}
+	return 0
+}
+
+// needsZeros reports whether the current segment has unwritten space that should be zero-filled.
+func (w *flusher) needsZeros() bool {
+	return w.seg != nil && w.seg.missing(w.seg.size) > 0 && w.l.opts.Space != SpaceAllocated &&
+		!w.l.largeFrames.Load() && w.l.Err() == nil
+}
+
+// admitZeros returns the size of the next piece of zeros for the pool, or 0 after it has set p.zerosRetry. If the log
+// can use only zero-filled files and has few of them, the zeros are part of a commit. The caller holds p.mu.
+func (p *pool) admitZeros() (op iosched.Op, bytes int64) {
+	p.zerosRetry = burstGapMin
+	switch {
+	case p.zeroedOnly && (p.available(true) <= p.reserved()+1 || !p.running):
+		p.l.opts.Scheduler.Wait(iosched.Commit, zeroUrgentBytes, 1)
+		return op, zeroUrgentBytes
+	case !p.zeroedOnly && !p.zerosPay():
+		return op, 0
+	}
+	if op, bytes, p.zerosRetry = p.l.beginZeros(); p.zerosRetry > 0 {
+		return op, 0
+	}
+	return op, bytes
+}
+
+// fill writes the next piece of zeros to a file that is not fully zero-filled, if the piece is admitted now.
 func (p *pool) fill() (worked bool, err error) {
-	// Do not zero-fill while the log is above its size limit. The disk only appears idle then, because the log pauses
-	// on purpose so that the caller can use the disk to empty segments.
-	limit := p.l.limit.Load()
-	beyond := limit > 0 && p.l.Size() > limit
 	p.mu.Lock()
 	at, sp := p.nextUnzeroed()
-	if at == nil || sp == nil && p.wanted && p.usable(at) ||
-		!p.zeroedOnly && (beyond || !p.zerosDue()) {
+	if at == nil || sp == nil && p.wanted && p.usable(at) {
+		p.zerosRetry = burstGapMin
 		p.mu.Unlock()
 		return false, nil
 	}
-	z, n := *at, p.piece()
+	op, n := p.admitZeros()
+	if n == 0 {
+		p.mu.Unlock()
+		return false, nil
+	}
+	z := *at
 	var file vfs.File
 	var name string
 	if sp != nil {
@@ -220,6 +274,7 @@ func (p *pool) fill() (worked bool, err error) {
 	p.mu.Unlock()
 	before := z.written
 	err = z.fillMore(file, n, p.l.opts.SegmentBytes)
+	op.End()
 	p.l.counters.zeroBytes.Add(z.written - before)
 	if err != nil {
 		p.mu.Lock()
@@ -262,15 +317,4 @@ func (p *pool) finish(s *spare) error {
 	defer p.mu.Unlock()
 	s.name, s.file = name, nil
 	return errors.Join(closeErr, err)
-}
-
-// piece returns how many zeros to write at once; p.mu is held.
-func (p *pool) piece() int64 {
-	if p.zeroPolicy.loaded && !p.zeroedOnly {
-		return zeroLoadedBytes
-	}
-	if p.available(true) < 2 {
-		return zeroUrgentBytes
-	}
-	return zeroPieceBytes
 }

@@ -45,7 +45,7 @@ func TestRecordsWaitForZeros(t *testing.T) {
 		o := auto(fsys, "/wal")
 		o.SegmentBytes = segment
 		l := mustOpen(t, o)
-		synctest.Wait() // the second piece is in flight
+		time.Sleep(time.Second) // the second piece is in flight
 		done := make(chan error, 1)
 		must(t, l.Submit(&wal.Append{Records: entries(1, 1, 2, 1, 1000), Sync: true,
 			Done: func(err error) { done <- err }}))
@@ -178,7 +178,7 @@ func TestReserveBroken(t *testing.T) {
 			}
 		}
 		l := mustOpen(t, o)
-		synctest.Wait()
+		time.Sleep(time.Second / 2)
 		if err := do(l, entry(1, 1, 1, 100)); !errors.Is(err, wal.ErrDiskFull) {
 			t.Errorf("an entry: %v", err)
 		}

@@ -119,10 +119,6 @@ func (g gatedReplicas) Get(id ids.GroupID) *hosting.Replica {
 	return g.Manager.Get(id)
 }
 
-// sharedBatchBytes is the value of reclaim.Config.SharedBatchBytes. It is a little below a simulation's mean batch
-// size, so most partitions keep their batches in a shared WAL segment, while some copy them to their files.
-const sharedBatchBytes = 400
-
 // ShareSegments lets all nodes keep batches in shared WAL segments from now on, as a real cluster does after the
 // cluster feature level is raised. Before this call, the offloaders copy every entry to the partition files.
 func (c *Cluster) ShareSegments() {
@@ -153,7 +149,7 @@ func (n *Node) startReclaim() {
 	n.offloading = false
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.store.Log, SegmentBytes: n.c.cfg.SegmentBytes, Replicas: gatedReplicas{n.replicas, n.gate},
-		Shared: n.storage.Shared, MayShare: n.c.sharing.Load, SharedBatchBytes: sharedBatchBytes,
+		Shared: n.storage.Shared, MayShare: n.c.sharing.Load,
 	})
 	n.retention = reclaim.NewRetention(n.replicas, unknownTime{}, n.storage.Logger)
 }

@@ -30,7 +30,8 @@ const (
 	LevelBudgets      = 9 // adds limits on the state that clients create
 	// LevelSteps adds compaction in steps: its log entries, version 4 of a partition's state, and hollow entries.
 	LevelSteps   = 10
-	LevelNewest  = LevelSteps
+	LevelSorted  = 11 // lets a node sort its shared segments by partition
+	LevelNewest  = LevelSorted
 	levelCommand = "dyno cluster upgrade"
 )
 

@@ -5,13 +5,14 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/wal"
+	"dyno/wal/vfs"
 )
 
 // consumerRead is the working state of one call of ReadOffsetInto.
 type consumerRead struct {
 	alloc         func(int) []byte
 	items         []item // the batches to return
-	ahead         []item // the following batches in shared segments; the kernel reads ahead in the data file
+	ahead         []item // the following batches in shared segments
 	extents, next []wal.Extent
 }
 
@@ -23,7 +24,7 @@ func (r *consumerRead) release() {
 }
 
 // plan looks up the batches to return, and about as many bytes to read ahead.
-func (r *consumerRead) plan(f *file, h *handle, spans []span, offset ids.Offset, maxBytes int64, one bool) error {
+func (r *consumerRead) plan(f *file, h reader, spans []span, offset ids.Offset, maxBytes int64, one bool) error {
 	left := maxBytes
 	err := walk(f, h, spans, func(it *item) bool {
 		if it.kind != entryBatch && it.kind != entryHollow || it.end() <= offset {
@@ -53,7 +54,7 @@ func (r *consumerRead) plan(f *file, h *handle, spans []span, offset ids.Offset,
 }
 
 // read returns the validated batches, or nil after any failure. Log.readBatches then determines the error.
-func (r *consumerRead) read(l *Log, f *file, h *handle) [][]byte {
+func (r *consumerRead) read(l *Log, f *file, h reader) [][]byte {
 	out, ahead := make([][]byte, 0, len(r.items)), r.ahead
 	add := func(batch []byte) error {
 		if r.items[len(out)].check(batch) != "" {
@@ -72,9 +73,9 @@ func (r *consumerRead) read(l *Log, f *file, h *handle) [][]byte {
 		r.extents, r.next = extentsIn(segment, rest, r.extents[:0]), extentsIn(segment, ahead, r.next[:0])
 		want := len(out) + len(r.extents)
 		if segment == 0 {
-			r.readLocal(h, add)
+			r.readLocal(f, h, add)
 		} else if l.opt.Shared != nil {
-			_ = l.opt.Shared.log.ReadSharedInto(segment, r.extents, r.next, r.alloc, add)
+			_ = l.sharedView(h).ReadSharedInto(segment, r.extents, r.next, r.alloc, add)
 		}
 		if len(out) < want || segment != 0 && l.dropped(f) { // see Log.readShared
 			return nil
@@ -83,10 +84,12 @@ func (r *consumerRead) read(l *Log, f *file, h *handle) [][]byte {
 	return out
 }
 
-// readLocal reads r.extents, which are adjacent in the data file, and passes them to add until the first error.
-func (r *consumerRead) readLocal(h *handle, add func([]byte) error) {
+// readLocal reads r.extents, which are adjacent in the data file, and passes them to add until the first error. It
+// starts to load as many of the following bytes.
+func (r *consumerRead) readLocal(f *file, h reader, add func([]byte) error) {
 	start, last := r.extents[0].Pos, r.extents[len(r.extents)-1]
 	buf := r.alloc(int(last.Pos + last.Bytes - start))
+	vfs.Load(h.log, start, min(2*int64(len(buf)), f.sum.logBytes-start))
 	if n, _ := h.log.ReadAt(buf, start); n < len(buf) {
 		return
 	}

@@ -2,12 +2,14 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal"
 )
@@ -36,6 +38,7 @@ const (
 type trimState struct {
 	live    int64 // live bytes when the segment was last trimmed; 0 if it was never trimmed
 	packed  bool  // the last trim compacted the segment instead of punching holes
+	left    bool  // holes would free little, so the last trim has left the segment as it was
 	urgent  bool  // trim without delay, e.g. because a log that used the segment was removed
 	failed  bool  // the last trim failed; only Collect(true) retries it
 	missing bool  // Collect has already reported that the segment's file is missing
@@ -136,7 +139,7 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 		case seg.InLog && !mutant.CollectInLog.On():
 			c.again = true
 			continue
-		case seg.Seq <= c.refs.heldTo || c.refs.held[seg.Seq]:
+		case c.refs.isHeld(seg.Seq):
 			c.stats.HeldBytes += seg.Space
 		case live > 0:
 			c.partly = append(c.partly, partlyDead{seg, live})
@@ -147,6 +150,7 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 				c.stats.Discarded++
 				c.afterRemoval = c.afterRemoval || c.trims[seg.Seq].urgent
 				delete(c.trims, seg.Seq)
+				c.noteSparse(seg.Seq, false)
 				continue
 			}
 			first, c.again = cmp.Or(first, err), true
@@ -178,11 +182,13 @@ func (c *collection) deadMax() int64 {
 // settled returns the segments that may be trimmed now, because retention has stopped deleting their
 // batches, or because trimming them is urgent. The result waiting is the total dead space in all other segments.
 func (c *collection) settled() (list []partlyDead, waiting int64) {
-	now := c.now()
+	now, idle := c.now(), c.mayWaitForIdleTime()
 	for _, p := range c.partly {
 		c.updateTrim(p.Seq, func(t *trimState) {
 			if t.decline.ongoing(p.live, now, c.SettleTime) && !t.cleaned && !t.urgent && !c.thorough {
 				waiting, c.again = waiting+p.dead(), true
+			} else if t.left && t.live == p.live && idle {
+				waiting += p.dead()
 			} else {
 				list = append(list, p)
 			}
@@ -203,7 +209,7 @@ func (c *collection) choose() (chosen []partlyDead) {
 		due := false
 		switch {
 		case t.failed && !c.thorough, t.live == p.live && t.packed:
-		case t.live == p.live: // already punched, but the gaps between its batches are too small for holes
+		case t.live == p.live && !t.left: // already punched, but the gaps between its batches are too small for holes
 			due = excess > 0 && float64(p.dead()) > deadMaxPunching*float64(p.live)
 		case t.urgent && !c.cannotPunch:
 			due = true
@@ -232,13 +238,13 @@ func (c *collection) trim() error {
 	for _, p := range chosen {
 		wanted[p.Seq] = true
 	}
-	extents, first := c.refs.extents(wanted)
+	extents, first := c.refs.extents(iosched.Reclaim, wanted)
 	unreadable, couldPunch := first != nil, !c.cannotPunch
 	for _, p := range chosen {
 		if couldPunch && c.cannotPunch { // compacting tolerates more dead space, so choose the segments again
 			break
 		}
-		if totalBytes(extents[p.Seq]) != p.live && !mutant.TrimIncomplete.On() {
+		if extents[p.Seq].bytes() != p.live && !mutant.TrimIncomplete.On() {
 			// Some live batches could not be located, so trimming this segment could free their bytes.
 			c.updateTrim(p.Seq, func(t *trimState) { t.failed = unreadable })
 			continue
@@ -248,18 +254,56 @@ func (c *collection) trim() error {
 	return first
 }
 
-// trimOne frees the space of deleted batches in one segment, by punching holes or by compacting (packing) the file.
-func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
-	pack := c.cannotPunch || c.trims[p.Seq].live == p.live
-	trim, count := c.log.Punch, &c.stats.Punched
-	if pack {
-		trim, count = c.log.Pack, &c.stats.Packed
+// mayWaitForIdleTime reports whether dead space that only a copy can free may be left to Sort.
+func (c *collection) mayWaitForIdleTime() bool {
+	return float64(c.dead) <= deadMaxPacking*float64(c.stats.LiveBytes) && c.copiesInIdleTime()
+}
+
+func (s *Shared) noteSparse(seq uint64, sparse bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if delete(s.sparse, seq); sparse {
+		s.sparse[seq] = true
 	}
-	space, err := trim(p.Seq, live)
+}
+
+// pack copies the live batches of a segment to a new file, which is sorted if that is allowed.
+func (c *collection) pack(seq uint64, live liveExtents) (space int64, err error) {
+	if !c.maySort() {
+		return c.log.Pack(seq, live.all())
+	}
+	return c.log.View(iosched.Reclaim, 0).Sort(context.Background(), seq, live, c.Sorting.BufferBytes())
+}
+
+// trimOne frees the space of deleted batches in one segment, by punching holes or by compacting (packing) the file. If
+// the gaps are too small for holes, the copy waits for idle time, unless a removed log has left much dead space.
+func (c *collection) trimOne(p partlyDead, live liveExtents) (err error) {
+	t := c.trims[p.Seq]
+	pack := c.cannotPunch || t.live == p.live && !t.left
+	if !pack && !p.Packed && c.copiesInIdleTime() && 2*(p.Space-live.pages()) < p.dead() {
+		worth := p.deadShare() >= deadShareMin
+		if !worth || !t.urgent && c.mayWaitForIdleTime() {
+			c.trims[p.Seq] = trimState{live: p.live, left: true, decline: decline{live: p.live}}
+			c.noteSparse(p.Seq, worth)
+			return nil
+		}
+		pack = true
+	}
+	var space int64
+	count := &c.stats.Punched
+	if pack {
+		count = &c.stats.Packed
+		space, err = c.pack(p.Seq, live)
+	} else {
+		space, err = c.log.Punch(p.Seq, live.all())
+	}
 	switch {
 	case !pack && errors.Is(err, errors.ErrUnsupported):
 		c.cannotPunch, c.more = true, true
 		c.update(func() { c.sweep = c.sweep || c.thorough })
+		return nil
+	case errors.Is(err, context.Canceled): // a repair has changed the segment
+		c.again = true
 		return nil
 	case err != nil:
 		c.updateTrim(p.Seq, func(t *trimState) { t.failed = true })
@@ -268,6 +312,7 @@ func (c *collection) trimOne(p partlyDead, live []wal.Extent) error {
 			p.dead(), p.live, err)
 	}
 	*count++
+	c.noteSparse(p.Seq, false)
 	c.trims[p.Seq] = trimState{live: p.live, packed: pack, decline: decline{live: p.live}}
 	c.stats.SpaceBytes += space - p.Space
 	c.dead += max(0, space-p.live) - p.dead()

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"dyno/internal/iosched"
 	"dyno/wal"
 )
 
@@ -30,12 +31,12 @@ func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err 
 			wanted[p.Seq] = true
 		}
 	}
-	extents, readErr := c.refs.extents(wanted)
+	extents, readErr := c.refs.extents(iosched.Reclaim, wanted)
 	err = errors.Join(err, readErr)
 	for _, seq := range slices.Sorted(maps.Keys(wanted)) {
-		if totalBytes(extents[seq]) != c.refs.live[seq] { // a file has changed, or its index is damaged
+		if extents[seq].bytes() != c.refs.live[seq] { // a file has changed, or its index is damaged
 			more = true
-		} else if _, eraseErr := s.log.EraseShared(seq, extents[seq]); eraseErr != nil {
+		} else if _, eraseErr := s.log.EraseShared(seq, extents[seq].all()); eraseErr != nil {
 			err = errors.Join(err, eraseErr)
 		} else {
 			erased[seq] = c.refs.live[seq]
@@ -47,11 +48,4 @@ func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err 
 			c.stats.HeldBytes))
 	}
 	return more, errors.Join(err, s.log.FreeReusable(0))
-}
-
-func totalBytes(extents []wal.Extent) (sum int64) {
-	for _, e := range extents {
-		sum += e.Bytes
-	}
-	return sum
 }

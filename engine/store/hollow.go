@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -92,7 +93,7 @@ func (l *Log) Covered(index ids.LogIndex, covers func(ids.LogIndex, ids.Offset, 
 }
 
 func (l *Log) covered(f *file, covers func(ids.LogIndex, ids.Offset, ids.Offset) bool) (c Coverage, err error) {
-	err = l.withFile(f, func(h *handle, spans []span) error {
+	err = l.withFile(iosched.Compaction, f, func(h reader, spans []span) error {
 		if space, err := vfs.Space(h.log); err == nil {
 			c.WastedBytes = min(max(space-f.sum.localBytes(), 0), f.sum.holeBytes)
 		}
@@ -166,7 +167,7 @@ func (l *Log) Repunch() (first error) {
 	defer l.mu.Unlock()
 	for _, f := range l.view.Load().files {
 		if f.key.unpunched.Load() && l.checkUsable() == nil {
-			err := l.withFile(f, func(_ *handle, spans []span) error {
+			err := l.withFile(iosched.Compaction, f, func(_ reader, spans []span) error {
 				return l.punch(f.key.path+logSuffix, holesOf(spans))
 			})
 			f.key.unpunched.Store(err != nil)
@@ -225,7 +226,8 @@ func (w *hollower) writeIndex(files []*file) (err error) {
 	w.out.idxBuf = appendFrame(nil, kindHead, 0, 0, first.id.body())
 	w.out.startFrame()
 	for _, f := range files {
-		if err := l.withFile(f, func(h *handle, spans []span) error { return w.copy(f, h, spans) }); err != nil {
+		err := l.withFile(iosched.Compaction, f, func(h reader, spans []span) error { return w.copy(f, h, spans) })
+		if err != nil {
 			return err
 		}
 	}
@@ -241,7 +243,7 @@ func (w *hollower) writeIndex(files []*file) (err error) {
 }
 
 // copy adds the entries of a file to the new index.
-func (w *hollower) copy(f *file, h *handle, spans []span) error {
+func (w *hollower) copy(f *file, h reader, spans []span) error {
 	index, items := frameBuffer{file: h.idx}, []item(nil)
 	for i, sp := range spans {
 		var err error
@@ -276,7 +278,7 @@ func (w *hollower) copy(f *file, h *handle, spans []span) error {
 }
 
 // readRemains returns the remains of those items that are to be freed.
-func (w *hollower) readRemains(f *file, h *handle, items []item) (map[ids.LogIndex][]byte, error) {
+func (w *hollower) readRemains(f *file, h reader, items []item) (map[ids.LogIndex][]byte, error) {
 	if f != w.last || w.freed >= hollowBytesMax {
 		return nil, nil
 	}

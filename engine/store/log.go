@@ -3,13 +3,15 @@ package store
 import (
 	"cmp"
 	"fmt"
+	"hash/fnv"
 	"path"
 	"sort"
-	"sync"
 	"sync/atomic"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
@@ -20,17 +22,25 @@ type Log struct {
 	opt       Options
 	fileBytes atomic.Int64 // starts as Options.FileBytes; SetFileLimits changes it
 	fileMS    atomic.Int64 // starts as Options.FileMS; SetFileLimits changes it
-	fs        vfs.FS
+	fs        vfs.FS       // for writes
+	owner     uint64       // names the log's batches in sorted segments
 	view      atomic.Pointer[view]
 
 	// mu is held by methods that modify the log, including during I/O. Readers do not take it.
-	mu     sync.Mutex
+	mu     sleep.Mutex
 	w      *writer // changes since the last checkpoint; nil if there are none
 	failed error
 	closed bool
 	// stagedSegments lists the shared segments that Refer has used since the last checkpoint. It is a pointer because a
 	// slice field would make the exported type Log incomparable.
 	stagedSegments *[]uint64
+}
+
+// newLog returns a log without a view, whose writes belong to the given class.
+func newLog(o Options, writes iosched.Class) *Log {
+	name := fnv.New64a()
+	_, _ = name.Write([]byte(path.Base(o.Dir))) // a hash cannot fail
+	return &Log{opt: o, fs: vfs.Scheduled(o.FS, o.Scheduler, writes), owner: name.Sum64(), mu: sleep.NewMutex()}
 }
 
 // staged returns the shared segments that Refer has used since the last checkpoint; l.mu is held.
@@ -82,7 +92,7 @@ type FileInfo struct {
 }
 
 func (l *Log) newFile(id fileID) *file {
-	return &file{id: id, key: &fileKey{fs: l.fs, path: path.Join(l.opt.Dir, l.opt.prefix+id.name())},
+	return &file{id: id, key: &fileKey{fs: l.opt.FS, path: path.Join(l.opt.Dir, l.opt.prefix+id.name())},
 		sum: summary{last: id.first - 1, lastTerm: id.prevTerm, end: id.base, maxMS: noTime}}
 }
 
@@ -192,7 +202,7 @@ func (l *Log) Remove() error {
 	defer l.mu.Unlock()
 	err := l.close()
 	l.view.Store(&view{})
-	return cmp.Or(err, l.opt.Shared.Remove(l.fs, l.opt.Dir))
+	return cmp.Or(err, l.opt.Shared.Remove(vfs.Scheduled(l.fs, l.opt.Scheduler, iosched.Reclaim), l.opt.Dir))
 }
 
 // fail makes the log reject all further writes. After a failure, the disk may hold a newer checkpoint than the one that

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
 
@@ -27,6 +28,9 @@ type Options struct {
 	Cache *Cache
 	// Shared lets the log refer to shared segments of the WAL. It is required for reading batches in those segments.
 	Shared *Shared
+
+	// Scheduler paces the log's reads and writes. It may be nil.
+	Scheduler *iosched.Scheduler
 
 	prefix string // begins the name of each file; set only by Rebuild
 }

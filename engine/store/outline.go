@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 )
 
 // Outline is the content of a log at a checkpoint, without its batches. Every entry that is not in Others is a batch. A
@@ -38,7 +39,7 @@ func (l *Log) Outline(ctx context.Context, from ids.Offset) (o Outline, err erro
 			continue
 		}
 		before := f.id.prevTerm
-		err := l.withFile(f, func(h *handle, spans []span) error {
+		err := l.withFile(iosched.Repair, f, func(h reader, spans []span) error {
 			return walk(f, h, spans, func(it *item) bool {
 				if !begun && it.kind == entryBatch && it.base+ids.Offset(it.delta) >= from {
 					begun, o.After = true, Boundary{Index: it.index - 1, Term: before, End: it.base}

@@ -11,7 +11,9 @@ import (
 	"sort"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
+	"dyno/wal/vfs"
 )
 
 // readError wraps an error from reading checkpointed data. Missing or invalid bytes become a *CorruptError. Any other
@@ -30,6 +32,18 @@ type item struct {
 	base  ids.Offset
 }
 
+// reader reads a file for one class of work.
+type reader struct {
+	log, idx vfs.File
+	class    iosched.Class
+	onDisk   bool // reads bypass the page cache
+}
+
+func (l *Log) reader(h *handle, class iosched.Class) reader {
+	s := l.opt.Scheduler
+	return reader{log: vfs.ScheduledFile(h.log, s, class), idx: vfs.ScheduledFile(h.idx, s, class), class: class}
+}
+
 // open returns a handle for reading f. The caller must release the handle. If retention has deleted the file, open
 // returns ErrCompacted. A file that is missing for any other reason counts as corruption. The two cases can be
 // distinguished because retention marks a file as gone before it deletes the file.
@@ -44,9 +58,9 @@ func (l *Log) open(f *file) (*handle, error) {
 	return nil, &CorruptError{File: f.key.path, What: "file is missing"}
 }
 
-// withFile opens f and passes the handle and the summaries of its index frames (spans) to the callback. It returns
+// withFile opens f and passes a reader and the summaries of its index frames (spans) to the callback. It returns
 // errReplaced if Hollow has changed the file meanwhile, and the callback's results are then invalid.
-func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) (err error) {
+func (l *Log) withFile(class iosched.Class, f *file, do func(h reader, spans []span) error) (err error) {
 	defer func() {
 		if f.key.replaced.Load() && !mutant.NoRecheck.On() {
 			err = errReplaced
@@ -57,11 +71,12 @@ func (l *Log) withFile(f *file, do func(h *handle, spans []span) error) (err err
 		return err
 	}
 	defer l.opt.Cache.release(h)
-	spans, err := loadSpans(f, h)
+	r := l.reader(h, class)
+	spans, err := loadSpans(f, h, r)
 	if err != nil {
 		return err
 	}
-	return do(h, spans)
+	return do(r, spans)
 }
 
 // errReplaced means that a read must be repeated with the current view.
@@ -94,14 +109,14 @@ func (v *view) find(index ids.LogIndex) (*file, error) {
 }
 
 // loadSpans returns the summaries of a file's index frames. For a sealed file, they are read once per handle.
-func loadSpans(f *file, h *handle) ([]span, error) {
+func loadSpans(f *file, h *handle, r reader) ([]span, error) {
 	if f.kLen > 0 { // f is the log's last file, whose spans are always in memory
 		return f.spans, nil
 	}
 	if p := h.spans.Load(); p != nil {
 		return *p, nil
 	}
-	spans, err := scanFull(f, h, nil)
+	spans, err := scanFull(f, r, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +126,7 @@ func loadSpans(f *file, h *handle) ([]span, error) {
 
 // scanFull reads the index of a sealed file and checks it against the summary in the file's last frame (the seal). It
 // calls the callback, if there is one, for every frame that lists entries.
-func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]span, error) {
+func scanFull(f *file, h reader, each func(sp *span, body []byte) error) ([]span, error) {
 	name := f.key.path + idxSuffix
 	size, err := h.idx.Size()
 	if err != nil {
@@ -135,7 +150,7 @@ func scanFull(f *file, h *handle, each func(sp *span, body []byte) error) ([]spa
 }
 
 // walk calls the visit callback for each entry in the given index frames, in order, until the callback returns false.
-func walk(f *file, h *handle, spans []span, visit func(it *item) bool) error {
+func walk(f *file, h reader, spans []span, visit func(it *item) bool) error {
 	var items []item
 	index := frameBuffer{file: h.idx}
 	for i := range spans {
@@ -198,7 +213,7 @@ func decodeSpan(f *file, index *frameBuffer, spans []span, items []item) ([]item
 
 // readBatches reads and checks the batches among consecutive items, and returns them in order. Batches that follow each
 // other in the log file or in one shared segment are read together.
-func (l *Log) readBatches(f *file, h *handle, items []item) (out [][]byte, err error) {
+func (l *Log) readBatches(f *file, h reader, items []item) (out [][]byte, err error) {
 	rest := make([]*item, 0, len(items))
 	for i := range items {
 		if items[i].kind == entryBatch {
@@ -213,7 +228,7 @@ func (l *Log) readBatches(f *file, h *handle, items []item) (out [][]byte, err e
 		}
 		var batches [][]byte
 		if rest[0].segment != 0 {
-			batches, err = l.readShared(f, rest[:n])
+			batches, err = l.readShared(f, h, rest[:n])
 		} else {
 			batches, err = readLocal(f, h, rest[:n])
 		}
@@ -226,7 +241,7 @@ func (l *Log) readBatches(f *file, h *handle, items []item) (out [][]byte, err e
 }
 
 // readLocal reads consecutive batches from the partition's own data file with a single disk read.
-func readLocal(f *file, h *handle, items []*item) ([][]byte, error) {
+func readLocal(f *file, h reader, items []*item) ([][]byte, error) {
 	name, start, last := f.key.path+logSuffix, items[0].pos, items[len(items)-1]
 	buf := make([]byte, last.pos+last.bytes-start)
 	if got, err := h.log.ReadAt(buf, start); got < len(buf) {
@@ -273,8 +288,12 @@ func (it *item) corrupt(name string, pos int64, what string) *CorruptError {
 // Entries returns the entries [lo, hi) as they were appended. It stops at maxBytes of data or at the end of a file, but
 // always returns at least one entry. It reads the disk and is safe for concurrent use. The caller owns the returned
 // data. Errors: ErrCompacted, ErrUnavailable, ErrCorrupt.
-func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) (out []Entry, err error) {
-	err = l.withItems(lo, hi, maxBytes, func(f *file, h *handle, items []item) (err error) {
+func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) ([]Entry, error) {
+	return l.entries(iosched.CatchUp, lo, hi, maxBytes)
+}
+
+func (l *Log) entries(class iosched.Class, lo, hi ids.LogIndex, maxBytes int64) (out []Entry, err error) {
+	err = l.withItems(class, lo, hi, maxBytes, func(f *file, h reader, items []item) (err error) {
 		out, err = l.readEntries(f, h, items)
 		return err
 	})
@@ -283,7 +302,7 @@ func (l *Log) Entries(lo, hi ids.LogIndex, maxBytes int64) (out []Entry, err err
 
 // ReadEntry returns the data of one entry, or nil if the entry has been deleted. In other respects it is like Entries.
 func (l *Log) ReadEntry(index ids.LogIndex) ([]byte, error) {
-	list, err := l.Entries(index, index+1, 1)
+	list, err := l.entries(iosched.Consumer, index, index+1, 1)
 	if errors.Is(err, ErrCompacted) {
 		return nil, nil
 	} else if err != nil {
@@ -293,7 +312,9 @@ func (l *Log) ReadEntry(index ids.LogIndex) ([]byte, error) {
 }
 
 // withItems looks up the entries that Entries returns for the same arguments, and passes them to the callback.
-func (l *Log) withItems(lo, hi ids.LogIndex, maxBytes int64, do func(*file, *handle, []item) error) error {
+func (l *Log) withItems(
+	class iosched.Class, lo, hi ids.LogIndex, maxBytes int64, do func(*file, reader, []item) error,
+) error {
 	return l.retry(func(v *view) error {
 		f, err := v.find(lo)
 		if _, last := v.bounds(); err == nil && (lo >= hi || hi > last.Index+1) {
@@ -302,12 +323,14 @@ func (l *Log) withItems(lo, hi ids.LogIndex, maxBytes int64, do func(*file, *han
 		if err != nil {
 			return err
 		}
-		return l.withItemsOf(f, lo, hi, maxBytes, do)
+		return l.withItemsOf(class, f, lo, hi, maxBytes, do)
 	})
 }
 
-func (l *Log) withItemsOf(f *file, lo, hi ids.LogIndex, maxBytes int64, do func(*file, *handle, []item) error) error {
-	return l.withFile(f, func(h *handle, spans []span) error {
+func (l *Log) withItemsOf(
+	class iosched.Class, f *file, lo, hi ids.LogIndex, maxBytes int64, do func(*file, reader, []item) error,
+) error {
+	return l.withFile(class, f, func(h reader, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].last() >= lo })
 		var items []item
 		err := walk(f, h, spans[i:], func(it *item) bool {
@@ -329,7 +352,7 @@ func (l *Log) withItemsOf(f *file, lo, hi ids.LogIndex, maxBytes int64, do func(
 }
 
 // readEntries returns consecutive items with their data.
-func (l *Log) readEntries(f *file, h *handle, items []item) ([]Entry, error) {
+func (l *Log) readEntries(f *file, h reader, items []item) ([]Entry, error) {
 	batches, err := l.readBatches(f, h, items)
 	if err != nil {
 		return nil, err
@@ -377,7 +400,11 @@ func (l *Log) readOffset(v *view, offset ids.Offset, maxBytes int, one bool, all
 		return nil, ErrCompacted
 	}
 	var out [][]byte
-	err := l.withFile(f, func(h *handle, spans []span) error {
+	class := iosched.Consumer
+	if alloc == nil {
+		class = iosched.Compaction
+	}
+	err := l.withFile(class, f, func(h reader, spans []span) error {
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].end > offset })
 		r := consumerReads.Get().(*consumerRead)
 		defer r.release()

@@ -7,6 +7,7 @@ import (
 	"path"
 	"strings"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 )
 
@@ -31,7 +32,7 @@ const (
 func Rebuild(o Options) (*Log, error) {
 	o.Cache, o.Shared, o.prefix = nil, nil, rebuiltPrefix
 	o.setDefaults()
-	l := &Log{opt: o, fs: o.FS}
+	l := newLog(o, iosched.Repair)
 	l.SetFileLimits(o.FileBytes, o.FileMS)
 	l.view.Store(&view{})
 	if err := cmp.Or(l.makeDir(), l.finishReplacement()); err != nil {

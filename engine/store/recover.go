@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
 
@@ -25,7 +26,7 @@ func Open(o Options) (*Log, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	l := &Log{opt: o, fs: o.FS}
+	l := newLog(o, iosched.Checkpoint)
 	l.SetFileLimits(o.FileBytes, o.FileMS)
 	v, err := l.recover()
 	if err != nil {
@@ -299,7 +300,7 @@ func (l *Log) readSealed(name fileID) (*file, error) {
 		return nil, &CorruptError{File: idxName, What: "invalid head frame"}
 	}
 	f.id = id
-	if f.sum, err = readSeal(h, idxName, size); err != nil {
+	if f.sum, err = readSeal(reader{idx: h.idx}, idxName, size); err != nil {
 		return nil, err
 	}
 	logSize, err := h.log.Size()
@@ -314,7 +315,7 @@ func (l *Log) readSealed(name fileID) (*file, error) {
 }
 
 // readSeal reads the summary from the last frame (the seal) of a full index file.
-func readSeal(h *handle, name string, size int64) (summary, error) {
+func readSeal(h reader, name string, size int64) (summary, error) {
 	var foot [8]byte
 	if size < frameHeaderBytes {
 		return summary{}, &CorruptError{File: name, Pos: size, What: "seal frame is missing"}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"slices"
 	"syscall"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -27,15 +29,26 @@ type Verified struct {
 // of a file, but checks at least one entry. If lo is the first entry of a file, it also checks the file's whole index.
 // A damaged batch is a result and not an error. ErrCorrupt means that an index is damaged or a file is missing, so that
 // the log must be rebuilt. Verify is safe for concurrent use. Other errors: ErrCompacted, ErrUnavailable, disk errors.
-func (l *Log) Verify(lo, hi ids.LogIndex, maxBytes int64) (v Verified, err error) {
-	err = l.withItems(lo, hi, maxBytes, func(f *file, cached *handle, items []item) error {
-		h := &handle{log: uncached{cached.log}, idx: uncached{cached.idx}}
+func (l *Log) Verify(lo, hi ids.LogIndex, maxBytes int64) (Verified, error) {
+	return l.verify(iosched.Repair, lo, hi, maxBytes, nil)
+}
+
+// Scrub is like Verify, but uses the disk's idle time, and skips the shared segments that Shared.Scrub has verified.
+func (l *Log) Scrub(lo, hi ids.LogIndex, maxBytes int64, verified map[uint64]bool) (Verified, error) {
+	return l.verify(iosched.Scrub, lo, hi, maxBytes, verified)
+}
+
+func (l *Log) verify(class iosched.Class, lo, hi ids.LogIndex, maxBytes int64, skip map[uint64]bool) (v Verified,
+	err error) {
+	err = l.withItems(class, lo, hi, maxBytes, func(f *file, cached reader, items []item) error {
+		h := reader{uncached{cached.log}, uncached{cached.idx}, class, true}
 		if lo == f.id.first {
 			if err := checkIndex(f, h); err != nil {
 				return err
 			}
 		}
 		v = Verified{Next: items[len(items)-1].index + 1, Reads: 1}
+		items = slices.DeleteFunc(items, func(it item) bool { return skip[it.segment] })
 		for i := range items {
 			if v.Bytes += items[i].bytes; items[i].segment != 0 {
 				v.Reads++
@@ -76,7 +89,7 @@ func (u uncached) ReadAt(p []byte, off int64) (int, error) {
 }
 
 // checkIndex reads all frames of a file's index that the checkpoint covers.
-func checkIndex(f *file, h *handle) error {
+func checkIndex(f *file, h reader) error {
 	if f.kLen == 0 {
 		_, err := scanFull(f, h, nil)
 		return err
@@ -106,7 +119,7 @@ func (l *Log) checkIndexes(files []*file) error {
 	for _, f := range files {
 		h, err := l.open(f)
 		if err == nil {
-			err = checkIndex(f, &handle{idx: uncached{h.idx}})
+			err = checkIndex(f, reader{idx: uncached{l.reader(h, iosched.Repair).idx}})
 			l.opt.Cache.release(h)
 		}
 		if err != nil && !errors.Is(err, ErrCompacted) && !f.key.replaced.Load() {
@@ -155,7 +168,7 @@ func (l *Log) Repair(copies []Entry) error {
 		return err
 	}
 	lo, hi := copies[0].Index, copies[0].Index+ids.LogIndex(len(copies))
-	return l.withItems(lo, hi, math.MaxInt64, func(f *file, _ *handle, items []item) error {
+	return l.withItems(iosched.Repair, lo, hi, math.MaxInt64, func(f *file, _ reader, items []item) error {
 		pieces := map[uint64][]wal.Piece{}
 		for i, it := range items {
 			if it.kind != entryBatch {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dyno/engine/ids"
+	"dyno/internal/iosched"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -57,7 +58,7 @@ func Salvage(o Options, lo, hi ids.LogIndex, maxBytes int64) (out Salvaged, err 
 // survey returns a Log that can only read batches, and a file for each index in o.Dir, oldest first.
 func survey(o Options) (l *Log, files []*file, err error) {
 	o.setDefaults()
-	l = &Log{opt: o, fs: o.FS}
+	l = newLog(o, iosched.Repair)
 	names, err := o.FS.List(o.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
@@ -108,7 +109,7 @@ func visitFrames(disk vfs.FS, f *file, visit func(*frame)) error {
 
 // salvageItems reads the batches of consecutive items of f.
 func (l *Log) salvageItems(f *file, items []item) (out Salvaged, err error) {
-	h := &handle{}
+	h := reader{class: iosched.Repair, onDisk: true}
 	if h.log, err = l.fs.Open(f.key.path + logSuffix); err == nil {
 		defer h.log.Close()
 	} else if !errors.Is(err, fs.ErrNotExist) {

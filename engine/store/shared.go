@@ -8,9 +8,12 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
+	"dyno/internal/sleep"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -22,6 +25,8 @@ type Shared struct {
 	// takes seconds to process many partitions, and punching holes is wasted work if retention is about to empty the
 	// whole segment. Set SettleTime before the first Collect.
 	SettleTime time.Duration
+	// Sorting enables Sort, and lets Collect leave copies to it. It may be nil. Set it before the first Collect.
+	Sorting *Sorting
 
 	log *wal.Log
 	fs  vfs.FS
@@ -35,15 +40,19 @@ type Shared struct {
 	holds   map[string]hold
 	removed map[uint64]bool // segments that a removed log referred to
 	cleaned map[uint64]bool // segments in which compaction has deleted batches since the last Collect
+	sparse  map[uint64]bool // segments whose dead space waits for a copy in idle time
 	changed bool            // some bytes may have lost their references since the last Collect
 	sweep   bool            // the next Collect acts as if its argument thorough were true
 	stats   SharedStats
 
 	// Collect and Erase hold collecting, including during I/O. Only they use the fields below.
-	collecting  sync.Mutex
+	collecting  sleep.Mutex
 	trims       map[uint64]trimState
 	cannotPunch bool
 	surplusAt   time.Time // since when too many discarded segments await reuse; zero if they do not
+
+	sorts            map[uint64]sortState // only Sort uses this field
+	unsorted, sorted atomic.Int64
 }
 
 // hold is a set of shared segments that Collect must not trim or discard, because a log may refer to them.
@@ -73,7 +82,7 @@ func NewShared(log *wal.Log, disk vfs.FS, root string) (*Shared, error) {
 	s := &Shared{
 		log: log, fs: disk, now: time.Now, changed: true,
 		open: map[string]*Log{}, holds: map[string]hold{}, removed: map[uint64]bool{}, trims: map[uint64]trimState{},
-		cleaned: map[uint64]bool{},
+		cleaned: map[uint64]bool{}, sparse: map[uint64]bool{}, collecting: sleep.NewMutex(),
 	}
 	if newest := log.NewestShared(); newest > 0 && !mutant.ForgetUnopened.On() {
 		for _, name := range names {
@@ -198,8 +207,21 @@ type logView struct {
 	view *view
 }
 
-// references counts the bytes that the open logs refer to in each shared segment.
+func (r *references) isHeld(seq uint64) bool { return seq <= r.heldTo || r.held[seq] }
+
+// references is like currentReferences, but also takes over the notes about removed logs and about compaction.
 func (s *Shared) references() *references {
+	s.mu.Lock()
+	removed, cleaned := s.removed, s.cleaned
+	s.removed, s.cleaned = map[uint64]bool{}, map[uint64]bool{}
+	s.mu.Unlock()
+	r := s.currentReferences()
+	r.removed, r.cleaned = removed, cleaned
+	return r
+}
+
+// currentReferences counts the bytes that the open logs refer to in each shared segment.
+func (s *Shared) currentReferences() *references {
 	r := &references{live: map[uint64]int64{}, held: map[uint64]bool{}}
 	s.mu.Lock()
 	for _, dir := range slices.Sorted(maps.Keys(s.open)) {
@@ -211,8 +233,6 @@ func (s *Shared) references() *references {
 			r.held[seq] = true
 		}
 	}
-	r.removed, s.removed = s.removed, map[uint64]bool{}
-	r.cleaned, s.cleaned = s.cleaned, map[uint64]bool{}
 	s.mu.Unlock()
 	for _, v := range r.views {
 		for _, f := range v.view.files {
@@ -226,19 +246,34 @@ func (s *Shared) references() *references {
 
 // extents reads the indexes to find the locations of the live batches in the given segments. If an index cannot be
 // read, the result is incomplete for its segments. The caller detects this by adding up the sizes of the extents.
-func (r *references) extents(segments map[uint64]bool) (map[uint64][]wal.Extent, error) {
-	out := map[uint64][]wal.Extent{}
+func (r *references) extents(class iosched.Class, segments map[uint64]bool) (map[uint64]liveExtents, error) {
+	out := map[uint64]liveExtents{}
+	err := r.walk(class, segments, func(l *Log, it *item) {
+		live := out[it.segment]
+		if len(live) == 0 || live[len(live)-1].Owner != l.owner {
+			live = append(live, wal.Owned{Owner: l.owner})
+			out[it.segment] = live
+		}
+		own := &live[len(live)-1]
+		own.Extents = append(own.Extents, wal.Extent{Pos: it.pos, Bytes: it.bytes})
+	})
+	return out, err
+}
+
+// walk calls the callback for each batch in the given segments, log by log. It continues after an error.
+func (r *references) walk(class iosched.Class, segments map[uint64]bool, visit func(*Log, *item)) (first error) {
 	wanted := func(u segmentUse) bool { return segments[u.segment] }
-	var first error
 	for _, v := range r.views {
 		for _, f := range v.view.files {
 			if !slices.ContainsFunc(f.sum.shared, wanted) {
 				continue
 			}
-			err := v.log.withFile(f, func(h *handle, spans []span) error {
+			err := v.log.withFile(class, f, func(h reader, spans []span) error {
 				spans = slices.DeleteFunc(slices.Clone(spans), func(sp span) bool { return !segments[sp.segment] })
 				return walk(f, h, spans, func(it *item) bool {
-					out[it.segment] = append(out[it.segment], wal.Extent{Pos: it.pos, Bytes: it.bytes})
+					if it.kind == entryBatch {
+						visit(v.log, it)
+					}
 					return true
 				})
 			})
@@ -247,5 +282,5 @@ func (r *references) extents(segments map[uint64]bool) (map[uint64][]wal.Extent,
 			}
 		}
 	}
-	return out, first
+	return first
 }

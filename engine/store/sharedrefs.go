@@ -95,15 +95,20 @@ func (s *summary) appendShared(b []byte) []byte {
 // Once retention has dropped f, the segment may be trimmed or reused at any moment, and the bytes may then belong to
 // another partition. But the segment is freed only after f has been removed from the log's list of files. If the list
 // still contains f after the read, the bytes that were read belonged to f.
-func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
+func (l *Log) readShared(f *file, h reader, items []*item) ([][]byte, error) {
 	if l.opt.Shared == nil {
 		return nil, errNotShared
 	}
-	extents := make([]wal.Extent, len(items))
+	extents, bytes := make([]wal.Extent, len(items)), int64(0)
 	for i, it := range items {
-		extents[i] = wal.Extent{Pos: it.pos, Bytes: it.bytes}
+		extents[i], bytes = wal.Extent{Pos: it.pos, Bytes: it.bytes}, bytes+it.bytes
 	}
-	pieces, err := l.opt.Shared.log.ReadShared(items[0].segment, extents)
+	if !h.onDisk && bytes < int64(len(items))*cachedBatchBytes {
+		if out := l.readCached(h, items, extents); out != nil && !l.dropped(f) {
+			return out, nil
+		}
+	}
+	pieces, err := l.sharedView(h).ReadShared(items[0].segment, extents)
 	if l.dropped(f) {
 		return nil, ErrCompacted
 	}
@@ -123,6 +128,29 @@ func (l *Log) readShared(f *file, items []*item) ([][]byte, error) {
 	}
 	return out, nil
 }
+
+// cachedBatchBytes is the mean size below which batches are read through the page cache, so that the readers of several
+// partitions share the disk's operations.
+const cachedBatchBytes = 12 << 10
+
+// readCached returns the validated batches, or nil after any failure.
+func (l *Log) readCached(h reader, items []*item, extents []wal.Extent) [][]byte {
+	out := make([][]byte, 0, len(items))
+	_ = l.sharedView(h).ReadSharedInto(items[0].segment, extents, nil, func(n int) []byte { return make([]byte, n) },
+		func(batch []byte) error {
+			if items[len(out)].check(batch) != "" {
+				return ErrCorrupt
+			}
+			out = append(out, batch)
+			return nil
+		})
+	if len(out) < len(items) {
+		return nil
+	}
+	return out
+}
+
+func (l *Log) sharedView(h reader) wal.View { return l.opt.Shared.log.View(h.class, l.owner) }
 
 // dropped reports whether f has left the log's list of files.
 func (l *Log) dropped(f *file) bool {

@@ -1,6 +1,9 @@
 package store
 
-import "dyno/engine/ids"
+import (
+	"dyno/engine/ids"
+	"dyno/internal/iosched"
+)
 
 // ByTime returns the first batch whose maximum timestamp is at least ms, or nil if there is none. It ignores batches
 // that end at or before the given offset. It reads the disk and is safe for concurrent use. The caller owns the
@@ -27,7 +30,7 @@ func (l *Log) firstByTime(v *view, ms int64, from ids.Offset) ([]byte, error) {
 
 // byTime implements ByTime for one file.
 func (l *Log) byTime(f *file, ms int64, from ids.Offset) (found []byte, err error) {
-	err = l.withFile(f, func(h *handle, spans []span) error {
+	err = l.withFile(iosched.Consumer, f, func(h reader, spans []span) error {
 		for i := range spans {
 			sp := &spans[i]
 			if sp.end <= from || sp.maxMS < ms || sp.maxMS == noTime {
@@ -94,7 +97,7 @@ func (l *Log) largestTime(v *view, from ids.Offset) ([]byte, error) {
 // maxTime returns the largest timestamp among the file's batches that end after the given offset.
 func (l *Log) maxTime(f *file, from ids.Offset) (best int64, err error) {
 	best = noTime
-	err = l.withFile(f, func(h *handle, spans []span) error {
+	err = l.withFile(iosched.Consumer, f, func(h reader, spans []span) error {
 		for i := range spans {
 			sp := &spans[i]
 			if sp.base >= from {

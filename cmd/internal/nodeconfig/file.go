@@ -50,6 +50,7 @@ type File struct {
 	PeerTLS TLS    `yaml:"peer_tls,omitempty"`
 	Gossip  Gossip `yaml:"gossip,omitempty"`
 	WAL     WAL    `yaml:"wal,omitempty"`
+	Disk    Disk   `yaml:"disk,omitempty"`
 	Limits  Limits `yaml:"limits,omitempty"`
 	Scrub   Scrub  `yaml:"scrub,omitempty"`
 
@@ -98,16 +99,24 @@ type WAL struct {
 	SpareSegments int   `yaml:"spare_segments,omitempty" doc:"number of preallocated segments (default 2)"`
 	TailBytes     int64 `yaml:"tail_bytes,omitempty" doc:"cache of the newest entries (default up to 128 MiB)"`
 
-	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"minimum batch size for sharing (default 12 KiB)"`
+	SharedBatchBytes int64 `yaml:"shared_batch_bytes,omitempty" doc:"smaller batches are sorted (default 12 KiB)"`
+
+	SortAfter time.Duration `yaml:"sort_after,omitempty" doc:"age of a shared segment before it is sorted (default 5m)"`
 
 	Salvage bool `yaml:"salvage,omitempty" doc:"if true, a single node starts although its WAL has damaged batches"`
 
 	Space wal.Space `yaml:"space,omitempty" doc:"space for new segments: written (zeroed), allocated or auto (default)"`
 }
 
+// Disk states the limits of the node's disk; see engine.DiskConfig.
+type Disk struct {
+	BytesPerSecond int64 `yaml:"bytes_per_second,omitempty" doc:"the disk's bandwidth (default: the node learns it)"`
+	OpsPerSecond   int64 `yaml:"iops,omitempty" doc:"the disk's limit on operations per second (default: not stated)"`
+}
+
 // Scrub configures the background check of all stored data; see engine.ScrubConfig.
 type Scrub struct {
-	BytesPerSecond int64 `yaml:"bytes_per_second,omitempty" doc:"rate at which the scrub reads (default 4 MiB)"`
+	BytesPerSecond int64 `yaml:"bytes_per_second,omitempty" doc:"highest rate of the scrub (default 4 MiB)"`
 
 	Every time.Duration `yaml:"every,omitempty" doc:"shortest time between the starts of two passes (default 1h)"`
 	Off   bool          `yaml:"off,omitempty" doc:"if true, damage is found only by reads and by dyno cluster verify"`
@@ -233,8 +242,9 @@ func (f *File) EngineConfig(log *slog.Logger) (engine.Config, error) {
 		WAL: engine.WALConfig{
 			SegmentBytes: f.WAL.SegmentBytes, BudgetBytes: f.WAL.BudgetBytes,
 			SpareSegments: f.WAL.SpareSegments, Space: f.WAL.Space, TailBytes: f.WAL.TailBytes,
-			SharedBatchBytes: f.WAL.SharedBatchBytes, Salvage: f.WAL.Salvage,
+			SharedBatchBytes: f.WAL.SharedBatchBytes, Salvage: f.WAL.Salvage, SortAfter: f.WAL.SortAfter,
 		},
+		Disk: engine.DiskConfig(f.Disk),
 		Limits: engine.Limits{
 			RequestBytesMax: f.Limits.RequestBytesMax, ConnectionsMax: f.Limits.ConnectionsMax,
 			RetentionEvery: f.Limits.RetentionEvery, CatchUpBytesPerSecond: f.Limits.catchUp(),

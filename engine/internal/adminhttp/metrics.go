@@ -195,6 +195,7 @@ func (c *collector) collectNode(ch chan<- prometheus.Metric) {
 		"Duplicate batches refused because too many duplicates of the partition were waiting for their originals.",
 		c.Replicas.ParkedFull())
 	c.collectReclaim(ch)
+	c.collectDisk(ch)
 	count(ch, "dyno_clock_jumps_total",
 		"Times the wall clock jumped by a second or more relative to the monotonic clock.", c.ClockJumps.Load())
 	gauge(ch, "dyno_clock_ahead_seconds", "How far the wall clock is ahead of the median clock of all nodes.",

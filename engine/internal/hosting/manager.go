@@ -18,6 +18,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
+	"dyno/internal/sleep"
 	"dyno/wal"
 )
 
@@ -108,7 +109,8 @@ func (m *Manager) Open(s Spec) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Replica{Name: s.Name, Topic: s.Topic, Number: s.Number, Files: files, manager: m, group: group}
+	r := &Replica{Name: s.Name, Topic: s.Topic, Number: s.Number, Files: files, manager: m, group: group,
+		FileLock: sleep.NewMutex()}
 	if err := m.start(r, &s); err != nil {
 		return nil, errors.Join(err, files.Close())
 	}

@@ -3,7 +3,6 @@ package hosting
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"dyno/engine/coordinator"
@@ -15,6 +14,7 @@ import (
 	"dyno/engine/replica"
 	"dyno/engine/store"
 	"dyno/engine/variants"
+	"dyno/internal/sleep"
 )
 
 // Replica is one partition replica on this node: its state machine, its Raft group, and the files
@@ -30,7 +30,7 @@ type Replica struct {
 
 	// FileLock must be held for every write to Files. The offloader, retention and the installation of a snapshot all
 	// take it.
-	FileLock sync.Mutex
+	FileLock sleep.Mutex
 	// Only the goroutine that tracks the in-sync replicas may use Leadership.
 	Leadership Leadership
 	// Loading counts the coordinators that are loading the partition. Compaction would make them start over.

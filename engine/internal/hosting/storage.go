@@ -11,6 +11,7 @@ import (
 	"dyno/engine/multiraft"
 	"dyno/engine/partition"
 	"dyno/engine/store"
+	"dyno/internal/iosched"
 	"dyno/wal"
 	"dyno/wal/vfs"
 )
@@ -24,6 +25,8 @@ type Storage struct {
 	Cache  *store.Cache  // the open files of all partitions
 	Shared *store.Shared // lets the files refer to shared segments of the WAL; may be nil
 	Logger *slog.Logger
+	// Scheduler paces the I/O of the partition files. It may be nil.
+	Scheduler *iosched.Scheduler
 	// FileBytesMax limits the size of a partition's files, even if segment.bytes is larger. 0 means no limit.
 	FileBytesMax int64
 }
@@ -35,7 +38,8 @@ func (s *Storage) PartitionDir(t ids.TopicID, p ids.Partition) string {
 
 // FileOptions locates the files of a partition.
 func (s *Storage) FileOptions(t ids.TopicID, p ids.Partition) store.Options {
-	return store.Options{FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Shared: s.Shared}
+	return store.Options{FS: s.FS, Dir: s.PartitionDir(t, p), Cache: s.Cache, Shared: s.Shared,
+		Scheduler: s.Scheduler}
 }
 
 // RebuildFiles returns empty files that can replace the files of a partition; see store.Rebuild.
@@ -72,7 +76,7 @@ func (s *Storage) fileBytes(settings *partition.Settings) int64 {
 
 // RemoveFiles deletes the files of a partition that is not open.
 func (s *Storage) RemoveFiles(t ids.TopicID, p ids.Partition) error {
-	return s.Shared.Remove(s.FS, s.PartitionDir(t, p))
+	return s.Shared.Remove(vfs.Scheduled(s.FS, s.Scheduler, iosched.Reclaim), s.PartitionDir(t, p))
 }
 
 // Realign makes a group's WAL stream continue after an installed snapshot whose last entry has the

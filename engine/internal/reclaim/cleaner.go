@@ -15,6 +15,7 @@ import (
 	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/iosched"
 	"dyno/internal/sleep"
 )
 
@@ -23,6 +24,8 @@ type CleanerConfig struct {
 	Replicas Replicas
 	Clock    Clock
 	Sweeper  *Sweeper // may be nil
+	// Scheduler paces the appends; the reads wait for it by themselves. It may be nil.
+	Scheduler *iosched.Scheduler
 	// Limits returns the memory for the keys of all rounds, and the bytes per second that they may read and append.
 	Limits func() (keyBytes int64, bytesPerSecond float64)
 	// Room returns the free disk space.
@@ -52,7 +55,6 @@ type Cleaner struct {
 	jobs   []*cleanJob
 	failed map[ids.GroupID]*failedRound // the partitions whose last step has failed
 	space  space
-	inflow inflow
 
 	mu     sync.Mutex
 	status map[ids.GroupID]CleanStatus
@@ -75,6 +77,8 @@ const (
 	sparedDivisor = 8
 	// keysPerStep divides the memory for keys to give the largest step, and piecesPerStep divides a step into pieces.
 	keysPerStep, piecesPerStep = 2, 4
+	// A commit can wait behind one piece, so on a slow disk a piece is written in pieceTime, or has slowPieceBytes.
+	pieceTime, slowPieceBytes = 5 * time.Millisecond, 128 << 10
 	// cleanJobsMax limits Cleaner.jobs. Further partitions wait.
 	cleanJobsMax = 8
 )
@@ -169,7 +173,6 @@ func (c *Cleaner) survey(waiting []*hosting.Replica) []*hosting.Replica {
 		known[j.r] = true
 	}
 	c.measureSpace(compacted)
-	c.inflow.measure(compacted, time.Now())
 	for _, r := range compacted {
 		spared := c.space.free / sparedDivisor
 		if c.isFull(r) {
@@ -232,7 +235,7 @@ func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64)
 		return nil, nil
 	}
 	j := &cleanJob{c: c, ctx: ctx, r: r, term: term, settings: r.Settings(), keyBytes: keyBytes, began: time.Now()}
-	j.pacer.limits = j.limits
+	j.pacer.limits = c.cfg.Limits
 	if r.CleansInSteps() {
 		j.round = r.BeginRound(now, keyBytes, c.cfg.InflatedBytesMax)
 	}
@@ -244,7 +247,6 @@ func (c *Cleaner) advance(j *cleanJob, failedBefore bool) (done bool, err error)
 	if now := c.situation(j.r); j.round == nil {
 		done, err = true, c.wholePass(j, now, failedBefore)
 	} else {
-		j.rateMax = c.steadyRate(j, now)
 		done, err = j.step(now)
 	}
 	if done && err == nil {
@@ -296,6 +298,7 @@ func (c *Cleaner) spareBytes() int64 {
 func (c *Cleaner) stepBytes() (step int64, piece int) {
 	keyBytes, rate := c.cfg.Limits()
 	step = max(min(c.cfg.StepBytes, keyBytes/keysPerStep), 1)
-	piece = int(min(int64(c.cfg.PieceBytes), step/piecesPerStep))
+	onDisk := max(c.cfg.Scheduler.Limit()*pieceTime.Seconds(), slowPieceBytes)
+	piece = int(min(float64(min(int64(c.cfg.PieceBytes), step/piecesPerStep)), onDisk))
 	return max(int64(min(float64(step), rate)), 1), piece
 }

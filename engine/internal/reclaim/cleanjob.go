@@ -1,7 +1,6 @@
 package reclaim
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
+	"dyno/internal/iosched"
 	"dyno/internal/sleep"
 )
 
@@ -25,7 +25,6 @@ type cleanJob struct {
 	round    *partition.Round // nil below cluster level 10
 	began    time.Time
 	pacer    pacer
-	rateMax  float64 // see Cleaner.steadyRate
 
 	pending      []submitted // the entries that are being committed, oldest first
 	pendingBytes int
@@ -47,12 +46,6 @@ const (
 	reserveSteps  = 3
 	overloadPause = 50 * time.Millisecond
 )
-
-// limits is CleanerConfig.Limits with the job's own limit on the rate.
-func (j *cleanJob) limits() (keyBytes int64, bytesPerSecond float64) {
-	keyBytes, bytesPerSecond = j.c.cfg.Limits()
-	return keyBytes, min(bytesPerSecond, cmp.Or(j.rateMax, bytesPerSecond))
-}
 
 // pace counts a read, and waits for the rate limit.
 func (j *cleanJob) pace(bytes int) error {
@@ -110,6 +103,7 @@ func (j *cleanJob) commit(entry []byte) error {
 }
 
 func (j *cleanJob) submit(entry []byte) {
+	j.c.cfg.Scheduler.Prepay(iosched.Compaction, int64(len(entry)))
 	j.pending = append(j.pending, submitted{entry, j.r.SubmitCleaned(j.term, entry, j.round != nil)})
 	j.pendingBytes += len(entry)
 }
@@ -164,7 +158,7 @@ func (j *cleanJob) step(now *partition.Situation) (done bool, err error) {
 	})
 }
 
-// pacer limits the rate of a round. Time that the round has spent on its work counts toward the wait.
+// pacer enforces the configured limit on the rate of a round. The time of the round's work counts toward the wait.
 type pacer struct {
 	limits func() (keyBytes int64, bytesPerSecond float64)
 	owed   float64 // the bytes that the time so far does not cover; negative for a small credit

@@ -39,13 +39,8 @@ type Config struct {
 
 	// Shared tracks the shared segments that the replicas' files refer to. If it is nil, every entry is copied.
 	Shared *store.Shared
-	// MayShare reports whether the cluster feature level allows shared segments. If MayShare is nil, shared segments
-	// are allowed.
+	// MayShare reports whether segments may be shared. If MayShare is nil, they may.
 	MayShare func() bool
-	// SharedBatchBytes is the minimum mean batch size at which a partition's batches stay in a shared WAL segment.
-	// Smaller batches are copied to the partition's files. The default is DefaultSharedBatchBytes. Adjacent batches
-	// count as one; see pass.mayStay.
-	SharedBatchBytes int64
 	// LowOnSpace reports whether the WAL's disk is nearly full. If so, no more segments are shared and the space of all
 	// deleted records is freed. LowOnSpace may be nil.
 	LowOnSpace func() bool
@@ -63,11 +58,6 @@ type Config struct {
 	// other partitions are checkpointed after each segment, which closes their files. The default is 64.
 	StagedMax int
 }
-
-// DefaultSharedBatchBytes is the default minimum size of batches that stay in their WAL segment. It is just below the
-// Java client's default batch size of 16 KiB. Smaller batches are copied to their partition's files, because a consumer
-// would otherwise need one random read for each batch.
-const DefaultSharedBatchBytes = 12 << 10
 
 // Offloader keeps the WAL within its size budget by moving entries to partition files, and frees the space of deleted
 // records in shared segments. It starts offloading when the WAL has reached three quarters of the budget, because the
@@ -134,7 +124,6 @@ const (
 // NewOffloader returns an Offloader and sets the WAL's size limit to cfg.BudgetBytes.
 func NewOffloader(cfg Config) *Offloader {
 	cfg.WAL.SetLimit(cfg.BudgetBytes)
-	cfg.SharedBatchBytes = cmp.Or(cfg.SharedBatchBytes, DefaultSharedBatchBytes)
 	cfg.StagedMax = cmp.Or(cfg.StagedMax, 64)
 	if cfg.MayShare == nil {
 		cfg.MayShare = func() bool { return true }
@@ -155,10 +144,13 @@ func (o *Offloader) ScaleImage(percent int64) {
 	o.imageWithheld.Store(o.cfg.ImageBytesMax / 100 * (100 - percent))
 }
 
+// ImageBytesMax returns the present limit on the memory for a copy of a segment. It is safe for concurrent use.
+func (o *Offloader) ImageBytesMax() int64 { return o.cfg.ImageBytesMax - o.imageWithheld.Load() }
+
 // useImage makes later copy operations read WAL segment seq through an in-memory cache (wal.Image). If seq is 0, each
 // entry is read from the disk individually.
 func (o *Offloader) useImage(seq uint64) {
-	if most := o.cfg.ImageBytesMax; most > 0 && o.cfg.SegmentBytes > most-o.imageWithheld.Load() {
+	if o.cfg.ImageBytesMax > 0 && o.cfg.SegmentBytes > o.ImageBytesMax() {
 		o.image.Free()
 		o.imageUsed = time.Time{}
 		return

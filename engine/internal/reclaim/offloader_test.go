@@ -62,7 +62,7 @@ func inWAL(c vfs.Call) bool { return path.Dir(c.Name) == hostingtest.WALDir }
 func TestSegmentIsReadOnce(t *testing.T) {
 	const partitions = 6
 	f := newFixture(t, 1<<20)
-	f.offloader.cfg.SharedBatchBytes = 1 << 20 // so that the adjacent batches are copied
+	f.offloader.cfg.MayShare = func() bool { return false }
 	for p := range partitions {
 		f.Host(hostingtest.Spec(p))
 	}

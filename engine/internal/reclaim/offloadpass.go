@@ -16,20 +16,20 @@ import (
 
 // A pass offloads a series of the oldest WAL segments to the partitions' files, in these steps:
 //
-//  1. Turn the segments that consist mostly of large batches into shared segments.
+//  1. Turn the segments into shared segments, unless they are nearly empty.
 //  2. Segment by segment, stage the entries in their partitions' files. A batch that stays in a shared segment is
 //     staged as a reference, an expired batch is skipped, and every other entry is copied.
 //  3. Checkpoint the files of each partition, once.
 //  4. Truncate the staged entries from the WAL, and rewrite the remaining entries to the end of the WAL.
 //
-// Steps 2 and 3 handle the partitions in parallel if the WAL is close to its budget.
+// Steps 2 and 3 handle the partitions in parallel, at the pace that the I/O scheduler sets.
 type pass struct {
 	*Offloader
 	segments []wal.SegmentInfo
 	jobs     []*job          // in order of first appearance in the segments
 	byStream map[uint64]*job // nil for a stream without an open replica
 	metadata bool            // the segments have entries of the metadata group
-	shareAll bool            // the disk has no room for copies, so batches of any size stay in their segments
+	shareAll bool            // the disk has no room for copies, so even a nearly empty segment is shared
 }
 
 // job tracks the offloading of one replica's entries from a series of WAL segments.
@@ -46,8 +46,7 @@ type part struct {
 	*job
 	through        ids.LogIndex
 	entries, bytes int64
-	extents        int64 // stretches of adjacent entries; see pass.extents
-	refer          bool  // the batches stay in the WAL segment instead of being copied
+	refer          bool // the batches stay in the WAL segment instead of being copied
 }
 
 // singleReadCost is the cost of reading one entry individually, expressed in bytes of sequential reading.
@@ -112,7 +111,7 @@ func (p *pass) run(ctx context.Context) error {
 	if mutant.EarlyCut.On() {
 		p.cutEarly()
 	}
-	p.each(p.syncWorkers(), len(p.jobs), func(i int) {
+	inParallel(p.syncWorkers(), len(p.jobs), func(i int) {
 		j := p.jobs[i]
 		j.try(func() error { return p.finish(j.replica, j.last) })
 	})
@@ -132,41 +131,40 @@ func (p *pass) stayingBytes() (bytes int64) {
 	return bytes
 }
 
-// syncsPerWorker is how many checkpoints run at a time for each worker. A checkpoint spends its time waiting for syncs,
-// and concurrent syncs share one commit of the file system's journal and one flush of the disk.
+// syncsPerWorker is how many checkpoints run at a time for each worker if the WAL is close to its budget. Concurrent
+// syncs share one commit of the file system's journal and one flush of the disk, but the WAL's syncs wait for them.
 const syncsPerWorker = 16
 
 func (p *pass) syncWorkers() int {
-	if p.cfg.Workers <= 1 {
-		return 1
+	if p.cfg.Workers <= 1 || p.excess() <= p.headroom()/2 {
+		return p.cfg.Workers
 	}
 	return p.cfg.Workers * syncsPerWorker
 }
 
-// plan groups each segment's entries by replica. It marks a segment as shared if at least half of it consists of large
-// batches that need not be copied (see mayStay). A segment with fewer such batches is cheaper to copy than to keep.
+// sharedDivisor divides the size of a segment to give the least live bytes for which the segment is shared. Copying
+// fewer bytes is cheaper than replacing the segment's file.
+const sharedDivisor = 32
+
+// plan groups each segment's entries by replica, and shares the segments.
 func (p *pass) plan() ([][]part, error) {
 	plan := make([][]part, len(p.segments))
 	var shared []uint64
 	// When space is low, copy instead of sharing. After copying, the WAL can reuse the segments, and the partition
 	// files may be on another disk that has more space.
 	share := p.cfg.Shared != nil && p.cfg.MayShare() && !p.lowOnSpace()
-	alongside := p.cfg.SharedBatchBytes / alongsideDivisor
-	if p.shareAll {
-		alongside = 0
-	}
 	for i := range p.segments {
 		plan[i] = p.parts(&p.segments[i])
-		var large int64
+		var staying int64
 		for _, pt := range plan[i] {
-			if p.mayStay(pt, p.cfg.SharedBatchBytes) {
-				large += pt.bytes
+			if pt.isLive() && pt.through <= offloadable(pt.replica) {
+				staying += pt.bytes
 			}
 		}
-		if share && 2*large >= p.segments[i].Bytes || p.shareAll {
+		if share && staying >= p.segments[i].Bytes/sharedDivisor || p.shareAll {
 			shared = append(shared, p.segments[i].Seq)
 			for k, pt := range plan[i] {
-				plan[i][k].refer = p.mayStay(pt, alongside)
+				plan[i][k].refer = pt.isLive()
 			}
 		}
 	}
@@ -184,19 +182,8 @@ func (p *pass) plan() ([][]part, error) {
 	return plan, err
 }
 
-// alongsideDivisor divides the minimum size of the batches that stay in a WAL segment, if that segment is shared
-// anyway. Batches of at least SharedBatchBytes/alongsideDivisor then stay, because copying them would cost a read, a
-// write and a punched hole. Batches just below SharedBatchBytes often occur in the same workload as larger batches.
-const alongsideDivisor = 3
-
-// mayStay reports whether a replica's batches can stay in a shared segment instead of being copied. Adjacent batches
-// count as one, because one read fetches them. Their mean size must be at least batchBytes, at least one must be
-// unexpired, and all must be applied and visible to consumers. The batches of a replica that is being removed never
-// stay.
-func (p *pass) mayStay(pt part, batchBytes int64) bool {
-	return pt.bytes >= pt.extents*batchBytes && pt.through > pt.expired &&
-		pt.through <= offloadable(pt.replica) && !pt.replica.Removed()
-}
+// isLive reports whether any of the entries has not expired, and their replica is not being removed.
+func (pt part) isLive() bool { return pt.through > pt.expired && !pt.replica.Removed() }
 
 // parts groups the entries of a segment by replica. It relies on seg.Runs listing the runs of one stream together.
 func (p *pass) parts(seg *wal.SegmentInfo) (parts []part) {
@@ -211,35 +198,9 @@ func (p *pass) parts(seg *wal.SegmentInfo) (parts []part) {
 		pt := &parts[len(parts)-1]
 		pt.through = max(pt.through, ids.LogIndex(run.Last))
 		pt.entries += int64(run.Last - run.First + 1)
-		pt.extents += p.extents(run)
 		pt.bytes += run.Bytes
 	}
 	return parts
-}
-
-const (
-	// adjacentBytesMin is the size of the smallest batches that may stay because they are adjacent. The index stores a
-	// position for each batch that stays, so smaller batches would need too much memory.
-	adjacentBytesMin = 2 << 10
-	// adjacentGap is the largest distance between two adjacent batches. It covers the headers of the WAL.
-	adjacentGap = 256
-)
-
-// extents returns the number of stretches of adjacent entries in a run. It counts each entry if the size of the entries
-// already decides whether they stay.
-func (p *pass) extents(run wal.Run) int64 {
-	n := int64(run.Last - run.First + 1)
-	if mean := run.Bytes / n; mean >= p.cfg.SharedBatchBytes || mean < adjacentBytesMin {
-		return n
-	}
-	places, _ := p.cfg.WAL.Places(run.Stream, run.First, run.Last+1) // after an error, each entry counts
-	for i := 1; i < len(places); i++ {
-		before, at := &places[i-1], &places[i]
-		if gap := at.Pos - before.Pos - before.Bytes; at.Segment == before.Segment && gap >= 0 && gap <= adjacentGap {
-			n--
-		}
-	}
-	return n
 }
 
 // stageSegment appends the entries of one WAL segment to their partitions' files, ahead of the next checkpoint.
@@ -248,7 +209,7 @@ func (p *pass) stageSegment(seg *wal.SegmentInfo, parts []part) {
 		mutantReread(p.cfg.WAL, seg)
 	}
 	p.prepareImage(seg, parts)
-	p.each(p.cfg.Workers, len(parts), func(i int) {
+	inParallel(p.cfg.Workers, len(parts), func(i int) {
 		pt := parts[i]
 		pt.last = max(pt.last, pt.through)
 		pt.try(func() error {
@@ -350,16 +311,6 @@ func (p *pass) cutEarly() {
 }
 
 func (p *pass) lastSeq() uint64 { return p.segments[len(p.segments)-1].Seq }
-
-// each is like inParallel, but makes one call at a time until the WAL has used half of its headroom. Parallel calls
-// fill the disk's queue, and every write and sync of the WAL then waits behind that queue.
-func (p *pass) each(workers, n int, do func(i int)) {
-	done := 0
-	for ; done < n && p.excess() <= p.headroom()/2; done++ {
-		do(done)
-	}
-	inParallel(workers, n-done, func(i int) { do(done + i) })
-}
 
 // inParallel calls do(i) for each i in [0, n), using at most the given number of goroutines, and waits for all calls.
 // If workers is at most 1, it makes the calls in order on the caller's goroutine.

@@ -72,9 +72,9 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// Large batches are neither read nor rewritten, even if a few small batches lie between them. If the cluster's level
-// does not allow shared segments, or if all batches are small and scattered, everything is copied.
-func TestLargeBatchesAreWrittenOnce(t *testing.T) {
+// Batches of any size are neither read nor rewritten. If the cluster's level does not allow shared segments,
+// everything is copied.
+func TestBatchesAreWrittenOnce(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		sizes    []int
@@ -83,7 +83,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	}{
 		{"large", []int{60_000, 60_000, smallBatch}, true, true},
 		{"medium beside large", []int{60_000, 60_000, 8000, 8000}, true, true},
-		{"small", []int{8000, 8000, 8000}, true, false},
+		{"small", []int{8000, 8000, 8000}, true, true},
 		{"small but adjacent", []int{8000}, true, true},
 		{"old level", []int{60_000, 60_000, smallBatch}, false, false},
 	} {
@@ -111,7 +111,7 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 // A partition gets one checkpoint for many segments, with and without workers, unless too many files are open.
 func TestOneCheckpointForManySegments(t *testing.T) {
 	for _, c := range []struct{ workers, stagedMax, syncsMin, syncsMax int }{
-		{0, 64, 8, 8}, {4, 64, 8, 8}, {0, 3, 16, 40},
+		{0, 64, 4, 4}, {4, 64, 4, 4}, {0, 3, 8, 20},
 	} {
 		f := newFixture(t, 64<<10)
 		f.offloader.cfg.Workers, f.offloader.cfg.StagedMax = c.workers, c.stagedMax

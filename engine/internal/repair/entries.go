@@ -10,6 +10,7 @@ import (
 	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/store"
+	"dyno/internal/iosched"
 	"dyno/wal"
 )
 
@@ -29,16 +30,16 @@ type flaw struct {
 
 // piece is the result of verifying a part of a log.
 type piece struct {
-	next         ids.LogIndex // the first entry that was not checked
-	bytes, reads int64
-	flaws        []flaw // one for each damaged entry
+	next  ids.LogIndex // the first entry that was not checked
+	bytes int64
+	flaws []flaw // one for each damaged entry
 }
 
 // verify checks a piece of the entries in s on the disk. It skips entries that do not exist. If the replica is closed,
 // it checks only the WAL. An error that hosting.IsDamage accepts means that the partition's files must be rebuilt.
 func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 	if t.open != nil && s.Lo <= t.open.Files.Last() {
-		p, err = verifyFiles(t.open.Files, s)
+		p, err = verifyFiles(t, s)
 		for i := range p.flaws {
 			f := &p.flaws[i]
 			f.from, f.to, _ = t.open.Affected(f.Lo, f.from, f.to)
@@ -46,7 +47,7 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 		return p, err
 	}
 	log := r.storage.Load().WAL
-	v, err := log.Verify(uint64(t.group), uint64(s.Lo), uint64(s.Hi), pieceBytes)
+	v, err := log.View(t.class(), 0).Verify(uint64(t.group), uint64(s.Lo), uint64(s.Hi), pieceBytes)
 	switch info, _ := log.Info(uint64(t.group)); {
 	case errors.Is(err, wal.ErrUnavailable):
 		return piece{next: s.Hi}, nil
@@ -55,7 +56,7 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 	case errors.Is(err, wal.ErrCompacted):
 		return piece{next: max(ids.LogIndex(info.First), s.Lo+1)}, nil
 	}
-	p = piece{next: ids.LogIndex(v.Next), bytes: v.Bytes, reads: v.Reads}
+	p = piece{next: ids.LogIndex(v.Next), bytes: v.Bytes}
 	for _, d := range v.Damaged {
 		index := ids.LogIndex(d.Index)
 		f := flaw{span: span{index, index + 1}, from: -1, to: -1, state: Repairing, reason: d.Error()}
@@ -71,12 +72,26 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 	return p, err
 }
 
-func verifyFiles(files *store.Log, s span) (piece, error) {
-	v, err := files.Verify(s.Lo, min(s.Hi, files.Last()+1), pieceBytes)
+// class returns the class of work as which the target is read.
+func (t *target) class() iosched.Class {
+	if t.scrubbed != nil {
+		return iosched.Scrub
+	}
+	return iosched.Repair
+}
+
+func verifyFiles(t *target, s span) (_ piece, err error) {
+	var v store.Verified
+	files := t.open.Files
+	if hi := min(s.Hi, files.Last()+1); t.scrubbed != nil {
+		v, err = files.Scrub(s.Lo, hi, pieceBytes, t.scrubbed)
+	} else {
+		v, err = files.Verify(s.Lo, hi, pieceBytes)
+	}
 	if errors.Is(err, store.ErrCompacted) {
 		return piece{next: max(files.First(), s.Lo+1)}, nil
 	}
-	p := piece{next: v.Next, bytes: v.Bytes, reads: v.Reads}
+	p := piece{next: v.Next, bytes: v.Bytes}
 	for _, d := range v.Damaged {
 		p.flaws = append(p.flaws, flaw{span: span{d.Entry, d.Entry + 1}, from: d.Base, to: d.End, state: Repairing,
 			reason: d.Error(), cold: true, base: d.Base, end: d.End, hollow: d.Bytes == int64(partition.HollowBytes)})

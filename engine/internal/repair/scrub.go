@@ -13,6 +13,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/hosting"
+	"dyno/engine/store"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/internal/sleep"
@@ -20,8 +21,6 @@ import (
 )
 
 const (
-	// readCost is the size that the scrub charges at least for each disk read, so that its rate also limits its seeks.
-	readCost = 32 << 10
 	// catalogEvery is how often the WAL's catalog is saved while the WAL changes. Damage to the headers of newer
 	// records makes the node lose its WAL if the node also crashes.
 	catalogEvery = 5 * time.Second
@@ -37,6 +36,8 @@ type cursor struct {
 	Began time.Time    `json:"began"`           // when the current pass or the last pass began
 	Group ids.GroupID  `json:"group,omitempty"` // 0 between two passes
 	Index ids.LogIndex `json:"index,omitempty"`
+	// Segment is the last shared segment that the pass has read in the order of its file.
+	Segment uint64 `json:"segment,omitempty"`
 }
 
 // progress is the content of progressFile.
@@ -71,13 +72,14 @@ func (r *Repairer) scrub(ctx context.Context) {
 			at = cursor{Began: time.Now(), Group: ids.MetadataGroup}
 		}
 		r.scrubMetadataSnapshot()
+		verified := r.scrubSegments(ctx, &at)
 		targets := []*target{r.metadataTarget()}
 		for _, open := range r.Replicas.List() {
 			targets = append(targets, &target{group: open.Group.ID(), open: open})
 		}
 		var failed error
 		for _, t := range targets {
-			if t.group > at.Group {
+			if t.scrubbed = verified; t.group > at.Group {
 				at.Group, at.Index = t.group, 0
 			}
 			if t.group == at.Group && !mutant.NoScrub.On() {
@@ -98,14 +100,41 @@ func (r *Repairer) scrub(ctx context.Context) {
 	}
 }
 
+// scrubSegments verifies the unsorted shared segments, and returns them.
+func (r *Repairer) scrubSegments(ctx context.Context, at *cursor) map[uint64]bool {
+	shared, began := r.storage.Load().Shared, time.Now()
+	if shared == nil || mutant.NoScrub.On() {
+		return map[uint64]bool{}
+	}
+	return shared.Scrub(ctx, store.Scrubbing{
+		Done: at.Segment,
+		Progress: func(bytes int64, done uint64) {
+			at.Segment = done
+			r.setPosition(*at)
+			began = r.capScrub(ctx, bytes, began)
+		},
+		Suspect: func(files *store.Log, index ids.LogIndex) {
+			for _, open := range r.Replicas.List() {
+				if open.Files == files {
+					r.suspect(open.Group.ID(), span{index, index + 1})
+				}
+			}
+		},
+		Mended: func(seq uint64) {
+			r.Log.Warn("the table of a sorted segment was damaged, and has been written again", "segment", seq)
+			problem.Note(r.Log, problem.DataRepaired, fmt.Sprintf("%016x.packed", seq),
+				errors.New("one copy of the table was damaged"))
+		},
+	})
+}
+
 // scrubReplica verifies a replica from the given position on, at the scrub's rate.
 func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) error {
+	began := time.Now()
 	_, err := r.inspect(ctx, t, at.Index, func(p *piece) {
 		at.Index = p.next
 		r.setPosition(at)
-		r.scrubbedBytes.Add(p.bytes)
-		cost := max(p.bytes, p.reads*readCost)
-		sleep.For(ctx, time.Duration(cost*int64(time.Second)/r.ScrubBytesPerSecond))
+		began = r.capScrub(ctx, p.bytes, began)
 	})
 	if err == nil && t.open != nil {
 		if err = t.open.Files.CheckEmptyFile(); hosting.IsDamage(err) {
@@ -118,6 +147,14 @@ func (r *Repairer) scrubReplica(ctx context.Context, t *target, at cursor) error
 		return fmt.Errorf("read the replica of group %d: %w", t.group, err)
 	}
 	return nil
+}
+
+// capScrub counts bytes whose reading began at the given time, and keeps the scrub below its configured rate. It
+// returns the time at which the next read begins.
+func (r *Repairer) capScrub(ctx context.Context, bytes int64, began time.Time) time.Time {
+	r.scrubbedBytes.Add(bytes)
+	sleep.For(ctx, time.Duration(bytes*int64(time.Second)/r.ScrubBytesPerSecond)-time.Since(began))
+	return time.Now()
 }
 
 // inspect verifies a replica's entries from the given index up to the current end of its log. It calls the callback

@@ -121,12 +121,12 @@ func (n *node) start() {
 		BootTime: func() time.Duration { return time.Since(n.c.created) },
 		// Segments fill up within seconds, so that entries are offloaded to partition files.
 		WAL: engine.WALConfig{SegmentBytes: segmentBytes, BudgetBytes: 512 << 10, SpareSegments: 1,
-			TailBytes: 64 << 10},
+			TailBytes: 64 << 10, SortAfter: 2 * time.Second},
 		Limits: n.c.limits, Broker: n.c.configs, Listener: n,
 		Scrub: engine.ScrubConfig{Every: 12 * time.Second, BytesPerSecond: 256 << 20},
 	}
-	if n.id%3 != 0 { // two out of three nodes keep even small batches in shared segments
-		cfg.WAL.SharedBatchBytes = 1
+	if n.id%3 == 0 { // one out of three nodes copies all batches to partition files
+		cfg.WAL.SharedBatchBytes = segmentBytes
 	}
 	peers := slices.Clone(n.c.founders)
 	if !slices.Contains(peers, n) {
