@@ -167,7 +167,9 @@ func TestNewCluster(t *testing.T) {
 func TestLevelAboveOwn(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
-	c.stop(3)
+	// The test forges a committed entry. A running leader could have another entry at that index, and the node would
+	// then report the conflict instead of the level.
+	c.stop(c.all()...)
 	disk, refused := c.mem[2], func(where string) {
 		t.Helper()
 		began := time.Now()
