@@ -55,15 +55,8 @@ func (l eventLog) Event(e events.Event) {
 	case events.ReplicaDamaged:
 		l.log.Error("replica damaged", "group", e.Group, "replica", e.Replica, "err", e.Err)
 		l.wake.reconciler.Notify() // closes the replica, if a repair can help or its log conflicts
-		if e.Group == ids.MetadataGroup && errors.Is(e.Err, replica.ErrConflict) {
-			problem.Raise(l.log, problem.LogsConflict, "the metadata", e.Err)
-			l.life.SetProgress("its metadata conflicts with the metadata of the other nodes")
-		}
-		if e.Group == ids.MetadataGroup && errors.Is(e.Err, metadata.ErrNewer) {
-			l.life.Fail(e.Err) // this binary does not support the cluster's feature level
-		}
-		if e.Group == ids.MetadataGroup && hosting.IsDamage(e.Err) && !l.life.Serving() {
-			l.life.Fail(fmt.Errorf("%w: %w", errMetadataUnreadable, e.Err))
+		if e.Group == ids.MetadataGroup {
+			l.metadataStopped(e.Err)
 		}
 	case events.ReplicaRolledBack:
 		problem.Note(l.log, problem.FilesLost, fmt.Sprint("group ", e.Group), errReplicaRolledBack)
@@ -104,6 +97,24 @@ func (l eventLog) Event(e events.Event) {
 	}
 	if l.listener != nil {
 		l.listener.Event(e)
+	}
+}
+
+// metadataStopped handles the error with which the metadata replica has stopped. A start fails at once, because the
+// node can no longer apply its own registration.
+func (l eventLog) metadataStopped(err error) {
+	if errors.Is(err, replica.ErrConflict) {
+		problem.Raise(l.log, problem.LogsConflict, "the metadata", err)
+		err = withConflictAdvice(err)
+	}
+	switch {
+	case errors.Is(err, metadata.ErrNewer): // this binary does not support the cluster's feature level
+		l.life.Fail(err)
+	case l.life.Serving(): // the partitions keep running
+	case hosting.IsDamage(err):
+		l.life.Fail(fmt.Errorf("%w: %w", errMetadataUnreadable, err))
+	default:
+		l.life.Fail(err)
 	}
 }
 

@@ -41,8 +41,12 @@ func (n *Node) hosts(g ids.GroupID) bool {
 func (n *Node) metadataConflict() error {
 	if n.meta.IsOpen() {
 		if err := n.meta.Group.Status().Damage; errors.Is(err, replica.ErrConflict) {
-			return fmt.Errorf(`%w; see "%s" in the runbook`, err, problem.LogsConflict.Title)
+			return withConflictAdvice(err)
 		}
 	}
 	return nil
+}
+
+func withConflictAdvice(err error) error {
+	return fmt.Errorf(`%w; see "%s" in the runbook`, err, problem.LogsConflict.Title)
 }

@@ -190,7 +190,7 @@ var rollbackScenarios = map[string]func(*repairBed) error{
 		b.start(2)
 		return errors.Join(b.complete(0, 0, 0), b.statusSays(1, "moved-0", "older than the move"))
 	},
-	"a conflict in the metadata is reported": conflictInMetadata,
+	"a conflict in the metadata ends the start": conflictInMetadata,
 }
 
 // andThen returns err, or the result of the next step if err is nil.
@@ -272,13 +272,17 @@ func conflictInMetadata(b *repairBed) error {
 	b.topic("newer", 1, 1)
 	b.stop(2, 3) // the new history is longer, and gets the higher term
 	b.start(2, 3)
-	one := b.startLater(1)
-	shown := b.statusSays(3, "Replicas conflict", "Node 1: the metadata")
-	b.stop(2, 3)
-	if err := one(); !errors.Is(err, replica.ErrConflict) {
-		return fmt.Errorf("the start returned %v, want ErrConflict", err)
+	for range 2 { // a failed start must keep the node's side of the conflict
+		began := time.Now()
+		err := b.startLater(1)()
+		if !errors.Is(err, replica.ErrConflict) || !strings.Contains(err.Error(), `"Replicas conflict" in the runbook`) {
+			return fmt.Errorf("the start returned %v, want ErrConflict", err)
+		}
+		if took := time.Since(began); took > 5*time.Second {
+			return fmt.Errorf("the start reported the conflict after %v", took)
+		}
 	}
-	return shown
+	return nil
 }
 
 // eraseFrom destroys a record and all later bytes of a stopped node's WAL. That looks like a torn write, because the
