@@ -56,7 +56,8 @@ type ReadArgs struct {
 	// Committed limits the read to the last stable offset (read_committed) instead of the high watermark.
 	Committed bool
 	// Buffers, if set, supplies the memory for batches that are read from files and that compaction has not rewritten.
-	// It also marks the read as a consumer's, which uses the page cache and reads ahead.
+	// It also marks the read as a consumer's, which uses the page cache and reads ahead. The reads between two calls of
+	// Buffers.Release form one response. Without One, such a read may leave compacted batches to a later response.
 	Buffers *Buffers
 }
 

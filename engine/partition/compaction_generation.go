@@ -152,7 +152,15 @@ func (p *Partition) eachCleaned(g *generation, at piece, from ids.Offset,
 		return nil
 	}
 	body, err := p.readLiveBody(g, at.index, at.end)
-	for err == nil && len(body) > 0 {
+	if err != nil {
+		return err
+	}
+	return eachInBody(body, at, from, each)
+}
+
+// eachInBody is like eachCleaned for a body that has already been read.
+func eachInBody(body []byte, at piece, from ids.Offset, each func(b []byte, cleanedMS int64) bool) error {
+	for len(body) > 0 {
 		size := 0
 		if len(body) >= cleanedAtBytes+headerBytes {
 			size = readInfo(body[cleanedAtBytes:]).Bytes
@@ -166,7 +174,7 @@ func (p *Partition) eachCleaned(g *generation, at piece, from ids.Offset,
 		}
 		body = body[end:]
 	}
-	return err
+	return nil
 }
 
 // readCleaned reads from the generation, as Read does. If the offset has no record any more, the first batch begins
@@ -181,23 +189,10 @@ func (p *Partition) readCleaned(g *generation, args ReadArgs, limit ids.Offset, 
 			args.MaxBytes = int(min(int64(args.MaxBytes), piece.bytes))
 			return false, p.readLive(g, args, min(limit, piece.end), res)
 		}
-		full := false
-		err := p.eachCleaned(g, piece, args.Offset, func(b []byte, _ int64) bool {
-			full = baseOffset(b) >= limit || res.Bytes+len(b) > args.MaxBytes && (!args.One || res.Bytes > 0)
-			if !full {
-				res.Batches, res.Bytes = append(res.Batches, b), res.Bytes+len(b)
-			}
-			return !full
-		})
+		whole, err := p.readPiece(g, piece, args, limit, res)
 		if err != nil && res.Bytes == 0 {
 			return false, err
-		}
-		if int64(res.Bytes) < piece.bytes/2 { // A small response must not keep the whole piece in memory.
-			for i, b := range res.Batches {
-				res.Batches[i] = slices.Clone(b)
-			}
-		}
-		if full || err != nil {
+		} else if !whole || err != nil {
 			return false, nil
 		}
 		args.Offset = piece.end

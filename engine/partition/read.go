@@ -141,6 +141,7 @@ type span struct {
 	lo, hi ids.LogIndex
 	bytes  int64        // size of the batches in [lo, hi); for the cold tier, the byte limit
 	base   ids.Offset   // base offset of the first batch; for the cold tier, the requested offset
+	limit  ids.Offset   // the offset at which the read ends; cold tier only
 	one    bool         // return the first batch even if it exceeds the limit; cold tier only
 	moved  ids.LogIndex // index of the last entry in the cold tier when the read was planned
 	hot    Hot
@@ -153,7 +154,7 @@ type span struct {
 func (p *Partition) plan(offset, limit ids.Offset, budget int, one bool) span {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	sp := span{moved: p.moved, hot: p.hot, one: one, bytes: int64(max(budget, 0)), base: offset}
+	sp := span{moved: p.moved, hot: p.hot, one: one, bytes: int64(max(budget, 0)), base: offset, limit: limit}
 	if offset < p.index.first() {
 		sp.cold = true
 		return sp
@@ -190,6 +191,9 @@ func (p *Partition) fetch(sp *span) ([][]byte, error) {
 	if sp.cold {
 		if p.cold == nil {
 			return nil, errNoCold
+		}
+		if cold, ok := p.cold.(rangedCold); ok {
+			return cold.ReadOffsetRange(sp.base, sp.limit, int(sp.bytes), sp.one, sp.buffers.allocator())
 		}
 		if cold, ok := p.cold.(BufferedCold); ok && sp.buffers != nil {
 			return cold.ReadOffsetInto(sp.base, int(sp.bytes), sp.one, sp.buffers.allocator())

@@ -19,11 +19,17 @@ type BufferedCold interface {
 	ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(bytes int) []byte) ([][]byte, error)
 }
 
+// rangedCold is a Cold that can stop a read before the batch at the offset end. The callback may be nil.
+type rangedCold interface {
+	ReadOffsetRange(offset, end ids.Offset, maxBytes int, one bool, alloc func(bytes int) []byte) ([][]byte, error)
+}
+
 // Buffers lends pooled memory to reads. The batches of these reads are valid until Release. The zero value is ready for
 // use. Buffers must not be copied, and is not safe for concurrent use.
 type Buffers struct {
 	lent  *buffer
 	alloc func(int) []byte // the method value of Lend, which would be allocated for each read
+	split bool             // a read since the last Release has loaded a piece that it could not return whole
 }
 
 type buffer struct {
@@ -41,7 +47,11 @@ const (
 
 var bufferPools [4 * pooledBitsMax]sync.Pool
 
+// allocator returns Lend as a function, or nil if b is nil.
 func (b *Buffers) allocator() func(int) []byte {
+	if b == nil {
+		return nil
+	}
 	if b.alloc == nil {
 		b.alloc = b.Lend
 	}
@@ -68,11 +78,14 @@ func (b *Buffers) Lend(n int) []byte {
 	return buf.data[:n:n]
 }
 
-// Release makes all lent memory available to other reads.
-func (b *Buffers) Release() { b.releaseSince(nil) }
+// Release makes all lent memory available to other reads, and ends the response to which the reads belonged.
+func (b *Buffers) Release() {
+	b.releaseSince(nil)
+	b.split = false
+}
 
 // tighten limits the memory that was lent since mark to twice the size of the batches, because callers budget only that
-// size. A read borrows more if it fails, or if it discards the batches above the last stable offset.
+// size. A read borrows more if it fails, or if it discards batches.
 func (b *Buffers) tighten(mark *buffer, res *ReadResult) {
 	lent := 0
 	for buf := b.lent; buf != mark; buf = buf.next {

@@ -11,6 +11,7 @@ import (
 // consumerRead is the working state of one call of ReadOffsetInto.
 type consumerRead struct {
 	alloc         func(int) []byte
+	end           ids.Offset
 	items         []item // the batches to return
 	ahead         []item // the following batches in shared segments
 	extents, next []wal.Extent
@@ -31,7 +32,7 @@ func (r *consumerRead) plan(f *file, h reader, spans []span, offset ids.Offset, 
 			return true
 		}
 		switch left -= it.bytes; {
-		case it.delta < 0:
+		case it.delta < 0, it.base >= r.end:
 			return false
 		case it.kind == entryHollow:
 			if len(r.items) == 0 {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"slices"
 	"sort"
 
@@ -383,14 +384,21 @@ func (l *Log) ReadOffset(offset ids.Offset, maxBytes int, one bool) ([][]byte, e
 // then read through the page cache, and the batches for the next call are loaded in the background.
 func (l *Log) ReadOffsetInto(offset ids.Offset, maxBytes int, one bool, alloc func(int) []byte) (out [][]byte,
 	err error) {
+	return l.ReadOffsetRange(offset, math.MaxInt64, maxBytes, one, alloc)
+}
+
+// ReadOffsetRange is like ReadOffsetInto, but reads no batch that begins at or above the offset end.
+func (l *Log) ReadOffsetRange(offset, end ids.Offset, maxBytes int, one bool, alloc func(int) []byte) (out [][]byte,
+	err error) {
 	err = l.retry(func(v *view) (err error) {
-		out, err = l.readOffset(v, offset, maxBytes, one, alloc)
+		out, err = l.readOffset(v, offset, end, maxBytes, one, alloc)
 		return err
 	})
 	return out, err
 }
 
-func (l *Log) readOffset(v *view, offset ids.Offset, maxBytes int, one bool, alloc func(int) []byte) ([][]byte, error) {
+func (l *Log) readOffset(v *view, offset, end ids.Offset, maxBytes int, one bool, alloc func(int) []byte) ([][]byte,
+	error) {
 	n := sort.Search(len(v.files), func(i int) bool { return v.files[i].sum.end > offset })
 	if n == len(v.files) {
 		return nil, nil
@@ -408,7 +416,7 @@ func (l *Log) readOffset(v *view, offset ids.Offset, maxBytes int, one bool, all
 		i := sort.Search(len(spans), func(i int) bool { return spans[i].end > offset })
 		r := consumerReads.Get().(*consumerRead)
 		defer r.release()
-		r.alloc = alloc
+		r.alloc, r.end = alloc, end
 		err := r.plan(f, h, spans[i:], offset, int64(maxBytes), one)
 		if err != nil || len(r.items) == 0 {
 			return err
