@@ -278,17 +278,29 @@ func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 	return codeNone
 }
 
+// misfitsMax is the number of partitions whose next batch may exceed the rest of a response before the response counts
+// as full. Each such attempt can read an index from the disk, and a few bytes are nearly always left.
+const misfitsMax = 4
+
 // read reads the active partitions, replacing earlier results. The boolean result is true if the response must be
 // sent immediately, because a partition has an error, a diverging epoch or a redirect to another replica. A temporary
 // error does not force a response, because the error may clear while the Fetch waits.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
+	misfits := 0
 	for _, p := range f.active {
 		if p.code == codeNone {
 			left := f.maxBytes - bytes
+			if misfits >= misfitsMax && bytes > 0 {
+				left = 0
+			}
 			p.read(f, left, bytes == 0)
 			bytes, p.unread = bytes+p.res.Bytes, int32(p.res.Bytes)
-			f.full = f.full || p.more(f.committed)
+			more := p.more(f.committed)
+			f.full = f.full || more
+			if more && p.res.Bytes == 0 && left <= int(p.max) {
+				misfits++
+			}
 		}
 		failed = failed || p.code != codeNone && !p.delayError || p.diverged.Epoch >= 0 || p.preferred >= 0
 	}
