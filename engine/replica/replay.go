@@ -13,7 +13,7 @@ import (
 // Config.Replay can often supply them without reading the disk. The replay stops before the first membership change
 // that is newer than the current membership, and Raft applies the remaining entries.
 func (r *Replica) replay() error {
-	commit := ids.LogIndex(r.store.hard.Commit)
+	commit := r.knownCommit()
 	for r.cfg.Replay != nil && r.applied < commit {
 		list, err := r.cfg.Replay(r.applied+1, commit+1)
 		if err != nil {
@@ -40,7 +40,18 @@ func (r *Replica) replay() error {
 				r.entries[n-1].Index, err)
 		}
 		r.applied = r.entries[n-1].Index
+		r.store.hard.Commit = max(r.store.hard.Commit, uint64(r.applied))
 		clear(r.entries)
 	}
 	return nil
+}
+
+// knownCommit returns the index up to which replay may apply entries. The single-member fast path does not store its
+// commit index, so the stored index can be far behind after a crash. However, an entry is committed as soon as the only
+// member has it on disk, and another member can exist only after a membership change, at which replay stops.
+func (r *Replica) knownCommit() ids.LogIndex {
+	if r.onlyMember() && !r.belowFloor() && r.cfg.Sites.Min <= 1 { // minsites.go derives the visible index from it
+		return r.store.log.Last()
+	}
+	return ids.LogIndex(r.store.hard.Commit)
 }

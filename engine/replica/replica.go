@@ -119,10 +119,10 @@ func New(cfg Config, log Log, sm StateMachine) (*Replica, error) {
 		return nil, fmt.Errorf("group %d: %w", cfg.Group, err)
 	}
 	r.store.advanceTerm(cfg.Term)
+	r.setConf(r.conf, members.At)
 	if err := r.replay(); err != nil {
 		return nil, fmt.Errorf("group %d: %w", cfg.Group, err)
 	}
-	r.setConf(r.conf, members.At)
 	err := r.guard(func() (err error) {
 		r.node, err = raft.NewRawNode(r.raftConfig())
 		return err

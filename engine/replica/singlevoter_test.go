@@ -9,6 +9,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/replica/replicatest"
+	"dyno/wal"
 )
 
 // quietLog and quietMachine stop storing data once their flag is set, so that they do not allocate.
@@ -120,6 +121,37 @@ func TestSingleVoterEndsWithAChangeOfMembers(t *testing.T) {
 	for i, w := range s.open {
 		if lost := w.err != nil && i != 3 && i != 4; w.answers != 1 || lost {
 			t.Errorf("proposal %d: %d answers, %v", i, w.answers, w.err)
+		}
+	}
+}
+
+// TestSingleVoterReplaysItsWholeLog checks that after a crash New applies the entries beyond the stored commit index,
+// but only if no other member could replace or hide them.
+func TestSingleVoterReplaysItsWholeLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*replica.Config)
+		fourth raftpb.EntryType
+		want   ids.LogIndex
+	}{
+		"only member":       {func(*replica.Config) {}, raftpb.EntryNormal, 5},
+		"membership change": {func(*replica.Config) {}, raftpb.EntryConfChangeV2, 3},
+		"two voters":        {func(c *replica.Config) { c.Voters = []ids.ReplicaID{1, 2} }, raftpb.EntryNormal, 1},
+		"other voter":       {func(c *replica.Config) { c.ID = 2 }, raftpb.EntryNormal, 1},
+		"two sites":         {func(c *replica.Config) { c.Sites.Min = 2 }, raftpb.EntryNormal, 1},
+		"rolled back":       {func(c *replica.Config) { c.Floor.Term = 2 }, raftpb.EntryNormal, 1},
+	} {
+		log := replica.NewMemoryLog()
+		for i, kind := range []raftpb.EntryType{3: c.fourth, 4: raftpb.EntryNormal} {
+			log.Save([]wal.Record{{Kind: wal.KindEntry, Type: uint8(kind), Index: uint64(i + 1), Term: 1}})
+		}
+		log.Save([]wal.Record{{Kind: wal.KindState, Term: 1, Vote: 1, Index: 1}})
+		log = log.Reopen()
+		s := newSoloNode(t, log, replicatest.NewMachine(), func(cfg *replica.Config) {
+			cfg.Replay = func(lo, hi ids.LogIndex) ([]raftpb.Entry, error) { return log.Entries(lo, hi, 1<<20) }
+			c.change(cfg)
+		})
+		if applied, commit := s.rep.Applied(), s.rep.Commit(); applied != c.want || commit != c.want {
+			t.Errorf("%s: applied %d and committed %d entries, want %d", name, applied, commit, c.want)
 		}
 	}
 }
