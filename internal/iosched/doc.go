@@ -22,7 +22,8 @@
 //
 //   - If two windows in a row had stalls while the bucket was in use, the limit becomes the rate that the disk has
 //     delivered in those windows.
-//   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps.
+//   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps. If the waiting work
+//     reads, the price of reads falls instead, because some disks limit reads and writes separately.
 //   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
 //     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
 //

@@ -22,6 +22,8 @@ const (
 	// stepMin is the first rise after a cut. Once the rate is clearly above any known limit, each further rise is
 	// twice as large, up to stepMax.
 	stepMin, stepMax = 0.04, 1.0
+	// usedMin is the share of the rate that a window must have used to justify a higher rate.
+	usedMin = 0.65
 	// sameRate is how far two rates may differ and still be the same limit.
 	sameRate = 0.2
 	// A stated limit is ignored once the disk has delivered this multiple of it. A disk that limits reads and writes
@@ -32,21 +34,28 @@ const (
 // window sums up what happened during a stretch of time.
 type window struct {
 	length time.Duration
-	cost   float64       // the cost of the operations that the disk has taken
-	stall  time.Duration // how much longer than usual the timed operations took
-	waited bool          // work has waited for tokens
+	// These are the costs of the admitted operations, at full price. Reads count only for the classes that can wait.
+	writes, reads float64
+	stall         time.Duration // how much longer than usual the timed operations took
+	waited        bool          // work has waited for tokens
 }
 
 func (w *window) add(o window) {
-	w.length, w.cost, w.stall, w.waited = w.length+o.length, w.cost+o.cost, w.stall+o.stall, w.waited || o.waited
+	w.length, w.stall, w.waited = w.length+o.length, w.stall+o.stall, w.waited || o.waited
+	w.writes, w.reads = w.writes+o.writes, w.reads+o.reads
 }
 
-func (w *window) rate() float64 { return w.cost / w.length.Seconds() }
+func (w *window) rate(readPrice float64) float64 {
+	return (w.writes + readPrice*w.reads) / w.length.Seconds()
+}
 
 // limit estimates the rate that a disk can deliver. See "Learning the limit" in doc.go.
 type limit struct {
-	rate    float64
-	ceiling float64 // the stated limit, or rateMax
+	rate float64
+	// readPrice scales the cost of reads. It falls below 1 if more reads do not delay commits, as on a disk that limits
+	// reads and writes separately. Such reads then say nothing about the limit for writes.
+	readPrice float64
+	ceiling   float64 // the stated limit, or rateMax
 	// known means that the rate is a real limit, because it was stated, was hit twice, or was hit for a long time.
 	known bool
 
@@ -65,37 +74,47 @@ type limit struct {
 func newLimit(stated float64) limit {
 	if stated > 0 {
 		stated = min(max(stated, rateMin), rateMax)
-		return limit{rate: stated, ceiling: stated, known: true, lastCut: stated, step: stepMin}
+		return limit{rate: stated, readPrice: 1, ceiling: stated, known: true, lastCut: stated, step: stepMin}
 	}
-	return limit{rate: rateInitial, ceiling: rateMax, step: stepMax}
+	return limit{rate: rateInitial, readPrice: 1, ceiling: rateMax, step: stepMax}
 }
 
 // judge adjusts the rate to a window that has ended.
 func (l *limit) judge(w window) {
-	l.delivered += (w.rate() - l.delivered) * min(1, float64(w.length)/float64(4*windowLength))
+	used := w.rate(l.readPrice)
+	l.delivered += (used - l.delivered) * min(1, float64(w.length)/float64(4*windowLength))
 	l.holdLeft -= w.length
 	if w.stall >= stallMin {
 		l.stalling, l.sinceCut = l.stalling+w.length, l.sinceCut+1
 		l.stalled.add(w)
 		if s := &l.stalled; l.sinceCut >= cutWindows &&
 			(s.waited || l.stalling >= persistent || float64(s.stall) >= stalledShare*float64(s.length)) {
-			l.cut(s.rate())
+			l.cut(s.rate(1))
 		}
 		return
 	}
 	l.stalling, l.sinceCut, l.stalled = 0, 0, window{}
-	if w.waited && l.holdLeft <= 0 && l.rate < l.ceiling {
-		l.rate, l.raised = min(l.rate*(1+l.step), l.ceiling), true
-		if !l.known || l.rate > (1+2*sameRate)*l.lastCut {
-			l.step = min(2*l.step, stepMax)
-		}
+	if w.waited && l.holdLeft <= 0 && l.rate < l.ceiling && used >= usedMin*l.rate {
+		l.raise(w.rate(0) < usedMin*l.rate)
 	}
-	proven := min(l.delivered, w.rate())
+	proven := min(l.delivered, used)
 	if proven > disproved*l.ceiling {
 		l.ceiling = rateMax
 	}
 	l.rate = max(min(l.rate, l.ceiling), proven)
 	l.known = l.known && l.nearCut() && -l.holdLeft < knownFor || l.rate >= l.ceiling && l.ceiling < rateMax
+}
+
+// raise lets the next window try a higher rate.
+func (l *limit) raise(onlyReads bool) {
+	if l.raised = true; onlyReads {
+		l.readPrice = max(l.readPrice/(1+l.step), rateMin/rateMax)
+	} else {
+		l.rate = min(l.rate*(1+l.step), l.ceiling)
+	}
+	if !l.known || l.rate/l.readPrice > (1+2*sameRate)*l.lastCut {
+		l.step = min(2*l.step, stepMax)
+	}
 }
 
 // nearCut reports whether the disk has stalled at about the present rate.
@@ -110,7 +129,7 @@ func (l *limit) cut(delivered float64) {
 		l.hold, l.known = holdMin, l.known && delivered >= l.lastCut/2 || l.stalling >= persistent
 	}
 	l.rate, l.lastCut, l.delivered = delivered, delivered, delivered
-	l.raised, l.step, l.holdLeft = false, stepMin, l.hold
+	l.raised, l.step, l.holdLeft, l.readPrice = false, stepMin, l.hold, 1
 	l.sinceCut, l.stalled = 0, window{}
 }
 

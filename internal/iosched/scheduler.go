@@ -71,10 +71,16 @@ type queue struct {
 	stats      ClassStats
 }
 
-type waiter struct {
+// request describes an operation, or several that are submitted together.
+type request struct {
 	bytes, ops int64
-	since      time.Duration
-	admitted   chan struct{}
+	read       bool
+}
+
+type waiter struct {
+	request
+	since    time.Duration
+	admitted chan struct{}
 }
 
 // New returns a Scheduler. Until Start is called, it delays only idle work.
@@ -114,19 +120,24 @@ func (s *Scheduler) change(change func()) {
 	s.dispatch(s.now())
 }
 
-// Wait blocks until the class may transfer the given bytes in the given number of operations.
-func (s *Scheduler) Wait(c Class, bytes, ops int64) {
+// Wait blocks until the class may write the given bytes in the given number of operations.
+func (s *Scheduler) Wait(c Class, bytes, ops int64) { s.wait(c, request{bytes, ops, false}) }
+
+// WaitRead is Wait for reading.
+func (s *Scheduler) WaitRead(c Class, bytes, ops int64) { s.wait(c, request{bytes, ops, true}) }
+
+func (s *Scheduler) wait(c Class, r request) {
 	if s == nil {
 		return
 	}
 	s.mu.Lock()
 	now := s.now()
-	if s.advance(now); s.tryAdmit(c, bytes, ops, now) {
+	if s.advance(now); s.tryAdmit(c, r, now) {
 		s.mu.Unlock()
 		return
 	}
 	q, admitted := &s.queues[c], make(chan struct{})
-	q.waiters, s.waiting = append(q.waiters, waiter{bytes, ops, now, admitted}), s.waiting+1
+	q.waiters, s.waiting = append(q.waiters, waiter{r, now, admitted}), s.waiting+1
 	s.dispatch(now)
 	s.mu.Unlock()
 	<-admitted
@@ -140,12 +151,12 @@ func (s *Scheduler) Prepay(c Class, bytes int64) {
 }
 
 // tryAdmit admits an operation that need not wait.
-func (s *Scheduler) tryAdmit(c Class, bytes, ops int64, now time.Duration) bool {
+func (s *Scheduler) tryAdmit(c Class, r request, now time.Duration) bool {
 	q := &s.queues[c]
 	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < q.guaranteed && (s.waiting > 0 || !s.hasSpare(now))) {
 		return false
 	}
-	s.admit(c, bytes, ops, now)
+	s.admit(c, r, now)
 	return true
 }
 
@@ -157,7 +168,13 @@ func (s *Scheduler) exempt(c Class, now time.Duration) bool {
 
 // hasSpare reports whether the disk has time for an operation beyond the guaranteed shares.
 func (s *Scheduler) hasSpare(now time.Duration) bool {
-	return now >= time.Duration(s.bucket) && !s.commits.overdue(now)
+	return now >= time.Duration(s.bucket) && !s.commits.overdue(now) && !s.unpacedWork(now)
+}
+
+// unpacedWork reports whether a fair class uses the disk without waiting. Idle work then yields, because the tokens say
+// little about the disk's queue.
+func (s *Scheduler) unpacedWork(now time.Duration) bool {
+	return now-s.commits.last >= quietAfter && now-s.lastFair < windowLength
 }
 
 func (s *Scheduler) cost(bytes, ops int64) float64 {
@@ -169,14 +186,21 @@ func (s *Scheduler) diskTime(cost, share float64) time.Duration {
 	return time.Duration(cost / (share * s.limit.rate) * float64(time.Second))
 }
 
-func (s *Scheduler) admit(c Class, bytes, ops int64, now time.Duration) {
-	if c == Commit {
+func (s *Scheduler) admit(c Class, r request, now time.Duration) {
+	bytes, ops := r.bytes, r.ops
+	if c == Commit && !r.read {
 		paid := min(s.prepaid, bytes)
 		s.prepaid, bytes = s.prepaid-paid, bytes-paid
 	}
 	q, cost, share := &s.queues[c], s.cost(bytes, ops), classes[c].share
 	if c == Commit {
 		s.commits.bucket.charge(now, s.diskTime(cost, usable))
+	}
+	if r.read && !c.immediate() {
+		s.window.reads += cost
+		cost *= s.limit.readPrice
+	} else {
+		s.window.writes += cost
 	}
 	if c == Checkpoint && s.behind {
 		share = behindShare
@@ -189,7 +213,6 @@ func (s *Scheduler) admit(c Class, bytes, ops int64, now time.Duration) {
 			s.lastFair = now
 		}
 	}
-	s.window.cost += cost
 	q.stats.Bytes, q.stats.Ops = q.stats.Bytes+bytes, q.stats.Ops+ops
 }
 
@@ -198,7 +221,7 @@ func (s *Scheduler) dispatch(now time.Duration) {
 	for s.waiting > 0 {
 		c, ok := s.next(now)
 		if !ok {
-			s.window.waited = true
+			s.window.waited = s.window.waited || !s.unpacedWork(now)
 			s.setTimer(now)
 			return
 		}
@@ -206,7 +229,7 @@ func (s *Scheduler) dispatch(now time.Duration) {
 		w := q.waiters[0]
 		q.waiters[0], q.waiters, s.waiting = waiter{}, q.waiters[1:], s.waiting-1
 		q.stats.Waited += now - w.since
-		s.admit(c, w.bytes, w.ops, now)
+		s.admit(c, w.request, now)
 		close(w.admitted)
 	}
 }
@@ -277,8 +300,13 @@ func (s *Scheduler) fairWaiting() bool {
 	return false
 }
 
-// Piece returns the most bytes that the class should transfer in one operation. The result is a multiple of 4 KiB.
-func (s *Scheduler) Piece(c Class) int64 {
+// Piece returns the most bytes that the class should write in one operation. The result is a multiple of 4 KiB.
+func (s *Scheduler) Piece(c Class) int64 { return s.piece(c, false) }
+
+// ReadPiece is Piece for reading.
+func (s *Scheduler) ReadPiece(c Class) int64 { return s.piece(c, true) }
+
+func (s *Scheduler) piece(c Class, read bool) int64 {
 	if s == nil {
 		return math.MaxInt32 + 1
 	}
@@ -287,6 +315,9 @@ func (s *Scheduler) Piece(c Class) int64 {
 	if s.exempt(c, s.now()) {
 		return math.MaxInt32 + 1
 	}
-	piece := max(s.limit.rate*pieceTime.Seconds(), s.opBytes)
-	return int64(min(max(piece, pieceBytesMin), pieceBytesMax)) / pageBytes * pageBytes
+	piece := s.limit.rate * pieceTime.Seconds()
+	if read {
+		piece /= s.limit.readPrice
+	}
+	return int64(min(max(piece, s.opBytes, pieceBytesMin), pieceBytesMax)) / pageBytes * pageBytes
 }

@@ -1,6 +1,7 @@
 package iosched
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -57,6 +58,7 @@ func (d *disk) transfer(bytes int64) {
 type bed struct {
 	*Scheduler
 	disk    *disk
+	reads   *disk // serves the consumers, if it is not nil
 	stop    atomic.Bool
 	running sync.WaitGroup
 	pauses  bool // the machine sometimes pauses during a commit
@@ -106,6 +108,12 @@ func (b *bed) work(c Class) {
 		b.running.Go(func() {
 			for !b.stop.Load() {
 				bytes := min(b.Piece(c), pieceBytesMax)
+				if c == Consumer {
+					bytes = min(b.ReadPiece(c), pieceBytesMax)
+					b.WaitRead(c, bytes, 1)
+					cmp.Or(b.reads, b.disk).transfer(bytes)
+					continue
+				}
 				if !c.Idle() {
 					b.Wait(c, bytes, 1)
 					b.disk.transfer(bytes)
@@ -145,7 +153,7 @@ func TestBackgroundGetsTheSpareTime(t *testing.T) {
 			limit, stated, load float64
 			class               Class
 		}{
-			{rate, 0, 0.25, CatchUp}, {rate, 0, 0.5, Sort}, {rate, rate, 0.25, Sort}, {rate, 10 * rate, 0.5, CatchUp},
+			{rate, 0, 0.25, Consumer}, {rate, 0, 0.5, Sort}, {rate, rate, 0.25, Sort}, {rate, 10 * rate, 0.5, CatchUp},
 			{125e6, 0, 0.25, Sort}, {125e6, 0, 0.5, CatchUp},
 		} {
 			t.Run(fmt.Sprint(sliced, c), func(t *testing.T) {
@@ -243,6 +251,20 @@ func TestPausesAreNoLimit(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if _, r := b.measure(30 * time.Second); r[Consumer] < 0.75e9 {
 			t.Errorf("consumer %.3g", r[Consumer])
+		}
+	})
+}
+
+// Reads that have a limit of their own get all of it, and do not raise the limit for writes.
+func TestReadsWithTheirOwnLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate, sliced: true}, func(t *testing.T, b *bed) {
+		b.reads = &disk{rate: 5 * rate, sliced: true}
+		b.produce(rate / 4)
+		time.Sleep(time.Second)
+		b.work(Consumer)
+		time.Sleep(2 * time.Second)
+		if _, r := b.measure(10 * time.Second); r[Consumer] < 4.5*rate || b.Stats().BytesPerSecond > rateInitial {
+			t.Errorf("consumer %.3g, limit %.3g", r[Consumer], b.Stats().BytesPerSecond)
 		}
 	})
 }

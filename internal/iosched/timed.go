@@ -38,19 +38,28 @@ type Op struct {
 
 // Begin is Wait for an operation whose duration shows whether the disk keeps up. The caller must call End when the
 // operation is complete. Only one commit may be in progress at a time.
-func (s *Scheduler) Begin(c Class, bytes, ops int64) Op { return s.begin(c, bytes, ops, 0) }
+func (s *Scheduler) Begin(c Class, bytes, ops int64) Op {
+	return s.begin(c, request{bytes, ops, false}, 0)
+}
+
+// BeginRead is Begin for a read.
+func (s *Scheduler) BeginRead(c Class, bytes, ops int64) Op {
+	return s.begin(c, request{bytes, ops, true}, 0)
+}
 
 // BeginSync is Begin for a sync. The arguments describe what the sync writes.
-func (s *Scheduler) BeginSync(c Class, bytes, ops int64) Op { return s.begin(c, bytes, ops, 1) }
+func (s *Scheduler) BeginSync(c Class, bytes, ops int64) Op {
+	return s.begin(c, request{bytes, ops, false}, 1)
+}
 
-func (s *Scheduler) begin(c Class, bytes, ops int64, kind int) Op {
+func (s *Scheduler) begin(c Class, r request, kind int) Op {
 	if s == nil {
 		return Op{}
 	}
-	s.Wait(c, bytes, ops)
+	s.wait(c, r)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.startOp(c, s.cost(bytes, ops), kind)
+	return s.startOp(c, s.cost(r.bytes, r.ops), kind)
 }
 
 // TryBegin is Begin for a caller that must not block. If the operation is not admitted, TryBegin returns the time after
@@ -62,7 +71,7 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	if s.advance(now); s.tryAdmit(c, bytes, ops, now) {
+	if s.advance(now); s.tryAdmit(c, request{bytes, ops, false}, now) {
 		return s.startOp(c, s.cost(bytes, ops), 0), 0
 	}
 	s.window.waited = true

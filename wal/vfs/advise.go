@@ -53,12 +53,12 @@ func Load(f File, off, n int64) (missed bool) {
 			break
 		}
 		if missed = true; s != nil {
-			if piece := s.piece(); n > piece {
+			if piece := s.readPiece(); n > piece {
 				n = piece - off%DirectAlign
 				missing = c.missing(off, n)
 			}
 			if missing > 0 {
-				s.wait(missing, operations(missing))
+				s.scheduler.WaitRead(s.class, missing, operations(missing))
 			}
 		}
 		c.load(off, n, missing)

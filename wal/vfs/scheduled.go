@@ -54,32 +54,44 @@ type turns struct {
 }
 
 func (t turns) wait(bytes, ops int64) { t.scheduler.Wait(t.class, bytes, ops) }
-func (t turns) piece() int64          { return t.scheduler.Piece(t.class) }
+func (t turns) readPiece() int64      { return t.scheduler.ReadPiece(t.class) }
 
 // waitToFree pays for freeing up to freeStepBytes, which the disk may have to discard.
 func (t turns) waitToFree() { t.wait(DirectAlign, 1) }
 
-// transfer waits for a turn, and calls do. It times idle work, so that the scheduler learns the disk's limit from it.
-func (t turns) transfer(bytes, ops int64, do func()) {
-	if !t.class.Idle() {
+// direction tells reads from writes.
+type direction bool
+
+const reading, writing direction = true, false
+
+// begin waits for a turn. It times idle work, so that the scheduler learns the disk's limit from that work.
+func (t turns) begin(d direction, bytes, ops int64) (op iosched.Op) {
+	switch idle := t.class.Idle(); {
+	case idle && d == reading:
+		op = t.scheduler.BeginRead(t.class, bytes, ops)
+	case idle:
+		op = t.scheduler.Begin(t.class, bytes, ops)
+	case d == reading:
+		t.scheduler.WaitRead(t.class, bytes, ops)
+	default:
 		t.wait(bytes, ops)
-		do()
-		return
 	}
-	op := t.scheduler.Begin(t.class, bytes, ops)
-	do()
-	op.End()
+	return op
 }
 
-// inPieces calls a direct read or write for each piece of p.
-func (t turns) inPieces(p []byte, off int64, call func([]byte, int64) (int, error)) (done int, err error) {
+// inPieces calls a read or a write for each piece of p.
+func (t turns) inPieces(d direction, p []byte, off int64, call func([]byte, int64) (int, error)) (done int, err error) {
 	for done < len(p) && err == nil {
-		piece := p[done:][:min(int64(len(p)-done), t.piece())]
-		t.transfer(int64(len(piece)), operations(int64(len(piece))), func() {
-			var n int
-			n, err = call(piece, off+int64(done))
-			done += n
-		})
+		size := t.readPiece
+		if d == writing {
+			size = func() int64 { return t.scheduler.Piece(t.class) }
+		}
+		bytes := min(int64(len(p)-done), size())
+		op := t.begin(d, bytes, operations(bytes))
+		var n int
+		n, err = call(p[done:][:bytes], off+int64(done))
+		op.End()
+		done += n
 	}
 	return done, err
 }
@@ -130,7 +142,7 @@ type scheduledFile struct {
 // ReadAt turns the kernel's read-ahead off, because those reads would bypass the scheduler.
 func (f *scheduledFile) ReadAt(p []byte, off int64) (int, error) {
 	if _, cached := f.File.(cachedFile); !cached {
-		return f.inPieces(p, off, f.File.ReadAt)
+		return f.inPieces(reading, p, off, f.File.ReadAt)
 	}
 	Advise(f.File, Random, 0, 0)
 	Load(f, off, int64(len(p)))
@@ -138,21 +150,23 @@ func (f *scheduledFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 func (f *scheduledFile) ReadDirect(p []byte, off int64) (int, error) {
-	return f.inPieces(p, off, f.File.ReadDirect)
+	return f.inPieces(reading, p, off, f.File.ReadDirect)
 }
 
 // readBatch submits as many reads together as fit into a piece.
 func (f *scheduledFile) readBatch(reads []DirectRead) (err error) {
 	for len(reads) > 0 && err == nil {
 		n, bytes := 1, int64(len(reads[0].P))
-		piece := f.piece()
+		piece := f.readPiece()
 		for ; n < min(len(reads), asyncOpsMax) && bytes+int64(len(reads[n].P)) <= piece; n++ {
 			bytes += int64(len(reads[n].P))
 		}
 		if r := &reads[0]; n == 1 {
 			r.N, r.Err = f.ReadDirect(r.P, r.Off)
 		} else {
-			f.transfer(bytes, int64(n), func() { err = ReadBatch(f.File, reads[:n]) })
+			op := f.begin(reading, bytes, int64(n))
+			err = ReadBatch(f.File, reads[:n])
+			op.End()
 		}
 		reads = reads[n:]
 	}
@@ -160,11 +174,11 @@ func (f *scheduledFile) readBatch(reads []DirectRead) (err error) {
 }
 
 func (f *scheduledFile) WriteDirect(p []byte, off int64) (int, error) {
-	return f.inPieces(p, off, f.File.WriteDirect)
+	return f.inPieces(writing, p, off, f.File.WriteDirect)
 }
 
 func (f *scheduledFile) WriteAside(p []byte, off int64) (int, error) {
-	return f.inPieces(p, off, f.File.WriteAside)
+	return f.inPieces(writing, p, off, f.File.WriteAside)
 }
 
 func (f *scheduledFile) BeginDirect(p []byte, off int64) error {
