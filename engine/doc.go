@@ -35,9 +35,8 @@
 // # Design
 //
 // All partitions of a node share one WAL, so one fdatasync covers the writes of all partitions. At the same produce
-// rate, 512 partitions need fewer syncs than 8 partitions (result 20261220.03-partitions-part). The price is that the
-// offloader must write small batches a second time, to the partitions' files. Large batches stay where the WAL wrote
-// them, in segments that the partitions share.
+// rate, 512 partitions need fewer syncs than 8 partitions (result 20261220.03-partitions-part). The price is that a
+// partition's small batches are scattered over segments that all partitions share, until the node has sorted them.
 //
 // A batch stays in one buffer from the socket to the disk, and becomes one Raft entry. Joining small batches into
 // larger entries would need a copy and a second index. Small batches already share a Raft proposal, an append and a
@@ -46,8 +45,8 @@
 // Short measurements on two shared cores showed no gain from any of these changes: a client linger of up to 1 ms,
 // GOMAXPROCS above the number of cores, shorter scheduler slices, delaying a commit index until the next message to the
 // same peer, delaying small proposals until the previous proposals are committed or synced, and waking a worker less
-// often. At least 2 ms between syncs saved a tenth of the disk writes and of the CPU at 30 MB/s. It was rejected
-// because it added 0.6 ms to each request, which is many times the sync of a fast disk.
+// often. At least 2 ms between syncs saved a tenth of the disk writes and of the CPU at 30 MB/s, but added 0.6 ms to
+// each request. That is many times the sync of a fast disk, so the WAL spaces its syncs only when they fill the disk.
 //
 // Read next: ARCHITECTURE.md for the path of a record, then start.go.
 package engine

@@ -31,14 +31,14 @@
 //	LOCK                   flock: one process at a time
 //	0000000000000001.wal   segment 1: the name is the sequence number in hex
 //	0000000000000001.shared  segment 1 after Share has renamed it
-//	0000000000000001.packed  the live extents of segment 1 after Pack
+//	0000000000000001.packed  the live extents of segment 1 after Pack or Sort
 //	CATALOG-0, CATALOG-1   what the log held at a recent position; see "Damage"
 //	NEWEST                 the segments that may hold the end of the log; see "Damage"
 //	spare-00000001         a fully written file that will become a segment
 //	*.tmp                  incomplete; removed by Open
 //
-// The format version is 1 until the first segment is shared, and 2 from then on. Both versions use the same record
-// format.
+// The format version is 1 until the first segment is shared, 2 until the first segment is sorted, and 3 from then on.
+// All versions use the same record format.
 //
 // A segment is a file of SegmentBytes bytes. The files are recycled: a spare file is renamed to a segment, overwritten
 // in place, and later renamed back. A recycled segment still contains stale bytes from its earlier uses.
@@ -49,7 +49,7 @@
 // allocated but was never written) also changes the file system's metadata, and the sync has to wait for that change.
 // The log therefore allocates each new file and, if time permits, fills it with zeros before writing records. The pool
 // zero-fills upcoming segments. The flusher zero-fills the rest of the current segment when nothing is queued.
-// Neither writes zeros while frames are large; see zeroworth.go.
+// Both use only the disk's idle time, and neither writes zeros while frames are large; see zeroworth.go.
 //
 // If there is no time for zero-filling, the log writes to unwritten space. Unwritten space also reads as zeros, so
 // recovery need not distinguish it from zero-filled space.
@@ -117,7 +117,7 @@
 // unchanged.
 //
 // A frame without records only stores the durable watermark. Such a frame is written when a segment is released, when
-// the log is closed, and when the log has been idle for 2 ms. The frame that an idle log writes confirms that the
+// the log is closed, and when the log has been idle for 50 ms. The frame that an idle log writes confirms that the
 // previous frame is durable. This confirming frame is not synced. The last 160 bytes of a segment are reserved for two
 // empty frames.
 //
@@ -177,7 +177,7 @@
 // p. If any frame written after the sync of p survives, its watermark p is beyond e, and recovery reports corruption.
 //
 // One case is ambiguous: if the last synced frame is corrupt and no later frame survives, the corruption looks like a
-// torn write. No later frame survives if the log stops within 2 ms of the sync, before it writes the confirming frame.
+// torn write. No later frame survives if the log stops within 50 ms of the sync, before it writes the confirming frame.
 // The confirming frame can also be corrupt itself, or be lost with all other unsynced data.
 //
 // Why stale records never reappear. Records from an earlier use of a file carry a different sequence number (I7) and
@@ -223,6 +223,14 @@
 // A packed file is little endian: magic "dyno-pak"; crc32c u32 of the rest of the table, seeded with crc32c(log id,
 // sequence number); the number of extents u32; for each extent, in ascending order, its position u32 and its size u32;
 // zeros to the end of the page; the extents back to back.
+//
+// A sorted file is a packed file in which the extents are ordered by owner, and then by position. It consists of a
+// table, the extents back to back, zeros to the end of the page, and a second copy of the table, so that one damaged
+// page cannot make all extents unreadable. The table has the magic "dyno-srt"; crc32c u32 of the count and the blocks,
+// seeded as above; the number of blocks u32; the blocks; the rows of all blocks; zeros; and the table's size u32, which
+// ends a page. A block describes up to 512 extents of one owner: the owner u64, the position of its first extent u32,
+// that extent's place in the file u32, the number of rows u32, and the seeded crc32c u32 of the rows. A row is an
+// extent's position u32 and its size u32. A reader thus needs only the blocks and its own rows.
 //
 // # Erasing
 //
@@ -291,7 +299,8 @@
 //
 // There is no batching timer. The records that arrive during a sync form the next frame, so frames grow with the load
 // and a lone record never waits. After acknowledging several submissions the flusher yields once, so that submissions
-// triggered by those acknowledgements join the next frame.
+// triggered by those acknowledgements join the next frame. Only on a disk that commits alone fill does the flusher
+// leave time between frames, and limit a frame to 100 ms of the disk's time; see package iosched.
 //
 // The flusher copies a frame's records into one buffer and writes the buffer with direct I/O. On a virtual machine, a
 // new page in the page cache can cost more than copying the data. With direct I/O, the log reaches 0.96x to 1.23x the

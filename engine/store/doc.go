@@ -1,7 +1,7 @@
 // Package store is the cold storage tier. It holds the committed entries of one partition after they have been moved
 // out of the WAL, in files that belong to that partition. Lagging consumers and replicas read these files, and
-// retention deletes them one at a time. Large batches are not copied. They stay in their WAL segment, which becomes a
-// "shared segment", and the partition's index refers to them.
+// retention deletes them one at a time. Usually the batches are not copied. They stay in their WAL segment, which
+// becomes a "shared segment", and the partition's index refers to them.
 //
 // The package knows nothing about Raft. It knows only three fields of a Kafka record batch: the length, the offsets and
 // the checksum. It does not decide what is moved or deleted, hold uncommitted entries, start goroutines or cache data.
@@ -14,7 +14,7 @@
 //  1. Call Open with AtLeast set to the last entry that the log must contain.
 //  2. Call Append or Refer for each committed entry, once and in order. Then call Checkpoint with the matching state.
 //     Only then may the caller delete the entries from the WAL.
-//  3. Call TruncateBefore when the log start advances, and call Shared.Collect regularly.
+//  3. Call TruncateBefore when the log start advances, and call Shared.Collect and Shared.Sort regularly.
 //  4. After ErrFailed, reopen the log. After ErrCorrupt, see "Damage".
 //
 // # Files
@@ -115,9 +115,9 @@
 //  5. After each read, a reader checks that its file is still part of the log (see readShared).
 //
 // Dead space (space that no log refers to) stays below 0.2 times the live bytes, or below 0.9 times the live bytes if
-// the file system cannot punch holes (deadspace.go). This bound excludes segments whose live bytes are still
-// decreasing through retention. Each file uses 16 bytes of memory for each
-// segment that it refers to.
+// only a copy can free it and that copy waits for idle time or the file system cannot punch holes (deadspace.go). This
+// bound excludes segments whose live bytes are still decreasing through retention. Each file uses 16 bytes of memory
+// for each segment that it refers to.
 //
 // # Hollow entries
 //

@@ -1,8 +1,9 @@
 // Package reclaim frees the disk space of a node. The Offloader keeps the WAL within its size budget by handing
-// committed entries over to their partitions' files. Small batches are copied to the files. Large batches stay in their
-// WAL segment, which becomes a shared segment that the files refer to. Retention deletes the records that have expired
-// under their topic's retention settings. The Cleaner runs log compaction on leaders, and the Sweeper frees its
-// obsolete entries on all replicas. The Eraser removes the last copies of deleted records from all files.
+// committed entries over to their partitions' files. The batches stay in their WAL segment, which becomes a shared
+// segment that the files refer to. They are copied only if the segment cannot be shared, or is nearly empty. Retention
+// deletes the records that have expired under their topic's retention settings. The Cleaner runs log compaction on
+// leaders, and the Sweeper frees its obsolete entries on all replicas. The Eraser removes the last copies of deleted
+// records from all files. None of them paces its own disk I/O; package iosched does that.
 //
 // The Offloader and Retention both work in synchronous rounds, and start goroutines only if they are configured with
 // several workers. The deterministic simulation and the benchmark that counts operations can therefore run the same
