@@ -4,6 +4,7 @@ package wal_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -182,6 +183,18 @@ func TestMutantsSharedGuarantees(t *testing.T) {
 		must(t, mutant.Set(name))
 		if scenario(t) == nil {
 			t.Errorf("the scenario passes with %s", name)
+		}
+	}
+}
+
+// TestMutantsSortRaces shows that the scenarios of TestSortRaces fail without their guarantees.
+func TestMutantsSortRaces(t *testing.T) {
+	defer mutant.Set("")
+	for name, scenario := range sortRaces {
+		if bug, _, ok := strings.Cut(name, ":"); ok {
+			if must(t, mutant.Set(bug)); runSortRace(t, scenario) == nil {
+				t.Errorf("the scenario %q passes with its mutant", name)
+			}
 		}
 	}
 }

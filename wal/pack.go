@@ -26,42 +26,41 @@ type Owned struct {
 // finds the extents at their old positions. The caller must first remove all durable references to bytes outside the
 // live extents. Pack needs free space for the copy. It returns the disk space that the segment uses afterwards.
 func (l *Log) Pack(seq uint64, live []Extent) (space int64, err error) {
-	live = sortedExtents(live)
-	table := encodePackTable(newSegKey(l.id, seq), live)
-	return l.View(iosched.Reclaim, 0).pack(context.Background(), seq, layout{table, live, nil, spanBytesMax})
+	plan := layout{extents: sortedExtents(live), bufferBytes: spanBytesMax, format: formatShared}
+	plan.head = encodePackTable(newSegKey(l.id, seq), plan.extents)
+	return l.View(iosched.Reclaim, 0).pack(context.Background(), seq, plan)
 }
 
 // Sort is like Pack, but puts the extents of each owner next to each other. It reads the old file once for each
 // bufferBytes of the new file. The first call upgrades the directory to format version 3, which older releases reject.
 //
 // Sort may run beside any other call. It returns context.Canceled and changes nothing if ctx ends, or if another call
-// changes the same segment meanwhile.
+// changes the same segment meanwhile. Idle work does not interrupt another copy of the segment, and gives up instead.
 func (v View) Sort(ctx context.Context, seq uint64, live []Owned, bufferBytes int64) (space int64, err error) {
-	l := v.log
-	l.reclaim.Lock()
-	err = l.raiseFormat(formatSorted)
-	l.reclaim.Unlock()
-	if err != nil {
-		return 0, fmt.Errorf("wal: cannot sort segment %d: %w", seq, err)
-	}
 	var groups []Owned
 	live = slices.SortedFunc(slices.Values(live), func(a, b Owned) int { return cmp.Compare(a.Owner, b.Owner) })
 	for _, g := range live {
-		if n := len(groups); n > 0 && groups[n-1].Owner == g.Owner {
-			g.Extents, groups = slices.Concat(groups[n-1].Extents, g.Extents), groups[:n-1]
+		if n := len(groups); n == 0 || groups[n-1].Owner != g.Owner {
+			groups = append(groups, Owned{Owner: g.Owner})
 		}
-		groups = append(groups, Owned{g.Owner, sortedExtents(g.Extents)})
+		last := &groups[len(groups)-1]
+		last.Extents = append(last.Extents, g.Extents...)
 	}
-	table := encodeSortTable(newSegKey(l.id, seq), groups)
-	plan := layout{head: table, tail: table, bufferBytes: pageCeil(max(bufferBytes, spanBytesMax))}
+	plan := layout{bufferBytes: pageCeil(max(bufferBytes, spanBytesMax)), format: formatSorted}
 	for _, g := range groups {
+		slices.SortFunc(g.Extents, byPos)
 		plan.extents = append(plan.extents, g.Extents...)
 	}
+	plan.head = encodeSortTable(newSegKey(v.log.id, seq), groups)
+	plan.tail = plan.head
 	return v.pack(ctx, seq, plan)
 }
 
+// byPos puts an empty extent first, because a packed file gives it the position of the next extent.
+func byPos(a, b Extent) int { return cmp.Or(cmp.Compare(a.Pos, b.Pos), cmp.Compare(a.Bytes, b.Bytes)) }
+
 func sortedExtents(extents []Extent) []Extent {
-	return slices.SortedFunc(slices.Values(extents), func(a, b Extent) int { return cmp.Compare(a.Pos, b.Pos) })
+	return slices.SortedFunc(slices.Values(extents), byPos)
 }
 
 // layout is the content of a packed file. The head and the tail consist of whole pages.
@@ -69,13 +68,42 @@ type layout struct {
 	head        []byte
 	extents     []Extent
 	tail        []byte
-	bufferBytes int64 // how much of the file is assembled in memory at a time
+	bufferBytes int64  // how much of the file is assembled in memory at a time
+	format      uint32 // the version of the directory that allows the file
 }
 
 // packing is a copy in progress. Idle work can take minutes, so the copy holds no lock.
 type packing struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the copy has been adopted or deleted
+}
+
+func (p *packing) running() bool {
+	select {
+	case <-p.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// beginPacking registers the copy of a segment. Idle work yields to a running copy, which the caller needs in order to
+// free space. Otherwise the two copies could keep cancelling each other.
+func (v View) beginPacking(seq uint64, p *packing, format uint32) error {
+	l := v.log
+	l.trimming.Lock()
+	defer l.trimming.Unlock()
+	if other := l.packings[seq]; other != nil && other.running() && v.class.Idle() {
+		return context.Canceled
+	}
+	l.stopPacking(seq)
+	if _, err := l.released(seq); err != nil {
+		return err
+	}
+	l.packings[seq] = p
+	l.reclaim.Lock()
+	defer l.reclaim.Unlock()
+	return l.raiseFormat(format)
 }
 
 // stopPacking abandons the copy of a segment that is about to change. The caller holds l.trimming.
@@ -95,13 +123,7 @@ func (v View) pack(ctx context.Context, seq uint64, plan layout) (space int64, e
 	defer cancel()
 	p := &packing{cancel, make(chan struct{})}
 	defer close(p.done)
-	l.trimming.Lock()
-	l.stopPacking(seq)
-	if _, err = l.released(seq); err == nil {
-		l.packings[seq] = p
-	}
-	l.trimming.Unlock()
-	if err != nil {
+	if err := v.beginPacking(seq, p, plan.format); err != nil {
 		return 0, fmt.Errorf("wal: cannot pack segment %d: %w", seq, err)
 	}
 	tmp := l.sharedPath(seq, true) + tmpSuffix
@@ -127,10 +149,12 @@ func (l *Log) adoptPacked(seq uint64, tmp string) error {
 	if err := l.opts.FS.Rename(tmp, l.sharedPath(seq, true)); err != nil {
 		return err
 	}
-	if f, _ := l.shared.get(seq); !f.packed {
-		if err := l.dropUnpacked(seq); err != nil {
-			return errors.Join(err, l.keepUnpacked(seq))
-		}
+	if f, _ := l.shared.get(seq); f.packed {
+		l.shared.put(seq, sharedFile{packed: true})
+		return l.syncNames() // otherwise a power cut could undo a later repair or erasure of the new file
+	}
+	if err := l.dropUnpacked(seq); err != nil {
+		return errors.Join(err, l.keepUnpacked(seq))
 	}
 	l.shared.put(seq, sharedFile{packed: true})
 	return nil
@@ -146,7 +170,7 @@ func (l *Log) dropUnpacked(seq uint64) error {
 	}
 	disk, name := l.opts.FS, l.sharedPath(seq, false)
 	if _, err := disk.Stat(name + tmpSuffix); !errors.Is(err, fs.ErrNotExist) || !l.isWhole(seq) {
-		return disk.Remove(name)
+		return l.removeSegment(path.Base(name))
 	}
 	// Readers prefer the old name, so that name must be durably gone before the file changes.
 	if err := disk.Rename(name, name+tmpSuffix); err != nil {
@@ -241,7 +265,9 @@ func (c *copier) gather(buf []byte, sources []Extent) (rest []Extent, filled int
 	for len(sources) > 0 && filled < int64(len(buf)) {
 		e := &sources[0]
 		n := min(e.Bytes, int64(len(buf))-filled)
-		moves, filled = append(moves, packRow{Extent{e.Pos, n}, filled}), filled+n
+		if n > 0 { // an entry may be empty
+			moves, filled = append(moves, packRow{Extent{e.Pos, n}, filled}), filled+n
+		}
 		if e.Pos, e.Bytes = e.Pos+n, e.Bytes-n; e.Bytes == 0 {
 			sources = sources[1:]
 		}
@@ -295,5 +321,5 @@ func (v View) MendTable(seq uint64) (mended bool, err error) {
 	if r.packed != nil && r.packed.blocks != nil {
 		mended, err = r.packed.mendTable()
 	}
-	return mended, errors.Join(err, r.close())
+	return mended && err == nil, errors.Join(err, r.close())
 }

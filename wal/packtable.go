@@ -121,6 +121,7 @@ type packedFile struct {
 	data   Extent      // the part of the file that lies between the tables
 	all    packTable   // all rows; for a sorted file, nil until they are needed
 	blocks []sortBlock // nil unless the file is sorted
+	lost   error       // why the field all lacks the rows of some blocks, or nil
 	copyAt int64       // the position of the second copy of a sorted table
 }
 
@@ -140,13 +141,9 @@ func openPacked(r *sharedReader, key segKey) (*packedFile, error) {
 		return p, p.readPlain(first, size)
 	}
 	head, err := p.readHead(0, first, err, size)
-	if errors.Is(err, ErrCorrupt) { // try the second copy
-		if end, endErr := r.readRange(size-sortTrailerBytes, sortTrailerBytes); size >= 2*pageBytes && endErr == nil {
-			at := max(0, size-int64(binary.LittleEndian.Uint32(end)))
-			first, firstErr := r.readRange(at, pageBytes)
-			if second, secondErr := p.readHead(at, first, firstErr, size); secondErr == nil {
-				head, err = second, nil
-			}
+	if errors.Is(err, ErrCorrupt) && size >= 2*pageBytes {
+		if second, secondErr := p.readSecondHead(size); !errors.Is(secondErr, ErrCorrupt) {
+			head, err = second, secondErr
 		}
 	}
 	if err != nil {
@@ -195,6 +192,17 @@ func (p *packedFile) readHead(pos int64, b []byte, err error, size int64) ([]byt
 	return b[:n], nil
 }
 
+// readSecondHead is readHead for the copy at the end of the file.
+func (p *packedFile) readSecondHead(size int64) ([]byte, error) {
+	trailer, err := p.readRange(size-sortTrailerBytes, sortTrailerBytes)
+	if err != nil {
+		return nil, err
+	}
+	pos := max(0, size-int64(binary.LittleEndian.Uint32(trailer)))
+	first, err := p.readRange(pos, pageBytes)
+	return p.readHead(pos, first, err, size)
+}
+
 func (p *packedFile) decodeBlocks(head []byte, size int64) {
 	p.blocks = make([]sortBlock, 0, len(head)/sortBlockBytes)
 	rowsAt := int64(len(head))
@@ -206,12 +214,12 @@ func (p *packedFile) decodeBlocks(head []byte, size int64) {
 		rowsAt = rows.end()
 	}
 	table := pageCeil(rowsAt + sortTrailerBytes)
-	p.copyAt, p.data = size-table, Extent{table, max(0, size-2*table)}
+	p.copyAt, p.data = max(0, size-table), Extent{table, max(0, size-2*table)}
 }
 
 // readBlocks returns the rows of consecutive blocks, in the order of the file. If the first copy of a block is damaged,
-// it reads the second copy.
-func (p *packedFile) readBlocks(blocks []sortBlock) (packTable, error) {
+// it reads the second copy. If both copies are damaged, it returns ErrCorrupt and the rows of the other blocks.
+func (p *packedFile) readBlocks(blocks []sortBlock) (t packTable, lost error) {
 	if len(blocks) == 0 {
 		return packTable{}, nil
 	}
@@ -220,7 +228,7 @@ func (p *packedFile) readBlocks(blocks []sortBlock) (packTable, error) {
 	if err != nil && !errors.Is(err, ErrCorrupt) {
 		return nil, err
 	}
-	t := make(packTable, 0, len(all)/packRowBytes)
+	t = make(packTable, 0, len(all)/packRowBytes)
 	for _, block := range blocks {
 		var b []byte
 		if err == nil {
@@ -228,15 +236,20 @@ func (p *packedFile) readBlocks(blocks []sortBlock) (packTable, error) {
 		}
 		for _, at := range []int64{0, p.copyAt} {
 			if b == nil || p.key.sum(b) != block.sum {
-				b, _ = p.readRange(at+block.rows.Pos, block.rows.Bytes)
+				var copyErr error
+				b, copyErr = p.readRange(at+block.rows.Pos, block.rows.Bytes)
+				if copyErr != nil && !errors.Is(copyErr, ErrCorrupt) {
+					return nil, copyErr
+				}
 			}
 		}
 		if b == nil || p.key.sum(b) != block.sum {
-			return nil, cmp.Or(err, p.badTable())
+			lost = cmp.Or(err, p.badTable())
+		} else {
+			t = t.decodeRows(b, block.at)
 		}
-		t = t.decodeRows(b, block.at)
 	}
-	return t, nil
+	return t, lost
 }
 
 // rowsOf returns rows that include an owner's extents, which are in ascending order.
@@ -261,16 +274,22 @@ func (p *packedFile) translate(owner uint64, extents []Extent) ([]Extent, error)
 	}
 	if p.all == nil {
 		own, err := p.rowsOf(owner, extents)
-		if out, lacks := own.translate(extents); err != nil || lacks == nil {
-			return out, err
-		}
-		if p.all, err = p.readBlocks(p.blocks); err != nil {
+		if err != nil && !errors.Is(err, ErrCorrupt) {
 			return nil, err
 		}
+		if out, lacks := own.translate(extents); lacks == nil {
+			return out, nil
+		}
+		if p.all, err = p.readBlocks(p.blocks); p.all == nil {
+			return nil, err
+		}
+		p.lost = err
 		slices.SortFunc(p.all, func(a, b packRow) int { return cmp.Compare(a.Pos, b.Pos) })
 	}
 	out, lacks := p.all.translate(extents)
-	if lacks != nil {
+	if lacks != nil && p.lost != nil {
+		return nil, p.lost
+	} else if lacks != nil {
 		return nil, &DamageError{File: p.name,
 			Reason: fmt.Sprintf("bytes %d to %d are missing from the packed segment", lacks.Pos, lacks.end())}
 	}

@@ -169,21 +169,20 @@ func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 			return err
 		}
 	}
+	extents := make([]Extent, len(pieces))
+	for i, p := range pieces {
+		extents[i] = Extent{p.Pos, int64(len(p.Data))}
+	}
 	r, err := l.View(iosched.Metadata, 0).openShared(seq)
-	if err == nil && r.packed != nil && r.packed.all == nil { // find out whether a sorted table is lost
-		if _, err = r.packed.readBlocks(r.packed.blocks); err != nil {
+	if err == nil {
+		if extents, err = r.translate(extents); err != nil && r.packed.lost == nil {
+			return errors.Join(err, r.close())
+		} else if err != nil { // a sorted table has lost the rows of these extents
 			err = cmp.Or(r.close(), err)
 		}
 	}
 	if err == nil {
 		defer l.shared.addReader(seq, -1)
-		extents := make([]Extent, len(pieces))
-		for i, p := range pieces {
-			extents[i] = Extent{p.Pos, int64(len(p.Data))}
-		}
-		if extents, err = r.translate(extents); err != nil {
-			return errors.Join(err, r.file.Close())
-		}
 		pieces = slices.Clone(pieces)
 		for i := range pieces {
 			pieces[i].Pos = extents[i].Pos

@@ -241,13 +241,15 @@ func (l *Log) NewestShared() (newest uint64) {
 }
 
 // Shared lists the shared segments, oldest first. It opens each file whose disk usage is not yet known. If the usage
-// cannot be measured, the full segment size is assumed. Shared, Punch, Pack and Discard must not be called
-// concurrently.
+// cannot be measured, the full segment size is assumed. Any goroutine may call Shared.
 func (l *Log) Shared() []SharedSegment {
 	seqs := l.shared.list()
 	out := make([]SharedSegment, 0, len(seqs))
 	for _, seq := range seqs {
-		f, _ := l.shared.get(seq)
+		f, ok := l.shared.get(seq)
+		if !ok { // discarded meanwhile
+			continue
+		}
 		if !f.inLog && f.space == 0 {
 			f.space = l.measure(seq, f)
 		}
