@@ -135,6 +135,9 @@ func (c *collection) discard(segments []wal.SharedSegment) (first error) {
 		if c.refs.cleaned[seg.Seq] {
 			c.updateTrim(seg.Seq, func(t *trimState) { t.cleaned = true })
 		}
+		if seg.Packed && c.trims[seg.Seq].left { // the copy may hold batches that were deleted during the sort
+			c.updateTrim(seg.Seq, func(t *trimState) { t.left, t.live = false, 0 })
+		}
 		switch {
 		case seg.InLog && !mutant.CollectInLog.On():
 			c.again = true
@@ -187,7 +190,7 @@ func (c *collection) settled() (list []partlyDead, waiting int64) {
 		c.updateTrim(p.Seq, func(t *trimState) {
 			if t.decline.ongoing(p.live, now, c.SettleTime) && !t.cleaned && !t.urgent && !c.thorough {
 				waiting, c.again = waiting+p.dead(), true
-			} else if t.left && t.live == p.live && idle {
+			} else if t.left && t.live == p.live && (idle || p.deadShare() < deadShareMin) {
 				waiting += p.dead()
 			} else {
 				list = append(list, p)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"path"
 	"slices"
 
@@ -14,7 +15,7 @@ import (
 
 // Scrubbing holds the arguments of Shared.Scrub.
 type Scrubbing struct {
-	// Done is the last segment that an interrupted call has completed, or 0.
+	// Done is the segment up to which an interrupted call has verified all segments, or 0.
 	Done uint64
 	// Progress receives the size of each read, and the new value for Done. It may sleep to limit the rate.
 	Progress func(bytes int64, done uint64)
@@ -48,6 +49,10 @@ func (s *Shared) Scrub(ctx context.Context, o Scrubbing) (verified map[uint64]bo
 		}
 	}
 	refs := s.currentReferences()
+	gapAt := uint64(math.MaxUint64) // the first segment that is left to Log.Scrub; o.Done must not pass it
+	if i := slices.IndexFunc(unpacked, refs.isHeld); i >= 0 {
+		gapAt = unpacked[i]
+	}
 	unpacked = slices.DeleteFunc(unpacked, refs.isHeld)
 	orders, _ := refs.examine(iosched.Scrub, unpacked) // Log.Scrub reports a damaged index
 	verified = map[uint64]bool{}
@@ -68,7 +73,12 @@ func (s *Shared) Scrub(ctx context.Context, o Scrubbing) (verified map[uint64]bo
 		})
 		for _, seq := range order {
 			bytes, err := s.scrubSegment(ctx, &o, seq, stored[seq])
-			verified[seq] = err == nil && bytes == refs.live[seq]
+			if verified[seq] = err == nil && bytes == refs.live[seq]; !verified[seq] {
+				gapAt = min(gapAt, seq)
+			} else if seq < gapAt {
+				o.Done = seq
+				o.Progress(0, seq)
+			}
 		}
 	}
 	return verified
@@ -97,9 +107,7 @@ func (s *Shared) scrubSegment(ctx context.Context, o *Scrubbing, seq uint64, bat
 				o.Suspect(b.log, b.index)
 			}
 		}
-		if batches, total = batches[len(pieces):], total+bytes; len(batches) == 0 {
-			o.Done = seq
-		}
+		batches, total = batches[len(pieces):], total+bytes
 		o.Progress(bytes, o.Done)
 	}
 	return total, nil

@@ -164,13 +164,20 @@ func (s *Shared) dueForSorting() (due []uint64, sparse map[uint64]bool) {
 	return due, sparse
 }
 
+// sortOne copies a segment, unless it has lost batches while earlier segments were copied. The copy would take space
+// for those batches again.
 func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) error {
+	outdated := func() bool { return s.currentReferences().live[seq] != live.bytes() }
+	if outdated() {
+		s.postpone(seq, nil)
+		return nil
+	}
 	_, err := s.log.View(iosched.Sort, 0).Sort(ctx, seq, live, s.Sorting.BufferBytes())
 	switch {
 	case err == nil:
 		s.sorted.Add(1)
 		s.update(func() { delete(s.sparse, seq) })
-	case errors.Is(err, context.Canceled), errors.Is(err, wal.ErrInvalid): // the segment was changed or discarded
+	case errors.Is(err, context.Canceled), errors.Is(err, wal.ErrInvalid), outdated(): // the segment has changed
 		s.postpone(seq, nil)
 	default:
 		s.postpone(seq, err)
