@@ -17,11 +17,13 @@ const (
 	cutWindows, persistent, stalledShare = 2, 800 * time.Millisecond, 0.6
 	// The limit stays unchanged for a time between holdMin and holdMax after a cut.
 	holdMin, holdMax = 300 * time.Millisecond, 20 * time.Second
-	// knownFor is how long after that time a limit counts as known without being hit again.
-	knownFor = time.Minute
+	// knownFor is how long a limit counts as known without being hit again.
+	knownFor = 90 * time.Second
 	// stepMin is the first rise after a cut. Once the rate is clearly above any known limit, each further rise is
 	// twice as large, up to stepMax.
 	stepMin, stepMax = 0.04, 1.0
+	// busy is the share of the limit from which commits leave no idle time.
+	busy = 0.7
 	// usedMin is the share of the rate that a window must have used to justify a higher rate.
 	usedMin = 0.65
 	// sameRate is how far two rates may differ and still be the same limit.
@@ -36,8 +38,10 @@ type window struct {
 	length time.Duration
 	// These are the costs of the admitted operations, at full price. Reads count only for the classes that can wait.
 	writes, reads float64
+	commits       float64       // the part of writes that belongs to commits
 	stall         time.Duration // how much longer than usual the timed operations took
 	waited        bool          // work has waited for tokens
+	pressed       bool          // so has work that wants all the time it can get, unlike checkpoints and commits
 }
 
 func (w *window) add(o window) {
@@ -64,7 +68,9 @@ type limit struct {
 	step     float64
 	hold     time.Duration // the length of the last pause after a cut
 	holdLeft time.Duration
+	age      time.Duration // the time since the last cut
 
+	committed float64       // the rate of the commits in the last window
 	delivered float64       // the moving average of the windows' rates
 	stalling  time.Duration // the length of the stalled windows in a row
 	stalled   window        // the sum of those windows since the last cut
@@ -83,18 +89,21 @@ func newLimit(stated float64) limit {
 func (l *limit) judge(w window) {
 	used := w.rate(l.readPrice)
 	l.delivered += (used - l.delivered) * min(1, float64(w.length)/float64(4*windowLength))
-	l.holdLeft -= w.length
+	l.age += w.length
+	l.holdLeft, l.committed = l.holdLeft-w.length, w.commits/w.length.Seconds()
 	if w.stall >= stallMin {
 		l.stalling, l.sinceCut = l.stalling+w.length, l.sinceCut+1
 		l.stalled.add(w)
 		if s := &l.stalled; l.sinceCut >= cutWindows &&
 			(s.waited || l.stalling >= persistent || float64(s.stall) >= stalledShare*float64(s.length)) {
-			l.cut(s.rate(1))
+			l.cut(min(s.rate(1), w.rate(1))) // the first window may have used what an idle disk has saved up
 		}
 		return
 	}
 	l.stalling, l.sinceCut, l.stalled = 0, 0, window{}
-	if w.waited && l.holdLeft <= 0 && l.rate < l.ceiling && used >= usedMin*l.rate {
+	// A busy disk needs long to work off the backlog of an attempt, so only pressing work justifies frequent attempts.
+	wanted := w.pressed || w.waited && (!l.isBusy() || l.age >= holdMax)
+	if wanted && l.holdLeft <= 0 && l.rate < l.ceiling && used >= usedMin*l.rate {
 		l.raise(w.rate(0) < usedMin*l.rate)
 	}
 	proven := min(l.delivered, used)
@@ -102,7 +111,7 @@ func (l *limit) judge(w window) {
 		l.ceiling = rateMax
 	}
 	l.rate = max(min(l.rate, l.ceiling), proven)
-	l.known = l.known && l.nearCut() && -l.holdLeft < knownFor || l.rate >= l.ceiling && l.ceiling < rateMax
+	l.known = l.known && l.nearCut() && l.age < knownFor || l.rate >= l.ceiling && l.ceiling < rateMax
 }
 
 // raise lets the next window try a higher rate.
@@ -117,24 +126,36 @@ func (l *limit) raise(onlyReads bool) {
 	}
 }
 
+// isBusy reports whether commits take so much of a known limit that they leave no idle time.
+func (l *limit) isBusy() bool { return l.known && l.committed > busy*l.rate }
+
 // nearCut reports whether the disk has stalled at about the present rate.
 func (l *limit) nearCut() bool { return l.rate <= 2*l.lastCut }
 
 // cut sets the rate to what the disk has delivered while it stalled.
 func (l *limit) cut(delivered float64) {
 	delivered = min(max(delivered, rateMin), rateMax)
-	if same := math.Abs(delivered-l.lastCut) <= sameRate*l.lastCut; same && l.raised {
+	same, lasting := math.Abs(delivered-l.lastCut) <= sameRate*l.lastCut, l.stalling >= persistent
+	switch {
+	case same && (l.raised || lasting):
 		l.hold, l.known = min(max(4*l.hold, holdMin), holdMax), true
-	} else {
-		l.hold, l.known = holdMin, l.known && delivered >= l.lastCut/2 || l.stalling >= persistent
+		l.lastCut, l.holdLeft = delivered, l.hold
+	case same && l.known: // the pause continues, and lastCut stays, so that a series of small cuts adds up
+		l.holdLeft = max(l.holdLeft, holdMin)
+	default:
+		l.hold, l.known = holdMin, l.known && delivered >= l.lastCut/2 || lasting
+		l.lastCut, l.holdLeft = delivered, l.hold
 	}
-	l.rate, l.lastCut, l.delivered = delivered, delivered, delivered
-	l.raised, l.step, l.holdLeft, l.readPrice = false, stepMin, l.hold, 1
-	l.sinceCut, l.stalled = 0, window{}
+	l.rate, l.delivered, l.readPrice, l.raised, l.step = delivered, delivered, 1, false, stepMin
+	l.sinceCut, l.stalled, l.age = 0, window{}, 0
 }
 
-// tolerance is the delay that an operation may suffer from the pieces in front of it.
-const tolerance = 5 * time.Millisecond
+const (
+	// tolerance is the delay that an operation may suffer from the pieces in front of it.
+	tolerance = 5 * time.Millisecond
+	// transferMax is the longest transfer that is no stall. On a crowded disk, small delays add up to large commits.
+	transferMax = 25 * time.Millisecond
+)
 
 // latency tracks a low quantile of the time that one kind of operation takes, apart from the transfer of its bytes.
 type latency struct {
@@ -147,7 +168,7 @@ const firstRises = 8
 
 // allowed returns the time after which an operation has stalled.
 func (l *latency) allowed(transfer time.Duration) time.Duration {
-	return transfer + 2*l.usual + tolerance
+	return min(transfer, transferMax) + 2*l.usual + tolerance
 }
 
 // note adds a sample. Only an operation that had the disk to itself can raise the estimate. Otherwise a standing queue

@@ -18,13 +18,15 @@ const (
 	// quietAfter is the time without a commit after which the fair classes stop waiting.
 	quietAfter = 500 * time.Millisecond
 	// opBytesDefault is the price of a small operation, unless both limits are stated.
-	opBytesDefault = 8 << 10
+	opBytesDefault = 6 << 10
 	// The size of a piece is a multiple of pageBytes between these bounds.
 	pieceBytesMin, pieceBytesMax, pageBytes = 16 << 10, 1 << 20, 4 << 10
 	// prepaidMax limits the credit from appends that never happen.
 	prepaidMax = 2 << 20
 	// timerSlack is how late a timer may fire before the delay is blamed on the processors.
 	timerSlack = 2 * time.Millisecond
+	// watchEvery is how often the timer fires after a stall, to tell further stalls from pauses of the process.
+	watchEvery = 5 * time.Millisecond
 )
 
 // Limits are the stated limits of a disk, for reads and writes together. A value of 0 is not stated.
@@ -153,7 +155,7 @@ func (s *Scheduler) Prepay(c Class, bytes int64) {
 // tryAdmit admits an operation that need not wait.
 func (s *Scheduler) tryAdmit(c Class, r request, now time.Duration) bool {
 	q := &s.queues[c]
-	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < q.guaranteed && (s.waiting > 0 || !s.hasSpare(now))) {
+	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < q.guaranteed && (s.waiting > 0 || !s.hasSpare(now) || s.yields(c, now))) {
 		return false
 	}
 	s.admit(c, r, now)
@@ -168,13 +170,16 @@ func (s *Scheduler) exempt(c Class, now time.Duration) bool {
 
 // hasSpare reports whether the disk has time for an operation beyond the guaranteed shares.
 func (s *Scheduler) hasSpare(now time.Duration) bool {
-	return now >= time.Duration(s.bucket) && !s.commits.overdue(now) && !s.unpacedWork(now)
+	return now >= time.Duration(s.bucket) && !s.commits.overdue(now)
 }
 
-// unpacedWork reports whether a fair class uses the disk without waiting. Idle work then yields, because the tokens say
-// little about the disk's queue.
-func (s *Scheduler) unpacedWork(now time.Duration) bool {
-	return now-s.commits.last >= quietAfter && now-s.lastFair < windowLength
+// yields reports whether a class is limited to its guaranteed share even if there are tokens. That applies to idle work
+// while a fair class uses the disk without waiting, and while commits take most of a known limit.
+func (s *Scheduler) yields(c Class, now time.Duration) bool {
+	if now-s.commits.last >= quietAfter {
+		return c.Idle() && now-s.lastFair < windowLength
+	}
+	return c.Idle() && s.limit.isBusy()
 }
 
 func (s *Scheduler) cost(bytes, ops int64) float64 {
@@ -194,7 +199,8 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	}
 	q, cost, share := &s.queues[c], s.cost(bytes, ops), classes[c].share
 	if c == Commit {
-		s.commits.bucket.charge(now, s.diskTime(cost, usable))
+		s.window.commits += cost
+		s.commits.bucket.charge(now, s.diskTime(cost, crowded))
 	}
 	if r.read && !c.immediate() {
 		s.window.reads += cost
@@ -221,9 +227,8 @@ func (s *Scheduler) dispatch(now time.Duration) {
 	for s.waiting > 0 {
 		c, ok := s.next(now)
 		if !ok {
-			s.window.waited = s.window.waited || !s.unpacedWork(now)
-			s.setTimer(now)
-			return
+			s.noteWaiters(now)
+			break
 		}
 		q := &s.queues[c]
 		w := q.waiters[0]
@@ -231,6 +236,19 @@ func (s *Scheduler) dispatch(now time.Duration) {
 		q.stats.Waited += now - w.since
 		s.admit(c, w.request, now)
 		close(w.admitted)
+	}
+	if s.waiting > 0 || s.limit.stalling > 0 && !s.closed {
+		s.setTimer(now)
+	}
+}
+
+// noteWaiters tells the window which work has found no tokens.
+func (s *Scheduler) noteWaiters(now time.Duration) {
+	for c := range Classes {
+		if len(s.queues[c].waiters) > 0 && !s.yields(c, now) {
+			s.window.waited = true
+			s.window.pressed = s.window.pressed || !c.Idle() && (c != Checkpoint || s.behind)
+		}
 	}
 }
 
@@ -242,7 +260,7 @@ func (s *Scheduler) next(now time.Duration) (best Class, ok bool) {
 		case len(q.waiters) == 0:
 		case s.exempt(c, now) || now >= q.guaranteed:
 			return c, true
-		case spare && (!ok || c.Idle() == best.Idle() && q.served < s.queues[best].served):
+		case spare && !s.yields(c, now) && (!ok || c.Idle() == best.Idle() && q.served < s.queues[best].served):
 			best, ok = c, true // the fair classes come first in the order of the loop
 		}
 	}
@@ -252,7 +270,10 @@ func (s *Scheduler) next(now time.Duration) (best Class, ok bool) {
 // setTimer makes the timer fire when the next waiter can be admitted. The end of an overdue commit calls dispatch.
 func (s *Scheduler) setTimer(now time.Duration) {
 	due := now + windowLength
-	if at := time.Duration(s.bucket); at > now {
+	if s.limit.stalling > 0 {
+		due = now + watchEvery
+	}
+	if at := time.Duration(s.bucket); at > now && s.waiting > 0 {
 		due = min(due, at)
 	}
 	for c := range Classes {
@@ -270,7 +291,8 @@ func (s *Scheduler) onTimer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	if late := now - s.timerDue; s.timerDue > 0 && late > timerSlack { // such a pause has also delayed the commits
+	delayedCommit := s.commits.deadline > 0 || s.commits.last > s.timerDue
+	if late := now - s.timerDue; s.timerDue > 0 && late > timerSlack && delayedCommit {
 		s.window.stall -= late
 	}
 	s.timerDue = 0
@@ -285,10 +307,11 @@ func (s *Scheduler) advance(now time.Duration) {
 		return
 	}
 	s.limit.judge(*w)
-	if s.limit.known && w.length < quietAfter+w.stall && (w.stall >= stallMin || s.fairWaiting() || s.commits.spaced) {
+	if s.limit.known && w.length < quietAfter+w.stall && (w.stall >= stallMin || s.fairWaiting() ||
+		s.commits.spaced >= s.windowStart) {
 		s.saturated += w.length
 	}
-	*w, s.windowStart, s.commits.spaced = window{}, now, false
+	*w, s.windowStart = window{}, now
 }
 
 func (s *Scheduler) fairWaiting() bool {

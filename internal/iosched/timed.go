@@ -11,9 +11,10 @@ const (
 	// frameTime is the disk time of the largest frame, which is at least frameBytesMin. Every other operation can have
 	// to wait for a whole frame.
 	frameTime, frameBytesMin = 100 * time.Millisecond, 512 << 10
-	// On a crowded disk, commits are spaced until their fixed cost takes only the share fixedShare of the disk, but by
-	// no more than spacingMax.
-	fixedShare, spacingMax = 1.0 / 24, 25 * time.Millisecond
+	// If commits take more than the share crowded of the disk, they are spaced until their fixed cost takes only the
+	// share fixedShare, but by no more than spacingMax.
+	crowded                = 0.86
+	fixedShare, spacingMax = 1.0 / 32, 25 * time.Millisecond
 )
 
 // commits describes the recent commits.
@@ -22,7 +23,7 @@ type commits struct {
 	deadline   time.Duration // when the commit in progress is overdue; 0 if there is none
 	bucket     bucket        // is charged only for commits
 	admissions int64         // the value of Scheduler.admissions when the last commit began
-	spaced     bool          // Spacing has delayed a commit in the current window
+	spaced     time.Duration // when Spacing last delayed a commit
 }
 
 func (c *commits) overdue(now time.Duration) bool { return c.deadline > 0 && now > c.deadline }
@@ -74,6 +75,9 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 	if s.advance(now); s.tryAdmit(c, request{bytes, ops, false}, now) {
 		return s.startOp(c, s.cost(bytes, ops), 0), 0
 	}
+	if s.yields(c, now) {
+		return Op{}, windowLength
+	}
 	s.window.waited = true
 	return Op{}, max(min(time.Duration(s.bucket), s.queues[c].guaranteed)-now, time.Millisecond)
 }
@@ -120,10 +124,10 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	debt := time.Duration(s.commits.bucket) - s.commits.last
-	if !s.limit.known || debt <= pieceTime {
+	if !s.limit.known || debt <= 2*pieceTime { // a single large frame is no crowd
 		return 0
 	}
-	s.window.waited, s.commits.spaced = true, true
+	s.window.waited, s.commits.spaced = true, s.commits.last
 	return min(debt, s.diskTime(s.cost(fixedBytes, fixedOps), fixedShare), spacingMax)
 }
 
