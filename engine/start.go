@@ -319,7 +319,7 @@ func (n *Node) openRaft() (err error) {
 		// bytes, plus the half segment that the WAL may have queued, must fit into the space reserved for a full disk.
 		DrainBytesMax:         n.cfg.WAL.SegmentBytes / 8,
 		NowMS:                 func() int64 { return now().UnixMilli() },
-		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond),
+		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond), Scheduler: n.disk,
 	}
 	if n.peers != nil {
 		cfg.Transport = n.peers.Transport

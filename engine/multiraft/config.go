@@ -11,6 +11,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
+	"dyno/internal/iosched"
 	"dyno/wal"
 )
 
@@ -95,6 +96,9 @@ type Config struct {
 	// catchupthrottle.go). Zero means no limit. The limit applies to all entries that are no longer in memory, so a
 	// replica never catches up if the limit is below the clients' write rate.
 	CatchUpBytesPerSecond int64
+	// Scheduler paces the appends of replicas that catch up; see backlog.go. It should be the log's scheduler, and may
+	// be nil.
+	Scheduler *iosched.Scheduler
 	// Clock is a monotonic clock with an arbitrary origin. It must be safe for concurrent use. The default is the
 	// monotonic clock of package time, which stops while the machine is suspended.
 	Clock func() time.Duration

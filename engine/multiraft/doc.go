@@ -17,8 +17,8 @@
 //     group with a leader needs no ticks. Neither does a quiet group, which is an idle group that has stopped its
 //     heartbeats. One node monitor watches the other nodes on behalf of all groups.
 //   - One goroutine for each snapshot that is being installed, at most one per group.
-//   - For each worker, at most one goroutine that reads the disk for peers that are catching up, and one that waits
-//     for their rate limit (readahead.go).
+//   - For each worker, at most two goroutines that read the disk for peers that are catching up, one that waits for
+//     their rate limit (readahead.go), and one that waits until old entries may be appended (backlog.go).
 //
 // When an append completes, the log's flusher goroutine only notifies the worker. The worker does all further work.
 //

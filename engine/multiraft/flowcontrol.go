@@ -45,7 +45,8 @@ type peer struct {
 	promised    int64   // bytes from the disk that Raft has received and not yet sent
 	silent      int     // ticks with unacknowledged bytes since the last acknowledgement
 	probe       bool    // one message may exceed the window
-	waiting     []*link // each link appears at most once
+	waiting     []*link // each link appears at most once, here or in backlog.waiting
+	backlog     backlogWindow
 }
 
 // volume is a number of bytes in appends, by the origin of the entries.
@@ -55,14 +56,15 @@ func (v volume) exceeds(other volume) bool { return v.cache > other.cache || v.d
 
 // link is the flow of appends from a leader to one follower.
 type link struct {
-	group  *Group
-	peer   *peer
-	to     uint64       // the follower's replica id
-	last   ids.LogIndex // the last entry that Raft has sent, as far as Raft knows
-	next   ids.LogIndex // the entry that Raft will ask for next
-	marks  []mark       // in ascending order
-	held   *raftpb.Message
-	queued bool // the link is in peer.waiting
+	group   *Group
+	peer    *peer
+	to      uint64       // the follower's replica id
+	last    ids.LogIndex // the last entry that Raft has sent, as far as Raft knows
+	next    ids.LogIndex // the entry that Raft will ask for next
+	marks   []mark       // in ascending order
+	held    *raftpb.Message
+	queued  bool // the link is in peer.waiting or in peer.backlog.waiting
+	lagging bool // the follower receives a backlog; see backlog.go
 	// rewound is set from the switch to the disk until the follower's next response. Raft probes the follower
 	// meanwhile, and would send the entries of a probe a second time after that response.
 	rewound bool
@@ -70,8 +72,9 @@ type link struct {
 
 // mark is the value of peer.sent after the append that ends with the given index.
 type mark struct {
-	index uint64
-	sent  volume
+	index   uint64
+	sent    volume
+	backlog int64 // the value of peer.backlog.sent after a marked append; otherwise 0
 }
 
 func (g *Group) flowControlled() bool {
@@ -103,7 +106,8 @@ func (g *Group) linkTo(replica uint64) *link {
 func (w *worker) sendAppend(g *Group, p *peer, m *raftpb.Message) {
 	l := g.linkTo(m.To)
 	if l == nil || l.peer != p {
-		if len(m.Entries) == 0 || m.Index == 0 { // a partition without records needs no link
+		// A partition without records needs no link.
+		if len(m.Entries) == 0 || m.Index == 0 && !g.isBacklog(1, backlogBegins) {
 			p.queue(g, m)
 			return
 		}
@@ -114,11 +118,13 @@ func (w *worker) sendAppend(g *Group, p *peer, m *raftpb.Message) {
 	continues := l.held != nil && l.held.Term == m.Term && uint64(l.last) == m.Index
 	l.last = ids.LogIndex(m.Index) + ids.LogIndex(len(m.Entries))
 	l.next = l.last + 1
+	waitsForBacklog := !continues && l.classify(ids.LogIndex(m.Index)+1) &&
+		(len(p.backlog.waiting) > 0 || !p.backlog.hasRoom(w.diskWindow(), 0))
 	switch {
 	case continues:
 		m.Index, m.LogTerm, m.Entries = l.held.Index, l.held.LogTerm, nil
 		*l.held = *m
-	case len(p.waiting) == 0 && w.hasRoom(p), dataBytes(m.Entries) == 0, g.fromDisk(m):
+	case len(p.waiting) == 0 && w.hasRoom(p) && !waitsForBacklog, dataBytes(m.Entries) == 0, g.fromDisk(m):
 		l.held = nil
 		l.send(m)
 	default:
@@ -137,13 +143,18 @@ func (p *peer) queue(g *Group, m *raftpb.Message) {
 }
 
 func (l *link) wait() {
+	queue := &l.peer.waiting
+	if l.lagging {
+		queue = &l.peer.backlog.waiting
+	}
 	if !l.queued {
-		l.queued, l.peer.waiting = true, append(l.peer.waiting, l)
+		l.queued, *queue = true, append(*queue, l)
 	}
 }
 
 // send queues an append and charges it to the window.
 func (l *link) send(m *raftpb.Message) {
+	m.Reject = l.lagging && len(m.Entries) > 0
 	l.peer.queue(l.group, m)
 	if len(m.Entries) == 0 {
 		return
@@ -157,7 +168,15 @@ func (l *link) send(m *raftpb.Message) {
 	for n > 0 && l.marks[n-1].index >= end { // Raft sends these entries again
 		n--
 	}
-	l.marks = append(l.marks[:n], mark{end, l.peer.sent})
+	backlog := int64(0)
+	switch {
+	case !m.Reject:
+	case n < len(l.marks) && l.marks[n].index == end && l.marks[n].backlog > l.peer.backlog.acked:
+		backlog = l.marks[n].backlog // the follower keeps only the first copy
+	default:
+		backlog = l.peer.backlog.charge(transport.Size(m))
+	}
+	l.marks = append(l.marks[:n], mark{end, l.peer.sent, backlog})
 }
 
 // refund opens the send window after a follower's response to an append.
@@ -178,6 +197,7 @@ func (g *Group) refund(m *raftpb.Message) {
 		p, sent := l.peer, l.marks[n-1].sent
 		p.acked = volume{max(p.acked.cache, sent.cache), max(p.acked.disk, sent.disk)}
 		p.silent, p.probe = 0, false
+		p.backlog.refund(l.marks[:n])
 		l.marks = slices.Delete(l.marks, 0, n)
 	}
 }
@@ -185,7 +205,8 @@ func (g *Group) refund(m *raftpb.Message) {
 // tickPeers schedules the probes.
 func (w *worker) tickPeers() {
 	for _, node := range w.order {
-		if p := w.peers[node]; p.sent != p.acked {
+		p := w.peers[node]
+		if p.backlog.silent++; p.sent != p.acked {
 			p.silent++
 			p.probe = p.probe || p.silent%probeTicks == 0
 		}
@@ -196,12 +217,22 @@ func (w *worker) tickPeers() {
 // uncollected messages: an append that follows entries which resumeLink gives up would leave a gap at the follower.
 func (w *worker) sendHeld() {
 	for _, node := range w.order {
-		for p := w.peers[node]; len(p.waiting) > 0 && (p.probe || w.hasRoom(p) && !p.waiting[0].wouldResend()); {
-			l := p.waiting[0]
-			p.waiting[0], p.waiting, l.queued = nil, p.waiting[1:], false
-			w.resumeLink(l)
+		p := w.peers[node]
+		for w.resumeFirst(p, &p.waiting) ||
+			len(p.backlog.waiting) > 0 && p.backlog.hasRoom(w.diskWindow(), 0) && w.resumeFirst(p, &p.backlog.waiting) {
 		}
 	}
+}
+
+// resumeFirst resumes the first link of a queue, and reports whether the send window allowed that.
+func (w *worker) resumeFirst(p *peer, queue *[]*link) bool {
+	if len(*queue) == 0 || !p.probe && (!w.hasRoom(p) || (*queue)[0].wouldResend()) {
+		return false
+	}
+	l := (*queue)[0]
+	(*queue)[0], *queue, l.queued = nil, (*queue)[1:], false
+	w.resumeLink(l)
+	return true
 }
 
 // wouldResend reports whether the link must switch to the disk while its earlier appends are still in flight. Raft
@@ -234,6 +265,10 @@ func (w *worker) resumeLink(l *link) {
 	w.touch(g)
 	lo := ids.LogIndex(held.Index) + 1
 	switch {
+	case l.classify(lo) && !l.peer.backlog.hasRoom(w.diskWindow(), 0):
+		l.held = held
+		l.wait()
+		return
 	case g.log.InMemory(lo):
 	case l.followsInFlight(held) && l.peer.silent < silentTicks:
 		// This is a probe. The response to an empty append usually tells whether the earlier appends are lost.
@@ -272,6 +307,7 @@ func (c *catchUp) Prefetched(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entr
 		}
 	}
 	if blocked {
+		c.w.keepWindows((*Group)(c), lo)
 		return nil, nil
 	}
 	return c.buffered(lo, hi, bytesMax)
@@ -281,6 +317,10 @@ func (l *link) hasRoomForDisk() bool {
 	p, window := l.peer, l.group.w.diskWindow()
 	if !l.inFlight() && l.next == l.last+1 { // the groups that are already sending must not take all the room
 		window += window / 2
+	}
+	// The links that wait with entries from memory have the smaller backlogs, and come first.
+	if l.classify(l.next) && (len(p.backlog.waiting) > 0 || !p.backlog.hasRoom(window, p.promised)) {
+		return false
 	}
 	return l.held == nil && !l.rewound &&
 		(p.sent.disk+p.promised-p.acked.disk <= window || p.probe && p.silent >= silentTicks)

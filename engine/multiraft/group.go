@@ -34,6 +34,7 @@ type Group struct {
 
 	links       []*link // see flowcontrol.go
 	uncommitted int64   // bytes that are counted in worker.uncommitted
+	queued      queuedAppends
 
 	// The worker writes these fields after each iteration of its loop, and any goroutine may read them.
 	role            atomic.Pointer[replica.Role]

@@ -6,11 +6,13 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/iosched"
 	"dyno/wal"
 )
 
@@ -50,6 +52,7 @@ type groupLog struct {
 // entryRun holds the cached entries of one append.
 type entryRun struct {
 	seq     uint64
+	at      time.Duration  // the value of tailCache.now at the append
 	entries []raftpb.Entry // shared with Raft
 }
 
@@ -145,12 +148,14 @@ func (l *groupLog) Entries(lo, hi ids.LogIndex, bytesMax int64) ([]raftpb.Entry,
 	if k := l.find(lo); k >= 0 {
 		return l.cached(k, lo, hi, bytesMax), nil
 	}
-	return l.storedEntries(lo, hi, l.first, l.front(), bytesMax)
+	return l.storedEntries(iosched.Commit, lo, hi, l.first, l.front(), bytesMax)
 }
 
 // storedEntries is like readStored but returns Raft entries. It may be called from any goroutine.
-func (l *groupLog) storedEntries(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]raftpb.Entry, error) {
-	records, err := l.readStored(lo, hi, first, front, bytesMax)
+func (l *groupLog) storedEntries(
+	c iosched.Class, lo, hi, first, front ids.LogIndex, bytesMax int64,
+) ([]raftpb.Entry, error) {
+	records, err := l.readStored(c, lo, hi, first, front, bytesMax)
 	if err != nil {
 		return nil, err
 	}
@@ -209,12 +214,23 @@ func (l *groupLog) fitting(k int, lo, hi ids.LogIndex, bytesMax int64) ids.LogIn
 	return hi
 }
 
+// scheduledLog is a Log with the method wal.Log.View.
+type scheduledLog interface {
+	View(class iosched.Class, owner uint64) wal.View
+}
+
+var _ scheduledLog = (*wal.Log)(nil)
+
 // readStored reads the records [lo, hi) from the WAL or from the Cold store. It stops before the first entry that is
-// cached in memory. The front argument is the index of that entry.
-func (l *groupLog) readStored(lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
+// cached in memory. The front argument is the index of that entry. A read of the WAL waits for its turn.
+func (l *groupLog) readStored(c iosched.Class, lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
 	hi = min(hi, front)
 	if lo >= first {
-		records, err := l.log.Read(l.stream, uint64(lo), uint64(hi), bytesMax)
+		read := l.log.Read
+		if log, ok := l.log.(scheduledLog); ok && c != iosched.Commit {
+			read = log.View(c, 0).Read
+		}
+		records, err := read(l.stream, uint64(lo), uint64(hi), bytesMax)
 		return records, l.wrap("read entries", lo, err)
 	}
 	if l.cold == nil {
@@ -255,7 +271,7 @@ type sequentialLog interface {
 var _ sequentialLog = (*wal.Log)(nil)
 
 // read returns a prefix of the entries [lo, hi). It may be called from any goroutine. Entry hi-1 must be applied, so
-// that none of the returned entries is ever replaced.
+// that none of the returned entries is ever replaced. The scheduler counts a read without alloc as compaction.
 func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64, alloc func(int) []byte) ([]replica.Entry, error) {
 	l.mu.RLock()
 	first, front := l.first, l.front()
@@ -281,7 +297,7 @@ func (l *groupLog) read(lo, hi ids.LogIndex, bytesMax int64, alloc func(int) []b
 		records, err = log.ReadInto(l.stream, uint64(lo), uint64(min(hi, front)), bytesMax, alloc)
 		err = l.wrap("read entries", lo, err)
 	} else {
-		records, err = l.readStored(lo, hi, first, front, bytesMax)
+		records, err = l.readStored(iosched.Compaction, lo, hi, first, front, bytesMax)
 	}
 	if err != nil {
 		return nil, err

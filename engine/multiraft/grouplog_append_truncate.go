@@ -19,7 +19,7 @@ func (l *groupLog) Append(entries []raftpb.Entry) {
 	}
 	l.seq++
 	seq := l.seq
-	l.runs = append(l.runs, entryRun{seq, entries[:len(entries):len(entries)]})
+	l.runs = append(l.runs, entryRun{seq, l.tail.now, entries[:len(entries):len(entries)]})
 	l.last, l.lastTerm = ids.LogIndex(end.Index), ids.Term(end.Term)
 	l.mu.Unlock()
 	l.tail.add(tailRun{l, seq, bytes})

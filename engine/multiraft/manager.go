@@ -42,9 +42,12 @@ type Manager struct {
 	closing chan struct{} // closed when Close begins
 	ended   chan struct{} // closed when Close has finished
 
+	epoch        time.Time    // the origin of tailCache.now
+	currentUntil atomic.Int64 // the value of tailCache.now until which backlogs must pay; see backlog.go
+
 	catchUpLimiter *catchUpLimiter
 	monitor        nodeMonitor
-	background     sync.WaitGroup // goroutines that install snapshots or read ahead
+	background     sync.WaitGroup // goroutines that install snapshots, read ahead or pay for a backlog
 }
 
 // New returns a Manager without groups and starts its workers. Call Close to stop the workers.
@@ -54,7 +57,7 @@ func New(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("group manager: %w", err)
 	}
 	m := &Manager{
-		cfg: cfg, open: map[ids.GroupID]*Group{}, started: uint64(time.Now().UnixNano()),
+		cfg: cfg, open: map[ids.GroupID]*Group{}, started: uint64(time.Now().UnixNano()), epoch: time.Now(),
 		failed: make(chan struct{}), closing: make(chan struct{}), ended: make(chan struct{}),
 		ticker: newTicker(cfg.Tick), catchUpLimiter: newCatchUpLimiter(cfg.CatchUpBytesPerSecond, cfg.Clock),
 	}

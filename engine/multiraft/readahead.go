@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/replica"
+	"dyno/internal/iosched"
 )
 
 // A worker never reads the disk for a peer that is catching up, because that would block all of the worker's groups.
@@ -20,9 +21,10 @@ import (
 //  3. The worker adds the entries to the window, and sends a heartbeat if Raft is waiting for them.
 //  4. The peer responds to the heartbeat, and Raft asks again.
 //
-// A worker has one disk read in flight at a time, and serves its read-ahead buffers round-robin. The entries therefore
-// reach the disks and the network as a steady stream of small pieces, interleaved with the producers' writes. The
-// worker owns all state in this file.
+// A worker has one read of committed entries in flight at a time, and serves its read-ahead buffers round-robin. That
+// read also waits for the node's I/O scheduler. The entries therefore reach the disks and the network as a steady
+// stream of small pieces, interleaved with the producers' writes. Reads of uncommitted entries have a goroutine of
+// their own, and never wait for a turn. The worker owns all state in this file.
 
 const (
 	// windowsMax limits the read-ahead buffers of one group. Peers that catch up at different indexes each need a
@@ -72,11 +74,12 @@ type readAhead struct {
 	windows []*window // read-ahead buffers of all the worker's groups
 	queue   []*window // buffers waiting for a disk read; each appears at most once
 	// uncommitted is like queue, for entries that a majority lacks. Producers wait for these entries, so their reads
-	// come first and are exempt from the rate limit.
+	// are exempt from the rate limit.
 	uncommitted []*window
-	reading     bool
-	throttled   bool  // a goroutine waits until the rate limit allows the next read
-	bytes       int64 // total size of the entries in all buffers
+	// reading and readingExempt are the buffers from the two queues whose reads are in flight, or nil.
+	reading, readingExempt *window
+	throttled              bool  // a goroutine waits until the rate limit allows the next read
+	bytes                  int64 // total size of the entries in all buffers
 }
 
 // catchUp adapts a Group to replica.Prefetcher.
@@ -184,11 +187,21 @@ func (w *worker) dropWindows(g *Group) {
 // expireWindows is called at each tick, and drops the read-ahead buffers that Raft has stopped using.
 func (w *worker) expireWindows() {
 	w.ahead.windows = slices.DeleteFunc(w.ahead.windows, func(win *window) bool {
-		if win.idle++; win.idle > windowIdleTicks && !win.dropped {
+		if win.idle++; win.idle > windowIdleTicks && !win.dropped && win != w.ahead.reading {
 			w.dropWindow(win)
 		}
 		return win.dropped
 	})
+}
+
+// keepWindows keeps the entries from lo on while their follower's send window is full, as far as memory allows. Another
+// read would cost disk time.
+func (w *worker) keepWindows(g *Group, lo ids.LogIndex) {
+	for _, win := range g.windows {
+		if win.next <= lo && lo < win.end() && w.ahead.bytes < w.m.cfg.ReadAheadBytesMax {
+			win.idle = 0
+		}
+	}
 }
 
 // shouldRead reports whether more entries should be read into a read-ahead buffer.
@@ -212,14 +225,15 @@ func (w *worker) request(win *window) {
 	}
 }
 
-// startRead starts the next queued disk read for a lagging peer, unless a read is already in flight. It is called at
-// the end of each iteration of the worker's loop.
-func (w *worker) startRead() {
-	for a := &w.ahead; !a.reading && !w.closing && len(a.uncommitted)+len(a.queue) > 0; {
-		queue, limited := &a.uncommitted, len(a.uncommitted) == 0
-		if limited {
-			queue = &a.queue
-		}
+// startReads starts the next disk read of each queue, unless a read of that queue is in flight. It is called at the end
+// of each iteration of the worker's loop.
+func (w *worker) startReads() {
+	w.startRead(&w.ahead.uncommitted, &w.ahead.readingExempt, false)
+	w.startRead(&w.ahead.queue, &w.ahead.reading, true)
+}
+
+func (w *worker) startRead(queue *[]*window, reading **window, limited bool) {
+	for *reading == nil && !w.closing && len(*queue) > 0 {
 		win := (*queue)[0]
 		wanted := w.shouldRead(win)
 		if wanted && limited && !w.reserveRead(win.chunk) {
@@ -227,6 +241,7 @@ func (w *worker) startRead() {
 		}
 		(*queue)[0], *queue, win.queued = nil, (*queue)[1:], wanted
 		if wanted {
+			*reading = win
 			w.read(win, limited)
 		}
 	}
@@ -251,11 +266,15 @@ func (w *worker) reserveRead(bytes int64) bool {
 
 // read reads the next entries of a read-ahead buffer in the background. The read is limited if reserveRead charged it.
 func (w *worker) read(win *window, limited bool) {
-	w.ahead.reading, win.exempt = true, !limited
+	win.exempt = !limited
+	class := iosched.Commit
+	if limited {
+		class = iosched.CatchUp
+	}
 	log, lo, bytesMax := win.group.log, win.end(), win.chunk
 	hi, first, front := (*catchUp)(win.group).Clip(lo, win.limit), log.first, log.front()
 	w.m.background.Go(func() {
-		entries, err := log.storedEntries(lo, hi, first, front, bytesMax)
+		entries, err := log.storedEntries(class, lo, hi, first, front, bytesMax)
 		if limited {
 			w.m.catchUpLimiter.Settle(bytesMax, dataBytes(entries))
 		}
@@ -266,7 +285,12 @@ func (w *worker) read(win *window, limited bool) {
 // endRead stores the result of a disk read, which began at index lo, in the read-ahead buffer.
 func (w *worker) endRead(win *window, lo ids.LogIndex, entries []raftpb.Entry, err error) {
 	g := win.group
-	w.ahead.reading, win.queued = false, false
+	if win.queued = false; win.exempt {
+		w.ahead.readingExempt = nil
+	} else {
+		w.ahead.reading = nil
+	}
+	win.idle = 0 // the read may have waited long for its turn
 	switch {
 	case win.dropped || win.gen != g.log.gen || lo != win.end():
 		return

@@ -14,7 +14,7 @@ import (
 type counters struct {
 	drains, polls, appends, records, messages, full          atomic.Uint64
 	proposals, proposed, dropped, overload, reads, readsFull atomic.Uint64
-	leaseReads, diskReads, rejected, held                    atomic.Uint64
+	leaseReads, diskReads, rejected, held, unpaid            atomic.Uint64
 	snapshots, sentSnapshots, elected, abandoned             atomic.Uint64
 }
 
@@ -62,6 +62,7 @@ type Stats struct {
 	ReadsFull uint64 // ReadIndex calls rejected because too many were pending
 	Lost      uint64 // peer messages dropped because a worker's mailbox was full
 	NoRoom    uint64 // appends from peers dropped because the disk was full
+	Unpaced   uint64 // appends of old entries that did not wait for the scheduler, because their queue was full
 	Strays    uint64 // peer messages for groups that are not on this node
 }
 
@@ -89,6 +90,7 @@ func (m *Manager) Stats() Stats {
 		s.ReadsFull += c.readsFull.Load()
 		s.Overload += c.overload.Load()
 		s.Dropped += c.dropped.Load()
+		s.Unpaced += c.unpaid.Load()
 		s.NoRoom += c.full.Load()
 		refused, lost := w.box.counters()
 		s.Refused += refused

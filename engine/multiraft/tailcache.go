@@ -1,6 +1,9 @@
 package multiraft
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // tailCache limits the total size of the recent entries that the groups of one worker cache in memory. It evicts the
 // oldest entries first, across all groups. So a busy group has its newest entries in memory, and an idle group uses no
@@ -11,6 +14,8 @@ type tailCache struct {
 	led, followed runQueue
 	heads         runQueue // the runs that were evicted before they were applied; see entryheads.go
 	headBytes     int64    // the memory of the heads that still exist
+
+	now time.Duration // when the worker's current pass began; 0 unless Manager.paces
 
 	withheld atomic.Int64 // lowers max; any goroutine may set it
 }

@@ -61,6 +61,9 @@ type worker struct {
 	ahead       readAhead
 	uncommitted uncommitted
 
+	backlog      backlogQueue
+	currentUntil time.Duration // the last value that this worker has stored in Manager.currentUntil
+
 	reserveUsed int64 // bytes accepted from leaders since the disk became full; see usesReserve
 	held        int64 // the result of Config.HeldBytes
 	fullSince   time.Time
@@ -143,6 +146,9 @@ func (w *worker) drain(in *inbox) {
 		w.reserveUsed, w.fullSince = 0, time.Time{}
 	}
 	now := w.m.cfg.NowMS()
+	if w.m.paces() {
+		w.tail.now = time.Since(w.m.epoch)
+	}
 	for _, b := range in.done {
 		w.completeBatch(b)
 	}
@@ -162,8 +168,8 @@ func (w *worker) drain(in *inbox) {
 	w.processTouched(now)
 	w.sendHeld()
 	w.processTouched(now)
-	w.startRead()
-	if len(w.deferred)+len(w.unstepped) > 0 {
+	w.startReads()
+	if len(w.deferred)+len(w.unstepped) > 0 || len(w.backlog.messages) > 0 && !w.backlog.paying && !w.closing {
 		w.box.wakeUp()
 	}
 }
@@ -193,43 +199,49 @@ func (w *worker) stepAll(in *inbox) {
 }
 
 // step passes messages to their replicas until the total size of their entries reaches the worker's share of
-// Config.DrainBytesMax. It returns the number of messages that it consumed.
+// Config.DrainBytesMax. It returns the number of messages that it consumed. The backlog's queue comes first.
 func (w *worker) step(list []message) int {
-	bytes, most := int64(0), w.out.ProposeMax
+	bytes, most := w.stepBacklog(), w.out.ProposeMax
 	for i := range list {
-		g, m := list[i].group, &list[i].m
 		if most > 0 && bytes >= most {
 			return i
 		}
-		size, largest := int64(0), 0
-		for j := range m.Entries {
-			n := len(m.Entries[j].Data)
-			size, largest = size+int64(n), max(largest, n)
+		if g, m := list[i].group, &list[i].m; !w.queueBacklog(g, m) {
+			bytes += w.stepMessage(g, m)
 		}
-		bytes += size
-		switch {
-		case largest > w.m.cfg.EntryBytesMax && w.m.cfg.AdmitOversize == nil:
-			// Stop only this replica. Otherwise the log would reject the oversized entry, which would stop all groups.
-			g.rep.Stop(fmt.Errorf("%w: group %d: the leader sent an entry of %d bytes, but this node's limit is %d: "+
-				"configure the same segment size on all nodes",
-				replica.ErrDamaged, g.spec.Group, largest, w.m.cfg.EntryBytesMax))
-		case m.Type == raftpb.MsgUnreachable:
-			g.rep.Unreachable(ids.ReplicaID(m.From))
-		case w.out.Full && m.Type == raftpb.MsgApp && !w.usesReserve(g, size),
-			largest > w.m.cfg.EntryBytesMax && !w.m.cfg.AdmitOversize(largest):
-			// There is no space for the entries, so drop the message. The leader resends them later. Heartbeats still
-			// get a response.
-			w.counts.full.Add(1)
-			continue
-		case m.Type == raftpb.MsgAppResp:
-			g.refund(m)
-			g.rep.Step(m)
-		default:
-			g.rep.Step(m)
-		}
-		w.touch(g)
 	}
 	return len(list)
+}
+
+// stepMessage passes a message to its replica, and returns the size of its entries.
+func (w *worker) stepMessage(g *Group, m *raftpb.Message) (size int64) {
+	largest := 0
+	for j := range m.Entries {
+		n := len(m.Entries[j].Data)
+		size, largest = size+int64(n), max(largest, n)
+	}
+	switch {
+	case largest > w.m.cfg.EntryBytesMax && w.m.cfg.AdmitOversize == nil:
+		// Stop only this replica. Otherwise the log would reject the oversized entry, which would stop all groups.
+		g.rep.Stop(fmt.Errorf("%w: group %d: the leader sent an entry of %d bytes, but this node's limit is %d: "+
+			"configure the same segment size on all nodes",
+			replica.ErrDamaged, g.spec.Group, largest, w.m.cfg.EntryBytesMax))
+	case m.Type == raftpb.MsgUnreachable:
+		g.rep.Unreachable(ids.ReplicaID(m.From))
+	case w.out.Full && m.Type == raftpb.MsgApp && !w.usesReserve(g, size),
+		largest > w.m.cfg.EntryBytesMax && !w.m.cfg.AdmitOversize(largest):
+		// There is no space for the entries, so drop the message. The leader resends them later. Heartbeats still
+		// get a response.
+		w.counts.full.Add(1)
+		return size
+	case m.Type == raftpb.MsgAppResp:
+		g.refund(m)
+		g.rep.Step(m)
+	default:
+		g.rep.Step(m)
+	}
+	w.touch(g)
+	return size
 }
 
 // tickVisitsMax is about how many replicas a worker visits in one tick. A visit costs several cache misses, so
@@ -306,6 +318,9 @@ func (w *worker) processTouched(now int64) {
 func (w *worker) processGroup(g *Group, now int64) {
 	g.rep.LimitUncommitted(w.uncommittedMax(g))
 	if len(g.waiting) > 0 {
+		if g.spec.Group != ids.MetadataGroup {
+			w.noteCurrent()
+		}
 		g.rep.Propose(g.waiting)
 		clear(g.waiting)
 		g.waiting = g.waiting[:0]

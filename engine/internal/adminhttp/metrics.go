@@ -119,6 +119,9 @@ func (c *collector) collectRaft(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_raft_rejected_appends_total",
 		"Appends from leaders that did not continue this node's log, so that entries were sent again.", s.Rejected)
 	count(ch, "dyno_raft_send_window_waits_total", "Times a leader waited for room in a peer's send window.", s.Held)
+	count(ch, "dyno_raft_unpaced_appends_total",
+		"Appends of old entries that did not wait for their share of the disk, because their queue was full.",
+		s.Unpaced)
 	count(ch, "dyno_raft_worker_disk_reads_total",
 		"Reads of entries from the disk for which all groups of a Raft worker had to wait.", s.DiskReads)
 	count(ch, "dyno_raft_stray_messages_total",

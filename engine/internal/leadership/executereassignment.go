@@ -203,6 +203,9 @@ func applyStep(g *multiraft.Group, next multiraft.Step) error {
 	if next.Change != nil {
 		return g.ChangeMembers(*next.Change)
 	}
+	if g.HasBacklog(next.Transfer) {
+		return nil // a later round asks again
+	}
 	return g.Transfer(next.Transfer)
 }
 

@@ -44,7 +44,7 @@ func transferToPreferred(img *metadata.Image, self ids.NodeID, led []ledReplica)
 		if first.Node == self || !acceptsLeaders(img, first.Node) || !slices.Contains(r.InSync(), first.Node) {
 			continue
 		}
-		if r.view.mayLead(first.ID) && r.Leadership.BeginTransfer() {
+		if r.view.mayLead(first.ID) && !r.Group.HasBacklog(first.ID) && r.Leadership.BeginTransfer() {
 			_ = r.Group.Transfer(first.ID) // fails only if another replica leads by now
 			budget--
 		}

@@ -1,0 +1,89 @@
+package multiraft
+
+import (
+	"strings"
+	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+	"time"
+
+	"dyno/engine/replica"
+	"dyno/engine/transport"
+	"dyno/internal/iosched"
+	"dyno/wal"
+)
+
+// committingLog tells a scheduler about each append, as the WAL does.
+type committingLog struct {
+	Log
+	scheduler *iosched.Scheduler
+}
+
+func (l committingLog) Submit(a *wal.Append) error {
+	l.scheduler.Begin(iosched.Commit, 0, 0).End()
+	return l.Log.Submit(a)
+}
+
+// A backlog from the disk or from memory waits for the follower's scheduler, but only beside current records.
+func TestBacklogPays(t *testing.T) {
+	const rate, lacks = 2e6, 400 * paceEntry
+	for name, tc := range map[string]struct {
+		tail    int64
+		current bool
+		loss    float64
+	}{
+		"disk": {64 << 10, true, 0}, "memory": {64 << 20, true, 0}, "alone": {64 << 10, false, 0},
+		"lossy disk": {64 << 10, true, 0.05}, "lossy memory": {64 << 20, true, 0.05},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, 23)
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 23, paceGroups)
+				defer c.close()
+				c.change = func(cfg *Config) {
+					cfg.Scheduler = iosched.New(iosched.Limits{BytesPerSecond: rate})
+					cfg.Scheduler.Start()
+					cfg.Log, cfg.Workers, cfg.TailBytes = committingLog{cfg.Log, cfg.Scheduler}, 1, tc.tail
+					cfg.MailboxBytesMax, cfg.SendBytesMax, cfg.Replica.MessageBytesMax = 2<<20, 1<<20, 64<<10
+				}
+				late := c.nodes[2]
+				c.crash(c.nodes[0])
+				c.crash(c.nodes[1])
+				c.kill(late)
+				write := func(g int, data string) {
+					for propose(t, c.leader(g, c.nodes[:2]...), data, replica.WaitCommit).Err() != nil {
+						pause(10 * time.Millisecond)
+					}
+				}
+				for range lacks / paceEntry {
+					write(2, strings.Repeat("x", paceEntry))
+				}
+				pause(2 * backlogBegins)
+				c.net.SetLinks(transport.Link{DelayMin: time.Millisecond, DelayMax: time.Millisecond, Loss: tc.loss})
+				start := time.Now()
+				if c.start(late); tc.current { // an instant log would have the backlog before the first current record
+					late.m.currentUntil.Store(int64(time.Second))
+				}
+				for ; c.behind(late); pause(50 * time.Millisecond) {
+					if time.Since(start) > time.Minute {
+						t.Fatal("the follower does not catch up")
+					}
+					if tc.current && time.Since(start) < 10*time.Second {
+						write(3, "current")
+					}
+				}
+				paid, s := late.m.cfg.Scheduler.Stats().Classes[iosched.CatchUp].Bytes, late.m.Stats()
+				took := time.Since(start).Seconds()
+				t.Logf("paid for %d of %d bytes in %.2f s; %d appends were unpaced", paid, lacks, took, s.Unpaced)
+				switch {
+				case tc.loss > 0:
+				case !tc.current && (paid > 0 || took > 1):
+					t.Error("a backlog waited although the node had nothing else to do")
+				case !tc.current:
+				case paid < lacks*0.9 || paid > lacks*1.1 || took > 1.5*lacks/rate || s.Unpaced+s.Lost > 0:
+					t.Error("want a backlog that pays once, at the disk's rate and within the limit of its queue")
+				}
+			})
+		})
+	}
+}
