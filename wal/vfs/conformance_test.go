@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dyno/internal/simdisk"
 	"dyno/wal/vfs"
 )
 
@@ -22,7 +23,10 @@ func TestConformance(t *testing.T) {
 			must(t, m.MkdirAll("/root"))
 			return m, "/root"
 		},
-		"slow":   func(t *testing.T) (vfs.FS, string) { return vfs.Slow(vfs.NewMem(1), time.Microsecond), "/" },
+		"slow": func(t *testing.T) (vfs.FS, string) { return vfs.Slow(vfs.NewMem(1), time.Microsecond), "/" },
+		"limited": func(t *testing.T) (vfs.FS, string) {
+			return vfs.Limited(vfs.NewMem(1), simdisk.New(simdisk.Limits{CacheBytes: 1 << 20})), "/"
+		},
 		"faulty": func(t *testing.T) (vfs.FS, string) { return vfs.NewFaulty(vfs.NewMem(1), nil), "/" },
 	} {
 		t.Run(name, func(t *testing.T) {

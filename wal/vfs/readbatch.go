@@ -25,6 +25,10 @@ func ReadBatch(f File, reads []DirectRead) error {
 		return s.readBatch(reads)
 	}
 	for part := range slices.Chunk(reads, asyncOpsMax) {
+		if l, ok := f.(*limitedFile); ok {
+			l.readTogether(part)
+			continue
+		}
 		if o, ok := f.(*osFile); ok && len(part) > 1 {
 			if err := o.readTogether(part); err != nil {
 				return err

@@ -1,0 +1,61 @@
+package vfs_test
+
+import (
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dyno/internal/simdisk"
+	"dyno/wal/vfs"
+)
+
+func TestLimited(t *testing.T) {
+	const ms, mib, page = time.Millisecond, 1 << 20, vfs.DirectAlign
+	synctest.Test(t, func(t *testing.T) {
+		limits := simdisk.Limits{BytesPerSecond: 100 * mib, OpsPerSecond: 1000, OpTime: 5 * ms, CacheBytes: mib}
+		disk := simdisk.New(limits)
+		f, err := vfs.Limited(vfs.NewMem(1), disk).Create("file")
+		if err != nil {
+			t.Fatal(err)
+		}
+		p := vfs.Aligned(mib)
+		check := func(_ int, err error) {
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		takes := func(what string, want time.Duration, ops int64, do func()) {
+			t.Helper()
+			before, start := disk.Counters(), time.Now()
+			do()
+			c := disk.Counters()
+			if took, n := time.Since(start), c.Reads+c.Writes-before.Reads-before.Writes; took != want || n != ops {
+				t.Errorf("%s took %v and %d operations, want %v and %d", what, took, n, want, ops)
+			}
+		}
+		takes("a large write", 15*ms, 4, func() { check(f.WriteDirect(p, 0)) })
+		takes("a sync of new space", 7*ms, 2, func() { check(0, f.Datasync()) })
+		takes("a sync of old space", 6*ms, 1, func() { check(f.WriteAt(p[:10], 0)); check(0, f.Datasync()) })
+		takes("a read and a write", 25*ms, 8, func() {
+			var wg sync.WaitGroup
+			wg.Go(func() { check(f.WriteDirect(vfs.Aligned(mib), mib)) })
+			check(f.ReadDirect(p, 0))
+			wg.Wait()
+		})
+		takes("a batch of small reads", 7*ms, 2, func() {
+			reads := []vfs.DirectRead{{P: p[:page]}, {P: p[page : 2*page], Off: mib}}
+			check(0, errors.Join(vfs.ReadBatch(f, reads), reads[0].Err, reads[1].Err))
+		})
+		takes("a load", 0, 4, func() { vfs.Load(f, mib, 2*mib) })
+		takes("a read during the load", 15*ms, 0, func() { check(f.ReadAt(p, mib)) })
+		takes("a cached read", 0, 0, func() { check(f.ReadAt(p, mib)) })
+		if !vfs.Uncached(f, 0) || vfs.Uncached(f, mib) {
+			t.Error("the cache has not replaced its oldest page")
+		}
+		limits.OpsPerSecond = 100
+		disk.SetLimits(limits)
+		takes("a read under a lower limit", 15*ms, 1, func() { check(f.ReadAt(p[:1], 0)) })
+	})
+}
