@@ -242,6 +242,9 @@
 //  3. Call EraseShared or Discard for each shared segment, and call FreeReusable.
 //  4. Wait for SparesErased again, and call SyncNames and EraseSpares(false).
 //
+// The pool erases its files in pieces, in the turns of the class Reclaim, and uses new files meanwhile. A commit waits
+// for an erasure only if the disk is full or cannot reserve space.
+//
 // # Damage
 //
 // A damaged byte need not cost the whole log. The caller calls SaveCatalog regularly and opens the log with

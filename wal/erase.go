@@ -1,12 +1,15 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 	"slices"
+	"time"
 
+	"dyno/internal/iosched"
 	"dyno/wal/vfs"
 )
 
@@ -34,6 +37,7 @@ type erasing struct {
 	err      error
 	released map[string]contents // what is known about the files in pool.released
 	leaving  int                 // released segments that still have readers
+	retry    time.Duration       // when to ask the scheduler again, or 0
 }
 
 func (e *erasing) stop(err error) {
@@ -44,7 +48,7 @@ func (e *erasing) stop(err error) {
 func (l *Log) SyncNames() error { return l.syncNames() }
 
 // EraseSpares starts or stops erasing the files that hold no live segment. While erasing is on, the log also erases
-// each released file before it uses the file again.
+// each released file before it uses the file again. It creates new files rather than wait for that.
 func (l *Log) EraseSpares(on bool) {
 	p := l.pool
 	p.mu.Lock()
@@ -68,98 +72,112 @@ func (p *pool) noteLeaving(segments int) {
 	p.erasing.leaving += segments
 }
 
-func (p *pool) staleSpare() *spare {
-	if i := slices.IndexFunc(p.spares, func(s *spare) bool { return s.stale != erased }); i >= 0 {
-		return p.spares[i]
+// staleSpare returns the spare file with the fewest stale bytes, or nil if all spare files are erased; p.mu is held.
+func (p *pool) staleSpare() (least *spare) {
+	size := p.l.opts.SegmentBytes
+	for _, s := range p.spares {
+		if s.stale != erased && (least == nil || s.stale.staleBytes(size) < least.stale.staleBytes(size)) {
+			least = s
+		}
 	}
-	return nil
+	return least
 }
 
-// eraseOne erases or deletes one of the pool's files, if erasing is on.
+// awaitsErasure reports whether a spare file must be erased before it becomes a segment; p.mu is held.
+func (p *pool) awaitsErasure(s *spare) bool { return p.erasing.on && s.stale != erased }
+
+// newFileIsCheaper reports whether a file should be deleted instead of erased.
+func (p *pool) newFileIsCheaper(stale contents) bool {
+	size := p.l.opts.SegmentBytes
+	return stale.staleBytes(size) > size/2
+}
+
+// eraseOne erases a piece of one of the pool's files or deletes such a file, if erasing is on. It does not wait for a
+// turn, but sets p.erasing.retry.
 func (p *pool) eraseOne() (worked bool) {
 	p.mu.Lock()
-	ready, sp, on := p.ready, p.staleSpare(), p.erasing.on
-	if ready != nil && (!on || ready.stale == erased || p.wanted) {
-		ready = nil
-	}
-	surplus := ready == nil && sp != nil && on && len(p.spares) > p.sparesWanted()
-	if p.filling = ready != nil; surplus {
-		p.remove(sp)
-	}
-	p.mu.Unlock()
-	var err error
-	left := erased
-	switch {
-	case ready != nil: // the flusher may need the file at any time, so each call erases only its last stale bytes
-		end := ready.stale.staleBytes(ready.size)
-		left.end = max(end-zeroUrgentBytes, 0)
-		err = p.l.overwrite(ready.file, left.end, end)
-	case !on || sp == nil:
-		return false
-	case surplus:
-		err = p.l.removeSegment(sp.name)
-	default:
-		err = p.l.overwriteFile(sp.name, sp.stale)
-	}
-	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch p.filling = false; {
-	case err != nil:
-		p.erasing.stop(err)
-	case ready != nil:
-		ready.stale = left
+	p.erasing.retry = 0
+	ready, sp := p.ready, p.staleSpare()
+	var err error
+	switch size := p.l.opts.SegmentBytes; {
+	case !p.erasing.on:
+		return false
+	case ready != nil && ready.stale != erased && !p.wanted:
+		worked, err = p.erasePiece(&ready.stale, ready.size, func(from, to int64) error {
+			return p.l.overwrite(ready.file, from, to)
+		})
+	case sp == nil:
+		return false
+	case len(p.spares) > p.sparesWanted() && p.newFileIsCheaper(sp.stale):
+		p.remove(sp)
+		p.mu.Unlock()
+		worked, err = true, vfs.RemoveLarge(p.l.disk(iosched.Metadata), path.Join(p.l.opts.Dir, sp.name))
+		p.mu.Lock()
 	default:
+		worked, err = p.erasePiece(&sp.stale, size, func(from, to int64) error {
+			f, err := p.l.opts.FS.Open(path.Join(p.l.opts.Dir, sp.name))
+			if err != nil {
+				return err
+			}
+			return errors.Join(p.l.overwrite(f, from, to), f.Close())
+		})
+	}
+	if errors.Is(err, fs.ErrNotExist) && sp != nil { // Someone has deleted the file. pool.prepare drops such a spare.
 		sp.stale = erased
+	} else if err != nil {
+		p.erasing.stop(err)
 	}
 	p.changed.Broadcast()
-	return true
+	return worked
 }
 
-// eraseReleased erases a released file that the pool wants to keep, if erasing is on. It returns false if the file
-// should be deleted instead, because a new file is cheaper.
-func (p *pool) eraseReleased(name string) (left contents, keep bool) {
-	p.mu.Lock()
-	// The flusher may already count on this file, and another program could take the space of a deleted file.
-	left, on, needed := p.erasing.released[name], p.erasing.on, p.full || p.count() <= p.reserved()+1
+// erasePiece passes the last stale bytes of a file to the callback, if the scheduler admits them now. If no segment is
+// ready, because the pool could not create a usable file, the zeros are part of a commit. The caller holds p.mu, which
+// erasePiece releases during the callback.
+func (p *pool) erasePiece(stale *contents, size int64, write func(from, to int64) error) (worked bool, err error) {
+	class, scheduler := iosched.Reclaim, p.l.opts.Scheduler
+	if p.ready == nil {
+		class = iosched.Metadata
+	}
+	to := stale.staleBytes(size)
+	from := max(0, to-min(scheduler.Piece(class), zeroPieceBytes))
+	op, retry := scheduler.TryBegin(class, to-from, 1)
+	if p.erasing.retry = retry; retry > 0 {
+		return false, nil
+	}
+	p.filling = p.ready != nil && stale == &p.ready.stale
 	p.mu.Unlock()
-	size := p.l.opts.SegmentBytes
-	if !on {
-		return left, true
+	err = write(from, to)
+	op.End()
+	p.mu.Lock()
+	if p.filling = false; err == nil {
+		*stale = contents{known: true, end: from}
 	}
-	if !needed && left.staleBytes(size) > size/2 {
-		return left, false
-	}
-	if err := p.l.overwriteFile(name, left); err != nil {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.erasing.stop(err)
-		return left, true
-	}
-	return erased, true
+	return true, err
 }
 
-func (l *Log) overwriteFile(name string, c contents) error {
-	f, err := l.opts.FS.Open(path.Join(l.opts.Dir, name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
+// overwrite writes one piece of zeros. The pieces of a file descend, so it syncs if the piece includes a multiple of
+// zeroSyncBytes, such as the start of the file.
+func (l *Log) overwrite(f vfs.File, from, to int64) error {
+	if err := vfs.Zeros(f, from, to-from); err != nil {
 		return err
 	}
-	return errors.Join(l.overwrite(f, 0, c.staleBytes(l.opts.SegmentBytes)), f.Close())
+	l.counters.zeroBytes.Add(to - from)
+	if (to-1)/zeroSyncBytes*zeroSyncBytes < from {
+		return nil
+	}
+	return f.Datasync()
 }
 
-func (l *Log) overwrite(f vfs.File, at, end int64) error {
-	for ; at < end; at += zeroSyncBytes {
-		n := min(zeroSyncBytes, end-at)
-		if err := vfs.Zeros(f, at, n); err != nil {
-			return err
-		}
-		l.counters.zeroBytes.Add(n)
-		if err := f.Datasync(); err != nil {
-			return err
-		}
-	}
-	return nil
+// keepsReleased returns the stale bytes of a released file. It returns false if the file should be deleted instead of
+// erased.
+func (p *pool) keepsReleased(name string) (stale contents, keep bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// The flusher may already count on this file, and another program could take the space of a deleted file.
+	stale, needed := p.erasing.released[name], p.full || p.count() <= p.reserved()+1
+	return stale, !p.erasing.on || needed || !p.newFileIsCheaper(stale)
 }
 
 // Seal ends the current segment, so that all existing records are in sealed segments. It returns the number of the last
@@ -189,43 +207,86 @@ func (l *Log) EraseShared(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("erase", seq, live, l.eraseShared)
 }
 
+// shortTailDivisor divides the size of a segment to give the longest unused end that EraseShared does not punch. A file
+// with a hole cannot be reused.
+const shortTailDivisor = 16
+
 func (l *Log) eraseShared(seq uint64, r *sharedReader, live []Extent) error {
-	if err := l.punch(seq, r, live); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		return err
-	}
 	from, keep, err := r.bounds(live)
 	if err != nil {
 		return err
 	}
-	buf := make([]byte, 1<<20)
-	for _, e := range keep {
-		for gap := e.Pos - from; gap >= entryBytesMin && from < e.Pos; from += int64(len(buf)) {
-			b := buf[:min(int64(len(buf)), e.Pos-from)]
-			if _, err := r.file.ReadAt(b, from); err != nil {
-				return err
-			}
-			if r.packed == nil && int64(len(b)) == gap && holdsNoEntry(b, newSegKey(l.id, seq), from) {
-				break
-			}
-			if err := clearPages(r.file, b, from); err != nil {
+	e := gapEraser{sharedReader: r, key: newSegKey(l.id, seq), end: keep[len(keep)-1].Pos, punches: true}
+	for _, next := range keep {
+		if next.Pos-from >= entryBytesMin {
+			if err := e.eraseGap(from, next.Pos); err != nil {
 				return err
 			}
 		}
-		from = e.end()
+		from = next.end()
 	}
-	return r.file.Datasync()
+	if err := e.clearParts(); err != nil {
+		return err
+	}
+	return r.file.Datasync() // an earlier attempt may have left changes, even if this attempt has found nothing
 }
 
-// holdsNoEntry reports whether the bytes between two live entries, which begin at pos, consist of other kinds of record
-// and the header of the second entry.
-func holdsNoEntry(b []byte, key segKey, pos int64) bool {
-	at := align(pos) - pos
-	for h := (header{}); at+headerBytes < int64(len(b)); at += recordBytes(int(h.size)) {
-		if !h.get(b[at:], key, pos+at) || h.kind == KindEntry || h.kind == kindMoved {
-			return false
+// gapEraser erases the gaps between the live extents of one file. All positions are those of the file.
+type gapEraser struct {
+	*sharedReader
+	key     segKey
+	end     int64 // the end of the file's data
+	punches bool
+	parts   []Extent // what remains to be examined; it is read together
+}
+
+// eraseGap punches the whole pages of a gap, and examines the other bytes.
+func (e *gapEraser) eraseGap(from, to int64) error {
+	shortTail := e.packed == nil && to == e.end && to-from <= e.end/shortTailDivisor
+	if lo, hi := pageCeil(from), pageFloor(to); lo < hi && e.punches && !shortTail {
+		err := vfs.Punch(e.file, lo, hi-lo)
+		if e.punches = !errors.Is(err, errors.ErrUnsupported); e.punches {
+			return cmp.Or(err, e.examine(from, lo), e.examine(hi, to))
 		}
 	}
-	return at+headerBytes == int64(len(b))
+	return e.examine(from, to)
+}
+
+func (e *gapEraser) examine(from, to int64) error {
+	for from < to {
+		end := min(to, pageFloor(from)+spanBytesMax)
+		if len(e.parts) > 0 && end-e.parts[0].Pos > spanBytesMax {
+			if err := e.clearParts(); err != nil {
+				return err
+			}
+		}
+		e.parts, from = append(e.parts, Extent{from, end - from}), end
+	}
+	return nil
+}
+
+// clearParts reads the parts, and overwrites those that may hold bytes of an entry.
+func (e *gapEraser) clearParts() error {
+	pieces, err := e.readDirect(e.parts)
+	e.parts = e.parts[:0]
+	for _, p := range pieces {
+		if err == nil && (e.packed != nil || !e.holdsNoEntry(p.Data, p.Pos)) {
+			err = clearPages(e.file, p.Data, p.Pos)
+		}
+	}
+	return err
+}
+
+// holdsNoEntry reports whether the bytes b, which were read at pos, consist of other kinds of record, followed by zeros
+// or by the header of the next entry.
+func (e *gapEraser) holdsNoEntry(b []byte, pos int64) bool {
+	at, size := align(pos)-pos, int64(len(b))
+	for h := (header{}); at+headerBytes <= size && h.get(b[at:], e.key, pos+at); at += recordBytes(int(h.size)) {
+		if h.kind == KindEntry || h.kind == kindMoved {
+			return at+headerBytes == size
+		}
+	}
+	return at <= size && !slices.ContainsFunc(b[at:], func(c byte) bool { return c != 0 })
 }
 
 // clearPages overwrites the bytes b, which were read at pos, with zeros. It skips the pages that hold only zeros.

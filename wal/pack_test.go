@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"dyno/internal/iosched"
 	"dyno/wal"
@@ -31,6 +30,7 @@ type sorter struct {
 	plan  atomic.Pointer[vfs.Plan]
 	bytes int64 // the size of a segment
 	l     *wal.Log
+	disk  *iosched.Scheduler
 	live  []ownedEntry // in the order of the segment
 	last  uint64       // the last entry of fillerStream
 }
@@ -41,7 +41,7 @@ type ownedEntry struct {
 	data  []byte
 }
 
-const fillerStream = 1 << 20
+const fillerStream, sorterDiskBytes = 1 << 20, 20e6
 
 var fillerData = bytes.Repeat([]byte{0xF1}, 33<<10) // one entry fits into a small segment
 
@@ -88,7 +88,8 @@ func (m *sorter) open() {
 		}
 		return vfs.Fault{}
 	}), "/wal")
-	o.SegmentBytes, o.Space = m.bytes, wal.SpaceAllocated
+	m.disk = iosched.New(iosched.Limits{BytesPerSecond: sorterDiskBytes})
+	o.SegmentBytes, o.Space, o.Scheduler = m.bytes, wal.SpaceAllocated, m.disk
 	m.l = mustOpen(m.t, o)
 }
 
@@ -129,15 +130,9 @@ func (m *sorter) trim(how func(uint64, []wal.Extent) (int64, error)) error {
 	return err
 }
 
-// drop deletes the entries of a stream, and returns them.
-func (m *sorter) drop(owner uint64) (dropped []ownedEntry) {
-	m.live = slices.DeleteFunc(m.live, func(e ownedEntry) bool {
-		if e.owner == owner {
-			dropped = append(dropped, e)
-		}
-		return e.owner == owner
-	})
-	return dropped
+// drop deletes the entries of a stream.
+func (m *sorter) drop(owner uint64) {
+	m.live = slices.DeleteFunc(m.live, func(e ownedEntry) bool { return e.owner == owner })
 }
 
 // read compares entries with the result of both ways to read them.
@@ -193,34 +188,6 @@ func (m *sorter) overwriteFreeFiles() error {
 			return err
 		}
 		m.last = index
-	}
-	return nil
-}
-
-// eraseFreeFiles erases the pool's files. It needs the simulated clock.
-func (m *sorter) eraseFreeFiles() {
-	m.l.EraseSpares(true)
-	must(m.t, m.l.FreeReusable(0))
-	<-time.After(time.Second)
-	if done, err := m.l.SparesErased(); !done || err != nil {
-		m.t.Fatalf("the spares are not erased: %v", err)
-	}
-	m.l.EraseSpares(false)
-}
-
-// checkErased looks for the entries in all files.
-func (m *sorter) checkErased(dropped []ownedEntry) error {
-	names, err := m.mem.List("/wal")
-	must(m.t, err)
-	for _, name := range names {
-		f, err := m.mem.Open("/wal/" + name)
-		must(m.t, err)
-		size, _ := f.Size()
-		content := make([]byte, size)
-		_, _ = f.ReadAt(content, 0)
-		if f.Close(); len(dropped) > 0 && bytes.Contains(content, fmt.Appendf(nil, "stream %d ", dropped[0].owner)) {
-			return fmt.Errorf("%s holds an entry of the deleted stream %d", name, dropped[0].owner)
-		}
 	}
 	return nil
 }
@@ -411,9 +378,8 @@ var sortRaces = map[string]func(*sorter) error{
 		return errors.Join(m.besideSort(func() error { m.drop(2); return m.trim(m.l.Punch) }), m.check())
 	},
 	"keep-packing: erase": func(m *sorter) error {
-		var dropped []ownedEntry
-		err := m.besideSort(func() error { dropped = m.drop(2); return m.trim(m.l.EraseShared) })
-		return errors.Join(err, m.checkErased(dropped), m.check())
+		err := m.besideSort(func() error { m.drop(2); return m.trim(m.l.EraseShared) })
+		return errors.Join(err, m.checkErased(2), m.check())
 	},
 	"keep-packing: restore": func(m *sorter) error {
 		m.damage(m.live[7])
@@ -504,27 +470,4 @@ func TestSortOfUnreadableSegment(t *testing.T) {
 	}
 	m.plan.Store(nil)
 	must(t, m.check())
-}
-
-// Erasing leaves no deleted byte in a sorted file, or in its original, which waits for reuse.
-func TestEraseSorted(t *testing.T) {
-	for _, punches := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			m := smallSorter(t)
-			m.setPlan(func(c vfs.Call) (f vfs.Fault) {
-				if c.Op == vfs.OpPunch && !punches {
-					f.Err = syscall.EOPNOTSUPP
-				}
-				return f
-			})
-			must(t, m.sort())
-			for _, owner := range []uint64{2, 3, 1} {
-				dropped := m.drop(owner)
-				must(t, m.trim(m.l.EraseShared))
-				m.eraseFreeFiles()
-				must(t, errors.Join(m.checkErased(dropped), m.check()))
-				m.mend(false)
-			}
-		})
-	}
 }

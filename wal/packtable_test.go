@@ -72,8 +72,9 @@ func TestSortedTableLosesOneBlock(t *testing.T) {
 	must(t, err)
 	flip(m.mem, firstPacked, 100, 1)
 	flip(m.mem, firstPacked, size-4096+100, 1)
-	lost := m.drop(1)
-	if err := m.read(1, lost...); !errors.Is(err, wal.ErrCorrupt) {
+	lost := m.live[0]
+	m.drop(1)
+	if err := m.read(1, lost); !errors.Is(err, wal.ErrCorrupt) {
 		t.Errorf("got %v, want ErrCorrupt", err)
 	}
 	must(t, m.check())

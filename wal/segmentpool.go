@@ -245,7 +245,9 @@ func (p *pool) run() {
 		if (p.full || noFD) && retry == nil {
 			retry = time.After(diskFullRetry)
 		}
-		if !worked && !noFD && quiet == nil && p.needsZeros() {
+		if !worked && !noFD && p.erasing.retry > 0 {
+			quiet = time.After(p.erasing.retry)
+		} else if !worked && !noFD && quiet == nil && p.needsZeros() {
 			quiet = time.After(p.zerosRetry)
 		}
 		p.mu.Unlock()
@@ -286,7 +288,8 @@ func (p *pool) step() (worked bool, err error) {
 	if len(p.released) > 0 {
 		back = p.released[0]
 	}
-	needSpare := len(p.spares)+len(p.released) < p.sparesWanted() && !p.full
+	onlyStale := p.erasing.on && p.ready == nil && !p.zeroedOnly // if p.next has found no file
+	needSpare := (len(p.spares)+len(p.released) < p.sparesWanted() || onlyStale) && !p.full
 	dead := p.err != nil
 	p.mu.Unlock()
 	switch {
@@ -304,15 +307,19 @@ func (p *pool) step() (worked bool, err error) {
 	return p.fill()
 }
 
-// next returns the spare file that should become the next segment, or nil. It prefers a fully zeroed file. As long as
-// there is such a candidate, p.step does no other work, so a file that p.prepare has renamed but failed to open is
-// chosen again. The caller holds p.mu.
+// next returns the spare file that should become the next segment, or nil. It prefers a fully zeroed file. A file that
+// p.prepare has renamed but failed to open is chosen again. The caller holds p.mu.
 func (p *pool) next() (next *spare) {
 	if p.ready != nil {
 		return nil
 	}
+	renamed := segmentName(p.nextSeq)
+	if i := slices.IndexFunc(p.spares, func(s *spare) bool { return s.name == renamed }); i >= 0 {
+		return p.spares[i]
+	}
 	for _, s := range p.spares {
 		switch {
+		case p.awaitsErasure(s):
 		case s.missing(p.l.opts.SegmentBytes) == 0:
 			return s
 		case next == nil && p.usable(&s.zeros):
@@ -413,7 +420,7 @@ func (p *pool) recycle(name string) error {
 	p.mu.Unlock()
 	var stale contents
 	if keep {
-		stale, keep = p.eraseReleased(name)
+		stale, keep = p.keepsReleased(name)
 	}
 	switch {
 	case !keep:

@@ -121,6 +121,11 @@ func (r *sharedReader) read(extents []Extent) ([]Piece, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.readDirect(extents)
+}
+
+// readDirect is like read, but takes positions in the file.
+func (r *sharedReader) readDirect(extents []Extent) ([]Piece, error) {
 	var reads []vfs.DirectRead
 	for rest := extents; len(rest) > 0; {
 		n := countNearbyExtents(rest)

@@ -91,6 +91,10 @@ func (p *pool) nextUnzeroed() (*zeros, *spare) {
 	if p.ready != nil && p.ready.missing(size) > 0 {
 		return &p.ready.zeros, nil
 	}
+	// An erasure seals a segment early, whose file soon returns. The file that replaced it is then not needed.
+	if !p.zeroedOnly && (p.erasing.on || p.available(true) > p.sparesWanted()) {
+		return nil, nil
+	}
 	for _, s := range p.spares {
 		if s.missing(size) > 0 {
 			return &s.zeros, s
