@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -85,10 +86,13 @@ var deletions = map[string]func(*repairBed) error{
 	},
 }
 
+func sorting(c *Config) { c.WAL.SharedBatchBytes = 32 << 10 }
+
 func TestDeletedRecordsAreErased(t *testing.T) {
 	for name, scenario := range deletions {
 		t.Run(name+", copied", func(t *testing.T) { wantOnRepairBed(t, 1, scenario, erasing) })
 		t.Run(name+", shared", func(t *testing.T) { wantOnRepairBed(t, 3, scenario, erasing, sharing) })
+		t.Run(name+", sorted", func(t *testing.T) { wantOnRepairBed(t, 1, scenario, erasing, sorting) })
 	}
 }
 
@@ -134,4 +138,34 @@ func TestErasurePassesDamage(t *testing.T) {
 		pass(testEraseWithin)
 		return errors.Join(err, b.checkErased(1100, 1200))
 	}, erasing)
+}
+
+// The writes of an erasure follow the deleted bytes, and not the size of a segment.
+func TestErasureWritesLittle(t *testing.T) {
+	const segmentBytes = 2<<20 - 64<<10
+	var written atomic.Int64
+	counting := func(c *Config) {
+		c.WAL.SegmentBytes, c.WAL.BudgetBytes, c.WAL.SpareSegments = segmentBytes, 16*segmentBytes, 2
+		c.WAL.SharedBatchBytes = 4000
+		c.FS = vfs.NewFaulty(c.FS, func(call vfs.Call) vfs.Fault {
+			if call.Op == vfs.OpWrite && call.Len > 16<<10 && strings.Contains(call.Name, "/wal/") { // not a frame
+				written.Add(call.Len)
+			}
+			return vfs.Fault{}
+		})
+	}
+	wantOnRepairBed(t, 1, func(b *repairBed) error {
+		c := newTable(b, "cleanup.policy", "compact", "max.compaction.lag.ms", "10000")
+		pass(5 * time.Second)
+		written.Store(0)
+		for i := range 45 {
+			c.set(fmt.Sprint("key ", i%3), recordValue(1000+i))
+			pass(time.Second)
+		}
+		// The first erasure also overwrites the WAL's copy of the topic t.
+		if n := b.nodes[0].eraser.Erasures(); n < 2 || written.Load() > segmentBytes/2 {
+			return fmt.Errorf("%d erasures have written %d bytes to the WAL's files", n, written.Load())
+		}
+		return errors.Join(b.checkErased(numbers(1000, 1010)...), c.checkAll())
+	}, erasing, counting)
 }

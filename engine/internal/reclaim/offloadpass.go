@@ -144,7 +144,8 @@ func (p *pass) syncWorkers() int {
 
 // sharedDivisor divides the size of a segment to give the least live bytes for which the segment is shared. Copying
 // fewer bytes is cheaper than replacing the segment's file.
-const sharedDivisor = 32
+// An erasure can seal a segment every few seconds, and uses sharedDivisorErasing so that it rarely needs a new file.
+const sharedDivisor, sharedDivisorErasing = 32, 4
 
 // plan groups each segment's entries by replica, and shares the segments.
 func (p *pass) plan() ([][]part, error) {
@@ -153,6 +154,10 @@ func (p *pass) plan() ([][]part, error) {
 	// When space is low, copy instead of sharing. After copying, the WAL can reuse the segments, and the partition
 	// files may be on another disk that has more space.
 	share := p.cfg.Shared != nil && p.cfg.MayShare() && !p.lowOnSpace()
+	divisor := int64(sharedDivisor)
+	if p.draining() {
+		divisor = sharedDivisorErasing
+	}
 	for i := range p.segments {
 		plan[i] = p.parts(&p.segments[i])
 		var staying int64
@@ -161,7 +166,7 @@ func (p *pass) plan() ([][]part, error) {
 				staying += pt.bytes
 			}
 		}
-		if share && staying >= p.segments[i].Bytes/sharedDivisor || p.shareAll {
+		if share && staying >= p.segments[i].Bytes/divisor || p.shareAll {
 			shared = append(shared, p.segments[i].Seq)
 			for k, pt := range plan[i] {
 				plan[i][k].refer = pt.isLive()
