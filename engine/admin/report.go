@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -49,6 +52,8 @@ type Report struct {
 	Settings map[string]string `json:"settings,omitempty"`
 	// BatchBytesMax is the largest batch that the node accepts, or 0 if it is unknown.
 	BatchBytesMax int64 `json:"batch_bytes_max,omitempty"`
+	// DiskUse is nil if the node does not serve yet, or runs an older dyno.
+	DiskUse *DiskUse `json:"disk_use,omitempty"`
 }
 
 // Problem is one kind of trouble that a node has found in itself. It includes its texts, so that a node with another
@@ -77,6 +82,25 @@ type Disk struct {
 	FreeBytes int64 `json:"free_bytes"`
 	SizeBytes int64 `json:"size_bytes"`
 	Full      bool  `json:"full"` // the node rejects writes
+}
+
+// DiskUse describes who has used a node's disk in about the last minute. docs/storage.md lists the classes of work.
+type DiskUse struct {
+	LimitBytesPerSecond int64            `json:"limit_bytes_per_second"` // stated or learnt; 0 if none is known
+	BytesPerSecond      map[string]int64 `json:"bytes_per_second"`       // by class, without unused classes
+	OpsPerSecond        int64            `json:"operations_per_second"`
+	UnsortedBytes       int64            `json:"unsorted_bytes"` // segments that wait to be examined or sorted
+	// SaturatedPercent is the share of the time in which the limit has delayed other than idle work. Bottleneck means
+	// that these delays have lasted several seconds.
+	SaturatedPercent int  `json:"saturated_percent"`
+	Bottleneck       bool `json:"bottleneck"`
+}
+
+// Busiest returns the keys of BytesPerSecond, the class with the highest rate first.
+func (u *DiskUse) Busiest() []string {
+	return slices.SortedFunc(maps.Keys(u.BytesPerSecond), func(a, b string) int {
+		return cmp.Or(cmp.Compare(u.BytesPerSecond[b], u.BytesPerSecond[a]), cmp.Compare(a, b))
+	})
 }
 
 // TopicReport describes a node's replicas of one topic.

@@ -127,10 +127,40 @@ func printStatus(w io.Writer, s *engine.ClusterStatus) error {
 			text(cmp.Or(version, "unknown")))
 	}
 	printGossip(t, s)
+	if s.Health != nil {
+		printDiskUse(t, s.Health)
+	}
 	if s.Health != nil && s.Health.OpenTransactions > 0 {
 		printTransactions(t, s.Health)
 	}
 	return t.Flush()
+}
+
+// printDiskUse prints who has used each node's disk, and names the disks that were the bottleneck.
+func printDiskUse(w io.Writer, h *engine.Health) {
+	header, notes := "\nDISK (LAST MINUTE)\tLIMIT\tOPS/S\tTO SORT\tUSED BY\n", ""
+	for _, n := range h.Nodes {
+		use, limit := n.DiskUse, "unknown"
+		if use == nil {
+			continue
+		}
+		if use.LimitBytesPerSecond > 0 {
+			limit = FormatBytes(use.LimitBytesPerSecond) + "/s"
+		}
+		classes := use.Busiest()
+		for i, class := range classes {
+			classes[i] = textfile.PrintableLine(class) + " " + FormatBytes(use.BytesPerSecond[class]) + "/s"
+		}
+		fmt.Fprintf(w, "%snode %d\t%s\t%d\t%s\t%s\n", header, n.Node, limit, use.OpsPerSecond,
+			FormatBytes(use.UnsortedBytes), cmp.Or(strings.Join(classes, ", "), "nothing"))
+		if header = ""; use.Bottleneck {
+			notes += fmt.Sprintf("The disk of node %d was the bottleneck for %d %% of the time.\n", n.Node,
+				use.SaturatedPercent)
+		}
+	}
+	if notes != "" {
+		fmt.Fprintf(w, "%sSee \"The disk is the bottleneck\" in docs/runbook.md.\n", notes)
+	}
 }
 
 // printTransactions prints the number of open transactions and the oldest of them.

@@ -19,6 +19,9 @@ func TestStatus(t *testing.T) {
 		"topics": [{"name": "still", "cleanup_policy": "compact"}], "open_transactions": 12, "transactions":
 			[{"id": "x\u001b", "state": "Ongoing", "age_ms": 61500, "topics": ["a", "b"], "more_topics": 1}],
 		"problems": [{"title": "No majority", "count": 3, "details": ["a\u001b[2J\nb"], "action": "Start."}]}`
+	const busy = `{"summary": "healthy", "nodes": [{"node": 1}, {"node": 3, "disk_use": {}}, {"node": 2, "disk_use": {
+		"limit_bytes_per_second": 20000000, "bytes_per_second": {"commit": 2000000, "x\u001b": 15000000},
+		"operations_per_second": 900, "unsorted_bytes": 3000000000, "saturated_percent": 80, "bottleneck": true}}]}`
 	for _, c := range []struct {
 		name            string
 		client          Client
@@ -32,6 +35,9 @@ func TestStatus(t *testing.T) {
 		{"transactions", Client{}, cluster, health, `open transactions: 12(?s:.*)\nx. +Ongoing +1m1s +a,b and 1 more\n`,
 			"\x1b"},
 		{"JSON", Client{JSON: true}, cluster, health, `(?s)^\{.*"still".*"summary": "critical: no majority"`, "serving"},
+		{"disk use", Client{}, cluster, busy, `\nnode 3 +unknown .* nothing\n` +
+			`node 2 +20.*/s +900 +3.* x. 15.*/s, commit 2.*/s\nThe disk of node 2 was the bottleneck for 80 %`,
+			"\nnode 1|disk of node 3|\x1b"},
 		{"older node", Client{}, cluster, "", `^critical: no majority`, "What to do"},
 		{"starting node", Client{}, "", health, `^critical: no majority\n`, "NODE"},
 		{"starting node, JSON", Client{JSON: true}, "", health, `^$`, "."},

@@ -68,6 +68,8 @@ type NodeHealth struct {
 	AdminName string `json:"admin_name,omitempty"`
 	// Problems holds the titles of the problems that the node has found in itself.
 	Problems []string `json:"problems,omitempty"`
+	// DiskUse is nil if the node does not report it. A bottleneck does not affect the health.
+	DiskUse *admin.DiskUse `json:"disk_use,omitempty"`
 }
 
 // NodeDamage is damage on one node.
@@ -179,7 +181,7 @@ func (a *assessment) checkMajority() {
 func (a *assessment) checkNode(id ids.NodeID) {
 	r, counts := a.answers[id], a.counts[id]
 	n := NodeHealth{Node: id, State: "unknown", Leads: counts.leads, Holds: counts.holds, Disk: r.Disk,
-		Version: r.Version, AdminName: r.AdminName}
+		Version: r.Version, AdminName: r.AdminName, DiskUse: r.DiskUse}
 	for _, p := range r.Problems {
 		n.Problems = append(n.Problems, p.Title)
 	}

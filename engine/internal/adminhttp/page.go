@@ -39,6 +39,7 @@ type pageView struct {
 	*Health
 	Nonce, Filter string
 	All           bool
+	Disks         []NodeHealth // the nodes that report the use of their disks
 	Topics        table[TopicHealth]
 	Groups        table[GroupHealth]
 	Damage        table[NodeDamage]
@@ -76,6 +77,7 @@ func writePage(w http.ResponseWriter, r *http.Request, h *Health) {
 		return 1e15*float64(min(t.NoLeader, 1)) + 1e12*float64(min(t.OutOfSync, 1)) +
 			t.Rates.BytesIn + t.Rates.BytesOut + float64(t.Bytes)/1e15
 	})
+	v.Disks = slices.DeleteFunc(slices.Clone(h.Nodes), func(n NodeHealth) bool { return n.DiskUse == nil })
 	v.Groups = newTable(v, h.Groups, func(g GroupHealth) string { return g.Name + "\n" + g.Topic }, nil)
 	v.Damage = newTable(v, h.Damage, func(d NodeDamage) string { return d.Topic },
 		func(d NodeDamage) float64 { return float64(oneIf(d.State == "lost")) })

@@ -79,6 +79,7 @@ func (s *Server) BriefReport() admin.Report {
 			r.Topics = append(r.Topics, t.TopicReport)
 		}
 		r.Groups, r.BatchBytesMax = n.Groups.Stats().Groups, s.Meta.Configs().BatchBytesMax
+		r.DiskUse = n.diskUse()
 		open := n.Transactions.OpenStates()
 		r.OpenTransactions, r.Transactions = len(open), describeTransactions(open, n.Raft.Clock().Now)
 	}

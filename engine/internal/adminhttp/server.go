@@ -77,6 +77,8 @@ type Parts struct {
 	ClockJumps   *atomic.Int64
 	Variant      *variants.Produce
 	Experiment   bool // the node runs with an experimental configuration
+
+	diskMeter diskMeter
 }
 
 // Server is the admin HTTP server of one node.
@@ -121,8 +123,10 @@ func Listen(l net.Listener, cfg Config) *Server {
 // Attach enables the routes that depend on a fully started node.
 func (s *Server) Attach(p *Parts) {
 	last := time.Now()
+	p.diskMeter.add(p.diskSample())
 	s.sampler = lifecycle.Every(sampleInterval, func(context.Context) {
 		s.meter.sample(p, time.Since(last))
+		p.diskMeter.add(p.diskSample())
 		last = time.Now()
 	})
 	s.parts.Store(p)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dyno/engine/admin"
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
 	"dyno/engine/multiraft"
@@ -25,7 +26,8 @@ type Status struct {
 	AdminAddr string            `json:"admin"`
 	Damage    []Damage          `json:"damage,omitempty"`
 	// ScrubPasses is how often the scrub has read all replicas since the node started.
-	ScrubPasses int64 `json:"scrub_passes"`
+	ScrubPasses int64          `json:"scrub_passes"`
+	DiskUse     *admin.DiskUse `json:"disk_use"`
 }
 
 // GroupStatus is the state of the node's replica of one Raft group. Indexes are inclusive.
@@ -56,6 +58,7 @@ func (n *Parts) Status() Status {
 		Node: n.Dir.Node, Cluster: n.Dir.ClusterID, Ready: n.Life.Ready() == nil,
 		DiskFull: n.Storage.WAL.Full(), LogBytes: n.Storage.WAL.Size(), Metadata: groupStatus(n.Meta.Group.Status()),
 		KafkaAddr: n.KafkaAddr, AdminAddr: n.AdminAddr, Damage: n.damage(), ScrubPasses: n.Repairer.Stats().ScrubPasses,
+		DiskUse: n.diskUse(),
 	}
 	if err := n.Life.Err(); err != nil {
 		s.Error = err.Error()
