@@ -49,14 +49,15 @@ func (c *missedChunks) add(id chunkID) bool {
 	return true
 }
 
-// prefetch starts to load extents of a segment, unless the last extent suggests that they are in the page cache.
-func (l *Log) prefetch(f vfs.File, seq uint64, extents []Extent) {
+// prefetchExtents starts to load extents of a segment, unless the last extent suggests that they are cached.
+func (v View) prefetchExtents(f vfs.File, seq uint64, extents []Extent) {
 	if len(extents) == 0 {
 		return
 	}
 	if last := extents[len(extents)-1]; !vfs.Uncached(f, last.Pos+last.Bytes/2) {
 		return
 	}
+	l, f := v.log, v.file(f)
 	// A load of pages that are being written could leave stale bytes in the cache.
 	sealed := seq < l.Durable().point().seq
 	for len(extents) > 0 {

@@ -61,8 +61,8 @@ func (v View) ReadSharedInto(
 		return err
 	}
 	ahead, _ = r.translate(ahead) // a later read reports the error
-	v.log.prefetch(r.file, seq, extents)
-	v.log.prefetch(r.file, seq, ahead)
+	v.prefetchExtents(r.file, seq, extents)
+	v.prefetchExtents(r.file, seq, ahead)
 	return readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
 }
 
