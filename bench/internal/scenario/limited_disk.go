@@ -42,6 +42,8 @@ type diskbed struct {
 	load      LimitedDisk
 	bandwidth float64 // of each disk, in bytes/s
 	sorted    bool    // the brokers have had the idle time to sort their segments
+
+	backlogOnOneNode bool
 }
 
 // with starts a cluster that keeps all records, and calls the work callback.
@@ -61,7 +63,10 @@ func (t *diskbed) rate(share float64) float64 {
 // exact even if the brokers fall behind.
 func (t *diskbed) write(ctx context.Context, topic string, share float64, bytes int64) error {
 	spec := t.spec(topic, diskClient, 0)
-	spec.Existing, spec.Rate, spec.Records = true, t.rate(share), bytes/int64(t.RecordBytes)
+	spec.Rate, spec.Records = t.rate(share), bytes/int64(t.RecordBytes)
+	if topic == backlogTopic && t.backlogOnOneNode {
+		spec.RF = 1
+	}
 	res, err := t.start(ctx, "fill "+topic, spec).Wait()
 	if err == nil && res.Report.Acked != spec.Records {
 		err = fmt.Errorf("%w: fill topic %s: only %d of %d records were acknowledged", process.ErrInvalid, topic,

@@ -280,6 +280,7 @@ func (t *diskbed) writeOnOneNode(ctx context.Context) error {
 	if _, err := t.admin.CreateTopic(ctx, int32(t.Partitions), 1, nil, backlogTopic); err != nil {
 		return fmt.Errorf("create topic %s: %w", backlogTopic, err)
 	}
+	t.backlogOnOneNode = true
 	if err := t.assignBacklog(ctx, 1); err != nil {
 		return err
 	}

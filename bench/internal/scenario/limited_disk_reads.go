@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dyno/bench/internal/conclusion"
@@ -13,6 +14,7 @@ import (
 	"dyno/bench/internal/process"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // coldTimeout limits one pass of a cold read.
@@ -39,7 +41,7 @@ func (d LimitedDisk) BacklogFixture(name string) *lab.Fixture {
 
 // ColdRead returns a Measure function that reads one in every so many partitions of the backlog with a cold page cache.
 // If sorted is set, the brokers first get the idle time to sort their segments. Few partitions hold little data, so
-// further passes read other partitions, until the reads have taken a quarter of a window.
+// further passes read other partitions, for a quarter of a window.
 func (d LimitedDisk) ColdRead(every int, sorted bool) func(context.Context, *lab.CellEnv) error {
 	return onFixture(func(ctx context.Context, t *diskbed) error {
 		if sorted && !t.sorted {
@@ -58,7 +60,7 @@ func (d LimitedDisk) ColdRead(every int, sorted bool) func(context.Context, *lab
 		}
 		t.say("read", "")
 		var total coldPass
-		for first := 0; first < min(every, t.Partitions) && total.took < d.Window/4; first++ {
+		for first, begun := 0, time.Now(); first < min(every, t.Partitions) && time.Since(begun) < d.Window/4; first++ {
 			if err := t.readCold(ctx, first, every, &total); err != nil {
 				return err
 			}
@@ -84,6 +86,15 @@ type coldPass struct {
 	bytes, busiest float64 // the payload from all nodes, and from the node that served the most
 }
 
+// firstFetch is a client hook that holds the time of the first Fetch request, so that connecting is not measured.
+type firstFetch struct{ atomic.Pointer[time.Time] }
+
+func (f *firstFetch) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, writing time.Duration, _ error) {
+	if key == int16(kmsg.Fetch) {
+		f.CompareAndSwap(nil, new(time.Now().Add(-writing)))
+	}
+}
+
 // readCold drops the page cache, and reads the backlog's partitions first, first+every and so on. The load generator
 // cannot select partitions, and its start would take longer than a pass over one partition.
 func (t *diskbed) readCold(ctx context.Context, first, every int, total *coldPass) error {
@@ -105,10 +116,10 @@ func (t *diskbed) readCold(ctx context.Context, first, every int, total *coldPas
 		return err
 	}
 	disks := &t.env.Lab.Disks
-	before, begun := disks.Counters(t.trial.Dir), time.Now()
+	before, begun := disks.Counters(t.trial.Dir), &firstFetch{}
 	// A broker that has served its last record must not hold the next fetch for long.
 	client, err := kgo.NewClient(kgo.SeedBrokers(t.cluster.Brokers()...), kgo.FetchMaxWait(100*time.Millisecond),
-		kgo.RequestTimeoutOverhead(coldTimeout),
+		kgo.RequestTimeoutOverhead(coldTimeout), kgo.WithHooks(begun),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{backlogTopic: from}))
 	if err != nil {
 		return err
@@ -124,7 +135,9 @@ func (t *diskbed) readCold(ctx context.Context, first, every int, total *coldPas
 		}
 		left -= int64(fetches.NumRecords())
 	}
-	total.took += time.Since(begun)
+	if at := begun.Load(); at != nil { // Empty partitions need no fetch.
+		total.took += time.Since(*at)
+	}
 	disks.Counters(t.trial.Dir).AddSince(before, t.env.Rep.Values)
 	total.bytes += float64(records) * float64(t.RecordBytes)
 	total.busiest += float64(slices.Max(slices.Collect(maps.Values(served)))) * float64(t.RecordBytes)
