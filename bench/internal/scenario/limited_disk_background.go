@@ -1,7 +1,9 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -27,6 +29,7 @@ type Background struct {
 	settings string                                // for dyno's nodes
 	prepare  func(*diskbed, context.Context) error // runs before the quiet load
 	arm      func(*diskbed, context.Context) error // if set, runs between the quiet load and the second load
+	begin    func(*diskbed, context.Context) error // if set, runs during the second load, before the work is timed
 	// run performs the work during the second load, for about one window at most. It returns the bytes of progress on
 	// one disk.
 	run func(*diskbed, context.Context) (float64, error)
@@ -55,9 +58,9 @@ var Backgrounds = []Background{
 	{Name: "deletion", Nodes: 1, settings: noScrub + "limits: {erase_within: 10s}\n",
 		prepare: (*diskbed).writeInterleaved, run: (*diskbed).deleteBacklog},
 	{Name: "catch-up", Nodes: 3, Metered: true, settings: noScrub, prepare: (*diskbed).createBacklog,
-		arm: (*diskbed).writeWithoutFollower, run: (*diskbed).catchUp},
+		arm: (*diskbed).writeWithoutFollower, begin: (*diskbed).restartFollower, run: (*diskbed).catchUp},
 	{Name: "move", Nodes: 3, Metered: true, settings: noScrub, prepare: (*diskbed).writeOnOneNode,
-		run: (*diskbed).move},
+		begin: (*diskbed).beginMove, run: (*diskbed).move},
 }
 
 // Beside produces at a quarter of the bandwidth, first alone and then beside background work that starts with a cold
@@ -106,6 +109,11 @@ func (t *diskbed) beside(ctx context.Context, w Background, own float64) error {
 	var progress, seconds float64
 	disks, use := &t.env.Lab.Disks, map[string]float64{}
 	p, err := t.paced(ctx, "produce beside the "+w.Name, diskClient, t.rate(besideShare), 0, func() (err error) {
+		if w.begin != nil {
+			if err := w.begin(t, ctx); err != nil {
+				return err
+			}
+		}
 		begun, before := time.Now(), disks.Counters(t.trial.Dir)
 		progress, err = w.run(t, ctx)
 		seconds = time.Since(begun).Seconds()
@@ -255,22 +263,39 @@ func (t *diskbed) writeWithoutFollower(ctx context.Context) error {
 	return t.write(ctx, backlogTopic, fillShare, t.backlogBytes())
 }
 
-func (t *diskbed) catchUp(ctx context.Context) (float64, error) {
-	return t.receive(ctx, t.Nodes-1, func() error { return t.cluster.Start(t.Nodes - 1) })
+// restartFollower returns when the stopped node has read its WAL, which is not part of the catch-up.
+func (t *diskbed) restartFollower(ctx context.Context) error {
+	if err := t.cluster.Start(t.Nodes - 1); err != nil {
+		return err
+	}
+	return process.PollUntil(ctx, "the follower has opened its WAL", func() (bool, error) {
+		_, err := t.appended(ctx, t.Nodes-1)
+		return err == nil, errors.Join(t.cluster.Died(), proc.Sleep(ctx, progressEvery/5))
+	})
 }
 
-// receive calls the begin callback, and then waits until the node with the given index has received the backlog, but at
-// most for one window. It returns the bytes that the node has appended beyond the producers' records. The senders'
-// counters would include the bytes that are in transit or sent twice.
-func (t *diskbed) receive(ctx context.Context, node int, begin func() error) (received float64, err error) {
-	appended := func() float64 {
-		total, _ := t.cluster.Part(node, node+1).Sample(ctx, t.env.Http) // A node that is not up has appended nothing.
-		return total.Seen[lab.MetricSubmitted]
+func (t *diskbed) catchUp(ctx context.Context) (float64, error) { return t.receive(ctx, t.Nodes-1) }
+
+// appended returns the bytes that the node with the given index has appended to its WAL.
+func (t *diskbed) appended(ctx context.Context, node int) (float64, error) {
+	total, err := t.cluster.Part(node, node+1).Sample(ctx, t.env.Http)
+	if err = cmp.Or(err, total.Seen.Need(lab.MetricSubmitted)); err != nil {
+		return 0, fmt.Errorf("%w: read the metrics of node %d: %w", process.ErrInvalid, node+1, err)
 	}
-	before, begun := appended(), time.Now()
-	for err = begin(); err == nil && received < float64(t.backlogBytes()) && time.Since(begun) < t.load.Window; {
-		err = proc.Sleep(ctx, progressEvery)
-		received = max(0, appended()-before-besideShare*t.bandwidth*time.Since(begun).Seconds())
+	return total.Seen[lab.MetricSubmitted], nil
+}
+
+// receive waits until the node with the given index has received the backlog, but at most for one window. It returns
+// the bytes that the node has appended beyond the producers' records. The senders' counters would include the bytes
+// that are in transit or sent twice.
+func (t *diskbed) receive(ctx context.Context, node int) (received float64, err error) {
+	before, err := t.appended(ctx, node)
+	for begun := time.Now(); err == nil && received < float64(t.backlogBytes()) && time.Since(begun) < t.load.Window; {
+		if err = proc.Sleep(ctx, progressEvery); err == nil {
+			var now float64
+			now, err = t.appended(ctx, node)
+			received = max(0, now-before-besideShare*t.bandwidth*time.Since(begun).Seconds())
+		}
 	}
 	return received, err
 }
@@ -315,6 +340,6 @@ func (t *diskbed) assignBacklog(ctx context.Context, node int32) error {
 	return nil
 }
 
-func (t *diskbed) move(ctx context.Context) (float64, error) {
-	return t.receive(ctx, 1, func() error { return t.assignBacklog(ctx, 2) })
-}
+func (t *diskbed) beginMove(ctx context.Context) error { return t.assignBacklog(ctx, 2) }
+
+func (t *diskbed) move(ctx context.Context) (float64, error) { return t.receive(ctx, 1) }
