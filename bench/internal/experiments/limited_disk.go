@@ -32,6 +32,13 @@ var disk = definition{
 // defaultDisk is slow enough that the disk, and not the CPU, limits a small machine.
 var defaultDisk = limiteddisk.Limits{BytesPerSecond: 20e6, IOPS: 3000}
 
+const (
+	// smallCache shrinks the cache of the newest entries, so that a short backlog comes from the disk.
+	smallCache = "wal: {tail_bytes: 16777216}\n"
+	// earlySorting replaces smallCache. By default, a run would end before its segments are old enough to be sorted.
+	earlySorting = "wal: {tail_bytes: 16777216, sort_after: 1s}\n"
+)
+
 // diskMeans explains the values of the disk experiment.
 var diskMeans = map[string]any{
 	"offered_is": "records per second whose values take the share of one disk's bandwidth that the name gives in " +
@@ -101,17 +108,17 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 	shown := []string{"throughput", "response_p50", "response_p99", "errors", conclusion.ValueDiskTraffic}
 	p.E.Units, p.E.Columns = withOwn(conclusion.UnitsOf(append(shown, "offered", "corrupted")...),
 		conclusion.ColumnsOf(shown...), diskQuantities)
-	// The small cache of the newest entries makes a short backlog come from the disk.
 	d := scenario.LimitedDisk{Setup: scenario.Setup{Partitions: 100, RecordBytes: conclusion.Kib, Keyed: true,
 		BudgetBytes: 64 * conclusion.Mib, WALSegmentBytes: 16 * conclusion.Mib, SegmentBytes: gib,
-		Settings: "wal: {tail_bytes: 16777216}\n"},
+		Settings: smallCache},
 		Warmup: 2 * time.Second, Window: diskWindow(cfg), Backlog: diskWindow(cfg) / 2, WarmupKafka: 10 * time.Second}
 	if cfg.Quick {
 		d.Partitions, d.BudgetBytes, d.WALSegmentBytes = 16, 16*conclusion.Mib, 2*conclusion.Mib
 		d.Warmup, d.WarmupKafka = time.Second, 0
 	}
 	p.E.Config = map[string]any{"fsync": true, "acks": "all", "compression": "none", "linger_ms": 5, "producers": 1,
-		"wal_segment_bytes": d.WALSegmentBytes, "settings": d.Settings, "window_s": d.Window.Seconds(),
+		"wal_segment_bytes": d.WALSegmentBytes, "settings": smallCache, "settings_sorting_cold": earlySorting,
+		"window_s": d.Window.Seconds(),
 		"warmup_s": d.Warmup.Seconds(), "repetitions_headline": cfg.Once(3), "repetitions": cfg.Once(3)}
 	maps.Copy(p.E.Config, diskMeans)
 	if cfg.Duration > 0 {
@@ -120,7 +127,10 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 	for _, d.Nodes = range []int{1, 3} {
 		if !cfg.Quick || d.Nodes == 1 {
 			p.ingest("ingest", d, 25, 50, 75, 80)
-			p.cold(d)
+			sorting := d
+			sorting.Settings = earlySorting
+			p.ingest("sorting", sorting, 25, 50, 75)
+			p.cold(sorting)
 			p.commits(d)
 		}
 		if !cfg.Quick || d.Nodes == 3 {
@@ -157,13 +167,16 @@ func systemOf(d scenario.LimitedDisk) string {
 // ingest adds loads at the given percentages of the bandwidth.
 func (p *diskPlan) ingest(set string, d scenario.LimitedDisk, percentages ...int) {
 	for _, d.Kafka = range []bool{false, true} {
+		if d.Kafka && set == "sorting" {
+			return
+		}
 		fixture := d.Fixture(fmt.Sprint(set, "-", d.Nodes, "/", systemOf(d)))
 		for _, percent := range percentages {
 			arm := p.add(set, strconv.Itoa(percent), d, fixture, d.Ingest(float64(percent)/100))
-			if !d.Kafka && set == "ingest" {
+			if !d.Kafka && set != "partitions" {
 				p.Usually(arm+": p99", "response_p99", arm, float64(100*time.Millisecond))
 			}
-			if !d.Kafka && percent == 75 {
+			if !d.Kafka && set != "sorting" && percent == 75 {
 				p.Usually(arm+": bytes written and read per byte", conclusion.ValueDiskTraffic, arm, 1.25)
 			}
 		}

@@ -256,9 +256,6 @@ func (d LimitedDisk) Commits(ctx context.Context, b *lab.CellEnv, rate float64) 
 		if err := t.passBudget(ctx); err != nil {
 			return err
 		}
-		if err := t.awaitSorted(ctx); err != nil {
-			return err
-		}
 		p, err := t.paced(ctx, "commit single records", Client{Producers: 1}, rate, d.Window, nil)
 		if err != nil {
 			return err
