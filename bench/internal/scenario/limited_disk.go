@@ -30,7 +30,7 @@ const (
 	fillShare      = 0.75 // the share of the bandwidth at which backlogs are written
 	metricUnsorted = "dyno_disk_unsorted_bytes"
 	// The wait for sorted data ends early if the brokers sort nothing for sortPause.
-	sortPause, sortTimeout = 20 * time.Second, 3 * time.Minute
+	sortPause, sortTimeout = 45 * time.Second, 3 * time.Minute
 )
 
 // diskClient sends batches of one or two records at the default limits.
