@@ -222,6 +222,7 @@ func troubledHealth(t *testing.T) *Health {
 	topic, _ := f.image.Topic("t")
 	topic.Partitions[7].Target, topic.Partitions[7].Adding = []ids.NodeID{2, 3, 1}, []ids.NodeID{1}
 	f.answers[1].Disk.FreeBytes = 2e9
+	f.answers[2].DiskUse = &admin.DiskUse{Bottleneck: true, BytesPerSecond: map[string]int64{"commit": 2e6, hostile: 1}}
 	f.answers[2].Version = "dyno commit 2a11f3bc2efd, with changes"
 	f.answers[2].Problems = []admin.Problem{{Title: "Certificate not reloaded", Count: 1, Details: []string{hostile}}}
 	f.answers[2].Topics[0].Led = f.answers[2].Topics[0].Led[:9000]
