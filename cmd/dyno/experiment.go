@@ -25,7 +25,7 @@ with --only, and combine their results with --with. The experiments compaction, 
 shorter, but work in the same way.
 
 The experiment disk gives each broker a disk with 20MB/s,3000iops, or with the limits of --disk, and needs root. It
-includes Apache Kafka if KAFKA_HOME is set. Its rows are ingest, sorting, partitions, beside, cold and commits; add -1
+includes Apache Kafka if KAFKA_HOME is set. Its rows are ingest, partitions, beside, cold and commits; add -1
 or -3 to a row to select the number of nodes.
 
 The command prints a table, the expected and the actual outcome, and the path of an HTML report. A missed

@@ -123,9 +123,10 @@ func (s *Shared) Sort(ctx context.Context) (more bool, err error) {
 			s.postpone(seq, readErr)
 		} else if ctx.Err() == nil && s.copiesInIdleTime() {
 			err = cmp.Or(err, s.sortOne(ctx, seq, extents[seq]))
+			s.dueForSorting() // updates UnsortedBytes
 		}
 	}
-	s.dueForSorting() // updates UnsortedBytes
+	s.dueForSorting()
 	return more && ctx.Err() == nil, cmp.Or(err, readErr)
 }
 

@@ -155,7 +155,8 @@ func (s *Scheduler) Prepay(c Class, bytes int64) {
 // tryAdmit admits an operation that need not wait.
 func (s *Scheduler) tryAdmit(c Class, r request, now time.Duration) bool {
 	q := &s.queues[c]
-	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < q.guaranteed && (s.waiting > 0 || !s.hasSpare(now) || s.yields(c, now))) {
+	spare := s.waiting == 0 && s.hasSpare(now) && !s.yields(c, now)
+	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < q.guaranteed && !spare) {
 		return false
 	}
 	s.admit(c, r, now)

@@ -117,7 +117,7 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 		d.Warmup, d.WarmupKafka = time.Second, 0
 	}
 	p.E.Config = map[string]any{"fsync": true, "acks": "all", "compression": "none", "linger_ms": 5, "producers": 1,
-		"wal_segment_bytes": d.WALSegmentBytes, "settings": smallCache, "settings_sorting_cold": earlySorting,
+		"wal_segment_bytes": d.WALSegmentBytes, "settings": smallCache, "settings_with_sorting": earlySorting,
 		"window_s": d.Window.Seconds(),
 		"warmup_s": d.Warmup.Seconds(), "repetitions_headline": cfg.Once(3), "repetitions": cfg.Once(3)}
 	maps.Copy(p.E.Config, diskMeans)
@@ -125,19 +125,19 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 		p.E.Config["duration_s"] = cfg.Duration.Seconds()
 	}
 	for _, d.Nodes = range []int{1, 3} {
+		sorting := d
+		sorting.Settings = earlySorting
 		if !cfg.Quick || d.Nodes == 1 {
-			p.ingest("ingest", d, 25, 50, 75, 80)
-			sorting := d
-			sorting.Settings = earlySorting
-			p.ingest("sorting", sorting, 25, 50, 75)
+			p.ingest("ingest", sorting, 25, 50, 75, 80)
 			p.cold(sorting)
 			p.commits(d)
 		}
 		if !cfg.Quick || d.Nodes == 3 {
 			p.beside(d)
 		}
-		if many := d; !cfg.Quick {
-			many.Partitions = scenario.ManyPartitions
+		// Each offload syncs the index of every partition. Even this budget causes four times the default's offloads.
+		if many := sorting; !cfg.Quick {
+			many.Partitions, many.BudgetBytes = scenario.ManyPartitions, 512*conclusion.Mib
 			p.ingest("partitions", many, 75)
 		}
 	}
@@ -167,16 +167,13 @@ func systemOf(d scenario.LimitedDisk) string {
 // ingest adds loads at the given percentages of the bandwidth.
 func (p *diskPlan) ingest(set string, d scenario.LimitedDisk, percentages ...int) {
 	for _, d.Kafka = range []bool{false, true} {
-		if d.Kafka && set == "sorting" {
-			return
-		}
 		fixture := d.Fixture(fmt.Sprint(set, "-", d.Nodes, "/", systemOf(d)))
 		for _, percent := range percentages {
 			arm := p.add(set, strconv.Itoa(percent), d, fixture, d.Ingest(float64(percent)/100))
-			if !d.Kafka && set != "partitions" {
+			if !d.Kafka && set == "ingest" {
 				p.Usually(arm+": p99", "response_p99", arm, float64(100*time.Millisecond))
 			}
-			if !d.Kafka && set != "sorting" && percent == 75 {
+			if !d.Kafka && percent == 75 {
 				p.Usually(arm+": bytes written and read per byte", conclusion.ValueDiskTraffic, arm, 1.25)
 			}
 		}
