@@ -282,20 +282,25 @@ func checkLeader(p Partition, self ids.NodeID, epoch ids.LeaderEpoch) code {
 // as full. Each such attempt can read an index from the disk, and a few bytes are nearly always left.
 const misfitsMax = 4
 
+// readTimeMax is the time after which a Fetch that has records reads no further partition. A full response from a slow
+// or busy disk could otherwise outlast the client's request timeout.
+const readTimeMax = time.Second
+
 // read reads the active partitions, replacing earlier results. The boolean result is true if the response must be
 // sent immediately, because a partition has an error, a diverging epoch or a redirect to another replica. A temporary
 // error does not force a response, because the error may clear while the Fetch waits.
 func (f *fetch) read() (bytes int, failed bool) {
 	f.full = false
-	misfits := 0
+	misfits, began, late := 0, time.Now(), false
 	for _, p := range f.active {
 		if p.code == codeNone {
 			left := f.maxBytes - bytes
-			if misfits >= misfitsMax && bytes > 0 {
+			if misfits >= misfitsMax && bytes > 0 || late {
 				left = 0
 			}
 			p.read(f, left, bytes == 0)
 			bytes, p.unread = bytes+p.res.Bytes, int32(p.res.Bytes)
+			late = late || p.res.Bytes > 0 && time.Since(began) >= readTimeMax
 			more := p.more(f.committed)
 			f.full = f.full || more
 			if more && p.res.Bytes == 0 && left <= int(p.max) {

@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/partition"
@@ -12,6 +14,7 @@ type backlogPartition struct {
 	Partition
 	batchBytes int
 	reads      *int
+	takes      time.Duration
 }
 
 func (backlogPartition) Leader() (ids.NodeID, ids.LeaderEpoch)       { return 1, 0 }
@@ -23,6 +26,7 @@ func (backlogPartition) Offsets() partition.Offsets {
 
 func (p backlogPartition) Read(args partition.ReadArgs) (partition.ReadResult, error) {
 	*p.reads++
+	time.Sleep(p.takes) // on the simulated clock
 	res := partition.ReadResult{Offsets: p.Offsets()}
 	if args.One || p.batchBytes <= args.MaxBytes {
 		res.Batches, res.Bytes = [][]byte{make([]byte, p.batchBytes)}, p.batchBytes
@@ -55,4 +59,20 @@ func TestFullResponseStopsReading(t *testing.T) {
 			t.Errorf("%+v: the last partition reports the high watermark %d", c, got)
 		}
 	}
+}
+
+func TestSlowDiskShortensResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reads, f := 0, &fetch{maxBytes: 1 << 20}
+		for i := range 100 {
+			f.active = append(f.active, &fetchPart{
+				part:  backlogPartition{batchBytes: 1000, reads: &reads, takes: readTimeMax / 4},
+				index: ids.Partition(i), max: 1 << 20, lastEpoch: -1, preferred: -1,
+				diverged: partition.EpochEnd{Epoch: -1},
+			})
+		}
+		if bytes, failed := f.read(); bytes != 4000 || failed || reads != 4 || !f.full {
+			t.Errorf("%d reads returned %d bytes; failed: %v, full: %v", reads, bytes, failed, f.full)
+		}
+	})
 }
