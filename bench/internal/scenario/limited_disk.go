@@ -252,6 +252,7 @@ func (t *diskbed) syncAndCount(s *lab.Sample) error {
 // one commit. It measures the writes of the busiest disk for each record.
 func (d LimitedDisk) Commits(ctx context.Context, b *lab.CellEnv, rate float64) error {
 	d.Settings += noScrub
+	d.Warmup *= 5 // When its frames become small, a broker first fills its next segments with zeros.
 	return markInvalid(ctx, b, d.with(ctx, b, func(ctx context.Context, t *diskbed) error {
 		if err := t.passBudget(ctx); err != nil {
 			return err

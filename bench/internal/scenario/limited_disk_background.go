@@ -30,7 +30,7 @@ type Background struct {
 	prepare  func(*diskbed, context.Context) error // runs before the quiet load
 	arm      func(*diskbed, context.Context) error // if set, runs between the quiet load and the second load
 	begin    func(*diskbed, context.Context) error // if set, runs during the second load, before the work is timed
-	// run performs the work during the second load, for about one window at most. It returns the bytes of progress on
+	// run performs the work during the second load, for a few windows at most. It returns the bytes of progress on
 	// one disk.
 	run func(*diskbed, context.Context) (float64, error)
 }
@@ -172,7 +172,8 @@ func (t *diskbed) consume(ctx context.Context) (float64, error) {
 	spec.Readers = 1
 	g := t.start(ctx, "", spec)
 	defer g.Close()
-	_, _ = g.After(t.load.Window) // If the reader ends sooner, g.Finish returns its outcome.
+	// The first fetches load the chunks of all partitions, so only a complete read shows the rate.
+	_, _ = g.After(3 * t.load.Window) // If the reader ends sooner, g.Finish returns its outcome.
 	res, err := g.Finish()
 	if err != nil {
 		return 0, err
