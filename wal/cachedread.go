@@ -20,6 +20,8 @@ const (
 	chunkMisses = 16
 	// smallReadBytes is the size up to which a read costs about as much as a larger read.
 	smallReadBytes = 24 << 10
+	// chunksPerRead limits the chunks of a segment that one read loads, so that no single read waits for all chunks.
+	chunksPerRead = 16
 	// chunksMax limits the entries of missedChunks.
 	chunksMax = 16 << 10
 )
@@ -35,14 +37,14 @@ type chunkID struct {
 	number int64
 }
 
-// add counts a miss, and reports whether the chunk is to be loaded.
-func (c *missedChunks) add(id chunkID) bool {
+// add counts a miss, and reports whether the chunk is to be loaded. Otherwise a later miss may load it.
+func (c *missedChunks) add(id chunkID, canLoad bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.misses == nil || len(c.misses) >= chunksMax {
 		c.misses = map[chunkID]int{}
 	}
-	if c.misses[id]++; c.misses[id] < chunkMisses {
+	if c.misses[id]++; c.misses[id] < chunkMisses || !canLoad {
 		return false
 	}
 	delete(c.misses, id)
@@ -60,11 +62,13 @@ func (v View) prefetchExtents(f vfs.File, seq uint64, extents []Extent) {
 	l, f := v.log, v.file(f)
 	// A load of pages that are being written could leave stale bytes in the cache.
 	sealed := seq < l.Durable().point().seq
-	for len(extents) > 0 {
+	for loaded := 0; len(extents) > 0; {
 		n := countNearbyExtents(extents)
 		span := Extent{extents[0].Pos, extents[n-1].end() - extents[0].Pos}
 		id := chunkID{seq, span.Pos / chunkBytes}
-		if vfs.Load(f, span.Pos, span.Bytes) && sealed && span.Bytes <= smallReadBytes && l.missed.add(id) {
+		if vfs.Load(f, span.Pos, span.Bytes) && sealed && span.Bytes <= smallReadBytes &&
+			l.missed.add(id, loaded < chunksPerRead) {
+			loaded++
 			vfs.Load(f, id.number*chunkBytes, chunkBytes)
 		}
 		extents = extents[n:]

@@ -273,12 +273,26 @@ func (c *copier) gather(buf []byte, sources []Extent) (rest []Extent, filled int
 		}
 	}
 	slices.SortFunc(moves, func(a, b packRow) int { return cmp.Compare(a.Pos, b.Pos) })
+	err = c.perform(buf, slices.Clone(moves))
+	for _, m := range moves {
+		if data := buf[m.at:][:m.Bytes]; err == nil && c.intact != nil && !c.intact(data) { // or the extent is split
+			again := make([]byte, m.Bytes)
+			if err = c.perform(again, packTable{{m.Extent, 0}}); err == nil && !slices.Equal(again, data) {
+				err = fmt.Errorf("two reads of %s at byte %d have returned different data", c.from.name, m.Pos)
+			}
+		}
+	}
+	return sources, filled, err
+}
+
+// perform reads extents of the old file to their places in buf. It changes the moves.
+func (c *copier) perform(buf []byte, moves packTable) (err error) {
 	for len(moves) > 0 && err == nil {
 		if err = c.ctx.Err(); err == nil {
 			moves, err = c.readPiece(buf, moves)
 		}
 	}
-	return sources, filled, err
+	return err
 }
 
 // readPiece performs the leading moves with one read, and returns the remaining moves.

@@ -275,7 +275,7 @@ func (c *collection) pack(seq uint64, live liveExtents) (space int64, err error)
 	if !c.maySort() {
 		return c.log.Pack(seq, live.all())
 	}
-	return c.log.View(iosched.Reclaim, 0).Sort(context.Background(), seq, live, c.Sorting.BufferBytes())
+	return c.sortAs(context.Background(), iosched.Reclaim, seq, live)
 }
 
 // trimOne frees the space of deleted batches in one segment, by punching holes or by compacting (packing) the file. If

@@ -3,12 +3,14 @@ package store
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"dyno/engine/ids"
 	"dyno/internal/iosched"
 	"dyno/wal"
 )
@@ -173,7 +175,7 @@ func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) erro
 		s.postpone(seq, nil)
 		return nil
 	}
-	_, err := s.log.View(iosched.Sort, 0).Sort(ctx, seq, live, s.Sorting.BufferBytes())
+	_, err := s.sortAs(ctx, iosched.Sort, seq, live)
 	switch {
 	case err == nil:
 		s.sorted.Add(1)
@@ -185,6 +187,14 @@ func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) erro
 		return fmt.Errorf("cannot sort shared segment %d: %w", seq, err)
 	}
 	return nil
+}
+
+func (s *Shared) sortAs(ctx context.Context, class iosched.Class, seq uint64, live liveExtents) (int64, error) {
+	intact := func(b []byte) bool {
+		return len(b) >= batchHeaderBytes && checkBatch(b, ids.Offset(binary.BigEndian.Uint64(b)),
+			ids.Term(binary.BigEndian.Uint32(b[posEpoch:]))) == ""
+	}
+	return s.log.View(class, 0).Checked(intact).Sort(ctx, seq, live, s.Sorting.BufferBytes())
 }
 
 // liveExtents holds the extents of one shared segment that each log refers to.

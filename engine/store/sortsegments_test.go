@@ -266,3 +266,20 @@ func TestScrubResumesAtUnreadableSegment(t *testing.T) {
 		}
 	})
 }
+
+// A read that returns wrong bytes once must not become the only copy of a batch.
+func TestSortSurvivesWrongRead(t *testing.T) {
+	withSorting(t, smallBatchBytes, func(t *testing.T, n *sortingNode) {
+		var flipped atomic.Bool
+		n.setPlan(func(c vfs.Call) (f vfs.Fault) {
+			if c.Op == vfs.OpRead && strings.HasSuffix(c.Name, ".shared") && !flipped.Swap(true) {
+				f.Flip = 8 * 400 // within the first batch
+			}
+			return f
+		})
+		if err := n.sortLater(); err == nil || !strings.Contains(err.Error(), "different data") {
+			t.Errorf("got %v", err)
+		}
+		n.must(n.check(1))
+	})
+}

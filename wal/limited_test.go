@@ -1,0 +1,65 @@
+package wal_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dyno/internal/simdisk"
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+// Readers of all streams share large reads, and a reader of one stream reads little of the other streams.
+func TestInterleavedStreamsAreReadInChunks(t *testing.T) {
+	const streams, each, size = 100, 50, 1500
+	for _, c := range []struct{ readers, opsMax, bytesMax int64 }{
+		{streams, streams * each / 8, streams * each * size * 12 / 10},
+		{1, each, each * 8 << 10},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := simdisk.New(simdisk.Limits{CacheBytes: 64 << 20})
+			l := mustOpen(t, wal.Options{FS: vfs.Limited(vfs.NewMem(1), disk), Dir: "/wal", SegmentBytes: 8 << 20,
+				Space: wal.SpaceAllocated})
+			for i := range uint64(each) {
+				var records []wal.Record
+				for s := range uint64(streams) {
+					records = append(records, entry(1+s, 1+i, 1, size))
+				}
+				must(t, do(l, records...))
+			}
+			_, err := l.Seal()
+			must(t, err)
+			before := disk.Counters()
+			for s := range uint64(c.readers) {
+				got, err := l.ReadInto(1+s, 1, each+1, 1<<20, func(n int) []byte { return make([]byte, n) })
+				if must(t, err); len(got) != each {
+					t.Fatalf("stream %d has %d entries", 1+s, len(got))
+				}
+			}
+			after := disk.Counters()
+			if ops, bytes := after.Reads-before.Reads, after.ReadBytes-before.ReadBytes; ops > c.opsMax ||
+				bytes > c.bytesMax {
+				t.Errorf("%+v: %d reads of %d bytes", c, ops, bytes)
+			}
+			must(t, l.Close())
+		})
+	}
+}
+
+// At 50 commits a second, no frame is confirmed until the commits end.
+func TestOneWriteForEachCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := mustOpen(t, wal.Options{FS: vfs.NewMem(1), Dir: "/wal", SegmentBytes: 1 << 20})
+		for i := range uint64(50) {
+			time.Sleep(20 * time.Millisecond)
+			must(t, do(l, entry(1, 1+i, 1, 1000)))
+		}
+		busy := l.Stats()
+		time.Sleep(51 * time.Millisecond)
+		if idle := l.Stats(); busy.Writes != 50 || idle.Confirms != 1 {
+			t.Errorf("%d writes for 50 commits, and then %d confirming frames", busy.Writes, idle.Confirms)
+		}
+		must(t, l.Close())
+	})
+}
