@@ -39,6 +39,8 @@ var Mutants = []Mutant{
 		"time: response_p99_ms, records_per_s"},
 	{"locked-sync", "dyno/wal", "", "nothing can be submitted to the log during a sync",
 		"time, on a slow disk: response_p99_ms"},
+	{"no-pacing", "dyno/internal/iosched", "", "background work does not wait for its share of the disk",
+		"latency: limited-disk.produce.mean"},
 	{"copy-reads", "dyno/engine/partition", "copies", "fetched data is copied before it is sent",
 		"counters: fetch/alloc-bytes; time with --micro: fetch_cpu"},
 	{"allocate", "dyno/engine/partition", "", "one more allocation for each batch", "counters: produce/allocs"},

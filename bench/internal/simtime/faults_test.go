@@ -25,6 +25,8 @@ var faults = []struct{ dir, function, code string }{
 		}`},
 	{"wal", "(w *flusher) datasync", `if os2.Args[1] == "stall" {
 		time2.Sleep(150*time2.Millisecond - time2.Duration(time2.Now().UnixNano()%2e9)) }`},
+	{"internal/iosched", "(s *Scheduler) exempt", `_ = time2.Second
+		if os2.Args[1] == "no-pacing" { return true }`},
 	{"engine", "Open", `_ = time2.Second
 		switch e := &c.Experiment; os2.Args[1] {
 		case "lock": e.OnlyToMeasure, e.Lock = true, "exclusive"
@@ -88,6 +90,7 @@ func TestLongSimulatedLatency(t *testing.T) {
 		{"stall", "keyed.produce.p99", gate.Fail, "a timer in wal.flusher.datasync"},
 		{"lock", "clients", gate.Fail, "a lock in variants."},
 		{"timer", "lone", gate.Fail, "a timer in variants."},
+		{"no-pacing", "limited-disk", gate.Fail, "limited-disk.produce."},
 		{"hang", "lone", gate.Fail, "head does not finish"},
 		{"spin", "lone", gate.Fail, "CPU time in tcp.(*lane).writeAll"},
 		{"harmless", "", gate.Pass, ""},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -26,6 +27,7 @@ type run struct {
 	tracer        *tracer
 	net           network
 	nodes         []*node
+	diskRate      float64 // replaces wire.DiskRate if it is set
 	admin         *kgo.Client
 	step          string    // what the scenario is doing, for the report of a hang
 	warm          time.Time // the end of the warm-up
@@ -88,7 +90,7 @@ func (r *run) startCluster(wal engine.WALConfig) {
 
 func (r *run) powerOn(n *node) {
 	n.host = &host{net: r.net, rng: r.newRand()}
-	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: wire.DiskRate}
+	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: cmp.Or(r.diskRate, wire.DiskRate)}
 	n.cfg.Network, n.cfg.FS = n.host, n.disk
 }
 

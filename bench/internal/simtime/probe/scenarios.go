@@ -16,7 +16,7 @@ import (
 var scenarios = map[string]func(*run){
 	"lone": lone, "clients": closedLoop, "keyed": keyed, "past-budget": pastBudget, "full-speed": fullSpeed,
 	"slow-follower": slowFollower, "leader-dies": leaderDies, "group": group, "transaction": transaction,
-	"bulk": bulk, "wide": wide,
+	"bulk": bulk, "wide": wide, "limited-disk": limitedDisk,
 }
 
 // These are the lower bounds of the model.
@@ -93,15 +93,39 @@ func pastBudget(r *run) {
 // readBacklog measures how long a new consumer takes to read the whole topic.
 func (r *run) readBacklog(t topic, fetchBytes int32) {
 	r.warm = time.Now()
-	backlog := r.newSeries("read-backlog", 0, []string{wire.Mean})
+	r.readAll(r.newSeries("read-backlog", 0, []string{wire.Mean}), t, fetchBytes)
+}
+
+func (r *run) readAll(s *series, t topic, fetchBytes int32) *kgo.Client {
 	cl := r.newClient(kgo.ConsumeTopics(t.name), kgo.FetchMaxPartitionBytes(fetchBytes))
-	backlog.measure(func() (err error) {
+	s.measure(func() (err error) {
 		for left := r.produced[t.name]; left > 0 && err == nil; {
 			fetches := cl.PollFetches(context.Background())
 			left, err = left-fetches.NumRecords(), fetches.Err()
 		}
 		return err
 	})
+	return cl
+}
+
+// limitedRate is the bandwidth of the disks in limitedDisk. It is low, so that little data fills these disks.
+const limitedRate = 8e6
+
+// limitedDisk has one consumer after another read old records as fast as the disks allow, beside a keyed producer.
+func limitedDisk(r *run) {
+	r.diskRate = limitedRate
+	r.startCluster(tightWAL)
+	cold, t := r.createTopic("cold", spread(1)), r.createTopic("keyed", spread(2))
+	cl := r.newClient()
+	for n := range 90 { // more than the WAL's budget
+		must(produce(cl, cold.record(n, 64<<10))())
+	}
+	produced := r.newSeries("produce", acknowledged, []string{wire.Mean, wire.P50})
+	backlog := r.newSeries("read-backlog", 0, []string{wire.Mean})
+	produced.tolerance, backlog.tolerance = 0.2, 0.2 // both depend on when the nodes probe the limit
+	r.offer(produced, t, 125, 1<<10, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
+	r.repeat(0, func(int) { r.readAll(backlog, cold, 1<<20).Close() })
+	r.window(2*time.Second, 4*time.Second)
 }
 
 // bulk keeps the pipeline of a single connection full.

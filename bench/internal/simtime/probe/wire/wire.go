@@ -18,7 +18,7 @@ const (
 )
 
 // Version must change with the model and with the scenarios, so that the history begins new trends.
-const Version = "3"
+const Version = "4"
 
 // Model describes the model in a sentence.
 var Model = fmt.Sprintf("a sync takes %v, a disk access %v at %.0f MB/s, and a round trip %v at %.0f MB/s",
@@ -27,7 +27,7 @@ var Model = fmt.Sprintf("a sync takes %v, a disk access %v at %.0f MB/s, and a r
 // Scenarios lists the names of the scenarios.
 var Scenarios = []string{
 	"lone", "clients", "keyed", "past-budget", "full-speed", "slow-follower", "leader-dies", "group", "transaction",
-	"bulk", "wide",
+	"bulk", "wide", "limited-disk",
 }
 
 // JobVariable is the environment variable from which the probe reads its Job, as JSON.
