@@ -11,6 +11,7 @@ import (
 
 	"dyno/engine"
 	"dyno/engine/ids"
+	"dyno/internal/simdisk"
 	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
@@ -30,6 +31,9 @@ type cluster struct {
 	clocks   *clocks
 	limits   engine.Limits
 	configs  map[string]string // the broker configs of every node
+	// diskLimits, if set, gives each process a limited disk with an empty page cache.
+	diskLimits *simdisk.Limits
+	configure  func(*engine.Config) // if set, changes the config of each start
 }
 
 // node is a simulated machine. It runs at most one dyno process at a time.
@@ -47,6 +51,7 @@ type node struct {
 // process is one dyno process, from its start until it stops or loses power.
 type process struct {
 	host  *host
+	disk  *simdisk.Disk // nil unless the disk is limited
 	ready chan struct{} // closed once the run and err fields are set
 	run   *engine.Node
 	err   error
@@ -127,6 +132,13 @@ func (n *node) start() {
 	}
 	if n.id%3 == 0 { // one out of three nodes copies all batches to partition files
 		cfg.WAL.SharedBatchBytes = segmentBytes
+	}
+	if limits := n.c.diskLimits; limits != nil {
+		l.disk = simdisk.New(*limits)
+		cfg.FS = vfs.Limited(n.disk, l.disk)
+	}
+	if n.c.configure != nil {
+		n.c.configure(&cfg)
 	}
 	peers := slices.Clone(n.c.founders)
 	if !slices.Contains(peers, n) {

@@ -12,6 +12,9 @@
 // A consumer group copies their records with transactional offsets, and a reader samples random replicas with
 // read_committed. Disks also fill up for some seconds, and coordinators lose power while they end a transaction.
 //
+// One seed in five has disks with limits and a small page cache (package simdisk). The tests in limiteddisk_test.go
+// measure latencies on such disks.
+//
 // The simulation covers the parts that package enginetest leaves out: the metadata group, in-sync replicas, replica
 // moves, the Kafka protocol, consumer groups and gossip. Unlike enginetest, it cannot stop a node between two steps of
 // the log, or inspect each committed entry.

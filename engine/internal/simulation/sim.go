@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"dyno/internal/simdisk"
 	"dyno/internal/sleep"
 )
 
@@ -81,6 +82,14 @@ func simulate(cfg Config, play func(*run) error, required ...property) *Result {
 // restores reports whether the run for this seed ends by restoring a backup. Other runs end by losing nodes for good.
 func restores(seed uint64) bool { return seed%2 == 1 }
 
+// diskLimitsOf gives one seed in five limited disks with a small page cache. Reads then take time too.
+func diskLimitsOf(seed uint64) *simdisk.Limits {
+	if seed%5 != 4 {
+		return nil
+	}
+	return &simdisk.Limits{BytesPerSecond: 20e6, OpsPerSecond: 3000, OpTime: syncTime, CacheBytes: 256 << 10}
+}
+
 func (r *run) newRand(who int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Seed, uint64(who))) }
 
 // timeout returns a context whose deadline is long enough for any operation on a cluster without faults.
@@ -121,7 +130,7 @@ func (r *run) withCluster(nodes, started int, configs map[string]string, f func(
 		return err
 	}
 	defer r.c.close()
-	r.c.configs, r.c.limits.RetentionEvery = configs, time.Second
+	r.c.configs, r.c.limits.RetentionEvery, r.c.diskLimits = configs, time.Second, diskLimitsOf(r.cfg.Seed)
 	if err := r.c.serve(r.timeout(), r.c.founders[:started]); err != nil {
 		return fmt.Errorf("first start of the cluster failed: %w", err)
 	}
