@@ -118,7 +118,8 @@ type backlogQueue struct {
 
 // queuedAppends describes a group's messages in the backlogQueue.
 type queuedAppends struct {
-	count      int
+	marked     int    // the marked appends; a group without one has no messages in the queue
+	count      int    // all messages
 	term, last uint64 // the term and the last entry of the newest append
 }
 
@@ -147,10 +148,13 @@ func (w *worker) queueBacklog(g *Group, m *raftpb.Message) bool {
 	case len(m.Entries) == 0:
 	case q.count > 0 && m.Term == q.term && last == q.last: // the leader repeats a probe at each heartbeat
 		m.Index, m.LogTerm, m.Entries = last, m.Entries[len(m.Entries)-1].Term, nil
+		m.Reject = false
 	default:
 		q.term, q.last = m.Term, last
 	}
-	q.count++
+	if q.count++; m.Reject {
+		q.marked++
+	}
 	w.backlog.messages, w.backlog.bytes = append(w.backlog.messages, message{g, *m}), w.backlog.bytes+transport.Size(m)
 	return true
 }
@@ -192,15 +196,30 @@ func (w *worker) stepBacklog() (bytes int64) {
 			w.payBacklog()
 			return bytes
 		}
-		b.bytes -= transport.Size(m)
-		g.queued.count--
-		bytes += w.stepMessage(g, m)
+		bytes += w.stepQueued(g, m)
 		b.messages[0], b.messages = message{}, b.messages[1:]
+		if g.queued.marked == 0 && g.queued.count > 0 { // otherwise a busy group would never leave the queue
+			b.messages = slices.DeleteFunc(b.messages, func(next message) bool {
+				if next.group == g {
+					bytes += w.stepQueued(g, &next.m)
+				}
+				return next.group == g
+			})
+		}
 	}
 	if len(b.messages) == 0 {
 		b.messages = nil
 	}
 	return bytes
+}
+
+// stepQueued passes a queued message to Raft. The caller removes the message from the queue.
+func (w *worker) stepQueued(g *Group, m *raftpb.Message) int64 {
+	w.backlog.bytes -= transport.Size(m)
+	if g.queued.count--; m.Reject {
+		g.queued.marked--
+	}
+	return w.stepMessage(g, m)
 }
 
 // payBacklog pays for the next piece of the queue in the background, unless a payment is in progress.
