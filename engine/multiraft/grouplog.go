@@ -223,7 +223,9 @@ var _ scheduledLog = (*wal.Log)(nil)
 
 // readStored reads the records [lo, hi) from the WAL or from the Cold store. It stops before the first entry that is
 // cached in memory. The front argument is the index of that entry. A read of the WAL waits for its turn.
-func (l *groupLog) readStored(c iosched.Class, lo, hi, first, front ids.LogIndex, bytesMax int64) ([]wal.Record, error) {
+func (l *groupLog) readStored(
+	c iosched.Class, lo, hi, first, front ids.LogIndex, bytesMax int64,
+) ([]wal.Record, error) {
 	hi = min(hi, front)
 	if lo >= first {
 		read := l.log.Read
