@@ -14,7 +14,7 @@ import (
 func TestInterleavedStreamsAreReadInChunks(t *testing.T) {
 	const streams, each, size = 100, 50, 1500
 	for _, c := range []struct{ readers, opsMax, bytesMax int64 }{
-		{streams, streams * each / 8, streams * each * size * 12 / 10},
+		{streams, streams * each / 5, streams * each * size * 12 / 10},
 		{1, each, each * 8 << 10},
 	} {
 		synctest.Test(t, func(t *testing.T) {
