@@ -171,7 +171,7 @@ func (s *Scheduler) exempt(c Class, now time.Duration) bool {
 
 // hasSpare reports whether the disk has time for an operation beyond the guaranteed shares.
 func (s *Scheduler) hasSpare(now time.Duration) bool {
-	return now >= time.Duration(s.bucket) && !s.commits.overdue(now)
+	return now >= time.Duration(s.bucket) && now >= s.commits.whole && !s.commits.overdue(now)
 }
 
 // yields reports whether a class is limited to its guaranteed share even if there are tokens. That applies to idle work
@@ -246,7 +246,7 @@ func (s *Scheduler) dispatch(now time.Duration) {
 // noteWaiters tells the window which work has found no tokens.
 func (s *Scheduler) noteWaiters(now time.Duration) {
 	for c := range Classes {
-		if len(s.queues[c].waiters) > 0 && !s.yields(c, now) {
+		if len(s.queues[c].waiters) > 0 && !s.yields(c, now) && now >= s.commits.whole {
 			s.window.waited = true
 			s.window.pressed = s.window.pressed || !c.Idle() && (c != Checkpoint || s.behind)
 		}
@@ -274,7 +274,7 @@ func (s *Scheduler) setTimer(now time.Duration) {
 	if s.limit.stalling > 0 {
 		due = now + watchEvery
 	}
-	if at := time.Duration(s.bucket); at > now && s.waiting > 0 {
+	if at := max(time.Duration(s.bucket), s.commits.whole); at > now && s.waiting > 0 {
 		due = min(due, at)
 	}
 	for c := range Classes {

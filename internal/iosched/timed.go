@@ -11,6 +11,8 @@ const (
 	// frameTime is the disk time of the largest frame, which is at least frameBytesMin. Every other operation can have
 	// to wait for a whole frame.
 	frameTime, frameBytesMin = 100 * time.Millisecond, 512 << 10
+	// syncGap is how soon after a write its sync begins, if it has one.
+	syncGap = 500 * time.Microsecond
 	// If commits take more than the share crowded of the disk, they are spaced until their fixed cost takes only the
 	// share fixedShare, but by no more than spacingMax.
 	crowded                = 0.86
@@ -19,6 +21,9 @@ const (
 
 // commits describes the recent commits.
 type commits struct {
+	// whole is the time until which a commit may continue, if its transfer matters more than its latency. Other work
+	// then begins only between two commits, so that a commit waits for that work once and not before each operation.
+	whole      time.Duration
 	last       time.Duration // when the last commit began or ended
 	deadline   time.Duration // when the commit in progress is overdue; 0 if there is none
 	bucket     bucket        // is charged only for commits
@@ -32,7 +37,7 @@ func (c *commits) overdue(now time.Duration) bool { return c.deadline > 0 && now
 type Op struct {
 	s               *Scheduler
 	latency         *latency
-	commit          bool
+	commit, sync    bool
 	admissions      int64 // the value of Scheduler.admissions when the previous commit began
 	began, transfer time.Duration
 }
@@ -78,13 +83,18 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 	if s.yields(c, now) {
 		return Op{}, windowLength
 	}
-	s.window.waited = true
+	s.window.waited = s.window.waited || now >= s.commits.whole
 	return Op{}, max(min(time.Duration(s.bucket), s.queues[c].guaranteed)-now, time.Millisecond)
 }
 
 func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
-	op := Op{s: s, latency: &s.latencies[c][kind], commit: c == Commit, began: s.now(), transfer: s.diskTime(cost, 1)}
+	op := Op{s: s, latency: &s.latencies[c][kind], commit: c == Commit, sync: kind == 1,
+		began: s.now(), transfer: s.diskTime(cost, 1)}
 	if op.commit {
+		if usual := s.latencies[Commit][0].usual + s.latencies[Commit][1].usual; op.sync && s.commits.whole > op.began ||
+			!op.sync && s.limit.known && op.transfer > usual {
+			s.commits.whole = math.MaxInt64
+		}
 		op.admissions, s.commits.admissions = s.commits.admissions, s.admissions
 		s.commits.last, s.commits.deadline = op.began, op.began+op.latency.allowed(op.transfer)
 	}
@@ -108,6 +118,9 @@ func (op Op) End() {
 	if op.commit {
 		op.latency.note(took-op.transfer, op.admissions == s.admissions)
 		s.commits.last, s.commits.deadline = now, 0
+		if s.commits.whole = min(s.commits.whole, now+syncGap); op.sync {
+			s.commits.whole = 0
+		}
 	} else {
 		op.latency.note(took-op.transfer, quiet && now-s.lastFair >= quietAfter)
 	}
