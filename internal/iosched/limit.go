@@ -19,13 +19,13 @@ const (
 	holdMin, holdMax = 300 * time.Millisecond, 20 * time.Second
 	// knownFor is how long a limit counts as known without being hit again.
 	knownFor = 90 * time.Second
-	// stepMin is the first rise after a cut. Once the rate is clearly above any known limit, each further rise is
-	// twice as large, up to stepMax.
-	stepMin, stepMax = 0.04, 1.0
+	// stepMin is the first rise after a cut. Once the rate is clearly above that cut, each further rise is twice as
+	// large, up to stepMax.
+	stepMin, stepMax = 0.04, 0.5
 	// busy is the share of the limit from which commits leave no idle time.
 	busy = 0.7
 	// usedMin is the share of the rate that a window must have used to justify a higher rate.
-	usedMin = 0.65
+	usedMin = 0.8
 	// sameRate is how far two rates may differ and still be the same limit.
 	sameRate = 0.2
 	// A stated limit is ignored once the disk has delivered this multiple of it. A disk that limits reads and writes
@@ -40,6 +40,7 @@ type window struct {
 	writes, reads float64
 	commits       float64       // the part of writes that belongs to commits
 	stall         time.Duration // how much longer than usual the timed operations took
+	late          time.Duration // how long the timer was late, so that tokens went unused
 	waited        bool          // work has waited for tokens
 	pressed       bool          // so has work that wants all the time it can get, unlike checkpoints and commits
 }
@@ -103,8 +104,9 @@ func (l *limit) judge(w window) {
 	l.stalling, l.sinceCut, l.stalled = 0, 0, window{}
 	// A busy disk needs long to work off the backlog of an attempt, so only pressing work justifies frequent attempts.
 	wanted := w.pressed || w.waited && (!l.isBusy() || l.age >= holdMax)
-	if wanted && l.holdLeft <= 0 && l.rate < l.ceiling && used >= usedMin*l.rate {
-		l.raise(w.rate(0) < usedMin*l.rate)
+	if wanted && w.stall < stallMin/2 && l.holdLeft <= 0 && l.rate < l.ceiling &&
+		used >= usedMin*l.rate*(1-float64(w.late)/float64(w.length)) {
+		l.raise(w.rate(0) < busy*l.rate)
 	}
 	proven := min(l.delivered, used)
 	if proven > disproved*l.ceiling {
@@ -121,7 +123,7 @@ func (l *limit) raise(onlyReads bool) {
 	} else {
 		l.rate = min(l.rate*(1+l.step), l.ceiling)
 	}
-	if !l.known || l.rate/l.readPrice > (1+2*sameRate)*l.lastCut {
+	if l.rate/l.readPrice > (1+2*sameRate)*l.lastCut {
 		l.step = min(2*l.step, stepMax)
 	}
 }

@@ -292,9 +292,11 @@ func (s *Scheduler) onTimer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	delayedCommit := s.commits.deadline > 0 || s.commits.last > s.timerDue
-	if late := now - s.timerDue; s.timerDue > 0 && late > timerSlack && delayedCommit {
-		s.window.stall -= late
+	if late := now - s.timerDue; s.timerDue > 0 && late > timerSlack {
+		s.window.late += late
+		if s.commits.deadline > 0 || s.commits.last > s.timerDue { // the pause has also delayed a commit
+			s.window.stall -= late
+		}
 	}
 	s.timerDue = 0
 	s.advance(now)
