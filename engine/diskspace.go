@@ -58,3 +58,9 @@ func (n *Node) admitOversize(bytes int) bool {
 	problem.Attempt(n.logger, problem.TaskFailing, "replicate a batch that exceeds a WAL segment", err)
 	return err == nil && bytes <= entryBytesMax+pieceSlackBytes
 }
+
+// queueBytes is how much the Raft workers may have queued for the WAL. drainBytes is how much they may add in one pass
+// over their mailboxes, for proposals and again for entries from peers. The sum must fit into the segment that is
+// reserved for a full disk.
+func (n *Node) queueBytes() int64 { return min(64<<20, n.cfg.WAL.SegmentBytes/2) }
+func (n *Node) drainBytes() int64 { return n.cfg.WAL.SegmentBytes / 8 }

@@ -237,6 +237,7 @@ func (n *Node) openLog() error {
 		Salvage: n.peers != nil || n.cfg.WAL.Salvage, Notice: walNotices(n.events),
 		Progress:  func(done, total int64) { life.SetProgress("reading the log: %d of %d MB", done/1e6, total/1e6) },
 		HeadBytes: partition.ReplayBytes, HeadsBytesMax: n.cfg.WAL.TailBytes, // the tail cache is still empty
+		QueueBytesMax: n.queueBytes() + 2*n.drainBytes(),
 		WriteBytesMax: n.cfg.memory().frame, OversizeBytesMax: entryBytesMax + pieceSlackBytes,
 	})
 	if errors.Is(err, wal.ErrCorrupt) {
@@ -315,9 +316,7 @@ func (n *Node) openRaft() (err error) {
 		},
 		// An entry exceeds a segment only if it is a compacted batch, or if its leader has larger segments.
 		EntryBytesMax: int(min(entryBytesMax, n.log.RecordBytesMax())), AdmitOversize: n.admitOversize,
-		// DrainBytesMax limits the bytes that a Raft worker submits to the WAL in one pass over its mailbox. These
-		// bytes, plus the half segment that the WAL may have queued, must fit into the space reserved for a full disk.
-		DrainBytesMax:         n.cfg.WAL.SegmentBytes / 8,
+		DrainBytesMax: n.drainBytes(), QueueBytesMax: n.queueBytes(),
 		NowMS:                 func() int64 { return now().UnixMilli() },
 		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond), Scheduler: n.disk,
 	}

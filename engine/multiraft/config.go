@@ -72,6 +72,9 @@ type Config struct {
 	// to entries from peers. DrainBytesMax plus the bytes queued inside the log must fit into the log's reserved space,
 	// because a worker checks for a full disk only once per iteration. Zero means no limit.
 	DrainBytesMax int64
+	// QueueBytesMax is the size of the appends in flight from which workers accept no entries; see logqueue.go.
+	// It needs DrainBytesMax, and the log's queue should hold twice DrainBytesMax more. Zero means no limit.
+	QueueBytesMax int64
 	// SpareBytes returns how many more bytes may be appended on a full disk, without using the space that is needed to
 	// free the disk. It is called only while the log is full, and must be safe for concurrent use. The default returns
 	// 0. See "Full disk" in the package documentation.

@@ -32,6 +32,7 @@
 //     worker complete in submission order.
 //   - A response that depends on an append is sent only after the log has reported that append durable. This applies to
 //     proposals, votes and acknowledgements to peers.
+//   - A worker does not wait for a slow log, so an overload causes no election; see logqueue.go.
 //   - Group.Read is used only for applied entries, so the entries that it returns are never replaced.
 //   - A failed append is fatal: all groups stop, all waiters get an error, and nothing is retried.
 //

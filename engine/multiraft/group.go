@@ -26,6 +26,7 @@ type Group struct {
 	rep       *replica.Replica
 	waiting   []*replica.Proposal // proposals collected in the current iteration of the worker's loop
 	touched   bool
+	deferred  bool // the group is in worker.deferred
 	unelected bool // at its last tick, the group still waited for its first leader
 	ticking   bool
 	ticksDue  int           // ticks that the replica has not received yet; see tickVisitsMax

@@ -47,6 +47,7 @@ type Manager struct {
 
 	catchUpLimiter *catchUpLimiter
 	monitor        nodeMonitor
+	queued         atomic.Int64   // the size of all workers' appends in flight
 	background     sync.WaitGroup // goroutines that install snapshots, read ahead or pay for a backlog
 }
 

@@ -17,6 +17,7 @@ type batch struct {
 	stored []storedFor
 	calls  []func()
 	traces []*stages.Trace // the sampled requests that have a record in the append
+	bytes  int64           // what the append adds to Manager.queued
 	err    error           // result of the append, as passed to the Done callback
 }
 
@@ -36,6 +37,7 @@ func (w *worker) newBatch() *batch {
 	b.append.Sync, b.append.Reserve = true, true
 	b.append.Done = func(err error) {
 		b.err = err
+		w.m.queued.Add(-b.bytes)
 		w.box.stored(b)
 	}
 	return b

@@ -56,6 +56,7 @@ type worker struct {
 
 	// These fields hold the work that exceeded Config.DrainBytesMax and is deferred to the next loop iteration.
 	deferred  []*Group  // groups that still have queued proposals
+	behind    bool      // the result of logIsBehind for this iteration
 	unstepped []message // unprocessed peer messages, which are older than the messages in the mailbox
 
 	ahead       readAhead
@@ -121,6 +122,10 @@ func (w *worker) await() {
 	if mutant.Linger.On() {
 		w.box.mutantLinger()
 	}
+	if w.behind && len(w.unstepped) > 0 {
+		w.in = w.box.takeAllButMessages(w.in)
+		return
+	}
 	w.in = w.box.take(w.in, len(w.unstepped) > 0)
 }
 
@@ -155,9 +160,15 @@ func (w *worker) drain(in *inbox) {
 	for _, f := range in.calls {
 		f()
 	}
-	w.out.Proposed = 0
-	w.resume()
-	w.stepAll(in)
+	wasBehind := w.behind
+	if w.behind = w.logIsBehind(); w.behind {
+		w.out.Proposed = w.out.ProposeMax
+		w.stepControl(in)
+	} else {
+		w.out.Proposed = 0
+		w.resume()
+		w.stepAll(in)
+	}
 	if in.tick {
 		w.tick()
 	}
@@ -169,7 +180,8 @@ func (w *worker) drain(in *inbox) {
 	w.sendHeld()
 	w.processTouched(now)
 	w.startReads()
-	if len(w.deferred)+len(w.unstepped) > 0 || len(w.backlog.messages) > 0 && !w.backlog.paying && !w.closing {
+	if !w.behind && (wasBehind || len(w.deferred)+len(w.unstepped) > 0 ||
+		len(w.backlog.messages) > 0 && !w.backlog.paying && !w.closing) {
 		w.box.wakeUp()
 	}
 }
@@ -177,7 +189,7 @@ func (w *worker) drain(in *inbox) {
 // resume schedules the groups whose proposals were deferred because the previous loop iteration reached its byte limit.
 func (w *worker) resume() {
 	for _, g := range w.deferred {
-		if w.groups[g.spec.Group] == g { // the group may have been removed
+		if g.deferred = false; w.groups[g.spec.Group] == g { // the group may have been removed
 			w.touch(g)
 		}
 	}
@@ -332,7 +344,9 @@ func (w *worker) processGroup(g *Group, now int64) {
 	w.setUncommitted(g, g.rep.Uncommitted())
 	if w.out.Later {
 		w.out.Later = false
-		w.deferred = append(w.deferred, g)
+		if !g.deferred {
+			g.deferred, w.deferred = true, append(w.deferred, g)
+		}
 	}
 	w.collect(g)
 	g.publish(err)
@@ -415,7 +429,10 @@ func (w *worker) submit() {
 		w.inflight = append(w.inflight, b)
 		w.counts.appends.Add(1)
 		w.counts.records.Add(uint64(len(b.append.Records)))
+		b.bytes = queuedBytes(b.append.Records)
+		w.m.queued.Add(b.bytes)
 		if err := w.m.cfg.Log.Submit(&b.append); err != nil {
+			w.m.queued.Add(-b.bytes)
 			w.inflight = w.inflight[:len(w.inflight)-1]
 			w.m.fail(err)
 			w.failBatch(b)
