@@ -2,6 +2,7 @@ package wal
 
 import (
 	"sync"
+	"time"
 
 	"dyno/wal/vfs"
 )
@@ -18,6 +19,9 @@ const (
 	// chunkMisses is the number of small reads from a chunk at which the whole chunk is loaded. A reader of one stream
 	// in a hundred stays below it.
 	chunkMisses = 16
+	// If a chunk is missed within evictedWithin of its load, the page cache is too small for it. The next load then
+	// waits for evictedMisses, which cost as much as the chunk.
+	evictedWithin, evictedMisses = time.Minute, 160
 	// smallReadBytes is the size up to which a read costs about as much as a larger read.
 	smallReadBytes = 24 << 10
 	// chunksPerRead limits the chunks of a segment that one read loads, so that no single read waits for all chunks.
@@ -29,7 +33,12 @@ const (
 // missedChunks counts the small reads that went to the disk. When it is full, it forgets all chunks.
 type missedChunks struct {
 	mu     sync.Mutex
-	misses map[chunkID]int
+	misses map[chunkID]missedChunk
+}
+
+type missedChunk struct {
+	count  int
+	loaded time.Time // when the chunk was last loaded
 }
 
 type chunkID struct {
@@ -42,13 +51,19 @@ func (c *missedChunks) add(id chunkID, canLoad bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.misses == nil || len(c.misses) >= chunksMax {
-		c.misses = map[chunkID]int{}
+		c.misses = map[chunkID]missedChunk{}
 	}
-	if c.misses[id]++; c.misses[id] < chunkMisses || !canLoad {
-		return false
+	m, needed := c.misses[id], chunkMisses
+	if time.Since(m.loaded) < evictedWithin {
+		needed = evictedMisses
 	}
-	delete(c.misses, id)
-	return true
+	m.count++
+	load := m.count >= needed && canLoad
+	if load {
+		m = missedChunk{loaded: time.Now()}
+	}
+	c.misses[id] = m
+	return load
 }
 
 // prefetchExtents starts to load extents of a segment, unless the last extent suggests that they are cached.

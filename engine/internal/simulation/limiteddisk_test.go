@@ -146,14 +146,22 @@ func (r *rig) withoutElection(f func()) {
 	}
 }
 
-// The WAL's queue holds four seconds of this disk, and a Raft worker must not wait for it.
+// The WAL's queue holds many seconds of this disk, and a Raft worker must not wait for room in it.
 func TestOverloadHoldsNoElection(t *testing.T) {
 	s := smallSetup(3)
 	s.disk.BytesPerSecond, s.disk.OpsPerSecond, s.recordBytes = 1e6, 300, 32<<10
 	s.wal.SegmentBytes, s.wal.BudgetBytes, s.wal.Space = 8<<20, 64<<20, wal.SpaceAllocated
 	s.run(t, func(r *rig) {
-		defer r.main.offer(2)()
-		r.withoutElection(func() { r.pause(20 * time.Second) })
+		defer r.main.offer(4)()
+		defer r.scaleDisks(10)
+		r.withoutElection(func() {
+			r.pause(8 * time.Second)
+			slow := r.disk
+			slow.BytesPerSecond *= 0.4 // each frame then takes longer than an election timeout
+			r.scaleDisks(4)
+			r.diskOf(1).SetLimits(slow)
+			r.pause(10 * time.Second)
+		})
 	})
 }
 
