@@ -199,18 +199,28 @@ func (w *worker) stepBacklog() (bytes int64) {
 		bytes += w.stepQueued(g, m)
 		b.messages[0], b.messages = message{}, b.messages[1:]
 		if g.queued.marked == 0 && g.queued.count > 0 { // otherwise a busy group would never leave the queue
-			b.messages = slices.DeleteFunc(b.messages, func(next message) bool {
-				if next.group == g {
-					bytes += w.stepQueued(g, &next.m)
-				}
-				return next.group == g
-			})
+			b.moveToFront(g)
 		}
 	}
 	if len(b.messages) == 0 {
 		b.messages = nil
 	}
 	return bytes
+}
+
+// moveToFront puts a group's messages before all others, and keeps their order.
+func (b *backlogQueue) moveToFront(g *Group) {
+	if !slices.ContainsFunc(b.messages[:g.queued.count], func(m message) bool { return m.group != g }) {
+		return
+	}
+	own := make([]message, 0, len(b.messages))
+	others := slices.DeleteFunc(b.messages, func(m message) bool {
+		if m.group == g {
+			own = append(own, m)
+		}
+		return m.group == g
+	})
+	b.messages = append(own, others...)
 }
 
 // stepQueued passes a queued message to Raft. The caller removes the message from the queue.
