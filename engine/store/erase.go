@@ -1,6 +1,7 @@
 package store
 
 import (
+	"time"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,6 +10,10 @@ import (
 	"dyno/internal/iosched"
 	"dyno/wal"
 )
+
+// eraseTimeMax is the time after which Erase begins no further segment. Its reads wait for the scheduler, and Collect
+// waits for Erase.
+const eraseTimeMax = time.Second
 
 // Erase removes every batch that no log refers to from the shared segments up to the given number. That includes the
 // batches that were copied out of a segment. The map holds the live bytes of each segment when it was last erased, and
@@ -33,8 +38,11 @@ func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err 
 	}
 	extents, readErr := c.refs.extents(iosched.Reclaim, wanted)
 	err = errors.Join(err, readErr)
-	for _, seq := range slices.Sorted(maps.Keys(wanted)) {
-		if extents[seq].bytes() != c.refs.live[seq] { // a file has changed, or its index is damaged
+	began := s.now()
+	for i, seq := range slices.Sorted(maps.Keys(wanted)) {
+		if i > 0 && s.now().Sub(began) >= eraseTimeMax {
+			more = true
+		} else if extents[seq].bytes() != c.refs.live[seq] { // a file has changed, or its index is damaged
 			more = true
 		} else if _, eraseErr := s.log.EraseShared(seq, extents[seq].all()); eraseErr != nil {
 			err = errors.Join(err, eraseErr)

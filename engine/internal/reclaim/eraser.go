@@ -1,6 +1,7 @@
 package reclaim
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -219,10 +220,14 @@ func (e *Eraser) erase(ctx context.Context) (err error) {
 	}
 	if shared != nil && !mutant.KeepShared.On() {
 		segments := maps.Clone(e.ledger.Segments)
-		failure = errors.Join(failure, await(ctx, "the shared segments", func() (bool, error) {
-			more, err := shared.Erase(sealed, segments)
-			return !more, err
-		}))
+		for more := true; more; { // the timeout starts again whenever a segment is erased
+			before := maps.Clone(segments)
+			err := await(ctx, "the shared segments", func() (_ bool, err error) {
+				more, err = shared.Erase(sealed, segments)
+				return !more || !maps.Equal(before, segments), err
+			})
+			failure, more = errors.Join(failure, cmp.Or(err, ctx.Err())), more && err == nil && ctx.Err() == nil
+		}
 		e.ledger.Segments = segments
 	}
 	if n := o.cfg.Replicas.DamagedCount(); n > 0 {
