@@ -247,7 +247,7 @@ func (p *pool) run() {
 		}
 		if !worked && !noFD && p.erasing.retry > 0 {
 			quiet = time.After(p.erasing.retry)
-		} else if !worked && !noFD && quiet == nil && p.needsZeros() {
+		} else if !worked && !noFD && quiet == nil && p.err == nil && p.needsZeros() {
 			quiet = time.After(p.zerosRetry)
 		}
 		p.mu.Unlock()
