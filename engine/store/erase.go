@@ -1,11 +1,11 @@
 package store
 
 import (
-	"time"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"dyno/internal/iosched"
 	"dyno/wal"
