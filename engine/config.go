@@ -165,7 +165,7 @@ type WALConfig struct {
 // not stated.
 type DiskConfig struct {
 	BytesPerSecond int64
-	OpsPerSecond   int64
+	OpsPerSecond   int64 // needs BytesPerSecond
 }
 
 // GossipConfig sets how often nodes probe each other, and thus how soon they detect a failure; see package gossip.
@@ -256,6 +256,9 @@ func (c *Config) validate() error {
 	}
 	if err := c.Experiment.Check(); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	if c.Disk.OpsPerSecond > 0 && c.Disk.BytesPerSecond == 0 {
+		return fmt.Errorf("%w: disk.iops needs disk.bytes_per_second: state both limits of the disk", ErrConfig)
 	}
 	if strings.ContainsAny(c.ClusterID, " \t\n/") {
 		return fmt.Errorf("%w: cluster id %q must not contain spaces or slashes", ErrConfig, c.ClusterID)

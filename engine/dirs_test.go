@@ -74,6 +74,7 @@ func TestDirRefused(t *testing.T) {
 	}), ErrConfig)
 	wantOpenError(t, "bad address", with(func(c *Config) { c.KafkaAddr = "nowhere" }), ErrConfig)
 	wantOpenError(t, "small budget", with(func(c *Config) { c.WAL.BudgetBytes = 1 << 20 }), ErrConfig)
+	wantOpenError(t, "only an operation limit", with(func(c *Config) { c.Disk.OpsPerSecond = 3000 }), ErrConfig)
 	wantOpenError(t, "negative segment", with(func(c *Config) { c.WAL.SegmentBytes = -1 }), ErrConfig)
 	wantOpenError(t, "negative interval", with(func(c *Config) { c.Limits.RetentionEvery = -1 }), ErrConfig)
 	wantOpenError(t, "negative rate", with(func(c *Config) { c.Limits.CatchUpBytesPerSecond = NoLimit - 1 }), ErrConfig)

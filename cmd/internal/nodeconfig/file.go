@@ -111,7 +111,7 @@ type WAL struct {
 // Disk states the limits of the node's disk; see engine.DiskConfig.
 type Disk struct {
 	BytesPerSecond int64 `yaml:"bytes_per_second,omitempty" doc:"the disk's bandwidth (default: the node learns it)"`
-	OpsPerSecond   int64 `yaml:"iops,omitempty" doc:"the disk's limit on operations per second (default: not stated)"`
+	OpsPerSecond   int64 `yaml:"iops,omitempty" doc:"the disk's operations per second; needs the bandwidth"`
 }
 
 // Scrub configures the background check of all stored data; see engine.ScrubConfig.
