@@ -13,7 +13,10 @@
 //
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
 // class. Callers divide their I/O into pieces of 3 ms (see Scheduler.Piece), which bounds the work that a commit finds
-// in front of it. While a commit is overdue, only the guaranteed shares are admitted.
+// in front of it. While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit,
+// other work also waits for the end of a commit whose transfer takes longer than its latency.
+//
+// If commits take most of a known limit, idle work stops, and the WAL spaces its commits (see Scheduler.Spacing).
 //
 // # Learning the limit
 //

@@ -30,6 +30,7 @@ const (
 )
 
 // Limits are the stated limits of a disk, for reads and writes together. A value of 0 is not stated.
+// OpsPerSecond counts only together with BytesPerSecond.
 type Limits struct{ BytesPerSecond, OpsPerSecond int64 }
 
 // Scheduler admits the operations on one disk. It has no goroutine: a timer admits the operations that wait.
@@ -89,11 +90,8 @@ type waiter struct {
 func New(stated Limits) *Scheduler {
 	s := &Scheduler{opBytes: opBytesDefault, epoch: time.Now().Add(-time.Hour)}
 	rate := float64(stated.BytesPerSecond)
-	switch ops := float64(stated.OpsPerSecond); {
-	case rate > 0 && ops > 0:
-		s.opBytes = min(rate/ops, pieceBytesMax)
-	case ops > 0: // a cloud volume's usual ratio; the bandwidth is learnt
-		s.opBytes = 40 << 10
+	if rate > 0 && stated.OpsPerSecond > 0 {
+		s.opBytes = min(rate/float64(stated.OpsPerSecond), pieceBytesMax)
 	}
 	s.limit, s.windowStart = newLimit(rate), s.now()
 	s.timer = time.AfterFunc(time.Hour, s.onTimer)
@@ -310,8 +308,8 @@ func (s *Scheduler) advance(now time.Duration) {
 		return
 	}
 	s.limit.judge(*w)
-	if s.limit.known && w.length < quietAfter+w.stall && (w.stall >= stallMin || s.fairWaiting() ||
-		s.commits.spaced >= s.windowStart) {
+	delayed := w.stall >= stallMin && w.commits > 0 || s.commits.spaced >= s.windowStart || s.fairWaiting()
+	if s.limit.known && delayed && w.length < quietAfter+w.stall { // a longer window was mostly idle
 		s.saturated += w.length
 	}
 	*w, s.windowStart = window{}, now

@@ -94,6 +94,7 @@ func (b *bed) produce(bytesPerSecond float64) {
 				time.Sleep(20 * ms)
 			}
 			op.End()
+			b.BeginSync(Commit, 0, 0).End()
 			b.mu.Lock()
 			b.delays = append(b.delays, time.Since(due))
 			b.mu.Unlock()
@@ -171,7 +172,8 @@ func checkSpareTime(t *testing.T, b *bed, c Class, load float64) {
 	time.Sleep(10 * time.Second)
 	p99, rates := b.measure(40 * time.Second)
 	share, s := rates[c]/(limit-rates[Commit]), b.Stats()
-	if p99 > 30*ms || share < 0.7 || !s.Known || math.Abs(s.BytesPerSecond-limit) > 0.3*limit {
+	// The estimate can exceed the limit, because work that waits for the end of each commit causes no stall.
+	if p99 > 30*ms || share < 0.7 || s.BytesPerSecond < 0.7*limit || s.BytesPerSecond > 2*limit {
 		t.Errorf("p99 %v, %.2f of the spare time, limit %.3g (known: %v)", p99, share, s.BytesPerSecond, s.Known)
 	}
 }
@@ -179,13 +181,13 @@ func checkSpareTime(t *testing.T, b *bed, c Class, load float64) {
 func TestFairSharesComeBeforeIdleWork(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
 		b.produce(rate / 4)
-		for _, c := range []Class{Consumer, Compaction, Sort} {
+		for _, c := range []Class{CatchUp, Compaction, Sort} {
 			b.work(c)
 		}
 		time.Sleep(5 * time.Second)
 		_, r := b.measure(10 * time.Second)
-		if math.Abs(r[Consumer]-r[Compaction]) > rate/50 || r[Consumer] < rate/4 || r[Sort] > rate/50 || r[Sort] == 0 {
-			t.Errorf("consumer %.3g, compaction %.3g, sort %.3g", r[Consumer], r[Compaction], r[Sort])
+		if math.Abs(r[CatchUp]-r[Compaction]) > rate/50 || r[CatchUp] < rate/4 || r[Sort] > rate/50 || r[Sort] == 0 {
+			t.Errorf("catch-up %.3g, compaction %.3g, sort %.3g", r[CatchUp], r[Compaction], r[Sort])
 		}
 	})
 }

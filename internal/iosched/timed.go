@@ -91,8 +91,8 @@ func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
 	op := Op{s: s, latency: &s.latencies[c][kind], commit: c == Commit, sync: kind == 1,
 		began: s.now(), transfer: s.diskTime(cost, 1)}
 	if op.commit {
-		if usual := s.latencies[Commit][0].usual + s.latencies[Commit][1].usual; op.sync && s.commits.whole > op.began ||
-			!op.sync && s.limit.known && op.transfer > usual {
+		usual := s.latencies[Commit][0].usual + s.latencies[Commit][1].usual
+		if op.sync && s.commits.whole > op.began || !op.sync && s.limit.known && op.transfer > usual {
 			s.commits.whole = math.MaxInt64
 		}
 		op.admissions, s.commits.admissions = s.commits.admissions, s.admissions
