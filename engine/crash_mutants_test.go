@@ -17,12 +17,12 @@ var crashMutants = []struct {
 	{"a skipped fdatasync", "no-sync", 8},
 	{"corruption below the durable watermark, treated as a torn write", "no-watermark", 59},
 	{"a segment whose directory entry is not synced", "no-dirsync", 0},
-	{"a stale record in a recycled segment", "no-seq", 1},
+	{"a stale record in a recycled segment", "no-seq", 8},
 }
 
 const (
-	// crashAttempts is the maximum number of runs of one seed, whose outcome also depends on the scheduler. The hardest
-	// mutant, no-seq, was detected in 57 of 60 runs on two processors and in 15 of 60 on one.
+	// crashAttempts is the maximum number of runs of one seed, whose outcome also depends on the scheduler. Each seed
+	// detects its mutant in at least a third of the runs.
 	crashAttempts = 50
 	// crashSearchMax bounds the seeds that are tried for one mutant.
 	crashSearchMax = 200

@@ -38,6 +38,9 @@ const (
 	crashTopic      = "t"
 	crashPartitions = 3
 	crashCycles     = 3
+	// A cycle that copies adds crashStep batches at a time until the WAL has recycled crashReuses segments, so that
+	// recovery meets stale records.
+	crashReuses, crashStep = 3, 10
 )
 
 // crashWorld is the state of one seed's run: the disk, and the batches that were sent and acknowledged.
@@ -92,9 +95,14 @@ func (w *crashWorld) config() Config {
 			MoveEvery: time.Millisecond, TailBytes: 32 << 10},
 		Log: slog.New(slog.DiscardHandler),
 	}
-	c.WAL.SharedBatchBytes = []int64{1, 1 << 20, 1, 1}[w.opened%4]
+	if c.WAL.SharedBatchBytes = 1; w.copies() {
+		c.WAL.SharedBatchBytes = 1 << 20
+	}
 	return c
 }
+
+// copies reports whether the current cycle copies batches instead of sharing segments.
+func (w *crashWorld) copies() bool { return w.opened%4 == 1 }
 
 // runCycle opens the node, verifies its data, applies load, and cuts the power. It reports whether it also corrupted
 // the WAL, which ends the run.
@@ -141,9 +149,10 @@ func (w *crashWorld) load(node *Node) (map[uint64]ids.Offset, *vfs.Mem) {
 			w.produce(node, rand.New(rand.NewPCG(seed, 2)), stop)
 		}()
 	}
-	select {
-	case <-w.enough:
-	case <-node.Failed():
+	for w.awaitGoal(node) && w.copies() && node.log.Stats().SegmentsReused < crashReuses {
+		w.mu.Lock()
+		w.goal, w.enough = w.acks+crashStep, make(chan struct{})
+		w.mu.Unlock()
 	}
 	w.mu.Lock()
 	acked := make(map[uint64]ids.Offset, len(w.acked))
@@ -155,6 +164,16 @@ func (w *crashWorld) load(node *Node) (map[uint64]ids.Offset, *vfs.Mem) {
 	close(stop)
 	wg.Wait()
 	return acked, cut
+}
+
+// awaitGoal waits until w.goal batches are acknowledged. It returns false if the node has failed.
+func (w *crashWorld) awaitGoal(node *Node) bool {
+	select {
+	case <-w.enough:
+		return true
+	case <-node.Failed():
+		return false
+	}
 }
 
 // produce keeps a few appends in flight on random partitions.
