@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,12 +30,12 @@ func (l *Log) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
 }
 
 // ReadShared implements Log.ReadShared for a class.
-func (v View) ReadShared(seq uint64, extents []Extent) ([]Piece, error) {
+func (v View) ReadShared(seq uint64, extents []Extent) (_ []Piece, err error) {
 	r, err := v.openShared(seq)
 	if err != nil {
 		return nil, err
 	}
-	defer r.close()
+	defer func() { err = cmp.Or(err, r.close()) }()
 	return r.read(extents)
 }
 
@@ -51,12 +52,12 @@ func (l *Log) ReadSharedInto(
 // ReadSharedInto implements Log.ReadSharedInto for a class.
 func (v View) ReadSharedInto(
 	seq uint64, extents, ahead []Extent, alloc func(bytes int) []byte, each func([]byte) error,
-) error {
+) (err error) {
 	r, err := v.openShared(seq)
 	if err != nil {
 		return err
 	}
-	defer r.close()
+	defer func() { err = cmp.Or(err, r.close()) }()
 	if extents, err = r.translate(extents); err != nil {
 		return err
 	}
