@@ -28,6 +28,7 @@ const (
 	host            = "127.0.0.1"
 	user            = "dyno"
 	nodeNames       = "n%d"
+	diskNames       = "node-%d" // where the lab mounts disks with limits
 )
 
 // servers describes a cluster of three server processes. Each server receives this struct as JSON through a pipe, which
@@ -43,8 +44,13 @@ type servers struct {
 // nodeName returns the name of server i.
 func nodeName(i int) string { return fmt.Sprintf(nodeNames, i+1) }
 
+// dir returns the data directory of server i, which is on the server's own disk if the lab has mounted one.
 func (s *servers) dir(i int) string {
-	return filepath.Join(s.Config.Dir, fmt.Sprint("node-", i+1), "data") // The lab may mount a disk at node-N.
+	parent := filepath.Join(s.Config.Dir, fmt.Sprintf(diskNames, i+1))
+	if _, err := os.Stat(parent); err != nil {
+		parent = s.Config.Dir
+	}
+	return filepath.Join(parent, nodeName(i))
 }
 
 // url returns the URL of server i. The port offset is 0 for clients and process.RaftOffset for routes, the connections
