@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"dyno/bench/internal/process"
@@ -28,7 +29,9 @@ const (
 	host            = "127.0.0.1"
 	user            = "dyno"
 	nodeNames       = "n%d"
-	diskNames       = "node-%d" // where the lab mounts disks with limits
+
+	// The lab mounts disks with limits under these names, and writes a manifest beside them.
+	diskNames, diskManifest = "node-%d", "cluster.yaml"
 )
 
 // servers describes a cluster of three server processes. Each server receives this struct as JSON through a pipe, which
@@ -122,10 +125,22 @@ func ServeNode(ctx context.Context, in io.Reader) error {
 	return err
 }
 
-// makeDir creates the data directory, or accepts an existing directory if it is empty.
+// isLabDisk reports whether a name in the data directory belongs to the empty disks that the lab has mounted.
+func (s *servers) isLabDisk(name string) bool {
+	for i := range serverCount {
+		if name == fmt.Sprintf(diskNames, i+1) {
+			_, err := os.Stat(s.dir(i))
+			return errors.Is(err, fs.ErrNotExist)
+		}
+	}
+	return name == diskManifest && filepath.Dir(s.dir(0)) != filepath.Clean(s.Config.Dir)
+}
+
+// makeDir creates the data directory, or accepts an existing directory that holds nothing but the lab's disks.
 func (s *servers) makeDir() error {
 	dir := s.Config.Dir
 	names, err := os.ReadDir(dir)
+	names = slices.DeleteFunc(names, func(e fs.DirEntry) bool { return s.isLabDisk(e.Name()) })
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		s.Made = true

@@ -66,6 +66,20 @@ func TestDataDirectory(t *testing.T) {
 	}
 }
 
+func TestLabDisks(t *testing.T) {
+	s := &servers{Config: &Config{Dir: t.TempDir()}}
+	disk, manifest := filepath.Join(s.Config.Dir, "node-1"), filepath.Join(s.Config.Dir, diskManifest)
+	if err := errors.Join(os.Mkdir(disk, 0o700), os.WriteFile(manifest, nil, 0o600), s.makeDir()); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(s.dir(0), 0o700); err != nil || filepath.Dir(s.dir(0)) != disk {
+		t.Fatalf("the data is in %s: %v", s.dir(0), err)
+	}
+	if err := s.makeDir(); !errors.Is(err, loadgen.ErrUsage) {
+		t.Errorf("a disk with data was accepted: %v", err)
+	}
+}
+
 // An unanswered request uses up one attempt, not the whole timeout. A closed connection ends the retries at once.
 func TestUntil(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
