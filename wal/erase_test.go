@@ -28,8 +28,9 @@ func (m *sorter) eraseFreeFiles() {
 	m.l.EraseSpares(false)
 }
 
-// checkErased looks for the entries of a stream in all files.
+// checkErased looks for the entries of a stream in all files. It needs the simulated clock.
 func (m *sorter) checkErased(stream uint64) error {
+	synctest.Wait() // the pool renames its files
 	names, err := m.mem.List("/wal")
 	must(m.t, err)
 	for _, name := range names {
@@ -94,7 +95,9 @@ func TestEraseLeavesCleanSegment(t *testing.T) {
 }
 
 // EraseShared does not read the pages that it has punched.
-func TestEraseSkipsHoles(t *testing.T) {
+func TestEraseSkipsHoles(t *testing.T) { synctest.Test(t, eraseSkipsHoles) }
+
+func eraseSkipsHoles(t *testing.T) {
 	m := smallSorter(t)
 	var read atomic.Int64
 	m.setPlan(func(c vfs.Call) vfs.Fault {
