@@ -196,6 +196,7 @@ func TestSparesAreErasedOnFullDisk(t *testing.T) {
 			must(t, err)
 			_, err = m.l.ReleaseThrough(sealed)
 			must(t, err)
+			synctest.Wait() // the disk is full until the pool has taken the released file
 		}
 		m.eraseFreeFiles()
 		must(t, m.checkErased(13))
