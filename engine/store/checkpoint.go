@@ -18,23 +18,65 @@ import (
 func (l *Log) Checkpoint(state []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.checkUsable(); err != nil {
+	files, err := l.beginCheckpoint(state)
+	if err != nil {
 		return err
 	}
+	return l.endCommit(files)
+}
+
+// CheckpointTogether is like calling Checkpoint for each log with the state of the same index, and returns an error for
+// each log. The logs share one commit of the file system's journal, which is larger than a typical checkpoint. A log
+// must not be passed to two concurrent calls.
+func CheckpointTogether(logs []*Log, states [][]byte) []error {
+	errs, files, indexes := make([]error, len(logs)), make([][]*file, len(logs)), make([]vfs.File, 0, len(logs))
+	for i, l := range logs {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if files[i], errs[i] = l.beginCheckpoint(states[i]); errs[i] == nil {
+			indexes = append(indexes, l.w.idx)
+		}
+	}
+	if len(indexes) > 1 {
+		vfs.WriteBack(indexes)
+	}
+	for i, l := range slices.Backward(logs) {
+		if errs[i] == nil {
+			errs[i] = l.endCommit(files[i])
+		}
+	}
+	return errs
+}
+
+// beginCheckpoint is beginCommit for a checkpoint that keeps all files.
+func (l *Log) beginCheckpoint(state []byte) ([]*file, error) {
+	if err := l.checkUsable(); err != nil {
+		return nil, err
+	}
 	if err := l.ensureWriter(fileID{first: 1}); err != nil {
-		return l.discard(err)
+		return nil, l.discard(err)
 	}
 	files := l.view.Load().files
 	if len(files) > 0 {
 		files = files[:len(files)-1] // omit the last file, whose newer version is in w.filled or w.f
 	}
-	return l.commit(files, state)
+	return l.beginCommit(files, state)
 }
 
 // commit writes a checkpoint and makes it visible to readers. The argument files lists the unchanged files that precede
 // the writer's files. After most errors, the staged changes are rolled back. After a failed sync, the durable state is
 // unknown, so the log fails permanently.
 func (l *Log) commit(files []*file, state []byte) error {
+	files, err := l.beginCommit(files, state)
+	if err != nil {
+		return err
+	}
+	return l.endCommit(files)
+}
+
+// beginCommit is the part of commit that ends with the write of the checkpoint record. It returns all files before the
+// current file. Unless it fails, the caller must pass them to endCommit without releasing l.mu.
+func (l *Log) beginCommit(files []*file, state []byte) ([]*file, error) {
 	w := l.w
 	err := l.syncAll()
 	if err == nil {
@@ -45,16 +87,32 @@ func (l *Log) commit(files []*file, state []byte) error {
 		err = w.writeCheckpoint(files, state)
 	}
 	if err != nil && !w.syncFailed {
-		return l.discard(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
+		return nil, l.discard(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
+	} else if err != nil {
+		return nil, l.closeWriter(err)
 	}
+	return files, nil
+}
+
+// endCommit syncs the checkpoint record, and makes the checkpoint visible.
+func (l *Log) endCommit(files []*file) error {
+	f := l.w.f
+	if err := l.closeWriter(l.w.idx.Datasync()); err != nil {
+		return err
+	}
+	l.view.Store(&view{files: append(files, &f)})
+	l.stagedSegments = nil
+	l.opt.Shared.Changed()
+	return nil
+}
+
+// closeWriter ends a checkpoint. The argument is the result of its syncs. After any error, the log fails permanently.
+func (l *Log) closeWriter(err error) error {
+	w := l.w
 	l.w = nil
 	if err = cmp.Or(err, w.close()); err != nil {
 		return l.fail(fmt.Errorf("checkpoint of %s failed: %w", l.opt.Dir, err))
 	}
-	f := w.f
-	l.view.Store(&view{files: append(files, &f)})
-	l.stagedSegments = nil
-	l.opt.Shared.Changed()
 	return nil
 }
 
@@ -86,7 +144,7 @@ func (w *writer) noteSync(err error) error {
 	return err
 }
 
-// writeCheckpoint writes the checkpoint frame and syncs it.
+// writeCheckpoint writes the checkpoint frame.
 func (w *writer) writeCheckpoint(files []*file, state []byte) error {
 	c := checkpoint{first: w.f.id.first, sum: w.f.sum, state: state}
 	if len(files) > 0 {
@@ -95,10 +153,7 @@ func (w *writer) writeCheckpoint(files []*file, state []byte) error {
 	w.f.kAt = w.f.idxBytes
 	w.frame(kindCheckpoint, c.body(), nil)
 	w.f.kLen = int64(len(w.idxBuf))
-	if err := w.write(); err != nil {
-		return err
-	}
-	return w.noteSync(w.idx.Datasync())
+	return w.write()
 }
 
 // State returns the state passed to the last Checkpoint, or nil if there was none. It reads the disk. Errors:

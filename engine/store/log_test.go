@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -120,6 +121,46 @@ func TestFailedSync(t *testing.T) {
 	}
 	if n := faulty.Count(vfs.OpDatasync); n != syncs {
 		t.Errorf("%d syncs after the failed one", n-syncs)
+	}
+}
+
+// The failure of one log leaves the checkpoints of the other logs durable.
+func TestCheckpointTogether(t *testing.T) {
+	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpDatasync} {
+		disk, boom, failing := vfs.NewMem(1), errors.New("boom"), false
+		faulty := vfs.NewFaulty(disk, func(c vfs.Call) (f vfs.Fault) {
+			if failing && c.Op == op && strings.HasPrefix(c.Name, "b/") && strings.HasSuffix(c.Name, idxSuffix) {
+				f.Err = boom
+			}
+			return f
+		})
+		dirs, states := []string{"a", "b", "c"}, [][]byte{[]byte("a"), []byte("b"), []byte("c")}
+		var logs []*Log
+		for _, dir := range dirs {
+			l, err := Open(Options{FS: faulty, Dir: dir})
+			if err == nil {
+				err = l.Append([]Entry{(&model{}).next(1, false, 1, 5, 300)})
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			logs = append(logs, l)
+		}
+		failing = true
+		errs := CheckpointTogether(logs, states)
+		if !errors.Is(errs[1], boom) || errors.Is(errs[1], ErrFailed) != (op == vfs.OpDatasync) || logs[1].Last() != 0 {
+			t.Errorf("%v: the failed log ends at %d: %v", op, logs[1].Last(), errs[1])
+		}
+		after := disk.Crash(1)
+		for _, i := range []int{0, 2} {
+			l, err := Open(Options{FS: after, Dir: dirs[i]})
+			if err = errors.Join(err, errs[i]); err != nil {
+				t.Fatal(err)
+			}
+			if state, err := l.State(); l.Last() != 1 || string(state) != dirs[i] {
+				t.Errorf("%v: log %s ends at %d with the state %q: %v", op, dirs[i], l.Last(), state, err)
+			}
+		}
 	}
 }
 

@@ -74,9 +74,13 @@ func (d *Disk) Counters() Counters {
 func (d *Disk) Journal() time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.journal()
+}
+
+func (d *Disk) journal() time.Time {
 	if !d.journalBegins.After(time.Now()) {
 		d.counters.WrittenBytes, d.counters.Writes = d.counters.WrittenBytes+journalBytes, d.counters.Writes+journalOps
-		d.journalBegins = later(d.bytesFree, d.opsFree)
+		d.journalBegins = later(time.Now(), later(d.bytesFree, d.opsFree))
 		d.journalEnds = d.enqueue(journalBytes, journalOps)
 	}
 	return d.journalEnds

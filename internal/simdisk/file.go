@@ -15,7 +15,10 @@ type File struct {
 	cached  map[int64]*list.Element
 	dirty   map[int64]bool // the pages of buffered writes since the last sync
 	written []bool         // whether a page has its place on the disk
-	changed bool           // the extents have changed since the last sync
+	changed bool           // the extents have changed since the last WriteBack
+	// writtenBack is when the pages of the last WriteBack are written. If unjournaled is not zero, the file's extents
+	// need a commit of the journal that begins after that time.
+	writtenBack, unjournaled time.Time
 }
 
 // page is a page in the cache.
@@ -165,8 +168,8 @@ func (f *File) Free(off, n int64) {
 	}
 }
 
-// Flush writes the pages of buffered writes. If the second result is true, a sync must then call Disk.Journal.
-func (f *File) Flush() (done time.Time, journal bool) {
+// WriteBack writes the pages of buffered writes. It returns when these and all earlier pages are written.
+func (f *File) WriteBack() time.Time {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	for dirty := slices.Sorted(maps.Keys(f.dirty)); len(dirty) > 0; {
@@ -174,9 +177,27 @@ func (f *File) Flush() (done time.Time, journal bool) {
 		for n < len(dirty) && dirty[n] == dirty[n-1]+1 {
 			n++
 		}
-		done, dirty = f.disk.write(int64(n)*pageBytes), dirty[n:]
+		f.writtenBack, dirty = f.disk.write(int64(n)*pageBytes), dirty[n:]
 	}
 	clear(f.dirty)
-	journal, f.changed = f.changed, false
-	return done, journal
+	if f.changed {
+		f.changed, f.unjournaled = false, later(f.writtenBack, time.Now())
+	}
+	return f.writtenBack
+}
+
+// Journal is the second step of a sync, after the pages of WriteBack are written. It commits the journal if the file's
+// extents have changed, unless a commit has begun since the pages were written.
+func (f *File) Journal() time.Time {
+	d := f.disk
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	since := f.unjournaled
+	if f.unjournaled = (time.Time{}); since.IsZero() {
+		return since
+	}
+	if d.journalBegins.After(since) {
+		return d.journalEnds
+	}
+	return d.journal()
 }

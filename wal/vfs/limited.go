@@ -18,7 +18,6 @@ type limited struct {
 
 type limitedFile struct {
 	File
-	disk    *simdisk.Disk
 	model   *simdisk.File
 	written time.Time // when the writes of BeginDirect end
 }
@@ -37,7 +36,7 @@ func (l *limited) Create(name string) (File, error) {
 		return nil, err
 	}
 	l.disk.Remove(name) // RemoveAll may have left the name behind
-	return &limitedFile{File: f, disk: l.disk, model: l.disk.Open(name, 0)}, nil
+	return &limitedFile{File: f, model: l.disk.Open(name, 0)}, nil
 }
 
 func (l *limited) Open(name string) (File, error) {
@@ -46,7 +45,7 @@ func (l *limited) Open(name string) (File, error) {
 		return nil, err
 	}
 	size, _ := f.Size() // affects only the time of later syncs
-	return &limitedFile{File: f, disk: l.disk, model: l.disk.Open(name, size)}, nil
+	return &limitedFile{File: f, model: l.disk.Open(name, size)}, nil
 }
 
 func (l *limited) Remove(name string) error {
@@ -130,11 +129,11 @@ func (f *limitedFile) EndDirect() error {
 	return f.File.EndDirect()
 }
 
+func (f *limitedFile) writeBack() { f.model.WriteBack() }
+
 func (f *limitedFile) Datasync() error {
-	done, journal := f.model.Flush()
-	if sleepUntil(done); journal {
-		sleepUntil(f.disk.Journal())
-	}
+	sleepUntil(f.model.WriteBack())
+	sleepUntil(f.model.Journal())
 	return f.File.Datasync()
 }
 

@@ -2,11 +2,18 @@ package vfs_test
 
 import (
 	"errors"
+	"math"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"dyno/internal/iosched"
 	"dyno/internal/simdisk"
 	"dyno/wal/vfs"
 )
@@ -58,4 +65,59 @@ func TestLimited(t *testing.T) {
 		disk.SetLimits(limits)
 		takes("a read under a lower limit", 15*ms, 1, func() { check(f.ReadAt(p[:1], 0)) })
 	})
+}
+
+// Files that are written back together share one commit of the journal, and pay the scheduler once.
+func TestWriteBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := simdisk.New(simdisk.Limits{BytesPerSecond: 20e6, OpTime: time.Millisecond, CacheBytes: 1 << 20})
+		turns := iosched.New(iosched.Limits{})
+		fsys := vfs.Scheduled(vfs.Limited(vfs.NewMem(1), disk), turns, iosched.Checkpoint)
+		files := make([]vfs.File, 8)
+		for i := range files {
+			var err error
+			if files[i], err = fsys.Create(strconv.Itoa(i)); err == nil {
+				_, err = files[i].WriteAt([]byte("index"), 0)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		vfs.WriteBack(files)
+		for _, f := range slices.Backward(files) {
+			if err := f.Datasync(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if writes, paid := disk.Counters().Writes, turns.Stats().Classes[iosched.Checkpoint].Ops; writes != 8+2 ||
+			paid != writes {
+			t.Errorf("%d writes, and %d are paid for; want one for each file and two for the journal", writes, paid)
+		}
+	})
+}
+
+// Load brings a whole range of a real file into the page cache, although the kernel shortens each piece of advice.
+func TestLoadIsComplete(t *testing.T) {
+	const size = 16 << 20
+	f, err := vfs.OS().Create(filepath.Join(t.TempDir(), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt(make([]byte, size), 0); errors.Join(err, f.Datasync()) != nil {
+		t.Fatal("cannot write the file:", err)
+	}
+	if vfs.Advise(f, vfs.DontNeed, 0, 0); !vfs.Uncached(f, size-1) {
+		t.Skip("the file system keeps its files in memory")
+	}
+	if !vfs.Load(f, 0, size) {
+		t.Error("Load reports that nothing was missing")
+	}
+	if errors.Is(unix.Cachestat(math.MaxInt32, &unix.CachestatRange{}, &unix.Cachestat_t{}, 0), unix.EBADF) {
+		for off := int64(0); off < size; off += size / 16 { // only cachestat(2) counts the pages that are being read
+			if vfs.Uncached(f, off) {
+				t.Fatalf("byte %d is not being loaded", off)
+			}
+		}
+	}
 }

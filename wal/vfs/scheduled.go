@@ -136,7 +136,8 @@ func (s *scheduledFS) WriteInPlace(dir string)        { WriteInPlace(s.FS, dir) 
 type scheduledFile struct {
 	File
 	turns
-	dirty atomic.Int64 // the bytes of buffered writes since the last sync
+	dirty    atomic.Int64 // the bytes of the pages that buffered writes have changed since the last sync
+	syncPaid atomic.Bool  // WriteBack has paid for the next sync
 }
 
 // ReadAt turns the kernel's read-ahead off, because those reads would bypass the scheduler.
@@ -187,20 +188,33 @@ func (f *scheduledFile) BeginDirect(p []byte, off int64) error {
 }
 
 func (f *scheduledFile) WriteAt(p []byte, off int64) (int, error) {
-	f.dirty.Add(int64(len(p)))
+	f.noteWrite(off, int64(len(p)))
 	return f.File.WriteAt(p, off)
 }
 
 func (f *scheduledFile) Writev(bufs [][]byte, off int64) (int64, error) {
 	n, err := f.File.Writev(bufs, off)
-	f.dirty.Add(n)
+	f.noteWrite(off, n)
 	return n, err
 }
 
 func (f *scheduledFile) Datasync() error {
-	dirty := (f.dirty.Swap(0) + DirectAlign - 1) / DirectAlign * DirectAlign
-	f.wait(dirty+journalBytes, operations(dirty)+journalOps)
+	if dirty := f.takeDirty(); !f.syncPaid.Swap(false) || dirty > 0 {
+		f.wait(dirty+journalBytes, operations(dirty)+journalOps)
+	}
 	return f.File.Datasync()
+}
+
+// noteWrite counts a buffered write. The first write since a sync also changes the start of its page.
+func (f *scheduledFile) noteWrite(off, n int64) {
+	if f.dirty.Add(n) == n && n > 0 {
+		f.dirty.Add(off % DirectAlign)
+	}
+}
+
+// takeDirty returns the size of the pages that buffered writes have changed since the last call.
+func (f *scheduledFile) takeDirty() int64 {
+	return (f.dirty.Swap(0) + DirectAlign - 1) / DirectAlign * DirectAlign
 }
 
 func (f *scheduledFile) Punch(off, n int64) error {

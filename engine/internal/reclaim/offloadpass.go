@@ -10,6 +10,7 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
+	"dyno/engine/store"
 	"dyno/internal/mutant"
 	"dyno/wal"
 )
@@ -19,7 +20,7 @@ import (
 //  1. Turn the segments into shared segments, unless they are nearly empty.
 //  2. Segment by segment, stage the entries in their partitions' files. A batch that stays in a shared segment is
 //     staged as a reference, an expired batch is skipped, and every other entry is copied.
-//  3. Checkpoint the files of each partition, once.
+//  3. Checkpoint the files of each partition, once. Groups of partitions do that together.
 //  4. Truncate the staged entries from the WAL, and rewrite the remaining entries to the end of the WAL.
 //
 // Steps 2 and 3 handle the partitions in parallel, at the pace that the I/O scheduler sets.
@@ -111,11 +112,39 @@ func (p *pass) run(ctx context.Context) error {
 	if mutant.EarlyCut.On() {
 		p.cutEarly()
 	}
-	inParallel(p.syncWorkers(), len(p.jobs), func(i int) {
-		j := p.jobs[i]
-		j.try(func() error { return p.finish(j.replica, j.last) })
-	})
+	groups := slices.Collect(slices.Chunk(p.jobs, min(groupMax, len(p.jobs)/max(p.cfg.Workers, 1)+1)))
+	inParallel(p.syncWorkers(), len(groups), func(i int) { p.finishGroup(groups[i]) })
 	return p.cut()
+}
+
+// groupMax is how many partitions share the sync of a checkpoint. A commit can wait for the writes of a whole group.
+const groupMax = 8
+
+// finishGroup is Offloader.finish for several jobs, whose checkpoints share one commit of the file system's journal.
+func (p *pass) finishGroup(group []*job) {
+	var due []*job
+	var logs []*store.Log
+	var states [][]byte
+	for _, j := range group {
+		r := j.replica
+		if j.err != nil || r.Removed() {
+			continue
+		}
+		r.FileLock.Lock()
+		defer r.FileLock.Unlock()
+		if j.err = p.stage(r, j.last, 0); j.err != nil {
+			j.err = errors.Join(j.err, r.Files.Discard())
+		} else if r.Files.Staged().Index != r.Files.Last() {
+			due, logs, states = append(due, j), append(logs, r.Files), append(states, r.CheckpointState())
+		}
+	}
+	for i, err := range store.CheckpointTogether(logs, states) {
+		if j := due[i]; err != nil {
+			j.err = err
+		} else {
+			j.replica.Moved(logs[i].Last())
+		}
+	}
 }
 
 // stayingBytes returns at least the size of the entries that the pass would rewrite to the end of the WAL.
@@ -131,7 +160,7 @@ func (p *pass) stayingBytes() (bytes int64) {
 	return bytes
 }
 
-// syncsPerWorker is how many checkpoints run at a time for each worker if the WAL is close to its budget. Concurrent
+// syncsPerWorker is how many groups run at a time for each worker if the WAL is close to its budget. Concurrent
 // syncs share one commit of the file system's journal and one flush of the disk, but the WAL's syncs wait for them.
 const syncsPerWorker = 16
 
