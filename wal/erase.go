@@ -198,11 +198,12 @@ func (l *Log) Seal() (seq uint64, err error) {
 	return seq, err
 }
 
-// entryBytesMin is the size of the smallest entry that EraseShared looks for.
-const entryBytesMin = headerBytes + alignBytes
+// entryBytesMin is the size of the data of the smallest entry that EraseShared looks for.
+const entryBytesMin = 56
 
 // EraseShared is like Punch, but leaves no byte of any entry outside the live extents, unless the entry has fewer than
-// 56 bytes. It writes only where it finds such bytes, and also works if the file system cannot punch holes.
+// 56 bytes. Each live extent must be the extent of a Place. EraseShared writes only where it finds such bytes, and also
+// works if the file system cannot punch holes.
 func (l *Log) EraseShared(seq uint64, live []Extent) (space int64, err error) {
 	return l.trim("erase", seq, live, l.eraseShared)
 }
@@ -218,7 +219,13 @@ func (l *Log) eraseShared(seq uint64, r *sharedReader, live []Extent) error {
 	}
 	e := gapEraser{sharedReader: r, key: newSegKey(l.id, seq), end: keep[len(keep)-1].Pos, punches: true}
 	for _, next := range keep {
-		if next.Pos-from >= entryBytesMin {
+		// Between two entries of an original file, a third entry needs its own header and precedes another header. The
+		// gap of a frame's header or of a hard state is smaller, so a segment without deleted entries is hardly read.
+		least := int64(entryBytesMin)
+		if r.packed == nil && next.Pos < e.end {
+			least += 2 * headerBytes
+		}
+		if next.Pos-from >= least {
 			if err := e.eraseGap(from, next.Pos); err != nil {
 				return err
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -91,6 +92,36 @@ func TestEraseLeavesCleanSegment(t *testing.T) {
 	}), "/wal"))
 	if must(t, s.trim(s.l.EraseShared, 1, 1)); reads.Load() > 2 {
 		t.Errorf("%d reads", reads.Load())
+	}
+}
+
+// EraseShared finds the smallest entry that it promises to erase, and reads none of the smaller gaps.
+func TestEraseReadsOnlyLargeGaps(t *testing.T) {
+	s, disk := &sharer{}, vfs.NewMem(1)
+	var read atomic.Int64
+	s.l = mustOpen(t, small(vfs.NewFaulty(disk, func(c vfs.Call) vfs.Fault {
+		if c.Name == firstShared && c.Op == vfs.OpRead {
+			read.Add(c.Len)
+		}
+		return vfs.Fault{}
+	}), "/wal"))
+	const smallest = 56
+	must(t, do(s.l, entry(1, 1, 1, 3000), entry(1, 2, 1, smallest), entry(1, 3, 1, 3000)))
+	for s.last = 3; s.last < 13; s.last += 2 { // the header of each frame leaves a gap, and so does each hard state
+		must(t, do(s.l, entry(1, s.last+1, 1, 3001), wal.Record{Stream: 1, Kind: wal.KindState, Term: 1},
+			entry(1, s.last+2, 1, 3001)))
+	}
+	_, err := s.l.Seal()
+	must(t, errors.Join(err, s.shareSealed()))
+	deleted := s.kept[1].Extent
+	s.kept = slices.Delete(s.kept, 1, 2)
+	read.Store(0)
+	if must(t, s.trim(s.l.EraseShared, 1, 1)); read.Load() > 2*4096 {
+		t.Errorf("%d bytes were read, want the page of the deleted entry and the last page", read.Load())
+	}
+	left, err := s.l.ReadShared(1, []wal.Extent{deleted})
+	if must(t, err); !bytes.Equal(left[0].Data, make([]byte, smallest)) {
+		t.Errorf("the deleted entry still holds %q", left[0].Data)
 	}
 }
 
