@@ -2,6 +2,8 @@ package wal
 
 import (
 	"time"
+
+	"dyno/internal/iosched"
 )
 
 // A log exceeds its size limit if records arrive faster than the caller offloads and releases old segments. Writing and
@@ -29,6 +31,11 @@ const (
 // limit. A limit of 0 disables throttling. Internal operations such as Release do not wait for the throttle.
 func (l *Log) SetLimit(bytes int64) { l.limit.Store(bytes) }
 
+// overshootRoom returns the excess in bytes that is an overshoot of 100 %.
+func overshootRoom(limit, segment int64) float64 {
+	return float64(max(limit, overshootSegmentsMin*segment))
+}
+
 // pauseFor returns the throttling delay after writing a frame, given the sizes of the frame and of the log, and the
 // disk's limit in bytes per second.
 func pauseFor(frame, size, limit, segment int64, disk float64) time.Duration {
@@ -36,7 +43,7 @@ func pauseFor(frame, size, limit, segment int64, disk float64) time.Duration {
 	if limit == 0 || over <= 0 {
 		return 0
 	}
-	room := float64(max(limit, overshootSegmentsMin*segment))
+	room := overshootRoom(limit, segment)
 	rate := max(min(paceMin, disk/4), min(paceHalf, disk/2)*(room-over)/over)
 	return time.Duration(float64(frame) / rate * float64(time.Second))
 }
@@ -52,11 +59,12 @@ func (w *flusher) pause() {
 		return
 	}
 	size := l.size() // no lock: only the flusher changes l.segs
-	if behind := size > limit; behind != w.behind {
-		w.behind = behind
-		l.opts.Scheduler.SetBehind(behind)
+	over := max(0, size-limit)
+	if over != w.over { // checkpoints get half of the disk at the overshoot at which writes get the other half
+		w.over = over
+		l.opts.Scheduler.SetBehind(iosched.Checkpoint, 2*float64(over)/overshootRoom(limit, l.opts.SegmentBytes))
 	}
-	if !w.behind {
+	if over == 0 {
 		w.pauseDue = 0
 		return
 	}
@@ -81,11 +89,10 @@ func (w *flusher) journalCost() (bytes, ops int64) {
 	return 0, 0
 }
 
-// space delays the next frame if commits alone fill the disk; see iosched.Scheduler.Spacing. Each commit writes a
-// partial page, and often the journal. The argument is the time at which the last commit began.
-func (w *flusher) space(began time.Time) {
-	bytes, ops := w.journalCost()
-	if wait := w.l.opts.Scheduler.Spacing(bytes+pageBytes, ops+1) - w.idleSince.Sub(began); wait > 0 {
-		w.l.queue.pause(wait)
+// space delays the next frame if the disk is crowded; see iosched.Scheduler.Spacing. The arguments are the cost that
+// fewer commits would save: each commit writes a partial page, and often the journal.
+func (w *flusher) space(fixedBytes, fixedOps int64) {
+	if wait, enough := w.l.opts.Scheduler.Spacing(fixedBytes, fixedOps); wait > 0 {
+		w.l.queue.collect(wait, enough)
 	}
 }

@@ -163,6 +163,7 @@ func (w *flusher) ensureFrame(n int, reserve bool) error {
 		w.flush()
 		if !w.internal {
 			w.pause()
+			w.space(0, 0) // the next frame is due anyway
 		}
 	}
 	if err := w.l.Err(); err != nil {

@@ -65,7 +65,7 @@ type flusher struct {
 
 	idleSince    time.Time // when the last submission was written
 	zerosAt      time.Time // when the next piece of zeros may be written
-	behind       bool      // the last argument of iosched.Scheduler.SetBehind
+	over         int64     // the bytes above the size limit that the scheduler was last told of
 	journals     bool      // the last sync also had to write the file system's journal
 	lastSync     SyncTime
 	frameMax     int64  // the current limit on a frame's size; see chooseFrameMax
@@ -160,7 +160,6 @@ func (w *flusher) run() {
 			w.idleStep()
 			continue
 		}
-		began := time.Now()
 		w.chooseFrameMax(set)
 		w.overlaps = len(set) == 1 && w.l.opts.singleLarge(set[0])
 		for _, a := range set {
@@ -170,7 +169,8 @@ func (w *flusher) run() {
 		w.idleSince = time.Now()
 		w.zerosAt = w.idleSince.Add(w.l.opts.confirmAfter / zerosAfterDivisor)
 		w.pause()
-		w.space(began)
+		bytes, ops := w.journalCost()
+		w.space(bytes+pageBytes, ops+1)
 		w.checkDiskSpace()
 	}
 	w.shutdown()

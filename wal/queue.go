@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"math"
 	"sync"
 	"time"
 )
@@ -17,13 +18,14 @@ type queue struct {
 	max      int64
 	closed   error // if set, new submissions fail with this error; the flusher still takes queued ones
 	woken    bool
-	internal bool // an internal operation is queued
+	internal bool  // an internal operation is queued
+	enough   int64 // the size at which collect ends
 	high     int64
 	full     int64 // how often a submission had to wait for free space
 }
 
 func newQueue(bytesMax int64) *queue {
-	q := &queue{max: bytesMax}
+	q := &queue{max: bytesMax, enough: math.MaxInt64}
 	q.room.L, q.work.L = &q.mu, &q.mu
 	return q
 }
@@ -46,7 +48,7 @@ func (q *queue) put(a *Append) error {
 	q.bytes += a.bytes
 	q.high = max(q.high, q.bytes)
 	q.internal = q.internal || a.op != nil
-	if len(q.items) == 1 || q.internal {
+	if len(q.items) == 1 || q.internal || q.bytes >= q.enough {
 		q.work.Signal()
 	}
 	return nil
@@ -74,7 +76,10 @@ func (q *queue) take(used []*Append) (set []*Append, ok bool) {
 }
 
 // pause waits until d has passed, an internal operation is queued, or the queue is closed.
-func (q *queue) pause(d time.Duration) {
+func (q *queue) pause(d time.Duration) { q.collect(d, math.MaxInt64) }
+
+// collect is like pause, but also ends when the queue holds the given bytes.
+func (q *queue) collect(d time.Duration, bytes int64) {
 	over := false
 	timer := time.AfterFunc(d, func() {
 		q.mu.Lock()
@@ -85,9 +90,10 @@ func (q *queue) pause(d time.Duration) {
 	defer timer.Stop()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for !over && !q.internal && q.closed == nil {
+	for q.enough = bytes; !over && !q.internal && q.closed == nil && q.bytes < bytes; {
 		q.work.Wait()
 	}
+	q.enough = math.MaxInt64
 }
 
 // wake unblocks the flusher if it is waiting in queue.take, even if the queue is empty.

@@ -25,13 +25,16 @@ var classes = [Classes]struct {
 	share float64
 }{
 	Commit: {"commit", 1}, Metadata: {"metadata", 1},
-	Checkpoint: {"checkpoint", 1.0 / 32}, Consumer: {"consumer", 1.0 / 8}, CatchUp: {"catch_up", 1.0 / 8},
+	Checkpoint: {"checkpoint", 1.0 / 16}, Consumer: {"consumer", 1.0 / 8}, CatchUp: {"catch_up", 1.0 / 8},
 	Compaction: {"compaction", 1.0 / 8}, Reclaim: {"reclaim", 1.0 / 16}, Repair: {"repair", 1.0 / 16},
-	Sort: {"sort", 1.0 / 128}, Scrub: {"scrub", 1.0 / 128}, Zeros: {"zeros", 1.0 / 128},
+	Sort: {"sort", 1.0 / 512}, Scrub: {"scrub", 1.0 / 128}, Zeros: {"zeros", 1.0 / 512},
 }
 
-// behindShare is guaranteed to checkpoints while the WAL exceeds its budget.
+// behindShare is guaranteed to a class that is fully behind; see Scheduler.SetBehind.
 const behindShare = 0.5
+
+// wellBehind is how far checkpoints must be behind to compete with the commits of a busy disk.
+const wellBehind = 0.25
 
 // String returns the name of the class in metrics.
 func (c Class) String() string { return classes[c].name }

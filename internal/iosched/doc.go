@@ -4,17 +4,21 @@
 // # Admission
 //
 // An operation costs its bytes, or a fixed price if it is small. All operations are charged to one token bucket, which
-// fills at nine tenths of the disk's limit and holds 3 ms of it. The classes differ in when they are admitted:
+// fills at 95 % of the disk's limit and holds 3 ms of it. The classes differ in when they are admitted:
 //
 //   - Commits and metadata are admitted at once.
 //   - The fair classes wait for tokens, and share them equally. They do not wait if nothing was committed for half a
 //     second, because no latency needs protection then.
-//   - The idle classes get the tokens that no fair class waits for.
+//   - The idle classes get the tokens that no fair class has just waited for.
+//   - Checkpoints are a fair class, but on a disk with a known limit they use only their guaranteed share until they
+//     are behind. Their syncs delay commits more than their bytes suggest.
 //
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
-// class. Callers divide their I/O into pieces of 3 ms (see Scheduler.Piece), which bounds the work that a commit finds
-// in front of it. While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit,
-// other work also waits for the end of a commit whose transfer takes longer than its latency.
+// class. The share grows while the class is behind (see Scheduler.SetBehind).
+//
+// Callers divide their I/O into pieces of 3 ms (see Scheduler.Piece), which bounds the work that a commit finds in
+// front of it. While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit, other
+// work also waits for the end of a commit whose transfer takes longer than its latency.
 //
 // If commits take most of a known limit, idle work stops, and the WAL spaces its commits (see Scheduler.Spacing).
 //
@@ -24,11 +28,14 @@
 // of 100 ms (limit.go):
 //
 //   - If two windows in a row had stalls while the bucket was in use, the limit becomes the rate that the disk has
-//     delivered in those windows.
+//     delivered in those windows. So few windows are an imprecise measure: a similar rate moves the limit only a
+//     little, and a much lower rate must occur twice.
 //   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps. If the waiting work
 //     reads, the price of reads falls instead, because some disks limit reads and writes separately.
 //   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
 //     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
+//     Commits are spaced only during that time. If unspaced commits keep the disk busy without a stall, the time starts
+//     again, until the limit has not been hit for 90 s.
 //
 // A stated limit is the starting point and the ceiling of this process. A value that is too high is cut like any other
 // rate, and a value that is far too low is ignored once the disk has disproved it.

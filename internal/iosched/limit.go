@@ -15,8 +15,9 @@ const (
 	// Stalls are blamed on the limit after cutWindows windows if work has waited for tokens, or if the stalls took
 	// the share stalledShare of the time. Otherwise they must last for the time persistent.
 	cutWindows, persistent, stalledShare = 2, 800 * time.Millisecond, 0.6
-	// The limit stays unchanged for a time between holdMin and holdMax after a cut.
-	holdMin, holdMax = 300 * time.Millisecond, 20 * time.Second
+	// The limit stays unchanged for a time between holdMin and holdMax after a cut. That time grows by the factor
+	// holdGrowth whenever the disk stalls at the same rate again.
+	holdMin, holdMax, holdGrowth = 300 * time.Millisecond, 20 * time.Second, 4
 	// knownFor is how long a limit counts as known without being hit again.
 	knownFor = 90 * time.Second
 	// stepMin is the first rise after a cut. Once the rate is clearly above that cut, each further rise is twice as
@@ -26,8 +27,9 @@ const (
 	busy = 0.7
 	// usedMin is the share of the rate that a window must have used to justify a higher rate.
 	usedMin = 0.8
-	// sameRate is how far two rates may differ and still be the same limit.
-	sameRate = 0.2
+	// sameRate is how far two rates may differ and still be the same limit. A few windows measure a limit only roughly,
+	// so such a cut moves the limit by the share cutWeight of the difference.
+	sameRate, cutWeight = 0.35, 1.0 / 3
 	// A stated limit is ignored once the disk has delivered this multiple of it. A disk that limits reads and writes
 	// separately can deliver twice its limit.
 	disproved = 3
@@ -40,9 +42,9 @@ type window struct {
 	writes, reads float64
 	commits       float64       // the part of writes that belongs to commits
 	stall         time.Duration // how much longer than usual the timed operations took
+	committing    time.Duration // how long the operations of commits took
 	late          time.Duration // how long the timer was late, so that tokens went unused
 	waited        bool          // work has waited for tokens
-	pressed       bool          // so has work that wants all the time it can get, unlike checkpoints and commits
 }
 
 func (w *window) add(o window) {
@@ -66,12 +68,14 @@ type limit struct {
 
 	lastCut  float64
 	raised   bool // the rate has risen since the last cut
+	doubted  bool // the last stall was below lastCut, and the rate has not recovered since
 	step     float64
 	hold     time.Duration // the length of the last pause after a cut
 	holdLeft time.Duration
 	age      time.Duration // the time since the last cut
 
-	committed float64       // the rate of the commits in the last window
+	committed float64       // the moving average of the commits' rate
+	occupied  float64       // the moving average of the share of time in which a commit was in progress
 	delivered float64       // the moving average of the windows' rates
 	stalling  time.Duration // the length of the stalled windows in a row
 	stalled   window        // the sum of those windows since the last cut
@@ -89,32 +93,60 @@ func newLimit(stated float64) limit {
 // judge adjusts the rate to a window that has ended.
 func (l *limit) judge(w window) {
 	used := w.rate(l.readPrice)
-	l.delivered += (used - l.delivered) * min(1, float64(w.length)/float64(4*windowLength))
-	l.age += w.length
-	l.holdLeft, l.committed = l.holdLeft-w.length, w.commits/w.length.Seconds()
+	weight := min(1, float64(w.length)/float64(4*windowLength))
+	l.delivered += weight * (used - l.delivered)
+	l.committed += weight * (w.commits/w.length.Seconds() - l.committed)
+	l.occupied += weight * (float64(w.committing)/float64(w.length) - l.occupied)
+	l.age, l.holdLeft = l.age+w.length, l.holdLeft-w.length
 	if w.stall >= stallMin {
 		l.stalling, l.sinceCut = l.stalling+w.length, l.sinceCut+1
 		l.stalled.add(w)
-		if s := &l.stalled; l.sinceCut >= cutWindows &&
-			(s.waited || l.stalling >= persistent || float64(s.stall) >= stalledShare*float64(s.length)) {
-			l.cut(min(s.rate(1), w.rate(1))) // the first window may have used what an idle disk has saved up
-		}
+		l.judgeStall(w)
 		return
 	}
 	l.stalling, l.sinceCut, l.stalled = 0, 0, window{}
-	// A busy disk needs long to work off the backlog of an attempt, so only pressing work justifies frequent attempts.
-	wanted := w.pressed || w.waited && (!l.isBusy() || l.age >= holdMax)
-	if wanted && w.stall < stallMin/2 && l.holdLeft <= 0 && l.rate < l.ceiling &&
+	if l.isBusy() && l.holdLeft <= 0 && !w.waited && l.occupied > busy && l.delivered < (1+sameRate/2)*l.lastCut {
+		// Commits that follow each other without a pause adapt their size to the limit, so they cause no stall. That is
+		// no proof of the limit, so the limit still expires.
+		l.hold = min(max(holdGrowth*l.hold, holdMin), holdMax)
+		l.rate, l.holdLeft, l.raised, l.step = l.lastCut, l.hold, false, stepMin
+	}
+	if w.waited && w.stall < stallMin/2 && (l.holdLeft <= 0 || l.doubted) && l.rate < l.ceiling &&
 		used >= usedMin*l.rate*(1-float64(w.late)/float64(w.length)) {
-		l.raise(w.rate(0) < busy*l.rate)
+		l.raise(w.rate(0) < busy*l.rate && !l.doubted)
 	}
 	proven := min(l.delivered, used)
 	if proven > disproved*l.ceiling {
 		l.ceiling = rateMax
 	}
+	if l.doubted && max(l.rate, proven) >= l.lastCut {
+		l.rate, l.readPrice, l.doubted, l.raised = l.lastCut, 1, false, false
+	}
 	l.rate = max(min(l.rate, l.ceiling), proven)
 	l.known = l.known && l.nearCut() && l.age < knownFor || l.rate >= l.ceiling && l.ceiling < rateMax
 }
+
+// judgeStall decides whether the stalled windows, which end with w, show the limit.
+func (l *limit) judgeStall(w window) {
+	s := &l.stalled
+	// One window suffices if an attempt has stalled where several earlier attempts did.
+	expected := l.known && l.raised && !l.doubted && l.hold > holdGrowth*holdMin && l.same(s.rate(1))
+	if !expected && (l.sinceCut < cutWindows ||
+		!s.waited && l.stalling < persistent && float64(s.stall) < stalledShare*float64(s.length)) {
+		return
+	}
+	if writes, all := s.rate(0), s.rate(1); l.known && all > l.lastCut && !l.same(all) && writes < busy*l.lastCut {
+		// Only reads have exceeded the limit, so the stall says nothing about writes.
+		l.rate, l.readPrice = l.lastCut, (l.lastCut-writes)/(all-writes)
+		l.holdLeft, l.step, l.sinceCut, l.stalled = holdMin, stepMin, 0, window{}
+		return
+	}
+	// The first window may have used what an idle disk has saved up, or have overdrawn the next window.
+	l.cut(max(min(s.rate(1), w.rate(1)), min(s.rate(1), l.lastCut)))
+}
+
+// same reports whether a rate is the limit of the last cut, within the precision of a few windows.
+func (l *limit) same(rate float64) bool { return math.Abs(rate-l.lastCut) <= sameRate*l.lastCut }
 
 // raise lets the next window try a higher rate.
 func (l *limit) raise(onlyReads bool) {
@@ -123,13 +155,16 @@ func (l *limit) raise(onlyReads bool) {
 	} else {
 		l.rate = min(l.rate*(1+l.step), l.ceiling)
 	}
-	if l.rate/l.readPrice > (1+2*sameRate)*l.lastCut {
+	if l.rate/l.readPrice > (1+sameRate)*l.lastCut {
 		l.step = min(2*l.step, stepMax)
 	}
 }
 
-// isBusy reports whether commits take so much of a known limit that they leave no idle time.
-func (l *limit) isBusy() bool { return l.known && l.committed > busy*l.rate }
+// holds reports whether the limit is known, and is not being tested.
+func (l *limit) holds() bool { return l.known && (l.holdLeft > 0 || l.rate >= l.ceiling) }
+
+// isBusy reports whether commits take so much of the limit that they leave no idle time.
+func (l *limit) isBusy() bool { return l.known && l.committed > busy*l.lastCut }
 
 // nearCut reports whether the disk has stalled at about the present rate.
 func (l *limit) nearCut() bool { return l.rate <= 2*l.lastCut }
@@ -137,13 +172,23 @@ func (l *limit) nearCut() bool { return l.rate <= 2*l.lastCut }
 // cut sets the rate to what the disk has delivered while it stalled.
 func (l *limit) cut(delivered float64) {
 	delivered = min(max(delivered, rateMin), rateMax)
-	same, lasting := math.Abs(delivered-l.lastCut) <= sameRate*l.lastCut, l.stalling >= persistent
+	same, lasting := l.same(delivered), l.stalling >= persistent
+	attempt := l.raised || l.known && l.holdLeft <= 0
+	if same && attempt { // other work stops during a stall, so the stalled windows understate the limit
+		delivered = max(delivered, min(l.delivered, (1+sameRate)*l.lastCut))
+	}
+	if same {
+		delivered = l.lastCut + cutWeight*(delivered-l.lastCut)
+	}
+	// A single hiccup of the disk lowers the rate, but leaves a known limit alone.
+	l.doubted = l.known && !l.doubted && delivered < l.lastCut && !(same && (attempt || lasting))
 	switch {
-	case same && (l.raised || lasting):
-		l.hold, l.known = min(max(4*l.hold, holdMin), holdMax), true
+	case l.doubted:
+	case same && (attempt || lasting):
+		l.hold, l.known = min(max(holdGrowth*l.hold, holdMin), holdMax), true
 		l.lastCut, l.holdLeft = delivered, l.hold
-	case same && l.known: // the pause continues, and lastCut stays, so that a series of small cuts adds up
-		l.holdLeft = max(l.holdLeft, holdMin)
+	case same && l.known: // the pause continues
+		l.lastCut, l.holdLeft = delivered, max(l.holdLeft, holdMin)
 	default:
 		l.hold, l.known = holdMin, l.known && delivered >= l.lastCut/2 || lasting
 		l.lastCut, l.holdLeft = delivered, l.hold

@@ -10,7 +10,7 @@ import (
 
 const (
 	// usable is the share of the disk's limit at which the token bucket fills.
-	usable = 0.9
+	usable = 0.95
 	// pieceTime is the disk time of one piece, and also the capacity of the token bucket.
 	pieceTime = 3 * time.Millisecond
 	// debtMax is how far the bucket can be overdrawn, so that waiting work resumes soon after an overload.
@@ -40,7 +40,6 @@ type Scheduler struct {
 
 	mu              sync.Mutex
 	started, closed bool
-	behind          bool // see SetBehind
 	limit           limit
 	bucket          bucket // is charged for every operation
 	queues          [Classes]queue
@@ -55,6 +54,7 @@ type Scheduler struct {
 	commits     commits
 	admissions  int64         // counts the operations of the classes that can wait
 	lastFair    time.Duration // when a fair class was last admitted
+	fairWaited  time.Duration // when a fair class last found no tokens
 	prepaid     int64         // see Prepay
 	saturated   time.Duration // see Stats.Saturated
 }
@@ -70,6 +70,7 @@ func (b *bucket) charge(now, cost time.Duration) {
 type queue struct {
 	waiters    []waiter
 	served     float64       // the cost that was admitted, for fair shares; idle time earns no credit
+	behind     float64       // see SetBehind
 	guaranteed time.Duration // when the guaranteed share admits the next operation
 	stats      ClassStats
 }
@@ -107,8 +108,11 @@ func (s *Scheduler) Start() { s.change(func() { s.started = true }) }
 // Close admits all waiting and future operations at once, so that the work of a node can end.
 func (s *Scheduler) Close() { s.change(func() { s.closed = true }) }
 
-// SetBehind tells whether the WAL exceeds its budget. Checkpoints are then guaranteed half of the disk.
-func (s *Scheduler) SetBehind(behind bool) { s.change(func() { s.behind = behind }) }
+// SetBehind tells how far the work of a class is behind, from 0 to 1. The class's guaranteed share grows in proportion,
+// up to half of the disk.
+func (s *Scheduler) SetBehind(c Class, behind float64) {
+	s.change(func() { s.queues[c].behind = min(max(behind, 0), 1) })
+}
 
 func (s *Scheduler) change(change func()) {
 	if s == nil {
@@ -172,13 +176,29 @@ func (s *Scheduler) hasSpare(now time.Duration) bool {
 	return now >= time.Duration(s.bucket) && now >= s.commits.whole && !s.commits.overdue(now)
 }
 
-// yields reports whether a class is limited to its guaranteed share even if there are tokens. That applies to idle work
-// while a fair class uses the disk without waiting, and while commits take most of a known limit.
-func (s *Scheduler) yields(c Class, now time.Duration) bool {
-	if now-s.commits.last >= quietAfter {
-		return c.Idle() && now-s.lastFair < windowLength
+// behind returns how far a class is behind. An erasure also has to wait for checkpoints.
+func (s *Scheduler) behind(c Class) float64 {
+	if c == Checkpoint {
+		return max(s.queues[c].behind, s.queues[Reclaim].behind)
 	}
-	return c.Idle() && s.limit.isBusy()
+	return s.queues[c].behind
+}
+
+// yields reports whether a class is limited to its guaranteed share even if there are tokens:
+//
+//   - Idle work yields while a fair class uses the disk without waiting, or has just had to wait. A class that reads
+//     one piece after another leaves gaps, in which idle work would take its tokens.
+//   - Checkpoints yield if the limit is known and they are not behind.
+//   - If commits take most of a known limit, idle work yields, and so do checkpoints that are not well behind.
+func (s *Scheduler) yields(c Class, now time.Duration) bool {
+	switch {
+	case now-s.commits.last >= quietAfter:
+		return c.Idle() && now-s.lastFair < windowLength
+	case c == Checkpoint:
+		behind := s.behind(c)
+		return s.limit.known && behind == 0 || s.limit.isBusy() && behind < wellBehind
+	}
+	return c.Idle() && (s.limit.isBusy() || now-s.fairWaited < windowLength)
 }
 
 func (s *Scheduler) cost(bytes, ops int64) float64 {
@@ -198,7 +218,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	}
 	q, cost, share := &s.queues[c], s.cost(bytes, ops), classes[c].share
 	if c == Commit {
-		s.window.commits += cost
+		s.window.commits, s.commits.unspaced = s.window.commits+cost, s.commits.unspaced+cost
 		s.commits.bucket.charge(now, s.diskTime(cost, crowded))
 	}
 	if r.read && !c.immediate() {
@@ -207,9 +227,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	} else {
 		s.window.writes += cost
 	}
-	if c == Checkpoint && s.behind {
-		share = behindShare
-	}
+	share += s.behind(c) * (behindShare - share)
 	s.bucket.charge(now, s.diskTime(cost, usable))
 	q.guaranteed = min(max(q.guaranteed, now-pieceTime), now) + s.diskTime(cost, share)
 	if q.served = max(q.served, s.turn); !c.immediate() {
@@ -245,8 +263,9 @@ func (s *Scheduler) dispatch(now time.Duration) {
 func (s *Scheduler) noteWaiters(now time.Duration) {
 	for c := range Classes {
 		if len(s.queues[c].waiters) > 0 && !s.yields(c, now) && now >= s.commits.whole {
-			s.window.waited = true
-			s.window.pressed = s.window.pressed || !c.Idle() && (c != Checkpoint || s.behind)
+			if s.window.waited = true; !c.Idle() {
+				s.fairWaited = now
+			}
 		}
 	}
 }
@@ -301,10 +320,10 @@ func (s *Scheduler) onTimer() {
 	s.dispatch(now)
 }
 
-// advance ends the current window if it is long enough. A window includes the whole of an overdue commit.
+// advance ends the current window if it is long enough. A window includes the whole of a commit's operation.
 func (s *Scheduler) advance(now time.Duration) {
 	w := &s.window
-	if w.length = now - s.windowStart; w.length < windowLength || s.commits.overdue(now) {
+	if w.length = now - s.windowStart; w.length < windowLength || s.commits.deadline > 0 {
 		return
 	}
 	s.limit.judge(*w)

@@ -98,7 +98,11 @@ func (b *bed) produce(bytesPerSecond float64) {
 			b.mu.Lock()
 			b.delays = append(b.delays, time.Since(due))
 			b.mu.Unlock()
-			time.Sleep(b.Spacing(pageBytes, 1) - time.Since(began))
+			wait, enough := b.Spacing(pageBytes, 1)
+			if enough < math.MaxInt64 {
+				wait = min(wait, time.Until(through.Add(time.Duration(float64(enough)/bytesPerSecond*1e9))))
+			}
+			time.Sleep(wait)
 		}
 	})
 }
@@ -285,11 +289,11 @@ func TestStatedLimitIsFarTooLow(t *testing.T) {
 func TestSmallOperationsHaveAPrice(t *testing.T) {
 	runBed(t, Limits{BytesPerSecond: 100e6, OpsPerSecond: 1000}, nil, func(t *testing.T, b *bed) {
 		began := time.Now()
-		for range 900 {
+		for range 950 {
 			b.Wait(Scrub, 512, 1)
 		}
 		if took := time.Since(began); took < 950*ms || took > 1050*ms {
-			t.Errorf("900 operations took %v, want a second", took)
+			t.Errorf("950 operations took %v, want a second", took)
 		}
 	})
 }
@@ -301,4 +305,44 @@ func TestPrepaidBytesCountOnce(t *testing.T) {
 	if c := s.Stats().Classes; c[Compaction].Bytes != 100<<10 || c[Commit].Bytes != 20<<10 {
 		t.Errorf("compaction %d bytes, commits %d", c[Compaction].Bytes, c[Commit].Bytes)
 	}
+}
+
+// One long stall of the disk slows other work for seconds, and does not cost the knowledge of the limit.
+func TestHiccupLeavesTheLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate, sliced: true}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		b.work(CatchUp)
+		time.Sleep(15 * time.Second)
+		for range 2 {
+			b.disk.transfer(rate / 8)
+			time.Sleep(20 * ms)
+		}
+		time.Sleep(3 * time.Second)
+		_, r := b.measure(3 * time.Second)
+		if s := b.Stats(); !s.Known || r[CatchUp] < 0.7*(rate-r[Commit]) {
+			t.Errorf("catch-up %.3g, limit %.3g (known: %v)", r[CatchUp], s.BytesPerSecond, s.Known)
+		}
+	})
+}
+
+// Reclaiming issues one operation after another. If it is behind, it gets its share although commits overload the disk.
+func TestBehindBeatsAnOverload(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(2 * rate)
+		b.running.Go(func() {
+			for !b.stop.Load() {
+				bytes := min(b.Piece(Reclaim), pieceBytesMax)
+				b.Wait(Reclaim, bytes, 1)
+				b.disk.transfer(bytes)
+			}
+		})
+		time.Sleep(5 * time.Second)
+		_, usual := b.measure(10 * time.Second)
+		b.SetBehind(Reclaim, 1)
+		_, r := b.measure(10 * time.Second)
+		if usual[Reclaim] > rate/8 || r[Reclaim] < 0.4*rate || r[Commit] < 0.4*rate {
+			t.Errorf("reclaiming gets %.3g, and %.3g when behind; commits then get %.3g", usual[Reclaim], r[Reclaim],
+				r[Commit])
+		}
+	})
 }

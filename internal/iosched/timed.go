@@ -15,8 +15,10 @@ const (
 	syncGap = 500 * time.Microsecond
 	// If commits take more than the share crowded of the disk, they are spaced until their fixed cost takes only the
 	// share fixedShare, but by no more than spacingMax.
-	crowded                = 0.86
-	fixedShare, spacingMax = 1.0 / 32, 25 * time.Millisecond
+	crowded                = 0.78
+	fixedShare, spacingMax = 1.0 / 24, 20 * time.Millisecond
+	// yieldMax limits the pause that commits leave to other work. It is well below Raft's election timeout.
+	yieldMax = 250 * time.Millisecond
 )
 
 // commits describes the recent commits.
@@ -29,6 +31,8 @@ type commits struct {
 	bucket     bucket        // is charged only for commits
 	admissions int64         // the value of Scheduler.admissions when the last commit began
 	spaced     time.Duration // when Spacing last delayed a commit
+	next       time.Duration // when Spacing lets the next commit begin; an earlier time is credit
+	unspaced   float64       // the cost of the commits since the last call of Spacing
 }
 
 func (c *commits) overdue(now time.Duration) bool { return c.deadline > 0 && now > c.deadline }
@@ -117,7 +121,7 @@ func (op Op) End() {
 	}
 	if op.commit {
 		op.latency.note(took-op.transfer, op.admissions == s.admissions)
-		s.commits.last, s.commits.deadline = now, 0
+		s.commits.last, s.commits.deadline, s.window.committing = now, 0, s.window.committing+took
 		if s.commits.whole = min(s.commits.whole, now+syncGap); op.sync {
 			s.commits.whole = 0
 		}
@@ -128,20 +132,29 @@ func (op Op) End() {
 	s.dispatch(now)
 }
 
-// Spacing returns the least time between the starts of two commits, given the cost that a commit has regardless of its
-// records. The time is 0 unless commits alone fill the disk. Fewer and larger commits then leave room for more records.
-func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) time.Duration {
+// Spacing returns how long the next commit should wait, unless it has enough bytes sooner. The arguments are the cost
+// that a commit has regardless of its records. The time is 0 with two exceptions:
+//
+//   - If commits alone fill the disk, fewer and larger commits leave room for more records. Only the average interval
+//     counts, because a client with few requests in flight could not end a backlog if a pause followed each commit.
+//   - If reclaiming is behind, commits leave its share free. Otherwise each of its operations, which follow one
+//     another, would wait for a whole frame.
+func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, enough int64) {
 	if s == nil {
-		return 0
+		return 0, 0
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	debt := time.Duration(s.commits.bucket) - s.commits.last
-	if !s.limit.known || debt <= 2*pieceTime { // a single large frame is no crowd
-		return 0
+	c, q, cost := &s.commits, &s.queues[Reclaim], s.commits.unspaced
+	if c.unspaced = 0; s.limit.known && q.behind > 0 && c.last-q.guaranteed < quietAfter {
+		wait, enough = min(s.diskTime(cost, 1-q.behind*behindShare)-s.diskTime(cost, 1), yieldMax), math.MaxInt64
 	}
-	s.window.waited, s.commits.spaced = true, s.commits.last
-	return min(debt, s.diskTime(s.cost(fixedBytes, fixedOps), fixedShare), spacingMax)
+	if debt := time.Duration(c.bucket) - c.last; s.limit.holds() && debt > 2*pieceTime { // one large frame is no crowd
+		large := s.cost(fixedBytes, fixedOps) / fixedShare
+		c.next = min(max(c.next, c.last-2*spacingMax), c.last) + min(debt, s.diskTime(large, 1), spacingMax)
+		wait, enough, c.spaced = max(wait, c.next-c.last), max(enough, int64(large)), c.last
+	}
+	return wait, enough
 }
 
 // Limit returns the bytes per second that the disk is known to deliver at most, or infinity.
