@@ -167,7 +167,7 @@ func (n *Node) startEraser() {
 		saved = []byte{} // counts as damaged
 	}
 	eraser := reclaim.NewEraser(reclaim.EraserConfig{
-		Offloader: n.offloader, Sweeper: n.sweeper, Within: n.cfg.Limits.EraseWithin,
+		Offloader: n.offloader, Sweeper: n.sweeper, Within: n.cfg.Limits.EraseWithin, Scheduler: n.disk,
 		Removals: func() int64 { return replicas.Removals() + repairer.Stats().Rebuilds },
 		Saved:    saved, Save: func(b []byte) error { return datadir.WriteFile(disk, dir, eraseFile, b) },
 		Logger: n.logger,

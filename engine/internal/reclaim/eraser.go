@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/internal/sleep"
@@ -26,6 +28,8 @@ type EraserConfig struct {
 	Removals func() int64
 	// Within is the longest time for which removed records may stay in the node's files.
 	Within time.Duration
+	// Scheduler is told how much of its time an erasure has used. It may be nil.
+	Scheduler *iosched.Scheduler
 	// Saved is the argument of the last call of Save, or nil. Save stores its argument durably.
 	Saved  []byte
 	Save   func([]byte) error
@@ -41,7 +45,8 @@ type EraserConfig struct {
 //  3. Delete or hollow all obsolete entries in the partitions' files.
 //  4. Erase everything in the shared segments that no file refers to.
 //
-// If nothing was deleted, the Eraser writes nothing. Only one goroutine may call Round.
+// The longer an erasure takes, the more of the disk it is guaranteed, so that producers cannot make it miss its
+// deadline. If nothing was deleted, the Eraser writes nothing. Only one goroutine may call Round.
 type Eraser struct {
 	cfg      EraserConfig
 	ledger   ledger
@@ -164,12 +169,16 @@ func (e *Eraser) look() map[ids.GroupID]deletions {
 	return now
 }
 
-func (e *Eraser) schedule(lagMS int64) {
-	within := e.cfg.Within
+// within returns the time for erasing the records of a replica with the given deletions.LagMS.
+func (e *Eraser) within(lagMS int64) time.Duration {
 	if lagMS > 0 {
-		within = min(within, max(time.Duration(lagMS)*time.Millisecond, eraseWithinMin))
+		return min(e.cfg.Within, max(time.Duration(lagMS)*time.Millisecond, eraseWithinMin))
 	}
-	due := time.Now().Add(within / 2)
+	return e.cfg.Within
+}
+
+func (e *Eraser) schedule(lagMS int64) {
+	due := time.Now().Add(e.within(lagMS) / 2)
 	if e.due.IsZero() || due.Before(e.due) && due.UnixMilli() < e.ledger.DueMS {
 		e.due, e.ledger.DueMS, e.unsaved = due, due.UnixMilli(), true
 	}
@@ -208,6 +217,7 @@ func (e *Eraser) erase(ctx context.Context) (err error) {
 	log, shared := o.cfg.WAL, o.cfg.Shared
 	log.EraseSpares(true)
 	defer log.EraseSpares(false)
+	defer e.hurry(ctx)()
 	if _, rotated := log.Oldest(); e.drained == 0 || rotated || log.OldestSeq() != e.drained+1 {
 		if e.drained, err = e.drain(ctx); err != nil {
 			return err
@@ -234,6 +244,31 @@ func (e *Eraser) erase(ctx context.Context) (err error) {
 		failure = errors.Join(failure, fmt.Errorf("%d replicas wait for their repair", n))
 	}
 	return errors.Join(failure, e.awaitSpares(ctx), log.SyncNames())
+}
+
+// An erasure's share of the disk rises in at least hurrySteps steps. The rise takes the shortest time that any replica
+// allows for erasing, divided by hurryDivisor.
+const hurrySteps, hurryDivisor = 8, 8
+
+// hurry raises the guaranteed share of reclaiming as time passes, until the returned function is called.
+func (e *Eraser) hurry(ctx context.Context) (stop func()) {
+	disk, due, within := e.cfg.Scheduler, time.UnixMilli(e.ledger.DueMS), e.cfg.Within
+	for _, d := range e.ledger.Replicas {
+		within = min(within, e.within(d.LagMS))
+	}
+	rise := max(within/hurryDivisor, hurrySteps*erasePoll)
+	ctx, cancel := context.WithCancel(ctx)
+	var steps sync.WaitGroup
+	steps.Go(func() {
+		for running := true; running; running = sleep.For(ctx, min(rise/hurrySteps, time.Minute)) {
+			disk.SetBehind(iosched.Reclaim, float64(time.Since(due))/float64(rise))
+		}
+		disk.SetBehind(iosched.Reclaim, 0)
+	})
+	return func() {
+		cancel()
+		steps.Wait()
+	}
 }
 
 // eraseFiles frees all obsolete entries of the replicas. They have left the WAL, unless they wait for another site.

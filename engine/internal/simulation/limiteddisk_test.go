@@ -288,3 +288,29 @@ func TestLongLimitedDiskMisfits(t *testing.T) {
 		})
 	}
 }
+
+// Producers offer more than the disk takes while half of the stored batches, which alternate with the other half, must
+// be erased.
+func TestErasureKeepsItsDeadline(t *testing.T) {
+	s := smallSetup(1)
+	s.disk.BytesPerSecond, s.disk.OpsPerSecond, s.eraseWithin = 2e6, 600, 80*time.Second
+	s.run(t, func(r *rig) {
+		cl, err := r.newClient(r.newHost())
+		r.must(err)
+		defer cl.Close()
+		stopDoomed := r.newStream(cl, "doomed", s.partitions, func(int) []int32 { return []int32{1} }).offer(0.35)
+		stop := r.main.offer(0.35)
+		r.pause(15 * time.Second)
+		stopDoomed()
+		stop()
+		defer r.main.offer(1)()
+		_, err = r.admin.DeleteTopic(r.timeout(), "doomed")
+		r.must(err)
+		f := r.measure("erasure", func() {
+			r.await("the erasure", func() bool { r.pause(time.Second); return r.diskUse(1)["erasures"] > 0 })
+		})
+		if f.seconds > s.eraseWithin.Seconds() || f.produced < 0.5 {
+			r.test.Errorf("want an erasure within %v, and half of the disk for the producer", s.eraseWithin)
+		}
+	})
+}

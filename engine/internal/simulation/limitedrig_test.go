@@ -36,6 +36,7 @@ type setup struct {
 	stated                         engine.DiskConfig
 	wal                            engine.WALConfig
 	memoryBytes                    int64
+	eraseWithin                    time.Duration
 	configs                        []string // the topic's configs, as pairs of name and value
 }
 
@@ -89,7 +90,8 @@ func (s setup) run(t *testing.T, f func(r *rig)) {
 		c.net.setDelay(ms / 2)
 		c.configure = func(cfg *engine.Config) {
 			cfg.WAL, cfg.Disk, cfg.Scrub, cfg.Rack, cfg.Listener = s.wal, s.stated, engine.ScrubConfig{}, "", r
-			cfg.Limits = engine.Limits{RetentionEvery: time.Second, MemoryBytes: s.memoryBytes}
+			cfg.Limits = engine.Limits{RetentionEvery: time.Second, MemoryBytes: s.memoryBytes,
+				EraseWithin: s.eraseWithin}
 		}
 		r.must(c.serve(r.timeout(), c.founders))
 		cl, err := r.newClient(r.newHost())
@@ -146,10 +148,10 @@ func (r *rig) scaleDisks(factor float64) {
 	}
 }
 
-var diskMetric = regexp.MustCompile(
-	`(?m)^dyno_(?:disk_bytes_total\{class="(\w+)"\}|(disk_pace)_bytes_per_second|raft_(unpaced)_appends_total) (.*)$`)
+var diskMetric = regexp.MustCompile(`(?m)^dyno_(?:disk_bytes_total\{class="(\w+)"\}|(disk_pace)_bytes_per_second|` +
+	`(?:raft_)?(unpaced|erasures)(?:_appends)?_total) (.*)$`)
 
-// diskUse returns the bytes of each class of work of a node, its pace, and its unpaced appends.
+// diskUse returns the bytes of each class of work of a node, its pace, its unpaced appends and its erasures.
 func (r *rig) diskUse(node int) map[string]float64 {
 	use := map[string]float64{}
 	page, err := r.request(r.timeout(), "GET", node, "/metrics")
@@ -166,7 +168,7 @@ func (r *rig) sharesSince(node int, before map[string]float64, seconds float64) 
 	use := r.diskUse(node)
 	for name, v := range use {
 		switch name {
-		case "unpaced":
+		case "unpaced", "erasures":
 		case "disk_pace":
 			v /= r.disk.BytesPerSecond
 		default:
