@@ -45,7 +45,7 @@ var diskMeans = map[string]any{
 		"percent; the loads of a system run in ascending order on one cluster",
 	"disk_traffic_is": "bytes that the disks wrote and read during the window, including idle work and the scrub, " +
 		"for each payload byte and replica; for Kafka, between a sync before the load and a sync after the load",
-	"spare_is": "the bandwidth minus the bytes per second that a node's WAL writes for the producers alone; on a " +
+	"spare_is": "the bandwidth minus the bytes per second that a disk writes for the producers alone; on a " +
 		"throttled disk, reads have the whole bandwidth",
 	"work_of_spare_is": "the bytes per second that the consumer got or the scrub verified on one node, or that " +
 		"the new replicas received, divided by the spare bandwidth",

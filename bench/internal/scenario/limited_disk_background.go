@@ -88,20 +88,20 @@ func (d LimitedDisk) Beside(ctx context.Context, b *lab.CellEnv, w Background) e
 	}))
 }
 
-// quiet measures the p99 without background work. It returns the bytes/s that a node writes for the producers.
+// quiet measures the p99 without background work. It returns the bytes/s that a disk writes for the producers, which
+// includes the file system's journal.
 func (t *diskbed) quiet(ctx context.Context) (own float64, err error) {
-	before, err := t.metrics(ctx)
-	if err != nil {
-		return 0, err
-	}
 	p, err := t.paced(ctx, "produce alone", diskClient, t.rate(besideShare), t.load.Window/2, nil)
 	if err != nil {
 		return 0, err
 	}
 	t.env.Rep.Values["quiet_p99"] = p.p99()
-	after, err := t.metrics(ctx)
-	stored := float64(p.Report.Acked) * float64(t.RecordBytes*t.Nodes)
-	return besideShare * t.bandwidth * max(1, (after[lab.MetricWritten]-before[lab.MetricWritten])/stored), err
+	payload := besideShare * t.bandwidth
+	if t.Kafka { // It writes a record many seconds later.
+		return payload, nil
+	}
+	written, _, _ := p.window.Traffic(t.RecordBytes * t.Nodes)
+	return payload * max(1, written), nil
 }
 
 // beside runs the second load. own is the result of quiet.
