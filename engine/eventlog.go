@@ -101,7 +101,7 @@ func (l eventLog) Event(e events.Event) {
 }
 
 // metadataStopped handles the error with which the metadata replica has stopped. A start fails at once, because the
-// node can no longer apply its own registration.
+// node cannot apply its own registration without that replica.
 func (l eventLog) metadataStopped(err error) {
 	if errors.Is(err, replica.ErrConflict) {
 		problem.Raise(l.log, problem.LogsConflict, "the metadata", err)

@@ -42,6 +42,8 @@
 //   - The term and vote are written in the first append that depends on them. A change of the commit index alone causes
 //     no append, and is written with the next append. This is safe because Raft recovers the commit index: a restarted
 //     replica learns it from its leader, or commits its whole log as the leader. See Flush.
+//     Each append has the index, although that adds 56 bytes, because repairs and the detection of conflicting logs
+//     rely on the stored index after a crash.
 //
 //   - A leader serves reads locally only while a majority has promised not to vote for another candidate. See lease.go.
 //
