@@ -34,8 +34,7 @@
 //     reads, the price of reads falls instead, because some disks limit reads and writes separately.
 //   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
 //     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
-//     Commits are spaced only during that time. If unspaced commits keep the disk busy without a stall, the time starts
-//     again, until the limit has not been hit for 90 s.
+//     There are no attempts while commits take most of the limit. The limit then expires after 7 to 90 s.
 //
 // A stated limit is the starting point and the ceiling of this process. A value that is too high is cut like any other
 // rate, and a value that is far too low is ignored once the disk has disproved it.

@@ -18,8 +18,9 @@ const (
 	// The limit stays unchanged for a time between holdMin and holdMax after a cut. That time grows by the factor
 	// holdGrowth whenever the disk stalls at the same rate again.
 	holdMin, holdMax, holdGrowth = 300 * time.Millisecond, 20 * time.Second, 4
-	// knownFor is how long a limit counts as known without being hit again.
-	knownFor = 90 * time.Second
+	// knownFor is how long a limit counts as known without being hit again. A busy disk makes no attempts, so its limit
+	// expires after busyHolds times the last pause if that is sooner.
+	knownFor, busyHolds = 90 * time.Second, 25
 	// stepMin is the first rise after a cut. Once the rate is clearly above that cut, each further rise is twice as
 	// large, up to stepMax.
 	stepMin, stepMax = 0.04, 0.5
@@ -42,7 +43,6 @@ type window struct {
 	writes, reads float64
 	commits       float64       // the part of writes that belongs to commits
 	stall         time.Duration // how much longer than usual the timed operations took
-	committing    time.Duration // how long the operations of commits took
 	late          time.Duration // how long the timer was late, so that tokens went unused
 	waited        bool          // work has waited for tokens
 }
@@ -75,7 +75,6 @@ type limit struct {
 	age      time.Duration // the time since the last cut
 
 	committed float64       // the moving average of the commits' rate
-	occupied  float64       // the moving average of the share of time in which a commit was in progress
 	delivered float64       // the moving average of the windows' rates
 	stalling  time.Duration // the length of the stalled windows in a row
 	stalled   window        // the sum of those windows since the last cut
@@ -96,7 +95,6 @@ func (l *limit) judge(w window) {
 	weight := min(1, float64(w.length)/float64(4*windowLength))
 	l.delivered += weight * (used - l.delivered)
 	l.committed += weight * (w.commits/w.length.Seconds() - l.committed)
-	l.occupied += weight * (float64(w.committing)/float64(w.length) - l.occupied)
 	l.age, l.holdLeft = l.age+w.length, l.holdLeft-w.length
 	if w.stall >= stallMin {
 		l.stalling, l.sinceCut = l.stalling+w.length, l.sinceCut+1
@@ -105,15 +103,9 @@ func (l *limit) judge(w window) {
 		return
 	}
 	l.stalling, l.sinceCut, l.stalled = 0, 0, window{}
-	if l.isBusy() && l.holdLeft <= 0 && !w.waited && l.occupied > busy && l.delivered < (1+sameRate/2)*l.lastCut {
-		// Commits that follow each other without a pause adapt their size to the limit, so they cause no stall. That is
-		// no proof of the limit, so the limit still expires.
-		l.hold = min(max(holdGrowth*l.hold, holdMin), holdMax)
-		l.rate, l.holdLeft, l.raised, l.step = l.lastCut, l.hold, false, stepMin
-	}
 	if w.waited && w.stall < stallMin/2 && (l.holdLeft <= 0 || l.doubted) && l.rate < l.ceiling &&
 		used >= usedMin*l.rate*(1-float64(w.late)/float64(w.length)) {
-		l.raise(w.rate(0) < busy*l.rate && !l.doubted)
+		l.raise(w.reads > w.writes-w.commits && !l.doubted)
 	}
 	proven := min(l.delivered, used)
 	if proven > disproved*l.ceiling {
@@ -123,7 +115,8 @@ func (l *limit) judge(w window) {
 		l.rate, l.readPrice, l.doubted, l.raised = l.lastCut, 1, false, false
 	}
 	l.rate = max(min(l.rate, l.ceiling), proven)
-	l.known = l.known && l.nearCut() && l.age < knownFor || l.rate >= l.ceiling && l.ceiling < rateMax
+	expired := l.age >= knownFor || l.isBusy() && l.age >= busyHolds*l.hold
+	l.known = l.known && l.nearCut() && !expired || l.rate >= l.ceiling && l.ceiling < rateMax
 }
 
 // judgeStall decides whether the stalled windows, which end with w, show the limit.
@@ -135,14 +128,19 @@ func (l *limit) judgeStall(w window) {
 		!s.waited && l.stalling < persistent && float64(s.stall) < stalledShare*float64(s.length)) {
 		return
 	}
-	if writes, all := s.rate(0), s.rate(1); l.known && all > l.lastCut && !l.same(all) && writes < busy*l.lastCut {
+	writes, all := s.rate(0), s.rate(1)
+	if l.known && all > l.lastCut && !l.same(all) && writes < busy*l.lastCut {
 		// Only reads have exceeded the limit, so the stall says nothing about writes.
 		l.rate, l.readPrice = l.lastCut, (l.lastCut-writes)/(all-writes)
 		l.holdLeft, l.step, l.sinceCut, l.stalled = holdMin, stepMin, 0, window{}
 		return
 	}
+	price := 1.0
+	if math.Abs(writes-l.lastCut) < math.Abs(all-l.lastCut) && l.same(writes) { // reads have a limit of their own
+		price = 0
+	}
 	// The first window may have used what an idle disk has saved up, or have overdrawn the next window.
-	l.cut(max(min(s.rate(1), w.rate(1)), min(s.rate(1), l.lastCut)))
+	l.cut(max(min(s.rate(price), w.rate(price)), min(s.rate(price), l.lastCut)))
 }
 
 // same reports whether a rate is the limit of the last cut, within the precision of a few windows.
@@ -161,7 +159,7 @@ func (l *limit) raise(onlyReads bool) {
 }
 
 // holds reports whether the limit is known, and is not being tested.
-func (l *limit) holds() bool { return l.known && (l.holdLeft > 0 || l.rate >= l.ceiling) }
+func (l *limit) holds() bool { return l.known && (l.holdLeft > 0 || l.rate >= l.ceiling || l.isBusy()) }
 
 // isBusy reports whether commits take so much of the limit that they leave no idle time.
 func (l *limit) isBusy() bool { return l.known && l.committed > busy*l.lastCut }

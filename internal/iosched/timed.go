@@ -15,8 +15,10 @@ const (
 	syncGap = 500 * time.Microsecond
 	// If commits take more than the share crowded of the disk, they are spaced until their fixed cost takes only the
 	// share fixedShare, but by no more than spacingMax.
-	crowded                = 0.78
-	fixedShare, spacingMax = 1.0 / 24, 20 * time.Millisecond
+	crowded                = 0.72
+	fixedShare, spacingMax = 1.0 / 32, 20 * time.Millisecond
+	// A commit that is largeCommit times its fixed cost need not wait.
+	largeCommit = 24
 	// yieldMax limits the pause that commits leave to other work. It is well below Raft's election timeout.
 	yieldMax = 250 * time.Millisecond
 )
@@ -121,7 +123,7 @@ func (op Op) End() {
 	}
 	if op.commit {
 		op.latency.note(took-op.transfer, op.admissions == s.admissions)
-		s.commits.last, s.commits.deadline, s.window.committing = now, 0, s.window.committing+took
+		s.commits.last, s.commits.deadline = now, 0
 		if s.commits.whole = min(s.commits.whole, now+syncGap); op.sync {
 			s.commits.whole = 0
 		}
@@ -150,9 +152,9 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, eno
 		wait, enough = min(s.diskTime(cost, 1-q.behind*behindShare)-s.diskTime(cost, 1), yieldMax), math.MaxInt64
 	}
 	if debt := time.Duration(c.bucket) - c.last; s.limit.holds() && debt > 2*pieceTime { // one large frame is no crowd
-		large := s.cost(fixedBytes, fixedOps) / fixedShare
-		c.next = min(max(c.next, c.last-2*spacingMax), c.last) + min(debt, s.diskTime(large, 1), spacingMax)
-		wait, enough, c.spaced = max(wait, c.next-c.last), max(enough, int64(large)), c.last
+		fixed := s.cost(fixedBytes, fixedOps)
+		c.next = min(max(c.next, c.last-2*spacingMax), c.last) + min(debt, s.diskTime(fixed, fixedShare), spacingMax)
+		wait, enough, c.spaced = max(wait, c.next-c.last), max(enough, int64(largeCommit*fixed)), c.last
 	}
 	return wait, enough
 }
