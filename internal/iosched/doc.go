@@ -32,6 +32,7 @@
 //     little, and a much lower rate must occur twice.
 //   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps. If the waiting work
 //     reads, the price of reads falls instead, because some disks limit reads and writes separately.
+//   - If a higher limit yields only the rate of the last cut, that counts as a stall too.
 //   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
 //     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
 //     There are no attempts while commits take most of the limit. The limit then expires after 7 to 90 s.

@@ -31,6 +31,8 @@ const (
 	// sameRate is how far two rates may differ and still be the same limit. A few windows measure a limit only roughly,
 	// so such a cut moves the limit by the share cutWeight of the difference.
 	sameRate, cutWeight = 0.35, 1.0 / 3
+	// An attempt also ends after plateauWindows windows whose rates are within plateauRate of the last cut.
+	plateauWindows, plateauRate = 3, 0.08
 	// A stated limit is ignored once the disk has delivered this multiple of it. A disk that limits reads and writes
 	// separately can deliver twice its limit.
 	disproved = 3
@@ -78,6 +80,7 @@ type limit struct {
 	delivered float64       // the moving average of the windows' rates
 	stalling  time.Duration // the length of the stalled windows in a row
 	stalled   window        // the sum of those windows since the last cut
+	plateaus  int           // the number of windows in a row for which isPlateau was true
 	sinceCut  int           // the number of windows in that sum
 }
 
@@ -103,6 +106,12 @@ func (l *limit) judge(w window) {
 		return
 	}
 	l.stalling, l.sinceCut, l.stalled = 0, 0, window{}
+	if l.plateaus++; !l.isPlateau(w) {
+		l.plateaus = 0
+	} else if l.plateaus >= plateauWindows {
+		l.cut(w.rate(1))
+		return
+	}
 	if w.waited && w.stall < stallMin/2 && (l.holdLeft <= 0 || l.doubted) && l.rate < l.ceiling &&
 		used >= usedMin*l.rate*(1-float64(w.late)/float64(w.length)) {
 		l.raise(w.reads > w.writes-w.commits && !l.doubted)
@@ -119,17 +128,25 @@ func (l *limit) judge(w window) {
 	l.known = l.known && l.nearCut() && !expired || l.rate >= l.ceiling && l.ceiling < rateMax
 }
 
+// isPlateau reports whether the disk has delivered just the rate of the last cut, although other work than commits was
+// running and was allowed much more. Work that waits for each of its operations fills a disk without causing a stall.
+func (l *limit) isPlateau(w window) bool {
+	all := w.rate(1)
+	return l.raised && !l.doubted && l.rate/l.readPrice > (1+2*plateauRate)*l.lastCut &&
+		math.Abs(all-l.lastCut) <= plateauRate*l.lastCut && w.commits < (1-plateauRate)*(w.writes+w.reads)
+}
+
 // judgeStall decides whether the stalled windows, which end with w, show the limit.
 func (l *limit) judgeStall(w window) {
-	s := &l.stalled
+	s, confirmed := &l.stalled, l.known && l.hold > holdGrowth*holdMin
 	// One window suffices if an attempt has stalled where several earlier attempts did.
-	expected := l.known && l.raised && !l.doubted && l.hold > holdGrowth*holdMin && l.same(s.rate(1))
+	expected := confirmed && l.raised && !l.doubted && l.same(s.rate(1))
 	if !expected && (l.sinceCut < cutWindows ||
 		!s.waited && l.stalling < persistent && float64(s.stall) < stalledShare*float64(s.length)) {
 		return
 	}
 	writes, all := s.rate(0), s.rate(1)
-	if l.known && all > l.lastCut && !l.same(all) && writes < busy*l.lastCut {
+	if confirmed && all > l.lastCut && !l.same(all) && writes < busy*l.lastCut {
 		// Only reads have exceeded the limit, so the stall says nothing about writes.
 		l.rate, l.readPrice = l.lastCut, (l.lastCut-writes)/(all-writes)
 		l.holdLeft, l.step, l.sinceCut, l.stalled = holdMin, stepMin, 0, window{}
@@ -192,7 +209,7 @@ func (l *limit) cut(delivered float64) {
 		l.lastCut, l.holdLeft = delivered, l.hold
 	}
 	l.rate, l.delivered, l.readPrice, l.raised, l.step = delivered, delivered, 1, false, stepMin
-	l.sinceCut, l.stalled, l.age = 0, window{}, 0
+	l.sinceCut, l.stalled, l.age, l.plateaus = 0, window{}, 0, 0
 }
 
 const (

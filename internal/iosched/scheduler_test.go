@@ -26,6 +26,7 @@ type disk struct {
 	sliced  bool
 	latency time.Duration
 	free    time.Time
+	last    time.Time // when the last transfer ends
 }
 
 func (d *disk) setRate(rate float64) {
@@ -50,8 +51,13 @@ func (d *disk) transfer(bytes int64) {
 	if d.sliced {
 		done = done.Truncate(slice)
 	}
+	// No two transfers end at the same time, because the order of their goroutines would differ from run to run.
+	if done = now.Add(max(0, done.Sub(now)) + d.latency + 7); !done.After(d.last) {
+		done = d.last.Add(1)
+	}
+	d.last = done
 	d.mu.Unlock()
-	time.Sleep(max(0, done.Sub(now)) + d.latency)
+	time.Sleep(done.Sub(now))
 }
 
 // bed runs commits and background work on a disk.
@@ -109,9 +115,9 @@ func (b *bed) produce(bytesPerSecond float64) {
 
 // work keeps several operations of a class waiting or in flight.
 func (b *bed) work(c Class) {
-	for range 4 {
+	for i := range time.Duration(4) {
 		b.running.Go(func() {
-			for !b.stop.Load() {
+			for time.Sleep(time.Duration(c)*time.Microsecond + 100*i); !b.stop.Load(); {
 				bytes := min(b.Piece(c), pieceBytesMax)
 				if c == Consumer {
 					bytes = min(b.ReadPiece(c), pieceBytesMax)
@@ -132,13 +138,24 @@ func (b *bed) work(c Class) {
 	}
 }
 
+// workInOrder issues one operation of a class after another.
+func (b *bed) workInOrder(c Class) {
+	b.running.Go(func() {
+		for !b.stop.Load() {
+			bytes := min(b.Piece(c), pieceBytesMax)
+			b.Wait(c, bytes, 1)
+			b.disk.transfer(bytes)
+		}
+	})
+}
+
 // measure returns the p99 of the commits and the bytes per second of each class during the next stretch of time.
 func (b *bed) measure(d time.Duration) (p99 time.Duration, rates [Classes]float64) {
 	b.mu.Lock()
 	b.delays = nil
 	b.mu.Unlock()
 	before := b.Stats()
-	time.Sleep(d)
+	time.Sleep(d + 3)
 	for c, after := range b.Stats().Classes {
 		rates[c] = float64(after.Bytes-before.Classes[c].Bytes) / d.Seconds()
 	}
@@ -329,13 +346,7 @@ func TestHiccupLeavesTheLimit(t *testing.T) {
 func TestBehindBeatsAnOverload(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
 		b.produce(2 * rate)
-		b.running.Go(func() {
-			for !b.stop.Load() {
-				bytes := min(b.Piece(Reclaim), pieceBytesMax)
-				b.Wait(Reclaim, bytes, 1)
-				b.disk.transfer(bytes)
-			}
-		})
+		b.workInOrder(Reclaim)
 		time.Sleep(5 * time.Second)
 		_, usual := b.measure(10 * time.Second)
 		b.SetBehind(Reclaim, 1)
@@ -345,4 +356,20 @@ func TestBehindBeatsAnOverload(t *testing.T) {
 				r[Commit])
 		}
 	})
+}
+
+// Work that waits for each operation causes no stall on a disk with one queue. The rate must not stay above the limit.
+func TestPlateauEndsAnAttempt(t *testing.T) {
+	l, above := newLimit(0), 0
+	l.cut(rate)
+	for range 300 {
+		delivered := min(usable*l.rate, rate) * windowLength.Seconds()
+		l.judge(window{length: windowLength, writes: delivered, commits: delivered / 4, waited: true})
+		if l.rate > 1.1*rate {
+			above++
+		}
+	}
+	if above > 30 || !l.known {
+		t.Errorf("the rate was above the limit in %d of 300 windows (known: %v)", above, l.known)
+	}
 }
