@@ -39,8 +39,8 @@ func TestLongLimitedDiskLatency(t *testing.T) {
 					if f.p99 > p99Max || f.produced < 0.98*share {
 						r.test.Errorf("want a p99 of at most %v at the offered rate", p99Max)
 					}
-					if perByte := f.used / f.produced; share == 0.75 && perByte > 1.3 {
-						r.test.Errorf("the disk moved %.2f bytes per byte, want at most 1.3", perByte)
+					if perByte := f.used / f.produced; share == 0.75 && perByte > 1.25 {
+						r.test.Errorf("the disk moved %.2f bytes per byte, want at most 1.25", perByte)
 					}
 				})
 			})
@@ -103,8 +103,8 @@ func (r *rig) wantUndisturbed(quiet, f figures) {
 	r.test.Helper()
 	share := f.catchUpShare()
 	r.test.Logf("%.2f of the spare bandwidth at %.1f times the quiet p99", share, float64(f.p99)/float64(quiet.p99))
-	if f.p99 > p99Max || share < 0.3 {
-		r.test.Errorf("want 0.3 of the spare bandwidth at a p99 of at most %v", p99Max)
+	if f.p99 > p99Max || share < 0.6 {
+		r.test.Errorf("want 0.6 of the spare bandwidth at a p99 of at most %v", p99Max)
 	}
 }
 

@@ -108,6 +108,7 @@ func (s setup) run(t *testing.T, f func(r *rig)) {
 		for node := 1; node <= s.nodes; node++ { // a fast disk makes the check cheap
 			r.diskOf(node).SetLimits(simdisk.Limits{OpTime: s.disk.OpTime, CacheBytes: 1 << 30})
 		}
+		r.awaitPreferredLeaders()
 		r.main.verify()
 	})
 }
