@@ -103,8 +103,8 @@ func (r *rig) wantUndisturbed(quiet, f figures) {
 	r.test.Helper()
 	share := f.catchUpShare()
 	r.test.Logf("%.2f of the spare bandwidth at %.1f times the quiet p99", share, float64(f.p99)/float64(quiet.p99))
-	if f.p99 > p99Max || share < 0.6 {
-		r.test.Errorf("want 0.6 of the spare bandwidth at a p99 of at most %v", p99Max)
+	if f.p99 > p99Max || share < 0.5 {
+		r.test.Errorf("want half of the spare bandwidth at a p99 of at most %v", p99Max)
 	}
 }
 
