@@ -14,7 +14,7 @@
 //     are behind. Their syncs delay commits more than their bytes suggest.
 //
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
-// class. The share grows while the class is behind (see Scheduler.SetBehind).
+// class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind).
 //
 // Callers divide their I/O into pieces of 3 ms (see Scheduler.Piece), which bounds the work that a commit finds in
 // front of it. While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit, other

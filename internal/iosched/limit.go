@@ -128,11 +128,16 @@ func (l *limit) judge(w window) {
 	l.known = l.known && l.nearCut() && !expired || l.rate >= l.ceiling && l.ceiling < rateMax
 }
 
+// withReads returns the rate that the limit allows if reads get what the commits leave, or else their guaranteed share.
+func (l *limit) withReads() float64 {
+	return l.rate + max(l.rate-l.committed, classes[Consumer].share*l.rate)*(1/l.readPrice-1)
+}
+
 // isPlateau reports whether the disk has delivered just the rate of the last cut, although other work than commits was
 // running and was allowed much more. Work that waits for each of its operations fills a disk without causing a stall.
 func (l *limit) isPlateau(w window) bool {
 	all := w.rate(1)
-	return l.raised && !l.doubted && l.rate/l.readPrice > (1+2*plateauRate)*l.lastCut &&
+	return l.raised && !l.doubted && l.withReads() > (1+2*plateauRate)*l.lastCut &&
 		math.Abs(all-l.lastCut) <= plateauRate*l.lastCut && w.commits < (1-plateauRate)*(w.writes+w.reads)
 }
 
@@ -152,8 +157,10 @@ func (l *limit) judgeStall(w window) {
 		l.holdLeft, l.step, l.sinceCut, l.stalled = holdMin, stepMin, 0, window{}
 		return
 	}
+	// Reads have a limit of their own if the writes alone have reached a known limit. A single cut does not count,
+	// because a false alarm leaves the limit at the rate of the commits, and every stall would then confirm it.
 	price := 1.0
-	if math.Abs(writes-l.lastCut) < math.Abs(all-l.lastCut) && l.same(writes) { // reads have a limit of their own
+	if l.known && math.Abs(writes-l.lastCut) < math.Abs(all-l.lastCut) && l.same(writes) {
 		price = 0
 	}
 	// The first window may have used what an idle disk has saved up, or have overdrawn the next window.

@@ -43,8 +43,9 @@ type Scheduler struct {
 	limit           limit
 	bucket          bucket // is charged for every operation
 	queues          [Classes]queue
-	waiting         int     // the number of waiters in all queues; each waiter is a blocked goroutine
-	turn            float64 // the value of queue.served at the last admission
+	waiting         int           // the number of waiters in all queues; each waiter is a blocked goroutine
+	turn            float64       // the value of queue.served at the last admission
+	urgent          time.Duration // like queue.guaranteed, for the share of all classes that are behind
 	timer           *time.Timer
 	timerDue        time.Duration // 0 if the timer is not set
 
@@ -78,8 +79,16 @@ type queue struct {
 // request describes an operation, or several that are submitted together.
 type request struct {
 	bytes, ops int64
-	read       bool
+	access     access
 }
+
+type access uint8
+
+const (
+	write access = iota
+	read
+	change // of the file system's metadata; its cost is a guess
+)
 
 type waiter struct {
 	request
@@ -103,32 +112,36 @@ func New(stated Limits) *Scheduler {
 func (s *Scheduler) now() time.Duration { return time.Since(s.epoch) }
 
 // Start makes the fair classes wait for their turns. A node calls it when it begins to serve clients.
-func (s *Scheduler) Start() { s.change(func() { s.started = true }) }
+func (s *Scheduler) Start() { s.update(func() { s.started = true }) }
 
 // Close admits all waiting and future operations at once, so that the work of a node can end.
-func (s *Scheduler) Close() { s.change(func() { s.closed = true }) }
+func (s *Scheduler) Close() { s.update(func() { s.closed = true }) }
 
-// SetBehind tells how far the work of a class is behind, from 0 to 1. The class's guaranteed share grows in proportion,
-// up to half of the disk.
+// SetBehind tells how far the work of a class is behind, from 0 to 1. The classes that are behind get a further
+// guaranteed share together, which grows in proportion up to half of the disk.
 func (s *Scheduler) SetBehind(c Class, behind float64) {
-	s.change(func() { s.queues[c].behind = min(max(behind, 0), 1) })
+	s.update(func() { s.queues[c].behind = min(max(behind, 0), 1) })
 }
 
-func (s *Scheduler) change(change func()) {
+func (s *Scheduler) update(update func()) {
 	if s == nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change()
+	update()
 	s.dispatch(s.now())
 }
 
 // Wait blocks until the class may write the given bytes in the given number of operations.
-func (s *Scheduler) Wait(c Class, bytes, ops int64) { s.wait(c, request{bytes, ops, false}) }
+func (s *Scheduler) Wait(c Class, bytes, ops int64) { s.wait(c, request{bytes, ops, write}) }
 
 // WaitRead is Wait for reading.
-func (s *Scheduler) WaitRead(c Class, bytes, ops int64) { s.wait(c, request{bytes, ops, true}) }
+func (s *Scheduler) WaitRead(c Class, bytes, ops int64) { s.wait(c, request{bytes, ops, read}) }
+
+// WaitChange is Wait for a change of the file system's metadata, which may cost the disk less or nothing. Such changes
+// therefore cannot disprove a known limit.
+func (s *Scheduler) WaitChange(c Class, bytes, ops int64) { s.wait(c, request{bytes, ops, change}) }
 
 func (s *Scheduler) wait(c Class, r request) {
 	if s == nil {
@@ -151,14 +164,14 @@ func (s *Scheduler) wait(c Class, r request) {
 // following commits cost that much less.
 func (s *Scheduler) Prepay(c Class, bytes int64) {
 	s.Wait(c, bytes, 0)
-	s.change(func() { s.prepaid = min(s.prepaid+bytes, prepaidMax) })
+	s.update(func() { s.prepaid = min(s.prepaid+bytes, prepaidMax) })
 }
 
 // tryAdmit admits an operation that need not wait.
 func (s *Scheduler) tryAdmit(c Class, r request, now time.Duration) bool {
 	q := &s.queues[c]
 	spare := s.waiting == 0 && s.hasSpare(now) && !s.yields(c, now)
-	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < q.guaranteed && !spare) {
+	if !s.exempt(c, now) && (len(q.waiters) > 0 || now < s.guaranteed(c) && !spare) {
 		return false
 	}
 	s.admit(c, r, now)
@@ -182,6 +195,14 @@ func (s *Scheduler) behind(c Class) float64 {
 		return max(s.queues[c].behind, s.queues[Reclaim].behind)
 	}
 	return s.queues[c].behind
+}
+
+// guaranteed returns when a class is admitted without tokens.
+func (s *Scheduler) guaranteed(c Class) time.Duration {
+	if s.behind(c) > 0 {
+		return min(s.queues[c].guaranteed, s.urgent)
+	}
+	return s.queues[c].guaranteed
 }
 
 // yields reports whether a class is limited to its guaranteed share even if there are tokens:
@@ -212,7 +233,7 @@ func (s *Scheduler) diskTime(cost, share float64) time.Duration {
 
 func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	bytes, ops := r.bytes, r.ops
-	if c == Commit && !r.read {
+	if c == Commit && r.access != read {
 		paid := min(s.prepaid, bytes)
 		s.prepaid, bytes = s.prepaid-paid, bytes-paid
 	}
@@ -221,15 +242,19 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 		s.window.commits, s.commits.unspaced = s.window.commits+cost, s.commits.unspaced+cost
 		s.commits.bucket.charge(now, s.diskTime(cost, crowded))
 	}
-	if r.read && !c.immediate() {
+	if r.access == read && !c.immediate() {
 		s.window.reads += cost
 		cost *= s.limit.readPrice
-	} else {
+	} else if r.access != change || !s.limit.known {
 		s.window.writes += cost
 	}
-	share += s.behind(c) * (behindShare - share)
 	s.bucket.charge(now, s.diskTime(cost, usable))
-	q.guaranteed = min(max(q.guaranteed, now-pieceTime), now) + s.diskTime(cost, share)
+	after := func(due time.Duration, share float64) time.Duration {
+		return min(max(due, now-pieceTime), now) + s.diskTime(cost, share)
+	}
+	if q.guaranteed = after(q.guaranteed, share); s.behind(c) > 0 {
+		s.urgent = after(s.urgent, share+s.behind(Checkpoint)*(behindShare-share))
+	}
 	if q.served = max(q.served, s.turn); !c.immediate() {
 		s.turn, q.served, s.admissions = q.served, q.served+cost, s.admissions+1
 		if !c.Idle() {
@@ -276,7 +301,7 @@ func (s *Scheduler) next(now time.Duration) (best Class, ok bool) {
 	for c := range Classes {
 		switch q := &s.queues[c]; {
 		case len(q.waiters) == 0:
-		case s.exempt(c, now) || now >= q.guaranteed:
+		case s.exempt(c, now) || now >= s.guaranteed(c):
 			return c, true
 		case spare && !s.yields(c, now) && (!ok || c.Idle() == best.Idle() && q.served < s.queues[best].served):
 			best, ok = c, true // the fair classes come first in the order of the loop
@@ -295,8 +320,8 @@ func (s *Scheduler) setTimer(now time.Duration) {
 		due = min(due, at)
 	}
 	for c := range Classes {
-		if q := &s.queues[c]; len(q.waiters) > 0 {
-			due = min(due, q.guaranteed)
+		if len(s.queues[c].waiters) > 0 {
+			due = min(due, s.guaranteed(c))
 		}
 	}
 	if s.timerDue == 0 || due < s.timerDue {
@@ -344,12 +369,12 @@ func (s *Scheduler) fairWaiting() bool {
 }
 
 // Piece returns the most bytes that the class should write in one operation. The result is a multiple of 4 KiB.
-func (s *Scheduler) Piece(c Class) int64 { return s.piece(c, false) }
+func (s *Scheduler) Piece(c Class) int64 { return s.piece(c, write) }
 
 // ReadPiece is Piece for reading.
-func (s *Scheduler) ReadPiece(c Class) int64 { return s.piece(c, true) }
+func (s *Scheduler) ReadPiece(c Class) int64 { return s.piece(c, read) }
 
-func (s *Scheduler) piece(c Class, read bool) int64 {
+func (s *Scheduler) piece(c Class, a access) int64 {
 	if s == nil {
 		return math.MaxInt32 + 1
 	}
@@ -359,8 +384,8 @@ func (s *Scheduler) piece(c Class, read bool) int64 {
 		return math.MaxInt32 + 1
 	}
 	piece := s.limit.rate * pieceTime.Seconds()
-	if read {
-		piece /= s.limit.readPrice
+	if a == read {
+		piece = s.limit.withReads() * pieceTime.Seconds()
 	}
 	return int64(min(max(piece, s.opBytes, pieceBytesMin), pieceBytesMax)) / pageBytes * pageBytes
 }

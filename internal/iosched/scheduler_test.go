@@ -373,3 +373,83 @@ func TestPlateauEndsAnAttempt(t *testing.T) {
 		t.Errorf("the rate was above the limit in %d of 300 windows (known: %v)", above, l.known)
 	}
 }
+
+// A pause of the machine can leave a false limit at the rate of the commits. Reads that then find the real limit must
+// correct the false limit instead of confirming it.
+func TestReadsCorrectAFalseLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		time.Sleep(time.Second)
+		b.update(func() { b.limit.cut(0.3 * rate) })
+		b.work(Consumer)
+		time.Sleep(10 * time.Second)
+		if s := b.Stats(); s.BytesPerSecond < 0.7*rate {
+			t.Errorf("limit %.3g (known: %v)", s.BytesPerSecond, s.Known)
+		}
+	})
+}
+
+// An erasure makes checkpoints urgent too. The two classes share one half of the disk, and commits keep the other half.
+func TestClassesThatAreBehindShareOneHalf(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(0.35 * rate)
+		b.SetBehind(Reclaim, 1)
+		b.work(Checkpoint)
+		b.work(Reclaim)
+		time.Sleep(5 * time.Second)
+		if p99, r := b.measure(10 * time.Second); p99 > 15*ms || r[Checkpoint]+r[Reclaim] < 0.45*rate {
+			t.Errorf("p99 %v, checkpoints %.3g, reclaiming %.3g", p99, r[Checkpoint], r[Reclaim])
+		}
+	})
+}
+
+// Deleting many files costs the disk less than the scheduler charges, which must not raise a known limit.
+func TestChangesProveNoLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		b.update(func() { b.limit.cut(rate); b.limit.known = true })
+		for range 10_000 {
+			b.WaitChange(Reclaim, pageBytes, 1)
+		}
+		if s := b.Stats(); !s.Known || s.BytesPerSecond > 1.1*rate {
+			t.Errorf("limit %.3g (known: %v)", s.BytesPerSecond, s.Known)
+		}
+	})
+}
+
+// Spacing costs latency, so it is long only if the records leave no room for the fixed cost of frequent commits.
+func TestSpacingFollowsTheLoad(t *testing.T) {
+	const fixed = 16 << 10
+	for _, c := range []struct {
+		load        float64
+		least, most time.Duration
+	}{{0.25, 0, 2 * ms}, {0.65, 3 * ms, 5 * ms}, {0.85, 15 * ms, spacingMax}} {
+		runBed(t, Limits{BytesPerSecond: rate}, nil, func(t *testing.T, b *bed) {
+			gap := 2 * ms
+			for range 500 {
+				b.Begin(Commit, int64(c.load*rate*gap.Seconds())+fixed, 1).End()
+				b.BeginSync(Commit, 0, 0).End()
+				wait, _ := b.Spacing(fixed, 1)
+				gap = max(wait, 2*ms)
+				time.Sleep(gap)
+			}
+			if gap < c.least || gap > c.most {
+				t.Errorf("at %v of the disk, commits are %v apart, want %v to %v", c.load, gap, c.least, c.most)
+			}
+		})
+	}
+}
+
+// On a busy disk, idle work and checkpoints that are not well behind get only their guaranteed shares.
+func TestWorkYieldsToABusyDisk(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(0.75 * rate)
+		b.SetBehind(Checkpoint, 0.01)
+		b.work(Checkpoint)
+		b.work(Sort)
+		time.Sleep(2 * time.Second)
+		if _, r := b.measure(10 * time.Second); r[Checkpoint] > rate/13 || r[Sort] > rate/256 {
+			t.Errorf("checkpoints %.3g, sort %.3g", r[Checkpoint], r[Sort])
+		}
+	})
+}

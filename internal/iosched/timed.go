@@ -14,9 +14,10 @@ const (
 	// syncGap is how soon after a write its sync begins, if it has one.
 	syncGap = 500 * time.Microsecond
 	// If commits take more than the share crowded of the disk, they are spaced until their fixed cost takes only the
-	// share fixedShare, but by no more than spacingMax.
-	crowded                = 0.72
-	fixedShare, spacingMax = 1.0 / 32, 20 * time.Millisecond
+	// share fixedShare, but by no more than spacingMax. If their records alone take that much, fixedShareFull applies.
+	crowded                    = 0.72
+	fixedShare, fixedShareFull = 1.0 / 6, 1.0 / 32
+	spacingMax                 = 20 * time.Millisecond
 	// A commit that is largeCommit times its fixed cost need not wait.
 	largeCommit = 24
 	// yieldMax limits the pause that commits leave to other work. It is well below Raft's election timeout.
@@ -31,6 +32,7 @@ type commits struct {
 	last       time.Duration // when the last commit began or ended
 	deadline   time.Duration // when the commit in progress is overdue; 0 if there is none
 	bucket     bucket        // is charged only for commits
+	records    bucket        // is charged for commits without their fixed cost
 	admissions int64         // the value of Scheduler.admissions when the last commit began
 	spaced     time.Duration // when Spacing last delayed a commit
 	next       time.Duration // when Spacing lets the next commit begin; an earlier time is credit
@@ -51,17 +53,17 @@ type Op struct {
 // Begin is Wait for an operation whose duration shows whether the disk keeps up. The caller must call End when the
 // operation is complete. Only one commit may be in progress at a time.
 func (s *Scheduler) Begin(c Class, bytes, ops int64) Op {
-	return s.begin(c, request{bytes, ops, false}, 0)
+	return s.begin(c, request{bytes, ops, write}, 0)
 }
 
 // BeginRead is Begin for a read.
 func (s *Scheduler) BeginRead(c Class, bytes, ops int64) Op {
-	return s.begin(c, request{bytes, ops, true}, 0)
+	return s.begin(c, request{bytes, ops, read}, 0)
 }
 
 // BeginSync is Begin for a sync. The arguments describe what the sync writes.
 func (s *Scheduler) BeginSync(c Class, bytes, ops int64) Op {
-	return s.begin(c, request{bytes, ops, false}, 1)
+	return s.begin(c, request{bytes, ops, write}, 1)
 }
 
 func (s *Scheduler) begin(c Class, r request, kind int) Op {
@@ -83,7 +85,7 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	if s.advance(now); s.tryAdmit(c, request{bytes, ops, false}, now) {
+	if s.advance(now); s.tryAdmit(c, request{bytes, ops, write}, now) {
 		return s.startOp(c, s.cost(bytes, ops), 0), 0
 	}
 	if s.yields(c, now) {
@@ -135,10 +137,10 @@ func (op Op) End() {
 }
 
 // Spacing returns how long the next commit should wait, unless it has enough bytes sooner. The arguments are the cost
-// that a commit has regardless of its records. The time is 0 with two exceptions:
+// that a commit has regardless of its records. The time is 0 unless commits alone crowd the disk:
 //
-//   - If commits alone fill the disk, fewer and larger commits leave room for more records. Only the average interval
-//     counts, because a client with few requests in flight could not end a backlog if a pause followed each commit.
+//   - Fewer and larger commits leave room for more records. Only the average interval counts, because a client with
+//     few requests in flight could not end a backlog if a pause followed each commit.
 //   - If reclaiming is behind, commits leave its share free. Otherwise each of its operations, which follow one
 //     another, would wait for a whole frame.
 func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, enough int64) {
@@ -148,12 +150,20 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, eno
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c, q, cost := &s.commits, &s.queues[Reclaim], s.commits.unspaced
-	if c.unspaced = 0; s.limit.known && q.behind > 0 && c.last-q.guaranteed < quietAfter {
+	fixed, share := s.cost(fixedBytes, fixedOps), fixedShare
+	c.records.charge(c.last, s.diskTime(max(cost-fixed, 0), crowded))
+	if time.Duration(c.records)-c.last > debtMax/2 {
+		share = fixedShareFull
+	}
+	debt := time.Duration(c.bucket) - c.last
+	if c.unspaced = 0; debt <= 2*pieceTime { // one large frame is no crowd
+		return 0, 0
+	}
+	if s.limit.known && q.behind > 0 && c.last-q.guaranteed < quietAfter {
 		wait, enough = min(s.diskTime(cost, 1-q.behind*behindShare)-s.diskTime(cost, 1), yieldMax), math.MaxInt64
 	}
-	if debt := time.Duration(c.bucket) - c.last; s.limit.holds() && debt > 2*pieceTime { // one large frame is no crowd
-		fixed := s.cost(fixedBytes, fixedOps)
-		c.next = min(max(c.next, c.last-2*spacingMax), c.last) + min(debt, s.diskTime(fixed, fixedShare), spacingMax)
+	if s.limit.holds() {
+		c.next = min(max(c.next, c.last-2*spacingMax), c.last) + min(debt, s.diskTime(fixed, share), spacingMax)
 		wait, enough, c.spaced = max(wait, c.next-c.last), max(enough, int64(largeCommit*fixed)), c.last
 	}
 	return wait, enough
