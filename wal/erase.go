@@ -301,6 +301,9 @@ func clearPages(f vfs.File, b []byte, pos int64) error {
 	for len(b) > 0 {
 		n := min(int64(len(b)), pageBytes-pos%pageBytes)
 		if !slices.Equal(b[:n], zeroPage[:n]) {
+			if n < pageBytes { // otherwise the kernel reads the page without a turn of the scheduler
+				vfs.Load(f, pos, n)
+			}
 			if _, err := f.WriteAt(zeroPage[:n], pos); err != nil {
 				return err
 			}

@@ -9,6 +9,19 @@ import (
 	"dyno/wal/vfs"
 )
 
+// The flusher's wait between two spaced commits ends as soon as a frame is large enough.
+func TestCollectEndsWithEnoughBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, start := newQueue(1<<20), time.Now()
+		for i := range time.Duration(3) {
+			time.AfterFunc((i+1)*time.Millisecond, func() { _ = q.put(&Append{bytes: 100}) })
+		}
+		if q.collect(time.Second, 300); time.Since(start) != 3*time.Millisecond {
+			t.Errorf("the wait took %v, want the 3 ms until the third append", time.Since(start))
+		}
+	})
+}
+
 // A goroutine that waits for one of these locks must not stop the simulated clock that the holder waits for.
 func TestSlowLocksLetSimulatedTimePass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -96,6 +96,27 @@ func TestWriteBack(t *testing.T) {
 	})
 }
 
+// Small buffered writes pay for their pages, and leave at most a piece to the sync.
+func TestScatteredWritesArePaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit, writes = 20e6, 1000
+		disk := simdisk.New(simdisk.Limits{BytesPerSecond: limit, CacheBytes: 64 << 20})
+		turns := iosched.New(iosched.Limits{BytesPerSecond: limit})
+		f, err := vfs.Scheduled(vfs.Limited(vfs.NewMem(1), disk), turns, iosched.Sort).Create("file")
+		for i := int64(0); i < writes && err == nil; i++ {
+			_, err = f.WriteAt([]byte("ab"), i*vfs.DirectAlign+100)
+		}
+		start := time.Now()
+		if err != nil || f.Datasync() != nil {
+			t.Fatal("cannot write the file:", err)
+		}
+		took, paid := time.Since(start), turns.Stats().Classes[iosched.Sort].Bytes
+		if took > 10*time.Millisecond || paid < writes*vfs.DirectAlign {
+			t.Errorf("the sync took %v, and %d bytes are paid for", took, paid)
+		}
+	})
+}
+
 // Load brings a whole range of a real file into the page cache, although the kernel shortens each piece of advice.
 func TestLoadIsComplete(t *testing.T) {
 	const size = 16 << 20

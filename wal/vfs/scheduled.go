@@ -15,13 +15,18 @@ const (
 	// A change of a file's size, name or extents writes about journalBytes to the file system's journal at the next
 	// sync, in journalOps operations.
 	journalBytes, journalOps = 12 << 10, 2
+	// A new file adds about inodeBytes to that write: a bitmap, the inode and the directory's page. A new directory
+	// also allocates a page of its own.
+	inodeBytes = 12 << 10
+	// filesPerJournalPage is about how many changed files add one page to that write.
+	filesPerJournalPage = 4
 )
 
 func operations(bytes int64) int64 { return (bytes + requestBytes - 1) / requestBytes }
 
 // Scheduled returns a view of a file system whose operations wait for the turns of a class. Large reads and writes are
-// divided into pieces. A read from the page cache costs nothing, and a buffered write is paid for at the next sync. If
-// s is nil, Scheduled returns the file system itself.
+// divided into pieces. A read from the page cache costs nothing, and buffered writes are written back piece by piece.
+// If s is nil, Scheduled returns the file system itself.
 func Scheduled(fsys FS, s *iosched.Scheduler, c iosched.Class) FS {
 	if s == nil {
 		return fsys
@@ -57,7 +62,7 @@ func (t turns) wait(bytes, ops int64) { t.scheduler.Wait(t.class, bytes, ops) }
 func (t turns) readPiece() int64      { return t.scheduler.ReadPiece(t.class) }
 
 // waitToFree pays for freeing up to freeStepBytes, which the disk may have to discard.
-func (t turns) waitToFree() { t.wait(DirectAlign, 1) }
+func (t turns) waitToFree() { t.scheduler.WaitChange(t.class, DirectAlign, 1) }
 
 // direction tells reads from writes.
 type direction bool
@@ -101,8 +106,17 @@ type scheduledFS struct {
 	turns
 }
 
-func (s *scheduledFS) Create(name string) (File, error) { return s.file(s.FS.Create(name)) }
-func (s *scheduledFS) Open(name string) (File, error)   { return s.file(s.FS.Open(name)) }
+func (s *scheduledFS) Open(name string) (File, error) { return s.file(s.FS.Open(name)) }
+
+func (s *scheduledFS) Create(name string) (File, error) {
+	s.scheduler.WaitChange(s.class, inodeBytes, 0)
+	return s.file(s.FS.Create(name))
+}
+
+func (s *scheduledFS) MkdirAll(dir string) error {
+	s.scheduler.WaitChange(s.class, 2*inodeBytes, 0)
+	return s.FS.MkdirAll(dir)
+}
 
 func (s *scheduledFS) file(f File, err error) (File, error) {
 	if err != nil {
@@ -136,7 +150,9 @@ func (s *scheduledFS) WriteInPlace(dir string)        { WriteInPlace(s.FS, dir) 
 type scheduledFile struct {
 	File
 	turns
-	dirty    atomic.Int64 // the bytes of the pages that buffered writes have changed since the last sync
+	endPage  atomic.Int64 // the page after the last buffered write; 0 if there was none since the last sync
+	dirty    atomic.Int64 // the bytes of the changed pages that no turn has paid for
+	gaps     atomic.Int64 // the gaps between those pages
 	syncPaid atomic.Bool  // WriteBack has paid for the next sync
 }
 
@@ -188,33 +204,61 @@ func (f *scheduledFile) BeginDirect(p []byte, off int64) error {
 }
 
 func (f *scheduledFile) WriteAt(p []byte, off int64) (int, error) {
-	f.noteWrite(off, int64(len(p)))
+	f.beginWrite(off, int64(len(p)))
 	return f.File.WriteAt(p, off)
 }
 
 func (f *scheduledFile) Writev(bufs [][]byte, off int64) (int64, error) {
-	n, err := f.File.Writev(bufs, off)
-	f.noteWrite(off, n)
-	return n, err
+	var n int64
+	for _, b := range bufs {
+		n += int64(len(b))
+	}
+	f.beginWrite(off, n)
+	return f.File.Writev(bufs, off)
 }
 
 func (f *scheduledFile) Datasync() error {
-	if dirty := f.takeDirty(); !f.syncPaid.Swap(false) || dirty > 0 {
-		f.wait(dirty+journalBytes, operations(dirty)+journalOps)
+	if bytes, ops := f.beginSync(); !f.syncPaid.Swap(false) || bytes > 0 {
+		f.wait(bytes+journalBytes, ops+journalOps)
 	}
 	return f.File.Datasync()
 }
 
-// noteWrite counts a buffered write. The first write since a sync also changes the start of its page.
-func (f *scheduledFile) noteWrite(off, n int64) {
-	if f.dirty.Add(n) == n && n > 0 {
-		f.dirty.Add(off % DirectAlign)
+// beginWrite counts the pages of a buffered write. It waits for a turn in two cases:
+//
+//   - For the first write since a sync, because the next commit of the journal, whoever causes it, writes the file's
+//     inode and the page in which the file ended.
+//   - If the earlier writes amount to a piece. It then starts to write them back, so that the sync is no burst.
+func (f *scheduledFile) beginWrite(off, n int64) {
+	if n == 0 {
+		return
 	}
+	first, end := off/DirectAlign, (off+n+DirectAlign-1)/DirectAlign
+	switch previous := f.endPage.Swap(end); {
+	case previous == 0:
+		f.wait(DirectAlign+DirectAlign/filesPerJournalPage, 1)
+		first++
+	case f.dirty.Load() >= f.scheduler.Piece(f.class):
+		f.wait(f.takeDirty())
+		writeBack(f.File)
+	case previous == first+1:
+		first++
+	case previous != first:
+		f.gaps.Add(1)
+	}
+	f.dirty.Add((end - first) * DirectAlign)
 }
 
-// takeDirty returns the size of the pages that buffered writes have changed since the last call.
-func (f *scheduledFile) takeDirty() int64 {
-	return (f.dirty.Swap(0) + DirectAlign - 1) / DirectAlign * DirectAlign
+// takeDirty returns the cost of the changed pages that no turn has paid for.
+func (f *scheduledFile) takeDirty() (bytes, ops int64) {
+	bytes = f.dirty.Swap(0)
+	return bytes, operations(bytes) + f.gaps.Swap(0)
+}
+
+// beginSync is takeDirty before a sync.
+func (f *scheduledFile) beginSync() (bytes, ops int64) {
+	f.endPage.Store(0)
+	return f.takeDirty()
 }
 
 func (f *scheduledFile) Punch(off, n int64) error {

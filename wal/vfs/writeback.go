@@ -12,19 +12,16 @@ type bufferedFile interface {
 	writeBack()
 }
 
-// filesPerJournalPage is about how many changed files add one page to a commit of the file system's journal.
-const filesPerJournalPage = 4
-
 // WriteBack starts to write the buffered changes of files that the caller is about to sync. If the caller syncs the
 // last file first, one commit of the file system's journal serves all files. WriteBack makes nothing durable, and
 // affects only speed. Scheduled files take one turn for these writes and for their syncs.
 func WriteBack(files []File) {
 	var first *scheduledFile
-	bytes, ops := int64(journalBytes+len(files)/filesPerJournalPage*DirectAlign), int64(journalOps)
+	bytes, ops := int64(journalBytes), int64(journalOps)
 	for _, f := range files {
 		if s, ok := f.(*scheduledFile); ok {
-			dirty := s.takeDirty()
-			if bytes, ops = bytes+dirty, ops+operations(dirty); first == nil {
+			dirty, writes := s.beginSync()
+			if bytes, ops = bytes+dirty, ops+writes; first == nil {
 				first = s
 			}
 			s.syncPaid.Store(true)
@@ -34,9 +31,13 @@ func WriteBack(files []File) {
 		first.wait(bytes, ops)
 	}
 	for _, f := range files {
-		if b, ok := unscheduled(f).(bufferedFile); ok {
-			b.writeBack()
-		}
+		writeBack(unscheduled(f))
+	}
+}
+
+func writeBack(f File) {
+	if b, ok := f.(bufferedFile); ok {
+		b.writeBack()
 	}
 }
 
