@@ -30,10 +30,15 @@ type writer struct {
 	syncFailed bool   // a sync failed, so the log must be reopened to learn what is durable
 }
 
-// writeBytesMax bounds one write to a log file.
-const writeBytesMax = 1 << 20
+const (
+	// writeBytesMax bounds one write to a log file.
+	writeBytesMax = 1 << 20
+	// idxHeldMax is how many bytes of index frames may wait in memory for the checkpoint. Each write before that adds
+	// the file's inode and last page to the next commit of the file system's journal, for which the WAL has to wait.
+	idxHeldMax = 32 << 10
+)
 
-// Append stages entries at the end of the log: they are written to disk, but are neither durable nor visible until
+// Append stages entries at the end of the log: they may be written, but are neither durable nor visible until
 // Checkpoint. Each batch must begin at the offset where the previous one ended, and its checksum is verified. Append
 // neither retains nor modifies the entries. After an error, all staged entries are discarded and the log is back at its
 // last checkpoint. Errors: ErrGap, ErrBadBatch, ErrFailed, ErrClosed, and disk errors.
@@ -61,7 +66,7 @@ func (l *Log) HasFilled() bool {
 	return l.w != nil && len(l.w.filled) > 0
 }
 
-// stageAll calls the stage callback for each of n entries, and then writes the staged entries to the files.
+// stageAll calls the stage callback for each of n entries, and then writes the batches, which it must not retain.
 func (l *Log) stageAll(n int, stage func(i int) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,7 +81,9 @@ func (l *Log) stageAll(n int, stage func(i int) error) error {
 		err = stage(i)
 	}
 	if err == nil {
-		err = l.w.flush()
+		if l.w.endFrame(); len(l.w.bufs) > 0 || len(l.w.idxBuf) > idxHeldMax {
+			err = l.w.write()
+		}
 	}
 	if err != nil {
 		return l.discard(fmt.Errorf("cannot append to %s: %w", l.opt.Dir, err))

@@ -487,3 +487,22 @@ func TestBadReferences(t *testing.T) {
 	}
 	n.must(n.logs[0].Refer([]Ref{good}))
 }
+
+// References reach the index only at the checkpoint. Each earlier write would burden the WAL's next sync.
+func TestReferencesWaitForTheCheckpoint(t *testing.T) {
+	n := newSharedNode(t, 1)
+	n.fill(1, 60<<10) // creates the files
+	n.logs[0].fileBytes.Store(1 << 30)
+	var writes atomic.Int64
+	n.setPlan(func(c vfs.Call) vfs.Fault {
+		if c.Op == vfs.OpWrite && strings.HasSuffix(c.Name, idxSuffix) {
+			writes.Add(1)
+		}
+		return vfs.Fault{}
+	})
+	if n.fill(3, 10<<10); writes.Load() > 2 {
+		t.Errorf("%d writes of the index, want one for the references and one for the checkpoint", writes.Load())
+	}
+	n.restart(1)
+	n.must(n.check(0))
+}
