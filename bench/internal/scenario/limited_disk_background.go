@@ -91,7 +91,7 @@ func (d LimitedDisk) Beside(ctx context.Context, b *lab.CellEnv, w Background) e
 // quiet measures the p99 without background work. It returns the bytes/s that a disk writes for the producers, which
 // includes the file system's journal.
 func (t *diskbed) quiet(ctx context.Context) (own float64, err error) {
-	p, err := t.paced(ctx, "produce alone", diskClient, t.rate(besideShare), t.load.Window/2, nil)
+	p, err := t.paced(ctx, "produce alone", diskClient, t.rate(besideShare), t.load.Window, nil)
 	if err != nil {
 		return 0, err
 	}
