@@ -21,6 +21,8 @@ const (
 	// knownFor is how long a limit counts as known without being hit again. A busy disk makes no attempts, so its limit
 	// expires after busyHolds times the last pause if that is sooner.
 	knownFor, busyHolds = 90 * time.Second, 25
+	// A limit also expires if commits exceed it, and the last cut is at least exceededFor ago.
+	exceededFor = 2 * time.Second
 	// stepMin is the first rise after a cut. Once the rate is clearly above that cut, each further rise is twice as
 	// large, up to stepMax.
 	stepMin, stepMax = 0.04, 0.5
@@ -112,9 +114,8 @@ func (l *limit) judge(w window) {
 		l.cut(w.rate(1))
 		return
 	}
-	if w.waited && w.stall < stallMin/2 && (l.holdLeft <= 0 || l.doubted) && l.rate < l.ceiling &&
-		used >= usedMin*l.rate*(1-float64(w.late)/float64(w.length)) {
-		l.raise(w.reads > w.writes-w.commits && !l.doubted)
+	if w.waited && w.stall < stallMin/2 && (l.holdLeft <= 0 || l.doubted) && l.rate < l.ceiling {
+		l.raise(w)
 	}
 	proven := min(l.delivered, used)
 	if proven > disproved*l.ceiling {
@@ -124,7 +125,8 @@ func (l *limit) judge(w window) {
 		l.rate, l.readPrice, l.doubted, l.raised = l.lastCut, 1, false, false
 	}
 	l.rate = max(min(l.rate, l.ceiling), proven)
-	expired := l.age >= knownFor || l.isBusy() && l.age >= busyHolds*l.hold
+	exceeded := l.age >= exceededFor && l.committed > (1+plateauRate)*l.lastCut
+	expired := exceeded || l.age >= knownFor || l.isBusy() && l.age >= busyHolds*l.hold
 	l.known = l.known && l.nearCut() && !expired || l.rate >= l.ceiling && l.ceiling < rateMax
 }
 
@@ -170,8 +172,12 @@ func (l *limit) judgeStall(w window) {
 // same reports whether a rate is the limit of the last cut, within the precision of a few windows.
 func (l *limit) same(rate float64) bool { return math.Abs(rate-l.lastCut) <= sameRate*l.lastCut }
 
-// raise lets the next window try a higher rate.
-func (l *limit) raise(onlyReads bool) {
+// raise lets the next window try a higher rate, if w has used the present rate.
+func (l *limit) raise(w window) {
+	onlyReads, share := w.reads > w.writes-w.commits && !l.doubted, usedMin*(1-float64(w.late)/float64(w.length))
+	if w.rate(l.readPrice) < share*l.rate || onlyReads && w.rate(1) < share*l.withReads() {
+		return
+	}
 	if l.raised = true; onlyReads {
 		l.readPrice = max(l.readPrice/(1+l.step), rateMin/rateMax)
 	} else {

@@ -197,6 +197,13 @@ func (s *Scheduler) behind(c Class) float64 {
 	return s.queues[c].behind
 }
 
+func (s *Scheduler) mostBehind() (most float64) {
+	for c := range s.queues {
+		most = max(most, s.queues[c].behind)
+	}
+	return most
+}
+
 // guaranteed returns when a class is admitted without tokens.
 func (s *Scheduler) guaranteed(c Class) time.Duration {
 	if s.behind(c) > 0 {
@@ -253,7 +260,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 		return min(max(due, now-pieceTime), now) + s.diskTime(cost, share)
 	}
 	if q.guaranteed = after(q.guaranteed, share); s.behind(c) > 0 {
-		s.urgent = after(s.urgent, share+s.behind(Checkpoint)*(behindShare-share))
+		s.urgent = after(s.urgent, share+s.mostBehind()*(behindShare-share))
 	}
 	if q.served = max(q.served, s.turn); !c.immediate() {
 		s.turn, q.served, s.admissions = q.served, q.served+cost, s.admissions+1

@@ -453,3 +453,27 @@ func TestWorkYieldsToABusyDisk(t *testing.T) {
 		}
 	})
 }
+
+// Idle work can find a lower limit than commits would. Commits that exceed it must not be spaced for its sake.
+func TestCommitsDisproveALimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: 10 * rate}, func(t *testing.T, b *bed) {
+		b.update(func() { b.limit.cut(rate); b.limit.known, b.limit.hold = true, holdMax })
+		b.produce(1.2 * rate)
+		time.Sleep(exceededFor + time.Second)
+		if p99, _ := b.measure(time.Second); p99 > 2*ms {
+			t.Errorf("p99 %v", p99)
+		}
+	})
+}
+
+// If commits take all tokens, reads always wait. Their price may fall only as far as they make use of it.
+func TestReadPriceFollowsTheReads(t *testing.T) {
+	l, seconds := newLimit(0), windowLength.Seconds()
+	for range 100 {
+		l.judge(window{length: windowLength, writes: rateInitial * seconds, commits: rateInitial * seconds,
+			reads: rate * seconds, waited: true})
+	}
+	if allowed := l.withReads() - rateInitial; allowed > 4*rate {
+		t.Errorf("reads of %.3g bytes/s may rise to %.3g without a check", rate, allowed)
+	}
+}
