@@ -136,9 +136,11 @@ func (c *Cleaner) publish() {
 // left. Followers only note which records have arrived, so that a change of the leader does not postpone compaction.
 func (c *Cleaner) Clean(ctx context.Context) {
 	var waiting []*hosting.Replica
+	defer c.cfg.Scheduler.SetBehind(iosched.Compaction, 0)
 	for looked := (time.Time{}); ctx.Err() == nil; {
 		if looked.IsZero() || time.Since(looked) >= c.cfg.Every {
 			waiting, looked = c.survey(waiting), time.Now()
+			c.cfg.Scheduler.SetBehind(iosched.Compaction, c.space.behind())
 		}
 		waiting = slices.DeleteFunc(waiting, func(r *hosting.Replica) bool { return c.admit(ctx, r) })
 		paused := 0

@@ -22,10 +22,18 @@ const (
 	// would fill slackGarbage of the slack, if all pieces had as much. Pieces lose records with age, so on average they
 	// have half of that garbage.
 	slackUncleaned, slackGarbage = 0.25, 0.7
+	// The cleaner takes disk time from the producers once garbage and uncleaned records fill slackBehind of the slack,
+	// and takes the most from slackFullyBehind on.
+	slackBehind, slackFullyBehind = 0.5, 0.75
 	// On a full disk, the garbage that justifies a rewrite is divided by fullDivisor. garbageShareMin limits the bytes
 	// that are written to free one byte.
 	fullDivisor, garbageShareMin = 4, 0.02
 )
+
+// behind returns how far the cleaner is behind; see iosched.Scheduler.SetBehind.
+func (s space) behind() float64 {
+	return (float64(s.other)/float64(max(s.slack, 1)) - slackBehind) / (slackFullyBehind - slackBehind)
+}
 
 func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
 	s := space{}
