@@ -63,8 +63,8 @@
 //
 //	Append      write batches to .log (large appends use direct I/O, see direct.go),
 //	            then frames to .idx, without a sync. When a file is full, seal it
-//	            and create the next one.
-//	Checkpoint  1. sync each modified .log and each newly sealed .idx
+//	            and create the next one. Without batches, frames may stay in memory.
+//	Checkpoint  1. write those frames; sync each modified .log and each newly sealed .idx
 //	            2. if files were created, sync the directory
 //	            3. append K to the last .idx and sync it
 //	            4. publish the new view to readers

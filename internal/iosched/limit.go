@@ -23,8 +23,8 @@ const (
 	knownFor, busyHolds = 90 * time.Second, 25
 	// A limit also expires if commits exceed it, and the last cut is at least exceededFor ago.
 	exceededFor = 2 * time.Second
-	// stepMin is the first rise after a cut. Once the rate is clearly above that cut, each further rise is twice as
-	// large, up to stepMax.
+	// stepMin is the first rise after a cut. Once the rate or the reads' allowance has risen clearly, each further
+	// rise is twice as large, up to stepMax.
 	stepMin, stepMax = 0.04, 0.5
 	// busy is the share of the limit from which commits leave no idle time.
 	busy = 0.7
@@ -46,6 +46,7 @@ type window struct {
 	// These are the costs of the admitted operations, at full price. Reads count only for the classes that can wait.
 	writes, reads float64
 	commits       float64       // the part of writes that belongs to commits
+	changes       float64       // not part of writes; see Scheduler.WaitChange
 	stall         time.Duration // how much longer than usual the timed operations took
 	late          time.Duration // how long the timer was late, so that tokens went unused
 	waited        bool          // work has waited for tokens
@@ -96,6 +97,9 @@ func newLimit(stated float64) limit {
 
 // judge adjusts the rate to a window that has ended.
 func (l *limit) judge(w window) {
+	if w.stall >= stallMin || !l.known {
+		w.writes += w.changes
+	}
 	used := w.rate(l.readPrice)
 	weight := min(1, float64(w.length)/float64(4*windowLength))
 	l.delivered += weight * (used - l.delivered)
@@ -175,8 +179,13 @@ func (l *limit) same(rate float64) bool { return math.Abs(rate-l.lastCut) <= sam
 // raise lets the next window try a higher rate, if w has used the present rate.
 func (l *limit) raise(w window) {
 	onlyReads, share := w.reads > w.writes-w.commits && !l.doubted, usedMin*(1-float64(w.late)/float64(w.length))
-	if w.rate(l.readPrice) < share*l.rate || onlyReads && w.rate(1) < share*l.withReads() {
+	if w.rate(l.readPrice) < share*l.rate {
 		return
+	}
+	if onlyReads && w.rate(1) < share*l.withReads() { // reads do not use their price, so only writes can want more
+		if onlyReads = false; w.writes-w.commits < classes[Checkpoint].share*w.writes {
+			return
+		}
 	}
 	if l.raised = true; onlyReads {
 		l.readPrice = max(l.readPrice/(1+l.step), rateMin/rateMax)

@@ -252,7 +252,9 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	if r.access == read && !c.immediate() {
 		s.window.reads += cost
 		cost *= s.limit.readPrice
-	} else if r.access != change || !s.limit.known {
+	} else if r.access == change {
+		s.window.changes += cost
+	} else {
 		s.window.writes += cost
 	}
 	s.bucket.charge(now, s.diskTime(cost, usable))
@@ -308,10 +310,24 @@ func (s *Scheduler) next(now time.Duration) (best Class, ok bool) {
 	for c := range Classes {
 		switch q := &s.queues[c]; {
 		case len(q.waiters) == 0:
-		case s.exempt(c, now) || now >= s.guaranteed(c):
+		case s.exempt(c, now) || now >= q.guaranteed:
 			return c, true
 		case spare && !s.yields(c, now) && (!ok || c.Idle() == best.Idle() && q.served < s.queues[best].served):
 			best, ok = c, true // the fair classes come first in the order of the loop
+		}
+	}
+	if c, due := s.mostUrgent(); due && now >= s.urgent {
+		return c, true
+	}
+	return best, ok
+}
+
+// mostUrgent returns the waiting class that is furthest behind. Classes that are equally far behind take turns.
+func (s *Scheduler) mostUrgent() (best Class, ok bool) {
+	for c := range Classes {
+		if q, behind := &s.queues[c], s.behind(c); len(q.waiters) > 0 && behind > 0 &&
+			(!ok || behind > s.behind(best) || behind == s.behind(best) && q.served < s.queues[best].served) {
+			best, ok = c, true
 		}
 	}
 	return best, ok

@@ -397,7 +397,7 @@ func TestClassesThatAreBehindShareOneHalf(t *testing.T) {
 		b.work(Checkpoint)
 		b.work(Reclaim)
 		time.Sleep(5 * time.Second)
-		if p99, r := b.measure(10 * time.Second); p99 > 15*ms || r[Checkpoint]+r[Reclaim] < 0.45*rate {
+		if p99, r := b.measure(10 * time.Second); p99 > 15*ms || min(r[Checkpoint], r[Reclaim]) < 0.22*rate {
 			t.Errorf("p99 %v, checkpoints %.3g, reclaiming %.3g", p99, r[Checkpoint], r[Reclaim])
 		}
 	})
@@ -407,6 +407,7 @@ func TestClassesThatAreBehindShareOneHalf(t *testing.T) {
 func TestChangesProveNoLimit(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: rate}, func(t *testing.T, b *bed) {
 		b.produce(rate / 4)
+		time.Sleep(time.Second)
 		b.update(func() { b.limit.cut(rate); b.limit.known = true })
 		for range 10_000 {
 			b.WaitChange(Reclaim, pageBytes, 1)
@@ -422,9 +423,14 @@ func TestSpacingFollowsTheLoad(t *testing.T) {
 	const fixed = 16 << 10
 	for _, c := range []struct {
 		load        float64
+		catchUp     bool
 		least, most time.Duration
-	}{{0.25, 0, 2 * ms}, {0.65, 3 * ms, 5 * ms}, {0.85, 15 * ms, spacingMax}} {
-		runBed(t, Limits{BytesPerSecond: rate}, nil, func(t *testing.T, b *bed) {
+	}{{0.25, false, 0, 2 * ms}, {0.25, true, 3 * ms, 5 * ms}, {0.65, false, 3 * ms, 5 * ms},
+		{0.85, false, 15 * ms, spacingMax}} {
+		runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+			if c.catchUp {
+				b.work(CatchUp)
+			}
 			gap := 2 * ms
 			for range 500 {
 				b.Begin(Commit, int64(c.load*rate*gap.Seconds())+fixed, 1).End()
@@ -460,8 +466,8 @@ func TestCommitsDisproveALimit(t *testing.T) {
 		b.update(func() { b.limit.cut(rate); b.limit.known, b.limit.hold = true, holdMax })
 		b.produce(1.2 * rate)
 		time.Sleep(exceededFor + time.Second)
-		if p99, _ := b.measure(time.Second); p99 > 2*ms {
-			t.Errorf("p99 %v", p99)
+		if s := b.Stats(); s.Known {
+			t.Errorf("the limit of %.3g is still known", s.BytesPerSecond)
 		}
 	})
 }
@@ -476,4 +482,32 @@ func TestReadPriceFollowsTheReads(t *testing.T) {
 	if allowed := l.withReads() - rateInitial; allowed > 4*rate {
 		t.Errorf("reads of %.3g bytes/s may rise to %.3g without a check", rate, allowed)
 	}
+}
+
+// A reader and a writer together must find the speed of a fast disk.
+func TestReaderAndWriterRaiseTheLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: 25 * rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		b.work(Consumer)
+		b.work(CatchUp)
+		time.Sleep(10 * time.Second)
+		if _, r := b.measure(10 * time.Second); min(r[Consumer], r[CatchUp]) < 5*rate {
+			t.Errorf("consumer %.3g, catch-up %.3g", r[Consumer], r[CatchUp])
+		}
+	})
+}
+
+// Under an overload, the raised share goes to the class that is furthest behind.
+func TestFurthestBehindComesFirst(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: 100 * rate}, func(t *testing.T, b *bed) {
+		b.produce(rate)
+		b.SetBehind(Checkpoint, 0.01)
+		b.SetBehind(Compaction, 1)
+		b.work(Checkpoint)
+		b.work(Compaction)
+		time.Sleep(5 * time.Second)
+		if _, r := b.measure(10 * time.Second); r[Compaction] < 2*r[Checkpoint] {
+			t.Errorf("checkpoints %.3g, compaction %.3g", r[Checkpoint], r[Compaction])
+		}
+	})
 }

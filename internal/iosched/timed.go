@@ -13,8 +13,8 @@ const (
 	frameTime, frameBytesMin = 100 * time.Millisecond, 512 << 10
 	// syncGap is how soon after a write its sync begins, if it has one.
 	syncGap = 500 * time.Microsecond
-	// If commits take more than the share crowded of the disk, they are spaced until their fixed cost takes only the
-	// share fixedShare, but by no more than spacingMax. If their records alone take that much, fixedShareFull applies.
+	// Commits crowd the disk if they take more than the share crowded. Spaced commits spend the share fixedShare of the
+	// disk on their fixed cost, or fixedShareFull if their records alone crowd it. They wait at most spacingMax.
 	crowded                    = 0.72
 	fixedShare, fixedShareFull = 1.0 / 6, 1.0 / 32
 	spacingMax                 = 20 * time.Millisecond
@@ -92,7 +92,7 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 		return Op{}, windowLength
 	}
 	s.window.waited = s.window.waited || now >= s.commits.whole
-	return Op{}, max(min(time.Duration(s.bucket), s.queues[c].guaranteed)-now, time.Millisecond)
+	return Op{}, max(min(time.Duration(s.bucket), s.guaranteed(c))-now, time.Millisecond)
 }
 
 func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
@@ -137,36 +137,39 @@ func (op Op) End() {
 }
 
 // Spacing returns how long the next commit should wait, unless it has enough bytes sooner. The arguments are the cost
-// that a commit has regardless of its records. The time is 0 unless commits alone crowd the disk:
+// that a commit has regardless of its records. The time is 0 with two exceptions:
 //
-//   - Fewer and larger commits leave room for more records. Only the average interval counts, because a client with
-//     few requests in flight could not end a backlog if a pause followed each commit.
-//   - If reclaiming is behind, commits leave its share free. Otherwise each of its operations, which follow one
-//     another, would wait for a whole frame.
+//   - If commits crowd the disk or a fair class lacks tokens, fewer and larger commits leave more room. Only the
+//     average interval counts, because a client with few requests in flight could not end a backlog if a pause followed
+//     each commit.
+//   - If reclaiming is behind on a crowded disk, commits leave its share free. Otherwise each of its operations, which
+//     follow one another, would wait for a whole frame.
 func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, enough int64) {
 	if s == nil {
 		return 0, 0
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, q, cost := &s.commits, &s.queues[Reclaim], s.commits.unspaced
-	fixed, share := s.cost(fixedBytes, fixedOps), fixedShare
+	c, q, cost, fixed := &s.commits, &s.queues[Reclaim], s.commits.unspaced, s.cost(fixedBytes, fixedOps)
+	c.unspaced = 0
 	c.records.charge(c.last, s.diskTime(max(cost-fixed, 0), crowded))
-	if time.Duration(c.records)-c.last > debtMax/2 {
-		share = fixedShareFull
-	}
 	debt := time.Duration(c.bucket) - c.last
-	if c.unspaced = 0; debt <= 2*pieceTime { // one large frame is no crowd
-		return 0, 0
-	}
-	if s.limit.known && q.behind > 0 && c.last-q.guaranteed < quietAfter {
+	isCrowded := debt > 2*pieceTime // one large frame is no crowd
+	if isCrowded && s.limit.known && q.behind > 0 && c.last-q.guaranteed < quietAfter {
 		wait, enough = min(s.diskTime(cost, 1-q.behind*behindShare)-s.diskTime(cost, 1), yieldMax), math.MaxInt64
 	}
-	if s.limit.holds() {
-		c.next = min(max(c.next, c.last-2*spacingMax), c.last) + min(debt, s.diskTime(fixed, share), spacingMax)
-		wait, enough, c.spaced = max(wait, c.next-c.last), max(enough, int64(largeCommit*fixed)), c.last
+	interval := s.diskTime(fixed, fixedShare)
+	switch holds := isCrowded && s.limit.holds(); {
+	case holds && time.Duration(c.records)-c.last > debtMax/2:
+		interval = s.diskTime(fixed, fixedShareFull)
+	case s.limit.known && c.last-s.fairWaited < windowLength:
+	case holds:
+		interval = min(interval, debt)
+	default:
+		return wait, enough
 	}
-	return wait, enough
+	c.next, c.spaced = min(max(c.next, c.last-2*spacingMax), c.last)+min(interval, spacingMax), c.last
+	return max(wait, c.next-c.last), max(enough, int64(largeCommit*fixed))
 }
 
 // Limit returns the bytes per second that the disk is known to deliver at most, or infinity.

@@ -25,8 +25,8 @@ const (
 func operations(bytes int64) int64 { return (bytes + requestBytes - 1) / requestBytes }
 
 // Scheduled returns a view of a file system whose operations wait for the turns of a class. Large reads and writes are
-// divided into pieces. A read from the page cache costs nothing, and buffered writes are written back piece by piece.
-// If s is nil, Scheduled returns the file system itself.
+// divided into pieces. A read from the page cache costs nothing, and small buffered writes are written back piece
+// by piece. If s is nil, Scheduled returns the file system itself.
 func Scheduled(fsys FS, s *iosched.Scheduler, c iosched.Class) FS {
 	if s == nil {
 		return fsys
@@ -228,7 +228,7 @@ func (f *scheduledFile) Datasync() error {
 //
 //   - For the first write since a sync, because the next commit of the journal, whoever causes it, writes the file's
 //     inode and the page in which the file ended.
-//   - If the earlier writes amount to a piece. It then starts to write them back, so that the sync is no burst.
+//   - If the earlier writes amount to a piece. It then starts to write them back, so that little is left to the sync.
 func (f *scheduledFile) beginWrite(off, n int64) {
 	if n == 0 {
 		return
