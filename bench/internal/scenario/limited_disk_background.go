@@ -49,7 +49,8 @@ var ColdConsumer = Background{Name: "consumer", Nodes: 1, ReadOnly: true, Metere
 // Backgrounds lists the kinds of background work.
 var Backgrounds = []Background{
 	ColdConsumer,
-	{Name: "compaction", Nodes: 1, settings: noScrub, prepare: (*diskbed).writeUpdates, run: (*diskbed).compact},
+	{Name: "compaction", Nodes: 1, settings: noScrub, prepare: (*diskbed).writeUpdates,
+		begin: (*diskbed).beginCompaction, run: (*diskbed).compact},
 	// The default cap on the scrub's rate would hide how the broker shares the disk.
 	{Name: "scrub", Nodes: 1, ReadOnly: true, Metered: true,
 		settings: "scrub: {off: true, every: 3s, bytes_per_second: 1000000000}\n",
@@ -146,15 +147,12 @@ func (t *diskbed) beside(ctx context.Context, w Background, own float64) error {
 	return nil
 }
 
-// during calls the begin callback, and then waits until a metric of the brokers has grown by the given amount, but at
-// most for one window. It returns the growth.
-func (t *diskbed) during(ctx context.Context, metric string, amount float64, begin func() error) (float64, error) {
+// during waits until a metric of the brokers has grown by the given amount, but at most for one window. It returns the
+// growth.
+func (t *diskbed) during(ctx context.Context, metric string, amount float64) (float64, error) {
 	before, err := t.metrics(ctx)
 	if err == nil {
 		err = before.Need(metric)
-	}
-	if err == nil {
-		err = begin()
 	}
 	grown := 0.0
 	for begun := time.Now(); err == nil && grown < amount && time.Since(begun) < t.load.Window; {
@@ -188,23 +186,28 @@ func (t *diskbed) writeUpdates(ctx context.Context) error {
 	return t.writeBacklog(ctx)
 }
 
+// beginCompaction returns when the cleaner, which looks for work only every few seconds, has begun.
+func (t *diskbed) beginCompaction(ctx context.Context) error {
+	res, err := t.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")},
+		{Name: "segment.ms", Value: new("1000")}}, backlogTopic)
+	if err == nil {
+		err = res[0].Err
+	}
+	if err != nil {
+		return fmt.Errorf("turn on compaction: %w", err)
+	}
+	_, err = t.during(ctx, "dyno_compaction_read_bytes_total", 1)
+	return err
+}
+
 func (t *diskbed) compact(ctx context.Context) (float64, error) {
-	return t.during(ctx, "dyno_compaction_passes_total", float64(t.Partitions), func() error {
-		res, err := t.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")},
-			{Name: "segment.ms", Value: new("1000")}}, backlogTopic)
-		if err == nil {
-			err = res[0].Err
-		}
-		if err != nil {
-			return fmt.Errorf("turn on compaction: %w", err)
-		}
-		return nil
-	})
+	return t.during(ctx, "dyno_compaction_passes_total", float64(t.Partitions))
 }
 
 var scrubOff = regexp.MustCompile(`(\boff"?: )true`)
 
-// restartWithScrub turns on the scrub, which begins at about the end of the next warm-up.
+// restartWithScrub turns on the scrub. It then produces for a while, because the brokers have forgotten the disks'
+// limits, which the other kinds of work find already known.
 func (t *diskbed) restartWithScrub(ctx context.Context) error {
 	c := t.cluster
 	t.say("restart with the scrub", "")
@@ -224,12 +227,16 @@ func (t *diskbed) restartWithScrub(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.Each(func(i int) error { return c.AwaitReady(ctx, t.env.Http, i) })
+	if err := c.Each(func(i int) error { return c.AwaitReady(ctx, t.env.Http, i) }); err != nil {
+		return err
+	}
+	_, err = t.paced(ctx, "produce after the restart", diskClient, t.rate(besideShare), t.load.Window/2, nil)
+	return err
 }
 
 func (t *diskbed) scrub(ctx context.Context) (float64, error) {
 	const endless = 1e18 // Each pass follows the previous pass at once.
-	read, err := t.during(ctx, "dyno_scrub_bytes_total", endless, func() error { return nil })
+	read, err := t.during(ctx, "dyno_scrub_bytes_total", endless)
 	return read / float64(t.Nodes), err
 }
 
