@@ -41,7 +41,7 @@ func (in *inbox) reset() {
 // mailbox passes work from other goroutines to a worker. The worker takes the whole contents at once. A sender wakes
 // the worker only if the mailbox was empty, so sending to a busy worker costs only one short lock. While the worker has
 // an append in flight, queued proposals wake it only if their total size reaches gatherBytes. Otherwise they wait until
-// that append completes, and then go into the next append.
+// that append completes, and then go into the next append. They do not wait while the log spaces its commits.
 type mailbox struct {
 	wake chan struct{} // capacity 1; signalled by senders; never closed
 	// appendDone wakes a polling worker (Config.Poll) when one of its log appends completes. All other work waits for

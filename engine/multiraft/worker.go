@@ -100,7 +100,7 @@ func (w *worker) run(n int) {
 		if w.trimming {
 			w.trimMemory()
 		}
-		w.box.setAppending(len(w.inflight) > 0)
+		w.box.setAppending(len(w.inflight) > 0 && !w.m.cfg.Scheduler.Sparse())
 		if w.closing && len(w.inflight) == 0 {
 			w.box.close()
 			// Reject the work that arrived since the mailbox was last emptied. The closed mailbox rejects any later

@@ -3,6 +3,7 @@ package iosched
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dyno/internal/mutant"
@@ -37,6 +38,7 @@ type Limits struct{ BytesPerSecond, OpsPerSecond int64 }
 type Scheduler struct {
 	opBytes float64
 	epoch   time.Time // all times are durations since epoch
+	sparse  atomic.Bool
 
 	mu              sync.Mutex
 	started, closed bool

@@ -18,6 +18,8 @@ const (
 	crowded                    = 0.72
 	fixedShare, fixedShareFull = 1.0 / 6, 1.0 / 32
 	spacingMax                 = 20 * time.Millisecond
+	// sparseInterval is the spacing from which Scheduler.Sparse is true.
+	sparseInterval = 4 * time.Millisecond
 	// A commit that is largeCommit times its fixed cost need not wait.
 	largeCommit = 24
 	// yieldMax limits the pause that commits leave to other work. It is well below Raft's election timeout.
@@ -166,11 +168,19 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, eno
 	case holds:
 		interval = min(interval, debt)
 	default:
+		s.sparse.Store(false)
 		return wait, enough
+	}
+	if fixed > 0 {
+		s.sparse.Store(interval >= sparseInterval)
 	}
 	c.next, c.spaced = min(max(c.next, c.last-2*spacingMax), c.last)+min(interval, spacingMax), c.last
 	return max(wait, c.next-c.last), max(enough, int64(largeCommit*fixed))
 }
+
+// Sparse reports whether commits are spaced far apart at present. The WAL then collects appends itself, and a caller
+// that held its records until the end of a commit would make them miss the next commit. Sparse takes no lock.
+func (s *Scheduler) Sparse() bool { return s != nil && s.sparse.Load() }
 
 // Limit returns the bytes per second that the disk is known to deliver at most, or infinity.
 func (s *Scheduler) Limit() float64 {

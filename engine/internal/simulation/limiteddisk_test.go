@@ -39,6 +39,9 @@ func TestLongLimitedDiskLatency(t *testing.T) {
 					if f.p99 > p99Max || f.produced < 0.98*share {
 						r.test.Errorf("want a p99 of at most %v at the offered rate", p99Max)
 					}
+					if nodes == 1 && f.p50 > 38*ms { // a record that misses the next commit waits 20 ms longer
+						r.test.Error("want a p50 of at most 38 ms")
+					}
 					if perByte := f.used / f.produced; share == 0.75 && perByte > 1.25 {
 						r.test.Errorf("the disk moved %.2f bytes per byte, want at most 1.25", perByte)
 					}
