@@ -57,8 +57,10 @@ var deletions = map[string]func(*repairBed) error{
 	},
 	"delete records, with restarts": func(b *repairBed) error {
 		err := b.deleteRecords()
-		for range 3 {
-			pass(testEraseWithin / 3)
+		for i := range 3 {
+			if pass(testEraseWithin / 3); i == 2 { // the deadline; a further start may overwrite the records by chance
+				err = errors.Join(err, b.checkErased(numbers(0, bedRecords-10)...))
+			}
 			b.powerCut(1)
 			b.start(1)
 		}
