@@ -15,9 +15,6 @@ const (
 	// A change of a file's size, name or extents writes about journalBytes to the file system's journal at the next
 	// sync, in journalOps operations.
 	journalBytes, journalOps = 12 << 10, 2
-	// A new file adds about inodeBytes to that write: a bitmap, the inode and the directory's page. A new directory
-	// also allocates a page of its own.
-	inodeBytes = 12 << 10
 	// filesPerJournalPage is about how many changed files add one page to that write.
 	filesPerJournalPage = 4
 )
@@ -106,17 +103,8 @@ type scheduledFS struct {
 	turns
 }
 
-func (s *scheduledFS) Open(name string) (File, error) { return s.file(s.FS.Open(name)) }
-
-func (s *scheduledFS) Create(name string) (File, error) {
-	s.scheduler.WaitChange(s.class, inodeBytes, 0)
-	return s.file(s.FS.Create(name))
-}
-
-func (s *scheduledFS) MkdirAll(dir string) error {
-	s.scheduler.WaitChange(s.class, 2*inodeBytes, 0)
-	return s.FS.MkdirAll(dir)
-}
+func (s *scheduledFS) Create(name string) (File, error) { return s.file(s.FS.Create(name)) }
+func (s *scheduledFS) Open(name string) (File, error)   { return s.file(s.FS.Open(name)) }
 
 func (s *scheduledFS) file(f File, err error) (File, error) {
 	if err != nil {
