@@ -83,8 +83,8 @@ type limit struct {
 	delivered float64       // the moving average of the windows' rates
 	stalling  time.Duration // the length of the stalled windows in a row
 	stalled   window        // the sum of those windows since the last cut
-	plateaus  int           // the number of windows in a row for which isPlateau was true
 	sinceCut  int           // the number of windows in that sum
+	plateaus  int           // the number of windows in a row for which isPlateau was true
 }
 
 func newLimit(stated float64) limit {

@@ -214,8 +214,8 @@ func (f *scheduledFile) Datasync() error {
 
 // beginWrite counts the pages of a buffered write. It waits for a turn in two cases:
 //
-//   - For the first write since a sync, because the next commit of the journal, whoever causes it, writes the file's
-//     inode and the page in which the file ended.
+//   - For the first write since a sync, because the next sync of any file commits the journal, and so writes this
+//     file's inode and last page.
 //   - If the earlier writes amount to a piece. It then starts to write them back, so that little is left to the sync.
 func (f *scheduledFile) beginWrite(off, n int64) {
 	if n == 0 {
