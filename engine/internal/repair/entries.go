@@ -47,6 +47,11 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 		return p, err
 	}
 	log := r.storage.Load().WAL
+	if t.scrub != nil {
+		if next := t.scrub.firstUnverified(log, t.group, s); next > s.Lo {
+			return piece{next: next}, nil
+		}
+	}
 	v, err := log.View(t.class(), 0).Verify(uint64(t.group), uint64(s.Lo), uint64(s.Hi), pieceBytes)
 	switch info, _ := log.Info(uint64(t.group)); {
 	case errors.Is(err, wal.ErrUnavailable):
@@ -74,7 +79,7 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 
 // class returns the class of work as which the target is read.
 func (t *target) class() iosched.Class {
-	if t.scrubbed != nil {
+	if t.scrub != nil {
 		return iosched.Scrub
 	}
 	return iosched.Repair
@@ -83,8 +88,8 @@ func (t *target) class() iosched.Class {
 func verifyFiles(t *target, s span) (_ piece, err error) {
 	var v store.Verified
 	files := t.open.Files
-	if hi := min(s.Hi, files.Last()+1); t.scrubbed != nil {
-		v, err = files.Scrub(s.Lo, hi, pieceBytes, t.scrubbed)
+	if hi := min(s.Hi, files.Last()+1); t.scrub != nil {
+		v, err = files.Scrub(s.Lo, hi, pieceBytes, t.scrub.verified)
 	} else {
 		v, err = files.Verify(s.Lo, hi, pieceBytes)
 	}

@@ -35,7 +35,7 @@ type target struct {
 	closed  *hosting.Damaged // nil if the replica is open, and for the metadata group
 	stopped bool             // the replica does not take part in its Raft group
 
-	scrubbed map[uint64]bool // for the scrub, the result of store.Shared.Scrub; otherwise nil
+	scrub *scrubPass // nil unless the scrub reads the replica
 }
 
 // answers is what the nodes have said about an entry of which none of them has supplied a good copy.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/store"
+	"dyno/internal/iosched"
 	"dyno/internal/mutant"
 	"dyno/internal/problem"
 	"dyno/internal/sleep"
@@ -72,14 +74,14 @@ func (r *Repairer) scrub(ctx context.Context) {
 			at = cursor{Began: time.Now(), Group: ids.MetadataGroup}
 		}
 		r.scrubMetadataSnapshot()
-		verified := r.scrubSegments(ctx, &at)
+		pass := r.beginScrubPass(ctx, &at)
 		targets := []*target{r.metadataTarget()}
 		for _, open := range r.Replicas.List() {
 			targets = append(targets, &target{group: open.Group.ID(), open: open})
 		}
 		var failed error
 		for _, t := range targets {
-			if t.scrubbed = verified; t.group > at.Group {
+			if t.scrub = pass; t.group > at.Group {
 				at.Group, at.Index = t.group, 0
 			}
 			if t.group == at.Group && !mutant.NoScrub.On() {
@@ -100,11 +102,49 @@ func (r *Repairer) scrub(ctx context.Context) {
 	}
 }
 
-// scrubSegments verifies the unsorted shared segments, and returns them.
-func (r *Repairer) scrubSegments(ctx context.Context, at *cursor) map[uint64]bool {
+// scrubPass describes what a pass of the scrub has to verify replica by replica.
+type scrubPass struct {
+	// last holds the last entry of each group when the pass began. Newer entries are left to the next pass, which reads
+	// their segments in the order of the files.
+	last     map[ids.GroupID]ids.LogIndex
+	verified map[uint64]bool // the segments that the pass has already read in the order of their files
+}
+
+// beginScrubPass verifies the segments in which the batches of many partitions alternate. The WAL comes first, because
+// its segments become shared segments meanwhile.
+func (r *Repairer) beginScrubPass(ctx context.Context, at *cursor) *scrubPass {
+	log, began := r.storage.Load().WAL, time.Now()
+	pass := &scrubPass{last: map[ids.GroupID]ids.LogIndex{}, verified: map[uint64]bool{}}
+	if mutant.NoScrub.On() {
+		return pass
+	}
+	for _, stream := range log.Streams() {
+		info, _ := log.Info(stream)
+		pass.last[ids.GroupID(stream)] = ids.LogIndex(info.Last)
+	}
+	pass.verified = log.View(iosched.Scrub, 0).ScrubSegments(func(bytes int64) bool {
+		began = r.capScrub(ctx, bytes, began)
+		return ctx.Err() == nil
+	})
+	maps.Copy(pass.verified, r.scrubShared(ctx, at))
+	return pass
+}
+
+// firstUnverified returns the first entry of a span of the WAL that the pass has yet to read. It may stop early.
+func (p *scrubPass) firstUnverified(log *wal.Log, group ids.GroupID, s span) ids.LogIndex {
+	const placesMax = 1024
+	places, _ := log.Places(uint64(group), uint64(s.Lo), uint64(min(s.Hi, s.Lo+placesMax))) // Verify reports an error
+	for ; len(places) > 0 && p.verified[places[0].Segment]; places = places[1:] {
+		s.Lo++
+	}
+	return s.Lo
+}
+
+// scrubShared verifies the unsorted shared segments, and returns them.
+func (r *Repairer) scrubShared(ctx context.Context, at *cursor) map[uint64]bool {
 	shared, began := r.storage.Load().Shared, time.Now()
-	if shared == nil || mutant.NoScrub.On() {
-		return map[uint64]bool{}
+	if shared == nil {
+		return nil
 	}
 	return shared.Scrub(ctx, store.Scrubbing{
 		Done: at.Segment,
@@ -161,8 +201,12 @@ func (r *Repairer) capScrub(ctx context.Context, bytes int64, began time.Time) t
 // after each piece. It returns the damage that it has found, and schedules the repair.
 func (r *Repairer) inspect(ctx context.Context, t *target, from ids.LogIndex, each func(*piece)) ([]flaw, error) {
 	info, _ := r.storage.Load().WAL.Info(uint64(t.group))
+	last := ids.LogIndex(info.Last)
+	if t.scrub != nil {
+		last = min(last, t.scrub.last[t.group])
+	}
 	var found []flaw
-	for s := (span{max(from, 1), ids.LogIndex(info.Last) + 1}); s.Lo < s.Hi && ctx.Err() == nil; {
+	for s := (span{max(from, 1), last + 1}); s.Lo < s.Hi && ctx.Err() == nil; {
 		p, err := r.verify(t, s)
 		if hosting.IsDamage(err) && t.open != nil {
 			r.rebuildFiles(t.group, err)
