@@ -29,16 +29,13 @@ func (l *Log) Checkpoint(state []byte) error {
 // each log. The logs share one commit of the file system's journal, which is larger than a typical checkpoint. A log
 // must not be passed to two concurrent calls.
 func CheckpointTogether(logs []*Log, states [][]byte) []error {
-	errs, files, indexes := make([]error, len(logs)), make([][]*file, len(logs)), make([]vfs.File, 0, len(logs))
+	errs, files := make([]error, len(logs)), make([][]*file, len(logs))
 	for i, l := range logs {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if files[i], errs[i] = l.beginCheckpoint(states[i]); errs[i] == nil {
-			indexes = append(indexes, l.w.idx)
+		if files[i], errs[i] = l.beginCheckpoint(states[i]); errs[i] == nil && len(logs) > 1 {
+			vfs.WriteBack([]vfs.File{l.w.idx}) // now, so that the disk does the work when the scheduler has admitted it
 		}
-	}
-	if len(indexes) > 1 {
-		vfs.WriteBack(indexes)
 	}
 	for i, l := range slices.Backward(logs) {
 		if errs[i] == nil {

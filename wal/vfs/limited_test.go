@@ -67,7 +67,7 @@ func TestLimited(t *testing.T) {
 	})
 }
 
-// Files that are written back together share one commit of the journal, and pay the scheduler once.
+// Files that are written back together share one commit of the journal, and pay the scheduler about what they cost.
 func TestWriteBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := simdisk.New(simdisk.Limits{BytesPerSecond: 20e6, OpTime: time.Millisecond, CacheBytes: 1 << 20})
@@ -89,9 +89,10 @@ func TestWriteBack(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if writes, paid := disk.Counters().Writes, turns.Stats().Classes[iosched.Checkpoint].Ops; writes != 8+2 ||
-			paid != writes {
-			t.Errorf("%d writes, and %d are paid for; want one for each file and two for the journal", writes, paid)
+		did, paid := disk.Counters(), turns.Stats().Classes[iosched.Checkpoint].Bytes
+		if did.Writes != 8+2 || paid < did.WrittenBytes || paid > did.WrittenBytes*4/3 {
+			t.Errorf("%d writes of %d bytes, and %d bytes are paid for; want one write for each file and two for the "+
+				"journal", did.Writes, did.WrittenBytes, paid)
 		}
 	})
 }

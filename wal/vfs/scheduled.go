@@ -17,6 +17,8 @@ const (
 	journalBytes, journalOps = 12 << 10, 2
 	// filesPerJournalPage is about how many changed files add one page to that write.
 	filesPerJournalPage = 4
+	// journalPartBytes is what one file pays for a write to the journal that it shares with several other files.
+	journalPartBytes = journalBytes / 6
 )
 
 func operations(bytes int64) int64 { return (bytes + requestBytes - 1) / requestBytes }

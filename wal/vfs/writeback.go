@@ -12,25 +12,16 @@ type bufferedFile interface {
 	writeBack()
 }
 
-// WriteBack starts to write the buffered changes of files that the caller is about to sync. If the caller syncs the
-// last file first, one commit of the file system's journal serves all files. WriteBack makes nothing durable, and
-// affects only speed. Scheduled files take one turn for these writes and for their syncs.
+// WriteBack starts to write the buffered changes of files that the caller will soon sync together with other files. If
+// the caller syncs the last file first, one commit of the file system's journal serves all files. WriteBack makes
+// nothing durable, and affects only speed. A scheduled file takes one turn for its writes and its part of that commit.
 func WriteBack(files []File) {
-	var first *scheduledFile
-	bytes, ops := int64(journalBytes), int64(journalOps)
 	for _, f := range files {
 		if s, ok := f.(*scheduledFile); ok {
-			dirty, writes := s.beginSync()
-			if bytes, ops = bytes+dirty, ops+writes; first == nil {
-				first = s
-			}
+			bytes, ops := s.beginSync()
+			s.wait(bytes+journalPartBytes, ops)
 			s.syncPaid.Store(true)
 		}
-	}
-	if first != nil {
-		first.wait(bytes, ops)
-	}
-	for _, f := range files {
 		writeBack(unscheduled(f))
 	}
 }
