@@ -116,7 +116,8 @@ func (w *flusher) chooseFrameMax(set []*Append) {
 			backlog += a.bytes
 		}
 	}
-	w.frameMax = min(w.l.opts.frameLimit(backlog, w.l.size(), w.l.limit.Load()), w.l.opts.Scheduler.FrameBytes())
+	o := &w.l.opts
+	w.frameMax = min(o.frameLimit(backlog, w.l.size(), w.l.limit.Load()), o.Scheduler.FrameBytes(backlog))
 	w.sizeArena(w.seg.size)
 }
 

@@ -16,12 +16,12 @@
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
 // class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind).
 //
-// Callers divide their I/O into pieces of 3 ms (see Scheduler.Piece), which bounds the work that a commit finds in
+// Callers divide their I/O into pieces of 2 ms (see Scheduler.Piece), which bounds the work that a commit finds in
 // front of it. While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit, other
 // work also waits for the end of a commit whose transfer takes longer than its latency.
 //
 // If commits take most of a known limit, idle work stops. The WAL then spaces its commits, as it does while a fair
-// class waits for tokens (see Scheduler.Spacing).
+// class waits for tokens (see Scheduler.Spacing). It also divides a backlog into frames (see Scheduler.FrameBytes).
 //
 // # Learning the limit
 //
@@ -36,8 +36,8 @@
 //   - If a higher limit yields only the rate of the last cut, that counts as a stall too.
 //   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
 //     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
-//     There are no attempts while commits take most of the limit. The limit then expires after 7 to 90 s, or after
-//     2 s if the commits exceed it without stalls.
+//     There are no attempts while commits take most of the limit. The limit then expires after 90 s. If the commits
+//     leave the disk idle for much of the time, it expires after 7 to 90 s, or after 2 s if the commits exceed it.
 //
 // A stated limit is the starting point and the ceiling of this process. A value that is too high is cut like any other
 // rate, and a value that is far too low is ignored once the disk has disproved it.

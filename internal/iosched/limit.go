@@ -48,6 +48,8 @@ type window struct {
 	commits       float64       // the part of writes that belongs to commits
 	changes       float64       // not part of writes; see Scheduler.WaitChange
 	stall         time.Duration // how much longer than usual the timed operations took
+	committing    time.Duration // how long the operations of commits took
+	drained       time.Duration // see Scheduler.drain
 	late          time.Duration // how long the timer was late, so that tokens went unused
 	waited        bool          // work has waited for tokens
 }
@@ -80,6 +82,7 @@ type limit struct {
 	age      time.Duration // the time since the last cut
 
 	committed float64       // the moving average of the commits' rate
+	occupied  float64       // the moving average of the share of the time that commits take
 	delivered float64       // the moving average of the windows' rates
 	stalling  time.Duration // the length of the stalled windows in a row
 	stalled   window        // the sum of those windows since the last cut
@@ -104,6 +107,7 @@ func (l *limit) judge(w window) {
 	weight := min(1, float64(w.length)/float64(4*windowLength))
 	l.delivered += weight * (used - l.delivered)
 	l.committed += weight * (w.commits/w.length.Seconds() - l.committed)
+	l.occupied += weight * (w.committing.Seconds()/w.length.Seconds() - l.occupied)
 	l.age, l.holdLeft = l.age+w.length, l.holdLeft-w.length
 	if w.stall >= stallMin {
 		l.stalling, l.sinceCut = l.stalling+w.length, l.sinceCut+1
@@ -128,10 +132,17 @@ func (l *limit) judge(w window) {
 	if l.doubted && max(l.rate, proven) >= l.lastCut {
 		l.rate, l.readPrice, l.doubted, l.raised = l.lastCut, 1, false, false
 	}
+	if l.isBusy() && !l.doubted && !w.waited { // Commits alone cause no stall that would end the attempt.
+		l.rate, l.raised = min(l.rate, l.lastCut), false
+	}
 	l.rate = max(min(l.rate, l.ceiling), proven)
+	l.known = l.known && l.nearCut() && !l.expired() || l.rate >= l.ceiling && l.ceiling < rateMax
+}
+
+// expired reports whether the limit has to be found again. Commits that take as long as the limit says confirm it.
+func (l *limit) expired() bool {
 	exceeded := l.age >= exceededFor && l.committed > (1+plateauRate)*l.lastCut
-	expired := exceeded || l.age >= knownFor || l.isBusy() && l.age >= busyHolds*l.hold
-	l.known = l.known && l.nearCut() && !expired || l.rate >= l.ceiling && l.ceiling < rateMax
+	return l.age >= knownFor || l.occupied < busy && (exceeded || l.isBusy() && l.age >= busyHolds*l.hold)
 }
 
 // withReads returns the rate that the limit allows if reads get what the commits leave, or else their guaranteed share.
@@ -139,12 +150,13 @@ func (l *limit) withReads() float64 {
 	return l.rate + max(l.rate-l.committed, classes[Consumer].share*l.rate)*(1/l.readPrice-1)
 }
 
-// isPlateau reports whether the disk has delivered just the rate of the last cut, although other work than commits was
-// running and was allowed much more. Work that waits for each of its operations fills a disk without causing a stall.
+// isPlateau reports whether the disk has delivered just the rate of the last cut, or has kept commits in its queue,
+// while other work than commits was running and was allowed much more. Work that waits for each of its operations fills
+// a disk without causing a stall.
 func (l *limit) isPlateau(w window) bool {
-	all := w.rate(1)
+	full := math.Abs(w.rate(1)-l.lastCut) <= plateauRate*l.lastCut || w.drained >= stallMin
 	return l.raised && !l.doubted && l.withReads() > (1+2*plateauRate)*l.lastCut &&
-		math.Abs(all-l.lastCut) <= plateauRate*l.lastCut && w.commits < (1-plateauRate)*(w.writes+w.reads)
+		full && w.commits < (1-plateauRate)*(w.writes+w.reads)
 }
 
 // judgeStall decides whether the stalled windows, which end with w, show the limit.

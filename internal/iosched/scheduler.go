@@ -12,8 +12,8 @@ import (
 const (
 	// usable is the share of the disk's limit at which the token bucket fills.
 	usable = 0.95
-	// pieceTime is the disk time of one piece, and also the capacity of the token bucket.
-	pieceTime = 3 * time.Millisecond
+	// pieceTime is the disk time of one piece. burstTime is the capacity of a token bucket, which covers a late timer.
+	pieceTime, burstTime = 2 * time.Millisecond, 3 * time.Millisecond
 	// debtMax is how far the bucket can be overdrawn, so that waiting work resumes soon after an overload.
 	debtMax = 100 * time.Millisecond
 	// quietAfter is the time without a commit after which the fair classes stop waiting.
@@ -66,7 +66,7 @@ type Scheduler struct {
 type bucket time.Duration
 
 func (b *bucket) charge(now, cost time.Duration) {
-	*b = bucket(min(max(time.Duration(*b), now-pieceTime)+cost, now+max(debtMax, cost)))
+	*b = bucket(min(max(time.Duration(*b), now-burstTime)+cost, now+max(debtMax, cost)))
 }
 
 // queue is the state of one class.
@@ -261,7 +261,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	}
 	s.bucket.charge(now, s.diskTime(cost, usable))
 	after := func(due time.Duration, share float64) time.Duration {
-		return min(max(due, now-pieceTime), now) + s.diskTime(cost, share)
+		return min(max(due, now-burstTime), now) + s.diskTime(cost, share)
 	}
 	if q.guaranteed = after(q.guaranteed, share); s.behind(c) > 0 {
 		s.urgent = after(s.urgent, share+s.mostBehind()*(behindShare-share))

@@ -93,7 +93,7 @@ func (b *bed) produce(bytesPerSecond float64) {
 		for through := time.Now(); !b.stop.Load(); {
 			time.Sleep(time.Until(through.Add(5 * ms)))
 			due, began := through.Add(5*ms), time.Now()
-			bytes := min(int64(began.Sub(through).Seconds()*bytesPerSecond), b.FrameBytes(), 4<<20)
+			bytes := min(int64(began.Sub(through).Seconds()*bytesPerSecond), b.FrameBytes(0), 4<<20)
 			through = through.Add(time.Duration(float64(bytes) / bytesPerSecond * float64(time.Second)))
 			op := b.Begin(Commit, bytes+pageBytes, 1)
 			if b.disk.transfer(bytes + pageBytes); b.pauses && rng.IntN(100) == 0 {
@@ -238,8 +238,8 @@ func TestOverloadStarvesNoClass(t *testing.T) {
 				t.Errorf("%v gets %.3g bytes/s", c, r[c])
 			}
 		}
-		if s := b.Stats(); r[Commit] < rate/2 || b.FrameBytes() > rate/5 || s.Saturated < 50*time.Second {
-			t.Errorf("commits get %.3g bytes/s in frames of %d; saturated for %v", r[Commit], b.FrameBytes(),
+		if s := b.Stats(); r[Commit] < rate/2 || b.FrameBytes(0) > rate/5 || s.Saturated < 50*time.Second {
+			t.Errorf("commits get %.3g bytes/s in frames of %d; saturated for %v", r[Commit], b.FrameBytes(0),
 				s.Saturated)
 		}
 	})
@@ -511,6 +511,85 @@ func TestFurthestBehindComesFirst(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if _, r := b.measure(10 * time.Second); r[Compaction] < 2*r[Checkpoint] {
 			t.Errorf("checkpoints %.3g, compaction %.3g", r[Checkpoint], r[Compaction])
+		}
+	})
+}
+
+// learnt returns a known limit that has been hit twice.
+func learnt(rate float64) limit {
+	l := newLimit(0)
+	l.cut(rate)
+	l.raised = true
+	l.cut(rate)
+	return l
+}
+
+// commitWindow is a window in which only commits use the disk, and take the given share of the time.
+func commitWindow(bytesPerSecond, occupied float64) window {
+	bytes := bytesPerSecond * windowLength.Seconds()
+	return window{length: windowLength, writes: bytes, commits: bytes,
+		committing: time.Duration(occupied * float64(windowLength))}
+}
+
+// A load can begin while idle work tries a higher limit. The commits then cause no stall that would end the attempt.
+func TestBusyDiskEndsAnAttempt(t *testing.T) {
+	l := learnt(rate)
+	l.rate, l.raised = 1.25*rate, true
+	for range 10 {
+		l.judge(commitWindow(0.9*rate, 0.9))
+	}
+	if !l.known || l.rate != rate {
+		t.Errorf("limit %.3g (known: %v)", l.rate, l.known)
+	}
+}
+
+// Finding the limit of a busy disk again delays its commits, so that happens early only if the commits are fast.
+func TestSlowCommitsConfirmALimit(t *testing.T) {
+	for _, c := range []struct {
+		load, occupied float64
+		known          bool
+	}{{0.9, 0.9, true}, {1.1, 0.95, true}, {0.9, 0.2, false}, {1.1, 0.2, false}, {2.5, 1, false}} {
+		l := learnt(rate)
+		for range time.Minute / windowLength {
+			l.judge(commitWindow(c.load*rate, c.occupied))
+		}
+		if l.known != c.known {
+			t.Errorf("%+v: the limit is known: %v", c, l.known)
+		}
+	}
+}
+
+// A busy disk gets a backlog in equal frames, unless its latency makes further commits expensive.
+func TestBacklogIsDivided(t *testing.T) {
+	const backlog = 1600e3 // 80 ms
+	for _, c := range []struct {
+		load    float64
+		latency time.Duration
+		frames  float64
+	}{{0.85, 0, 3}, {0.25, 0, 1}, {0.85, 4 * ms, 1}} {
+		s := New(Limits{BytesPerSecond: rate})
+		s.limit.committed, s.latencies[Commit][1].usual = c.load*rate, c.latency
+		if frames := math.Ceil(backlog / float64(s.FrameBytes(backlog))); frames != c.frames {
+			t.Errorf("%+v: %v frames", c, frames)
+		}
+	}
+}
+
+// Work that costs the disk more than its price must not leave a queue in front of every commit.
+func TestUnderpricedWorkLeavesNoQueue(t *testing.T) {
+	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: rate}, func(t *testing.T, b *bed) {
+		b.produce(rate / 4)
+		for i := range time.Duration(16) {
+			b.running.Go(func() {
+				for time.Sleep(100 * i); !b.stop.Load(); {
+					b.Wait(Compaction, pieceBytesMin, 1)
+					b.disk.transfer(pieceBytesMin * 5 / 4)
+				}
+			})
+		}
+		time.Sleep(5 * time.Second)
+		if p99, r := b.measure(10 * time.Second); p99 > 6*ms || r[Compaction] < 0.4*rate {
+			t.Errorf("p99 %v, compaction %.3g", p99, r[Compaction])
 		}
 	})
 }

@@ -11,6 +11,9 @@ const (
 	// frameTime is the disk time of the largest frame, which is at least frameBytesMin. Every other operation can have
 	// to wait for a whole frame.
 	frameTime, frameBytesMin = 100 * time.Millisecond, 512 << 10
+	// backlogFrameTime is the disk time of a frame that is part of a backlog. Such a frame may be frameSlack times its
+	// equal part, so that the last records need no frame of their own.
+	backlogFrameTime, frameSlack = 27 * time.Millisecond, 1.0625
 	// syncGap is how soon after a write its sync begins, if it has one.
 	syncGap = 500 * time.Microsecond
 	// Commits crowd the disk if they take more than the share crowded. Spaced commits spend the share fixedShare of the
@@ -33,6 +36,7 @@ type commits struct {
 	whole      time.Duration
 	last       time.Duration // when the last commit began or ended
 	deadline   time.Duration // when the commit in progress is overdue; 0 if there is none
+	queued     time.Duration // see Scheduler.drain
 	bucket     bucket        // is charged only for commits
 	records    bucket        // is charged for commits without their fixed cost
 	admissions int64         // the value of Scheduler.admissions when the last commit began
@@ -100,9 +104,11 @@ func (s *Scheduler) TryBegin(c Class, bytes, ops int64) (op Op, retry time.Durat
 func (s *Scheduler) startOp(c Class, cost float64, kind int) Op {
 	op := Op{s: s, latency: &s.latencies[c][kind], commit: c == Commit, sync: kind == 1,
 		began: s.now(), transfer: s.diskTime(cost, 1)}
+	if l := &s.limit; !l.known { // The rate may be a false alarm, whose long transfers would hide the real limit.
+		op.transfer = s.diskTime(cost, l.withReads()/l.rate)
+	}
 	if op.commit {
-		usual := s.latencies[Commit][0].usual + s.latencies[Commit][1].usual
-		if op.sync && s.commits.whole > op.began || !op.sync && s.limit.known && op.transfer > usual {
+		if op.sync && s.commits.whole > op.began || !op.sync && s.limit.known && op.transfer > s.usualCommit() {
 			s.commits.whole = math.MaxInt64
 		}
 		op.admissions, s.commits.admissions = s.commits.admissions, s.admissions
@@ -127,15 +133,35 @@ func (op Op) End() {
 	}
 	if op.commit {
 		op.latency.note(took-op.transfer, op.admissions == s.admissions)
-		s.commits.last, s.commits.deadline = now, 0
+		s.commits.last, s.commits.deadline, s.window.committing = now, 0, s.window.committing+took
 		if s.commits.whole = min(s.commits.whole, now+syncGap); op.sync {
 			s.commits.whole = 0
 		}
+		s.drain(now, took-op.transfer-op.latency.usual, op.sync)
 	} else {
 		op.latency.note(took-op.transfer, quiet && now-s.lastFair >= quietAfter)
 	}
 	s.advance(now)
 	s.dispatch(now)
+}
+
+// drain notes how long an operation of a commit has waited in the disk's queue. If the whole commit has waited for more
+// than one burst, some work costs more than its price, or the rate is too high. Other work then pauses for the excess.
+func (s *Scheduler) drain(now, queued time.Duration, last bool) {
+	c := &s.commits
+	if c.queued += max(queued, 0); !last {
+		return
+	}
+	if excess := c.queued - burstTime - s.usualCommit(); excess > 0 && s.limit.known {
+		s.bucket.charge(now, min(excess, debtMax))
+		s.window.drained += excess
+	}
+	c.queued = 0
+}
+
+// usualCommit returns the time that a commit takes on an idle disk, apart from the transfer of its bytes.
+func (s *Scheduler) usualCommit() time.Duration {
+	return s.latencies[Commit][0].usual + s.latencies[Commit][1].usual
 }
 
 // Spacing returns how long the next commit should wait, unless it has enough bytes sooner. The arguments are the cost
@@ -156,7 +182,7 @@ func (s *Scheduler) Spacing(fixedBytes, fixedOps int64) (wait time.Duration, eno
 	c.unspaced = 0
 	c.records.charge(c.last, s.diskTime(max(cost-fixed, 0), crowded))
 	debt := time.Duration(c.bucket) - c.last
-	isCrowded := debt > 2*pieceTime // one large frame is no crowd
+	isCrowded := debt > 2*burstTime // one large frame is no crowd
 	if isCrowded && s.limit.known && q.behind > 0 && c.last-q.guaranteed < quietAfter {
 		wait, enough = min(s.diskTime(cost, 1-q.behind*behindShare)-s.diskTime(cost, 1), yieldMax), math.MaxInt64
 	}
@@ -195,8 +221,9 @@ func (s *Scheduler) Limit() float64 {
 	return s.limit.rate
 }
 
-// FrameBytes returns the most bytes that one commit should write.
-func (s *Scheduler) FrameBytes() int64 {
+// FrameBytes returns the most bytes that one commit should write, given the bytes that are waiting. On a busy disk, it
+// divides a backlog into equal frames, so that the oldest records do not wait for the transfer of the newest.
+func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	if s == nil {
 		return math.MaxInt32
 	}
@@ -205,5 +232,11 @@ func (s *Scheduler) FrameBytes() int64 {
 	if !s.limit.nearCut() {
 		return math.MaxInt32
 	}
-	return int64(min(max(s.limit.rate*frameTime.Seconds(), frameBytesMin), math.MaxInt32))
+	most := s.limit.rate * frameTime.Seconds()
+	frames := math.Round(float64(s.diskTime(float64(backlog), 1)) /
+		float64(max(backlogFrameTime, largeCommit*s.usualCommit())))
+	if s.limit.isBusy() && frames > 1 {
+		most = min(most, float64(backlog)/frames*frameSlack)
+	}
+	return int64(min(max(most, frameBytesMin), math.MaxInt32))
 }
