@@ -88,7 +88,8 @@ func prepareDisk(e *lab.Experiment, opt *lab.Options, cfg lab.ExperimentConfig) 
 	for i := range e.Cells { // A disk's image keeps the blocks that a broker has freed.
 		c := &e.Cells[i]
 		nodes, _ := strconv.ParseInt(c.Params["nodes"], 10, 64)
-		c.DiskNeed = gib + nodes*opt.Disk.BytesPerSecond*int64(5*diskWindow(cfg).Seconds())
+		budget, _ := strconv.ParseInt(c.Params[paramBudget], 10, 64)
+		c.DiskNeed = gib + nodes*(budget+opt.Disk.BytesPerSecond*int64(5*diskWindow(cfg).Seconds()))
 	}
 	return opt.CheckDisk()
 }
@@ -135,9 +136,10 @@ func buildDisk(cfg lab.ExperimentConfig) lab.Experiment {
 		if !cfg.Quick || d.Nodes == 3 {
 			p.beside(d)
 		}
-		// Each offload syncs the index of every partition. Even this budget causes four times the default's offloads.
+		// Each offload syncs the index of every partition. This budget causes twice the default's offloads, and a
+		// window covers the time from one offload to the next.
 		if many := sorting; !cfg.Quick {
-			many.Partitions, many.BudgetBytes = scenario.ManyPartitions, 512*conclusion.Mib
+			many.Partitions, many.BudgetBytes, many.Window = scenario.ManyPartitions, 2*gib, d.Window*3/2
 			p.ingest("partitions", many, 75)
 		}
 	}
@@ -195,7 +197,7 @@ func (p *diskPlan) beside(d scenario.LimitedDisk) {
 		switch name := arm + ": share of the spare bandwidth"; {
 		case w.Metered:
 			p.AtLeast(name, "work_of_spare", arm, arm, 0.7)
-		case w.Name != "deletion": // A deletion that needs no bandwidth is the best outcome.
+		case !w.Frees:
 			p.AtLeast(name, "traffic_of_spare", arm, arm, 0.7)
 		}
 	}

@@ -25,6 +25,8 @@ type Background struct {
 	ReadOnly bool // the work writes nothing
 	// Metered says that the work's own progress is measured. Otherwise only the traffic of the disks is known.
 	Metered bool
+	// Frees says that the work only frees space, so the less bandwidth it needs, the better.
+	Frees bool
 
 	settings string                                // for dyno's nodes
 	prepare  func(*diskbed, context.Context) error // runs before the quiet load
@@ -55,8 +57,10 @@ var Backgrounds = []Background{
 	{Name: "scrub", Nodes: 1, ReadOnly: true, Metered: true,
 		settings: "scrub: {off: true, every: 3s, bytes_per_second: 1000000000}\n",
 		prepare:  (*diskbed).writeBacklog, arm: (*diskbed).restartWithScrub, run: (*diskbed).scrub},
-	// By default, a broker may wait for a day before it erases the deleted records.
-	{Name: "deletion", Nodes: 1, settings: noScrub + "limits: {erase_within: 10s}\n",
+	{Name: "deletion", Nodes: 1, Frees: true, settings: noScrub,
+		prepare: (*diskbed).writeInterleaved, run: (*diskbed).deleteBacklog},
+	// By default, a broker frees most of a deleted topic at once, but may wait for a day before it erases the rest.
+	{Name: "erasure", Nodes: 1, Frees: true, settings: noScrub + "limits: {erase_within: 10s}\n",
 		prepare: (*diskbed).writeInterleaved, run: (*diskbed).deleteBacklog},
 	{Name: "catch-up", Nodes: 3, Metered: true, settings: noScrub, prepare: (*diskbed).createBacklog,
 		arm: (*diskbed).writeWithoutFollower, begin: (*diskbed).restartFollower, run: (*diskbed).catchUp},
