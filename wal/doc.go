@@ -303,7 +303,7 @@
 // There is no batching timer. The records that arrive during a sync form the next frame, so frames grow with the load
 // and a lone record never waits. After acknowledging several submissions the flusher yields once, so that submissions
 // triggered by those acknowledgements join the next frame. Only on a disk that commits alone fill does the flusher
-// leave time between frames, and limit a frame to 100 ms of the disk's time; see package iosched.
+// leave time between frames, and divide a backlog into frames of 30 to 100 ms of the disk's time; see package iosched.
 //
 // The flusher copies a frame's records into one buffer and writes the buffer with direct I/O. On a virtual machine, a
 // new page in the page cache can cost more than copying the data. With direct I/O, the log reaches 0.96x to 1.23x the

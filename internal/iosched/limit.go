@@ -48,7 +48,7 @@ type window struct {
 	commits       float64       // the part of writes that belongs to commits
 	changes       float64       // not part of writes; see Scheduler.WaitChange
 	stall         time.Duration // how much longer than usual the timed operations took
-	committing    time.Duration // how long the operations of commits took
+	committing    time.Duration // how long the operations of commits took, apart from their usual latency
 	drained       time.Duration // see Scheduler.drain
 	late          time.Duration // how long the timer was late, so that tokens went unused
 	waited        bool          // work has waited for tokens
@@ -139,7 +139,7 @@ func (l *limit) judge(w window) {
 	l.known = l.known && l.nearCut() && !l.expired() || l.rate >= l.ceiling && l.ceiling < rateMax
 }
 
-// expired reports whether the limit has to be found again. Commits that take as long as the limit says confirm it.
+// expired reports whether the limit has to be found again. Commits that keep the disk occupied confirm it.
 func (l *limit) expired() bool {
 	exceeded := l.age >= exceededFor && l.committed > (1+plateauRate)*l.lastCut
 	return l.age >= knownFor || l.occupied < busy && (exceeded || l.isBusy() && l.age >= busyHolds*l.hold)
@@ -150,11 +150,12 @@ func (l *limit) withReads() float64 {
 	return l.rate + max(l.rate-l.committed, classes[Consumer].share*l.rate)*(1/l.readPrice-1)
 }
 
-// isPlateau reports whether the disk has delivered just the rate of the last cut, or has kept commits in its queue,
-// while other work than commits was running and was allowed much more. Work that waits for each of its operations fills
-// a disk without causing a stall.
+// isPlateau reports whether the disk has delivered just the rate of the last cut, or a similar rate with commits in its
+// queue, while other work than commits was running and was allowed much more. Work that waits for each of its
+// operations fills a disk without causing a stall.
 func (l *limit) isPlateau(w window) bool {
-	full := math.Abs(w.rate(1)-l.lastCut) <= plateauRate*l.lastCut || w.drained >= stallMin
+	all := w.rate(1)
+	full := math.Abs(all-l.lastCut) <= plateauRate*l.lastCut || w.drained >= stallMin && l.same(all)
 	return l.raised && !l.doubted && l.withReads() > (1+2*plateauRate)*l.lastCut &&
 		full && w.commits < (1-plateauRate)*(w.writes+w.reads)
 }

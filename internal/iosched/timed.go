@@ -133,7 +133,8 @@ func (op Op) End() {
 	}
 	if op.commit {
 		op.latency.note(took-op.transfer, op.admissions == s.admissions)
-		s.commits.last, s.commits.deadline, s.window.committing = now, 0, s.window.committing+took
+		s.commits.last, s.commits.deadline = now, 0
+		s.window.committing += max(took-op.latency.usual, 0)
 		if s.commits.whole = min(s.commits.whole, now+syncGap); op.sync {
 			s.commits.whole = 0
 		}
@@ -149,7 +150,7 @@ func (op Op) End() {
 // than one burst, some work costs more than its price, or the rate is too high. Other work then pauses for the excess.
 func (s *Scheduler) drain(now, queued time.Duration, last bool) {
 	c := &s.commits
-	if c.queued += max(queued, 0); !last {
+	if c.queued += queued; !last {
 		return
 	}
 	if excess := c.queued - burstTime - s.usualCommit(); excess > 0 && s.limit.known {

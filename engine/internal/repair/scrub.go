@@ -70,11 +70,13 @@ func (r *Repairer) scrub(ctx context.Context) {
 		if !sleep.For(ctx, pause) {
 			return
 		}
-		if at.Group == 0 {
+		resumes := at.Group != 0
+		if !resumes {
 			at = cursor{Began: time.Now(), Group: ids.MetadataGroup}
+			r.setPosition(at)
 		}
 		r.scrubMetadataSnapshot()
-		pass := r.beginScrubPass(ctx, &at)
+		pass := r.beginScrubPass(ctx, &at, resumes)
 		targets := []*target{r.metadataTarget()}
 		for _, open := range r.Replicas.List() {
 			targets = append(targets, &target{group: open.Group.ID(), open: open})
@@ -104,15 +106,16 @@ func (r *Repairer) scrub(ctx context.Context) {
 
 // scrubPass describes what a pass of the scrub has to verify replica by replica.
 type scrubPass struct {
-	// last holds the last entry of each group when the pass began. Newer entries are left to the next pass, which reads
-	// their segments in the order of the files.
+	// last holds the last entry of each group when the pass began. Entries that are written or rewritten later are left
+	// to the next pass, which reads their segments in the order of the files.
 	last     map[ids.GroupID]ids.LogIndex
 	verified map[uint64]bool // the segments that the pass has already read in the order of their files
 }
 
 // beginScrubPass verifies the segments in which the batches of many partitions alternate. The WAL comes first, because
-// its segments become shared segments meanwhile.
-func (r *Repairer) beginScrubPass(ctx context.Context, at *cursor) *scrubPass {
+// its segments become shared segments meanwhile. The cursor does not cover that step, so a pass that resumes reads the
+// WAL replica by replica. It then advances however often the node restarts.
+func (r *Repairer) beginScrubPass(ctx context.Context, at *cursor, resumes bool) *scrubPass {
 	log, began := r.storage.Load().WAL, time.Now()
 	pass := &scrubPass{last: map[ids.GroupID]ids.LogIndex{}, verified: map[uint64]bool{}}
 	if mutant.NoScrub.On() {
@@ -122,10 +125,12 @@ func (r *Repairer) beginScrubPass(ctx context.Context, at *cursor) *scrubPass {
 		info, _ := log.Info(stream)
 		pass.last[ids.GroupID(stream)] = ids.LogIndex(info.Last)
 	}
-	pass.verified = log.View(iosched.Scrub, 0).ScrubSegments(func(bytes int64) bool {
-		began = r.capScrub(ctx, bytes, began)
-		return ctx.Err() == nil
-	})
+	if !resumes {
+		pass.verified = log.View(iosched.Scrub, 0).ScrubSegments(func(bytes int64) bool {
+			began = r.capScrub(ctx, bytes, began)
+			return ctx.Err() == nil
+		})
+	}
 	maps.Copy(pass.verified, r.scrubShared(ctx, at))
 	return pass
 }
