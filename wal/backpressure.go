@@ -18,8 +18,8 @@ import (
 // The overshoot is (size - limit) divided by the limit. For a small limit, the divisor is the size of
 // overshootSegmentsMin segments instead. A pause is proportional to the size of its frame, so the pause after a small
 // frame is always short. On a disk with a known limit, the last two rates are at most a half and a quarter of that
-// limit, and a small overshoot costs almost no pause. Even a short pause would overload a disk that is nearly full, and
-// the scheduler gives checkpoints a share of the disk anyway.
+// limit, and the first segment above the size limit is no overshoot. Even its short pauses would overload a disk that
+// is nearly full, and the scheduler gives checkpoints a share of the disk anyway.
 const (
 	paceHalf             = 50e6 // write rate in bytes per second when the log is 50 % over its limit
 	paceMin              = 20e6 // lowest write rate; not 0, because the caller may be unable to free space
@@ -46,11 +46,7 @@ func pauseFor(frame, size, limit, segment int64, disk float64) time.Duration {
 		return 0
 	}
 	room := overshootRoom(limit, segment)
-	left := (room - over) / over
-	if !math.IsInf(disk, 1) {
-		left *= max(left, 1)
-	}
-	rate := max(min(paceMin, disk/4), min(paceHalf, disk/2)*left)
+	rate := max(min(paceMin, disk/4), min(paceHalf, disk/2)*(room-over)/over)
 	return time.Duration(float64(frame) / rate * float64(time.Second))
 }
 
@@ -64,18 +60,23 @@ func (w *flusher) pause() {
 	if limit == 0 {
 		return
 	}
-	size := l.size() // no lock: only the flusher changes l.segs
+	size, disk := l.size(), math.Inf(1) // no lock: only the flusher changes l.segs
+	if size > limit {
+		disk = l.opts.Scheduler.Limit()
+	}
+	if !math.IsInf(disk, 1) {
+		limit += l.opts.SegmentBytes
+	}
 	over := max(0, size-limit)
 	if over != w.over { // checkpoints get half of the disk at the overshoot at which writes get the other half
 		w.over = over
-		behind := 2 * float64(over) / overshootRoom(limit, l.opts.SegmentBytes)
-		l.opts.Scheduler.SetBehind(iosched.Checkpoint, behind*behind)
+		l.opts.Scheduler.SetBehind(iosched.Checkpoint, 2*float64(over)/overshootRoom(limit, l.opts.SegmentBytes))
 	}
 	if over == 0 {
 		w.pauseDue = 0
 		return
 	}
-	more := pauseFor(fresh, size, limit, l.opts.SegmentBytes, l.opts.Scheduler.Limit())
+	more := pauseFor(fresh, size, limit, l.opts.SegmentBytes, disk)
 	w.pauseDue = min(w.pauseDue+more, pauseMax)
 	if w.pauseDue < pauseMin {
 		return

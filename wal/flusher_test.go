@@ -3,7 +3,6 @@ package wal
 import (
 	"math"
 	"testing"
-	"time"
 )
 
 // A pause has a maximum length, so a throttled log must not write frames that would need a longer pause.
@@ -19,17 +18,5 @@ func TestFramesFitIntoOnePause(t *testing.T) {
 		if size <= limit+limit/4 && frame != o.WriteBytesMax {
 			t.Errorf("a log of %d bytes limits a backlog to frames of %d bytes", size, frame)
 		}
-	}
-}
-
-// On a disk with a limit, one segment too many costs at most 1 % of the disk's time, and a large overshoot still slows
-// the writes.
-func TestPauseOnALimitedDisk(t *testing.T) {
-	const disk, segment, limit, second = 20e6, 16 << 20, 64 << 20, 20e6
-	if pause := pauseFor(second, limit+segment, limit, segment, disk); pause > 10*time.Millisecond {
-		t.Errorf("one segment above the limit, a second of writes pauses for %v", pause)
-	}
-	if pause := pauseFor(second, limit+overshootSegmentsMin/2*segment, limit, segment, disk); pause < time.Second {
-		t.Errorf("at an overshoot of 50 %%, a second of writes pauses for only %v", pause)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dyno/internal/iosched"
 	"dyno/internal/simdisk"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -59,6 +60,27 @@ func TestOneWriteForEachCommit(t *testing.T) {
 		time.Sleep(51 * time.Millisecond)
 		if idle := l.Stats(); busy.Writes != 50 || idle.Confirms != 1 {
 			t.Errorf("%d writes for 50 commits, and then %d confirming frames", busy.Writes, idle.Confirms)
+		}
+		must(t, l.Close())
+	})
+}
+
+// On a disk with a known limit, the first segment above the log's size limit costs no pause.
+func TestFirstSegmentAboveTheLimitIsFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const segment, limit = 1 << 20, 2 << 20
+		l := mustOpen(t, wal.Options{FS: vfs.NewMem(1), Dir: "/wal", SegmentBytes: segment, Space: wal.SpaceAllocated,
+			Scheduler: iosched.New(iosched.Limits{BytesPerSecond: 20e6})})
+		l.SetLimit(limit)
+		for i := uint64(1); l.Size() <= limit+2*segment; i++ {
+			time.Sleep(10 * time.Millisecond)
+			if rested := l.Stats().RestTime; rested > 0 && l.Size() <= limit+segment {
+				t.Fatalf("a log of %d bytes has paused for %v", l.Size(), rested)
+			}
+			must(t, do(l, entry(1, i, 1, 100<<10)))
+		}
+		if l.Stats().RestTime == 0 {
+			t.Error("the second segment above the limit has caused no pause")
 		}
 		must(t, l.Close())
 	})
