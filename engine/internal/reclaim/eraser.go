@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,7 +39,7 @@ type EraserConfig struct {
 
 // Eraser removes the last copies of the records that compaction, retention or the removal of a replica has deleted.
 // Such records stay in the WAL, in its recycled and shared segments, and in files that also hold needed records. When
-// half of the time for a deletion has passed, the Eraser takes these steps:
+// half of the time for a deletion has passed, or a quarter on a disk with a known limit, the Eraser takes these steps:
 //
 //  1. Erase the WAL's spare files, and each file that the WAL releases from now on.
 //  2. Seal the WAL's current segment, and wait until the Offloader has released it and all older segments.
@@ -178,7 +179,11 @@ func (e *Eraser) within(lagMS int64) time.Duration {
 }
 
 func (e *Eraser) schedule(lagMS int64) {
-	due := time.Now().Add(e.within(lagMS) / 2)
+	wait := e.within(lagMS) / 2
+	if !math.IsInf(e.cfg.Scheduler.Limit(), 1) { // the erasure may have to share a slow disk with the producers
+		wait /= 2
+	}
+	due := time.Now().Add(wait)
 	if e.due.IsZero() || due.Before(e.due) && due.UnixMilli() < e.ledger.DueMS {
 		e.due, e.ledger.DueMS, e.unsaved = due, due.UnixMilli(), true
 	}
