@@ -41,8 +41,14 @@ type missedChunk struct {
 	loaded time.Time // when the chunk was last loaded
 }
 
-type chunkID struct {
+// fileID names the file of a segment. A packed file has other positions than the original file.
+type fileID struct {
 	seq    uint64
+	packed bool
+}
+
+type chunkID struct {
+	fileID
 	number int64
 }
 
@@ -67,7 +73,7 @@ func (c *missedChunks) add(id chunkID, canLoad bool) bool {
 }
 
 // prefetchExtents starts to load extents of a segment, unless the last extent suggests that they are cached.
-func (v View) prefetchExtents(f vfs.File, seq uint64, extents []Extent) {
+func (v View) prefetchExtents(f vfs.File, file fileID, extents []Extent) {
 	if len(extents) == 0 {
 		return
 	}
@@ -76,11 +82,11 @@ func (v View) prefetchExtents(f vfs.File, seq uint64, extents []Extent) {
 	}
 	l, f := v.log, v.file(f)
 	// A load of pages that are being written could leave stale bytes in the cache.
-	sealed := seq < l.Durable().point().seq
+	sealed := file.seq < l.Durable().point().seq
 	for loaded := 0; len(extents) > 0; {
 		n := countNearbyExtents(extents)
 		span := Extent{extents[0].Pos, extents[n-1].end() - extents[0].Pos}
-		id := chunkID{seq, span.Pos / chunkBytes}
+		id := chunkID{file, span.Pos / chunkBytes}
 		if vfs.Load(f, span.Pos, span.Bytes) && sealed && span.Bytes <= smallReadBytes &&
 			l.missed.add(id, loaded < chunksPerRead) {
 			loaded++

@@ -1,6 +1,7 @@
 package wal_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,6 +82,43 @@ func TestFirstSegmentAboveTheLimitIsFree(t *testing.T) {
 		}
 		if l.Stats().RestTime == 0 {
 			t.Error("the second segment above the limit has caused no pause")
+		}
+		must(t, l.Close())
+	})
+}
+
+// The small reads from a segment before it was sorted say nothing about the chunks of the sorted file.
+func TestSortingForgetsMissedChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const entries, apart, missesBefore = 600, 40, 15
+		disk := simdisk.New(simdisk.Limits{CacheBytes: 64 << 20})
+		l := mustOpen(t, wal.Options{FS: vfs.Limited(vfs.NewMem(1), disk), Dir: "/wal", SegmentBytes: 2 << 20,
+			Space: wal.SpaceAllocated})
+		for i := range uint64(entries) {
+			must(t, do(l, entry(1, 1+i, 1, 1500)))
+		}
+		places, err := l.Places(1, 1, entries+1)
+		must(t, err)
+		all := wal.Owned{Owner: 1}
+		for _, p := range places {
+			all.Extents = append(all.Extents, p.Extent)
+		}
+		_, err = l.Seal()
+		must(t, errors.Join(err, l.Share(1)))
+		must(t, do(l, wal.Record{Stream: 1, Kind: wal.KindTruncateBefore, Index: entries + 1, Term: 1}))
+		must(t, l.Release(1))
+		read := func(i int) {
+			must(t, l.ReadSharedInto(1, all.Extents[i:i+1], nil, func(n int) []byte { return make([]byte, n) },
+				func([]byte) error { return nil }))
+		}
+		for i := range missesBefore {
+			read(i * apart)
+		}
+		_, err = l.View(iosched.Sort, 0).Sort(t.Context(), 1, []wal.Owned{all}, 1<<20)
+		must(t, err)
+		before := disk.Counters().ReadBytes
+		if read(entries / 2); disk.Counters().ReadBytes-before > 32<<10 {
+			t.Errorf("one entry of the sorted file took reads of %d bytes", disk.Counters().ReadBytes-before)
 		}
 		must(t, l.Close())
 	})

@@ -54,7 +54,7 @@ func (v View) Read(id, lo, hi uint64, maxBytes int64) ([]Record, error) {
 func (v View) prefetch(extents []Extent, locs []loc) {
 	for ; len(locs) > 0; locs = locs[len(extents):] {
 		extents = extentsInSegment(extents[:0], locs)
-		v.prefetchExtents(locs[0].seg.file, locs[0].seg.seq, extents)
+		v.prefetchExtents(locs[0].seg.file, fileID{seq: locs[0].seg.seq}, extents)
 	}
 }
 

@@ -62,8 +62,9 @@ func (v View) ReadSharedInto(
 		return err
 	}
 	ahead, _ = r.translate(ahead) // a later read reports the error
-	v.prefetchExtents(r.file, seq, extents)
-	v.prefetchExtents(r.file, seq, ahead)
+	file := fileID{seq, r.packed != nil}
+	v.prefetchExtents(r.file, file, extents)
+	v.prefetchExtents(r.file, file, ahead)
 	return readCached(r.file, extents, alloc, func(_ Extent, data []byte) error { return each(data) })
 }
 
