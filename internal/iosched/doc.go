@@ -4,7 +4,7 @@
 // # Admission
 //
 // An operation costs its bytes, or a fixed price if it is small. All operations are charged to one token bucket, which
-// fills at 95 % of the disk's limit and holds 3 ms of it. The classes differ in when they are admitted:
+// fills at 97 % of the disk's limit and holds 3 ms of it. The classes differ in when they are admitted:
 //
 //   - Commits and metadata are admitted at once.
 //   - The fair classes wait for tokens, and share them equally. They do not wait if nothing was committed for half a
@@ -18,7 +18,8 @@
 //
 // Callers divide their I/O into pieces of 2 ms (see Scheduler.Piece), which bounds the work that a commit finds in
 // front of it. While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit, other
-// work also waits for the end of a commit whose transfer takes longer than its latency.
+// work also waits for the end of a commit whose transfer takes longer than its latency, and pauses after a commit that
+// has found a queue in front of it.
 //
 // If commits take most of a known limit, idle work stops. The WAL then spaces its commits, as it does while a fair
 // class waits for tokens (see Scheduler.Spacing). It also divides a backlog into frames (see Scheduler.FrameBytes).
@@ -33,7 +34,7 @@
 //     little, and a much lower rate must occur twice.
 //   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps. If the waiting work
 //     reads, the price of reads falls instead, because some disks limit reads and writes separately.
-//   - If a higher limit yields only the rate of the last cut, that counts as a stall too.
+//   - If a higher limit yields only the rate of the last cut, or leaves a queue, that counts as a stall too.
 //   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
 //     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
 //     There are no attempts while commits take most of the limit. The limit then expires after 90 s. If the commits

@@ -11,7 +11,7 @@ import (
 
 const (
 	// usable is the share of the disk's limit at which the token bucket fills.
-	usable = 0.95
+	usable = 0.97
 	// pieceTime is the disk time of one piece. burstTime is the capacity of a token bucket, which covers a late timer.
 	pieceTime, burstTime = 2 * time.Millisecond, 3 * time.Millisecond
 	// debtMax is how far the bucket can be overdrawn, so that waiting work resumes soon after an overload.

@@ -19,7 +19,7 @@ const (
 	// Commits crowd the disk if they take more than the share crowded. Spaced commits spend the share fixedShare of the
 	// disk on their fixed cost, or fixedShareFull if their records alone crowd it. They wait at most spacingMax.
 	crowded                    = 0.72
-	fixedShare, fixedShareFull = 1.0 / 6, 1.0 / 32
+	fixedShare, fixedShareFull = 1.0 / 5, 1.0 / 32
 	spacingMax                 = 20 * time.Millisecond
 	// sparseInterval is the spacing from which Scheduler.Sparse is true.
 	sparseInterval = 4 * time.Millisecond
