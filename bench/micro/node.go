@@ -36,8 +36,10 @@ const (
 	spareSegments = 1
 	segmentsReady = spareSegments + 2 // the active segment, the next one and the spare
 	settleEvery   = 10 * time.Millisecond
-	settleWait    = 20 * time.Second
-	fetchBytes    = 1 << 20
+	// settleWait covers the zero-filling of the segments. That is idle work, which slows to 1 MB/s while other programs
+	// stall the disk.
+	settleWait = 100 * time.Second
+	fetchBytes = 1 << 20
 )
 
 // These are the last API versions without tagged fields. The client uses them because they need less decoding.
