@@ -222,7 +222,7 @@ func (s *Scheduler) Limit() float64 {
 	return s.limit.rate
 }
 
-// FrameBytes returns the most bytes that one commit should write, given the bytes that are waiting. On a busy disk, it
+// FrameBytes returns the most bytes that one commit should write, given the size of the backlog. On a busy disk, it
 // divides a backlog into equal frames, so that the oldest records do not wait for the transfer of the newest.
 func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	if s == nil {
