@@ -16,10 +16,12 @@
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
 // class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind).
 //
-// Callers divide their I/O into pieces of 2 ms (see Scheduler.Piece), which bounds the work that a commit finds in
-// front of it. While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit, other
-// work also waits for the end of a commit whose transfer takes longer than its latency, and pauses after a commit that
-// has found a queue in front of it.
+// Callers divide their I/O into pieces of 2 ms, or of the disk's latency (see Scheduler.Piece). That bounds the work
+// that a commit finds in front of it.
+//
+// While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit, other work also
+// waits for the end of a commit whose transfer takes longer than its latency, and pauses after a commit that has found
+// a queue in front of it.
 //
 // If commits take most of a known limit, idle work stops. The WAL then spaces its commits, as it does while a fair
 // class waits for tokens (see Scheduler.Spacing). It also divides a backlog into frames (see Scheduler.FrameBytes).
@@ -42,6 +44,15 @@
 //
 // A stated limit is the starting point and the ceiling of this process. A value that is too high is cut like any other
 // rate, and a value that is far too low is ignored once the disk has disproved it.
+//
+// # Other users of the disk
+//
+// Another program can stall the disk however little the node does, and every such stall would lower the limit further.
+// The scheduler suspects that if it holds work back at a twelfth of the disk's best rate, or if stalls last at a third
+// of that rate or of 32 MB/s. After two seconds it makes a trial (neighbor.go): the fair classes get guaranteed shares
+// of twice the delivered rate, and pieces and frames are larger. The trial continues for up to 20 s while the disk
+// delivers half as much again, and not at the cost of the commits. If a trial fails within two seconds, the disk itself
+// has become slower, and the next trial waits for 20 s to 5 minutes.
 //
 // All methods are safe for concurrent use. A nil Scheduler admits everything at once.
 package iosched

@@ -21,7 +21,7 @@ const (
 	// knownFor is how long a limit counts as known without being hit again. A busy disk makes no attempts, so its limit
 	// expires after busyHolds times the last pause if that is sooner.
 	knownFor, busyHolds = 90 * time.Second, 25
-	// A limit also expires if commits exceed it, and the last cut is at least exceededFor ago.
+	// A limit also expires if commits exceed it or it is rateMin, and the last cut is at least exceededFor ago.
 	exceededFor = 2 * time.Second
 	// stepMin is the first rise after a cut. Once the rate or the reads' allowance has risen clearly, each further
 	// rise is twice as large, up to stepMax.
@@ -56,7 +56,7 @@ type window struct {
 
 func (w *window) add(o window) {
 	w.length, w.stall, w.waited = w.length+o.length, w.stall+o.stall, w.waited || o.waited
-	w.writes, w.reads = w.writes+o.writes, w.reads+o.reads
+	w.writes, w.reads, w.commits = w.writes+o.writes, w.reads+o.reads, w.commits+o.commits
 }
 
 func (w *window) rate(readPrice float64) float64 {
@@ -141,7 +141,7 @@ func (l *limit) judge(w window) {
 
 // expired reports whether the limit has to be found again. Commits that keep the disk occupied confirm it.
 func (l *limit) expired() bool {
-	exceeded := l.age >= exceededFor && l.committed > (1+plateauRate)*l.lastCut
+	exceeded := l.age >= exceededFor && (l.committed > (1+plateauRate)*l.lastCut || l.lastCut <= rateMin)
 	return l.age >= knownFor || l.occupied < busy && (exceeded || l.isBusy() && l.age >= busyHolds*l.hold)
 }
 
@@ -242,6 +242,9 @@ func (l *limit) cut(delivered float64) {
 	default:
 		l.hold, l.known = holdMin, l.known && delivered >= l.lastCut/2 || lasting
 		l.lastCut, l.holdLeft = delivered, l.hold
+	}
+	if delivered <= rateMin { // The node has hardly used the disk, so another program has probably caused the stall.
+		l.hold, l.holdLeft = holdMin, holdMin
 	}
 	l.rate, l.delivered, l.readPrice, l.raised, l.step = delivered, delivered, 1, false, stepMin
 	l.sinceCut, l.stalled, l.age, l.plateaus = 0, window{}, 0, 0

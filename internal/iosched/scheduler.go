@@ -43,6 +43,7 @@ type Scheduler struct {
 	mu              sync.Mutex
 	started, closed bool
 	limit           limit
+	neighbor        neighbor
 	bucket          bucket // is charged for every operation
 	queues          [Classes]queue
 	waiting         int           // the number of waiters in all queues; each waiter is a blocked goroutine
@@ -263,7 +264,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	after := func(due time.Duration, share float64) time.Duration {
 		return min(max(due, now-burstTime), now) + s.diskTime(cost, share)
 	}
-	if q.guaranteed = after(q.guaranteed, share); s.behind(c) > 0 {
+	if q.guaranteed = after(q.guaranteed, s.neighbor.share(c, s.limit.rate)); s.behind(c) > 0 {
 		s.urgent = after(s.urgent, share+s.mostBehind()*(behindShare-share))
 	}
 	if q.served = max(q.served, s.turn); !c.immediate() {
@@ -377,6 +378,7 @@ func (s *Scheduler) advance(now time.Duration) {
 		return
 	}
 	s.limit.judge(*w)
+	s.neighbor.judge(*w, s.limit.rate, max(s.fairWaited, s.commits.limited) >= s.windowStart)
 	delayed := w.stall >= stallMin && w.commits > 0 || s.commits.spaced >= s.windowStart || s.fairWaiting()
 	if s.limit.known && delayed && w.length < quietAfter+w.stall { // a longer window was mostly idle
 		s.saturated += w.length
@@ -408,9 +410,13 @@ func (s *Scheduler) piece(c Class, a access) int64 {
 	if s.exempt(c, s.now()) {
 		return math.MaxInt32 + 1
 	}
-	piece := s.limit.rate * pieceTime.Seconds()
+	// A piece that is shorter than the disk's latency would leave work in order far below any limit.
+	rate, length, least := s.limit.rate, max(pieceTime, s.latencies[Commit][0].usual), float64(pieceBytesMin)
 	if a == read {
-		piece = s.limit.withReads() * pieceTime.Seconds()
+		rate = s.limit.withReads()
 	}
-	return int64(min(max(piece, s.opBytes, pieceBytesMin), pieceBytesMax)) / pageBytes * pageBytes
+	if s.neighbor.trial && !c.Idle() {
+		length, least = max(length, trialPieceTime), trialPieceBytesMin
+	}
+	return int64(min(max(rate*length.Seconds(), s.opBytes, least), pieceBytesMax)) / pageBytes * pageBytes
 }

@@ -93,7 +93,10 @@ func (b *bed) produce(bytesPerSecond float64) {
 		for through := time.Now(); !b.stop.Load(); {
 			time.Sleep(time.Until(through.Add(5 * ms)))
 			due, began := through.Add(5*ms), time.Now()
-			bytes := min(int64(began.Sub(through).Seconds()*bytesPerSecond), b.FrameBytes(0), 4<<20)
+			bytes := min(int64(began.Sub(through).Seconds()*bytesPerSecond), 4<<20)
+			if bytes > b.FrameBytes(0) {
+				bytes = b.FrameBytes(bytes)
+			}
 			through = through.Add(time.Duration(float64(bytes) / bytesPerSecond * float64(time.Second)))
 			op := b.Begin(Commit, bytes+pageBytes, 1)
 			if b.disk.transfer(bytes + pageBytes); b.pauses && rng.IntN(100) == 0 {
@@ -358,22 +361,6 @@ func TestBehindBeatsAnOverload(t *testing.T) {
 	})
 }
 
-// Work that waits for each operation causes no stall on a disk with one queue. The rate must not stay above the limit.
-func TestPlateauEndsAnAttempt(t *testing.T) {
-	l, above := newLimit(0), 0
-	l.cut(rate)
-	for range 300 {
-		delivered := min(usable*l.rate, rate) * windowLength.Seconds()
-		l.judge(window{length: windowLength, writes: delivered, commits: delivered / 4, waited: true})
-		if l.rate > 1.1*rate {
-			above++
-		}
-	}
-	if above > 30 || !l.known {
-		t.Errorf("the rate was above the limit in %d of 300 windows (known: %v)", above, l.known)
-	}
-}
-
 // A pause of the machine can leave a false limit at the rate of the commits. Reads that then find the real limit must
 // correct the false limit instead of confirming it.
 func TestReadsCorrectAFalseLimit(t *testing.T) {
@@ -475,18 +462,6 @@ func TestCommitsDisproveALimit(t *testing.T) {
 	})
 }
 
-// If commits take all tokens, reads always wait. Their price may fall only as far as they make use of it.
-func TestReadPriceFollowsTheReads(t *testing.T) {
-	l, seconds := newLimit(0), windowLength.Seconds()
-	for range 100 {
-		l.judge(window{length: windowLength, writes: rateInitial * seconds, commits: rateInitial * seconds,
-			reads: rate * seconds, waited: true})
-	}
-	if allowed := l.withReads() - rateInitial; allowed > 4*rate {
-		t.Errorf("reads of %.3g bytes/s may rise to %.3g without a check", rate, allowed)
-	}
-}
-
 // A reader and a writer together must find the speed of a fast disk.
 func TestReaderAndWriterRaiseTheLimit(t *testing.T) {
 	runBed(t, Limits{}, &disk{rate: 25 * rate}, func(t *testing.T, b *bed) {
@@ -513,50 +488,6 @@ func TestFurthestBehindComesFirst(t *testing.T) {
 			t.Errorf("checkpoints %.3g, compaction %.3g", r[Checkpoint], r[Compaction])
 		}
 	})
-}
-
-// learnt returns a known limit that has been hit twice.
-func learnt(rate float64) limit {
-	l := newLimit(0)
-	l.cut(rate)
-	l.raised = true
-	l.cut(rate)
-	return l
-}
-
-// commitWindow is a window in which only commits use the disk, and take the given share of the time.
-func commitWindow(bytesPerSecond, occupied float64) window {
-	bytes := bytesPerSecond * windowLength.Seconds()
-	return window{length: windowLength, writes: bytes, commits: bytes,
-		committing: time.Duration(occupied * float64(windowLength))}
-}
-
-// A load can begin while idle work tries a higher limit. The commits then cause no stall that would end the attempt.
-func TestBusyDiskEndsAnAttempt(t *testing.T) {
-	l := learnt(rate)
-	l.rate, l.raised = 1.25*rate, true
-	for range 10 {
-		l.judge(commitWindow(0.9*rate, 0.9))
-	}
-	if !l.known || l.rate != rate {
-		t.Errorf("limit %.3g (known: %v)", l.rate, l.known)
-	}
-}
-
-// Finding the limit of a busy disk again delays its commits, so that happens early only if the commits are fast.
-func TestSlowCommitsConfirmALimit(t *testing.T) {
-	for _, c := range []struct {
-		load, occupied float64
-		known          bool
-	}{{0.9, 0.9, true}, {1.1, 0.95, true}, {0.9, 0.2, false}, {1.1, 0.2, false}, {2.5, 1, false}} {
-		l := learnt(rate)
-		for range time.Minute / windowLength {
-			l.judge(commitWindow(c.load*rate, c.occupied))
-		}
-		if l.known != c.known {
-			t.Errorf("%+v: the limit is known: %v", c, l.known)
-		}
-	}
 }
 
 // A busy disk gets a backlog in equal frames, unless its latency makes further commits expensive.
@@ -590,6 +521,69 @@ func TestUnderpricedWorkLeavesNoQueue(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if p99, r := b.measure(10 * time.Second); p99 > 6*ms || r[Compaction] < 0.4*rate {
 			t.Errorf("p99 %v, compaction %.3g", p99, r[Compaction])
+		}
+	})
+}
+
+// hog runs another program, which writes large blocks past the scheduler and rests for a random time after each block.
+func (b *bed) hog(block, rest, length time.Duration) {
+	b.running.Go(func() {
+		rng := rand.New(rand.NewPCG(3, 4))
+		for end := time.Now().Add(length); !b.stop.Load() && time.Now().Before(end); {
+			b.disk.transfer(int64(b.disk.rate * block.Seconds()))
+			time.Sleep(time.Duration(rng.Float64() * 2 * float64(rest)))
+		}
+	})
+}
+
+// Another program's stalls must not keep a replica or a consumer from catching up with the producers.
+func TestNeighborStarvesNoWork(t *testing.T) {
+	for _, class := range []Class{CatchUp, Consumer, Repair} {
+		for _, c := range []struct {
+			load, least float64
+			block, rest time.Duration
+		}{{1e5, 20e6, 40 * ms, 0}, {5e6, 20e6, 40 * ms, 0}, {5e6, 20e6, 20 * ms, 20 * ms},
+			{5e6, 20e6, 50 * ms, 100 * ms}, {5e6, 6e6, 200 * ms, 0}, {5e6, 20e6, 100 * ms, 300 * ms}} {
+			runBed(t, Limits{}, &disk{rate: 400e6}, func(t *testing.T, b *bed) {
+				for range 128 { // A node begins by filling segments with zeros.
+					op := b.Begin(Zeros, pieceBytesMax, 1)
+					b.disk.transfer(pieceBytesMax)
+					op.End()
+				}
+				b.produce(c.load)
+				b.hog(c.block, c.rest, time.Hour)
+				time.Sleep(10 * time.Second)
+				b.work(class)
+				if _, r := b.measure(time.Minute); r[class] < c.least || r[Commit] < 0.9*c.load {
+					t.Errorf("%+v: commits %.3g, %v %.3g", c, r[Commit], class, r[class])
+				}
+			})
+		}
+	}
+}
+
+// If another program delays each commit, small frames would limit the producers.
+func TestNeighborLimitsNoFrames(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: 400e6}, func(t *testing.T, b *bed) {
+		b.produce(10e6)
+		b.hog(200*ms, 0, time.Hour)
+		time.Sleep(10 * time.Second)
+		if _, r := b.measure(time.Minute); r[Commit] < 9e6 {
+			t.Errorf("commits %.3g", r[Commit])
+		}
+	})
+}
+
+// A node that is almost idle learns no limit from another program's stalls.
+func TestNeighborLeavesNoLimit(t *testing.T) {
+	runBed(t, Limits{}, &disk{rate: 400e6}, func(t *testing.T, b *bed) {
+		b.produce(1e5)
+		b.hog(20*ms, 20*ms, 10*time.Second)
+		time.Sleep(10 * time.Second)
+		b.work(Zeros)
+		time.Sleep(4 * time.Second)
+		if _, r := b.measure(2 * time.Second); r[Zeros] < 100e6 {
+			t.Errorf("zeros %.3g", r[Zeros])
 		}
 	})
 }

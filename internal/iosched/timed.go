@@ -41,6 +41,7 @@ type commits struct {
 	records    bucket        // is charged for commits without their fixed cost
 	admissions int64         // the value of Scheduler.admissions when the last commit began
 	spaced     time.Duration // when Spacing last delayed a commit
+	limited    time.Duration // when a backlog last exceeded the largest frame
 	next       time.Duration // when Spacing lets the next commit begin; an earlier time is credit
 	unspaced   float64       // the cost of the commits since the last call of Spacing
 }
@@ -233,7 +234,13 @@ func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	if !s.limit.nearCut() {
 		return math.MaxInt32
 	}
-	most := s.limit.rate * frameTime.Seconds()
+	most := max(s.limit.rate*frameTime.Seconds(), frameBytesMin)
+	if s.neighbor.trial {
+		return int64(min(trialFrames*most, math.MaxInt32))
+	}
+	if float64(backlog) > most {
+		s.commits.limited = s.now()
+	}
 	frames := math.Round(float64(s.diskTime(float64(backlog), 1)) /
 		float64(max(backlogFrameTime, largeCommit*s.usualCommit())))
 	if s.limit.isBusy() && frames > 1 {

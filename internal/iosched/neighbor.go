@@ -1,0 +1,88 @@
+package iosched
+
+import "time"
+
+const (
+	// A condition lasts if it holds for the share futileShare of the time, as a moving average over futileTime.
+	futileShare, futileTime = 0.6, 2 * time.Second
+	// Another program is suspected if stalls last although the rate has fallen by the factor stalledFall. A much lower
+	// limit excuses slow commits, so from the factor heldFall it suffices that work is held back.
+	stalledFall, heldFall = 3, 12
+	// The pause after a failed trial grows by the factor holdGrowth between these bounds.
+	trialPauseMin, trialPauseMax = 20 * time.Second, 5 * time.Minute
+	// A trial continues for as long as each trialTime delivers trialGain times the paced rate, and leaves commits the
+	// share trialCommits of their rate. It ends after trialMax in any case.
+	trialTime, trialGain, trialCommits, trialMax = 400 * time.Millisecond, 1.5, 0.6, 20 * time.Second
+	// During a trial, each fair class may use trialShare times the rate that the disk has just delivered. That rate can
+	// grow quickly, but a full disk collects only a short queue.
+	trialShare = 2
+	// Every operation of a trial may wait for the other program, so pieces and frames are larger.
+	trialPieceTime, trialPieceBytesMin, trialFrames = 25 * time.Millisecond, 512 << 10, 4
+)
+
+// neighbor detects stalls that another user of the disk causes. See "Other users of the disk" in doc.go.
+type neighbor struct {
+	// These are moving averages over the time outside of trials.
+	stalled, held  float64 // the shares of the time with stalls, and with work that was held back
+	paced, commits float64 // the rates of all operations, and of commits
+	peak           float64 // the highest value of paced
+
+	trial   bool
+	reached float64       // the rate of the trial's last trialTime
+	elapsed time.Duration // the length of the trial
+	recent  window        // the sum of the trial's windows that have not been judged
+	pause   time.Duration // the time until the next trial may begin
+	backoff time.Duration // the length of the last pause
+}
+
+// share returns the share of the limit that is guaranteed to a class at present.
+func (n *neighbor) share(c Class, limit float64) float64 {
+	if n.trial && !c.Idle() {
+		return trialShare * max(1, n.reached/limit)
+	}
+	return classes[c].share
+}
+
+// judge begins or ends a trial after a window has ended. The argument held tells whether pacing has delayed a fair
+// class or limited a frame.
+func (n *neighbor) judge(w window, limit float64, held bool) {
+	if n.trial {
+		n.judgeTrial(w)
+		return
+	}
+	weight := min(float64(w.length)/float64(futileTime), futileShare/2) // one long stall proves nothing
+	average := func(mean *float64, sample bool) {
+		if *mean -= weight * *mean; sample {
+			*mean += weight
+		}
+	}
+	average(&n.stalled, w.stall >= stallMin && w.length < quietAfter+2*w.stall) // a longer window was mostly idle
+	average(&n.held, held)
+	n.paced += 2 * weight * (w.rate(1) - n.paced)
+	n.commits += 2 * weight * (w.commits/w.length.Seconds() - n.commits)
+	n.peak, n.pause = max(n.peak, n.paced), n.pause-w.length
+	rate := max(n.paced, limit)
+	if held && n.pause <= 0 && (n.stalled >= futileShare && stalledFall*rate <= max(n.peak, rateInitial) ||
+		n.held >= futileShare && heldFall*rate <= n.peak) {
+		n.trial, n.reached, n.elapsed, n.recent = true, 0, 0, window{}
+	}
+}
+
+func (n *neighbor) judgeTrial(w window) {
+	r := &n.recent
+	if r.add(w); r.length < trialTime {
+		return
+	}
+	n.reached = r.rate(1)
+	gained := n.reached >= trialGain*n.paced && r.commits/r.length.Seconds() >= trialCommits*n.commits
+	if n.elapsed >= futileTime { // a shorter gain may only have filled the disk's queue
+		n.backoff = 0
+	} else if !gained {
+		n.backoff = min(max(holdGrowth*n.backoff, trialPauseMin), trialPauseMax)
+		n.pause = n.backoff
+	}
+	n.elapsed, *r = n.elapsed+r.length, window{}
+	if !gained || n.elapsed >= trialMax {
+		n.trial, n.stalled, n.held = false, 0, 0
+	}
+}
