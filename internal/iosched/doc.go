@@ -14,7 +14,8 @@
 //     are behind. Their syncs delay commits more than their bytes suggest.
 //
 // Each waiting class also has a guaranteed share of the limit, for which it needs no tokens, so an overload starves no
-// class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind).
+// class. Classes that are behind get up to half of the disk together (see Scheduler.SetBehind). While the
+// process lacks CPU time, the consumers of a fast disk are hardly paced (see starvedShare).
 //
 // Callers divide their I/O into pieces of 2 ms, or of the disk's latency (see Scheduler.Piece). That bounds the work
 // that a commit finds in front of it.
@@ -37,6 +38,8 @@
 //   - If work has waited for tokens and nothing has stalled, the limit rises in growing steps. If the waiting work
 //     reads, the price of reads falls instead, because some disks limit reads and writes separately.
 //   - If a higher limit yields only the rate of the last cut, or leaves a queue, that counts as a stall too.
+//   - A short stall far below a rate that the disk has just sustained is a hiccup. It leaves an unknown limit alone,
+//     and the next attempt after such a cut comes soon and takes large steps.
 //   - After each cut, the limit stays for a while. That time grows from 0.3 s to 20 s while the attempts to raise the
 //     limit keep ending at the same rate, so a real limit is rarely exceeded and a false alarm is soon forgotten.
 //     There are no attempts while commits take most of the limit. The limit then expires after 90 s. If the commits

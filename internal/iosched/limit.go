@@ -35,6 +35,9 @@ const (
 	sameRate, cutWeight = 0.35, 1.0 / 3
 	// An attempt also ends after plateauWindows windows whose rates are within plateauRate of the last cut.
 	plateauWindows, plateauRate = 3, 0.08
+	// A limit is suspect if the disk has delivered suspectFall times as much for about provenTime. Each stall
+	// at such a limit multiplies that proven rate by provenDecay.
+	suspectFall, provenTime, provenDecay = 2.5, 600 * time.Millisecond, 0.7
 	// A stated limit is ignored once the disk has delivered this multiple of it. A disk that limits reads and writes
 	// separately can deliver twice its limit.
 	disproved = 3
@@ -84,6 +87,8 @@ type limit struct {
 	committed float64       // the moving average of the commits' rate
 	occupied  float64       // the moving average of the share of the time that commits take
 	delivered float64       // the moving average of the windows' rates
+	sustained float64       // the same over provenTime, with reads at their full price
+	best      float64       // the highest value of sustained; see suspectFall
 	stalling  time.Duration // the length of the stalled windows in a row
 	stalled   window        // the sum of those windows since the last cut
 	sinceCut  int           // the number of windows in that sum
@@ -106,6 +111,8 @@ func (l *limit) judge(w window) {
 	used := w.rate(l.readPrice)
 	weight := min(1, float64(w.length)/float64(4*windowLength))
 	l.delivered += weight * (used - l.delivered)
+	l.sustained += min(1, float64(w.length)/float64(provenTime)) * (w.rate(1) - l.sustained)
+	l.best = max(l.best, min(l.sustained, w.rate(1)))
 	l.committed += weight * (w.commits/w.length.Seconds() - l.committed)
 	l.occupied += weight * (w.committing.Seconds()/w.length.Seconds() - l.occupied)
 	l.age, l.holdLeft = l.age+w.length, l.holdLeft-w.length
@@ -126,6 +133,9 @@ func (l *limit) judge(w window) {
 		l.raise(w)
 	}
 	proven := min(l.delivered, used)
+	if min(l.sustained, used) > suspectFall*l.lastCut && !l.known { // a later cut at that rate is a coincidence
+		l.lastCut, l.hold = 0, 0
+	}
 	if proven > disproved*l.ceiling {
 		l.ceiling = rateMax
 	}
@@ -170,6 +180,10 @@ func (l *limit) judgeStall(w window) {
 		return
 	}
 	writes, all := s.rate(0), s.rate(1)
+	if !l.known && l.stalling < persistent && suspectFall*all <= l.best { // a hiccup measures no limit
+		l.best, l.sinceCut, l.stalled = provenDecay*l.best, 0, window{}
+		return
+	}
 	if confirmed && all > l.lastCut && !l.same(all) && writes < busy*l.lastCut {
 		// Only reads have exceeded the limit, so the stall says nothing about writes.
 		l.rate, l.readPrice = l.lastCut, (l.lastCut-writes)/(all-writes)
@@ -243,10 +257,14 @@ func (l *limit) cut(delivered float64) {
 		l.hold, l.known = holdMin, l.known && delivered >= l.lastCut/2 || lasting
 		l.lastCut, l.holdLeft = delivered, l.hold
 	}
-	if delivered <= rateMin { // The node has hardly used the disk, so another program has probably caused the stall.
-		l.hold, l.holdLeft = holdMin, holdMin
-	}
 	l.rate, l.delivered, l.readPrice, l.raised, l.step = delivered, delivered, 1, false, stepMin
+	if same && (attempt || lasting) {
+		l.best *= provenDecay
+	}
+	// A hiccup or another program has probably caused the stall, so the next attempt comes soon and is bold.
+	if suspectFall*delivered <= l.best || delivered <= rateMin {
+		l.hold, l.holdLeft, l.step = holdMin, holdMin, stepMax
+	}
 	l.sinceCut, l.stalled, l.age, l.plateaus = 0, window{}, 0, 0
 }
 

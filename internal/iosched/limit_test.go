@@ -76,3 +76,22 @@ func TestSlowCommitsConfirmALimit(t *testing.T) {
 		}
 	}
 }
+
+// A fast disk has hiccups, during which it delivers little. Their rate must not become its limit.
+func TestHiccupsAreNoLimit(t *testing.T) {
+	const fast = 10 * rate
+	for _, every := range []int{15, 30, 60} {
+		l, sum := newLimit(0), 0.0
+		for i := range 1200 {
+			w := window{length: windowLength, commits: fast / 500, waited: true}
+			if w.writes = min(usable*l.rate, fast) * windowLength.Seconds(); i%every >= every-cutWindows {
+				w.writes, w.stall = min(w.writes, fast/50), windowLength/2
+			}
+			sum += w.writes
+			l.judge(w)
+		}
+		if mean := sum / (1200 * windowLength.Seconds()); mean < (1-9/float64(every))*fast {
+			t.Errorf("with a hiccup every %d windows, the disk delivered %.3g", every, mean)
+		}
+	}
+}

@@ -21,3 +21,21 @@ func TestOverloadCausesFewTrials(t *testing.T) {
 		}
 	}
 }
+
+// If the process lacks CPU time, the consumers of a fast disk may exceed its limit. Other work stays paced.
+func TestStarvedProcessFreesConsumers(t *testing.T) {
+	for _, c := range []struct {
+		peak  float64
+		late  time.Duration
+		class Class
+		freed bool
+	}{{10 * rate, 30 * ms, Consumer, true}, {10 * rate, 5 * ms, Consumer, false}, {2 * rate, 30 * ms, Consumer, false},
+		{10 * rate, 30 * ms, Compaction, false}} {
+		s := New(Limits{})
+		s.neighbor.peak, s.window.late = c.peak, c.late
+		now := s.windowStart + windowLength
+		if s.advance(now); s.share(c.class, now) > 1 != c.freed || s.share(c.class, now+starvedFor) > 1 {
+			t.Errorf("%+v: the share is %v", c, s.share(c.class, now))
+		}
+	}
+}

@@ -26,6 +26,9 @@ const (
 	prepaidMax = 2 << 20
 	// timerSlack is how late a timer may fire before the delay is blamed on the processors.
 	timerSlack = 2 * time.Millisecond
+	// The process lacks CPU time for starvedFor after a window in which the timer was late for the share starvedShare.
+	// Commits are then slow for that reason, so pacing the consumers of a disk with fastRate would only slow them too.
+	starvedShare, starvedFor, fastRate = 0.15, time.Second, 64e6
 	// watchEvery is how often the timer fires after a stall, to tell further stalls from pauses of the process.
 	watchEvery = 5 * time.Millisecond
 )
@@ -52,15 +55,16 @@ type Scheduler struct {
 	timer           *time.Timer
 	timerDue        time.Duration // 0 if the timer is not set
 
-	window      window
-	windowStart time.Duration
-	latencies   [Classes][2]latency // of operations with and without bytes
-	commits     commits
-	admissions  int64         // counts the operations of the classes that can wait
-	lastFair    time.Duration // when a fair class was last admitted
-	fairWaited  time.Duration // when a fair class last found no tokens
-	prepaid     int64         // see Prepay
-	saturated   time.Duration // see Stats.Saturated
+	window       window
+	windowStart  time.Duration
+	latencies    [Classes][2]latency // of operations with and without bytes
+	commits      commits
+	admissions   int64         // counts the operations of the classes that can wait
+	lastFair     time.Duration // when a fair class was last admitted
+	fairWaited   time.Duration // when a fair class last found no tokens
+	starvedUntil time.Duration // see starvedShare
+	prepaid      int64         // see Prepay
+	saturated    time.Duration // see Stats.Saturated
 }
 
 // bucket is a token bucket, represented by the time at which it has tokens again.
@@ -215,6 +219,15 @@ func (s *Scheduler) guaranteed(c Class) time.Duration {
 	return s.queues[c].guaranteed
 }
 
+// share returns the share of the limit that is guaranteed to a class at present.
+func (s *Scheduler) share(c Class, now time.Duration) float64 {
+	share := s.neighbor.share(c, s.limit.rate)
+	if c == Consumer && now < s.starvedUntil && s.neighbor.peak >= fastRate {
+		return max(share, trialShare*max(1, s.neighbor.peak/s.limit.rate))
+	}
+	return share
+}
+
 // yields reports whether a class is limited to its guaranteed share even if there are tokens:
 //
 //   - Idle work yields while a fair class uses the disk without waiting, or has just had to wait. A class that reads
@@ -264,7 +277,7 @@ func (s *Scheduler) admit(c Class, r request, now time.Duration) {
 	after := func(due time.Duration, share float64) time.Duration {
 		return min(max(due, now-burstTime), now) + s.diskTime(cost, share)
 	}
-	if q.guaranteed = after(q.guaranteed, s.neighbor.share(c, s.limit.rate)); s.behind(c) > 0 {
+	if q.guaranteed = after(q.guaranteed, s.share(c, now)); s.behind(c) > 0 {
 		s.urgent = after(s.urgent, share+s.mostBehind()*(behindShare-share))
 	}
 	if q.served = max(q.served, s.turn); !c.immediate() {
@@ -376,6 +389,9 @@ func (s *Scheduler) advance(now time.Duration) {
 	w := &s.window
 	if w.length = now - s.windowStart; w.length < windowLength || s.commits.deadline > 0 {
 		return
+	}
+	if float64(w.late) >= starvedShare*float64(w.length) {
+		s.starvedUntil = now + starvedFor
 	}
 	s.limit.judge(*w)
 	s.neighbor.judge(*w, s.limit.rate, max(s.fairWaited, s.commits.limited) >= s.windowStart)
