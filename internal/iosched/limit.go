@@ -173,8 +173,9 @@ func (l *limit) isPlateau(w window) bool {
 // judgeStall decides whether the stalled windows, which end with w, show the limit.
 func (l *limit) judgeStall(w window) {
 	s, confirmed := &l.stalled, l.known && l.hold > holdGrowth*holdMin
-	// One window suffices if an attempt has stalled where several earlier attempts did.
-	expected := confirmed && l.raised && !l.doubted && l.same(s.rate(1))
+	// One window suffices if an attempt has stalled where several earlier attempts did. Reads that were allowed far
+	// more without a stall have their own limit, and a window with that rate is then a coincidence.
+	expected := confirmed && l.raised && !l.doubted && l.same(s.rate(1)) && l.withReads() <= suspectFall*l.lastCut
 	if !expected && (l.sinceCut < cutWindows ||
 		!s.waited && l.stalling < persistent && float64(s.stall) < stalledShare*float64(s.length)) {
 		return

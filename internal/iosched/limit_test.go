@@ -95,3 +95,16 @@ func TestHiccupsAreNoLimit(t *testing.T) {
 		}
 	}
 }
+
+// Reads with their own limit come in bursts. One short stall between two bursts must not restore their full price.
+func TestShortStallKeepsTheReadPrice(t *testing.T) {
+	for price, want := range map[float64]float64{0.13: 0.13, 0.7: 1} {
+		l := learnt(rate)
+		l.hold, l.raised, l.readPrice = holdMax, true, price
+		w := commitWindow(0.45*rate, 0.1)
+		w.reads, w.stall = w.writes, 2*stallMin
+		if l.judge(w); l.readPrice != want {
+			t.Errorf("the price %v has become %v, want %v", price, l.readPrice, want)
+		}
+	}
+}
