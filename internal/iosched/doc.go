@@ -18,7 +18,8 @@
 // process lacks CPU time, the consumers of a fast disk are hardly paced (see starvedShare).
 //
 // Callers divide their I/O into pieces of 2 ms, or of the disk's latency (see Scheduler.Piece). That bounds the work
-// that a commit finds in front of it.
+// that a commit finds in front of it. Reads into the page cache run ahead by at most eight pieces (see
+// Scheduler.WaitLoad).
 //
 // While a commit is overdue, only the guaranteed shares are admitted. On a disk with a known limit, other work also
 // waits for the end of a commit whose transfer takes longer than its latency, and pauses after a commit that has found

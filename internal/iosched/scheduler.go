@@ -1,7 +1,6 @@
 package iosched
 
 import (
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -64,6 +63,7 @@ type Scheduler struct {
 	fairWaited   time.Duration // when a fair class last found no tokens
 	starvedUntil time.Duration // see starvedShare
 	prepaid      int64         // see Prepay
+	loading      int64         // the cost of the loads that may be in the disk's queue; see WaitLoad
 	saturated    time.Duration // see Stats.Saturated
 }
 
@@ -222,10 +222,15 @@ func (s *Scheduler) guaranteed(c Class) time.Duration {
 // share returns the share of the limit that is guaranteed to a class at present.
 func (s *Scheduler) share(c Class, now time.Duration) float64 {
 	share := s.neighbor.share(c, s.limit.rate)
-	if c == Consumer && now < s.starvedUntil && s.neighbor.peak >= fastRate {
+	if s.hardlyPaced(c, now) {
 		return max(share, trialShare*max(1, s.neighbor.peak/s.limit.rate))
 	}
 	return share
+}
+
+// hardlyPaced reports whether a class is spared because the process lacks CPU time; see starvedShare.
+func (s *Scheduler) hardlyPaced(c Class, now time.Duration) bool {
+	return c == Consumer && now < s.starvedUntil && s.neighbor.peak >= fastRate
 }
 
 // yields reports whether a class is limited to its guaranteed share even if there are tokens:
@@ -409,30 +414,4 @@ func (s *Scheduler) fairWaiting() bool {
 		}
 	}
 	return false
-}
-
-// Piece returns the most bytes that the class should write in one operation. The result is a multiple of 4 KiB.
-func (s *Scheduler) Piece(c Class) int64 { return s.piece(c, write) }
-
-// ReadPiece is Piece for reading.
-func (s *Scheduler) ReadPiece(c Class) int64 { return s.piece(c, read) }
-
-func (s *Scheduler) piece(c Class, a access) int64 {
-	if s == nil {
-		return math.MaxInt32 + 1
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.exempt(c, s.now()) {
-		return math.MaxInt32 + 1
-	}
-	// A piece that is shorter than the disk's latency would leave work in order far below any limit.
-	rate, length, least := s.limit.rate, max(pieceTime, s.latencies[Commit][0].usual), float64(pieceBytesMin)
-	if a == read {
-		rate = s.limit.withReads()
-	}
-	if s.neighbor.trial && !c.Idle() {
-		length, least = max(length, trialPieceTime), trialPieceBytesMin
-	}
-	return int64(min(max(rate*length.Seconds(), s.opBytes, least), pieceBytesMax)) / pageBytes * pageBytes
 }

@@ -42,7 +42,8 @@ func Uncached(f File, off int64) bool {
 }
 
 // Load starts to load the range [off, off+n) into the page cache, and reports whether any of it was missing. It waits
-// for the turns of a scheduled file, but not for the disk. It does nothing if f has no page cache.
+// for the turns of a scheduled file, and for the disk only if the scheduler finds that enough is loading. It does
+// nothing if f has no page cache.
 func Load(f File, off, n int64) (missed bool) {
 	c, ok := unscheduled(f).(cachedFile)
 	s, _ := f.(*scheduledFile)
@@ -52,16 +53,19 @@ func Load(f File, off, n int64) (missed bool) {
 		if missing == 0 {
 			break
 		}
+		await := false
 		if missed = true; s != nil {
 			if piece := s.readPiece(); n > piece {
 				n = piece - off%DirectAlign
 				missing = c.missing(off, n)
 			}
-			if missing > 0 {
-				s.scheduler.WaitRead(s.class, missing, operations(missing))
-			}
+			await = missing > 0 && s.scheduler.WaitLoad(s.class, missing, operations(missing))
 		}
-		c.load(off, n, missing)
+		if c.load(off, n, missing); await {
+			Advise(f, Random, 0, 0)
+			_, _ = s.File.ReadAt(make([]byte, 1), off+n-1) // the reader of the range reports an error
+			s.scheduler.Loaded()
+		}
 	}
 	return missed
 }

@@ -118,6 +118,31 @@ func TestScatteredWritesArePaced(t *testing.T) {
 	})
 }
 
+// Beside commits, Load leaves only a short queue on the disk, even if the scheduler admits twice the disk's limit.
+func TestLoadLeavesAShortQueue(t *testing.T) {
+	for _, size := range []int64{1 << 20, 5<<20 + 1, 8 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			const limit = 20e6
+			disk := simdisk.New(simdisk.Limits{BytesPerSecond: limit, CacheBytes: 64 << 20})
+			f, err := vfs.Limited(vfs.NewMem(1), disk).Create("file")
+			if err != nil || f.Truncate(size) != nil {
+				t.Fatal("cannot create the file:", err)
+			}
+			turns := iosched.New(iosched.Limits{BytesPerSecond: 2 * limit})
+			defer turns.Close()
+			turns.Start()
+			turns.Begin(iosched.Commit, 1, 1).End()
+			for off := int64(0); off < size; off += 256 << 10 { // the bound holds across calls and views
+				vfs.Load(vfs.ScheduledFile(f, turns, iosched.Consumer), off, min(256<<10, size-off))
+			}
+			if queue := time.Until(disk.Journal()); queue > 20*time.Millisecond || vfs.Uncached(f, size-1) {
+				t.Errorf("after a load of %d bytes, the disk has a queue of %v, and the end is uncached: %t",
+					size, queue, vfs.Uncached(f, size-1))
+			}
+		})
+	}
+}
+
 // Load brings a whole range of a real file into the page cache, although the kernel shortens each piece of advice.
 func TestLoadIsComplete(t *testing.T) {
 	const size = 16 << 20
