@@ -230,7 +230,8 @@
 // seeded as above; the number of blocks u32; the blocks; the rows of all blocks; zeros; and the table's size u32, which
 // ends a page. A block describes up to 512 extents of one owner: the owner u64, the position of its first extent u32,
 // that extent's place in the file u32, the number of rows u32, and the seeded crc32c u32 of the rows. A row is an
-// extent's position u32 and its size u32. A reader thus needs only the blocks and its own rows.
+// extent's position u32 and its size u32. A reader thus needs only the blocks and its own rows. If both
+// copies of some rows are damaged, RestoreShared moves the readable extents back to their original positions.
 //
 // # Erasing
 //

@@ -213,6 +213,11 @@ func (l *Log) EraseShared(seq uint64, live []Extent) (space int64, err error) {
 const shortTailDivisor = 16
 
 func (l *Log) eraseShared(seq uint64, r *sharedReader, live []Extent) error {
+	if r.packed != nil {
+		if err := r.packed.mendEnd(); err != nil {
+			return err
+		}
+	}
 	from, keep, err := r.bounds(live)
 	if err != nil {
 		return err

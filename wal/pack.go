@@ -110,7 +110,9 @@ func (v View) beginPacking(seq uint64, p *packing, format uint32) error {
 func (l *Log) stopPacking(seq uint64) {
 	if p := l.packings[seq]; p != nil && !mutant.KeepPacking.On() {
 		p.cancel()
+		l.opts.Scheduler.SetBehind(iosched.Sort, 1) // a busy disk admits the next piece of idle work only after seconds
 		<-p.done
+		l.opts.Scheduler.SetBehind(iosched.Sort, 0)
 	}
 	delete(l.packings, seq)
 }

@@ -328,5 +328,19 @@ func (p *packedFile) mendTable() (mended bool, err error) {
 			return false, err
 		}
 	}
+	p.copyAt, p.data.Bytes = pageCeil(end), pageCeil(end)-p.data.Pos
 	return true, p.file.Datasync()
+}
+
+// mendEnd restores the second table of a sorted file that was truncated, because only that table shows where the
+// extents end.
+func (p *packedFile) mendEnd() error {
+	size, err := p.file.Size()
+	if err != nil || p.blocks == nil {
+		return err
+	}
+	if _, err = p.readSecondHead(size); errors.Is(err, ErrCorrupt) {
+		_, err = p.mendTable()
+	}
+	return err
 }

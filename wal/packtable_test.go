@@ -2,12 +2,16 @@ package wal_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dyno/internal/iosched"
 	"dyno/wal"
@@ -80,6 +84,95 @@ func TestSortedTableLosesOneBlock(t *testing.T) {
 	must(t, m.check())
 	m.damage(m.live[0])
 	must(t, errors.Join(m.restore(m.live[0]), m.check()))
+}
+
+// The repair of entries whose rows are lost keeps the entries of the other streams, even if it fails at any call.
+func TestRestoreOfLostRowsKeepsOtherStreams(t *testing.T) {
+	for _, powerCut := range []bool{false, true} {
+		for at, reached := int64(1), true; reached && !t.Failed(); at++ {
+			synctest.Test(t, func(t *testing.T) {
+				m := smallSorter(t)
+				must(t, m.sort())
+				size, err := m.mem.Stat(firstPacked)
+				must(t, err)
+				flip(m.mem, firstPacked, 100, 1)
+				flip(m.mem, firstPacked, size-4096+100, 1)
+				lost := m.live[0]
+				m.drop(1)
+				synctest.Wait()
+				var calls atomic.Int64
+				m.setPlan(func(vfs.Call) (f vfs.Fault) {
+					if hit := calls.Add(1) == at; hit && powerCut {
+						m.mem.Freeze()
+					} else if hit {
+						f.Err = syscall.ENOSPC
+					}
+					return f
+				})
+				err = m.restore(lost)
+				if reached = calls.Load() >= at; !reached {
+					must(t, err)
+				}
+				if m.plan.Store(nil); !powerCut {
+					err = m.restore(lost)
+					must(t, errors.Join(err, m.check()))
+				}
+				if err == nil {
+					m.live = slices.Insert(m.live, 0, lost)
+				}
+				m.reopen(m.mem.Crash(uint64(at)))
+				if err := m.check(); err != nil {
+					t.Errorf("call %d, power cut %t: %v\n%s", at, powerCut, err, m.mem.Tree())
+				}
+			})
+		}
+	}
+}
+
+// An erasure reaches the end of a sorted file that has lost its second table.
+func TestEraseTruncatedSortedFile(t *testing.T) {
+	m := smallSorter(t)
+	must(t, m.sort())
+	size, err := m.mem.Stat(firstPacked)
+	must(t, err)
+	m.truncate(size - 4096)
+	m.drop(3)
+	must(t, errors.Join(m.trim(m.l.EraseShared), m.check()))
+	f, err := m.mem.Open(firstPacked)
+	must(t, err)
+	defer f.Close()
+	lastPage := make([]byte, 4096)
+	if _, err := f.ReadAt(lastPage, size-2*4096); err != nil || len(bytes.Trim(lastPage, "\x00")) > 0 {
+		t.Error("the last entry of the deleted stream remains:", err)
+	}
+}
+
+// A call that stops a sort does not wait for the sort's next turn on a busy disk.
+func TestSortStopsAtOnceOnBusyDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := smallSorter(t)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		wg.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+				m.disk.Begin(iosched.Commit, sorterDiskBytes/100, 1).End()
+			}
+		})
+		time.Sleep(2 * time.Second)
+		wg.Go(func() {
+			if err := m.sort(); !errors.Is(err, context.Canceled) {
+				t.Errorf("the sort returned %v", err)
+			}
+		})
+		time.Sleep(400 * time.Millisecond)
+		start := time.Now()
+		must(t, m.restore(m.live[0]))
+		if took := time.Since(start); took > 50*time.Millisecond {
+			t.Errorf("the repair took %v", took)
+		}
+	})
 }
 
 // A truncated sorted file reports damage, and RestoreShared brings all entries back.

@@ -178,7 +178,7 @@ func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 		if extents, err = r.translate(extents); err != nil && r.packed.lost == nil {
 			return errors.Join(err, r.close())
 		} else if err != nil { // a sorted table has lost the rows of these extents
-			err = cmp.Or(r.close(), err)
+			return errors.Join(r.unpack(pieces), r.close())
 		}
 	}
 	if err == nil {
@@ -187,7 +187,8 @@ func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 		for i := range pieces {
 			pieces[i].Pos = extents[i].Pos
 		}
-		return writeDurably(l.opts.FS, r.name, r.file, false, pieces)
+		// An earlier call may have failed to make the file's name durable.
+		return writeDurably(l.opts.FS, r.name, r.file, true, pieces)
 	}
 	if f, _ := l.shared.get(seq); f.inLog || !l.Permanent(err) {
 		return err // CheckFiles restores the file of a segment that is still in the log
@@ -201,6 +202,52 @@ func (l *Log) RestoreShared(seq uint64, pieces []Piece) error {
 	}
 	l.shared.put(seq, sharedFile{})
 	return writeDurably(l.opts.FS, l.sharedPath(seq, false), f, true, pieces)
+}
+
+// unpack replaces a sorted file whose table has lost rows. The new file has the given pieces and all readable extents
+// at their original positions. Until the sorted file is removed, a restart keeps that file instead.
+func (r *sharedReader) unpack(pieces []Piece) error {
+	l := r.log
+	disk, tmp, name := l.opts.FS, r.name+tmpSuffix, l.sharedPath(r.seq, false)
+	if err := disk.RemoveAll(tmp); err != nil {
+		return err
+	}
+	f, err := disk.Create(tmp)
+	if err != nil {
+		return err
+	}
+	if err = r.copyRows(f); err != nil {
+		err = errors.Join(err, f.Close())
+	} else if err = writeDurably(disk, tmp, f, false, pieces); err == nil {
+		err = disk.Rename(tmp, name)
+	}
+	if err == nil {
+		if err = l.syncNames(); err == nil {
+			err = disk.Remove(r.name)
+		}
+	}
+	if _, statErr := disk.Stat(r.name); err != nil && statErr == nil {
+		return errors.Join(err, disk.RemoveAll(tmp), disk.RemoveAll(name))
+	}
+	l.shared.put(r.seq, sharedFile{})
+	return cmp.Or(err, l.syncNames())
+}
+
+// copyRows writes the extents that the table of a packed file still lists to their original positions in f.
+func (r *sharedReader) copyRows(f vfs.File) error {
+	vfs.Load(r.file, r.packed.data.Pos, r.packed.data.Bytes)
+	for _, row := range r.packed.all {
+		data, err := r.readRange(row.at, row.Bytes)
+		if err == nil {
+			_, err = f.WriteAt(data, row.Pos)
+		} else if r.log.Permanent(err) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Files is the result of CheckFiles.
