@@ -305,7 +305,8 @@ func (c *collection) trimOne(p partlyDead, live liveExtents) (err error) {
 		c.cannotPunch, c.more = true, true
 		c.update(func() { c.sweep = c.sweep || c.thorough })
 		return nil
-	case errors.Is(err, context.Canceled): // a repair has changed the segment
+	case errors.Is(err, context.Canceled), // a repair has changed the segment
+		errors.Is(err, wal.ErrCorrupt) && c.outdated(p.Seq, live):
 		c.again = true
 		return nil
 	case err != nil:

@@ -44,10 +44,12 @@ func (s *Shared) Erase(through uint64, erased map[uint64]int64) (more bool, err 
 			more = true
 		} else if extents[seq].bytes() != c.refs.live[seq] { // a file has changed, or its index is damaged
 			more = true
-		} else if _, eraseErr := s.log.EraseShared(seq, extents[seq].all()); eraseErr != nil {
-			err = errors.Join(err, eraseErr)
-		} else {
+		} else if _, eraseErr := s.log.EraseShared(seq, extents[seq].all()); eraseErr == nil {
 			erased[seq] = c.refs.live[seq]
+		} else if errors.Is(eraseErr, wal.ErrCorrupt) && s.outdated(seq, extents[seq]) {
+			more = true
+		} else {
+			err = errors.Join(err, eraseErr)
 		}
 	}
 	more = more || slices.ContainsFunc(segments, func(s wal.SharedSegment) bool { return s.InLog && s.Seq <= through })

@@ -170,8 +170,7 @@ func (s *Shared) dueForSorting() (due []uint64, sparse map[uint64]bool) {
 // sortOne copies a segment, unless it has lost batches while earlier segments were copied. The copy would take space
 // for those batches again.
 func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) error {
-	outdated := func() bool { return s.currentReferences().live[seq] != live.bytes() }
-	if outdated() {
+	if s.outdated(seq, live) {
 		s.postpone(seq, nil)
 		return nil
 	}
@@ -180,13 +179,19 @@ func (s *Shared) sortOne(ctx context.Context, seq uint64, live liveExtents) erro
 	case err == nil:
 		s.sorted.Add(1)
 		s.update(func() { delete(s.sparse, seq) })
-	case errors.Is(err, context.Canceled), errors.Is(err, wal.ErrInvalid), outdated(): // the segment has changed
+	case errors.Is(err, context.Canceled), errors.Is(err, wal.ErrInvalid), s.outdated(seq, live):
 		s.postpone(seq, nil)
 	default:
 		s.postpone(seq, err)
 		return fmt.Errorf("cannot sort shared segment %d: %w", seq, err)
 	}
 	return nil
+}
+
+// outdated reports whether a segment has lost batches since its live extents were listed. A sorted copy that was made
+// meanwhile lacks those batches, so a call with the list fails although nothing is damaged.
+func (s *Shared) outdated(seq uint64, live liveExtents) bool {
+	return s.currentReferences().live[seq] != live.bytes()
 }
 
 func (s *Shared) sortAs(ctx context.Context, class iosched.Class, seq uint64, live liveExtents) (int64, error) {

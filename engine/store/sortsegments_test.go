@@ -123,6 +123,23 @@ func TestSortedPartitionIsReadAlone(t *testing.T) {
 	})
 }
 
+// An erasure reports no damage if retention and a sort remove batches that the erasure has just listed.
+func TestEraseBesideSort(t *testing.T) {
+	withSorting(t, smallBatchBytes, func(t *testing.T, n *sortingNode) {
+		n.expire(1, 1)
+		n.shared.now = func() time.Time { // Erase reads the clock after it has listed the batches
+			n.shared.now = time.Now
+			n.expire(2, 1)
+			n.must(n.sortLater())
+			return time.Now()
+		}
+		if more, err := n.shared.Erase(1<<60, map[uint64]int64{}); !more || err != nil || n.packed() == 0 {
+			t.Errorf("Erase returned %t, %v, with:\n%s", more, err, n.mem.Tree())
+		}
+		n.must(n.check(0, 3))
+	})
+}
+
 // Holes cannot free small batches between other batches, so the segments are copied.
 func TestInterleavedBatchesAreFreed(t *testing.T) {
 	for name, free := range map[string]func(*sortingNode) error{
