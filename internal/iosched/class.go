@@ -33,6 +33,11 @@ var classes = [Classes]struct {
 // behindShare is guaranteed to a class that is fully behind; see Scheduler.SetBehind.
 const behindShare = 0.5
 
+// compactionShare is guaranteed to compaction that is fully behind. It exceeds the limit, because compaction must keep
+// up with the producers, and on a noisy disk the learned limit can be little more than their rate. The share grows with
+// the square of the lag, so that an ordinary round stays within the spare bandwidth.
+const compactionShare = 2
+
 // wellBehind is how far checkpoints must be behind to compete with the commits of a busy disk.
 const wellBehind = 0.25
 

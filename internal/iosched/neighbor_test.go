@@ -37,5 +37,26 @@ func TestStarvedProcessFreesConsumers(t *testing.T) {
 		if s.advance(now); s.share(c.class, now) > 1 != c.freed || s.share(c.class, now+starvedFor) > 1 {
 			t.Errorf("%+v: the share is %v", c, s.share(c.class, now))
 		}
+		if s.limit = newLimit(c.peak); s.share(c.class, now) > 1 {
+			t.Errorf("%+v: the class may exceed a stated limit", c)
+		}
+	}
+}
+
+// Compaction that is fully behind outruns the producers if the limit is too low, and leaves them their rate if the
+// limit is right.
+func TestCompactionThatIsBehindKeepsUp(t *testing.T) {
+	for _, c := range []struct{ disk, commits, least float64 }{{100 * rate, 0.9 * rate, 1.5 * rate},
+		{rate, rate / 4, 0.6 * rate}} {
+		runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: c.disk}, func(t *testing.T, b *bed) {
+			b.produce(c.commits)
+			b.SetBehind(Compaction, 1)
+			b.workInOrder(Compaction)
+			b.measure(5 * time.Second)
+			p99, r := b.measure(10 * time.Second)
+			if r[Compaction] < c.least || r[Commit] < c.commits || p99 > 50*ms {
+				t.Errorf("%+v: compaction gets %.3g, and commits %.3g with a p99 of %v", c, r[Compaction], r[Commit], p99)
+			}
+		})
 	}
 }

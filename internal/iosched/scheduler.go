@@ -125,7 +125,7 @@ func (s *Scheduler) Start() { s.update(func() { s.started = true }) }
 func (s *Scheduler) Close() { s.update(func() { s.closed = true }) }
 
 // SetBehind tells how far the work of a class is behind, from 0 to 1. The classes that are behind get a further
-// guaranteed share together, which grows in proportion up to half of the disk.
+// guaranteed share together, which grows in proportion up to half of the disk. See also compactionShare.
 func (s *Scheduler) SetBehind(c Class, behind float64) {
 	s.update(func() { s.queues[c].behind = min(max(behind, 0), 1) })
 }
@@ -222,6 +222,9 @@ func (s *Scheduler) guaranteed(c Class) time.Duration {
 // share returns the share of the limit that is guaranteed to a class at present.
 func (s *Scheduler) share(c Class, now time.Duration) float64 {
 	share := s.neighbor.share(c, s.limit.rate)
+	if behind := s.queues[c].behind; c == Compaction {
+		return max(share, behind*behind*compactionShare)
+	}
 	if s.hardlyPaced(c, now) {
 		return max(share, trialShare*max(1, s.neighbor.peak/s.limit.rate))
 	}
@@ -230,7 +233,7 @@ func (s *Scheduler) share(c Class, now time.Duration) float64 {
 
 // hardlyPaced reports whether a class is spared because the process lacks CPU time; see starvedShare.
 func (s *Scheduler) hardlyPaced(c Class, now time.Duration) bool {
-	return c == Consumer && now < s.starvedUntil && s.neighbor.peak >= fastRate
+	return c == Consumer && now < s.starvedUntil && s.neighbor.peak >= fastRate && s.limit.ceiling == rateMax
 }
 
 // yields reports whether a class is limited to its guaranteed share even if there are tokens:

@@ -480,12 +480,12 @@ func TestFurthestBehindComesFirst(t *testing.T) {
 	runBed(t, Limits{BytesPerSecond: rate}, &disk{rate: 100 * rate}, func(t *testing.T, b *bed) {
 		b.produce(rate)
 		b.SetBehind(Checkpoint, 0.01)
-		b.SetBehind(Compaction, 1)
+		b.SetBehind(Repair, 1)
 		b.work(Checkpoint)
-		b.work(Compaction)
+		b.work(Repair)
 		time.Sleep(5 * time.Second)
-		if _, r := b.measure(10 * time.Second); r[Compaction] < 2*r[Checkpoint] {
-			t.Errorf("checkpoints %.3g, compaction %.3g", r[Checkpoint], r[Compaction])
+		if _, r := b.measure(10 * time.Second); r[Repair] < 2*r[Checkpoint] {
+			t.Errorf("checkpoints %.3g, repairs %.3g", r[Checkpoint], r[Repair])
 		}
 	})
 }

@@ -27,8 +27,8 @@ func TestPacer(t *testing.T) {
 	})
 }
 
-// The cleaner takes disk time from the producers only if the disk is running out of space.
-func TestCleanerIsBehindOnlyOnACrowdedDisk(t *testing.T) {
+// The cleaner takes disk time from the producers only if the disk is running out of space, or if garbage piles up.
+func TestCleanerIsBehindOnlyWithMuchGarbage(t *testing.T) {
 	for _, c := range []struct {
 		space
 		least, most float64
@@ -37,6 +37,9 @@ func TestCleanerIsBehindOnlyOnACrowdedDisk(t *testing.T) {
 		{space{slack: 1000, needed: 10, other: 400}, -10, 0},
 		{space{slack: 1000, needed: 5000, other: 600}, 0.3, 0.5},
 		{space{slack: 1000, other: 900}, 1, 10},
+		{space{slack: 1 << 40, other: 200 << 20}, -10, 0},
+		{space{slack: 1 << 40, needed: 10 << 30, other: 10 << 30}, -10, 0},
+		{space{slack: 1 << 40, needed: 10 << 30, other: 18 << 30}, 1, 10},
 	} {
 		if got := c.behind(); !(got >= c.least && got <= c.most) {
 			t.Errorf("%+v is %v behind", c, got)

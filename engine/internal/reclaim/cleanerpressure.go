@@ -25,6 +25,8 @@ const (
 	// The cleaner takes disk time from the producers once garbage and uncleaned records fill slackBehind of the slack,
 	// and takes the most from slackFullyBehind on.
 	slackBehind, slackFullyBehind = 0.5, 0.75
+	// The same holds for these multiples of the needed bytes, to which neededMargin is added for the sake of small logs.
+	neededBehind, neededFullyBehind, neededMargin = 1, 1.75, 256 << 20
 	// On a full disk, the garbage that justifies a rewrite is divided by fullDivisor. garbageShareMin limits the bytes
 	// that are written to free one byte.
 	fullDivisor, garbageShareMin = 4, 0.02
@@ -32,7 +34,11 @@ const (
 
 // behind returns how far the cleaner is behind; see iosched.Scheduler.SetBehind.
 func (s space) behind() float64 {
-	return (float64(s.other)/float64(max(s.slack, 1)) - slackBehind) / (slackFullyBehind - slackBehind)
+	between := func(of int64, from, to float64) float64 {
+		return (float64(s.other)/float64(max(of, 1)) - from) / (to - from)
+	}
+	return max(between(s.slack, slackBehind, slackFullyBehind),
+		between(s.needed+neededMargin, neededBehind, neededFullyBehind))
 }
 
 func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
