@@ -55,7 +55,7 @@ func TestCompactionThatIsBehindKeepsUp(t *testing.T) {
 			b.measure(5 * time.Second)
 			p99, r := b.measure(10 * time.Second)
 			if r[Compaction] < c.least || r[Commit] < c.commits || p99 > 50*ms {
-				t.Errorf("%+v: compaction gets %.3g, and commits %.3g with a p99 of %v", c, r[Compaction], r[Commit], p99)
+				t.Errorf("%+v: compaction gets %.3g, commits %.3g; p99 %v", c, r[Compaction], r[Commit], p99)
 			}
 		})
 	}

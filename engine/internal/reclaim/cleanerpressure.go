@@ -25,7 +25,7 @@ const (
 	// The cleaner takes disk time from the producers once garbage and uncleaned records fill slackBehind of the slack,
 	// and takes the most from slackFullyBehind on.
 	slackBehind, slackFullyBehind = 0.5, 0.75
-	// The same holds for these multiples of the needed bytes, to which neededMargin is added for the sake of small logs.
+	// The same holds for these multiples of the needed bytes, plus neededMargin for the sake of small logs.
 	neededBehind, neededFullyBehind, neededMargin = 1, 1.75, 256 << 20
 	// On a full disk, the garbage that justifies a rewrite is divided by fullDivisor. garbageShareMin limits the bytes
 	// that are written to free one byte.
