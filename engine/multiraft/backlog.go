@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"dyno/engine/ids"
+	"dyno/engine/replica"
 	"dyno/engine/transport"
 	"dyno/internal/iosched"
 )
@@ -71,9 +72,12 @@ func (l *link) classify(next ids.LogIndex) bool {
 // disk. A transfer of the leadership to that follower would block proposals meanwhile.
 func (g *Group) HasBacklog(follower ids.ReplicaID) (has bool) {
 	_ = g.ask(func() error { // a stopped group has no followers
-		l := g.linkTo(uint64(follower))
-		has = l != nil && l.lagging && (l.held != nil || l.next <= g.rep.Commit()) ||
-			l != nil && slices.ContainsFunc(l.marks, func(m mark) bool { return m.backlog > 0 })
+		// A link follows only appends, so it does not notice that a snapshot has ended the backlog.
+		behind := func(p replica.Progress) bool { return p.ID == follower && p.Match < g.rep.Commit() }
+		if l := g.linkTo(uint64(follower)); l != nil && slices.ContainsFunc(g.rep.Progress(nil), behind) {
+			has = l.lagging && (l.held != nil || l.next <= g.rep.Commit()) ||
+				slices.ContainsFunc(l.marks, func(m mark) bool { return m.backlog > 0 })
+		}
 		return nil
 	})
 	return has
