@@ -1,12 +1,14 @@
 package multiraft
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
+	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
 	"dyno/internal/iosched"
@@ -86,4 +88,38 @@ func TestBacklogPays(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A snapshot leaves the link in its old state, so only a follower that lacks committed entries has a backlog.
+func TestOnlyAFollowerThatIsBehindHasABacklog(t *testing.T) {
+	cryptotest.SetGlobalRandom(t, 23)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 23, paceGroups)
+		defer c.close()
+		g := c.leader(2, c.nodes[:]...)
+		for _, behind := range []bool{false, true} {
+			if behind {
+				follower := c.nodes[slices.IndexFunc(c.nodes[:], func(n *node) bool { return n.manager() != g.m })]
+				c.kill(follower)
+				defer c.start(follower)
+			}
+			for range 2 {
+				if err := propose(t, g, "record", replica.WaitCommit).Err(); err != nil {
+					t.Fatal(err)
+				}
+				pause(100 * time.Millisecond)
+			}
+			var followers []ids.ReplicaID
+			_ = g.ask(func() error {
+				for _, l := range g.links {
+					l.lagging, l.next = true, g.rep.Commit()
+					followers = append(followers, ids.ReplicaID(l.to))
+				}
+				return nil
+			})
+			if has := slices.ContainsFunc(followers, g.HasBacklog); has != behind || len(followers) == 0 {
+				t.Errorf("behind %t: one of the followers %v has a backlog: %t", behind, followers, has)
+			}
+		}
+	})
 }
