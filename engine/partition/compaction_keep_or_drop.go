@@ -36,6 +36,16 @@ func (w *window) examine(u *unit) error {
 	return nil
 }
 
+// producerAheadMaxMS limits how long a producer's clock can extend the life of a tombstone. It is the default of
+// message.timestamp.after.max.ms.
+const producerAheadMaxMS = 3_600_000
+
+// tombstoneDate returns the time from which delete.retention.ms counts for the tombstones of an uncleaned batch. The
+// batch's timestamp counts too, because it still protects them while most nodes' clocks are behind.
+func tombstoneDate(batch []byte, nowMS int64) int64 {
+	return min(max(nowMS, latestKnown(batch)), nowMS+producerAheadMaxMS)
+}
+
 // judge reports whether a record may be removed. The last record below the target stays, so that a consumer reaches
 // the end of the log.
 func (w *window) judge(u *unit, r *Record, cleanedMS int64, last bool) (removed bool) {

@@ -174,7 +174,7 @@ func (w *window) readOriginals(end ids.Offset, reads *scan) error {
 		if len(u.batches) == 0 {
 			w.span.firstMS, u.firstMS = ms, ms
 		}
-		u.batches = append(u.batches, unitBatch{b, w.NowMS, aborted})
+		u.batches = append(u.batches, unitBatch{b, tombstoneDate(b, w.NowMS), aborted})
 		u.end, u.maxMS, u.bytes, w.read = endOffset(b), max(u.maxMS, ms), u.bytes+int64(len(b)), w.read+int64(len(b))
 		return true, nil
 	})

@@ -125,6 +125,35 @@ func (s *stepper) must(err error) {
 	}
 }
 
+// A tombstone stays for delete.retention.ms after its own timestamp if the nodes' clocks were behind when it was
+// cleaned. A timestamp far in the future does not keep it forever.
+func TestTombstoneOutlivesSlowClocks(t *testing.T) {
+	cleaners := map[string]func(*stepper) error{
+		"steps":      (*stepper).settle,
+		"whole pass": func(s *stepper) error { return s.clean(1<<20, math.MaxInt) },
+	}
+	for name, clean := range cleaners {
+		for _, c := range []struct{ behindMS, keptMS int64 }{
+			{0, testDeleteRetentionMS}, {720_000, 720_000 + testDeleteRetentionMS},
+			{1e9, producerAheadMaxMS + testDeleteRetentionMS},
+		} {
+			s := newStepper(t, 1, func(s *Settings) { s.MinDirtyRatio = 0 })
+			cleanedMS := s.nowMS
+			s.mustSubmit(keyedBatch(ids.NoProducer, -1, -1, keyed{"deleted", "", cleanedMS + c.behindMS}), 0)
+			s.set(0, 1, "value")
+			s.must(clean(s))
+			for _, later := range []struct{ ms, records int64 }{{c.keptMS - 1, 2}, {c.keptMS + 60_000, 1}} {
+				s.nowMS = cleanedMS + later.ms
+				s.must(clean(s))
+				if got, err := readCommitted(s.p, 1000); err != nil || int64(len(got)) != later.records {
+					t.Errorf("%s, %d ms behind: %d records after %d ms, want %d: %v", name, c.behindMS, len(got),
+						later.ms, later.records, err)
+				}
+			}
+		}
+	}
+}
+
 // randomStep is history.step with rounds, hollow entries, and records that nothing supersedes.
 func (s *stepper) randomStep(plain bool) error {
 	switch op := s.rng.IntN(100); {

@@ -91,7 +91,7 @@ func (s *pass) write(from ids.Offset) error {
 		if aborted {
 			return true, nil
 		}
-		return true, s.copy(b, s.NowMS, mutant.DropTombstones.On())
+		return true, s.copy(b, tombstoneDate(b, s.NowMS), mutant.DropTombstones.On())
 	})
 	if err != nil {
 		return err
