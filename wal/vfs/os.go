@@ -117,14 +117,19 @@ type osFile struct {
 	fd     int
 	direct direct
 	random atomic.Bool // the advice Random was given
-	batch  *writeBatch // nil until the first BeginDirect
+	closed atomic.Bool
+	hits   atomic.Int32 // consecutive reads from the page cache, up to hotReads
+	batch  *writeBatch  // nil until the first BeginDirect
 }
 
 func (o *osFile) ReadAt(p []byte, off int64) (int, error)  { return o.f.ReadAt(p, off) }
 func (o *osFile) WriteAt(p []byte, off int64) (int, error) { return o.f.WriteAt(p, off) }
 func (o *osFile) Truncate(size int64) error                { return o.f.Truncate(size) }
 
-func (o *osFile) Close() error { return errors.Join(o.closeDirect(), o.f.Close()) }
+func (o *osFile) Close() error {
+	o.closed.Store(true)
+	return errors.Join(o.closeDirect(), o.f.Close())
+}
 
 func (o *osFile) Size() (int64, error) {
 	st, err := o.f.Stat()

@@ -1,0 +1,77 @@
+package vfs_test
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"path/filepath"
+	"testing"
+
+	"dyno/internal/iosched"
+	"dyno/wal/vfs"
+)
+
+// cachedFile returns a scheduled view of a real file whose pages are clean and cached, and the file's content.
+func cachedFile(t testing.TB, turns *iosched.Scheduler) (vfs.File, []byte) {
+	content := make([]byte, 8<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
+	f, err := vfs.OS().Create(filepath.Join(t.TempDir(), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	if _, err := f.WriteAt(content, 0); errors.Join(err, f.Datasync()) != nil {
+		t.Fatal("cannot write the file:", err)
+	}
+	return vfs.ScheduledFile(f, turns, iosched.Consumer), content
+}
+
+// A hot file returns whole ranges after its pages were evicted. A large read, and any read after a short one, pays for
+// the disk. A small read of a hot file may not, if the disk completes it at once.
+func TestHotFileTurnsCold(t *testing.T) {
+	const small, large, cold = 64 << 10, 1 << 20, 4 << 20
+	turns := iosched.New(iosched.Limits{})
+	defer turns.Close()
+	f, content := cachedFile(t, turns)
+	read := func(off, size int) (paid int) {
+		t.Helper()
+		p, before := make([]byte, size), turns.Stats().Classes[iosched.Consumer].Bytes
+		n, err := f.ReadAt(p, int64(off))
+		if !bytes.Equal(p[:n], content[off:min(off+size, len(content))]) || (err == nil) != (n == size) {
+			t.Fatalf("the read of %d bytes at %d returned %d bytes, or the wrong ones: %v", size, off, n, err)
+		}
+		return int(turns.Stats().Classes[iosched.Consumer].Bytes - before)
+	}
+	heatAndEvict := func() {
+		for range 200 {
+			read(0, small)
+		}
+		if vfs.Advise(f, vfs.DontNeed, cold, 0); !vfs.Uncached(f, cold) {
+			t.Skip("the file system keeps its files in memory")
+		}
+	}
+	heatAndEvict()
+	read(cold-small/2, small)
+	heatAndEvict()
+	read(cold, small)
+	heatAndEvict()
+	if read(cold, large) == 0 {
+		t.Error("a large read from the disk paid nothing")
+	}
+	heatAndEvict()
+	if read(len(content)-1, small); read(cold, small) == 0 {
+		t.Error("the read from the disk that followed a short read paid nothing")
+	}
+}
+
+func BenchmarkCachedRead(b *testing.B) {
+	turns := iosched.New(iosched.Limits{})
+	defer turns.Close()
+	f, _ := cachedFile(b, turns)
+	p := make([]byte, 4<<10)
+	for off := int64(0); b.Loop(); off = (off + 20<<10) % (4 << 20) {
+		if _, err := f.ReadAt(p, off); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
