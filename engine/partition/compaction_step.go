@@ -43,7 +43,7 @@ type checkedRange struct {
 	mask ids.LogIndex
 	// garbage is the size of the superseded records that are still stored. None was superseded before garbageMS.
 	garbage, garbageMS int64
-	// tombstoneMS is when the oldest tombstone was first cleaned, or 0 if the range has no tombstone to remove.
+	// tombstoneMS is the earliest tombstoneDate in the range, or 0 if the range has no tombstone to remove.
 	tombstoneMS int64
 }
 
