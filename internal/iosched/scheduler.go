@@ -38,6 +38,8 @@ type Limits struct{ BytesPerSecond, OpsPerSecond int64 }
 
 // Scheduler admits the operations on one disk. It has no goroutine: a timer admits the operations that wait.
 type Scheduler struct {
+	cachedReads [Classes]atomic.Int32 // see Hot
+
 	opBytes float64
 	epoch   time.Time // all times are durations since epoch
 	sparse  atomic.Bool

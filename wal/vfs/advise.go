@@ -55,6 +55,7 @@ func Load(f File, off, n int64) (missed bool) {
 		}
 		await := false
 		if missed = true; s != nil {
+			s.scheduler.NoteRead(s.class, false)
 			if piece := s.readPiece(); n > piece {
 				n = piece - off%DirectAlign
 				missing = c.missing(off, n)

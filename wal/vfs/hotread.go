@@ -6,39 +6,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A scheduled read first asks the kernel whether its pages are cached, because a read from the disk must wait for a
-// turn. This file saves that system call for consumers that read from the page cache anyway.
+// hotBytesMax limits a read that may start a load before its turn. For a larger read, asking first costs little.
+const hotBytesMax = 128 << 10
 
-const (
-	// A file is hot after hotReads consecutive reads from the page cache.
-	hotReads = 64
-	// hotBytesMax limits a read that may start a load before its turn. For a larger read, asking first costs little.
-	hotBytesMax = 128 << 10
-)
-
-// noteRead counts a read towards hotReads. It does nothing if o is nil.
-func (o *osFile) noteRead(missed bool) {
-	switch {
-	case o == nil:
-	case missed:
-		o.hits.Store(0)
-	case o.hits.Load() < hotReads:
-		o.hits.Add(1)
-	}
-}
-
-// readIfHot tries to read the cached beginning of a range, if o is a hot file. After a short read, the kernel loads the
-// rest without a turn, and the file is no longer hot.
-func (o *osFile) readIfHot(p []byte, off int64) (n int, tried bool) {
-	if o == nil || len(p) > hotBytesMax || o.hits.Load() < hotReads {
-		return 0, false
+// readHot tries to fill p from the page cache without asking the kernel first whether the pages are cached. That saves
+// a system call for a class that hardly needs the disk. Some kernels start to load the pages that such a read lacks, so
+// a short read pays afterwards.
+func (f *scheduledFile) readHot(p []byte, off int64) (complete bool) {
+	o, ok := f.File.(*osFile)
+	if !ok || len(p) > hotBytesMax || !f.scheduler.Hot(f.class) {
+		return false
 	}
 	n, err := unix.Preadv2(o.fd, [][]byte{p}, off, unix.RWF_NOWAIT)
 	if o.closed.Load() { // the descriptor may have belonged to another file
-		return 0, false
+		return false
+	} else if n == len(p) {
+		return true
 	}
-	if n < len(p) {
-		o.hits.Store(0)
+	f.scheduler.NoteRead(f.class, false)
+	if err == nil || errors.Is(err, unix.EAGAIN) { // some file systems refuse RWF_NOWAIT
+		f.scheduler.WaitRead(f.class, int64(len(p)-max(n, 0)), 1)
 	}
-	return max(n, 0), err == nil || errors.Is(err, unix.EAGAIN) // some file systems refuse RWF_NOWAIT
+	return false
 }

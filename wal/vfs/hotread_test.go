@@ -26,9 +26,9 @@ func cachedFile(t testing.TB, turns *iosched.Scheduler) (vfs.File, []byte) {
 	return vfs.ScheduledFile(f, turns, iosched.Consumer), content
 }
 
-// A hot file returns whole ranges after its pages were evicted. A large read, and any read after a short one, pays for
-// the disk. A small read of a hot file may not, if the disk completes it at once.
-func TestHotFileTurnsCold(t *testing.T) {
+// A hot class gets whole ranges after their pages were evicted. A large read, and any read after a miss, pays
+// for the disk. A small read need not, if the disk completes it at once.
+func TestHotClassTurnsCold(t *testing.T) {
 	const small, large, cold = 64 << 10, 1 << 20, 4 << 20
 	turns := iosched.New(iosched.Limits{})
 	defer turns.Close()
@@ -59,8 +59,15 @@ func TestHotFileTurnsCold(t *testing.T) {
 		t.Error("a large read from the disk paid nothing")
 	}
 	heatAndEvict()
-	if read(len(content)-1, small); read(cold, small) == 0 {
-		t.Error("the read from the disk that followed a short read paid nothing")
+	if !turns.Hot(iosched.Consumer) || turns.Hot(iosched.CatchUp) {
+		t.Error("the consumers are not the only hot class")
+	}
+	if vfs.Load(f, cold, small); read(cold+large, small) == 0 {
+		t.Error("the read from the disk that followed a load paid nothing")
+	}
+	heatAndEvict()
+	if read(len(content)-1, small); turns.Hot(iosched.Consumer) {
+		t.Error("the class is still hot after a short read")
 	}
 }
 

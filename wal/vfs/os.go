@@ -118,8 +118,7 @@ type osFile struct {
 	direct direct
 	random atomic.Bool // the advice Random was given
 	closed atomic.Bool
-	hits   atomic.Int32 // consecutive reads from the page cache, up to hotReads
-	batch  *writeBatch  // nil until the first BeginDirect
+	batch  *writeBatch // nil until the first BeginDirect
 }
 
 func (o *osFile) ReadAt(p []byte, off int64) (int, error)  { return o.f.ReadAt(p, off) }

@@ -152,13 +152,12 @@ func (f *scheduledFile) ReadAt(p []byte, off int64) (int, error) {
 		return f.inPieces(reading, p, off, f.File.ReadAt)
 	}
 	Advise(f.File, Random, 0, 0)
-	o, _ := f.File.(*osFile)
-	if n, tried := o.readIfHot(p, off); tried && n == len(p) {
-		return n, nil
-	} else if tried { // the kernel has started to load the rest
-		f.scheduler.WaitRead(f.class, int64(len(p)-n), 1)
+	if f.readHot(p, off) {
+		return len(p), nil
 	}
-	o.noteRead(Load(f, off, int64(len(p))))
+	if !Load(f, off, int64(len(p))) {
+		f.scheduler.NoteRead(f.class, true)
+	}
 	return f.File.ReadAt(p, off)
 }
 
