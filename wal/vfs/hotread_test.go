@@ -3,9 +3,13 @@ package vfs_test
 import (
 	"bytes"
 	"errors"
+	"io"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"dyno/internal/iosched"
 	"dyno/wal/vfs"
@@ -68,6 +72,56 @@ func TestHotClassTurnsCold(t *testing.T) {
 	heatAndEvict()
 	if read(len(content)-1, small); turns.Hot(iosched.Consumer) {
 		t.Error("the class is still hot after a short read")
+	}
+}
+
+// heat makes the consumers a hot class.
+func heat(turns *iosched.Scheduler) {
+	for !turns.Hot(iosched.Consumer) {
+		turns.NoteRead(iosched.Consumer, true)
+	}
+}
+
+// A hot read that comes back short pays for the rest. Only the end of the file makes a read short every time.
+func TestShortHotReadPays(t *testing.T) {
+	probe, err := os.Create(filepath.Join(t.TempDir(), "probe"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer probe.Close()
+	if _, err := unix.Preadv2(int(probe.Fd()), [][]byte{{0}}, 0, unix.RWF_NOWAIT); err != nil {
+		t.Skip("the file system refuses RWF_NOWAIT:", err)
+	}
+	turns := iosched.New(iosched.Limits{})
+	defer turns.Close()
+	f, content := cachedFile(t, turns)
+	p := make([]byte, vfs.DirectAlign)
+	pay := func() int64 {
+		before := turns.Stats().Classes[iosched.Consumer].Bytes
+		if _, err := f.ReadAt(p, int64(len(content))); !errors.Is(err, io.EOF) {
+			t.Fatal("a read at the end of the file returned", err)
+		}
+		return turns.Stats().Classes[iosched.Consumer].Bytes - before
+	}
+	cold := pay()
+	heat(turns)
+	if hot := pay(); hot < cold+int64(len(p)) {
+		t.Errorf("the short read paid for %d bytes, and for %d without the attempt", hot, cold)
+	}
+}
+
+// A hot read of a closed file does not return the bytes of the file that has reused its descriptor.
+func TestHotReadOfClosedFile(t *testing.T) {
+	turns := iosched.New(iosched.Limits{})
+	defer turns.Close()
+	f, _ := cachedFile(t, turns)
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
+	cachedFile(t, turns)
+	heat(turns)
+	if n, err := f.ReadAt(make([]byte, 100), 0); !errors.Is(err, os.ErrClosed) {
+		t.Errorf("the read returned %d bytes and %v", n, err)
 	}
 }
 
