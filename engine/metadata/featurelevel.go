@@ -29,10 +29,12 @@ const (
 	LevelTransactions = 8
 	LevelBudgets      = 9 // adds limits on the state that clients create
 	// LevelSteps adds compaction in steps: its log entries, version 4 of a partition's state, and hollow entries.
-	LevelSteps   = 10
-	LevelSorted  = 11 // lets a node sort its shared segments by partition
-	LevelNewest  = LevelSorted
-	levelCommand = "dyno cluster upgrade"
+	LevelSteps  = 10
+	LevelSorted = 11 // lets a node sort its shared segments by partition
+	// LevelIdentity gives the cluster a unique identity, which every connection between its nodes must present.
+	LevelIdentity = 12
+	LevelNewest   = LevelIdentity
+	levelCommand  = "dyno cluster upgrade"
 )
 
 // leveled is implemented by records that may require a feature level above LevelFirst.
