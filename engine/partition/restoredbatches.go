@@ -127,6 +127,7 @@ func Widen(b []byte, from, to ids.Offset) ([]byte, error) {
 	var records []byte
 	if err := EachRecord(b, func(r *Record) {
 		r.timeDelta += shift
+		in.MaxTimestampMS = max(in.MaxTimestampMS, r.TimestampMS) // searches by time trust a sparse batch's header
 		records = r.appendTo(records, from)
 	}); err != nil {
 		return nil, err

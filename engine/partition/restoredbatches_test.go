@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 )
@@ -148,3 +150,78 @@ func TestWiden(t *testing.T) {
 }
 
 func second[T any](_ T, err error) error { return err }
+
+// TestRestoredTimes checks that searches by time in a restored log depend only on the records, whichever records
+// compaction has removed from their batches, and however the restore has widened the batches.
+func TestRestoredTimes(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		l := newFakeLog(t, Config{})
+		l.lead()
+		var kept []TimedOffset
+		var next, end ids.Offset // the ends of the original log and of the restored log
+		for range rapid.IntRange(1, 5).Draw(rt, "batches") {
+			s := plain(rapid.IntRange(1, 4).Draw(rt, "records"))
+			for i := range s.recs {
+				s.recs[i].ms = rapid.Int64Range(1000, 1010).Draw(rt, "time")
+			}
+			b := s.encode()
+			stamp(b, next, 9)
+			next = endOffset(b)
+			b, err := new(filter).apply(b, false, inflatedBytesMax, func(r *Record) bool {
+				keep := rapid.Bool().Draw(rt, "keep")
+				if keep {
+					kept = append(kept, TimedOffset{Offset: r.Offset, TimestampMS: r.TimestampMS})
+				}
+				return keep
+			})
+			if b == nil {
+				continue
+			}
+			if baseOffset(b) > end {
+				b, err = Widen(withHeaderTimes(rt, b), end, endOffset(b))
+			}
+			if err != nil {
+				rt.Fatal(err)
+			}
+			Restore(b)
+			if err := l.stamp(restored(t, b)); err != nil {
+				rt.Fatal(err)
+			}
+			end = endOffset(b)
+		}
+		l.commit(len(l.stamped))
+		newest := noOffset
+		for _, r := range kept {
+			newest = later(newest, r)
+		}
+		if got, err := l.p.MaxTime(); err != nil || got.Offset != newest.Offset {
+			rt.Fatalf("the newest record of %v is %v: %v", kept, got, err)
+		}
+		ms, want := rapid.Int64Range(1000, 1011).Draw(rt, "search"), noOffset
+		if i := slices.IndexFunc(kept, func(r TimedOffset) bool { return r.TimestampMS >= ms }); i >= 0 {
+			want = kept[i]
+		}
+		if got, err := l.p.ByTime(ms); err != nil || got.Offset != want.Offset {
+			rt.Fatalf("the search for %d in %v finds %v: %v", ms, kept, got, err)
+		}
+	})
+}
+
+// withHeaderTimes returns the batch unchanged, without its largest timestamp as some clients send it, or with the
+// delete horizon that Kafka's cleaner puts in the place of the first timestamp.
+func withHeaderTimes(rt *rapid.T, b []byte) []byte {
+	in := readInfo(b)
+	switch rapid.IntRange(0, 2).Draw(rt, "header") {
+	case 1:
+		in.MaxTimestampMS = noTime
+	case 2:
+		in.Attributes, in.BaseTimestampMS = in.Attributes|attrDeleteHorizon, 5000
+		out := bytes.Clone(b[:headerBytes])
+		_ = EachRecord(b, func(r *Record) {
+			r.timeDelta = r.TimestampMS - in.BaseTimestampMS
+			out = r.appendTo(out, baseOffset(b))
+		})
+		b = out
+	}
+	return in.seal(b)
+}

@@ -72,9 +72,11 @@ func (p *Partition) byTime(ms int64, from ids.Offset) (found TimedOffset, next i
 
 // lacksMaxTime reports whether the header's largest timestamp is below its first timestamp. Some clients send -1 as the
 // largest timestamp. ParseBatch corrects new batches, but stored logs may contain uncorrected ones. A batch with log
-// append time is exempt, because its first timestamp is not used.
+// append time is exempt, because its first timestamp is not used. A sparse batch that has a largest timestamp is exempt
+// too, because compaction may have removed the record to which the first timestamp belongs.
 func (in *BatchInfo) lacksMaxTime() bool {
-	return in.MaxTimestampMS < in.BaseTimestampMS && in.Attributes&attrAppendTime == 0
+	return in.MaxTimestampMS < in.BaseTimestampMS && in.Attributes&attrAppendTime == 0 &&
+		(in.MaxTimestampMS < 0 || !in.Sparse())
 }
 
 // latestKnown returns the largest timestamp in a batch's header, or the first timestamp if the largest is missing.
