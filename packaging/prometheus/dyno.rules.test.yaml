@@ -205,6 +205,14 @@ tests:
         eval_time: 35m
         exp_samples: [{labels: '{alertname="DynoSettingsDiffer"}', value: 1}]
 
+  - name: a restore is abandoned
+    interval: 1m
+    input_series:
+      - {series: 'dyno_health_problems{job="dyno", instance="a", kind="restore_unfinished"}', values: '1x40'}
+    promql_expr_test:
+      - {expr: *where, eval_time: 20m}
+      - {expr: *where, eval_time: 35m, exp_samples: [{labels: '{alertname="DynoRestoreUnfinished"}', value: 1}]}
+
   - name: a CA expires in 20 days, and the short-lived certificate of another node is not due yet
     interval: 1m
     input_series:

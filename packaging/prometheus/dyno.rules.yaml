@@ -125,6 +125,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "a certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"}
+      - alert: DynoRestoreUnfinished
+        expr: max by (job) (dyno_health_problems{kind="restore_unfinished"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} topics are closed to clients until their restore is complete"}
       # Settings differ during each rolling restart that changes them.
       - alert: DynoSettingsDiffer
         expr: max by (job) (dyno_health_problems{kind="settings_differ"}) > 0

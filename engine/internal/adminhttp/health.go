@@ -147,6 +147,7 @@ func assess(f *facts) *Health {
 		a.checkDamage(id)
 	}
 	a.mergeReported()
+	a.checkRestores()
 	a.checkSettings()
 	a.checkGroups()
 	a.listTransactions()

@@ -32,6 +32,7 @@ const (
 	noLeader
 	tooFewReplicas
 	diskFull
+	restoreUnfinished
 	nodeDown
 	nodeStarting
 	diskLow
@@ -60,6 +61,8 @@ var kinds = [kindCount]Problem{
 		Action: "These partitions reject writes with acks=all. Start the nodes that are down, " +
 			"or lower min.insync.replicas."},
 	diskFull: {Kind: "disk_full", Title: "Disk full", Critical: true, Action: freeSpace},
+	restoreUnfinished: {Kind: "restore_unfinished", Title: "Restore unfinished", Critical: true,
+		Action: "Wait if \"dyno restore\" is running. Otherwise run it again to resume, or delete these topics."},
 	nodeDown: {Kind: "node_down", Title: "Node down",
 		Action: "Read the end of the node's log, and start the node again. Do not stop another node in the meantime."},
 	nodeStarting: {Kind: "node_starting", Title: "Node starting",
