@@ -36,7 +36,12 @@ func (c *testCluster) member(at, of ids.NodeID) gossip.Member {
 	return gossip.Member{}
 }
 
-// fakeNode gossips without being a node of the test cluster.
+// firstLevel keeps a cluster at the first level, by configuring a node that never starts.
+func firstLevel(c *Config) {
+	c.Peers = append(slices.Clone(c.Peers), Peer{Node: 5, Raft: "127.0.0.1:0"})
+}
+
+// fakeNode gossips without being a node of the test cluster. It sends no greetings, so the cluster needs firstLevel.
 type fakeNode struct {
 	*gossip.Gossip
 	mu    sync.Mutex
@@ -170,7 +175,7 @@ func TestClusterMovedWiped(t *testing.T) {
 // metadata, and the last is the address in the configuration.
 func TestAddressBook(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, quickGossip)
+	c := newTestCluster(t, 3, quickGossip, firstLevel)
 	n := c.nodes[0]
 	until(t, "node 2 is alive", func() bool { return c.member(1, 2).State == gossip.Alive })
 	until(t, "the metadata knows node 2", func() bool { // until then node 1 cannot validate gossip about node 2
@@ -228,7 +233,7 @@ func TestGossipShown(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var saw []string // states of node 4, as node 1 sees them
-	c := newTestCluster(t, 3, quickGossip, func(cfg *Config) {
+	c := newTestCluster(t, 3, quickGossip, firstLevel, func(cfg *Config) {
 		cfg.Rack = "r1"
 		cfg.Listener = listenerFunc(func(e events.Event) {
 			if e, ok := e.(events.MemberChanged); ok && e.Node == 4 && cfg.Peers[0].Raft == cfg.RaftAddr {

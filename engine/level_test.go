@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,6 +50,30 @@ func (otherNode) Change(context.Context, admin.Change) (admin.Changed, error) {
 	return admin.Changed{}, &admin.Error{Kind: admin.NotLeader}
 }
 
+// olderPort is the peer port of an older dyno, which closes a connection that begins with a greeting.
+type olderPort struct{ net.Listener }
+
+type peekedConn struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+func (c peekedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+func (l olderPort) Accept() (net.Conn, error) {
+	for {
+		c, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		in := bufio.NewReader(c)
+		if first, _ := in.Peek(4); string(first) == "PRI " {
+			return peekedConn{c, in}, nil
+		}
+		_ = c.Close()
+	}
+}
+
 // serve serves o at addr until end is called.
 func (o otherNode) serve(t *testing.T, addr string) (end func()) {
 	t.Helper()
@@ -59,7 +84,7 @@ func (o otherNode) serve(t *testing.T, addr string) (end func()) {
 	s := grpc.NewServer()
 	admin.Register(s, o)
 	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
+	go func() { served <- s.Serve(olderPort{l}) }()
 	return func() {
 		s.Stop()
 		if err := <-served; err != nil {

@@ -208,6 +208,7 @@ func (n *Node) lock() error {
 		n.onClose(lock.Close)
 		n.mendDir(context.Background())
 		n.members.LoadMarks()
+		n.members.LoadIdentity()
 	}
 	n.onClose(func() error { n.events.Close(); return nil }) // flush events before the directory is unlocked
 	return err

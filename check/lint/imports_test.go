@@ -34,6 +34,7 @@ var layers = map[string][][]string{
 
 var dataPath = [][]string{
 	{"ids", "internal/socket"},
+	{"internal/dialtarget"},
 	{"admin", "events", "gossip", "placement", "replica", "transport"},
 	{"metadata", "multiraft", "partition", "store", "transport/grpc", "transport/tcp"},
 	{"coordinator", "variants"},

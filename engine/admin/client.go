@@ -7,19 +7,26 @@ import (
 	"math"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/dialtarget"
 )
 
 // responseBytesMax bounds the size of a response. The largest responses are snapshots for a repair, whose size only
 // the budgets of the other node limit.
 const responseBytesMax = math.MaxInt32
+
+// connectTimeout bounds one attempt to connect, which takes up to four round trips.
+const connectTimeout = 2 * time.Second
 
 // ClientConfig configures how a Client reaches its peers. Dial may return TLS connections.
 type ClientConfig struct {
@@ -28,13 +35,13 @@ type ClientConfig struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error) // default: a plain TCP connection
 }
 
-// Client sends requests to other nodes. It is safe for concurrent use. It keeps one connection to each address that it
+// Client sends requests to other nodes. It is safe for concurrent use. It keeps one connection to each node that it
 // has called.
 type Client struct {
 	cfg ClientConfig
 
 	mu     sync.Mutex // guards the fields below; not held during a call
-	conns  map[string]*grpc.ClientConn
+	conns  map[ids.NodeID]*nodeConn
 	closed bool
 }
 
@@ -46,7 +53,7 @@ func NewClient(cfg ClientConfig) *Client {
 			return d.DialContext(ctx, "tcp", addr)
 		}
 	}
-	return &Client{cfg: cfg, conns: map[string]*grpc.ClientConn{}}
+	return &Client{cfg: cfg, conns: map[ids.NodeID]*nodeConn{}}
 }
 
 // Close closes all connections, which fails the calls in flight. It is idempotent.
@@ -111,7 +118,7 @@ func call[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, r
 	}
 	var out wrapperspb.BytesValue
 	if err := conn.Invoke(ctx, "/"+service+"/"+name, wrapperspb.Bytes(body), &out); err != nil {
-		return res, fmt.Errorf("%s to node %d: %w: %w", name, to, ErrUnreachable, err)
+		return res, fmt.Errorf("%s to node %d: %w: %w", name, to, ErrUnreachable, conn.cause(err))
 	}
 	var r reply
 	if err := json.Unmarshal(out.Value, &r); err != nil {
@@ -126,29 +133,64 @@ func call[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, r
 	return res, nil
 }
 
-func (c *Client) conn(to ids.NodeID) (*grpc.ClientConn, error) {
+// conn returns the connection to a node. If the node's address has changed, conn closes the previous connection.
+func (c *Client) conn(to ids.NodeID) (*nodeConn, error) {
 	addr, ok := c.cfg.Addr(to)
 	if !ok {
 		return nil, fmt.Errorf("%w: no address is known for node %d", ErrUnreachable, to)
 	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	if c.closed {
+		c.mu.Unlock()
 		return nil, ErrClosed
 	}
-	if conn := c.conns[addr]; conn != nil {
-		return conn, nil
+	old := c.conns[to]
+	if old != nil && old.addr == addr {
+		c.mu.Unlock()
+		return old, nil
 	}
+	conn, err := c.newConn(to, addr)
+	if err == nil {
+		c.conns[to] = conn
+	}
+	c.mu.Unlock()
+	if err == nil && old != nil {
+		_ = old.Close()
+	}
+	return conn, err
+}
+
+// nodeConn is the connection to one node. gRPC dials it on first use, and again whenever it breaks.
+type nodeConn struct {
+	*grpc.ClientConn
+	addr    string
+	dialErr atomic.Pointer[error] // the result of the last dial, of which gRPC keeps only the text
+}
+
+// newConn does no I/O.
+func (c *Client) newConn(to ids.NodeID, addr string) (conn *nodeConn, err error) {
+	conn = &nodeConn{addr: addr}
 	retry := backoff.DefaultConfig
 	retry.BaseDelay, retry.MaxDelay = 50*time.Millisecond, time.Second
-	conn, err := grpc.NewClient("passthrough:///"+addr,
+	conn.ClientConn, err = grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the Dial function adds TLS if it is configured
-		grpc.WithContextDialer(c.cfg.Dial),
+		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+			nc, err := c.cfg.Dial(dialtarget.With(ctx, to), addr)
+			conn.dialErr.Store(&err)
+			return nc, err
+		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: time.Second}))
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: connectTimeout}))
 	if err != nil {
 		return nil, fmt.Errorf("%w: node %d at %s: %w", ErrUnreachable, to, addr, err)
 	}
-	c.conns[addr] = conn
 	return conn, nil
+}
+
+// cause returns the error of the last dial if a call has failed for lack of a connection, and otherwise callErr.
+func (c *nodeConn) cause(callErr error) error {
+	if err := c.dialErr.Load(); err != nil && *err != nil && status.Code(callErr) == codes.Unavailable {
+		return fmt.Errorf("dial %s: %w", c.addr, *err)
+	}
+	return callErr
 }

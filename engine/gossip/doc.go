@@ -17,7 +17,7 @@
 //	run     when a member changes: reads the state of all members from memberlist
 //	        (view.go), publishes the list and calls Changed; every ten seconds:
 //	        announces the load if it has changed
-//	joiner  dials every seed that is not a live member (join.go)
+//	joiner  dials every seed that is not alive (join.go)
 //	wire    carries memberlist's packets and streams (wire.go, accept.go)
 //
 // A member is one incarnation of a node. Its name, such as 3@host:9192#18c2f, consists of the node id, the peer address

@@ -32,8 +32,8 @@ type Config struct {
 	// Dial connects to the peer port of another node. This package then writes Magic as the first bytes. Dial must
 	// return when ctx is done. Required.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Seeds returns the nodes that are expected to be alive, which may include this node. A seed that is not a live
-	// member is dialled repeatedly. Seeds must not block. Required.
+	// Seeds returns the nodes that are expected to be alive, which may include this node. A seed that is not
+	// alive is dialled repeatedly. Seeds must not block. Required.
 	Seeds func() []Seed
 	// Load returns this node's load statistics. It is called every loadEvery and must not block. It may be nil.
 	Load func() Load

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// joinMin is the initial backoff between two rounds of dialling seeds. The backoff doubles up to 10 × ProbeInterval.
+// joinMin is the initial backoff between two rounds of dialling seeds. The backoff doubles up to 3 × ProbeInterval.
 const joinMin = 250 * time.Millisecond
 
 // join dials all seeds once, so that each seed learns directly that this node has started. It then keeps dialling the
-// seeds that are not live members. memberlist never dials a node that has been dead for long, so without this loop the
+// seeds that are not alive. memberlist never dials a node that has been dead for long, so without this loop the
 // two sides of a network partition would never reconnect.
 func (g *Gossip) join() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("dyno", "gossip joiner")))
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	first := true
-	for pause := joinMin; ; pause = min(2*pause, 10*g.cfg.ProbeInterval) {
+	for pause := joinMin; ; pause = min(2*pause, 3*g.cfg.ProbeInterval) {
 		select {
 		case <-timer.C:
 			g.dialSeeds(first)
@@ -29,12 +29,13 @@ func (g *Gossip) join() {
 	}
 }
 
-// dialSeeds dials every seed if the argument named all is true. Otherwise it dials only the seeds that are not live
-// members. It does not report a seed that is down, because the members that know the seed gossip its state.
+// dialSeeds dials every seed if the argument named all is true. Otherwise it dials only the seeds that are not alive.
+// That includes a suspect, whose refutation may have been lost. It does not report a seed that is down, because the
+// members that know the seed gossip its state.
 func (g *Gossip) dialSeeds(all bool) {
 	for _, s := range g.cfg.Seeds() {
-		_, here := g.Lookup(s.Node)
-		if s.Node == g.cfg.Self.Node || here && !all || checkAddr(s.Peer) != nil {
+		m, _ := g.Lookup(s.Node)
+		if s.Node == g.cfg.Self.Node || m.State == Alive && !all || checkAddr(s.Peer) != nil {
 			continue
 		}
 		select {

@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/dialtarget"
 )
 
 // Magic holds the first bytes that the dialling side sends. A shared listener uses it to recognise the protocol.
@@ -111,7 +114,7 @@ func (w *wire) DialTimeout(string, time.Duration) (net.Conn, error) { return nil
 // WriteToAddress implements memberlist.NodeAwareTransport. It queues a copy of b for the member without blocking, and
 // drops the packet if the queue is full. It fails with ErrMalformed, ErrLimit or ErrClosed.
 func (w *wire) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	_, addr, _, err := parseName(a.Name)
+	node, addr, _, err := parseName(a.Name)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -133,7 +136,7 @@ func (w *wire) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 	}
 	s := w.senders[a.Name]
 	if s == nil {
-		s = &sender{w: w, name: a.Name, addr: addr, queue: make(chan []byte, queuePackets)}
+		s = &sender{w: w, node: node, name: a.Name, addr: addr, queue: make(chan []byte, queuePackets)}
 		w.senders[a.Name] = s
 		w.sending.Go(s.run)
 	}
@@ -178,13 +181,14 @@ func kindOf(b []byte) byte {
 // sender sends packets to one member. Its goroutine exits when the connection is idle or broken.
 type sender struct {
 	w          *wire
+	node       ids.NodeID
 	name, addr string
 	queue      chan []byte // holds up to queuePackets frames; sends happen under wire.mu; never closed
 }
 
 func (s *sender) run() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(s.w.ctx, pprof.Labels("dyno", "gossip sender")))
-	c, err := s.w.dial(s.addr, packetConn, helloTimeout)
+	c, err := s.w.dial(dialtarget.With(s.w.ctx, s.node), s.addr, packetConn, helloTimeout)
 	if err != nil {
 		s.w.g.count.dialsFailed.Add(1)
 		s.w.g.logDialError(s.addr, err)
@@ -248,7 +252,8 @@ func (w *wire) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (
 	if err != nil {
 		return nil, err
 	}
-	c, err := w.dial(addr, streamConn, min(timeout, helloTimeout))
+	// A stream exchanges the whole member list, for which any node of the cluster will do.
+	c, err := w.dial(w.ctx, addr, streamConn, min(timeout, helloTimeout))
 	if err != nil {
 		w.g.logDialError(addr, err)
 		return nil, err
@@ -264,8 +269,8 @@ func (w *wire) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (
 
 // dial connects and performs the handshake. The connection stays tracked until closeConn is called. dial fails with
 // ErrForeignCluster, ErrMalformed, ErrClosed or a network error.
-func (w *wire) dial(addr string, kind byte, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(w.ctx, timeout)
+func (w *wire) dial(ctx context.Context, addr string, kind byte, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := w.g.cfg.Dial(ctx, addr)
 	if err != nil {

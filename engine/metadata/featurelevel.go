@@ -157,6 +157,9 @@ func (r *RaiseLevel) Check(m *Image) error {
 func (r *RaiseLevel) apply(d *draft, _ int64) outcome {
 	if r.Level > d.Level() {
 		d.Cluster.Level = r.Level
+		if r.Level >= LevelIdentity && d.Cluster.Identity == "" {
+			d.Cluster.Identity = d.deriveIdentity()
+		}
 		d.emit(Change{Kind: LevelRaised})
 	}
 	return outcome{}

@@ -55,6 +55,8 @@ type Cluster struct {
 	// Since is the first replica id that the group used after it lost its majority and a forced recovery recreated it.
 	// See NodesLost.
 	Since ids.ReplicaID `json:"since,omitempty"`
+	// Identity is unique among all clusters, even if their IDs are equal. It is set at LevelIdentity and never changes.
+	Identity string `json:"identity,omitempty"`
 }
 
 // Broker is a registered node.

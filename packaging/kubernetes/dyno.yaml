@@ -108,11 +108,12 @@ spec:
               [ -z "$LISTENER" ] || set -- --advertised-listener "$LISTENER=$address"
               exec dyno serve --config /etc/dyno/node.yaml --peers "$peers" --raft "$ip:9192" --admin "$ip:9292" "$@"
           env: # secure.yaml adds FIRST_USER and LISTENER
-            - {name: CLUSTER_ID, value: dyno}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Each deployment needs its own id. For an existing cluster, keep the id that dyno cluster status shows.
+            - {name: CLUSTER_ID, value: "dyno-$(NAMESPACE)"}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: raft, containerPort: 9192}

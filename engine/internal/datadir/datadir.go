@@ -72,6 +72,8 @@ type Meta struct {
 	Place *Membership `json:"place,omitempty"`
 	// Loss says why the node last had to give up a WAL.
 	Loss *Loss `json:"loss,omitempty"`
+	// Identity is a copy of the cluster's identity in the metadata. An older dyno ignores the field, and may drop it.
+	Identity Identity `json:"identity,omitzero"`
 }
 
 // Loss describes a WAL that has lost synced data.
@@ -146,7 +148,7 @@ func Open(disk vfs.FS, dir, clusterID string, node ids.NodeID) (*Dir, error) {
 	}
 	if !slices.ContainsFunc(names, func(name string) bool { return name != "LOCK" }) {
 		return nil, fmt.Errorf("%w: %s is formatted, but its WAL is missing; restore it, or, if the node has peers, "+
-			"delete the directory and run: %s", ErrWiped, dir, d.RejoinCommand())
+			"move the directory aside and run: %s", ErrWiped, dir, d.RejoinCommand())
 	}
 	return d, nil
 }
@@ -265,14 +267,14 @@ func Format(disk vfs.FS, dir string, m Meta) error {
 		if _, err := disk.Stat(path.Join(dir, MetaFile)); errors.Is(err, fs.ErrNotExist) {
 			_ = writeMeta(disk, dir, MetaFile, &old) // for the next run of a script that formats if the file is missing
 		}
-		return fmt.Errorf("%w: %s is node %d of cluster %q; choose an empty directory, or delete it first",
+		return fmt.Errorf("%w: %s is node %d of cluster %q; choose an empty directory",
 			ErrFormatted, dir, old.NodeID, old.ClusterID)
 	} else if !errors.Is(err, ErrUnformatted) {
 		return err
 	}
 	if holdsData(disk, dir) {
-		return fmt.Errorf("%w: %s holds the data of a node, but lacks %s; restore that file, or delete the directory",
-			ErrFormatted, dir, MetaFile)
+		return fmt.Errorf("%w: %s holds the data of a node, but lacks %s; restore that file, or choose an "+
+			"empty directory", ErrFormatted, dir, MetaFile)
 	}
 	if err := createHome(disk, dir); err != nil {
 		return fmt.Errorf("format %s: %w", dir, err)

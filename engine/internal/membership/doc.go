@@ -1,5 +1,6 @@
 // Package membership makes a node a member of its cluster, and stops a node that is no longer a member.
 //
+//	identity.go           a node stores the identity of its cluster, which its connections present
 //	join.go               a node without a WAL asks whether it may take part
 //	rejoin.go             a node that was added, or has lost its WAL, gets new replicas
 //	rollbackdetection.go  the nodes find out whether one of them runs on an older copy of its data directory

@@ -207,6 +207,7 @@ func (m *Manager) StartLeaderCheck() *lifecycle.Loop {
 }
 
 func (c *leaderCheck) round(ctx context.Context) {
+	c.saveIdentity()
 	var failed error
 	defer func() { problem.Attempt(c.Log, problem.TaskFailing, "join the recovered metadata group", failed) }()
 	if stored := c.Meta.Membership(); stored != nil && c.Meta.Group.Replica() != stored.Replica {

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
+	"dyno/engine/transport/tcp"
 )
 
 const (
@@ -20,8 +20,9 @@ const (
 	quorumReadTimeout = time.Second
 )
 
-// errWrongAddress means that a different node than the expected one answered at a peer address.
-var errWrongAddress = errors.New("wrong peer address")
+// errWrongAddress means that a different node than the expected one answered at a peer address. The greeting of a
+// connection finds that out, unless the node that answers runs an older dyno.
+var errWrongAddress = tcp.ErrWrongNode
 
 // Hello asks the given node what the cluster knows about the local node. A node can also ask itself.
 func (m *Manager) Hello(ctx context.Context, to ids.NodeID) (admin.Welcome, error) {

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/lifecycle"
+	"dyno/engine/internal/peers"
+	"dyno/engine/transport/tcp"
 	"dyno/internal/sleep"
 )
 
@@ -67,16 +70,18 @@ func (m *Manager) configuredNodes() (nodes []ids.NodeID) {
 // is nil.
 func (m *Manager) admitted(answers []answer) (ok bool, err error) {
 	confirmed, unsure, empty := false, false, 1 // the count of nodes with empty logs includes this node
+	var foreign error
 	for _, a := range answers {
-		switch foreign := foreignError(a.err); {
-		case foreign != nil:
-			err = foreign
-		case errors.Is(a.err, errWrongAddress):
+		foreign = cmp.Or(foreign, foreignError(a.err))
+		switch unconfirmed := errors.Is(a.err, peers.ErrUnconfirmed); {
+		case unconfirmed, errors.Is(a.err, errWrongAddress):
+			unsure = unsure || unconfirmed
 			m.wrongAddress.Do(func() { m.Log.Warn("wrong peer address: correct --peers", "err", a.err) })
 		case a.err != nil:
 		case a.State == admin.Met:
 			err = fmt.Errorf("%w: the cluster knows node %d with data directory %s, but this directory (%s) is empty; "+
-				"restore the old directory, or, to rejoin without its data, delete this directory and run: %s",
+				"check --peers, and restore the old directory, or, to rejoin without its data, move this directory "+
+				"aside and run: %s",
 				datadir.ErrWiped, m.Dir.Node, a.Directory, m.Dir.Meta().Directory, m.Dir.RejoinCommand())
 		case a.State == admin.Stranger:
 			err = m.Meta.NotMemberError()
@@ -90,6 +95,9 @@ func (m *Manager) admitted(answers []answer) (ok bool, err error) {
 			unsure = true // the responder belongs to a cluster, but cannot reach a majority
 		}
 	}
+	if err == nil && !confirmed && !unsure { // otherwise this cluster has answered, and an address is only outdated
+		err = foreign
+	}
 	return confirmed || !unsure && empty >= ids.Majority(len(m.Configured)), err
 }
 
@@ -97,6 +105,9 @@ func (m *Manager) admitted(answers []answer) (ok bool, err error) {
 func foreignError(err error) error {
 	if remote, ok := errors.AsType[*admin.Error](err); ok && remote.Kind == admin.Foreign {
 		return fmt.Errorf("%w: %s; correct --peers or --data", datadir.ErrForeign, remote.Text)
+	}
+	if errors.Is(err, tcp.ErrForeignCluster) {
+		return fmt.Errorf("%w: %v; correct --peers or --data", datadir.ErrForeign, err)
 	}
 	return nil
 }

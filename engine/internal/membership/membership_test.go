@@ -15,6 +15,7 @@ import (
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/internal/peers"
 	"dyno/engine/metadata"
+	"dyno/engine/transport/tcp"
 )
 
 func newManager(n *metatest.Node, nodes int) *Manager {
@@ -42,6 +43,10 @@ func TestAdmitted(t *testing.T) {
 		"the node was added":            {[]answer{in(admin.Added), down}, false, errAdded},
 		"a peer is of another cluster":  {[]answer{in(admin.Empty), foreign}, false, datadir.ErrForeign},
 		"an address leads to elsewhere": {[]answer{{err: errWrongAddress}, down}, false, nil},
+		"a greeting is foreign":         {[]answer{{err: tcp.ErrForeignCluster}, down}, false, datadir.ErrForeign},
+		"one address is outdated":       {[]answer{in(admin.New), foreign}, true, nil},
+		"it is outdated, and no leader": {[]answer{in(admin.Unsure), foreign}, false, nil},
+		"two clusters answer":           {[]answer{in(admin.Empty), {err: peers.ErrUnconfirmed}}, false, nil},
 	} {
 		ok, err := newManager(n, len(c.others)+1).admitted(c.others)
 		if !errors.Is(err, c.err) || err == nil && ok != c.ok {

@@ -79,6 +79,7 @@ func (m *Manager) rejoin(empty bool, damage error, keep func(context.Context) bo
 				meta.Loss = &datadir.Loss{Directory: meta.Directory, Cause: damage.Error()}
 			}
 			meta.Rejoin, meta.Directory, meta.Place = true, directory, membership
+			meta.Identity = m.Peers.Identity()
 			if !empty {
 				meta.Life++
 			}
@@ -106,13 +107,20 @@ func (m *Manager) awaitReadmission(directory string, keep func(context.Context) 
 			return nil, errKeepReplicas
 		}
 		var last error
-		for _, node := range m.contacts() {
+		contacts, foreign := m.contacts(), 0
+		for _, node := range contacts {
 			membership, err := m.requestReadmission(ctx, node, directory)
 			if err == nil {
 				return membership, nil
 			}
 			if final := m.finalRefusal(err); final != nil {
 				return nil, final
+			}
+			// One node of another cluster may be due to an outdated address.
+			if refusal := foreignError(err); refusal != nil {
+				if foreign++; foreign == len(contacts) {
+					return nil, refusal
+				}
 			}
 			last = err
 		}
@@ -186,7 +194,7 @@ func (m *Manager) finalRefusal(err error) error {
 	case errors.Is(refusal, metadata.ErrLastCopy):
 		return fmt.Errorf("%w: %w", datadir.ErrWiped, &lastCopyError{refusal})
 	}
-	return foreignError(err)
+	return nil
 }
 
 // lastCopyError is the refusal to readmit a node without which some groups have no majority.

@@ -34,7 +34,7 @@ func (m *Manager) hasGivenUp(h admin.Hello) bool {
 
 func givenUpError(survivor ids.NodeID) error {
 	return fmt.Errorf("%w: node %d continues without this node since dyno cluster recover; to reuse the machine, "+
-		"delete the data directory and run dyno cluster add-node", lifecycle.ErrNotMember, survivor)
+		"move the data directory aside and run dyno cluster add-node", lifecycle.ErrNotMember, survivor)
 }
 
 func (m *Manager) askFencedNodes(ctx context.Context) {

@@ -111,6 +111,6 @@ func (s *Store) NotMemberError() error {
 // ReplacedError returns the error that says that the cluster has registered a different data directory for this node.
 func (s *Store) ReplacedError(directory string) error {
 	return fmt.Errorf("%w: node %d now uses data directory %s, and this directory is %s; if the newer directory is "+
-		"lost, delete this directory and run: %s",
+		"lost, move this directory aside and run: %s",
 		datadir.ErrWiped, s.Node, directory, s.cfg.Dir.Meta().Directory, s.cfg.Dir.RejoinCommand())
 }

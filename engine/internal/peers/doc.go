@@ -8,12 +8,18 @@
 //
 //   - Gossip decides nothing. It supplies addresses, tells Raft that a node seems dead, and is shown by GET /cluster.
 //     Fencing, membership and leadership are decided by the metadata and by Raft.
-//   - An address may be wrong, so Raft's handshake and Hello check the id of the node that answers.
+//   - An address may be wrong or outdated, so each connection begins with a greeting in both directions (greeting.go).
+//     It is closed unless both ends belong to one cluster and the dialled node has answered (gate.go). The next attempt
+//     resolves the host name again.
+//   - An older dyno knows no greetings. A connection without one is allowed only below metadata.LevelIdentity.
+//   - A node with an empty directory talks to at most one existing cluster (adoption.go).
+//   - A connection closes after 5 s without an acknowledgement, even if it is idle (network.go), and at once if its
+//     peer has restarted (dialled.go).
 //   - Raft's connections close before gossip announces that the node leaves.
 //
 // # Goroutines
 //
 // One goroutine accepts connections, and one runs the gRPC server. Each new connection gets a goroutine that reads the
-// connection's first bytes.
+// connection's greeting and first bytes. A node without an identity starts a goroutine for each node that it greets.
 // Close waits for all of them, and for the goroutines of the transport and of gossip.
 package peers

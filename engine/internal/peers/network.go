@@ -3,7 +3,6 @@ package peers
 import (
 	"context"
 	"net"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,16 +21,35 @@ type SystemNetwork struct{}
 // Listen implements Network.
 func (SystemNetwork) Listen(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 
-// tcpUserTimeout is how long sent data may stay unacknowledged. With the system's default, a dead connection would be
-// kept for minutes, even if the peer had restarted by then.
-const tcpUserTimeout = 5 * time.Second
-
 // Dial implements Network.
 func (SystemNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
-		return c.Control(func(fd uintptr) { // best effort
+	var d net.Dialer
+	c, err := d.DialContext(ctx, "tcp", addr)
+	if err == nil {
+		watchSocket(c)
+	}
+	return c, err
+}
+
+const (
+	// tcpUserTimeout is how long sent data and keep-alive probes may stay unacknowledged. With the system's default, a
+	// dead connection would be kept for minutes, and would retransmit only rarely after its link has returned.
+	tcpUserTimeout = 5 * time.Second
+	// keepAliveIdle is how long a connection may be silent before the kernel probes it. An idle connection over a dead
+	// link thus closes as early as a busy one, and does not swallow the next message.
+	keepAliveIdle = 3 * time.Second
+)
+
+// watchSocket makes the kernel close a TCP connection whose link drops all packets. It is best effort.
+func watchSocket(nc net.Conn) {
+	c, ok := nc.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepAliveIdle, Interval: time.Second})
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
 			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(tcpUserTimeout.Milliseconds()))
 		})
-	}}
-	return d.DialContext(ctx, "tcp", addr)
+	}
 }

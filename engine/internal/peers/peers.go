@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/dialtarget"
 	"dyno/engine/metadata"
 	"dyno/engine/transport"
 	grpctransport "dyno/engine/transport/grpc"
@@ -62,6 +64,7 @@ type Peers struct {
 	Transport transport.Transport
 
 	cfg      Config
+	gate     *gate
 	mux      *portMux
 	rpc      *grpc.Server
 	stats    func() tcp.Stats
@@ -73,8 +76,15 @@ type Peers struct {
 // New returns a Peers value. It opens no connection until Start is called.
 func New(cfg Config) *Peers {
 	p := &Peers{cfg: cfg}
+	p.gate = newGate(&p.cfg)
 	p.Client = admin.NewClient(admin.ClientConfig{Addr: p.Addr, Dial: p.Dial})
 	return p
+}
+
+// Dial connects to the peer port at addr. It fails unless a node of this cluster answers, which must be the node that
+// dialtarget.With has named in ctx, if there is one.
+func (p *Peers) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return p.gate.dial(ctx, dialtarget.Of(ctx), addr)
 }
 
 // Start opens the peer port and starts the gossip protocol. The service argument handles RPCs from other nodes. If
@@ -121,12 +131,13 @@ const rpcIdleMax = 5 * time.Minute
 // startTCP starts the transport that uses TCP frames, and refuses Raft's messages on gRPC streams.
 func (p *Peers) startTCP(l net.Listener) error {
 	dir := p.cfg.Dir
-	p.mux = newPortMux(l, &p.cfg, nil)
+	p.mux = newPortMux(l, p.gate, nil)
 	p.rpc = grpc.NewServer(grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: rpcIdleMax}))
 	grpctransport.Refuse(p.rpc)
 	t, err := tcp.New(tcp.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Listener: p.mux.frames,
 		Addr: p.Addr, Dial: p.Dial, Log: p.cfg.Log, QueueBytesMax: p.cfg.QueueBytesMax, LargeSnapshots: true,
+		KeepAlive: keepAliveIdle,
 	})
 	if err == nil {
 		p.Transport, p.stats = t, t.Stats
@@ -137,7 +148,7 @@ func (p *Peers) startTCP(l net.Listener) error {
 // startGRPC starts the transport that uses gRPC streams, and refuses Raft's messages in TCP frames.
 func (p *Peers) startGRPC(l net.Listener) error {
 	dir := p.cfg.Dir
-	p.mux = newPortMux(l, &p.cfg, func(c net.Conn) { tcp.Refuse(c, dir.Node) })
+	p.mux = newPortMux(l, p.gate, func(c net.Conn) { tcp.Refuse(c, dir.Node) })
 	cfg := grpctransport.Config{
 		Node: dir.Node, ClusterID: dir.ClusterName(), Addr: p.Addr, Dial: p.Dial, Stock: p.cfg.Stock, Log: p.cfg.Log,
 		QueueBytesMax: min(p.cfg.QueueBytesMax, transport.QueueBytesMax), MessageBytesMax: transport.SnapshotBytesMax,
@@ -171,8 +182,12 @@ func (p *Peers) Addr(id ids.NodeID) (string, bool) {
 	return "", false
 }
 
-// Stats returns the counters of the transport.
-func (p *Peers) Stats() tcp.Stats { return p.stats() }
+// Stats returns the counters of the transport. The refused connections include those of the other protocols.
+func (p *Peers) Stats() tcp.Stats {
+	s := p.stats()
+	p.gate.addRefusals(&s.Refused)
+	return s
+}
 
 // tcpStats converts the counters of the gRPC transport. gRPC does not report its socket reads and writes.
 func tcpStats(g grpctransport.Stats) tcp.Stats {

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -14,11 +15,13 @@ import (
 )
 
 // portMux lets Raft's frames, gossip and gRPC share the peer port. It identifies the protocol by the first bytes of a
-// connection, and closes a connection that starts with other bytes or stays silent.
+// connection after its greeting, and closes a connection that starts with other bytes or stays silent.
 type portMux struct {
 	base   net.Listener
 	cfg    *Config
-	refuse func(net.Conn) // rejects a connection of the TCP transport; nil if this node uses that transport
+	gate   *gate
+	stop   context.CancelFunc // ends the greetings in progress
+	refuse func(net.Conn)     // rejects a connection of the TCP transport; nil if this node uses that transport
 	frames *muxListener
 	gossip *muxListener
 	grpc   *muxListener
@@ -42,10 +45,15 @@ const prefixBytes = 4
 
 const http2Preface = "PRI "
 
-func newPortMux(base net.Listener, cfg *Config, refuse func(net.Conn)) *portMux {
-	m := &portMux{base: base, cfg: cfg, refuse: refuse, open: map[net.Conn]bool{}}
+func isProtocol(first string) bool {
+	return first == tcp.Magic || first == gossip.Magic || first == http2Preface
+}
+
+func newPortMux(base net.Listener, g *gate, refuse func(net.Conn)) *portMux {
+	ctx, stop := context.WithCancel(context.Background())
+	m := &portMux{base: base, cfg: g.cfg, gate: g, stop: stop, refuse: refuse, open: map[net.Conn]bool{}}
 	m.frames, m.gossip, m.grpc = newMuxListener(base.Addr()), newMuxListener(base.Addr()), newMuxListener(base.Addr())
-	m.wg.Go(m.accept)
+	m.wg.Go(func() { m.accept(ctx) })
 	return m
 }
 
@@ -55,6 +63,7 @@ func (m *portMux) Close() error {
 	var err error
 	m.once.Do(func() {
 		err = m.base.Close()
+		m.stop()
 		m.mu.Lock()
 		m.done = true
 		for c := range m.open {
@@ -72,7 +81,7 @@ func (m *portMux) Close() error {
 // acceptRetry is the pause after a failed accept, for example when no file descriptor is left.
 const acceptRetry = 100 * time.Millisecond
 
-func (m *portMux) accept() {
+func (m *portMux) accept(ctx context.Context) {
 	for {
 		c, err := m.base.Accept()
 		problem.Attempt(m.cfg.Log, problem.TaskFailing, "accept connections of other nodes", err)
@@ -88,7 +97,7 @@ func (m *portMux) accept() {
 			_ = c.Close()
 			continue // the mux is closed, or too many connections are pending
 		}
-		m.wg.Go(func() { m.route(c) })
+		m.wg.Go(func() { m.route(ctx, c) })
 	}
 }
 
@@ -109,8 +118,9 @@ func (m *portMux) untrack(c net.Conn) {
 }
 
 // route reads the first bytes of c and passes c, with those bytes, to the listener of its protocol.
-func (m *portMux) route(c net.Conn) {
+func (m *portMux) route(ctx context.Context, c net.Conn) {
 	defer m.untrack(c)
+	watchSocket(c)
 	_ = c.SetDeadline(time.Now().Add(firstBytesTimeout))
 	p, err := peek(c)
 	if err == nil {
@@ -119,6 +129,9 @@ func (m *portMux) route(c net.Conn) {
 		} else if inner != net.Conn(p) {
 			p, err = peek(inner)
 		}
+	}
+	if err == nil {
+		err = m.gate.accept(ctx, p)
 	}
 	if err != nil {
 		_ = c.Close()
@@ -158,9 +171,15 @@ type peeked struct {
 }
 
 func peek(c net.Conn) (*peeked, error) {
-	p := &peeked{Conn: c, left: make([]byte, prefixBytes), rest: socket.NewReader(c)}
-	_, err := io.ReadFull(c, p.left)
-	return p, err
+	p := &peeked{Conn: c, rest: socket.NewReader(c)}
+	return p, p.peekAgain()
+}
+
+// peekAgain peeks at the next bytes. Read must have returned the bytes that were peeked at before.
+func (p *peeked) peekAgain() error {
+	p.left = make([]byte, prefixBytes)
+	_, err := io.ReadFull(p.rest, p.left)
+	return err
 }
 
 func (p *peeked) Read(b []byte) (int, error) {

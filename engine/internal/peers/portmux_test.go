@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dyno/engine/gossip"
+	"dyno/engine/internal/datadir"
 	"dyno/engine/transport/tcp"
 	"dyno/internal/tlsconn"
 )
@@ -21,7 +22,7 @@ func TestPortMux(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := newPortMux(l, &Config{Log: slog.New(slog.DiscardHandler)}, nil)
+	m := newPortMux(l, newGate(testConfig(t, "lab", 1, datadir.Identity{})), nil)
 	dial := func(first string) net.Conn {
 		c, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -88,15 +89,18 @@ func TestTLSModes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		server.Log = log
-		m := newPortMux(l, &server, func(c net.Conn) {
+		cfg := testConfig(t, "lab", 1, datadir.Identity{CreatedMS: 1})
+		cfg.TLS, cfg.Plaintext = server.TLS, server.Plaintext
+		m := newPortMux(l, newGate(cfg), func(c net.Conn) {
 			_, _ = io.WriteString(c, "!")
 			_ = c.Close()
 		})
 		for from, client := range modes {
-			client.Network = SystemNetwork{}
-			c, err := (&Peers{cfg: client}).Dial(t.Context(), l.Addr().String())
+			cfg := testConfig(t, "lab", 2, datadir.Identity{CreatedMS: 1, Unique: "a"})
+			cfg.Network, cfg.TLS, cfg.Plaintext = SystemNetwork{}, client.TLS, client.Plaintext
+			c, err := New(*cfg).Dial(t.Context(), l.Addr().String())
 			if err == nil {
+				c = c.(*dialledConn).Unwrap()
 				_, _ = io.WriteString(c, tcp.Magic)
 				_, err = c.Read(make([]byte, 1))
 				_ = c.Close()

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/dialtarget"
 	"dyno/engine/transport"
 )
 
@@ -43,7 +44,7 @@ func (t *Transport) open(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	}
 	ctx, done := context.WithTimeout(t.ctx, t.cfg.DialTimeout)
 	defer done()
-	raw, err := t.cfg.Dial(ctx, addr)
+	raw, err := t.cfg.Dial(dialtarget.With(ctx, to), addr)
 	if err != nil {
 		return nil, fmt.Errorf("%w: dial %s: %w", ErrUnreachable, addr, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/dialtarget"
 	"dyno/engine/internal/socket"
 	"dyno/engine/transport"
 )
@@ -36,7 +37,7 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 	deadline := time.Now().Add(t.cfg.HandshakeTimeout)
 	ctx, cancel := context.WithDeadline(t.ctx, deadline)
 	defer cancel()
-	nc, err := t.cfg.Dial(ctx, addr)
+	nc, err := t.cfg.Dial(dialtarget.With(ctx, to), addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
@@ -55,6 +56,9 @@ func (t *Transport) dial(to ids.NodeID, lane transport.Lane) (*outbound, error) 
 		frameMax = max(frameMax, t.cfg.frameMax(lane))
 	}
 	c := &outbound{t: t, nc: nc, frameMax: frameMax, connectedAt: time.Now(), broken: make(chan struct{})}
+	if wrapper, ok := nc.(interface{ Unwrap() net.Conn }); ok { // such a wrapper passes writes on unchanged
+		nc = wrapper.Unwrap()
+	}
 	switch nc := nc.(type) {
 	case *net.TCPConn:
 		c.writev = socket.NewWriter(nc).WriteBuffers
