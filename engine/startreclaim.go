@@ -96,7 +96,7 @@ func (n *Node) holdBackForCleaning() {
 
 // startCleaner starts the two goroutines of log compaction.
 func (n *Node) startCleaner() {
-	meta, dir, segmentBytes, keyBytesMax := n.meta, n.dir, n.cfg.WAL.SegmentBytes, n.cfg.memory().keys
+	meta, segmentBytes, keyBytesMax := n.meta, n.cfg.WAL.SegmentBytes, n.cfg.memory().keys
 	log, budget, every := n.log, n.cfg.WAL.BudgetBytes, min(cleanInterval, n.cfg.Limits.RetentionEvery)
 	n.cleaner = reclaim.NewCleaner(reclaim.CleanerConfig{
 		Scheduler: n.disk,
@@ -115,12 +115,7 @@ func (n *Node) startCleaner() {
 			return min(keyBytesMax, v.Broker("log.cleaner.dedupe.buffer.size").Int()),
 				v.Broker("log.cleaner.io.max.bytes.per.second").Float()
 		},
-		Room: func() int64 {
-			if free := dir.Free(); free >= 0 {
-				return free - segmentBytes
-			}
-			return math.MaxInt64
-		},
+		Room: n.sweeper.Room, RecentBytesMin: segmentBytes,
 	})
 	n.onClose(lifecycle.Every(every, n.cleaner.Clean).Close)
 	n.onClose(lifecycle.Every(every, func(ctx context.Context) {
@@ -209,7 +204,7 @@ func (n *Node) startOffloader() {
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
 	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, lowSpaceSegments) }
 	n.sweeper = &reclaim.Sweeper{Replicas: n.replicas, Logger: n.logger, WAL: n.log, LowOnSpace: lowOnSpace,
-		Reserve: n.retention.Reserve}
+		Room: node.room, Reserve: n.retention.Reserve}
 	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
@@ -250,6 +245,14 @@ type reclaimNode struct {
 	dir          *datadir.Dir
 	meta         *metastore.Store
 	segmentBytes int64
+}
+
+// room returns the free disk space that is left after one more WAL segment.
+func (r reclaimNode) room() int64 {
+	if free := r.dir.Free(); free >= 0 {
+		return free - r.segmentBytes
+	}
+	return math.MaxInt64
 }
 
 // HasRoom implements reclaim.Node.

@@ -127,6 +127,7 @@ func (p *Partition) uncleanedDue(s *Settings, c *Situation) bool {
 	p.mu.Lock()
 	o, a := p.offsets(), &p.arrivals
 	from, end := max(p.generation.horizon, o.LogStart), min(a.spared, o.HighWatermark)
+	a.measureEarlier(from, dirty)
 	rested := a.cleanedMS > c.PastMS || c.PastMS-a.cleanedMS >= s.MaxCompactionLagMS/2 || mutant.NoRest.On()
 	matured := a.endAt(c.PastMS - s.MinCompactionLagMS)
 	p.mu.Unlock()

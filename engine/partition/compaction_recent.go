@@ -75,6 +75,14 @@ func (a *arrivals) endAt(ms int64) (end ids.Offset) {
 	return end
 }
 
+// measureEarlier accounts for the uncleaned records that arrived before New, so that they count toward the limit on the
+// size of recent records. All uncleaned records begin at the given offset and have the given size.
+func (a *arrivals) measureEarlier(from ids.Offset, uncleanedBytes int64) {
+	if a.aged == (arrival{}) && len(a.recent) > 0 && from < a.recent[0].end && uncleanedBytes > a.bytes {
+		a.aged = arrival{end: from, bytes: a.bytes - uncleanedBytes}
+	}
+}
+
 func newArrivals() arrivals { return arrivals{spared: math.MaxInt64} }
 
 // SpareRecent notes which records have arrived, and decides which records compaction leaves alone until the

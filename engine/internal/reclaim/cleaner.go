@@ -35,6 +35,8 @@ type CleanerConfig struct {
 	// SpareBytes returns how many more bytes the WAL accepts from its reserve, or math.MaxInt64 if the disk is not
 	// full. It may be nil.
 	SpareBytes func() int64
+	// RecentBytesMin is the size of the recent records that the partitions spare together even on a full disk.
+	RecentBytesMin int64
 	// Every is how often Clean looks for partitions that need cleaning, while it works on other partitions.
 	Every         time.Duration
 	StepBytes     int64 // see partition.Stepping
@@ -73,8 +75,6 @@ const (
 	cleanPauseMax = 5 * time.Minute
 	// cleanFailuresShown is the number of failures in a row from which CleanStatus has the error.
 	cleanFailuresShown = 3
-	// sparedDivisor divides the free disk space to give the most bytes of recent records that a partition spares.
-	sparedDivisor = 8
 	// keysPerStep divides the memory for keys to give the largest step, and piecesPerStep divides a step into pieces.
 	keysPerStep, piecesPerStep = 2, 4
 	// A commit can wait behind one piece, so on a slow disk a piece is written in pieceTime, or has slowPieceBytes.
@@ -176,11 +176,7 @@ func (c *Cleaner) survey(waiting []*hosting.Replica) []*hosting.Replica {
 	}
 	c.measureSpace(compacted)
 	for _, r := range compacted {
-		spared := c.space.free / sparedDivisor
-		if c.isFull(r) {
-			spared = 0
-		}
-		if r.SpareRecent(time.Now(), spared); r.Group.Status().State != replica.Leader {
+		if r.SpareRecent(time.Now(), c.space.recent); r.Group.Status().State != replica.Leader {
 			continue
 		}
 		f := c.failed[r.Group.ID()]

@@ -12,9 +12,13 @@ import (
 
 // space describes the disk and the compacted partitions on it.
 type space struct {
-	free          int64
 	slack         int64 // the free space that the WAL will not take, plus other
 	needed, other int64 // see partition.Partition.Reclaimable
+	// Each partition may spare this many bytes of recent records. Readers rely on that, so a full disk of another node
+	// does not lower the value.
+	recent int64
+	// each is an equal share of one allowance; see allowance.go.
+	each int64
 }
 
 const (
@@ -42,17 +46,19 @@ func (s space) behind() float64 {
 }
 
 func (c *Cleaner) measureSpace(compacted []*hosting.Replica) {
-	s := space{}
-	for _, r := range compacted {
+	s, mayBeRecent := space{}, make([]int64, len(compacted))
+	for i, r := range compacted {
 		needed, other := r.Reclaimable(r.Bytes())
-		s.needed, s.other = s.needed+needed, s.other+other
+		s.needed, s.other, mayBeRecent[i] = s.needed+needed, s.other+other, min(other, r.Settings().SegmentBytes)
 	}
 	if len(compacted) > 0 {
-		s.free = min(c.cfg.Room(), math.MaxInt64/2)
-		if s.slack = s.free; c.cfg.WALGrowth != nil {
+		free := min(c.cfg.Room(), math.MaxInt64/2)
+		if s.slack = free; c.cfg.WALGrowth != nil {
 			s.slack -= c.cfg.WALGrowth()
 		}
-		s.slack = max(s.slack, s.free/2, 0) + s.other
+		s.slack = max(s.slack, free/2, 0) + s.other
+		s.recent = fairShare(max(s.slack/allowanceDivisor, c.cfg.RecentBytesMin), mayBeRecent)
+		s.each = max(s.slack/allowanceDivisor/int64(len(compacted)), 1)
 	}
 	c.space = s
 }
@@ -72,7 +78,7 @@ func (c *Cleaner) situation(r *hosting.Replica) *partition.Situation {
 	}
 	needed, other := r.Reclaimable(now.StoredBytes)
 	share := min(float64(needed+other)/float64(max(s.needed+s.other, 1)), 1)
-	now.UncleanedBytesMax = max(int64(slackUncleaned*share*float64(s.slack)), int64(c.cfg.PieceBytes))
+	now.UncleanedBytesMax = max(int64(slackUncleaned*share*float64(s.slack)), min(int64(c.cfg.PieceBytes), s.each))
 	now.GarbageShareMax = slackGarbage * float64(s.slack) / float64(max(s.needed+s.slack, 1))
 	if s.slack > 4*s.needed { // the topic's ratio decides, however high it is
 		now.GarbageShareMax = 1
@@ -81,6 +87,6 @@ func (c *Cleaner) situation(r *hosting.Replica) *partition.Situation {
 		now.UncleanedBytesMax, now.GarbageShareMax = 1, min(now.GarbageShareMax, slackGarbage)/fullDivisor
 	}
 	now.GarbageShareMax = max(now.GarbageShareMax, garbageShareMin)
-	now.MoveBefore, now.MoveBelow = c.cfg.Sweeper.obstacle(r, now.GarbageShareMax)
+	now.MoveBefore, now.MoveBelow = c.cfg.Sweeper.obstacle(r, now.GarbageShareMax, s.each)
 	return now
 }

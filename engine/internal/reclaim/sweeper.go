@@ -31,6 +31,8 @@ type Sweeper struct {
 	WAL *wal.Log
 	// LowOnSpace is like Config.LowOnSpace.
 	LowOnSpace func() bool
+	// Room is like CleanerConfig.Room. It may be nil.
+	Room func() int64
 	// Reserve is like Retention.Reserve.
 	Reserve *Reserve
 
@@ -47,6 +49,7 @@ type survey struct {
 	last    ids.LogIndex
 	need    need // for which the files were freed
 	files   []fileUse
+	waiting int64 // obsolete bytes that are worth freeing, but are cheaper to free later
 }
 
 // fileUse tells how much of a file is obsolete.
@@ -55,6 +58,12 @@ type fileUse struct {
 	store.Coverage
 	needed partition.Needed
 }
+
+// gain returns the space that is freed if the obsolete entries become hollow.
+func (f *fileUse) gain() int64 { return f.CoveredBytes - f.CoveredBatches*hollowCost }
+
+// worthFreeing reports whether the gain justifies a new index on a disk that has room.
+func (f *fileUse) worthFreeing() bool { return f.gain() >= max(f.Bytes/hollowDivisor, hollowGainMin) }
 
 const (
 	// CleaningSegments is the number of WAL segments that are held back for the steps on a full disk.
@@ -164,7 +173,7 @@ func (s *Sweeper) free(r *hosting.Replica, measure func() need) error {
 	}
 	var deferred int64
 	return s.freeFiles(r, n, func(o *partition.Obsolete, f *fileUse) bool {
-		gain := f.CoveredBytes - f.CoveredBatches*hollowCost
+		gain := f.gain()
 		switch {
 		case gain < hollowGainMin:
 			return false
@@ -172,12 +181,13 @@ func (s *Sweeper) free(r *hosting.Replica, measure func() need) error {
 			return true
 		case n == needsSpace:
 			return gain >= f.Bytes/urgentHollowDivisor
+		case n == needsWaiting:
+			return f.worthFreeing()
 		case o.InRound() && deferred+gain <= deferredBytesMax:
 			deferred += gain
 			return false
 		}
-		return gain >= f.Bytes/hollowDivisor &&
-			(r.Files.IsSealed(f.First) || gain >= partition.CompactedFileBytes/hollowDivisor)
+		return f.worthFreeing() && (r.Files.IsSealed(f.First) || gain >= partition.CompactedFileBytes/hollowDivisor)
 	})
 }
 
@@ -224,6 +234,7 @@ type need int
 
 const (
 	needsNothing need = iota
+	needsWaiting      // too many obsolete bytes of the node wait to be freed later
 	needsSpace        // the disk is nearly full
 	needsAll          // the disk is full
 )
@@ -235,7 +246,19 @@ func (s *Sweeper) need() need {
 	case s.LowOnSpace != nil && s.LowOnSpace():
 		return needsSpace
 	}
+	if waiting := s.waitingBytes(); waiting > 0 && s.Room != nil && waiting > s.Room()/allowanceDivisor {
+		return needsWaiting
+	}
 	return needsNothing
+}
+
+func (s *Sweeper) waitingBytes() (sum int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, found := range s.surveys {
+		sum += found.waiting
+	}
+	return sum
 }
 
 // erase frees all obsolete entries in the files of a replica. Below cluster level 10 it frees only whole files.
@@ -273,6 +296,8 @@ func (s *Sweeper) freeFiles(r *hosting.Replica, n need, wanted func(*partition.O
 		if err == nil && wanted(o, &f) {
 			err = s.hollow(r, o, info)
 			next.last = 0 // files may have merged, so the next sweep looks again
+		} else if err == nil && f.worthFreeing() {
+			next.waiting += f.gain()
 		}
 		if err != nil && !errors.Is(err, store.ErrCompacted) {
 			failure, next.last = errors.Join(failure, err), 0
@@ -359,8 +384,9 @@ func (s *Sweeper) hollow(r *hosting.Replica, o *partition.Obsolete, f store.File
 
 // obstacle returns the end of the leading files whose obsolete entries cost more than their needed records, even if all
 // those entries are hollow. The cleaner moves the records, so that the files can be deleted. A low share of tolerated
-// garbage lowers the tolerated cost too. s may be nil.
-func (s *Sweeper) obstacle(r *hosting.Replica, garbageShare float64) (before ids.LogIndex, below ids.Offset) {
+// garbage lowers the tolerated cost too. The allowance limits the cost that is always tolerated. s may be nil.
+func (s *Sweeper) obstacle(r *hosting.Replica, garbageShare float64, allowance int64) (before ids.LogIndex,
+	below ids.Offset) {
 	if s == nil || mutant.NeverMove.On() {
 		return 0, 0
 	}
@@ -373,7 +399,7 @@ func (s *Sweeper) obstacle(r *hosting.Replica, garbageShare float64) (before ids
 		cost += float64((int64(f.Last+1-f.First)-f.OtherBatches)*hollowCost + f.WastedBytes)
 		needed += float64(f.Bytes - f.CoveredBytes)
 		gain := cost - needed*min(2*garbageShare, 1)
-		if gain > best && cost >= float64(min(obstructedBytesMin, r.Settings().SegmentBytes)) {
+		if gain > best && cost >= float64(min(obstructedBytesMin, r.Settings().SegmentBytes, allowance)) {
 			best, before, below = gain, f.Last+1, f.End
 		}
 	}
