@@ -48,4 +48,7 @@ var (
 	TaskFailing = define(Kind{Name: "task_failing", Title: "Background task failing",
 		Action: "The node keeps retrying. Solve the other problems first, and then remove the cause that the error " +
 			"names."})
+	OperationStuck = define(Kind{Name: "operation_stuck", Title: "Operation stuck",
+		Action: "The operation continues by itself once its cause is gone. Solve the other problems first, and then " +
+			"check the node that the operation waits for."})
 )

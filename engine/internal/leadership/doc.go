@@ -5,6 +5,7 @@
 //	isr.go                  tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
 //	preferredleader.go      returns leaderships to the preferred replicas
 //	executereassignment.go  carries out reassignments, and with them the plan of a rebalance
+//	stuckmoves.go           reports the reassignments that make no progress
 //
 // Outside the rounds, controlledshutdown.go drains a node, readiness.go decides when a restarted node is ready, and
 // fullpeers.go finds the other nodes whose disks are full.

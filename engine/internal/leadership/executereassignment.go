@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
@@ -26,7 +27,10 @@ import (
 //
 // The metadata holds the target, and the group's own membership holds the progress. A new leader therefore resumes
 // where the previous leader stopped, and no step is lost or repeated.
-type reassigner struct{ *Config }
+type reassigner struct {
+	*Config
+	watch *moveWatch
+}
 
 const (
 	// movesMax limits how many partitions one leader moves at a time. Each move needs disk space for the old and the
@@ -40,6 +44,7 @@ const (
 // advance takes the next step of each reassignment, and reports whether any is in progress. The meta argument is the
 // leader's state of the metadata group, or nil if another node leads that group.
 func (m reassigner) advance(ctx context.Context, meta *groupView, led []ledReplica) (moving bool) {
+	defer m.watch.endRound(m.Log)
 	var failed error
 	if meta != nil {
 		var err error
@@ -50,6 +55,9 @@ func (m reassigner) advance(ctx context.Context, meta *groupView, led []ledRepli
 	}
 	for chunk := range slices.Chunk(activeMoves(m.Meta.Image(), led), movesMax) {
 		moving = true
+		for _, r := range chunk {
+			m.observe(r)
+		}
 		if err := m.advancePartitions(ctx, chunk); err != nil {
 			failed = err
 			m.Log.Warn("could not advance the moves of replicas; retrying", "err", err)
@@ -137,18 +145,9 @@ func (m reassigner) step(ctx context.Context, r ledReplica) (*metadata.Reassigne
 	if p == nil || p.Target == nil {
 		return nil, nil
 	}
-	move := r.view.newMove(r.Group)
-	for _, node := range p.Target {
-		move.Want = append(move.Want, p.On(node))
-		if slices.Contains(p.Adding, node) {
-			move.Joining = append(move.Joining, p.On(node))
-		}
-	}
-	move.Barred = barredFromLeading(img, p.Replicas)
+	move := r.partitionMove(img, p)
 	next := move.Next()
-	// A leader never removes itself, so the leader that takes these steps holds a replica that stays.
-	removes := next.Done || next.Change != nil && len(next.Change.Remove) > 0
-	if removes && shrinks(p) && !m.Complete(r.Replica, p.Move) {
+	if m.awaitsCheckup(r, p, next) {
 		return nil, nil
 	}
 	if next.Transfer != 0 && !r.Leadership.BeginTransfer() {
@@ -171,6 +170,43 @@ func (m reassigner) step(ctx context.Context, r ledReplica) (*metadata.Reassigne
 	return &metadata.Reassigned{
 		Move: p.Move, PartitionNodes: metadata.PartitionNodes{Topic: r.Topic, Partition: r.Number, Nodes: p.Target},
 	}, nil
+}
+
+// partitionMove returns the state of the reassignment that p describes.
+func (r ledReplica) partitionMove(img *metadata.Image, p *metadata.Partition) multiraft.Move {
+	move := r.view.newMove(r.Group)
+	for _, node := range p.Target {
+		move.Want = append(move.Want, p.On(node))
+		if slices.Contains(p.Adding, node) {
+			move.Joining = append(move.Joining, p.On(node))
+		}
+	}
+	move.Barred = barredFromLeading(img, p.Replicas)
+	return move
+}
+
+// awaitsCheckup reports whether the next step must wait until the leader's replica has been read and repaired. A leader
+// never removes itself, so the leader that removes replicas holds a replica that stays.
+func (m reassigner) awaitsCheckup(r ledReplica, p *metadata.Partition, next multiraft.Step) bool {
+	removes := next.Done || next.Change != nil && len(next.Change.Remove) > 0
+	return removes && shrinks(p) && !m.Complete(r.Replica, p.Move)
+}
+
+// observe passes the state of a reassignment to the moveWatch.
+func (m reassigner) observe(r ledReplica) {
+	img := m.Meta.Image()
+	p := r.Placement(img)
+	if p == nil || p.Target == nil {
+		return
+	}
+	o := observedMove{Move: r.partitionMove(img, p), group: r.Group.ID(), nodeOf: r.NodeOf,
+		subject: fmt.Sprintf("the move of %s/%d to the nodes %v", r.Name, r.Number, p.Target)}
+	// A running node opens a new replica only after it has copied the older records from a backup.
+	unopened := func(a replica.Progress) bool {
+		return a.Learner && a.Match == 0 && a.Silent > o.Silence && !metastore.Down(img, r.NodeOf(a.ID))
+	}
+	o.busy = slices.ContainsFunc(o.awaited(), unopened) || m.awaitsCheckup(r, p, o.Next())
+	m.watch.observe(m.Log, time.Now(), &o)
 }
 
 // shrinks reports whether a move deletes one of the partition's established replicas without adding a replica. A new
@@ -229,9 +265,13 @@ func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving b
 		}
 		return move
 	}
-	if move := newMove(m.Meta.Image()); move.Next().Done && len(m.Meta.Image().Cluster.Leaving) == 0 {
+	o := observedMove{Move: newMove(m.Meta.Image()), group: ids.MetadataGroup,
+		subject: "the change of the metadata's voters"}
+	if o.Next().Done && len(m.Meta.Image().Cluster.Leaving) == 0 {
 		return false, nil
 	}
+	o.nodeOf, o.Barred = m.Meta.Group.NodeOf, barredFromLeading(m.Meta.Image(), m.Meta.Image().Cluster.Replicas)
+	m.watch.observe(m.Log, time.Now(), &o)
 	if err := m.Meta.CatchUp(ctx); err != nil { // do not act on a stale list of members
 		return true, err
 	}

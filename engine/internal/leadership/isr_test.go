@@ -152,7 +152,7 @@ func TestRemovedReplicaIsNotRetained(t *testing.T) {
 func TestMoveNeedsTheMetadata(t *testing.T) {
 	n, cfg, replicas := start(t, 1)
 	advance := func(ctx context.Context) error {
-		return reassigner{cfg}.advancePartitions(ctx, []ledReplica{{replicas[0], &groupView{}}})
+		return reassigner{Config: cfg}.advancePartitions(ctx, []ledReplica{{replicas[0], &groupView{}}})
 	}
 	if err := advance(t.Context()); err != nil {
 		t.Fatal(err)

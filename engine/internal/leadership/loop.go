@@ -48,6 +48,7 @@ type Loop struct {
 
 	cfg       *Config
 	isr       isrTracker
+	moves     moveWatch
 	groups    *ledGroups // reused by the next round, unless a Raft worker may still write to it
 	led       []ledReplica
 	abandoned uint64 // number of leaderships lost for lack of a majority, as last logged
@@ -108,7 +109,7 @@ func (l *Loop) Round(ctx context.Context) (moving bool) {
 	l.Disk.check(ctx)
 	l.isr.publish(ctx, l.isr.update(l.cfg.Meta.Image(), l.led))
 	transferToPreferred(l.cfg.Meta.Image(), l.cfg.Meta.Node, l.led)
-	return reassigner{l.cfg}.advance(ctx, l.groups.find(ids.MetadataGroup), l.led)
+	return reassigner{l.cfg, &l.moves}.advance(ctx, l.groups.find(ids.MetadataGroup), l.led)
 }
 
 // groupView is a snapshot of what a leader knows about its Raft group.
