@@ -115,7 +115,7 @@ func (n *Node) startCleaner() {
 			return min(keyBytesMax, v.Broker("log.cleaner.dedupe.buffer.size").Int()),
 				v.Broker("log.cleaner.io.max.bytes.per.second").Float()
 		},
-		Room: n.sweeper.Room, RecentBytesMin: segmentBytes,
+		Room: n.sweeper.Room, RecentBytesMin: segmentBytes, Obstacle: n.repairer.Obstacle,
 	})
 	n.onClose(lifecycle.Every(every, n.cleaner.Clean).Close)
 	n.onClose(lifecycle.Every(every, func(ctx context.Context) {

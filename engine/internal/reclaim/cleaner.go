@@ -35,6 +35,9 @@ type CleanerConfig struct {
 	// SpareBytes returns how many more bytes the WAL accepts from its reserve, or math.MaxInt64 if the disk is not
 	// full. It may be nil.
 	SpareBytes func() int64
+	// Obstacle returns the end of the entries that must leave a log because they are damaged, or zeros. The cleaner
+	// moves all needed records before that position. It may be nil.
+	Obstacle func(ids.GroupID) (before ids.LogIndex, below ids.Offset)
 	// RecentBytesMin is the size of the recent records that the partitions spare together even on a full disk.
 	RecentBytesMin int64
 	// Every is how often Clean looks for partitions that need cleaning, while it works on other partitions.

@@ -74,6 +74,7 @@ func (c *Cleaner) situation(r *hosting.Replica) *partition.Situation {
 	now := &partition.Situation{PastMS: pastMS(c.cfg.Clock), NowMS: clock.Now + clock.Doubt.Milliseconds(),
 		StoredBytes: r.Bytes()}
 	if !r.CleansInSteps() {
+		c.passObstacle(r, now)
 		return now
 	}
 	needed, other := r.Reclaimable(now.StoredBytes)
@@ -88,5 +89,20 @@ func (c *Cleaner) situation(r *hosting.Replica) *partition.Situation {
 	}
 	now.GarbageShareMax = max(now.GarbageShareMax, garbageShareMin)
 	now.MoveBefore, now.MoveBelow = c.cfg.Sweeper.obstacle(r, now.GarbageShareMax, s.each)
+	c.passObstacle(r, now)
 	return now
+}
+
+// passObstacle makes the rounds clean and move all records that precede a damaged, obsolete entry.
+func (c *Cleaner) passObstacle(r *hosting.Replica, now *partition.Situation) {
+	if c.cfg.Obstacle == nil {
+		return
+	}
+	before, below := c.cfg.Obstacle(r.Group.ID())
+	if below > r.Generation().Horizon {
+		now.UncleanedBytesMax = 1
+	}
+	if r.CleansInSteps() { // a whole pass moves all records anyway
+		now.MoveBefore, now.MoveBelow = max(now.MoveBefore, before), max(now.MoveBelow, below)
+	}
 }

@@ -9,6 +9,8 @@
 //	an index, or a missing file        the files are rebuilt (rebuild.go)              runs, unless it is starting
 //	the metadata's log or snapshot     entries or a snapshot are fetched (metadata.go) runs, unless it is starting
 //
+// An obsolete entry of which no good copy exists is removed from the log instead (obsolete.go).
+//
 // A copy comes from any node that has a replica, whether that replica leads, follows or is closed (servecopies.go,
 // fetchcopies.go). Repair therefore needs no leader, and replicas that are all damaged in different places repair each
 // other. Raft guarantees that two entries with the same index and term are identical. The method follows

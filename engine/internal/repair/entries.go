@@ -23,9 +23,10 @@ type flaw struct {
 	from, to      ids.Offset // the offsets [from, to); both -1 if they are unknown
 	state, reason string
 	cold          bool // the entries are in the partition's files and not in the WAL
-	// [base, end) is the offset range of a cold entry. It is empty for a command or a carrier.
+	// [base, end) is the entry's own offset range, if the replica is open. It is empty for a command or a carrier.
 	base, end ids.Offset
 	hollow    bool // a cold entry has the size of a hollow entry
+	unwanted  bool // see target.unwanted
 }
 
 // piece is the result of verifying a part of a log.
@@ -68,6 +69,7 @@ func (r *Repairer) verify(t *target, s span) (p piece, err error) {
 		if t.open != nil {
 			for _, b := range t.open.HotBatches(index, index) {
 				f.from, f.to, _ = t.open.Affected(index, b.Base, b.End)
+				f.base, f.end = b.Base, b.End
 			}
 		} else if left, ok := r.remains(t, index); ok {
 			f.from, f.to = partition.BatchRange(left.Data)
@@ -136,7 +138,7 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 			j.repaired, flaws = j.repaired+done, flaws[done:]
 			r.repairedEntries.Add(int64(done))
 			continue
-		case j.dropObsolete(t, first, a):
+		case r.dropObsolete(j, t, first, a):
 			j.later, flaws = addSpan(j.later, first.span), flaws[1:]
 			continue
 		case t.stopped:
@@ -151,6 +153,7 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 		}
 		for _, f := range flaws[:a.run] {
 			f.state, f.reason = a.outcome(f.reason)
+			f.unwanted = t.unwanted(f, a)
 			left = append(left, f)
 		}
 		flaws = flaws[a.run:]

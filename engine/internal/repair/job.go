@@ -79,6 +79,7 @@ func mergeFlaws(flaws []flaw) (out []flaw) {
 			out[n].from = f.from
 		}
 		out[n].Hi, out[n].to = max(out[n].Hi, f.Hi), max(out[n].to, f.to)
+		out[n].end, out[n].unwanted = max(out[n].end, f.end), out[n].unwanted || f.unwanted
 	}
 	return out
 }

@@ -25,34 +25,6 @@ func (j *job) needsRebuild(cause error) {
 	}
 }
 
-// dropObsolete starts a rebuild that begins after a damaged entry of which no node has supplied a copy, if no consumer
-// needs that entry. A leader sends its files from their first entry, so the damage would stop every new replica.
-func (j *job) dropObsolete(t *target, f flaw, a *answers) bool {
-	switch {
-	case a.deleted() >= f.Lo && (t.stopped || t.open != nil && f.to < 0 || t.expired(f)):
-		j.needsRebuild(fmt.Errorf("entry %d is damaged, and other replicas have already deleted it", f.Lo))
-	case !t.stable && f.cold && t.expired(f) && t.precedesLiveRecords(f):
-		term, err := t.open.Files.Term(f.Lo)
-		if err != nil {
-			return false
-		}
-		if f.Lo > j.ownStart.Index {
-			j.ownStart = store.Boundary{Index: f.Lo, Term: term, End: f.end}
-		}
-		j.needsRebuild(fmt.Errorf("the expired entry %d is damaged, which stops a new replica", f.Lo))
-	default:
-		return false
-	}
-	j.startAfter = max(j.startAfter, f.Lo)
-	return true
-}
-
-// precedesLiveRecords reports whether all entries up to a cold entry are obsolete.
-func (t *target) precedesLiveRecords(f flaw) bool {
-	offset, keep := t.open.Obsolete().Front()
-	return max(f.end, f.base+1) <= offset && f.Lo < keep
-}
-
 // abandonRebuild closes the new files. They are deleted when the partition is opened or rebuilt next.
 func (j *job) abandonRebuild() {
 	if j.files != nil {

@@ -22,11 +22,11 @@ func TestDropObsoleteKeepsLiveRecords(t *testing.T) {
 	}
 	var j job
 	carrier := flaw{span: span{4, 5}, cold: true, from: 0, to: 2, base: 8, end: 8}
-	if j.dropObsolete(&target{open: r}, carrier, &answers{}) {
+	if new(Repairer).dropObsolete(&j, &target{open: r}, carrier, &answers{}) {
 		t.Errorf("the rebuild starts at %+v, after live records", j.ownStart)
 	}
 	carrier.base, carrier.end = 3, 3
-	if !j.dropObsolete(&target{open: r}, carrier, &answers{}) || j.ownStart.End != 3 {
+	if !new(Repairer).dropObsolete(&j, &target{open: r}, carrier, &answers{}) || j.ownStart.End != 3 {
 		t.Errorf("the rebuild starts at %+v, want offset 3", j.ownStart)
 	}
 }

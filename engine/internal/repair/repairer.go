@@ -80,6 +80,7 @@ type queued struct {
 	pause      time.Duration
 	known      []span // the entries that the job has to verify or has left damaged
 	damage     []Damage
+	obstacle   flaw // see Repairer.Obstacle
 	onlyLost   bool // the job rests, and has left only entries of which no replica has a good copy
 }
 
@@ -276,7 +277,8 @@ func (r *Repairer) find(g ids.GroupID, j *job) (t *target, assigned bool) {
 func (r *Repairer) begin(q *queued, t *target) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if wait := time.Until(q.due); wait > 0 {
+	// A move that has begun during a long pause may wait for damage that is not listed.
+	if wait := time.Until(q.due); wait > 0 && (wait <= pauseMax || t.stable || len(q.damage) > 0) {
 		return wait
 	}
 	if len(q.todo) == 0 && (q.files == nil || q.rebuild.state != Repairing) {
@@ -310,11 +312,11 @@ func (r *Repairer) begin(q *queued, t *target) time.Duration {
 
 // end publishes the state of a job after a turn, and schedules the next turn. It removes a job that is finished.
 func (r *Repairer) end(q *queued, t *target, more bool, err error) time.Duration {
-	damage := q.describe(t, q.since, err)
+	damage, obstacle := q.describe(t, q.since, err), q.lastObstacle(t)
 	r.logChanges(q, t, damage)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q.damage, q.known = damage, slices.Concat(q.todo, q.later)
+	q.damage, q.obstacle, q.known = damage, obstacle, slices.Concat(q.todo, q.later)
 	for _, f := range slices.Concat(q.left, q.found) {
 		q.known = append(q.known, f.span)
 	}
@@ -332,7 +334,8 @@ func (r *Repairer) end(q *queued, t *target, more bool, err error) time.Duration
 		return time.Hour
 	}
 	limit := lostPauseMax
-	if len(damage)+len(q.left) == 0 || slices.ContainsFunc(q.left, func(f flaw) bool { return f.state != Lost }) ||
+	if len(damage)+len(q.left) == 0 || obstacle.unwanted || len(damage) == 0 && !t.stable ||
+		slices.ContainsFunc(q.left, func(f flaw) bool { return f.state != Lost }) ||
 		slices.ContainsFunc(damage, func(d Damage) bool { return d.State != Lost }) {
 		limit = pauseMax
 	}
