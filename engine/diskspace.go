@@ -8,7 +8,6 @@ import (
 
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/hosting"
-	"dyno/engine/internal/reclaim"
 	"dyno/engine/replica"
 	"dyno/internal/problem"
 	"dyno/wal"
@@ -33,7 +32,7 @@ func awaitSpace(c Config, cause error, pause time.Duration) error {
 	}
 	n.life.SetProgress("waiting for free disk space: %v", cause)
 	if n.lock() == nil { // the next attempt reports an error
-		(&reclaim.Reserve{FS: n.cfg.FS, Dir: n.dir.Path}).Release()
+		n.reserve.Release()
 	}
 	if err := n.listenAdmin(); err != nil {
 		return errors.Join(err, n.Close())

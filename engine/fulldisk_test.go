@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"errors"
+	"fmt"
 	"path"
 	"strings"
 	"testing"
@@ -252,4 +254,69 @@ func TestFullFollowerCanBeFreed(t *testing.T) {
 			return int64(stored) > cut["t"][0].At+cut["t"][1].At+20
 		})
 	})
+}
+
+// missDeletion stops node 3 and fills its disk. The other nodes then delete the topic t, and remove that change from
+// their metadata logs. Node 3 can learn of the deletion only from a snapshot.
+func (b *repairBed) missDeletion(keepReserve bool) error {
+	b.stop(3)
+	if !keepReserve {
+		b.remove(3, "/reserve")
+	}
+	takeFreeSpace(b.t, b.mem[2])
+	_, err := kadm.NewClient(b.client()).DeleteTopic(b.ctx(), "t")
+	pass(time.Second)
+	return errors.Join(err, b.nodes[0].meta.Compact(), b.nodes[1].meta.Compact())
+}
+
+// A node that returns with a full disk starts, and frees the topics that were deleted meanwhile.
+func TestFullNodeStarts(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.write(3 * bedRecords) // the older records leave the WAL
+		pass(time.Second)
+		began := time.Now()
+		if err := errors.Join(b.missDeletion(true), b.startLater(3)()); err != nil || time.Since(began) > time.Minute {
+			return errors.Join(err, fmt.Errorf("the start has taken %v", time.Since(began)))
+		}
+		return within(10*time.Second, func() error {
+			if free := b.nodes[2].dir.Free(); free < 100<<10 {
+				return fmt.Errorf("%d bytes are free:\n%s", free, b.mem[2].Tree())
+			}
+			return nil
+		})
+	}, crowdable)
+}
+
+// If even the reserve is gone, the status names the disk. The start does not end as a timeout, which would end
+// dyno serve. The node starts as soon as it has room.
+func TestFullNodeNamesItsDisk(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		if err := b.missDeletion(false); err != nil {
+			return err
+		}
+		wait := b.startLater(3)
+		named := b.statusSays(1, "Node 3 does not serve clients: waiting for free disk space")
+		if err := wait(); named != nil || !IsDiskFull(err) {
+			return errors.Join(named, fmt.Errorf("the start ends with %v, want a full disk", err))
+		}
+		wait = b.startLater(3)
+		pass(10 * time.Second)
+		return errors.Join(b.mem[2].Remove(path.Join(testDir, "other")), wait())
+	}, crowdable)
+}
+
+// A replica whose leader has deleted all of its records installs the leader's snapshot without any free space.
+func TestFullFollowerInstallsSnapshot(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.stop(3)
+		takeFreeSpace(t, b.mem[2])
+		b.write(4 * bedRecords)
+		if _, err := b.localReplica(b.leader("t", 0), "t").DeleteRecords(b.ctx(), ids.Offset(b.records)); err != nil {
+			return err
+		}
+		b.write(1)
+		pass(10 * time.Second)
+		b.start(3)
+		return within(20*time.Second, func() error { return b.read(3, b.records-1) })
+	}, crowdable, eagerCleaner)
 }

@@ -53,6 +53,7 @@ type Node struct {
 	repairer   *repair.Repairer
 	access     *backend.Access
 	guard      *access.Guard
+	reserve    *reclaim.Reserve
 
 	// Open creates the following components during startup.
 	admin        *adminhttp.Server

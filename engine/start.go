@@ -25,6 +25,7 @@ import (
 	"dyno/engine/internal/membership"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/peers"
+	"dyno/engine/internal/reclaim"
 	"dyno/engine/internal/reconcile"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
@@ -146,6 +147,7 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 	n := &Node{cfg: c, dir: dir, logger: c.Log.With("node", dir.Node), wake: newWakeups(),
 		replicas: hosting.NewManager()}
 	n.life = lifecycle.NewState(n.logger)
+	n.reserve = reclaim.NewReserve(c.FS, dir.Path, c.WAL.SegmentBytes/reserveDivisor)
 	n.events = events.NewQueue(eventLog{n.logger, n.life, n.wake, c.Listener})
 	meta := metastore.Config{
 		Dir: dir, Now: c.Now, Log: n.logger,
@@ -256,7 +258,7 @@ func (n *Node) openLog() error {
 	})
 	n.storage = &hosting.Storage{
 		WAL: log, FS: n.cfg.FS, Dir: path.Join(n.dir.Home(), datadir.PartitionsDir), Cache: store.NewCache(0),
-		Logger: n.logger, Scheduler: n.disk,
+		Logger: n.logger, Scheduler: n.disk, LendReserve: n.reserve.Lend,
 	}
 	n.storage.FileBytesMax = fileBytesMax(n.cfg.FS, n.storage.Dir)
 	n.storage.Shared, err = store.NewShared(log, n.storage.FS, n.storage.Dir)

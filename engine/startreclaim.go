@@ -59,8 +59,7 @@ func (n *Node) spareBytes() int64 { return n.log.Room() - n.cfg.WAL.SegmentBytes
 func (n *Node) startRetention() {
 	n.retention = reclaim.NewRetention(n.replicas, n.raft, n.logger)
 	n.retention.Workers = reclaimWorkers
-	n.retention.Reserve = &reclaim.Reserve{FS: n.cfg.FS, Dir: n.dir.Path,
-		Bytes: n.cfg.WAL.SegmentBytes / reserveDivisor}
+	n.retention.Reserve = n.reserve
 	n.onClose(lifecycle.Every(n.cfg.Limits.RetentionEvery, func(ctx context.Context) {
 		if n.peers != nil && n.log.Full() {
 			for _, peer := range n.meta.OtherNodes() {
@@ -204,11 +203,11 @@ func (n *Node) startOffloader() {
 	node := reclaimNode{n.life, n.dir, n.meta, n.cfg.WAL.SegmentBytes}
 	lowOnSpace := func() bool { return !node.hasRoom(datadir.WALDir, lowSpaceSegments) }
 	n.sweeper = &reclaim.Sweeper{Replicas: n.replicas, Logger: n.logger, WAL: n.log, LowOnSpace: lowOnSpace,
-		Room: node.room, Reserve: n.retention.Reserve}
+		Room: node.room, Reserve: n.reserve}
 	shares := n.cfg.WAL.SharedBatchBytes < n.cfg.WAL.SegmentBytes
 	n.offloader = reclaim.NewOffloader(reclaim.Config{
 		WAL: n.log, SegmentBytes: n.cfg.WAL.SegmentBytes, BudgetBytes: n.cfg.WAL.BudgetBytes, Replicas: n.replicas,
-		CompactMetadata: n.meta.Compact, Reserve: n.retention.Reserve, ImageBytesMax: n.cfg.memory().image,
+		CompactMetadata: n.meta.Compact, Reserve: n.reserve, ImageBytesMax: n.cfg.memory().image,
 
 		Shared:     n.storage.Shared,
 		MayShare:   func() bool { return shares && node.meta.Image().Level() >= metadata.LevelShared },

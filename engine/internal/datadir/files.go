@@ -70,6 +70,8 @@ func WriteFile(disk vfs.FS, dir, name string, parts ...[]byte) error {
 	}
 	if err == nil {
 		err = disk.Rename(tmp, path.Join(dir, name))
+	} else {
+		_ = disk.Remove(tmp) // a full disk needs the space back; otherwise the next call deletes the file
 	}
 	if err == nil {
 		err = disk.SyncDir(dir)

@@ -26,8 +26,15 @@ func (s snapshots) Take() (replica.Snapshot, error) {
 	return replica.Snapshot{Index: before.Index, Term: before.Term, State: append(state, s.r.State()...)}, nil
 }
 
-// Install implements multiraft.Snapshots.
+// Install implements multiraft.Snapshots. A snapshot that replaces records frees space, so it may use the reserve.
 func (s snapshots) Install(snap replica.Snapshot) error {
+	if s.r.Bytes() == 0 {
+		return s.install(snap)
+	}
+	return s.r.manager.cfg.Storage.WithReserve(func() error { return s.install(snap) })
+}
+
+func (s snapshots) install(snap replica.Snapshot) error {
 	end, err := snapshotOffset(snap.State)
 	if err != nil {
 		return err

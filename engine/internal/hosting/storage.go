@@ -29,6 +29,17 @@ type Storage struct {
 	Scheduler *iosched.Scheduler
 	// FileBytesMax limits the size of a partition's files, even if segment.bytes is larger. 0 means no limit.
 	FileBytesMax int64
+	// LendReserve implements WithReserve. It may be nil.
+	LendReserve func(write func() error) error
+}
+
+// WithReserve calls write, and calls it again with reserved space if the disk is full. It is meant for a write that
+// must precede a deletion. The caller must not hold the file lock of any replica.
+func (s *Storage) WithReserve(write func() error) error {
+	if s.LendReserve == nil {
+		return write()
+	}
+	return s.LendReserve(write)
 }
 
 // PartitionDir returns the directory of a partition's files.

@@ -22,9 +22,23 @@ const (
 )
 
 // Register creates the cluster if necessary, and publishes this node in the metadata. When it returns, the metadata log
-// has been replayed, because the registration is applied after all older entries.
+// has been replayed, because the registration is applied after all older entries. If a full disk keeps the metadata
+// from advancing, the node's progress says so, and so does the error after the timeout.
 func (m *Manager) Register(kafkaAddr string) error {
 	m.kafkaAddr = kafkaAddr
+	defer lifecycle.Every(checkInterval, func(context.Context) {
+		if full := m.Meta.AwaitsSpace(); full != nil {
+			m.Life.SetProgress("waiting for free disk space: %v", full)
+		}
+	}).Close()
+	err := m.register()
+	if full := m.Meta.AwaitsSpace(); full != nil && err != nil && m.Life.Err() == nil {
+		return fmt.Errorf("register node %d: %w", m.Dir.Node, full)
+	}
+	return err
+}
+
+func (m *Manager) register() error {
 	ctx, cancel := context.WithTimeout(m.Life.Context(), lifecycle.StartTimeout)
 	defer cancel()
 	// Do not wait for the record to be applied locally. The wait would never end if the cluster has registered a

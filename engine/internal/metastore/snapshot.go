@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"path"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dyno/engine/ids"
@@ -18,6 +19,7 @@ import (
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
+	"dyno/internal/problem"
 	"dyno/wal"
 )
 
@@ -109,7 +111,7 @@ func (s *Store) CheckSnapshot(log *wal.Log) error {
 // It returns no snapshot if this node has no intact one. It may be called before Load.
 func (s *Store) ExportSnapshot(ctx context.Context) ([]byte, ids.LogIndex, error) {
 	if s.IsOpen() {
-		if _, err := s.SaveSnapshot(ctx); err != nil {
+		if _, err := s.SaveSnapshot(ctx); err != nil && !hosting.IsDiskFull(err) { // the older file may suffice
 			return nil, 0, err
 		}
 	}
@@ -134,6 +136,8 @@ func (s *Store) ImportSnapshot(b []byte) (ids.Term, error) {
 type snapshotFile struct {
 	mu    sync.Mutex   // guards index, and serializes writes of the file
 	index ids.LogIndex // the last entry that the file covers; 0 if there is no file
+
+	installed atomic.Pointer[error] // the result of the last attempt to install a snapshot from the leader
 
 	loaded storedSnapshot // the snapshot that Load read, without its image
 	level  int            // the feature level in the file; only Load and SaveLevel use it
@@ -229,7 +233,10 @@ func (s *Store) writeSnapshot(snap replica.Snapshot) error {
 }
 
 // snapshots implements multiraft.Snapshots. A snapshot of the metadata is the whole image.
-type snapshots struct{ *Store }
+type snapshots struct {
+	*Store
+	storage *hosting.Storage
+}
 
 // Take implements multiraft.Snapshots.
 func (s snapshots) Take() (replica.Snapshot, error) {
@@ -251,7 +258,20 @@ func (s *Store) freeze() (snap replica.Snapshot, encode func() ([]byte, error), 
 	return snap, s.Freeze(), err
 }
 
-// Install implements multiraft.Snapshots.
+// Install implements multiraft.Snapshots. It may use the reserve of a full disk, because the node learns only from the
+// snapshot which topics it may delete.
 func (s snapshots) Install(snap replica.Snapshot) error {
-	return hosting.InstallError(s.writeSnapshot(snap))
+	err := s.storage.WithReserve(func() error { return s.writeSnapshot(snap) })
+	s.snapshot.installed.Store(&err)
+	problem.Attempt(s.cfg.Log, problem.TaskFailing, "store the controller's snapshot of the metadata", err)
+	return hosting.InstallError(err)
+}
+
+// AwaitsSpace returns an error if the metadata cannot advance, because the disk has no room for the controller's
+// snapshot. The metadata group keeps retrying.
+func (s *Store) AwaitsSpace() error {
+	if err := s.snapshot.installed.Load(); err != nil && hosting.IsDiskFull(*err) {
+		return fmt.Errorf("store the controller's snapshot of the metadata: %w", *err)
+	}
+	return nil
 }

@@ -78,7 +78,7 @@ func (s *Store) Open(raft *multiraft.Manager, storage *hosting.Storage) error {
 		}
 	}
 	spec := multiraft.Spec{
-		Group: ids.MetadataGroup, Snapshots: snapshots{s}, Members: hosting.Members(s.initialMembers()),
+		Group: ids.MetadataGroup, Snapshots: snapshots{s, storage}, Members: hosting.Members(s.initialMembers()),
 		Since: s.Image().Cluster.Since, Unreadable: s.unreadable,
 		HeadBytes: math.MaxInt, // whole commands stay in memory until they are applied
 	}

@@ -6,21 +6,28 @@ import (
 	"sync/atomic"
 
 	"dyno/engine/internal/hosting"
+	"dyno/internal/sleep"
 	"dyno/wal/vfs"
 )
 
-// Reserve is a file without content that holds back disk space for deleting expired records. Such a deletion writes a
-// checkpoint before it frees anything, and would therefore fail on a completely full disk. The Offloader deletes the
-// file to make room for the checkpoints, and creates it again before it copies any record. Only the Offloader's
-// goroutine uses the space, so copies of records cannot take it. A nil Reserve holds back nothing.
+// Reserve is a file without content that holds back disk space for the writes that must precede a deletion: the
+// checkpoint of a partition, and a snapshot from a leader. These writes would fail on a completely full disk. The file
+// is deleted to make room for them, and is created again before the Offloader copies any record, so copies cannot take
+// the space. A nil Reserve holds back nothing.
 type Reserve struct {
 	FS    vfs.FS
 	Dir   string // on the disk of the partitions' files
 	Bytes int64
 
-	held   int64        // the size of the file; owner: the Offloader
+	turn   sleep.Mutex  // held during a round of the Offloader, and while Lend uses the space
+	held   int64        // the size of the file; guarded by turn
 	wanted atomic.Bool  // retention has failed for lack of space
 	freed  atomic.Int64 // bytes of batches that the Offloader has deleted in place of retention
+}
+
+// NewReserve returns a Reserve of the given size. The first round of the Offloader creates the file.
+func NewReserve(disk vfs.FS, dir string, bytes int64) *Reserve {
+	return &Reserve{FS: disk, Dir: dir, Bytes: bytes, turn: sleep.NewMutex()}
 }
 
 const reserveFile = "/reserve"
@@ -62,6 +69,17 @@ func (r *Reserve) use(work func() error) error {
 	}
 	defer r.restore()
 	return work()
+}
+
+// Lend calls write. If the disk is too full for it, Lend waits for the end of the Offloader's round, and calls write
+// again with the reserved space. The caller must hold no lock that the Offloader takes.
+func (r *Reserve) Lend(write func() error) error {
+	if err := write(); !hosting.IsDiskFull(err) {
+		return err
+	}
+	r.turn.Lock()
+	defer r.turn.Unlock()
+	return r.use(write)
 }
 
 // freeExpired deletes the expired and obsolete records of all replicas, from their files and from the WAL's index. It

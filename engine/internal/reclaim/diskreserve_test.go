@@ -15,7 +15,7 @@ import (
 // rebuild, which a restart of the node would only delay.
 func TestDamageOnFullDiskNeedsNoRestart(t *testing.T) {
 	f := newFixture(t, 1<<20)
-	f.offloader.cfg.Reserve = &Reserve{FS: f.mem, Dir: hostingtest.WALDir, Bytes: 4096}
+	f.offloader.cfg.Reserve = NewReserve(f.mem, hostingtest.WALDir, 4096)
 	r := f.Host(hostingtest.Spec(0))
 	f.Fill(r, 2, 1000)
 	err := f.offloader.Offload(r, r.Group.Status().Applied)

@@ -23,7 +23,8 @@
 //     stays in its segment, or that has expired, is not read at all.
 //   - Retention deletes only files that lie wholly below a log start that Raft has committed.
 //   - Damage never blocks the WAL. It is reported for repair, and only the damaged replica's entries may stay behind.
-//   - The space of the Reserve is used only to delete records and to index shared segments, and never for copies.
+//   - The space of the Reserve is used only to delete records, to index shared segments and to install snapshots. It
+//     is never used for copies.
 //   - An error from a replica that is being removed is ignored.
 //
 // Read next: offloader.go, offloadpass.go, offloadstage.go, retention.go, diskreserve.go, loop.go, cleaner.go,

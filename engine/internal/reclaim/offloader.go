@@ -184,6 +184,10 @@ func (o *Offloader) headroom() int64 {
 // return, because entries that cannot go to partition files are only rewritten to the end of the WAL. If ctx is
 // cancelled, Round finishes the current segment and returns replica.ErrStopped.
 func (o *Offloader) Round(ctx context.Context) error {
+	if r := o.cfg.Reserve; r != nil {
+		r.turn.Lock()
+		defer r.turn.Unlock()
+	}
 	log := o.cfg.WAL
 	o.roundPinned = 0
 	if n := o.cfg.Replicas.DamagedCount(); n != o.damagedCount || time.Since(o.pinnedAt) > pinnedRecheck {
