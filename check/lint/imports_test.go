@@ -45,7 +45,7 @@ var dataPath = [][]string{
 }
 
 var lab = [][]string{
-	{"internal/limiteddisk"},
+	{"internal/limiteddisk", "internal/limitednet"},
 	{"build", "draw", "stats", "internal/machine", "internal/pproftest", "internal/simtime/probe/wire"},
 	{"attribute", "flame", "record", "internal/ratesearch/maxrate"},
 	{"counters", "maxrate"},
