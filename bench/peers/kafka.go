@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
+	"dyno/bench/peers/internal/kafkanode"
 	"dyno/bench/peers/kafkapeer"
 	"dyno/loadgen"
 )
@@ -31,6 +33,11 @@ Flags:
   --set KEY=VALUE    a line for each broker's server.properties; may be repeated
   --json             ignored; the output is always one line of JSON
 
+The lab runs one node at addresses of its own choice with the following command. It formats DIR if necessary, and
+then becomes the JVM.
+
+  dyno-peers kafka serve --data DIR --node-id 1 --kafka HOST:PORT --controllers HOST:PORT,HOST:PORT,HOST:PORT
+
 Exit codes: 0 stopped on request, 64 usage, 69 could not run.
 `
 
@@ -44,13 +51,40 @@ func runKafka(ctx context.Context, args []string, out, diagnostics io.Writer) in
 		cfg.Settings += line + "\n"
 		return nil
 	})
-	err := fmt.Errorf("%w: the only subcommand is `up`; try --help", loadgen.ErrUsage)
+	err := fmt.Errorf("%w: the subcommands are `up` and `serve`; try --help", loadgen.ErrUsage)
 	if len(args) > 0 && args[0] == "--help" {
 		err = flag.ErrHelp
 	} else if len(args) > 0 && args[0] == "up" {
 		if err = parse(f, args[1:]); err == nil {
 			err = kafkapeer.Up(ctx, cfg, out, diagnostics)
 		}
+	} else if len(args) > 0 && args[0] == "serve" {
+		err = serveKafka(ctx, args[1:], diagnostics)
 	}
 	return exitCode("kafka", kafkaUsage, err, out, diagnostics)
+}
+
+// serveKafka runs `dyno-peers kafka serve`. It returns only with an error.
+func serveKafka(ctx context.Context, args []string, diagnostics io.Writer) (err error) {
+	n := kafkanode.Node{Home: os.Getenv(kafkaHome)}
+	f := flag.NewFlagSet("serve", flag.ContinueOnError)
+	f.StringVar(&n.Dir, "data", "", "")
+	f.IntVar(&n.ID, "node-id", 0, "")
+	f.StringVar(&n.Client, "kafka", "", "")
+	controllers := f.String("controllers", "", "")
+	if err := parse(f, args); err != nil {
+		return err
+	}
+	n.Controllers = strings.Split(*controllers, ",")
+	if n.Dir == "" || n.Client == "" || *controllers == "" || n.ID < 1 || n.ID > len(n.Controllers) {
+		return fmt.Errorf("%w: serve needs --data, --kafka, --controllers, and a --node-id from 1 to the number of "+
+			"controllers", loadgen.ErrUsage)
+	}
+	if _, err := kafkapeer.Version(n.Home); err != nil {
+		return err
+	}
+	if n.Java, err = kafkanode.Java(); err != nil {
+		return err
+	}
+	return n.Exec(ctx, diagnostics)
 }

@@ -60,15 +60,15 @@ func TestSettings(t *testing.T) {
 		"node.id=2\n",
 		"listeners=PLAINTEXT://127.0.0.1:9093,CONTROLLER://127.0.0.1:9193\n", "min.insync.replicas=2\n",
 		"log.dirs=/d/node-2/data\n", "log.flush.interval.messages=1\n"} {
-		if got := c.settings(2); !strings.Contains(got, want) {
+		if got := c.node(2, "").Properties(); !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
 	}
 	c.Settings = "min.insync.replicas=3\n"
-	if got := c.settings(2); !strings.HasSuffix(got, "\nmin.insync.replicas=3\n") {
+	if got := c.node(2, "").Properties(); !strings.HasSuffix(got, "\nmin.insync.replicas=3\n") {
 		t.Errorf("a setting of the caller is not the last line, so it overrides nothing:\n%s", got)
 	}
-	if c.Flush = FlushDefault; strings.Contains(c.settings(2), "flush") {
+	if c.Flush = FlushDefault; strings.Contains(c.node(2, "").Properties(), "flush") {
 		t.Error("the default flush policy sets a flush interval")
 	}
 }
@@ -80,7 +80,7 @@ func TestSecureSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := map[string]string{} // As in Kafka, the last line with a key counts.
-	for line := range strings.Lines(c.settings(2)) {
+	for line := range strings.Lines(c.node(2, "").Properties()) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		got[key] = value
 	}
@@ -92,7 +92,7 @@ func TestSecureSettings(t *testing.T) {
 		t.Error(err)
 	}
 	password, err := os.ReadFile(c.secret("admin.password"))
-	if err != nil || strings.Contains(c.settings(2), strings.TrimSpace(string(password))) {
+	if err != nil || strings.Contains(c.node(2, "").Properties(), strings.TrimSpace(string(password))) {
 		t.Errorf("the password is missing, or appears in the settings: %v", err)
 	}
 }

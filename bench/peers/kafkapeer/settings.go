@@ -2,11 +2,10 @@ package kafkapeer
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 
+	"dyno/bench/peers/internal/kafkanode"
 	"dyno/loadgen"
 )
 
@@ -61,58 +60,26 @@ func Version(home string) (string, error) {
 	return strings.TrimPrefix(name, "kafka-server-common-"), nil
 }
 
-// java returns the path of the Java launcher. Error: loadgen.ErrUsage.
-func java() (string, error) {
-	if home := os.Getenv("JAVA_HOME"); home != "" {
-		return filepath.Join(home, "bin", "java"), nil
-	}
-	path, err := exec.LookPath("java")
-	if err != nil {
-		return "", fmt.Errorf("%w: Apache Kafka needs Java 17 or later: java is not in PATH, and JAVA_HOME is not set",
-			loadgen.ErrUsage)
-	}
-	return path, nil
-}
-
-// javaFlags are the heap and JVM flags of Kafka's own bin/kafka-server-start.sh and kafka-run-class.sh.
-var javaFlags = []string{
-	"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
-	"-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true",
-}
-
 const (
 	host             = "127.0.0.1"
 	controllerOffset = 100
 )
 
-// settings returns the server.properties of a node. It has the settings that the cluster size and the durability policy
-// require, followed by c.Settings. All other settings keep Kafka's defaults.
-func (c *Config) settings(id int) string {
-	var voters []string
-	for n := range c.Nodes {
-		voters = append(voters, fmt.Sprintf("%d@%s:%d", n+1, host, c.Port+n+controllerOffset))
+// node describes the node with the given id. Its settings are those of the durability policy and of c.Secure, followed
+// by c.Settings.
+func (c *Config) node(id int, java string) *kafkanode.Node {
+	n := &kafkanode.Node{Java: java, Home: c.Home, Dir: filepath.Join(c.Dir, fmt.Sprintf("node-%d", id)), ID: id,
+		Client: fmt.Sprintf("%s:%d", host, c.Port+id-1)}
+	for i := range c.Nodes {
+		n.Controllers = append(n.Controllers, fmt.Sprintf("%s:%d", host, c.Port+i+controllerOffset))
 	}
-	port := c.Port + id - 1
-	lines := []string{
-		"process.roles=broker,controller",
-		fmt.Sprintf("node.id=%d", id),
-		"controller.quorum.voters=" + strings.Join(voters, ","),
-		fmt.Sprintf("listeners=PLAINTEXT://%s:%d,CONTROLLER://%s:%d", host, port, host, port+controllerOffset),
-		"controller.listener.names=CONTROLLER",
-		"log.dirs=" + filepath.Join(c.nodeDir(id), "data"),
-		fmt.Sprintf("default.replication.factor=%d", c.Nodes),
-		fmt.Sprintf("min.insync.replicas=%d", c.Nodes/2+1),
-		fmt.Sprintf("offsets.topic.replication.factor=%d", c.Nodes),
-	}
+	var lines []string
 	if c.Flush == FlushAlways {
 		lines = append(lines, "log.flush.interval.messages=1")
 	}
 	if c.Secure {
-		lines = append(lines, c.secureSettings(port)...) // The later line "listeners" overrides the earlier line.
+		lines = append(lines, c.secureSettings(c.Port+id-1)...) // Its line "listeners" overrides the earlier line.
 	}
-	return strings.Join(lines, "\n") + "\n" + c.Settings
+	n.Settings = strings.Join(append(lines, c.Settings), "\n")
+	return n
 }
-
-func (c *Config) nodeDir(id int) string { return filepath.Join(c.Dir, fmt.Sprintf("node-%d", id)) }
-func (c *Config) file(id int) string    { return filepath.Join(c.nodeDir(id), "server.properties") }
-func (c *Config) addr(id int) string    { return fmt.Sprintf("%s:%d", host, c.Port+id-1) }

@@ -11,14 +11,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
 	"dyno/bench/internal/process"
+	"dyno/bench/peers/internal/kafkanode"
 	"dyno/bench/peers/launch"
 	"dyno/internal/proc"
 	"dyno/loadgen"
@@ -28,8 +27,6 @@ import (
 )
 
 const (
-	// clusterID is an arbitrary 16-byte value in the base64 encoding that Kafka requires.
-	clusterID      = "ZHluby1wZWVyLWthZmthMQ"
 	readyTimeout   = 4 * time.Minute // time allowed for all brokers to join the cluster, also on a busy machine
 	attemptTimeout = time.Second
 	attemptPause   = 100 * time.Millisecond
@@ -42,7 +39,7 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	java, err := java()
+	java, err := kafkanode.Java()
 	if err != nil {
 		return err
 	}
@@ -55,37 +52,19 @@ func Up(ctx context.Context, cfg Config, out, diagnostics io.Writer) error {
 			return err
 		}
 	}
-	// run returns the command for one of Kafka's Java programs. The kernel kills the Java process if its parent dies.
-	run := func(args ...string) *exec.Cmd {
-		cmd := exec.CommandContext(ctx, java, append([]string{"-cp", filepath.Join(cfg.Home, "libs", "*")}, args...)...)
-		cmd.Stderr = diagnostics
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-		return cmd
-	}
+	members, brokers := make([]*kafkanode.Node, cfg.Nodes), make([]*exec.Cmd, cfg.Nodes)
 	err = process.Parallel(cfg.Nodes, func(i int) error { // in parallel, because a JVM starts slowly
-		file := cfg.file(i + 1)
-		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(cfg.settings(i+1)), 0o644))
-		if err == nil {
-			// The format tool runs for only a few seconds, so the JVM's optimizing compiler would not pay off.
-			err = run(append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "kafka.tools.StorageTool",
-				"format", "--cluster-id", clusterID, "--config", file}, superuser...)...).Run()
-		}
-		if err != nil {
-			return fmt.Errorf("format node %d: %w", i+1, err)
-		}
-		return nil
+		members[i] = cfg.node(i+1, java)
+		brokers[i] = members[i].Broker(ctx, diagnostics)
+		return members[i].Format(ctx, diagnostics, superuser...)
 	})
 	if err != nil {
 		return err
 	}
-	brokers := make([]*exec.Cmd, cfg.Nodes)
-	for i := range brokers {
-		brokers[i] = run(append(slices.Clone(javaFlags), "kafka.Kafka", cfg.file(i+1))...)
-	}
 	err = launch.While(ctx, brokers, syscall.SIGKILL, func(ctx context.Context, nodes []process.Node) error {
 		var addrs []string
 		for i := range nodes {
-			nodes[i].Kafka, nodes[i].Config = cfg.addr(i+1), cfg.file(i+1)
+			nodes[i].Kafka, nodes[i].Config = members[i].Client, members[i].File()
 			addrs = append(addrs, nodes[i].Kafka)
 		}
 		if err := cfg.await(ctx, addrs); err != nil {
