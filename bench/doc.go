@@ -38,6 +38,7 @@
 //	reports                        internal/report; charts are in draw, CPU profiles in flame
 //	processes and clusters         internal/process
 //	the disks of --disk            internal/limiteddisk; internal/lab/broker_disks.go mounts them for brokers
+//	slow and broken links          internal/limitednet; internal/scenario/faults.go lists the faults that use them
 //	the machine description        internal/machine
 //	allowed imports of peers       /check/lint/imports_test.go
 //	pull request benchmarks        /.github/workflows/perf.yml

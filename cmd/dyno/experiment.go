@@ -28,6 +28,11 @@ The experiment disk gives each broker a disk with 20MB/s,3000iops, or with the l
 includes Apache Kafka if KAFKA_HOME is set. Its rows are ingest, partitions, beside, cold and commits; add -1
 or -3 to a row to select the number of nodes.
 
+The experiment faults takes 80 minutes, or 35 with --only dyno. It needs root for all faults but kill and freeze,
+includes Apache Kafka if KAFKA_HOME is set, and says what it leaves out. Its faults are kill, freeze,
+slow-disk-follower, slow-disk-leader, slow-link-follower, slow-link-leader, one-way-link, broken-link, catch-up and
+catch-up-leader. --only takes a fault, a system (dyno or kafka), or both, as in kill/dyno.
+
 The command prints a table, the expected and the actual outcome, and the path of an HTML report. A missed
 expectation is a valid result, so the exit code is still 0.
 Exit codes: 0 success, 1 the data read back differs from the data written, 64 usage error, 69 could not run.`
@@ -36,6 +41,7 @@ const experimentExamples = `  dyno experiment transport --quick           # a sm
   dyno experiment batching --only headline    # only the key configurations, in about ten minutes
   dyno experiment recovery
   sudo dyno experiment disk --only ingest-1 --disk 20MB/s,3000iops,2ms   # producers on a slow network volume
+  sudo dyno experiment faults --only slow-disk-leader/dyno --repetitions 1   # one fault, in 80 seconds
   dyno experiment sustained --only three-nodes                    # one row: dyno and Apache Kafka, 10 minutes each
   dyno experiment sustained --only everyday,saturated             # everyday loads beside Apache Kafka, in two hours
   dyno experiment sustained --with results/local/A,results/local/B  # combine the rows of two results`
@@ -94,9 +100,10 @@ func newExperimentCommand() *cobra.Command {
 			"(default all)")
 	f.IntVar(&cfg.Repetitions, "repetitions", 0,
 		"repetitions of the main configurations (default 3 to 10, depending on the experiment)")
-	f.DurationVar(&cfg.Duration, "duration", 0, "for sustained and disk: length of each load (default 20s to 10m)")
+	f.DurationVar(&cfg.Duration, "duration", 0,
+		"for sustained, disk and faults: length of each load or fault (default 10s to 10m)")
 	f.StringSliceVar(&cfg.With, "with", nil,
-		"for sustained: directories of earlier results to include; only the rows in --only are then measured")
+		"for sustained and faults: directories of earlier results to include; only --only is then measured")
 	cfg.Dyno = make([]string, 1)
 	f.StringVar(&cfg.Dyno[0], "dyno", "", "dyno binary to measure (default the running binary)")
 	f.StringVar(&cfg.BaseDyno, "base-dyno", "",

@@ -48,6 +48,16 @@ const (
 	ValueSteady      = "steady"          // 1 if throughput was stable, 0 if not; absent if too short to judge
 )
 
+// These values of the faults experiment let a report draw a fault.
+const (
+	// SeriesP99 holds the p99 of the records that were sent in each second, from the start of the quiet phase.
+	SeriesP99      = "second_p99"
+	ValueQuietTime = "quiet_time" // the length of the quiet phase, after which the fault begins
+	ValueFaultTime = "fault_time" // the length of the fault
+	ValueQuietP99  = "quiet_p99"
+	ValueFaultP99  = "fault_p99"
+)
+
 // PlainReps is how many times a configuration is measured if it is not part of the experiment's main comparison. A
 // quick run measures it once.
 const PlainReps = 3

@@ -31,8 +31,8 @@ type definition struct {
 
 // experiments contains all experiments by name.
 var experiments = map[string]definition{
-	"acks": acks, "batching": batching, "compaction": compaction, "disk": disk, "fsync": fsync, "groups": groups,
-	"growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
+	"acks": acks, "batching": batching, "compaction": compaction, "disk": disk, "faults": faults, "fsync": fsync,
+	"groups": groups, "growth": growth, "idle": idle, "kafka": kafka, "latency-throughput": latencyThroughput,
 	"partitions": partitions, "raft-version": raftVersion, "recovery": recovery, "replication": replication,
 	"rwlock": rwlock, "security": security,
 	"sustained": sustained, "transactions": transactions, "transport": transport,
@@ -110,6 +110,10 @@ func Run(ctx context.Context, name string, opt lab.Options, cfg lab.ExperimentCo
 	defer func() { err = errors.Join(err, x.Close()) }()
 	if mixed != "" {
 		x.Lab.Caution(mixed)
+	}
+	for _, text := range e.LeftOut {
+		x.Lab.CautionLast(text)
+		fmt.Fprintln(opt.Err, "caution:", text)
 	}
 	if err := x.All(ctx, slices.Values(order)); err != nil {
 		return nil, err

@@ -22,7 +22,7 @@ var sizes = map[string][3]int{
 	"partitions": {9, 4, 6}, "raft-version": {8, 8, 3}, "recovery": {4, 4, 6}, "replication": {14, 12, 7},
 	"rwlock": {140, 11, 4}, "transport": {10, 10, 6},
 	"security": {8, 8, 14}, "sustained": {36, 36, 37}, "compaction": {5, 5, 5}, "transactions": {3, 3, 3},
-	"disk": {54, 26, 42},
+	"disk": {54, 26, 42}, "faults": {20, 20, 22},
 }
 
 // wantTargets lists the targets of the cluster experiments.
@@ -37,6 +37,28 @@ compaction: write_amplification of updates/compacted <= 2.1
 compaction: response_p99 of updates/compacted <= 1.5 of updates/uncompacted
 compaction: written_of_table of table/dyno <= 0.05
 compaction: use_rise of table/dyno <= 1.3422e+08
+faults: p99_of_quiet of slow-disk-follower/dyno <= 1.2
+faults: first_of_quiet of slow-disk-follower/dyno <= 1.2
+faults: p99_of_quiet of slow-link-follower/dyno <= 1.2
+faults: first_of_quiet of slow-link-follower/dyno <= 1.2
+faults: late_of_quiet of slow-disk-leader/dyno <= 2
+faults: late_of_quiet of slow-link-leader/dyno <= 2
+faults: new_clients of one-way-link/dyno <= 1e+10 always
+faults: new_clients of broken-link/dyno <= 1e+10 always
+faults: p99_of_quiet of catch-up/dyno <= 2
+faults: recovery of catch-up/dyno <= 1.8e+11 always
+faults: p99_of_quiet of catch-up-leader/dyno <= 2
+faults: recovery of catch-up-leader/dyno <= 1.8e+11 always
+faults: quiet_moves of slow-disk-follower/dyno <= 0 always
+faults: quiet_moves of slow-link-follower/dyno <= 0 always
+faults: quiet_moves of slow-disk-leader/dyno <= 0 always
+faults: quiet_moves of slow-link-leader/dyno <= 0 always
+faults: quiet_moves of one-way-link/dyno <= 0 always
+faults: quiet_moves of broken-link/dyno <= 0 always
+faults: quiet_moves of freeze/dyno <= 0 always
+faults: quiet_moves of kill/dyno <= 0 always
+faults: quiet_moves of catch-up/dyno <= 0 always
+faults: quiet_moves of catch-up-leader/dyno <= 0 always
 groups: join of join/classic <= 5e+09 always
 groups: join of join/consumer <= 1.2e+10 always
 groups: commit of commit/offsets <= 1e+05

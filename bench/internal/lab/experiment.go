@@ -45,6 +45,8 @@ type Experiment struct {
 	// Alternatives maps the name of a performance target to an alternative goal. The target counts as met if its
 	// alternative is met. Only an experiment with Long set has alternatives.
 	Alternatives map[string]conclusion.Goal
+	// LeftOut says which configurations this machine cannot run, and why. LeaveOut adds to it.
+	LeftOut []string
 
 	reusedSource record.Commit // commit of the last result that supplied copied dyno measurements
 }
@@ -169,7 +171,38 @@ func (e *Experiment) Restrict(only []string) error {
 				process.ErrUsage, name, e.Name, strings.Join(e.families(), ", "))
 		}
 	}
-	e.Cells = slices.DeleteFunc(e.Cells, func(c Cell) bool { return !c.named(only) })
+	e.remove(func(c Cell) bool { return !c.named(only) })
+	e.Config["only"] = strings.Join(only, ",")
+	return nil
+}
+
+// LeaveOut removes the configurations that this machine cannot run, and notes the reason. It keeps those that cfg
+// copies from an earlier result. It returns ErrUsage if a name in cfg.Only then selects no configuration.
+func (e *Experiment) LeaveOut(cfg ExperimentConfig, why error, impossible func(Cell) bool) error {
+	var names []string
+	unwanted := func(c Cell) bool { return !c.named(cfg.Only) && len(cfg.Only)+len(cfg.With) > 0 }
+	for _, name := range cfg.Only {
+		named := slices.DeleteFunc(slices.Clone(e.Cells), func(c Cell) bool { return !c.named([]string{name}) })
+		if len(named) > 0 && len(slices.DeleteFunc(named, impossible)) == 0 {
+			return fmt.Errorf("%w: --only %s: %w", process.ErrUsage, name, why)
+		}
+	}
+	e.remove(func(c Cell) bool {
+		if unwanted(c) || !impossible(c) {
+			return false
+		}
+		names = append(names, c.Arm)
+		return true
+	})
+	if len(names) > 0 {
+		e.LeftOut = append(e.LeftOut, fmt.Sprintf("left out %s: %v", strings.Join(names, ", "), why))
+	}
+	return nil
+}
+
+// remove removes configurations, and drops or replaces their performance targets.
+func (e *Experiment) remove(unwanted func(Cell) bool) {
+	e.Cells = slices.DeleteFunc(e.Cells, unwanted)
 	gone := func(name string) bool {
 		return !slices.ContainsFunc(e.Cells, func(c Cell) bool { return c.Arm == name })
 	}
@@ -181,8 +214,6 @@ func (e *Experiment) Restrict(only []string) error {
 		}
 	}
 	e.Targets = slices.DeleteFunc(e.Targets, unmeasured)
-	e.Config["only"] = strings.Join(only, ",")
-	return nil
 }
 
 // needsPeers reports whether any configuration is run by dyno-peers.

@@ -56,7 +56,7 @@ func (t *Trial) Generate(ctx context.Context, c *process.Cluster, spec LoadSpec,
 		job.Argv = t.Client
 	}
 	if c != nil {
-		spec.Brokers, job.Ready = c.Brokers(), prioritizeHook(t.Lab, spec.Rate)
+		spec.Brokers, job.Ready = c.Brokers(), PrioritizeHook(t.Lab, spec.Rate)
 	}
 	job.Progress = func(pid int, report json.RawMessage) {
 		if g.err != nil {

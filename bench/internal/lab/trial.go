@@ -300,9 +300,9 @@ func DiskNeed(long time.Duration) int64 {
 // a second apart.
 const WindowMin = 2500 * time.Millisecond
 
-// prioritizeHook returns a Job.Ready callback that raises the priority of a fixed-rate load generator. It returns nil
+// PrioritizeHook returns a Job.Ready callback that raises the priority of a fixed-rate load generator. It returns nil
 // if rate is 0. Servers that the generator has already started keep their priority.
-func prioritizeHook(l *Lab, rate float64) func(pid int) {
+func PrioritizeHook(l *Lab, rate float64) func(pid int) {
 	if rate == 0 {
 		return nil
 	}

@@ -18,8 +18,8 @@ type Limits struct {
 	Queue          bool          // reads and writes wait in one queue
 }
 
-// cloud has the baseline figures of a general-purpose cloud volume.
-var cloud = Limits{BytesPerSecond: 125e6, IOPS: 3000, Latency: 2 * time.Millisecond, Queue: true}
+// Cloud has the baseline figures of a general-purpose cloud volume.
+var Cloud = Limits{BytesPerSecond: 125e6, IOPS: 3000, Latency: 2 * time.Millisecond, Queue: true}
 
 const syntax = "want a list such as 125MB/s,3000iops,2ms, in which each part is optional, or cloud for these figures"
 
@@ -39,7 +39,7 @@ func Parse(text string) (Limits, error) {
 		kind, err := strings.TrimSpace(part), error(nil)
 		switch kind {
 		case "cloud":
-			defaults = cloud
+			defaults = Cloud
 		case "queue":
 			l.Queue = true
 		default:

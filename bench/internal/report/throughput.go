@@ -18,7 +18,7 @@ import (
 // ErrNoChart means that a result does not contain the requested chart.
 var ErrNoChart = errors.New("no such chart")
 
-// chart is the throughput over time of one group of compared configurations.
+// chart is the throughput or the latency over time of one group of compared configurations.
 type chart struct {
 	name string
 	plot draw.Plot
@@ -44,7 +44,7 @@ func (p *page) throughput() (section, error) {
 	return s, nil
 }
 
-// WriteChart writes the named throughput chart of the result in dir to path, as a stand-alone SVG file. An empty name
+// WriteChart writes the named chart of the result in dir to path, as a stand-alone SVG file. An empty name
 // selects the first chart. Errors: ErrNoChart and the errors of record.Open.
 func WriteChart(dir, name, path string) error {
 	if isLoad(dir) {
@@ -61,7 +61,7 @@ func WriteChart(dir, name, path string) error {
 		}
 		names = append(names, conclusion.FamilyHeadline)
 	}
-	for _, c := range throughputCharts(run) {
+	for _, c := range append(throughputCharts(run), faultCharts(run)...) {
 		if name == "" || name == c.name {
 			c.plot.Text += fmt.Sprintf(" Result %s.", run.ID)
 			return writeSVG(path, c.plot.Document())
