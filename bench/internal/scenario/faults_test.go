@@ -65,7 +65,8 @@ func TestFaultFigures(t *testing.T) {
 	}{
 		"no effect": {wait: slow(0, 0), want: map[string]float64{"p99_of_quiet": 1, "first_of_quiet": 1,
 			"late_of_quiet": 1, "adapted": 0, "outage": 10 * ms, "recovery": 3 * s, "quiet_p99": 5 * ms}},
-		"a short start":     {wait: slow(10*s, 10.2*s), want: map[string]float64{"p99_of_quiet": 1, "first_of_quiet": 20}},
+		"a short start": {wait: slow(10*s, 10.2*s),
+			want: map[string]float64{"p99_of_quiet": 1, "first_of_quiet": 20}},
 		"records in flight": {wait: slow(9.8*s, 10*s), want: map[string]float64{"quiet_p99": 5 * ms}},
 		"adapts in time": {wait: slow(10*s, 40*s),
 			want: map[string]float64{"p99_of_quiet": 20, "late_of_quiet": 1, "adapted": 30 * s}},
