@@ -102,8 +102,8 @@ func TestLostObsoleteEntriesStopNothing(t *testing.T) {
 			}
 			b.moveTo("c", 2)
 			pass(30 * time.Second)
-			if b.localReplica(1, "c") != nil {
-				return fmt.Errorf("the move has not ended: %+v", b.nodes[0].admin.Health().Problems)
+			if d := b.nodes[0].repairer.Damage(); b.localReplica(1, "c") != nil || len(d) > 0 {
+				return fmt.Errorf("the move has not ended, or has left the damage %+v", d)
 			}
 			return c.check(2)
 		}, noAutoRebalance, eagerCleaner, places[seed/2])

@@ -22,7 +22,7 @@ type flaw struct {
 	span
 	from, to      ids.Offset // the offsets [from, to); both -1 if they are unknown
 	state, reason string
-	cold          bool // the entries are in the partition's files and not in the WAL
+	cold          bool // the entries are in the partition's files, and none is in the WAL
 	// [base, end) is the entry's own offset range, if the replica is open. It is empty for a command or a carrier.
 	base, end ids.Offset
 	hollow    bool // a cold entry has the size of a hollow entry
@@ -138,7 +138,7 @@ func (r *Repairer) repairEntries(ctx context.Context, j *job, t *target, flaws [
 			j.repaired, flaws = j.repaired+done, flaws[done:]
 			r.repairedEntries.Add(int64(done))
 			continue
-		case r.dropObsolete(j, t, first, a):
+		case j.dropDeleted(t, first, a):
 			j.later, flaws = addSpan(j.later, first.span), flaws[1:]
 			continue
 		case t.stopped:

@@ -80,6 +80,7 @@ func mergeFlaws(flaws []flaw) (out []flaw) {
 		}
 		out[n].Hi, out[n].to = max(out[n].Hi, f.Hi), max(out[n].to, f.to)
 		out[n].end, out[n].unwanted = max(out[n].end, f.end), out[n].unwanted || f.unwanted
+		out[n].cold = out[n].cold && f.cold
 	}
 	return out
 }
@@ -104,6 +105,7 @@ func (r *Repairer) turn(ctx context.Context, j *job, t *target) (more bool, err 
 		}
 		if len(j.todo) == 0 {
 			j.left, j.found = mergeFlaws(j.found), nil
+			r.dropObsolete(j, t)
 		}
 	}
 	if len(j.todo) > 0 || t.group == ids.MetadataGroup {

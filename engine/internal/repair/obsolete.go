@@ -48,42 +48,47 @@ func (t *target) unwanted(f flaw, a *answers) bool {
 		(!t.stable || slices.ContainsFunc(a.peers, lacks) || a.silent == nil && t.open.Settings().Compact)
 }
 
-// dropObsolete starts a rebuild that begins after a damaged entry of which no node has supplied a copy, if no consumer
-// needs that entry or any earlier entry.
-func (r *Repairer) dropObsolete(j *job, t *target, f flaw, a *answers) bool {
-	if a.deleted() >= f.Lo && (t.stopped || t.open != nil && f.to < 0 || t.expired(f)) {
-		j.needsRebuild(fmt.Errorf("entry %d is damaged, and other replicas have already deleted it", f.Lo))
-		j.startAfter = max(j.startAfter, f.Lo)
-		return true
-	}
-	if !t.unwanted(f, a) || !t.expired(f) {
+// dropDeleted starts a rebuild that begins after a damaged entry, if another replica has deleted that entry.
+func (j *job) dropDeleted(t *target, f flaw, a *answers) bool {
+	if unneeded := t.stopped || t.open != nil && f.to < 0 || t.expired(f); !unneeded || a.deleted() < f.Lo {
 		return false
 	}
-	start, ok := r.obsoletePrefix(t, f)
-	if !ok {
-		return false
-	}
-	if start.Index > j.ownStart.Index {
-		j.ownStart = start
-	}
-	j.needsRebuild(fmt.Errorf("the obsolete entry %d is damaged, which stops a new replica", f.Lo))
-	j.startAfter = max(j.startAfter, start.Index)
+	j.needsRebuild(fmt.Errorf("entry %d is damaged, and other replicas have already deleted it", f.Lo))
+	j.startAfter = max(j.startAfter, f.Lo)
 	return true
 }
 
-// obsoletePrefix returns the end of a prefix of the log that includes a damaged entry and is wholly obsolete. It
-// returns false if there is no such prefix.
+// dropObsolete is called after a pass. It starts one rebuild that begins after all obstacles, once no needed record
+// precedes them. It waits while later damage is in the WAL, with which the replica might not open again.
+func (r *Repairer) dropObsolete(j *job, t *target) {
+	last := j.lastObstacle(t)
+	if !last.unwanted || j.rebuild != nil {
+		return
+	}
+	start, ok := r.obsoletePrefix(t, last)
+	if !ok || j.left[len(j.left)-1].Hi-1 > max(start.Index, t.open.Files.Last()) {
+		return
+	}
+	j.needsRebuild(fmt.Errorf("the obsolete entry %d is damaged, which stops a new replica", last.Hi-1))
+	j.ownStart, j.startAfter = start, max(j.startAfter, start.Index)
+	for ; len(j.left) > 0 && j.left[0].Hi-1 <= start.Index; j.left = j.left[1:] {
+		j.later = addSpan(j.later, j.left[0].span)
+	}
+}
+
+// obsoletePrefix returns the end of a prefix of the log that includes a flaw and is wholly obsolete. It returns false
+// if there is no such prefix.
 func (r *Repairer) obsoletePrefix(t *target, f flaw) (store.Boundary, bool) {
-	o := t.open.Obsolete()
+	o, index := t.open.Obsolete(), f.Hi-1
 	if o.Version.Revision > t.open.Shown() { // the records that replace the prefix have not reached enough sites
 		return store.Boundary{}, false
 	}
 	if f.cold {
 		offset, keep := o.Front()
-		term, err := t.open.Files.Term(f.Lo)
-		return store.Boundary{Index: f.Lo, Term: term, End: f.end}, err == nil && f.end <= offset && f.Lo < keep
+		term, err := t.open.Files.Term(index)
+		return store.Boundary{Index: index, Term: term, End: f.end}, err == nil && f.end <= offset && index < keep
 	}
 	last, end, ok := t.open.Expired()
 	term, err := r.storage.Load().WAL.Term(uint64(t.group), uint64(last))
-	return store.Boundary{Index: last, Term: ids.Term(term), End: end}, ok && err == nil && f.Lo <= last
+	return store.Boundary{Index: last, Term: ids.Term(term), End: end}, ok && err == nil && index <= last
 }

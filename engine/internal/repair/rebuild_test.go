@@ -20,13 +20,20 @@ func TestDropObsoleteKeepsLiveRecords(t *testing.T) {
 	if err := r.Files.TruncateAll(store.Boundary{Index: 4, Term: 1, End: 3}, nil); err != nil { // for the entry's term
 		t.Fatal(err)
 	}
-	var j job
-	carrier := flaw{span: span{4, 5}, cold: true, from: 0, to: 2, base: 8, end: 8}
-	if new(Repairer).dropObsolete(&j, &target{open: r}, carrier, &answers{}) {
-		t.Errorf("the rebuild starts at %+v, after live records", j.ownStart)
+	drop := func(flaws ...flaw) store.Boundary {
+		j := job{left: flaws}
+		new(Repairer).dropObsolete(&j, &target{open: r})
+		return j.ownStart
+	}
+	carrier := flaw{span: span{4, 5}, cold: true, unwanted: true, from: 0, to: 2, base: 8, end: 8}
+	if start := drop(carrier); start.Index > 0 {
+		t.Errorf("the rebuild starts at %+v, after live records", start)
 	}
 	carrier.base, carrier.end = 3, 3
-	if !new(Repairer).dropObsolete(&j, &target{open: r}, carrier, &answers{}) || j.ownStart.End != 3 {
-		t.Errorf("the rebuild starts at %+v, want offset 3", j.ownStart)
+	if start := drop(carrier); start.End != 3 {
+		t.Errorf("the rebuild starts at %+v, want offset 3", start)
+	}
+	if start := drop(carrier, flaw{span: span{10, 11}, from: 8, to: 9}); start.Index > 0 {
+		t.Errorf("the rebuild starts at %+v, and would close a replica with a lost entry in its WAL", start)
 	}
 }
