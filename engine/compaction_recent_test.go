@@ -101,7 +101,7 @@ func TestFullDisksSpareRecentRecords(t *testing.T) {
 // A small table on many partitions does not crowd the disk, however often it is updated. Its updates do not
 // shorten the time for which the records of another table are recent.
 func TestManyPartitionsShareTheAllowances(t *testing.T) {
-	const diskBytes, partitions, quietKeys = 8 << 20, 40, 5
+	const diskBytes, partitions, quietKeys = 8 << 20, 40, 2
 	wantOnRepairBed(t, 1, func(b *repairBed) error {
 		quiet := newTable(b, compacted...)
 		quiet.alter("segment.ms", "600000")
@@ -111,10 +111,14 @@ func TestManyPartitionsShareTheAllowances(t *testing.T) {
 		cl := b.client(kgo.DefaultProduceTopic("busy"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 			kgo.ProducerBatchCompression(kgo.NoCompression()))
 		least := int64(diskBytes)
-		for range 100 { // these updates are twice as large as the disk
+		for round := range 100 { // these updates are twice as large as the disk
+			key, size := "hot", 4000
+			if round == 0 { // this record stays, so its file cannot be deleted
+				key, size = "cold", 10_000
+			}
 			var records []*kgo.Record
 			for p := range int32(partitions) {
-				records = append(records, &kgo.Record{Partition: p, Key: []byte("k"), Value: make([]byte, 4000)})
+				records = append(records, &kgo.Record{Partition: p, Key: []byte(key), Value: make([]byte, size)})
 			}
 			if err := cl.ProduceSync(b.ctx(), records...).FirstErr(); err != nil {
 				return err
