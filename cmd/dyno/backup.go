@@ -24,14 +24,16 @@ Exit codes: 0 success, 1 the backup is damaged, 64 usage error, 69 could not con
 // newBackupCommand returns `dyno backup`.
 func newBackupCommand() *cobra.Command {
 	var fl backupFlags
-	var exclude []string
+	var exclude, damage []string
+	var check string
 	cmd := &cobra.Command{
 		Use:   "backup --brokers host:port,… --to LOCATION",
 		Short: "Copy topics and the offsets of consumer groups to a directory or an S3 bucket",
 		Long: `Copy topics with their configs and records, consumer group offsets, ACLs and quotas to a directory or
 an S3 bucket. Clients are not interrupted. A later backup to the same location copies only new data, even if the earlier
-backup was interrupted. Aborted and open transactions are left out. Compacted topics are read completely. Warnings name
-everything that the user may not read.` + backupCodes,
+backup was interrupted. It reads the stored objects that it reuses, and repairs them if they are damaged. Aborted and
+open transactions are left out. Compacted topics are read completely. Warnings name everything that the user may not
+read, and all damage.` + backupCodes,
 		Example: `  dyno backup --brokers 127.0.0.1:9092 --to ./backup
   dyno backup --brokers a:9092,b:9092 --to s3://bucket/kafka --topic 'orders-*' --topic customers
   dyno backup --brokers a:9092 --to s3://bucket --endpoint http://10.0.0.9:9000
@@ -43,9 +45,12 @@ everything that the user may not read.` + backupCodes,
 				return err
 			}
 			report, done := backupProgress(cmd)
-			m, bytes, err := backup.Backup(cmd.Context(), place,
-				backup.Source{Client: client, Topics: fl.topics, Exclude: exclude, Progress: report})
+			m, bytes, err := backup.Backup(cmd.Context(), place, backup.Source{
+				Client: client, Topics: fl.topics, Exclude: exclude, Progress: report, Check: backup.Check(check),
+				Warn: func(text string) { damage = append(damage, text) },
+			})
 			done()
+			printWarnings(cmd, damage)
 			if err != nil {
 				return backupError(err)
 			}
@@ -53,9 +58,7 @@ everything that the user may not read.` + backupCodes,
 				fmt.Fprintln(cmd.ErrOrStderr(), "dyno: warning: the backup has no topics; "+
 					"the cluster has none, or no ACL lets this user describe them")
 			}
-			for _, warning := range m.Warnings() {
-				fmt.Fprintln(cmd.ErrOrStderr(), "dyno: warning:", warning)
-			}
+			printWarnings(cmd, m.Warnings())
 			fmt.Fprintf(cmd.ErrOrStderr(), "dyno: the backup has %d ACLs and %d quotas; no backup has passwords, "+
 				"broker configs, group configs or transactional ids\n", len(m.ACLs), len(m.Quotas))
 			partitions, records, all := m.Totals()
@@ -68,8 +71,19 @@ everything that the user may not read.` + backupCodes,
 	}
 	fl.add(cmd, "to", "directory, or s3://bucket/prefix")
 	cmd.Flags().StringSliceVar(&exclude, "exclude", nil, "topic or pattern to exclude; repeatable")
+	cmd.Flags().StringVar(&check, "check", string(backup.CheckPrevious),
+		"existing backups to read and repair: previous, all, or none to check only the sizes of reused objects")
+	cmd.AddCommand(newBackupVerifyCommand())
 	return cmd
 }
+
+func printWarnings(cmd *cobra.Command, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "dyno: warning:", warning)
+	}
+}
+
+const endpointHelp = "URL of the S3 server (default AWS_ENDPOINT_URL, or Amazon S3)"
 
 // backupFlags holds the flags that backup and restore share.
 type backupFlags struct {
@@ -83,7 +97,7 @@ func (fl *backupFlags) add(cmd *cobra.Command, place, what string) {
 	f.SortFlags = false
 	f.StringSliceVar(&fl.brokers, "brokers", nil, "bootstrap brokers, host:port,…")
 	f.StringVar(&fl.place, place, "", what)
-	f.StringVar(&fl.endpoint, "endpoint", "", "URL of the S3 server (default AWS_ENDPOINT_URL, or Amazon S3)")
+	f.StringVar(&fl.endpoint, "endpoint", "", endpointHelp)
 	f.StringSliceVar(&fl.topics, "topic", nil, "topic, or pattern such as 'orders-*'; repeatable (default all)")
 	fl.login.add(cmd)
 }
@@ -126,7 +140,14 @@ func backupProgress(cmd *cobra.Command) (report func(backup.Progress), done func
 		return func(p backup.Progress) { _ = enc.Encode(&p) }, func() {}
 	}
 	return func(p backup.Progress) {
-			fmt.Fprintf(w, "\r%d of %d records, %s\033[K", p.Records, p.Of, clusterctl.FormatBytes(p.Bytes))
+			line := fmt.Sprintf("%d of %d records", p.Records, p.Of)
+			if p.Bytes > 0 {
+				line += ", " + clusterctl.FormatBytes(p.Bytes)
+			}
+			if p.Checked > 0 {
+				line += ", checked " + clusterctl.FormatBytes(p.Checked)
+			}
+			fmt.Fprintf(w, "\r%s\033[K", line)
 		},
 		func() { fmt.Fprint(w, "\r\033[K") }
 }

@@ -13,6 +13,7 @@ var choices = map[string][]string{
 	"load arrivals":     {"uniform", "poisson", "burst", "step"},
 	"load compression":  {"none", "gzip", "snappy", "lz4", "zstd"},
 	"load keys":         {"none", "uniform", "zipf", "hot"},
+	"backup check":      {"previous", "all", "none"},
 	"maxrate acks":      {"all", "1"},
 	"gate attribute":    {"fail", "always", "never"},
 	"compare attribute": {"fail", "always", "never"},

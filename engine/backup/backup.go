@@ -28,6 +28,8 @@ type Source struct {
 	Topics   []string       // names or patterns such as orders-*; if empty, all topics that do not begin with __
 	Exclude  []string       // names or patterns of topics to leave out, even if Topics selects them
 	Progress func(Progress) // optional; called once a second from one goroutine
+	Check    Check          // the default is CheckPrevious
+	Warn     func(string)   // optional; called at the end for each damaged object, even if it was repaired
 	// ObjectBytes is the target size of each stored object. The default is 32 MiB. Each of the four copy workers holds
 	// one object in memory.
 	ObjectBytes int
@@ -51,14 +53,18 @@ func (s *Source) selects(topic string) bool {
 //
 //	fetch the ACLs and the quotas, and look for topics that the user may not describe
 //	fetch the groups' offsets, then the last stable offsets of all partitions
-//	for each partition: reuse the objects that match the cluster's log, and store the remaining committed records
+//	check the objects of the previous backup, and repair those that are damaged
+//	for each partition: reuse the intact objects that match the cluster's log, and store the other committed records
 //	store the manifest
 //
-// It returns the manifest and the number of bytes stored by this call. It fails with ErrUsage, ErrDamaged, or an error
-// from the cluster or the backup location.
+// It returns the manifest and the number of bytes stored by this call. It fails with ErrUsage, or with an error from
+// the cluster or the backup location.
 func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64, err error) {
 	src.ObjectBytes = cmp.Or(src.ObjectBytes, 32<<20)
 	src.RetryTimeout = cmp.Or(src.RetryTimeout, defaultRetryTimeout)
+	if !slices.Contains([]Check{"", CheckPrevious, CheckAll, CheckNone}, src.Check) {
+		return nil, 0, usage("--check %s: want previous, all or none", src.Check)
+	}
 	list, err := listObjects(ctx, to)
 	if err != nil {
 		return nil, 0, err
@@ -68,9 +74,12 @@ func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64
 		return nil, 0, err
 	}
 	defer c.cl.Close()
-	b := &backupJob{cluster: c, all: all.Topics, to: to, existing: indexObjects(list), size: src.ObjectBytes,
+	b := &backupJob{cluster: c, all: all.Topics, size: src.ObjectBytes,
 		m: &Manifest{Cluster: all.Cluster, Begun: time.Now().UTC()}}
 	b.m.Name = b.m.Begun.Format(timeLayout)
+	b.objects = newInventory(to, list, &b.done)
+	b.objects.sizesOnly = src.Check == CheckNone
+	defer func() { b.warnOfDamage(src.Warn, err == nil) }()
 	if err := b.checkPrevious(ctx, backupNames(list)); err != nil {
 		return nil, 0, err
 	}
@@ -85,7 +94,10 @@ func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64
 		return nil, 0, err
 	}
 	stop := b.done.run(records, src.Progress)
-	err = forEachPartition(ctx, b.m.Topics, b.copy)
+	if err = b.repairBackups(ctx, backupNames(list), &src); err == nil {
+		b.existing = indexObjects(list)
+		err = forEachPartition(ctx, b.m.Topics, b.copy)
+	}
 	stop()
 	if err != nil {
 		return nil, 0, fmt.Errorf("%w; the objects stored so far are kept, and the next backup resumes from them", err)
@@ -105,14 +117,15 @@ func Backup(ctx context.Context, to Place, src Source) (m *Manifest, bytes int64
 type backupJob struct {
 	*cluster
 	all      kadm.TopicDetails // the topics at the start of the backup
-	to       Place
-	existing map[string][]Object // objects stored before this backup began, by partition directory
+	objects  *inventory
+	existing map[string][]Object // objects stored before the copy began, by partition directory
 	size     int
 	done     meter
+	starts   map[string][]int64 // log start at the beginning, by topic and partition
 	ends     map[string][]int64 // end offset to copy up to, by topic and partition
 	// unstableEnds holds the high watermark of each partition in which a transaction stayed open, by topic.
 	unstableEnds map[string]map[int]int64
-	previous     Manifest // the newest existing backup, if any
+	previous     Manifest // the newest backup with an intact manifest, if any
 	authorizes   bool     // the cluster checks ACLs
 	// tombstoneLife holds each topic's delete.retention.ms, or 0 if the config is unknown.
 	tombstoneLife map[string]time.Duration
@@ -122,40 +135,44 @@ type backupJob struct {
 	m *Manifest
 }
 
-// indexObjects groups the complete objects in a listing of the backup location by partition directory, newest first.
+// indexObjects groups the objects in a listing of the backup location by partition directory, oldest first.
 func indexObjects(list map[string]int64) map[string][]Object {
 	there := map[string][]Object{}
-	for name, size := range list {
+	for _, name := range slices.Sorted(maps.Keys(list)) {
 		var o Object
-		if dir, short := path.Split(name); o.UnmarshalText([]byte(short)) == nil && o.Bytes == size {
+		if dir, short := path.Split(name); o.UnmarshalText([]byte(short)) == nil {
 			there[dir] = append(there[dir], o)
 		}
 	}
 	for _, some := range there {
-		slices.SortFunc(some, func(x, y Object) int { return cmp.Compare(y.End, x.End) })
+		slices.SortStableFunc(some, func(x, y Object) int { return cmp.Compare(x.End, y.End) })
 	}
 	return there
 }
 
 // checkPrevious checks that the newest existing backup is older than the new backup and comes from the same cluster.
+// It skips backups whose manifests are beyond repair.
 func (b *backupJob) checkPrevious(ctx context.Context, names []string) error {
-	if len(names) == 0 {
-		return nil
+	for _, name := range slices.Backward(names) {
+		if b.m.Name <= name {
+			return fmt.Errorf("existing backup %s is not dated in the past: check the clocks of this machine and of "+
+				"the machine that made that backup", name)
+		}
+		f, err := inspectManifest(ctx, b.objects.at, b.objects.list, name)
+		switch {
+		case errors.Is(err, errNewerFormat):
+			return fmt.Errorf("%w; use that version, or choose another location", err)
+		case err != nil:
+			return err
+		case f.m == nil:
+			continue
+		case f.m.Cluster != b.m.Cluster:
+			return usage("the location has backups of cluster %s, but this is cluster %s: choose another location",
+				f.m.Cluster, b.m.Cluster)
+		}
+		b.previous = *f.m
+		break
 	}
-	name := names[len(names)-1]
-	if b.m.Name <= name {
-		return fmt.Errorf("existing backup %s is not dated in the past: check the clocks of this machine and of the "+
-			"machine that made that backup", name)
-	}
-	last, err := loadManifest(ctx, b.to, name)
-	if err != nil {
-		return fmt.Errorf("%w: choose another location, or delete the manifest file", err)
-	}
-	if last.Cluster != b.m.Cluster {
-		return usage("the location has backups of cluster %s, but this is cluster %s: choose another location",
-			last.Cluster, b.m.Cluster)
-	}
-	b.previous = *last
 	return nil
 }
 
@@ -197,8 +214,7 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 	if err := b.fetchGroups(ctx, all, names); err != nil {
 		return 0, err
 	}
-	starts, err := b.offsets(ctx, names, b.adm.ListStartOffsets)
-	if err != nil {
+	if b.starts, err = b.offsets(ctx, names, b.adm.ListStartOffsets); err != nil {
 		return 0, err
 	}
 	if err := b.awaitStable(ctx, names); err != nil {
@@ -211,7 +227,7 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 	b.tombstoneLife = map[string]time.Duration{}
 	for _, name := range names {
 		d := all.Topics[name]
-		t := Topic{Name: name, ID: fmt.Sprintf("%x", d.ID[:]), Partitions: make([]Partition, len(d.Partitions))}
+		t := Topic{Name: name, ID: topicID(d.ID), Partitions: make([]Partition, len(d.Partitions))}
 		if t.Configs, err = explicitConfigs(name, configs[name]); err != nil {
 			return 0, err
 		}
@@ -224,13 +240,16 @@ func (b *backupJob) plan(ctx context.Context, all kadm.Metadata, src Source) (re
 		b.tombstoneLife[name] = time.Duration(ms) * time.Millisecond
 		for i := range t.Partitions {
 			t.Replicas = max(t.Replicas, len(d.Partitions[int32(i)].Replicas))
-			t.Partitions[i] = Partition{Start: starts[name][i], End: starts[name][i]}
-			records += b.ends[name][i] - starts[name][i]
+			t.Partitions[i] = Partition{Start: b.starts[name][i], End: b.starts[name][i]}
+			records += b.ends[name][i] - b.starts[name][i]
 		}
 		b.m.Topics = append(b.m.Topics, t)
 	}
 	return records, nil
 }
+
+// topicID returns the value of Topic.ID.
+func topicID(id kadm.TopicID) string { return fmt.Sprintf("%x", id[:]) }
 
 // stableWaitMax limits how long a backup waits for open transactions.
 const stableWaitMax = 15 * time.Second
@@ -335,20 +354,26 @@ func retentionDefaults(all map[string]config) map[string]string {
 	return defaults
 }
 
-// The copy method backs up one partition. It skips the partition if the topic is deleted during the backup.
+// The copy method backs up one partition.
 func (b *backupJob) copy(ctx context.Context, p partRef) error {
-	if _, gone := b.deletedTopics.Load(p.topic.Name); gone {
-		return nil
-	}
 	c := &partitionCopy{job: b, partRef: p, end: b.ends[p.topic.Name][p.index], counted: p.partition().Start}
-	err := c.run(ctx)
-	if (errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.UnknownTopicID)) &&
-		b.isDeleted(ctx, p.topic.Name) {
-		b.deletedTopics.Store(p.topic.Name, true)
+	if err := b.unlessDeleted(ctx, p.topic.Name, func() error { return c.run(ctx) }); err != nil {
+		return fmt.Errorf("failed to copy %s from offset %d: %w", p, p.partition().End, err)
+	}
+	return nil
+}
+
+// unlessDeleted calls a function that reads a topic. It skips the call, or ignores its failure, if the topic is deleted
+// during the backup.
+func (b *backupJob) unlessDeleted(ctx context.Context, topic string, read func() error) error {
+	if _, gone := b.deletedTopics.Load(topic); gone {
 		return nil
 	}
-	if err != nil {
-		err = fmt.Errorf("failed to copy %s from offset %d: %w", p, p.partition().End, err)
+	err := read()
+	if (errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.UnknownTopicID)) &&
+		b.isDeleted(ctx, topic) {
+		b.deletedTopics.Store(topic, true)
+		return nil
 	}
 	return err
 }

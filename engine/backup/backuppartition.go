@@ -77,9 +77,6 @@ func (c *partitionCopy) run(ctx context.Context) error {
 	}
 }
 
-// existing returns the partition's objects from earlier backups, newest first.
-func (c *partitionCopy) existing() []Object { return c.job.existing[objectsDir(c.topic, c.index)] }
-
 // reportProgress counts each offset once, up to the end that the backup has planned.
 func (c *partitionCopy) reportProgress() {
 	if now := min(c.partition().End, c.job.ends[c.topic.Name][c.index]); now > c.counted {
@@ -88,48 +85,62 @@ func (c *partitionCopy) reportProgress() {
 	}
 }
 
-// reuse adds to the manifest the existing objects that match the partition's current log. A cluster may have lost
-// records and then written different records at the same offsets. Therefore reuse looks for the newest object whose
-// last batch is still in the cluster's log. From that object, it follows the Object.After links back to the earlier
-// objects.
+// reuse adds to the manifest the existing objects that match the partition's current log, and are intact or can be
+// repaired.
 func (c *partitionCopy) reuse(ctx context.Context) error {
+	for {
+		chain, err := c.findChain(ctx)
+		intact := true
+		for i := 0; i < len(chain) && intact && err == nil; i++ {
+			intact, err = c.job.ensure(ctx, objectRef{c.partRef, chain[i]})
+		}
+		if err != nil || len(chain) == 0 {
+			return err
+		}
+		if intact {
+			c.partition().Objects, c.partition().End = chain, chain[len(chain)-1].End
+			c.reportProgress()
+			return nil
+		}
+	}
+}
+
+// findChain returns the longest sequence of existing objects that begins at the log start and has no known damage. A
+// cluster may have lost records and then written different records at the same offsets. Therefore findChain looks for
+// the newest object whose last batch is still in the cluster's log. From that object, it follows the Object.After links
+// back to the earlier objects.
+func (c *partitionCopy) findChain(ctx context.Context) (chain []Object, err error) {
 	type spot struct {
 		end  int64
 		last uint64
 	}
-	into, at := c.partition(), map[spot]Object{}
-	there := slices.DeleteFunc(slices.Clone(c.existing()), func(o Object) bool {
-		return o.Kind == kindCompacted || o.Kind == kindUnstable
-	})
-	for _, o := range there {
-		at[spot{o.End, o.Last}] = o
-	}
-	for _, last := range there {
-		if last.End <= into.Start || last.End > c.end {
-			continue
+	var linked []Object // the objects whose links lead to the log start, oldest first
+	start, at := c.partition().Start, map[spot]Object{}
+	for _, o := range c.job.existing[objectsDir(c.topic, c.index)] {
+		_, follows := at[spot{o.Base, o.After}]
+		if (follows || o.Base <= start) && o.End > start && o.End <= c.end && o.Kind != kindCompacted &&
+			o.Kind != kindUnstable && c.job.objects.damageOf(objectRef{c.partRef, o}.name()) == nil {
+			linked, at[spot{o.End, o.Last}] = append(linked, o), o
 		}
-		got, err := c.fetch(ctx, last.End-1, 1)
+	}
+	for _, o := range slices.Backward(linked) {
+		got, err := c.fetch(ctx, o.End-1, 1)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
-			return nil // retention has deleted the batch in the meantime
+			return nil, nil // retention has deleted the batch in the meantime
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if s, _, err := nextBatch(got.RecordBatches); err != nil || s.id() != last.Last {
+		if s, _, err := nextBatch(got.RecordBatches); err != nil || s.id() != o.Last {
 			continue
 		}
-		var list []Object
-		for o, ok := last, true; ok; o, ok = at[spot{o.Base, o.After}] {
-			list = append(list, o)
-			if o.Base <= into.Start {
-				slices.Reverse(list)
-				into.Objects, into.End = list, last.End
-				c.reportProgress()
-				return nil
-			}
+		for chain = []Object{o}; o.Base > start; chain = append(chain, o) {
+			o = at[spot{o.Base, o.After}]
 		}
+		slices.Reverse(chain)
+		break
 	}
-	return nil
+	return chain, nil
 }
 
 // add stores the records that are not in any reused object. It returns errCompacted if the copy might bring a deleted
@@ -203,17 +214,20 @@ func (c *partitionCopy) take(s *fetchedBatch) {
 	o.MaxMS = max(o.MaxMS, s.MaxTimestampMS)
 }
 
-// store adds the current object to the manifest. It writes the object unless the backup location already has it.
-func (c *partitionCopy) store(ctx context.Context) error {
-	o, into := c.object, c.partition()
+// store adds the current object to the manifest. It writes the object unless the backup location has an intact copy.
+func (c *partitionCopy) store(ctx context.Context) (err error) {
+	o, into, intact := objectRef{c.partRef, c.object}, c.partition(), false
 	o.Bytes, o.SHA256 = int64(len(c.data)), hashOf(c.data)
-	if !slices.Contains(c.existing(), o) {
-		if err := c.job.to.Put(ctx, c.name(&o), c.data); err != nil {
-			return fmt.Errorf("failed to store %s: %w", c.name(&o), err)
-		}
-		c.job.done.bytes.Add(o.Bytes)
+	if c.job.objects.has(o.name()) {
+		intact, err = c.job.isIntact(ctx, o)
 	}
-	into.Objects, into.End = append(into.Objects, o), o.End
+	if err == nil && !intact {
+		err = c.job.objects.put(ctx, o.name(), c.data)
+	}
+	if err != nil {
+		return err
+	}
+	into.Objects, into.End = append(into.Objects, o.Object), o.End
 	c.object, c.data = Object{}, nil
 	c.reportProgress()
 	return nil

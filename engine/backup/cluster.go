@@ -179,8 +179,16 @@ type config struct {
 
 // describe returns the configs of topics, by topic and key. A cluster-wide retention config is treated as if it were
 // set on the topic. Otherwise the restored topic would use the new cluster's retention, which might delete the restored
-// records.
-func (c *cluster) describe(ctx context.Context, topics ...string) (map[string]map[string]config, error) {
+// records. describe retries, because the broker that answers might not know a new topic yet.
+func (c *cluster) describe(ctx context.Context, topics ...string) (all map[string]map[string]config, err error) {
+	err = c.retry(ctx, func() (err error) {
+		all, err = c.describeOnce(ctx, topics)
+		return err
+	})
+	return all, err
+}
+
+func (c *cluster) describeOnce(ctx context.Context, topics []string) (map[string]map[string]config, error) {
 	var all kadm.ResourceConfigs
 	for page := range paging.Names(topics) {
 		some, err := c.adm.DescribeTopicConfigs(ctx, page...)

@@ -8,12 +8,14 @@
 //
 // # Layout of a Place
 //
-//	backups/<time>.json                        the manifest of a finished backup; written last
+//	backups/<time>.json                        the manifest of a finished backup; written after its objects
+//	backups/<time>.copy                        a copy of the manifest; written last
 //	records/<topic>/<id>/<partition>/<name>    an object: record batches in their stored form, back to back
 //
 // Objects are immutable. An object's name encodes all of its metadata, including its checksum (see Object). A listing
 // of names therefore describes the contents of a Place, and one backup cannot damage the objects that another backup
-// relies on. A later backup reuses each object whose records are still in the cluster, and adds the new records.
+// relies on. A later backup reuses each object whose records are still in the cluster, and adds the new records. It
+// reads each object before it reuses the object, and replaces a damaged object with the original bytes (repair.go).
 //
 // # Compaction and transactions
 //
@@ -25,13 +27,13 @@
 //
 // # Goroutines
 //
-// Backup and Restore start a few worker goroutines, each of which copies one partition at a time. Another goroutine
-// reports progress. Both functions wait for their goroutines before they return.
+// Backup, Verify and Restore start a few worker goroutines, each of which handles one partition or object at a time.
+// Another goroutine reports progress. All three functions wait for their goroutines before they return.
 //
 // # Invariants
 //
-//   - Every object in a manifest was stored completely before the manifest was written, and has the size and SHA-256
-//     that the manifest lists. The manifest has its own checksum.
+//   - Every object in a manifest was stored completely or checked before the manifest was written, and has the size
+//     and SHA-256 that the manifest lists. The manifest has its own checksum.
 //   - Group offsets are fetched before the partitions' end offsets, so no group offset is beyond the backed-up records.
 //     A group offset is never part of an open or aborted transaction, because OffsetFetch returns no such offset.
 //   - No object holds a producer's marker, or a record of an open or aborted transaction.

@@ -20,14 +20,14 @@ type Place interface {
 
 // Open opens a backup location, which is either a directory or s3://bucket/prefix. endpoint is the URL of the S3 server
 // (see openS3). If the write flag is set, Open creates a missing directory. It returns ErrUsage for an invalid
-// location.
-func Open(ctx context.Context, where, endpoint string, write bool) (Place, error) {
+// location. A missing bucket or a wrong key shows at the first request.
+func Open(_ context.Context, where, endpoint string, write bool) (Place, error) {
 	scheme, rest, remote := strings.Cut(where, "://")
 	switch {
 	case where == "":
 		return nil, usage("no backup location: give a directory or s3://bucket/prefix")
 	case remote && scheme == "s3":
-		return openS3(ctx, rest, endpoint)
+		return openS3(rest, endpoint)
 	case remote:
 		return nil, usage("unsupported scheme %s://: want a directory or s3://bucket/prefix", scheme)
 	case endpoint != "":

@@ -57,12 +57,12 @@ func TestSameLookups(t *testing.T) {
 		must(0, cl.Flush(soon(t)))
 		must(0, first.Err())
 	}
-	topics := []string{"plain", "emptied", "compacted", "committed", "aborted", "trimmed"}
+	topics := []string{"plain", "emptied", "compacted", "beheaded", "committed", "aborted", "trimmed"}
 	for _, topic := range topics {
 		c.topic(topic, 1, eager("delete"))
 		batch(plain, topic, 1, 3, 2)
 	}
-	for _, topic := range topics[3:] {
+	for _, topic := range topics[4:] {
 		must(0, txn.BeginTransaction())
 		batch(txn, topic, 6, 4, 5, 8, 7, 7)
 		finish(t, txn, topic == "committed", topic)
@@ -70,6 +70,10 @@ func TestSameLookups(t *testing.T) {
 	batch(plain, "compacted", 5, 4)
 	c.set("compacted", "cleanup.policy", "compact")
 	c.awaitCleaned("compacted", "v3")
+	batch(plain, "beheaded", 11, 4, 2) // compaction removes the record whose time is the batch's first timestamp
+	batch(plain, "beheaded", 6)
+	c.set("beheaded", "cleanup.policy", "compact")
+	c.awaitCleaned("beheaded", "v11")
 	c.begin("plain", 0, 2)
 	c.begin("emptied", 0, 3)
 	c.begin("trimmed", 0, 4)

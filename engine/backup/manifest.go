@@ -1,14 +1,10 @@
 package backup
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -31,6 +27,8 @@ type Manifest struct {
 	DeniedTopics []string `json:"denied_topics,omitempty"`
 	DeniedGroups []string `json:"denied_groups,omitempty"`
 	Lacks        []string `json:"lacks,omitempty"`
+	// Copied is set if the manifest was stored with a copy. Older backups have no copy.
+	Copied bool `json:"copied,omitempty"`
 }
 
 // Topic is one topic in a backup. Configs holds the configs that were set on the topic. Defaults holds the retention
@@ -163,21 +161,13 @@ func (m *Manifest) format() int {
 }
 
 const (
-	backupsDir   = "backups/"
-	recordsDir   = "records/"
-	backupSuffix = ".json"
-	timeLayout   = "20060102T150405.000Z"
+	backupsDir = "backups/"
+	recordsDir = "records/"
+	timeLayout = "20060102T150405.000Z"
 	// objectBytesMax is an upper bound on the size of an object, which is at most the target size plus one batch.
 	objectBytesMax = 1 << 30
 	listBytesMax   = 1 << 30
 )
-
-// envelope is the content of a manifest file: the manifest and its checksum.
-type envelope struct {
-	Format int             `json:"format"`
-	SHA256 string          `json:"sha256"` // checksum of the Backup field
-	Backup json.RawMessage `json:"backup"`
-}
 
 func hashOf(b []byte) string {
 	sum := sha256.Sum256(b)
@@ -187,59 +177,6 @@ func hashOf(b []byte) string {
 // objectsDir returns the name prefix of a partition's objects.
 func objectsDir(t *Topic, partition int) string {
 	return fmt.Sprintf(recordsDir+"%s/%s/%d/", t.Name, t.ID, partition)
-}
-
-// store validates the manifest and writes it.
-func (m *Manifest) store(ctx context.Context, to Place) error {
-	if err := m.check(); err != nil {
-		return fmt.Errorf("BUG: %w", err)
-	}
-	inner, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	outer, err := json.Marshal(envelope{m.format(), hashOf(inner), inner})
-	if err == nil {
-		err = to.Put(ctx, manifestName(m.Name), outer)
-	}
-	if err != nil {
-		return fmt.Errorf("failed to store %s: %w", manifestName(m.Name), err)
-	}
-	return nil
-}
-
-// loadManifest reads and validates a manifest. It fails with ErrDamaged or an error from the backup location.
-func loadManifest(ctx context.Context, from Place, backup string) (*Manifest, error) {
-	name := manifestName(backup)
-	b, err := from.Get(ctx, name, listBytesMax)
-	if err != nil {
-		return nil, fmt.Errorf("failed to read %s: %w", name, err)
-	}
-	bad := func(err error) error {
-		return fmt.Errorf("%w: %s: %w", ErrDamaged, name, err)
-	}
-	var e envelope
-	if err := json.Unmarshal(b, &e); err != nil {
-		return nil, bad(err)
-	}
-	if e.Format < formatFirst || e.Format > formatPlaceholders {
-		return nil, fmt.Errorf("%s has format %d, but this binary reads formats up to %d: a newer version wrote it",
-			name, e.Format, formatPlaceholders)
-	}
-	if hashOf(e.Backup) != e.SHA256 {
-		return nil, bad(errors.New("checksum mismatch"))
-	}
-	m := new(Manifest)
-	if err = json.Unmarshal(e.Backup, m); err == nil {
-		err = m.check()
-	}
-	if err == nil && m.format() > e.Format {
-		err = fmt.Errorf("the contents need format %d, but the manifest has format %d", m.format(), e.Format)
-	}
-	if err != nil {
-		return nil, bad(err)
-	}
-	return m, nil
 }
 
 func (m *Manifest) check() error {
@@ -273,20 +210,6 @@ func (t *Topic) check() error {
 	}
 	return nil
 }
-
-// backupNames returns the names of the finished backups in a list of stored objects, oldest first.
-func backupNames(list map[string]int64) (names []string) {
-	for name := range list {
-		if short, ok := strings.CutPrefix(name, backupsDir); ok && path.Ext(short) == backupSuffix {
-			names = append(names, strings.TrimSuffix(short, backupSuffix))
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// manifestName returns the object name of a backup's manifest.
-func manifestName(backup string) string { return backupsDir + backup + backupSuffix }
 
 // names returns the topic names in manifest order.
 func (m *Manifest) names() (list []string) {

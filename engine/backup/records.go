@@ -22,11 +22,11 @@ func OpenRecords(ctx context.Context, from Place) (*Records, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to list the backups: %w", err)
 	}
-	names := backupNames(list)
-	if len(names) == 0 {
-		return nil, usage("there is no backup")
+	name, err := chooseBackup(list, "")
+	if err != nil {
+		return nil, err
 	}
-	m, err := loadManifest(ctx, from, names[len(names)-1])
+	m, err := loadManifest(ctx, from, list, name)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (r *Records) Read(ctx context.Context, topic ids.TopicID, p ids.Partition, 
 	if i < 0 {
 		return nil, fmt.Errorf("the backup of %s ends before offset %d", ref, at)
 	}
-	data, err := ref.read(ctx, r.from, &objects[i])
+	data, _, err := objectRef{ref, objects[i]}.read(ctx, r.from)
 	for err == nil {
 		s, rest, bad := nextBatch(data)
 		if bad == nil && s.end > int64(at) {

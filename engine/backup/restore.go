@@ -96,6 +96,9 @@ func Restore(ctx context.Context, from Place, to Target) (*Restored, error) {
 	if err == nil {
 		err = r.open(ctx)
 	}
+	if errors.Is(err, ErrDamaged) {
+		err = fmt.Errorf("%w; %s", err, damageAdvice)
+	}
 	if err != nil && len(r.created) > 0 {
 		err = fmt.Errorf("%w; incomplete topics stay closed until you resume the restore with --backup %s or "+
 			"delete them", err, r.m.Name)
@@ -120,16 +123,12 @@ func (r *restoreJob) selectBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	names := backupNames(list)
-	switch {
-	case len(names) == 0 && len(list) > 0:
-		return fmt.Errorf("%w: the backup was never finished; run dyno backup again", ErrDamaged)
-	case len(names) == 0:
-		return usage("there is no backup")
-	case r.to.Backup != "" && !slices.Contains(names, r.to.Backup):
-		return usage("there is no backup %s; the newest is %s", r.to.Backup, names[len(names)-1])
+	name, err := chooseBackup(list, r.to.Backup)
+	if err != nil {
+		return err
 	}
-	r.m, err = loadManifest(ctx, r.from, cmp.Or(r.to.Backup, names[len(names)-1]))
+	names := backupNames(list)
+	r.m, err = loadManifest(ctx, r.from, list, name)
 	if errors.Is(err, ErrDamaged) && len(names) > 1 {
 		err = fmt.Errorf("%w; choose another backup with --backup (available: %s)", err, strings.Join(names, ", "))
 	}
@@ -145,28 +144,24 @@ func (r *restoreJob) selectBackup(ctx context.Context) error {
 		r.noteOthers(list, topics)
 	}
 	if topics, err = selectTopics(topics, r.to.Topics); err != nil {
-		return fmt.Errorf("backup %s: %w%s", r.m.Name, err, r.otherBackup(ctx, names))
+		return fmt.Errorf("backup %s: %w%s", r.m.Name, err, r.otherBackup(ctx, list))
 	}
 	r.m.Topics = slices.DeleteFunc(r.m.Topics, func(t Topic) bool { return !listed(topics, t.Name) })
-	for _, t := range r.m.Topics {
-		for i, p := range t.Partitions {
-			for _, o := range p.Objects {
-				name := objectsDir(&t, i) + o.String()
-				if size, ok := list[name]; !ok {
-					return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
-				} else if size != o.Bytes {
-					return fmt.Errorf("%w: %s has %d bytes, but the manifest lists %d", ErrDamaged, name, size, o.Bytes)
-				}
-			}
+	for _, o := range objectRefs(r.m.Topics) {
+		if err := o.checkListed(list); err != nil {
+			return fmt.Errorf("%w; %s", err, damageAdvice)
 		}
 	}
 	return nil
 }
 
+const damageAdvice = "dyno backup repairs objects from the source cluster, and dyno backup verify --all finds the " +
+	"intact backups"
+
 // otherBackup returns a hint that names the newest backup that has all requested topics, or "" if no backup has them.
-func (r *restoreJob) otherBackup(ctx context.Context, backups []string) string {
-	for _, name := range slices.Backward(backups) {
-		m, err := loadManifest(ctx, r.from, name)
+func (r *restoreJob) otherBackup(ctx context.Context, list map[string]int64) string {
+	for _, name := range slices.Backward(backupNames(list)) {
+		m, err := loadManifest(ctx, r.from, list, name)
 		if err == nil {
 			_, err = selectTopics(m.names(), r.to.Topics)
 		}
@@ -421,11 +416,7 @@ func hasPolicy(list, policy string) bool { return strings.Contains(list, policy)
 // limit if a partition would otherwise lose all its records at once. They never override a config that the user has
 // set.
 func (r *restoreJob) retention(ctx context.Context, t *Topic) (ops []kadm.AlterConfig, err error) {
-	var all map[string]map[string]config
-	err = r.retry(ctx, func() (err error) { // The broker might not know the new topic yet.
-		all, err = r.describe(ctx, t.Name)
-		return err
-	})
+	all, err := r.describe(ctx, t.Name)
 	if err != nil {
 		return nil, err
 	}

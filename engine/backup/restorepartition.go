@@ -75,9 +75,12 @@ func (r *restoreJob) writeObjects(ctx context.Context, p partRef, at int64) erro
 		if part.Objects[i].End <= at {
 			continue
 		}
-		list, err := p.readBatches(ctx, r.from, &part.Objects[i])
+		_, list, err := objectRef{p, part.Objects[i]}.read(ctx, r.from)
 		if err != nil {
 			return err
+		}
+		for _, s := range list {
+			partition.Restore(s.raw)
 		}
 		list = slices.DeleteFunc(append(last, list...), func(s storedBatch) bool {
 			return s.end <= at || refused && s.Attributes&attrControl != 0
@@ -145,19 +148,6 @@ func (r *restoreJob) moveLogStart(ctx context.Context, p partRef, start int64) e
 	})
 }
 
-// readBatches returns the batches of one of the partition's objects.
-func (p partRef) readBatches(ctx context.Context, from Place, o *Object) ([]storedBatch, error) {
-	data, err := p.read(ctx, from, o)
-	if err != nil {
-		return nil, err
-	}
-	list, err := splitBatches(data, o)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, p.name(o), err)
-	}
-	return list, nil
-}
-
 // writeBatches produces batches that end after the log end offset at, and returns the new log end offset.
 func (r *restoreJob) writeBatches(ctx context.Context, p partRef, list []storedBatch, at int64) (int64, error) {
 	if len(list) == 0 {
@@ -192,46 +182,6 @@ func (r *restoreJob) writeBatches(ctx context.Context, p partRef, list []storedB
 		at = now
 	}
 	return at, nil
-}
-
-// name returns the full name of one of the partition's objects.
-func (p partRef) name(o *Object) string { return objectsDir(p.topic, p.index) + o.String() }
-
-// read returns one of the partition's objects, after verifying its size and checksum.
-func (p partRef) read(ctx context.Context, from Place, o *Object) ([]byte, error) {
-	name := p.name(o)
-	data, err := from.Get(ctx, name, o.Bytes+1)
-	switch {
-	case errors.Is(err, errMissing):
-		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, name)
-	case err != nil:
-		return nil, fmt.Errorf("failed to read %s: %w", name, err)
-	case int64(len(data)) != o.Bytes:
-		return nil, fmt.Errorf("%w: %s does not have the %d bytes that the manifest lists", ErrDamaged, name, o.Bytes)
-	case hashOf(data) != o.SHA256:
-		return nil, fmt.Errorf("%w: %s has a wrong checksum", ErrDamaged, name)
-	}
-	return data, nil
-}
-
-// splitBatches splits an object into batches, and marks each batch so that the leader recognizes it as restored.
-func splitBatches(data []byte, o *Object) (list []storedBatch, err error) {
-	for at := o.Base; len(data) > 0; {
-		var s storedBatch
-		if s, data, err = nextBatch(data); err != nil {
-			return nil, err
-		}
-		if s.base < at || s.base > at && o.Kind == "" {
-			return nil, fmt.Errorf("a batch begins at offset %d, want %d", s.base, at)
-		}
-		at = s.end
-		partition.Restore(s.raw)
-		list = append(list, s)
-	}
-	if len(list) == 0 || list[len(list)-1].end != o.End {
-		return nil, fmt.Errorf("the object's batches do not end at offset %d", o.End)
-	}
-	return list, nil
 }
 
 // spanGaps returns consecutive batches from the offset at on, with the records of the given batches. Each batch also

@@ -12,37 +12,39 @@ import (
 	"os"
 	"path"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"dyno/internal/awskeys"
-	"dyno/internal/sleep"
 )
 
 // bucket is a backup location in S3 or an S3-compatible store.
 type bucket struct {
 	cl           *minio.Client
 	name, prefix string
-	timeout      time.Duration // how long to wait for a stalled or busy server
+	timeout      time.Duration // how long a request may stall, and how long a failing request is retried
+	answered     atomic.Bool   // the server has answered a request
 }
 
 // defaultEndpoint is the endpoint of Amazon S3.
 const defaultEndpoint = "https://s3.amazonaws.com"
 
-// attemptsMax is how many times the S3 library tries a request before it returns the error. The attempts take about two
-// seconds in total. See also retryWhileBusy.
-const attemptsMax = 5
-
 // openS3 opens the S3 location bucket/prefix. endpoint is a URL, and defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL
-// or Amazon S3. The access keys come only from the environment or the shared credentials file.
-func openS3(ctx context.Context, where, endpoint string) (Place, error) {
+// or Amazon S3. The access keys come only from the environment or the shared credentials file. openS3 sends
+// no request, because keys that are limited to the prefix may not ask whether the bucket exists.
+func openS3(where, endpoint string) (Place, error) {
 	if strings.Contains(where, "@") {
 		// The location might contain access keys, so the error does not quote the location.
 		return nil, usage("invalid S3 location: want s3://bucket/prefix, with the keys in the environment")
 	}
 	name, prefix, _ := strings.Cut(where, "/")
+	if err := errors.Join(s3utils.CheckValidBucketName(name), s3utils.CheckValidObjectNamePrefix(prefix)); err != nil {
+		return nil, usage("invalid S3 location: %w", err)
+	}
 	endpoint = cmp.Or(endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), defaultEndpoint)
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Host == "" || at.User != nil || at.Scheme != "http" && at.Scheme != "https" ||
@@ -61,13 +63,6 @@ func openS3(ctx context.Context, where, endpoint string) (Place, error) {
 	})
 	if err != nil {
 		return nil, usage("%w", err)
-	}
-	there, err := cl.BucketExists(ctx, name)
-	if err == nil && !there {
-		err = usage("there is no bucket %s at %s: create it first", name, at.Host)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to open s3://%s at %s: %w", name, at.Host, err)
 	}
 	return &bucket{cl: cl, name: name, prefix: strings.Trim(prefix, "/"), timeout: time.Minute}, nil
 }
@@ -120,74 +115,46 @@ func (p progress) Read(sent []byte) (int, error) {
 	return len(sent), nil
 }
 
-// retryWhileBusy retries a request for up to bucket.timeout while the server asks clients to slow down.
-func (b *bucket) retryWhileBusy(ctx context.Context, request func() error) error {
-	for begun := time.Now(); ; {
-		err := request()
-		var answer minio.ErrorResponse
-		busy := errors.As(err, &answer) &&
-			(answer.StatusCode == http.StatusServiceUnavailable || answer.StatusCode == http.StatusTooManyRequests)
-		if !busy || time.Since(begun) >= b.timeout || !sleep.For(ctx, time.Second) {
-			return err
-		}
-	}
-}
-
 // Put uploads the object in a single request, which the server applies atomically.
 func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
-	return b.retryWhileBusy(ctx, func() error {
-		w := b.watch(ctx)
+	return b.retry(ctx, func(w *watchdog) (int, error) {
 		_, err := b.cl.PutObject(w, b.name, b.key(name), bytes.NewReader(data), int64(len(data)),
 			minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true, Progress: progress{w}})
-		return w.end(err)
+		return 0, err
 	})
 }
 
-// Get downloads an object, and restarts the download if the connection breaks in the middle of the object. The S3
-// library itself retries failures that occur before the first byte.
 func (b *bucket) Get(ctx context.Context, name string, limit int64) (data []byte, err error) {
-	for range attemptsMax {
-		err = b.retryWhileBusy(ctx, func() (err error) {
-			data, err = b.get(ctx, name, limit)
-			return err
-		})
-		if err == nil || len(data) == 0 || ctx.Err() != nil || errors.Is(err, errStalled) {
-			break
+	err = b.retry(ctx, func(w *watchdog) (int, error) {
+		body, _, _, err := minio.Core{Client: b.cl}.GetObject(w, b.name, b.key(name), minio.GetObjectOptions{})
+		if err != nil {
+			return 0, err
 		}
+		data, err = io.ReadAll(io.LimitReader(reader{body, w}, limit))
+		return len(data), errors.Join(err, body.Close())
+	})
+	if minio.ToErrorResponse(err).StatusCode == http.StatusNotFound {
+		err = errMissing
 	}
 	return data, err
 }
 
-func (b *bucket) get(ctx context.Context, name string, limit int64) (data []byte, err error) {
-	w := b.watch(ctx)
-	obj, err := b.cl.GetObject(w, b.name, b.key(name), minio.GetObjectOptions{})
-	if err == nil {
-		data, err = io.ReadAll(io.LimitReader(reader{obj, w}, limit))
-		err = errors.Join(err, obj.Close())
-	}
-	if minio.ToErrorResponse(err).StatusCode == http.StatusNotFound {
-		err = errMissing
-	}
-	return data, w.end(err)
-}
-
 func (b *bucket) List(ctx context.Context, prefix string) (list map[string]int64, err error) {
-	err = b.retryWhileBusy(ctx, func() (err error) {
-		list, err = b.list(ctx, prefix)
-		return err
-	})
-	return list, err
-}
-
-func (b *bucket) list(ctx context.Context, prefix string) (map[string]int64, error) {
-	w := b.watch(ctx)
-	list, above := map[string]int64{}, strings.TrimSuffix(b.key("x"), "x")
-	for o := range b.cl.ListObjects(w, b.name, minio.ListObjectsOptions{Prefix: above + prefix, Recursive: true}) {
-		if o.Err != nil {
-			return nil, w.end(o.Err)
+	above := strings.TrimSuffix(b.key("x"), "x")
+	err = b.retry(ctx, func(w *watchdog) (int, error) {
+		list = map[string]int64{}
+		below := minio.ListObjectsOptions{Prefix: above + prefix, Recursive: true}
+		for o := range b.cl.ListObjectsIter(w, b.name, below) {
+			if o.Err != nil {
+				return len(list), o.Err
+			}
+			w.timer.Reset(w.every)
+			list[strings.TrimPrefix(o.Key, above)] = o.Size
 		}
-		w.timer.Reset(w.every)
-		list[strings.TrimPrefix(o.Key, above)] = o.Size
+		return len(list), w.Err() // the library ends a cancelled listing without an error
+	})
+	if err != nil {
+		return nil, fmt.Errorf("s3://%s/%s: %w", b.name, above+prefix, err)
 	}
-	return list, w.end(w.Err())
+	return list, nil
 }

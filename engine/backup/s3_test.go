@@ -1,13 +1,19 @@
 package backup_test
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -105,7 +111,8 @@ func TestS3(t *testing.T) {
 	refused := func(what, where, url, want string) {
 		t.Helper()
 		begun := time.Now()
-		_, err := backup.Open(soon(t), where, url, true)
+		_, _, err := backup.Backup(soon(t), must(backup.Open(soon(t), where, url, true)),
+			backup.Source{Client: c.opts()})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") ||
 			time.Since(begun) > 15*time.Second {
 			t.Errorf("%s: after %v: %v", what, time.Since(begun), err)
@@ -114,7 +121,7 @@ func TestS3(t *testing.T) {
 	refused("no bucket", "s3://none", url, "no bucket none")
 	refused("nobody there", "s3://bucket", "http://"+transporttest.FreeAddr(t), "refused")
 	keys(t, "user", "s3cret-2")
-	refused("a wrong key", "s3://bucket", url, "open s3://bucket")
+	refused("a wrong key", "s3://bucket", url, "s3://bucket/backups/: ")
 }
 
 // TestBrokenConnection: a download is restarted if its connection breaks.
@@ -142,6 +149,48 @@ func TestBrokenConnection(t *testing.T) {
 	}
 }
 
+// TestKeysForOnePrefix: a backup, a verification and a restore need no right outside the location's prefix. As with
+// Amazon S3, such keys are also refused for a missing object.
+func TestKeysForOnePrefix(t *testing.T) {
+	keys(t, "user", "s3cret")
+	t.Setenv("AWS_REGION", "") // the keys may not ask for the bucket's region either
+	t.Setenv("AWS_DEFAULT_REGION", "")
+	stored := &memory{objects: map[string][]byte{}}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		name, inside := strings.CutPrefix(r.URL.Path, "/bucket/team/")
+		data, err := stored.Get(r.Context(), name, 1<<20)
+		switch prefix, lists := strings.CutPrefix(r.URL.Query().Get("prefix"), "team/"); {
+		case lists:
+			fmt.Fprint(w, "<ListBucketResult>")
+			for name, size := range must(stored.List(r.Context(), prefix)) {
+				fmt.Fprintf(w, "<Contents><Key>team/%s</Key><Size>%d</Size></Contents>", name, size)
+			}
+			fmt.Fprint(w, "</ListBucketResult>")
+		case inside && r.Method == http.MethodPut:
+			body := regexp.MustCompile(";chunk-signature=[0-9a-f]+").ReplaceAll(must(io.ReadAll(r.Body)), nil)
+			_ = stored.Put(r.Context(), name, must(io.ReadAll(httputil.NewChunkedReader(bytes.NewReader(body)))))
+		case inside && err == nil:
+			_, _ = w.Write(data)
+		default:
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	at, c := must(backup.Open(soon(t), "s3://bucket/team", server.URL, true)), startQuick(t)
+	c.topic("t", 1, nil)
+	put(t, c.client(), "t", "a=1")
+	m, _ := c.takeTiny(at)
+	for _, name := range objectsOf(m) {
+		stored.set(name, nil)
+		if damaged := verify(t, at, backup.Selection{Backup: m.Name}); !slices.Equal(damaged, []string{name}) {
+			t.Errorf("the verification names %q, want %s", damaged, name)
+		}
+		c.repair(at, backup.CheckAll)
+	}
+	restored(t, at).holds("t", "0:a=1 end 1")
+}
+
 // TestPlaces: invalid locations are rejected without network access.
 func TestPlaces(t *testing.T) {
 	keys(t, "", "")
@@ -151,6 +200,7 @@ func TestPlaces(t *testing.T) {
 		{t.TempDir(), "http://a:1", "not to a directory"},
 		{"s3://bucket", "http://user:s3cret@a:1", "invalid endpoint: want a URL like"},
 		{"s3://user:s3cret@bucket", "http://a:1", "want s3://bucket/prefix"},
+		{"s3://x", "http://127.0.0.1:1", "invalid S3 location"},
 		{"s3://bucket", "a:1", "invalid endpoint: want a URL like"},
 		{"s3://bucket", "http://a:1", "set AWS_ACCESS_KEY_ID"},
 		{filepath.Join(t.TempDir(), "none"), "", "no such file"},
