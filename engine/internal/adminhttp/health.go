@@ -147,7 +147,6 @@ func assess(f *facts) *Health {
 		a.checkDamage(id)
 	}
 	a.mergeReported()
-	a.checkRestores()
 	a.checkSettings()
 	a.checkGroups()
 	a.listTransactions()

@@ -63,6 +63,9 @@ func (a *assessment) checkTopics() {
 			}
 		}
 		a.checkPartitions(t, &out, leaders)
+		if backup := metadata.RestoredBackup(t.Configs[metadata.RestoreKey]); backup != "" {
+			a.add(restoreUnfinished, "Topic %s is closed until backup %s is restored.", t.Name, displayName(backup))
+		}
 		a.Topics = append(a.Topics, out)
 	}
 }
