@@ -199,6 +199,9 @@ type Config struct {
 	// Calls for one producer are serialised. It must not block.
 	Acked func(partition int32, service time.Duration)
 
+	// ProducerOpts, if set, is called for each producer, and returns further options for its client.
+	ProducerOpts func() []kgo.Opt
+
 	// Marked, if set, is called when the timed window begins, and again after the last response.
 	Marked func()
 

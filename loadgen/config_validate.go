@@ -86,6 +86,8 @@ func (c *Config) validateParts() error {
 			len(c.Agents))
 	case len(c.Agents) > 0 && (c.System != nil || c.Acked != nil):
 		return usage("agents support neither a non-Kafka system nor a callback for each record")
+	case len(c.Agents) > 0 && c.ProducerOpts != nil:
+		return usage("agents do not support a callback for the options of the producers")
 	case arrivals != Uniform && c.Rate == 0:
 		return usage("the arrival pattern %s requires a rate", arrivals)
 	case arrivals == Step && c.Records > 0:

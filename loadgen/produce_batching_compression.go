@@ -44,6 +44,9 @@ func producerOpts(cfg *Config, shared []kgo.Opt) []kgo.Opt {
 	} else {
 		opts = append(opts, cfg.Client.retryOpts()...)
 	}
+	if cfg.ProducerOpts != nil {
+		opts = append(opts, cfg.ProducerOpts()...)
+	}
 	// Avoid periodic metadata refreshes by thousands of clients. A leader change still triggers a refresh.
 	if cfg.ClosedLoop > 0 {
 		opts = append(opts, kgo.MetadataMaxAge(time.Hour))

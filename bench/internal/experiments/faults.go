@@ -101,6 +101,9 @@ func buildFaults(cfg lab.ExperimentConfig) lab.Experiment {
 		}
 		f.Length = cmp.Or(cfg.Duration, f.Length)
 		p.E.Config["title_"+f.Name] = f.Title
+		if f.RequestTimeout > 0 {
+			p.E.Config["request_timeout_"+f.Name+"_s"] = f.RequestTimeout.Seconds()
+		}
 		addFaultTargets(p, f, addFault(p, f, "dyno", dyno, nil))
 		addFault(p, f, "kafka", kafka, warmJVMs)
 	}

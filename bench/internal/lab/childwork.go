@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"dyno/bench/cell"
 	"dyno/internal/proc"
 	"dyno/loadgen"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // These constants name the kinds of job that a dyno child process can run.
@@ -65,8 +68,15 @@ func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, er
 }
 
 // WorkSteady names the job that produces at a fixed rate until it is stopped, and reports every acknowledgement. Its
-// spec is a LoadSpec with a rate.
+// spec is a SteadySpec.
 const WorkSteady = "steady"
+
+// SteadySpec is a LoadSpec with a rate.
+type SteadySpec struct {
+	LoadSpec
+	// RequestTimeout, if set, is the time after which the producer gives up a request and its connection, and retries.
+	RequestTimeout time.Duration `json:"request_timeout_ns,omitempty"`
+}
 
 const (
 	steadyInterval = 20 * time.Millisecond // time between two progress reports
@@ -97,7 +107,7 @@ type SteadyReport struct {
 
 // RunSteady runs the WorkSteady job.
 func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
-	var spec LoadSpec
+	var spec SteadySpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
 		return nil, fmt.Errorf("steady load: %w", err)
 	}
@@ -115,6 +125,11 @@ func RunSteady(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, 
 	var progress atomic.Value // loadgen.Progress
 	progress.Store(loadgen.Progress{})
 	cfg.Duration, cfg.RetryEvery, cfg.BufferedBytesMax, cfg.ProbeDuration = steadyMax, SteadyRetry, SteadyBuffer, -1
+	if spec.RequestTimeout > 0 {
+		cfg.ProducerOpts = func() []kgo.Opt {
+			return requestTimeoutOpts(spec.RequestTimeout, (&net.Dialer{Timeout: spec.RequestTimeout}).DialContext)
+		}
+	}
 	cfg.Progress = func(p loadgen.Progress) { progress.Store(p) }
 	cfg.Acked = func(partition int32, service time.Duration) {
 		now := proc.Monotonic()

@@ -33,8 +33,9 @@ type Outage struct {
 	phase atomic.Value       // string: the current phase, for the progress line
 	Found map[string]float64 // the values that the Events function measured
 
-	host  []string      // if set, these words precede the command of the load generator
-	ready func(pid int) // see process.Job.Ready
+	host           []string      // if set, these words precede the command of the load generator
+	ready          func(pid int) // see process.Job.Ready
+	requestTimeout time.Duration // see lab.SteadySpec
 }
 
 // Events is a function that disrupts a cluster under load, and stores its measurements in o.Found.
@@ -113,8 +114,8 @@ func (o *Outage) Load(ctx context.Context, events Events) (*lab.LoadResult, erro
 		}
 	})
 	res, err := process.RunJob[lab.LoadResult](ctx, process.Job{
-		Name: "the load generator", Argv: slices.Concat(o.host, o.B.Lab.Child), Work: lab.WorkSteady, Spec: o.Spec,
-		Stop: stop, Ready: o.ready,
+		Name: "the load generator", Argv: slices.Concat(o.host, o.B.Lab.Child), Work: lab.WorkSteady,
+		Spec: lab.SteadySpec{LoadSpec: o.Spec, RequestTimeout: o.requestTimeout}, Stop: stop, Ready: o.ready,
 		Progress: func(_ int, report json.RawMessage) {
 			if progressErr == nil {
 				if progressErr = o.handleProgress(report); progressErr != nil {

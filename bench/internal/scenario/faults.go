@@ -24,6 +24,8 @@ type Fault struct {
 	// NeedsNetwork and NeedsDisks say whether the fault changes a network with limits, or a disk with limits.
 	NeedsNetwork, NeedsDisks bool
 	Probed                   bool // new clients connect while the fault lasts
+	// RequestTimeout, if set, replaces the producer's timeout of 20 s, which would hide the cluster's own outage.
+	RequestTimeout time.Duration
 	// CatchUp selects a node whose link keeps a quarter of its bandwidth to spare. The measurement then covers the time
 	// in which the victim catches up after the fault.
 	CatchUp func(roles) int
@@ -51,9 +53,9 @@ func (l Leaders) replicas(r roles, partition int) []int32 {
 	return slices.Concat(ids[leader:leader+1], ids[:leader], ids[leader+1:])
 }
 
-// Faults lists the faults. Each lasts until Kafka's default timeouts have expired: a broker's session of 9 s, a
-// client's request of 20 s, or the 30 to 45 s after which a follower leaves the in-sync replicas. The faults that
-// restart a node come last, because a restarted JVM needs another warm-up.
+// Faults lists the faults. A fault lasts until the timeout of Kafka that ends it has expired: a broker's session of
+// 9 s, or the 30 to 45 s after which a follower leaves the in-sync replicas. The faults that restart a node come last,
+// because a restarted JVM needs another warm-up.
 var Faults = []Fault{
 	{Name: "slow-disk-follower", Title: "A follower's disk is 20 times slower", Length: 20 * time.Second,
 		Leaders: VictimFollows, NeedsDisks: true, set: slowDisk},
@@ -67,7 +69,8 @@ var Faults = []Fault{
 		NeedsNetwork: true, Probed: true, set: breakOneWay},
 	{Name: "broken-link", Title: "A link to the controller is broken", Length: 50 * time.Second,
 		NeedsNetwork: true, Probed: true, set: breakBothWays},
-	{Name: "freeze", Title: "A leader is frozen", Length: 25 * time.Second, Probed: true, set: freeze},
+	{Name: "freeze", Title: "A leader is frozen", Length: 15 * time.Second, Probed: true,
+		RequestTimeout: 2 * time.Second, set: freeze},
 	{Name: "kill", Title: "A leader is killed", Length: 15 * time.Second, Probed: true, set: stopWith(syscall.SIGKILL)},
 	{Name: "catch-up", Title: "A node catches up, and its link has a quarter to spare", Length: 10 * time.Second,
 		NeedsNetwork: true, CatchUp: func(r roles) int { return r.victim }, set: stopWith(syscall.SIGTERM)},
