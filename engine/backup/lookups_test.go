@@ -74,6 +74,7 @@ func TestSameLookups(t *testing.T) {
 	batch(plain, "beheaded", 6)
 	c.set("beheaded", "cleanup.policy", "compact")
 	c.awaitCleaned("beheaded", "v11")
+	c.set("beheaded", "cleanup.policy", "delete") // so that the search uses the restored batches, not a cleaned copy
 	c.begin("plain", 0, 2)
 	c.begin("emptied", 0, 3)
 	c.begin("trimmed", 0, 4)
