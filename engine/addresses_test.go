@@ -243,6 +243,37 @@ func TestDeploymentsRefuseEachOther(t *testing.T) {
 	}
 }
 
+// Node 3 rejoins while the name of node 1 leads to another deployment, which would readmit a node 3 too. The node waits
+// if its disk is new. If it still knows its cluster, it rejoins through node 2.
+func TestRejoinWithOutdatedAddress(t *testing.T) {
+	for _, newDisk := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			network := &memNetwork{}
+			a, b := deploy(t, network, 1, 3, TransportTCP), deploy(t, network, 2, 3, TransportTCP)
+			meta := datadir.Meta{ClusterID: "bed", NodeID: 3, Rejoin: true}
+			if !newDisk {
+				meta.Identity = a.nodes[2].dir.Meta().Identity
+			}
+			want := b.nodes[2].dir.Meta().Directory
+			a.stop(3)
+			b.stop(3)
+			time.Sleep(15 * time.Second) // until both nodes are fenced
+			a.cfg[2].FS = vfs.NewMem(9)
+			if err := datadir.Format(a.cfg[2].FS, testDir, meta); err != nil {
+				t.Fatal(err)
+			}
+			a.dns.Store(podName(1), b.cfg[0].RaftAddr)
+			started := a.startAsync(3)
+			time.Sleep(10 * time.Second)
+			if b.nodes[0].metaDirectory(t, 3) != want {
+				t.Error("the other deployment has readmitted the node")
+			}
+			a.updateDNS()
+			a.wantHealed(started)
+		})
+	}
+}
+
 // Nodes 2 and 3 restart, each at the address that the other had, and DNS lags by 10 s.
 func TestSwappedAddressesHeal(t *testing.T) {
 	for _, transport := range []PeerTransport{TransportTCP, TransportGRPC} {
