@@ -95,6 +95,17 @@ func TestKubernetes(t *testing.T) {
 		t.Errorf("the image %q has no tag, so Kubernetes would pull it at every start", image)
 	}
 	checkAddresses(t, &pod.Spec.Containers[0])
+	checkClusterID(t, pod.Spec.Containers[0].Env)
+}
+
+// checkClusterID checks that each namespace gets its own cluster id. Kubernetes expands only earlier variables.
+func checkClusterID(t *testing.T, env []corev1.EnvVar) {
+	namespace := slices.IndexFunc(env, func(v corev1.EnvVar) bool { return v.Name == "NAMESPACE" })
+	if namespace < 0 || !slices.ContainsFunc(env[namespace:], func(v corev1.EnvVar) bool {
+		return v.Name == "CLUSTER_ID" && strings.Contains(v.Value, "$(NAMESPACE)")
+	}) {
+		t.Errorf("CLUSTER_ID must follow NAMESPACE and contain it: %v", env)
+	}
 }
 
 // checkAddresses runs the container's script with a dyno that prints its arguments.
