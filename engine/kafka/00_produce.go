@@ -51,6 +51,8 @@ import (
 //   - A frame that cannot be decoded closes the connection before any of its batches is appended.
 //   - If a request lists a partition twice, both batches are appended.
 //   - A transactional batch is always answered as with acks=all.
+//   - A request for an overloaded partition waits before it is read; see produce_accounts.go. If it has waited for its
+//     timeout, and at least for Config.RequestTimeout, the connection closes and the request has no effect.
 //   - Produce is executed as soon as it is read, while other requests run when they reach the head of the connection's
 //     queue. A Produce pipelined behind a CreateTopics may therefore run before the topic exists.
 //
@@ -81,6 +83,7 @@ type produce struct {
 	deadline   time.Duration // when the request times out, measured from the server's start
 	bytes      int64         // bytes reserved in the broker's memory budget
 	trace      *stages.Trace // nil unless the request is sampled
+	charge     *charge       // nil unless the memory budget was under pressure
 
 	// pending counts the appends that have not completed, plus one while the reader is still submitting them.
 	pending atomic.Int32
@@ -121,6 +124,9 @@ func (d *producePart) Appended(*partition.Append) {
 // from the broker's memory budgets and wakes the writer goroutine. A timeout or a closed connection does not release
 // the bytes, because the log still holds the batches.
 func (p *produce) partitionDone() {
+	if p.charge != nil {
+		p.passCharge()
+	}
 	if p.pending.Add(-1) > 0 {
 		return
 	}
@@ -188,14 +194,7 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	if !ok || in.parts > c.srv.cfg.RequestPartitionsMax {
 		return nil, false
 	}
-	if in.acks == 0 && !c.reserveAcks0(int64(bytes)) {
-		c.closeFor(closedDrain) // no effect if the connection already has a reason for closing
-		return nil, false
-	}
-	p = &produce{
-		header: h, c: c, acks: in.acks, bytes: int64(bytes),
-		deadline: c.srv.now() + c.srv.timeout(in.timeout),
-	}
+	p = &produce{header: h, c: c, acks: in.acks, bytes: int64(bytes)}
 	if in.acks != 0 && c.rd.sampler.Next() {
 		p.trace = c.srv.stages.Begin(c.srv.start.Add(c.rd.at))
 	}
@@ -208,6 +207,12 @@ func (c *conn) produce(h header, body []byte, bytes int) (p *produce, ok bool) {
 	}
 	walkProduce(h, body, p.parts)
 	c.rd.kept = true
+	if p.chargeAccount(); in.acks == 0 && !p.reserveAcks0() {
+		p.charge.account().add(-p.bytes, 0)
+		c.closeFor(closedDrain) // no effect if the connection already has a reason for closing
+		return nil, false
+	}
+	p.deadline = c.srv.now() + c.srv.timeout(in.timeout)
 	if mutant.Delay.On() {
 		mutantDelay()
 	}
@@ -240,6 +245,7 @@ func (p *produce) append(d *producePart, denied error) {
 	if d.code != codeNone {
 		d.refused(d.reason)
 		d.Data = nil
+		d.answered.Store(true)
 	}
 }
 
@@ -258,7 +264,7 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 	if p.acks < -1 || p.acks > 1 {
 		return codeInvalidRequiredAcks, nil
 	}
-	part, err := p.find(d)
+	part, err := p.c.srv.findPartition(p.version, d)
 	if err != nil {
 		return codeOfTopic(err, p.version >= 13), err
 	}
@@ -266,6 +272,9 @@ func (p *produce) check(d *producePart, denied error) (code, error) {
 		d.VerifiedMS = 0
 	}
 	d.part = part
+	if d.reason != nil { // see chargeAccount
+		return codeOf(d.reason), d.reason
+	}
 	set := part.Settings()
 	if len(d.Data) > set.MaxMessageBytes {
 		return codeMessageTooLarge, partition.ErrBatchTooLarge
@@ -349,12 +358,12 @@ func (p *produce) appendTo(part Partition, d *producePart) (code, error) {
 	return codeNone, nil
 }
 
-// find looks up the partition that the batch d is addressed to. It is on the hot path.
-func (p *produce) find(d *producePart) (Partition, error) {
-	if p.version >= 13 {
-		return p.c.srv.cfg.Backend.PartitionByID(d.id, d.index)
+// findPartition looks up the partition that the batch d is addressed to. It is on the hot path.
+func (s *Server) findPartition(version int16, d *producePart) (Partition, error) {
+	if version >= 13 {
+		return s.cfg.Backend.PartitionByID(d.id, d.index)
 	}
-	return p.c.srv.cfg.Backend.Partition(d.topic, d.index)
+	return s.cfg.Backend.Partition(d.topic, d.index)
 }
 
 // These constants are the byte positions of fields in a v2 record batch, and the bits of its attributes field.

@@ -31,6 +31,7 @@ var closeCauses = [reasonCount]string{
 	closedNotLoggedIn:  "the client sent a request without logging in; this listener requires SASL",
 	closedLoginTimeout: "the client did not finish its TLS handshake or its login in time",
 	closedQuota:        "the client has exceeded its produce quota by more than five minutes",
+	closedOverloaded:   "the client's Produce request has waited too long for an overloaded partition",
 	closedSessionEnded: "the session or the client's certificate has expired, or the user was deleted",
 }
 

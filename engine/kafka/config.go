@@ -56,7 +56,8 @@ type Config struct {
 	//
 	// A frame larger than half of SlabBytes counts against the byte limits as soon as its size is known. A decoded
 	// request counts as a multiple of its frame size. A Produce request counts until its appends complete, even if its
-	// client has disconnected.
+	// client has disconnected. The Produce requests for one partition may use about a quarter of BrokerBytesMax, for
+	// one topic a third, and for all partitions with the same replicas a half.
 	InflightMax                      int
 	InflightBytesMax, BrokerBytesMax int64
 	// PartialBytesMax limits the total size of large frames that have been only partly received (by default, half of
@@ -66,7 +67,9 @@ type Config struct {
 	// Acks0BytesMax limits the total size of acks=0 requests whose appends have not completed (16 MiB). A single
 	// request may exceed the limit. The limit must be well below the size of one partition's queue (32 MiB), because
 	// all acks=0 clients might write to the same partition. TCP backpressure then slows these clients down before the
-	// queue overflows. This matters because an acks=0 client gets no response for a rejected batch.
+	// queue overflows. This matters because an acks=0 client gets no response for a rejected batch. Requests for
+	// partitions that hold little of the limit may exceed it by about half, and so do not wait for a slow
+	// partition.
 	Acks0BytesMax  int64
 	ConnectionsMax int // maximum number of open connections; any more are closed immediately (10,000)
 	// DecodersMax limits the batches that are decompressed at a time, separately for Produce and for searches by

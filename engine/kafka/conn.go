@@ -64,8 +64,9 @@ type conn struct {
 		begun    time.Duration // time when the first byte of the incomplete frame arrived
 		deadline time.Duration // the socket's current read deadline
 		room     chan struct{} // capacity 1; wakes the reader when a memory budget has room again
-		taken    int           // bytes of the main memory budget reserved for the incomplete frame
-		claimed  int           // bytes counted against PartialBytesMax for the incomplete frame
+		taken    int           // bytes of the main budget and of PartialBytesMax reserved for the incomplete frame
+		admitted account       // the account that had room when the current frame was admitted
+		heaviest account       // the heaviest account of the last Produce request that was charged
 		refused  []byte        // the frame that could not be decoded
 		produced bool          // a Produce request has begun to arrive
 		session  session
@@ -76,6 +77,8 @@ type conn struct {
 		timer    *time.Timer   // timer for Fetch waits; created on first use
 		alarm    *time.Timer   // timer for Produce timeouts; stays set between requests
 		fetched  int64         // bytes of memory budget reserved for the unsent Fetch response
+		pace     pace          // how quickly the last Fetch responses were read and sent
+		reserved time.Duration // when the bytes in fetched were reserved
 		room     chan struct{} // capacity 1; signalled when the Fetch memory budget has room; created lazily
 		deadline time.Duration // the socket's current write deadline
 		socket   interface{ WriteBuffers([][]byte) error }
@@ -169,8 +172,8 @@ func (c *conn) read() {
 	defer c.srv.wg.Done()
 	pprof.SetGoroutineLabels(pprof.WithLabels(c.ctx, pprof.Labels("dyno", "kafka reader")))
 	defer func() {
+		c.srv.partial.release(int64(c.rd.taken))
 		c.srv.budget.release(int64(c.rd.taken))
-		c.srv.partial.release(int64(c.rd.claimed))
 		c.endLoginWait()
 		close(c.eof)
 		c.ring.close()
@@ -234,19 +237,11 @@ func frameCloseReason(err error) reason {
 
 // fill reads once from the socket into the read buffer. It returns false if the reader goroutine must exit.
 func (c *conn) fill() bool {
-	if n := c.rd.claim(); n > 0 && c.rd.taken == 0 {
-		if !c.pauseBefore(c.rd.buf[c.rd.r+prefixBytes : c.rd.w]) {
-			return false
-		}
-		n = weight(c.rd.buf[c.rd.r+prefixBytes:], n)
-		if !c.reservePartial(n) || !c.reserve(n) {
-			c.closeFor(closedDrain)
-			return false
-		}
-		c.rd.begun = c.srv.now() // restart the frame's timeout, because the broker caused the delay
-	}
 	before := c.rd.moved
-	buf := c.rd.space()
+	buf := c.nextSpace()
+	if buf == nil {
+		return false
+	}
 	if c.rd.moved != before {
 		c.srv.count.slabMoved.Add(c.rd.moved - before)
 	}
@@ -271,6 +266,26 @@ func (c *conn) fill() bool {
 			return false
 		}
 	}
+}
+
+// nextSpace returns the buffer for the next read, or nil if the reader goroutine must exit. It reserves the memory of a
+// large frame first.
+func (c *conn) nextSpace() []byte {
+	n := c.rd.claim()
+	if n == 0 || c.rd.taken > 0 {
+		return c.rd.space()
+	}
+	head := c.rd.buf[c.rd.r+prefixBytes : c.rd.w]
+	if len(head) < targetBytes && isProduce(head) && c.srv.budget.underPressure(int64(n)) {
+		return c.rd.headSpace(prefixBytes + targetBytes)
+	}
+	if n = weight(head, n); !c.pauseBefore(head) || !c.reserve(head, n, &c.srv.partial) {
+		c.closeFor(closedDrain) // no effect if the connection already has a reason for closing
+		return nil
+	}
+	c.rd.taken = n
+	c.rd.begun = c.srv.now() // restart the frame's timeout, because the broker caused the delay
+	return c.rd.space()
 }
 
 // readFailed handles an error from a socket read, and reports whether the reader goroutine must exit.
@@ -309,94 +324,4 @@ func (c *conn) setReadDeadline() {
 	}
 	c.rd.deadline = want
 	_ = c.nc.SetReadDeadline(c.srv.start.Add(want))
-}
-
-// admit waits until the limits on unanswered requests leave room for a request of n bytes. It returns false if the
-// connection closes first.
-func (c *conn) admit(n int) bool {
-	for first := true; c.ring.full(n); first = false {
-		if first {
-			c.srv.count.waitedRequests.Add(1)
-		}
-		select {
-		case <-c.ring.popped:
-		case <-c.dead:
-			return false
-		}
-		if c.srv.draining.Load() {
-			return false
-		}
-	}
-	if !c.reserve(n) {
-		return false
-	}
-	c.rd.taken = 0 // the request is now responsible for releasing the reserved bytes
-	c.srv.partial.release(int64(c.rd.claimed))
-	c.rd.claimed = 0
-	return true
-}
-
-// reservePartial reserves n bytes in the budget for incomplete frames, waiting if necessary. This separate budget
-// prevents clients from exhausting the broker's main memory budget by sending frame lengths without the bodies.
-// reservePartial returns false if the connection closes first.
-func (c *conn) reservePartial(n int) bool {
-	if !c.srv.partial.try(int64(n)) {
-		c.srv.count.waitedPartialBytes.Add(1)
-		if !c.await(&c.srv.partial, int64(n)) {
-			return false
-		}
-	}
-	c.rd.claimed = n
-	return true
-}
-
-// reserve raises the bytes that the current frame has reserved in the broker's memory budget to n, waiting if
-// necessary. A large frame reserves its full size before its buffer is allocated. If frames reserved bytes as they
-// arrived, several half-read frames could fill the budget and deadlock. reserve returns false if the connection closes
-// first.
-func (c *conn) reserve(n int) bool {
-	more := int64(n - c.rd.taken)
-	if more <= 0 {
-		return true
-	}
-	if !c.srv.budget.try(more) {
-		c.srv.count.waitedBrokerBytes.Add(1)
-		if !c.await(&c.srv.budget, more) {
-			return false
-		}
-	}
-	c.rd.taken = n
-	return true
-}
-
-// reserveAcks0 reserves n bytes in the memory budget for acks=0 requests, waiting if necessary. It returns false if the
-// connection closes first.
-func (c *conn) reserveAcks0(n int64) bool {
-	if c.srv.acks0.try(n) {
-		return true
-	}
-	c.srv.count.waitedAcks0.Add(1)
-	return c.await(&c.srv.acks0, n)
-}
-
-// await blocks until it has reserved n bytes in the memory budget b. It returns false if the connection closes first.
-func (c *conn) await(b *budget, n int64) bool {
-	b.wait(c.rd.room)
-	defer b.cancelWait(c.rd.room)
-	for !b.try(n) {
-		if c.srv.draining.Load() {
-			return false
-		}
-		var evictAgain <-chan time.Time
-		if b == &c.srv.budget { // stalled connections hold nothing of the other budgets
-			evictAgain = time.After(c.srv.evictStalled())
-		}
-		select {
-		case <-c.rd.room:
-		case <-evictAgain:
-		case <-c.dead:
-			return false
-		}
-	}
-	return true
 }

@@ -23,13 +23,14 @@ const (
 	closedLoginTimeout
 	closedSessionEnded // the session or the certificate expired, or the user was deleted
 	closedQuota        // the client has reconnected although it has far exceeded its quota
+	closedOverloaded   // a Produce request has waited too long for memory
 	reasonCount
 )
 
 var reasonNames = [reasonCount]string{
 	"client", "idle", "slow_frame", "frame_too_large", "garbage", "unsupported_version",
 	"replies_not_read", "acks0_error", "connection_limit", "network", "drain", "tls_handshake",
-	"not_logged_in", "login_failed", "login_timeout", "session_ended", "quota",
+	"not_logged_in", "login_failed", "login_timeout", "session_ended", "quota", "overloaded",
 }
 
 // counters holds the live values from which Server.Snapshot builds a Stats.
@@ -46,6 +47,7 @@ type counters struct {
 	waitedRequests, waitedBrokerBytes  atomic.Int64
 	waitedFetchBytes, waitedRecompress atomic.Int64
 	waitedAcks0, waitedPartialBytes    atomic.Int64
+	waitedPartitionBytes               atomic.Int64
 	sessions, sessionsDeclined         atomic.Int64
 	fetchVisits                        atomic.Int64
 	refusalsForgotten                  atomic.Int64
@@ -80,6 +82,7 @@ type Stats struct {
 	BytesInFlight           int64
 	ConnectionLimitWaits    int64 // times reading paused at InflightMax or InflightBytesMax
 	BrokerBytesLimitWaits   int64 // times reading paused at BrokerBytesMax
+	PartitionBytesWaits     int64 // times reading paused because a partition held its share of BrokerBytesMax
 	Acks0BytesInFlight      int64 // bytes counted against Acks0BytesMax
 	Acks0BytesLimitWaits    int64 // times reading paused at Acks0BytesMax
 	PartialBytesInFlight    int64 // bytes counted against PartialBytesMax
@@ -107,6 +110,7 @@ func (s *Server) Snapshot() Stats {
 		BytesInFlight:           s.budget.used.Load(),
 		ConnectionLimitWaits:    c.waitedRequests.Load(),
 		BrokerBytesLimitWaits:   c.waitedBrokerBytes.Load(),
+		PartitionBytesWaits:     c.waitedPartitionBytes.Load(),
 		Acks0BytesInFlight:      s.acks0.used.Load(),
 		Acks0BytesLimitWaits:    c.waitedAcks0.Load(),
 		PartialBytesInFlight:    s.partial.used.Load(),

@@ -48,8 +48,8 @@
 //     each listener. During Close, another goroutine waits for the connections to end.
 //
 // A batch counts against the limits for as long as it is in memory, even after its client has disconnected. All clients
-// share the limits. A partition that cannot commit therefore leaves less room for every client, until the partition's
-// leader steps down.
+// share the limits, but no slow partition, topic or peer can use them up (produce_accounts.go), and neither can the
+// slow consumers (fetch_budget.go).
 //
 // # Adding an API
 //

@@ -10,6 +10,24 @@ import "time"
 // While the budget is exhausted, responses are limited to a fair share, so that many consumers get a turn, and so that
 // small reservations cannot keep a large reservation waiting forever. Clients that do not read their responses are
 // disconnected; see slow_clients.go.
+//
+// A consumer holds its reservation for long if its link is slow, or if it reads old records from a slow disk. Such
+// consumers together may use only half of the budget. With the consumers whose pace is not known yet, they may use
+// three quarters. The rest stays free for the fast consumers.
+
+// pace classifies a consumer by how long its last responses with records have held their memory.
+type pace int8
+
+const (
+	paceFast    pace = iota - 1 // the last response took less than slowFetch
+	paceUnknown                 // the connection is new, or one slow response has followed a fast response
+	paceSlow
+
+	slowFetch = 250 * time.Millisecond
+	// fastShare divides the budget to give the part that only fast consumers may use. A part of the same size is closed
+	// to the slow consumers, so that new consumers get their turn.
+	fastShare = 4
+)
 
 // fairShare returns the size limit of a response while the budget is exhausted. It is also the smallest reservation,
 // because a Fetch reads its first batch whole, however few bytes it asks for.
@@ -36,18 +54,39 @@ func (c *conn) readFetch(f *fetch, end time.Duration) (bytes int, failed bool) {
 	share := c.srv.fairShare()
 	n := max(f.maxReplyBytes(), share)
 	f.noBudget = false
-	if b := &c.srv.fetches; b.waiting.Load() > 0 || !b.try(n) {
+	// Fast consumers can become slow together, so the last part of the budget is given out only in fair shares.
+	if b := &c.srv.fetches; !b.fits(n+b.limit()/fastShare) || !c.srv.tryFetch(c.wr.pace, n) {
 		n, f.maxBytes = share, min(f.maxBytes, int(share))
 		if f.noBudget = !c.reserveFetch(n, end); f.noBudget {
 			n = 0
 		}
 		c.authorizeFetch(f) // an ACL may have been deleted during the wait
 	}
+	c.wr.reserved = c.srv.now()
 	bytes, failed = f.read()
 	c.srv.count.fetchVisits.Add(int64(len(f.active)))
 	c.wr.fetched = int64(bytes)
-	c.srv.fetches.release(n - int64(bytes))
+	c.srv.releaseFetch(c.wr.pace, n-int64(bytes))
 	return bytes, failed
+}
+
+// tryFetch reserves n bytes for a consumer of the given pace, and reports whether it succeeded.
+func (s *Server) tryFetch(p pace, n int64) bool {
+	if p == paceFast {
+		return s.fetches.try(n)
+	}
+	slow := &s.slowFetches
+	if p == paceSlow && !slow.fits(n+s.fetches.limit()/fastShare) {
+		return false
+	}
+	return s.fetches.tryWithin(slow, n)
+}
+
+func (s *Server) releaseFetch(p pace, n int64) {
+	if p != paceFast {
+		s.slowFetches.release(n)
+	}
+	s.fetches.release(n)
 }
 
 // releaseFetched releases the memory that the connection's last Fetch reserved. Call it only after the batches of that
@@ -56,34 +95,45 @@ func (c *conn) releaseFetched() {
 	c.wr.buffers.Release()
 	if n := c.wr.fetched; n != 0 {
 		c.wr.fetched = 0
-		c.srv.fetches.release(n)
+		c.srv.releaseFetch(c.wr.pace, n)
 	}
 }
 
+// notePace classifies the consumer after it has been sent a response with records, at the given time.
+func (c *conn) notePace(now time.Duration) {
+	if now-c.wr.reserved < slowFetch {
+		c.wr.pace = paceFast
+	} else {
+		c.wr.pace = min(c.wr.pace+1, paceSlow)
+	}
+}
+
+// reserveFetch reserves n bytes, and waits for them until the given deadline.
 func (c *conn) reserveFetch(n int64, end time.Duration) bool {
-	b := &c.srv.fetches
-	if b.try(n) {
+	s, pace := c.srv, c.wr.pace
+	if s.tryFetch(pace, n) {
 		return true
 	}
-	c.srv.count.waitedFetchBytes.Add(1)
+	s.count.waitedFetchBytes.Add(1)
 	if c.wr.room == nil {
 		c.wr.room = make(chan struct{}, 1)
 	}
-	b.wait(c.wr.room)
-	defer b.cancelWait(c.wr.room)
-	for !b.try(n) {
-		left, next := end-c.srv.now(), c.srv.evictStalled()
+	k := &claim{take: func() bool { return s.tryFetch(pace, n) }, ready: c.wr.room}
+	s.fetches.enqueue(k)
+	for open := true; open && !k.taken.Load(); {
+		s.evictStalled()
+		left := end - s.now()
 		if left <= 0 {
-			return false
+			break
 		}
 		select {
-		case <-c.wr.room:
-		case <-c.after(min(left, next)):
+		case <-k.ready:
+		case <-c.after(min(left, s.evictInterval())):
 		case <-c.eof:
-			return false
+			open = false
 		case <-c.dead:
-			return false
+			open = false
 		}
 	}
-	return true
+	return s.fetches.dequeue(k)
 }

@@ -123,7 +123,7 @@ func (p *produce) opensTransaction(d *producePart) (producer txn.Producer, opens
 		return producer, false
 	}
 	in := partition.Header(d.Data)
-	part, err := p.find(d)
+	part, err := p.c.srv.findPartition(p.version, d)
 	tracked, ok := part.(transactionalPartition)
 	if err != nil || !ok || checkLeader(part, p.c.srv.self, -1) != codeNone || part.Settings().Restoring ||
 		refusesProducers(part) || p.c.srv.cfg.Backend.DiskFull() { // a refused batch must not need a marker

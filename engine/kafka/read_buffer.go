@@ -126,6 +126,15 @@ func (s *slab) space() []byte {
 	return s.buf[s.w:end]
 }
 
+// headSpace is like space, but the buffer ends after the first n bytes of a large frame. It allocates no dedicated
+// buffer.
+func (s *slab) headSpace(n int) []byte {
+	if s.r+n > len(s.buf) {
+		s.move(n)
+	}
+	return s.buf[s.w : s.r+n]
+}
+
 // big reports whether the next frame is expected to need a dedicated read buffer.
 func (s *slab) big() bool { return s.expected > s.max/2 }
 

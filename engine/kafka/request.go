@@ -107,7 +107,7 @@ func (c *conn) request(f []byte) bool {
 	if c.rd.session.pending { // These requests have no lists, so decoding hardly enlarges them.
 		bytes = len(f)
 	}
-	if !c.admit(bytes) {
+	if !c.admit(f, bytes) {
 		c.closeFor(closedDrain)
 		return false
 	}

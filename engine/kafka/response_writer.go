@@ -172,7 +172,7 @@ func (c *conn) flush() bool {
 	if len(c.wr.bufs) == 0 {
 		return true
 	}
-	all, total := c.wr.bufs, c.wr.total
+	all, total, fetched := c.wr.bufs, c.wr.total, c.wr.fetched > 0
 	err := c.send(all)
 	c.wr.reset(all)
 	c.releaseFetched()
@@ -181,6 +181,9 @@ func (c *conn) flush() bool {
 		return false
 	}
 	now := c.srv.now()
+	if fetched {
+		c.notePace(now)
+	}
 	c.answered.Store(int64(now))
 	c.finishTraces(now)
 	c.srv.count.writes.Add(1)

@@ -242,7 +242,7 @@ func (c *conn) bareLogin() bool {
 		case err != nil:
 			c.closeFor(closedLoginFailed)
 			return false
-		case ok && c.admit(0):
+		case ok && c.admit(nil, 0):
 			frame := binary.BigEndian.AppendUint32(nil, uint32(len(message)))
 			c.enqueue(entry{call: &call{login: &loginReply{bare: append(frame, message...)}}})
 		case ok || !c.fill():

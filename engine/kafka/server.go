@@ -29,6 +29,8 @@ type Server struct {
 	policies        AccessBackend
 	budget          budget // memory budget for all requests
 	fetches         budget // memory budget for Fetch responses
+	slowFetches     budget // the part of fetches for consumers that are not known to be fast
+	ledger          ledger // the accounts that pay for the Produce requests in budget
 	sessions        budget // memory budget for fetch sessions
 	sessionIDs      atomic.Int64
 	acks0           budget    // memory budget for acks=0 requests, which also count against the main budget
@@ -66,6 +68,7 @@ func Serve(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, self: cfg.Backend.Cluster().Self, start: time.Now(), conns: map[*conn]struct{}{}}
 	s.budget.max, s.fetches.max = cfg.BrokerBytesMax, cfg.FetchBrokerBytesMax
+	s.slowFetches.max = cfg.FetchBrokerBytesMax - cfg.FetchBrokerBytesMax/fastShare
 	s.sessions.max = cfg.FetchBrokerBytesMax / sessionsShare
 	s.acks0.max, s.partial.max = cfg.Acks0BytesMax, cfg.PartialBytesMax
 	s.budget.partial = &s.partial
@@ -184,7 +187,7 @@ func (s *Server) accept(e *Endpoint) {
 
 // serve starts a connection's reader and writer goroutines. If the server has too many connections, it closes the
 // connection that has been logging in for the longest time, so clients that never log in cannot lock out other clients.
-// If all clients have logged in, it closes the new connection.
+// If all clients have logged in, it closes a connection that waits for an overloaded partition, or else the new one.
 func (s *Server) serve(nc net.Conn, e *Endpoint) {
 	s.count.accepted.Add(1)
 	if t, ok := nc.(*net.TCPConn); ok {
@@ -193,10 +196,15 @@ func (s *Server) serve(nc net.Conn, e *Endpoint) {
 	}
 	c := newConn(s, nc, e)
 	s.mu.Lock()
-	if oldest := s.loggingIn.Front(); oldest != nil && len(s.conns) >= s.cfg.ConnectionsMax {
-		evicted := s.loggingIn.Remove(oldest).(*conn)
-		delete(s.conns, evicted)
-		defer evicted.kill(closedLimit)
+	if len(s.conns) >= s.cfg.ConnectionsMax {
+		if oldest := s.loggingIn.Front(); oldest != nil {
+			evicted := s.loggingIn.Remove(oldest).(*conn)
+			delete(s.conns, evicted)
+			defer evicted.kill(closedLimit)
+		} else if evicted := s.longestOverloaded(); evicted != nil {
+			delete(s.conns, evicted)
+			defer evicted.kill(closedOverloaded)
+		}
 	}
 	if s.closed || len(s.conns) >= s.cfg.ConnectionsMax {
 		s.mu.Unlock()

@@ -12,12 +12,14 @@ import (
 // exhausted. A request that waits for a budget therefore closes the connections that have stalled for StallTimeout. No
 // connection is closed early while the budgets have room, because a consumer may pause between two polls.
 
-// evictStalled closes the stalled connections, and returns the time after which a waiting request should call it again.
-// Only one of the waiting requests does the work in each interval.
-func (s *Server) evictStalled() time.Duration {
-	now, interval := s.now(), s.cfg.StallTimeout/4
+// evictInterval is how often a waiting request calls evictStalled.
+func (s *Server) evictInterval() time.Duration { return max(s.cfg.StallTimeout/4, 1) }
+
+// evictStalled closes the stalled connections. Only one of the waiting requests does the work in each interval.
+func (s *Server) evictStalled() {
+	now, interval := s.now(), s.evictInterval()
 	if at := s.evictAt.Load(); int64(now) < at || !s.evictAt.CompareAndSwap(at, int64(now+interval)) {
-		return interval
+		return
 	}
 	var stalled []*conn
 	s.mu.Lock()
@@ -31,7 +33,6 @@ func (s *Server) evictStalled() time.Duration {
 		reset(c.nc) // otherwise the kernel would keep the unsent bytes
 		c.kill(closedNoReader)
 	}
-	return interval
 }
 
 // limitUnsent applies Config.UnsentBytesMax to a connection. Unlike a small send buffer, the limit does not reduce the

@@ -164,21 +164,17 @@ func (c *collector) collectKafka(ch chan<- prometheus.Metric) {
 	count(ch, "dyno_kafka_batches_total", "Record batches handed to the log.", s.Batches)
 	count(ch, "dyno_kafka_produce_timeouts_total", "Partitions answered with REQUEST_TIMED_OUT.", s.ProduceTimeouts)
 	count(ch, "dyno_kafka_accepted_total", "Connections accepted.", s.Accepted)
-	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.ConnectionLimitWaits, "limit",
-		"connection")
-	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.BrokerBytesLimitWaits, "limit",
-		"broker")
-	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.Acks0BytesLimitWaits, "limit",
-		"acks0")
-	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.PartialBytesLimitWaits, "limit",
-		"partial_bytes")
+	for limit, n := range map[string]int64{
+		"connection": s.ConnectionLimitWaits, "broker": s.BrokerBytesLimitWaits, "partition": s.PartitionBytesWaits,
+		"acks0": s.Acks0BytesLimitWaits, "partial_bytes": s.PartialBytesLimitWaits, "fetch": s.FetchBytesLimitWaits,
+	} {
+		count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", n, "limit", limit)
+	}
 	gauge(ch, "dyno_kafka_partial_inflight_bytes", "Bytes of large requests that are only partly received.",
 		s.PartialBytesInFlight)
 	gauge(ch, "dyno_kafka_acks0_inflight_bytes",
 		"Bytes of Produce requests with acks=0 that the log has not completed.", s.Acks0BytesInFlight)
 	gauge(ch, "dyno_kafka_fetch_inflight_bytes", "Bytes of fetch replies being built or sent.", s.FetchBytesInFlight)
-	count(ch, "dyno_kafka_limit_waits_total", "Times a limit paused a client.", s.FetchBytesLimitWaits, "limit",
-		"fetch")
 	count(ch, "dyno_kafka_fetch_partition_visits_total", "Partitions that fetches have checked for records.",
 		s.FetchVisits)
 	gauge(ch, "dyno_kafka_fetch_sessions", "Open fetch sessions.", s.FetchSessions)
