@@ -36,6 +36,8 @@ const (
 	marksMax = 256
 	// uncommittedBytesMin is the lowest limit on the uncommitted bytes of a worker, however small its cache is.
 	uncommittedBytesMin = 1 << 20
+	// idlePeerShare divides the send window to give the unacknowledged bytes below which a peer counts as idle.
+	idlePeerShare = 4
 )
 
 // peer holds a worker's outgoing messages for one node, and its send window.
@@ -336,7 +338,22 @@ func (w *worker) uncommittedMax(g *Group) int64 {
 		return 0
 	}
 	limit := max(uncommittedBytesMin, w.m.cfg.Replica.InflightBytesMax, min(w.m.cfg.SendBytesMax, w.tail.limit()/4))
-	return max(limit-w.uncommitted.bytes+g.uncommitted, limit/(w.uncommitted.groups+1))
+	share := max(limit-w.uncommitted.bytes+g.uncommitted, limit/(w.uncommitted.groups+1))
+	if least := min(limit, w.sendWindow()) / idlePeerShare; share < least && g.hasIdleMajority(least) {
+		return least // many groups behind a slow peer must not shrink the share of a group that does not need that peer
+	}
+	return share
+}
+
+// hasIdleMajority reports whether g can commit with followers whose nodes owe less than the given bytes.
+func (g *Group) hasIdleMajority(bytes int64) bool {
+	idle := 0
+	for _, l := range g.links {
+		if p := l.peer; p.sent.cache+p.sent.disk-p.acked.cache-p.acked.disk < bytes && l.held == nil && !l.lagging {
+			idle++
+		}
+	}
+	return 1+idle >= ids.Majority(len(g.Members().Voters))
 }
 
 // setUncommitted updates a group's part of the sum.

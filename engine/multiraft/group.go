@@ -29,6 +29,7 @@ type Group struct {
 	deferred  bool // the group is in worker.deferred
 	unelected bool // at its last tick, the group still waited for its first leader
 	ticking   bool
+	nextTurn  int64         // see fairturns.go
 	ticksDue  int           // ticks that the replica has not received yet; see tickVisitsMax
 	counted   replica.Stats // replica stats already added to the worker's counters
 	windows   []*window     // buffers of entries read ahead for lagging peers

@@ -59,6 +59,8 @@ type worker struct {
 	behind    bool      // the result of logIsBehind for this iteration
 	unstepped []message // unprocessed peer messages, which are older than the messages in the mailbox
 
+	virtualTime int64 // see fairturns.go
+
 	ahead       readAhead
 	uncommitted uncommitted
 
@@ -160,7 +162,7 @@ func (w *worker) drain(in *inbox) {
 	for _, f := range in.calls {
 		f()
 	}
-	wasBehind := w.behind
+	wasBehind, contended := w.behind, len(w.deferred) > 0
 	if w.behind = w.logIsBehind(); w.behind {
 		w.out.Proposed = w.out.ProposeMax
 		w.stepControl(in)
@@ -175,6 +177,9 @@ func (w *worker) drain(in *inbox) {
 	for _, p := range in.props {
 		p.group.waiting = append(p.group.waiting, p.p)
 		w.touch(p.group)
+	}
+	if contended && !w.behind {
+		w.orderTurns()
 	}
 	w.processTouched(now)
 	w.sendHeld()
@@ -337,10 +342,11 @@ func (w *worker) processGroup(g *Group, now int64) {
 		clear(g.waiting)
 		g.waiting = g.waiting[:0]
 	}
-	full := w.out.Full
+	full, proposed := w.out.Full, w.out.Proposed
 	w.out.Full = full && !(g.spec.Essential && w.spare > 0)
 	err := g.rep.Process(now, &w.out)
 	w.out.Full = full
+	w.noteTurn(g, w.out.Proposed-proposed)
 	w.setUncommitted(g, g.rep.Uncommitted())
 	if w.out.Later {
 		w.out.Later = false
