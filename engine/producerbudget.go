@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"time"
 
 	"dyno/engine/admin"
@@ -48,8 +50,8 @@ func (w *producerWatch) check(ctx context.Context) {
 	s := w.replicas.ProducerStats()
 	var nearlyFull error
 	if s.Percent() >= producerWarnPercent {
-		nearlyFull = fmt.Errorf("the partitions remember %d producers, and the memory limit allows %d; %s",
-			s.Producers, s.Max, remedy)
+		nearlyFull = fmt.Errorf("the partitions remember %d producers, and the memory limit allows %d%s; %s",
+			s.Producers, s.Max, w.describeRefusedTopics(), remedy)
 	}
 	problem.Raise(w.log, problem.LimitReached, "memory for producers", nearlyFull)
 	if s.Refused > w.polled.Refused {
@@ -64,15 +66,35 @@ func (w *producerWatch) check(ctx context.Context) {
 	}
 }
 
+// describeRefusedTopics names the first few topics that get no new producer on this node, as a clause of a message.
+func (w *producerWatch) describeRefusedTopics() string {
+	const namesMax = 5
+	var names []string
+	for id := range w.replicas.ProducerUse() {
+		if t, ok := w.meta.Image().TopicByID(id); ok && !hosting.IsInternal(t.Name) {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	if slices.Sort(names); len(names) > namesMax {
+		names = append(names[:namesMax], "others")
+	}
+	return "; these topics get no new producer: " + strings.Join(names, ", ")
+}
+
 // poll asks the other nodes about their budgets. A node that does not answer must not block new producers.
 func (w *producerWatch) poll(ctx context.Context) {
-	percent := map[ids.NodeID]int64{}
+	use := map[ids.NodeID]hosting.ProducerUse{}
 	for _, peer := range w.meta.OtherNodes() {
 		limited, cancel := context.WithTimeout(ctx, producerInterval)
 		if sizes, err := w.client.Sizes(limited, peer); err == nil {
-			percent[peer] = sizes.ProducerPercent
+			if use[peer] = sizes.TopicProducerPercents; use[peer] == nil { // an older node has one limit for all topics
+				use[peer] = hosting.ProducerUse{{}: sizes.ProducerPercent}
+			}
 		}
 		cancel()
 	}
-	w.replicas.NoteProducerUse(percent)
+	w.replicas.NoteProducerUse(use)
 }

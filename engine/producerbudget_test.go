@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/engine/ids"
 	"dyno/engine/internal/hosting"
@@ -39,7 +40,8 @@ func (b *repairBed) firstBatches(from, to int64) (err error) {
 }
 
 // A burst of producers fills the budget of a follower. The leader then refuses new producers, and still recognizes the
-// retry of the first producer. A shorter expiry ends the refusals, and deleting the topic frees the budget.
+// retry of the first producer. Another topic still gets new producers. A shorter expiry ends the refusals, and deleting
+// the topics frees the budget.
 func TestBudgetForProducers(t *testing.T) {
 	port := 0
 	wantOnRepairBed(t, 3, func(b *repairBed) error {
@@ -50,6 +52,7 @@ func TestBudgetForProducers(t *testing.T) {
 		b.cfg[small-1].Limits.MemoryBytes = memoryMin
 		b.start(small)
 		pass(2 * time.Second) // the restarted node learns the leader
+		b.createTopicOn("other", leader, small)
 		most := b.nodes[small-1].replicas.ProducerStats().Max
 		if err := b.firstBatches(0, most); err != nil {
 			return err
@@ -60,17 +63,20 @@ func TestBudgetForProducers(t *testing.T) {
 		if retried != nil || end != ids.Offset(bedRecords+most) || !errors.Is(refused, replica.ErrOverloaded) {
 			return fmt.Errorf("the log ends at %d; the retry: %v; the new producer: %v", end, retried, refused)
 		}
+		if err := b.client().ProduceSync(b.ctx(), &kgo.Record{Topic: "other"}).FirstErr(); err != nil {
+			return fmt.Errorf("a new producer of another topic: %w", err)
+		}
 		pass(5 * time.Second)
 		web := healthCluster{b.testCluster, b.network}
 		page := web.get(leader, "/") + web.get(leader, "/metrics")
-		if !strings.Contains(page, "memory for producers") ||
+		if !strings.Contains(page, "memory for producers") || !strings.Contains(page, "no new producer: t;") ||
 			!strings.Contains(page, "batches were refused") || !strings.Contains(page, "producers_refused_total 1") {
 			return fmt.Errorf("the limit is not reported:\n%s", page)
 		}
 		admin := kadm.NewClient(b.client())
 		_, err := admin.AlterBrokerConfigs(b.ctx(), []kadm.AlterConfig{change("producer.id.expiration.ms", "5000")})
 		err = errors.Join(err, within(time.Minute, func() error { return b.firstBatches(most, most+1) }))
-		_, deleteErr := admin.DeleteTopic(b.ctx(), "t")
+		_, deleteErr := admin.DeleteTopics(b.ctx(), "t", "other")
 		if pass(time.Second); b.nodes[leader-1].replicas.ProducerStats().Producers != 0 {
 			return errors.New("the deleted topic still uses the budget")
 		}

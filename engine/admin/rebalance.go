@@ -54,6 +54,8 @@ type Sizes struct {
 	Free   int64        `json:"free"` // free disk space in bytes; negative if unknown
 	// ProducerPercent is how much of its budget for producers the node uses.
 	ProducerPercent int64 `json:"producer_percent,omitempty"`
+	// TopicProducerPercents is the result of partition.ProducerBudget.TopicPercents. Older nodes do not set it.
+	TopicProducerPercents map[ids.TopicID]int64 `json:"topic_producer_percents,omitempty"`
 }
 
 // TopicSizes lists the sizes of one topic's replicas on a node.

@@ -63,6 +63,8 @@ type Config struct {
 	AbortedPerList int
 	// Budget is shared by the partitions of a node; see ReleaseBudget. Default: no limit.
 	Budget *ProducerBudget
+	// Topic identifies the partitions whose producers count together in the Budget.
+	Topic ids.TopicID
 	// AdmitAll makes the partition refuse no producer. It is for a log whose coordinator limits the producers.
 	AdmitAll bool
 }
@@ -189,6 +191,7 @@ func New(c Config) (*Partition, error) {
 		p.setStart(c.Cold.Start())
 	}
 	p.setNext(p.index.end)
+	p.admission.joinTopic(c.Topic)
 	p.chargeBudget()
 	return p, nil
 }

@@ -5,12 +5,16 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"dyno/engine/ids"
 	"dyno/engine/replica"
 )
 
 // A partition that forgot a recent producer would store that producer's retry a second time. The memory for producers
 // is therefore bounded by refusing new producers. Only the leader refuses, in Stamp. Apply and New accept any number of
 // producers, so the replicas agree whatever their budgets are, and stored data always opens.
+//
+// The refusals must fall on the topics that have filled the budget. A topic may therefore exceed the budget by a
+// reserve, minus the producers that the topic already has. A topic that is larger than the reserve stops at the budget.
 
 const (
 	// producerMemoryBytes is the memory for one producer in one partition, including the unused capacity of the table.
@@ -20,13 +24,15 @@ const (
 	// markerDivisor divides a limit to give the number of producers that markers may add beyond that limit. A
 	// transaction whose batch was refused still needs its marker.
 	markerDivisor = 4
+	// reserveEighths is the reserve in eighths of the budget. The markers of a large topic leave a part of it.
+	reserveEighths = 3
 	// refusalDivisor divides the limit on a node's producers to give the limit on its tracked refusals.
 	refusalDivisor = 4
 )
 
 var (
-	errNodeProducers = fmt.Errorf("%w: a node of the partition has no memory for another producer; reuse producers, "+
-		"lower producer.id.expiration.ms, or raise the memory limit", replica.ErrOverloaded)
+	errNodeProducers = fmt.Errorf("%w: a node of the partition has no memory for another producer of this topic; "+
+		"reuse producers, lower producer.id.expiration.ms, or raise the memory limit", replica.ErrOverloaded)
 	errPartitionProducers = fmt.Errorf("%w: the partition has reached its limit of %d producers; reuse producers, or "+
 		"lower producer.id.expiration.ms", replica.ErrOverloaded, keptProducersMax)
 	errKeepPending = fmt.Errorf("%w: the partition is enlarging its table of producers", replica.ErrOverloaded)
@@ -37,11 +43,45 @@ type ProducerBudget struct {
 	max                 int64
 	producers, refusals atomic.Int64
 	admitted, refused   atomic.Int64
+
+	mu     sync.Mutex
+	topics map[ids.TopicID]*topicUse // guarded by mu
+}
+
+// topicUse is one topic's part of a ProducerBudget.
+type topicUse struct {
+	id         ids.TopicID
+	producers  atomic.Int64
+	partitions int // guarded by ProducerBudget.mu
 }
 
 // NewProducerBudget returns a budget of the given size.
 func NewProducerBudget(bytes int64) *ProducerBudget {
-	return &ProducerBudget{max: bytes / producerMemoryBytes}
+	return &ProducerBudget{max: bytes / producerMemoryBytes, topics: map[ids.TopicID]*topicUse{}}
+}
+
+// limit returns the use of the budget from which a topic with the given number of producers gets no new producer.
+func (b *ProducerBudget) limit(producers int64) int64 {
+	return b.max + max(0, b.max*reserveEighths/8-producers)
+}
+
+// TopicPercents returns how many percent of its limit each topic has reached, for the topics that get no new producer.
+// The entry for the zero id holds for all other topics. The result is nil if the budget has room for every topic.
+func (b *ProducerBudget) TopicPercents() map[ids.TopicID]int64 {
+	used := b.producers.Load()
+	if used < b.max {
+		return nil
+	}
+	percent := func(producers int64) int64 { return 100 * used / max(b.limit(producers), 1) }
+	percents := map[ids.TopicID]int64{{}: percent(0)}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, topic := range b.topics {
+		if p := percent(topic.producers.Load()); p >= 100 {
+			percents[id] = p
+		}
+	}
+	return percents
 }
 
 // ProducerStats describes a ProducerBudget. A producer counts once for each partition that it has written to.
@@ -89,28 +129,57 @@ func (s *share) release() {
 
 // admission is the state with which a leader decides about new producers.
 type admission struct {
-	budget    *ProducerBudget
-	share     share
-	unlimited bool         // see Config.AdmitAll
-	keepDue   atomic.Bool  // see KeepCommand
-	peerUse   atomic.Int64 // see SetPeerUse
+	budget     *ProducerBudget
+	share      share
+	topic      *topicUse
+	topicShare share // the partition's part of topic.producers
+	leaveTopic sync.Once
+	unlimited  bool         // see Config.AdmitAll
+	keepDue    atomic.Bool  // see KeepCommand
+	peerUse    atomic.Int64 // see SetPeerUse
+}
+
+func (a *admission) joinTopic(id ids.TopicID) {
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.topics[id] == nil {
+		b.topics[id] = &topicUse{id: id}
+	}
+	a.topic = b.topics[id]
+	a.topic.partitions++
+	a.topicShare.total = &a.topic.producers
 }
 
 // ReleaseBudget returns the partition's memory to its ProducerBudget. Call it when the replica is closed. It is
 // idempotent and safe for concurrent use.
 func (p *Partition) ReleaseBudget() {
-	p.admission.share.release()
+	a := &p.admission
+	a.share.release()
+	a.topicShare.release()
 	p.refused.share.release()
+	a.leaveTopic.Do(func() {
+		a.budget.mu.Lock()
+		defer a.budget.mu.Unlock()
+		if a.topic.partitions--; a.topic.partitions == 0 {
+			delete(a.budget.topics, a.topic.id)
+		}
+	})
 }
 
-// SetPeerUse tells the partition how many percent of its ProducerBudget the fullest node of the other replicas uses. It
-// is safe for concurrent use.
+// SetPeerUse tells the partition the highest percentage of its limit that the partition's topic has reached on
+// the nodes of the other replicas; see ProducerBudget.TopicPercents. It is safe for concurrent use.
 func (p *Partition) SetPeerUse(percent int64) { p.admission.peerUse.Store(percent) }
 
 // producerCount includes the producers whose first batch is not applied yet. Only the worker may call it.
 func (p *Partition) producerCount() int { return len(p.producers.slots) + p.pending.newProducers }
 
-func (p *Partition) chargeBudget() { p.admission.share.set(p.producerCount()) }
+func (p *Partition) chargeBudget() {
+	if a, n := &p.admission, p.producerCount(); a.share.own.Load() != int64(n) {
+		a.share.set(n)
+		a.topicShare.set(n)
+	}
+}
 
 // admitProducer decides whether a batch or a marker may add a producer to the table.
 func (p *Partition) admitProducer(marker bool) error {
@@ -122,8 +191,10 @@ func (p *Partition) admitProducer(marker bool) error {
 		a.keepDue.Store(true)
 	}
 	reached := func(used, limit int64) bool { return used >= limit && (!marker || used-limit >= limit/markerDivisor) }
+	used := a.budget.producers.Load()
 	switch {
-	case reached(a.budget.producers.Load(), a.budget.max), reached(a.peerUse.Load(), 100):
+	case reached(used, a.budget.max) && used >= a.budget.limit(a.topic.producers.Load()),
+		reached(a.peerUse.Load(), 100):
 		a.budget.refused.Add(1)
 		return errNodeProducers
 	case reached(int64(n), keptProducersMax):

@@ -129,6 +129,41 @@ func TestProducerBudget(t *testing.T) {
 	want("after the expiry", 0)
 }
 
+// Short-lived producers on many partitions are refused in their own topics, whether one topic or several topics have
+// them, and also if their transactions leave markers. Another topic still gets new producers.
+func TestProducerBudgetFallsOnItsCause(t *testing.T) {
+	const most, partitions = 2000, 50
+	for topics := 1; topics <= 10; topics += 3 {
+		for _, markers := range []bool{false, true} {
+			budget := budgetFor(most)
+			var crowded []*fakeLog
+			for i := range partitions {
+				crowded = append(crowded, budgeted(t, Config{Budget: budget, Topic: ids.TopicID{1, byte(i % topics)}}))
+			}
+			for id := range ids.ProducerID(2 * most / partitions) {
+				for _, l := range crowded {
+					if _, err := l.submit(idem(id, 0, 0, 1).encode(), 0); err != nil && markers {
+						_, _ = l.submit(Marker{Producer: id, DecidedMS: 1}.Batch(), 0)
+					}
+				}
+			}
+			quiet := budgeted(t, Config{Budget: budget, Topic: ids.TopicID{2}})
+			quiet.crowd(most / 25)
+			crowded[0].sendAll(1, []send{{idem(most, 0, 0, 1), errNodeProducers}, {idem(0, 0, 0, 1), replica.ErrAgain}})
+			used, percents := budget.Stats().Producers, budget.TopicPercents()
+			if used < most || used > most*11/8 || len(percents) != topics+1 || percents[ids.TopicID{}] >= 100 {
+				t.Errorf("%d topics: %d producers, and the percentages %v", topics, used, percents)
+			}
+			for _, l := range append(crowded, quiet, quiet) {
+				l.p.ReleaseBudget()
+			}
+			if len(budget.topics) > 0 || budget.TopicPercents() != nil {
+				t.Errorf("the budget still tracks %d topics", len(budget.topics))
+			}
+		}
+	}
+}
+
 func TestProducerExpiry(t *testing.T) {
 	const at, most = int64(1e12), math.MaxInt32
 	for name, tt := range map[string]struct {

@@ -61,7 +61,8 @@ func (r *Rebalancer) collectSizes(ctx context.Context) sizes {
 
 // LocalSizes returns the sizes of this node's replicas and its free disk space.
 func (r *Rebalancer) LocalSizes() admin.Sizes {
-	s := admin.Sizes{Free: r.Dir.Free(), ProducerPercent: r.Replicas.ProducerStats().Percent()}
+	s := admin.Sizes{Free: r.Dir.Free(), ProducerPercent: r.Replicas.ProducerStats().Percent(),
+		TopicProducerPercents: r.Replicas.ProducerUse()}
 	for _, t := range r.Meta.Image().Topics() {
 		list, starts := make([]int64, len(t.Partitions)), make([]ids.Offset, len(t.Partitions))
 		for p := range list {

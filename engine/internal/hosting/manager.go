@@ -131,7 +131,7 @@ func (m *Manager) start(r *Replica, s *Spec) error {
 	}
 	r.Partition, err = partition.New(partition.Config{
 		Settings: s.Settings, Cold: r.Files, State: state, ParkedFull: &m.parkedFull,
-		Budget: m.cfg.Producers, AdmitAll: IsInternal(s.Name),
+		Budget: m.cfg.Producers, Topic: r.Topic, AdmitAll: IsInternal(s.Name),
 	})
 	if err != nil {
 		return err

@@ -14,13 +14,24 @@ func (m *Manager) ProducerStats() partition.ProducerStats {
 	return partition.ProducerStats{}
 }
 
-// NoteProducerUse tells the replicas how many percent of their budgets for producers the other nodes use. A follower
-// must store each producer that its leader accepts, so the leader refuses on the follower's behalf.
-func (m *Manager) NoteProducerUse(percent map[ids.NodeID]int64) {
+// ProducerUse is the result of partition.ProducerBudget.TopicPercents on one node.
+type ProducerUse map[ids.TopicID]int64
+
+// ProducerUse returns this node's use of its budget for producers. It may be called before Attach.
+func (m *Manager) ProducerUse() ProducerUse {
+	if budget := m.producers.Load(); budget != nil {
+		return budget.TopicPercents()
+	}
+	return nil
+}
+
+// NoteProducerUse tells the replicas how the other nodes use their budgets for producers. A follower must store each
+// producer that its leader accepts, so the leader refuses on the follower's behalf.
+func (m *Manager) NoteProducerUse(use map[ids.NodeID]ProducerUse) {
 	for _, r := range m.List() {
 		var most int64
 		for _, node := range r.Nodes() {
-			most = max(most, percent[node])
+			most = max(most, use[node][r.Topic], use[node][ids.TopicID{}])
 		}
 		r.SetPeerUse(most)
 	}
