@@ -12,7 +12,7 @@ SEEDS    ?= 1000
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 # Packages that have tests of ten seconds or more.
-SLOW     ?= ./bench/... ./cmd/dyno ./engine ./engine/enginetest ./engine/internal/adminhttp ./check/clients ./check/compat/upgrade ./check/conformance ./internal/timeseries ./wal
+SLOW     ?= ./bench/... ./cmd/dyno ./engine ./engine/enginetest ./engine/internal/diagnosis ./check/clients ./check/compat/upgrade ./check/conformance ./internal/timeseries ./wal
 # The number of packages that make test-slow runs at a time. Tests that start clusters need the machine to themselves.
 SLOWPROCS ?= 1
 # Extra build tags for the simulation of whole nodes. With SIMTAGS=mutants, make sim reuses the build of make mutants.

@@ -11,6 +11,7 @@ import (
 	"dyno/engine/internal/checksum"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/diagnosis"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/membership"
@@ -55,7 +56,7 @@ type (
 	// ClusterStatus is the response of GET /cluster: the cluster as one node sees it.
 	ClusterStatus = adminhttp.ClusterStatus
 	// Health is the response of GET /cluster/health: the problems of the whole cluster.
-	Health = adminhttp.Health
+	Health = diagnosis.Health
 	// BrokerStatus describes one node of the cluster.
 	BrokerStatus = adminhttp.BrokerStatus
 	// PartitionLayout lists the nodes that hold and lead one partition.
@@ -69,9 +70,9 @@ type (
 const (
 	// StateServing and StateEmptied are the values of BrokerStatus.State for a node that serves clients. An emptied
 	// node is marked to hold no replicas.
-	StateServing, StateEmptied = adminhttp.StateServing, adminhttp.StateEmptied
+	StateServing, StateEmptied = diagnosis.StateServing, diagnosis.StateEmptied
 	// StateDown is the state in Health.Nodes of a node that does not answer.
-	StateDown = adminhttp.StateDown
+	StateDown = diagnosis.StateDown
 	// HeaderNode and HeaderCluster are HTTP headers that identify the node in /healthz and /readyz responses.
 	HeaderNode, HeaderCluster = adminhttp.HeaderNode, adminhttp.HeaderCluster
 	// CatchingUp appears in the response of /readyz while a serving node's replicas are behind their leaders.

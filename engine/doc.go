@@ -10,6 +10,7 @@
 //	internal/leadership   in-sync replicas, leadership transfers, reassignments, and the graceful stop
 //	internal/reconcile    opens and deletes the replicas that the metadata places on the node
 //	internal/backend      answers the Kafka server's requests about topics, configs and groups
+//	internal/diagnosis    derives the health of the cluster from the reports of the nodes
 //	internal/adminhttp    the HTTP pages
 //
 // A package in this list imports only packages listed above it. The data path is in packages kafka, partition, replica,

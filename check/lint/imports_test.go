@@ -189,7 +189,7 @@ func imported(s *ast.ImportSpec) string {
 // test.
 var controlPlane = []string{
 	"lifecycle", "datadir", "peers", "metastore", "membership", "controller", "leadership", "reconcile", "repair",
-	"backend", "checksum", "adminhttp",
+	"backend", "checksum", "diagnosis", "adminhttp",
 }
 
 func controlPlaneLayers() (list [][]string) {

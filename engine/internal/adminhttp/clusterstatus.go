@@ -3,7 +3,7 @@ package adminhttp
 import (
 	"dyno/engine/gossip"
 	"dyno/engine/ids"
-	"dyno/engine/metadata"
+	"dyno/engine/internal/diagnosis"
 )
 
 // ClusterStatus is the response of GET /cluster: the cluster as this node sees it.
@@ -21,31 +21,7 @@ type ClusterStatus struct {
 	// Stale means that this node knows no controller, so Brokers and Partitions may be out of date.
 	Stale bool `json:"stale"`
 	// Health is set only by `dyno cluster status`, because it takes a request to every node.
-	Health *Health `json:"health,omitempty"`
-}
-
-// These are the states of a node that serves clients. An emptied node is one that is marked to hold no replicas.
-const (
-	StateServing = "serving"
-	StateEmptied = "emptied"
-)
-
-// stateAdded is the state of a node that was added and has not started yet.
-const stateAdded = "added"
-
-// brokerState returns the state of a node according to the metadata.
-func brokerState(b *metadata.Broker) string {
-	switch {
-	case b.Kafka == "":
-		return stateAdded
-	case b.Fenced:
-		return "fenced"
-	case b.Draining:
-		return "draining"
-	case b.Emptied:
-		return StateEmptied
-	}
-	return StateServing
+	Health *diagnosis.Health `json:"health,omitempty"`
 }
 
 // BrokerStatus describes one node of the cluster.
@@ -86,11 +62,11 @@ func (n *Parts) ClusterStatus() ClusterStatus {
 	at := map[ids.NodeID]*BrokerStatus{}
 	for _, b := range img.Brokers() {
 		s.Brokers = append(s.Brokers, BrokerStatus{
-			Node: b.Node, State: brokerState(b), Kafka: b.Kafka, Raft: b.Raft, Admin: b.Admin, Rack: b.Rack,
+			Node: b.Node, State: diagnosis.BrokerState(b), Kafka: b.Kafka, Raft: b.Raft, Admin: b.Admin, Rack: b.Rack,
 		})
 	}
 	for _, b := range img.Expected() {
-		s.Brokers = append(s.Brokers, BrokerStatus{Node: b.Node, State: stateAdded})
+		s.Brokers = append(s.Brokers, BrokerStatus{Node: b.Node, State: diagnosis.StateAdded})
 	}
 	for i := range s.Brokers {
 		at[s.Brokers[i].Node] = &s.Brokers[i]

@@ -1,9 +1,7 @@
 package adminhttp
 
 import (
-	"net/http/httptest"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -36,20 +34,4 @@ func TestDiskUse(t *testing.T) {
 		BytesPerSecond: rates{"commit": 3.5e6, "consumer": 3.5e6}, SaturatedPercent: 50, Bottleneck: true})
 	run(7, 0, iosched.Sort,
 		admin.DiskUse{LimitBytesPerSecond: 20e6, BytesPerSecond: rates{"sort": 7e6}, OpsPerSecond: 70})
-}
-
-func TestBottleneckIsNoProblem(t *testing.T) {
-	f := healthyFacts(t, 1, nil)()
-	f.answers[2].DiskUse = &admin.DiskUse{LimitBytesPerSecond: 20e6, SaturatedPercent: 80, Bottleneck: true,
-		BytesPerSecond: map[string]int64{"commit": 2e6, "consumer": 15e6}, UnsortedBytes: 3e9}
-	h, page := assess(f), httptest.NewRecorder()
-	if h.State != "healthy" || len(h.Problems) > 0 {
-		t.Errorf("the cluster is %s", h.Summary)
-	}
-	writePage(page, httptest.NewRequest("GET", "/", nil), h)
-	for _, want := range []string{"the bottleneck for 80 %", "consumer 15 MB/s, commit 2.0 MB/s", "20 MB/s", "3.0 GB"} {
-		if !strings.Contains(page.Body.String(), want) {
-			t.Errorf("the page lacks %q", want)
-		}
-	}
 }

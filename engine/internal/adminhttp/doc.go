@@ -7,8 +7,8 @@
 //  1. Each node measures the traffic of its topics (meter.go), and describes itself in a report (report.go).
 //     The report includes the problems that the parts of the node have raised; see package problem.
 //  2. The node that is asked gathers the reports of all nodes over the peer port (report.go). It then sends the
-//     ends of the partitions to the coordinators, which rank their consumer groups by lag (health_groups.go).
-//  3. The function assess compares the reports with the metadata, and lists the problems (health.go, problems.go).
+//     ends of the partitions to the coordinators, which rank their consumer groups by lag.
+//  3. Package diagnosis compares the reports with the metadata, lists the problems, and renders the status page.
 //
 // The server starts before the node's other components, so that operators can watch a slow startup. The caller calls
 // Listen first, Attach once all components are open, and Close before it closes any component.

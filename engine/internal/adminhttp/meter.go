@@ -7,23 +7,20 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/diagnosis"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/partition"
 	"dyno/engine/replica"
 )
 
-const (
-	// sampleInterval is the period over which rates are measured.
-	sampleInterval = 10 * time.Second
-	// stuckAfter is how long a consumer group may leave records unread without committing a new offset.
-	stuckAfter = time.Minute
-)
+// sampleInterval is the period over which rates are measured.
+const sampleInterval = 10 * time.Second
 
 // replicaHistory is the result of sampling one replica.
 type replicaHistory struct {
-	// ends holds the end of the committed records at the last samples, newest first. The last is at least stuckAfter
+	// ends holds the end of the committed records at the last samples, newest first. The last is at least StuckAfter
 	// old. See partition.RecordsEnd.
-	ends   [stuckAfter/sampleInterval + 1]ids.Offset
+	ends   [diagnosis.StuckAfter/sampleInterval + 1]ids.Offset
 	stable ids.Offset // the last stable offset from which ends[0] was derived
 
 	blocker      admin.Blocker // the oldest open transaction, without HeldMS
@@ -57,7 +54,7 @@ func (h *replicaHistory) led(n *Parts, r *hosting.Replica) admin.Led {
 	if h.stable == out.End {
 		out.Trailing = int64(out.End - max(h.ends[0], o.LogStart))
 	}
-	if held := time.Since(h.blockerSince); !h.blockerSince.IsZero() && held >= blockedMargin {
+	if held := time.Since(h.blockerSince); !h.blockerSince.IsZero() && held >= diagnosis.BlockedMargin {
 		out.Blocker = admin.Blocker{Producer: h.blocker.Producer, First: h.blocker.First, HeldMS: held.Milliseconds()}
 	}
 	if s := n.Cleaner.Status(r.Group.ID()); s.Err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"dyno/engine/internal/diagnosis"
 	"dyno/internal/access"
 	"dyno/internal/problem"
 )
@@ -34,7 +35,7 @@ func (c serverCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	h := c.Health()
 	if n == nil { // A node without a majority never finishes starting. Its replica of the metadata has no leader.
-		gauge(ch, "dyno_raft_leaderless", leaderlessHelp, h.problemCount(kinds[noMajority].Kind))
+		gauge(ch, "dyno_raft_leaderless", leaderlessHelp, diagnosis.ProblemCounts(h)[diagnosis.NoMajority])
 	}
 	gauge(ch, "dyno_serving", "1 while the node serves clients, and 0 while it starts.", oneIf(c.Life.Serving()))
 	gauge(ch, "dyno_logs_lost", "Damaged WALs that this node has left behind in its data directory.", c.Dir.Meta().Life)
@@ -109,17 +110,14 @@ func collectTopics(ch chan<- prometheus.Metric, topics []localTopic) {
 }
 
 // collectHealth exports this node's view of the cluster. Only a group's coordinator exports the group.
-func collectHealth(ch chan<- prometheus.Metric, h *Health) {
+func collectHealth(ch chan<- prometheus.Metric, h *diagnosis.Health) {
 	const name, help = "dyno_health_problems", "Cases of each problem in the whole cluster, as on the status page."
-	for _, k := range kinds {
-		gauge(ch, name, help, h.problemCount(k.Kind), "kind", k.Kind)
-	}
-	for _, k := range problem.Kinds {
-		gauge(ch, name, help, h.problemCount(k.Name), "kind", k.Name)
+	for kind, cases := range diagnosis.ProblemCounts(h) {
+		gauge(ch, name, help, cases, "kind", kind)
 	}
 	for _, n := range h.Nodes {
 		gauge(ch, "dyno_node_down", "1 if a node of the cluster does not answer this node.",
-			oneIf(n.State == StateDown), "peer", strconv.Itoa(int(n.Node)))
+			oneIf(n.State == diagnosis.StateDown), "peer", strconv.Itoa(int(n.Node)))
 	}
 	own := 0
 	for _, g := range h.Groups {
@@ -136,5 +134,5 @@ func collectHealth(ch chan<- prometheus.Metric, h *Health) {
 		gauge(ch, "dyno_group_stuck_partitions", "Partitions in which the group has left records unread for a minute "+
 			"without committing a new offset.", len(g.Stuck), "group", g.Name, "topic", g.Topic)
 	}
-	collectLeftOut(ch, "groups", max(0, own-metricGroupsMax)+h.ownGroupsLeftOut)
+	collectLeftOut(ch, "groups", max(0, own-metricGroupsMax)+diagnosis.OwnGroupsLeftOut(h))
 }

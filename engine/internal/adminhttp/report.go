@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"hash/crc32"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +12,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/coordinator"
 	"dyno/engine/ids"
+	"dyno/engine/internal/diagnosis"
 	"dyno/engine/internal/lifecycle"
 )
 
@@ -27,8 +25,6 @@ const (
 	healthMaxAge = 2 * time.Second
 	// positionsMax limits the committed offsets in one report; see Report.GroupsLeftOut.
 	positionsMax = 50_000
-	// groupNameBytesMax limits the displayed length of a group's name, which a client may make 32 KiB long.
-	groupNameBytesMax = 200
 )
 
 // Damage describes stored records that a replica cannot read.
@@ -81,7 +77,7 @@ func (s *Server) BriefReport() admin.Report {
 		r.Groups, r.BatchBytesMax = n.Groups.Stats().Groups, s.Meta.Configs().BatchBytesMax
 		r.DiskUse = n.diskUse()
 		open := n.Transactions.OpenStates()
-		r.OpenTransactions, r.Transactions = len(open), describeTransactions(open, n.Raft.Clock().Now)
+		r.OpenTransactions, r.Transactions = len(open), diagnosis.DescribeTransactions(open, n.Raft.Clock().Now)
 	}
 	return r
 }
@@ -104,7 +100,7 @@ func limitPositions(all []coordinator.Position, limit int) (kept []admin.GroupOf
 			leftOut++
 			continue
 		}
-		name := displayName(all[first].Group)
+		name := diagnosis.DisplayName(all[first].Group)
 		for _, p := range all[first:end] {
 			p.Group = name
 			kept = append(kept, admin.GroupOffset(p))
@@ -113,35 +109,26 @@ func limitPositions(all []coordinator.Position, limit int) (kept []admin.GroupOf
 	return kept, leftOut
 }
 
-// displayName makes a group's name or a transactional id safe for JSON, metric labels and terminals. Clients may choose
-// any bytes. An unusual name is quoted as in Go instead of being cleaned, so that different names stay different.
-func displayName(name string) string {
-	unusual := func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }
-	if name != "" && len(name)+len(`""`) <= groupNameBytesMax && !strings.ContainsFunc(name, unusual) {
-		return name // without an allocation, because a scrape passes all groups
+// Lags describes the consumer groups that this node coordinates.
+func (s *Server) Lags(ends admin.Ends) admin.Lags {
+	if n := s.parts.Load(); n != nil {
+		return diagnosis.RankLags(n.Groups.EachPosition, ends)
 	}
-	quoted := strconv.Quote(name)
-	switch {
-	case len(quoted) > groupNameBytesMax:
-		return fmt.Sprintf("%.*s… (%08x)", groupNameBytesMax, quoted, crc32.ChecksumIEEE([]byte(name)))
-	case name == "" || quoted[1:len(quoted)-1] != name:
-		return quoted
-	}
-	return name
+	return admin.Lags{}
 }
 
 // PeersStarted tells the server that it may call the other nodes.
 func (s *Server) PeersStarted() { s.peersStarted.Store(true) }
 
 // Health returns the health of the cluster. It waits for the other nodes. The caller must not modify the result.
-func (s *Server) Health() *Health {
+func (s *Server) Health() *diagnosis.Health {
 	s.healthMu.Lock()
 	if s.health == nil || time.Since(s.healthAt) >= healthMaxAge && !s.gathering.Load() {
 		s.gathering.Store(true)
 		s.healthAt = time.Now()
-		s.health = sync.OnceValue(func() *Health {
+		s.health = sync.OnceValue(func() *diagnosis.Health {
 			defer s.gathering.Store(false)
-			return assess(s.gather())
+			return diagnosis.Assess(s.gather())
 		})
 	}
 	health := s.health
@@ -151,15 +138,16 @@ func (s *Server) Health() *Health {
 
 // gather asks all nodes for their reports at the same time. It uses the peer port, because the admin address of another
 // node is often a loopback address.
-func (s *Server) gather() *facts {
-	f := &facts{now: time.Now(), self: s.Dir.Node, image: s.Meta.Image(), answers: map[ids.NodeID]*answer{}}
+func (s *Server) gather() *diagnosis.Input {
+	f := &diagnosis.Input{Now: time.Now(), Self: s.Dir.Node, Image: s.Meta.Image(),
+		Answers: map[ids.NodeID]*diagnosis.Answer{}}
 	if s.Meta.IsOpen() {
-		f.configs = new(s.Meta.Configs())
+		f.Configs = new(s.Meta.Configs())
 	}
 	for _, m := range s.Meta.Members() {
-		f.answers[m.Node] = &answer{err: errNotAsked}
+		f.Answers[m.Node] = &diagnosis.Answer{Err: diagnosis.ErrNotAsked}
 	}
-	f.answers[f.self] = &answer{Report: s.BriefReport()}
+	f.Answers[f.Self] = &diagnosis.Answer{Report: s.BriefReport()}
 	if s.peersStarted.Load() {
 		s.gatherReports(f)
 	}
@@ -167,39 +155,39 @@ func (s *Server) gather() *facts {
 	return f
 }
 
-func (s *Server) gatherLags(f *facts) {
+func (s *Server) gatherLags(f *diagnosis.Input) {
 	ctx, cancel := context.WithTimeout(context.Background(), lagsTimeout)
 	defer cancel()
-	ends := f.ends()
+	ends := f.Ends()
 	var calls sync.WaitGroup
-	for node, a := range f.answers {
+	for node, a := range f.Answers {
 		if a.Groups == 0 {
 			continue
 		}
 		calls.Go(func() {
-			if node == f.self {
-				a.lags = s.Lags(ends)
+			if node == f.Self {
+				a.Lags = s.Lags(ends)
 			} else if lags, err := s.Peers.Client.Lags(ctx, node, ends); err == nil {
-				a.lags = lags
+				a.Lags = lags
 			} else {
-				a.lags.LeftOut = a.Groups
+				a.Lags.LeftOut = a.Groups
 			}
 		})
 	}
 	calls.Wait()
 }
 
-func (s *Server) gatherReports(f *facts) {
-	f.gossip = s.Peers.Gossip.Members()
+func (s *Server) gatherReports(f *diagnosis.Input) {
+	f.Gossip = s.Peers.Gossip.Members()
 	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
-	for node, a := range f.answers {
-		if node != f.self {
+	for node, a := range f.Answers {
+		if node != f.Self {
 			calls.Go(func() {
-				a.Report, a.err = s.Peers.Client.BriefReport(ctx, node)
-				if a.err == nil && (a.Node != node || a.Cluster != s.Dir.ClusterID) {
-					*a = answer{err: admin.ErrUnreachable} // another node has taken the address
+				a.Report, a.Err = s.Peers.Client.BriefReport(ctx, node)
+				if a.Err == nil && (a.Node != node || a.Cluster != s.Dir.ClusterID) {
+					*a = diagnosis.Answer{Err: admin.ErrUnreachable} // another node has taken the address
 				}
 			})
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"dyno/engine/internal/checksum"
+	"dyno/engine/internal/diagnosis"
 	"dyno/engine/internal/lifecycle"
 	"dyno/internal/access"
 	"dyno/wal"
@@ -34,7 +35,9 @@ func (s *Server) routes() []route {
 	return []route{
 		{"GET /healthz", anyone, s.probe(s.Life.Err)},
 		{"GET /readyz", anyone, s.probe(s.ready)},
-		{"GET /{$}", read, func(w http.ResponseWriter, r *http.Request) { writePage(w, r, s.Health()) }},
+		{"GET /{$}", read, func(w http.ResponseWriter, r *http.Request) {
+			diagnosis.WritePage(w, s.Health(), r.FormValue("q"), isSet(r, "all"))
+		}},
 		{"GET /cluster/health", read, func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, s.Health()) }},
 		{"GET /metrics", read, s.metricsHandler().ServeHTTP},
 		{"GET /status", read, s.started((*Parts).status)},

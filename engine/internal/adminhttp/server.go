@@ -18,6 +18,7 @@ import (
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/diagnosis"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
@@ -99,8 +100,8 @@ type Server struct {
 	peersStarted atomic.Bool
 	gathering    atomic.Bool // A slow computation of the health is shared, however old it is.
 
-	healthMu sync.Mutex     // guards the fields below
-	health   func() *Health // computes the result once, and makes other callers wait for it
+	healthMu sync.Mutex               // guards the fields below
+	health   func() *diagnosis.Health // computes the result once, and makes other callers wait for it
 	healthAt time.Time
 }
 

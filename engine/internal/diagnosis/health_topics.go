@@ -1,4 +1,4 @@
-package adminhttp
+package diagnosis
 
 import (
 	"slices"

@@ -1,4 +1,4 @@
-package adminhttp
+package diagnosis
 
 import (
 	"cmp"
@@ -16,22 +16,13 @@ import (
 type GroupHealth = admin.GroupLag
 
 const (
+	// stuckAfter is how long a consumer group may leave records unread without committing a new offset.
+	stuckAfter = time.Minute
 	// abandonedAfter is the idle time after which a group without members counts as unused instead of stuck.
 	abandonedAfter = time.Hour
 	// lagsMax limits the pairs of a group and a topic that one node reports; see Health.GroupsLeftOut.
 	lagsMax = 50_000
 )
-
-// Lags describes the consumer groups that this node coordinates.
-func (s *Server) Lags(ends admin.Ends) (lags admin.Lags) {
-	if n := s.parts.Load(); n != nil {
-		lags = rankLags(n.Groups.EachPosition, ends, lagsMax)
-	}
-	for i := range lags.Groups {
-		lags.Groups[i].Name = displayName(lags.Groups[i].Name)
-	}
-	return lags
-}
 
 // rankLags sums up the positions by group and topic, and keeps the sums that come first according to compareLags. The
 // positions of a group must be adjacent.

@@ -1,4 +1,4 @@
-package adminhttp
+package diagnosis
 
 import (
 	"cmp"
@@ -69,10 +69,10 @@ func newTable[T any](v *pageView, all []T, names func(T) string, rank func(T) fl
 	return table[T]{rows[:min(len(rows), pageRowsMax)], len(rows), v.Filter}
 }
 
-// writePage responds with the status page. The query q=TEXT filters the tables, and all=1 removes their limit.
-func writePage(w http.ResponseWriter, r *http.Request, h *Health) {
-	v := &pageView{Health: h, Nonce: rand.Text(), Filter: strings.TrimSpace(r.FormValue("q")),
-		All: isSet(r, "all")}
+// WritePage responds with the status page. The tables show the rows that match the filter, without a limit if all is
+// set. The page's form and links pass these two values in the query, as q=TEXT and all=1.
+func WritePage(w http.ResponseWriter, h *Health, filter string, all bool) {
+	v := &pageView{Health: h, Nonce: rand.Text(), Filter: strings.TrimSpace(filter), All: all}
 	v.Topics = newTable(v, h.Topics, func(t TopicHealth) string { return t.Name }, func(t TopicHealth) float64 {
 		return 1e15*float64(min(t.NoLeader, 1)) + 1e12*float64(min(t.OutOfSync, 1)) +
 			t.Rates.BytesIn + t.Rates.BytesOut + float64(t.Bytes)/1e15
@@ -94,4 +94,11 @@ func writePage(w http.ResponseWriter, r *http.Request, h *Health) {
 	w.Header().Set("Content-Security-Policy", "default-src 'none'; img-src data:; connect-src 'self'; "+
 		"form-action 'self'; style-src 'unsafe-inline'; script-src 'nonce-"+v.Nonce+"'")
 	_ = pageTemplate().Execute(w, v) // an error means that the client has disconnected
+}
+
+func oneIf(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
 }

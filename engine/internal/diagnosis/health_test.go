@@ -1,7 +1,8 @@
-package adminhttp
+package diagnosis
 
 import (
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"slices"
@@ -9,10 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"dyno/engine/admin"
-	"dyno/engine/coordinator"
 	"dyno/engine/ids"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/internal/txn"
@@ -167,52 +165,6 @@ func TestRunbookHasEveryProblem(t *testing.T) {
 	}
 }
 
-func TestLimitPositions(t *testing.T) {
-	long := strings.Repeat("x", 30_000)
-	var all []coordinator.Position
-	for _, name := range []string{"\xff", "big", "\xfe", "big", `"\xff"`, long + "1", long + "2", ""} {
-		all = append(all, slices.Repeat([]coordinator.Position{{Group: name}}, 1+3*oneIf(name == "big"))...)
-	}
-	kept, leftOut := limitPositions(all, 7)
-	names := map[string]bool{}
-	for _, p := range kept {
-		names[strings.ToValidUTF8(p.Group, "")[:min(len(p.Group), 250)]] = true
-	}
-	if len(kept) != 6 || len(names) != 6 || names["big"] || leftOut != 1 {
-		t.Errorf("%d left out, kept %v", leftOut, names)
-	}
-}
-
-func TestMetricsAreBounded(t *testing.T) {
-	topics, h := make([]localTopic, metricTopicsMax+3), &Health{Seen: 1, ownGroupsLeftOut: 10}
-	for i := range topics {
-		topics[i].name, topics[i].Bytes = fmt.Sprint(i), int64(i)
-	}
-	for i := range 2 * (metricGroupsMax + 4) {
-		h.Groups = append(h.Groups, GroupHealth{Name: fmt.Sprint(i), Topic: "t", Coordinator: ids.NodeID(1 + i%2)})
-	}
-	reg := prometheus.NewPedanticRegistry()
-	reg.MustRegister(prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
-		collectTopics(ch, topics)
-		collectHealth(ch, h)
-	}))
-	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	values := map[string][]float64{}
-	for _, f := range families {
-		for _, m := range f.Metric {
-			values[f.GetName()] = append(values[f.GetName()], m.GetGauge().GetValue())
-		}
-	}
-	sizes, lags := values["dyno_topic_size_bytes"], values["dyno_group_lag_records"]
-	if leftOut := values["dyno_metrics_left_out"]; len(sizes) != metricTopicsMax || slices.Min(sizes) != 3 ||
-		len(lags) != metricGroupsMax || !slices.Equal(leftOut, []float64{14, 3}) {
-		t.Errorf("%d topics from size %v, %d groups, %v left out", len(sizes), slices.Min(sizes), len(lags), leftOut)
-	}
-}
-
 const hostile = `<img src=x onerror=alert(1)><script>alert(2)</script>`
 
 // troubledHealth returns a cluster with 10,000 partitions, many problems, and hostile names.
@@ -247,6 +199,11 @@ func troubledHealth(t *testing.T) *Health {
 	return assess(f)
 }
 
+// writePage stands in for the route of the status page.
+func writePage(w http.ResponseWriter, r *http.Request, h *Health) {
+	WritePage(w, h, r.FormValue("q"), r.FormValue("all") == "1")
+}
+
 func TestPage(t *testing.T) {
 	h := troubledHealth(t)
 	if len(h.Transactions) != transactionsShown || h.OpenTransactions != 62 || h.Transactions[1].AgeMS != 90_000 {
@@ -267,6 +224,22 @@ func TestPage(t *testing.T) {
 		}
 		if strings.Contains(page, "<img") || strings.ContainsAny(page, "\x1b\u202e") {
 			t.Errorf("%q: a name is not shown as text", query)
+		}
+	}
+}
+
+func TestBottleneckIsNoProblem(t *testing.T) {
+	f := healthyFacts(t, 1, nil)()
+	f.answers[2].DiskUse = &admin.DiskUse{LimitBytesPerSecond: 20e6, SaturatedPercent: 80, Bottleneck: true,
+		BytesPerSecond: map[string]int64{"commit": 2e6, "consumer": 15e6}, UnsortedBytes: 3e9}
+	h, page := assess(f), httptest.NewRecorder()
+	if h.State != "healthy" || len(h.Problems) > 0 {
+		t.Errorf("the cluster is %s", h.Summary)
+	}
+	writePage(page, httptest.NewRequest("GET", "/", nil), h)
+	for _, want := range []string{"the bottleneck for 80 %", "consumer 15 MB/s, commit 2.0 MB/s", "20 MB/s", "3.0 GB"} {
+		if !strings.Contains(page.Body.String(), want) {
+			t.Errorf("the page lacks %q", want)
 		}
 	}
 }
