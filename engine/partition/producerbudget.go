@@ -43,21 +43,33 @@ type ProducerBudget struct {
 	max                 int64
 	producers, refusals atomic.Int64
 	admitted, refused   atomic.Int64
+	topics              atomic.Pointer[topicTable] // the pointer keeps ProducerBudget comparable
+}
 
-	mu     sync.Mutex
-	topics map[ids.TopicID]*topicUse // guarded by mu
+// topicTable holds the topics that have partitions in a ProducerBudget.
+type topicTable struct {
+	mu   sync.Mutex
+	byID map[ids.TopicID]*topicUse // guarded by mu
+}
+
+// table returns the table of topics, which it creates on the first call.
+func (b *ProducerBudget) table() *topicTable {
+	if b.topics.Load() == nil {
+		b.topics.CompareAndSwap(nil, &topicTable{byID: map[ids.TopicID]*topicUse{}})
+	}
+	return b.topics.Load()
 }
 
 // topicUse is one topic's part of a ProducerBudget.
 type topicUse struct {
 	id         ids.TopicID
 	producers  atomic.Int64
-	partitions int // guarded by ProducerBudget.mu
+	partitions int // guarded by topicTable.mu
 }
 
 // NewProducerBudget returns a budget of the given size.
 func NewProducerBudget(bytes int64) *ProducerBudget {
-	return &ProducerBudget{max: bytes / producerMemoryBytes, topics: map[ids.TopicID]*topicUse{}}
+	return &ProducerBudget{max: bytes / producerMemoryBytes}
 }
 
 // limit returns the use of the budget from which a topic with the given number of producers gets no new producer.
@@ -74,9 +86,10 @@ func (b *ProducerBudget) TopicPercents() map[ids.TopicID]int64 {
 	}
 	percent := func(producers int64) int64 { return 100 * used / max(b.limit(producers), 1) }
 	percents := map[ids.TopicID]int64{{}: percent(0)}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for id, topic := range b.topics {
+	t := b.table()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, topic := range t.byID {
 		if p := percent(topic.producers.Load()); p >= 100 {
 			percents[id] = p
 		}
@@ -140,13 +153,13 @@ type admission struct {
 }
 
 func (a *admission) joinTopic(id ids.TopicID) {
-	b := a.budget
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.topics[id] == nil {
-		b.topics[id] = &topicUse{id: id}
+	t := a.budget.table()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[id] == nil {
+		t.byID[id] = &topicUse{id: id}
 	}
-	a.topic = b.topics[id]
+	a.topic = t.byID[id]
 	a.topic.partitions++
 	a.topicShare.total = &a.topic.producers
 }
@@ -159,10 +172,11 @@ func (p *Partition) ReleaseBudget() {
 	a.topicShare.release()
 	p.refused.share.release()
 	a.leaveTopic.Do(func() {
-		a.budget.mu.Lock()
-		defer a.budget.mu.Unlock()
+		t := a.budget.table()
+		t.mu.Lock()
+		defer t.mu.Unlock()
 		if a.topic.partitions--; a.topic.partitions == 0 {
-			delete(a.budget.topics, a.topic.id)
+			delete(t.byID, a.topic.id)
 		}
 	})
 }

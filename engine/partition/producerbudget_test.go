@@ -157,8 +157,8 @@ func TestProducerBudgetFallsOnItsCause(t *testing.T) {
 			for _, l := range append(crowded, quiet, quiet) {
 				l.p.ReleaseBudget()
 			}
-			if len(budget.topics) > 0 || budget.TopicPercents() != nil {
-				t.Errorf("the budget still tracks %d topics", len(budget.topics))
+			if len(budget.table().byID) > 0 || budget.TopicPercents() != nil {
+				t.Errorf("the budget still tracks %d topics", len(budget.table().byID))
 			}
 		}
 	}
