@@ -253,6 +253,7 @@ func (w *flusher) write(flags uint32) error {
 	op := w.l.opts.Scheduler.Begin(iosched.Commit, pages, 1)
 	w.l.ioStarted()
 	n, err := w.writePages(end)
+	w.l.counters.writeTime.Add(int64(w.l.Stalled()))
 	w.l.ioDone()
 	op.End()
 	if err != nil {

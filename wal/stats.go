@@ -38,7 +38,7 @@ type counters struct {
 	writtenBytes, zeroBytes, allocatedBytes        atomic.Int64
 	writes, syncs, syncTime, syncMax, confirms     atomic.Int64
 	segmentsMade, segmentsReused, moved, refused   atomic.Int64
-	restTime, packedBytes                          atomic.Int64
+	restTime, packedBytes, writeTime               atomic.Int64
 }
 
 func (c *counters) synced(d time.Duration) {
@@ -47,6 +47,13 @@ func (c *counters) synced(d time.Duration) {
 	if int64(d) > c.syncMax.Load() { // only the flusher writes syncMax
 		c.syncMax.Store(int64(d))
 	}
+}
+
+// Work returns Stats.Syncs, Stats.PayloadBytes, and the time that frames have taken to write and to sync. It takes no
+// lock.
+func (l *Log) Work() (syncs, payloadBytes int64, took time.Duration) {
+	c := &l.counters
+	return c.syncs.Load(), c.payloadBytes.Load(), time.Duration(c.writeTime.Load() + c.syncTime.Load())
 }
 
 // Stats returns the current counters. It does not block on I/O and is safe for concurrent use.

@@ -188,8 +188,8 @@ func imported(s *ast.ImportSpec) string {
 // may import the parts before it and the data path. It may not import a later part or package engine, not even in a
 // test.
 var controlPlane = []string{
-	"lifecycle", "datadir", "peers", "metastore", "membership", "controller", "leadership", "reconcile", "repair",
-	"backend", "checksum", "diagnosis", "adminhttp",
+	"lifecycle", "datadir", "health", "peers", "metastore", "membership", "controller", "leadership", "reconcile",
+	"repair", "backend", "checksum", "diagnosis", "adminhttp",
 }
 
 func controlPlaneLayers() (list [][]string) {

@@ -18,6 +18,8 @@ const (
 	txn         part = "txn"
 	access      part = "access"
 	iosched     part = "iosched"
+	health      part = "health"
+	leadership  part = "leadership"
 )
 
 // bug declares a mutant without a size.
@@ -132,6 +134,21 @@ var (
 	LeftOut         = coordinator.bug("left-out")         // the last partition is not assigned to any member
 	AbortedOffsets  = coordinator.bug("aborted-offsets")  // the offsets of an aborted transaction are committed
 	UnstableOffsets = coordinator.bug("unstable-offsets") // an offset fetch does not wait for open transactions
+)
+
+// Bugs in package health.
+var (
+	NoRelay          = health.bug("no-relay")          // a node does not relay for two nodes whose link is broken
+	NeverOutdated    = health.bug("never-outdated")    // a node that is cut off believes that it is current
+	NoDamping        = health.bug("no-damping")        // a node that was unreachable is trusted at once
+	AbsoluteSlowness = health.bug("absolute-slowness") // node 1 does not compare its disk with the other disks
+	NoPacer          = health.bug("no-pacer")          // a backlog is sent as fast as the link allows
+	NeverRecovers    = health.bug("never-recovers")    // a slow node stays slow
+)
+
+// Bugs in package leadership.
+var (
+	NoHandOver = leadership.bug("no-hand-over") // a slow node keeps its leaderships
 )
 
 // Bugs in package repair.

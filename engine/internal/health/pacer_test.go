@@ -1,0 +1,89 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"dyno/engine/ids"
+	"dyno/engine/transport"
+)
+
+// appendOf returns an append of entries of 1 KiB that follow the given index.
+func appendOf(group ids.GroupID, after uint64, entries int, backlog bool) transport.Envelope {
+	e := transport.Envelope{Group: group}
+	m := &e.Message
+	m.Index, m.LogTerm, m.Reject, m.Entries = after, after, backlog, grow(m.Entries, entries)
+	for i := range m.Entries {
+		x := &m.Entries[i]
+		x.Index, x.Term, x.Data = after+uint64(i)+1, after+uint64(i)+1, make([]byte, 1<<10)
+	}
+	return e
+}
+
+func grow[T any](list []T, n int) []T { return append(list, make([]T, n)...) }
+
+// The appends of each group arrive in order and without gaps, however they are split. The appends of a group without a
+// backlog do not wait.
+func TestPacerKeepsEachLogInOrder(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			m := newMesh(2)
+			m.run(2 * time.Second)
+			defer m.nodes[0].view.Close()
+			var sent, arrived [5]uint64
+			m.nodes[1].each = func(e *transport.Envelope) {
+				if m := &e.Message; m.Index != arrived[e.Group] || m.LogTerm != m.Index {
+					t.Fatalf("group %d: an append follows entry %d of term %d, want %d", e.Group, m.Index, m.LogTerm,
+						arrived[e.Group])
+				}
+				arrived[e.Group] += uint64(len(e.Message.Entries))
+			}
+			for range rapid.IntRange(1, 10).Draw(t, "batches") {
+				var batch []transport.Envelope
+				for range rapid.IntRange(1, 5).Draw(t, "messages") {
+					g, n := rapid.IntRange(2, 4).Draw(t, "group"), rapid.IntRange(0, 100).Draw(t, "entries")
+					batch = append(batch, appendOf(ids.GroupID(g), sent[g], n, g < 4 && rapid.Bool().Draw(t, "backlog")))
+					sent[g] += uint64(n)
+				}
+				m.nodes[0].sender.Send(2, transport.Bulk, batch)
+				if m.run(heartbeat); arrived[4] != sent[4] {
+					t.Fatal("a group without a backlog has waited")
+				}
+			}
+			if m.run(5 * time.Second); arrived != sent {
+				t.Fatalf("the entries up to %v have arrived, want %v", arrived, sent)
+			}
+		})
+	})
+}
+
+// The rate grows while the link has no queue, and falls while it has one, but not below the rate of new records.
+func TestPacerFollowsTheQueue(t *testing.T) {
+	inMesh(t, 3, func(t *testing.T, m *mesh) {
+		leader, bytes, next := m.nodes[0], 0, uint64(0)
+		defer leader.view.Close()
+		m.nodes[1].each = func(e *transport.Envelope) { bytes += len(e.Message.Entries) << 10 }
+		perSecond := func(after time.Duration) int {
+			for i := range (after + time.Second) / heartbeat {
+				if i == after/heartbeat {
+					bytes = 0
+				}
+				leader.sender.Send(2, transport.Bulk, []transport.Envelope{appendOf(2, next, 1000, true)})
+				leader.sender.Send(3, transport.Bulk, []transport.Envelope{appendOf(2, next, 200, false)})
+				next += 1000
+				m.run(heartbeat)
+			}
+			return bytes
+		}
+		m.delayLinks(2)
+		if got := perSecond(2 * time.Second); got < 1000<<10 || got > 2000<<10 {
+			t.Errorf("with a queue, %d bytes pass in a second, want a little more than 1,000 KiB", got)
+		}
+		m.delayLinks()
+		if got := perSecond(4 * time.Second); got < 5000<<10 {
+			t.Errorf("without a queue, %d bytes pass in a second, want all 5,000 KiB", got)
+		}
+	})
+}

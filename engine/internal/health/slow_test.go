@@ -1,0 +1,107 @@
+package health
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"dyno/engine/ids"
+)
+
+const ms = time.Millisecond
+
+// delayLinks gives each link with one of the nodes at an end a latency of 5 ms.
+func (m *mesh) delayLinks(nodes ...ids.NodeID) {
+	m.latency = func(from, to ids.NodeID) time.Duration {
+		if slices.Contains(nodes, from) || slices.Contains(nodes, to) {
+			return 5 * ms
+		}
+		return ms / 10
+	}
+}
+
+func (m *mesh) load(bytesPerBeat ...int64) {
+	for i, n := range m.nodes {
+		n.sentPerBeat = bytesPerBeat[i]
+	}
+}
+
+func (m *mesh) slowNodes() (slow []ids.NodeID) {
+	for _, n := range m.nodes {
+		if m.state(1, n.id).Slow {
+			slow = append(slow, n.id)
+		}
+	}
+	return slow
+}
+
+func TestSlow(t *testing.T) {
+	disks := func(took time.Duration, nodes ...int) func(*mesh) {
+		return func(m *mesh) {
+			for _, n := range nodes {
+				m.nodes[n-1].syncTime = took
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		nodes int
+		fault func(*mesh)
+		want  []ids.NodeID
+	}{
+		"one disk":              {3, disks(6*ms, 2), []ids.NodeID{2}},
+		"two disks of five":     {5, disks(6*ms, 2, 4), []ids.NodeID{2, 4}},
+		"two disks of three":    {3, disks(6*ms, 2, 3), nil},
+		"all disks":             {3, disks(6*ms, 1, 2, 3), nil},
+		"within the margin":     {3, disks(2*ms, 2), nil},
+		"a much busier disk":    {3, func(m *mesh) { m.nodes[1].syncTime, m.nodes[1].diskBytes = 6*ms, 3<<20 }, nil},
+		"the links of one node": {3, func(m *mesh) { m.delayLinks(2) }, []ids.NodeID{2}},
+		"links of one of five":  {5, func(m *mesh) { m.delayLinks(2) }, []ids.NodeID{2}},
+		"all links":             {3, func(m *mesh) { m.delayLinks(1, 2, 3) }, nil},
+		"evenly loaded links":   {3, func(m *mesh) { m.delayLinks(2); m.load(1<<20, 1<<20, 1<<20) }, []ids.NodeID{2}},
+		"links with more load":  {3, func(m *mesh) { m.delayLinks(2); m.load(3<<20, 4<<20, 3<<20) }, nil},
+		"one link": {3, func(m *mesh) {
+			m.latency = func(from, to ids.NodeID) time.Duration { return ms/10 + 5*ms*time.Duration((from+to)/5) }
+		}, nil},
+	} {
+		inMesh(t, c.nodes, func(t *testing.T, m *mesh) {
+			c.fault(m)
+			if m.run(5 * time.Second); m.slowNodes() != nil {
+				t.Errorf("%s: the nodes %v are slow after five seconds", name, m.slowNodes())
+			}
+			for range 10 {
+				if m.run(7 * time.Second); !slices.Equal(m.slowNodes(), c.want) {
+					t.Fatalf("%s: the nodes %v are slow, want %v", name, m.slowNodes(), c.want)
+				}
+			}
+			for _, id := range c.want {
+				if m.nodes[id-1].view.Slowness() == nil {
+					t.Errorf("%s: node %d does not say why it is slow", name, id)
+				}
+			}
+			m.delayLinks()
+			disks(300*time.Microsecond, c.nodes, 1, 2, 3, c.nodes-1)(m)
+			if m.run(20 * time.Second); m.slowNodes() != nil {
+				t.Errorf("%s: the nodes %v stay slow", name, m.slowNodes())
+			}
+		})
+	}
+}
+
+// Whatever the rhythm of a fault, the verdict changes only a few times in the first hour.
+func TestIntermittentSlownessDoesNotFlap(t *testing.T) {
+	for _, period := range []int{1, 2, 3, 5, 8, 12, 20, 45, 120} {
+		j, now, changes := judge{}, time.Unix(0, 0), 0
+		for second := range 3600 {
+			was, c := j.slow, comparison{ms, ms, diskMargin}
+			if second/period%2 == 0 {
+				c.own = 20 * ms
+			}
+			if j.observe(c, now.Add(time.Duration(second)*time.Second)); j.slow != was {
+				changes++
+			}
+		}
+		if changes > 9 || period <= 12 && changes > 1 {
+			t.Errorf("with a period of %d s, the verdict has changed %d times", period, changes)
+		}
+	}
+}

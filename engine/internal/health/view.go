@@ -1,0 +1,312 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/metadata"
+	"dyno/internal/mutant"
+)
+
+const (
+	// DownAfter is how long a node may be unreachable before it is down, like Kafka's broker.session.timeout.ms.
+	DownAfter = 9 * time.Second
+	// timeoutTicks is how long a link may be silent before it is broken. It equals Raft's election timeout.
+	timeoutTicks = 30
+	// A node is outdated if it has been without a controller for controllerTimeouts timeouts, which is enough to find a
+	// bridge and to hold an election. It is also outdated if it lacks metadata that is metadataLagMax old.
+	controllerTimeouts = 5
+	metadataLagMax     = 5 * time.Second
+	// catchingUpFor is how long a node counts as catching up after it has received old entries.
+	catchingUpFor = 2 * time.Second
+	// refreshEvery is the shortest time between two updates of the view. It is half of the heartbeat interval.
+	refreshEvery = 100 * time.Millisecond
+	// forgetAfter is how long the view keeps a removed node after the last heartbeat in either direction.
+	forgetAfter = time.Minute
+)
+
+// The reasons for which a node is outdated.
+var (
+	ErrNoController = errors.New("this node does not reach the controller")
+	ErrOldMetadata  = errors.New("this node receives the metadata too slowly")
+)
+
+// Config configures a View.
+type Config struct {
+	Node    ids.NodeID
+	Tick    time.Duration // the duration of a Raft tick
+	Image   func() *metadata.Image
+	Changed func() // called after a node's State has changed; it must not block
+	Log     *slog.Logger
+}
+
+// Local is what a node knows of itself.
+type Local struct {
+	Stopping, DiskFull bool
+	Controller         ids.NodeID
+	Disk               DiskTotals
+}
+
+// DiskTotals counts the work of the WAL since it was opened.
+type DiskTotals struct {
+	Syncs, Bytes int64
+	Time         time.Duration // in writes and syncs
+}
+
+// State is the health of one node.
+type State struct {
+	Node ids.NodeID
+
+	// The metadata supplies these fields. A node that is not registered counts as fenced.
+	Fenced, Draining bool
+
+	// This node's observations supply these fields.
+	Reached bool       // messages pass in both directions
+	Via     ids.NodeID // the node that relays the messages, or 0
+	Steady  bool       // the node is reached, and has not been unreachable lately
+	Silent  bool       // the node has been unreachable for DownAfter
+	Reports bool       // the node's version of dyno sends the fields below
+
+	// The node's last report supplies these fields.
+	Stopping, DiskFull bool
+	Slow               bool // the node's disk or link is much slower than those of the other nodes
+	Outdated           bool // the node's metadata may be out of date
+	CatchingUp         bool // the node receives entries that were committed long ago
+}
+
+// Down reports whether the node must be left out of in-sync sets and majorities.
+func (s State) Down() bool { return s.Fenced || s.Silent }
+
+// MayLead reports whether the node may receive a leadership that has to move.
+func (s State) MayLead() bool { return !s.Down() && !s.Draining }
+
+// Unfit reports whether the node should hand its leaderships to other replicas.
+func (s State) Unfit() bool { return s.Slow || s.Outdated }
+
+// Fit reports whether the node may receive a leadership that could also stay where it is.
+func (s State) Fit() bool {
+	return s.MayLead() && (s.Steady || mutant.NoDamping.On()) && !s.Unfit() && !s.CatchingUp
+}
+
+// ServesConsumers reports whether a leader may send consumers to an in-sync replica on the node.
+func (s State) ServesConsumers() bool { return s.MayLead() && s.Reached && !s.Outdated }
+
+// Dependable reports whether an in-sync replica on the node would commit new records at once.
+func (s State) Dependable() bool { return !s.Down() && s.Reached && !s.DiskFull && !s.CatchingUp }
+
+// View is a node's view of the health of all nodes, including itself. It is safe for concurrent use.
+type View struct {
+	Relayed atomic.Int64 // the messages that this node has forwarded for other nodes
+	Paced   atomic.Int64 // the messages that have passed through the queue of a pacer
+
+	cfg     Config
+	timeout time.Duration
+	started time.Time
+
+	local       atomic.Pointer[func() Local]
+	refreshedAt atomic.Int64 // since started
+	currentRate atomic.Int64 // the highest rate of new records to any node, in bytes per second
+	backlogAt   atomic.Int64 // when old entries last arrived, since started; 0 if never
+	// These slices are in the order of the node ids. They are replaced under mu, and never modified.
+	neighbors atomic.Pointer[[]*neighbor]
+	states    atomic.Pointer[[]State]
+	outdated  atomic.Pointer[error]
+
+	mu                   sync.Mutex // guards the fields below, and most fields of each neighbor
+	own                  report     // without the fields that depend on the receiver
+	updatedAt            time.Time
+	controlledAt         time.Time    // when the controller was last reached
+	awaited              ids.LogIndex // an index of the metadata that the controller had at awaitedSince
+	awaitedSince         time.Time
+	disk                 DiskTotals // as of measuredAt
+	measuredAt           time.Time
+	diskJudge, linkJudge judge
+	scratch              []State
+}
+
+// New returns a view that knows no other node yet.
+func New(cfg Config) *View {
+	now := time.Now()
+	v := &View{cfg: cfg, timeout: timeoutTicks * cfg.Tick, started: now, updatedAt: now, controlledAt: now,
+		measuredAt: now, own: report{run: rand.Uint64()>>32 + 1}}
+	v.neighbors.Store(new([]*neighbor))
+	v.states.Store(new([]State))
+	v.outdated.Store(new(error))
+	return v
+}
+
+// SetLocal sets the function that describes this node. The function must not block. Until it is set, the node is not
+// outdated, and does not measure its speed.
+func (v *View) SetLocal(f func() Local) { v.local.Store(&f) }
+
+// Of returns the health of a node. It takes no lock.
+func (v *View) Of(node ids.NodeID) State {
+	s, states := State{Node: node}, *v.states.Load()
+	if at, ok := slices.BinarySearchFunc(states, node, func(s State, id ids.NodeID) int {
+		return cmp.Compare(s.Node, id)
+	}); ok {
+		s = states[at]
+	} else if node == v.cfg.Node {
+		s.Reached, s.Steady, s.Reports = true, true, true
+	}
+	b, registered := v.cfg.Image().Broker(node)
+	s.Fenced, s.Draining = !registered || b.Fenced, registered && b.Draining
+	return s
+}
+
+// All returns the health of this node and of the nodes that it exchanges heartbeats with.
+func (v *View) All() (all []State) {
+	for _, s := range *v.states.Load() {
+		all = append(all, v.Of(s.Node))
+	}
+	return all
+}
+
+// Outdated returns the reason why this node's metadata may be out of date, or nil. It takes no lock.
+func (v *View) Outdated() error { return *v.outdated.Load() }
+
+func (v *View) list() []*neighbor { return *v.neighbors.Load() }
+
+func (v *View) search(node ids.NodeID) (list []*neighbor, at int, found bool) {
+	list = v.list()
+	at, found = slices.BinarySearchFunc(list, node, func(n *neighbor, id ids.NodeID) int {
+		return cmp.Compare(n.id, id)
+	})
+	return list, at, found
+}
+
+func (v *View) find(node ids.NodeID) *neighbor {
+	if list, at, found := v.search(node); found {
+		return list[at]
+	}
+	return nil
+}
+
+// add returns a neighbor, which it creates if necessary. The caller holds mu.
+func (v *View) add(node ids.NodeID) *neighbor {
+	list, at, found := v.search(node)
+	if !found {
+		list = slices.Insert(slices.Clone(list), at, &neighbor{id: node, used: time.Now()})
+		v.neighbors.Store(&list)
+	}
+	return list[at]
+}
+
+// Refresh updates the view, unless that has just been done. Heartbeats call it. A node that may neither send nor
+// receive heartbeats must also call it about once a second.
+func (v *View) Refresh() {
+	last, age := v.refreshedAt.Load(), time.Since(v.started)
+	if age-time.Duration(last) < refreshEvery || !v.refreshedAt.CompareAndSwap(last, int64(age)) {
+		return
+	}
+	var local *Local
+	if f := v.local.Load(); f != nil {
+		local = new((*f)())
+	}
+	if before, after := v.update(local); after != nil {
+		v.logChanges(before, after)
+		v.cfg.Changed()
+	}
+}
+
+// update returns the previous and the new states if they differ.
+func (v *View) update(local *Local) (before, after []State) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	now := time.Now()
+	removed := func(n *neighbor) bool { return now.Sub(n.used) > forgetAfter && v.cfg.Image().Stranger(n.id) }
+	if slices.ContainsFunc(v.list(), removed) {
+		v.neighbors.Store(new(slices.DeleteFunc(slices.Clone(v.list()), removed)))
+	}
+	v.updateLinks(now, now.Sub(v.updatedAt))
+	v.updatedAt, v.own.metadata = now, v.cfg.Image().Index
+	if local == nil {
+		v.controlledAt, v.measuredAt = now, now
+	} else {
+		v.describeSelf(local, now)
+	}
+	states := append(v.scratch[:0], stateOf(v.cfg.Node, &v.own))
+	states[0].Reached, states[0].Steady = true, true
+	for _, n := range v.list() {
+		s := stateOf(n.id, &n.report)
+		s.Reached, s.Steady, s.Silent = n.reach.works, n.reach.trusted(now), n.silent >= DownAfter
+		s.Via = ids.NodeID(n.via.Load())
+		states = append(states, s)
+	}
+	slices.SortFunc(states, func(a, b State) int { return cmp.Compare(a.Node, b.Node) })
+	if v.scratch, before = states, *v.states.Load(); slices.Equal(before, states) {
+		return nil, nil
+	}
+	after = slices.Clone(states)
+	v.states.Store(new(after))
+	return before, after
+}
+
+func stateOf(node ids.NodeID, r *report) State {
+	return State{Node: node, Reports: r.run != 0, Stopping: r.has(stopping), DiskFull: r.has(diskFull),
+		Slow: r.has(slow), Outdated: r.has(outdated), CatchingUp: r.has(catchingUp)}
+}
+
+func (v *View) describeSelf(local *Local, now time.Time) {
+	if now.Sub(v.measuredAt) >= time.Second-refreshEvery/2 {
+		v.measure(local, now)
+	}
+	if err := v.checkMetadata(local.Controller, now); err != v.Outdated() {
+		v.outdated.Store(new(err))
+	}
+	backlogAt := time.Duration(v.backlogAt.Load())
+	v.own.flags = flagIf(local.Stopping, stopping) | flagIf(local.DiskFull, diskFull) |
+		flagIf(v.diskJudge.slow || v.linkJudge.slow, slow) | flagIf(v.Outdated() != nil, outdated) |
+		flagIf(backlogAt != 0 && now.Sub(v.started)-backlogAt < catchingUpFor, catchingUp)
+}
+
+// checkMetadata returns the reason why this node is outdated, or nil.
+func (v *View) checkMetadata(controller ids.NodeID, now time.Time) error {
+	newest := v.own.metadata
+	if n := v.find(controller); n != nil && n.reach.works {
+		v.controlledAt, newest = now, n.report.metadata
+	} else if controller == v.cfg.Node {
+		v.controlledAt = now
+	}
+	if v.own.metadata >= min(v.awaited, newest) {
+		v.awaited, v.awaitedSince = newest, now
+	}
+	switch {
+	case mutant.NeverOutdated.On():
+	case now.Sub(v.controlledAt) >= controllerTimeouts*v.timeout:
+		return ErrNoController
+	case now.Sub(v.awaitedSince) >= metadataLagMax:
+		return ErrOldMetadata
+	}
+	return nil
+}
+
+func (v *View) logChanges(before, after []State) {
+	for _, s := range after {
+		var was State
+		if at := slices.IndexFunc(before, func(b State) bool { return b.Node == s.Node }); at >= 0 {
+			was = before[at]
+		}
+		switch log := v.cfg.Log; {
+		case s.Node != v.cfg.Node:
+			if bridged := s.Via != 0 && s.Reached; bridged && (was.Via != s.Via || !was.Reached) {
+				log.Warn("the link to a node is broken: sending through another node", "peer", s.Node, "via", s.Via)
+			} else if s.Via == 0 && s.Reached && was.Via != 0 && was.Reached {
+				log.Info("the link to a node works again", "peer", s.Node)
+			}
+		case s.Slow && !was.Slow:
+			log.Warn("this node is slow: handing over its leaderships", "err", v.Slowness())
+		case s.Outdated && !was.Outdated:
+			log.Warn("the metadata may be out of date: sending clients to other nodes", "err", v.Outdated())
+		case was.Unfit() && !s.Unfit():
+			log.Info("this node is fit to lead again")
+		}
+	}
+}
