@@ -8,6 +8,7 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/replica"
 	"dyno/engine/transport"
 )
 
@@ -175,7 +176,11 @@ func (w *worker) nodeDown(node ids.NodeID) {
 		if peer == 0 {
 			continue
 		}
-		g.rep.Wake()
+		// A follower of another leader stays quiet. That leader may still reach the node and stay quiet too, and the
+		// follower would then time out.
+		if role := g.rep.Role(); role.State != replica.Follower || role.Leader == peer {
+			g.rep.Wake()
+		}
 		if rank, voter := g.rankWithout(node); voter {
 			g.rep.PeerDown(peer, 1+rank*electionStaggerTicks)
 		}
