@@ -184,11 +184,16 @@ func TestHealthOfTransactions(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.topic("restored", 1, 1, metadata.RestoreKey, "x")
+		c.topic("restored", 1, 1, metadata.RestoreKey, "x", "retention.ms", "-1")
 		wide, _ := partition.Widen(testBatch(1, 10), 0, 5)
 		partition.Restore(wide)
 		if _, err := produceRequest("restored", 0, wide).RequestWith(c.ctx(), c.client(byName())); err != nil {
 			t.Fatal(err)
+		}
+		opened, err := kadm.NewClient(c.client()).AlterTopicConfigs(c.ctx(),
+			[]kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: metadata.RestoreKey}}, "restored")
+		if err != nil || opened[0].Err != nil {
+			t.Fatal(opened, err)
 		}
 		c.topic("blocked", 1, 1)
 		c.openOrphan("blocked")

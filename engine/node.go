@@ -15,6 +15,7 @@ import (
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
@@ -45,6 +46,7 @@ type Node struct {
 	wake       wakeups
 	events     *events.Queue
 	meta       *metastore.Store
+	health     *health.View
 	peers      *peers.Peers // nil for a single node
 	replicas   *hosting.Manager
 	members    *membership.Manager

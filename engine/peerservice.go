@@ -27,7 +27,11 @@ type peerService struct {
 	repairer     *repair.Repairer
 	pages        *adminhttp.Server
 	transactions *atomic.Pointer[backend.Transactions]
+	client       *admin.Client
 }
+
+// RelayClient lets package admin pass calls on to other nodes.
+func (s peerService) RelayClient() *admin.Client { return s.client }
 
 func (s peerService) Report(context.Context) (admin.Report, error) { return s.pages.Report(), nil }
 

@@ -2,10 +2,12 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"dyno/engine/internal/adminhttp"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/lifecycle"
 	"dyno/internal/problem"
 	"dyno/internal/tlsconn"
@@ -30,8 +32,22 @@ func (n *Node) checkSelf(ctx context.Context) {
 	n.clock.sample(ctx)
 	problem.Attempt(n.logger, problem.ReplicaStopped, "replicate", n.checkReplicas())
 	if n.peers != nil {
+		n.health.Refresh()
+		var late error // the status already names a missing majority, a node that is down, and a stalled disk
+		if err := n.health.Outdated(); errors.Is(err, health.ErrOldMetadata) {
+			late = err
+		}
+		problem.Raise(n.logger, problem.MetadataOld, "follow the metadata", late)
+		problem.Raise(n.logger, problem.NodeSlow, "lead partitions", n.health.Slowness())
 		n.peerWatch.Check(n.peers, n.logger)
 	}
+}
+
+// describeSelf supplies this node's reports to the other nodes.
+func (n *Node) describeSelf() health.Local {
+	l := health.Local{Stopping: n.life.DrainPhase() != nil, DiskFull: n.log.Full(), Controller: n.meta.Controller()}
+	l.Disk.Syncs, l.Disk.Bytes, l.Disk.Time = n.log.Work()
+	return l
 }
 
 // checkReplicas returns an error if a replica has stopped and is still open. The reconciler closes each replica that

@@ -19,6 +19,7 @@ import (
 	"dyno/engine/internal/backend"
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
@@ -163,6 +164,10 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 			raftAddr = p.Raft
 		}
 	}
+	n.health = health.New(health.Config{
+		Node: dir.Node, Tick: c.Timeouts.tick(), Image: meta.State.Image, Log: n.logger,
+		Changed: n.wake.fullPeers.Notify,
+	})
 	if len(c.Peers) > 0 {
 		n.peers = peers.New(peers.Config{
 			Dir: dir, Peers: c.Peers, Listen: c.RaftAddr, Network: c.Network, TLS: c.PeerTLS,
@@ -173,7 +178,8 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 				Rack: c.Rack,
 			},
 			ProbeInterval: c.Gossip.ProbeInterval, NewsInterval: c.Gossip.NewsInterval,
-			Image: meta.State.Image, Events: n.events, Log: c.Log, QueueBytesMax: c.memory().peerQueue,
+			Image: meta.State.Image, Health: n.health, Events: n.events, Log: c.Log,
+			QueueBytesMax: c.memory().peerQueue,
 		})
 		meta.Forwarder = n.peers.Client
 	}
@@ -191,7 +197,9 @@ func newNode(c Config, dir *datadir.Dir) *Node {
 		RaftAddr: raftAddr, AdminAddr: c.AdminAddr, Rack: c.Rack,
 		CancelMovesTo: n.rebalancer.CancelMovesTo, Hosts: n.hosts, Now: c.Now, Log: n.logger,
 	})
-	n.elector = &leadership.Elector{Life: n.life, Meta: n.meta, Replicas: n.replicas, Client: n.client()}
+	n.elector = &leadership.Elector{
+		Life: n.life, Meta: n.meta, Health: n.health, Replicas: n.replicas, Client: n.client(),
+	}
 	n.repairer = n.newRepairer()
 	return n
 }
@@ -223,7 +231,7 @@ func (n *Node) listenAdmin() error {
 	}
 	n.admin = adminhttp.Listen(l, adminhttp.Config{
 		Dir: n.dir, Life: n.life, Meta: n.meta, Replicas: n.replicas, Peers: n.peers, Members: n.members,
-		Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage, Guard: n.guard,
+		View: n.health, Rebalancer: n.rebalancer, Events: n.events, Damage: n.repairer.Damage, Guard: n.guard,
 		TLS: n.cfg.Security.AdminTLS, Problems: n.problems, Certificates: n.watchCertificates(),
 		Version: n.cfg.Version, Settings: n.cfg.sharedSettings(n.dir.Meta().Leases),
 	})
@@ -270,12 +278,15 @@ func (n *Node) startPeers() error {
 	if n.peers == nil {
 		return nil
 	}
-	service := peerService{n.meta, n.replicas, n.members, n.rebalancer, n.elector, n.repairer, n.admin, &n.transactions}
+	service := peerService{
+		n.meta, n.replicas, n.members, n.rebalancer, n.elector, n.repairer, n.admin, &n.transactions, n.peers.Client,
+	}
 	if err := n.peers.Start(service); err != nil {
 		return err
 	}
 	n.admin.PeersStarted()
 	n.onClose(n.peers.Close)
+	n.onClose(n.health.Close)
 	return nil
 }
 
@@ -324,7 +335,7 @@ func (n *Node) openRaft() (err error) {
 		CatchUpBytesPerSecond: max(0, n.cfg.Limits.CatchUpBytesPerSecond), Scheduler: n.disk,
 	}
 	if n.peers != nil {
-		cfg.Transport = n.peers.Transport
+		cfg.Transport = n.health.Route(n.peers.Transport)
 	}
 	if n.raft, err = multiraft.New(cfg); err != nil {
 		return fmt.Errorf("start the Raft workers: %w", err)
@@ -414,16 +425,17 @@ func (n *Node) openReplicas() (err error) {
 func (n *Node) startLoops() error {
 	n.leading = &leadership.Config{
 		Life: n.life, Meta: n.meta, Raft: n.raft, Replicas: n.replicas, Tick: n.cfg.Timeouts.tick(),
-		DiskFull: n.log.Full, Complete: n.repairer.Complete, Events: n.events, Log: n.logger,
+		Health: n.health, DiskFull: n.log.Full, Complete: n.repairer.Complete, Events: n.events, Log: n.logger,
 	}
 	n.leadership = leadership.NewLoop(n.leading, n.members)
 	if n.peers != nil {
+		n.health.SetLocal(n.describeSelf)
 		n.leaderLoop = n.leadership.Start(n.wake.leadership)
 		n.onClose(n.leaderLoop.Close)
 		n.onClose(n.members.StartRegistrationCheck().Close)
-		n.onClose(controller.StartFencing(n.meta, n.cfg.Timeouts.tick(), n.logger).Close)
+		n.onClose(controller.StartFencing(n.meta, n.health, n.logger).Close)
 		n.onClose(n.rebalancer.StartBalancer().Close)
-		n.onClose(leadership.WatchFullPeers(n.leading, n.peers.Client, n.wake.fullPeers).Close)
+		n.onClose(leadership.WatchFullPeers(n.leading, n.wake.fullPeers).Close)
 		n.onClose(startMemoryTrimmer(n.raft, n.peers.Transport).Close)
 	}
 	n.clock = newClockWatch(n.cfg.Now, n.raft, n.logger)

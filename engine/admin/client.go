@@ -33,6 +33,8 @@ type ClientConfig struct {
 	// Addr returns the address of a node. It is called for every request and must not block.
 	Addr func(ids.NodeID) (addr string, ok bool)
 	Dial func(ctx context.Context, addr string) (net.Conn, error) // default: a plain TCP connection
+	// Via, if set, returns the node that relays the calls to a node, or 0 if the direct link works. It must not block.
+	Via func(ids.NodeID) ids.NodeID
 }
 
 // Client sends requests to other nodes. It is safe for concurrent use. It keeps one connection to each node that it
@@ -108,17 +110,14 @@ func (c *Client) Sizes(ctx context.Context, to ids.NodeID) (Sizes, error) {
 // rejected the request, and ErrUnreachable if no valid response arrived.
 func call[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, req any) (Res, error) {
 	var res Res
-	conn, err := c.conn(to)
-	if err != nil {
-		return res, err
-	}
 	body, err := json.Marshal(req)
 	if err != nil {
 		return res, fmt.Errorf("%s to node %d: %w", name, to, err)
 	}
-	var out wrapperspb.BytesValue
-	if err := conn.Invoke(ctx, "/"+service+"/"+name, wrapperspb.Bytes(body), &out); err != nil {
-		return res, fmt.Errorf("%s to node %d: %w: %w", name, to, ErrUnreachable, conn.cause(err))
+	ctx, next := c.route(ctx, to, 0)
+	out, err := c.invoke(ctx, next, name, wrapperspb.Bytes(body))
+	if err != nil {
+		return res, fmt.Errorf("%s to node %d: %w", name, to, err)
 	}
 	var r reply
 	if err := json.Unmarshal(out.Value, &r); err != nil {
@@ -131,6 +130,21 @@ func call[Res any](ctx context.Context, c *Client, to ids.NodeID, name string, r
 		return res, fmt.Errorf("%s to node %d: %w: decode response body: %w", name, to, ErrUnreachable, err)
 	}
 	return res, nil
+}
+
+// invoke sends an encoded request over the direct link.
+func (c *Client) invoke(
+	ctx context.Context, to ids.NodeID, name string, in *wrapperspb.BytesValue,
+) (*wrapperspb.BytesValue, error) {
+	conn, err := c.conn(to)
+	if err != nil {
+		return nil, err
+	}
+	out := new(wrapperspb.BytesValue)
+	if err := conn.Invoke(ctx, "/"+service+"/"+name, in, out); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, conn.cause(err))
+	}
+	return out, nil
 }
 
 // conn returns the connection to a node. If the node's address has changed, conn closes the previous connection.

@@ -29,6 +29,7 @@ type Report struct {
 	Node       ids.NodeID `json:"node"`
 	NotServing string     `json:"not_serving,omitempty"` // the progress of the start; empty while the node serves
 	Controller ids.NodeID `json:"controller"`            // 0 if unknown
+	Outdated   bool       `json:"outdated,omitempty"`    // the node's metadata may be out of date
 	Disk       Disk       `json:"disk"`
 	OldLogs    int        `json:"old_logs,omitempty"` // damaged WALs that are still in the data directory
 	LogLoss    string     `json:"log_loss,omitempty"` // why the node has given up the last of those WALs
@@ -127,6 +128,8 @@ type Led struct {
 	Trailing int64 `json:"trailing,omitempty"`
 	// Blocker is the partition's oldest open transaction, if that transaction has been open for at least a minute.
 	Blocker Blocker `json:"blocker,omitzero"`
+	// Refusal says why the partition rejects records with acks=all. It is empty if the partition accepts them.
+	Refusal string `json:"refusal,omitempty"`
 	// CompactionError is the error of the last step if log compaction keeps failing.
 	CompactionError string `json:"compaction_error,omitempty"`
 	// Compacting describes a round of log compaction that has lasted at least 30 minutes.

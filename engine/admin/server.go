@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
@@ -62,6 +63,9 @@ func method[Req, Res any](name string, f func(Node, context.Context, Req) (Res, 
 			var in wrapperspb.BytesValue
 			if err := dec(&in); err != nil {
 				return nil, err
+			}
+			if to := metadata.ValueFromIncomingContext(ctx, relayHeader); len(to) > 0 {
+				return relay(ctx, srv.(Node), to, name, &in)
 			}
 			var req Req
 			if err := json.Unmarshal(in.Value, &req); err != nil {

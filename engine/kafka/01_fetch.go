@@ -260,7 +260,9 @@ func (p *fetchPart) find(f *fetch, b Backend, self ids.NodeID) {
 		p.unsubscribe()
 		f.ready.subscribe(p, new(subscription))
 	}
-	p.check(f, self)
+	if p.check(f, self); p.follower && p.code == codeNone {
+		p.sendBackIfStarving(b, self)
+	}
 }
 
 // checkLeader returns codeNone if this node leads p in the leader epoch that the client expects. A client that sends

@@ -129,7 +129,7 @@ type Broker struct {
 	Port   int32
 	Rack   string
 	Fenced bool
-	// Draining is true if the broker accepts no new data because its disk is full or it is about to leave the cluster.
+	// Draining is true if the broker receives no new data: its disk is full, it is cut off, or it is about to stop.
 	Draining bool
 	// Listeners holds the addresses of the broker's named listeners, as NAME://host:port,… It may be empty.
 	Listeners string

@@ -52,10 +52,11 @@ type conn struct {
 	wake    chan struct{}
 	wakeBy  atomic.Int64 // when the Produce timeout timer fires, measured from server start; 0 if not set
 
-	cause    atomic.Int32 // 0 while the connection is open, then 1 + the reason for closing it
-	killed   atomic.Bool
-	answered atomic.Int64 // when the last response was written, measured from server start; 0 if never
-	sending  atomic.Int64 // 1 + when the write in progress began, measured from server start; 0 if there is none
+	cause     atomic.Int32 // 0 while the connection is open, then 1 + the reason for closing it
+	killed    atomic.Bool
+	dismissed atomic.Bool  // the reader must exit; see outdated.go
+	answered  atomic.Int64 // when the last response was written, measured from server start; 0 if never
+	sending   atomic.Int64 // 1 + when the write in progress began, measured from server start; 0 if there is none
 
 	rd struct { // the reader goroutine owns these fields until it exits
 		slab
@@ -89,6 +90,7 @@ type conn struct {
 
 		buffers      partition.Buffers // hold batches of the unsent Fetch response
 		fetchSession *fetchSession
+		lookups      lookups
 	}
 }
 
@@ -247,7 +249,7 @@ func (c *conn) fill() bool {
 	}
 	for {
 		c.setReadDeadline()
-		if c.srv.draining.Load() {
+		if c.srv.draining.Load() || c.dismissed.Load() {
 			c.closeFor(closedDrain)
 			return false
 		}
@@ -293,7 +295,7 @@ func (c *conn) readFailed(err error) bool {
 	switch {
 	case err == nil:
 		return false
-	case c.srv.draining.Load():
+	case c.srv.draining.Load(), c.dismissed.Load():
 		c.closeFor(closedDrain)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.rd.partial():
 		c.closeFor(closedSlow)

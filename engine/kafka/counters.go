@@ -24,13 +24,14 @@ const (
 	closedSessionEnded // the session or the certificate expired, or the user was deleted
 	closedQuota        // the client has reconnected although it has far exceeded its quota
 	closedOverloaded   // a Produce request has waited too long for memory
+	closedOutdated     // the node is cut off, and the client should ask another node
 	reasonCount
 )
 
 var reasonNames = [reasonCount]string{
 	"client", "idle", "slow_frame", "frame_too_large", "garbage", "unsupported_version",
 	"replies_not_read", "acks0_error", "connection_limit", "network", "drain", "tls_handshake",
-	"not_logged_in", "login_failed", "login_timeout", "session_ended", "quota", "overloaded",
+	"not_logged_in", "login_failed", "login_timeout", "session_ended", "quota", "overloaded", "node_cut_off",
 }
 
 // counters holds the live values from which Server.Snapshot builds a Stats.

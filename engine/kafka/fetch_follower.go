@@ -18,7 +18,7 @@ import (
 // offsets between the log start and the high watermark, because only the leader knows whether an offset is out of range
 // (ReplicaManager's findPreferredReadReplica with RackAwareReplicaSelector).
 //
-// A follower serves consumers whether or not they name a rack, even while no leader is known. An offset above the
+// A follower serves consumers whether or not they name a rack; outdated.go has the exception. An offset above the
 // follower's high watermark may simply not have been replicated yet. The follower therefore returns
 // OFFSET_NOT_AVAILABLE, because OFFSET_OUT_OF_RANGE would make clients reset their position. A new leader does the same
 // until it has applied an entry of its own term, because its high watermark may still be below its predecessor's

@@ -183,6 +183,7 @@ func (c *conn) run(k *call) {
 	default:
 		c.wr.client, c.wr.grant = k.client, c.grant(k.key)
 		resp = apis[k.key].handle(c, k.req)
+		c.noteLookup(k.key)
 		c.wr.grant.Rights = access.Rights{} // An idle connection must not keep old ACLs in memory.
 	}
 	// ApiVersions always uses the non-flexible header, so that a client can read the response before it knows the

@@ -250,6 +250,8 @@ var brokerKeys = []Key{
 			"delivery.timeout.ms. It takes effect from cluster level 9."},
 	{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: longMax, NoEffect: true,
 		Doc: "Has no effect, because a node has only one data directory."},
+	{Name: "replica.lag.time.max.ms", Type: TypeLong, Default: "30000", ReadOnly: true, min: 1000,
+		Doc: "How long a follower may lack a committed record before it leaves the in-sync replicas."},
 	{Name: "transaction.max.timeout.ms", Type: TypeInt, Default: "900000", ReadOnly: true, min: 1,
 		Doc: "The longest transaction timeout that a producer may request."},
 	{Name: "transaction.state.log.num.partitions", Type: TypeInt, Default: "50", ReadOnly: true, min: 1,

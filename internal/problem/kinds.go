@@ -33,6 +33,11 @@ var (
 		Action: "Remove the cause that the error names, and restart the node."})
 	PeerFailing = define(Kind{Name: "peer_failing", Title: "Connection between nodes failing",
 		Action: "Check the firewall, the routes and the peer addresses of the nodes. Do not stop another node."})
+	MetadataOld = define(Kind{Name: "metadata_old", Title: "Metadata out of date",
+		Action: "The node is not ready, and sends clients to other nodes. Check its network and its disk."})
+	NodeSlow = define(Kind{Name: "node_slow", Title: "Node slow",
+		Action: "The node has handed over its leaderships, and takes them back when it has recovered. Check its " +
+			"disk, its network and its CPU. Do not stop another node."})
 	CertificateRefused = define(Kind{Name: "certificate_refused", Title: "Certificate not reloaded",
 		Action: "The node still uses the previous files. Correct the new files before you restart the node."})
 	CertificateExpiring = define(Kind{Name: "certificate_expiring", Title: "Certificate expiring",

@@ -51,6 +51,9 @@ const longRound = 30 * time.Minute
 func (h *replicaHistory) led(n *Parts, r *hosting.Replica) admin.Led {
 	o := r.Offsets()
 	out := admin.Led{Partition: r.Number, End: o.HighWatermark, OldEnd: h.ends[len(h.ends)-1]}
+	if err := r.Refusal(replica.WaitCommit); err != nil {
+		out.Refusal = err.Error()
+	}
 	if h.stable == out.End {
 		out.Trailing = int64(out.End - max(h.ends[0], o.LogStart))
 	}

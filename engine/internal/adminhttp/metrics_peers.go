@@ -51,6 +51,7 @@ func (c *collector) collectPeers(ch chan<- prometheus.Metric) {
 		gauge(ch, "dyno_peer_silent", "1 while a node has been silent for an election timeout.", silent, "peer", node)
 		count(ch, "dyno_peer_silences_total", "Times a node was silent for an election timeout.", p.Lost, "peer", node)
 	}
+	c.collectView(ch)
 	for _, p := range s.Peers {
 		node := strconv.Itoa(int(p.Node))
 		for lane := range p.Lanes {
@@ -64,6 +65,22 @@ func (c *collector) collectPeers(ch chan<- prometheus.Metric) {
 				"lane", name)
 			gauge(ch, "dyno_peer_queue_bytes", "Bytes queued for a peer, by traffic class (lane).", l.QueueBytes,
 				"peer", node, "lane", name)
+		}
+	}
+}
+
+// collectView reports what this node knows of each node's health.
+func (c *collector) collectView(ch chan<- prometheus.Metric) {
+	count(ch, "dyno_peer_relayed_messages_total", "Raft messages forwarded between two nodes whose link is broken.",
+		c.View.Relayed.Load())
+	count(ch, "dyno_peer_paced_messages_total", "Raft messages of a backlog that waited for spare bandwidth.",
+		c.View.Paced.Load())
+	count(ch, "dyno_handovers_total", "Leadership transfers that this node requested because it was slow or cut off.",
+		c.Leadership.HandOver.Transfers.Load())
+	for _, s := range c.View.All() {
+		if s.Node != c.Dir.Node {
+			gauge(ch, "dyno_peer_relay_node", "The node that relays the traffic to a peer, or 0 if the link works.",
+				int(s.Via), "peer", strconv.Itoa(int(s.Node)))
 		}
 	}
 }

@@ -64,7 +64,7 @@ func (s *Server) BriefReport() admin.Report {
 		})
 	}
 	if s.Meta.IsOpen() {
-		r.Controller = s.Meta.Controller()
+		r.Controller, r.Outdated = s.Meta.Controller(), s.View.Outdated() != nil
 	}
 	if err := s.Life.Ready(); errors.Is(err, lifecycle.ErrNotReady) {
 		r.NotServing = s.Life.Progress()

@@ -19,6 +19,7 @@ import (
 	"dyno/engine/internal/controller"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/diagnosis"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/lifecycle"
@@ -40,6 +41,7 @@ type Config struct {
 	Dir        *datadir.Dir
 	Life       *lifecycle.State
 	Meta       *metastore.Store
+	View       *health.View
 	Replicas   *hosting.Manager
 	Peers      *peers.Peers // nil for a single node
 	Members    *membership.Manager

@@ -58,9 +58,29 @@ func (b *Backend) Cluster() kafka.Cluster {
 	for _, br := range img.Brokers() {
 		host, port := splitAddr(br.Kafka)
 		c.Brokers = append(c.Brokers, kafka.Broker{ID: br.Node, Host: host, Port: port, Rack: br.Rack,
-			Fenced: br.Fenced, Draining: br.Draining, Listeners: br.Listeners})
+			Fenced: br.Fenced, Draining: !b.Health.Of(br.Node).ServesConsumers(), Listeners: br.Listeners})
 	}
 	return c
+}
+
+// Outdated reports whether this node's metadata may be out of date.
+func (b *Backend) Outdated() bool { return b.Health.Outdated() != nil }
+
+// LeftBehind reports whether a follower is out of sync, or may be out of sync without knowing it.
+func (b *Backend) LeftBehind(part kafka.Partition) (leader ids.NodeID, behind bool) {
+	r, ok := part.(*hosting.Replica)
+	if !ok {
+		return 0, false
+	}
+	p, self := r.Placement(b.Meta.Image()), b.Health.Of(b.Meta.Node)
+	if p == nil {
+		return 0, false
+	}
+	leader, epoch := r.Leader()
+	if leader == 0 && epoch == p.Term.Epoch() {
+		leader = p.Leader
+	}
+	return leader, self.Outdated || self.DiskFull || len(p.ISR) > 0 && !slices.Contains(p.ISR, self.Node)
 }
 
 // splitAddr splits a broker address into host and port. The address was validated when the broker registered.

@@ -20,6 +20,9 @@ func (b *Backend) NewProducerID(ctx context.Context) (ids.ProducerID, error) {
 		return 0, fmt.Errorf("%w: producer id allocation failed: %w", replica.ErrTimeout, context.Cause(ctx))
 	}
 	if p.next == p.end {
+		if err := b.Health.Outdated(); err != nil { // the client asks another node
+			return 0, fmt.Errorf("%w: allocate producer ids: %w", replica.ErrTimeout, err)
+		}
 		res, err := b.change(ctx, &metadata.AllocateProducerIDs{Node: b.Meta.Node, Count: producerBlock})
 		if err != nil {
 			return 0, fmt.Errorf("allocate producer ids: %w", err)

@@ -1,6 +1,6 @@
 // Package controller makes the decisions that belong to the controller, the node that leads the metadata group.
 //
-//	fencebrokers.go       fences a broker that has stopped answering
+//	fencebrokers.go       fences a broker that package health no longer reaches
 //	balancer.go           decides when the cluster needs a rebalance
 //	rebalancerequest.go   handles a request for a rebalance and records the plan
 //	rebalanceplan.go      computes and checks the plan, with package placement

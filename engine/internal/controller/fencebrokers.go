@@ -2,9 +2,11 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
@@ -16,53 +18,36 @@ import (
 // again (package membership), which lifts the fence.
 
 const (
-	// fenceSilence is how long a node may be silent before it is fenced, like Kafka's broker.session.timeout.ms.
-	// Leaders remove a silent node from their in-sync sets one second later.
-	fenceSilence  = 9 * time.Second
 	fenceInterval = time.Second
 	fenceTimeout  = 5 * time.Second // timeout of one round of fencing
 )
 
-// StartFencing starts the goroutine that fences unresponsive nodes. The tick argument is the duration of a Raft tick.
-func StartFencing(meta *metastore.Store, tick time.Duration, log *slog.Logger) *lifecycle.Loop {
+// StartFencing starts the goroutine that fences the nodes that the controller has not reached for health.DownAfter.
+func StartFencing(meta *metastore.Store, view *health.View, log *slog.Logger) *lifecycle.Loop {
 	return lifecycle.Every(fenceInterval, func(ctx context.Context) {
 		var failed error
 		defer func() { problem.Attempt(log, problem.TaskFailing, "fence a silent node", failed) }()
-		if meta.Controller() != meta.Node {
+		role := meta.Group.Role()
+		if role.State != replica.Leader {
 			return
 		}
 		ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 		defer cancel()
-		img := meta.Image() // read first, so that fencing fails if the silent node registers again meanwhile
-		lead, err := meta.Group.Lead(ctx)
-		if err != nil {
-			return // the node is closing or busy
-		}
-		for _, b := range silentBrokers(img, meta.Members(), lead.Members, int(fenceSilence/tick)) {
-			if b.Node == meta.Node {
+		for _, b := range meta.Image().Brokers() { // fencing fails if the silent node registers again meanwhile
+			if b.Fenced || !view.Of(b.Node).Silent {
 				continue
 			}
-			if _, err := meta.Change(ctx, &metadata.FenceBroker{Node: b.Node, Incarnation: b.Incarnation}); err != nil {
+			switch err := meta.ChangeInTerm(ctx, role.Term, &metadata.FenceBroker{
+				Node: b.Node, Incarnation: b.Incarnation,
+			}); {
+			case err == nil:
+				log.Warn("fenced a node that does not answer", "silent", b.Node, "for", health.DownAfter)
+			case errors.Is(err, metastore.ErrDeposed):
+				return
+			default:
 				failed = err
 				log.Warn("could not fence a silent node; retrying", "silent", b.Node, "err", err)
-			} else {
-				log.Warn("fenced a node that does not answer", "silent", b.Node, "for", fenceSilence)
 			}
 		}
 	})
-}
-
-// silentBrokers returns the unfenced brokers whose metadata replica has been silent for more than limit ticks.
-func silentBrokers(
-	img *metadata.Image, members []metadata.Replica, progress []replica.Progress, limit int,
-) (silent []*metadata.Broker) {
-	for _, p := range progress {
-		for _, m := range members {
-			if b, ok := img.Broker(m.Node); ok && m.ID == p.ID && p.Silent > limit && !b.Fenced {
-				silent = append(silent, b)
-				break
-			}
-		}
-	}
-	return silent
 }

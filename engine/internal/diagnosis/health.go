@@ -138,7 +138,8 @@ func assess(f *facts) *Health {
 	a := &assessment{
 		facts: f, nodes: slices.Sorted(maps.Keys(f.answers)),
 		led: f.ends(), counts: map[ids.NodeID]replicaCounts{},
-		Health: Health{Cluster: own.Cluster, Seen: f.self, Time: f.now, Stale: !own.serving() || own.Controller == 0},
+		Health: Health{Cluster: own.Cluster, Seen: f.self, Time: f.now,
+			Stale: !own.serving() || own.Controller == 0 || own.Outdated},
 	}
 	a.checkMajority()
 	a.checkTopics()

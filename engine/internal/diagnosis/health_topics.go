@@ -72,7 +72,7 @@ func (a *assessment) checkTopics() {
 
 // checkPartitions checks the partitions of one topic. leaders holds the nodes that report leading them.
 func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leaders map[ids.Partition]ids.NodeID) {
-	minInSync, tooFew := 0, 0
+	minInSync, tooFew, refusing, refusal := 0, 0, 0, ""
 	if a.configs != nil {
 		settings := a.configs.TopicSettings(t)
 		minInSync, out.CleanupPolicy = settings.MinInsyncReplicas, cleanupPolicy(&settings)
@@ -86,8 +86,10 @@ func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leader
 		} else if len(p.OutOfSync) > 0 {
 			out.OutOfSync++
 		}
-		if p.Leader != 0 && len(p.Replicas)-len(p.OutOfSync) < minInSync {
-			tooFew++
+		if why := a.led[t.Name][p.Partition].Refusal; why != "" {
+			refusing, refusal = refusing+1, why
+		} else if p.Leader != 0 && len(p.Replicas)-len(p.OutOfSync) < minInSync {
+			tooFew++ // records wait, because the leader has not yet noticed that a node is down
 		}
 		if t.Partitions[i].Target != nil || len(p.Rebuilding) > 0 {
 			a.Moves = append(a.Moves, p)
@@ -97,7 +99,10 @@ func (a *assessment) checkPartitions(t *metadata.Topic, out *TopicHealth, leader
 	if out.NoLeader > 0 {
 		a.add(noLeader, "Topic %s has no leader for %d of its %d partitions.", t.Name, out.NoLeader, out.Partitions)
 	}
-	if tooFew > 0 {
+	if refusing > 0 {
+		a.add(tooFewReplicas, "Topic %s rejects records in %d of its %d partitions (%s).",
+			t.Name, refusing+tooFew, out.Partitions, refusal)
+	} else if tooFew > 0 {
 		a.add(tooFewReplicas, "Topic %s has fewer than %d replicas in sync in %d of its %d partitions.",
 			t.Name, minInSync, tooFew, out.Partitions)
 	}

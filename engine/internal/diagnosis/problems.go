@@ -59,7 +59,7 @@ var kinds = [kindCount]Problem{
 		Action: "These partitions accept no writes. Start the nodes that hold their replicas."},
 	tooFewReplicas: {Kind: "too_few_replicas", Title: "Too few replicas in sync", Critical: true,
 		Action: "These partitions reject writes with acks=all. Start the nodes that are down, " +
-			"or lower min.insync.replicas."},
+			"or lower min.insync.replicas or min.insync.sites."},
 	diskFull: {Kind: "disk_full", Title: "Disk full", Critical: true, Action: freeSpace},
 	restoreUnfinished: {Kind: "restore_unfinished", Title: "Restore unfinished", Critical: true,
 		Action: "Wait if \"dyno restore\" is running. Otherwise run it again to resume, or delete these topics."},

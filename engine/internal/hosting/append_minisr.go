@@ -22,19 +22,11 @@ func (r *Replica) Append(a *partition.Append) error {
 	if IsInternal(r.Name) {
 		return fmt.Errorf("%w: only coordinators may write to %s", kafka.ErrInvalidTopic, r.Name)
 	}
-	if err := r.checkSites(); err != nil {
+	if err := r.Refusal(a.Wait); err != nil {
 		return err
 	}
-	if draining := r.manager.draining.Load(); draining != nil && r.dependsOn(draining.all) {
-		return errMajorityDraining
-	}
 	if a.Wait == replica.WaitCommit {
-		least := r.Settings().MinInsyncReplicas
-		if least > r.inSyncCount() && r.leads() { // a follower returns a not-leader error instead
-			return fmt.Errorf("%w: %d replicas are in sync, but min.insync.replicas is %d",
-				partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
-		}
-		if voters := len(r.Group.Members().Voters); least > ids.Majority(voters) {
+		if least := r.Settings().MinInsyncReplicas; least > ids.Majority(len(r.Group.Members().Voters)) {
 			a.Copies = least
 		}
 		a.Shown = r.sites.Load().Min > 1
@@ -50,6 +42,22 @@ func (r *Replica) Append(a *partition.Append) error {
 		err = fmt.Errorf("%w: %w", partition.ErrBatchTooLarge, err)
 	}
 	return err
+}
+
+// Refusal returns the error with which a leader rejects records because of its followers, or nil. The status asks it
+// too. On a follower it returns nil, because a follower answers with a not-leader error instead.
+func (r *Replica) Refusal(wait replica.Wait) error {
+	if err := r.checkSites(); err != nil {
+		return err
+	}
+	if draining := r.manager.draining.Load(); draining != nil && r.dependsOn(draining.all) {
+		return errMajorityDraining
+	}
+	if least := r.Settings().MinInsyncReplicas; wait == replica.WaitCommit && least > r.inSyncCount() && r.leads() {
+		return fmt.Errorf("%w: %d replicas are in sync, but min.insync.replicas is %d",
+			partition.ErrNotEnoughReplicas, r.inSyncCount(), least)
+	}
+	return nil
 }
 
 func (r *Replica) leads() bool { return r.Group.Role().State == replica.Leader }

@@ -70,6 +70,8 @@ func (r *Replica) NodeOf(id ids.ReplicaID) ids.NodeID { return r.Nodes()[id] }
 // Leadership counts a leader's periodic checks of the in-sync replicas (rounds) within one term. It uses the count to
 // limit how often the replica tries to transfer its leadership.
 type Leadership struct {
+	Commits CommitTimes
+
 	term     ids.Term
 	rounds   int
 	transfer int // the in-sync check at which the last leadership transfer began; 0 if none

@@ -8,7 +8,7 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
-	"dyno/engine/internal/metastore"
+	"dyno/engine/internal/health"
 	"dyno/engine/kafka"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
@@ -85,7 +85,7 @@ func (d drainer) waitUntilSafeToStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, safeToStopTimeout)
 	defer cancel()
 	for first := true; ; first = false {
-		left := countDependent(d.Meta.Image(), d.Meta.Node)
+		left := countDependent(d.Meta.Image(), d.Meta.Node, d.Health.Of)
 		if left == 0 {
 			return
 		}
@@ -94,6 +94,8 @@ func (d drainer) waitUntilSafeToStop(ctx context.Context) {
 			d.Log.Info("delaying the stop: other replicas are not in sync yet", "partitions", left)
 		}
 		if !sleep.For(ctx, drainPoll) {
+			d.Log.Error("stopping although other replicas are not in sync: writes will wait until they are",
+				"partitions", left)
 			return
 		}
 	}
@@ -101,10 +103,11 @@ func (d drainer) waitUntilSafeToStop(ctx context.Context) {
 
 // countDependent returns the number of partitions that would lose their in-sync majority if this node (self) stopped.
 // It ignores partitions with one or two replicas, which need every replica anyway. It returns 0 if another node is
-// draining, because the whole cluster may be stopping.
-func countDependent(img *metadata.Image, self ids.NodeID) (count int) {
+// stopping, because the whole cluster may be stopping.
+func countDependent(img *metadata.Image, self ids.NodeID, of func(ids.NodeID) health.State) (count int) {
 	if slices.ContainsFunc(img.Brokers(), func(b *metadata.Broker) bool {
-		return b.Draining && !b.Fenced && b.Node != self
+		s := of(b.Node)
+		return (s.Stopping || s.Draining && !s.DiskFull) && !s.Fenced && b.Node != self
 	}) {
 		return 0
 	}
@@ -113,7 +116,13 @@ func countDependent(img *metadata.Image, self ids.NodeID) (count int) {
 		if p.Base != nil { // the replicas that a reassignment adds do not vote yet
 			voters = len(p.Base)
 		}
-		if majority := ids.Majority(voters); voters > majority && metastore.CountUp(img, p.ISR, self) == majority-1 {
+		others := 0
+		for _, node := range p.ISR {
+			if node != self && of(node).Dependable() {
+				others++
+			}
+		}
+		if majority := ids.Majority(voters); voters > majority && others == majority-1 {
 			count++
 		}
 	}

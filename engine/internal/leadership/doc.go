@@ -3,6 +3,7 @@
 //	loop.go                 runs the steps below in rounds; each round reads the state of all led groups once
 //	diskfull.go             transfers all leaderships while the disk is full
 //	isr.go                  tracks and publishes the in-sync replicas; lag.go counts and logs the lagging replicas
+//	handover.go             transfers leaderships while the node is slow or cut off
 //	preferredleader.go      returns leaderships to the preferred replicas
 //	executereassignment.go  carries out reassignments, and with them the plan of a rebalance
 //	stuckmoves.go           reports the reassignments that make no progress

@@ -8,14 +8,14 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
-	"dyno/engine/internal/hosting"
 	"dyno/engine/metadata"
 	"dyno/engine/replica"
 	"dyno/internal/problem"
 )
 
-// A voter is in sync if its node is not fenced, it has answered within isrSilence, and it lacks at most ISRLagMax
-// committed entries. A voter that has left the in-sync set returns when it lacks at most CaughtUpLag entries.
+// A voter is in sync if its node is not down, it has answered within isrSilence, and it lacks at most ISRLagMax
+// committed entries, none of them for longer than replica.lag.time.max.ms. A voter that has left the in-sync set
+// returns when it has the entries that were committed a round ago, and lacks at most CaughtUpLag entries.
 const (
 	ISRLagMax   = 10_000
 	CaughtUpLag = ISRLagMax / 10
@@ -36,10 +36,9 @@ type isrTracker struct {
 // update recomputes the in-sync set of each partition in led. It returns the sets that differ from the metadata image.
 func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []metadata.PartitionISR) {
 	self, silence := t.cfg.Meta.Node, int(isrSilence/t.cfg.Tick)
-	fenced := func(node ids.NodeID) bool {
-		b, ok := img.Broker(node)
-		return ok && b.Fenced && node != self
-	}
+	rule := isrRule{now: time.Now(), silence: silence,
+		lagTimeMax: t.cfg.Meta.Configs().Broker("replica.lag.time.max.ms").Duration(time.Millisecond),
+		down:       func(node ids.NodeID) bool { return node != self && t.cfg.Health.Of(node).Down() }}
 	t.lags.begin(img)
 	defer t.lags.end(t.cfg.Log)
 	for _, r := range led {
@@ -48,7 +47,7 @@ func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []me
 		if p == nil {
 			continue
 		}
-		in := r.view.inSync(t.scratch[:0], r.Replica, p.ISR, silence, fenced)
+		in := rule.inSync(t.scratch[:0], r, p.ISR)
 		t.scratch = in
 		t.lags.record(r, r.WasInSync(p.ISR), in, silence)
 		r.SetInSync(in)
@@ -61,22 +60,33 @@ func (t *isrTracker) update(img *metadata.Image, led []ledReplica) (changes []me
 	return changes
 }
 
+// isrRule holds what the in-sync sets of one round depend on.
+type isrRule struct {
+	now        time.Time
+	silence    int // isrSilence in ticks
+	lagTimeMax time.Duration
+	down       func(ids.NodeID) bool
+}
+
 // inSync returns the in-sync nodes in ascending order, using the given empty slice as its buffer. The "before" slice is
-// the previous in-sync set, and silence is isrSilence in ticks. A fenced node is never in sync, because it is either
-// down or has just returned and must catch up.
-func (v *groupView) inSync(
-	in []ids.NodeID, r *hosting.Replica, before []ids.NodeID, silence int, fenced func(ids.NodeID) bool,
-) []ids.NodeID {
+// the previous in-sync set. It must be called once in each round.
+func (rule *isrRule) inSync(in []ids.NodeID, r ledReplica, before []ids.NodeID) []ids.NodeID {
+	v, times, stored := r.view, &r.Leadership.Commits, r.view.Commit
+	for _, m := range v.Members {
+		stored = min(stored, m.Match)
+	}
+	times.Record(rule.now, v.Commit, stored, rule.lagTimeMax)
 	for _, m := range v.Members {
 		node := r.NodeOf(m.ID)
-		if m.Learner || node == 0 || fenced(node) {
+		if m.Learner || node == 0 || rule.down(node) || m.Silent > rule.silence {
 			continue
 		}
-		lag, grace := ids.LogIndex(CaughtUpLag), false
+		current := m.Match+CaughtUpLag >= v.Commit && (times.CaughtUp(m.Match) || len(before) == 0)
 		if slices.Contains(before, node) {
-			lag, grace = ISRLagMax, m.Match == 0 && m.Silent <= responsiveTicks && r.Leadership.Rounds() <= graceRounds
+			grace := m.Match == 0 && m.Silent <= responsiveTicks && r.Leadership.Rounds() <= graceRounds
+			current = grace || m.Match+ISRLagMax >= v.Commit && times.Lag(rule.now, m.Match) <= rule.lagTimeMax
 		}
-		if m.Silent <= silence && (grace || m.Match+lag >= v.Commit) {
+		if current || m.ID == r.Group.Replica() && m.Match+ISRLagMax >= v.Commit {
 			in = append(in, node)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/metadata"
@@ -19,7 +20,7 @@ import (
 // start returns a single node that leads all partitions of one topic.
 func start(t *testing.T, partitions int) (*metatest.Node, *Config, []*hosting.Replica) {
 	t.Helper()
-	n := metatest.Start(t, "")
+	n := metatest.Start(t, "", "", "")
 	topic := n.Topic("t", slices.Repeat([][]ids.NodeID{{1}}, partitions)...)
 	var list []*hosting.Replica
 	for p := range ids.Partition(partitions) {
@@ -27,6 +28,7 @@ func start(t *testing.T, partitions int) (*metatest.Node, *Config, []*hosting.Re
 	}
 	return n, &Config{
 		Life: n.Life, Meta: n.Meta, Raft: n.Raft, Replicas: n.Manager, Tick: multiraft.TickDefault, Log: n.Log,
+		Health: health.New(health.Config{Node: 1, Image: n.Meta.Image}),
 	}, list
 }
 
@@ -102,7 +104,8 @@ func TestInSyncAfterElection(t *testing.T) {
 		Term: 9, Commit: 1 << 20, Members: []replica.Progress{{ID: 101, Match: 1 << 20}, {ID: 102}, {ID: 103}},
 	}}
 	inSync := func(fenced ids.NodeID) []ids.NodeID {
-		return v.inSync(nil, r, []ids.NodeID{1, 2}, 500, func(n ids.NodeID) bool { return n == fenced })
+		rule := isrRule{silence: 500, lagTimeMax: time.Hour, down: func(n ids.NodeID) bool { return n == fenced }}
+		return rule.inSync(nil, ledReplica{r, v}, []ids.NodeID{1, 2})
 	}
 	for round := 1; round <= graceRounds+1; round++ {
 		r.Leadership.Count(v.Term)

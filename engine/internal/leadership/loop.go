@@ -9,6 +9,7 @@ import (
 
 	"dyno/engine/events"
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
@@ -30,6 +31,7 @@ const (
 type Config struct {
 	Life     *lifecycle.State
 	Meta     *metastore.Store
+	Health   *health.View
 	Raft     *multiraft.Manager
 	Replicas *hosting.Manager
 	Tick     time.Duration // duration of one Raft tick
@@ -43,8 +45,9 @@ type Config struct {
 // Loop does the periodic leader work of one node in rounds. Only one goroutine at a time may call Round, and that
 // goroutine owns the unexported fields.
 type Loop struct {
-	Lags Lags
-	Disk DiskWatcher
+	Lags     Lags
+	Disk     DiskWatcher
+	HandOver HandOver
 
 	cfg       *Config
 	isr       isrTracker
@@ -57,7 +60,7 @@ type Loop struct {
 // NewLoop returns a Loop that is not running yet.
 func NewLoop(cfg *Config, registration Registration) *Loop {
 	l := &Loop{cfg: cfg}
-	l.Disk.cfg, l.Disk.registration = cfg, registration
+	l.Disk.cfg, l.Disk.registration, l.HandOver.cfg = cfg, registration, cfg
 	l.isr = isrTracker{cfg: cfg, lags: &l.Lags}
 	return l
 }
@@ -107,8 +110,10 @@ func (l *Loop) Round(ctx context.Context) (moving bool) {
 		l.abandoned = now
 	}
 	l.Disk.check(ctx)
-	l.isr.publish(ctx, l.isr.update(l.cfg.Meta.Image(), l.led))
-	transferToPreferred(l.cfg.Meta.Image(), l.cfg.Meta.Node, l.led)
+	changes := l.isr.update(l.cfg.Meta.Image(), l.led)
+	l.HandOver.round(l.groups.find(ids.MetadataGroup), l.led) // before a wait for the controller outdates the views
+	l.isr.publish(ctx, changes)
+	transferToPreferred(l.cfg, l.led)
 	return reassigner{l.cfg, &l.moves}.advance(ctx, l.groups.find(ids.MetadataGroup), l.led)
 }
 

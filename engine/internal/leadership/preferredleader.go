@@ -9,17 +9,17 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/lifecycle"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/kafka"
-	"dyno/engine/metadata"
 	"dyno/engine/replica"
 	"dyno/internal/sleep"
 )
 
 // A partition's first replica is its preferred leader. Any other leader transfers the leadership once the preferred
-// replica is in sync, so the leaders spread out again after a node was down.
+// replica is in sync and its node is fit, so the leaders spread out again after a node was down.
 
 const (
 	// preferredAfterRounds is how many rounds of the leadership loop pass before a leader yields to the preferred
@@ -33,18 +33,18 @@ const (
 	electPoll      = 20 * time.Millisecond
 )
 
-func transferToPreferred(img *metadata.Image, self ids.NodeID, led []ledReplica) {
-	budget := max(preferredMax, len(led)/preferredShare)
+func transferToPreferred(cfg *Config, led []ledReplica) {
+	img, budget := cfg.Meta.Image(), max(preferredMax, len(led)/preferredShare)
 	for _, r := range led {
 		p := r.Placement(img)
 		if p == nil || p.Target != nil || r.Leadership.Rounds() < preferredAfterRounds || budget == 0 {
 			continue
 		}
 		first := p.Replicas[0]
-		if first.Node == self || !acceptsLeaders(img, first.Node) || !slices.Contains(r.InSync(), first.Node) {
+		if first.Node == cfg.Meta.Node || !cfg.Health.Of(first.Node).Fit() || !slices.Contains(r.InSync(), first.Node) {
 			continue
 		}
-		if r.view.mayLead(first.ID) && !r.Group.HasBacklog(first.ID) && r.Leadership.BeginTransfer() {
+		if isReady(r.Group, r.view, first.ID) && r.Leadership.BeginTransfer() {
 			_ = r.Group.Transfer(first.ID) // fails only if another replica leads by now
 			budget--
 		}
@@ -55,6 +55,7 @@ func transferToPreferred(img *metadata.Image, self ids.NodeID, led []ledReplica)
 type Elector struct {
 	Life     *lifecycle.State
 	Meta     *metastore.Store
+	Health   *health.View
 	Replicas *hosting.Manager
 	Client   *admin.Client // nil for a single node
 }
@@ -77,8 +78,10 @@ func (e *Elector) ElectLeader(ctx context.Context, topic string, p ids.Partition
 		return kafka.ErrUnknownPartition
 	}
 	first := t.Partitions[p].Replicas[0]
-	if !acceptsLeaders(img, first.Node) {
+	if s := e.Health.Of(first.Node); !s.MayLead() {
 		return fmt.Errorf("%w: node %d is down or stopping", kafka.ErrPreferredNotAvailable, first.Node)
+	} else if s.Unfit() {
+		return fmt.Errorf("%w: node %d is slow or cut off", kafka.ErrPreferredNotAvailable, first.Node)
 	}
 	if in := t.Partitions[p].ISR; len(in) > 0 && !slices.Contains(in, first.Node) {
 		return fmt.Errorf("%w: node %d is not in sync", kafka.ErrPreferredNotAvailable, first.Node)

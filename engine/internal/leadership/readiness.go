@@ -83,14 +83,17 @@ func (c *catchUp) ReadReady(index ids.LogIndex, err error) {
 	c.done.Store(true)
 }
 
-// Check returns nil if the node serves, is not draining, and has caught up since its start. A node with a full disk
-// does not have to catch up.
+// Check returns nil if the node serves, is not draining, has current metadata, and has caught up since its start.
+// A node with a full disk does not have to catch up.
 func (r *Readiness) Check() error {
 	if err := r.Life.Ready(); err != nil {
 		return err
 	}
 	if d := r.Life.DrainPhase(); d != nil {
 		return fmt.Errorf("%w: stopping: phase %s, %d partitions left", lifecycle.ErrNotReady, d.Phase, d.Left)
+	}
+	if err := r.Health.Outdated(); err != nil {
+		return fmt.Errorf("%w: %w", lifecycle.ErrNotReady, err)
 	}
 	if r.caughtUp.Load() {
 		return nil
@@ -127,7 +130,7 @@ func (r *Readiness) isBehind(img *metadata.Image, p *metadata.Partition) bool {
 	inSync := slices.Contains(p.ISR, self)
 	c, atStart := r.catchUps[p.Group]
 	if !atStart {
-		return !inSync && !metastore.Down(img, p.Leader)
+		return !inSync && !r.Health.Of(p.Leader).Down()
 	}
 	if c == nil || c.group != local.Group { // the replica has opened, or was reopened after a repair
 		c = startCatchUp(local.Group)
@@ -139,7 +142,7 @@ func (r *Readiness) isBehind(img *metadata.Image, p *metadata.Partition) bool {
 	case c.leaderless.IsZero():
 		c.leaderless = time.Now()
 	case time.Since(c.leaderless) > electionWait:
-		return !inSync && !metastore.Down(img, p.Leader) // there may be a leader that this node cannot reach
+		return !inSync && !r.Health.Of(p.Leader).Down() // there may be a leader that this node cannot reach
 	}
 	return !inSync || !c.done.Load()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dyno/engine/ids"
@@ -15,6 +16,9 @@ import (
 const (
 	// responsiveTicks is how long a replica may be silent and still be chosen as the next leader: three heartbeats.
 	responsiveTicks = 15
+	// evenLag is the lag that does not count against a follower. Under load, the same follower is usually a little
+	// ahead, and would otherwise receive all leaderships.
+	evenLag = 8
 	// transfersMax limits the transfers that one call of transferAll starts. The next call handles the remaining
 	// groups.
 	transfersMax = 1024
@@ -38,20 +42,26 @@ func acceptsLeaders(img *metadata.Image, node ids.NodeID) bool {
 
 // transferTarget returns the most up-to-date follower that passes both mayLead and the eligible callback. It returns
 // 0 if there is none. The boolean result is true if eligible followers exist, but all of them must catch up first.
+// Followers that lack at most evenLag committed entries are equally good, and take turns.
 func transferTarget(
-	self ids.ReplicaID, lead multiraft.Lead, eligible func(ids.ReplicaID) bool,
+	self ids.ReplicaID, lead multiraft.Lead, turn int, eligible func(ids.ReplicaID) bool,
 ) (to ids.ReplicaID, wait bool) {
-	best := ids.LogIndex(0)
+	best, equals := ids.LogIndex(0), []ids.ReplicaID(nil)
 	for _, m := range lead.Members {
-		switch {
+		switch match := min(m.Match+evenLag, lead.Commit); {
 		case m.ID == self || m.Learner || m.Silent > responsiveTicks || !eligible(m.ID):
 		case m.Match+CaughtUpLag < lead.Commit:
 			wait = true
-		case to == 0 || m.Match > best:
-			to, best = m.ID, m.Match
+		case equals == nil || match > best:
+			best, equals = match, []ids.ReplicaID{m.ID}
+		case match == best:
+			equals = append(equals, m.ID)
 		}
 	}
-	return to, wait && to == 0
+	if equals == nil {
+		return 0, wait
+	}
+	return equals[turn%len(equals)], false
 }
 
 // transferAll starts a leadership transfer for each group that this node leads. It returns the number of groups in
@@ -62,11 +72,17 @@ func transferAll(ctx context.Context, cfg *Config) (pending int, err error) {
 		to    ids.ReplicaID // the next leader; 0 if no follower has caught up yet
 	}
 	transfers := make(chan transfer, transfersMax) // the Raft workers send on it; never closed
-	img := cfg.Meta.Image()
+	var turns atomic.Int64
 	err = cfg.Raft.Led(ctx, func(g *multiraft.Group, lead multiraft.Lead) {
-		to, wait := transferTarget(g.Replica(), lead, func(id ids.ReplicaID) bool {
-			return acceptsLeaders(img, g.NodeOf(id))
+		turn := int(turns.Add(1))
+		to, wait := transferTarget(g.Replica(), lead, turn, func(id ids.ReplicaID) bool {
+			return cfg.Health.Of(g.NodeOf(id)).Fit()
 		})
+		if to == 0 {
+			to, wait = transferTarget(g.Replica(), lead, turn, func(id ids.ReplicaID) bool {
+				return cfg.Health.Of(g.NodeOf(id)).MayLead()
+			})
+		}
 		if to == 0 && !wait {
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/metadata"
 	"dyno/engine/multiraft"
@@ -44,9 +45,19 @@ func TestTransferTarget(t *testing.T) {
 		"no follower is eligible": {[]replica.Progress{self, draining, silent, learner}, 0, false},
 	} {
 		eligible := func(id ids.ReplicaID) bool { return id != draining.ID }
-		to, wait := transferTarget(1, multiraft.Lead{Commit: end, Members: c.members}, eligible)
+		to, wait := transferTarget(1, multiraft.Lead{Commit: end, Members: c.members}, 0, eligible)
 		if to != c.to || wait != c.wait {
 			t.Errorf("%s: replica %d, wait %v; want %d, %v", name, to, wait, c.to, c.wait)
+		}
+	}
+}
+
+// Followers that are about equally far receive the leaderships in turn.
+func TestTransferTargetsTakeTurns(t *testing.T) {
+	lead := multiraft.Lead{Commit: 100, Members: []replica.Progress{{ID: 2, Match: 100}, {ID: 3, Match: 100 - evenLag}}}
+	for turn, want := range []ids.ReplicaID{2, 3, 2} {
+		if to, _ := transferTarget(1, lead, turn, func(ids.ReplicaID) bool { return true }); to != want {
+			t.Errorf("turn %d: replica %d, want %d", turn, to, want)
 		}
 	}
 }
@@ -54,17 +65,32 @@ func TestTransferTarget(t *testing.T) {
 func TestCountDependent(t *testing.T) {
 	n := metatest.Start(t, "", "", "")
 	topic := n.Topic("t", []ids.NodeID{1, 2, 3})
+	var third health.State
+	of := func(node ids.NodeID) health.State {
+		s := map[ids.NodeID]health.State{3: third}[node]
+		b, _ := n.Meta.Image().Broker(node)
+		s.Reached, s.Draining = true, b.Draining
+		return s
+	}
+	n.Change(&metadata.SetISR{Node: 1, Partitions: []metadata.PartitionISR{
+		{Topic: topic.ID, Term: 1, ISR: []ids.NodeID{1, 2, 3}}}})
+	for _, third = range []health.State{{CatchingUp: true}, {DiskFull: true}, {Silent: true}} {
+		if got := countDependent(n.Meta.Image(), 1, of); got != 1 {
+			t.Errorf("node 3 is in sync with %+v: %d partitions depend on node 1, want 1", third, got)
+		}
+	}
+	third = health.State{}
 	for _, c := range []struct {
 		isr  []ids.NodeID
 		want int
 	}{{[]ids.NodeID{1, 2, 3}, 0}, {[]ids.NodeID{1}, 0}, {[]ids.NodeID{1, 2}, 1}} {
 		n.Change(&metadata.SetISR{Node: 1, Partitions: []metadata.PartitionISR{{Topic: topic.ID, Term: 1, ISR: c.isr}}})
-		if got := countDependent(n.Meta.Image(), 1); got != c.want {
+		if got := countDependent(n.Meta.Image(), 1, of); got != c.want {
 			t.Errorf("in sync %v: %d partitions depend on node 1, want %d", c.isr, got, c.want)
 		}
 	}
 	n.Change(&metadata.FenceBroker{Node: 3, Incarnation: 1, Drain: true})
-	if got := countDependent(n.Meta.Image(), 1); got != 0 {
+	if got := countDependent(n.Meta.Image(), 1, of); got != 0 {
 		t.Errorf("while node 3 drains too: %d partitions depend on node 1", got)
 	}
 }

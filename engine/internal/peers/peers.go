@@ -21,6 +21,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/internal/datadir"
 	"dyno/engine/internal/dialtarget"
+	"dyno/engine/internal/health"
 	"dyno/engine/metadata"
 	"dyno/engine/transport"
 	grpctransport "dyno/engine/transport/grpc"
@@ -53,6 +54,7 @@ type Config struct {
 	ProbeInterval, NewsInterval time.Duration // see gossip.Config
 
 	Image  func() *metadata.Image
+	Health *health.View
 	Events events.Listener
 	Log    *slog.Logger // must not have a node id attribute yet
 }
@@ -77,7 +79,8 @@ type Peers struct {
 func New(cfg Config) *Peers {
 	p := &Peers{cfg: cfg}
 	p.gate = newGate(&p.cfg)
-	p.Client = admin.NewClient(admin.ClientConfig{Addr: p.Addr, Dial: p.Dial})
+	p.Client = admin.NewClient(admin.ClientConfig{Addr: p.Addr, Dial: p.Dial,
+		Via: func(to ids.NodeID) ids.NodeID { return cfg.Health.Of(to).Via }})
 	return p
 }
 

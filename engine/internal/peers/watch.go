@@ -17,7 +17,10 @@ type Watch struct {
 	counts map[string]uint64 // the failures of each operation at the last check
 }
 
-var errNotConnected = errors.New("the connection cannot be opened")
+var (
+	errNotConnected = errors.New("the connection cannot be opened")
+	errNoHeartbeats = errors.New("heartbeats are lost")
+)
 
 // Check raises and clears the problems.
 func (w *Watch) Check(p *Peers, log *slog.Logger) {
@@ -32,8 +35,12 @@ func (w *Watch) Check(p *Peers, log *slog.Logger) {
 // also probes through other nodes. A node that is down or starting is a problem of its own.
 func (p *Peers) checkConnection(peer tcp.PeerStats) error {
 	member, _ := p.Gossip.Lookup(peer.Node)
-	b, registered := p.cfg.Image().Broker(peer.Node)
-	if peer.Lanes[transport.Control].Connected || member.State != gossip.Alive || !registered || b.Fenced {
+	s := p.cfg.Health.Of(peer.Node)
+	if s.Reached && s.Via != 0 {
+		return fmt.Errorf("node %d relays the traffic to %s, because the link is broken: %w", s.Via, member.Peer,
+			cmp.Or(peer.Err, errNoHeartbeats))
+	}
+	if peer.Lanes[transport.Control].Connected || member.State != gossip.Alive || s.Fenced {
 		return nil
 	}
 	return fmt.Errorf("that node runs at %s, but does not answer: %w", member.Peer, cmp.Or(peer.Err, errNotConnected))

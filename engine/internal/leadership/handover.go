@@ -1,0 +1,81 @@
+package leadership
+
+import (
+	"sync/atomic"
+	"time"
+
+	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/metadata"
+	"dyno/engine/multiraft"
+	"dyno/internal/mutant"
+)
+
+// handOverAfter is how long a node must be unfit before it hands over. If all nodes lose their controller together,
+// each node has heard by then that the other nodes are unfit too.
+const handOverAfter = time.Second
+
+// HandOver moves leaderships off a node that is slow, or whose metadata is out of date. It spreads them evenly over
+// the fit replicas. A partition without such a replica stays. The usual return to the preferred replicas brings the
+// leaderships back once the node is fit again.
+type HandOver struct {
+	Transfers atomic.Int64 // leadership transfers that were requested; any goroutine may read it
+
+	cfg        *Config
+	unfitSince time.Time          // zero while the node is fit
+	given      map[ids.NodeID]int // how many leaderships each node has received since then
+	metadata   hosting.Leadership // of the metadata group
+}
+
+// round starts the transfers. The view of the metadata group is nil unless this node is the controller.
+func (h *HandOver) round(controller *groupView, led []ledReplica) {
+	meta := h.cfg.Meta
+	if controller != nil {
+		h.metadata.Count(controller.Term)
+	}
+	if !h.cfg.Health.Of(meta.Node).Unfit() || mutant.NoHandOver.On() {
+		h.unfitSince = time.Time{}
+		return
+	}
+	if h.unfitSince.IsZero() {
+		h.unfitSince, h.given = time.Now(), map[ids.NodeID]int{}
+	}
+	if time.Since(h.unfitSince) < handOverAfter {
+		return
+	}
+	if controller != nil {
+		h.transfer(meta.Group, controller, &h.metadata, meta.Members())
+	}
+	img, budget := meta.Image(), transfersMax
+	for _, r := range led {
+		// The steps of a reassignment choose the leader themselves.
+		if p := r.Placement(img); p != nil && p.Target == nil && budget > 0 &&
+			h.transfer(r.Group, r.view, &r.Leadership, p.Replicas) {
+			budget--
+		}
+	}
+}
+
+// transfer reports whether it has started a transfer.
+func (h *HandOver) transfer(g *multiraft.Group, v *groupView, l *hosting.Leadership, members []metadata.Replica) bool {
+	var to metadata.Replica
+	for _, m := range members {
+		// An older dyno would not know that this node is unfit, and would return the leadership.
+		if s := h.cfg.Health.Of(m.Node); s.Reports && s.Fit() && (to.ID == 0 || h.given[m.Node] < h.given[to.Node]) &&
+			isReady(g, v, m.ID) {
+			to = m
+		}
+	}
+	if to.ID == 0 || !l.BeginTransfer() {
+		return false
+	}
+	_ = g.Transfer(to.ID) // fails only if another replica leads by now
+	h.given[to.Node]++
+	h.Transfers.Add(1)
+	return true
+}
+
+// isReady reports whether a transfer to a follower would block proposals only briefly.
+func isReady(g *multiraft.Group, v *groupView, follower ids.ReplicaID) bool {
+	return v.mayLead(follower) && !g.HasBacklog(follower)
+}
