@@ -152,10 +152,10 @@ fuzz: ## run every fuzz target for FUZZTIME (60s) each
 
 # The simulation of Raft groups uses one core, so it runs beside the simulation of whole nodes, and reports last.
 .PHONY: sim
-sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed: SEED=n
+sim: ## simulate clusters under faults with SEEDS (1000) seeds, or with one seed: SEED=n; PROGRESS=1 has only lasting faults
 	$(SEEDED)
 	$(if $(SEED),DYNO_SIM_SEED=$(SEED) DYNO_SIM_TRACE=300,DYNO_SIM_SEEDS=$(SEEDS)) $(GO) test -vet=off -count 1 -timeout 12h -v -run 'TestSim$$' ./engine/enginetest/ >.cache/sim-raft.txt 2>&1 & \
-	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED); \
+	$(if $(SEED),DYNO_SIM_SEED=$(SEED),DYNO_SIM_SEEDS=$(SEEDS)) DYNO_SIM_PROGRESS=$(PROGRESS) DYNO_SIM_DIR="$(CURDIR)/bin" $(GO) test -vet=off -count 1 -timeout 12h -v -tags "seeded $(SIMTAGS)" $(OVERLAY) -run '$(if $(SEED),TestSim$$,TestSim$$|TestSameTrace)' $(SIMULATED); \
 	status=$$?; wait $$! || status=1; $(if $(SEED),cat,grep -v -e '^=== RUN' -e ' --- PASS' -e ' steps. faults ') .cache/sim-raft.txt; exit $$status
 
 .PHONY: crash

@@ -15,6 +15,7 @@ type pipe struct {
 	net      *network
 	from, to int
 	back     *pipe      // the opposite direction
+	dialled  bool       // the sender has opened the connection
 	rng      *rand.Rand // one per pipe, so that the order of simultaneous closes does not affect the run
 	wake     sync.Cond  // wakes the reader
 	sent     []chunk    // chunks in flight, in order
@@ -26,8 +27,9 @@ type pipe struct {
 }
 
 type chunk struct {
-	due  time.Time
-	data []byte // nil marks the end of the stream
+	due    time.Time
+	data   []byte // nil marks the end of the stream
+	queued bool   // the due time includes the wait at the slow links
 }
 
 func newPipe(n *network, from, to, number int) *pipe {
@@ -38,11 +40,11 @@ func newPipe(n *network, from, to, number int) *pipe {
 
 // send queues data for delivery after a random delay, preserving order.
 func (h *pipe) send(data []byte) {
-	due := time.Now().Add(h.net.delay/10 + time.Duration(h.rng.Int64N(int64(h.net.delay))))
+	due := time.Now().Add(h.linkDelay() + h.net.delay/10 + time.Duration(h.rng.Int64N(int64(h.net.delay))))
 	if k := len(h.sent); k > 0 && due.Before(h.sent[k-1].due) {
 		due = h.sent[k-1].due
 	}
-	h.sent = append(h.sent, chunk{due, data})
+	h.sent = append(h.sent, chunk{due: due, data: data})
 	if len(h.sent) == 1 {
 		h.since = time.Now()
 		h.schedule()
@@ -72,6 +74,9 @@ func (h *pipe) deliver() {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	now := time.Now()
+	if h.net.paused[h.from] || h.net.paused[h.to] {
+		return
+	}
 	if h.net.cuts[[2]int{h.from, h.to}] {
 		if len(h.sent) > 0 && now.Sub(h.since) >= retransmitTimeout {
 			h.fail(syscall.ETIMEDOUT)
@@ -81,7 +86,7 @@ func (h *pipe) deliver() {
 		h.schedule()
 		return
 	}
-	for len(h.sent) > 0 && !h.sent[0].due.After(now) && h.err == nil {
+	for h.queueAtLinks(now); len(h.sent) > 0 && !h.sent[0].due.After(now) && h.err == nil; h.queueAtLinks(now) {
 		if h.sent[0].data == nil {
 			h.closed = true
 		} else {

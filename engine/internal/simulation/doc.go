@@ -12,6 +12,10 @@
 // A consumer group copies their records with transactional offsets, and a reader samples random replicas with
 // read_committed. Disks also fill up for some seconds, and coordinators lose power while they end a transaction.
 //
+// Each run ends with a new cluster under faults that last: broken links, slow links, slow and full disks, a paused
+// node, and stale or swapped addresses. Meanwhile it checks that clients make progress, that spared partitions keep
+// their latency, that the status is true, and that no leadership flaps; see lastingfaults.go and progress.go.
+//
 // One seed in five has disks with limits and a small page cache (package simdisk). The tests in limiteddisk_test.go
 // measure latencies on such disks.
 //
@@ -38,6 +42,7 @@
 //
 //	make sim        # 1,000 seeds on all cores; lists the seeds that failed, and writes their traces to bin
 //	make sim SEED=7 # one seed; writes the trace to bin/sim-7.txt
+//	make sim PROGRESS=1 # only the lasting faults, which takes a quarter of the time
 //	make mutants    # includes the scenarios
 //
 // Read next: properties.go, sim.go, clients.go, faults.go, damage.go, verify.go, replicaloss.go, recovery.go,

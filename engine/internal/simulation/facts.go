@@ -60,6 +60,13 @@ func newFacts(t *trace) *facts {
 	}
 }
 
+// forget discards the acknowledged records, because a new cluster begins.
+func (f *facts) forget() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.acked, f.ackOrder = map[position]string{}, nil
+}
+
 func (f *facts) count(n *int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

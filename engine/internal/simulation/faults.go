@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dyno/engine/ids"
@@ -43,7 +44,11 @@ func (r *run) injectFaults(ctx context.Context) {
 				r.t.note("stop node %d: %v", n.id, err)
 			}
 			n.start()
-		case 6, 7:
+		case 6:
+			r.facts.fault("node cut off") // unlike a cut link, no other node can bridge this fault
+			r.c.isolate(n.id)
+			r.later(ctx, long, r.c.net.heal)
+		case 7:
 			r.facts.fault("link cut")
 			r.c.net.cut(n.id, other.id, true)
 			if rng.IntN(2) == 0 {
@@ -58,6 +63,16 @@ func (r *run) injectFaults(ctx context.Context) {
 			r.facts.fault("clock jump")
 			n.setSkew(time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour)
 			r.later(ctx, long, func() { n.setSkew(0) })
+		}
+	}
+}
+
+// isolate cuts the links between a host and all founders except those in kept.
+func (c *cluster) isolate(host int, kept ...int) {
+	for _, n := range c.founders {
+		if n.id != host && !slices.Contains(kept, n.id) {
+			c.net.cut(host, n.id, true)
+			c.net.cut(n.id, host, true)
 		}
 	}
 }

@@ -43,16 +43,6 @@ func inCluster(t *testing.T, nodes int, f func(t *testing.T, r *run, cl *kgo.Cli
 	})
 }
 
-// isolate cuts the links between a host and all founders except those in kept.
-func (c *cluster) isolate(host int, kept ...int) {
-	for _, n := range c.founders {
-		if n.id != host && !slices.Contains(kept, n.id) {
-			c.net.cut(host, n.id, true)
-			c.net.cut(n.id, host, true)
-		}
-	}
-}
-
 // layout returns the cluster status that a node reports.
 func (r *run) layout(t *testing.T, asked int) (s engine.ClusterStatus) {
 	t.Helper()
@@ -109,20 +99,18 @@ func TestWipedWhileAnotherIsDown(t *testing.T) {
 }
 
 // TestLeaderCountsByItself checks that a leader rejects acks=all, and appends nothing, if it cannot reach a required
-// replica. The leader's metadata still lists that replica as in sync, because the unreachable node is the controller,
-// and only the controller can change the ISR.
+// replica. The leader's metadata still lists that replica as in sync, because the leader reaches only its other
+// follower, and only the controller can change the ISR.
 func TestLeaderCountsByItself(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, r *run, cl *kgo.Client) {
+	inCluster(t, 5, func(t *testing.T, r *run, cl *kgo.Client) {
 		three := "3"
 		configs := map[string]*string{"min.insync.replicas": &three}
 		if _, err := kadm.NewClient(cl).CreateTopic(r.timeout(), 3, 3, configs, "t"); err != nil {
 			t.Fatal(err)
 		}
 		sleep.For(r.timeout(), 10*time.Second) // each node leads its preferred partitions and has published that
-		silent := r.controller(t, 1)
-		parts := r.layout(t, silent).Partitions
-		p := parts[slices.IndexFunc(parts, func(p engine.PartitionLayout) bool { return int(p.Leader) != silent })]
-		leader, near := int(p.Leader), r.newHost()
+		p := r.layout(t, 1).Partitions[0]
+		leader, follower, near := int(p.Leader), int(p.Replicas[1]), r.newHost()
 		r.c.isolate(near.id, leader) // the client gets metadata only from the leader
 		write := func(value string, acks kgo.Acks) (int64, error) {
 			cl, err := r.newClient(near, kgo.SeedBrokers(addr(leader, 9092)), kgo.RequiredAcks(acks),
@@ -138,8 +126,8 @@ func TestLeaderCountsByItself(t *testing.T) {
 		if at, err := write("before", kgo.AllISRAcks()); at != 0 || err != nil {
 			t.Fatalf("offset %d, %v", at, err)
 		}
-		r.c.net.cut(leader, silent, true)
-		r.c.net.cut(silent, leader, true)
+		r.c.isolate(leader, follower)
+		r.c.isolate(follower, leader)
 		sleep.For(r.timeout(), 15*time.Second)
 		for _, now := range r.layout(t, leader).Partitions {
 			if now.Partition == p.Partition && len(now.ISR) != 3 {
@@ -229,7 +217,7 @@ func TestPlanOfAFormerController(t *testing.T) {
 		}
 		first := r.controller(t, 1)
 		slow, other := first%3+1, (first+1)%3+1
-		r.c.isolate(first, other) // the controller keeps its majority, but gets no response from the slow node
+		r.c.isolate(slow) // the controller keeps its majority, but gets no response from the slow node
 		planned := make(chan error, 1)
 		go func() {
 			_, err := r.request(r.timeout(), http.MethodPost, first,
@@ -238,6 +226,8 @@ func TestPlanOfAFormerController(t *testing.T) {
 		}()
 		sleep.For(r.timeout(), time.Second)
 		r.c.isolate(first)
+		r.c.net.cut(slow, other, false)
+		r.c.net.cut(other, slow, false)
 		sleep.For(r.timeout(), 2*time.Second)
 		if now := r.controller(t, slow); now == first {
 			t.Fatalf("node %d is still the controller", first)
@@ -267,7 +257,7 @@ func TestReady(t *testing.T) {
 		sleep.For(r.timeout(), 10*time.Second)
 		ready := func(id int) error { _, err := r.request(r.timeout(), http.MethodGet, id, "/readyz"); return err }
 		controller := r.controller(t, 1)
-		leader := controller%3 + 1 // not the controller: a node that cannot reach the controller does not start
+		leader := controller%3 + 1 // not the controller: the metadata must not wait behind the records
 		last := r.c.founders[leader%3]
 		var want kadm.AlterPartitionAssignmentsReq
 		want.Assign("t", 0, []int32{int32(leader), int32(last.id), int32(controller)})
@@ -280,16 +270,19 @@ func TestReady(t *testing.T) {
 		}
 		last.cutPower()
 		sleep.For(r.timeout(), 15*time.Second)
-		r.c.net.cut(leader, last.id, true)
-		r.c.net.cut(last.id, leader, true)
+		for range 100 {
+			if err := produce(r.timeout(), cl, "t", strings.Repeat("x", 50e3)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r.c.net.setLink(last.id, &slowLink{bytesPerSecond: 300e3})
 		if err := r.c.serve(r.timeout(), []*node{last}); err != nil {
 			t.Fatal(err)
 		}
 		if err := ready(last.id); err == nil || !strings.Contains(err.Error(), engine.CatchingUp) {
-			t.Errorf("/readyz of a node that cannot reach its leader: %v, want catching up", err)
+			t.Errorf("/readyz of a node that lacks 5 MB: %v, want catching up", err)
 		}
-		r.c.net.cut(leader, last.id, false)
-		r.c.net.cut(last.id, leader, false)
+		r.c.net.setLink(last.id, nil)
 		if err := eventually(r.timeout(), func() error { return ready(last.id) }); err != nil {
 			t.Error(err)
 		}

@@ -37,6 +37,7 @@ type setup struct {
 	wal                            engine.WALConfig
 	memoryBytes                    int64
 	eraseWithin                    time.Duration
+	leaders                        int      // if set, only the first nodes are preferred leaders
 	configs                        []string // the topic's configs, as pairs of name and value
 }
 
@@ -99,6 +100,9 @@ func (s setup) run(t *testing.T, f func(r *rig)) {
 		defer cl.Close()
 		r.admin = kadm.NewClient(cl)
 		r.main = r.newStream(cl, "main", s.partitions, func(p int) (replicas []int32) {
+			if s.leaders > 0 {
+				p %= s.leaders
+			}
 			for i := range s.nodes {
 				replicas = append(replicas, int32((p+i)%s.nodes+1))
 			}
@@ -133,12 +137,7 @@ func (r *rig) await(what string, done func() bool) time.Duration {
 	return time.Since(start)
 }
 
-func (r *rig) diskOf(node int) *simdisk.Disk {
-	n := r.c.nodes[node-1]
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.proc.disk
-}
+func (r *rig) diskOf(node int) *simdisk.Disk { return r.c.nodes[node-1].limitedDisk() }
 
 // scaleDisks sets the rates of all disks to a multiple of those of the setup.
 func (r *rig) scaleDisks(factor float64) {

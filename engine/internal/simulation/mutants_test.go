@@ -40,8 +40,29 @@ var mutants = map[string]struct {
 	"stale-generation": {logStartKept, scene.restartAfterCleaning},
 }
 
+// progressMutants lists the deliberate bugs that lasting faults expose, each with the property that it violates.
+var progressMutants = map[string]struct {
+	violates property
+	faults   lasting
+}{
+	"no-relay":          {serving, lasting{Nodes: 5, Cuts: [][2]int{{1, 3}, {4, 1}, {1, 5}, {2, 4}, {5, 2}, {3, 5}}}},
+	"never-outdated":    {statusTrue, lasting{Nodes: 3, Cuts: [][2]int{{1, 3}, {3, 1}, {2, 3}, {3, 2}}}},
+	"no-hand-over":      {latencyKept, lasting{Nodes: 3, SlowDisk: []int{2}}},
+	"no-damping":        {leadersSteady, lasting{Nodes: 3, Paused: 2, Intermittent: true}},
+	"absolute-slowness": {statusTrue, lasting{Nodes: 3, SlowDisk: []int{1, 2, 3}}},
+	"never-recovers":    {leadersReturn, lasting{Nodes: 3, SlowLink: []int{3}}},
+}
+
 func init() {
 	runScenario = func(j job) *Result {
+		if m, ok := progressMutants[j.Scenario]; ok {
+			return simulate(j.Config, func(r *run) error {
+				if j.Mutated {
+					r.t.fail(mutant.Set(j.Scenario))
+				}
+				return r.checkProgress(m.faults)
+			}, m.violates)
+		}
 		m := mutants[j.Scenario]
 		return simulate(j.Config, func(r *run) error {
 			r.limit = 40 * time.Second
@@ -58,7 +79,14 @@ func init() {
 // TestMutants checks that each scenario violates the named property with its mutant, and no property without the
 // mutant. The seed only varies the timing, so every seed must pass. DYNO_SIM_SEEDS sets the number of seeds.
 func TestMutants(t *testing.T) {
+	violated := map[string]property{}
 	for name, m := range mutants {
+		violated[name] = m.violates
+	}
+	for name, m := range progressMutants {
+		violated[name] = m.violates
+	}
+	for name, want := range violated {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(number("DYNO_SIM_SEEDS", 1)) {
@@ -68,8 +96,8 @@ func TestMutants(t *testing.T) {
 					saveTrace(t, name, r)
 				}
 				j.Mutated = true
-				if v := replay(t, j).Violations; len(v) == 0 || !strings.HasPrefix(v[0], string(m.violates)+": ") {
-					t.Errorf("seed %d: the mutant causes %q, want a violation of %s", seed, v, m.violates)
+				if v := replay(t, j).Violations; len(v) == 0 || !strings.HasPrefix(v[0], string(want)+": ") {
+					t.Errorf("seed %d: the mutant causes %q, want a violation of %s", seed, v, want)
 				} else {
 					t.Log(v[0])
 				}

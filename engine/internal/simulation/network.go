@@ -27,6 +27,11 @@ type network struct {
 	cuts      map[[2]int]bool // links that are cut, keyed by source and destination host
 	ports     int
 	trace     *trace
+
+	// shaping.go sets these fields.
+	slow        map[int]*slowLink
+	paused      map[int]bool
+	misdirected map[[2]int]int
 }
 
 // retransmitTimeout is how long data may wait on a cut link before its connection breaks.
@@ -36,6 +41,7 @@ func newNetwork(seed uint64, t *trace) *network {
 	return &network{
 		seed: seed, delay: time.Millisecond,
 		listeners: map[string]*listener{}, cuts: map[[2]int]bool{}, ports: 40_000, trace: t,
+		slow: map[int]*slowLink{}, paused: map[int]bool{}, misdirected: map[[2]int]int{},
 	}
 }
 
@@ -90,6 +96,10 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if reached := h.resolve(to); reached != to {
+		_, port, _ := net.SplitHostPort(addr)
+		to, addr = reached, net.JoinHostPort(ipOf(reached).String(), port)
+	}
 	for {
 		pause, cut := h.net.dialDelay(h, to)
 		if !sleep.For(ctx, pause) {
@@ -124,7 +134,7 @@ func (n *network) connect(h *host, to int, addr string) (net.Conn, error) {
 	n.ports++
 	here, there := &net.TCPAddr{IP: ipOf(h.id), Port: n.ports}, l.addr
 	out, in := newPipe(n, h.id, to, n.ports), newPipe(n, to, h.id, -n.ports)
-	out.back, in.back = in, out
+	out.back, in.back, out.dialled = in, out, true
 	n.pipes = append(n.pipes, out, in)
 	l.conns <- &conn{in: out, out: in, local: there, remote: here, host: l.host}
 	return &conn{in: in, out: out, local: here, remote: there, host: h}, nil

@@ -64,6 +64,17 @@ const (
 	retained property = "retained"
 	// After the last fault, compaction removes every superseded record and every tombstone.
 	compactionCompletes property = "compaction-completes"
+
+	// While a fault lasts, new and running clients produce, consume and commit wherever a connected majority is left.
+	serving property = "serving"
+	// While a fault lasts, each node's status and /readyz agree with what the clients experience.
+	statusTrue property = "status-true"
+	// Partitions that a fault spares keep their latency, and those of a slow leader regain it.
+	latencyKept property = "latency-kept"
+	// No leadership moves without a fault, in a cluster that is slow everywhere, or back and forth.
+	leadersSteady property = "leaders-steady"
+	// After a lasting fault, the preferred replicas lead again, and the status is healthy.
+	leadersReturn property = "leaders-return"
 )
 
 // The seed decides which of these properties a run checks.
@@ -90,7 +101,8 @@ const (
 func propertiesOf(seed uint64) []property {
 	list := []property{available, durable, ordered, identical, repaired, levelKept, balanced, holderKept, offsetsKept,
 		oneOwner, allProcessed, isolated, atomicCommit, fencing, endReached, exactlyOnce, keysKept, tombstonesKept,
-		keysStayDeleted, logStartKept, retained, compactionCompletes, shrinkSafe, syncedKept}
+		keysStayDeleted, logStartKept, retained, compactionCompletes, shrinkSafe, syncedKept, leadersSteady,
+		leadersReturn}
 	if rollsBack(seed) {
 		list = append(list, rollbackSurvived)
 	} else {

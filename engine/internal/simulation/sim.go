@@ -22,6 +22,8 @@ type Config struct {
 	Seed uint64
 	// Length is the simulated time during which clients run and faults are injected. The default is 30 s.
 	Length time.Duration
+	// OnlyProgress, if true, skips all stages but the one with lasting faults.
+	OnlyProgress bool
 	// Messages, if true, adds the network traffic and the clients' debug logs to the trace.
 	Messages bool
 	// OnViolation, if set, is called with each violation as soon as it is found.
@@ -57,7 +59,19 @@ type run struct {
 }
 
 // Simulate runs the simulation for one seed. It must be called in a testing/synctest bubble.
-func Simulate(cfg Config) *Result { return simulate(cfg, (*run).play, propertiesOf(cfg.Seed)...) }
+func Simulate(cfg Config) *Result {
+	if cfg.OnlyProgress {
+		return simulate(cfg, (*run).playProgress, leadersSteady, leadersReturn)
+	}
+	return simulate(cfg, func(r *run) error {
+		if err := r.play(); err != nil {
+			return err
+		}
+		return r.playProgress()
+	}, propertiesOf(cfg.Seed)...)
+}
+
+func (r *run) playProgress() error { return r.checkProgress(lastingOf(r.cfg.Seed, r.newRand(20))) }
 
 // simulate calls play with a new run, which must check each of the required properties.
 func simulate(cfg Config, play func(*run) error, required ...property) *Result {

@@ -23,7 +23,7 @@ import (
 
 // TestSim runs each seed in its own process, and reports how often each property was checked. DYNO_SIM_SEEDS sets the
 // number of seeds, DYNO_SIM_FROM the first seed, and DYNO_SIM_SEED a single seed. DYNO_SIM_DIR is the directory for
-// the traces of failed runs and of a single seed.
+// the traces of failed runs and of a single seed. DYNO_SIM_PROGRESS=1 runs only the lasting faults.
 func TestSim(t *testing.T) {
 	if !seeded {
 		t.Skip("needs the patched runtime: run make sim")
@@ -34,7 +34,8 @@ func TestSim(t *testing.T) {
 	}
 	inParallel(len(results), func(i int) {
 		seed := from + i
-		r := replay(t, job{Config: Config{Seed: uint64(seed)}, NoTrace: len(results) > 1})
+		cfg := Config{Seed: uint64(seed), OnlyProgress: os.Getenv("DYNO_SIM_PROGRESS") != ""}
+		r := replay(t, job{Config: cfg, NoTrace: len(results) > 1})
 		t.Logf("seed %d: %v", seed, r)
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d:\n%s", seed, strings.Join(r.Violations, "\n"))
