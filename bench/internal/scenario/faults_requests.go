@@ -76,8 +76,11 @@ func (c *faultCluster) findRoles(ctx context.Context) (roles, error) {
 		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata",
 			Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
 		resp, err := req.RequestWith(ctx, c.admin.SeedBrokers()[0])
-		if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return roles{}, fmt.Errorf("describe the quorum: no partition in the response: %w", err)
+		if err != nil {
+			return roles{}, fmt.Errorf("describe the quorum: %w", err)
+		}
+		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+			return roles{}, fmt.Errorf("describe the quorum: no partition, and the error code %d", resp.ErrorCode)
 		}
 		id = resp.Topics[0].Partitions[0].LeaderID
 	}
