@@ -26,6 +26,9 @@ const (
 	markerDivisor = 4
 	// reserveEighths is the reserve in eighths of the budget. The markers of a large topic leave a part of it.
 	reserveEighths = 3
+	// reserveMarkerDivisor divides the budget to give the number of producers that markers may add beyond the limit of
+	// their topic. With a quarter, the markers of a few crowded topics would take the reserve of all other topics.
+	reserveMarkerDivisor = 32
 	// refusalDivisor divides the limit on a node's producers to give the limit on its tracked refusals.
 	refusalDivisor = 4
 )
@@ -205,9 +208,12 @@ func (p *Partition) admitProducer(marker bool) error {
 		a.keepDue.Store(true)
 	}
 	reached := func(used, limit int64) bool { return used >= limit && (!marker || used-limit >= limit/markerDivisor) }
-	used := a.budget.producers.Load()
+	used, limit := a.budget.producers.Load(), a.budget.limit(a.topic.producers.Load())
+	if marker {
+		limit += a.budget.max / reserveMarkerDivisor
+	}
 	switch {
-	case reached(used, a.budget.max) && used >= a.budget.limit(a.topic.producers.Load()),
+	case reached(used, a.budget.max) && used >= limit,
 		reached(a.peerUse.Load(), 100):
 		a.budget.refused.Add(1)
 		return errNodeProducers

@@ -129,6 +129,22 @@ func TestProducerBudget(t *testing.T) {
 	want("after the expiry", 0)
 }
 
+// A transaction whose batch was refused can end, whatever the size of its topic is.
+func TestMarkerFollowsRefusedBatch(t *testing.T) {
+	const most = 320
+	for _, own := range []int{0, 1, most / 16, most / 8, most / 4, most} {
+		budget := budgetFor(most)
+		l := budgeted(t, Config{Budget: budget, Topic: ids.TopicID{1}})
+		l.crowd(own)
+		others := budgeted(t, Config{Budget: budget, Topic: ids.TopicID{2}, AdmitAll: true})
+		others.crowd(int(budget.limit(int64(own))) - own)
+		l.sendAll(1, []send{{idem(most, 0, 0, 1), errNodeProducers}})
+		if _, err := l.submit(Marker{Producer: most, DecidedMS: 1}.Batch(), 0); err != nil {
+			t.Errorf("the marker of a topic with %d producers: %v", own, err)
+		}
+	}
+}
+
 // Short-lived producers on many partitions are refused in their own topics, whether one topic or several topics have
 // them, and also if their transactions leave markers. Another topic still gets new producers.
 func TestProducerBudgetFallsOnItsCause(t *testing.T) {
