@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +20,9 @@ const (
 	surveyTimeout = 5 * time.Second
 	// objectionTimeout is how long the other configured nodes may take to contradict the first identity.
 	objectionTimeout = 500 * time.Millisecond
+	// silenceTimeout is how long a node that rejoins waits for a configured node, before it trusts a peer that has
+	// dialled it. A short failure of DNS or of the network must not let another cluster claim the node.
+	silenceTimeout = time.Minute
 )
 
 // ErrUnconfirmed means that a node with an empty data directory cannot tell whether a peer belongs to its cluster.
@@ -39,11 +43,13 @@ func (g *gate) adopt(id datadir.Identity) {
 // confirmAndAdopt adopts the identity of a peer, or fails with ErrUnconfirmed. In two cases it is enough that no
 // configured node has another identity:
 //
-//   - The node rejoins, and the peer has dialled it. Its configuration may list only nodes that were replaced.
+//   - The node rejoins, the peer has dialled it, and the configured nodes have been silent for silenceTimeout. The
+//     configuration may list only nodes that were replaced.
 //   - A configured node runs an older dyno, which cannot confirm anything, and the peer's cluster allows such nodes.
 func (g *gate) confirmAndAdopt(ctx context.Context, peer greeting, accepted bool) error {
 	answers, older := g.survey(ctx)
-	confirmed := accepted && g.cfg.Dir.Meta().Rejoin || older && peer.Identity.Unique == ""
+	silent := g.recordSilence(answers, older) >= silenceTimeout
+	confirmed := accepted && g.cfg.Dir.Meta().Rejoin && silent || older && peer.Identity.Unique == ""
 	for _, a := range answers {
 		if a.Identity.Conflicts(peer.Identity) {
 			return fmt.Errorf("%w: node %d belongs to the cluster %v, but node %d belongs to the cluster %v; an "+
@@ -57,6 +63,22 @@ func (g *gate) confirmAndAdopt(ctx context.Context, peer greeting, accepted bool
 	}
 	g.adopt(peer.Identity)
 	return nil
+}
+
+// recordSilence takes the result of a survey, and returns how long the configured nodes have been silent. They are
+// silent while none of them presents an identity or runs an older dyno. A node without an identity counts as silent,
+// or two nodes that rejoin together would wait for each other.
+func (g *gate) recordSilence(answers []greeting, older bool) time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if older || slices.ContainsFunc(answers, func(a greeting) bool { return a.Identity.Known() }) {
+		g.silentSince = time.Time{}
+		return 0
+	}
+	if g.silentSince.IsZero() {
+		g.silentSince = time.Now()
+	}
+	return time.Since(g.silentSince)
 }
 
 // survey returns the greetings of the configured nodes that answer with the expected node id and cluster id. It also

@@ -19,10 +19,11 @@ type gate struct {
 	cfg     *Config
 	dialled dialledConns
 
-	mu       sync.Mutex       // guards the fields below
-	adopted  datadir.Identity // see adoption.go
-	refusals tcp.Refusals     // of accepted connections
-	warned   map[*uint64]time.Time
+	mu          sync.Mutex       // guards the fields below
+	adopted     datadir.Identity // see adoption.go
+	silentSince time.Time        // see recordSilence
+	refusals    tcp.Refusals     // of accepted connections
+	warned      map[*uint64]time.Time
 }
 
 // warnEvery limits the warnings about refused connections, for each reason.

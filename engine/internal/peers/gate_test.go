@@ -189,6 +189,7 @@ func TestAdoption(t *testing.T) {
 		"contradicted":              {[2]datadir.Identity{clusterA, clusterB}, true, true, clusterA, blank},
 		"a stray node dials":        {[2]datadir.Identity{blank, down}, false, true, clusterA, blank},
 		"confirmed by a wrong node": {[2]datadir.Identity{misplaced, down}, false, true, clusterA, blank},
+		"rejoin among older nodes":  {[2]datadir.Identity{older, down}, true, true, clusterA, blank},
 		"outdated configuration":    {[2]datadir.Identity{down, down}, true, true, clusterA, clusterA},
 		"an outdated address":       {[2]datadir.Identity{down, down}, true, false, clusterA, blank},
 		"during an upgrade":         {[2]datadir.Identity{older, older}, false, true, earlierA, earlierA},
@@ -209,10 +210,22 @@ func TestAdoption(t *testing.T) {
 			}
 			empty, met := n.start("3", testConfig(t, "lab", 3, blank)), n.start("4", testConfig(t, "lab", 4, c.met))
 			err := empty.cfg.Dir.Update(func(m *datadir.Meta) { m.Rejoin = c.rejoin })
-			if err == nil && c.dialled {
-				err = reach(met, 3, "3", tcp.Magic)
-			} else if err == nil {
-				err = reach(empty, 4, "4", tcp.Magic)
+			if err != nil {
+				t.Fatal(err)
+			}
+			meet := func() error {
+				if c.dialled {
+					return reach(met, 3, "3", tcp.Magic)
+				}
+				return reach(empty, 4, "4", tcp.Magic)
+			}
+			began := time.Now()
+			for err = meet(); err != nil && time.Since(began) < 2*time.Minute; err = meet() {
+				time.Sleep(time.Second)
+			}
+			waited := time.Since(began) >= time.Minute
+			if err == nil && waited != (c.configured == [2]datadir.Identity{down, down}) {
+				t.Errorf("%s: the node has adopted an identity after %v", name, time.Since(began))
 			}
 			if got := empty.identity(); got != c.want || (err == nil) != c.want.Known() {
 				t.Errorf("%s: the node has adopted %+v, want %+v; error %v", name, got, c.want, err)
