@@ -347,13 +347,16 @@ func (w *worker) uncommittedMax(g *Group) int64 {
 
 // hasIdleMajority reports whether g can commit with followers whose nodes owe less than the given bytes.
 func (g *Group) hasIdleMajority(bytes int64) bool {
-	idle := 0
+	idle, voters := 0, g.Members().Voters
 	for _, l := range g.links {
+		if !slices.Contains(voters, ids.ReplicaID(l.to)) { // a learner, or a replica that was removed
+			continue
+		}
 		if p := l.peer; p.sent.cache+p.sent.disk-p.acked.cache-p.acked.disk < bytes && l.held == nil && !l.lagging {
 			idle++
 		}
 	}
-	return 1+idle >= ids.Majority(len(g.Members().Voters))
+	return 1+idle >= ids.Majority(len(voters))
 }
 
 // setUncommitted updates a group's part of the sum.

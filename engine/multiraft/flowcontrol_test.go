@@ -259,3 +259,18 @@ func TestLostAppendAboveTheProbe(t *testing.T) {
 		})
 	}
 }
+
+// The link to a learner or to a removed replica cannot help a group to commit.
+func TestIdleMajorityCountsOnlyVoters(t *testing.T) {
+	const learner, removed = 4, 5
+	for idle, want := range map[uint64]bool{2: true, learner: false, removed: false} {
+		g := new(Group)
+		g.conf.Store(&replica.Members{Voters: []ids.ReplicaID{1, 2, 3}, Learners: []ids.ReplicaID{learner}})
+		for to := uint64(2); to <= removed; to++ {
+			g.links = append(g.links, &link{peer: new(peer), to: to, lagging: to != idle})
+		}
+		if got := g.hasIdleMajority(1); got != want {
+			t.Errorf("only replica %d is idle: got %t, want %t", idle, got, want)
+		}
+	}
+}
