@@ -24,7 +24,9 @@ import (
 // The reader decides from the first bytes of a frame, so that a request that must wait occupies no memory. These bytes
 // name only the first partition. If the request has more partitions, the reader assumes that they are those of the
 // connection's previous request. If that guess is wrong and the budget is nearly exhausted, the batches for heavy
-// accounts are refused with a retriable error.
+// accounts are refused with a retriable error. A client with acks=0 would not retry, so its batches are never refused,
+// and wait for Config.Acks0BytesMax instead. They occupy memory meanwhile. If the connection has no previous request to
+// guess from, the reader therefore does not admit such a request while the budget is nearly exhausted.
 //
 // The counters are hashed into fixed tables, so they need no lock and no cleanup. A collision only makes an account
 // heavier. While the budget is not under pressure, no request is charged or examined.
@@ -146,6 +148,12 @@ func (c *conn) findAccount(version int16, d *producePart) account {
 type target struct {
 	account account
 	timeout time.Duration // how long the client waits for a response; 0 if it expects none
+	blind   bool          // the request has acks=0, and nothing is known about its other partitions
+}
+
+// hasRoom reports whether the request may reserve bytes of the main budget.
+func (t target) hasRoom(b *budget) bool {
+	return t.account.hasRoom(b) && (!t.blind || b.free() >= b.limit()/refuseFreeShare)
 }
 
 func isProduce(frame []byte) bool {
@@ -160,7 +168,8 @@ func (c *conn) targetOf(frame []byte) (t target) {
 	h, body, _ := parseHeader(frame)
 	d, first := dec{b: body}, producePart{}
 	d.nullable(h.flexible)
-	if acks, timeout := d.i16(), d.i32(); acks != 0 {
+	acks, timeout := d.i16(), d.i32()
+	if acks != 0 {
 		t.timeout = max(c.srv.timeout(timeout), c.srv.cfg.RequestTimeout)
 	}
 	topics := d.size(h.flexible, 4)
@@ -173,9 +182,11 @@ func (c *conn) targetOf(frame []byte) (t target) {
 	if first.index = ids.Partition(d.i32()); !d.bad {
 		t.account = c.findAccount(h.version, &first)
 	}
-	if (d.bad || topics > 1 || partitions > 1) && c.rd.heaviest.weight() > t.account.weight() {
+	several := topics > 1 || partitions > 1
+	if (d.bad || several) && c.rd.heaviest.weight() > t.account.weight() {
 		t.account = c.rd.heaviest
 	}
+	t.blind = acks == 0 && several && !c.rd.heaviest.exists()
 	return t
 }
 
@@ -199,7 +210,7 @@ func (p *produce) chargeAccount() {
 	if k.accounts = k.one[:]; len(p.parts) > 1 {
 		k.accounts = make([]account, len(p.parts))
 	}
-	exhausted := b.free()+p.bytes < b.limit()/refuseFreeShare
+	mayRefuse := p.acks != 0 && b.free()+p.bytes < b.limit()/refuseFreeShare
 	heaviest, heaviestPayer := int64(-1), int64(-1)
 	for i := range p.parts {
 		a := c.findAccount(p.version, &p.parts[i])
@@ -207,7 +218,7 @@ func (p *produce) chargeAccount() {
 		if weight > heaviest {
 			heaviest, c.rd.heaviest = weight, a
 		}
-		if exhausted && weight > b.limit()/refuseWeightShare && a != c.rd.admitted {
+		if mayRefuse && weight > b.limit()/refuseWeightShare && a != c.rd.admitted {
 			p.parts[i].reason = errOverdrawn
 		} else if k.accounts[i] = a; weight > heaviestPayer {
 			heaviestPayer, k.payer = weight, i

@@ -249,9 +249,11 @@ func TestSlowPartitionsDelayNoOtherTopic(t *testing.T) {
 						if o.stored.Load() < before+3 || s.PartitionBytesWaits+s.Acks0BytesLimitWaits == 0 {
 							o.t.Errorf("the slow partitions are stuck or not overloaded: %+v", s)
 						}
-						// Only the first requests of a connection can hide a slow partition.
+						// Only the first requests of a connection can hide a slow partition. A client with acks=0 would
+						// not send a refused batch again.
 						hidden := name == "behind a healthy topic in each request"
-						if n := o.refused.Load() + s.Closed["acks0_error"]; n > 0 && !hidden || n > floodClients {
+						n := o.refused.Load() + s.Closed["acks0_error"]
+						if n > 0 && (!hidden || acks == 0) || n > floodClients {
 							o.t.Errorf("%d batches were refused", n)
 						}
 					})

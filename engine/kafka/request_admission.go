@@ -44,7 +44,7 @@ func (c *conn) reserve(head []byte, n int, sub *budget) bool {
 		to = c.targetOf(head)
 	}
 	c.rd.admitted = to.account
-	if to.account.hasRoom(&s.budget) && s.budget.tryWithin(sub, bytes) {
+	if to.hasRoom(&s.budget) && s.budget.tryWithin(sub, bytes) {
 		return true
 	}
 	switch {
@@ -55,9 +55,9 @@ func (c *conn) reserve(head []byte, n int, sub *budget) bool {
 	default:
 		s.count.waitedPartitionBytes.Add(1)
 	}
-	account := to.account
-	k := &claim{take: func() bool { return account.hasRoom(&s.budget) && s.budget.tryWithin(sub, bytes) }}
-	if account.exists() {
+	waiting := to // a copy, so that only a request that waits moves its target to the heap
+	k := &claim{take: func() bool { return waiting.hasRoom(&s.budget) && s.budget.tryWithin(sub, bytes) }}
+	if to.account.exists() {
 		k.producer = c
 	}
 	return c.await(&s.budget, k, func() bool {
@@ -65,7 +65,7 @@ func (c *conn) reserve(head []byte, n int, sub *budget) bool {
 			s.evictStalled()
 		}
 		// The client has given up by now, and would send the request again.
-		if to.timeout > 0 && s.now()-k.since >= to.timeout && !account.hasRoom(&s.budget) {
+		if to.timeout > 0 && s.now()-k.since >= to.timeout && !to.hasRoom(&s.budget) {
 			c.closeFor(closedOverloaded)
 			return false
 		}
