@@ -274,6 +274,37 @@ func TestBackupAvoidsDamage(t *testing.T) {
 	next(at, "cannot repair "+names[0])
 }
 
+// TestUnreadableManifest: an unreadable file of a manifest is damaged if the other file is intact. Otherwise the read
+// error is returned, because the manifest may still exist.
+func TestUnreadableManifest(t *testing.T) {
+	t.Parallel()
+	c, good := startQuick(t), &memory{objects: map[string][]byte{}}
+	c.topic("t", 1, nil)
+	m, _ := c.takeTiny(good)
+	names := objectsOf(m)[:2]
+	for i, name := range names {
+		at := good.clone()
+		at.unreadable = name
+		if got := verify(t, at, backup.Selection{}); !slices.Equal(got, []string{name}) {
+			t.Errorf("the verification names %q, want %s", got, name)
+		}
+		if got := c.repair(at, backup.CheckPrevious); !strings.HasPrefix(got, "repaired "+name) {
+			t.Errorf("the backup warns %q, want a repair of %s", got, name)
+		}
+		if got := verify(t, at, backup.Selection{All: true}); len(got) > 0 {
+			t.Errorf("after the repair of %s, the verification names %q", name, got)
+		}
+
+		at = good.clone()
+		at.unreadable = name
+		at.set(names[1-i], []byte("damaged"))
+		err := backup.Verify(t.Context(), at, backup.Selection{}, func(backup.Verified) {})
+		if !errors.Is(err, fs.ErrInvalid) {
+			t.Errorf("%s is unreadable and the other file is damaged: the verification returns %v", name, err)
+		}
+	}
+}
+
 // TestReadsOfABackup: a backup reads each object once. With CheckNone it reads none, but repairs a missing object.
 func TestReadsOfABackup(t *testing.T) {
 	t.Parallel()

@@ -127,16 +127,22 @@ type manifestFiles struct {
 	intact string    // the name of an intact file
 	data   []byte    // the content of that file
 	damage []*Damage
+	unread error // the first error from the backup location
 }
 
-// read adds one file to the result. It fails only if the backup location fails.
+// read adds one file to the result. A file that cannot be read counts as damaged, unless the backup location has an
+// outage or the context has ended.
 func (f *manifestFiles) read(ctx context.Context, from Place, list map[string]int64, backup, name string) error {
 	data, err := []byte(nil), errMissing
 	if _, ok := list[name]; ok { // S3 answers "access denied" for a missing object if the keys are limited to a prefix
 		data, err = from.Get(ctx, name, listBytesMax)
 	}
 	if err != nil && !errors.Is(err, errMissing) {
-		return fmt.Errorf("failed to read %s: %w", name, err)
+		failed := fmt.Errorf("failed to read %s: %w", name, err)
+		if errors.Is(err, errGaveUp) || ctx.Err() != nil {
+			return failed
+		}
+		f.unread = cmp.Or(f.unread, failed)
 	}
 	var m *Manifest
 	if err == nil {
@@ -151,7 +157,8 @@ func (f *manifestFiles) read(ctx context.Context, from Place, list map[string]in
 }
 
 // inspectManifest reads a backup's manifest and its copy. list is a listing of the backup location. inspectManifest
-// fails if the location fails, or if a newer dyno wrote the manifest.
+// fails if the location has an outage, if a file cannot be read and no file is intact, or if a newer dyno wrote the
+// manifest.
 func inspectManifest(ctx context.Context, from Place, list map[string]int64, backup string) (manifestFiles, error) {
 	var f manifestFiles
 	err := f.read(ctx, from, list, backup, manifestName(backup))
@@ -166,6 +173,9 @@ func inspectManifest(ctx context.Context, from Place, list map[string]int64, bac
 			return f, fmt.Errorf("failed to read %s: %w", d.Object, d.Cause)
 		}
 		d.Cause = errors.New("the number of the format has changed")
+	}
+	if err == nil && f.m == nil {
+		err = f.unread
 	}
 	return f, err
 }

@@ -55,12 +55,16 @@ func (b *backupJob) repairBackups(ctx context.Context, names []string, src *Sour
 	return nil
 }
 
-// isIntact checks a stored object. An object that cannot be read, such as a file on a bad sector, counts as damaged. If
-// the whole backup location has failed, the backup fails at its next write.
+// isIntact checks a stored object. An object that cannot be read, such as a file on a bad sector, counts as damaged.
+// An outage of an S3 server is an error. If the whole backup location has failed in another way, the backup fails at
+// its next write.
 func (b *backupJob) isIntact(ctx context.Context, o objectRef) (bool, error) {
 	err := b.objects.check(ctx, o)
 	if ctx.Err() != nil {
 		return false, context.Cause(ctx)
+	}
+	if errors.Is(err, errGaveUp) {
+		return false, err
 	}
 	if err != nil && !errors.Is(err, ErrDamaged) {
 		b.objects.record(o.name(), &Damage{o.name(), errors.Unwrap(err)})

@@ -29,6 +29,9 @@ const (
 // Some gateways answer in this way while the server behind them restarts.
 var errNoRoute = errors.New("404 Not Found, without an S3 error code")
 
+// errGaveUp means that a transient failure has outlasted the retries. The error says nothing about the object.
+var errGaveUp = errors.New("gave up")
+
 // retry repeats a request until it succeeds, fails permanently, or has been failing for bucket.timeout. The request
 // returns how many bytes or names it has received. An attempt that gets further than all earlier attempts restarts the
 // timeout.
@@ -57,7 +60,7 @@ func (b *bucket) retry(ctx context.Context, request func(*watchdog) (received in
 		case !b.answered.Load() && time.Since(begun) >= min(b.timeout, firstAnswerTimeout):
 			return fmt.Errorf("no S3 server answers at %s: %w", b.cl.EndpointURL().Host, err)
 		case time.Since(failingSince) >= b.timeout:
-			return fmt.Errorf("gave up after %v: %w", time.Since(begun).Round(time.Second), err)
+			return fmt.Errorf("%w after %v: %w", errGaveUp, time.Since(begun).Round(time.Second), err)
 		case !sleep.For(ctx, pause):
 			return err
 		}

@@ -39,13 +39,18 @@ func (o *outage) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// requests returns a function for each kind of request to a new client of the server.
-func (o *outage) requests(t *testing.T) map[string]func() error {
+// connect returns a new client of the server.
+func (o *outage) connect(t *testing.T) *bucket {
 	cl, err := minio.New("127.0.0.1:1", &minio.Options{Transport: o, Region: "us-east-1", MaxRetries: attemptsMax})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bucket{cl: cl, name: "bucket", timeout: time.Minute}
+	return &bucket{cl: cl, name: "bucket", timeout: time.Minute}
+}
+
+// requests returns a function for each kind of request to a new client of the server.
+func (o *outage) requests(t *testing.T) map[string]func() error {
+	b := o.connect(t)
 	return map[string]func() error{
 		"put":  func() error { return b.Put(t.Context(), "x", []byte("data")) },
 		"get":  func() error { _, err := b.Get(t.Context(), "x", 100); return err },
@@ -100,6 +105,24 @@ func TestOutages(t *testing.T) {
 					}
 				}
 			}
+		}
+	})
+}
+
+// TestOutageIsNoDamage: a backup fails at the first read that an outage outlasts, and does not blame the object.
+func TestOutageIsNoDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &outage{answer(503, ""), time.Now().Add(time.Hour)}
+		o := objectRef{partRef{&Topic{Name: "t"}, 0}, Object{Bytes: 1}}
+		list := map[string]int64{o.name(): 1, manifestName("b"): 1, copyName("b"): 1}
+		job := &backupJob{objects: newInventory(server.connect(t), list, new(meter))}
+		if _, err := job.isIntact(t.Context(), o); err == nil || job.objects.damageOf(o.name()) != nil {
+			t.Errorf("the check returns %v, and records the damage %v", err, job.objects.damageOf(o.name()))
+		}
+		begun := time.Now()
+		f, err := inspectManifest(t.Context(), job.objects.at, list, "b")
+		if err == nil || len(f.damage) > 0 || time.Since(begun) >= 2*time.Minute {
+			t.Errorf("after %v, reading a manifest returns %v and the damage %v", time.Since(begun), err, f.damage)
 		}
 	})
 }
