@@ -236,7 +236,16 @@ func TestCompactLargestBatch(t *testing.T) {
 			id.ProduceSync(c.ctx(), &kgo.Record{Key: []byte("key 0"), Value: value}).FirstErr(),
 			id.EndTransaction(c.ctx(), kgo.TryCommit))
 		c.values["key 0"] = string(value)
+		// The marker is written after the commit has returned. It must not be the last record, which always stays.
+		err = errors.Join(err, within(time.Minute, func() error {
+			if o := c.localReplica(1, "c").Offsets(); o.LastStable < 4 {
+				return fmt.Errorf("the transaction has no marker: %+v", o)
+			}
+			return nil
+		}))
 		c.set("key 1", []byte("new"))
+		// If a round has just cleaned the large batch, the few bytes after that batch never reach the dirty ratio.
+		c.alter("max.compaction.lag.ms", "2000")
 		return errors.Join(err, c.checkAll())
 	}, eagerCleaner)
 }
