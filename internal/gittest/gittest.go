@@ -1,6 +1,6 @@
 // Package gittest runs git in repositories that tests create. It isolates git from the user's settings, hooks and
 // environment variables; otherwise a test started by a git hook would commit to the hook's repository. It makes no
-// assertions.
+// assertions. It also builds earlier commits of dyno.
 package gittest
 
 import (

@@ -26,6 +26,7 @@ import (
 	"dyno/engine/ids"
 	"dyno/engine/metadata"
 	"dyno/engine/transport/transporttest"
+	"dyno/internal/gittest"
 	"dyno/loadgen"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -45,11 +46,11 @@ func TestLongUpgrade(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("takes minutes: make test-slow runs it")
 	}
-	today := build(t, "")
-	t.Run("c5677a4", func(t *testing.T) { upgrade(t, build(t, "c5677a4"), 1, today) })
-	t.Run("f48b346", func(t *testing.T) { upgrade(t, build(t, "f48b346"), 4, today) })
-	t.Run("b6b370f", func(t *testing.T) { upgrade(t, build(t, "b6b370f"), 8, today) })
-	t.Run("c7d9b05", func(t *testing.T) { upgrade(t, build(t, "c7d9b05"), 10, today) })
+	today := gittest.BuildDyno(t, "")
+	t.Run("c5677a4", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "c5677a4"), 1, today) })
+	t.Run("f48b346", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "f48b346"), 4, today) })
+	t.Run("b6b370f", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "b6b370f"), 8, today) })
+	t.Run("c7d9b05", func(t *testing.T) { upgrade(t, gittest.BuildDyno(t, "c7d9b05"), 10, today) })
 }
 
 // upgrade runs the test from the old binary then, whose newest level is oldLevel, to the current binary today.
@@ -151,34 +152,6 @@ func (c *cluster) read(topic string, atLeast int64) (n int64) {
 		c.t.Fatal(err)
 	}
 	return n
-}
-
-// build builds the dyno binary of a commit, or of the working tree if commit is empty, and returns its path.
-func build(t *testing.T, commit string) string {
-	t.Helper()
-	root, err := filepath.Abs("../../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	if commit != "" {
-		if err := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-			t.Skipf("this clone does not have commit %s, to upgrade from: git fetch --unshallow", commit)
-		}
-		root = filepath.Join(dir, "checkout")
-		source := exec.Command("git", "archive", "--output", dir+"/source.tar", commit, "--",
-			".", ":!results", ":!profiles")
-		source.Dir = "../../.."
-		run(t, source)
-		if err := os.Mkdir(root, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		run(t, exec.Command("tar", "-xf", dir+"/source.tar", "-C", root))
-	}
-	compile := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/dyno", "./cmd/dyno")
-	compile.Dir = root
-	run(t, compile)
-	return dir + "/dyno"
 }
 
 func run(t *testing.T, cmd *exec.Cmd) {
