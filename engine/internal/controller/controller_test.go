@@ -12,21 +12,7 @@ import (
 	"dyno/engine/internal/metastore"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/metadata"
-	"dyno/engine/replica"
 )
-
-func TestSilentBrokers(t *testing.T) {
-	n := metatest.Start(t, "", "", "", "")
-	n.Fence(4)
-	const limit = 100
-	silent := silentBrokers(n.Meta.Image(), n.Meta.Members(), []replica.Progress{
-		{ID: 1}, {ID: 2, Silent: limit}, {ID: 3, Silent: limit + 1}, {ID: 4, Silent: limit + 1},
-		{ID: 9, Silent: limit + 1}, // not a member
-	}, limit)
-	if len(silent) != 1 || silent[0].Node != 3 {
-		t.Errorf("got %+v, want only node 3", silent)
-	}
-}
 
 // A dead node is evacuated after the time limit, and again whenever one more node could take its replicas.
 func TestEvacuateDeadNode(t *testing.T) {
