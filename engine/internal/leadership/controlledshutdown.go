@@ -116,13 +116,15 @@ func countDependent(img *metadata.Image, self ids.NodeID, of func(ids.NodeID) he
 		if p.Base != nil { // the replicas that a reassignment adds do not vote yet
 			voters = len(p.Base)
 		}
-		others := 0
+		running, dependable := 1, 0 // only the first count includes this node
 		for _, node := range p.ISR {
-			if node != self && of(node).Dependable() {
-				others++
+			if s := of(node); node != self && !s.Down() {
+				if running++; s.Dependable() {
+					dependable++
+				}
 			}
 		}
-		if majority := ids.Majority(voters); voters > majority && others == majority-1 {
+		if majority := ids.Majority(voters); voters > majority && running >= majority && dependable < majority {
 			count++
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/hosting"
 	"dyno/engine/internal/metastore"
 	"dyno/engine/metadata"
@@ -145,7 +146,7 @@ func (m reassigner) step(ctx context.Context, r ledReplica) (*metadata.Reassigne
 	if p == nil || p.Target == nil {
 		return nil, nil
 	}
-	move := r.partitionMove(img, p)
+	move := r.partitionMove(m.Health, p)
 	next := move.Next()
 	if m.awaitsCheckup(r, p, next) {
 		return nil, nil
@@ -173,7 +174,7 @@ func (m reassigner) step(ctx context.Context, r ledReplica) (*metadata.Reassigne
 }
 
 // partitionMove returns the state of the reassignment that p describes.
-func (r ledReplica) partitionMove(img *metadata.Image, p *metadata.Partition) multiraft.Move {
+func (r ledReplica) partitionMove(view *health.View, p *metadata.Partition) multiraft.Move {
 	move := r.view.newMove(r.Group)
 	for _, node := range p.Target {
 		move.Want = append(move.Want, p.On(node))
@@ -181,7 +182,7 @@ func (r ledReplica) partitionMove(img *metadata.Image, p *metadata.Partition) mu
 			move.Joining = append(move.Joining, p.On(node))
 		}
 	}
-	move.Barred = barredFromLeading(img, p.Replicas)
+	move.Barred = barredFromLeading(view, p.Replicas)
 	return move
 }
 
@@ -199,11 +200,11 @@ func (m reassigner) observe(r ledReplica) {
 	if p == nil || p.Target == nil {
 		return
 	}
-	o := observedMove{Move: r.partitionMove(img, p), group: r.Group.ID(), nodeOf: r.NodeOf,
+	o := observedMove{Move: r.partitionMove(m.Health, p), group: r.Group.ID(), nodeOf: r.NodeOf,
 		subject: fmt.Sprintf("the move of %s/%d to the nodes %v", r.Name, r.Number, p.Target)}
 	// A running node opens a new replica only after it has copied the older records from a backup.
 	unopened := func(a replica.Progress) bool {
-		return a.Learner && a.Match == 0 && a.Silent > o.Silence && !metastore.Down(img, r.NodeOf(a.ID))
+		return a.Learner && a.Match == 0 && a.Silent > o.Silence && !m.Health.Of(r.NodeOf(a.ID)).Down()
 	}
 	o.busy = slices.ContainsFunc(o.awaited(), unopened) || m.awaitsCheckup(r, p, o.Next())
 	m.watch.observe(m.Log, time.Now(), &o)
@@ -225,9 +226,9 @@ func (v *groupView) newMove(g *multiraft.Group) multiraft.Move {
 }
 
 // barredFromLeading returns the replicas on nodes that must not become leaders.
-func barredFromLeading(img *metadata.Image, list []metadata.Replica) (out []ids.ReplicaID) {
+func barredFromLeading(view *health.View, list []metadata.Replica) (out []ids.ReplicaID) {
 	for _, r := range list {
-		if !acceptsLeaders(img, r.Node) {
+		if !view.Of(r.Node).MayLead() {
 			out = append(out, r.ID)
 		}
 	}
@@ -270,14 +271,14 @@ func (m reassigner) advanceMetadata(ctx context.Context, v *groupView) (moving b
 	if o.Next().Done && len(m.Meta.Image().Cluster.Leaving) == 0 {
 		return false, nil
 	}
-	o.nodeOf, o.Barred = m.Meta.Group.NodeOf, barredFromLeading(m.Meta.Image(), m.Meta.Image().Cluster.Replicas)
+	o.nodeOf, o.Barred = m.Meta.Group.NodeOf, barredFromLeading(m.Health, m.Meta.Image().Cluster.Replicas)
 	m.watch.observe(m.Log, time.Now(), &o)
 	if err := m.Meta.CatchUp(ctx); err != nil { // do not act on a stale list of members
 		return true, err
 	}
 	img := m.Meta.Image()
 	move := newMove(img)
-	move.Barred = barredFromLeading(img, img.Cluster.Replicas)
+	move.Barred = barredFromLeading(m.Health, img.Cluster.Replicas)
 	switch next := move.Next(); {
 	case next.Barrier: // a second ClusterCreated record changes nothing, so it serves as the barrier
 		_, err = m.Meta.Change(ctx, m.Meta.CreateCluster(img.Cluster.Format))

@@ -102,7 +102,7 @@ func (r *Readiness) Check() error {
 	defer r.mu.Unlock()
 	img, behind := r.Meta.Image(), 0
 	for p := range replicatedOn(img, r.Meta.Node) {
-		if r.isBehind(img, p) {
+		if r.isBehind(p) {
 			behind++
 		}
 	}
@@ -118,10 +118,10 @@ func (r *Readiness) Check() error {
 //   - a replica that a reassignment adds or removes;
 //   - a replica whose group cannot elect a leader, or whose repair has stalled, because the replica may need a node
 //     that starts only after this node.
-func (r *Readiness) isBehind(img *metadata.Image, p *metadata.Partition) bool {
+func (r *Readiness) isBehind(p *metadata.Partition) bool {
 	self, local := r.Meta.Node, r.Replicas.Get(p.Group)
-	if slices.Contains(p.Adding, self) || slices.Contains(p.Removing, self) ||
-		metastore.CountUp(img, metastore.NodesOf(p), 0) < ids.Majority(len(p.Replicas)) {
+	up := slices.DeleteFunc(metastore.NodesOf(p), func(n ids.NodeID) bool { return r.Health.Of(n).Down() })
+	if slices.Contains(p.Adding, self) || slices.Contains(p.Removing, self) || len(up) < ids.Majority(len(p.Replicas)) {
 		return false
 	}
 	if local == nil { // the replica is being repaired, or copied from a backup

@@ -34,12 +34,6 @@ func (v *groupView) mayLead(id ids.ReplicaID) bool {
 	})
 }
 
-// acceptsLeaders reports whether the metadata allows a node to receive leaderships.
-func acceptsLeaders(img *metadata.Image, node ids.NodeID) bool {
-	b, ok := img.Broker(node)
-	return ok && b.MayLead()
-}
-
 // transferTarget returns the most up-to-date follower that passes both mayLead and the eligible callback. It returns
 // 0 if there is none. The boolean result is true if eligible followers exist, but all of them must catch up first.
 // Followers that lack at most evenLag committed entries are equally good, and take turns.

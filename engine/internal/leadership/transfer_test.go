@@ -65,9 +65,9 @@ func TestTransferTargetsTakeTurns(t *testing.T) {
 func TestCountDependent(t *testing.T) {
 	n := metatest.Start(t, "", "", "")
 	topic := n.Topic("t", []ids.NodeID{1, 2, 3})
-	var third health.State
+	var second, third health.State
 	of := func(node ids.NodeID) health.State {
-		s := map[ids.NodeID]health.State{3: third}[node]
+		s := map[ids.NodeID]health.State{2: second, 3: third}[node]
 		b, _ := n.Meta.Image().Broker(node)
 		s.Reached, s.Draining = true, b.Draining
 		return s
@@ -79,7 +79,11 @@ func TestCountDependent(t *testing.T) {
 			t.Errorf("node 3 is in sync with %+v: %d partitions depend on node 1, want 1", third, got)
 		}
 	}
-	third = health.State{}
+	second, third = health.State{CatchingUp: true}, health.State{CatchingUp: true}
+	if got := countDependent(n.Meta.Image(), 1, of); got != 1 {
+		t.Errorf("both followers are catching up: %d partitions depend on node 1, want 1", got)
+	}
+	second, third = health.State{}, health.State{}
 	for _, c := range []struct {
 		isr  []ids.NodeID
 		want int
@@ -125,7 +129,7 @@ func TestFullDiskMarksTheNode(t *testing.T) {
 	check := func(when string, wantLeaders bool) {
 		t.Helper()
 		disk.check(t.Context())
-		if err := n.Meta.CatchUp(t.Context()); err != nil || acceptsLeaders(n.Meta.Image(), 1) != wantLeaders {
+		if err := n.Meta.CatchUp(t.Context()); err != nil || cfg.Health.Of(1).MayLead() != wantLeaders {
 			t.Errorf("%s: the node accepts leaderships: %v (%v)", when, !wantLeaders, err)
 		}
 	}
