@@ -33,6 +33,7 @@ func (n *Node) checkSelf(ctx context.Context) {
 	problem.Attempt(n.logger, problem.ReplicaStopped, "replicate", n.checkReplicas())
 	if n.peers != nil {
 		n.health.Refresh()
+		n.health.LogChanges()
 		var late error // the status already names a missing majority, a node that is down, and a stalled disk
 		if err := n.health.Outdated(); errors.Is(err, health.ErrOldMetadata) {
 			late = err
@@ -47,6 +48,7 @@ func (n *Node) checkSelf(ctx context.Context) {
 func (n *Node) describeSelf() health.Local {
 	l := health.Local{Stopping: n.life.DrainPhase() != nil, DiskFull: n.log.Full(), Controller: n.meta.Controller()}
 	l.Disk.Syncs, l.Disk.Bytes, l.Disk.Time = n.log.Work()
+	l.Clients.Received, l.Clients.Sent = n.front.Traffic()
 	return l
 }
 

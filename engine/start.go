@@ -429,7 +429,6 @@ func (n *Node) startLoops() error {
 	}
 	n.leadership = leadership.NewLoop(n.leading, n.members)
 	if n.peers != nil {
-		n.health.SetLocal(n.describeSelf)
 		n.leaderLoop = n.leadership.Start(n.wake.leadership)
 		n.onClose(n.leaderLoop.Close)
 		n.onClose(n.members.StartRegistrationCheck().Close)
@@ -501,6 +500,7 @@ func (n *Node) serve() (err error) {
 	}
 	n.admin.Attach(n.pages)
 	if n.peers != nil {
+		n.health.SetLocal(n.describeSelf)
 		n.peers.ReportLoad(n.pages.LoadMeter())
 	}
 	return nil

@@ -99,6 +99,9 @@ type Stats struct {
 	FetchSessionsDeclined int64 // times a session did not fit into the memory for sessions
 }
 
+// Traffic returns the BytesIn and BytesOut of Stats, without the cost of a Snapshot.
+func (s *Server) Traffic() (in, out int64) { return s.count.bytesIn.Load(), s.count.bytesOut.Load() }
+
 // Snapshot returns the current statistics. It is safe for concurrent use and does not block.
 func (s *Server) Snapshot() Stats {
 	c := &s.count

@@ -142,7 +142,6 @@ var (
 	NeverOutdated    = health.bug("never-outdated")    // a node that is cut off believes that it is current
 	NoDamping        = health.bug("no-damping")        // a node that was unreachable is trusted at once
 	AbsoluteSlowness = health.bug("absolute-slowness") // node 1 does not compare its disk with the other disks
-	NoPacer          = health.bug("no-pacer")          // a backlog is sent as fast as the link allows
 	NeverRecovers    = health.bug("never-recovers")    // a slow node stays slow
 )
 

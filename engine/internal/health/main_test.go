@@ -3,6 +3,7 @@ package health
 import (
 	"log/slog"
 	"slices"
+	"sort"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -52,6 +53,7 @@ type node struct {
 
 	syncTime               time.Duration
 	diskBytes, sentPerBeat int64
+	fetchedPerBeat         int64
 }
 
 func newMesh(nodes int) *mesh {
@@ -93,8 +95,9 @@ func (n *node) Send(to ids.NodeID, _ transport.Lane, batch []transport.Envelope)
 	if m := n.mesh; !m.cut[[2]ids.NodeID{n.id, to}] {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.inFlight = append(m.inFlight, packet{time.Now().Add(m.latency(n.id, to)), n.id, to, slices.Clone(batch)})
-		slices.SortStableFunc(m.inFlight, func(a, b packet) int { return a.due.Compare(b.due) })
+		p := packet{time.Now().Add(m.latency(n.id, to)), n.id, to, slices.Clone(batch)}
+		at := sort.Search(len(m.inFlight), func(i int) bool { return m.inFlight[i].due.After(p.due) })
+		m.inFlight = slices.Insert(m.inFlight, at, p)
 	}
 }
 
@@ -118,6 +121,7 @@ func (m *mesh) run(d time.Duration) {
 	for range d / heartbeat {
 		end := time.Now().Add(heartbeat)
 		for _, n := range m.nodes {
+			n.local.Clients.Sent += n.fetchedPerBeat
 			d := &n.local.Disk
 			d.Syncs, d.Time, d.Bytes = d.Syncs+1, d.Time+n.syncTime, d.Bytes+n.diskBytes
 			for _, to := range m.nodes {

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -9,14 +10,13 @@ import (
 
 	"dyno/engine/ids"
 	"dyno/engine/transport"
-	"dyno/internal/mutant"
 )
 
 // TCP would send a follower's backlog as fast as the link allows, and would fill the queue in front of the link. The
 // records of all producers then wait in that queue. So the backlog takes only the bandwidth that is spare:
 //
 //   - Package multiraft marks the appends of a backlog. They wait in the pacer of their receiver, and so do the later
-//     appends of the same groups. The leader's send windows bound that queue.
+//     appends of the same groups. A group whose commits have stalled may need the follower, and leaves the queue.
 //   - The pacer sends small pieces at an even rate, and pings the receiver meanwhile. If several round trips in a row
 //     show a queue, it lowers the rate. Otherwise it raises the rate, at first quickly.
 //   - The rate stays above that of the new records, so the follower catches up even if the round trips mislead.
@@ -36,14 +36,20 @@ const (
 	pieceTime = 2 * time.Millisecond
 	// baseWindow is how long the shortest round trip is remembered, at least. A pacer starts anew after such a pause.
 	baseWindow = 30 * time.Second
+	// stallAfter is how long an unmarked append may wait while its group commits nothing.
+	stallAfter = 500 * time.Millisecond
+	// queueBytesMax limits the queue, which the leader's send windows normally keep smaller. Beyond the limit, the
+	// oldest appends leave at once.
+	queueBytesMax = 64 << 20
 )
 
 // pacer spreads the backlog for one node over time.
 type pacer struct {
 	mu     sync.Mutex // guards the fields below; held while sending, which keeps the order and never blocks
 	queue  []transport.Envelope
-	queued map[ids.GroupID]int // the number of each group's messages in the queue
-	timer  *time.Timer         // set while the queue waits
+	bytes  int64 // of the entries in the queue
+	queued map[ids.GroupID]*queuedGroup
+	timer  *time.Timer // set while the queue waits
 	closed bool
 
 	rate     float64   // in bytes per second
@@ -54,6 +60,22 @@ type pacer struct {
 	calm, delayed int              // the number of consecutive pings without and with a queue
 	base          [2]time.Duration // the shortest round trips of the current and the previous baseWindow
 	baseSince     time.Time
+	baseDirect    bool // the round trips of base have used the direct link
+}
+
+// queuedGroup describes the messages of one group in the queue.
+type queuedGroup struct {
+	count             int
+	term, after, last uint64    // of the newest append with entries
+	commit            uint64    // the highest commit index
+	waitingSince      time.Time // of the first unmarked append since the commit index has risen; zero if there is none
+}
+
+func entryBytes(e *transport.Envelope) (bytes int64) {
+	for i := range e.Message.Entries {
+		bytes += int64(len(e.Message.Entries[i].Data))
+	}
+	return bytes
 }
 
 func isBacklog(e transport.Envelope) bool { return e.Message.Reject && len(e.Message.Entries) > 0 }
@@ -63,26 +85,74 @@ func (r *router) pace(n *neighbor, batch []transport.Envelope) {
 	p := &n.pacer
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.queue) == 0 && (!n.answersPings.Load() || !slices.ContainsFunc(batch, isBacklog) || mutant.NoPacer.On()) {
+	if len(p.queue) == 0 && (!n.answersPings.Load() || !slices.ContainsFunc(batch, isBacklog)) {
 		n.sentCurrent.Add(r.forward(n, transport.Bulk, batch))
 		return
 	}
-	if time.Since(p.pingedAt) > baseWindow {
-		p.queued, p.rate, p.calm = map[ids.GroupID]int{}, 0, restartAfter
+	if len(p.queue) == 0 && time.Since(p.pingedAt) > baseWindow {
+		p.queued, p.rate, p.calm = map[ids.GroupID]*queuedGroup{}, 0, restartAfter
 	}
 	for i, e := range batch {
-		if isBacklog(e) || p.queued[e.Group] > 0 {
-			e.Message.Reject = len(e.Message.Entries) > 0 // the receiver is catching up until the queue is empty
-			p.queue = append(p.queue, e)
-			p.queued[e.Group]++
+		if !isBacklog(e) {
+			n.sentCurrent.Add(dataBytes(batch[i : i+1]))
+		}
+		if isBacklog(e) || p.queued[e.Group] != nil {
+			p.add(e)
 			r.v.Paced.Add(1)
 		} else {
-			n.sentCurrent.Add(r.forward(n, transport.Bulk, batch[i:i+1]))
+			r.forward(n, transport.Bulk, batch[i:i+1])
 		}
+	}
+	for p.bytes > queueBytesMax {
+		r.forward(n, transport.Bulk, []transport.Envelope{p.takePiece(math.MaxInt32)})
 	}
 	if p.timer == nil {
 		r.release(n)
 	}
+}
+
+// add queues a message, unless the leader merely repeats a probe that is still in the queue.
+func (p *pacer) add(e transport.Envelope) {
+	m, g := &e.Message, p.queued[e.Group]
+	if g == nil {
+		g = &queuedGroup{}
+		p.queued[e.Group] = g
+	}
+	if m.Commit > g.commit {
+		g.commit, g.waitingSince = m.Commit, time.Time{}
+	}
+	if last := m.Index + uint64(len(m.Entries)); len(m.Entries) > 0 {
+		if !m.Reject && g.waitingSince.IsZero() {
+			g.waitingSince = time.Now()
+		}
+		if g.count > 0 && m.Term == g.term && m.Index == g.after && last <= g.last {
+			return
+		}
+		g.term, g.after, g.last = m.Term, m.Index, last
+		m.Reject = true // the receiver is catching up until the queue is empty
+	}
+	g.count++
+	p.queue, p.bytes = append(p.queue, e), p.bytes+entryBytes(&e)
+}
+
+// takeStalled removes the messages of the groups whose commits have stalled, and returns them without marks.
+func (p *pacer) takeStalled(now time.Time) (stalled []transport.Envelope) {
+	groups := len(p.queued)
+	maps.DeleteFunc(p.queued, func(_ ids.GroupID, g *queuedGroup) bool {
+		return !g.waitingSince.IsZero() && now.Sub(g.waitingSince) >= stallAfter
+	})
+	if len(p.queued) == groups {
+		return nil
+	}
+	p.queue = slices.DeleteFunc(p.queue, func(e transport.Envelope) bool {
+		if p.queued[e.Group] != nil {
+			return false
+		}
+		e.Message.Reject = false
+		stalled, p.bytes = append(stalled, e), p.bytes-entryBytes(&e)
+		return true
+	})
+	return stalled
 }
 
 // release sends the pieces that are due. The caller holds the pacer's lock.
@@ -91,13 +161,17 @@ func (r *router) release(n *neighbor) {
 	p.rate, p.timer = max(p.rate, rateMin+floorFactor*float64(r.v.currentRate.Load())), nil
 	if now.Sub(p.pingedAt) >= pingEvery {
 		p.pingedAt = now
-		r.sendTime(n.id, transport.Control, kindPing, now.Sub(r.v.started))
+		r.forward(n, transport.Control, timeMessage(kindPing, now.Sub(r.v.started)))
+		for e := range slices.Chunk(p.takeStalled(now), 1) {
+			r.forward(n, transport.Bulk, e)
+		}
 	}
 	if earliest := now.Add(-pieceTime); p.freeAt.Before(earliest) { // a timer may be late
 		p.freeAt = earliest
 	}
 	for len(p.queue) > 0 && !p.closed && !p.freeAt.After(now) {
-		bytes := r.forward(n, transport.Bulk, []transport.Envelope{p.takePiece()})
+		piece := p.takePiece(int(min(p.rate*pieceTime.Seconds(), math.MaxInt32)))
+		bytes := r.forward(n, transport.Bulk, []transport.Envelope{piece})
 		p.freeAt = p.freeAt.Add(time.Duration(float64(bytes) / p.rate * float64(time.Second)))
 	}
 	if len(p.queue) == 0 || p.closed {
@@ -105,7 +179,7 @@ func (r *router) release(n *neighbor) {
 		return
 	}
 	p.limited = true
-	p.timer = time.AfterFunc(max(p.freeAt.Sub(now), pieceTime/2), func() {
+	p.timer = time.AfterFunc(min(max(p.freeAt.Sub(now), pieceTime/2), pingEvery), func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !p.closed {
@@ -114,11 +188,12 @@ func (r *router) release(n *neighbor) {
 	})
 }
 
-// takePiece removes the first message from the queue, or the first entries of that message.
-func (p *pacer) takePiece() transport.Envelope {
+// takePiece removes the first message from the queue, or as many of its entries as fit into the given bytes.
+func (p *pacer) takePiece(room int) (piece transport.Envelope) {
+	defer func() { p.bytes -= entryBytes(&piece) }()
 	first := &p.queue[0]
 	piece, m := *first, &first.Message
-	count, room := 0, int(min(p.rate*pieceTime.Seconds(), math.MaxInt32))
+	count := 0
 	for count < len(m.Entries) && (count == 0 || len(m.Entries[count].Data) <= room) {
 		count, room = count+1, room-len(m.Entries[count].Data)
 	}
@@ -127,19 +202,24 @@ func (p *pacer) takePiece() transport.Envelope {
 		m.Index, m.LogTerm, m.Entries = m.Entries[count-1].Index, m.Entries[count-1].Term, m.Entries[count:]
 		return piece
 	}
-	if p.queued[piece.Group]--; p.queued[piece.Group] == 0 {
+	if g := p.queued[piece.Group]; g.count > 1 {
+		g.count--
+	} else {
 		delete(p.queued, piece.Group)
 	}
 	*first, p.queue = transport.Envelope{}, p.queue[1:]
 	return piece
 }
 
-// onPong adjusts the rate. The second argument is the shortest round trip of recent heartbeats.
-func (p *pacer) onPong(roundTrip, heartbeat time.Duration) {
+// onPong adjusts the rate. The second argument is the shortest round trip of recent heartbeats over the direct link.
+func (p *pacer) onPong(roundTrip, heartbeat time.Duration, direct bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if age := time.Since(p.baseSince); age > 2*baseWindow {
-		p.base, p.baseSince = [2]time.Duration{}, time.Now()
+	if !direct {
+		heartbeat = 0
+	}
+	if age := time.Since(p.baseSince); age > 2*baseWindow || direct != p.baseDirect {
+		p.base, p.baseSince, p.baseDirect = [2]time.Duration{}, time.Now(), direct
 	} else if age > baseWindow {
 		p.base, p.baseSince = [2]time.Duration{1: p.base[0]}, time.Now()
 	}
@@ -150,10 +230,15 @@ func (p *pacer) onPong(roundTrip, heartbeat time.Duration) {
 		}
 		return
 	}
-	if p.calm++; p.limited && p.calm > restartAfter {
-		p.rate *= startGrowth
-	} else if p.limited {
-		p.rate *= growth
+	factor := growth
+	if p.calm++; p.calm > restartAfter {
+		factor = startGrowth
+	}
+	if p.limited {
+		p.rate *= factor
+		if wait := time.Until(p.freeAt); wait > 0 { // a large entry is paid off at the new rate
+			p.freeAt = time.Now().Add(time.Duration(float64(wait) / factor))
+		}
 	}
 	p.delayed, p.limited = 0, false
 }
@@ -162,7 +247,8 @@ func (p *pacer) onPong(roundTrip, heartbeat time.Duration) {
 func (v *View) Close() error {
 	for _, n := range v.list() {
 		n.pacer.mu.Lock()
-		if n.pacer.closed, n.pacer.queue = true, nil; n.pacer.timer != nil {
+		n.pacer.closed, n.pacer.queue, n.pacer.bytes = true, nil, 0
+		if clear(n.pacer.queued); n.pacer.timer != nil {
 			n.pacer.timer.Stop()
 		}
 		n.pacer.mu.Unlock()

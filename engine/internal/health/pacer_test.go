@@ -44,7 +44,8 @@ func TestPacerKeepsEachLogInOrder(t *testing.T) {
 				var batch []transport.Envelope
 				for range rapid.IntRange(1, 5).Draw(t, "messages") {
 					g, n := rapid.IntRange(2, 4).Draw(t, "group"), rapid.IntRange(0, 100).Draw(t, "entries")
-					batch = append(batch, appendOf(ids.GroupID(g), sent[g], n, g < 4 && rapid.Bool().Draw(t, "backlog")))
+					backlog := g < 4 && rapid.Bool().Draw(t, "backlog")
+					batch = append(batch, appendOf(ids.GroupID(g), sent[g], n, backlog))
 					sent[g] += uint64(n)
 				}
 				m.nodes[0].sender.Send(2, transport.Bulk, batch)
@@ -86,4 +87,39 @@ func TestPacerFollowsTheQueue(t *testing.T) {
 			t.Errorf("without a queue, %d bytes pass in a second, want all 5,000 KiB", got)
 		}
 	})
+}
+
+// A backlog of 20 MiB would take more than a minute at the lowest rate.
+func TestPacerDoesNotStarveAFollower(t *testing.T) {
+	const entries = 20 << 10
+	backlog := func() transport.Envelope { return appendOf(2, 0, entries, true) }
+	for name, c := range map[string]struct {
+		before func(m *mesh)
+		batch  []transport.Envelope
+		want   int // KiB
+	}{
+		"over a bridge": {func(m *mesh) { m.cut[[2]ids.NodeID{1, 2}] = true; m.run(2 * time.Second) },
+			[]transport.Envelope{backlog()}, entries},
+		"large entries": {func(*mesh) {}, func() []transport.Envelope {
+			e := appendOf(2, 0, 20, true)
+			for i := range e.Message.Entries {
+				e.Message.Entries[i].Data = make([]byte, 1<<20)
+			}
+			return []transport.Envelope{e}
+		}(), entries},
+		"commits stall while the round trips show a queue": {func(m *mesh) { m.delayLinks(2) },
+			[]transport.Envelope{backlog(), appendOf(2, entries, 1, false)}, entries + 1},
+		"a repeated probe is sent once": {func(*mesh) {}, []transport.Envelope{backlog(), backlog()}, entries},
+	} {
+		inMesh(t, 3, func(t *testing.T, m *mesh) {
+			defer m.nodes[0].view.Close()
+			var bytes int64
+			m.nodes[1].each = func(e *transport.Envelope) { bytes += entryBytes(e) }
+			c.before(m)
+			m.nodes[0].sender.Send(2, transport.Bulk, c.batch)
+			if m.run(3 * time.Second); bytes>>10 != int64(c.want) {
+				t.Errorf("%s: %d KiB have arrived, want %d", name, bytes>>10, c.want)
+			}
+		})
+	}
 }

@@ -60,15 +60,15 @@ func (r *router) sendHeartbeat(to ids.NodeID, batch []transport.Envelope) {
 	if via != 0 {
 		r.sendThrough(via, to, transport.Control, batch)
 	} else if !report.has(timed) { // the probe waits behind the entries, as a producer's records do
-		r.sendTime(to, transport.Bulk, kindProbe, report.sent)
+		r.Transport.Send(to, transport.Bulk, timeMessage(kindProbe, report.sent))
 	}
 }
 
-// sendTime sends a probe, a ping or a pong over the direct link.
-func (r *router) sendTime(to ids.NodeID, lane transport.Lane, kind byte, t time.Duration) {
+// timeMessage returns a probe, a ping or a pong.
+func timeMessage(kind byte, t time.Duration) []transport.Envelope {
 	var e transport.Envelope
 	e.Message.Context = encodeTime(kind, t)
-	r.Transport.Send(to, lane, []transport.Envelope{e})
+	return []transport.Envelope{e}
 }
 
 func (r *router) sendThrough(via, to ids.NodeID, lane transport.Lane, batch []transport.Envelope) {
@@ -175,12 +175,14 @@ func (h *receiver) deliver(from ids.NodeID, batch []transport.Envelope, direct b
 func (h *receiver) onNodeMessage(from ids.NodeID, data []byte, direct bool) {
 	v := h.r.v
 	if sent, ok := decodeTime(data, kindPing); ok {
-		h.r.sendTime(from, transport.Control, kindPong, sent)
+		if n := v.find(from); n != nil {
+			h.r.forward(n, transport.Control, timeMessage(kindPong, sent))
+		}
 	} else if sent, ok := decodeTime(data, kindPong); !ok {
 		v.onHeartbeat(from, data, direct)
 		v.Refresh()
 	} else if n, roundTrip := v.find(from), time.Since(v.started)-sent; n != nil && roundTrip > 0 {
-		n.pacer.onPong(roundTrip, time.Duration(n.roundTrip.Load()))
+		n.pacer.onPong(roundTrip, time.Duration(n.roundTrip.Load()), direct && n.via.Load() == 0)
 	}
 }
 

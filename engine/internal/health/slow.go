@@ -19,7 +19,7 @@ import (
 //
 // No node is slow if all are. Load raises a latency too, so another disk counts only if it stores at least half as many
 // bytes. Links have a stricter rule, because a handover moves traffic, and would overload the next node too: a node's
-// links are not slow while they carry clearly more than those of every other node.
+// links are not slow while they carry clearly more than those of every other node, the clients' traffic included.
 
 const (
 	// A latency is slow if it exceeds both slowFactor times its reference and the reference plus a margin. A slow node
@@ -103,7 +103,7 @@ func (v *View) measure(local *Local, now time.Time) {
 		v.own.disk.latency = (local.Disk.Time - v.disk.Time) / time.Duration(syncs)
 	}
 	var links []*neighbor
-	var sent, received, current int64
+	sent, received, current := local.Clients.Sent-v.clients.Sent, local.Clients.Received-v.clients.Received, int64(0)
 	for _, n := range v.list() {
 		m, bytes := &n.meter, n.sent.Swap(0)
 		m.last, m.least, m.busy = cmp.Or(m.least, m.last), 0, bytes > 0
@@ -120,7 +120,7 @@ func (v *View) measure(local *Local, now time.Time) {
 	for _, n := range v.list() {
 		n.meter.others = medianWithout(links, n)
 	}
-	v.disk, v.measuredAt = local.Disk, now
+	v.disk, v.clients, v.measuredAt = local.Disk, local.Clients, now
 	v.diskJudge.observe(v.compareDisks(), now)
 	v.linkJudge.observe(v.compareLinks(links), now)
 }

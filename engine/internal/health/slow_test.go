@@ -59,6 +59,7 @@ func TestSlow(t *testing.T) {
 		"all links":             {3, func(m *mesh) { m.delayLinks(1, 2, 3) }, nil},
 		"evenly loaded links":   {3, func(m *mesh) { m.delayLinks(2); m.load(1<<20, 1<<20, 1<<20) }, []ids.NodeID{2}},
 		"links with more load":  {3, func(m *mesh) { m.delayLinks(2); m.load(3<<20, 4<<20, 3<<20) }, nil},
+		"links with consumers":  {3, func(m *mesh) { m.delayLinks(2); m.nodes[1].fetchedPerBeat = 1 << 20 }, nil},
 		"one link": {3, func(m *mesh) {
 			m.latency = func(from, to ids.NodeID) time.Duration { return ms/10 + 5*ms*time.Duration((from+to)/5) }
 		}, nil},

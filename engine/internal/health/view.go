@@ -52,7 +52,11 @@ type Local struct {
 	Stopping, DiskFull bool
 	Controller         ids.NodeID
 	Disk               DiskTotals
+	Clients            Traffic
 }
+
+// Traffic counts the bytes of the clients' connections since the node has started.
+type Traffic struct{ Received, Sent int64 }
 
 // DiskTotals counts the work of the WAL since it was opened.
 type DiskTotals struct {
@@ -109,6 +113,7 @@ type View struct {
 	cfg     Config
 	timeout time.Duration
 	started time.Time
+	logged  []State // belongs to LogChanges
 
 	local       atomic.Pointer[func() Local]
 	refreshedAt atomic.Int64 // since started
@@ -126,6 +131,7 @@ type View struct {
 	awaited              ids.LogIndex // an index of the metadata that the controller had at awaitedSince
 	awaitedSince         time.Time
 	disk                 DiskTotals // as of measuredAt
+	clients              Traffic    // as of measuredAt
 	measuredAt           time.Time
 	diskJudge, linkJudge judge
 	scratch              []State
@@ -210,14 +216,13 @@ func (v *View) Refresh() {
 	if f := v.local.Load(); f != nil {
 		local = new((*f)())
 	}
-	if before, after := v.update(local); after != nil {
-		v.logChanges(before, after)
+	if v.update(local) {
 		v.cfg.Changed()
 	}
 }
 
-// update returns the previous and the new states if they differ.
-func (v *View) update(local *Local) (before, after []State) {
+// update reports whether a state has changed.
+func (v *View) update(local *Local) (changed bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now()
@@ -241,12 +246,11 @@ func (v *View) update(local *Local) (before, after []State) {
 		states = append(states, s)
 	}
 	slices.SortFunc(states, func(a, b State) int { return cmp.Compare(a.Node, b.Node) })
-	if v.scratch, before = states, *v.states.Load(); slices.Equal(before, states) {
-		return nil, nil
+	if v.scratch = states; slices.Equal(*v.states.Load(), states) {
+		return false
 	}
-	after = slices.Clone(states)
-	v.states.Store(new(after))
-	return before, after
+	v.states.Store(new(slices.Clone(states)))
+	return true
 }
 
 func stateOf(node ids.NodeID, r *report) State {
@@ -288,7 +292,11 @@ func (v *View) checkMetadata(controller ids.NodeID, now time.Time) error {
 	return nil
 }
 
-func (v *View) logChanges(before, after []State) {
+// LogChanges logs what has changed since the previous call. Heartbeats do not log, because logging may block. Only one
+// goroutine may call LogChanges.
+func (v *View) LogChanges() {
+	before, after := v.logged, *v.states.Load()
+	v.logged = after
 	for _, s := range after {
 		var was State
 		if at := slices.IndexFunc(before, func(b State) bool { return b.Node == s.Node }); at >= 0 {
