@@ -230,6 +230,36 @@ func (p *progressRun) observeLasting() {
 		settled = p.began
 	}
 	p.checkElections(settled, 0)
+	if len(f.Cuts) > 0 && len(f.SlowDisk)+len(f.SlowLink)+f.Full == 0 {
+		p.checkBridged()
+	}
+}
+
+// checkBridged checks that broken links have moved no leader that kept a majority, and have left no connected replica
+// out of sync.
+func (p *progressRun) checkBridged() {
+	f := &p.faults
+	at := slices.IndexFunc(f.all(), f.connected)
+	if at < 0 {
+		return
+	}
+	for _, l := range p.c.nodes[at].running().ClusterStatus().Partitions {
+		replicas := replicasOf(l)
+		if f.spares(replicas[0], replicas) {
+			p.t.expect(leadersSteady, l.Leader == l.Replicas[0], "node %d leads %s", l.Leader, l.Topic)
+		}
+		for _, n := range l.Replicas {
+			p.t.expect(serving, !f.mustServe(replicas) || !f.connected(int(n)) || slices.Contains(l.ISR, n),
+				"node %d is not in sync in %s", n, l.Topic)
+		}
+	}
+}
+
+func replicasOf(l engine.PartitionLayout) (nodes []int) {
+	for _, n := range l.Replicas {
+		nodes = append(nodes, int(n))
+	}
+	return nodes
 }
 
 // fill writes to the partition that only the given node holds. It returns nil once the node's disk is full.
@@ -251,11 +281,7 @@ func (p *progressRun) fill(node int) error {
 func (p *progressRun) offsetsReplicas() (all [][]int) {
 	for _, layout := range p.c.founders[0].running().ClusterStatus().Partitions {
 		if layout.Topic == coordinator.Topic {
-			var nodes []int
-			for _, n := range layout.Replicas {
-				nodes = append(nodes, int(n))
-			}
-			all = append(all, nodes)
+			all = append(all, replicasOf(layout))
 		}
 	}
 	return all

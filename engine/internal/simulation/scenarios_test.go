@@ -108,9 +108,10 @@ func (s scene) replaceLeader() {
 func (s scene) rejoinOldLeader() {
 	old := s.cutOffLeader()
 	s.c.net.heal()
+	s.produceRecords(2)
 	s.wait(time.Second)
 	s.restart(old)
-	s.produceRecords(2)
+	s.produceRecords(3)
 	s.must(s.verifyRecords(s.timeout()))
 }
 
