@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/membership"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/internal/access"
@@ -32,6 +33,7 @@ func guardedServer(t *testing.T, mode access.Mode) *Server {
 	}
 	n := metatest.Start(t, "")
 	return &Server{Config: Config{Dir: n.Dir, Life: n.Life, Meta: n.Meta,
+		View:    health.New(health.Config{Node: 1, Image: n.Meta.Image}),
 		Members: membership.NewManager(membership.Config{Dir: n.Dir, Meta: n.Meta}),
 		Guard: access.NewGuard(access.Config{
 			Mode: mode, Policy: func() *access.Policy { return policy }, Log: slog.New(slog.DiscardHandler)})}}

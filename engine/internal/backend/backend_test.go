@@ -7,13 +7,15 @@ import (
 
 	"dyno/engine/admin"
 	"dyno/engine/ids"
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/kafka"
 	"dyno/engine/replica"
 )
 
 func newBackend(n *metatest.Node) *Backend {
-	return New(Config{Dir: n.Dir, WAL: n.Storage.WAL, Meta: n.Meta, Replicas: n.Manager})
+	return New(Config{Dir: n.Dir, WAL: n.Storage.WAL, Meta: n.Meta, Replicas: n.Manager,
+		Health: health.New(health.Config{Node: 1, Image: n.Meta.Image})})
 }
 
 func TestPartitionLookup(t *testing.T) {
