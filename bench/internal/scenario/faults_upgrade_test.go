@@ -49,7 +49,7 @@ func TestLongUpgradeDuringFaults(t *testing.T) {
 				v["recovery"] >= float64(scenario.RecoveryTimeout) {
 				t.Errorf("%s %s: %v; %v", rep.Status, rep.Problem, err, v)
 			}
-			t.Logf("%.0f records, %.0f errors; the longest outage took %.1f s", v["acked"], v["errors"], v["outage"]/1e9)
+			t.Logf("%.0f records, %.0f errors; an outage of %.1f s", v["acked"], v["errors"], v["outage"]/1e9)
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"dyno/engine/internal/health"
 	"dyno/engine/internal/membership"
 	"dyno/engine/internal/metastore/metatest"
 )
@@ -16,7 +17,8 @@ func TestRoutesDuringTheStart(t *testing.T) {
 	n.Life.SetProgress("step 3")
 	members := membership.NewManager(membership.Config{Dir: n.Dir, Meta: n.Meta})
 	damage := func() []Damage { return []Damage{{Topic: "t", State: "lost"}} }
-	cfg := Config{Dir: n.Dir, Life: n.Life, Meta: n.Meta, Members: members, Damage: damage}
+	cfg := Config{Dir: n.Dir, Life: n.Life, Meta: n.Meta, Members: members, Damage: damage,
+		View: health.New(health.Config{Node: 1, Image: n.Meta.Image})}
 	routes := (&Server{Config: cfg}).mux()
 	for _, c := range []struct {
 		method, url string

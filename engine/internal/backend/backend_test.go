@@ -8,6 +8,7 @@ import (
 	"dyno/engine/admin"
 	"dyno/engine/ids"
 	"dyno/engine/internal/health"
+	"dyno/engine/internal/leadership"
 	"dyno/engine/internal/metastore/metatest"
 	"dyno/engine/kafka"
 	"dyno/engine/replica"
@@ -15,7 +16,7 @@ import (
 
 func newBackend(n *metatest.Node) *Backend {
 	return New(Config{Dir: n.Dir, WAL: n.Storage.WAL, Meta: n.Meta, Replicas: n.Manager,
-		Health: health.New(health.Config{Node: 1, Image: n.Meta.Image})})
+		Elector: &leadership.Elector{Health: health.New(health.Config{Node: 1, Image: n.Meta.Image})}})
 }
 
 func TestPartitionLookup(t *testing.T) {

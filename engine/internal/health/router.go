@@ -19,7 +19,21 @@ type router struct {
 }
 
 // Route returns a transport that feeds the view, and sends around broken links.
-func (v *View) Route(t transport.Transport) transport.Transport { return &router{t, v} }
+func (v *View) Route(t transport.Transport) transport.Transport {
+	r := &router{t, v}
+	v.router.Store(r)
+	return r
+}
+
+// Announce sends this node's report to all nodes now, for news that cannot wait for the next heartbeat.
+func (v *View) Announce() {
+	if r := v.router.Load(); r != nil {
+		v.refresh()
+		for _, n := range v.list() {
+			r.sendHeartbeat(n.id, make([]transport.Envelope, 1))
+		}
+	}
+}
 
 // Start implements transport.Transport.
 func (r *router) Start(h transport.Handler) { r.Transport.Start(&receiver{h, r}) }
@@ -179,7 +193,9 @@ func (h *receiver) onNodeMessage(from ids.NodeID, data []byte, direct bool) {
 			h.r.forward(n, transport.Control, timeMessage(kindPong, sent))
 		}
 	} else if sent, ok := decodeTime(data, kindPong); !ok {
-		v.onHeartbeat(from, data, direct)
+		if v.onHeartbeat(from, data, direct) {
+			v.refresh()
+		}
 		v.Refresh()
 	} else if n, roundTrip := v.find(from), time.Since(v.started)-sent; n != nil && roundTrip > 0 {
 		n.pacer.onPong(roundTrip, time.Duration(n.roundTrip.Load()), direct && n.via.Load() == 0)
@@ -202,23 +218,24 @@ func (v *View) reportFor(to ids.NodeID) (report, ids.NodeID) {
 	return r, ids.NodeID(n.via.Load())
 }
 
-// onHeartbeat handles a heartbeat or a probe.
-func (v *View) onHeartbeat(from ids.NodeID, data []byte, direct bool) {
+// onHeartbeat handles a heartbeat or a probe. It reports whether the sender's disk has just become full.
+func (v *View) onHeartbeat(from ids.NodeID, data []byte, direct bool) (urgent bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	n, now := v.add(from), time.Now()
 	if sent, ok := decodeTime(data, kindProbe); ok {
 		n.meter.stamp, n.meter.stampedAt = sent, now
-		return
+		return false
 	}
 	r, ok := decodeReport(data)
 	if !ok {
 		r = report{}
 	}
+	urgent = r.has(diskFull) && !n.report.has(diskFull)
 	n.accept(&r)
 	n.answersPings.Store(n.reports())
 	if n.heard, n.used = now, now; !direct {
-		return
+		return urgent
 	}
 	n.heardDirect = now
 	if r.has(timed) {
@@ -228,4 +245,5 @@ func (v *View) onHeartbeat(from ids.NodeID, data []byte, direct bool) {
 		n.meter.echoed = r.echo
 		n.meter.record(roundTrip)
 	}
+	return urgent
 }

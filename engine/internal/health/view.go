@@ -89,7 +89,7 @@ type State struct {
 func (s State) Down() bool { return s.Fenced || s.Silent }
 
 // MayLead reports whether the node may receive a leadership that has to move.
-func (s State) MayLead() bool { return !s.Down() && !s.Draining }
+func (s State) MayLead() bool { return !s.Down() && !s.Draining && !s.DiskFull }
 
 // Unfit reports whether the node should hand its leaderships to other replicas.
 func (s State) Unfit() bool { return s.Slow || s.Outdated }
@@ -115,6 +115,7 @@ type View struct {
 	started time.Time
 	logged  []State // belongs to LogChanges
 
+	router      atomic.Pointer[router]
 	local       atomic.Pointer[func() Local]
 	refreshedAt atomic.Int64 // since started
 	currentRate atomic.Int64 // the highest rate of new records to any node, in bytes per second
@@ -209,9 +210,12 @@ func (v *View) add(node ids.NodeID) *neighbor {
 // receive heartbeats must also call it about once a second.
 func (v *View) Refresh() {
 	last, age := v.refreshedAt.Load(), time.Since(v.started)
-	if age-time.Duration(last) < refreshEvery || !v.refreshedAt.CompareAndSwap(last, int64(age)) {
-		return
+	if age-time.Duration(last) >= refreshEvery && v.refreshedAt.CompareAndSwap(last, int64(age)) {
+		v.refresh()
 	}
+}
+
+func (v *View) refresh() {
 	var local *Local
 	if f := v.local.Load(); f != nil {
 		local = new((*f)())

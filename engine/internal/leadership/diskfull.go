@@ -62,6 +62,7 @@ func (d *DiskWatcher) check(ctx context.Context) {
 	}
 	d.rounds = 0
 	if !d.marked {
+		d.cfg.Health.Announce() // until the leaders know, they accept records that cannot commit
 		// A full WAL may delay applying the record on this node, so do not wait until it is applied here.
 		if err := fenceSelf(ctx, d.cfg, true, d.cfg.Meta.ChangeNoWait); err != nil {
 			d.cfg.Log.Warn("the disk is full, and the node could not be marked as draining; retrying", "err", err)

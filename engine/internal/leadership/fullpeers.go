@@ -9,7 +9,7 @@ import (
 )
 
 // WatchFullPeers starts a goroutine that tells the replicas which other nodes have a full disk. A node counts as full
-// from when it has marked itself as draining until it has registered again. An older dyno does not say whether it is
+// from when it reports so until it has registered again. An older dyno does not say whether it drains because it is
 // full or stopping, so it counts as full. The signal must be notified after each change of the metadata or the health.
 func WatchFullPeers(cfg *Config, wake lifecycle.Signal) *lifecycle.Loop {
 	return lifecycle.Go(func(ctx context.Context) {
@@ -18,8 +18,8 @@ func WatchFullPeers(cfg *Config, wake lifecycle.Signal) *lifecycle.Loop {
 			full = nil
 			for _, b := range brokers {
 				s := cfg.Health.Of(b.Node)
-				if s.Draining && !s.Fenced && b.Node != cfg.Meta.Node &&
-					(s.DiskFull || s.Reached && !s.Reports || slices.Contains(known, b.Node)) {
+				if !s.Fenced && b.Node != cfg.Meta.Node &&
+					(s.DiskFull || s.Draining && (s.Reached && !s.Reports || slices.Contains(known, b.Node))) {
 					full = append(full, b.Node)
 				}
 			}

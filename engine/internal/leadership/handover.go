@@ -11,9 +11,9 @@ import (
 	"dyno/internal/mutant"
 )
 
-// handOverAfter is how long a node must be unfit before it hands over. If all nodes lose their controller together,
-// each node has heard by then that the other nodes are unfit too.
-const handOverAfter = time.Second
+// handOverTicks is how long a node must be unfit before it hands over. If several nodes lose their controller together,
+// they notice it within two election timeouts of each other, so each node has heard by then that all are unfit.
+const handOverTicks = 100
 
 // HandOver moves leaderships off a node that is slow, or whose metadata is out of date. It spreads them evenly over
 // the fit replicas. A partition without such a replica stays. The usual return to the preferred replicas brings the
@@ -40,7 +40,7 @@ func (h *HandOver) round(controller *groupView, led []ledReplica) {
 	if h.unfitSince.IsZero() {
 		h.unfitSince, h.given = time.Now(), map[ids.NodeID]int{}
 	}
-	if time.Since(h.unfitSince) < handOverAfter {
+	if time.Since(h.unfitSince) < handOverTicks*h.cfg.Tick {
 		return
 	}
 	if controller != nil {
