@@ -20,12 +20,17 @@ import (
 //   - The pacer sends small pieces at an even rate, and pings the receiver meanwhile. If several round trips in a row
 //     show a queue, it lowers the rate. Otherwise it raises the rate, at first quickly.
 //   - The rate stays above that of the new records, so the follower catches up even if the round trips mislead.
+//   - If the delay persists at that lowest rate, it has another cause, such as jitter or a busy CPU. The pacer then
+//     tolerates more delay.
 
 const (
 	pingEvery = 20 * time.Millisecond
 	// queueDelayMax is by how much pingsPerStep round trips must exceed the shortest one to show a queue.
 	queueDelayMax = 2 * time.Millisecond
 	pingsPerStep  = 3
+	// The tolerated delay doubles after futileSteps steps at the lowest rate, at most doublingsMax times. It halves
+	// after each baseWindow.
+	futileSteps, doublingsMax = 10, 4
 	// These factors change the rate after a ping.
 	startGrowth, growth, decline = 1.15, 1.01, 0.9
 	// restartAfter is the number of pings without a queue after which the rate grows quickly again.
@@ -53,11 +58,14 @@ type pacer struct {
 	closed bool
 
 	rate     float64   // in bytes per second
+	floor    float64   // the lowest rate
 	freeAt   time.Time // when the pieces sent so far have had their time
 	limited  bool      // the rate has delayed a piece since the last ping
 	pingedAt time.Time
 
 	calm, delayed int              // the number of consecutive pings without and with a queue
+	futile        int              // the steps at the lowest rate since the rate was clearly higher
+	doublings     int              // of queueDelayMax
 	base          [2]time.Duration // the shortest round trips of the current and the previous baseWindow
 	baseSince     time.Time
 	baseDirect    bool // the round trips of base have used the direct link
@@ -90,7 +98,7 @@ func (r *router) pace(n *neighbor, batch []transport.Envelope) {
 		return
 	}
 	if len(p.queue) == 0 && time.Since(p.pingedAt) > baseWindow {
-		p.queued, p.rate, p.calm = map[ids.GroupID]*queuedGroup{}, 0, restartAfter
+		p.queued, p.rate, p.calm, p.futile, p.doublings = map[ids.GroupID]*queuedGroup{}, 0, restartAfter, 0, 0
 	}
 	for i, e := range batch {
 		if !isBacklog(e) {
@@ -158,7 +166,8 @@ func (p *pacer) takeStalled(now time.Time) (stalled []transport.Envelope) {
 // release sends the pieces that are due. The caller holds the pacer's lock.
 func (r *router) release(n *neighbor) {
 	p, now := &n.pacer, time.Now()
-	p.rate, p.timer = max(p.rate, rateMin+floorFactor*float64(r.v.currentRate.Load())), nil
+	p.floor = rateMin + floorFactor*float64(r.v.currentRate.Load())
+	p.rate, p.timer = max(p.rate, p.floor), nil
 	if now.Sub(p.pingedAt) >= pingEvery {
 		p.pingedAt = now
 		r.forward(n, transport.Control, timeMessage(kindPing, now.Sub(r.v.started)))
@@ -222,14 +231,27 @@ func (p *pacer) onPong(roundTrip, heartbeat time.Duration, direct bool) {
 		p.base, p.baseSince, p.baseDirect = [2]time.Duration{}, time.Now(), direct
 	} else if age > baseWindow {
 		p.base, p.baseSince = [2]time.Duration{1: p.base[0]}, time.Now()
+		p.doublings = max(p.doublings-1, 0)
 	}
 	p.base[0] = min(cmp.Or(p.base[0], roundTrip), roundTrip, cmp.Or(heartbeat, roundTrip))
-	if roundTrip-min(p.base[0], cmp.Or(p.base[1], roundTrip)) > queueDelayMax {
+	if roundTrip-min(p.base[0], cmp.Or(p.base[1], roundTrip)) > queueDelayMax<<p.doublings {
 		if p.delayed++; p.delayed%pingsPerStep == 0 {
-			p.rate, p.calm = p.rate*decline, 0
+			p.slowDown()
 		}
-		return
+	} else {
+		p.speedUp()
 	}
+}
+
+func (p *pacer) slowDown() {
+	if p.rate, p.calm = p.rate*decline, 0; p.rate > p.floor {
+		p.futile = 0
+	} else if p.futile++; p.futile == futileSteps {
+		p.futile, p.doublings = 0, min(p.doublings+1, doublingsMax)
+	}
+}
+
+func (p *pacer) speedUp() {
 	factor := growth
 	if p.calm++; p.calm > restartAfter {
 		factor = startGrowth

@@ -78,7 +78,7 @@ func TestPacerFollowsTheQueue(t *testing.T) {
 			}
 			return bytes
 		}
-		m.delayLinks(2)
+		m.latency = func(from, to ids.NodeID) time.Duration { return 25 * ms }
 		if got := perSecond(2 * time.Second); got < 1000<<10 || got > 2000<<10 {
 			t.Errorf("with a queue, %d bytes pass in a second, want a little more than 1,000 KiB", got)
 		}
@@ -122,4 +122,19 @@ func TestPacerDoesNotStarveAFollower(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A delay that the backlog does not cause must not keep the rate at its lowest value.
+func TestPacerToleratesJitter(t *testing.T) {
+	inMesh(t, 3, func(t *testing.T, m *mesh) {
+		const entries = 20 << 10
+		defer m.nodes[0].view.Close()
+		arrived := 0
+		m.nodes[1].each = func(e *transport.Envelope) { arrived += len(e.Message.Entries) }
+		m.latency = func(_, _ ids.NodeID) time.Duration { return time.Duration(time.Now().UnixMilli()%11) * ms }
+		m.nodes[0].sender.Send(2, transport.Bulk, []transport.Envelope{appendOf(2, 0, entries, true)})
+		if m.run(20 * time.Second); arrived != entries {
+			t.Errorf("%d of %d entries have arrived", arrived, entries)
+		}
+	})
 }
