@@ -33,6 +33,7 @@ func (f Fault) WithUpgrade(ctx context.Context, dyno string) Fault {
 			}
 		}
 		if f.CatchUp != nil { // leaderships return when the catch-up ends
+			r.times.ended = proc.Monotonic()
 			return nil
 		}
 		return r.checkSteady(ctx)
