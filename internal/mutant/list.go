@@ -138,7 +138,7 @@ var (
 
 // Bugs in package health.
 var (
-	NoRelay          = health.bug("no-relay")          // a node does not relay for two nodes whose link is broken
+	DropRelayed      = health.bug("drop-relayed")      // a node does not relay for two nodes whose link is broken
 	NeverOutdated    = health.bug("never-outdated")    // a node that is cut off believes that it is current
 	NoDamping        = health.bug("no-damping")        // a node that was unreachable is trusted at once
 	AbsoluteSlowness = health.bug("absolute-slowness") // node 1 does not compare its disk with the other disks

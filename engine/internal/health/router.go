@@ -150,7 +150,7 @@ func (h *receiver) Receive(from ids.NodeID, batch []transport.Envelope) {
 		case a.to == v.cfg.Node:
 			address{}.set(run)
 			h.deliver(a.from, run, false)
-		case a.relaysLeft > 0 && !mutant.NoRelay.On():
+		case a.relaysLeft > 0 && !mutant.DropRelayed.On():
 			h.relay(a, run)
 		}
 	}

@@ -45,7 +45,7 @@ var progressMutants = map[string]struct {
 	violates property
 	faults   lasting
 }{
-	"no-relay":          {serving, lasting{Nodes: 5, Cuts: [][2]int{{1, 3}, {4, 1}, {1, 5}, {2, 4}, {5, 2}, {3, 5}}}},
+	"drop-relayed":      {serving, lasting{Nodes: 5, Cuts: [][2]int{{1, 3}, {4, 1}, {1, 5}, {2, 4}, {5, 2}, {3, 5}}}},
 	"never-outdated":    {statusTrue, lasting{Nodes: 3, Cuts: [][2]int{{1, 3}, {3, 1}, {2, 3}, {3, 2}}}},
 	"no-hand-over":      {latencyKept, lasting{Nodes: 3, SlowDisk: []int{2}}},
 	"no-damping":        {leadersSteady, lasting{Nodes: 3, Paused: 2, Intermittent: true}},
