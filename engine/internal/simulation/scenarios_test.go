@@ -108,10 +108,10 @@ func (s scene) replaceLeader() {
 func (s scene) rejoinOldLeader() {
 	old := s.cutOffLeader()
 	s.c.net.heal()
-	s.produceRecords(2)
 	s.wait(time.Second)
-	s.restart(old)
-	s.produceRecords(3)
+	s.must(old.stop())
+	s.produceRecords(2) // the leader then sends an append first, which shows the conflict
+	s.restart()
 	s.must(s.verifyRecords(s.timeout()))
 }
 
