@@ -36,6 +36,9 @@ const (
 	quietTime       = 5 * time.Second
 	observationTime = 5 * time.Second
 	offsetsParts    = 3
+	// periodicWrites is how long a commit may wait for the disk work that each node does every 30 s, with or without a
+	// fault. The quiet time is too short to include that work.
+	periodicWrites = 10 * syncTime
 	// intermittentTime is how long an intermittent fault lasts, and movesMax how often a group may change its leader.
 	intermittentTime, movesMax = time.Minute, 2
 )
@@ -361,7 +364,7 @@ func (p *progressRun) checkLatencies(settled time.Time) {
 		}
 		quietMedian, quietMost := p.producers[i].latencies(p.quiet, p.began)
 		median, most := p.producers[i].latencies(from, end)
-		p.t.expect(latencyKept, median <= quietMedian*3/2 && (most <= 2*quietMost || f.Full != 0),
+		p.t.expect(latencyKept, median <= quietMedian*3/2 && (most <= 2*quietMost+periodicWrites || f.Full != 0),
 			"%s waited %v in the median and at most %v, but %v and %v without the fault",
 			p.producers[i].name, median, most, quietMedian, quietMost)
 	}
