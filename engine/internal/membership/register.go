@@ -26,11 +26,12 @@ const (
 // from advancing, the node's progress says so, and so does the error after the timeout.
 func (m *Manager) Register(kafkaAddr string) error {
 	m.kafkaAddr = kafkaAddr
-	defer lifecycle.Every(checkInterval, func(context.Context) {
+	watch := lifecycle.Every(checkInterval, func(context.Context) {
 		if full := m.Meta.AwaitsSpace(); full != nil {
 			m.Life.SetProgress("waiting for free disk space: %v", full)
 		}
-	}).Close()
+	})
+	defer func() { _ = watch.Close() }() // never fails
 	err := m.register()
 	if full := m.Meta.AwaitsSpace(); full != nil && err != nil && m.Life.Err() == nil {
 		return fmt.Errorf("register node %d: %w", m.Dir.Node, full)
