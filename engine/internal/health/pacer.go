@@ -39,7 +39,7 @@ const (
 	rateMin, floorFactor = 256 << 10, 1.1
 	// pieceTime is how long a piece takes at the current rate. A piece has at least one entry.
 	pieceTime = 2 * time.Millisecond
-	// baseWindow is how long the shortest round trip is remembered, at least. A pacer starts anew after such a pause.
+	// baseWindow is how long the shortest round trip is remembered, at least. A pacer restarts after such a pause.
 	baseWindow = 30 * time.Second
 	// stallAfter is how long an unmarked append may wait while its group commits nothing.
 	stallAfter = 500 * time.Millisecond
