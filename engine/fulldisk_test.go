@@ -16,6 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"dyno/engine/ids"
+	"dyno/engine/internal/hosting"
+	"dyno/engine/metadata"
+	"dyno/engine/partition"
+	"dyno/engine/replica"
 	"dyno/wal/vfs"
 )
 
@@ -225,6 +229,48 @@ func TestFullMajorityCanBeFreed(t *testing.T) {
 			return produce() == 0 && !c.nodes[1].log.Full() && !c.nodes[2].log.Full()
 		})
 	})
+}
+
+// The leader holds more uncommitted records than the full disks of its followers can take. The command that deletes
+// records follows those records, so the followers must free their disks before the command commits.
+func TestFullMajorityIsFreedBehindUncommittedRecords(t *testing.T) {
+	for _, way := range []string{"retention", "delete records"} {
+		t.Run(way, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				network := new(memNetwork)
+				c := newTestCluster(t, 3, network.use, smallDisk(1<<30))
+				if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{'t'},
+					Partitions: [][]ids.NodeID{{1, 2, 3}, {1, 2, 3}}}); err != nil {
+					t.Fatal(err)
+				}
+				leader := &testNode{t: t, node: c.nodes[0], options: []kgo.Opt{network.dialer()}}
+				submit := func(batches int) hosting.Submitted {
+					done := make(hosting.Submitted, batches)
+					for i := range ids.Partition(batches) {
+						a := &partition.Append{Reply: done}
+						a.Data, a.Wait = testBatch(0, 6000), replica.WaitCommit
+						if err := leader.partition("t", i%2).Append(a); err != nil {
+							t.Fatal(err)
+						}
+					}
+					pass(3 * time.Second)
+					return done
+				}
+				pass(time.Second)
+				submit(80)
+				takeFreeSpace(t, c.mem[1])
+				takeFreeSpace(t, c.mem[2])
+				done := submit(60)
+				if len(done) == cap(done) {
+					t.Fatal("no batch is left uncommitted")
+				}
+				if err := waysToFreeSpace[way](t, leader.admin()); err != nil {
+					t.Fatal(err)
+				}
+				until(t, "all batches are answered", func() bool { return len(done) == cap(done) })
+			})
+		})
+	}
 }
 
 // A follower with a full disk deletes records, although it is too far behind to receive the command.

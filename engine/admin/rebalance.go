@@ -62,6 +62,7 @@ type Sizes struct {
 type TopicSizes struct {
 	Topic ids.TopicID `json:"topic"`
 	Bytes []int64     `json:"bytes"` // indexed by partition; 0 if the node has no replica
-	// Starts holds the log start offsets, indexed like Bytes. A node with an older dyno omits them.
+	// Starts holds the log start offsets, indexed like Bytes. A leader includes the deletions that it is replicating. A
+	// node with an older dyno omits them.
 	Starts []ids.Offset `json:"starts,omitempty"`
 }

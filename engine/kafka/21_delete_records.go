@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"sync"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/engine/ids"
@@ -19,18 +21,23 @@ var shapeDeleteRecords = []field{
 	array("Topics", text("Topic"), array("Partitions", i32("Partition"), i64("Offset"))), i32("TimeoutMillis"),
 }
 
+// deleteRecordsConcurrency limits the partitions of one request that wait for their commits at a time. On full disks, a
+// deletion may commit only when the deletions in other partitions have freed space too.
+const deleteRecordsConcurrency = 1024
+
 func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 	req := r.(*kmsg.DeleteRecordsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	ctx, cancel := c.deadline(req.TimeoutMillis)
 	defer cancel()
+	slots := make(chan struct{}, deleteRecordsConcurrency)
+	var wg sync.WaitGroup
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		rt := kmsg.NewDeleteRecordsResponseTopic()
-		rt.Topic = t.Topic
+		rt.Topic, rt.Partitions = t.Topic, make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {
-			p := &t.Partitions[j]
-			rp := kmsg.NewDeleteRecordsResponseTopicPartition()
+			p, rp := &t.Partitions[j], &rt.Partitions[j]
 			rp.Partition, rp.LowWatermark = p.Partition, -1
 			part, e := c.leaderPartition(t.Topic, p.Partition, -1)
 			if isInternal(t.Topic) && e != codeUnknownPartition {
@@ -42,16 +49,21 @@ func handleDeleteRecords(c *conn, r kmsg.Request) kmsg.Response {
 			if e == codeNone && p.Offset < -1 {
 				e = codeOffsetOutOfRange
 			}
-			if e == codeNone {
+			if e != codeNone {
+				rp.ErrorCode = c.fail(e)
+				continue
+			}
+			slots <- struct{}{}
+			wg.Go(func() {
 				start, err := part.DeleteRecords(ctx, ids.Offset(p.Offset))
-				if e = codeOf(err); e == codeNone {
+				if rp.ErrorCode = c.fail(codeOf(err)); err == nil {
 					rp.LowWatermark = int64(start)
 				}
-			}
-			rp.ErrorCode = c.fail(e)
-			rt.Partitions = append(rt.Partitions, rp)
+				<-slots
+			})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
+	wg.Wait()
 	return resp
 }

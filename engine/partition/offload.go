@@ -55,7 +55,7 @@ func (x *hotIndex) after(p hotPos) ids.Offset {
 	return x.end
 }
 
-// AdoptStart advances the log start to an offset that another replica has reached by applying a committed command. It
+// AdoptStart advances the log start to the offset of a command that the leader has applied or is replicating. It
 // lets a replica that cannot receive the command delete its expired records. The log start does not pass the end of the
 // applied records. Only the goroutine that calls Apply may call AdoptStart.
 func (p *Partition) AdoptStart(start ids.Offset) {

@@ -67,7 +67,7 @@ func (r *Rebalancer) LocalSizes() admin.Sizes {
 		list, starts := make([]int64, len(t.Partitions)), make([]ids.Offset, len(t.Partitions))
 		for p := range list {
 			if local := r.Replicas.Directory.ByID(t.ID, ids.Partition(p)); local != nil {
-				list[p], starts[p] = local.Bytes(), local.Offsets().LogStart
+				list[p], starts[p] = local.Bytes(), local.DecidedStart()
 			}
 		}
 		s.Topics = append(s.Topics, admin.TopicSizes{Topic: t.ID, Bytes: list, Starts: starts})

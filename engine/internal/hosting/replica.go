@@ -45,6 +45,8 @@ type Replica struct {
 	group      ids.GroupID           // the id of Group, which may report damage before the field Group is set
 	closeCause atomic.Pointer[error] // see RequestClose
 
+	pendingStart atomic.Pointer[command] // the command with the highest log start, until it is applied or has failed
+
 	// The goroutine that calls Manager.Open and Manager.Remove owns the fields below.
 	replayed     bool // the replica is the only voter and has replayed its log
 	groupRemoved bool // the Raft group is removed; the files may still exist
