@@ -93,9 +93,9 @@ type overloadShape struct {
 
 func newOverloadBed(t *testing.T, shape overloadShape, set func(*Config)) *overloadBed {
 	b := &overloadBed{network: new(memNetwork)}
-	b.testCluster = newTestCluster(t, 3, b.network.use, set, func(c *Config) {
+	b.testCluster = newTestCluster(t, 3, b.network.use, func(c *Config) {
 		c.Limits.MemoryBytes, c.WAL = 512<<20/100*heapPercent, WALConfig{SegmentBytes: 4 << 20, BudgetBytes: 1 << 30}
-	})
+	}, set)
 	b.createTopicOn("orders", 1, 2)
 	if _, err := b.nodes[0].meta.Change(b.ctx(), &metadata.CreateTopic{Name: "logs", ID: ids.TopicID{'l'},
 		Partitions: slices.Repeat([][]ids.NodeID{shape.nodes}, int(shape.partitions))}); err != nil {
@@ -195,19 +195,25 @@ func TestOverloadedTopicDelaysNoOtherTopic(t *testing.T) {
 	}
 }
 
-// The topic logs saturates a disk of 10 MB/s. A record of orders waits for the WAL's queue of 2 MiB, but not for the
-// 20 MB that wait in the queues of logs.
+// The topic logs saturates a disk of 10 MB/s. A record of orders waits for two frames of 100 ms, although the WAL's
+// queue has room for 8 MiB, and 20 MB wait in the queues of logs.
 func TestOverloadedTopicSharesTheDisk(t *testing.T) {
 	for _, shape := range []overloadShape{{-1, 1, 8, []ids.NodeID{1}}, {-1, 4, 8, []ids.NodeID{1, 3}}} {
 		t.Run(fmt.Sprint(shape.partitions, " partitions"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newOverloadBed(t, shape, func(c *Config) {
+					c.WAL.SegmentBytes = 16 << 20
 					c.FS = vfs.Limited(c.FS, simdisk.New(simdisk.Limits{BytesPerSecond: 10e6, CacheBytes: 256 << 20}))
 				})
 				b.overload(shape)
-				beside := b.p99(4)
-				if t.Logf("the slowest record took %v", beside); beside > time.Second {
-					t.Error("orders does not get its turn")
+				pass(3 * time.Second) // the nodes learn the limit of their disks
+				var took []time.Duration
+				for range 15 {
+					took = append(took, b.p99(1))
+				}
+				slices.Sort(took)
+				if t.Logf("the records took %v", took); took[7] > 400*time.Millisecond || took[14] > 2*time.Second {
+					t.Error("orders waits behind the backlog of logs")
 				}
 				b.wantBackpressure()
 			})

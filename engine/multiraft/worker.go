@@ -333,7 +333,7 @@ func (w *worker) processTouched(now int64) {
 }
 
 func (w *worker) processGroup(g *Group, now int64) {
-	g.rep.LimitUncommitted(w.uncommittedMax(g))
+	g.rep.LimitUncommitted(w.limitForDisk(g, w.uncommittedMax(g)))
 	if len(g.waiting) > 0 {
 		if g.spec.Group != ids.MetadataGroup {
 			w.noteCurrent()

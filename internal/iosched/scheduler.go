@@ -40,9 +40,10 @@ type Limits struct{ BytesPerSecond, OpsPerSecond int64 }
 type Scheduler struct {
 	cachedReads [Classes]atomic.Int32 // see Hot
 
-	opBytes float64
-	epoch   time.Time // all times are durations since epoch
-	sparse  atomic.Bool
+	opBytes    float64
+	epoch      time.Time // all times are durations since epoch
+	sparse     atomic.Bool
+	queueBytes atomic.Int64 // see QueueBytes
 
 	mu              sync.Mutex
 	started, closed bool

@@ -14,6 +14,8 @@ const (
 	// backlogFrameTime is the disk time of a frame that is part of a backlog. Such a frame may be frameSlack times its
 	// equal part, so that the last records need no frame of their own.
 	backlogFrameTime, frameSlack = 27 * time.Millisecond, 1.0625
+	// queueFrames is how many of the largest frames keep the disk busy: one is written, and the next one waits.
+	queueFrames = 2
 	// syncGap is how soon after a write its sync begins, if it has one.
 	syncGap = 500 * time.Microsecond
 	// Commits crowd the disk if they take more than the share crowded. Spaced commits spend the share fixedShare of the
@@ -231,12 +233,15 @@ func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.limit.nearCut() {
+	most := max(s.limit.rate*frameTime.Seconds(), frameBytesMin)
+	if s.queueBytes.Store(0); !s.limit.nearCut() {
 		return math.MaxInt32
 	}
-	most := max(s.limit.rate*frameTime.Seconds(), frameBytesMin)
 	if s.neighbor.trial {
 		return int64(min(trialFrames*most, math.MaxInt32))
+	}
+	if s.limit.known {
+		s.queueBytes.Store(int64(max(queueFrames*most, s.limit.rate*largeCommit*s.usualCommit().Seconds())))
 	}
 	if float64(backlog) > most {
 		s.commits.limited = s.now()
@@ -247,4 +252,13 @@ func (s *Scheduler) FrameBytes(backlog int64) int64 {
 		most = min(most, float64(backlog)/frames*frameSlack)
 	}
 	return int64(min(max(most, frameBytesMin), math.MaxInt32))
+}
+
+// QueueBytes returns the backlog of commits that keeps the disk busy, or 0 if the disk's limit is not known. A longer
+// backlog only adds latency. QueueBytes takes no lock.
+func (s *Scheduler) QueueBytes() int64 {
+	if s == nil {
+		return 0
+	}
+	return s.queueBytes.Load()
 }
