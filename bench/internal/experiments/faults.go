@@ -109,7 +109,7 @@ func buildFaults(cfg lab.ExperimentConfig) lab.Experiment {
 	}
 	for _, c := range p.E.Cells {
 		if c.NeedsDyno {
-			p.Always(c.Arm+": leaderships that moved in the quiet phase", "quiet_moves", c.Arm, 0)
+			p.Always(c.Arm+": leaderships that moved before the fault", "quiet_moves", c.Arm, 0)
 		}
 	}
 	return p.E

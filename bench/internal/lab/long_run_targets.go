@@ -44,6 +44,9 @@ func judgeLong(run *record.Run, g conclusion.Goal, quick bool) record.Target {
 	case t.Repetitions == 0:
 	case quick:
 		t.Result = record.Unclear
+	case t.Worst && t.Repetitions < len(run.Arm(g.Arm).Repetitions) && t.Result != record.Failed:
+		t.Result = record.Unclear // The invalid repetition may have been the worst.
+	case t.Worst && t.Result == record.Failed: // A repetition has failed, or has exceeded the limit.
 	case t.Upper() && t.Measured() <= t.AtMost, !t.Upper() && t.Ratio >= t.AtLeast:
 		t.Result = record.OK
 	default:

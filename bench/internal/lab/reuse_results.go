@@ -110,6 +110,11 @@ func copyFrom(run *record.Run, arm *record.Arm) func(context.Context, *CellEnv) 
 				process.ErrUsage, run.ID)
 		}
 		*b.Rep, b.Observed = arm.Repetitions[b.Rep.Number-1], maps.Clone(arm.Observed)
+		for _, note := range run.Notes {
+			if strings.HasPrefix(note, b.Name+":") {
+				b.Lab.CautionOnce(note)
+			}
+		}
 		if b.Observed[ObservedResult] == "" { // If the key is set, the earlier run had itself copied the data.
 			b.Observe(ObservedResult, fmt.Sprintf("%s, of commit %.10s", run.ID, run.Commit.Hash))
 		}

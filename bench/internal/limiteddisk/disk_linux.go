@@ -75,7 +75,7 @@ func Create(keeperArgv []string, dir string, l Limits) (*Disk, error) {
 		err = d.mount(keeperArgv)
 	}
 	if err == nil {
-		err = d.SetLimits(l)
+		err = errors.Join(d.SetLimits(l), d.limitDirtyPages(l.BytesPerSecond*dirtySeconds))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create a disk with %v at %s: %w", l, dir, errors.Join(err, d.Close()))
@@ -156,7 +156,8 @@ func (d *Disk) format() error {
 }
 
 // SetLimits changes the limits while the disk is in use. A zero field lifts a limit. The kind of the disk cannot
-// change, so l.Queue is ignored, and only a queue disk accepts a latency.
+// change, so l.Queue is ignored, and only a queue disk accepts a latency. The limit on dirty pages stays as it is,
+// because a disk that slows down does not shrink the page cache.
 func (d *Disk) SetLimits(l Limits) (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -172,9 +173,6 @@ func (d *Disk) SetLimits(l Limits) (err error) {
 		if t, err = ownThrottle(); err == nil {
 			err = t.set(deviceNumber(d.device), l)
 		}
-	}
-	if err == nil {
-		err = d.limitDirtyPages(l.BytesPerSecond * dirtySeconds)
 	}
 	if err != nil {
 		return fmt.Errorf("set the disk's limits to %v: %w", l, err)

@@ -77,6 +77,7 @@ type faultRun struct {
 	cluster *faultCluster
 	prober  prober
 	times   phases
+	leaders [FaultPartitions]leadership // before the load
 }
 
 func (r *faultRun) run(ctx context.Context, b *lab.CellEnv) error {
@@ -99,7 +100,9 @@ func (r *faultRun) run(ctx context.Context, b *lab.CellEnv) error {
 		unacked := int(res.Report.Failed + res.Report.Unknown + res.Detail.Unsent)
 		b.Rep.Series = map[string][]float64{conclusion.SeriesP99: r.times.figures(r.Line, unacked, r.Found)}
 	}
-	r.Judge(b.Rep, res)
+	if r.Judge(b.Rep, res); b.Rep.Status == record.Failed { // No later error may hide the failure.
+		return fmt.Errorf("%w: %s", process.ErrViolation, b.Rep.Problem)
+	}
 	if err := errors.Join(c.died(), r.prober.verify(ctx, c.brokers())); err != nil {
 		return err
 	}
@@ -123,6 +126,9 @@ func (r *faultRun) createTopics(ctx context.Context) error {
 		if err := c.createTopic(ctx, topic, r.Leaders, r.roles); err != nil {
 			return err
 		}
+	}
+	if r.leaders, err = r.awaitPreferredLeaders(ctx); err != nil {
+		return err
 	}
 	return c.await(ctx, RecoveryTimeout, func(ctx context.Context) error {
 		return r.prober.probe(ctx, c.address(r.controller, 0))
@@ -148,6 +154,18 @@ func (r *faultRun) events(ctx context.Context, _ *Outage) error {
 	return err
 }
 
+// awaitPreferredLeaders waits until the intended nodes lead, and returns their leaderships.
+func (r *faultRun) awaitPreferredLeaders(ctx context.Context) (all [FaultPartitions]leadership, err error) {
+	err = r.cluster.await(ctx, RecoveryTimeout, func(ctx context.Context) (err error) {
+		var preferred bool
+		if all, preferred, err = r.cluster.leaderships(ctx, r.controller, r.Spec.Topic); err == nil && !preferred {
+			err = fmt.Errorf("the leaders %v are not the preferred leaders", all)
+		}
+		return err
+	})
+	return all, err
+}
+
 // warmUp ends when the replicas have caught up and the intended nodes lead. Before a catch-up, it then limits a link to
 // four thirds of the traffic in the link's busier direction.
 func (r *faultRun) warmUp(ctx context.Context) error {
@@ -158,12 +176,10 @@ func (r *faultRun) warmUp(ctx context.Context) error {
 	if err := proc.Sleep(ctx, warmup); err != nil {
 		return err
 	}
-	err := c.await(ctx, RecoveryTimeout, func(ctx context.Context) error {
-		if all, preferred, err := c.leaderships(ctx, r.controller, r.Spec.Topic); err != nil || !preferred {
-			return errors.Join(err, fmt.Errorf("the leaders %v are not the preferred leaders", all))
-		}
-		return c.checkCaughtUp(ctx, r.Spec.Topic)
-	})
+	if _, err := r.awaitPreferredLeaders(ctx); err != nil {
+		return err
+	}
+	err := c.await(ctx, RecoveryTimeout, func(ctx context.Context) error { return c.checkCaughtUp(ctx, r.Spec.Topic) })
 	if err != nil || r.CatchUp == nil {
 		return err
 	}
@@ -179,27 +195,32 @@ func (r *faultRun) warmUp(ctx context.Context) error {
 	return nil
 }
 
-// measureQuiet lets the load run without a fault, and counts the partitions whose leadership moves.
+// measureQuiet lets the load run without a fault, and counts the partitions whose leadership has moved since the load
+// began. The measurement is invalid if the controller has moved, because the fault would hit other roles.
 func (r *faultRun) measureQuiet(ctx context.Context) error {
-	var seen [2][FaultPartitions]leadership
-	look := func(i int) error {
-		return r.cluster.await(ctx, resumeTimeout, func(ctx context.Context) (err error) {
-			seen[i], _, err = r.cluster.leaderships(ctx, r.controller, r.Spec.Topic)
-			return err
-		})
-	}
-	if err := look(0); err != nil {
-		return err
-	}
 	before, cpu := machine.ReadPressures(), r.cluster.cpu()
 	r.times.quiet = proc.Monotonic()
-	if err := errors.Join(proc.Sleep(ctx, r.load.Quiet), look(1)); err != nil {
+	if err := proc.Sleep(ctx, r.load.Quiet); err != nil {
 		return err
+	}
+	var leaders [FaultPartitions]leadership
+	var now roles
+	if err := r.cluster.await(ctx, resumeTimeout, func(ctx context.Context) (err error) {
+		if leaders, _, err = r.cluster.leaderships(ctx, r.controller, r.Spec.Topic); err == nil {
+			now, err = r.cluster.findRoles(ctx)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	if now != r.roles {
+		return fmt.Errorf("%w: the controller has moved from node %d to node %d before the fault", process.ErrInvalid,
+			r.controller+1, now.controller+1)
 	}
 	r.Found["broker_cores"] = (r.cluster.cpu() - cpu) / time.Duration(proc.Monotonic()-r.times.quiet).Seconds()
 	moves, busy := 0, machine.BusyShare(before, machine.ReadPressures())
 	for p := range FaultPartitions {
-		if seen[0][p] != seen[1][p] {
+		if leaders[p] != r.leaders[p] {
 			moves++
 		}
 	}

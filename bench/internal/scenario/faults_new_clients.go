@@ -3,7 +3,6 @@ package scenario
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -65,10 +64,12 @@ func (p *prober) probe(ctx context.Context, seed string) error {
 
 // refusal calls the probe callback every ProbeEvery, as long as a probe can end within the given length. The probes
 // rotate through the given number of seeds. refusal returns the time from which all probes succeeded, or the length if
-// the last probe of any seed failed.
+// the last probe of any seed failed. A probe retries, so the refusal lasts until the end of a slow probe if that probe
+// is its seed's first after the last failure.
 func refusal(ctx context.Context, length time.Duration, seeds int,
 	probe func(ctx context.Context, seed int) error) time.Duration {
 	failed := make([]bool, (length-ProbeTimeout)/ProbeEvery+1)
+	ended, begun := make([]time.Duration, len(failed)), time.Now()
 	var probes sync.WaitGroup
 	for i := range failed {
 		probes.Go(func() {
@@ -76,19 +77,25 @@ func refusal(ctx context.Context, length time.Duration, seeds int,
 				ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 				defer cancel()
 				failed[i] = probe(ctx, i%seeds) != nil
+				ended[i] = time.Since(begun)
 			}
 		})
 	}
 	probes.Wait()
-	slices.Reverse(failed)
-	switch successes := slices.Index(failed, true); {
-	case successes < 0:
-		return 0
-	case successes < seeds:
-		return length
-	default:
-		return time.Duration(len(failed)-successes) * ProbeEvery
+	first := len(failed) // the first probe after the last failure
+	for first > 0 && !failed[first-1] {
+		first--
 	}
+	if first > 0 && first+seeds > len(failed) {
+		return length
+	}
+	until := time.Duration(first) * ProbeEvery
+	for i := first; i < min(first+seeds, len(failed)); i++ {
+		if ended[i] > time.Duration(i+1)*ProbeEvery {
+			until = max(until, ended[i])
+		}
+	}
+	return until
 }
 
 // verify reads the topic, and returns ErrViolation unless each acknowledged record is at its offset. All probes must

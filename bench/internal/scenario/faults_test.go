@@ -137,6 +137,25 @@ func TestFaultRefusal(t *testing.T) {
 	}
 }
 
+// A probe that succeeds on a retry does not prove that the cluster accepted clients when the probe began.
+func TestFaultRefusalLastsUntilARetrySucceeds(t *testing.T) {
+	for _, until := range []time.Duration{1200 * time.Millisecond, 11900 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			begun := time.Now()
+			got := refusal(t.Context(), time.Minute, 3, func(ctx context.Context, _ int) error {
+				select {
+				case <-time.After(until - time.Since(begun)):
+				case <-ctx.Done():
+				}
+				return ctx.Err()
+			})
+			if got != until {
+				t.Errorf("got %v, want %v", got, until)
+			}
+		})
+	}
+}
+
 func TestFaultProbesAreVerified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var network kfake.VirtualNetwork
