@@ -12,7 +12,8 @@ import (
 // then take turns by start-time fair queueing. Otherwise one overloaded partition would use up every pass, and the
 // other groups of its worker would never write. The worker owns all state in this file.
 
-// lightShare divides the WAL's backlog to give the uncommitted bytes that each group may always have.
+// lightShare divides the WAL's backlog to give the uncommitted bytes that each group may always have. A group thus gets
+// that share of the disk even if the appends of other leaders keep the backlog long.
 const lightShare = 8
 
 // limitForDisk lowers a group's limit on its uncommitted bytes, in which 0 means no limit. Every record waits for the
@@ -20,11 +21,12 @@ const lightShare = 8
 // its own queue, until its next append is complete.
 func (w *worker) limitForDisk(g *Group, limit int64) int64 {
 	backlog := w.m.cfg.Scheduler.QueueBytes()
-	if backlog == 0 || g.spec.Group == ids.MetadataGroup {
+	if backlog == 0 || g.spec.Group == ids.MetadataGroup || g.spec.Essential {
 		return limit
 	}
-	room := backlog - w.m.queued.Load() - w.out.Proposed
-	return min(cmp.Or(limit, math.MaxInt64), max(g.uncommitted+room, backlog/lightShare))
+	queued := w.m.queued.Load()
+	room := backlog - queued - w.out.Proposed
+	return min(cmp.Or(limit, math.MaxInt64), max(g.uncommitted+room, max(backlog, queued)/lightShare))
 }
 
 // noteTurn records that a group has proposed some bytes. A group saves up no credit while it is idle.

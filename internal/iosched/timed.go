@@ -234,14 +234,15 @@ func (s *Scheduler) FrameBytes(backlog int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	most := max(s.limit.rate*frameTime.Seconds(), frameBytesMin)
-	if s.queueBytes.Store(0); !s.limit.nearCut() {
+	queue := 0.0
+	if s.limit.known && s.limit.nearCut() && !s.neighbor.trial {
+		queue = max(queueFrames*most, s.limit.rate*largeCommit*s.usualCommit().Seconds())
+	}
+	if s.queueBytes.Store(int64(queue)); !s.limit.nearCut() {
 		return math.MaxInt32
 	}
 	if s.neighbor.trial {
 		return int64(min(trialFrames*most, math.MaxInt32))
-	}
-	if s.limit.known {
-		s.queueBytes.Store(int64(max(queueFrames*most, s.limit.rate*largeCommit*s.usualCommit().Seconds())))
 	}
 	if float64(backlog) > most {
 		s.commits.limited = s.now()
