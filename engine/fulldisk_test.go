@@ -231,46 +231,85 @@ func TestFullMajorityCanBeFreed(t *testing.T) {
 	})
 }
 
-// The leader holds more uncommitted records than the full disks of its followers can take. The command that deletes
-// records follows those records, so the followers must free their disks before the command commits.
+// blockBehindFullFollowers returns a cluster whose node 1 leads the topic t, and holds more uncommitted records than the
+// full disks of its followers can take.
+func blockBehindFullFollowers(t *testing.T) (c *testCluster, node func(ids.NodeID) *testNode) {
+	network := new(memNetwork)
+	c = newTestCluster(t, 3, network.use, smallDisk(1<<30))
+	if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{'t'},
+		Partitions: [][]ids.NodeID{{1, 2, 3}, {1, 2, 3}}}); err != nil {
+		t.Fatal(err)
+	}
+	node = func(id ids.NodeID) *testNode {
+		return &testNode{t: t, node: c.nodes[id-1], options: []kgo.Opt{network.dialer()}}
+	}
+	submit := func(batches int) (answered int) {
+		done := make(hosting.Submitted, batches)
+		for i := range ids.Partition(batches) {
+			a := &partition.Append{Reply: done}
+			a.Data, a.Wait = testBatch(0, 6000), replica.WaitCommit
+			if err := node(1).partition("t", i%2).Append(a); err != nil {
+				t.Fatal(err)
+			}
+		}
+		pass(3 * time.Second)
+		return len(done)
+	}
+	pass(time.Second)
+	submit(80)
+	takeFreeSpace(t, c.mem[1])
+	takeFreeSpace(t, c.mem[2])
+	if submit(60) == 60 {
+		t.Fatal("no batch is left uncommitted")
+	}
+	return c, node
+}
+
+// The command that deletes records follows the uncommitted records, so the followers must free their disks before the
+// command commits. After a restart, the leader cannot even commit the first entry of its term.
 func TestFullMajorityIsFreedBehindUncommittedRecords(t *testing.T) {
 	for _, way := range []string{"retention", "delete records"} {
-		t.Run(way, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				network := new(memNetwork)
-				c := newTestCluster(t, 3, network.use, smallDisk(1<<30))
-				if _, err := c.nodes[0].meta.Change(c.ctx(), &metadata.CreateTopic{Name: "t", ID: ids.TopicID{'t'},
-					Partitions: [][]ids.NodeID{{1, 2, 3}, {1, 2, 3}}}); err != nil {
-					t.Fatal(err)
-				}
-				leader := &testNode{t: t, node: c.nodes[0], options: []kgo.Opt{network.dialer()}}
-				submit := func(batches int) hosting.Submitted {
-					done := make(hosting.Submitted, batches)
-					for i := range ids.Partition(batches) {
-						a := &partition.Append{Reply: done}
-						a.Data, a.Wait = testBatch(0, 6000), replica.WaitCommit
-						if err := leader.partition("t", i%2).Append(a); err != nil {
-							t.Fatal(err)
-						}
+		for _, restart := range []bool{false, true} {
+			t.Run(fmt.Sprint(way, ", restart ", restart), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c, node := blockBehindFullFollowers(t)
+					if restart {
+						c.stop(1)
+						c.start(1)
+						pass(3 * time.Second)
 					}
-					pass(3 * time.Second)
-					return done
-				}
-				pass(time.Second)
-				submit(80)
-				takeFreeSpace(t, c.mem[1])
-				takeFreeSpace(t, c.mem[2])
-				done := submit(60)
-				if len(done) == cap(done) {
-					t.Fatal("no batch is left uncommitted")
-				}
-				if err := waysToFreeSpace[way](t, leader.admin()); err != nil {
-					t.Fatal(err)
-				}
-				until(t, "all batches are answered", func() bool { return len(done) == cap(done) })
+					if err := waysToFreeSpace[way](t, node(1).admin()); err != nil {
+						t.Fatal(err)
+					}
+					until(t, "the records are committed and deleted", func() bool {
+						a, b := node(1).partition("t", 0).Offsets(), node(1).partition("t", 1).Offsets()
+						return min(a.LogStart, b.LogStart) >= 40 && a.HighWatermark == a.LogEnd &&
+							b.HighWatermark == b.LogEnd
+					})
+				})
 			})
-		})
+		}
 	}
+}
+
+// A follower has adopted a log start whose command is lost. When it leads, all replicas reach that log start.
+func TestAdoptedStartIsReplicated(t *testing.T) {
+	wantOnRepairBed(t, 3, func(b *repairBed) error {
+		b.write(10)
+		pass(time.Second)
+		r := b.localReplica(b.leader("t", 0), "t")
+		if err := r.Group.Call(b.ctx(), func() { r.AdoptStart(7) }); err != nil {
+			return err
+		}
+		return within(10*time.Second, func() error {
+			for id := ids.NodeID(1); id <= 3; id++ {
+				if start := b.localReplica(id, "t").Offsets().LogStart; start != 7 {
+					return fmt.Errorf("node %d has the log start %d", id, start)
+				}
+			}
+			return nil
+		})
+	}, func(c *Config) { c.Limits.RetentionEvery = time.Second })
 }
 
 // A follower with a full disk deletes records, although it is too far behind to receive the command.

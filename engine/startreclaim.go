@@ -190,9 +190,11 @@ func (n *Node) adoptLogStarts(ctx context.Context, peer ids.NodeID) {
 			if r == nil || start <= r.Offsets().LogStart {
 				continue
 			}
-			if leader, _ := r.Leader(); leader == peer {
-				_ = r.Group.Call(ctx, func() { r.AdoptStart(start) })
-			}
+			_ = r.Group.Call(ctx, func() {
+				if leader, _ := r.Leader(); leader == peer {
+					r.AdoptStart(start)
+				}
+			})
 		}
 	}
 }

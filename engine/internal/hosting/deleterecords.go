@@ -18,6 +18,13 @@ func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Off
 	if r.Settings().CompactOnly {
 		return 0, fmt.Errorf("%w: the cleanup.policy of %s does not include delete", kafka.ErrPolicy, r.Name)
 	}
+	if end := r.Offsets().HighWatermark; r.HasFullPeer() && offset >= -1 && offset <= end {
+		// A new leader knows the latest offsets only after a commit, which may need the space that this deletion frees.
+		if offset >= 0 {
+			end = offset
+		}
+		r.submitCommand(partition.LogStartCommand(end))
+	}
 	o, err := r.Latest(ctx)
 	if err != nil {
 		return 0, err
@@ -38,21 +45,37 @@ func (r *Replica) DeleteRecords(ctx context.Context, offset ids.Offset) (ids.Off
 // Command replicates a partition command, such as advancing the log start, and waits until this replica has applied it.
 // Commands help to free disk space, so on a full disk they are allowed to use the WAL's reserved segment.
 func (r *Replica) Command(ctx context.Context, data []byte) error {
-	c := &command{done: make(chan error, 1), replica: r}
-	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}
-	if start, ok := partition.LogStartOf(data); ok && start > r.DecidedStart() {
-		c.start = start
-		r.pendingStart.Store(c)
-	}
-	if err := r.Group.Propose(&c.Proposal); err != nil {
-		c.Proposed(nil, err)
-	}
 	select {
-	case err := <-c.done:
+	case err := <-r.submitCommand(data):
 		return err
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", replica.ErrTimeout, context.Cause(ctx))
 	}
+}
+
+// submitCommand is Command without the wait. The channel receives the result, and need not be read.
+func (r *Replica) submitCommand(data []byte) <-chan error {
+	c := &command{done: make(chan error, 1), replica: r}
+	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}
+	if start, ok := partition.LogStartOf(data); ok {
+		if c.start = start; start > r.DecidedStart() {
+			r.pendingStart.Store(c)
+		}
+	}
+	if err := r.Group.Propose(&c.Proposal); err != nil {
+		c.Proposed(nil, err)
+	}
+	return c.done
+}
+
+// UnconfirmedStart returns a command that replicates this replica's log start, or nil if the other replicas are known
+// to reach that offset. A follower may have adopted a log start whose command was then lost; see DecidedStart. If that
+// follower becomes the leader, it must replicate the log start before compaction relies on it.
+func (r *Replica) UnconfirmedStart() []byte {
+	if start := r.Offsets().LogStart; int64(start) > r.confirmedStart.Load() && len(r.Nodes()) > 1 {
+		return partition.LogStartCommand(start)
+	}
+	return nil
 }
 
 // DecidedStart returns the log start that this replica has, or that it is replicating as the leader. A follower with a
@@ -71,11 +94,15 @@ type command struct {
 	replica.Proposal
 	done    chan error // capacity 1
 	replica *Replica
-	start   ids.Offset // the new log start, if the command advances it
+	start   ids.Offset // the offset of a LogStartCommand
 }
 
 // Proposed implements replica.Waiter.
 func (c *command) Proposed(_ *replica.Proposal, err error) {
-	c.replica.pendingStart.CompareAndSwap(c, nil)
+	r := c.replica
+	if err == nil && int64(c.start) > r.confirmedStart.Load() { // only the group's worker reports a success
+		r.confirmedStart.Store(int64(c.start))
+	}
+	r.pendingStart.CompareAndSwap(c, nil)
 	c.done <- err
 }

@@ -45,7 +45,8 @@ type Replica struct {
 	group      ids.GroupID           // the id of Group, which may report damage before the field Group is set
 	closeCause atomic.Pointer[error] // see RequestClose
 
-	pendingStart atomic.Pointer[command] // the command with the highest log start, until it is applied or has failed
+	pendingStart   atomic.Pointer[command] // the command with the highest log start, until it is applied or has failed
+	confirmedStart atomic.Int64            // the highest log start that this replica has replicated since it was opened
 
 	// The goroutine that calls Manager.Open and Manager.Remove owns the fields below.
 	replayed     bool // the replica is the only voter and has replayed its log

@@ -45,6 +45,11 @@ type RetentionStats struct {
 // delaying the other partitions for long.
 const commandTimeout = 5 * time.Second
 
+// fullPeerTimeout replaces commandTimeout for a partition that has a replica on a full disk.
+const fullPeerTimeout = 20 * time.Millisecond
+
+var errFullPeer = errors.New("another replica has a full disk")
+
 // NewRetention returns a Retention. The caller runs Round at intervals.
 func NewRetention(replicas Replicas, clock Clock, logger *slog.Logger) *Retention {
 	return &Retention{replicas: replicas, clock: clock, logger: logger}
@@ -88,11 +93,8 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 		return nil
 	}
 	if r.Group.Status().State == replica.Leader {
-		for _, command := range r.Housekeep(pastMS(t.clock), r.LogFiles()) {
-			if err := propose(ctx, r, command); err != nil {
-				return err
-			}
-			t.commands.Add(1)
+		if err := t.replicateCommands(ctx, r); err != nil {
+			return err
 		}
 	}
 	var freed int64
@@ -106,6 +108,38 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 		r.ReportDamage(err)
 	}
 	return err
+}
+
+// replicateCommands proposes a leader's commands. Beside a full disk, a command may commit only when all partitions
+// have freed their space, so the round waits for it only briefly.
+func (t *Retention) replicateCommands(ctx context.Context, r *hosting.Replica) error {
+	if r.HasFullPeer() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, fullPeerTimeout, errFullPeer)
+		defer cancel()
+	}
+	var err error
+	for _, command := range r.Housekeep(pastMS(t.clock), r.LogFiles()) {
+		if err = propose(ctx, r, command); err != nil {
+			break
+		}
+		t.commands.Add(1)
+	}
+	if err == nil {
+		err = confirmStart(ctx, r)
+	}
+	if errors.Is(err, errFullPeer) {
+		return nil
+	}
+	return err
+}
+
+// confirmStart makes sure that all replicas will reach the leader's log start.
+func confirmStart(ctx context.Context, r *hosting.Replica) error {
+	if command := r.UnconfirmedStart(); command != nil {
+		return propose(ctx, r, command)
+	}
+	return nil
 }
 
 // pastMS returns a lower bound on the current time, in milliseconds. If the nodes' clocks differ too much to give a
