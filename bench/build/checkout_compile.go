@@ -95,34 +95,6 @@ func (r *Repo) writeFiles(ctx context.Context, c Commit, dir string) error {
 	return nil
 }
 
-// Export checks out a commit in the absolute path dir, for a build that may itself run git. The directory becomes a
-// separate repository that borrows the objects of r, so that such a build sees the right commit and cannot change r.
-// The separate repository has no branches or tags. Errors: ErrAbsent, ErrOwner, ErrTool.
-func (r *Repo) Export(ctx context.Context, c Commit, dir string) error {
-	if err := r.writeFiles(ctx, c, dir); err != nil {
-		return err
-	}
-	common, err := r.git(ctx, "rev-parse", "--path-format=absolute", "--git-common-dir")
-	if err == nil {
-		_, err = runGit(ctx, dir, offline, "init", "--quiet", "--template=")
-	}
-	common = strings.TrimSuffix(common, "\n")
-	files := map[string]string{"HEAD": c.Hash + "\n", "objects/info/alternates": common + "/objects\n"}
-	for name, text := range files {
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, ".git", name), []byte(text), 0o644)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("%w: check out %s: %w", ErrTool, c.Short(), err)
-	}
-	return nil
-}
-
-// Environ returns the environment for a command that runs in an exported commit. It lacks the variables that would
-// bind git to another repository.
-func Environ() []string { return environ() }
-
 // Link builds the tree's binary and writes it to the path out. The parameter layout seeds a random order of the
 // functions, and a seed of 0 keeps the linker's default order. If the build fails, the error is ErrBuild with the start
 // of the compiler's output.

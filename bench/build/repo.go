@@ -38,7 +38,7 @@ func (r *Repo) Root() string { return r.root }
 
 // Commit is one commit of a Repo.
 type Commit struct {
-	Hash string    // 40 hex digits
+	Hash string    // 40 hex digits, or 64 in a SHA-256 repository
 	Name string    // the revision as the caller specified it
 	At   time.Time // commit time
 	// SnapshotOf is set if Repo.Snapshot made the commit. It is the hash of the commit that was checked out.
@@ -111,7 +111,7 @@ func (r *Repo) Resolve(ctx context.Context, rev string) (Commit, error) {
 	return found[0].Commit, nil
 }
 
-var abbreviated = regexp.MustCompile(`^[0-9a-f]{4,39}$`)
+var abbreviated = regexp.MustCompile(`^([0-9a-f]{4,39}|[0-9a-f]{41,63})$`)
 
 // missingRevisionError returns the error for a missing revision, with advice on how to fetch it.
 func (r *Repo) missingRevisionError(ctx context.Context, rev string) error {

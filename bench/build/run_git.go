@@ -79,11 +79,12 @@ func environ(more ...string) []string {
 }
 
 // These settings override the user's configuration for every git command. They disable translated messages, optional
-// locks, prompts, hooks and the file system monitor. Other settings cannot change the output, because this package uses
-// only plumbing commands with explicit formats.
+// locks, prompts, hooks, the file system monitor and the recursion into submodules. Other settings cannot change the
+// output, because this package uses only plumbing commands with explicit formats.
 var (
 	gitEnv  = []string{"LC_ALL=C", "GIT_OPTIONAL_LOCKS=0", "GIT_TERMINAL_PROMPT=0"}
-	gitArgv = []string{"git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=false"}
+	gitArgv = []string{"git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=false",
+		"-c", "submodule.recurse=false"}
 )
 
 // offline holds the environment variables that stop git from fetching the objects that a partial clone lacks. The first

@@ -14,7 +14,7 @@ var (
 	idForm   = regexp.MustCompile(`^\d{8}\.(\d{2}|[1-9]\d{2})-[a-z0-9][a-z0-9-]*$`)
 	nameForm = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
 	wordForm = regexp.MustCompile(`^\S+$`)
-	hashForm = regexp.MustCompile(`^([0-9a-f]{40}|unknown)$`)
+	hashForm = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64}|unknown)$`)
 	// absolutePath matches a string that starts with a slash, a file URL, or an absolute path inside a longer string. A
 	// slash does not start a path if it follows a word, as in records/s, or another slash, as in http://host.
 	absolutePath = regexp.MustCompile(`^(/.*)|file://(/[^\s"']*)|[^\w/.-](/[\pL\pN_.~-][^\s"',)\]}]*)`)

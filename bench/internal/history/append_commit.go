@@ -17,7 +17,7 @@ import (
 	"dyno/bench/record"
 )
 
-var hashForm = regexp.MustCompile(`^[0-9a-f]{40}$`)
+var hashForm = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 
 // readReference returns the hash of the reference commit. Error: ErrHistory.
 func readReference(root string) (string, error) { return readHash(filepath.Join(root, ReferenceFile)) }
@@ -31,7 +31,7 @@ func readHash(path string) (string, error) {
 	first, _, _ := bytes.Cut(bytes.TrimSpace(raw), []byte{'\n'})
 	hash := string(bytes.TrimSpace(first))
 	if !hashForm.MatchString(hash) {
-		return "", fmt.Errorf("%w: the first line of %s is %q, not a 40-digit commit hash", ErrHistory, path, hash)
+		return "", fmt.Errorf("%w: the first line of %s is %q, not a full commit hash", ErrHistory, path, hash)
 	}
 	return hash, nil
 }
