@@ -115,11 +115,26 @@ func (w *workDir) remove() error {
 		if e.Name() == workMark {
 			continue
 		}
-		if err := os.RemoveAll(filepath.Join(w.Path, e.Name())); err != nil {
+		if err := removeTree(filepath.Join(w.Path, e.Name())); err != nil {
 			return fmt.Errorf("clear work directory: %w", err)
 		}
 	}
 	return os.RemoveAll(w.Path)
+}
+
+// removeTree is os.RemoveAll for a tree that may have read-only directories. A build leaves such directories behind if
+// it keeps a cache in its checkout, as Go and Bazel can.
+func removeTree(root string) error {
+	if err := os.RemoveAll(root); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	_ = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() { // a symbolic link is no directory, so nothing outside the tree changes
+			_ = os.Chmod(path, 0o700) // the second removal reports a failure
+		}
+		return nil
+	})
+	return os.RemoveAll(root)
 }
 
 // Fresh creates an empty directory. All directory names have a fixed length, so paths are equally long in every run.
@@ -141,7 +156,7 @@ func (w *workDir) Settle(dir string) error {
 	if os.Remove(dir) == nil { // the directory was empty
 		return nil
 	}
-	err := os.RemoveAll(dir)
+	err := removeTree(dir)
 	return errors.Join(err, machine.SyncHostFS(w.Path))
 }
 
