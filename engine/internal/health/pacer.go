@@ -35,7 +35,9 @@ const (
 	startGrowth, growth, decline = 1.15, 1.01, 0.9
 	// restartAfter is the number of pings without a queue after which the rate grows quickly again.
 	restartAfter = 100
-	// The lowest rate is rateMin plus floorFactor times the rate at which any node receives new records.
+	// The lowest rate is floorFactor times the rate at which any node receives new records, and at least rateMin. The
+	// lowest rates of all leaders share the follower's link, and must leave room in it. A full queue drops heartbeats,
+	// the link then counts as broken, and Raft sends the appends that were on their way again.
 	rateMin, floorFactor = 256 << 10, 1.1
 	// pieceTime is how long a piece takes at the current rate. A piece has at least one entry.
 	pieceTime = 2 * time.Millisecond
@@ -166,7 +168,7 @@ func (p *pacer) takeStalled(now time.Time) (stalled []transport.Envelope) {
 // release sends the pieces that are due. The caller holds the pacer's lock.
 func (r *router) release(n *neighbor) {
 	p, now := &n.pacer, time.Now()
-	p.floor = rateMin + floorFactor*float64(r.v.currentRate.Load())
+	p.floor = max(rateMin, floorFactor*float64(r.v.currentRate.Load()))
 	p.rate, p.timer = max(p.rate, p.floor), nil
 	if now.Sub(p.pingedAt) >= pingEvery {
 		p.pingedAt = now

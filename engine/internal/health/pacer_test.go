@@ -79,7 +79,7 @@ func TestPacerFollowsTheQueue(t *testing.T) {
 			return bytes
 		}
 		m.latency = func(from, to ids.NodeID) time.Duration { return 25 * ms }
-		if got := perSecond(2 * time.Second); got < 1000<<10 || got > 2000<<10 {
+		if got := perSecond(2 * time.Second); got < 1000<<10 || got > 1200<<10 {
 			t.Errorf("with a queue, %d bytes pass in a second, want a little more than 1,000 KiB", got)
 		}
 		m.delayLinks()
