@@ -54,9 +54,16 @@ func (l Leaders) replicas(r roles, partition int) []int32 {
 }
 
 // Faults lists the faults. A fault lasts until the timeout of Kafka that ends it has expired: a broker's session of
-// 9 s, or the 30 to 45 s after which a follower leaves the in-sync replicas. The faults that restart a node come last,
-// because a restarted JVM needs another warm-up.
+// 9 s, or the 30 to 45 s after which a follower leaves the in-sync replicas. Three JVMs can keep two cores busy for
+// minutes while they compile, so the faults that cost seconds precede the faults that cost milliseconds. The faults that
+// restart a node come last, because a restarted JVM needs another warm-up.
 var Faults = []Fault{
+	{Name: "one-way-link", Title: "A link to the controller is broken in one direction", Length: 50 * time.Second,
+		NeedsNetwork: true, Probed: true, set: breakOneWay},
+	{Name: "broken-link", Title: "A link to the controller is broken", Length: 50 * time.Second,
+		NeedsNetwork: true, Probed: true, set: breakBothWays},
+	{Name: "freeze", Title: "A leader is frozen", Length: 15 * time.Second, Probed: true,
+		RequestTimeout: 2 * time.Second, set: freeze},
 	{Name: "slow-disk-follower", Title: "A follower's disk is 20 times slower", Length: 20 * time.Second,
 		Leaders: VictimFollows, NeedsDisks: true, set: slowDisk},
 	{Name: "slow-link-follower", Title: "A follower's link is 20 times slower", Length: 20 * time.Second,
@@ -65,12 +72,6 @@ var Faults = []Fault{
 		NeedsDisks: true, set: slowDisk},
 	{Name: "slow-link-leader", Title: "A leader's link is 20 times slower", Length: 45 * time.Second,
 		NeedsNetwork: true, set: slowLink},
-	{Name: "one-way-link", Title: "A link to the controller is broken in one direction", Length: 50 * time.Second,
-		NeedsNetwork: true, Probed: true, set: breakOneWay},
-	{Name: "broken-link", Title: "A link to the controller is broken", Length: 50 * time.Second,
-		NeedsNetwork: true, Probed: true, set: breakBothWays},
-	{Name: "freeze", Title: "A leader is frozen", Length: 15 * time.Second, Probed: true,
-		RequestTimeout: 2 * time.Second, set: freeze},
 	{Name: "kill", Title: "A leader is killed", Length: 15 * time.Second, Probed: true, set: stopWith(syscall.SIGKILL)},
 	{Name: "catch-up", Title: "A node catches up, and its link has a quarter to spare", Length: 10 * time.Second,
 		NeedsNetwork: true, CatchUp: func(r roles) int { return r.victim }, set: stopWith(syscall.SIGTERM)},
