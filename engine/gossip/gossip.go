@@ -56,6 +56,9 @@ type Config struct {
 const (
 	// loadEvery is how often this node's load is sampled.
 	loadEvery = 10 * time.Second
+	// probeWaitMax is the longest time for which Close waits for the probes in flight. A probe for another member ends
+	// within that time. With a longer ProbeInterval, this node's own probe ends by itself after Close.
+	probeWaitMax = 5 * time.Second
 	// announceRepeats is how often an announcement is repeated, once per ProbeInterval. memberlist can drop a broadcast
 	// from its queue while it merges a member list. The other nodes would then learn the news only from the next full
 	// state exchange, and could not reach a joining node for half a minute.
@@ -151,7 +154,7 @@ func (g *Gossip) options() *memberlist.Config {
 	o.Name = g.self.name()
 	o.Transport, o.Logger = g.wire, g.logs.logger()
 	o.Delegate, o.Alive, o.Merge, o.Events, o.Ping = delegate{g}, delegate{g}, delegate{g}, delegate{g}, delegate{g}
-	o.ProbeInterval, o.ProbeTimeout = g.cfg.ProbeInterval, g.cfg.ProbeInterval/2
+	o.ProbeInterval, o.ProbeTimeout = g.cfg.ProbeInterval, min(g.cfg.ProbeInterval, probeWaitMax)/2
 	o.GossipInterval = g.cfg.NewsInterval
 	o.PushPullInterval, o.GossipToTheDeadTime = 30*g.cfg.ProbeInterval, 30*g.cfg.ProbeInterval
 	o.TCPTimeout = streamTimeout
@@ -241,7 +244,8 @@ func (g *Gossip) updateMetadata() {
 }
 
 // Close announces this node's departure for at most 1.5 s, closes all connections and waits for every goroutine. An
-// unanswered probe can delay it by up to ProbeInterval more. Close is idempotent and always returns nil.
+// unanswered probe can delay it by up to ProbeInterval more, but by at most 5 s. Close is idempotent and always returns
+// nil.
 func (g *Gossip) Close() error {
 	g.once.Do(func() {
 		// A timeout is ignored, because at least one gossip round has been sent by then.

@@ -257,6 +257,22 @@ func TestClose(t *testing.T) {
 	}
 }
 
+// A long ProbeInterval must not delay the stop of a node that has a probe in flight.
+func TestCloseWithALongProbeInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := start(t, "bed", 1, nil, memNetwork{}.listen("a:1"), func(c *Config) { c.ProbeInterval = time.Hour })
+		silent := Info{Cluster: "bed", Node: 2, Incarnation: 1, Peer: "b:1"}
+		if _, err := a.wire.WriteToAddress([]byte{pingMsg}, memberlist.Address{Name: silent.name()}); err != nil {
+			t.Fatal(err)
+		}
+		begin := time.Now()
+		_ = a.Close()
+		if took := time.Since(begin); took < probeWaitMax || took > 2*probeWaitMax {
+			t.Errorf("Close took %v", took)
+		}
+	})
+}
+
 // TestCloseHangsUp checks that Close does not wait for peers to close their connections.
 func TestCloseHangsUp(t *testing.T) {
 	a := start(t, "bed", 1, nil)

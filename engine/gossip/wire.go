@@ -431,6 +431,6 @@ func (w *wire) Shutdown() error {
 	_ = w.g.cfg.Listener.Close()
 	w.wg.Wait()
 	until := time.Unix(0, max(w.probeUntil.Load(), w.relayUntil.Load()))
-	<-time.After(time.Until(until))
+	<-time.After(min(time.Until(until), probeWaitMax))
 	return nil
 }
