@@ -70,6 +70,9 @@ func (t *Retention) Round(ctx context.Context) {
 	inParallel(t.Workers, len(list), func(i int) {
 		r := list[i]
 		err := t.Enforce(ctx, r)
+		if err == nil && r.UnconfirmedStart() != nil {
+			err = asLeader(ctx, r, confirmStart)
+		}
 		if hosting.IsDiskFull(err) && t.Reserve != nil {
 			t.Reserve.wanted.Store(true)
 		} else if err != nil && ctx.Err() == nil && !r.Removed() && !errors.Is(err, replica.ErrNotLeader) {
@@ -92,10 +95,8 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	if r.Removed() {
 		return nil
 	}
-	if r.Group.Status().State == replica.Leader {
-		if err := t.replicateCommands(ctx, r); err != nil {
-			return err
-		}
+	if err := asLeader(ctx, r, t.housekeep); err != nil {
+		return err
 	}
 	var freed int64
 	err := whenIdle(r, func() (err error) {
@@ -110,28 +111,32 @@ func (t *Retention) Enforce(ctx context.Context, r *hosting.Replica) error {
 	return err
 }
 
-// replicateCommands proposes a leader's commands. Beside a full disk, a command may commit only when all partitions
-// have freed their space, so the round waits for it only briefly.
-func (t *Retention) replicateCommands(ctx context.Context, r *hosting.Replica) error {
+// housekeep proposes the commands that the partition's settings call for.
+func (t *Retention) housekeep(ctx context.Context, r *hosting.Replica) error {
+	for _, command := range r.Housekeep(pastMS(t.clock), r.LogFiles()) {
+		if err := propose(ctx, r, command); err != nil {
+			return err
+		}
+		t.commands.Add(1)
+	}
+	return nil
+}
+
+// asLeader calls a function that proposes commands, if the replica leads. Beside a full disk, a command may commit only
+// when all partitions have freed their space, so asLeader waits for it only briefly.
+func asLeader(ctx context.Context, r *hosting.Replica, f func(context.Context, *hosting.Replica) error) error {
+	if r.Group.Status().State != replica.Leader {
+		return nil
+	}
 	if r.HasFullPeer() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, fullPeerTimeout, errFullPeer)
 		defer cancel()
 	}
-	var err error
-	for _, command := range r.Housekeep(pastMS(t.clock), r.LogFiles()) {
-		if err = propose(ctx, r, command); err != nil {
-			break
-		}
-		t.commands.Add(1)
+	if err := f(ctx, r); !errors.Is(err, errFullPeer) {
+		return err
 	}
-	if err == nil {
-		err = confirmStart(ctx, r)
-	}
-	if errors.Is(err, errFullPeer) {
-		return nil
-	}
-	return err
+	return nil
 }
 
 // confirmStart makes sure that all replicas will reach the leader's log start.
