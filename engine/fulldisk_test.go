@@ -231,8 +231,8 @@ func TestFullMajorityCanBeFreed(t *testing.T) {
 	})
 }
 
-// blockBehindFullFollowers returns a cluster whose node 1 leads the topic t, and holds more uncommitted records than the
-// full disks of its followers can take.
+// blockBehindFullFollowers returns a cluster whose node 1 leads the topic t, and holds more uncommitted records than
+// the full disks of its followers can take.
 func blockBehindFullFollowers(t *testing.T) (c *testCluster, node func(ids.NodeID) *testNode) {
 	network := new(memNetwork)
 	c = newTestCluster(t, 3, network.use, smallDisk(1<<30))

@@ -79,9 +79,10 @@ func (r *Repo) configureExport(ctx context.Context, file, common string) error {
 	if err != nil {
 		return err
 	}
-	text := fmt.Appendf(own, "[include]\n\tpath = %s\n%s", quoteSetting(filepath.Join(common, "config")), exportSettings)
-	// On a detached HEAD, the relative URL of a submodule starts at the remote origin. In the user's checkout, it starts
-	// at the branch's remote, or at the checkout itself.
+	text := fmt.Appendf(own, "[include]\n\tpath = %s\n", quoteSetting(filepath.Join(common, "config")))
+	text = append(text, exportSettings...)
+	// On a detached HEAD, the relative URL of a submodule starts at the remote origin. In the user's checkout, it
+	// starts at the branch's remote, or at the checkout itself.
 	if _, err := r.git(ctx, "config", "--get", "remote.origin.url"); err != nil {
 		url, err := r.git(ctx, "ls-remote", "--get-url")
 		if url = strings.TrimSuffix(url, "\n"); err != nil {

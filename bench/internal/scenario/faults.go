@@ -55,8 +55,8 @@ func (l Leaders) replicas(r roles, partition int) []int32 {
 
 // Faults lists the faults. A fault lasts until the timeout of Kafka that ends it has expired: a broker's session of
 // 9 s, or the 30 to 45 s after which a follower leaves the in-sync replicas. Three JVMs can keep two cores busy for
-// minutes while they compile, so the faults that cost seconds precede the faults that cost milliseconds. The faults that
-// restart a node come last, because a restarted JVM needs another warm-up.
+// minutes while they compile, so the faults that cost seconds precede the faults that cost milliseconds. The faults
+// that restart a node come last, because a restarted JVM needs another warm-up.
 var Faults = []Fault{
 	{Name: "one-way-link", Title: "A link to the controller is broken in one direction", Length: 50 * time.Second,
 		NeedsNetwork: true, Probed: true, set: breakOneWay},
