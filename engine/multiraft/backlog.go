@@ -122,9 +122,9 @@ type backlogQueue struct {
 
 // queuedAppends describes a group's messages in the backlogQueue.
 type queuedAppends struct {
-	marked     int    // the marked appends; a group without one has no messages in the queue
-	count      int    // all messages
-	term, last uint64 // the term and the last entry of the newest append
+	marked            int    // the marked appends; a group without one has no messages in the queue
+	count             int    // all messages
+	term, after, last uint64 // of the newest append
 }
 
 // noteCurrent records that the node stores current records.
@@ -150,11 +150,11 @@ func (w *worker) queueBacklog(g *Group, m *raftpb.Message) bool {
 	case q.count == 0 && (!m.Reject || !w.mustPay() || m.Index > max(uint64(g.log.last), q.last)):
 		return false // Raft rejects an append that leaves a gap
 	case len(m.Entries) == 0:
-	case q.count > 0 && m.Term == q.term && last == q.last: // the leader repeats a probe at each heartbeat
+	case q.count > 0 && m.Term == q.term && m.Index >= q.after && last == q.last: // the leader repeats a probe
 		m.Index, m.LogTerm, m.Entries = last, m.Entries[len(m.Entries)-1].Term, nil
 		m.Reject = false
 	default:
-		q.term, q.last = m.Term, last
+		q.term, q.after, q.last = m.Term, m.Index, last
 	}
 	if q.count++; m.Reject {
 		q.marked++
