@@ -41,6 +41,8 @@ const (
 	rateMin, floorFactor = 256 << 10, 1.1
 	// pieceTime is how long a piece takes at the current rate. A piece has at least one entry.
 	pieceTime = 2 * time.Millisecond
+	// lateMax is how much time a late timer makes up for. On a busy CPU, every timer is late by many pieces.
+	lateMax = 250 * time.Millisecond
 	// baseWindow is how long the shortest round trip is remembered, at least. A pacer restarts after such a pause.
 	baseWindow = 30 * time.Second
 	// stallAfter is how long an unmarked append may wait while its group commits nothing.
@@ -121,7 +123,9 @@ func (r *router) pace(n *neighbor, batch []transport.Envelope) {
 	}
 }
 
-// add queues a message, unless the leader merely repeats a probe that is still in the queue.
+// add queues a message, unless the leader merely repeats a probe that is still in the queue. If the leader has gone
+// back in its log, the message replaces the group's queued messages. The follower would reject those messages piece by
+// piece, and each rejection would make the leader send its backlog once more.
 func (p *pacer) add(e transport.Envelope) {
 	m, g := &e.Message, p.queued[e.Group]
 	if g == nil {
@@ -138,11 +142,25 @@ func (p *pacer) add(e transport.Envelope) {
 		if g.count > 0 && m.Term == g.term && m.Index == g.after && last <= g.last {
 			return
 		}
+		if g.count > 0 && (m.Term != g.term || m.Index < g.last) {
+			p.drop(e.Group)
+		}
 		g.term, g.after, g.last = m.Term, m.Index, last
 		m.Reject = true // the receiver is catching up until the queue is empty
 	}
 	g.count++
 	p.queue, p.bytes = append(p.queue, e), p.bytes+entryBytes(&e)
+}
+
+// drop removes the messages of a group from the queue.
+func (p *pacer) drop(group ids.GroupID) {
+	p.queue = slices.DeleteFunc(p.queue, func(e transport.Envelope) bool {
+		if e.Group == group {
+			p.bytes -= entryBytes(&e)
+		}
+		return e.Group == group
+	})
+	p.queued[group].count = 0
 }
 
 // takeStalled removes the messages of the groups whose commits have stalled, and returns them without marks.
@@ -169,6 +187,10 @@ func (p *pacer) takeStalled(now time.Time) (stalled []transport.Envelope) {
 func (r *router) release(n *neighbor) {
 	p, now := &n.pacer, time.Now()
 	p.floor = max(rateMin, floorFactor*float64(r.v.currentRate.Load()))
+	credit := pieceTime
+	if p.timer != nil {
+		credit = lateMax
+	}
 	p.rate, p.timer = max(p.rate, p.floor), nil
 	if now.Sub(p.pingedAt) >= pingEvery {
 		p.pingedAt = now
@@ -177,7 +199,7 @@ func (r *router) release(n *neighbor) {
 			r.forward(n, transport.Bulk, e)
 		}
 	}
-	if earliest := now.Add(-pieceTime); p.freeAt.Before(earliest) { // a timer may be late
+	if earliest := now.Add(-credit); p.freeAt.Before(earliest) {
 		p.freeAt = earliest
 	}
 	for len(p.queue) > 0 && !p.closed && !p.freeAt.After(now) {

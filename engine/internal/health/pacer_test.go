@@ -60,6 +60,59 @@ func TestPacerKeepsEachLogInOrder(t *testing.T) {
 	})
 }
 
+// However often the leader goes back, the follower receives the backlog once, and no append that it must reject.
+func TestPacerDropsWhatTheLeaderSendsAgain(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			const end = 400
+			m := newMesh(2)
+			m.run(2 * time.Second)
+			defer m.nodes[0].view.Close()
+			var stored, entries, rejected uint64
+			m.nodes[1].each = func(e *transport.Envelope) {
+				n := uint64(len(e.Message.Entries))
+				if entries += n; e.Message.Index > stored {
+					rejected++
+				} else {
+					stored = max(stored, e.Message.Index+n)
+				}
+			}
+			send := func(after uint64) {
+				rest := appendOf(2, after, int(end-after), true)
+				m.nodes[0].sender.Send(2, transport.Bulk, []transport.Envelope{rest})
+			}
+			send(end / 2) // the appends before this one were lost
+			rewinds := uint64(rapid.IntRange(1, 20).Draw(t, "rewinds"))
+			for i := range rewinds {
+				send(rewinds - 1 - i)
+			}
+			if m.run(10 * time.Second); stored != end || rejected > 5 || entries > end+5 {
+				t.Fatalf("%d entries arrived, %d are stored, and %d appends were rejected", entries, stored, rejected)
+			}
+		})
+	})
+}
+
+// A busy CPU must not push the rate below its lowest value, or the follower never catches up.
+func TestPacerMakesUpForALateTimer(t *testing.T) {
+	inMesh(t, 2, func(t *testing.T, m *mesh) {
+		leader := m.nodes[0]
+		defer leader.view.Close()
+		leader.sender.Send(2, transport.Bulk, []transport.Envelope{appendOf(2, 0, 1000, true)})
+		n := leader.view.list()[0]
+		p, late := &n.pacer, heartbeat
+		p.timer.Stop()
+		before := p.bytes
+		m.run(late)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		leader.view.router.Load().release(n)
+		if sent, want := before-p.bytes, int64(0.9*rateMin*late.Seconds()); sent < want {
+			t.Errorf("the late timer has sent %d bytes, want %d", sent, want)
+		}
+	})
+}
+
 // The rate grows while the link has no queue, and falls while it has one, but not below the rate of new records.
 func TestPacerFollowsTheQueue(t *testing.T) {
 	inMesh(t, 3, func(t *testing.T, m *mesh) {
