@@ -149,10 +149,12 @@ func (b *killedBroker) awaitReady() {
 	for deadline := time.Now().Add(30 * time.Second); ; {
 		resp, err := http.Get("http://" + b.http + "/readyz")
 		if err == nil {
+			reason, _ := io.ReadAll(resp.Body)
 			_ = resp.Body.Close()
 			if resp.StatusCode == http.StatusOK {
 				return
 			}
+			err = fmt.Errorf("/readyz says: %s", reason)
 		}
 		if time.Now().After(deadline) {
 			b.t.Fatalf("broker did not come back: %v", err)
