@@ -115,7 +115,9 @@ func TestLongCatchUpOverLimitedLink(t *testing.T) {
 // No leadership moves in a cluster whose disks are saturated.
 func TestLongSaturationMovesNothing(t *testing.T) {
 	skipUnlessLong(t)
-	smallSetup(3).run(t, func(r *rig) {
+	s := smallSetup(3)
+	s.configs = []string{"retention.bytes", "8388608", "segment.bytes", "2097152"} // the disks are in memory
+	s.run(t, func(r *rig) {
 		defer r.main.offer(1.5)()
 		elections := r.elections.Load()
 		r.measureFor("saturation", time.Duration(number("DYNO_SIM_SECONDS", 60))*time.Second)
