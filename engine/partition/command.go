@@ -45,12 +45,6 @@ func LogStartCommand(offset ids.Offset) []byte {
 	return encodeCommand(kindLogStart, uint64(offset))
 }
 
-// LogStartOf returns the offset of a command from LogStartCommand. ok is false for any other data.
-func LogStartOf(data []byte) (offset ids.Offset, ok bool) {
-	c, err := parseCommand(data)
-	return ids.Offset(c.value), err == nil && c.kind == kindLogStart
-}
-
 // ClockCommand encodes a command that carries the leader's wall clock time, so that all replicas expire idle producers
 // identically. See Housekeep.
 func ClockCommand(nowMS int64) []byte { return encodeCommand(kindClock, uint64(nowMS)) }

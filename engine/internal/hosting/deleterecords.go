@@ -1,7 +1,9 @@
 package hosting
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 
 	"dyno/engine/ids"
@@ -57,7 +59,7 @@ func (r *Replica) Command(ctx context.Context, data []byte) error {
 func (r *Replica) submitCommand(data []byte) <-chan error {
 	c := &command{done: make(chan error, 1), replica: r}
 	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}
-	if start, ok := partition.LogStartOf(data); ok {
+	if start, ok := logStartOf(data); ok {
 		if c.start = start; start > r.DecidedStart() {
 			r.pendingStart.Store(c)
 		}
@@ -66,6 +68,15 @@ func (r *Replica) submitCommand(data []byte) <-chan error {
 		c.Proposed(nil, err)
 	}
 	return c.done
+}
+
+// logStartOf returns the offset at the end of a partition.LogStartCommand. ok is false for any other command.
+func logStartOf(data []byte) (offset ids.Offset, ok bool) {
+	if len(data) < 8 {
+		return 0, false
+	}
+	offset = ids.Offset(binary.BigEndian.Uint64(data[len(data)-8:]))
+	return offset, bytes.Equal(data, partition.LogStartCommand(offset))
 }
 
 // UnconfirmedStart returns a command that replicates this replica's log start, or nil if the other replicas are known
