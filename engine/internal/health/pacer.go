@@ -139,13 +139,19 @@ func (p *pacer) add(e transport.Envelope) {
 		if !m.Reject && g.waitingSince.IsZero() {
 			g.waitingSince = time.Now()
 		}
-		if g.count > 0 && m.Term == g.term && m.Index == g.after && last <= g.last {
+		switch repeats := g.count > 0 && m.Term == g.term && m.Index == g.after; {
+		case repeats && last <= g.last:
 			return
+		case repeats: // the probe has grown, and its queued entries keep their place
+			queued := g.last - m.Index
+			m.Index, m.LogTerm, m.Entries = g.last, m.Entries[queued-1].Term, m.Entries[queued:]
+		default:
+			if g.count > 0 && (m.Term != g.term || m.Index < g.last) {
+				p.drop(e.Group)
+			}
+			g.term, g.after = m.Term, m.Index
 		}
-		if g.count > 0 && (m.Term != g.term || m.Index < g.last) {
-			p.drop(e.Group)
-		}
-		g.term, g.after, g.last = m.Term, m.Index, last
+		g.last = last
 		m.Reject = true // the receiver is catching up until the queue is empty
 	}
 	g.count++

@@ -93,6 +93,28 @@ func TestPacerDropsWhatTheLeaderSendsAgain(t *testing.T) {
 	})
 }
 
+// The probe of a partition that still receives records is longer at each heartbeat.
+func TestGrowingProbeKeepsItsPlace(t *testing.T) {
+	inMesh(t, 2, func(t *testing.T, m *mesh) {
+		leader, stored, next := m.nodes[0], uint64(0), uint64(0)
+		defer leader.view.Close()
+		m.nodes[1].each = func(e *transport.Envelope) {
+			if e.Group == 3 && e.Message.Index <= stored {
+				stored = max(stored, e.Message.Index+uint64(len(e.Message.Entries)))
+			}
+		}
+		for size := 1; size <= 50 && stored == 0; size++ {
+			backlog := appendOf(2, next, 500, true) // more than the pacer sends between two heartbeats
+			leader.sender.Send(2, transport.Bulk, []transport.Envelope{backlog, appendOf(3, 0, size, true)})
+			next += 500
+			m.run(heartbeat)
+		}
+		if stored == 0 {
+			t.Error("the probe has not left the queue behind another partition's backlog")
+		}
+	})
+}
+
 // A busy CPU must not push the rate below its lowest value, or the follower never catches up.
 func TestPacerMakesUpForALateTimer(t *testing.T) {
 	inMesh(t, 2, func(t *testing.T, m *mesh) {
