@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"dyno/engine/ids"
 	"dyno/engine/replica"
 	"dyno/engine/transport"
@@ -122,4 +124,29 @@ func TestOnlyAFollowerThatIsBehindHasABacklog(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A resent append that starts earlier fills a gap, so it keeps its entries. Only a repeated probe loses them.
+func TestResentAppendThatStartsEarlierKeepsItsEntries(t *testing.T) {
+	m := &Manager{cfg: Config{Scheduler: iosched.New(iosched.Limits{}), Transport: struct{ transport.Transport }{}}}
+	m.currentUntil.Store(int64(time.Second)) // backlogs wait for the disk
+	w, g := &worker{m: m}, &Group{log: &groupLog{last: 10}}
+	for i, tc := range []struct{ after, last, kept uint64 }{
+		{10, 12, 2},
+		{15, 20, 5}, // the entries 13 to 15 were lost
+		{12, 20, 8}, // the leader goes back
+		{12, 20, 0}, // and repeats its probe
+	} {
+		sent := raftpb.Message{Type: raftpb.MsgApp, Term: 1, LogTerm: 1, Index: tc.after, Commit: 20, Reject: true}
+		for index := tc.after + 1; index <= tc.last; index++ {
+			sent.Entries = append(sent.Entries, raftpb.Entry{Term: 1, Index: index, Data: []byte("x")})
+		}
+		if !w.queueBacklog(g, &sent) {
+			t.Fatalf("append %d was not queued", i)
+		}
+		if got := &w.backlog.messages[i].m; uint64(len(got.Entries)) != tc.kept || got.Index != tc.last-tc.kept {
+			t.Errorf("append %d has %d entries after entry %d, want %d after entry %d",
+				i, len(got.Entries), got.Index, tc.kept, tc.last-tc.kept)
+		}
+	}
 }
