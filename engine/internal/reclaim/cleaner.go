@@ -245,6 +245,9 @@ func (c *Cleaner) begin(ctx context.Context, r *hosting.Replica, keyBytes int64)
 
 // advance runs one step of a job, and reports whether the job is complete.
 func (c *Cleaner) advance(j *cleanJob, failedBefore bool) (done bool, err error) {
+	if err := confirmStart(j.ctx, j.r); err != nil { // cleaning drops everything below the leader's log start
+		return false, err
+	}
 	if now := c.situation(j.r); j.round == nil {
 		done, err = true, c.wholePass(j, now, failedBefore)
 	} else {

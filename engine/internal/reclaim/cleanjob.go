@@ -137,9 +137,6 @@ func (j *cleanJob) settle(bytesMax int) error {
 // step runs the next step of the round, and reports whether the round has ended.
 func (j *cleanJob) step(now *partition.Situation) (done bool, err error) {
 	stepBytes, pieceBytes := j.c.stepBytes()
-	if err := confirmStart(j.ctx, j.r); err != nil { // a step drops everything below the leader's log start
-		return false, err
-	}
 	if err := j.awaitRoom(reserveSteps * pieceBytes); err != nil {
 		return false, err
 	}
