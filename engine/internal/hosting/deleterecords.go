@@ -60,8 +60,9 @@ func (r *Replica) submitCommand(data []byte) <-chan error {
 	c := &command{done: make(chan error, 1), replica: r}
 	c.Proposal = replica.Proposal{Data: data, Wait: replica.WaitCommit, Waiter: c, Reserve: true}
 	if start, ok := logStartOf(data); ok {
-		if c.start = start; start > r.DecidedStart() {
-			r.pendingStart.Store(c)
+		c.start = start
+		for old := r.pendingStart.Load(); start > r.DecidedStart() && !r.pendingStart.CompareAndSwap(old, c); {
+			old = r.pendingStart.Load()
 		}
 	}
 	if err := r.Group.Propose(&c.Proposal); err != nil {
