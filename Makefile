@@ -79,7 +79,7 @@ build-peers: ## build bin/dyno-peers, a separate module that runs the systems th
 	cd bench/peers && $(GO) build -o ../../bin/dyno-peers .
 
 # Collecting garbage less often saves CPU time in the compiler, the linker, the linters and the tests.
-test race lint mutants: export GOGC = 400
+test race lint mutants prebuild: export GOGC = 400
 
 # The packages that wait longest start first. check/toolexec.sh explains how the tests and the compiler share the cores.
 FIRST := ./engine ./cmd/dyno ./engine/gossip ./loadgen/... ./engine/backup ./check/... ./engine/internal/reclaim ./cmd/internal/... ./bench/internal/... ./wal
@@ -106,6 +106,13 @@ stress: ## repeat the tests for TIME (10m) next to BUSY busy loops (one per core
 test-buckets: ## test backup and restore against an S3 server; the first run builds the server in 150 CPU-seconds
 	GOBIN="$(CURDIR)/bin" $(GO) install $(S3SERVER)
 	DYNO_S3_SERVER="$(CURDIR)/bin/versitygw" $(GO) test -count 1 -timeout 5m -run 'TestS3$$' ./engine/backup
+
+.PHONY: prebuild
+prebuild: ## fill Go's build cache for make race, make test-buckets and the tests of the other modules
+	$(GO) build -p 1 -race ./engine/enginetest ./engine github.com/twmb/franz-go/pkg/kadm
+	bin=$$(mktemp -d) && trap 'rm -rf "$$bin"' EXIT && GOBIN="$$bin" $(GO) install -p 1 $(S3SERVER)
+	cd packaging/check && $(GO) vet -p 1 ./...
+	cd bench/peers && $(GO) vet -p 1 ./...
 
 .PHONY: test-monitoring
 test-monitoring: build ## test the alerts and the dashboard against a real cluster; needs prometheus and promtool
