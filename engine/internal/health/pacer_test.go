@@ -103,6 +103,7 @@ func TestGrowingProbeKeepsItsPlace(t *testing.T) {
 				stored = max(stored, e.Message.Index+uint64(len(e.Message.Entries)))
 			}
 		}
+		m.latency = func(from, to ids.NodeID) time.Duration { return 25 * ms } // a queue keeps the rate low
 		for size := 1; size <= 50 && stored == 0; size++ {
 			backlog := appendOf(2, next, 500, true) // more than the pacer sends between two heartbeats
 			leader.sender.Send(2, transport.Bulk, []transport.Envelope{backlog, appendOf(3, 0, size, true)})
