@@ -8,164 +8,89 @@
 package seeded
 
 import (
+	"embed"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 )
 
+// The new code is in files of its own, so the changes only have to call it.
+//
+//go:embed runtime.go.txt maps.go.txt
+var additions embed.FS
+
+// added lists the files of additions by their paths in the standard library.
+var added = map[string]string{
+	"runtime/seeded.go": "runtime.go.txt", "internal/runtime/maps/seeded.go": "maps.go.txt",
+}
+
 // change describes one replacement in a file of the standard library. Every occurrence of the old text is replaced.
 type change struct{ file, old, new string }
 
+// before and after return a change that inserts code beside a text.
+func before(file, text, code string) change { return change{file, text, code + text} }
+func after(file, text, code string) change  { return change{file, text, text + code} }
+
 var changes = []change{
-	{"runtime/rand.go", "\tglobalRand.state.Init(*seed)\n", "\t*seed = [32]byte{1}\n\tglobalRand.state.Init(*seed)\n"},
-	{"runtime/rand.go", "func rand() uint64 {\n",
-		"func rand() uint64 {\n\tif getg().bubble != nil {\n\t\treturn simulatedRand()\n\t}\n"},
-	{"runtime/select.go", "j := cheaprandn(uint32(norder + 1))", "j := choice(uint32(norder + 1))"},
+	before("runtime/rand.go", "\tglobalRand.state.Init(*seed)\n", "*seed = [32]byte{1}\n"),
+	after("runtime/rand.go", "func rand() uint64 {", "if getg().bubble != nil { return simulatedRand() }"),
+	{"runtime/select.go", "j := cheaprandn(", "j := choice("},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = choice(1 << 31)"},
-	// The operating system decides when a thread starts, so a new thread must not consume a goroutine's random number.
-	{"runtime/rand.go", "mp.cheaprand = rand()", "mp.cheaprand = seed[0]"},
-	{"runtime/rand.go", "// mrandinit initializes", `// simulated is the state of a wyrand generator for all bubbles.
-var simulated uint64 = 1
-
-//go:linkname simulate dyno/engine/internal/simulation.seedRuntime
-func simulate(seed uint64) { simulated, pointersSeen = seed, 0 }
-
-//go:nosplit
-func simulatedRand() uint64 {
-	simulated += 0xa0761d6478bd642f
-	hi, lo := math.Mul64(simulated, simulated^0xe7037ed1a0b428db)
-	return hi ^ lo
-}
-
-// choice returns a random number below n.
-func choice(n uint32) uint32 {
-	if getg().bubble != nil {
-		return uint32(simulatedRand() >> 32 * uint64(n) >> 32)
-	}
-	return cheaprandn(n)
-}
-
-// mrandinit initializes`},
 	// A select starts its timers in the order of the channels' addresses. Use the order of their creation instead.
-	{"runtime/chan.go", "\tlock mutex\n}\n", "\tlock mutex\n\tnumber uintptr\n}\n\nvar channels atomic.Uintptr\n"},
-	{"runtime/chan.go", "\tc.elemtype = elem\n", "\tc.elemtype, c.number = elem, channels.Add(1)\n"},
+	after("runtime/chan.go", "\tlock mutex\n", "number uintptr\n"),
+	after("runtime/chan.go", "\tc.elemtype = elem\n", "c.number = channels.Add(1)\n"),
 	{"runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return c.number"},
 	// The order of a map follows the hashes of its keys. Hash a pointer's number instead of its address.
-	{"runtime/alg.go", "\t\"internal/goarch\"\n", "\t\"internal/goarch\"\n\t\"internal/runtime/atomic\"\n"},
 	{"runtime/alg.go", "h uintptr) uintptr {\n\tif t.TFlag&abi.TFlagRegularMemory != 0 {", `h uintptr) uintptr {
-	if k := t.Kind(); k == abi.Pointer || k == abi.Chan || k == abi.UnsafePointer {
-		number := pointerNumber(*(*unsafe.Pointer)(p))
-		return memhash64(noescape(unsafe.Pointer(&number)), h)
-	}
+	if isPointer(t) { return pointerHash(p, h) }
 	if t.TFlag&abi.TFlagRegularMemory != 0 && !t.Pointers() {`},
-	{"runtime/alg.go", "func memhash0(", `// pointers is a hash table. Each slot holds an address and a 16-bit number.
-var pointers [1 << 22]uint64
-var pointersSeen uint32
-
-// pinned keeps the numbered objects alive, so that no other object gets the address and the number of one.
-var pinned [1 << 20]unsafe.Pointer
-var pinnedCount uint32
-
-// pointerNumber numbers addresses in the order in which they are first hashed. The numbers wrap around.
-func pointerNumber(p unsafe.Pointer) uint64 {
-	if s := getg().stack; s.lo <= uintptr(p) && uintptr(p) < s.hi {
-		return 0 // a map stores no such key
-	}
-	address := uint64(uintptr(p))
-	for i := range uint64(len(pointers)) {
-		slot := &pointers[(address*0x9e3779b97f4a7c15>>42+i)%uint64(len(pointers))]
-		if atomic.Load64(slot) == 0 {
-			atomic.Cas64(slot, 0, address<<16|uint64(uint16(atomic.Xadd(&pointersSeen, 2)|1)))
-			pinned[atomic.Xadd(&pinnedCount, 1)] = noescape(p)
-		}
-		if v := atomic.Load64(slot); v&^0xffff == address<<16 {
-			return v & 0xffff
-		}
-	}
-	throw("too many pointers were used as map keys")
-	return 0
-}
-
-func memhash0(`},
 	{"internal/runtime/maps/map.go", "typ.Hasher(", "hashKey(typ, "},
 	{"internal/runtime/maps/table.go", "typ.Hasher(", "hashKey(typ, "},
-	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "hashKey(typ, "},
 	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "hashKey(typ, "},
-	{"internal/runtime/maps/runtime.go", "func rand() uint64\n", `func rand() uint64
-
-//go:linkname typehash runtime.typehash
-func typehash(t *abi.Type, p unsafe.Pointer, seed uintptr) uintptr
-
-func hashKey(typ *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr {
-	if typ.Key.Pointers() && typ.Key.Kind() != abi.String {
-		return typehash(typ.Key, key, seed)
-	}
-	return typ.Hasher(key, seed)
-}
-`},
 	// An idle node asks for a garbage collection, whose workers would be scheduled by real time.
-	{"runtime/mheap.go", "func runtime_debug_freeOSMemory() {\n",
-		"func runtime_debug_freeOSMemory() {\n\tif getg().bubble != nil {\n\t\treturn\n\t}\n"},
+	after("runtime/mheap.go", "func runtime_debug_freeOSMemory() {", "if getg().bubble != nil { return }"),
 	// Let a bubble's clock advance while a goroutine waits for a mutex, because the holder may be waiting for a timer.
-	{"runtime/runtime2.go", "	waitReasonSynctestSelect:        true,\n",
-		"	waitReasonSynctestSelect:        true,\n" +
-			"	waitReasonSyncMutexLock:         true,\n" +
-			"	waitReasonSyncRWMutexRLock:      true,\n" +
-			"	waitReasonSyncRWMutexLock:       true,\n"},
+	{"runtime/runtime2.go", "return isIdleInSynctest[w]", "return isIdleInSynctest[w] || w.isMutexWait()"},
 	// Prevent sysmon from preempting long-running goroutines.
-	{"runtime/proc.go", "func retake(now int64) uint32 {\n",
-		"func retake(now int64) uint32 {\n\tif simulated != 0 {\n\t\treturn 0\n\t}\n"},
+	after("runtime/proc.go", "func retake(now int64) uint32 {", "if simulated != 0 { return 0 }"),
 	// Disable the scheduler's check of the global run queue on every 61st tick.
-	{"runtime/proc.go", "if pp.schedtick%61 == 0 && !sched.runq.empty() {",
-		"if simulated == 0 && pp.schedtick%61 == 0 && !sched.runq.empty() {"},
+	before("runtime/proc.go", "pp.schedtick%61 == 0", "simulated == 0 && "),
 	// Disable the starvation mode of sync.Mutex, which depends on real waiting time.
-	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n\treturn nanotime()\n",
-		"func internal_sync_nanotime() int64 {\n\treturn 0\n"},
+	{"runtime/sema.go", "nanotime() int64 {\n\treturn nanotime()", "nanotime() int64 {\n\treturn 0"},
 	// Huge pages make the page faults of a short run cheaper.
-	{"runtime/mem_linux.go", "\tif debug.disablethp != 0 {\n",
-		"\tsysHugePageOS(v, n)\n\tif debug.disablethp != 0 {\n"},
-}
+	before("runtime/mem_linux.go", "\tif debug.disablethp != 0 {", "sysHugePageOS(v, n)\n"),
+	after("runtime/mprof.go", "func mProf_Malloc(mp *m, p unsafe.Pointer, size uintptr) {",
+		"if !countAllocation(size) { return }"),
 
-// tracing lets a program find out why it runs now. Time in a bubble passes only in timers, so the code that runs at any
-// instant is the effect of the timer that has just fired, or of a lock that was released as a result. The program's
-// hook gives each such wait a number. See bench/internal/simtime/probe/waits.go.
-var tracing = []change{
-	{"runtime/time.go", "\tisFake bool ", "\twait int\n\tisFake bool "},
-	{"runtime/time.go", "\tif when <= 0 {\n\t\tthrow(\"timer when must be positive\")\n",
-		`	if waitHook != nil && t.isFake {
-		t.wait = waitHook(getg().bubble.now, lastWait, false)
-	}
-	if when <= 0 {
-		throw("timer when must be positive")
-`},
-	{"runtime/time.go", "\tt.trace(\"unlockAndRun\")\n",
-		"\tt.trace(\"unlockAndRun\")\n\tif t.isFake && t.when == now {\n\t\tlastWait = t.wait\n\t}\n"},
-	{"runtime/sema.go", "\t\tgoparkunlock(&root.lock, reason, traceBlockSync, 4+skipframes)\n",
-		`		since, cause := int64(0), lastWait
-		if waitHook != nil && gp.bubble != nil && reason.isMutexWait() {
-			since = gp.bubble.now
-		}
+	// The remaining changes trace waits; see waitHook in runtime.go.txt.
+	before("runtime/time.go", "\tisFake bool ", "wait int\n"),
+	before("runtime/time.go", "\tif when <= 0 {\n\t\tthrow(\"timer when must be positive\")",
+		"if waitHook != nil && t.isFake { t.wait = waitHook(getg().bubble.now, lastWait, false) }\n"),
+	after("runtime/time.go", "\tt.trace(\"unlockAndRun\")\n", "if t.isFake && t.when == now { lastWait = t.wait }\n"),
+	{"runtime/sema.go", "goparkunlock(&root.lock, reason, traceBlockSync, 4+skipframes)",
+		`since, cause := lockWaitSince(reason), lastWait
 		goparkunlock(&root.lock, reason, traceBlockSync, 4+skipframes)
-		if since != 0 && gp.bubble.now > since {
-			lastWait = waitHook(since, cause, true)
-		}
-`},
-	{"runtime/rand.go", "// mrandinit initializes", `var waitHook func(since int64, cause int, lock bool) int
-var lastWait int
-
-//go:linkname startProbe
-func startProbe(seed uint64, hook func(since int64, cause int, lock bool) int) *int {
-	simulate(seed)
-	waitHook = hook
-	return &lastWait
+		if since != 0 && gp.bubble.now > since { lastWait = waitHook(since, cause, true) }`},
 }
 
-// mrandinit initializes`},
-}
+// byRelease holds the changes whose text differs between Go 1.26 and Go 1.27. The first list that fits is applied.
+//
+// The operating system decides when a thread starts, so a new thread must not consume a goroutine's random number. Maps
+// with keys of 64 bits have their own calls of the hash function.
+var byRelease = [][]change{{
+	{"runtime/rand.go", "mp.cheaprand = rand()", "mp.cheaprand = seed[0]"},
+	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "hashKey(typ, "},
+}, {
+	{"runtime/rand.go", "mp.cheaprand = uint32(rand())", "mp.cheaprand = uint32(seed[0])"},
+	{"runtime/rand.go", "mp.cheaprand64 = rand()", "mp.cheaprand64 = seed[0]"},
+	{"internal/runtime/maps/runtime_fast64.go", "memHash64AES(", "hashKey64(typ, "},
+	{"internal/runtime/maps/runtime_fast64.go", "memHash64Fallback(", "hashKey64(typ, "},
+}}
 
 // ErrVersion means that the patches do not fit the source of the Go runtime.
 var ErrVersion = errors.New("the runtime overlay does not fit this Go version")
@@ -182,23 +107,23 @@ func Write(goroot, dir string) (err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	text, replace := map[string]string{}, map[string]string{}
-	for _, c := range slices.Concat(changes, tracing) {
-		if text[c.file] == "" {
-			b, err := os.ReadFile(filepath.Join(src, c.file))
-			if err != nil {
-				return fmt.Errorf("%w: cannot read %s", ErrVersion, c.file)
-			}
-			text[c.file] = string(b)
+	var text map[string]string
+	for _, more := range byRelease {
+		if text, err = patch(src, slices.Concat(changes, more)); err == nil {
+			break
 		}
-		if !strings.Contains(text[c.file], c.old) {
-			return fmt.Errorf("%w: %s lacks %q: use the Go version in go.mod", ErrVersion, c.file, c.old)
-		}
-		text[c.file] = strings.ReplaceAll(text[c.file], c.old, c.new)
 	}
-	for file, t := range text {
-		to := filepath.Join(dir, filepath.Base(file))
-		if err := os.WriteFile(to, []byte(t), 0o644); err != nil {
+	if err != nil {
+		return err
+	}
+	for file, name := range added {
+		b, _ := additions.ReadFile(name) // the file is embedded
+		text[file] = string(b)
+	}
+	replace := map[string]string{}
+	for _, file := range slices.Sorted(maps.Keys(text)) {
+		to := filepath.Join(dir, strings.ReplaceAll(file, "/", "-"))
+		if err := os.WriteFile(to, []byte(text[file]), 0o644); err != nil {
 			return err
 		}
 		replace[filepath.Join(src, file)] = to
@@ -208,4 +133,23 @@ func Write(goroot, dir string) (err error) {
 		return err
 	}
 	return os.WriteFile(filepath.Join(dir, File), b, 0o644)
+}
+
+// patch returns the changed files by their paths below src.
+func patch(src string, list []change) (map[string]string, error) {
+	text := map[string]string{}
+	for _, c := range list {
+		if text[c.file] == "" {
+			b, err := os.ReadFile(filepath.Join(src, c.file))
+			if err != nil {
+				return nil, fmt.Errorf("%w: cannot read %s", ErrVersion, c.file)
+			}
+			text[c.file] = string(b)
+		}
+		if !strings.Contains(text[c.file], c.old) {
+			return nil, fmt.Errorf("%w: %s lacks %q: use Go 1.26 or 1.27", ErrVersion, c.file, c.old)
+		}
+		text[c.file] = strings.ReplaceAll(text[c.file], c.old, c.new)
+	}
+	return text, nil
 }
