@@ -2,10 +2,12 @@ package gate
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -22,7 +24,7 @@ func (r *Report) Table(all bool) []byte {
 	shown := 0
 	for i := range r.Rows {
 		x := &r.Rows[i]
-		if x.Still() && !all {
+		if r.folded(x) && !all {
 			continue
 		}
 		if shown++; shown == 1 {
@@ -32,7 +34,7 @@ func (r *Report) Table(all bool) []byte {
 	}
 	_ = t.Flush() // writing to a buffer cannot fail
 	if rest := len(r.Rows) - shown; rest > 0 {
-		fmt.Fprintf(&b, "%d of %d metrics are unchanged\n", rest, len(r.Rows))
+		fmt.Fprintf(&b, "%s\n", r.describeFolded(rest))
 	}
 	for i := range r.Rows {
 		if x := &r.Rows[i]; x.Note != "" && (shown > 0 || all) {
@@ -44,6 +46,21 @@ func (r *Report) Table(all bool) []byte {
 	}
 	fmt.Fprintf(&b, "%s: %s\n", r.Verdict, r.Text)
 	return b.Bytes()
+}
+
+// listedRowsMax is the size of a report above which no passing row is listed. A comment on GitHub may have 64 KB.
+const listedRowsMax = 200
+
+// folded reports whether a row is left out of the main table.
+func (r *Report) folded(x *Row) bool {
+	return x.Still() || len(r.Rows) > listedRowsMax && x.Verdict == Pass && x.Note == ""
+}
+
+func (r *Report) describeFolded(count int) string {
+	if len(r.Rows) > listedRowsMax {
+		return fmt.Sprintf("%d of %d metrics are within their limits", count, len(r.Rows))
+	}
+	return fmt.Sprintf("%d of %d metrics are unchanged", count, len(r.Rows))
 }
 
 // JSON returns the contents of verdict.json. It fails if a value is NaN or infinite.
@@ -68,21 +85,28 @@ func (r *Report) Markdown() []byte {
 		CheckName(r.Lane), r.Verdict, escapeCell(r.Text), escapeCell(r.Base.String()), escapeCell(r.Head.String()))
 	var moved, still []*Row
 	for i := range r.Rows {
-		if x := &r.Rows[i]; x.Still() {
+		if x := &r.Rows[i]; r.folded(x) {
 			still = append(still, x)
 		} else {
 			moved = append(moved, x)
 		}
 	}
-	r.markdownRows(&b, moved)
+	if len(moved) > listedRowsMax {
+		slices.SortStableFunc(moved, func(a, b *Row) int { return cmp.Compare(a.Verdict, b.Verdict) }) // FAIL is first
+	}
+	if r.markdownRows(&b, moved[:min(len(moved), listedRowsMax)]); len(moved) > listedRowsMax {
+		fmt.Fprintf(&b, "\nverdict.json has %d more changed metrics.\n", len(moved)-listedRowsMax)
+	}
 	for _, n := range r.Notes {
 		fmt.Fprintf(&b, "\n- %s", escapeCell(n))
 	}
 	if len(r.Notes) > 0 {
 		b.WriteByte('\n')
 	}
-	if len(still) > 0 {
-		fmt.Fprintf(&b, "\n<details><summary>%d of %d metrics are unchanged</summary>\n", len(still), len(r.Rows))
+	if len(r.Rows) > listedRowsMax {
+		fmt.Fprintf(&b, "\n%s.\n", r.describeFolded(len(still)))
+	} else if len(still) > 0 {
+		fmt.Fprintf(&b, "\n<details><summary>%s</summary>\n", r.describeFolded(len(still)))
 		r.markdownRows(&b, still)
 		b.WriteString("\n</details>\n")
 	}

@@ -11,9 +11,9 @@ import (
 	"dyno/internal/textfile"
 )
 
-// Waiver temporarily allows one counter to exceed the baseline by a given amount.
+// Waiver temporarily allows a metric to exceed its base by a given amount.
 type Waiver struct {
-	Metric  string
+	Metric  string  // a name or a pattern; "func NAME" stands for the work of a function in any metric
 	Share   float64 // allowed increase as a fraction of the baseline value; 0 if Value is set
 	Value   float64 // allowed increase in the metric's unit; 0 if Share is set
 	Reason  string
@@ -30,10 +30,11 @@ var ErrWaiver = errors.New("waivers")
 // waiversFile is the YAML schema of the waivers file.
 type waiversFile struct {
 	Waivers []struct {
-		Metric  string `yaml:"metric" doc:"name of the counter, as in the report"`
-		Allow   string `yaml:"allow" doc:"allowed increase: 3%, or a number in the metric's unit"`
-		Reason  string `yaml:"reason" doc:"why the increase is acceptable"`
-		Expires string `yaml:"expires" doc:"expiry date, such as 2027-01-31"`
+		Metric   string `yaml:"metric" doc:"name of the metric, as in the report; * stands for any workload"`
+		Function string `yaml:"function" doc:"instead of a metric: the function whose work may grow, as in the report"`
+		Allow    string `yaml:"allow" doc:"allowed increase: 3%, or a number in the metric's unit"`
+		Reason   string `yaml:"reason" doc:"why the increase is acceptable"`
+		Expires  string `yaml:"expires" doc:"expiry date, such as 2027-01-31"`
 	} `yaml:"waivers"`
 }
 
@@ -47,7 +48,7 @@ type waiversFile struct {
 //
 // All errors wrap ErrWaiver. It is an error if a waiver has already expired, expires more than 90 days from now, or
 // names a metric that the known callback rejects. These checks keep a forgotten waiver from hiding an unrelated
-// regression.
+// regression. If now is zero, any date is accepted.
 func ReadWaivers(name string, raw []byte, known func(metric string) bool, now time.Time) ([]Waiver, error) {
 	var file waiversFile
 	doc, err := textfile.Parse(name, raw)
@@ -63,9 +64,13 @@ func ReadWaivers(name string, raw []byte, known func(metric string) bool, now ti
 		w := Waiver{Metric: x.Metric, Reason: strings.TrimSpace(x.Reason)}
 		fail := func(key, format string, args ...any) error {
 			at := fmt.Sprintf("waivers.%d.%s", i, key)
-			return fmt.Errorf("%w: %w", ErrWaiver, doc.Errorf(at, "%q: %w", x.Metric, fmt.Errorf(format, args...)))
+			return fmt.Errorf("%w: %w", ErrWaiver, doc.Errorf(at, "%q: %w", w.Metric, fmt.Errorf(format, args...)))
 		}
-		if !known(w.Metric) {
+		if x.Function != "" {
+			if w.Metric = "func " + x.Function; x.Metric != "" || !strings.HasSuffix(strings.TrimSpace(x.Allow), "%") {
+				return nil, fail("function", "a waiver for a function names no metric, and allows a percentage")
+			}
+		} else if !known(w.Metric) {
 			return nil, fail("metric", "no such metric: remove the waiver or correct the name")
 		}
 		if seen[w.Metric] {
@@ -105,6 +110,7 @@ func (w *Waiver) parseExpiry(text string, now time.Time) (err error) {
 		return fmt.Errorf("expires: %q: want a date such as 2027-01-31", text)
 	}
 	switch {
+	case now.IsZero():
 	case !now.Before(w.Expires):
 		return fmt.Errorf("the waiver expired on %s: remove it, and either fix the regression or write a new baseline",
 			text)
