@@ -27,7 +27,7 @@
 //	comparing running clusters     internal/compare/clusters.go; topics and settings are in internal/anybroker
 //	commits of another broker      internal/compare/other_broker_commits.go; dyno.yaml is read in internal/anybroker
 //	exact counters                 counters/replay; their verdict is in gate/verdict_counters.go
-//	latency in simulated time      internal/simtime
+//	simulated latency and work     internal/simtime
 //	faults that test the gate      internal/compare/mutants.go, and dyno/internal/mutant
 //	history of main, gate trials   internal/history
 //	experiments                    internal/experiments, one file each

@@ -11,12 +11,12 @@ import (
 	"dyno/bench/internal/simtime"
 )
 
-// CheckLatency compares the latencies of two commits in simulated time, which leaves out CPU time. It writes the report
+// CheckLatency compares the latencies and the work of two commits in simulated time. It writes the report
 // to the directory gate-latency below the results directory; if only that fails, it returns the report with the error.
 // The verdict is UNMEASURABLE if the base commit or the Go version does not support the check. Errors: ErrUsage,
-// ErrBusy, and the errors of bench/build.
+// and the errors of bench/build.
 func CheckLatency(ctx context.Context, opt Options, cfg CompareConfig) (*gate.Report, error) {
-	l, err := compare.RunLatency(ctx, opt, cfg)
+	l, err := compare.RunLatency(ctx, opt, cfg, compare.ForGate)
 	if err != nil {
 		return nil, err
 	}

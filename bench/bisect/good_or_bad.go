@@ -103,7 +103,7 @@ func hasRegression(d *gate.Decision, metric string, loss float64, effort int) bo
 // judgeByLatency compares the commit with the base commit in simulated time.
 func judgeByLatency(ctx context.Context, b *bisection, c build.Commit, metric string, _ int) (Judged, error) {
 	l, err := compare.RunLatency(ctx, *b.opt,
-		compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash, Head: c.Hash, Metric: metric})
+		compare.Request{Repo: b.cfg.Repo, Base: b.base.Hash, Head: c.Hash, Metric: metric}, compare.ForBisection)
 	if err != nil {
 		return Judged{}, err
 	}

@@ -24,8 +24,9 @@ const gateLong = `Decide whether a commit may pass, in CI or before a merge. The
             replays a fixed workload three times and compares exact counts of syncs, writes, WAL
             bytes, Raft messages and allocations. An increase is a FAIL unless a waiver in
             ` + countergate.DefaultWaivers + ` allows it.
-  latency   Do clients wait longer than with --base? The check runs three nodes on a simulated clock, disk
-            and network, so a busy machine cannot change its verdict. It names the function that waits.
+  latency   Do clients wait longer, or do nodes work more, than with --base? The check runs three nodes on
+            a simulated clock, disk and network, so a busy machine cannot change its verdict. It names the
+            functions that wait or work, and the changed functions that no workload ran.
   time      Is the commit slower than --base? The check runs dyno compare; see docs/compare.md. It
             needs 3 to 10 minutes and 8 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro.
 
@@ -72,7 +73,7 @@ func newGateCommand() *cobra.Command {
 	p.StringVar(&c.Counters, "counters", "",
 		"read the counters from this file, such as another run's counters.json, instead of replaying the workload")
 	p.StringVar(&c.Waivers, "waivers", countergate.DefaultWaivers,
-		"file that lists the allowed increases and their expiry")
+		"file with the allowed increases of the counters; the latency check reads the head commit's default file")
 	p.StringVar(&c.Out, "out", "results/local/gate-x",
 		"output directory of the counter check: verdict.json, summary.md, junit.xml, counters.json")
 	p.IntVar(&c.Repeats, "repeats", 3, "number of replays, each in its own process")

@@ -6,6 +6,7 @@ import (
 
 	"dyno/bench/build"
 	"dyno/bench/internal/process"
+	"dyno/bench/internal/simtime"
 	"dyno/bench/paired"
 )
 
@@ -83,12 +84,18 @@ func (c *Comparison) mutant() (*Mutant, error) {
 // vary sets the build flags of one commit. Both commits are built with the mutants tag, so the builds differ only in
 // the deliberate regression that is enabled in the head commit.
 func (c *Comparison) vary(tree *build.Tree, side paired.Side) {
+	v := c.variant(side)
+	tree.Vary(v.Tags, v.Sets...)
+}
+
+func (c *Comparison) variant(side paired.Side) (v simtime.Variant) {
 	switch m := c.headMutant; {
 	case m == nil:
+		return v
 	case side == paired.Head:
 		// A commit has only one of the two variables. The linker ignores a variable that does not exist.
-		tree.Vary(mutantTag, mutantPackage+".linked="+c.Mutant, m.Package+".linked="+c.Mutant)
-	default:
-		tree.Vary(mutantTag)
+		v.Sets = []string{mutantPackage + ".linked=" + c.Mutant, m.Package + ".linked=" + c.Mutant}
 	}
+	v.Tags = mutantTag
+	return v
 }

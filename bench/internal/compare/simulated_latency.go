@@ -30,10 +30,19 @@ type Latencies struct {
 	Committed time.Time // the timestamp of the head commit
 }
 
+// Purpose says who asks for a latency check. Waivers apply only in the gate.
+type Purpose int
+
+const (
+	ForGate Purpose = iota
+	ForBisection
+	ForHistory
+)
+
 // RunLatency compares two commits in simulated time; see package simtime. It uses only the request's commits, its
 // metric and its mutant. If the check has to be left out, the verdict is UNMEASURABLE, and its text says why. Errors:
 // ErrUsage, *benchmark.BadHead, and the errors of bench/build.
-func RunLatency(ctx context.Context, opt lab.Options, req Request) (_ *Latencies, err error) {
+func RunLatency(ctx context.Context, opt lab.Options, req Request, purpose Purpose) (_ *Latencies, err error) {
 	c := &Comparison{Request: req}
 	c.setOutputs(opt)
 	if c.headMutant, err = c.mutant(); err != nil {
@@ -47,24 +56,19 @@ func RunLatency(ctx context.Context, opt lab.Options, req Request) (_ *Latencies
 		return nil, err
 	}
 	opt.SetDefaults()
-	lock, err := lab.Acquire(opt.Lock) // the check would disturb a benchmark
+	work, err := os.MkdirTemp("", "dyno-simulated-") // the check takes no lock, so that two can run at once
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	work, err := lab.NewWorkDir(opt.Data)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, work.Close()) }()
-	builder, err := build.NewBuilder(ctx, repo, work.Path, simtime.Package)
+	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
+	builder, err := build.NewBuilder(ctx, repo, work, simtime.Package)
 	if err != nil {
 		return nil, err
 	}
 	fmt.Fprintln(opt.Err, "building both commits for the latency check; the first build on a machine takes minutes")
-	check := simtime.Check{Metric: c.Metric, Progress: opt.Err}
-	if check.Base, err = c.buildProbe(ctx, builder, base, paired.Base); err == nil {
-		check.Head, err = c.buildProbe(ctx, builder, head, paired.Head)
+	check, err := c.buildCheck(ctx, builder, base, head)
+	if check.Progress, check.ForHistory = opt.Err, purpose == ForHistory; purpose != ForGate {
+		check.Waivers = nil
 	}
 	var r *gate.Report
 	if err == nil {
@@ -83,7 +87,7 @@ func RunLatency(ctx context.Context, opt lab.Options, req Request) (_ *Latencies
 // unsupported matches the errors of a build whose commit lacks something that the probe needs, or whose runtime cannot
 // be patched. Other errors, such as a full disk or a failed download, must not switch the check off.
 var unsupported = regexp.MustCompile(`# (?:dyno/\S+/probe|runtime)\n(\S+\.go:\d.*)|` +
-	`(.*(?:is not in std|no required module provides|beneath GOMODCACHE).*)`)
+	`(.*(?:is not in std|no required module provides).*)`)
 
 // leftOutIfUnsupported converts a build error of the base commit to ErrLeftOut with the first unsupported line, if any.
 func leftOutIfUnsupported(err error) error {
@@ -91,17 +95,37 @@ func leftOutIfUnsupported(err error) error {
 	if m == nil {
 		return err
 	}
-	return fmt.Errorf("%w: its scenarios do not build with the base commit: %s", simtime.ErrLeftOut, m[1]+m[2])
+	return fmt.Errorf("%w: its workloads do not build with the base commit: %s", simtime.ErrLeftOut, m[1]+m[2])
+}
+
+// buildCheck builds the probes of both commits, and compares their sources.
+func (c *Comparison) buildCheck(ctx context.Context, b *build.Builder, base, head build.Commit) (simtime.Check, error) {
+	check := simtime.Check{Metric: c.Metric}
+	old, err := c.buildProbe(ctx, b, base, paired.Base)
+	if err != nil {
+		return check, err
+	}
+	changed, err := c.buildProbe(ctx, b, head, paired.Head)
+	if err != nil {
+		return check, err
+	}
+	check.Base, check.Head = old.Probe, changed.Probe
+	if check.Waivers, err = simtime.NewWaivers(old, changed); err != nil {
+		return check, &benchmark.BadHead{Err: err}
+	}
+	if c.headMutant == nil { // a mutant changes no source
+		check.Changed, err = simtime.ChangedFunctions(old, changed)
+	}
+	return check, err
 }
 
 func (c *Comparison) buildProbe(ctx context.Context, b *build.Builder, commit build.Commit,
-	side paired.Side) (simtime.Probe, error) {
+	side paired.Side) (*simtime.Built, error) {
 	tree, err := b.Checkout(ctx, commit)
 	if err != nil {
 		return nil, err
 	}
-	c.vary(tree, side)
-	probe, err := simtime.Build(ctx, tree)
+	probe, err := simtime.Build(ctx, tree, c.variant(side))
 	switch {
 	case !errors.Is(err, build.ErrBuild):
 		return probe, err

@@ -14,7 +14,7 @@ import (
 // A base commit that cannot run in simulated time is no error, and no PASS.
 func TestLatencyIsLeftOut(t *testing.T) {
 	opt, cfg, _ := labtest.ToyCompare(t, labtest.ToyRepo(t), "slower")
-	l, err := compare.RunLatency(t.Context(), opt, cfg.Request)
+	l, err := compare.RunLatency(t.Context(), opt, cfg.Request, compare.ForGate)
 	if err != nil || l.Verdict != gate.Unmeasurable {
 		t.Fatalf("got %+v and %v, want UNMEASURABLE", l, err)
 	}

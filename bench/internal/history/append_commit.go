@@ -91,7 +91,7 @@ func RecordLatency(ctx context.Context, opt lab.Options, req compare.Request, ro
 		return nil, err
 	}
 	req.WorkingTree = false
-	l, err := compare.RunLatency(ctx, opt, req)
+	l, err := compare.RunLatency(ctx, opt, req, compare.ForHistory)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func RecordLatency(ctx context.Context, opt lab.Options, req compare.Request, ro
 	return appendLine(root, line)
 }
 
-// latencyLine keeps the means and the 99th percentiles. The other statistics would add noise or repeat the mean.
+// latencyLine keeps the means, the 99th percentiles and the statements. The other figures would add noise.
 func latencyLine(l *compare.Latencies) *Line {
 	line := &Line{Schema: schema, At: time.Now().UTC().Truncate(time.Second), Lane: l.Lane, Reference: l.Base.Commit,
 		Commit: l.Head.Commit, Work: simtime.Work, Committed: l.Committed, Verdict: l.Verdict,
@@ -114,7 +114,8 @@ func latencyLine(l *compare.Latencies) *Line {
 		return line
 	}
 	for _, row := range l.Rows {
-		if statistic := filepath.Ext(row.Name); statistic == ".mean" || statistic == ".p99" {
+		if statistic := filepath.Ext(row.Name); statistic == ".mean" || statistic == ".p99" ||
+			statistic == ".statements" {
 			line.Ratios[row.Name] = simtime.Worse(&row)
 		}
 	}

@@ -1,51 +1,107 @@
 package simtime
 
 import (
+	"bytes"
 	"context"
 	"embed"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
 
 	"dyno/bench/build"
 	"dyno/internal/seeded"
 )
 
-//go:embed probe/*.go probe/wire/*.go
+//go:embed probe/*.go probe/wire/*.go probe/work/*.go
 var source embed.FS
 
 const (
 	// home is the directory of this package in a checkout.
 	home = "bench/internal/simtime"
-	// Package is the package that the build.Builder of a tree must build.
+	// Package is the package of the probe.
 	Package = "./" + home + "/probe"
 )
 
 // ErrLeftOut means that the check cannot run with this Go installation or with this base commit.
 var ErrLeftOut = errors.New("the latency check was left out")
 
-// Build replaces the probe in a tree with the probe of this program, and builds it. The executable is removed with the
-// tree. Errors: ErrLeftOut, and the errors of build.Tree.Link.
-func Build(ctx context.Context, tree *build.Tree) (Probe, error) {
+// Built is the probe of a commit. Its executable is removed with the tree.
+type Built struct {
+	Probe
+	tree     *build.Tree
+	exe      string
+	packages []string // the import paths of the probe's dependencies
+}
+
+// Variant holds the arguments of build.Tree.Vary.
+type Variant struct {
+	Tags string
+	Sets []string
+}
+
+// uncounted matches the packages whose statements are not counted: the runtime, and what the clients and the model use
+// much more than the broker.
+var uncounted = regexp.MustCompile(`^(runtime|internal|testing|sync|time|unsafe|math/bits|math/rand|dyno/bench)(/|$)|` +
+	`/(kgo|kadm|hdrhistogram-go)(/|$)`)
+
+// Build replaces the probe in a tree with the probe of this program, and builds it. Errors: ErrLeftOut, build.ErrBuild
+// and build.ErrTool.
+func Build(ctx context.Context, tree *build.Tree, v Variant) (*Built, error) {
 	root, err := tree.GoRoot(ctx)
 	if err != nil {
 		return nil, err
 	}
+	// Go refuses an overlay below its module cache, which is where it stores the toolchains that it downloads.
 	dir := filepath.Join(tree.Dir(), home)
-	if err := os.RemoveAll(dir); err != nil {
+	link, overlay := filepath.Join(dir, "_go"), filepath.Join(dir, "_overlay")
+	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, source), os.Symlink(root, link)); err != nil {
 		return nil, err
 	}
-	overlay := filepath.Join(dir, "_overlay")
-	if err := seeded.Write(root, overlay); errors.Is(err, seeded.ErrVersion) {
+	if err := seeded.Write(link, overlay); errors.Is(err, seeded.ErrVersion) {
 		return nil, fmt.Errorf("%w: %w", ErrLeftOut, err)
 	} else if err != nil {
 		return nil, err
 	}
-	if err := os.CopyFS(dir, source); err != nil {
+	b := &Built{tree: tree, exe: filepath.Join(dir, "probe.exe")}
+	flags := []string{"-trimpath", "-buildvcs=false", "-tags=" + strings.Trim(v.Tags+",seeded", ","),
+		"-overlay=" + filepath.Join(overlay, seeded.File)}
+	list, err := b.runGo(ctx, link, "list", flags, "-deps", Package)
+	if err != nil {
 		return nil, err
 	}
-	tree.Overlay(filepath.Join(overlay, seeded.File), "seeded")
-	p := &program{argv: []string{filepath.Join(dir, "probe.exe")}, cpuMax: cpuMax, idleMax: idleMax}
-	return p.run, tree.Link(ctx, 0, p.argv[0])
+	b.packages = strings.Fields(list)
+	// The main package starts the counting. Package cryptotest works only in what claims to be a test.
+	counted := append(slices.DeleteFunc(slices.Clone(b.packages), uncounted.MatchString), Package)
+	linker := "-ldflags=-w -buildid= -X " + strings.Join(append(v.Sets, "testing.testBinary=1"), " -X ")
+	if _, err := b.runGo(ctx, link, "build", flags, "-covermode=count", "-coverpkg="+strings.Join(counted, ","), linker,
+		"-o", b.exe, Package); err != nil {
+		return nil, err
+	}
+	b.Probe = cached((&program{argv: []string{b.exe}, cpuMax: cpuMax, idleMax: idleMax}).run, b.exe)
+	return b, nil
+}
+
+// runGo runs a command of the Go installation in root, and returns its output.
+func (b *Built) runGo(ctx context.Context, root, command string, flags []string, args ...string) (string, error) {
+	var stdout, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), slices.Concat([]string{command}, flags, args)...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = b.tree.Dir(), &stdout, &stderr
+	cmd.Env = append(build.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local", "GOWORK=off", "GOGC=400", "CGO_ENABLED=0")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with the compilers
+	switch err := cmd.Run(); {
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case err != nil && stderr.Len() == 0:
+		return "", fmt.Errorf("%w: go %s: %w", build.ErrTool, command, err)
+	case err != nil:
+		return "", fmt.Errorf("%s %w: %.2000s", b.tree.Commit.Short(), build.ErrBuild, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return stdout.String(), nil
 }

@@ -19,59 +19,175 @@ import (
 // Lane identifies the check in reports and in the history.
 const Lane = "latency"
 
-// Work identifies the model and the scenarios in the history.
+// Work identifies the model and the workloads in the history.
 const Work = "simulated/" + wire.Version
 
 // Caveat accompanies the figures of the check.
 var Caveat = "these figures come from a model without CPU time, and are not dyno's speed: " + wire.Model
 
-// ErrMetric means that no scenario has the requested metric.
+// ErrMetric means that no workload has the requested metric.
 var ErrMetric = errors.New("unknown metric")
 
-// HasMetric reports whether the name begins like the name of a metric of this check.
-func HasMetric(name string) bool {
-	scenario, _, _ := strings.Cut(name, ".")
-	return slices.Contains(wire.Scenarios, scenario)
+func workloadOf(metric string) string {
+	name, _, _ := strings.Cut(metric, ".")
+	return name
 }
 
-// CheckMetric returns ErrMetric if a name is not empty and belongs to no scenario.
+// HasMetric reports whether the name begins like the name of a metric of this check.
+func HasMetric(name string) bool { return slices.Contains(wire.Workloads(), workloadOf(name)) }
+
+// CheckMetric returns ErrMetric if a name is not empty and belongs to no workload.
 func CheckMetric(name string) error {
 	if name == "" || HasMetric(name) {
 		return nil
 	}
-	return fmt.Errorf("%w %s: want a name such as lone.produce.p99, or one of the scenarios %s", ErrMetric, name,
-		strings.Join(wire.Scenarios, ", "))
+	return fmt.Errorf("%w %s: want a name such as lone.produce.p99, or one of the workloads %s", ErrMetric, name,
+		strings.Join(wire.Workloads(), ", "))
 }
 
 // Check compares the probes of two commits.
 type Check struct {
 	Base, Head Probe
-	Metric     string // if set, only this metric or the metrics of this scenario are judged
+	Metric     string   // if set, only this metric or the metrics of this workload are judged
+	Changed    []string // the result of ChangedFunctions, or nil if the changes are not known
+	Waivers    []gate.Waiver
+	// ForHistory runs only the scenarios, and runs all of them even after failures.
+	ForHistory bool
 	Progress   io.Writer
 }
 
+const (
+	// probesMax limits the probes that run at a time, because each needs up to a gigabyte of memory.
+	probesMax = 6
+	// failedWorkloadsMax is the number of failed workloads after which the remaining workloads are skipped.
+	failedWorkloadsMax = 3
+	// unmeasuredMax limits the functions that a note lists.
+	unmeasuredMax = 40
+)
+
 // Run returns a report without the names of the commits. Errors: ErrMetric, and the errors of a Probe.
-func (c *Check) Run(ctx context.Context) (*gate.Report, error) {
-	r := &gate.Report{Schema: gate.ReportSchema, Lane: Lane}
-	only, _, _ := strings.Cut(c.Metric, ".")
-	names := slices.DeleteFunc(slices.Clone(wire.Scenarios), func(s string) bool { return only != "" && s != only })
-	for i, name := range names {
-		fmt.Fprintf(c.Progress, "simulating scenario %d of %d: %s\n", i+1, len(names), name)
-		s := &scenario{Check: c, name: name}
-		rows, err := s.decide(ctx, !slices.ContainsFunc(r.Rows, is(gate.Fail)))
-		if err != nil {
-			return nil, err
+func (c Check) Run(ctx context.Context) (*gate.Report, error) {
+	slots := make(chan struct{}, min(runtime.GOMAXPROCS(0), probesMax))
+	c.Base, c.Head = limited(c.Base, slots), limited(c.Head, slots)
+	list, err := c.plan(ctx, cap(slots))
+	if err != nil {
+		return nil, err
+	}
+	r, reached := &gate.Report{Schema: gate.ReportSchema, Lane: Lane}, map[string]bool{}
+	rows, done, failed := make([][]gate.Row, len(list)), 0, 0
+	err = inOrder(ctx, len(list), cap(slots), func(ctx context.Context, i int) (err error) {
+		rows[i], err = list[i].decide(ctx)
+		return err
+	}, func(i int) bool {
+		done, r.Rows = done+1, append(r.Rows, rows[i]...)
+		maps.Copy(reached, list[i].reached)
+		verdict, _ := conclude(rows[i])
+		fmt.Fprintf(c.Progress, "workload %d of %d: %s: %s after %d seeds\n", done, len(list), list[i].name, verdict,
+			list[i].seeds)
+		if verdict == gate.Fail && !c.ForHistory {
+			failed++
 		}
-		if r.Rows = append(r.Rows, rows...); s.headFailure != "" {
-			break // each further scenario could take cpuMax
-		}
+		return failed < failedWorkloadsMax && list[i].headFailure == "" // each further workload could take cpuMax
+	})
+	if err != nil {
+		return nil, err
 	}
 	if len(r.Rows) == 0 {
-		return nil, fmt.Errorf("%w %s: --metric %s --all lists the scenario's metrics", ErrMetric, c.Metric, only)
+		return nil, fmt.Errorf("%w %s: --metric %s --all lists the workload's metrics", ErrMetric, c.Metric,
+			workloadOf(c.Metric))
 	}
-	r.Verdict, r.Text = conclude(r.Rows)
+	if r.Verdict, r.Text = conclude(r.Rows); done < len(list) {
+		r.Notes = append(r.Notes, fmt.Sprintf("%d workloads were skipped after the failures", len(list)-done))
+	} else if len(c.Changed) > 0 {
+		c.noteUnmeasured(r, reached)
+	}
 	r.Notes = append(r.Notes, Caveat)
 	return r, nil
+}
+
+func limited(probe Probe, slots chan struct{}) Probe {
+	return func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
+		slots <- struct{}{}
+		defer func() { <-slots }()
+		return probe(ctx, job)
+	}
+}
+
+// inOrder calls work for each index below n, with at most width calls at a time. It calls ended in the order of the
+// indexes, so the result does not depend on the machine. It cancels the remaining work once ended returns false.
+func inOrder(ctx context.Context, n, width int, work func(context.Context, int) error, ended func(int) bool) error {
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	next, results := make(chan int, n), make([]chan error, n)
+	for i := range n {
+		results[i] = make(chan error, 1)
+		next <- i
+	}
+	close(next)
+	for range width {
+		workers.Go(func() {
+			for i := range next {
+				err := ctx.Err()
+				if err == nil {
+					err = work(ctx, i)
+				}
+				results[i] <- err
+			}
+		})
+	}
+	for i := range n {
+		if err := <-results[i]; err != nil || !ended(i) {
+			return err
+		}
+	}
+	return nil
+}
+
+// plan returns the selected workloads. Those in which the base runs most of the changed functions come first.
+func (c *Check) plan(ctx context.Context, width int) (list []*workload, _ error) {
+	for _, name := range wire.Workloads() {
+		if c.Metric == "" && (!c.ForHistory || slices.Contains(wire.Scenarios, name)) || name == workloadOf(c.Metric) {
+			list = append(list, &workload{Check: c, name: name, reached: map[string]bool{}})
+		}
+	}
+	if len(list) < 2 || len(c.Changed) == 0 {
+		return list, nil
+	}
+	fmt.Fprintf(c.Progress, "finding the workloads that run the %d changed functions\n", len(c.Changed))
+	reach := map[string]int{}
+	err := inOrder(ctx, len(list), width, func(ctx context.Context, i int) error {
+		o, err := c.Base(ctx, wire.Job{Scenario: list[i].name, Seed: 1})
+		list[i].first = &o
+		return err
+	}, func(i int) bool {
+		reach[list[i].name] = len(c.changedAmong(list[i].first.Called))
+		return true
+	})
+	slices.SortStableFunc(list, func(a, b *workload) int { return cmp.Compare(reach[b.name], reach[a.name]) })
+	return list, err
+}
+
+// changedAmong returns the changed functions in a sorted list.
+func (c *Check) changedAmong(called []string) []string {
+	return slices.DeleteFunc(slices.Clone(c.Changed), func(name string) bool {
+		_, found := slices.BinarySearch(called, name)
+		return !found
+	})
+}
+
+// noteUnmeasured says which of the changed functions the verdict does not cover.
+func (c *Check) noteUnmeasured(r *gate.Report, reached map[string]bool) {
+	share := fmt.Sprintf("the workloads ran %d of %d changed functions of the broker (%d %%)", len(reached),
+		len(c.Changed), 100*len(reached)/len(c.Changed))
+	missed := slices.DeleteFunc(slices.Clone(c.Changed), func(name string) bool { return reached[name] })
+	if r.Verdict != gate.Fail {
+		r.Text += "; " + share
+	}
+	if len(missed) > 0 {
+		r.Notes = append(r.Notes, share+"; not measured: "+listOf(missed, unmeasuredMax))
+	}
 }
 
 func is(v gate.Verdict) func(gate.Row) bool {
@@ -90,11 +206,15 @@ func conclude(rows []gate.Row) (gate.Verdict, string) {
 	if len(rows) == 1 {
 		return gate.Pass, Describe(&rows[0]) + ", which is within its limit; CPU time was not measured"
 	}
-	return gate.Pass, fmt.Sprintf("in simulated time, none of %d latencies and rates is worse by its limit, "+
-		"which is %.0f %% for a percentile; CPU time was not measured", len(rows), 200*wire.Tolerance)
+	waived := ""
+	if slices.ContainsFunc(rows, is(gate.Waived)) {
+		waived = " without a waiver"
+	}
+	return gate.Pass, fmt.Sprintf("in simulated time, none of %d latencies and counts of work is worse by its "+
+		"limit%s; CPU time was not measured", len(rows), waived)
 }
 
-// Worst returns the row of a scenario that did not finish, or else the largest regression among the failed rows with
+// Worst returns the row of a workload that did not finish, or else the largest regression among the failed rows with
 // the highest rank. It returns nil if no row has failed.
 func Worst(rows []gate.Row) (worst *gate.Row) {
 	for i := range rows {
@@ -109,137 +229,25 @@ func Worst(rows []gate.Row) (worst *gate.Row) {
 	return worst
 }
 
-// rank says how much a row tells about what clients see. Only frequent operations have percentiles and a rate, and a
-// maximum is a single request.
+// ranks orders the statistics by how much they tell about what clients see and about the cause. Only frequent
+// operations have percentiles and a rate, a maximum is a single request, and the counts of a node name no function.
+var ranks = map[string]int{wire.P50: 5, wire.P99: 5, wire.Rate: 5, wire.Mean: 4, wire.Min: 4, wire.Heap: 3,
+	wire.Statements: 3, wire.Allocations: 2, wire.AllocatedBytes: 2, wire.Max: 1}
+
 func rank(row *gate.Row) int {
-	switch row.Name[strings.LastIndexByte(row.Name, '.')+1:] {
-	case wire.Max:
-		return 0
-	case wire.Mean:
-		return 1
-	}
-	return 2
+	return ranks[strings.TrimSuffix(row.Name[strings.LastIndexByte(row.Name, '.')+1:], wire.Growth)]
 }
 
 // Describe states the change of a row, and its cause if that is known.
 func Describe(row *gate.Row) string {
 	text := row.Name
-	if row.Base != nil {
+	if row.Unit == "ms" || row.Unit == RateUnit {
 		text += fmt.Sprintf(" %.2f %s to %.2f %[2]s in simulated time", *row.Base, row.Unit, *row.Head)
+	} else if row.Base != nil {
+		text += fmt.Sprintf(" %s to %s %s", formatAmount(*row.Base), formatAmount(*row.Head), row.Unit)
 	}
 	if row.Verdict == gate.Inconclusive {
 		return text + ": the seeds differ too much to confirm a regression or to rule it out"
 	}
 	return strings.TrimSuffix(text+": "+row.Note, ": ")
-}
-
-// scenario holds the runs of one scenario.
-type scenario struct {
-	*Check
-	name                     string
-	seeds                    int
-	metrics                  []*metric
-	baseFailure, headFailure string
-}
-
-// decide runs the scenario with more and more seeds, until a metric fails or all metrics pass. Unless thorough is set,
-// it stops at the first look.
-func (s *scenario) decide(ctx context.Context, thorough bool) (rows []gate.Row, _ error) {
-	for _, seeds := range looks {
-		for s.seeds < seeds {
-			switch err := s.addSeeds(ctx, min(seeds-s.seeds, max(1, runtime.GOMAXPROCS(0)/2), pairsMax)); {
-			case err != nil:
-				return nil, err
-			case s.headFailure != "":
-				return []gate.Row{{Name: s.name, Verdict: gate.Fail,
-					Note: "head does not finish: " + s.headFailure}}, nil
-			case s.baseFailure != "":
-				return []gate.Row{{Name: s.name, Verdict: gate.Unmeasurable,
-					Note: "the scenario was left out, because base does not finish: " + s.baseFailure}}, nil
-			}
-		}
-		var judged []*metric
-		rows = nil
-		for _, m := range s.metrics {
-			if s.Metric == "" || s.Metric == s.name || s.Metric == m.name() {
-				judged, rows = append(judged, m), append(rows, m.judge())
-			}
-		}
-		if worst := Worst(rows); worst != nil {
-			i := slices.IndexFunc(judged, func(m *metric) bool { return m.name() == worst.Name })
-			return rows, s.explain(ctx, judged[i], worst)
-		}
-		if !thorough || !slices.ContainsFunc(rows, is(gate.Inconclusive)) {
-			break
-		}
-	}
-	return rows, nil
-}
-
-// pairsMax limits the jobs that run at a time, because each probe needs up to a gigabyte of memory.
-const pairsMax = 3
-
-// pair holds the outcomes of one job for both commits.
-type pair struct{ base, head wire.Outcome }
-
-// runJobs runs all jobs on both commits at the same time.
-func (c *Check) runJobs(ctx context.Context, jobs ...wire.Job) ([]pair, error) {
-	pairs, errs := make([]pair, len(jobs)), make([]error, 2*len(jobs))
-	var wg sync.WaitGroup
-	for i, job := range jobs {
-		wg.Go(func() { pairs[i].base, errs[2*i] = c.Base(ctx, job) })
-		wg.Go(func() { pairs[i].head, errs[2*i+1] = c.Head(ctx, job) })
-	}
-	wg.Wait()
-	return pairs, cmp.Or(errs...)
-}
-
-func (s *scenario) addSeeds(ctx context.Context, n int) error {
-	var jobs []wire.Job
-	for range n {
-		s.seeds++
-		jobs = append(jobs, wire.Job{Scenario: s.name, Seed: uint64(s.seeds)})
-	}
-	pairs, err := s.runJobs(ctx, jobs...)
-	if err != nil {
-		return err
-	}
-	for _, p := range pairs {
-		if s.baseFailure, s.headFailure = p.base.Failure, p.head.Failure; s.baseFailure+s.headFailure != "" {
-			break
-		}
-		for i, f := range p.base.Figures { // both probes have the same source, and so the same list of figures
-			if i == len(s.metrics) {
-				s.metrics = append(s.metrics, &metric{Figure: f, scenario: s.name})
-			}
-			m := s.metrics[i]
-			m.base, m.head = append(m.base, f.Value), append(m.head, p.head.Figures[i].Value)
-		}
-	}
-	return nil
-}
-
-// explain runs the scenario once more with tracing, and notes the waits that have grown most in the metric's row.
-func (s *scenario) explain(ctx context.Context, m *metric, row *gate.Row) error {
-	seed := slices.Index(m.head, slices.Max(m.head)) + 1
-	pairs, err := s.runJobs(ctx, wire.Job{Scenario: s.name, Seed: uint64(seed), Explain: true})
-	if p := pairs[0]; err == nil && p.base.Failure+p.head.Failure == "" {
-		i := slices.Index(s.metrics, m)
-		row.Note = grownWaits(p.base.Figures[i].Waits, p.head.Figures[i].Waits)
-	}
-	return err
-}
-
-// grownWaits names up to three waits. It omits those that have grown less than a quarter as much as the first.
-func grownWaits(base, head map[string]float64) string {
-	growth := func(name string) float64 { return head[name] - base[name] }
-	names := slices.Sorted(maps.Keys(head))
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(growth(b), growth(a)) })
-	var parts []string
-	for _, name := range names[:min(3, len(names))] {
-		if growth(name) > max(0, growth(names[0])/4) {
-			parts = append(parts, fmt.Sprintf("%.2f ms more for %s", growth(name), name))
-		}
-	}
-	return strings.Join(parts, "; ")
 }

@@ -22,7 +22,8 @@ func fake(stream uint64, statistic string, value, noise float64) Probe {
 	return func(_ context.Context, job wire.Job) (wire.Outcome, error) {
 		v := value * (1 + noise*rand.New(rand.NewPCG(stream, job.Seed)).NormFloat64())
 		return wire.Outcome{Figures: []wire.Figure{{Operation: "produce", Statistic: statistic, Value: v,
-			Tolerance: wire.Tolerance, Waits: map[string]float64{"a sync": 1, "a timer": v - 1}}}}, nil
+			Threshold: wire.Threshold{Tolerance: wire.Tolerance},
+			Parts:     map[string]float64{"a sync": 1, "a timer": v - 1}}}}, nil
 	}
 }
 
@@ -36,7 +37,13 @@ func sometimesStalling(ctx context.Context, job wire.Job) (wire.Outcome, error) 
 
 func run(t *testing.T, base, head Probe, metric string) *gate.Report {
 	t.Helper()
-	r, err := (&Check{Base: base, Head: head, Metric: metric, Progress: io.Discard}).Run(t.Context())
+	return runCheck(t, Check{Base: base, Head: head, Metric: metric})
+}
+
+func runCheck(t *testing.T, c Check) *gate.Report {
+	t.Helper()
+	c.Progress = io.Discard
+	r, err := c.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +112,7 @@ func TestBrokenProbes(t *testing.T) {
 			`it crashes with "panic: x" in wal.(*Log).Read`},
 		{"true", time.Hour, time.Hour, "without a result"},
 	} {
-		p := program{[]string{"sh", "-c", "ulimit -c 0; " + c.script}, c.cpuMax, c.idleMax}
+		p := program{argv: []string{"sh", "-c", "ulimit -c 0; " + c.script}, cpuMax: c.cpuMax, idleMax: c.idleMax}
 		if o, err := p.run(t.Context(), wire.Job{}); err != nil || !strings.Contains(o.Failure, c.want) {
 			t.Errorf("%s: got %q and %v, want %q", c.script, o.Failure, err, c.want)
 		}
@@ -119,7 +126,7 @@ func TestHeadlinePrefersFrequentOperations(t *testing.T) {
 			for i, v := range values {
 				operation, statistic, _ := strings.Cut(names[i], ".")
 				o.Figures = append(o.Figures, wire.Figure{Operation: operation, Statistic: statistic, Value: v,
-					Tolerance: wire.Tolerance, Waits: map[string]float64{"a timer": v}})
+					Threshold: wire.Threshold{Tolerance: wire.Tolerance}, Parts: map[string]float64{"a timer": v}})
 			}
 			return o, nil
 		}
@@ -139,7 +146,7 @@ func TestOneMetricIsStatedWithItsValues(t *testing.T) {
 	p := fake(1, wire.P50, 2, 0)
 	r, err := (&Check{Base: p, Head: p, Metric: "keyed.produce.p50", Progress: &progress}).Run(t.Context())
 	if err != nil || !strings.HasPrefix(r.Text, "keyed.produce.p50 2.00 ms to 2.00 ms") ||
-		progress.String() != "simulating scenario 1 of 1: keyed\n" {
+		progress.String() != "workload 1 of 1: keyed: PASS after 3 seeds\n" {
 		t.Errorf("got %+v and %v after %q", r, err, &progress)
 	}
 }

@@ -1,9 +1,9 @@
 package simtime
 
 import (
+	"math"
 	"os"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,6 +27,13 @@ var faults = []struct{ dir, function, code string }{
 		time2.Sleep(150*time2.Millisecond - time2.Duration(time2.Now().UnixNano()%2e9)) }`},
 	{"internal/iosched", "(s *Scheduler) exempt", `_ = time2.Second
 		if os2.Args[1] == "no-pacing" { return true }`},
+	{"engine/kafka", "(c *conn) metadata", `_ = time2.Second
+		switch os2.Args[1] {
+		case "metadata": for range 2000 { _ = c.srv }
+		case "all-topics": _ = c.srv.cfg.Backend.Topics()
+		}`},
+	{"engine/kafka", "(p *fetchPart) unsubscribe", `if os2.Args[1] == "leak" {
+		leak := new([500]byte); time2.AfterFunc(time2.Hour, func() { leak[0]++ }) }`},
 	{"engine", "Open", `_ = time2.Second
 		switch e := &c.Experiment; os2.Args[1] {
 		case "lock": e.OnlyToMeasure, e.Lock = true, "exclusive"
@@ -51,7 +58,10 @@ func inject(t *testing.T, dir, function, code string) {
 }
 
 // buildFaulty builds the probe for HEAD with all faults, and returns a function that selects one.
-func buildFaulty(t *testing.T) func(fault string) Probe {
+func buildFaulty(t *testing.T) (*Built, func(fault string, env ...string) Probe) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("builds the engine with a patched runtime: run make test-slow")
+	}
 	repo, _, head, err := build.Find(t.Context(), ".", "HEAD", "HEAD")
 	if err != nil {
 		t.Fatal(err)
@@ -67,19 +77,17 @@ func buildFaulty(t *testing.T) func(fault string) Probe {
 	for _, f := range faults {
 		inject(t, filepath.Join(tree.Dir(), f.dir), f.function, f.code)
 	}
-	if _, err := Build(t.Context(), tree); err != nil {
+	b, err := Build(t.Context(), tree, Variant{})
+	if err != nil {
 		t.Fatal(err)
 	}
-	return func(fault string) Probe {
-		return (&program{[]string{filepath.Join(tree.Dir(), home, "probe.exe"), fault}, cpuMax, idleMax}).run
+	return b, func(fault string, env ...string) Probe {
+		return (&program{[]string{b.exe, fault}, cpuMax, idleMax, env}).run
 	}
 }
 
 func TestLongSimulatedLatency(t *testing.T) {
-	if os.Getenv("DYNO_LONG") == "" {
-		t.Skip("builds the engine with a patched runtime: run make test-slow")
-	}
-	with := buildFaulty(t)
+	_, with := buildFaulty(t)
 	for _, c := range []struct {
 		fault, metric string
 		want          gate.Verdict
@@ -93,6 +101,9 @@ func TestLongSimulatedLatency(t *testing.T) {
 		{"no-pacing", "limited-disk", gate.Fail, "limited-disk.produce."},
 		{"hang", "lone", gate.Fail, "head does not finish"},
 		{"spin", "lone", gate.Fail, "CPU time in tcp.(*lane).writeAll"},
+		{"metadata", "idle-uncompressed", gate.Fail, "more in kafka.conn.metadata"},
+		{"all-topics", "more-topics.metadata.statements-growth", gate.Fail, "more in backend."},
+		{"leak", "more-time.idle.heap-growth", gate.Fail, "more in kafka.fetchPart.unsubscribe"},
 		{"harmless", "", gate.Pass, ""},
 	} {
 		t.Run(c.fault, func(t *testing.T) {
@@ -102,19 +113,28 @@ func TestLongSimulatedLatency(t *testing.T) {
 			}
 		})
 	}
-	t.Run("repeatable", func(t *testing.T) { wantRepeatable(t, with("none")) })
+	t.Run("repeatable", func(t *testing.T) { wantRepeatable(t, with("none"), wire.Scenarios) })
+	t.Run("generated", func(t *testing.T) { wantRepeatable(t, with("none"), wire.Workloads()[len(wire.Scenarios):]) })
 }
 
-// wantRepeatable checks that each scenario gives the same figures twice, and that none is below the model's bound.
-func wantRepeatable(t *testing.T, probe Probe) {
-	for _, name := range wire.Scenarios {
-		pairs, err := (&Check{Base: probe, Head: probe}).runJobs(t.Context(), wire.Job{Scenario: name, Seed: 1})
-		if p := pairs[0]; err != nil || len(p.base.Figures) == 0 || !reflect.DeepEqual(p.base, p.head) {
-			t.Errorf("%s: want the same figures twice, got %+v and %v", name, p, err)
+// wantRepeatable checks that each workload gives the same figures twice, and that none is below the model's bound. The
+// figures of the heap may differ a little, because the runtime combines tiny objects of any owner.
+func wantRepeatable(t *testing.T, probe Probe, workloads []string) {
+	for _, name := range workloads {
+		w := workload{Check: &Check{Base: probe, Head: probe}}
+		pairs, err := w.runJobs(t.Context(), wire.Job{Scenario: name, Seed: 1})
+		p := pairs[0]
+		if err != nil || len(p.base.Figures) == 0 || len(p.base.Figures) != len(p.head.Figures) {
+			t.Errorf("%s: want figures, got %q, %q and %v", name, p.base.Failure, p.head.Failure, err)
+			continue
 		}
-		for _, f := range pairs[0].base.Figures {
-			if f.Value < f.Bound {
-				t.Errorf("%s: %+v is below its bound", name, f)
+		for i, f := range p.base.Figures {
+			allowed := 0.0
+			if strings.HasPrefix(f.Statistic, "alloc") || strings.HasPrefix(f.Statistic, wire.Heap) {
+				allowed = (f.Value + f.Slack) / 100
+			}
+			if again := p.head.Figures[i].Value; math.Abs(again-f.Value) > allowed || f.Value < f.Bound {
+				t.Errorf("%s: want the same value twice and within its bound, got %v and %+v", name, again, f)
 			}
 		}
 	}

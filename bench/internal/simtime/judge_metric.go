@@ -3,54 +3,86 @@ package simtime
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"dyno/bench/gate"
 	"dyno/bench/internal/simtime/probe/wire"
 	"dyno/bench/stats"
 )
 
-// looks lists the numbers of seeds after which the metrics of a scenario are judged.
-var looks = []int{3, 6, 12}
+// looks lists the numbers of seeds after which the metrics of a workload are judged.
+var looks = []int{1, 3, 6, 12}
 
 const (
-	// failConfidence is high because about a hundred metrics are judged, each up to three times.
+	// failConfidence is high because many metrics are judged, each up to three times.
 	failConfidence = 0.9999
 	passConfidence = 0.98
+	// coarseSeedsMin is how many seeds a coarse metric needs for a FAIL if the commits order their events differently.
+	// Such a metric may have two typical values, and three seeds of each commit can fall on one of them by chance.
+	coarseSeedsMin = 6
 )
 
 // metric holds the values of one figure for both commits, by seed.
 type metric struct {
 	wire.Figure
-	scenario   string
+	workload   string
 	base, head []float64
 }
 
-func (m *metric) name() string { return m.scenario + "." + m.Operation + "." + m.Statistic }
+func (m *metric) name() string { return m.workload + "." + m.Operation + "." + m.Statistic }
 
-// judge compares the geometric means with Student's t-test. Any change of the code reorders the events of a seed, so
-// the runs of the two commits count as independent.
-func (m *metric) judge() gate.Row {
-	base, baseDeviation := stats.MeanDeviation(logarithms(m.base))
-	head, headDeviation := stats.MeanDeviation(logarithms(m.head))
-	row := gate.Row{Name: m.name(), Unit: "ms", Base: new(math.Exp(base)), Head: new(math.Exp(head)),
-		Change: new(math.Expm1(head - base)), Verdict: gate.Inconclusive}
-	worse, n := head-base, float64(len(m.base))
+func (m *metric) identical() bool { return slices.Equal(m.base, m.head) }
+
+func (m *metric) isTime() bool { return m.unit() == "ms" || m.unit() == RateUnit }
+
+func (m *metric) unit() string {
+	switch statistic := strings.TrimSuffix(m.Statistic, wire.Growth); {
+	case statistic == wire.Rate:
+		return RateUnit
+	case slices.Contains([]string{wire.Mean, wire.Min, wire.P50, wire.P99, wire.Max}, statistic):
+		return "ms"
+	case statistic == wire.Heap:
+		return "bytes"
+	}
+	return "per operation"
+}
+
+// judge compares the geometric means with Student's t-test. A change of the code can reorder the events of a seed, so
+// the runs of the two commits count as independent. inStep says that no latency of the workload has changed.
+func (m *metric) judge(inStep bool) gate.Row {
+	base, baseDeviation := stats.MeanDeviation(m.logarithms(m.base))
+	head, headDeviation := stats.MeanDeviation(m.logarithms(m.head))
+	value := func(logarithm float64) *float64 { return new(max(0, math.Exp(logarithm)-m.Slack)) }
+	row := gate.Row{Name: m.name(), Unit: m.unit(), Base: value(base), Head: value(head), Verdict: gate.Inconclusive}
+	if *row.Base > 0 && slices.Max(m.base) > 0 {
+		row.Change = new(*row.Head / *row.Base - 1)
+	}
+	worse, n := head-base, len(m.base)
 	if m.Statistic == wire.Rate {
-		row.Unit, worse = RateUnit, -worse
+		worse = -worse
 	}
 	if m.Bound > 0 {
 		row.Bound = &m.Bound
 	}
 	margin := func(confidence float64) float64 {
-		return stats.StudentQuantile(confidence, 2*n-2) * math.Hypot(baseDeviation, headDeviation) / math.Sqrt(n)
+		if n == 1 {
+			return math.Inf(1)
+		}
+		return stats.StudentQuantile(confidence, float64(2*n-2)) * math.Hypot(baseDeviation, headDeviation) /
+			math.Sqrt(float64(n))
 	}
-	allowed := m.Tolerance
-	switch significant := math.Abs(worse) > max(math.Log1p(allowed), margin(failConfidence)); {
+	allowed := math.Log1p(m.Tolerance)
+	significant := math.Abs(worse) > allowed && math.Abs(worse) > margin(failConfidence)
+	if m.Coarse && !inStep && n < coarseSeedsMin {
+		significant = false
+	}
+	switch {
 	case significant && worse > 0, m.stalls():
 		row.Verdict = gate.Fail
 	case significant:
 		row.Verdict = gate.Improved
-	case slices.Equal(m.base, m.head), worse+margin(passConfidence) < math.Log1p(2*allowed):
+	case m.Coarse && (worse <= allowed || n == slices.Max(looks) && worse < margin(passConfidence)),
+		!m.Coarse && (m.identical() || worse+margin(passConfidence) < math.Log1p(2*m.Tolerance)):
 		row.Verdict = gate.Pass
 	}
 	return row
@@ -61,13 +93,16 @@ const stallFactor = 5
 
 // stalls reports whether at least two seeds of the head have stalled. The t-test takes such a stall for noise.
 func (m *metric) stalls() bool {
+	if len(m.head) < 2 || m.Statistic == wire.Rate || m.Coarse && len(m.head) < coarseSeedsMin {
+		return false
+	}
 	secondWorst := slices.Sorted(slices.Values(m.head))[len(m.head)-2]
-	return m.Statistic != wire.Rate && secondWorst > stallFactor*slices.Max(m.base)
+	return secondWorst > stallFactor*(slices.Max(m.base)+m.Slack)
 }
 
-func logarithms(values []float64) (out []float64) {
+func (m *metric) logarithms(values []float64) (out []float64) {
 	for _, v := range values {
-		out = append(out, math.Log(v))
+		out = append(out, math.Log(v+m.Slack))
 	}
 	return out
 }

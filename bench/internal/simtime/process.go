@@ -21,15 +21,19 @@ type Probe func(context.Context, wire.Job) (wire.Outcome, error)
 
 // Neither limit counts the time that a probe waits for a core, so a busy machine does not cause a failure.
 const (
-	cpuMax    = 30 * time.Second // a scenario needs a few seconds
+	cpuMax    = 30 * time.Second // a workload needs a few seconds
 	idleMax   = 20 * time.Second // a probe never waits in real time
 	pollEvery = 100 * time.Millisecond
 )
+
+// coverWarning is what Go prints at the start of a program with coverage counters.
+const coverWarning = "warning: GOCOVERDIR not set, no coverage data emitted\n"
 
 // program is a built probe.
 type program struct {
 	argv            []string
 	cpuMax, idleMax time.Duration
+	env             []string
 }
 
 func (p *program) run(ctx context.Context, job wire.Job) (o wire.Outcome, err error) {
@@ -37,15 +41,15 @@ func (p *program) run(ctx context.Context, job wire.Job) (o wire.Outcome, err er
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, p.argv[0], p.argv[1:]...)
 	// A garbage collection would be scheduled by real time, so it runs only if a commit allocates without end.
-	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=3GiB", "TZ=UTC",
-		wire.JobVariable + "=" + string(encoded)}
+	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=3GiB", "TZ=UTC",
+		"GODEBUG=memprofilerate=1,profstackdepth=12", wire.JobVariable + "=" + string(encoded)}, p.env...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return o, fmt.Errorf("start the probe: %w", err)
 	}
 	stopped, err := p.supervise(cmd)
-	switch first, _, _ := strings.Cut(stderr.String(), "\n"); {
+	switch first, _, _ := strings.Cut(strings.TrimPrefix(stderr.String(), coverWarning), "\n"); {
 	case ctx.Err() != nil:
 		return o, ctx.Err()
 	case stopped != "":

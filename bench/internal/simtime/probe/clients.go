@@ -4,24 +4,25 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"net"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/bench/internal/simtime/probe/wire"
 )
 
 // newClient returns a client on its own machine. It does not linger, and retries quickly, because the timers of a
 // client with default settings would hide the waits of the nodes.
 func (r *run) newClient(opts ...kgo.Opt) *kgo.Client {
 	h := &host{net: r.net, rng: r.newRand()}
-	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(address(2, 9092), address(3, 9092)),
-		kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return h.Dial(ctx, addr) }),
+	cl, err := kgo.NewClient(slices.Concat([]kgo.Opt{
+		kgo.SeedBrokers(address(2, 9092), address(3, 9092)), kgo.Dialer(r.dialer(h, r.mix.Has(wire.TLS, wire.ACLs))),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(128 << 10),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(10 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 2 * time.Millisecond }), kgo.RequestRetries(10_000),
 		kgo.DisableClientMetrics(), kgo.WithHooks(r),
-	}, opts...)...)
+	}, opts, r.login(applicationUser))...) // the first login counts
 	must(err)
 	return cl
 }
@@ -78,11 +79,16 @@ func (r *run) consume(s *series, t topic, opts ...kgo.Opt) {
 // OnProduceRecordUnbuffered implements kgo.HookProduceRecordUnbuffered.
 func (r *run) OnProduceRecordUnbuffered(rec *kgo.Record, _ error) { r.produced[rec.Topic]++ }
 
-// window lets the loads warm up, and then measures them for the given time.
-func (r *run) window(warmup, length time.Duration) {
+// window lets the loads warm up, and then measures them for the given time. It divides the work of that time by the
+// operations of s.
+func (r *run) window(s *series, warmup, length time.Duration) {
 	r.warm = time.Now().Add(warmup)
-	time.Sleep(warmup + length)
-	r.stop()
+	time.Sleep(warmup)
+	r.count(s.name, s.regularity, func() int {
+		time.Sleep(length)
+		r.stop()
+		return len(s.samples)
+	})
 }
 
 // stop ends the loads. It waits for every operation and every consumer, so that no slow operation is left out.

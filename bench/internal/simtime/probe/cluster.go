@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -16,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/bench/internal/simtime/probe/work"
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/wal/vfs"
@@ -25,6 +27,9 @@ import (
 type run struct {
 	seed, streams uint64
 	tracer        *tracer
+	meter         *work.Meter
+	mix           wire.Mix // the features that the nodes and the clients use
+	certificate   *tls.Config
 	net           network
 	nodes         []*node
 	diskRate      float64 // replaces wire.DiskRate if it is set
@@ -34,6 +39,7 @@ type run struct {
 	stopped       bool      // the loads must end
 	loads         sync.WaitGroup
 	series        []*series
+	counts        []func() []wire.Figure // the figures of work, which are computed after the simulation
 
 	produced, consumed map[string]int // records by topic; consumed has only the topics that have consumers
 }
@@ -57,10 +63,11 @@ const nodeCount = 3
 
 func address(node, port int) string { return fmt.Sprintf("127.0.0.%d:%d", node, port) }
 
-// Both WALs are far smaller than the default, because the simulated disks are in memory. No scenario fills roomyWAL.
+// All WALs are far smaller than the default, because the simulated disks are in memory. No scenario fills roomyWAL.
 var (
 	roomyWAL = engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 256 << 20}
 	tightWAL = engine.WALConfig{SegmentBytes: 512 << 10, BudgetBytes: 4 << 20, TailBytes: 1 << 20}
+	tinyWAL  = engine.WALConfig{SegmentBytes: 128 << 10, BudgetBytes: 768 << 10, TailBytes: 256 << 10}
 )
 
 // startCluster returns when all nodes are ready and have agreed on the cluster level.
@@ -72,25 +79,26 @@ func (r *run) startCluster(wal engine.WALConfig) {
 	}
 	boot := time.Now()
 	for id := 1; id <= nodeCount; id++ {
-		n := &node{mem: vfs.NewMem(r.seed), cfg: engine.Config{
+		n := &node{mem: vfs.NewMem(r.seed), host: &host{}, disk: &disk{}, cfg: engine.Config{
 			DataDir: "data", KafkaAddr: address(id, 9092), RaftAddr: address(id, 9192), AdminAddr: address(id, 9292),
 			Peers: peers, WAL: wal, Log: slog.New(slog.DiscardHandler),
 			BootTime: func() time.Duration { return time.Since(boot) },
 			Limits:   engine.Limits{RetentionEvery: time.Second},
 		}}
-		must(engine.Format(n.mem, n.cfg.DataDir, "simulated", ids.NodeID(id)))
+		r.configure(n, ids.NodeID(id))
 		r.nodes = append(r.nodes, n)
 		r.powerOn(n)
 		starts.Go(func() { must(n.start()) })
 	}
 	starts.Wait()
 	time.Sleep(2 * time.Second)
-	r.admin = r.newClient()
+	r.admin = r.newClient(r.login(adminUser)...)
 }
 
 func (r *run) powerOn(n *node) {
-	n.host = &host{net: r.net, rng: r.newRand()}
-	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: cmp.Or(r.diskRate, wire.DiskRate)}
+	n.host = &host{net: r.net, rng: r.newRand(), sent: n.host.sent}
+	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: cmp.Or(r.diskRate, wire.DiskRate),
+		done: n.disk.done}
 	n.cfg.Network, n.cfg.FS = n.host, n.disk
 }
 

@@ -42,9 +42,11 @@ type disk struct {
 	rate               float64
 	transfers, flushes server
 	lastFlush          time.Time // when the newest flush begins
+	done               traffic   // reads, writes and syncs
 }
 
 func (d *disk) transfer(bytes int) time.Time {
+	d.done.add(bytes)
 	return d.transfers.reserve(transferTime(bytes, d.rate)).Add(jitter(d.rng, wire.Access))
 }
 
@@ -53,6 +55,7 @@ func (d *disk) read(bytes int)  { time.Sleep(time.Until(d.transfer(bytes))) }
 func (d *disk) write(bytes int) { time.Sleep(time.Until(d.transfer(bytes))) }
 
 func (d *disk) sync() {
+	d.done.add(0)
 	if now := time.Now(); !d.lastFlush.After(now) {
 		d.lastFlush = later(d.flushes.free, now)
 		d.flushes.reserve(jitter(d.rng, d.syncTime))

@@ -1,26 +1,27 @@
-// Command probe runs one scenario of the latency check: three unmodified nodes and their franz-go clients, on a
+// Command probe runs one workload of the latency check: three unmodified nodes and their franz-go clients, on a
 // simulated clock, disk and network. It reads a wire.Job, and prints a wire.Outcome.
 //
 // Package simtime copies this source into each compared commit, so the probe may use only exported names of the engine
-// that the reference commit has too. It builds the probe with the runtime of package seeded.
+// that the reference commit has too. It builds the probe with the runtime of package seeded, and with coverage
+// counters.
 //
 // The goroutines of a scenario share their variables without locks: the probe runs on one processor without preemption.
 // They end with the process.
 package main
 
 import (
-	crand "crypto/rand"
 	"encoding/json"
 	"fmt"
 	"log"
-	"math/rand/v2"
 	"os"
 	"runtime"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/bench/internal/simtime/probe/work"
 )
 
 // scenarioMax limits the simulated time of a scenario.
@@ -28,20 +29,24 @@ const scenarioMax = 4 * time.Minute
 
 func main() {
 	var job wire.Job
-	if err := json.Unmarshal([]byte(os.Getenv(wire.JobVariable)), &job); err != nil || scenarios[job.Scenario] == nil {
+	if err := json.Unmarshal([]byte(os.Getenv(wire.JobVariable)), &job); err != nil {
 		log.Fatal("probe: no valid job: run dyno gate --base REV --check latency")
 	}
-	runtime.MemProfileRate = 0
-	crand.Reader = rand.NewChaCha8([32]byte{byte(job.Seed)})
+	meter, err := work.NewMeter()
+	if err != nil {
+		log.Fatal("probe: ", err)
+	}
+	mix := wire.FindMix(job.Scenario)
 	test := func(t *testing.T) { // a bubble requires a *testing.T
+		cryptotest.SetGlobalRandom(t, job.Seed)
 		synctest.Test(t, func(*testing.T) {
 			r := &run{tracer: newTracer(job), seed: job.Seed, net: network{}, step: "the start of the cluster",
-				produced: map[string]int{}, consumed: map[string]int{}}
+				meter: meter, mix: mix, produced: map[string]int{}, consumed: map[string]int{}}
 			time.AfterFunc(scenarioMax, func() {
 				must(fmt.Errorf("it hangs: %s has not ended after %v of simulated time", r.unfinished(), scenarioMax))
 			})
-			scenarios[job.Scenario](r)
-			exit(wire.Outcome{Figures: r.figures()})
+			r.play(job.Scenario)
+			exit(r.outcome(job.Explain))
 		})
 	}
 	go testing.Main(func(string, string) (bool, error) { return true, nil },
@@ -49,6 +54,34 @@ func main() {
 	if err := json.NewEncoder(os.Stdout).Encode(<-outcomes); err != nil {
 		log.Fatal("probe: ", err)
 	}
+}
+
+func (r *run) play(workload string) {
+	switch {
+	case r.mix != nil:
+		r.playMix()
+	case growths[workload].grow != nil:
+		r.playGrowth(growths[workload])
+	default:
+		scenarios[workload](r)
+	}
+}
+
+func (r *run) outcome(explain bool) wire.Outcome {
+	o := wire.Outcome{Called: r.meter.Called()}
+	runtime.MemProfileRate = 0
+	for _, s := range r.series {
+		o.Figures = append(o.Figures, s.figures()...)
+	}
+	for _, figures := range r.counts {
+		o.Figures = append(o.Figures, figures()...)
+	}
+	for i := range o.Figures {
+		if !explain {
+			o.Figures[i].Parts = nil
+		}
+	}
+	return o
 }
 
 // outcomes carries the first outcome out of the bubble, which cannot end while the nodes run.
@@ -64,5 +97,5 @@ func must(err error) {
 // exit ends the process with the outcome.
 func exit(o wire.Outcome) {
 	outcomes <- o
-	select {}
+	outcomes <- o // blocks outside of the bubble, which stops the clock
 }

@@ -23,6 +23,7 @@ type host struct {
 	net  network
 	rng  *rand.Rand
 	link server
+	sent traffic
 	open []io.Closer
 	dead bool
 }
@@ -145,6 +146,7 @@ func (c *conn) Read(p []byte) (int, error) {
 const segmentBytes = 64 << 10
 
 func (c *conn) Write(p []byte) (n int, _ error) {
+	c.host.sent.add(len(p))
 	for n < len(p) {
 		switch {
 		case c.closed:

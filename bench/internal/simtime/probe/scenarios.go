@@ -37,11 +37,13 @@ func lone(r *run) {
 	t := r.createTopic("lone", []int32{1})
 	phase := func(s *series, cl *kgo.Client, pause, length time.Duration) {
 		r.repeat(pause, func(n int) { s.measure(produce(cl, t.record(n, smallBytes))) })
-		r.window(300*ms, length)
+		r.window(s, 300*ms, length)
 	}
 	phase(r.newSeries("acks-1", wire.RoundTrip+stored, fewStatistics),
 		r.newClient(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), 4*ms, time.Second)
-	phase(r.newSeries("after-idle", acknowledged, fewStatistics), r.newClient(), 2*time.Second, 20*time.Second)
+	afterIdle := r.newSeries("after-idle", acknowledged, fewStatistics)
+	afterIdle.regularity = wire.Irregular
+	phase(afterIdle, r.newClient(), 2*time.Second, 20*time.Second)
 	r.consume(r.newSeries("end-to-end", acknowledged, allStatistics), t)
 	phase(r.newSeries("produce", acknowledged, allStatistics), r.newClient(), 4*ms, 6*time.Second)
 }
@@ -57,7 +59,7 @@ func closedLoop(r *run) {
 	}
 	// The window spans several WAL segments. In a shorter window, the few syncs that prepare one segment would decide
 	// the p99.
-	r.window(30*ms, 1500*ms)
+	r.window(s, 30*ms, 1500*ms)
 }
 
 func keyed(r *run) {
@@ -72,7 +74,7 @@ func keyed(r *run) {
 	for range 2 {
 		r.offer(produced, t, 125, smallBytes, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
 	}
-	r.window(300*ms, 10*time.Second)
+	r.window(produced, 300*ms, 10*time.Second)
 }
 
 // expiring makes retention delete files while a scenario runs.
@@ -84,7 +86,7 @@ func pastBudget(r *run) {
 	s := r.newSeries("produce", acknowledged, allStatistics)
 	r.offer(s, small, 250, 2<<10)
 	r.offer(s, large, 125, largeBytes)
-	r.window(1500*ms, 5*time.Second)
+	r.window(s, 1500*ms, 5*time.Second)
 
 	time.Sleep(time.Second)
 	r.readBacklog(small, 32<<10)
@@ -125,7 +127,8 @@ func limitedDisk(r *run) {
 	produced.tolerance, backlog.tolerance = 0.2, 0.2 // both depend on when the nodes probe the limit
 	r.offer(produced, t, 125, 1<<10, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)))
 	r.repeat(0, func(int) { r.readAll(backlog, cold, 1<<20).Close() })
-	r.window(2*time.Second, 4*time.Second)
+	produced.regularity = wire.Irregular
+	r.window(produced, 2*time.Second, 4*time.Second)
 }
 
 // bulk keeps the pipeline of a single connection full.
@@ -140,7 +143,7 @@ func bulk(r *run) {
 		}
 		s.measure(produce(cl, records...))
 	})
-	r.window(100*ms, time.Second)
+	r.window(s, 100*ms, time.Second)
 	r.readBacklog(t, 1<<20)
 }
 
@@ -149,9 +152,10 @@ func wide(r *run) {
 	r.startCluster(roomyWAL)
 	t := r.createTopic("wide", spread(16))
 	r.consume(r.newSeries("end-to-end", acknowledged, fewStatistics), t)
-	r.offer(r.newSeries("produce", acknowledged, fewStatistics), t, 50, smallBytes,
+	produced := r.newSeries("produce", acknowledged, fewStatistics)
+	r.offer(produced, t, 50, smallBytes,
 		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil))) // a round robin would match the order of the fetches
-	r.window(500*ms, 2*time.Second)
+	r.window(produced, 500*ms, 2*time.Second)
 	commit := r.newSeries("offset-commit", acknowledged, fewStatistics)
 	for i := range 24 {
 		cl := kadm.NewClient(r.newClient())
@@ -163,7 +167,7 @@ func wide(r *run) {
 		step(0)
 		r.repeat(2*ms, step)
 	}
-	r.window(50*ms, 200*ms)
+	r.window(commit, 50*ms, 200*ms)
 }
 
 func fullSpeed(r *run) {
@@ -174,16 +178,17 @@ func fullSpeed(r *run) {
 		cl := r.newClient()
 		r.repeat(0, func(int) { s.measure(produce(cl, t.record(i, []int{8 << 10, largeBytes}[i%2]))) })
 	}
-	r.window(400*ms, 1500*ms)
+	r.window(s, 400*ms, 1500*ms)
 }
 
 func slowFollower(r *run) {
 	r.startCluster(roomyWAL)
 	t := r.createTopic("slow", []int32{1, 2, 1, 2})
 	r.nodes[2].disk.syncTime *= 50
-	r.offer(r.newSeries("produce", acknowledged, allStatistics), t, 400, 1<<10)
+	produced := r.newSeries("produce", acknowledged, allStatistics)
+	r.offer(produced, t, 400, 1<<10)
 	r.consume(r.newSeries("end-to-end", acknowledged, allStatistics), t)
-	r.window(300*ms, 3*time.Second)
+	r.window(produced, 300*ms, 3*time.Second)
 }
 
 func leaderDies(r *run) {
@@ -234,7 +239,7 @@ func group(r *run) {
 			return cmp.Or(err, got.Error())
 		})
 	})
-	r.window(500*ms, 2*time.Second)
+	r.window(commit, 500*ms, 2*time.Second)
 	rebalances(r, t)
 }
 
@@ -254,7 +259,7 @@ func rebalances(r *run, t topic) {
 		member.ForceRebalance()
 		s.measure(await)
 	})
-	r.window(100*ms, 2*time.Second)
+	r.window(s, 100*ms, 2*time.Second)
 }
 
 func transaction(r *run) {
@@ -271,5 +276,5 @@ func transaction(r *run) {
 			return cl.EndTransaction(context.Background(), kgo.TryCommit)
 		})
 	})
-	r.window(time.Second, 4*time.Second)
+	r.window(s, time.Second, 4*time.Second)
 }

@@ -17,9 +17,11 @@ type series struct {
 	name       string
 	bound      time.Duration
 	statistics []string
-	tolerance  float64
-	samples    []sample // in the order of their ends
-	open       int      // calls of measure that have not returned
+	tolerance  float64 // 0 for a coarse series
+	regularity wire.Regularity
+	slack      time.Duration // is added to the slack of a coarse series
+	samples    []sample      // in the order of their ends
+	open       int           // calls of measure that have not returned
 }
 
 // sample is one operation, with times in Unix nanoseconds.
@@ -37,6 +39,13 @@ var (
 func (r *run) newSeries(name string, bound time.Duration, statistics []string) *series {
 	s := &series{run: r, name: name, bound: bound, statistics: statistics, tolerance: wire.Tolerance}
 	r.series = append(r.series, s)
+	return s
+}
+
+// newCoarseSeries returns a series whose thresholds follow from its regularity.
+func (r *run) newCoarseSeries(name string, regularity wire.Regularity, statistics ...string) *series {
+	s := r.newSeries(name, 0, statistics)
+	s.tolerance, s.regularity = 0, regularity
 	return s
 }
 
@@ -68,13 +77,6 @@ func (r *run) unfinished() string {
 	return r.step
 }
 
-func (r *run) figures() (list []wire.Figure) {
-	for _, s := range r.series {
-		list = append(list, s.figures()...)
-	}
-	return list
-}
-
 func (s *series) figures() (list []wire.Figure) {
 	n := len(s.samples)
 	if n == 0 {
@@ -87,8 +89,14 @@ func (s *series) figures() (list []wire.Figure) {
 	}
 	slices.SortFunc(s.samples, func(a, b sample) int { return cmp.Compare(a.end-a.start, b.end-b.start) })
 	for _, statistic := range s.statistics {
-		f, typical := wire.Figure{Operation: s.name, Statistic: statistic, Tolerance: s.tolerance}, s.samples
+		f, typical := wire.Figure{Operation: s.name, Statistic: statistic}, s.samples
+		if f.Tolerance, f.Coarse = s.tolerance, s.tolerance == 0; f.Coarse {
+			f.Threshold = wire.ThresholdOf(statistic, s.regularity, 1)
+			f.Slack += float64(s.slack) / 1e6
+		}
 		switch statistic {
+		case wire.Min:
+			f.Value, typical = float64(h.Min())/1e6, typical[:1]
 		case wire.Mean:
 			f.Value, f.Bound = h.Mean()/1e6, float64(s.bound)/1e6*(1-wire.Jitter)
 		case wire.P50:
@@ -100,7 +108,7 @@ func (s *series) figures() (list []wire.Figure) {
 		case wire.Rate:
 			f.Value = float64(n) / elapsed.Seconds()
 		}
-		f.Waits = s.run.tracer.explain(typical)
+		f.Parts = s.run.tracer.explain(typical)
 		list = append(list, f)
 	}
 	return list

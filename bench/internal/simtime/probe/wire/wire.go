@@ -1,4 +1,5 @@
-// Package wire holds what the latency check and its probe share: the model, the jobs and their outcomes.
+// Package wire holds what the latency check and its probe share: the model, the workloads, the jobs, their
+// outcomes and the thresholds.
 package wire
 
 import (
@@ -18,52 +19,39 @@ const (
 )
 
 // Version must change with the model and with the scenarios, so that the history begins new trends.
-const Version = "4"
+const Version = "5"
 
 // Model describes the model in a sentence.
 var Model = fmt.Sprintf("a sync takes %v, a disk access %v at %.0f MB/s, and a round trip %v at %.0f MB/s",
 	Sync, Access, DiskRate/1e6, RoundTrip, LinkRate/1e6)
 
-// Scenarios lists the names of the scenarios.
-var Scenarios = []string{
-	"lone", "clients", "keyed", "past-budget", "full-speed", "slow-follower", "leader-dies", "group", "transaction",
-	"bulk", "wide", "limited-disk",
-}
-
 // JobVariable is the environment variable from which the probe reads its Job, as JSON.
 const JobVariable = "DYNO_PROBE"
 
-// Job is one run of a scenario.
+// Job is one run of a workload.
 type Job struct {
 	Scenario string
 	Seed     uint64
-	Explain  bool // fill in Figure.Waits
+	Explain  bool // fill in Figure.Parts
 }
 
 // Outcome is what the probe prints.
 type Outcome struct {
 	Figures []Figure
-	Failure string // why the scenario did not finish
+	Failure string   // why the workload did not finish
+	Called  []string // the functions of the broker that have run
 }
-
-// The statistics of an operation. Rate is in operations per second, and the other statistics are in milliseconds.
-const (
-	Mean = "mean"
-	P50  = "p50"
-	P99  = "p99"
-	Max  = "max"
-	Rate = "rate"
-)
-
-// Tolerance is the usual value of Figure.Tolerance. WideTolerance is for figures that vary much between seeds.
-const Tolerance, WideTolerance = 0.05, 0.5
 
 // Figure is one statistic of one kind of operation.
 type Figure struct {
 	Operation, Statistic string
 	Value                float64
-	Tolerance            float64 // the regression that may pass; a PASS rules out twice as much
-	Bound                float64 // the lowest latency that the model allows; set only for the mean
-	// Waits splits the latency of the operations that determine the statistic, in milliseconds per operation.
-	Waits map[string]float64 `json:",omitempty"`
+	Threshold
+	// Coarse lets the figure pass if its estimate is within the tolerance. Otherwise a PASS must rule out twice the
+	// tolerance.
+	Coarse bool
+	Bound  float64 // the lowest latency that the model allows; set only for the mean
+	// Parts splits a count by function or by node. It splits a latency by the waits of the operations that determine
+	// the statistic.
+	Parts map[string]float64 `json:",omitempty"`
 }

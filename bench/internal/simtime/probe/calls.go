@@ -1,0 +1,109 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/bench/internal/simtime/probe/work"
+)
+
+// call is an operation whose latency and statements are measured alone. Its argument is a name that is new in each
+// round.
+type call struct {
+	name string
+	do   func(fresh string) response
+}
+
+// callRounds is how often each call runs.
+const callRounds = 4
+
+// callAll runs the calls in their order, several times. It returns the statements of each call, and records the
+// latencies if timed is set.
+func (r *run) callAll(calls []call, timed bool) (statements []quantity) {
+	samples, latencies, rng := make([][]work.Amounts, len(calls)), make([]*series, len(calls)), r.newRand()
+	for i, c := range calls {
+		if latencies[i] = (&series{run: r, name: c.name}); timed {
+			latencies[i] = r.newCoarseSeries(c.name, wire.Single, wire.Min)
+		}
+	}
+	r.warm = time.Now()
+	for round := range callRounds {
+		fresh := fmt.Sprintf("%s-%03d-%d", mixedName, r.streams, round)
+		for i, c := range calls {
+			// The pause lets the last call's work end, and varies the phase of the nodes' timers.
+			time.Sleep(50*ms + time.Duration(rng.Int64N(int64(40*ms))))
+			r.step = "the call " + c.name
+			start, before := time.Now(), r.meter.Statements()
+			resp := c.do(fresh)
+			if latencies[i].add(start); time.Since(start) > stored {
+				time.Sleep(acknowledged) // a follower may apply a commit before or after the response
+			}
+			samples[i] = append(samples[i], r.meter.Statements().Since(before))
+			if err := resp.failure(); err != nil {
+				must(fmt.Errorf("%s: %w", c.name, err))
+			}
+		}
+	}
+	for _, s := range samples {
+		statements = append(statements, cheapest(s))
+	}
+	return statements
+}
+
+// response is the result of any call of a client.
+type response struct {
+	value reflect.Value
+	err   error
+}
+
+func reply[T any](value T, err error) response { return response{reflect.ValueOf(value), err} }
+
+func (r response) must() { must(r.failure()) }
+
+// expected lists the errors with which a healthy broker answers some calls.
+var expected = []error{kerr.SecurityDisabled, kerr.ElectionNotNeeded, kerr.DelegationTokenAuthDisabled,
+	kerr.DelegationTokenRequestNotAllowed}
+
+// failure returns the first unexpected error in any field of the response.
+func (r response) failure() error {
+	if r.err == nil {
+		return findError(r.value, "")
+	}
+	if slices.ContainsFunc(expected, func(err error) bool { return errors.Is(r.err, err) }) {
+		return nil
+	}
+	return r.err
+}
+
+func findError(v reflect.Value, field string) (first error) {
+	visit := func(v reflect.Value, field string) {
+		if first == nil {
+			first = findError(v, field)
+		}
+	}
+	switch kind := v.Kind(); {
+	case field == "ErrorCode" && kind == reflect.Int16:
+		return response{err: kerr.ErrorForCode(int16(v.Int()))}.failure()
+	case field == "Err" && !v.IsNil():
+		return response{err: v.Interface().(error)}.failure()
+	case kind == reflect.Pointer || kind == reflect.Interface:
+		visit(v.Elem(), "")
+	case kind == reflect.Slice || kind == reflect.Map:
+		for _, element := range v.Seq2() {
+			visit(element, "")
+		}
+	case kind == reflect.Struct:
+		for f, value := range v.Fields() {
+			if f.IsExported() {
+				visit(value, f.Name)
+			}
+		}
+	}
+	return first
+}

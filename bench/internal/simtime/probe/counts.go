@@ -1,0 +1,120 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/bench/internal/simtime/probe/work"
+)
+
+// traffic counts the operations of a disk or the writes to a network.
+type traffic struct{ operations, bytes int }
+
+func (t *traffic) add(bytes int) { t.operations, t.bytes = t.operations+1, t.bytes+bytes }
+
+// quantity is a measured statistic of work. Its parts may be asked for only after the simulation.
+type quantity struct {
+	statistic string
+	parts     func() map[string]float64
+}
+
+// nodeStatistics lists what is counted for each node.
+var nodeStatistics = []struct {
+	name string
+	read func(*node) int
+}{
+	{wire.Messages, func(n *node) int { return n.host.sent.operations }},
+	{wire.SentBytes, func(n *node) int { return n.host.sent.bytes }},
+	{wire.DiskOperations, func(n *node) int { return n.disk.done.operations }},
+	{wire.DiskBytes, func(n *node) int { return n.disk.done.bytes }},
+}
+
+// workOf returns the work of all nodes during a part of a workload.
+func (r *run) workOf(part func()) (list []quantity) {
+	counts := make([][nodeCount]int, len(nodeStatistics))
+	read := func() {
+		for i, s := range nodeStatistics {
+			for id, n := range r.nodes {
+				counts[i][id] = s.read(n) - counts[i][id]
+			}
+		}
+	}
+	read()
+	before := r.meter.Statements()
+	objectsBefore, bytesBefore := r.meter.Allocations()
+	part()
+	read()
+	all := r.meter.Statements().Since(before)
+	objects, bytes := r.meter.Allocations()
+	list = []quantity{{wire.Statements, all.ByFunction}, {wire.Allocations, objects.Since(objectsBefore).ByFunction},
+		{wire.AllocatedBytes, bytes.Since(bytesBefore).ByFunction}}
+	for i, s := range nodeStatistics {
+		list = append(list, quantity{s.name, func() map[string]float64 {
+			parts := map[string]float64{}
+			for id, n := range counts[i] {
+				parts[fmt.Sprint("node ", id+1)] = float64(n)
+			}
+			return parts
+		}})
+	}
+	return list
+}
+
+// heap measures the live heap of all nodes. Nothing may be simulated after the last measurement.
+func (r *run) heap(last bool) quantity { return quantity{wire.Heap, r.meter.Live(last).ByFunction} }
+
+// count reports the work of a part of a workload, which returns its number of operations.
+func (r *run) count(name string, regularity wire.Regularity, part func() int) {
+	var operations int
+	list := r.workOf(func() { operations = part() })
+	r.report(name, regularity, operations, list...)
+}
+
+func (r *run) report(name string, regularity wire.Regularity, operations int, list ...quantity) {
+	r.counts = append(r.counts, func() (figures []wire.Figure) {
+		for _, q := range list {
+			figures = append(figures, workFigure(name, q.statistic, q.parts(), float64(operations),
+				wire.ThresholdOf(q.statistic, regularity, operations)))
+		}
+		return figures
+	})
+}
+
+func workFigure(name, statistic string, parts map[string]float64, divisor float64, t wire.Threshold) wire.Figure {
+	f := wire.Figure{Operation: name, Statistic: statistic, Value: total(parts) / divisor, Threshold: t, Coarse: true,
+		Parts: parts}
+	for name := range parts {
+		parts[name] /= divisor
+	}
+	return f
+}
+
+// total is exact in any order, because the parts are whole numbers.
+func total(parts map[string]float64) (sum float64) {
+	for _, n := range parts {
+		sum += n
+	}
+	return sum
+}
+
+// cheapest returns the statements of the call that has run the fewest. Timers add their work to the other calls.
+func cheapest(calls []work.Amounts) quantity {
+	return quantity{wire.Statements, slices.MinFunc(calls, work.Amounts.Compare).ByFunction}
+}
+
+// reportGrowth reports how much more work the larger size of a workload needs. The work at the smaller size is part of
+// the slack, so that the noise of a constant cost does not decide.
+func (r *run) reportGrowth(name string, small, large quantity) {
+	r.counts = append(r.counts, func() []wire.Figure {
+		before, growth := small.parts(), large.parts()
+		t := wire.ThresholdOf(small.statistic, wire.Grown, 1)
+		for name := range growth {
+			growth[name] = max(0, growth[name]-before[name])
+		}
+		if small.statistic != wire.Heap {
+			t.Slack += total(before)
+		}
+		return []wire.Figure{workFigure(name, small.statistic+wire.Growth, growth, 1, t)}
+	})
+}

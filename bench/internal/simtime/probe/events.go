@@ -1,0 +1,130 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/wal/vfs"
+)
+
+// scrubEvery is the time between two passes of the scrub in the workloads that repair a batch.
+const scrubEvery = 10 * time.Second
+
+// event runs the event of the mix.
+func (l *mixedLoad) event() {
+	for _, cl := range l.producers {
+		cl.Close()
+	}
+	n, name := l.nodes[0], string(l.mix[0])
+	timed := func(operation string, slack time.Duration, do func() error) {
+		s := l.newCoarseSeries(operation, wire.Irregular, wire.Mean)
+		s.slack = slack
+		s.measure(do)
+	}
+	regularity := wire.Irregular
+	if l.mix.Has(wire.Idle) {
+		time.Sleep(25 * time.Second) // the erasure ends
+		regularity = wire.Steady
+	}
+	l.count(name, regularity, func() int {
+		end := time.Now().Add(eventTime)
+		switch l.mix[0] {
+		case wire.Restart:
+			timed("stop", time.Second, func() error {
+				return errors.Join(n.process.Drain(context.Background()), n.process.Close())
+			})
+			timed("start", time.Second, n.start)
+		case wire.Crash:
+			l.kill(n)
+			timed("start", time.Second, n.start)
+		case wire.Move:
+			must(l.reassign(2, 3))
+			timed("move", time.Second, func() error { return l.reassign(1, 2, 3) })
+		case wire.CatchUp:
+			l.kill(n)
+			l.fill(l.newClient(), 600<<10)
+			timed("start", 2*time.Second, n.start)
+		case wire.Repair:
+			l.repair(n)
+		}
+		time.Sleep(time.Until(end))
+		return 1
+	})
+}
+
+// eventTime is longer than any event, so that all seeds idle for about the same time.
+const eventTime = 12 * time.Second
+
+// fill writes about the given number of bytes to the topic.
+func (l *mixedLoad) fill(cl *kgo.Client, bytes int) {
+	l.step = "the writes of the event"
+	for n := range bytes / (batchRecords * recordBytes) {
+		must(produce(cl, l.batch(int32(n%len(l.topic.leaders)), n%batchKinds)...)())
+	}
+}
+
+// reassign gives all partitions the same replicas, and waits for the end of the moves.
+func (l *mixedLoad) reassign(replicas ...int32) error {
+	l.step = "the moves"
+	ctx, admin := context.Background(), kadm.NewClient(l.admin)
+	var moves kadm.AlterPartitionAssignmentsReq
+	var partitions kadm.TopicsSet
+	for p := range l.topic.leaders {
+		moves.Assign(l.topic.name, int32(p), replicas)
+		partitions.Add(l.topic.name, int32(p))
+	}
+	reply(admin.AlterPartitionAssignments(ctx, moves)).must()
+	for {
+		time.Sleep(200 * ms)
+		if left, err := admin.ListPartitionReassignments(ctx, partitions); err != nil || len(left.Sorted()) == 0 {
+			return err
+		}
+	}
+}
+
+// repair damages all copies that a node has of a batch, and waits until the node has a good copy again.
+func (l *mixedLoad) repair(n *node) {
+	cl, mark := l.newClient(), []byte("this record will be damaged")
+	t := l.createTopic(mixedName+"-damaged", []int32{2})
+	must(produce(cl, &kgo.Record{Topic: t.name, Value: mark})())
+	l.fill(cl, 16<<10) // the WAL writes its last block again
+	time.Sleep(100 * ms)
+	l.step = "the repair"
+	if !visitCopies(n.mem, mark, func(f vfs.File, at int64) {
+		_, err := f.WriteAt([]byte{0}, at)
+		must(errors.Join(err, f.Datasync()))
+	}) {
+		must(errors.New("the node has not stored the batch that was to be damaged"))
+	}
+	for time.Sleep(scrubEvery); !visitCopies(n.mem, mark, func(vfs.File, int64) {}); {
+		time.Sleep(time.Second)
+	}
+}
+
+// visitCopies reports whether a file of the disk contains the mark, and visits each such file. It takes no time.
+func visitCopies(disk *vfs.Mem, mark []byte, visit func(f vfs.File, at int64)) (found bool) {
+	var content []byte
+	for line := range strings.Lines(disk.Tree()) {
+		name, _, _ := strings.Cut(line, " ")
+		f, err := disk.Open(name)
+		must(err)
+		size, err := f.Size()
+		must(err)
+		content = slices.Grow(content[:0], int(size))[:size]
+		n, _ := f.ReadAt(content, 0) // an empty file has nothing to read
+		if at := bytes.Index(content[:n], mark); at >= 0 {
+			visit(f, int64(at))
+			found = true
+		}
+		must(f.Close())
+	}
+	return found
+}

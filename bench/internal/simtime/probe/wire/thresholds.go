@@ -1,0 +1,69 @@
+package wire
+
+// The statistics of an operation's latency, in milliseconds, and its rate per second.
+const (
+	Mean = "mean"
+	Min  = "min"
+	P50  = "p50"
+	P99  = "p99"
+	Max  = "max"
+	Rate = "rate"
+)
+
+// The statistics of the work of all nodes, per operation. Heap is not divided by the operations.
+const (
+	Statements     = "statements"
+	Allocations    = "allocations"
+	AllocatedBytes = "allocated-bytes"
+	Messages       = "messages"
+	SentBytes      = "sent-bytes"
+	DiskOperations = "disk-operations"
+	DiskBytes      = "disk-bytes"
+	Heap           = "heap"
+)
+
+// Growth is appended to a statistic of work. It stands for the difference between two sizes of a workload.
+const Growth = "-growth"
+
+// Tolerance is the tolerance of the scenarios' latencies. WideTolerance is for figures that vary much between seeds.
+const Tolerance, WideTolerance = 0.05, 0.5
+
+// Threshold says which regression of a figure may pass.
+type Threshold struct {
+	Tolerance float64 // as a share of the base's value plus Slack
+	Slack     float64 // is added to both values before they are compared, so that tiny values do not decide
+}
+
+// Regularity says how much the figures of a part of a workload vary between seeds.
+type Regularity int
+
+const (
+	Steady    Regularity = iota // hundreds of similar operations
+	Single                      // the cheapest of a few calls
+	Irregular                   // an event, or background work that depends on the phases of timers
+	Grown                       // the comparison of two sizes
+)
+
+// tolerances holds the tolerances of all coarse figures by Regularity, and the slack of a whole part of a workload.
+var tolerances = map[string]struct {
+	by    [4]float64
+	slack float64
+}{
+	Mean:           {[...]float64{0.15, 0, 0.5, 0}, 0.5},
+	Min:            {[...]float64{0, 0.3, 0, 0}, 0.5},
+	P50:            {[...]float64{0.1, 0, 0.5, 0}, 0},
+	Statements:     {[...]float64{0.07, 0.25, 0.3, 0.3}, 200},
+	Allocations:    {[...]float64{0.15, 0, 0.4, 0.4}, 2000},
+	AllocatedBytes: {[...]float64{0.25, 0, 0.5, 0.5}, 4 << 20},
+	Messages:       {[...]float64{0.1, 0, 0.3, 0.3}, 50},
+	SentBytes:      {[...]float64{0.1, 0, 0.3, 0.3}, 64 << 10},
+	DiskOperations: {[...]float64{0.1, 0, 0.5, 0.5}, 100},
+	DiskBytes:      {[...]float64{0.1, 0, 0.5, 0.5}, 1 << 20},
+	Heap:           {[...]float64{0.15, 0, 0, 0.5}, 512 << 10},
+}
+
+// ThresholdOf returns the threshold of a coarse figure whose value is divided by the given number of operations.
+func ThresholdOf(statistic string, r Regularity, operations int) Threshold {
+	t := tolerances[statistic]
+	return Threshold{t.by[r], t.slack / float64(operations)}
+}

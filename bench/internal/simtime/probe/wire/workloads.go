@@ -1,0 +1,132 @@
+package wire
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Scenarios lists the workloads that were written by hand, and whose latencies are judged most strictly.
+var Scenarios = []string{
+	"lone", "clients", "keyed", "past-budget", "full-speed", "slow-follower", "leader-dies", "group", "transaction",
+	"bulk", "wide", "limited-disk",
+}
+
+// Growths lists the workloads that measure at two sizes, of which the second is GrowthFactor times the first.
+var Growths = []string{
+	"more-partitions", "more-topics", "more-connections", "more-members", "more-groups", "more-producers", "more-acls",
+	"more-bytes", "more-time",
+}
+
+// GrowthFactor is the ratio of the two sizes of Growths.
+const GrowthFactor = 10
+
+// Value is a value of one of the Dimensions.
+type Value string
+
+// These are the values that switch something on.
+const (
+	Idle, Restart, Crash, Move, CatchUp, Repair Value = "idle", "restart", "crash", "move", "catch-up", "repair"
+
+	Gzip, Snappy, LZ4, Zstd     Value = "gzip", "snappy", "lz4", "zstd"
+	TLS, SASL, ACLs, Quotas     Value = "tls", "sasl", "acls", "quotas"
+	TopicAPIs, GroupAPIs        Value = "topic-apis", "group-apis"
+	TransactionAPIs             Value = "transaction-apis"
+	SecurityAPIs, ClusterAPIs   Value = "security-apis", "cluster-apis"
+	ClassicGroup, ConsumerGroup Value = "classic-group", "consumer-group"
+	Transactional, LeaderAck    Value = "transactional", "acks-1"
+	Retention, Compaction       Value = "retention", "compaction"
+	Racks, LimitedDisk          Value = "racks", "limited-disk"
+)
+
+// Dimensions is the table from which Mixes is generated. It is sorted by the number of values.
+var Dimensions = [][]Value{
+	{Idle, Restart, Crash, Move, CatchUp, Repair},
+	{"uncompressed", Gzip, Snappy, LZ4, Zstd},
+	{"plaintext", TLS, SASL, ACLs, Quotas},
+	{TopicAPIs, GroupAPIs, TransactionAPIs, SecurityAPIs, ClusterAPIs},
+	{"no-group", ClassicGroup, ConsumerGroup},
+	{"idempotent", Transactional, LeaderAck},
+	{"no-cleanup", Retention, Compaction},
+	{"no-racks", Racks},
+	{"fast-disk", LimitedDisk},
+}
+
+// Mix is a generated workload. It has one value of each dimension.
+type Mix []Value
+
+// Name joins the first two values, which differ between any two mixes.
+func (m Mix) Name() string { return string(m[0] + "-" + m[1]) }
+
+// Has reports whether the mix has one of the values.
+func (m Mix) Has(values ...Value) bool {
+	return slices.ContainsFunc(values, func(v Value) bool { return slices.Contains(m, v) })
+}
+
+func (m Mix) String() string {
+	var values []string
+	for _, v := range m {
+		values = append(values, string(v))
+	}
+	return strings.Join(values, ", ")
+}
+
+// Mixes returns the fewest workloads in which any two values of different dimensions can meet: one for each pair of
+// the first two dimensions. A dimension as large as the second forms a Latin square with these two, which needs a prime
+// number of values. The values of a smaller dimension are drawn until they meet all earlier values.
+var Mixes = sync.OnceValue(func() []Mix {
+	width, rng := len(Dimensions[1]), rand.New(rand.NewPCG(1, 1))
+	rows := len(Dimensions[0]) * width
+	columns, mixes := make([][]int, len(Dimensions)), make([]Mix, rows)
+	for d, values := range Dimensions {
+		columns[d] = make([]int, rows)
+		for done := false; !done; done = len(values) >= width || meetsEarlier(columns, d) {
+			for row := range rows {
+				switch {
+				case d == 0:
+					columns[d][row] = row / width
+				case len(values) == width:
+					columns[d][row] = (row + (d-1)*(row/width)) % width
+				default:
+					columns[d][row] = rng.IntN(len(values))
+				}
+			}
+		}
+		for row := range mixes {
+			mixes[row] = append(mixes[row], values[columns[d][row]])
+		}
+	}
+	return mixes
+})
+
+// meetsEarlier reports whether each value of dimension d shares a row with each value of the earlier dimensions.
+func meetsEarlier(columns [][]int, d int) bool {
+	for earlier, values := range Dimensions[:d] {
+		met := make([]bool, len(values)*len(Dimensions[d]))
+		for row, v := range columns[d] {
+			met[v*len(values)+columns[earlier][row]] = true
+		}
+		if slices.Contains(met, false) {
+			return false
+		}
+	}
+	return true
+}
+
+// FindMix returns nil if the workload is not generated.
+func FindMix(name string) Mix {
+	if i := slices.IndexFunc(Mixes(), func(m Mix) bool { return m.Name() == name }); i >= 0 {
+		return Mixes()[i]
+	}
+	return nil
+}
+
+// Workloads returns the names of all workloads.
+func Workloads() []string {
+	names := slices.Clone(Scenarios)
+	for _, m := range Mixes() {
+		names = append(names, m.Name())
+	}
+	return append(names, Growths...)
+}

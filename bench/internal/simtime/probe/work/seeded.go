@@ -1,0 +1,14 @@
+//go:build seeded
+
+package work
+
+import _ "unsafe" // for go:linkname
+
+//go:linkname coverageCounters runtime.coverageCounters
+func coverageCounters() []uint32
+
+//go:linkname unpin runtime.unpin
+func unpin()
+
+//go:linkname allocationSites runtime.allocationSites
+func allocationSites() []site

@@ -1,0 +1,198 @@
+package simtime
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"dyno/bench/gate"
+	"dyno/bench/internal/simtime/probe/wire"
+)
+
+// workload holds the runs of one workload.
+type workload struct {
+	*Check
+	name                     string
+	first                    *wire.Outcome // the base's outcome for seed 1, if it is known
+	seeds                    int
+	metrics                  []*metric
+	reached                  map[string]bool // the changed functions that have run
+	baseFailure, headFailure string
+}
+
+// decide runs the workload with more and more seeds, until a metric fails or all metrics pass.
+func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
+	for _, seeds := range looks {
+		switch err := w.addSeeds(ctx, seeds); {
+		case err != nil:
+			return nil, err
+		case w.headFailure != "":
+			return []gate.Row{{Name: w.name, Verdict: gate.Fail, Note: "head does not finish: " + w.headFailure}}, nil
+		case w.baseFailure != "":
+			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,
+				Note: "the workload was left out, because base does not finish: " + w.baseFailure}}, nil
+		}
+		// A change that has not run and has not moved a single event needs no second seed.
+		inStep := slices.ContainsFunc(w.metrics, (*metric).isTime) &&
+			!slices.ContainsFunc(w.metrics, func(m *metric) bool { return m.isTime() && !m.identical() })
+		if seeds == 1 && slices.Contains(wire.Scenarios, w.name) &&
+			(!inStep || w.Changed == nil || len(w.reached) > 0) {
+			continue
+		}
+		var judged []*metric
+		rows = nil
+		for _, m := range w.metrics {
+			if w.Metric == "" || w.Metric == w.name || w.Metric == m.name() {
+				row := m.judge(inStep)
+				if row.Verdict == gate.Fail || row.Verdict == gate.Inconclusive {
+					waive(&row, m, w.Waivers, nil)
+				}
+				judged, rows = append(judged, m), append(rows, row)
+			}
+		}
+		if Worst(rows) != nil {
+			if err := w.explain(ctx, judged, rows); err != nil || Worst(rows) != nil {
+				return rows, err
+			}
+		}
+		if !slices.ContainsFunc(rows, is(gate.Inconclusive)) {
+			break
+		}
+	}
+	return rows, nil
+}
+
+// pair holds the outcomes of one job for both commits.
+type pair struct{ base, head wire.Outcome }
+
+// runJobs runs all jobs on both commits.
+func (w *workload) runJobs(ctx context.Context, jobs ...wire.Job) ([]pair, error) {
+	pairs, errs := make([]pair, len(jobs)), make([]error, 2*len(jobs))
+	var wg sync.WaitGroup
+	for i, job := range jobs {
+		if w.first != nil && job.Seed == 1 && !job.Explain {
+			pairs[i].base = *w.first
+		} else {
+			wg.Go(func() { pairs[i].base, errs[2*i] = w.Base(ctx, job) })
+		}
+		wg.Go(func() { pairs[i].head, errs[2*i+1] = w.Head(ctx, job) })
+	}
+	wg.Wait()
+	return pairs, cmp.Or(errs...)
+}
+
+// addSeeds runs the seeds up to the given number.
+func (w *workload) addSeeds(ctx context.Context, seeds int) error {
+	var jobs []wire.Job
+	for ; w.seeds < seeds; w.seeds++ {
+		jobs = append(jobs, wire.Job{Scenario: w.name, Seed: uint64(w.seeds + 1)})
+	}
+	pairs, err := w.runJobs(ctx, jobs...)
+	if err != nil {
+		return err
+	}
+	for _, p := range pairs {
+		if w.baseFailure, w.headFailure = p.base.Failure, p.head.Failure; w.baseFailure+w.headFailure != "" {
+			break
+		}
+		for _, name := range w.changedAmong(p.head.Called) {
+			w.reached[name] = true
+		}
+		for i, f := range p.base.Figures { // both probes have the same source, and so the same list of figures
+			if i == len(w.metrics) {
+				w.metrics = append(w.metrics, &metric{Figure: f, workload: w.name})
+			}
+			m := w.metrics[i]
+			m.base, m.head = append(m.base, f.Value), append(m.head, p.head.Figures[i].Value)
+		}
+	}
+	return nil
+}
+
+// explain runs the workload once more with tracing. It applies the waivers for functions, and notes the causes of the
+// worst row that remains.
+func (w *workload) explain(ctx context.Context, judged []*metric, rows []gate.Row) error {
+	metricOf := func(row *gate.Row) *metric {
+		return judged[slices.IndexFunc(judged, func(m *metric) bool { return m.name() == row.Name })]
+	}
+	worst := metricOf(Worst(rows))
+	seed := slices.Index(worst.head, slices.Max(worst.head)) + 1
+	pairs, err := w.runJobs(ctx, wire.Job{Scenario: w.name, Seed: uint64(seed), Explain: true})
+	p := pairs[0]
+	if err != nil || p.base.Failure+p.head.Failure != "" {
+		return err
+	}
+	grown := func(m *metric) map[string]float64 {
+		i, growth := slices.Index(w.metrics, m), map[string]float64{}
+		for name, amount := range p.head.Figures[i].Parts {
+			growth[name] = amount - p.base.Figures[i].Parts[name]
+		}
+		return growth
+	}
+	for i := range rows {
+		if rows[i].Verdict == gate.Fail || rows[i].Verdict == gate.Inconclusive {
+			waive(&rows[i], judged[i], w.Waivers, grown(judged[i]))
+		}
+	}
+	if row := Worst(rows); row != nil {
+		row.Note = w.causes(metricOf(row), grown(metricOf(row)))
+	}
+	return nil
+}
+
+// causesMax is how many waits or functions a note names.
+const causesMax = 3
+
+// causes names what has grown most. It omits what has grown less than a quarter as much as the first, but a changed
+// function comes first unless it has hardly grown. A constant or a condition can cause work and waits elsewhere, so the
+// note ends with the other changed functions that have run.
+func (w *workload) causes(m *metric, growth map[string]float64) string {
+	names := slices.Sorted(maps.Keys(growth))
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(growth[b], growth[a]) })
+	var changed, others []string
+	for _, name := range names {
+		if most := max(0, growth[names[0]]); w.reached[name] && growth[name] > most/50 {
+			changed = append(changed, name)
+		} else if growth[name] > most/4 {
+			others = append(others, name)
+		}
+	}
+	named, unnamed := slices.Concat(changed, others), maps.Clone(w.reached)
+	var parts []string
+	for _, name := range named[:min(causesMax, len(named))] {
+		switch delete(unnamed, name); {
+		case m.isTime():
+			parts = append(parts, fmt.Sprintf("%.2f ms more for %s", growth[name], name))
+		case w.reached[name]:
+			parts = append(parts, fmt.Sprintf("%s more in the changed %s", formatAmount(growth[name]), name))
+		default:
+			parts = append(parts, fmt.Sprintf("%s more in %s", formatAmount(growth[name]), name))
+		}
+	}
+	if len(unnamed) > 0 {
+		parts = append(parts, "changed functions that ran: "+listOf(slices.Sorted(maps.Keys(unnamed)), 2*causesMax))
+	}
+	if mix := wire.FindMix(w.name); mix != nil {
+		parts = append(parts, "the workload has "+mix.String())
+	}
+	return strings.Join(parts, "; ")
+}
+
+func formatAmount(x float64) string {
+	if x < 100 {
+		return fmt.Sprintf("%.2f", x)
+	}
+	return fmt.Sprintf("%.0f", x)
+}
+
+// listOf joins at most limit names.
+func listOf(names []string, limit int) string {
+	if len(names) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+	}
+	return strings.Join(names, ", ")
+}
