@@ -78,9 +78,13 @@ func newMeter(c *cluster) *meter { return &meter{c: c, sum: make([]int64, len(re
 func (m *meter) start() {
 	m.read(-1)
 	runtime.ReadMemStats(&m.mem)
+	if explained != "" {
+		runtime.MemProfileRate = 1
+	}
 }
 
 func (m *meter) stop() {
+	runtime.MemProfileRate = 0
 	mallocs, bytes := m.mem.Mallocs, m.mem.TotalAlloc
 	runtime.ReadMemStats(&m.mem)
 	m.sum[allocs] += int64(m.mem.Mallocs - mallocs)
@@ -101,6 +105,9 @@ func (m *meter) read(times int64) {
 
 // add appends the meter's counts to the counter set, for the metrics that are counted during the given phase.
 func (m *meter) add(s *counters.Set, name string, p phase, records int64) {
+	if explained != "" {
+		explain(name, records)
+	}
 	if len(m.c.nodes) == 1 {
 		p &^= copying
 	}

@@ -9,8 +9,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/exec"
+	"path"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"time"
 
 	"dyno/bench"
@@ -62,6 +66,7 @@ func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err err
 		return err
 	}
 	report := gate.JudgeCounters(in)
+	c.nameAllocators(ctx, report)
 	if in.Head.Note != "" {
 		report.Notes = append(report.Notes, in.Head.Note)
 	}
@@ -71,6 +76,24 @@ func (c *Config) Check(ctx context.Context, out io.Writer, base string) (err err
 	}
 	report.Notes = append(report.Notes, changes...)
 	return c.publish(out, report, in.Head)
+}
+
+// nameAllocators adds the functions that allocate most to the first failed counter of allocations.
+func (c *Config) nameAllocators(ctx context.Context, report *gate.Report) {
+	i := slices.IndexFunc(report.Rows, func(row gate.Row) bool {
+		metric := path.Base(row.Name)
+		return row.Verdict == gate.Fail && (metric == counters.Allocs || metric == counters.AllocBytes)
+	})
+	exe, err := os.Executable()
+	if i < 0 || err != nil || c.Counters != "" {
+		return
+	}
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, exe, "replay")
+	cmd.Env, cmd.Stderr = append(os.Environ(), "GODEBUG=", "DYNO_REPLAY_EXPLAIN="+report.Rows[i].Name), &stderr
+	if cmd.Run() == nil && stderr.Len() > 0 { // the verdict does not depend on this replay
+		report.Text += "; " + strings.TrimSpace(stderr.String())
+	}
 }
 
 // failedReplay returns the verdict FAIL for a broker that did not complete the workload, and so has no counters.
@@ -207,7 +230,10 @@ func (c *Config) readWaivers(base, head *counters.Set) ([]gate.Waiver, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	known := func(name string) bool { return base.Find(name) != nil || head.Find(name) != nil }
+	known := func(name string) bool {
+		return base.Find(name) != nil || head.Find(name) != nil || bench.IsLatencyMetric(name) ||
+			strings.HasPrefix(name, "*.")
+	}
 	return gate.ReadWaivers(c.Waivers, raw, known, time.Now())
 }
 
