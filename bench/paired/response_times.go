@@ -2,6 +2,7 @@ package paired
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
@@ -30,6 +31,7 @@ func (o *Outcome) SetResponse(h *hdr.Histogram) error {
 
 // ResponseLog returns an HdrHistogram log with one histogram for each side, tagged base or head. A histogram combines
 // the accepted runs of the main stage, without the A/A blocks. The log is empty unless both sides have response times.
+// A last line repeats the head without a tag.
 func (l *Ledger) ResponseLog(p *Plan) ([]byte, error) {
 	pooled := map[Side]*hdr.Histogram{}
 	for _, r := range l.Stored() {
@@ -46,8 +48,8 @@ func (l *Ledger) ResponseLog(p *Plan) ([]byte, error) {
 		}
 	}
 	var log bytes.Buffer
-	for _, side := range []Side{Base, Head} {
-		h := pooled[side]
+	for _, side := range []Side{Base, Head, ""} { // Java's log processor needs a line without a tag
+		h := pooled[cmp.Or(side, Head)]
 		if h == nil {
 			return nil, nil
 		}
