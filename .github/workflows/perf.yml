@@ -1,6 +1,6 @@
-# Runs the performance gate on a pull request. The gate first checks the exact counters, then compares latencies in
-# simulated time and micro benchmarks (--micro) with the merge base. The Markdown report goes into the job summary and a
-# pull request comment. All measurements are uploaded as an artifact.
+# Runs the performance gate on a pull request and in the merge queue. The gate first checks the exact counters, then
+# compares latencies and work in simulated time and micro benchmarks (--micro) with the merge base. The Markdown report
+# goes into the job summary and a pull request comment. All measurements are uploaded as an artifact.
 #
 # The check fails if a counter increased, if the commit is slower, or if the gate could not run. docs/gate.md describes
 # how reliable the gate is, and how to make a slower commit a warning instead of a failure.
@@ -8,33 +8,69 @@ name: perf
 
 on:
   pull_request:
+  merge_group:
+  push:
+    branches: [main]
 
 permissions:
   contents: read
   pull-requests: write # for the comment; pull requests from forks cannot write and get only the job summary
 
 concurrency:
-  group: perf-${{ github.event.pull_request.number }}
+  group: perf-${{ github.event.pull_request.number || github.sha }}
   cancel-in-progress: true
 
 jobs:
+  # A pull request can read only its own caches and those of main. This job stores the builds and the simulated
+  # outcomes of each commit of main, which is the base of later pull requests.
+  cache:
+    if: github.event_name == 'push'
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.26.8"
+          cache: false
+      - uses: actions/cache@v5
+        with:
+          path: |
+            ~/.cache/dyno
+            ~/.cache/go-build
+            ~/go/pkg/mod
+          key: perf-${{ github.sha }}
+          restore-keys: perf-
+      - run: make build BASE=HEAD && bin/dyno gate --base HEAD --check latency
+
   gate:
+    if: github.event_name != 'push'
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
         with:
-          ref: ${{ github.event.pull_request.head.sha }}
+          ref: ${{ github.event.pull_request.head.sha || github.sha }}
           fetch-depth: 0 # the gate also builds the merge base
 
       - uses: actions/setup-go@v7
         with:
           go-version: "1.26.8" # must match the baseline: allocations are compared only within one Go version
+          cache: false
+
+      - uses: actions/cache/restore@v5
+        with:
+          path: |
+            ~/.cache/dyno
+            ~/.cache/go-build
+            ~/go/pkg/mod
+          key: perf-${{ github.event.pull_request.base.sha || github.event.merge_group.base_sha }}
+          restore-keys: perf-
 
       - name: gate
         id: gate
         env:
-          TARGET: ${{ github.event.pull_request.base.sha }}
+          TARGET: ${{ github.event.pull_request.base.sha || github.event.merge_group.base_sha }}
         run: |
           base=$(git merge-base "$TARGET" HEAD) || true # the gate reports a missing merge base
           make build BASE="$base"
@@ -63,7 +99,7 @@ jobs:
           cat perf.md >> "$GITHUB_STEP_SUMMARY"
 
       - name: comment
-        if: always()
+        if: always() && github.event_name == 'pull_request'
         continue-on-error: true
         env:
           GH_TOKEN: ${{ github.token }}
@@ -106,7 +142,7 @@ jobs:
           case "$CODE $check" in
             "0 "*) ;;
             [123]" counters") echo "::error title=perf counters::the counters of work per record did not pass: see the summary"; exit 1 ;;
-            "1 latency") echo "::error title=perf FAIL::clients wait longer than with the merge base: the summary names the wait"; exit "$slower" ;;
+            "1 latency") echo "::error title=perf FAIL::clients wait longer or nodes work more than with the merge base: the summary names the cause"; exit "$slower" ;;
             "1 time") echo "::error title=perf FAIL::slower than the merge base: the summary lists the functions"; exit "$slower" ;;
             "2 time") echo "::warning title=perf INCONCLUSIVE::a slowdown was neither confirmed nor ruled out: see the summary" ;;
             "3 time") echo "::warning title=perf UNMEASURABLE::the system clock was changed, or too many runs were invalid: rerun the job" ;;
