@@ -35,6 +35,8 @@ The output lists each metric for both commits and how much worse head is. The la
 After a FAIL, or with --attribute, twelve more blocks run with CPU profiling to identify the functions that became
 slower. docs/methods.md describes the method.
 
+With --workload, three brokers with default settings get that load instead, and the verdict covers its metrics.
+
 In the repository of another broker or proxy, --base compares its commits as its dyno.yaml describes. See
 dyno init --help and docs/gate-any-broker.md.
 
@@ -48,6 +50,7 @@ Exit codes: 0 PASS, 1 FAIL, 2 INCONCLUSIVE, 3 UNMEASURABLE, 64 usage error or co
 const compareExamples = `  dyno compare --base main                       # the working tree against main
   dyno compare --base HEAD~1 --micro             # the last commit, in minutes
   dyno compare --base v1.2 --head v1.3 --blocks 24
+  dyno compare --base main --workload shop.yaml  # under your own load
   sudo dyno compare --base main --disk cloud     # each broker on a disk with 125MB/s,3000iops,2ms
   dyno compare --a old:9092 --b new:9092 --workload shop.yaml
   dyno compare --a-config old.properties --b-config new.properties --saturate
@@ -76,7 +79,13 @@ func newCompareCommand() *cobra.Command {
 				return err
 			}
 			var err error
-			if slices.ContainsFunc(clusterPairNames, cmd.Flags().Changed) {
+			given := cmd.Flags().Changed
+			if given("base") {
+				fl.cfg.Workload = clusters.workload
+			}
+			if slices.ContainsFunc(clusterPairNames, func(name string) bool {
+				return given(name) && (name != "workload" || fl.cfg.Workload == "")
+			}) {
 				fl.cfg.Clusters, err = &clusters.cfg, clusters.apply(cmd)
 			} else {
 				err = findProject(cmd, &fl.cfg.Project)

@@ -37,7 +37,7 @@ func (fl *clusterPairFlags) add(cmd *cobra.Command) {
 	f.StringVar(&fl.b.config, "b-config", "", "client.properties file of cluster B")
 	f.StringVar(&c.Switch, "switch", "",
 		"instead of --b: shell command that changes a setting of cluster A; dyno appends the word a or b")
-	f.StringVar(&fl.workload, "workload", "", "clusters: YAML file with the workload, as for dyno load")
+	f.StringVar(&fl.workload, "workload", "", "YAML file with the workload, as for dyno load; also with --base")
 	f.Float64Var(&c.Load.Rate, "rate", 0, "clusters: records per second; latency then decides the verdict")
 	f.BoolVar(&fl.saturate, "saturate", false,
 		"clusters: send as fast as each cluster accepts; throughput then decides the verdict")

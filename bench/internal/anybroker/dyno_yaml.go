@@ -3,6 +3,7 @@ package anybroker
 import (
 	"context"
 	"crypto/sha256"
+	_ "embed" // for dynoProject
 	"errors"
 	"fmt"
 	"io"
@@ -58,18 +59,28 @@ func FindProject(ctx context.Context, dir string) (string, error) {
 	return path, nil
 }
 
-// ReadProject reads a project file and its workload. It writes a note about each setting of the workload that has no
-// effect. The caller must call the Prepare method of the load. Error: ErrUsage.
-func ReadProject(path string, notes io.Writer) (p *Project, load *Load, err error) {
-	raw, err := os.ReadFile(path)
+// dynoProject describes three nodes of dyno with default settings.
+//
+//go:embed dyno_project.yaml
+var dynoProject []byte
+
+// ReadProject reads a project file, or takes dynoProject if the path is empty. It reads the given workload, or else the
+// workload of the project. It writes a note about each setting of the workload that has no effect. The caller must call
+// the Prepare method of the load. Error: ErrUsage.
+func ReadProject(path, workload string, notes io.Writer) (p *Project, load *Load, err error) {
+	raw := dynoProject
+	if path != "" {
+		raw, err = os.ReadFile(path)
+	}
 	if err == nil {
 		p, err = parseProject(path, raw)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", process.ErrUsage, err)
 	}
-	workload := p.Workload
-	if !filepath.IsAbs(workload) {
+	if workload != "" {
+		p.Workload = filepath.Base(workload)
+	} else if workload = p.Workload; !filepath.IsAbs(workload) {
 		workload = filepath.Join(filepath.Dir(path), workload)
 	}
 	load = &Load{Lane: LaneBroker, Config: loadgen.Config{Create: true, RF: p.RF}}

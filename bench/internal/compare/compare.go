@@ -57,6 +57,9 @@ type Request struct {
 	// Project, if set, is the path of a file that says how to build and start a broker other than dyno. Both commits
 	// are measured as that file describes. Micro, Config, Mutant and AttributeAlways are then not allowed.
 	Project string
+	// Workload, if set, is the path of a workload file that replaces the load of the project or of dyno's benchmark.
+	// The restrictions of Project apply.
+	Workload string
 	// Clusters, if set, selects a comparison of clusters. Base, Head and Project must then be empty. In a long run,
 	// Warmup defaults to 1 s and Window to 5 s. Even a cancelled comparison deletes its topics and writes the finished
 	// runs as a result. If a cluster throttles the load or loses a broker, the verdict is UNMEASURABLE.
@@ -255,7 +258,7 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 		return runClusters(ctx, opt, &cfg)
 	}
 	cfg.setOutputs(opt)
-	if cfg.Project != "" {
+	if cfg.Project != "" || cfg.Workload != "" {
 		return runProject(ctx, opt, &cfg)
 	}
 	if err := cfg.prepare(); err != nil {

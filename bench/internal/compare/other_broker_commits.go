@@ -18,7 +18,7 @@ import (
 	"dyno/bench/paired"
 )
 
-// projectRuns performs the runs of two commits of a broker other than dyno.
+// projectRuns performs the runs of two commits under a user's workload.
 type projectRuns struct {
 	sequence
 	project   *anybroker.Project
@@ -36,9 +36,12 @@ const projectDiskMin = 1 << 30
 
 // runProject is the part of Run that compares two commits of the broker that cfg.Project describes.
 func runProject(ctx context.Context, opt lab.Options, cfg *Comparison) (_ *conclusion.Verdict, err error) {
-	project, load, err := anybroker.ReadProject(cfg.Project, opt.Err)
+	project, load, err := anybroker.ReadProject(cfg.Project, cfg.Workload, opt.Err)
 	if err != nil {
 		return nil, err
+	}
+	if cfg.Workload != "" {
+		load.Facts["workload_flag"] = project.Workload
 	}
 	p := &projectRuns{project: project, load: load, cfg: cfg, checkouts: map[paired.Side]*anybroker.Checkout{},
 		running: map[paired.Side]*projectNodes{}, warmup: cmp.Or(cfg.Warmup, project.Warmup),

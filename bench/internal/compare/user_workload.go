@@ -52,7 +52,8 @@ func (c *Comparison) prepareLoad(opt *lab.Options, load *anybroker.Load, warmup,
 	c.Warmup, c.Window = cmp.Or(c.Warmup, warmup), cmp.Or(c.Window, window)
 	if c.Micro || c.Config != "" || c.Mutant != "" || c.Attribute == AttributeAlways || c.Limits.Foreign != 0 {
 		return fmt.Errorf(
-			"%w: --micro, --config, --mutant, --attribute and --foreign-max apply only to commits of dyno",
+			"%w: --micro, --config, --mutant, --attribute and --foreign-max apply only to commits of dyno "+
+				"without --workload",
 			process.ErrUsage)
 	}
 	if err := cmp.Or(load.Prepare(c.Warmup, c.Window, opt.Err), c.prepareBlocks()); err != nil {
