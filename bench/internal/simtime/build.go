@@ -18,7 +18,7 @@ import (
 	"dyno/internal/seeded"
 )
 
-//go:embed probe/*.go probe/wire/*.go probe/work/*.go
+//go:embed probe/*.go probe/*/*.go
 var source embed.FS
 
 const (
