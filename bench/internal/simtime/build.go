@@ -48,7 +48,7 @@ type Variant struct {
 // uncounted matches the packages whose statements are not counted: the runtime, and what the clients and the model use
 // much more than the broker.
 var uncounted = regexp.MustCompile(`^(runtime|internal|testing|sync|time|unsafe|math/bits|math/rand|dyno/bench)(/|$)|` +
-	`/(kgo|kadm|hdrhistogram-go)(/|$)`)
+	`/(kgo|kadm|hdrhistogram-go|minio)(/|$)`)
 
 // Build replaces the probe in a tree with the probe of this program, and builds it. Errors: ErrLeftOut, build.ErrBuild
 // and build.ErrTool.
@@ -62,6 +62,11 @@ func Build(ctx context.Context, tree *build.Tree, v Variant) (*Built, error) {
 	link, overlay := filepath.Join(dir, "_go"), filepath.Join(dir, "_overlay")
 	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, source), os.Symlink(root, link)); err != nil {
 		return nil, err
+	}
+	if _, err := os.Stat(filepath.Join(tree.Dir(), "engine", "backup")); err != nil { // the commit is too old
+		if err := os.Remove(filepath.Join(dir, "probe", "backup.go")); err != nil {
+			return nil, err
+		}
 	}
 	if err := seeded.Write(link, overlay); errors.Is(err, seeded.ErrVersion) {
 		return nil, fmt.Errorf("%w: %w", ErrLeftOut, err)

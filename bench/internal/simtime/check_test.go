@@ -31,6 +31,10 @@ func hanging(context.Context, wire.Job) (wire.Outcome, error) {
 	return wire.Outcome{Failure: "it hangs"}, nil
 }
 
+func crashing(context.Context, wire.Job) (wire.Outcome, error) {
+	return wire.Outcome{Failure: "it crashes"}, nil
+}
+
 func sometimesStalling(ctx context.Context, job wire.Job) (wire.Outcome, error) {
 	return fake(2, wire.P99, []float64{150, 2, 2}[job.Seed%3], 0)(ctx, job)
 }
@@ -68,7 +72,8 @@ func TestVerdicts(t *testing.T) {
 		"stall in some seeds":  {p99, sometimesStalling, gate.Fail, "148.00 ms more for a timer"},
 		"head hangs":           {p99, hanging, gate.Fail, "lone: head does not finish: it hangs"},
 		"base hangs":           {hanging, p99, gate.Unmeasurable, "left out"},
-		"both hang":            {hanging, hanging, gate.Fail, "head does not finish"},
+		"both hang":            {hanging, hanging, gate.Unmeasurable, "left out"},
+		"head also crashes":    {hanging, crashing, gate.Fail, "head does not finish"},
 	} {
 		if r := run(t, c.base, c.head, ""); r.Verdict != c.want || !strings.Contains(r.Text, c.text) {
 			t.Errorf("%s: %s: %s; want %s with %q", name, r.Verdict, r.Text, c.want, c.text)

@@ -20,12 +20,11 @@ import (
 )
 
 // coveredMin is the share of the statements of engine and wal that the workloads must run.
-const coveredMin = 0.65
+const coveredMin = 0.75
 
 // withoutWorkload matches the functions that start goroutines although no workload runs them. They belong to
-// experiments, tests, the gRPC transport, backups, the planning of a rebalance, and the adoption of an identity.
-var withoutWorkload = regexp.MustCompile(
-	`^(variants|transport\.Network|grpc|backup|reconcile\.copier|controller\.Rebalancer)\.|^peers\.gate\.survey$`)
+// experiments, tests, the verification of a backup, and the adoption of an identity.
+var withoutWorkload = regexp.MustCompile(`^(variants|transport\.Network)\.|^backup\.[vV]erif|^peers\.gate\.survey$`)
 
 // Each Kafka API and each function that starts a goroutine has a workload.
 func TestLongWorkloadsCoverTheBroker(t *testing.T) {
@@ -67,7 +66,8 @@ func TestLongWorkloadsCoverTheBroker(t *testing.T) {
 }
 
 // testSupport matches the files that only tests and experiments use.
-var testSupport = regexp.MustCompile(`^engine/variants/|^wal/vfs/(mem|faulty|slow|limited)|memorylog|mutant`)
+var testSupport = regexp.MustCompile(`^engine/variants/|^wal/vfs/(mem|faulty|slow|limited)|memorylog|mutant|` +
+	`/memlog.go$|^engine/transport/(memory|tcp/lockstep|grpc/stock).go$`)
 
 // coveredShare leaves out test support, and the branches that end by returning an error.
 func coveredShare(t *testing.T, root, profile string) float64 {

@@ -41,8 +41,10 @@ func (m *metric) unit() string {
 		return RateUnit
 	case slices.Contains([]string{wire.Mean, wire.Min, wire.P50, wire.P99, wire.Max}, statistic):
 		return "ms"
-	case statistic == wire.Heap:
+	case statistic == wire.Heap, statistic == wire.DiskSpace:
 		return "bytes"
+	case statistic == wire.Goroutines, statistic == wire.OpenFiles:
+		return "in total"
 	}
 	return "per operation"
 }

@@ -30,7 +30,7 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		switch err := w.addSeeds(ctx, seeds); {
 		case err != nil:
 			return nil, err
-		case w.headFailure != "":
+		case w.headFailure != "" && w.headFailure != w.baseFailure:
 			return []gate.Row{{Name: w.name, Verdict: gate.Fail, Note: "head does not finish: " + w.headFailure}}, nil
 		case w.baseFailure != "":
 			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,

@@ -22,6 +22,7 @@ type caller struct {
 	adm        *kadm.Client
 	topic      topic
 	partitions kadm.TopicsSet
+	added      []string // topics that a growth has created
 	member     string
 	generation int32
 	producer   *kmsg.InitProducerIDResponse
@@ -39,16 +40,9 @@ func (r *run) callAPIs(t topic) {
 	lists := map[wire.Value]func() []call{wire.TopicAPIs: c.topicCalls, wire.GroupAPIs: c.groupCalls,
 		wire.TransactionAPIs: c.transactionCalls, wire.SecurityAPIs: c.securityCalls, wire.ClusterAPIs: c.clusterCalls}
 	for _, v := range r.mix {
-		if lists[v] == nil {
-			continue
+		if lists[v] != nil {
+			r.measureCalls(string(v), lists[v](), true)
 		}
-		calls := lists[v]()
-		r.count(string(v), wire.Irregular, func() int {
-			for i, statements := range r.callAll(calls, true) {
-				r.report(calls[i].name, wire.Single, 1, statements)
-			}
-			return callRounds
-		})
 	}
 }
 
@@ -69,6 +63,8 @@ func (c *caller) metadata(string) response {
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &c.topic.name}}
 	})
 }
+
+func (c *caller) metadataOfAll(string) response { return request(c, kmsg.NewPtrMetadataRequest(), nil) }
 
 func (c *caller) createTopics(name string) response {
 	return reply(c.adm.CreateTopic(c.ctx, 2, nodeCount, nil, name))
@@ -99,7 +95,7 @@ func (c *caller) topicCalls() []call {
 			return reply(c.adm.AlterTopicConfigs(c.ctx, []kadm.AlterConfig{{Name: "segment.ms", Value: new("900")}}, t))
 		}},
 		{"metadata", c.metadata},
-		{"metadata-of-all", func(string) response { return request(c, kmsg.NewPtrMetadataRequest(), nil) }},
+		{"metadata-of-all", c.metadataOfAll},
 		{"describe-topic-partitions", func(string) response {
 			return request(c, kmsg.NewPtrDescribeTopicPartitionsRequest(), nil)
 		}},
@@ -289,14 +285,24 @@ func (c *caller) clusterCalls() []call {
 	}
 }
 
-// get returns a call of the first node's admin port.
-func (c *caller) get(path string) func(string) response {
-	h := &host{net: c.net, rng: c.newRand()}
-	client := &http.Client{Transport: &http.Transport{DialContext: c.dialer(h, c.mix.Has(wire.TLS, wire.ACLs))}}
+// httpClient returns a client for the admin ports.
+func (r *run) httpClient() *http.Client {
+	h := &host{net: r.net, rng: r.newRand()}
+	return &http.Client{Transport: &http.Transport{DialContext: r.dialer(h, r.mix.Has(wire.TLS, wire.ACLs))}}
+}
+
+func (r *run) get(path string) func(string) response { return r.route(http.MethodGet, path) }
+
+// post makes a request of an operator.
+func (r *run) post(path string) error { return r.route(http.MethodPost, path)("").err }
+
+// route returns a call of the first node's admin port.
+func (r *run) route(method, path string) func(string) response {
+	client := r.httpClient()
 	return func(string) response {
-		req, err := http.NewRequest(http.MethodGet, "http://"+address(1, 9292)+path, nil)
+		req, err := http.NewRequest(method, "http://"+address(1, 9292)+path, nil)
 		must(err)
-		if c.mix.Has(wire.ACLs) {
+		if r.mix.Has(wire.ACLs) {
 			req.SetBasicAuth(adminUser, password)
 		}
 		resp, err := client.Do(req)
@@ -304,8 +310,9 @@ func (c *caller) get(path string) func(string) response {
 			return response{err: err}
 		}
 		defer resp.Body.Close()
-		if _, err = io.Copy(io.Discard, resp.Body); err == nil && resp.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s answers %s", path, resp.Status)
+		body, err := io.ReadAll(resp.Body)
+		if err == nil && resp.StatusCode != http.StatusOK {
+			err = fmt.Errorf("%s answers %s: %.200s", path, resp.Status, body)
 		}
 		return response{err: err}
 	}

@@ -23,6 +23,16 @@ type call struct {
 // callRounds is how often each call runs.
 const callRounds = 4
 
+// measureCalls reports the statements of each call, and the work of all calls under the given name.
+func (r *run) measureCalls(name string, calls []call, timed bool) {
+	r.count(name, wire.Irregular, func() int {
+		for i, statements := range r.callAll(calls, timed) {
+			r.report(calls[i].name, wire.Single, 1, statements)
+		}
+		return callRounds
+	})
+}
+
 // callAll runs the calls in their order, several times. It returns the statements of each call, and records the
 // latencies if timed is set.
 func (r *run) callAll(calls []call, timed bool) (statements []quantity) {

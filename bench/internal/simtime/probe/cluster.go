@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -28,7 +30,8 @@ type run struct {
 	seed, streams uint64
 	tracer        *tracer
 	meter         *work.Meter
-	mix           wire.Mix // the features that the nodes and the clients use
+	mix           wire.Mix              // the features that the nodes and the clients use
+	setUp         func(n *node, id int) // changes a new node; may be nil
 	certificate   *tls.Config
 	net           network
 	nodes         []*node
@@ -59,7 +62,8 @@ type node struct {
 	process *engine.Node
 }
 
-const nodeCount = 3
+// A cluster starts with nodeCount nodes, and may grow to nodesMax.
+const nodeCount, nodesMax = 3, 5
 
 func address(node, port int) string { return fmt.Sprintf("127.0.0.%d:%d", node, port) }
 
@@ -77,17 +81,8 @@ func (r *run) startCluster(wal engine.WALConfig) {
 	for id := 1; id <= nodeCount; id++ {
 		peers = append(peers, engine.Peer{Node: ids.NodeID(id), Raft: address(id, 9192)})
 	}
-	boot := time.Now()
-	for id := 1; id <= nodeCount; id++ {
-		n := &node{mem: vfs.NewMem(r.seed), host: &host{}, disk: &disk{}, cfg: engine.Config{
-			DataDir: "data", KafkaAddr: address(id, 9092), RaftAddr: address(id, 9192), AdminAddr: address(id, 9292),
-			Peers: peers, WAL: wal, Log: slog.New(slog.DiscardHandler),
-			BootTime: func() time.Duration { return time.Since(boot) },
-			Limits:   engine.Limits{RetentionEvery: time.Second},
-		}}
-		r.configure(n, ids.NodeID(id))
-		r.nodes = append(r.nodes, n)
-		r.powerOn(n)
+	for range nodeCount {
+		n := r.newNode(wal, peers)
 		starts.Go(func() { must(n.start()) })
 	}
 	starts.Wait()
@@ -95,8 +90,26 @@ func (r *run) startCluster(wal engine.WALConfig) {
 	r.admin = r.newClient(r.login(adminUser)...)
 }
 
+// newNode formats the next node. Its messages are formatted too, because they are a part of its work.
+func (r *run) newNode(wal engine.WALConfig, peers []engine.Peer) *node {
+	id, boot := len(r.nodes)+1, time.Now()
+	n := &node{mem: vfs.NewMem(r.seed), host: &host{}, disk: &disk{}, cfg: engine.Config{
+		DataDir: "data", KafkaAddr: address(id, 9092), RaftAddr: address(id, 9192), AdminAddr: address(id, 9292),
+		Peers: peers, WAL: wal, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
+		BootTime: func() time.Duration { return time.Since(boot) },
+		Limits:   engine.Limits{RetentionEvery: time.Second},
+	}}
+	if r.setUp != nil {
+		r.setUp(n, id)
+	}
+	r.configure(n, ids.NodeID(id))
+	r.nodes = append(r.nodes, n)
+	r.powerOn(n)
+	return n
+}
+
 func (r *run) powerOn(n *node) {
-	n.host = &host{net: r.net, rng: r.newRand(), sent: n.host.sent}
+	n.host = &host{net: r.net, rng: r.newRand(), sent: n.host.sent, distance: n.host.distance}
 	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: cmp.Or(r.diskRate, wire.DiskRate),
 		done: n.disk.done}
 	n.cfg.Network, n.cfg.FS = n.host, n.disk
@@ -111,6 +124,10 @@ func (n *node) start() (err error) {
 		time.Sleep(5 * time.Millisecond)
 	}
 	return nil
+}
+
+func (n *node) stop() error {
+	return errors.Join(n.process.Drain(context.Background()), n.process.Close())
 }
 
 // kill ends a node's process, and loses its unsynced writes.
@@ -159,7 +176,7 @@ func (r *run) awaitLeaders() {
 		m, err := kadm.NewClient(r.admin).Metadata(context.Background())
 		settled = err == nil
 		m.Topics.EachPartition(func(p kadm.PartitionDetail) {
-			settled = settled && len(p.ISR) == nodeCount && p.Leader == p.Replicas[0]
+			settled = settled && len(p.ISR) == len(p.Replicas) && p.Leader == p.Replicas[0]
 		})
 	}
 	r.step = "the load"

@@ -32,7 +32,7 @@ var nodeStatistics = []struct {
 
 // workOf returns the work of all nodes during a part of a workload.
 func (r *run) workOf(part func()) (list []quantity) {
-	counts := make([][nodeCount]int, len(nodeStatistics))
+	counts := make([][nodesMax]int, len(nodeStatistics))
 	read := func() {
 		for i, s := range nodeStatistics {
 			for id, n := range r.nodes {
@@ -50,19 +50,30 @@ func (r *run) workOf(part func()) (list []quantity) {
 	list = []quantity{{wire.Statements, all.ByFunction}, {wire.Allocations, objects.Since(objectsBefore).ByFunction},
 		{wire.AllocatedBytes, bytes.Since(bytesBefore).ByFunction}}
 	for i, s := range nodeStatistics {
-		list = append(list, quantity{s.name, func() map[string]float64 {
-			parts := map[string]float64{}
-			for id, n := range counts[i] {
-				parts[fmt.Sprint("node ", id+1)] = float64(n)
-			}
-			return parts
-		}})
+		list = append(list, byNode(s.name, counts[i]))
 	}
 	return list
 }
 
-// heap measures the live heap of all nodes. Nothing may be simulated after the last measurement.
-func (r *run) heap(last bool) quantity { return quantity{wire.Heap, r.meter.Live(last).ByFunction} }
+func byNode(statistic string, counts [nodesMax]int) quantity {
+	return quantity{statistic, func() map[string]float64 {
+		parts := map[string]float64{}
+		for id, n := range counts {
+			parts[fmt.Sprint("node ", id+1)] = float64(n)
+		}
+		return parts
+	}}
+}
+
+// held measures what all nodes hold. Nothing may be simulated after the last measurement.
+func (r *run) held(last bool) []quantity {
+	var files, space [nodesMax]int
+	for id, n := range r.nodes {
+		files[id], space[id] = n.disk.open, n.usedSpace()
+	}
+	return []quantity{byNode(wire.OpenFiles, files), byNode(wire.DiskSpace, space),
+		{wire.Goroutines, work.Goroutines()}, {wire.Heap, r.meter.Live(last).ByFunction}}
+}
 
 // count reports the work of a part of a workload, which returns its number of operations.
 func (r *run) count(name string, regularity wire.Regularity, part func() int) {
@@ -112,7 +123,7 @@ func (r *run) reportGrowth(name string, small, large quantity) {
 		for name := range growth {
 			growth[name] = max(0, growth[name]-before[name])
 		}
-		if small.statistic != wire.Heap {
+		if !slices.Contains([]string{wire.Heap, wire.Goroutines, wire.OpenFiles, wire.DiskSpace}, small.statistic) {
 			t.Slack += total(before)
 		}
 		return []wire.Figure{workFigure(name, small.statistic+wire.Growth, growth, 1, t)}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"dyno/bench/internal/simtime/probe/wire"
@@ -43,6 +44,7 @@ type disk struct {
 	transfers, flushes server
 	lastFlush          time.Time // when the newest flush begins
 	done               traffic   // reads, writes and syncs
+	open               int       // files
 }
 
 func (d *disk) transfer(bytes int) time.Time {
@@ -70,6 +72,7 @@ func (d *disk) wrap(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.open++
 	return &file{File: f, disk: d}, nil
 }
 
@@ -83,6 +86,11 @@ type file struct {
 	disk    *disk
 	dirty   int       // bytes of buffered writes
 	written time.Time // when the writes of BeginDirect end
+}
+
+func (f *file) Close() error {
+	f.disk.open--
+	return f.File.Close()
 }
 
 func (f *file) ReadAt(p []byte, off int64) (int, error) {
@@ -139,3 +147,24 @@ func (f *file) Datasync() error {
 
 func (f *file) Punch(off, n int64) error { return vfs.Punch(f.File, off, n) }
 func (f *file) Space() (int64, error)    { return vfs.Space(f.File) }
+
+// eachFile visits the files of the node. It takes no time.
+func (n *node) eachFile(visit func(name string, f vfs.File)) {
+	for line := range strings.Lines(n.mem.Tree()) {
+		name, _, _ := strings.Cut(line, " ")
+		f, err := n.mem.Open(name)
+		must(err)
+		visit(name, f)
+		must(f.Close())
+	}
+}
+
+// usedSpace returns the bytes that the files of the node occupy.
+func (n *node) usedSpace() (used int) {
+	n.eachFile(func(_ string, f vfs.File) {
+		size, err := vfs.Space(f)
+		must(err)
+		used += int(size)
+	})
+	return used
+}

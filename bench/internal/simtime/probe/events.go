@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -24,11 +23,6 @@ func (l *mixedLoad) event() {
 		cl.Close()
 	}
 	n, name := l.nodes[0], string(l.mix[0])
-	timed := func(operation string, slack time.Duration, do func() error) {
-		s := l.newCoarseSeries(operation, wire.Irregular, wire.Mean)
-		s.slack = slack
-		s.measure(do)
-	}
 	regularity := wire.Irregular
 	if l.mix.Has(wire.Idle) {
 		time.Sleep(25 * time.Second) // the erasure ends
@@ -38,20 +32,18 @@ func (l *mixedLoad) event() {
 		end := time.Now().Add(eventTime)
 		switch l.mix[0] {
 		case wire.Restart:
-			timed("stop", time.Second, func() error {
-				return errors.Join(n.process.Drain(context.Background()), n.process.Close())
-			})
-			timed("start", time.Second, n.start)
+			l.timed("stop", time.Second, n.stop)
+			l.timed("start", time.Second, n.start)
 		case wire.Crash:
 			l.kill(n)
-			timed("start", time.Second, n.start)
+			l.timed("start", time.Second, n.start)
 		case wire.Move:
 			must(l.reassign(2, 3))
-			timed("move", time.Second, func() error { return l.reassign(1, 2, 3) })
+			l.timed("move", time.Second, func() error { return l.reassign(1, 2, 3) })
 		case wire.CatchUp:
 			l.kill(n)
 			l.fill(l.newClient(), 600<<10)
-			timed("start", 2*time.Second, n.start)
+			l.timed("start", 2*time.Second, n.start)
 		case wire.Repair:
 			l.repair(n)
 		}
@@ -98,33 +90,34 @@ func (l *mixedLoad) repair(n *node) {
 	l.fill(cl, 16<<10) // the WAL writes its last block again
 	time.Sleep(100 * ms)
 	l.step = "the repair"
-	if !visitCopies(n.mem, mark, func(f vfs.File, at int64) {
-		_, err := f.WriteAt([]byte{0}, at)
-		must(errors.Join(err, f.Datasync()))
-	}) {
+	if !n.visitCopies(mark, damage) {
 		must(errors.New("the node has not stored the batch that was to be damaged"))
 	}
-	for time.Sleep(scrubEvery); !visitCopies(n.mem, mark, func(vfs.File, int64) {}); {
+	for time.Sleep(scrubEvery); !n.visitCopies(mark, func(vfs.File, int64) {}); {
 		time.Sleep(time.Second)
 	}
 }
 
-// visitCopies reports whether a file of the disk contains the mark, and visits each such file. It takes no time.
-func visitCopies(disk *vfs.Mem, mark []byte, visit func(f vfs.File, at int64)) (found bool) {
+// visitCopies reports whether a file of the node contains the mark, and visits each such file. It takes no time.
+func (n *node) visitCopies(mark []byte, visit func(f vfs.File, at int64)) (found bool) {
 	var content []byte
-	for line := range strings.Lines(disk.Tree()) {
-		name, _, _ := strings.Cut(line, " ")
-		f, err := disk.Open(name)
-		must(err)
+	n.eachFile(func(_ string, f vfs.File) {
 		size, err := f.Size()
 		must(err)
 		content = slices.Grow(content[:0], int(size))[:size]
-		n, _ := f.ReadAt(content, 0) // an empty file has nothing to read
-		if at := bytes.Index(content[:n], mark); at >= 0 {
+		read, _ := f.ReadAt(content, 0) // an empty file has nothing to read
+		if at := bytes.Index(content[:read], mark); at >= 0 {
 			visit(f, int64(at))
 			found = true
 		}
-		must(f.Close())
-	}
+	})
 	return found
+}
+
+// damage destroys a byte of a file.
+func damage(f vfs.File, at int64) {
+	var b [1]byte
+	_, readErr := f.ReadAt(b[:], at)
+	_, err := f.WriteAt([]byte{^b[0]}, at)
+	must(errors.Join(readErr, err, f.Datasync()))
 }

@@ -21,16 +21,24 @@ const crowdedGroup = mixedName + "-members"
 // growths has an entry for each of wire.Growths.
 var growths = map[string]growth{
 	"more-partitions": {size: 30, grow: func(c *caller, from, to int) {
-		c.createTopic(fmt.Sprint("wide-", to), spread((to-from)/nodeCount))
+		c.added = append(c.added, c.createTopic(fmt.Sprint("wide-", to), spread((to-from)/nodeCount)).name)
 	}},
 	"more-topics": {size: 20, grow: func(c *caller, from, to int) {
 		reply(c.adm.CreateTopics(c.ctx, 1, nodeCount, nil, names("topic", from, to)...)).must()
+		c.added = append(c.added, names("topic", from, to)...)
 		c.awaitLeaders()
 	}},
 	"more-connections": {size: 30, grow: each(func(c *caller, _ string) { must(c.newClient().Ping(c.ctx)) })},
 	"more-members": {size: 10, grow: each(func(c *caller, name string) {
 		c.consumerHeartbeat(crowdedGroup, name, 0).must()
 	})},
+	"more-classic-members": {size: 4, grow: func(c *caller, from, to int) {
+		for range to - from {
+			c.newClient(kgo.ConsumerGroup(mixedName+"-classic"), kgo.ConsumeTopics(c.topic.name),
+				kgo.Balancers(kgo.RangeBalancer()), kgo.HeartbeatInterval(time.Second))
+		}
+		time.Sleep(6 * time.Second)
+	}},
 	"more-groups": {size: 30, grow: each(func(c *caller, name string) { c.commitOffset(name).must() })},
 	"more-producers": {size: 20, grow: each(func(c *caller, _ string) {
 		cl := c.newClient()
@@ -71,13 +79,14 @@ func each(add func(c *caller, name string)) func(*caller, int, int) {
 	}
 }
 
-// playGrowth reports by how much the work of common calls, the work of idling and the live heap grow with the size.
+// playGrowth reports how the work of common calls, the work of idling and what the nodes hold grow with the size.
 func (r *run) playGrowth(g growth) {
 	r.mix = append(wire.Mix{}, g.mix...)
 	r.startCluster(tinyWAL)
 	r.grantAccess()
 	c := r.newCaller(r.createTopic(mixedName, spread(2)))
 	followed := r.createTopic(mixedName+"-followed", []int32{1})
+	c.added = []string{followed.name}
 	producer, consumer := r.newClient(), r.newClient(kgo.ConsumeTopics(followed.name))
 	calls := []call{
 		{"produce", func(string) response { return response{err: produce(producer, c.topic.record(0, smallBytes))()} }},
@@ -91,17 +100,24 @@ func (r *run) playGrowth(g growth) {
 		{"consumer-group-join", func(member string) response { return c.consumerHeartbeat(crowdedGroup, member, 0) }},
 		{"consumer-group-leave", func(member string) response { return c.consumerHeartbeat(crowdedGroup, member, -1) }},
 		{"create-topics", c.createTopics}, {"delete-topics", c.deleteTopics},
+		{"metadata-of-all", c.metadataOfAll}, {"status", c.get("/status")},
+		{"list-groups", func(string) response { return reply(c.adm.ListGroups(c.ctx)) }},
+		{"list-end-offsets", func(string) response { return reply(c.adm.ListEndOffsets(c.ctx, c.added...)) }},
 	}
 	c.commitOffset(mixedName).must()
 	r.awaitLeaders() // of the coordinators
 	measure := func(from, to int) (ofCalls, ofIdling []quantity) {
 		r.step = "the growth"
-		g.grow(c, from, to)
+		r.count(fmt.Sprint("grow-to-", to), wire.Irregular, func() int {
+			g.grow(c, from, to)
+			return 1
+		})
+		consumer.AddConsumeTopics(c.added...)
 		time.Sleep(2 * time.Second)
 		ofCalls = r.callAll(calls, false)
 		time.Sleep(2 * time.Second)
 		ofIdling = r.workOf(func() { time.Sleep(3 * time.Second) })
-		return ofCalls, append(ofIdling, r.heap(from > 0))
+		return ofCalls, append(ofIdling, r.held(from > 0)...)
 	}
 	smallCalls, smallIdle := measure(0, g.size)
 	largeCalls, largeIdle := measure(g.size, wire.GrowthFactor*g.size)

@@ -15,6 +15,7 @@ import (
 	"log"
 	"os"
 	"runtime"
+	"slices"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -62,6 +63,8 @@ func (r *run) play(workload string) {
 		r.playMix()
 	case growths[workload].grow != nil:
 		r.playGrowth(growths[workload])
+	case slices.Contains(wire.Situations, workload):
+		r.playSituation(workload)
 	default:
 		scenarios[workload](r)
 	}

@@ -53,13 +53,7 @@ func (r *run) playMix() {
 	} else if r.mix.Has(wire.Compaction) {
 		configs = append(configs, "cleanup.policy", "compact")
 	}
-	l := &mixedLoad{run: r, topic: r.createTopic(mixedName, spread(2), configs...), options: codecOptions(r.mix),
-		sent: map[batchID]time.Time{}}
-	rng := rand.NewChaCha8([32]byte{})
-	for range batchKinds * batchRecords {
-		l.values = append(l.values, make([]byte, recordBytes))
-		_, _ = rng.Read(l.values[len(l.values)-1][:recordBytes/2]) // never fails; the other half is compressible
-	}
+	l := r.newMixedLoad(configs...)
 	l.produceAndConsume()
 	r.count("cleanup", wire.Irregular, func() int {
 		time.Sleep(7 * time.Second)
@@ -68,7 +62,19 @@ func (r *run) playMix() {
 	l.readAll()
 	r.callAPIs(l.topic)
 	l.event()
-	r.report("end", wire.Steady, 1, r.heap(true))
+	r.report("end", wire.Steady, 1, r.held(true)...)
+}
+
+// newMixedLoad creates the topic with the given configs.
+func (r *run) newMixedLoad(configs ...string) *mixedLoad {
+	l := &mixedLoad{run: r, topic: r.createTopic(mixedName, spread(2), configs...), options: codecOptions(r.mix),
+		sent: map[batchID]time.Time{}}
+	rng := rand.NewChaCha8([32]byte{})
+	for range batchKinds * batchRecords {
+		l.values = append(l.values, make([]byte, recordBytes))
+		_, _ = rng.Read(l.values[len(l.values)-1][:recordBytes/2]) // never fails; the other half is compressible
+	}
+	return l
 }
 
 // newConnectedClient connects at once, so that the handshakes do not fall into a part of the workload by chance.
@@ -104,9 +110,8 @@ func (l *mixedLoad) produceAndConsume() {
 		return mixProducers * mixBatches
 	})
 	if l.mix.Has(wire.ClassicGroup, wire.ConsumerGroup) {
-		join, assigned := l.newCoarseSeries("join", wire.Irregular, wire.Mean), make(chan struct{}, 1)
-		join.slack = 400 * ms // the members learn of a rebalance from their heartbeats
-		join.measure(func() error {
+		assigned := make(chan struct{}, 1)
+		l.timed("join", 400*ms, func() error { // the members learn of a rebalance from their heartbeats
 			consumers = append(consumers, l.startConsumer(kgo.OnPartitionsAssigned(
 				func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 					if len(partitions) > 0 && len(assigned) == 0 {

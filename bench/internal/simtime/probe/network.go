@@ -26,6 +26,10 @@ type host struct {
 	sent traffic
 	open []io.Closer
 	dead bool
+	// distance is added to the time of each packet that the host sends.
+	distance time.Duration
+	// frozen keeps the host's connections open, but loses all that they send and receive.
+	frozen bool
 }
 
 // backlog limits the connections that wait for Accept. A dial beyond the limit is refused.
@@ -172,8 +176,10 @@ func (c *conn) Write(p []byte) (n int, _ error) {
 // send calls arrive when the given number of bytes has reached the peer. The calls keep their order.
 func (c *conn) send(bytes int, arrive func()) {
 	sent := c.host.link.reserve(transferTime(bytes, wire.LinkRate))
-	c.due = later(c.due.Add(1), sent.Add(jitter(c.host.rng, wire.RoundTrip/2)))
-	time.AfterFunc(time.Until(c.due), arrive)
+	c.due = later(c.due.Add(1), sent.Add(c.host.distance+jitter(c.host.rng, wire.RoundTrip/2)))
+	if !c.host.frozen && !c.peer.host.frozen {
+		time.AfterFunc(time.Until(c.due), arrive)
+	}
 }
 
 func (c *conn) Close() error {

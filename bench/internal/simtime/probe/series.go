@@ -67,6 +67,13 @@ func (s *series) measure(operation func() error) {
 	s.add(start)
 }
 
+// timed measures an operation that occurs once. Its duration may depend on the phases of timers by up to the slack.
+func (r *run) timed(operation string, slack time.Duration, do func() error) {
+	s := r.newCoarseSeries(operation, wire.Irregular, wire.Mean)
+	s.slack = slack
+	s.measure(do)
+}
+
 // unfinished names what a scenario that hangs is waiting for.
 func (r *run) unfinished() string {
 	for _, s := range r.series {

@@ -10,7 +10,7 @@ const (
 	Rate = "rate"
 )
 
-// The statistics of the work of all nodes, per operation. Heap is not divided by the operations.
+// The statistics of the work of all nodes, per operation.
 const (
 	Statements     = "statements"
 	Allocations    = "allocations"
@@ -19,7 +19,14 @@ const (
 	SentBytes      = "sent-bytes"
 	DiskOperations = "disk-operations"
 	DiskBytes      = "disk-bytes"
-	Heap           = "heap"
+)
+
+// The statistics of what all nodes hold at one time.
+const (
+	Heap       = "heap"
+	Goroutines = "goroutines"
+	OpenFiles  = "open-files"
+	DiskSpace  = "disk-space"
 )
 
 // Growth is appended to a statistic of work. It stands for the difference between two sizes of a workload.
@@ -60,6 +67,9 @@ var tolerances = map[string]struct {
 	DiskOperations: {[...]float64{0.1, 0, 0.5, 0.5}, 100},
 	DiskBytes:      {[...]float64{0.1, 0, 0.5, 0.5}, 1 << 20},
 	Heap:           {[...]float64{0.15, 0, 0, 0.5}, 512 << 10},
+	Goroutines:     {[...]float64{0.2, 0, 0, 0.3}, 30},
+	OpenFiles:      {[...]float64{0.3, 0, 0, 0.5}, 30},
+	DiskSpace:      {[...]float64{0.2, 0, 0, 0.3}, 1 << 20},
 }
 
 // ThresholdOf returns the threshold of a coarse figure whose value is divided by the given number of operations.

@@ -15,8 +15,14 @@ var Scenarios = []string{
 
 // Growths lists the workloads that measure at two sizes, of which the second is GrowthFactor times the first.
 var Growths = []string{
-	"more-partitions", "more-topics", "more-connections", "more-members", "more-groups", "more-producers", "more-acls",
-	"more-bytes", "more-time",
+	"more-partitions", "more-topics", "more-connections", "more-members", "more-classic-members", "more-groups",
+	"more-producers", "more-acls", "more-bytes", "more-time",
+}
+
+// Situations lists the workloads for procedures, faults and settings that are too rare to be values of Dimensions.
+var Situations = []string{
+	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "large-restart", "full-disk",
+	"overload", "throttled", "distant-sites", "grpc", "topic-configs", "group-changes", "backup", "monitoring",
 }
 
 // GrowthFactor is the ratio of the two sizes of Growths.
@@ -128,5 +134,5 @@ func Workloads() []string {
 	for _, m := range Mixes() {
 		names = append(names, m.Name())
 	}
-	return append(names, Growths...)
+	return slices.Concat(names, Growths, Situations)
 }

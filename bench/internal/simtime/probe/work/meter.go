@@ -100,6 +100,26 @@ func (m *Meter) Live(last bool) (live Amounts) {
 	return live
 }
 
+// Goroutines counts the goroutines of the broker, by their outermost function that the profile has recorded. The result
+// may be called only after the simulation.
+func Goroutines() func() map[string]float64 {
+	synctest.Wait()
+	records := make([]runtime.StackRecord, runtime.NumGoroutine())
+	n, _ := runtime.GoroutineProfile(records) // no goroutine can start meanwhile
+	return func() map[string]float64 {
+		out := map[string]float64{}
+		for i := range n {
+			for _, pc := range slices.Backward(records[i].Stack()) {
+				if f := frameAt(pc); f.decisive && f.name != "" {
+					out[f.name]++
+					break
+				}
+			}
+		}
+		return out
+	}
+}
+
 // Since subtracts an earlier result of the same method.
 func (a Amounts) Since(earlier Amounts) (out Amounts) {
 	for _, x := range a {

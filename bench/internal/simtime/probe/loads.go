@@ -1,0 +1,194 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/bench/internal/simtime/probe/wire"
+)
+
+// This file has the situations with unusual loads and settings.
+
+// stream measures how long a client takes to write the records when it does not wait for each of them.
+func (l *mixedLoad) stream(name string, cl *kgo.Client, t topic, count, bytes int) {
+	var records []*kgo.Record
+	for n := range count {
+		records = append(records, t.record(n, bytes))
+	}
+	l.transfer(name, count, produce(cl, records...))
+}
+
+// transfer measures the duration and the work of an operation that moves many records.
+func (l *mixedLoad) transfer(name string, records int, do func() error) {
+	l.step, l.warm = "the transfer "+name, time.Now()
+	l.count(name, wire.Irregular, func() int {
+		l.newCoarseSeries(name, wire.Single, wire.Min).measure(do)
+		return records
+	})
+}
+
+// drain measures how long a new consumer takes to read a topic.
+func (l *mixedLoad) drain(name string, t topic, opts ...kgo.Opt) {
+	cl := l.newClient(append(opts, kgo.ConsumeTopics(t.name))...)
+	defer cl.Close()
+	l.transfer(name, l.produced[t.name], func() (err error) {
+		for left := l.produced[t.name]; left > 0 && err == nil; {
+			fetches := cl.PollFetches(context.Background())
+			left, err = left-fetches.NumRecords(), fetches.Err()
+		}
+		return err
+	})
+}
+
+// overload offers more than the nodes have memory for, and measures a light producer beside that load.
+func (l *mixedLoad) overload() {
+	flooded, light := l.createTopic("flooded", []int32{1}), l.newClient()
+	must(produce(light, l.topic.record(0, smallBytes))())
+	for _, n := range l.nodes {
+		n.disk.rate = 4 * limitedRate
+	}
+	beside, flood := l.newCoarseSeries("beside", wire.Irregular, wire.Mean), l.newCoarseSeries("flood", wire.Irregular,
+		wire.Mean)
+	beside.slack = 10 * ms
+	for range 16 {
+		cl := l.newClient(kgo.ProducerBatchMaxBytes(512 << 10))
+		l.repeat(0, func(int) {
+			flood.measure(produce(cl, flooded.record(0, 300<<10), flooded.record(0, 300<<10)))
+		})
+	}
+	l.repeat(10*ms, func(int) { beside.measure(produce(light, l.topic.record(0, smallBytes))) })
+	l.window(flood, 0, 500*ms)
+}
+
+// throttle measures a client that reaches its quotas, and a client without quotas beside it.
+func (l *mixedLoad) throttle() {
+	quotas := quotasOf(new("throttled"))
+	quotas[0].Ops[0].Value, quotas[0].Ops[1].Value = 100e3, 100e3
+	reply(kadm.NewClient(l.admin).AlterClientQuotas(context.Background(), quotas)).must()
+	t, id := l.createTopic("throttled", []int32{1}), kgo.ClientID("throttled")
+	beside, light := l.newCoarseSeries("beside", wire.Steady, wire.Mean, wire.P50), l.newClient()
+	must(produce(light, l.topic.record(0, smallBytes))())
+	l.repeat(100*ms, func(int) { beside.measure(produce(light, l.topic.record(0, smallBytes))) })
+	l.stream("produce", l.newClient(id, kgo.ProducerBatchMaxBytes(2*largeBytes)), t, 120, largeBytes)
+	l.drain("consume", t, id, kgo.FetchMaxPartitionBytes(64<<10))
+	l.stop()
+}
+
+// crossSites measures what depends on the number of round trips between distant nodes.
+func (l *mixedLoad) crossSites() {
+	t, cl := l.createTopic("sites", []int32{1}, "min.insync.sites", "2"), l.newClient()
+	c := l.newCaller(t)
+	l.measureCalls("calls", []call{
+		{"produce", func(string) response { return response{err: produce(cl, t.record(0, smallBytes))()} }},
+		{"offset-commit", func(string) response { return c.commitOffset(mixedName) }},
+		{"list-offsets", c.listOffsets},
+	}, true)
+	l.stream("stream", cl, t, 100, largeBytes)
+	n := l.nodes[2]
+	must(n.stop())
+	l.stream("stream-to-two", cl, t, 300, largeBytes)
+	l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
+	l.drain("consume", t)
+}
+
+// loadAndCatchUp runs the load of a generated workload, and then lets a node catch up.
+func (l *mixedLoad) loadAndCatchUp() {
+	l.warm = time.Time{}
+	l.produceAndConsume()
+	n := l.nodes[0]
+	l.kill(n)
+	l.fill(l.newClient(), pastWAL)
+	l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
+}
+
+// varyTopics writes and reads topics with uncommon configs, and topics with uncommon sizes of batches.
+func (l *mixedLoad) varyTopics() {
+	c := l.newCaller(l.topic)
+	reply(c.adm.CreateTopic(c.ctx, 1, 1, nil, "one-replica")).must()
+	one := func(name string, configs ...string) topic { return l.createTopic(name, []int32{1}, configs...) }
+	for _, v := range []struct {
+		topic
+		count, bytes int
+		opts         []kgo.Opt
+	}{
+		{topic{"one-replica", []int32{1}}, 200, 1 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(4 << 10)}},
+		{one("recompressed", "compression.type", "lz4"), 200, 1 << 10, nil},
+		{one("append-time", "message.timestamp.type", "LogAppendTime"), 200, 1 << 10, nil},
+		{one("tiny-records"), 5000, 8, nil},
+		{one("huge-records"), 10, 400 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(500 << 10)}},
+	} {
+		cl := l.newClient(v.opts...)
+		must(produce(cl, v.record(0, 8))())
+		l.stream("produce-"+v.name, cl, v.topic, v.count, v.bytes)
+		l.drain("consume-"+v.name, v.topic)
+	}
+	acks0 := l.newClient(kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(), kgo.ProducerBatchMaxBytes(4<<10))
+	l.stream("produce-acks-0", acks0, l.topic, 200, 1<<10)
+	time.Sleep(5 * time.Second) // the offloader moves the records
+	middle := time.Now().Add(-5500 * ms).UnixMilli()
+	l.measureCalls("lookups", []call{
+		{"offset-by-time", func(string) response {
+			return reply(c.adm.ListOffsetsAfterMilli(c.ctx, middle, "tiny-records", "huge-records", "recompressed"))
+		}},
+		{"offset-of-newest", func(string) response { return reply(c.adm.ListMaxTimestampOffsets(c.ctx)) }},
+	}, true)
+}
+
+// member is a consumer that counts its partitions.
+type member struct {
+	*kgo.Client
+	partitions int
+}
+
+// join returns when the new member has partitions.
+func (l *mixedLoad) join(group string, opts ...kgo.Opt) *member {
+	m := &member{}
+	change := func(sign int) func(context.Context, *kgo.Client, map[string][]int32) {
+		return func(_ context.Context, _ *kgo.Client, p map[string][]int32) { m.partitions += sign * len(p[mixedName]) }
+	}
+	m.Client = l.newClient(append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(mixedName),
+		kgo.HeartbeatInterval(200*ms), kgo.SessionTimeout(6*time.Second), kgo.OnPartitionsAssigned(change(1)),
+		kgo.OnPartitionsRevoked(change(-1)), kgo.OnPartitionsLost(change(-1)))...)
+	await(func() bool { return m.partitions > 0 })
+	return m
+}
+
+// changeGroups restarts a static member, lets it expire, changes the protocol of a group in both directions, and lets a
+// transaction time out.
+func (l *mixedLoad) changeGroups() {
+	c, static, stays := l.newCaller(l.topic), kgo.InstanceID("static"), l.join(mixedName)
+	request(c, kmsg.NewPtrIncrementalAlterConfigsRequest(), func(req *kmsg.IncrementalAlterConfigsRequest) {
+		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+			ResourceName: mixedName, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				{Name: "consumer.heartbeat.interval.ms", Value: new("200")}}}}
+	}).must()
+	var m *member
+	step := func(name string, window time.Duration, do func()) {
+		l.stage(name, window, func() error { do(); return nil })
+	}
+	alone := func() {
+		m.Close()
+		await(func() bool { return stays.partitions == len(l.topic.leaders) })
+	}
+	step("static-join", 2*time.Second, func() { m = l.join(mixedName, static) })
+	m.Close()
+	step("static-restart", time.Second, func() { m = l.join(mixedName, static) })
+	step("expiry", 8*time.Second, alone)
+	step("upgrade", 3*time.Second, func() { m = l.join(mixedName, kgo.ServerSideBalancer()) })
+	step("downgrade", 3*time.Second, alone)
+	step("pattern", 2*time.Second, func() { m = l.join("pattern", kgo.ServerSideBalancer(), kgo.ConsumeRegex()) })
+
+	cl := l.newClient(kgo.TransactionalID(mixedName), kgo.TransactionTimeout(time.Second))
+	must(errors.Join(cl.BeginTransaction(), produce(cl, l.topic.record(0, smallBytes))()))
+	step("transaction-timeout", 12*time.Second, func() {
+		await(func() bool {
+			ends, err := c.adm.ListCommittedOffsets(c.ctx, mixedName)
+			return err == nil && ends[mixedName][0].Offset > 0
+		})
+	})
+}

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"errors"
+	"time"
+
+	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/engine"
+)
+
+// situation is a workload that begins with a cluster and a topic, both like those of a generated workload.
+type situation struct {
+	play  func(*mixedLoad)
+	setUp func(n *node, id int) // may be nil
+}
+
+// situations has an entry for each of wire.Situations. backup.go adds its own entry, because old commits lack backups.
+var situations = map[string]situation{
+	"replace-node":  {play: (*mixedLoad).replaceNode},
+	"lost-disk":     {play: (*mixedLoad).loseDisk},
+	"lost-majority": {play: (*mixedLoad).loseMajority},
+	"damaged-files": {play: (*mixedLoad).damageFiles, setUp: func(n *node, _ int) { n.cfg.Scrub.Every = scrubEvery }},
+	"frozen-leader": {play: (*mixedLoad).freezeLeader},
+	"large-restart": {play: (*mixedLoad).restartLargeNode},
+	"full-disk":     {play: (*mixedLoad).fillDisks},
+	"overload": {play: (*mixedLoad).overload, setUp: func(n *node, _ int) {
+		n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL
+	}},
+	"throttled": {play: (*mixedLoad).throttle},
+	"distant-sites": {play: (*mixedLoad).crossSites, setUp: func(n *node, id int) {
+		n.cfg.Rack, n.cfg.Timeouts, n.cfg.WAL, n.host.distance = rack(id)+"/1", engine.TimeoutsWAN, tightWAL, 10*ms
+	}},
+	"grpc": {play: (*mixedLoad).loadAndCatchUp, setUp: func(n *node, _ int) {
+		n.cfg.PeerTransport = engine.TransportGRPC
+	}},
+	"topic-configs": {play: (*mixedLoad).varyTopics, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"group-changes": {play: (*mixedLoad).changeGroups},
+	"monitoring":    {play: (*mixedLoad).monitor},
+}
+
+func (r *run) playSituation(name string) {
+	s, ok := situations[name]
+	if !ok {
+		must(errors.New("the commit lacks this feature"))
+	}
+	r.mix, r.setUp = wire.Mix{}, s.setUp
+	r.startCluster(tinyWAL)
+	l := r.newMixedLoad()
+	r.warm = time.Now()
+	s.play(l)
+	r.report("end", wire.Steady, 1, r.held(true)...)
+}
+
+// stage measures the duration and the work of one step of a situation. The work is that of a window, which should be
+// longer than the step, so that all seeds idle for about the same time. The duration may vary by a tenth of the window.
+func (r *run) stage(name string, window time.Duration, do func() error) {
+	r.step, r.warm = "the stage "+name, time.Now()
+	r.count(name, wire.Irregular, func() int {
+		end := time.Now().Add(window)
+		r.timed(name, window/10, do)
+		time.Sleep(time.Until(end))
+		return 1
+	})
+}
+
+// await polls until the condition holds.
+func await(condition func() bool) {
+	for !condition() {
+		time.Sleep(100 * ms)
+	}
+}
