@@ -5,6 +5,7 @@
 //	Judge          the timing gate, which compares benchmark measurements:
 //	               verdict_timing_default.go decides after each block (make bench BASE=); see Sequential
 //	               verdict_latency_tails.go adds the tests for stalls and for the pooled p99
+//	               verdict_totals.go adds the tests of the sum of all runs, and of the starts of the brokers
 //	               verdict_timing_long.go decides after fixed numbers of blocks (--long, --micro), and defines Judge
 //	Redo           verdict_invalid_runs.go: ends a comparison that has too many invalid or disturbed runs
 //	JudgeCounters  verdict_counters.go: the counter gate, which compares the exact counts of a replay
@@ -44,8 +45,9 @@
 // order from the seed. Inconsistent evidence results in ErrEvidence, never in a verdict.
 //
 // A sequential rule bets on the same random signs (stats.Bet), so it may stop after any block. Its brokers serve many
-// blocks, and luck that lasts for their life looks like a difference between the commits. A FAIL therefore must hold
-// without any one start of the brokers, and the error rates of such a rule are measured rather than exact.
+// blocks, and luck that lasts for their life looks like a difference between the commits. Each verdict therefore also
+// needs a test that counts a start as one observation, and the error rates of such a rule are simulated rather than
+// exact.
 //
 // Noise never causes a PASS. If a metric is too noisy to rule out a regression, the verdict is INCONCLUSIVE.
 //
@@ -60,7 +62,7 @@
 // # Limitations
 //
 // A series of regressions passes the gate if each regression is smaller than Metric.Effect. stats.Changes detects such
-// a series in the history of results. The confidence bounds assume that the change is about the same in every block of
-// runs. Retesting a regression on the same machine repeats that machine's biases, so a report should say which machine
-// ran the retest.
+// a series in the history of results. A cost can also pass if it is so rare that it hardly occurs in the measured
+// blocks. Retesting a regression on the same machine repeats that machine's biases, so a report should say which
+// machine ran the retest.
 package gate

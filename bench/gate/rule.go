@@ -19,6 +19,8 @@ type Metric struct {
 	Higher bool    `json:"higher,omitempty"` // true if larger values are better
 	Effect float64 `json:"effect"`           // the smallest estimated regression that can cause a FAIL
 	Bound  float64 `json:"bound"`            // PASS requires that the regression is confidently below this limit
+	// Percentile is 50 or 99 if a run's value is that percentile of its responses. See Rule.Totals.
+	Percentile int `json:"percentile,omitempty"`
 }
 
 // Rule holds the parameters of the timing gate. They are fixed before the first run. The limits on invalid runs are the
@@ -52,6 +54,9 @@ type Rule struct {
 	// RedoShare limits how many blocks of runs may be rejected, as a fraction of the blocks that an analysis needs. If
 	// more blocks are rejected, the verdict is UNMEASURABLE.
 	RedoShare float64 `json:"redo_share"`
+	// Totals also judges the sum of all runs, which shows a cost that only some runs have. It counts each start of the
+	// brokers as one observation. See verdict_totals.go.
+	Totals bool `json:"totals,omitempty"`
 	// Sequential, if set, replaces the interim analyses and the retest with a test after every block.
 	Sequential *Sequential `json:"sequential,omitempty"`
 }
@@ -64,7 +69,7 @@ func Default() Rule {
 			{Name: "produce_cpu_s_per_million", Effect: 0.02, Bound: 0.05},
 			{Name: "consume_cpu_s_per_million", Effect: 0.02, Bound: 0.05},
 			{Name: "records_per_s", Higher: true, Effect: 0.02, Bound: 0.05},
-			{Name: "response_p99_ms", Effect: 0.10, Bound: 0.25},
+			{Name: "response_p99_ms", Effect: 0.10, Bound: 0.25, Percentile: 99},
 		},
 		Looks:          []int{12, 16, 20},
 		ByNoise:        true,
@@ -74,6 +79,7 @@ func Default() Rule {
 		ConfirmAlpha:   0.05,
 		NullChance:     1,
 		RedoShare:      0.30,
+		Totals:         true,
 	}
 }
 

@@ -28,6 +28,9 @@ type Sequential struct {
 	// Narrows leaves the remaining time to the undecided metrics. From PassFrom blocks on, each restart of the brokers
 	// settles the metrics that are within their bounds. Later runs may omit these metrics.
 	Narrows bool `json:"narrows,omitempty"`
+	// Luck is the largest standard deviation between the starts of a broker that Rule.Totals expects, as a share of
+	// Metric.Bound. A verdict needs the fewer starts, the smaller it is. The error rates hold up to this value.
+	Luck float64 `json:"luck,omitempty"`
 }
 
 const (
@@ -48,7 +51,7 @@ func SequentialRule(metrics []Metric, blockSeconds float64, restarts bool) Rule 
 	r.Sequential = &Sequential{PassFrom: max(sequentialBlocksMin, 2*perMinute), Seconds: 420, Patience: 32,
 		Tails: true}
 	if restarts {
-		r.Sequential.PerStart = perMinute
+		r.Sequential.PerStart, r.Sequential.Luck = perMinute, 1
 		r.Looks[0] = max(r.Looks[0], perMinute+freshBlocksMin)
 	}
 	return r
@@ -194,7 +197,7 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 		}
 	}
 	worse := []string{d.metricNames(func(f *Finding) bool { return f.Confirmed })}
-	open := []string{d.metricNames(func(f *Finding) bool { return !f.Bounded })}
+	open := []string{d.undecided()}
 	if s.Sequential.Tails {
 		d.Tails = s.tails.finding(s.Alpha, s.whole, last)
 		worse, open = append(worse, d.Tails.Text(Fail)), append(open, d.Tails.Text(Inconclusive))
@@ -214,7 +217,7 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 	case head > base+invalidSurplusMax:
 		d.Verdict, d.Reason = Inconclusive, tooManyInvalid(blocks, base, head)
 	default:
-		d.Verdict, d.Reason = Pass, withinBounds(blocks, d.FalsePass)
+		d.Verdict, d.Reason = Pass, s.withinBounds(blocks)
 		return last || blocks >= s.Sequential.PassFrom
 	}
 	return last
@@ -232,12 +235,22 @@ func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
 	f.P, f.Change = min(1, s.worse[metric].P()/s.metricShare()), math.Expm1(stats.TrimmedMean(y))
 	f.Candidate = f.P <= s.Alpha && f.Change >= m.Effect
 	f.Bounded = s.within[metric].P() <= 1-s.PassConfidence && !f.Candidate && (last || f.Change < m.Effect)
+	at := withinStart
+	if last {
+		at = atEnd
+	} else if s.Start(blocks) == blocks {
+		at = afterStart
+	}
+	proven := s.Totals && s.analyseTotal(f, metric, blocks, at)
 	if s.Control {
 		f.applyControl(m)
 	}
 	f.Confirmed, f.ConfirmP, f.ConfirmChange = false, 0, 0
-	if f.Candidate {
-		f.ConfirmP, f.ConfirmChange = f.P, math.Expm1(s.withoutWorstStart(y))
+	if !f.Candidate {
+		return
+	}
+	f.ConfirmP, f.ConfirmChange, f.Confirmed = f.P, math.Expm1(s.withoutWorstStart(y)), proven
+	if !s.Totals { // the rule of an older result
 		// Two starts can both be unlucky, so they confirm only a large regression.
 		thirdStart := blocks >= 2*(s.Sequential.PerStart+freshBlocksMin)
 		f.Confirmed = f.ConfirmChange >= 2*m.Bound || f.ConfirmChange >= m.Effect && (thirdStart || last)
@@ -269,6 +282,12 @@ func (s *sequentialJudge) describe(d *Decision) {
 		_, f.Sigma = stats.MeanDeviation(y)
 		// A suspicious comparison would have continued, so its power is that of all blocks that it had time for.
 		f.Detectable = s.Detectable(m, f.Sigma, s.blocksAllowed(d.Look))
+		if s.Totals {
+			better := s.typical(m, mirrored[i])
+			f.Improved = f.Improved && s.provesShift(m, better, afterStart)
+			f.Detectable = max(f.Detectable, s.provable(better, s.blocksAllowed(d.Look)))
+			s.describeTotal(f, s.total(m, len(y)))
+		}
 	}
 }
 

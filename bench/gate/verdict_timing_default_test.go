@@ -57,8 +57,8 @@ func TestSequentialVerdicts(t *testing.T) {
 		blocks int // at most
 		reason string
 	}{
-		{"equal", 0.02, slowerBy(1), Pass, 24, "after 24 blocks"},
-		{"below the threshold", 0.01, slowerBy(1.03), Pass, 24, ""},
+		{"equal", 0.02, slowerBy(1), Pass, 36, "after 36 blocks"},
+		{"below the threshold", 0.01, slowerBy(1.03), Pass, 36, ""},
 		{"twofold", 0.1, slowerBy(2), Fail, 16, "cost"},
 		{"too noisy", 2, slowerBy(1), Inconclusive, 90, "after 84 blocks"},
 		{"one unlucky start", 0.01, func(n int, run *Run) {
@@ -69,7 +69,7 @@ func TestSequentialVerdicts(t *testing.T) {
 		{"a freeze every 25 s", 0.02, only(func(n int) bool { return n%5 == 4 }, freeze), Fail, 60,
 			"(longest wait 20 ms to 2000 ms)"},
 		{"a freeze every 100 s", 0.02, only(func(n int) bool { return n%20 == 4 }, freeze), Inconclusive, 90, "stalls"},
-		{"one hiccup", 0.02, only(func(n int) bool { return n == 3 }, freeze), Pass, 40, "after 40 blocks"},
+		{"one hiccup", 0.02, only(func(n int) bool { return n == 3 }, freeze), Pass, 48, "after 48 blocks"},
 		{"a slow tail in some runs", 0.02, only(func(n int) bool { return n%3 == 0 },
 			func(_ int, run *Run) { run.Responses.Add(150e6, 30) }), Fail, 60, "p99 of all records 8.2 ms to 157 ms"},
 		{"busy machine", 0.02, func(_ int, run *Run) { run.Lagged = true }, Unmeasurable, 90, "fell behind"},
@@ -133,6 +133,7 @@ func TestSequentialRuleRequiresRestarts(t *testing.T) {
 func TestSettledMetricsMayBeOmitted(t *testing.T) {
 	r := costRule()
 	r.Metrics, r.Sequential.Narrows = append(r.Metrics, Metric{Name: "quiet", Effect: 0.05, Bound: 0.10}), true
+	r.Sequential.Luck = 0.2
 	judge := func(blocks, withQuiet int, quietFactor float64) (*Decision, error) {
 		e := shortRuns(r, 1, 2, slowerBy(1))
 		for n, b := range shortRuns(r, 1, 0.01, slowerBy(quietFactor)).Blocks[:withQuiet] {
@@ -155,7 +156,7 @@ func TestSettledMetricsMayBeOmitted(t *testing.T) {
 	if _, err := judge(30, 23, 1); !errors.Is(err, ErrEvidence) {
 		t.Errorf("a metric that was omitted too early gave %v, want ErrEvidence", err)
 	}
-	if _, err := judge(30, 24, 1.1); !errors.Is(err, ErrEvidence) {
+	if _, err := judge(30, 24, 1.06); !errors.Is(err, ErrEvidence) {
 		t.Errorf("an omitted regression gave %v, want ErrEvidence", err)
 	}
 }

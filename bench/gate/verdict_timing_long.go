@@ -99,7 +99,7 @@ type Need struct {
 // base commit with itself (Nulls) are set, because preliminary figures would tempt the user to stop early.
 type Finding struct {
 	Metric string  `json:"metric"`
-	Change float64 `json:"change"` // Hodges-Lehmann estimate or, for a sequential rule, trimmed mean
+	Change float64 `json:"change"` // Hodges-Lehmann estimate, or a sequential rule's trimmed mean
 	Low    float64 `json:"low"`    // Low and High are the confidence interval; see Rule.IntervalConfidence
 	High   float64 `json:"high"`
 	Upper  float64 `json:"upper"` // one-sided upper confidence bound at Rule.PassConfidence
@@ -114,6 +114,11 @@ type Finding struct {
 	Bounded    bool    `json:"bounded"`             // true if Upper is low enough for a PASS (see Metric.Bound)
 	Candidate  bool    `json:"candidate"`           // true if the metric is significantly worse and must be retested
 	Confirmed  bool    `json:"confirmed,omitempty"` // true if the retest reproduced the regression
+	// Total is the change of the sum of all runs; see Rule.Totals.
+	Total float64 `json:"total,omitempty"`
+	// OnlyInTotal is true if the sum of all runs is worse by Metric.Bound or is confirmed as worse, although the typical
+	// block is not.
+	OnlyInTotal bool `json:"only_in_total,omitempty"`
 	// Improved is true if the head commit is significantly better, by at least Metric.Effect. Improvements are not
 	// retested.
 	Improved bool `json:"improved"`
@@ -159,10 +164,10 @@ func (j *judge) decide(d *Decision) {
 			j.confirmCandidates(d, worse)
 			return
 		}
-		open := d.metricNames(func(f *Finding) bool { return !f.Bounded })
+		open := d.undecided()
 		base, head := countInvalid(j.main.rejected, j.Slots(n))
 		if open == "" && head <= base+invalidSurplusMax {
-			d.Verdict, d.Reason = Pass, withinBounds(n, d.FalsePass)
+			d.Verdict, d.Reason = Pass, j.withinBounds(n)
 			return
 		}
 		d.Verdict, d.Reason = Inconclusive,
@@ -176,9 +181,13 @@ func (j *judge) decide(d *Decision) {
 	}
 }
 
-func withinBounds(blocks int, falsePass float64) string {
-	return fmt.Sprintf("every metric is within its bound after %d blocks; a regression as large as the bound passes "+
-		"with a probability of at most %.2g %%", blocks, 100*falsePass)
+func (r Rule) withinBounds(blocks int) string {
+	text := fmt.Sprintf("every metric is within its bound after %d blocks; a regression as large as the bound passes "+
+		"with a probability of at most %.2g %%", blocks, 100*r.FalsePass())
+	if r.Totals {
+		text += ", unless it is too rare to occur in these blocks"
+	}
+	return text
 }
 
 func tooManyInvalid(blocks, base, head int) string {
@@ -196,6 +205,9 @@ func (j *judge) analyse(d *Decision, blocks int) {
 		f.P, f.Change, f.Upper = p[i], math.Expm1(estimate), math.Expm1(upper)
 		f.Candidate = f.P <= j.LookAlpha() && estimate >= math.Log1p(m.Effect)
 		f.Bounded = upper < math.Log1p(m.Bound)
+		if j.Totals {
+			j.requireBoundedTotal(f, m, j.total(m, blocks), atEnd)
+		}
 		if j.Control {
 			f.applyControl(m)
 		}
@@ -264,6 +276,9 @@ func (j *judge) describe(d *Decision) {
 		f.Low, f.High, f.PBetter = math.Expm1(low), math.Expm1(high), better[i]
 		f.Detectable = j.Detectable(m, f.Sigma, d.Look)
 		f.Improved = f.PBetter <= j.LookAlpha() && stats.HodgesLehmann(y) <= -math.Log1p(max(m.Effect, f.Control))
+		if j.Totals {
+			j.describeTotal(f, j.total(m, d.Look))
+		}
 	}
 }
 

@@ -61,6 +61,9 @@ func (v *Verdict) ChangeText(metric string) string {
 	if m == nil {
 		return NameOf(metric)
 	}
+	if f, by, _ := v.Found(metric); f.OnlyInTotal { // the medians do not show the change
+		return fmt.Sprintf("%s %+.0f %% in the total of all runs", NameOf(metric), 100*Relative(by, f.Total))
+	}
 	base, head, unit := m.shown()
 	if unit == "ms" { // longer units are not repeated
 		base += " ms"
