@@ -92,6 +92,7 @@ func (f *gateFlags) run(cmd *cobra.Command) error {
 	if err := f.validate(cmd); err != nil {
 		return err
 	}
+	f.time.opt.Queue = true // the jobs of a CI machine may overlap
 	if f.check == checkAll {
 		if err := f.counters.CheckProgram(cmd.Context()); err != nil {
 			return err

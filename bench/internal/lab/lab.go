@@ -34,6 +34,8 @@ type Options struct {
 	// Disk, if set, gives each broker a disk of its own with these limits. Disk.Set reads the limits from a text such
 	// as "125MB/s,3000iops,2ms". Such disks need root.
 	Disk limiteddisk.Limits
+	// Queue makes the lab wait while another lab measures on this machine, instead of returning ErrBusy.
+	Queue bool
 
 	settings
 }
@@ -96,7 +98,7 @@ func Open(ctx context.Context, opt *Options, need int64, steps int) (_ *Lab, err
 		return nil, err
 	}
 	l := &Lab{Opt: opt, Child: opt.Child, started: time.Now(), Progress: NewProgress(opt, steps)}
-	if l.lock, err = Acquire(opt.Lock); err != nil {
+	if l.lock, err = acquireInTurn(ctx, opt); err != nil {
 		return nil, err
 	}
 	defer func() {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dyno/bench/internal/machine"
@@ -38,6 +39,25 @@ func TestCautionsOfTheWholeRunAreTold(t *testing.T) {
 	if len(run.Notes) != cautionsMax+3 {
 		t.Errorf("%d notes", len(run.Notes))
 	}
+}
+
+func TestQueuedLabWaitsForTheLock(t *testing.T) {
+	var said strings.Builder
+	opt := &Options{Queue: true, Err: &said}
+	opt.Lock = fmt.Sprintf("@dyno-lab-test-queue-%d", os.Getpid())
+	first, err := Acquire(opt.Lock)
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		time.AfterFunc(time.Minute, func() { _ = first.Close() })
+		second, err := acquireInTurn(t.Context(), opt)
+		if err != nil || time.Since(start) < time.Minute || strings.Count(said.String(), "waiting") != 1 {
+			t.Fatalf("got %v after %v, with the output %q", err, time.Since(start), said.String())
+		}
+		_ = second.Close()
+	})
 }
 
 func TestSecondLabIsTurnedAway(t *testing.T) {

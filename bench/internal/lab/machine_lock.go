@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"syscall"
+	"time"
 
 	"dyno/bench/internal/process"
 
@@ -31,6 +33,24 @@ func Acquire(name string) (io.Closer, error) {
 		return nil, fmt.Errorf("acquire the lab lock: %w", err)
 	}
 	return l, nil
+}
+
+// acquireInTurn implements Options.Queue.
+func acquireInTurn(ctx context.Context, opt *Options) (io.Closer, error) {
+	for first := true; ; first = false {
+		lock, err := Acquire(opt.Lock)
+		if !opt.Queue || !errors.Is(err, process.ErrBusy) {
+			return lock, err
+		}
+		if first {
+			fmt.Fprintf(opt.Err, "waiting until another benchmark has ended (%s)\n", lockHolder(opt.Lock))
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(time.Second):
+		}
+	}
 }
 
 // lockHolder describes the process that listens on the lock. The holder never calls accept, but the kernel completes
