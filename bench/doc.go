@@ -9,9 +9,9 @@
 //	building both commits identically    build
 //	the order of the runs                gate/random_order.go
 //	running and logging the blocks       paired
-//	the workload of one run              internal/benchmark/compare_default.go, internal/benchmark/compare_long.go
+//	the workload of one run              internal/benchmark/compare_brokers_phases.go
 //	the workload of --micro              micro (one broker instead of three)
-//	the phase past the WAL budget        internal/benchmark/past_wal_budget.go
+//	the thresholds of all timed forms    internal/anybroker/thresholds.go
 //	PASS or FAIL, by default             gate/verdict_timing_default.go
 //	PASS or FAIL, --long and --micro     gate/verdict_timing_long.go
 //	the result files                     internal/compare/write_result.go, internal/conclusion/comparison_files.go

@@ -137,29 +137,23 @@ func asUsage(err error) error {
 // selectMetrics chooses the metrics that can carry a verdict. At a fixed rate, both sides have the same throughput, so
 // latency decides. At saturation, latency only reflects the size of the producers' buffers, so throughput decides. In a
 // closed loop, the median latency is the inverse of the throughput, so the throughput and the tail decide.
-//
-// The thresholds for CPU time and throughput are twice as wide as those for dyno's own commits. dyno cannot relink
-// another broker for each block, or move a cluster to other hardware, so a few percent of luck can favour one side in
-// every block.
 func (l *Load) selectMetrics() {
 	c := &l.Config
 	timed, paced := c.Acks != loadgen.AcksNone, c.Rate > 0 || c.ClosedLoop > 0
-	tail := func(name string) gate.Metric {
-		if l.Sequential { // the p99 of a short run is noisy
-			return gate.Metric{Name: name, Effect: 0.20, Bound: 0.50}
-		}
-		return gate.Metric{Name: name, Effect: 0.10, Bound: 0.25}
+	form := Long
+	if l.Sequential {
+		form = Short
 	}
 	l.Deciding = nil
 	for _, m := range []struct {
 		gate.Metric
 		applies bool
 	}{
-		{gate.Metric{Name: valueCPU, Effect: 0.05, Bound: 0.10}, l.Lane == LaneBroker},
-		{gate.Metric{Name: valueSaturated, Higher: true, Effect: 0.05, Bound: 0.10}, c.Rate == 0},
-		{gate.Metric{Name: valueP50, Effect: 0.05, Bound: 0.10}, timed && c.Rate > 0},
-		{tail(valueP99), timed && paced},
-		{tail(valueEndToEnd), paced && c.Consumers+c.Groups > 0},
+		{form.Metric(valueCPU, CPU), l.Lane == LaneBroker},
+		{form.Metric(valueSaturated, Throughput), c.Rate == 0},
+		{form.Metric(valueP50, Median), timed && c.Rate > 0},
+		{form.Metric(valueP99, Tail), timed && paced},
+		{form.Metric(valueEndToEnd, Tail), paced && c.Consumers+c.Groups > 0},
 	} {
 		if m.applies {
 			l.Deciding = append(l.Deciding, m.Metric)

@@ -57,8 +57,6 @@ type Run struct {
 	Dir     string
 	Turn    paired.Turn
 	Profile *Profiling // nil if the run is not profiled
-
-	pastBudget bool // run Macro's phase that exceeds the WAL size budget, which starts its own brokers
 }
 
 // RunsPerBlock is the number of runs in a block, the group of runs that yields one comparison of the two commits.

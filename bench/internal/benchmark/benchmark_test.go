@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"dyno/bench/attribute"
+	"dyno/bench/gate"
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/experiments"
 	"dyno/bench/internal/lab"
@@ -47,16 +47,29 @@ func open(t *testing.T, way string) *lab.Lab {
 	return l
 }
 
-// macro returns the benchmark with the shortest allowed window.
-func macro(l *lab.Lab, settings string) *benchmark.Macro {
-	return benchmark.NewMacro(l, 100*time.Millisecond, lab.WindowMin, settings)
+// macro returns the benchmark with a short window. The test stops its brokers at the end.
+func macro(t *testing.T, l *lab.Lab, c benchmark.MacroConfig) *benchmark.Macro {
+	c.Warmup, c.Window = 200*time.Millisecond, benchmark.QuickWindow
+	m := benchmark.NewMacro(l, c)
+	t.Cleanup(func() {
+		if err := m.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return m
+}
+
+// newBlock returns the runs of a block in the order ABBA.
+func newBlock(t *testing.T, path string) []benchmark.Run {
+	block := runs(t, paired.Base, path, benchmark.RunsPerBlock)
+	block[1].Turn.Side, block[2].Turn.Side = paired.Head, paired.Head
+	return block
 }
 
 // runs returns n runs of a program, each in its own directory.
 func runs(t *testing.T, side paired.Side, path string, n int) []benchmark.Run {
 	p := &benchmark.Program{Side: side, Path: path}
-	turn := paired.Turn{Slot: paired.Slot{Stage: paired.Main}, Side: side,
-		Load: map[string]float64{benchmark.LoadRate: 100, benchmark.LoadRecords: 300, benchmark.LoadCapacity: 1e6}}
+	turn := paired.Turn{Slot: paired.Slot{Stage: paired.Main}, Side: side}
 	list := make([]benchmark.Run, n)
 	for i := range list {
 		turn.Place = i + 1
@@ -68,48 +81,25 @@ func runs(t *testing.T, side paired.Side, path string, n int) []benchmark.Run {
 // this is a programOf function that reports the same program for every process.
 func this(int) (string, error) { return "this", nil }
 
-// Two concurrent runs each report all four metrics. The second run is nested in the first, so it ends first.
+// The brokers get the user's settings, and the runs measure only the phases that have an open metric.
 func TestMacroRun(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs a window of 2.5 s")
+		t.Skip("runs two windows")
 	}
-	m := macro(open(t, labtest.FakeGood), labtest.FakeArm)
-	if err := m.Check(t.Context(), &benchmark.Program{Path: self}, ""); err != nil {
+	l := open(t, labtest.FakeGood)
+	m, block := macro(t, l, benchmark.MacroConfig{Settings: labtest.FakeArm}), pacedBlock(t, self)
+	if err := m.Check(t.Context(), block[0].Program, ""); err != nil {
 		t.Error(err)
 	}
-	var outs []paired.Outcome
-	var err error
-	asked := 0
-	invalid := func(o paired.Outcome) bool { return o.Status == paired.Invalid }
-	for range 6 { // other tests on the machine can make the generator fall behind
-		two := runs(t, paired.Base, self, 2)
-		asked = 0
-		outs, err = m.Run(t.Context(), two, func(int) (string, error) {
-			_, err := os.Stat(filepath.Join(two[asked/process.DefaultNodes].Dir, "cluster", labtest.FakeHadSettings))
-			asked++
-			return "this", err
-		})
-		if err != nil || !slices.ContainsFunc(outs, invalid) {
-			break
-		}
-	}
-	if err != nil || len(outs) != 2 || asked != 2*process.DefaultNodes {
-		t.Fatalf("%+v, %v, asked for %d nodes", outs, err, asked)
+	outs, err := m.Run(t.Context(), block, this)
+	marks, _ := filepath.Glob(filepath.Join(l.Work.Path, "*", "cluster", labtest.FakeHadSettings))
+	if err != nil || len(outs) != len(block) || len(marks) != 2 {
+		t.Fatalf("%+v, %v; these clusters had the settings: %v", outs, err, marks)
 	}
 	for _, out := range outs {
-		if out.Status != paired.OK || out.Program != "this" || out.Response == "" {
+		if out.Status != paired.OK || out.Program != "this" || out.Response == "" ||
+			out.Values[benchmark.ValueP99] <= 0 || out.Values[benchmark.ValueSaturated] != 0 {
 			t.Fatalf("%+v", out)
-		}
-		for _, metric := range m.Metrics() {
-			if out.Values[metric.Name] <= 0 {
-				t.Errorf("%s is %v", metric.Name, out.Values[metric.Name])
-			}
-		}
-		for _, node := range []string{"broker_cpu_1", "broker_cpu_2", "broker_cpu_3", "consume_cpu_1", "consume_cpu_2",
-			"consume_cpu_3"} {
-			if _, there := out.Values[node]; !there {
-				t.Errorf("%s is not reported", node)
-			}
 		}
 		for name := range out.Values {
 			if _, ok := (&record.Run{Units: m.Units()}).Unit(name); !ok {
@@ -117,70 +107,48 @@ func TestMacroRun(t *testing.T) {
 			}
 		}
 	}
-	if ends := func(o paired.Outcome) time.Time {
-		return o.Began.Add(time.Duration(o.Seconds * float64(time.Second)))
-	}; !ends(outs[1]).Before(ends(outs[0])) {
-		t.Error("the runs did not overlap")
-	}
+	checkProfiles(t, m, block, benchmark.ValueP99)
 }
 
-// The second run of a commit in a block fetches the profiles that show waiting, instead of a CPU profile.
-func TestMacroRunProfilesWaits(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs a window of 3 s")
+// pacedBlock returns a block that has only the phase at a fixed rate.
+func pacedBlock(t *testing.T, path string) []benchmark.Run {
+	block := newBlock(t, path)
+	for i := range block {
+		block[i].Turn.Settled = []string{benchmark.ValueConsumeCPU, benchmark.ValueSaturated, "burst_cpu_s_per_million"}
 	}
-	l, third := open(t, labtest.FakeGood), runs(t, paired.Base, self, 3)[2:]
-	p := &benchmark.Profiling{Metric: benchmark.ValueConsumeCPU, WaitMetric: benchmark.ValueP99, Into: t.TempDir(),
-		Seconds: 1}
-	third[0].Profile = p
-	outs, err := macro(l, "").Run(t.Context(), third, this)
-	if _, reported := outs[0].Values[benchmark.ValueProfiled]; err != nil || !reported {
-		t.Fatalf("%+v, %v", outs, err)
-	}
-	for _, source := range attribute.Sources { // the fake broker answers with the route
-		if raw, err := os.ReadFile(p.WaitFile(third[0].Dir, 3, source)); !bytes.Contains(raw, []byte(source)) {
-			t.Errorf("%s: %q, %v", source, raw, err)
-		}
-	}
-	if _, err := os.Stat(p.File(third[0].Dir, 1)); err == nil {
-		t.Error("the run took a CPU profile")
-	}
+	return block
 }
 
 // A broker crash counts against its side. It is recorded as an invalid run, not returned as an error of the lab.
 func TestMacroRunOfADeadBroker(t *testing.T) {
-	m := macro(open(t, labtest.FakeDies), "")
-	outs, err := m.Run(t.Context(), runs(t, paired.Head, self, 1), this)
-	if err != nil || outs[0].Status != paired.Invalid || outs[0].Program != "this" ||
-		outs[0].Problem != "node 1 exited during the run" {
+	m := macro(t, open(t, labtest.FakeDies), benchmark.MacroConfig{})
+	outs, err := m.Run(t.Context(), pacedBlock(t, self), this)
+	if err != nil || outs[1].Status != paired.Invalid || outs[1].Program != "this" ||
+		outs[1].Problem != "node 1 exited during the run" {
 		t.Errorf("%+v, %v", outs, err)
 	}
 }
 
-// If one node dies, the other two keep serving every record, so only the process check detects the loss. The concurrent
-// run of the other side stays valid.
+// If one node dies, the other two keep serving every record, so only the process check detects the loss. The runs of
+// the other side stay valid.
 func TestLongMacroRunLosesANode(t *testing.T) {
 	labtest.Long(t)
-	bin := labtest.BuildDyno(t)
-	l := open(t, labtest.FakeGood)
+	l, block := open(t, labtest.FakeGood), pacedBlock(t, labtest.BuildDyno(t))
 	var said bytes.Buffer
 	l.Opt.Err = &said
-	asked, victim := 0, 0
-	outs, err := macro(l, "").Run(t.Context(), runs(t, paired.Head, bin, 2), func(pid int) (string, error) {
-		switch asked++; asked {
-		case 2:
-			victim = pid
-		case process.DefaultNodes + 1: // the second run has begun
-			return "this", syscall.Kill(victim, syscall.SIGKILL)
-		}
-		return "this", nil
-	})
+	var pids []int
+	m := macro(t, l, benchmark.MacroConfig{})
+	_, err := m.Run(t.Context(), block, func(pid int) (string, error) { pids = append(pids, pid); return "this", nil })
+	if err != nil || syscall.Kill(pids[1], syscall.SIGKILL) != nil {
+		t.Fatal(err)
+	}
+	outs, err := m.Run(t.Context(), block, this)
 	if err != nil || outs[0].Status != paired.Invalid || outs[0].Problem != "node 2 exited during the run" ||
 		!strings.Contains(said.String(), "node 2 exited during the run") {
 		t.Errorf("%+v, %v\n%s", outs, err, said.String())
 	}
-	if outs[1].Status != paired.OK || outs[1].Values[benchmark.ValueConsumeCPU] <= 0 {
-		t.Errorf("the other run: %+v", outs[1])
+	if outs[1].Status != paired.OK || outs[1].Values[benchmark.ValueP99] <= 0 {
+		t.Errorf("the other side: %+v", outs[1])
 	}
 }
 
@@ -255,9 +223,9 @@ func TestOldProgramsAreRefused(t *testing.T) {
 		b          benchmark.Benchmark
 		path, says string
 	}{
-		"its up":       {macro(l, ""), self, "--json"},
+		"its up":       {macro(t, l, benchmark.MacroConfig{}), self, "--json"},
 		"its child":    {&benchmark.Micro{Lab: l}, self, "omit --micro"},
-		"no up at all": {macro(l, ""), "/bin/false", "dyno up"},
+		"no up at all": {macro(t, l, benchmark.MacroConfig{}), "/bin/false", "dyno up"},
 	} {
 		err := c.b.Check(t.Context(), &benchmark.Program{Path: c.path}, t.TempDir())
 		if !errors.Is(err, process.ErrUsage) || !strings.Contains(err.Error(), c.says) {
@@ -270,7 +238,8 @@ func TestOldProgramsAreRefused(t *testing.T) {
 func TestPastBudgetNeedsItsSettings(t *testing.T) {
 	for way, tooOld := range map[string]bool{labtest.FakeGood: true, labtest.FakeBroken: false} {
 		t.Run(way, func(t *testing.T) {
-			err := macro(open(t, way), "").CheckPastBudget(t.Context(), &benchmark.Program{Path: self}, t.TempDir())
+			m := macro(t, open(t, way), benchmark.MacroConfig{})
+			err := m.CheckPastBudget(t.Context(), &benchmark.Program{Path: self}, t.TempDir())
 			if err == nil || errors.Is(err, benchmark.ErrNoPastBudget) != tooOld {
 				t.Errorf("got %v", err)
 			}
@@ -278,21 +247,23 @@ func TestPastBudgetNeedsItsSettings(t *testing.T) {
 	}
 }
 
-func TestLongMacroRunPastTheBudget(t *testing.T) {
+func TestLongMacroRunOfTheLongForm(t *testing.T) {
 	labtest.Long(t)
-	m := macro(open(t, labtest.FakeGood), "")
-	m.PastBudget = true
-	one := runs(t, paired.Head, labtest.BuildDyno(t), 1)
-	if err := m.CheckPastBudget(t.Context(), one[0].Program, t.TempDir()); err != nil {
+	m := macro(t, open(t, labtest.FakeGood), benchmark.MacroConfig{Long: true, PastBudget: true})
+	if want := append(gate.Default().Metrics, gate.Sustained()); !slices.Equal(m.Metrics(), want) {
+		t.Errorf("the metrics are %v, want %v", m.Metrics(), want)
+	}
+	block := newBlock(t, labtest.BuildDyno(t))
+	if err := m.CheckPastBudget(t.Context(), block[0].Program, t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
-	outs, err := m.Run(t.Context(), one, this)
-	if err != nil || outs[0].Status != paired.OK || outs[0].Program != "this" || len(m.Metrics()) != 5 {
+	outs, err := m.Run(t.Context(), block, this)
+	if err != nil || outs[0].Status != paired.OK || outs[0].Program != "this" {
 		t.Fatalf("%+v, %v", outs, err)
 	}
-	for _, metric := range m.Metrics() {
-		if outs[0].Values[metric.Name] <= 0 {
-			t.Errorf("%s is %v", metric.Name, outs[0].Values[metric.Name])
+	for _, c := range m.Columns() {
+		if _, ok := outs[0].Values[c.Name]; !ok {
+			t.Errorf("%s is not reported", c.Name)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dyno/bench/gate"
+	"dyno/bench/internal/anybroker"
 	"dyno/bench/internal/conclusion"
 	"dyno/bench/internal/lab"
 	"dyno/bench/internal/process"
@@ -48,7 +49,7 @@ var microParts = []microPart{
 
 func (m *Micro) Metrics() (metrics []gate.Metric) {
 	for _, part := range microParts {
-		metrics = append(metrics, gate.Metric{Name: part.name + "_cpu", Effect: 0.02, Bound: 0.05})
+		metrics = append(metrics, anybroker.Relinked.Metric(part.name+"_cpu", anybroker.CPU))
 	}
 	return metrics
 }

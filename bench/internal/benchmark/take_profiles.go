@@ -1,19 +1,15 @@
 package benchmark
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"dyno/bench/attribute"
 	"dyno/bench/internal/process"
-	"dyno/bench/record"
 
 	"github.com/google/pprof/profile"
 )
@@ -35,9 +31,6 @@ const (
 	// profiles are scaled to this value.
 	ValueProfiled  = "profiled_cpu"
 	ProfileSeconds = 3
-	// profileSlack extends the measurement window so that the load lasts as long as profiling does. Profiling starts at
-	// the load generator's first progress report and ends when all three brokers have responded.
-	profileSlack = 2 * time.Second
 )
 
 // File returns the path of one process's CPU profile. The argument run is the data directory of the benchmark run.
@@ -116,58 +109,4 @@ func (m *Macro) Phase(metric string) string {
 		return "produce past the WAL budget"
 	}
 	return "produce at a fixed rate"
-}
-
-// runProfiled runs only the benchmark phase that was selected for profiling, and saves the profiles.
-func (m *Macro) runProfiled(ctx context.Context, u *underTest, r Run) error {
-	p, value := r.Profile, "broker_cpu"
-	take := func(ctx context.Context, c *process.Cluster) error { return p.take(ctx, m.http, c, r) }
-	var err error
-	if metric := p.metricAt(r.Turn.Place); metric == ValueConsumeCPU {
-		value, err = ValueConsumeCPU, m.profileConsume(ctx, u, p.Seconds, take)
-	} else {
-		if metric == ValueSaturated {
-			u.trial.Spec.Rate = 0
-		}
-		u.trial.Spec.Window, u.trial.During = time.Duration(p.Seconds)*time.Second+profileSlack, take
-		if p.TakesWaits(r.Turn.Place) {
-			return produceUnsampled(ctx, u)
-		}
-		err = m.produce(ctx, u)
-	}
-	u.rep.Values = map[string]float64{ValueProfiled: u.rep.Values[value]}
-	return err
-}
-
-// produceUnsampled applies the load without reading the brokers' metrics. Wait profiles need no such samples, and
-// would include the waits of the requests for them.
-func produceUnsampled(ctx context.Context, u *underTest) error {
-	u.trial.Unsampled = true
-	got, err := u.trial.Load(ctx, u.cluster)
-	if err != nil {
-		return err
-	}
-	u.trial.MarkInvalid(u.rep, got)
-	used, err := u.cluster.Used() // since the start; the ledger needs a value, but no profile is scaled to it
-	u.rep.Values = map[string]float64{ValueProfiled: 1e6 * used.Use.Cpu / float64(max(got.Load.Report.Acked, 1))}
-	return err
-}
-
-// profileConsume writes a topic and reads it to time one pass. It then profiles the brokers while it rereads the topic
-// for about twice the duration of the profile.
-func (m *Macro) profileConsume(ctx context.Context, u *underTest, seconds int,
-	take func(context.Context, *process.Cluster) error) error {
-	if err := m.produce(ctx, u); err != nil || u.rep.Status != record.OK {
-		return err
-	}
-	begun := time.Now()
-	if err := m.read(ctx, []*underTest{u}, 1, nil); err != nil || u.rep.Status != record.OK {
-		return err
-	}
-	turns := int(math.Ceil(2 * float64(seconds) * 2 / time.Since(begun).Seconds()))
-	var beside sync.WaitGroup
-	var takeErr error
-	err := m.read(ctx, []*underTest{u}, turns, func() { beside.Go(func() { takeErr = take(ctx, u.cluster) }) })
-	beside.Wait()
-	return cmp.Or(err, takeErr)
 }

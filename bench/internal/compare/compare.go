@@ -185,11 +185,12 @@ func (c *Comparison) rule() (gate.Rule, error) {
 		r := gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true)
 		// The rest of ten minutes is left for building both commits, and for profiling them after a late FAIL.
 		r.Sequential.Narrows, r.Sequential.LinkSeconds, r.Sequential.Seconds = true, 8, 470
+		r.Sequential.Luck = benchmark.QuickLuck
 		return c.restrict(r)
 	}
 	r := gate.Default()
 	if !c.Micro {
-		r.Looks, r.Confirm = []int{benchmark.MacroBlocks, benchmark.MacroBlocksMax}, benchmark.MacroConfirm
+		r.Looks, r.Confirm = []int{benchmark.LongBlocks, benchmark.LongBlocksMax}, benchmark.LongConfirm
 	}
 	r.Metrics, r.Nulls = c.Benchmark(nil).Metrics(), c.Nulls
 	return c.restrict(r)
@@ -330,7 +331,11 @@ func sourceOf(head build.Commit) record.Commit {
 func (c *Comparison) estimate(minutes func(blocks int) int) string {
 	rule := &c.plan.Rule
 	if s := rule.Sequential; s != nil {
-		return fmt.Sprintf("a clear verdict takes about %d min, and an unclear one up to %d", minutes(s.PassFrom),
+		blocks := s.PassFrom
+		if s.Luck >= 1 { // two starts cannot rule out so much luck
+			blocks = max(blocks, 3*s.PerStart)
+		}
+		return fmt.Sprintf("a clear verdict takes about %d min, and an unclear one up to %d", minutes(blocks),
 			max(minutes(s.Patience), int(math.Ceil(s.Seconds/60))+1))
 	}
 	least, most := minutes(rule.Slots(rule.Looks[0])), minutes(rule.Slots(rule.Looks[len(rule.Looks)-1]))
@@ -344,13 +349,11 @@ func (c *Comparison) estimate(minutes func(blocks int) int) string {
 
 // minutes estimates the duration of the given number of four-run blocks on two cores, rounded up to whole minutes.
 func (c *Comparison) minutes(blocks int) int {
-	block := benchmark.MacroBlock
+	block := benchmark.LongBlock
 	if c.Micro {
 		block = benchmark.MicroBlock
 	} else if c.Sequential() {
 		block = benchmark.QuickBlock + benchmark.QuickOverhead + 2*(c.Window-benchmark.QuickWindow)
-	} else if c.pastBudget() {
-		block += benchmark.PastBudgetBlock
 	}
 	return int(math.Ceil((time.Duration(blocks) * block).Minutes()))
 }
@@ -360,18 +363,10 @@ func (c *Comparison) defaultBenchmark(l *lab.Lab) benchmark.Benchmark {
 	if c.Micro {
 		return &benchmark.Micro{Lab: l}
 	}
-	m := benchmark.NewMacro(l, c.Warmup, c.Window, c.settings)
-	if m.PastBudget = c.pastBudget(); c.Sequential() {
-		return benchmark.NewQuick(m)
-	}
-	return m
-}
-
-// pastBudget reports whether the benchmark includes the phase that measures throughput after the WAL has exceeded its
-// size budget. That phase is skipped if the user selected a metric of another phase.
-func (c *Comparison) pastBudget() bool {
-	decides := func(m gate.Metric) bool { return m.Name == c.Metric }
-	return !c.belowBudget && !slices.ContainsFunc(benchmark.QuickMetrics(), decides)
+	// The sustained phase is skipped if the user has selected a metric of another phase.
+	return benchmark.NewMacro(l, benchmark.MacroConfig{Long: !c.Sequential(), Warmup: c.Warmup, Window: c.Window,
+		Settings: c.settings, PastBudget: !c.belowBudget && !slices.ContainsFunc(new(benchmark.Macro).Metrics(),
+			func(m gate.Metric) bool { return m.Name == c.Metric })})
 }
 
 // diskNeed returns the peak disk usage of the concurrent runs and their binaries.
@@ -380,12 +375,7 @@ func (c *Comparison) diskNeed() int64 {
 	if c.Micro {
 		return programs + benchmark.RunsPerBlock*microRun
 	}
-	if c.Sequential() {
-		return 8 << 30
-	}
-	// offered is the time that the base commit would need to write the records of the fixed-rate phase at full speed.
-	offered := time.Duration(benchmark.MacroLoad * float64(c.Warmup+c.Window))
-	return programs + lab.DiskNeed(max(c.Warmup+benchmark.MacroProbe, 2*(offered+benchmark.MacroSaturated)))
+	return 8 << 30
 }
 
 // measure runs the benchmark on both commits and publishes the verdict.

@@ -64,7 +64,7 @@ func TestSettings(t *testing.T) {
 			t.Errorf("%v, described as %v", err, cfg.Benchmark(nil).Described())
 		}
 	}
-	if _, there := benchmark.NewMacro(nil, 1, 1, "").Described()["settings"]; there {
+	if _, there := new(benchmark.Macro).Described()["settings"]; there {
 		t.Error("a comparison without settings has a settings key, so older ledgers cannot be resumed")
 	}
 }

@@ -28,6 +28,7 @@ type execution struct {
 	programs  map[paired.Side]*benchmark.Program
 	next      *pendingLink         // linker job for the next block of runs; initially empty
 	profile   *benchmark.Profiling // profiling settings for every run, or nil
+	null      bool                 // both programs were linked from the base commit
 }
 
 var _ paired.Environment = (*execution)(nil)
@@ -95,9 +96,6 @@ func (c *execution) check(ctx context.Context, side paired.Side) error {
 // head commit is not checked. If only the head commit cannot run the phase, its unsuccessful runs count against it.
 func (c *execution) checkPastBudget(ctx context.Context) error {
 	m, ok := c.benchmark.(*benchmark.Macro)
-	if quick, isQuick := c.benchmark.(*benchmark.Quick); isQuick {
-		m, ok = quick.Macro, true
-	}
 	if !ok || !m.PastBudget {
 		return nil
 	}
@@ -151,6 +149,7 @@ func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignm
 		return nil, lab.BlameDisk(c.lab.Work.Path, err)
 	}
 	maps.Copy(c.programs, l.programs)
+	c.null = t.Null
 	return c.hashes(), nil
 }
 

@@ -12,26 +12,26 @@ import (
 	"dyno/bench/paired"
 )
 
-// keptRunning is the paired.Environment of a sequential comparison of two commits of dyno. It relinks the binaries and
-// restarts the brokers only when the plan assigns new link orders.
+// keptRunning is the paired.Environment of benchmark.Macro. It relinks the binaries and restarts
+// the brokers only when the plan assigns new link orders.
 type keptRunning struct {
 	*execution
-	quick   *benchmark.Quick
+	macro   *benchmark.Macro
 	layouts map[paired.Side]uint32
 }
 
 // environment returns the environment that performs the runs of the benchmark.
 func (c *execution) environment() paired.Environment {
-	if quick, ok := c.benchmark.(*benchmark.Quick); ok {
-		return &keptRunning{execution: c, quick: quick}
+	if macro, ok := c.benchmark.(*benchmark.Macro); ok {
+		return &keptRunning{execution: c, macro: macro}
 	}
 	return c
 }
 
 // stopBrokers stops the brokers that the benchmark has kept running, if any.
 func (c *execution) stopBrokers() error {
-	if quick, ok := c.benchmark.(*benchmark.Quick); ok {
-		return quick.Stop()
+	if macro, ok := c.benchmark.(*benchmark.Macro); ok {
+		return macro.Stop()
 	}
 	return nil
 }
@@ -40,12 +40,13 @@ func (c *execution) stopBrokers() error {
 // so they need no new link orders. Their ledger has the hashes of the binaries that ran, beside unused link orders.
 func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignment) (map[paired.Side]string, error) {
 	if maps.Equal(a.Layouts, k.layouts) ||
-		k.profile != nil && k.quick.Running() && lab.RequireFree(k.lab.Work.Path, k.cfg.diskNeed()) == nil {
+		k.profile != nil && !k.null && k.macro.Running() &&
+			lab.RequireFree(k.lab.Work.Path, k.cfg.diskNeed()) == nil {
 		k.layouts = a.Layouts
 		return k.hashes(), nil
 	}
 	k.next = k.link(ctx, s, a) // while the brokers shut down
-	stopErr := k.quick.Stop()
+	stopErr := k.macro.Stop()
 	hashes, err := k.execution.Link(ctx, s, a)
 	if err := errors.Join(stopErr, err); err != nil {
 		return nil, err
@@ -60,7 +61,7 @@ func (k *keptRunning) Rest(context.Context, paired.Slot) error               { r
 // Look counts the running brokers as the lab's own work. The kernel does so only after they have exited.
 func (k *keptRunning) Look() paired.Reading {
 	r := paired.Look()
-	r.Own += k.quick.CPU() + k.lab.Disks.CPU()
+	r.Own += k.macro.CPU() + k.lab.Disks.CPU()
 	return r
 }
 
@@ -73,7 +74,7 @@ func (k *keptRunning) Run(ctx context.Context, turns []paired.Turn) iter.Seq2[pa
 			runs = append(runs, benchmark.Run{Program: k.programs[t.Side], Dir: fmt.Sprintf("%06d", k.lab.Work.Next),
 				Turn: t, Profile: k.profile})
 		}
-		outs, err := k.quick.Run(ctx, runs, k.programOf)
+		outs, err := k.macro.Run(ctx, runs, k.programOf)
 		if err != nil {
 			yield(paired.Outcome{}, lab.BlameDisk(k.lab.Work.Path, err))
 			return

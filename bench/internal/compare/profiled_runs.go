@@ -55,8 +55,11 @@ func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paire
 		return nil, nil
 	}
 	minutes := c.cfg.minutes(AttributeBlocks)
-	if c.cfg.Sequential() {
-		minutes = 1 // each block takes two profiles of a second
+	if _, ok := c.benchmark.(*benchmark.Macro); ok {
+		minutes = 1 // each block takes two profiles
+		if !c.cfg.Sequential() {
+			minutes = benchmark.ProfileSeconds
+		}
 	}
 	c.lab.Progress.Clear()
 	fmt.Fprintf(c.lab.Opt.Err, "%s: %s\nfinding the functions that got slower takes about %d more min\n", d.Verdict,
@@ -106,8 +109,10 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	defer func() { err = errors.Join(err, led.Close()) }()
 	rule := gate.Rule{Metrics: []gate.Metric{{Name: benchmark.ValueProfiled, Effect: 1, Bound: 1}},
 		Looks: []int{AttributeBlocks}, RedoShare: c.cfg.plan.Rule.RedoShare}
-	if c.cfg.Sequential() {
+	if _, ok := c.benchmark.(*benchmark.Macro); ok {
 		rule.Sequential = &gate.Sequential{PerStart: AttributeBlocks, Patience: AttributeBlocks}
+	}
+	if c.cfg.Sequential() {
 		profiled.profile.Seconds = 1
 	}
 	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led, Judge: countBlocksOnly,

@@ -197,27 +197,21 @@ func TestLongProfiledRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	m := benchmark.NewMacro(l, 100*time.Millisecond, lab.WindowMin, "")
-	load := map[string]float64{benchmark.LoadRate: 200, benchmark.LoadCapacity: 1e6}
-	p := &benchmark.Program{Side: paired.Base, Path: bin}
+	m := benchmark.NewMacro(l, benchmark.MacroConfig{Warmup: time.Second, Window: benchmark.QuickWindow})
+	defer m.Stop()
 	for _, metric := range []string{benchmark.ValueP99, benchmark.ValueConsumeCPU, benchmark.ValueSaturated} {
-		var taking *benchmark.Profiling
-		var out paired.Outcome
-		phase, dir := m.Phase(metric), ""
-		for range 5 { // a generator that is starved of CPU invalidates the run
-			dir, taking = t.TempDir(), &benchmark.Profiling{Metric: metric, Into: t.TempDir(), Seconds: 1}
-			if err := os.WriteFile(taking.File(dir, 1), []byte("of a run that was cut off"), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			turn := paired.Turn{Slot: paired.Slot{Stage: paired.Main}, Place: 1, Side: paired.Base, Load: load}
-			outs, runErr := m.Run(t.Context(), []benchmark.Run{{Program: p, Dir: dir, Turn: turn, Profile: taking}},
-				func(int) (string, error) { return "this", nil })
-			if out, err = outs[0], runErr; err != nil || out.Status != paired.Invalid {
-				break
-			}
+		phase, dir, taking := m.Phase(metric), "0", &benchmark.Profiling{Metric: metric, Into: t.TempDir(), Seconds: 1}
+		if err := os.WriteFile(taking.File(dir, 1), []byte("of a run that was cut off"), 0o600); err != nil {
+			t.Fatal(err)
 		}
-		if err != nil || out.Status != paired.OK || out.Values[benchmark.ValueProfiled] <= 0 {
-			t.Fatalf("%s: %+v, %v", phase, out, err)
+		var block []benchmark.Run
+		for i, side := range []paired.Side{paired.Base, paired.Head, paired.Head, paired.Base} {
+			block = append(block, benchmark.Run{Program: &benchmark.Program{Side: side, Path: bin},
+				Dir: string(rune('0' + i)), Turn: paired.Turn{Place: i + 1, Side: side}, Profile: taking})
+		}
+		outs, err := m.Run(t.Context(), block, func(int) (string, error) { return "this", nil })
+		if err != nil || outs[0].Status != paired.OK || outs[0].Values[benchmark.ValueProfiled] <= 0 {
+			t.Fatalf("%s: %+v, %v", phase, outs, err)
 		}
 		found := false
 		for process := range process.DefaultNodes {

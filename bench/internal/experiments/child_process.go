@@ -31,7 +31,6 @@ func ServeChild(ctx context.Context, out io.Writer) error {
 		raftcell.Work:       raftcell.Measure,
 		lab.WorkRaw:         cell.Raw,
 		lab.WorkAppend:      cell.Appending(Systems),
-		lab.WorkRead:        lab.RunRead,
 		lab.WorkMicro:       micro.Work,
 	})
 }

@@ -22,7 +22,6 @@ const (
 	WorkLoad   = "load"
 	WorkRaw    = "raw"
 	WorkAppend = "append"
-	WorkRead   = "read"
 	WorkMicro  = "micro-rounds"
 )
 
@@ -30,42 +29,6 @@ type (
 	LoadSpec   = cell.LoadSpec
 	LoadResult = cell.LoadResult
 )
-
-// ReadSpec asks a child process to read a whole topic repeatedly. The first pass is a warm-up, and Turns is the number
-// of passes after the warm-up.
-type ReadSpec struct {
-	Load  LoadSpec `json:"load"` // the workload that wrote the topic
-	Turns int      `json:"turns"`
-}
-
-// ReadResult holds the number of records read, excluding the warm-up.
-type ReadResult struct {
-	Records int64 `json:"records"`
-}
-
-// RunRead runs the WorkRead job. It waits for the parent's signal before each read of the topic, and once more at the
-// end.
-func RunRead(ctx context.Context, raw json.RawMessage, s *cell.Session) (any, error) {
-	var spec ReadSpec
-	if err := json.Unmarshal(raw, &spec); err != nil {
-		return nil, fmt.Errorf("read the topic: %w", err)
-	}
-	cfg, err := spec.Load.Config()
-	if err != nil {
-		return nil, err
-	}
-	var res ReadResult
-	for turn := range 1 + spec.Turns {
-		n, err := loadgen.Reread(ctx, cfg, 1, func() error { return s.Await(ctx) })
-		if err != nil {
-			return nil, fmt.Errorf("read the topic: %w", err)
-		}
-		if turn > 0 {
-			res.Records += n
-		}
-	}
-	return res, s.Await(ctx)
-}
 
 // WorkSteady names the job that produces at a fixed rate until it is stopped, and reports every acknowledgement. Its
 // spec is a SteadySpec.

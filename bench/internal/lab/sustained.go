@@ -65,7 +65,7 @@ func (t *Trial) MeasureDisk(ctx context.Context, size int64) (machine.Rates, err
 // measures the generator's maximum rate, which the following load needs. Measuring the rate after preloading would
 // compete with WAL reclaim for resources, and the pause in writes would let reclaim catch up.
 func (t *Trial) prepare(ctx context.Context, c *process.Cluster, m *TrialResult) (err error) {
-	if t.Sustained && !t.SkipDiskRate && t.disk.Write == 0 {
+	if t.Sustained && t.disk.Write == 0 {
 		size := int64(diskProbeShort)
 		if t.Spec.Window >= time.Minute {
 			size = diskProbeLong

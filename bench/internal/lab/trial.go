@@ -37,10 +37,6 @@ type Trial struct {
 	Overload bool
 	// Sustained makes the trial also report per-second throughput and the values of conclusion.SustainedUnits.
 	Sustained bool
-	// SkipDiskRate saves a few seconds by not measuring the disk's raw rates, even if Sustained is set.
-	SkipDiskRate bool
-	// Unsampled skips the samples of the measurement window. Check the result with MarkInvalid instead of Judge.
-	Unsampled bool
 	// Fill is the number of records that are written at full speed before the load, to take the brokers past their WAL
 	// budget and retention limit. These records are verified like the records of the load.
 	Fill int64
@@ -114,19 +110,16 @@ func (t *Trial) Load(ctx context.Context, c *process.Cluster) (m TrialResult, er
 	if err := t.prepare(ctx, c, &m); err != nil {
 		return m, err
 	}
-	spec, sampling := t.Spec, sampleMetrics
+	spec := t.Spec
 	if m.fill != nil && spec.ClosedLoop == 0 {
 		spec.Capacity = m.fill.Detail.Capacity
-	}
-	if t.Unsampled {
-		sampling = sampleNothing
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var beside sync.WaitGroup
 	var besideErr error
 	pending := t.During != nil
-	g := t.Generate(ctx, c, spec, sampling, func(s *Sample) error {
+	g := t.Generate(ctx, c, spec, sampleMetrics, func(s *Sample) error {
 		t.Lab.Live(t.Name)(s.Progress)
 		if pending && s.Phase == "measure" {
 			pending = false

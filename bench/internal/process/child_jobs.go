@@ -32,8 +32,6 @@ type Job struct {
 	// Stop is an optional channel. Closing it makes the child finish and return its result. It must not be closed
 	// before the child's first report.
 	Stop <-chan struct{}
-	// Turn, if set, is called just before each signal that tells the child process to continue.
-	Turn func()
 	// Silence is the timeout for output from a child process that has been told to continue. If Silence is 0, there is
 	// no timeout.
 	Silence time.Duration
@@ -58,14 +56,9 @@ func RunJobs[T any](ctx context.Context, jobs []Job, began func()) ([]T, error) 
 	return runJobs[T](ctx, jobs, began, nil, nil)
 }
 
-// RunInterleaved is like RunJobs, but only one child works at a time. A child's turn lasts until the child reports that
-// it is ready for its next step.
-func RunInterleaved[T any](ctx context.Context, jobs []Job) ([]T, error) {
-	return runJobs[T](ctx, jobs, nil, newInterleaver(len(jobs)), nil)
-}
-
-// RunEachInterleaved is like RunInterleaved, but a child that crashes or hangs does not cancel the other jobs. The
-// error of such a child is returned in the slice died, at the index of its job.
+// RunEachInterleaved is like RunJobs, but only one child works at a time. A child's turn lasts until the child reports
+// that it is ready for its next step. A child that crashes or hangs does not cancel the other jobs. Its error is
+// returned in the slice died, at the index of its job.
 func RunEachInterleaved[T any](ctx context.Context, jobs []Job) (answers []T, died []error, err error) {
 	died = make([]error, len(jobs))
 	answers, err = runJobs[T](ctx, jobs, nil, newInterleaver(len(jobs)), died)
@@ -235,9 +228,6 @@ func (j *Job) exchange(pid int, in io.Writer, out io.ReadCloser, await func() er
 			}
 			if err := await(); err != nil {
 				return nil, err
-			}
-			if j.Turn != nil {
-				j.Turn()
 			}
 			if _, err := io.WriteString(in, cell.GoLine+"\n"); err != nil {
 				return nil, fmt.Errorf("send start signal: %w", err)

@@ -227,15 +227,6 @@ func (c *Cluster) Used() (Total, error) {
 	return t, nil
 }
 
-// Cpu returns the CPU time of each node in seconds.
-func (c *Cluster) Cpu() (each []float64, err error) {
-	t, err := c.Used()
-	for _, u := range t.Each {
-		each = append(each, u.Cpu)
-	}
-	return each, err
-}
-
 // Sample reads usage and counters of every node.
 func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error) {
 	t, err := c.Used()

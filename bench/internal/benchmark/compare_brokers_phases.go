@@ -19,23 +19,37 @@ import (
 )
 
 const (
-	// quickRate is the fixed rate, in records/s. It is low because waits for the CPU dilute the waits for the disk and
-	// for timers. At twice this rate, two clusters nearly fill two slow cores, which triples their p50.
-	quickRate = 120
-	// A run writes quickBurst records at full speed in each of quickTurns turns. Before the first run, quickFill
-	// records fill the brokers' caches, so that their heaps have stopped growing.
-	quickBurst, quickTurns, quickFill = 8000, 3, 128_000
-	// A run reads a topic of quickRead records quickPasses times.
-	quickRead, quickPasses = 32_000, 3
-	// quickSustained records are more than a WAL with the budget quickWAL can hold, so the offloader limits their rate.
-	quickSustained, quickWAL = 40_000, 16 << 20
+	macroRecordBytes = 1024
+	// fixedRate is in records/s. It is low because waits for the CPU dilute the waits for the disk and for timers. At
+	// twice this rate, two clusters nearly fill two slow cores, which triples their p50.
+	fixedRate = 120
+	// A run writes burstRecords records at full speed in each of its turns. Before the first run, burstFill records
+	// fill the brokers' caches, so that their heaps have stopped growing.
+	burstRecords, burstFill = 8000, 128_000
+	// Each pass of a run reads a topic of readRecords records.
+	readRecords = 32_000
+	// longFactor is how much longer the phases of the long form are.
+	longFactor = 4
 )
 
-func quickStorage() lab.Storage {
-	return lab.NewStorage(quickWAL, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
+func (m MacroConfig) scaled(n int) int {
+	if m.Long {
+		return longFactor * n
+	}
+	return n
 }
 
-// phase is one part of each run of Quick. Each phase has its own topic.
+func (m MacroConfig) turns() int  { return m.scaled(3) }
+func (m MacroConfig) passes() int { return m.scaled(3) }
+
+// sustainedRecords are more than the WAL of smallStorage can hold, so the offloader limits their rate.
+func (m MacroConfig) sustainedRecords() int64 { return int64(m.scaled(40_000)) }
+
+func smallStorage() lab.Storage {
+	return lab.NewStorage(16<<20, process.DefaultNodes, process.DefaultPartitions, process.DefaultNodes)
+}
+
+// phase is one part of each run of Macro. Each phase has its own topic.
 type phase struct {
 	load     anybroker.Load
 	metrics  []string // the deciding metrics that the phase measures
@@ -46,38 +60,38 @@ type phase struct {
 	fill     int64    // records that are written after the brokers have started
 	share    float64  // of the duration of a block on two cores
 	// run performs the phase, and returns the number of records that it has moved.
-	run func(*Quick, context.Context, *phase, *quickRun) (int64, error)
+	run func(*Macro, context.Context, *phase, *macroRun) (int64, error)
 }
 
-func quickPhases(window time.Duration) []*phase {
+func (m MacroConfig) newPhases() []*phase {
 	load := func(topic string, c loadgen.Config) anybroker.Load {
 		c.Topic, c.Acks, c.Partitions, c.RF = topic, loadgen.AcksAll, process.DefaultPartitions, process.DefaultNodes
 		c.Workload.Size.Fixed, c.Verify, c.ProbeDuration, c.DrainTimeout = macroRecordBytes, true, -1, 10*time.Second
-		return anybroker.Load{Config: c, Sequential: true}
+		return anybroker.Load{Config: c, Sequential: !m.Long}
 	}
 	// Brokers keep freeing space after the first phase. The most sensitive phase therefore comes last.
 	return []*phase{
-		{run: (*Quick).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true, share: 0.33,
-			fill: quickStorage().FillRecords(macroRecordBytes),
-			load: load("sustained", loadgen.Config{Records: quickSustained, Consumers: 1, VerifyLive: true})},
-		{run: (*Quick).consume, metrics: []string{ValueConsumeCPU}, together: true, fill: quickRead,
+		{run: (*Macro).sustained, metrics: []string{ValueSustained}, cluster: 1, once: true, share: 0.33,
+			fill: smallStorage().FillRecords(macroRecordBytes),
+			load: load("sustained", loadgen.Config{Records: m.sustainedRecords(), Consumers: 1, VerifyLive: true})},
+		{run: (*Macro).consume, metrics: []string{ValueConsumeCPU}, together: true, fill: readRecords,
 			load: load("read", loadgen.Config{}), share: 0.14},
-		{run: (*Quick).burst, metrics: []string{ValueSaturated, valueBurstCPU}, turns: quickTurns, fill: quickFill,
-			load: load("burst", loadgen.Config{Records: quickBurst}), share: 0.35},
-		{run: (*Quick).paced, metrics: []string{valueProduceCPU, ValueP50, ValueP99}, together: true, share: 0.18,
-			load: load("paced", loadgen.Config{Rate: quickRate, Warmup: 30 * time.Millisecond, Duration: window,
+		{run: (*Macro).burst, metrics: []string{ValueSaturated, valueBurstCPU}, turns: m.turns(), fill: burstFill,
+			load: load("burst", loadgen.Config{Records: burstRecords}), share: 0.35},
+		{run: (*Macro).paced, metrics: []string{valueProduceCPU, ValueP50, ValueP99}, together: true, share: 0.18,
+			load: load("paced", loadgen.Config{Rate: fixedRate, Warmup: 30 * time.Millisecond, Duration: m.Window,
 				Spread: 1, BufferedBytesMax: 2 << 20, Profile: loadgen.Profile{Arrivals: loadgen.Poisson}})},
 	}
 }
 
 // open reports whether the phase has a metric that is not settled.
 func (p *phase) open(settled []string) bool {
-	return slices.ContainsFunc(p.metrics, func(m string) bool { return !slices.Contains(settled, m) })
+	return slices.ContainsFunc(p.metrics, func(name string) bool { return !slices.Contains(settled, name) })
 }
 
 // QuickShare returns the share of a block's duration that remains once the given metrics are settled.
 func QuickShare(settled []string) (share float64) {
-	for _, p := range quickPhases(QuickWindow) {
+	for _, p := range (MacroConfig{}).newPhases() {
 		if p.open(settled) {
 			share += p.share
 		}
@@ -86,26 +100,29 @@ func QuickShare(settled []string) (share float64) {
 }
 
 // partOf reports whether a run has the phase. A profiled run has only the phase of its metric.
-func (p *phase) partOf(r *quickRun) bool {
+func (p *phase) partOf(r *macroRun) bool {
 	return p.cluster < len(r.clusters) && p.open(r.Turn.Settled) &&
 		(r.Profile == nil || slices.Contains(p.metrics, cmp.Or(r.Profile.metricAt(r.Turn.Place), ValueP99)))
 }
 
 // warmUp creates and fills the topics that the brokers still lack for the open phases.
-func (q *Quick) warmUp(ctx context.Context, r *quickRun) error {
+func (m *Macro) warmUp(ctx context.Context, r *macroRun) error {
 	if len(r.warm) == 0 {
-		q.lab.Progress.Say(string(r.Turn.Side), "warm up", "")
+		m.lab.Progress.Say(string(r.Turn.Side), "warm up", "")
 	}
-	for _, p := range q.phases {
+	for _, p := range m.phases {
 		if r.ended() || p.cluster >= len(r.clusters) || !p.open(r.Turn.Settled) || slices.Contains(r.warm, p) {
 			continue
 		}
 		cfg := p.config(r)
 		if cfg.Create, cfg.Records = true, p.fill; p.fill == 0 {
-			cfg.Duration = q.warmup
+			cfg.Duration = m.Warmup
 		}
-		out, _, err := p.load.Run(ctx, q.lab, "", cfg, nil)
-		if r.out.Status, r.out.Problem = out.Status, out.Problem; err != nil || r.ended() {
+		if err := m.whileUp(ctx, p, r, func(ctx context.Context) error {
+			out, _, err := p.load.Run(ctx, m.lab, "", cfg, nil)
+			r.out.Status, r.out.Problem = out.Status, out.Problem
+			return err
+		}); err != nil || r.ended() {
 			return err
 		}
 		r.warm = append(r.warm, p)
@@ -114,16 +131,16 @@ func (q *Quick) warmUp(ctx context.Context, r *quickRun) error {
 }
 
 // config returns the load of the phase for one run.
-func (p *phase) config(r *quickRun) loadgen.Config {
+func (p *phase) config(r *macroRun) loadgen.Config {
 	cfg := p.load.Config
 	cfg.Brokers, cfg.Seed = r.clusters[p.cluster].Brokers(), uint64(RunsPerBlock*r.Turn.Number+r.Turn.Place)
 	return cfg
 }
 
 // measure runs all phases of a block. Once a run has ended early, the other run of its commit ends too.
-func (q *Quick) measure(ctx context.Context, block []*quickRun) error {
-	q.lab.Progress.Say(block[0].Turn.Slot.String(), "measure", "")
-	for _, p := range q.phases {
+func (m *Macro) measure(ctx context.Context, block []*macroRun) error {
+	m.lab.Progress.Say(block[0].Turn.Slot.String(), "measure", "")
+	for _, p := range m.phases {
 		width, turns := 1, max(1, p.turns)
 		if p.together || block[0].Profile != nil {
 			width, turns = 2, 1
@@ -138,7 +155,7 @@ func (q *Quick) measure(ctx context.Context, block []*quickRun) error {
 				case p.once && twin.Values[p.metrics[0]] > 0:
 					r.out.Values[p.metrics[0]] = twin.Values[p.metrics[0]]
 				case p.partOf(r):
-					return q.runPhase(ctx, p, r)
+					return m.runPhase(ctx, p, r)
 				}
 				return nil
 			})
@@ -150,22 +167,29 @@ func (q *Quick) measure(ctx context.Context, block []*quickRun) error {
 	return nil
 }
 
-// runPhase performs one phase of one run. Whatever the brokers do wrong only makes the run invalid.
-func (q *Quick) runPhase(ctx context.Context, p *phase, r *quickRun) error {
-	c, run := r.clusters[p.cluster], p.run
+// runPhase performs one phase of one run.
+func (m *Macro) runPhase(ctx context.Context, p *phase, r *macroRun) error {
+	run := p.run
 	if r.Profile != nil {
-		run = (*Quick).profiled
+		run = (*Macro).profiled
 	}
-	disks, dir := &q.lab.Disks, r.dirs[p.cluster]
+	disks, dir := &m.lab.Disks, r.dirs[p.cluster]
 	before := disks.Counters(dir)
-	err := c.WhileUp(ctx, func(ctx context.Context) (err error) {
-		_, err = run(q, ctx, p, r)
+	err := m.whileUp(ctx, p, r, func(ctx context.Context) (err error) {
+		_, err = run(m, ctx, p, r)
 		return err
 	})
 	disks.Counters(dir).AddSince(before, r.out.Values)
+	return err
+}
+
+// whileUp applies a load to the cluster of a phase. Whatever the brokers do wrong only makes the run invalid.
+func (m *Macro) whileUp(ctx context.Context, p *phase, r *macroRun, load func(context.Context) error) error {
+	c := r.clusters[p.cluster]
+	err := c.WhileUp(ctx, load)
 	if lost := c.Lost(); (err != nil || lost != "") && ctx.Err() == nil && r.out.Status != paired.Failed {
 		r.out.Status, r.out.Problem = paired.Invalid, cmp.Or(lost, "the brokers stopped answering")
-		q.lab.Warn(fmt.Sprintf("%s: %s (%s); %s", RunName(r.Turn), r.out.Problem,
+		m.lab.Warn(fmt.Sprintf("%s: %s (%s); %s", RunName(r.Turn), r.out.Problem,
 			textfile.PrintableLine(fmt.Sprint(err)), c.Up.LastWords()))
 	}
 	return ctx.Err()
@@ -179,9 +203,9 @@ type produced struct {
 }
 
 // produce applies the load of a phase. It returns nil if the load has ended the run.
-func (q *Quick) produce(ctx context.Context, p *phase, r *quickRun) (got *produced, err error) {
+func (m *Macro) produce(ctx context.Context, p *phase, r *macroRun) (got *produced, err error) {
 	got = &produced{}
-	got.out, got.Result, err = p.load.Run(ctx, q.lab, "", p.config(r), func() float64 {
+	got.out, got.Result, err = p.load.Run(ctx, m.lab, "", p.config(r), func() float64 {
 		got.before = got.after
 		got.after, _ = r.clusters[p.cluster].Used() // runPhase reports a node that has exited
 		return got.after.Use.Cpu
@@ -201,15 +225,15 @@ func (q *Quick) produce(ctx context.Context, p *phase, r *quickRun) (got *produc
 }
 
 // addCPU stores the CPU seconds per million records of each broker, and returns their sum.
-func (r *quickRun) addCPU(name string, before, after process.Total, records int64) float64 {
+func (r *macroRun) addCPU(name string, before, after process.Total, records int64) float64 {
 	for i := range min(len(before.Each), len(after.Each)) {
 		r.out.Values[fmt.Sprint(name, i+1)] = 1e6 * (after.Each[i].Cpu - before.Each[i].Cpu) / float64(records)
 	}
 	return 1e6 * (after.Use.Cpu - before.Use.Cpu) / float64(records)
 }
 
-func (q *Quick) paced(ctx context.Context, p *phase, r *quickRun) (int64, error) {
-	got, window, err := q.produceSampled(ctx, p, r)
+func (m *Macro) paced(ctx context.Context, p *phase, r *macroRun) (int64, error) {
+	got, window, err := m.produceSampled(ctx, p, r)
 	if got == nil {
 		return 0, err
 	}
@@ -229,16 +253,16 @@ func (q *Quick) paced(ctx context.Context, p *phase, r *quickRun) (int64, error)
 	return got.Acked, nil
 }
 
-// sampleEvery is the number of blocks between two blocks that read the brokers' metrics.
+// sampleEvery is the number of blocks between two blocks that read the brokers' metrics in the default form.
 const sampleEvery = 12
 
 // produceSampled is like produce. In some blocks, it also returns a window with a sample on each side of the load.
-func (q *Quick) produceSampled(ctx context.Context, p *phase, r *quickRun) (got *produced, w lab.Window, err error) {
+func (m *Macro) produceSampled(ctx context.Context, p *phase, r *macroRun) (got *produced, w lab.Window, err error) {
 	sample := func(acked int64) {
-		if r.Profile != nil || r.Turn.Number%sampleEvery != 1 {
+		if r.Profile != nil || !m.Long && r.Turn.Number%sampleEvery != 1 {
 			return
 		}
-		if total, err := r.clusters[p.cluster].Sample(ctx, q.http); err == nil {
+		if total, err := r.clusters[p.cluster].Sample(ctx, m.http); err == nil {
 			s := lab.Sample{Brokers: total}
 			s.Acked = acked
 			s.Written, _ = machine.DiskWritten(r.dirs[p.cluster])
@@ -247,27 +271,27 @@ func (q *Quick) produceSampled(ctx context.Context, p *phase, r *quickRun) (got 
 		}
 	}
 	sample(0)
-	if got, err = q.produce(ctx, p, r); got != nil {
+	if got, err = m.produce(ctx, p, r); got != nil {
 		sample(got.Acked)
 	}
 	return got, w, err
 }
 
-func (q *Quick) burst(ctx context.Context, p *phase, r *quickRun) (int64, error) {
-	got, err := q.produce(ctx, p, r)
+func (m *Macro) burst(ctx context.Context, p *phase, r *macroRun) (int64, error) {
+	got, err := m.produce(ctx, p, r)
 	if got == nil {
 		return 0, err
 	}
 	v := r.out.Values
-	r.burstSeconds += quickBurst / got.MsgsPerS
-	v[ValueSaturated] = quickTurns * quickBurst / r.burstSeconds
-	v[valueBurstCPU] += got.out.Values["broker_cpu"] / quickTurns
-	v["client_cpu"] += got.out.Values["client_cpu"] / quickTurns
+	r.burstSeconds += burstRecords / got.MsgsPerS
+	v[ValueSaturated] = float64(p.turns) * burstRecords / r.burstSeconds
+	v[valueBurstCPU] += got.out.Values["broker_cpu"] / float64(p.turns)
+	v["client_cpu"] += got.out.Values["client_cpu"] / float64(p.turns)
 	return got.Acked, nil
 }
 
-func (q *Quick) sustained(ctx context.Context, p *phase, r *quickRun) (int64, error) {
-	got, window, err := q.produceSampled(ctx, p, r)
+func (m *Macro) sustained(ctx context.Context, p *phase, r *macroRun) (int64, error) {
+	got, window, err := m.produceSampled(ctx, p, r)
 	if got == nil {
 		return 0, err
 	}
@@ -284,19 +308,19 @@ func (q *Quick) sustained(ctx context.Context, p *phase, r *quickRun) (int64, er
 	return got.Acked, nil
 }
 
-func (q *Quick) consume(ctx context.Context, p *phase, r *quickRun) (int64, error) {
+func (m *Macro) consume(ctx context.Context, p *phase, r *macroRun) (int64, error) {
 	c, began := r.clusters[p.cluster], time.Now()
 	var before process.Total
-	records, err := loadgen.Reread(ctx, p.config(r), quickPasses, func() (err error) {
+	records, err := loadgen.Reread(ctx, p.config(r), m.passes(), func() (err error) {
 		before, err = c.Used()
 		return err
 	})
 	if err != nil {
 		return 0, err
 	}
-	if records != quickPasses*p.fill {
+	if records != int64(m.passes())*p.fill {
 		r.out.Status = paired.Failed
-		r.out.Problem = fmt.Sprintf("%d records were read in %d passes, but the topic holds %d", records, quickPasses,
+		r.out.Problem = fmt.Sprintf("%d records were read in %d passes, but the topic holds %d", records, m.passes(),
 			p.fill)
 		return 0, nil
 	}
@@ -307,7 +331,7 @@ func (q *Quick) consume(ctx context.Context, p *phase, r *quickRun) (int64, erro
 }
 
 // profiled repeats a phase for as long as the brokers take their profiles.
-func (q *Quick) profiled(ctx context.Context, p *phase, r *quickRun) (records int64, err error) {
+func (m *Macro) profiled(ctx context.Context, p *phase, r *macroRun) (records int64, err error) {
 	c := r.clusters[p.cluster]
 	before, err := c.Used()
 	if err != nil {
@@ -318,10 +342,10 @@ func (q *Quick) profiled(ctx context.Context, p *phase, r *quickRun) (records in
 	err = process.Parallel(2, func(i int) error {
 		if i == 0 {
 			defer taken()
-			return r.Profile.take(ctx, q.http, c, r.Run)
+			return r.Profile.take(ctx, m.http, c, r.Run)
 		}
 		for records == 0 || taking.Err() == nil {
-			n, err := p.run(q, ctx, p, r)
+			n, err := p.run(m, ctx, p, r)
 			if records += n; n == 0 || err != nil {
 				return err
 			}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"dyno/bench/attribute"
 	"dyno/bench/internal/benchmark"
@@ -19,15 +18,7 @@ import (
 // Three blocks share their brokers. In the last block, the brokers of head are killed, which costs only head its runs.
 func TestLongQuickKeepsItsBrokers(t *testing.T) {
 	labtest.Long(t)
-	q := benchmark.NewQuick(benchmark.NewMacro(open(t, labtest.FakeGood), 200*time.Millisecond,
-		benchmark.QuickWindow, ""))
-	defer func() {
-		if err := q.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
-	block := runs(t, paired.Base, self, benchmark.RunsPerBlock)
-	block[1].Turn.Side, block[2].Turn.Side = paired.Head, paired.Head
+	q, block := macro(t, open(t, labtest.FakeGood), benchmark.MacroConfig{}), newBlock(t, self)
 	var pids []int
 	started := func(pid int) (string, error) { pids = append(pids, pid); return "this", nil }
 	outs, err := q.Run(t.Context(), block, started)
@@ -44,7 +35,7 @@ func TestLongQuickKeepsItsBrokers(t *testing.T) {
 			}
 		}
 	}
-	checkQuickProfiles(t, q, block)
+	checkProfiles(t, q, block, benchmark.ValueSaturated)
 	for i := range block {
 		block[i].Turn.Settled = []string{benchmark.ValueConsumeCPU, benchmark.ValueP99}
 	}
@@ -68,9 +59,9 @@ func TestLongQuickKeepsItsBrokers(t *testing.T) {
 	}
 }
 
-// checkQuickProfiles runs a profiled block on the running brokers.
-func checkQuickProfiles(t *testing.T, q *benchmark.Quick, block []benchmark.Run) {
-	p := &benchmark.Profiling{Metric: benchmark.ValueSaturated, WaitMetric: benchmark.ValueP50, Into: t.TempDir(),
+// checkProfiles runs a profiled block on the running brokers.
+func checkProfiles(t *testing.T, q *benchmark.Macro, block []benchmark.Run, metric string) {
+	p := &benchmark.Profiling{Metric: metric, WaitMetric: benchmark.ValueP50, Into: t.TempDir(),
 		Seconds: 1}
 	block = slices.Clone(block)
 	for i := range block {

@@ -1,0 +1,42 @@
+package anybroker
+
+import "dyno/bench/gate"
+
+// Kind says what a metric of a timed comparison measures.
+type Kind int
+
+const (
+	CPU Kind = iota
+	Throughput
+	SustainedThroughput
+	Median
+	Tail
+)
+
+// Form says how precisely a comparison can measure.
+type Form int
+
+const (
+	// Short runs share their processes, and so see only a few link orders. Their p99 is noisy too.
+	Short Form = iota
+	// Long runs of another broker or of a cluster can keep a few percent of luck in every block, because dyno can
+	// neither relink that broker nor move a cluster to other hardware.
+	Long
+	// Relinked runs have new binaries and fresh processes in each block.
+	Relinked
+)
+
+// thresholds holds gate.Metric.Effect and gate.Metric.Bound of all timed comparisons, by Kind and Form.
+var thresholds = [...][3]struct{ effect, bound float64 }{
+	CPU:                 {{0.05, 0.10}, {0.05, 0.10}, {0.02, 0.05}},
+	Throughput:          {{0.05, 0.10}, {0.05, 0.10}, {0.02, 0.05}},
+	SustainedThroughput: {{0.05, 0.10}, {0.10, 0.25}, {0.10, 0.25}},
+	Median:              {{0.05, 0.10}, {0.05, 0.10}, {0.05, 0.10}},
+	Tail:                {{0.20, 0.50}, {0.10, 0.25}, {0.10, 0.25}},
+}
+
+// Metric returns a deciding metric with its thresholds.
+func (f Form) Metric(name string, k Kind) gate.Metric {
+	return gate.Metric{Name: name, Effect: thresholds[k][f].effect, Bound: thresholds[k][f].bound,
+		Higher: k == Throughput || k == SustainedThroughput, Percentile: map[Kind]int{Median: 50, Tail: 99}[k]}
+}
