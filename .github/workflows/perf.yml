@@ -76,7 +76,7 @@ jobs:
           make build BASE="$base"
           code=0
           # Do not use `make gate`: make exits with 2 for every failing verdict. --micro needs 2 GiB of disk space,
-          # whereas three brokers under load need 14 GiB.
+          # whereas three brokers under load need 8 GiB.
           bin/dyno gate --base "$base" --micro --plain-progress || code=$?
           echo "code=$code" >> "$GITHUB_OUTPUT"
 

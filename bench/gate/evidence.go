@@ -30,7 +30,7 @@ type Run struct {
 	// Invalid is empty for a valid run. For an invalid run it names the run and the problem, and Values may be empty.
 	Invalid string
 
-	// Only a sequential rule uses the remaining fields. Responses may be empty.
+	// Only a sequential rule uses Responses, which may be empty, and LongestMS.
 	Responses Histogram
 	LongestMS float64 // the longest wait for the brokers, also outside the measured window
 	Lagged    bool    // the load generator fell behind, so its own delays are part of the response times

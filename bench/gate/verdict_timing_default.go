@@ -52,6 +52,7 @@ func SequentialRule(metrics []Metric, blockSeconds float64, restarts bool) Rule 
 		Tails: true}
 	if restarts {
 		r.Sequential.PerStart, r.Sequential.Luck = perMinute, 1
+		r.Sequential.Patience = max(r.Sequential.Patience, 4*perMinute) // fewer starts can hardly rule out their luck
 		r.Looks[0] = max(r.Looks[0], perMinute+freshBlocksMin)
 	}
 	return r
@@ -91,7 +92,6 @@ type sequentialJudge struct {
 	tails                 tailTests
 	seconds               float64
 	whole                 int // blocks before a metric was settled; later blocks are short, and excuse no stall
-	lagged                int // runs in which the load generator fell behind
 }
 
 // decideSequentially replays the blocks in order, and stops at the first block after which the verdict is clear.
@@ -162,9 +162,6 @@ func (s *sequentialJudge) add(d *Decision, n int, b *Block) error {
 	s.tails.add(b)
 	var base []Run
 	for i, run := range b.Runs {
-		if run.Lagged {
-			s.lagged++
-		}
 		if b.side(i) == 0 {
 			base = append(base, run)
 		}
@@ -203,14 +200,12 @@ func (s *sequentialJudge) conclude(d *Decision, blocks int) bool {
 		worse, open = append(worse, d.Tails.Text(Fail)), append(open, d.Tails.Text(Inconclusive))
 	}
 	base, head := countInvalid(s.main.rejected, blocks)
-	switch runs := blocks * len(ABBA); {
+	switch lag := s.hiddenByLag(blocks); {
 	case joined(worse) != "":
 		d.Verdict, d.Reason = Fail, fmt.Sprintf("worse after %d blocks: %s", blocks, joined(worse))
 		return true
-	case float64(s.lagged) > s.RedoShare*float64(runs) && d.Tails.Text(Inconclusive) == "" &&
-		head <= base+invalidSurplusMax:
-		d.Verdict, d.Reason = Unmeasurable, fmt.Sprintf("no regression was found, but the load generator fell behind "+
-			"in %d of %d runs, which can hide a small regression", s.lagged, runs)
+	case lag != "" && d.Tails.Text(Inconclusive) == "" && head <= base+invalidSurplusMax:
+		d.Verdict, d.Reason = Unmeasurable, lag
 	case joined(open) != "":
 		d.Verdict, d.Reason = Inconclusive,
 			fmt.Sprintf("after %d blocks, a regression is neither shown nor ruled out for %s", blocks, joined(open))
@@ -250,6 +245,9 @@ func (s *sequentialJudge) analyse(f *Finding, metric, blocks int, last bool) {
 		return
 	}
 	f.ConfirmP, f.ConfirmChange, f.Confirmed = f.P, math.Expm1(s.withoutWorstStart(y)), proven
+	if f.OnlyInTotal {
+		f.ConfirmChange = f.Total
+	}
 	if !s.Totals { // the rule of an older result
 		// Two starts can both be unlucky, so they confirm only a large regression.
 		thirdStart := blocks >= 2*(s.Sequential.PerStart+freshBlocksMin)

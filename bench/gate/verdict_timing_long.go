@@ -116,8 +116,8 @@ type Finding struct {
 	Confirmed  bool    `json:"confirmed,omitempty"` // true if the retest reproduced the regression
 	// Total is the change of the sum of all runs; see Rule.Totals.
 	Total float64 `json:"total,omitempty"`
-	// OnlyInTotal is true if the sum of all runs is worse by Metric.Bound or is confirmed as worse, although the typical
-	// block is not.
+	// OnlyInTotal is true if the sum of all runs is worse by Metric.Bound or is confirmed as worse, although the
+	// typical block is not. Change then equals Total.
 	OnlyInTotal bool `json:"only_in_total,omitempty"`
 	// Improved is true if the head commit is significantly better, by at least Metric.Effect. Improvements are not
 	// retested.
@@ -168,6 +168,9 @@ func (j *judge) decide(d *Decision) {
 		base, head := countInvalid(j.main.rejected, j.Slots(n))
 		if open == "" && head <= base+invalidSurplusMax {
 			d.Verdict, d.Reason = Pass, j.withinBounds(n)
+			if why := j.hiddenByLag(j.Slots(n)); why != "" {
+				d.Verdict, d.Reason = Unmeasurable, why
+			}
 			return
 		}
 		d.Verdict, d.Reason = Inconclusive,
@@ -188,6 +191,23 @@ func (r Rule) withinBounds(blocks int) string {
 		text += ", unless it is too rare to occur in these blocks"
 	}
 	return text
+}
+
+// hiddenByLag says why the first blocks cannot justify a PASS, or returns "" if the load generator has kept up.
+func (j *judge) hiddenByLag(blocks int) string {
+	lagged, runs := 0, blocks*len(ABBA)
+	for _, b := range j.main.accepted[:blocks] {
+		for _, run := range b.Runs {
+			if run.Lagged {
+				lagged++
+			}
+		}
+	}
+	if float64(lagged) <= j.RedoShare*float64(runs) {
+		return ""
+	}
+	return fmt.Sprintf("no regression was found, but the load generator fell behind in %d of %d runs, which can hide "+
+		"a small regression", lagged, runs)
 }
 
 func tooManyInvalid(blocks, base, head int) string {

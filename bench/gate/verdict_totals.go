@@ -33,7 +33,7 @@ var (
 // estimate is the logarithm of a regression, with its standard errors.
 type estimate struct {
 	mean           float64
-	blocks, starts int
+	blocks, starts int // a last start that is not whole adds to the errors, but not to this number
 	// ofBlocks treats the blocks as independent. ofStarts is the jackknife's error over the starts. withLuck is the
 	// error if the starts differ by Sequential.Luck, or by as much as they were seen to differ.
 	ofBlocks, ofStarts, withLuck float64
@@ -47,13 +47,13 @@ func (r Rule) newEstimate(m Metric, scores []float64) estimate {
 	if r.Sequential == nil || r.Sequential.PerStart == 0 {
 		return e
 	}
-	var squares, weights float64
+	var begun, squares, weights float64
 	for start := range slices.Chunk(scores, r.Sequential.PerStart) {
 		size := float64(len(start))
-		e.starts, weights = e.starts+1, weights+size*size/(n*n)
+		begun, weights = begun+1, weights+size*size/(n*n)
 		squares += math.Pow((timeseries.Sum(start)-size*mean)/max(1, n-size), 2)
 	}
-	e.ofStarts = math.Sqrt(squares * float64(e.starts-1) / float64(e.starts))
+	e.starts, e.ofStarts = e.blocks/r.Sequential.PerStart, math.Sqrt(squares*(begun-1)/begun)
 	luck := r.Sequential.Luck * m.Bound * math.Sqrt(2*weights)
 	e.withLuck = max(e.ofStarts, math.Hypot(e.ofBlocks, luck))
 	return e
@@ -132,8 +132,17 @@ func (r Rule) passChance(at moment) float64 {
 // requireBoundedTotal withdraws f.Bounded unless the total is bounded too.
 func (r Rule) requireBoundedTotal(f *Finding, m Metric, total estimate, at moment) {
 	f.Total = math.Expm1(total.mean)
-	f.OnlyInTotal = f.Total >= m.Bound && f.Change < m.Effect
+	if f.OnlyInTotal = false; f.Total >= m.Bound {
+		f.preferTotal(m)
+	}
 	f.Bounded = f.Bounded && total.mean+total.margin(r.passChance(at), at) < math.Log1p(m.Bound)
+}
+
+// preferTotal reports the change of the total if the typical block hides a regression.
+func (f *Finding) preferTotal(m Metric) {
+	if f.Change < m.Effect {
+		f.OnlyInTotal, f.Change = true, f.Total
+	}
 }
 
 // provesShift reports whether an estimate is large enough for a FAIL, and cannot be explained by luck.
@@ -163,8 +172,8 @@ func (s *sequentialJudge) analyseTotal(f *Finding, metric, blocks int, at moment
 	}
 	// No bet protects the total from being tested after every block.
 	if (at == atEnd || at == afterStart && s.Sequential.PerStart > 0) && s.provesShift(m, total, at) {
-		f.OnlyInTotal, f.Candidate, f.Bounded = f.Change < m.Effect, true, false
-		f.P = min(f.P, s.Alpha)
+		f.preferTotal(m)
+		f.Candidate, f.Bounded, f.P = true, false, min(f.P, s.Alpha)
 		return true
 	}
 	return false

@@ -39,7 +39,7 @@ func (b brokers) judge(t *testing.T, seed uint64) *Decision {
 		if b.rule.Start(n) == n {
 			luck = [2]float64{b.luck * r.NormFloat64(), b.luck * r.NormFloat64()}
 		}
-		block := Block{Number: n, Order: b.rule.Slot(seed, n, 0).Order, Seconds: 5}
+		block := Block{Number: n, Order: b.rule.Slot(seed, n, 0).Order, Seconds: 4.9}
 		for i, side := range block.Order {
 			m, cost := b.rule.Metrics[0], math.Exp(0.08*r.NormFloat64()+luck[side-'A'])
 			if side == 'B' {
@@ -106,8 +106,11 @@ func testPeriodicCosts(t *testing.T, trials int) {
 		brokers{fixed, 0, periodically(10, 6)}.want(t, trials, Pass, 0, 0.02)
 	}
 	brokers{costRule(), 0, periodically(8, 5)}.want(t, trials, Fail, 0.5, 1)
+	clusters := SequentialRule(costRule().Metrics, 5, false)
+	clusters.Control = true
+	brokers{clusters, 0, periodically(4, 3)}.want(t, trials, Fail, 0.9, 1)
 	rare := brokers{costRule(), 0, periodically(40, 21)}.judge(t, 1)
-	if f := rare.Findings[0]; !f.OnlyInTotal || f.High < f.Total {
+	if f := rare.Findings[0]; !f.OnlyInTotal || f.High < f.Total || f.Change != f.Total {
 		t.Errorf("got %+v (%s), want the total in the interval", f, rare.Reason)
 	}
 }
@@ -128,6 +131,19 @@ func TestPercentilesIgnoreHiccups(t *testing.T) {
 		}}.judge(t, 1)
 		if (d.Verdict == Pass) != c.passes {
 			t.Errorf("%+v: got %s: %s", c, d.Verdict, d.Reason)
+		}
+	}
+}
+
+func TestLagPreventsAPassAfterFixedBlocks(t *testing.T) {
+	r := one(0.02, 12)
+	e := simulation{rule: r, noise: normal(0.01)}.start(1).evidence()
+	for _, want := range []Verdict{Pass, Unmeasurable} {
+		if d := judged(t, r, e); d.Verdict != want {
+			t.Errorf("got %s (%s), want %s", d.Verdict, d.Reason, want)
+		}
+		for _, b := range e.Blocks {
+			b.Runs[0].Lagged, b.Runs[1].Lagged = true, true
 		}
 	}
 }

@@ -28,8 +28,8 @@ Without --head, the head is the working tree with its uncommitted changes, which
 and the files stay as they are. --head HEAD ignores the changes.
 
 A comparison stops as soon as the verdict is clear, after 3 to 10 minutes, and needs 8 GiB of disk. It finds
-regressions of 10 %. --long finds 5 %, in 21 to 36 minutes with 14 GiB. --micro needs 3 to 8 minutes and 2 GiB. After
-Ctrl-C, the same command resumes.
+regressions of 10 %. --long finds 5 %, in 11 to 25 minutes. --micro needs 3 to 8 minutes and 2 GiB. After Ctrl-C, the
+same command resumes.
 
 The output lists each metric for both commits and how much worse head is. The last line is the verdict.
 After a FAIL, or with --attribute, twelve more blocks run with CPU profiling to identify the functions that became

@@ -5,6 +5,8 @@ package replay_test
 import (
 	"fmt"
 	"os"
+	"os/exec"
+	"strings"
 	"testing"
 
 	"dyno/bench/counters"
@@ -51,6 +53,17 @@ func TestMutants(t *testing.T) {
 			}
 		}
 		t.Logf("%s (%s): %v", m.what, m.name, failed)
+	}
+}
+
+// The explanation of a failed counter names the function that allocates.
+func TestMutantsAreNamed(t *testing.T) {
+	var said strings.Builder
+	cmd := exec.CommandContext(t.Context(), os.Args[0])
+	cmd.Env = append(os.Environ(), replay.ChildEnv+"=append-allocate", "DYNO_REPLAY_EXPLAIN=three/produce/allocs")
+	cmd.Stderr = &said
+	if err := cmd.Run(); err != nil || !strings.Contains(said.String(), "mutant.Waste ") {
+		t.Errorf("%v: %s", err, said.String())
 	}
 }
 

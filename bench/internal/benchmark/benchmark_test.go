@@ -247,12 +247,18 @@ func TestPastBudgetNeedsItsSettings(t *testing.T) {
 	}
 }
 
+func TestExportedThresholdsAreThoseOfTheLongForm(t *testing.T) {
+	metrics := benchmark.NewMacro(nil, benchmark.MacroConfig{Long: true, PastBudget: true}).Metrics()
+	for _, want := range append(gate.Default().Metrics, gate.Sustained()) {
+		if !slices.Contains(metrics, want) {
+			t.Errorf("the metrics %v lack %v", metrics, want)
+		}
+	}
+}
+
 func TestLongMacroRunOfTheLongForm(t *testing.T) {
 	labtest.Long(t)
 	m := macro(t, open(t, labtest.FakeGood), benchmark.MacroConfig{Long: true, PastBudget: true})
-	if want := append(gate.Default().Metrics, gate.Sustained()); !slices.Equal(m.Metrics(), want) {
-		t.Errorf("the metrics are %v, want %v", m.Metrics(), want)
-	}
 	block := newBlock(t, labtest.BuildDyno(t))
 	if err := m.CheckPastBudget(t.Context(), block[0].Program, t.TempDir()); err != nil {
 		t.Fatal(err)

@@ -49,7 +49,7 @@ const (
 	// LongBlock is the duration of a block of the long form on two cores. A comparison takes LongBlocks blocks, or
 	// LongBlocksMax on a noisy machine.
 	LongBlock                              = 60 * time.Second
-	LongBlocks, LongBlocksMax, LongConfirm = 10, 17, 8
+	LongBlocks, LongBlocksMax, LongConfirm = 11, 17, 8
 )
 
 func NewMacro(l *lab.Lab, c MacroConfig) *Macro {
@@ -66,10 +66,19 @@ func (m *Macro) Concurrent() int { return RunsPerBlock }
 
 // brokers holds the running clusters of one commit.
 type brokers struct {
+	commit       paired.Side
 	dir, program string
 	clusters     []*process.Cluster // with the default WAL budget and, if that phase is measured, with a small budget
 	dirs         []string           // the directories of the clusters
 	warm         []*phase           // the phases whose topics are filled
+}
+
+// commitOf returns the commit that a run measures, which is the base on both sides of an A/A block.
+func commitOf(r Run) paired.Side {
+	if r.Turn.Null {
+		return paired.Base
+	}
+	return r.Turn.Side
 }
 
 // macroRun is one run in progress.
@@ -93,7 +102,7 @@ func (m *Macro) Run(ctx context.Context, runs []Run, programOf func(int) (string
 		b := m.running[r.Turn.Side]
 		outs[i] = paired.Outcome{Program: b.program, Began: began.Add(time.Duration(i)), Status: paired.OK,
 			Values: map[string]float64{}}
-		if m.unclean[r.Turn.Side] {
+		if m.unclean[commitOf(r)] {
 			outs[i].Status, outs[i].Problem = paired.Invalid, "the brokers did not shut down cleanly"
 		}
 		block = append(block, &macroRun{Run: r, brokers: b, out: &outs[i]})
@@ -135,7 +144,8 @@ func (m *Macro) start(ctx context.Context, pair []Run, programOf func(int) (stri
 		trials = append(trials, m.smallBudgetTrial)
 	}
 	for _, r := range pair {
-		b := &brokers{clusters: make([]*process.Cluster, len(trials)), dirs: make([]string, len(trials))}
+		b := &brokers{commit: commitOf(r), clusters: make([]*process.Cluster, len(trials)),
+			dirs: make([]string, len(trials))}
 		if b.dir, err = m.lab.Work.Fresh(); err != nil {
 			return err
 		}
@@ -150,7 +160,7 @@ func (m *Macro) start(ctx context.Context, pair []Run, programOf func(int) (stri
 		}
 		b.dirs[kind] = t.Dir
 		b.clusters[kind], err = t.Start(ctx)
-		if r.Turn.Side == paired.Head && !r.Turn.Null && errors.Is(err, process.ErrStart) {
+		if commitOf(r) == paired.Head && errors.Is(err, process.ErrStart) {
 			return &BadHead{err}
 		}
 		return err
@@ -192,8 +202,13 @@ func (m *Macro) Stop() (err error) {
 		}
 		return m.lab.Work.Settle(b.dir)
 	})
+	for _, b := range m.running {
+		delete(m.unclean, b.commit)
+	}
 	for i, side := range sides {
-		m.unclean[side] = unclean[i]
+		if unclean[i] {
+			m.unclean[m.running[side].commit] = true
+		}
 	}
 	clear(m.running)
 	return err

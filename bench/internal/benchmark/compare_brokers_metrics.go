@@ -45,7 +45,7 @@ func (m *Macro) Described() map[string]any {
 	return d
 }
 
-// Metrics omits two metrics in the long form, because each further metric needs more blocks.
+// Metrics omits the p50 in the long form, because each further metric makes the test stricter.
 func (m *Macro) Metrics() []gate.Metric {
 	form := anybroker.Short
 	if m.Long {
@@ -57,7 +57,7 @@ func (m *Macro) Metrics() []gate.Metric {
 		form.Metric(ValueP50, anybroker.Median), form.Metric(ValueP99, anybroker.Tail),
 		form.Metric(ValueSustained, anybroker.SustainedThroughput),
 	}, func(g gate.Metric) bool {
-		return m.Long && (g.Name == valueBurstCPU || g.Name == ValueP50) || !m.PastBudget && g.Name == ValueSustained
+		return m.Long && g.Name == ValueP50 || !m.PastBudget && g.Name == ValueSustained
 	})
 }
 

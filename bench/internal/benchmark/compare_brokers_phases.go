@@ -67,7 +67,7 @@ func (m MacroConfig) newPhases() []*phase {
 	load := func(topic string, c loadgen.Config) anybroker.Load {
 		c.Topic, c.Acks, c.Partitions, c.RF = topic, loadgen.AcksAll, process.DefaultPartitions, process.DefaultNodes
 		c.Workload.Size.Fixed, c.Verify, c.ProbeDuration, c.DrainTimeout = macroRecordBytes, true, -1, 10*time.Second
-		return anybroker.Load{Config: c, Sequential: !m.Long}
+		return anybroker.Load{Config: c, Sequential: true}
 	}
 	// Brokers keep freeing space after the first phase. The most sensitive phase therefore comes last.
 	return []*phase{

@@ -18,20 +18,16 @@ import (
 // CPU profile of each process. The other measurements of a profiled run are never compared.
 type Profiling struct {
 	Metric  string
-	Load    map[string]float64 // workload parameters, such as the rate, that all runs share
-	Into    string             // directory for the profiles
-	Seconds int                // how long each broker is profiled
+	Into    string // directory for the profiles
+	Seconds int    // how long each broker is profiled
 	// WaitMetric, if set, selects the phase in which the second run of each commit in a block takes the profiles that
 	// show waiting. That run takes no CPU profile, because the wall-clock profiler would distort it.
 	WaitMetric string
 }
 
-const (
-	// ValueProfiled names the only value that a profiled run reports, the CPU-seconds per million records. The run's
-	// profiles are scaled to this value.
-	ValueProfiled  = "profiled_cpu"
-	ProfileSeconds = 3
-)
+// ValueProfiled names the only value that a profiled run reports, the CPU-seconds per million records. The run's
+// profiles are scaled to this value.
+const ValueProfiled = "profiled_cpu"
 
 // File returns the path of one process's CPU profile. The argument run is the data directory of the benchmark run.
 func (p *Profiling) File(run string, process int) string {

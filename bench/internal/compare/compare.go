@@ -185,7 +185,7 @@ func (c *Comparison) rule() (gate.Rule, error) {
 		r := gate.SequentialRule(c.Benchmark(nil).Metrics(), block.Seconds(), true)
 		// The rest of ten minutes is left for building both commits, and for profiling them after a late FAIL.
 		r.Sequential.Narrows, r.Sequential.LinkSeconds, r.Sequential.Seconds = true, 8, 470
-		r.Sequential.Luck = benchmark.QuickLuck
+		r.Sequential.Luck, r.Sequential.Patience = benchmark.QuickLuck, 32
 		return c.restrict(r)
 	}
 	r := gate.Default()

@@ -118,11 +118,10 @@ func (c *execution) checkPastBudget(ctx context.Context) error {
 	return errors.Join(err, c.lab.Work.Settle(dir))
 }
 
-// Probe runs the base commit once to choose the workload parameters. Profiled runs skip this step and reuse the
-// parameters of the runs that decided the verdict.
+// Probe runs the base commit once to choose the workload parameters. Profiled runs skip this step.
 func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64, error) {
 	if c.profile != nil {
-		return c.profile.Load, nil
+		return nil, nil
 	}
 	dir, err := c.lab.Work.Fresh()
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"dyno/bench/bisect"
 	"dyno/bench/build"
@@ -230,4 +231,19 @@ func TestNodesKeepRunningIfTheyCan(t *testing.T) {
 				exclusive, sequential, starts)
 		}
 	}
+}
+
+// Without a project file, a workload runs on three nodes of dyno.
+func TestLongWorkloadOnCommitsOfDyno(t *testing.T) {
+	labtest.Long(t)
+	opt, workload := labtest.FakeLab(t, labtest.FakeGood), filepath.Join(t.TempDir(), "shop.yaml")
+	if err := os.WriteFile(workload, []byte("rate: 200\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	v, err := compare.Run(t.Context(), opt, compare.Comparison{Judge: afterBlocks(1, nil), Request: compare.Request{
+		Base: "HEAD", Head: "HEAD", Anyway: true, Workload: workload, Looks: []int{48}, Window: time.Second}})
+	if err != nil || v.Blocks != 1 || v.Metrics[0].Name != "broker_cpu" || v.Metrics[0].Head <= 0 {
+		t.Fatalf("%+v, %v", v, err)
+	}
+	wantWords(t, "the work", v.Work, "shop.yaml", `"nodes":3`)
 }

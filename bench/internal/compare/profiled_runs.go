@@ -56,10 +56,7 @@ func (c *execution) attribute(ctx context.Context, led *paired.Ledger, end paire
 	}
 	minutes := c.cfg.minutes(AttributeBlocks)
 	if _, ok := c.benchmark.(*benchmark.Macro); ok {
-		minutes = 1 // each block takes two profiles
-		if !c.cfg.Sequential() {
-			minutes = benchmark.ProfileSeconds
-		}
+		minutes = 1 // each block takes two profiles of a second
 	}
 	c.lab.Progress.Clear()
 	fmt.Fprintf(c.lab.Opt.Err, "%s: %s\nfinding the functions that got slower takes about %d more min\n", d.Verdict,
@@ -99,8 +96,7 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 		return nil, err
 	}
 	profiled := *c
-	profiled.profile = &benchmark.Profiling{Metric: metric, Load: main.Load(), Into: into,
-		Seconds: benchmark.ProfileSeconds, WaitMetric: waitMetric}
+	profiled.profile = &benchmark.Profiling{Metric: metric, Into: into, Seconds: 1, WaitMetric: waitMetric}
 	led, err := c.openLedger(into, "-profiles", map[string]any{"metric": metric, "load": main.Load()},
 		paired.ProfileSeed(main.Header.Seed))
 	if err != nil {
@@ -111,9 +107,6 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 		Looks: []int{AttributeBlocks}, RedoShare: c.cfg.plan.Rule.RedoShare}
 	if _, ok := c.benchmark.(*benchmark.Macro); ok {
 		rule.Sequential = &gate.Sequential{PerStart: AttributeBlocks, Patience: AttributeBlocks}
-	}
-	if c.cfg.Sequential() {
-		profiled.profile.Seconds = 1
 	}
 	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led, Judge: countBlocksOnly,
 		Environment: profiled.environment()}

@@ -71,7 +71,9 @@ func comparisonText(v *Verdict) string {
 func worseBy(v *Verdict) string {
 	f, _ := Deciding(v)
 	m := v.medians(f.Metric)
-	if m == nil || m.Base == 0 {
+	if f.OnlyInTotal {
+		return fmt.Sprintf("%+.1f %%", 100*f.Total)
+	} else if m == nil || m.Base == 0 {
 		return ""
 	}
 	worse := m.Head - m.Base
@@ -117,7 +119,9 @@ func findingHeadline(v *Verdict, f gate.Finding, by gate.Metric) Headline {
 	}
 	h := Headline{Value: "-", About: NameOf(f.Metric), Result: record.Unclear,
 		Range: fmt.Sprintf("interval %s; the limit is %s", IntervalText(f, by), LimitText(by, limit))}
-	if m := v.medians(f.Metric); m != nil {
+	if f.OnlyInTotal {
+		h.Value, h.Unit = LimitText(by, f.Total), "in total"
+	} else if m := v.medians(f.Metric); m != nil {
 		base, head, unit := m.shown()
 		h.Value, h.Unit = base+" to "+head, unit
 	}

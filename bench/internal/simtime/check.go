@@ -199,20 +199,31 @@ func conclude(rows []gate.Row) (gate.Verdict, string) {
 	if worst := Worst(rows); worst != nil {
 		return gate.Fail, Describe(worst)
 	}
-	for _, v := range []gate.Verdict{gate.Inconclusive, gate.Unmeasurable} {
-		if i := slices.IndexFunc(rows, is(v)); i >= 0 {
-			return v, Describe(&rows[i])
+	if i := slices.IndexFunc(rows, is(gate.Inconclusive)); i >= 0 {
+		return gate.Inconclusive, Describe(&rows[i])
+	}
+	// Every base can run the scenarios, but an old base may lack the feature of another workload.
+	var leftOut []string
+	for i, row := range rows {
+		if row.Verdict != gate.Unmeasurable {
+			continue
+		}
+		if leftOut = append(leftOut, row.Name); slices.Contains(wire.Scenarios, row.Name) || len(rows) == 1 {
+			return gate.Unmeasurable, Describe(&rows[i])
 		}
 	}
 	if len(rows) == 1 {
 		return gate.Pass, Describe(&rows[0]) + ", which is within its limit; CPU time was not measured"
 	}
-	waived := ""
+	limits := ""
 	if slices.ContainsFunc(rows, is(gate.Waived)) {
-		waived = " without a waiver"
+		limits = " without a waiver"
+	}
+	if len(leftOut) > 0 {
+		limits += "; left out, because base does not finish them: " + listOf(leftOut, 2*causesMax)
 	}
 	return gate.Pass, fmt.Sprintf("in simulated time, none of %d latencies and counts of work is worse by its "+
-		"limit%s; CPU time was not measured", len(rows), waived)
+		"limit%s; CPU time was not measured", len(rows)-len(leftOut), limits)
 }
 
 // Worst returns the row of a workload that did not finish, or else the largest regression among the failed rows with

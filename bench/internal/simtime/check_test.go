@@ -124,6 +124,19 @@ func TestBrokenProbes(t *testing.T) {
 	}
 }
 
+func TestBaseWithoutAFeatureIsComparedOnTheRest(t *testing.T) {
+	head := fake(2, wire.P99, 2, 0)
+	r := run(t, func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
+		if job.Scenario == "backup" {
+			return crashing(ctx, job)
+		}
+		return head(ctx, job)
+	}, head, "")
+	if r.Verdict != gate.Pass || !strings.Contains(r.Text, "left out, because base does not finish them: backup;") {
+		t.Errorf("got %s: %s", r.Verdict, r.Text)
+	}
+}
+
 func TestHeadlinePrefersFrequentOperations(t *testing.T) {
 	names := []string{"produce.p99", "produce.p50", "list-offsets.mean", "list-offsets.max"}
 	probe := func(values ...float64) Probe {

@@ -30,7 +30,7 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		switch err := w.addSeeds(ctx, seeds); {
 		case err != nil:
 			return nil, err
-		case w.headFailure != "" && w.headFailure != w.baseFailure:
+		case w.headFailure != "" && kindOf(w.headFailure) != kindOf(w.baseFailure):
 			return []gate.Row{{Name: w.name, Verdict: gate.Fail, Note: "head does not finish: " + w.headFailure}}, nil
 		case w.baseFailure != "":
 			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,
@@ -64,6 +64,12 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		}
 	}
 	return rows, nil
+}
+
+// kindOf removes the function from a failure, because a probe that spins is stopped in any function.
+func kindOf(failure string) string {
+	kind, _, _ := strings.Cut(failure, " in ")
+	return kind
 }
 
 // pair holds the outcomes of one job for both commits.

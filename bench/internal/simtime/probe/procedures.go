@@ -195,7 +195,7 @@ func (l *mixedLoad) fillDisks() {
 	})
 }
 
-// monitor scrapes the metrics. They include the figures of this process, so nothing else is measured afterwards.
+// monitor scrapes the metrics. They include the figures of the real process, so they come last, and are not timed.
 func (l *mixedLoad) monitor() {
 	l.createTopic("wide", spread(20))
 	l.fill(l.admin, 64<<10)
