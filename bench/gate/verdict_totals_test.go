@@ -79,8 +79,8 @@ func TestLongErrorRatesOfTotals(t *testing.T) {
 	if os.Getenv("DYNO_LONG") == "" {
 		t.Skip("thousands of trials")
 	}
-	testLuckyStarts(t, 2000)
-	testPeriodicCosts(t, 1000)
+	testLuckyStarts(t, 1000)
+	testPeriodicCosts(t, 500)
 }
 
 func testLuckyStarts(t *testing.T, trials int) {

@@ -273,12 +273,11 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	fmt.Fprintln(opt.Err, "once both commits are built, "+cfg.estimate(cfg.minutes))
 	opt.Source = sourceOf(head)
 	c := &execution{session: session{cfg: &cfg, base: base, head: head},
-		programs: map[paired.Side]*benchmark.Program{}, next: &pendingLink{}}
+		programs: map[paired.Side]*benchmark.Program{}}
 	if c.lab, err = lab.Open(ctx, &opt, cfg.diskNeed(), 0); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.lab.Close()) }()
-	defer c.close()
 	c.announceSnapshots()
 	c.benchmark = cfg.Benchmark(c.lab)
 	c.measures = c.benchmark
@@ -389,7 +388,6 @@ func (c *execution) measure(ctx context.Context) (*conclusion.Verdict, error) {
 		return nil, err
 	}
 	return c.compareCommits(ctx, c.environment(), func(led *paired.Ledger, end paired.End) (*attributionResult, error) {
-		c.close() // Wait for any background linker, because profiling reuses the same binary paths.
 		return c.attribute(ctx, led, end)
 	})
 }

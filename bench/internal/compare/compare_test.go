@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"dyno/bench/attribute"
 	"dyno/bench/gate"
@@ -23,25 +22,6 @@ import (
 
 	"github.com/google/pprof/profile"
 )
-
-// Look waits for a running link, because its CPU time can be attributed to the lab only after it has exited.
-func TestLookWaitsForLinks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, linked, looked := &execution{next: &pendingLink{}}, make(chan struct{}), false
-		c.next.Go(func() { <-linked })
-		go func() {
-			c.Look()
-			looked = true
-		}()
-		if synctest.Wait(); looked {
-			t.Error("Look returned during a link")
-		}
-		close(linked)
-		if synctest.Wait(); !looked {
-			t.Error("Look did not return after the link")
-		}
-	})
-}
 
 // The --config file is read once and becomes part of the comparison's description. Absolute paths are rejected, because
 // results publish the settings. An empty file is rejected too.

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"dyno/bench/build"
@@ -26,7 +24,6 @@ type execution struct {
 	session
 	benchmark benchmark.Benchmark
 	programs  map[paired.Side]*benchmark.Program
-	next      *pendingLink         // linker job for the next block of runs; initially empty
 	profile   *benchmark.Profiling // profiling settings for every run, or nil
 	null      bool                 // both programs were linked from the base commit
 }
@@ -34,15 +31,6 @@ type execution struct {
 var _ paired.Environment = (*execution)(nil)
 
 var sides = []paired.Side{paired.Base, paired.Head}
-
-// pendingLink is a linker run in the background, which produces the binaries for one block of runs.
-type pendingLink struct {
-	sync.WaitGroup
-	slot     paired.Slot
-	layouts  map[paired.Side]uint32
-	programs map[paired.Side]*benchmark.Program
-	errs     [2]error
-}
 
 // build builds both binaries with the default link order, and reports whether they are identical.
 func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err error) {
@@ -134,21 +122,22 @@ func (c *execution) Probe(ctx context.Context, seed uint64) (map[string]float64,
 	return load, c.lab.Work.Settle(dir)
 }
 
-// Link links both binaries for a block of runs in parallel, since each link uses only one CPU.
+// Link links both binaries for a block of runs in parallel, since each link uses only one CPU. It does not overwrite
+// the binaries of the previous block.
 func (c *execution) Link(ctx context.Context, slot paired.Slot, t paired.Assignment) (map[paired.Side]string, error) {
 	c.lab.Progress.Say(slot.String(), "link", "")
-	l := c.next
-	l.Wait()
-	if l.slot != slot || !maps.Equal(l.layouts, t.Layouts) {
-		l = c.link(ctx, slot, t)
-		l.Wait()
-	}
-	c.next = &pendingLink{}
-	if err := errors.Join(l.errs[:]...); err != nil {
+	linked := []benchmark.Program{*c.programs[paired.Base], *c.programs[paired.Head]}
+	if err := process.Parallel(len(sides), func(i int) error {
+		p := &linked[i]
+		tree := p.Tree
+		if p.Path = otherPath(p.Path); t.Null {
+			tree = c.programs[paired.Base].Tree
+		}
+		return p.Link(ctx, tree, t.Layouts[p.Side])
+	}); err != nil {
 		return nil, lab.BlameDisk(c.lab.Work.Path, err)
 	}
-	maps.Copy(c.programs, l.programs)
-	c.null = t.Null
+	c.programs[paired.Base], c.programs[paired.Head], c.null = &linked[0], &linked[1], t.Null
 	return c.hashes(), nil
 }
 
@@ -157,37 +146,9 @@ func (c *execution) hashes() map[paired.Side]string {
 	return map[paired.Side]string{paired.Base: c.programs[paired.Base].Hash, paired.Head: c.programs[paired.Head].Hash}
 }
 
-// Ahead starts linking the binaries for the next block of runs in the background, but only if all runs of a block are
-// interleaved. Interleaved runs mostly wait for the disk, and the linker slows all of them equally. If the runs were
-// sequential, the linker would slow only some of them.
-func (c *execution) Ahead(ctx context.Context, slot paired.Slot, t paired.Assignment) {
-	c.close()
-	if c.benchmark.Concurrent() == benchmark.RunsPerBlock {
-		c.next = c.link(ctx, slot, t)
-	}
-}
-
-// close waits for the background linker, if one is still running.
-func (c *execution) close() {
-	c.next.Wait()
-	c.next = &pendingLink{}
-}
-
-// link starts linking the binaries for a block of runs. It does not overwrite the binaries of the previous block.
-func (c *execution) link(ctx context.Context, slot paired.Slot, t paired.Assignment) *pendingLink {
-	l := &pendingLink{slot: slot, layouts: t.Layouts, programs: map[paired.Side]*benchmark.Program{}}
-	for i, side := range sides {
-		p := *c.programs[side]
-		p.Path = otherPath(p.Path)
-		l.programs[side] = &p
-		tree := p.Tree
-		if t.Null {
-			tree = c.programs[paired.Base].Tree
-		}
-		l.Go(func() { l.errs[i] = p.Link(ctx, tree, t.Layouts[side]) })
-	}
-	return l
-}
+// Ahead does not link in the background. The writes of a linker make a starting node slow down the preparation of its
+// WAL, which takes longer than the link, and disturbs the runs.
+func (c *execution) Ahead(context.Context, paired.Slot, paired.Assignment) {}
 
 // otherPath returns the path for a commit's next binary. Two paths alternate, because the next binary is linked while
 // the current binary runs.
@@ -257,12 +218,7 @@ func (c *execution) run(ctx context.Context, turns []paired.Turn) ([]paired.Outc
 	return outs, nil
 }
 
-// Look reads the machine's clocks and its CPU and pressure counters. It first waits for any background linker, whose
-// CPU time would otherwise count as interference from other processes.
-func (c *execution) Look() paired.Reading {
-	c.next.Wait()
-	return paired.Look()
-}
+func (c *execution) Look() paired.Reading { return paired.Look() }
 
 // programOf returns the hash of the executable that a process runs. It identifies the executable by its inode, not by
 // its name.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"sync"
 
 	"dyno/bench/internal/benchmark"
 	"dyno/bench/internal/lab"
@@ -45,18 +46,18 @@ func (k *keptRunning) Link(ctx context.Context, s paired.Slot, a paired.Assignme
 		k.layouts = a.Layouts
 		return k.hashes(), nil
 	}
-	k.next = k.link(ctx, s, a) // while the brokers shut down
-	stopErr := k.macro.Stop()
+	var stopErr error
+	var stopping sync.WaitGroup
+	stopping.Go(func() { stopErr = k.macro.Stop() })
 	hashes, err := k.execution.Link(ctx, s, a)
-	if err := errors.Join(stopErr, err); err != nil {
-		return nil, err
+	if stopping.Wait(); stopErr != nil || err != nil {
+		return nil, errors.Join(stopErr, err)
 	}
 	k.layouts = a.Layouts
 	return hashes, k.execution.Rest(ctx, s)
 }
 
-func (k *keptRunning) Ahead(context.Context, paired.Slot, paired.Assignment) {}
-func (k *keptRunning) Rest(context.Context, paired.Slot) error               { return nil }
+func (k *keptRunning) Rest(context.Context, paired.Slot) error { return nil }
 
 // Look counts the running brokers as the lab's own work. The kernel does so only after they have exited.
 func (k *keptRunning) Look() paired.Reading {

@@ -111,7 +111,6 @@ func (c *execution) profiles(ctx context.Context, main *paired.Ledger,
 	run := &paired.Comparison{Plan: paired.Plan{Rule: rule}, Limits: c.cfg.Limits, Ledger: led, Judge: countBlocksOnly,
 		Environment: profiled.environment()}
 	end, err := run.Run(ctx)
-	profiled.close()
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, &lab.Interrupted{What: "blocks", Kept: main.Kept() + led.Kept(), Of: main.Kept() + AttributeBlocks,
