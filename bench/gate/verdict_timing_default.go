@@ -284,7 +284,7 @@ func (s *sequentialJudge) describe(d *Decision) {
 			better := s.typical(m, mirrored[i])
 			f.Improved = f.Improved && s.provesShift(m, better, afterStart)
 			f.Detectable = max(f.Detectable, s.provable(better, s.blocksAllowed(d.Look)))
-			s.describeTotal(f, s.total(m, len(y)))
+			s.describeTotal(f, i, len(y))
 		}
 	}
 }

@@ -226,7 +226,7 @@ func (j *judge) analyse(d *Decision, blocks int) {
 		f.Candidate = f.P <= j.LookAlpha() && estimate >= math.Log1p(m.Effect)
 		f.Bounded = upper < math.Log1p(m.Bound)
 		if j.Totals {
-			j.requireBoundedTotal(f, m, j.total(m, blocks), atEnd)
+			j.requireBoundedTotal(f, i, j.total(m, blocks), atEnd)
 		}
 		if j.Control {
 			f.applyControl(m)
@@ -297,7 +297,7 @@ func (j *judge) describe(d *Decision) {
 		f.Detectable = j.Detectable(m, f.Sigma, d.Look)
 		f.Improved = f.PBetter <= j.LookAlpha() && stats.HodgesLehmann(y) <= -math.Log1p(max(m.Effect, f.Control))
 		if j.Totals {
-			j.describeTotal(f, j.total(m, d.Look))
+			j.describeTotal(f, i, d.Look)
 		}
 	}
 }

@@ -129,13 +129,26 @@ func (r Rule) passChance(at moment) float64 {
 	return 1 - r.PassConfidence
 }
 
+// guard returns the estimate that a PASS must bound. A few hiccups make the total of a p99 so noisy that most equal
+// commits would be INCONCLUSIVE, so the typical block stands in for it.
+func (j *judge) guard(metric int, total estimate) estimate {
+	if m := j.Metrics[metric]; m.Percentile > 50 {
+		return j.typical(m, j.compared[metric][:total.blocks])
+	}
+	return total
+}
+
 // requireBoundedTotal withdraws f.Bounded unless the total is bounded too.
-func (r Rule) requireBoundedTotal(f *Finding, m Metric, total estimate, at moment) {
-	f.Total = math.Expm1(total.mean)
-	if f.OnlyInTotal = false; f.Total >= m.Bound {
+func (j *judge) requireBoundedTotal(f *Finding, metric int, total estimate, at moment) {
+	m := j.Metrics[metric]
+	if f.Total, f.OnlyInTotal = math.Expm1(total.mean), false; f.Total >= m.Bound {
+		f.Bounded = false
 		f.preferTotal(m)
 	}
-	f.Bounded = f.Bounded && total.mean+total.margin(r.passChance(at), at) < math.Log1p(m.Bound)
+	if f.Bounded {
+		e := j.guard(metric, total)
+		f.Bounded = e.mean+e.margin(j.passChance(at), at) < math.Log1p(m.Bound)
+	}
 }
 
 // preferTotal reports the change of the total if the typical block hides a regression.
@@ -166,7 +179,7 @@ func (r Rule) provable(e estimate, blocks int) float64 {
 func (s *sequentialJudge) analyseTotal(f *Finding, metric, blocks int, at moment) (proven bool) {
 	m := s.Metrics[metric]
 	total := s.total(m, blocks)
-	s.requireBoundedTotal(f, m, total, at)
+	s.requireBoundedTotal(f, metric, total, at)
 	if f.Candidate && s.provesShift(m, s.typical(m, s.compared[metric][:blocks]), at) {
 		return true
 	}
@@ -180,11 +193,12 @@ func (s *sequentialJudge) analyseTotal(f *Finding, metric, blocks int, at moment
 }
 
 // describeTotal widens the intervals of a finding, so that they hold for the total too.
-func (r Rule) describeTotal(f *Finding, total estimate) {
-	margin := total.margin((1-r.IntervalConfidence())/2, atEnd)
-	f.Low, f.High = min(f.Low, math.Expm1(total.mean-margin)), max(f.High, math.Expm1(total.mean+margin))
-	f.Upper = max(f.Upper, math.Expm1(total.mean+total.margin(1-r.PassConfidence, atEnd)))
-	f.Improved = f.Improved && total.mean < 0
+func (j *judge) describeTotal(f *Finding, metric, blocks int) {
+	e := j.guard(metric, j.total(j.Metrics[metric], blocks))
+	margin := e.margin((1-j.IntervalConfidence())/2, atEnd)
+	f.Low, f.High = min(f.Low, math.Expm1(e.mean-margin)), max(f.High, f.Total, math.Expm1(e.mean+margin))
+	f.Upper = max(f.Upper, f.Total, math.Expm1(e.mean+e.margin(1-j.PassConfidence, atEnd)))
+	f.Improved = f.Improved && f.Total < 0
 }
 
 // undecided lists the metrics that are not bounded.

@@ -28,7 +28,7 @@ Without --head, the head is the working tree with its uncommitted changes, which
 and the files stay as they are. --head HEAD ignores the changes.
 
 A comparison stops as soon as the verdict is clear, after 3 to 10 minutes, and needs 8 GiB of disk. It finds
-regressions of 10 %. --long finds 5 %, in 11 to 25 minutes. --micro needs 3 to 8 minutes and 2 GiB. After Ctrl-C, the
+regressions of 10 %. --long finds 5 %, in 11 to 25 minutes. --micro needs 4 to 10 minutes and 2 GiB. After Ctrl-C, the
 same command resumes.
 
 The output lists each metric for both commits and how much worse head is. The last line is the verdict.

@@ -28,7 +28,7 @@ const gateLong = `Decide whether a commit may pass, in CI or before a merge. The
             a simulated clock, disk and network, so a busy machine cannot change its verdict. It names the
             functions that wait or work, and the changed functions that no workload ran.
   time      Is the commit slower than --base? The check runs dyno compare; see docs/compare.md. It
-            needs 3 to 10 minutes and 8 GiB of disk, or 3 to 8 minutes and 2 GiB with --micro.
+            needs 3 to 10 minutes and 8 GiB of disk, or 4 to 10 minutes and 2 GiB with --micro.
 
 Without --base, only the counters are checked. With --base, all checks run, but the time check only
 if no other check has failed.

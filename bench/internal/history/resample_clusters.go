@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"dyno/bench/gate"
 	"dyno/bench/internal/compare"
@@ -54,6 +55,13 @@ func ResampleResult(ctx context.Context, w io.Writer, dir string, blocks int, wo
 	var looks []int
 	if blocks != 0 {
 		looks = []int{blocks}
+	}
+	for i, m := range config.Rule.Metrics { // an older result does not mark its percentiles
+		for _, p := range []int{50, 99} {
+			if strings.Contains(m.Name, fmt.Sprint("_p", p, "_")) {
+				config.Rule.Metrics[i].Percentile = p
+			}
+		}
 	}
 	rule := compare.LoadRule(config.Rule.Metrics, looks, true)
 	if err := rule.Reachable(); err != nil {
