@@ -137,6 +137,14 @@ func TestBaseWithoutAFeatureIsComparedOnTheRest(t *testing.T) {
 	}
 }
 
+func TestLargestCauseIsNamedBesideManyChangedFunctions(t *testing.T) {
+	w := workload{reached: map[string]bool{"a": true, "b": true, "c": true}}
+	got := w.causes(&metric{}, map[string]float64{"a": 5, "b": 4, "c": 3, "library": 100})
+	if !strings.HasPrefix(got, "5.00 more in the changed a") || !strings.Contains(got, "100 more in library") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestHeadlinePrefersFrequentOperations(t *testing.T) {
 	names := []string{"produce.p99", "produce.p50", "list-offsets.mean", "list-offsets.max"}
 	probe := func(values ...float64) Probe {

@@ -168,6 +168,9 @@ func (w *workload) causes(m *metric, growth map[string]float64) string {
 		}
 	}
 	named, unnamed := slices.Concat(changed, others), maps.Clone(w.reached)
+	if len(changed) >= causesMax && len(others) > 0 && others[0] == names[0] { // the largest cause must have a place
+		named[causesMax-1] = names[0]
+	}
 	var parts []string
 	for _, name := range named[:min(causesMax, len(named))] {
 		switch delete(unnamed, name); {
