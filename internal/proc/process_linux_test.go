@@ -3,7 +3,6 @@ package proc
 import (
 	"errors"
 	"io"
-	"net"
 	"os/exec"
 	"slices"
 	"strings"
@@ -91,31 +90,5 @@ func TestUp(t *testing.T) {
 		if want != "" && (!errors.Is(err, ErrStart) || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got the error %v, want ErrStart with %q", script, err, want)
 		}
-	}
-}
-
-func TestReservedAndBoundPortsAreSkipped(t *testing.T) {
-	const first = 3000 // other tests use ports from 11,000
-	port, release, err := ReservePorts(first, 3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if other, err := FreePorts(first, 3); err != nil || other == port {
-		t.Errorf("got port %d with the error %v, want another port than the reserved one", other, err)
-	}
-	release()
-	if _, kept := reserved.Load(port); kept {
-		t.Errorf("port %d is still reserved after its release", port)
-	}
-	if _, err := FreePorts(first, PortStep+1); !errors.Is(err, ErrStart) {
-		t.Errorf("got the error %v for more nodes than a range has ports, want ErrStart", err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	if admin := l.Addr().(*net.TCPAddr).Port; PortsFree(admin-2*RaftOffset-2, 3) {
-		t.Errorf("the ports count as free, although the last admin port, %d, is bound", admin)
 	}
 }

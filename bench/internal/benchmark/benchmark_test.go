@@ -120,8 +120,7 @@ func pacedBlock(t *testing.T, path string) []benchmark.Run {
 }
 
 // A broker crash counts against its side. It is recorded as an invalid run, not returned as an error of the lab.
-func TestLongMacroRunOfADeadBroker(t *testing.T) {
-	labtest.Long(t)
+func TestMacroRunOfADeadBroker(t *testing.T) {
 	m := macro(t, open(t, labtest.FakeDies), benchmark.MacroConfig{})
 	outs, err := m.Run(t.Context(), pacedBlock(t, self), this)
 	if err != nil || outs[1].Status != paired.Invalid || outs[1].Program != "this" ||

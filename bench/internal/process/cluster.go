@@ -34,6 +34,9 @@ type Cluster struct {
 	// upChildren counts the children of `dyno up` that the lab has not stopped. `dyno up` exits when its last child
 	// exits.
 	upChildren atomic.Int32
+	// releasePorts is nil if the ports are not reserved. The reservation lasts until Stop, because clients still dial
+	// a node that has died, and must not reach another cluster.
+	releasePorts func()
 }
 
 // Node describes one broker process, as printed by `dyno up --json`. Third-party systems fill in only the fields that
@@ -72,11 +75,11 @@ func StartCluster(ctx context.Context, dyno []string, nodes int, dir string, mor
 	if err != nil {
 		return nil, err
 	}
-	defer release()
 	args := append(dyno[1:len(dyno):len(dyno)], "up", "--nodes", strconv.Itoa(nodes),
 		"--data", dir, "--kafka-port", strconv.Itoa(port), "--json")
-	c := &Cluster{dyno: dyno}
+	c := &Cluster{dyno: dyno, releasePorts: release}
 	if c.Up, err = proc.Up(ctx, exec.Command(dyno[0], append(args, more...)...), c); err != nil {
+		release()
 		return nil, err
 	}
 	if err := c.adoptNodes(); err != nil {
@@ -117,6 +120,9 @@ func (c *Cluster) Brokers() []string { return strings.Split(c.Bootstrap, ",") }
 
 // Stop stops all nodes in parallel and kills any node that outlives `dyno up`. It is idempotent.
 func (c *Cluster) Stop() error {
+	if c.releasePorts != nil {
+		defer c.releasePorts()
+	}
 	endings := make([]error, len(c.Restarted)+1)
 	var wg sync.WaitGroup
 	for i, p := range c.Restarted {
