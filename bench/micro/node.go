@@ -35,7 +35,8 @@ const (
 	segmentBytes  = 24 << 20
 	spareSegments = 1
 	segmentsReady = spareSegments + 2 // the active segment, the next one and the spare
-	settleEvery   = 10 * time.Millisecond
+	// settleEvery is long because each poll renders all metrics, which takes CPU time from the zero-filling.
+	settleEvery = 100 * time.Millisecond
 	// settleWait covers the zero-filling of the segments. That is idle work, which slows to 1 MB/s while other programs
 	// stall the disk.
 	settleWait = 100 * time.Second
