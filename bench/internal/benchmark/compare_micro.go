@@ -34,7 +34,7 @@ type Micro struct {
 }
 
 // MicroBlock is the approximate duration of a block on two shared cores.
-const MicroBlock = 19 * time.Second
+const MicroBlock = 14 * time.Second
 
 func (m *Micro) Name() string              { return "micro" }
 func (m *Micro) Described() map[string]any { return map[string]any{"work": m.Work} }

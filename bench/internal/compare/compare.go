@@ -105,7 +105,7 @@ func (e *Fault) Unwrap() error { return e.Err }
 // prepare fills in the defaults and builds the decision rule. It rejects an invalid request before any commit is built.
 // Error: ErrUsage.
 func (c *Comparison) prepare() (err error) {
-	c.Repo, c.Package = cmp.Or(c.Repo, "."), cmp.Or(c.Package, "./cmd/dyno")
+	c.Repo = cmp.Or(c.Repo, ".")
 	shortest := lab.WindowMin
 	if c.Long = c.Long || c.Benchmark != nil; c.Sequential() {
 		c.Warmup, c.Window = cmp.Or(c.Warmup, time.Second), cmp.Or(c.Window, benchmark.QuickWindow)

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,9 +33,22 @@ var _ paired.Environment = (*execution)(nil)
 
 var sides = []paired.Side{paired.Base, paired.Head}
 
+// mainPackage returns the smallest program that runs the benchmark at both commits.
+func (c *execution) mainPackage(ctx context.Context, repo *build.Repo) string {
+	const microChild = "bench/internal/microchild"
+	lacks := func(commit build.Commit) bool {
+		_, err := repo.File(ctx, commit, microChild+"/main.go") // the checkout reports a broken repository
+		return err != nil
+	}
+	if !c.cfg.Micro || lacks(c.base) || lacks(c.head) {
+		return "./cmd/dyno"
+	}
+	return "./" + microChild
+}
+
 // build builds both binaries with the default link order, and reports whether they are identical.
 func (c *execution) build(ctx context.Context, repo *build.Repo) (same bool, err error) {
-	builder, err := build.NewBuilder(ctx, repo, c.lab.Work.Path, c.cfg.Package)
+	builder, err := build.NewBuilder(ctx, repo, c.lab.Work.Path, cmp.Or(c.cfg.Package, c.mainPackage(ctx, repo)))
 	if err != nil {
 		return false, err
 	}
