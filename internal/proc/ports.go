@@ -1,8 +1,10 @@
 package proc
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"syscall"
 	"time"
 )
 
@@ -33,8 +35,10 @@ func ReservePorts(first, nodes int) (port int, release func(), err error) {
 	for try := range portTries {
 		base := first + try/PortStep*3*RaftOffset + try%PortStep*PortStep
 		reservation, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", base))
-		if err != nil {
+		if errors.Is(err, syscall.EADDRINUSE) {
 			continue
+		} else if err != nil {
+			return 0, func() {}, fmt.Errorf("%w the broker: reserve its ports: %w", ErrStart, err)
 		}
 		release := func() { _ = reservation.Close() }
 		if PortsFree(base, nodes) {

@@ -71,7 +71,7 @@ func StartCluster(ctx context.Context, dyno []string, nodes int, dir string, mor
 	if nodes < 1 || nodes > PortStep {
 		return nil, fmt.Errorf("%w: %d nodes: want 1 to %d", ErrUsage, nodes, PortStep)
 	}
-	port, release, err := proc.ReservePorts(portFirst, nodes)
+	port, release, err := ReservePorts(nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -258,6 +258,11 @@ func (c *Cluster) Sample(ctx context.Context, client *http.Client) (Total, error
 // FreePorts finds free ports for the given number of nodes, and returns the first Kafka port. Each node's Raft port is
 // its Kafka port + 100, and its admin port is its Kafka port + 200.
 func FreePorts(nodes int) (int, error) { return proc.FreePorts(portFirst, nodes) }
+
+// ReservePorts is like FreePorts, but keeps the ports until release is called, also while the nodes are down.
+func ReservePorts(nodes int) (port int, release func(), err error) {
+	return proc.ReservePorts(portFirst, nodes)
+}
 
 const (
 	// DefaultRepetitions is how many times a configuration with a performance target is measured. The range of six

@@ -43,10 +43,12 @@ type faultCluster struct {
 // is no longer needed.
 func withFaultCluster(ctx context.Context, b *lab.CellEnv, kafka bool, work func(*faultCluster) error) (err error) {
 	b.Lab.Progress.Say(b.Name, "start", "")
-	c := &faultCluster{env: b, kafka: kafka}
-	if c.port, err = process.FreePorts(faultNodes); err != nil {
+	port, release, err := process.ReservePorts(faultNodes)
+	if err != nil {
 		return err
 	}
+	defer release()
+	c := &faultCluster{env: b, kafka: kafka, port: port}
 	if limitednet.Check() == nil { // Otherwise the experiment has left out the faults that need the network.
 		if c.network, err = limitednet.Create(faultNodes+1, QuietLink); err != nil {
 			return err

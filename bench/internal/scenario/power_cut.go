@@ -44,10 +44,11 @@ type PowerSpec struct {
 // Power runs a WorkPower job in a child process and records how many records the power cut lost.
 func Power(ctx context.Context, b *lab.CellEnv, spec lab.LoadSpec, nodes int) error {
 	b.Lab.Progress.Say(b.Name, "power cut", "")
-	port, err := process.FreePorts(nodes)
+	port, release, err := process.ReservePorts(nodes)
 	if err != nil {
 		return err
 	}
+	defer release()
 	spec.Seed = b.Seed
 	res, err := process.RunJob[lab.LoadResult](ctx, process.Job{Name: "the in-memory cluster", Argv: b.Lab.Child,
 		Work: WorkPower, Spec: PowerSpec{spec, nodes, port}})
