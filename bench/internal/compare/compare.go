@@ -289,6 +289,8 @@ func Run(ctx context.Context, opt lab.Options, cfg Comparison) (_ *conclusion.Ve
 	case same && cfg.Mutant != "":
 		return nil, fmt.Errorf("%w: the head commit does not contain mutant %s: choose a later commit",
 			process.ErrUsage, cfg.Mutant)
+	case same && !cfg.Anyway && cfg.Micro:
+		return c.identical("both commits make the same instructions, data and symbols for the microbenchmarks")
 	case same && !cfg.Anyway:
 		return c.identical("both commits make the same instructions, data and symbols")
 	}

@@ -215,7 +215,7 @@ func TestLongHowComparisonsEnd(t *testing.T) {
 		"a head that cannot take the load": {func(l *labtest.ToyBenchmark) {
 			l.Fault = ofHead(paired.Invalid, "too late")
 		}, nil, gate.Fail, "head cannot do what base does: "},
-		// The next block's programs are linked in the background. Each block must run its own programs.
+		// Each block must run its own programs.
 		"runs that are measured together": {func(l *labtest.ToyBenchmark) {
 			l.Beside = benchmark.RunsPerBlock
 		}, nil, gate.Inconclusive, "seen enough"},

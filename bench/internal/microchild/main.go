@@ -4,10 +4,8 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"log"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"dyno/bench/cell"
 	"dyno/bench/internal/lab"
@@ -15,18 +13,11 @@ import (
 )
 
 func main() {
-	if err := serve(); err != nil {
-		fmt.Fprintln(os.Stderr, "microchild:", err)
-		os.Exit(1)
-	}
-}
-
-func serve() error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
 	in, err := cell.Stdin()
-	if err != nil {
-		return err
+	if err == nil {
+		err = cell.Serve(context.Background(), in, os.Stdout, map[string]cell.Work{lab.WorkMicro: micro.Work})
 	}
-	return cell.Serve(ctx, in, os.Stdout, map[string]cell.Work{lab.WorkMicro: micro.Work})
+	if err != nil {
+		log.Fatal("microchild: ", err)
+	}
 }
