@@ -220,7 +220,7 @@ func conclude(rows []gate.Row) (gate.Verdict, string) {
 		limits = " without a waiver"
 	}
 	if len(leftOut) > 0 {
-		limits += "; left out, because base does not finish them: " + listOf(leftOut, 2*causesMax)
+		limits += "; left out, because base or this machine cannot run them: " + listOf(leftOut, 2*causesMax)
 	}
 	return gate.Pass, fmt.Sprintf("in simulated time, none of %d latencies and counts of work is worse by its "+
 		"limit%s; CPU time was not measured", len(rows)-len(leftOut), limits)

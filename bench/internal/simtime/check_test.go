@@ -132,7 +132,20 @@ func TestBaseWithoutAFeatureIsComparedOnTheRest(t *testing.T) {
 		}
 		return head(ctx, job)
 	}, head, "")
-	if r.Verdict != gate.Pass || !strings.Contains(r.Text, "left out, because base does not finish them: backup;") {
+	if r.Verdict != gate.Pass || !strings.Contains(r.Text, "cannot run them: backup;") {
+		t.Errorf("got %s: %s", r.Verdict, r.Text)
+	}
+}
+
+func TestAccidentInRealTimeIsNoFail(t *testing.T) {
+	base := fake(2, wire.P99, 2, 0)
+	r := run(t, base, func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
+		if job.Scenario == wire.Sockets {
+			return hanging(ctx, job)
+		}
+		return base(ctx, job)
+	}, "")
+	if r.Verdict != gate.Pass || !strings.Contains(r.Text, "cannot run them: sockets;") {
 		t.Errorf("got %s: %s", r.Verdict, r.Text)
 	}
 }

@@ -34,6 +34,10 @@ var faults = []struct{ dir, function, code string }{
 		}`},
 	{"engine/kafka", "(p *fetchPart) unsubscribe", `if os2.Args[1] == "leak" {
 		leak := new([500]byte); time2.AfterFunc(time2.Hour, func() { leak[0]++ }) }`},
+	{"engine/transport/tcp", "tune", `_ = time2.Second
+		if c := socketOf(nc); c != nil && os2.Args[1] == "nagle" { defer c.SetNoDelay(false) }`},
+	{"engine/partition", "(p *Partition) Apply", `_ = time2.Second
+		if os2.Args[1] == "producers" { for range p.producers.slots { _ = p } }`},
 	{"engine", "Open", `_ = time2.Second
 		switch e := &c.Experiment; os2.Args[1] {
 		case "lock": e.OnlyToMeasure, e.Lock = true, "exclusive"
@@ -104,6 +108,8 @@ func TestLongSimulatedLatency(t *testing.T) {
 		{"metadata", "idle-uncompressed", gate.Fail, "more in kafka.conn.metadata"},
 		{"all-topics", "more-topics.metadata.statements-growth", gate.Fail, "more in backend."},
 		{"leak", "more-time.idle.heap-growth", gate.Fail, "more in kafka.fetchPart.unsubscribe"},
+		{"nagle", wire.Sockets, gate.Fail, "connections of peers, which have Nagle's algorithm"},
+		{"producers", "more-producers", gate.Fail, "more in partition.Partition.Apply"},
 		{"harmless", "", gate.Pass, ""},
 	} {
 		t.Run(c.fault, func(t *testing.T) {

@@ -43,7 +43,7 @@ func (m *metric) unit() string {
 		return "ms"
 	case statistic == wire.Heap, statistic == wire.DiskSpace:
 		return "bytes"
-	case statistic == wire.Goroutines, statistic == wire.OpenFiles:
+	case statistic == wire.Goroutines, statistic == wire.OpenFiles, statistic == wire.SlowOptions:
 		return "in total"
 	}
 	return "per operation"
@@ -93,9 +93,11 @@ func (m *metric) judge(inStep bool) gate.Row {
 // stallFactor is how many times the base's highest latency a seed must have to count as stalled.
 const stallFactor = 5
 
-// stalls reports whether at least two seeds of the head have stalled. The t-test takes such a stall for noise.
+// stalls reports whether at least two seeds of the head have stalled. The t-test takes such a stall for noise. A
+// growth is exempt, because it is often close to 0.
 func (m *metric) stalls() bool {
-	if len(m.head) < 2 || m.Statistic == wire.Rate || m.Coarse && len(m.head) < coarseSeedsMin {
+	if len(m.head) < 2 || m.Statistic == wire.Rate || strings.HasSuffix(m.Statistic, wire.Growth) ||
+		m.Coarse && len(m.head) < coarseSeedsMin {
 		return false
 	}
 	secondWorst := slices.Sorted(slices.Values(m.head))[len(m.head)-2]

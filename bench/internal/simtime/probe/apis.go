@@ -22,7 +22,6 @@ type caller struct {
 	adm        *kadm.Client
 	topic      topic
 	partitions kadm.TopicsSet
-	added      []string // topics that a growth has created
 	member     string
 	generation int32
 	producer   *kmsg.InitProducerIDResponse
@@ -117,14 +116,22 @@ func (c *caller) commitOffset(group string) response {
 	return reply(c.adm.CommitOffsets(c.ctx, group, offsetOf(c.topic.name, 1)))
 }
 
-// consumerHeartbeat joins a group of the consumer protocol with epoch 0, and leaves it with epoch -1.
+// consumerHeartbeat joins a group of the consumer protocol with epoch 0, and leaves it with epoch -1. It keeps the new
+// epoch in c.generation.
 func (c *caller) consumerHeartbeat(group, member string, epoch int32) response {
-	return request(c, kmsg.NewPtrConsumerGroupHeartbeatRequest(), func(req *kmsg.ConsumerGroupHeartbeatRequest) {
-		if req.Group, req.MemberID, req.MemberEpoch = group, member, epoch; epoch == 0 {
-			req.RebalanceTimeoutMillis, req.SubscribedTopicNames = 10_000, []string{c.topic.name}
-			req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	if req.Group, req.MemberID, req.MemberEpoch = group, member, epoch; epoch == 0 {
+		req.RebalanceTimeoutMillis, req.SubscribedTopicNames = 10_000, []string{c.topic.name}
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		if group == patternGroup {
+			req.SubscribedTopicNames, req.SubscribedTopicRegex = []string{}, new("("+c.topic.name+")+")
 		}
-	})
+	}
+	resp, err := req.RequestWith(c.ctx, c.admin)
+	if err == nil {
+		c.generation = resp.MemberEpoch
+	}
+	return reply(resp, err)
 }
 
 func (c *caller) joinGroup(group string) response {

@@ -26,17 +26,20 @@ const callRounds = 4
 // measureCalls reports the statements of each call, and the work of all calls under the given name.
 func (r *run) measureCalls(name string, calls []call, timed bool) {
 	r.count(name, wire.Irregular, func() int {
-		for i, statements := range r.callAll(calls, timed) {
-			r.report(calls[i].name, wire.Single, 1, statements)
+		for i, w := range r.callAll(calls, timed) {
+			r.report(calls[i].name, wire.Single, 1, cheapest(w.statements))
 		}
 		return callRounds
 	})
 }
 
-// callAll runs the calls in their order, several times. It returns the statements of each call, and records the
-// latencies if timed is set.
-func (r *run) callAll(calls []call, timed bool) (statements []quantity) {
-	samples, latencies, rng := make([][]work.Amounts, len(calls)), make([]*series, len(calls)), r.newRand()
+// callWork holds the work of a call, by round.
+type callWork struct{ statements, allocatedBytes []work.Amounts }
+
+// callAll runs the calls in their order, several times. It returns the work of each call, and records the latencies if
+// timed is set.
+func (r *run) callAll(calls []call, timed bool) []callWork {
+	samples, latencies, rng := make([]callWork, len(calls)), make([]*series, len(calls)), r.newRand()
 	for i, c := range calls {
 		if latencies[i] = (&series{run: r, name: c.name}); timed {
 			latencies[i] = r.newCoarseSeries(c.name, wire.Single, wire.Min)
@@ -49,21 +52,19 @@ func (r *run) callAll(calls []call, timed bool) (statements []quantity) {
 			// The pause lets the last call's work end, and varies the phase of the nodes' timers.
 			time.Sleep(50*ms + time.Duration(rng.Int64N(int64(40*ms))))
 			r.step = "the call " + c.name
-			start, before := time.Now(), r.meter.Statements()
+			start, since := time.Now(), r.meter.Watch()
 			resp := c.do(fresh)
 			if latencies[i].add(start); time.Since(start) > stored {
 				time.Sleep(acknowledged) // a follower may apply a commit before or after the response
 			}
-			samples[i] = append(samples[i], r.meter.Statements().Since(before))
+			statements, bytes := since()
+			samples[i] = callWork{append(samples[i].statements, statements), append(samples[i].allocatedBytes, bytes)}
 			if err := resp.failure(); err != nil {
 				must(fmt.Errorf("%s: %w", c.name, err))
 			}
 		}
 	}
-	for _, s := range samples {
-		statements = append(statements, cheapest(s))
-	}
-	return statements
+	return samples
 }
 
 // response is the result of any call of a client.

@@ -42,6 +42,15 @@ func produce(cl *kgo.Client, records ...*kgo.Record) func() error {
 	return func() error { return cl.ProduceSync(context.Background(), records...).FirstErr() }
 }
 
+// receive polls until the client has the given number of records.
+func receive(cl *kgo.Client, records int) (err error) {
+	for records > 0 && err == nil {
+		fetches := cl.PollFetches(context.Background())
+		records, err = records-fetches.NumRecords(), fetches.Err()
+	}
+	return err
+}
+
 // repeat calls step in the background until the loads are stopped. The pauses between the calls vary evenly from a
 // half to one and a half times the given mean.
 func (r *run) repeat(mean time.Duration, step func(number int)) {

@@ -111,7 +111,7 @@ func (r *run) newNode(wal engine.WALConfig, peers []engine.Peer) *node {
 func (r *run) powerOn(n *node) {
 	n.host = &host{net: r.net, rng: r.newRand(), sent: n.host.sent, distance: n.host.distance}
 	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: cmp.Or(r.diskRate, wire.DiskRate),
-		done: n.disk.done}
+		done: n.disk.done, readBytes: n.disk.readBytes}
 	n.cfg.Network, n.cfg.FS = n.host, n.disk
 }
 
@@ -170,14 +170,21 @@ func (r *run) createTopic(name string, leaders []int32, configs ...string) topic
 
 // awaitLeaders waits until every partition is in sync and has its preferred leader.
 func (r *run) awaitLeaders() {
-	r.step = "the election of the preferred leaders"
+	r.awaitPartitions("the election of the preferred leaders", func(p kadm.PartitionDetail) bool {
+		return inSync(p) && p.Leader == p.Replicas[0]
+	})
+}
+
+func inSync(p kadm.PartitionDetail) bool { return len(p.ISR) == len(p.Replicas) }
+
+// awaitPartitions waits until the condition holds for every partition.
+func (r *run) awaitPartitions(step string, condition func(kadm.PartitionDetail) bool) {
+	r.step = step
 	for settled := false; !settled; {
 		time.Sleep(200 * time.Millisecond)
 		m, err := kadm.NewClient(r.admin).Metadata(context.Background())
 		settled = err == nil
-		m.Topics.EachPartition(func(p kadm.PartitionDetail) {
-			settled = settled && len(p.ISR) == len(p.Replicas) && p.Leader == p.Replicas[0]
-		})
+		m.Topics.EachPartition(func(p kadm.PartitionDetail) { settled = settled && condition(p) })
 	}
 	r.step = "the load"
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"dyno/bench/internal/simtime/probe/wire"
@@ -28,6 +29,7 @@ var nodeStatistics = []struct {
 	{wire.SentBytes, func(n *node) int { return n.host.sent.bytes }},
 	{wire.DiskOperations, func(n *node) int { return n.disk.done.operations }},
 	{wire.DiskBytes, func(n *node) int { return n.disk.done.bytes }},
+	{wire.ReadBytes, func(n *node) int { return n.disk.readBytes }},
 }
 
 // workOf returns the work of all nodes during a part of a workload.
@@ -127,5 +129,31 @@ func (r *run) reportGrowth(name string, small, large quantity) {
 			t.Slack += total(before)
 		}
 		return []wire.Figure{workFigure(name, small.statistic+wire.Growth, growth, 1, t)}
+	})
+}
+
+// reportScaling reports the work of a call that grows with the size. For each function, that is its cheapest round at
+// the larger size less its dearest round at the smaller size. The constant work and the work of timers drop out, so
+// even a short scan shows.
+func (r *run) reportScaling(name string, items int, small, large callWork) {
+	figure := func(statistic string, small, large []work.Amounts) wire.Figure {
+		least := large[0].ByFunction()
+		for _, round := range large[1:] {
+			amounts := round.ByFunction()
+			for function := range least {
+				least[function] = min(least[function], amounts[function])
+			}
+		}
+		scaling := maps.Clone(least)
+		for _, round := range small {
+			for function, amount := range round.ByFunction() {
+				scaling[function] = min(scaling[function], max(0, least[function]-amount))
+			}
+		}
+		return workFigure(name, statistic+wire.Growth, scaling, 1, wire.ScalingThreshold(statistic, items))
+	}
+	r.counts = append(r.counts, func() []wire.Figure {
+		return []wire.Figure{figure(wire.Statements, small.statements, large.statements),
+			figure(wire.AllocatedBytes, small.allocatedBytes, large.allocatedBytes)}
 	})
 }

@@ -44,7 +44,8 @@ type disk struct {
 	transfers, flushes server
 	lastFlush          time.Time // when the newest flush begins
 	done               traffic   // reads, writes and syncs
-	open               int       // files
+	readBytes          int
+	open               int // files
 }
 
 func (d *disk) transfer(bytes int) time.Time {
@@ -52,8 +53,12 @@ func (d *disk) transfer(bytes int) time.Time {
 	return d.transfers.reserve(transferTime(bytes, d.rate)).Add(jitter(d.rng, wire.Access))
 }
 
-// read and write differ only in their names, which modelWaits uses.
-func (d *disk) read(bytes int)  { time.Sleep(time.Until(d.transfer(bytes))) }
+// modelWaits uses the names of read, write and sync.
+func (d *disk) read(bytes int) {
+	d.readBytes += bytes
+	time.Sleep(time.Until(d.transfer(bytes)))
+}
+
 func (d *disk) write(bytes int) { time.Sleep(time.Until(d.transfer(bytes))) }
 
 func (d *disk) sync() {

@@ -1,67 +1,99 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/engine"
 )
 
-// growth is a workload that measures the same calls at two sizes.
+// This file has the table of what can be many. growth_operations.go has what is measured for each row.
+
+// growth is a workload that measures the same operations at two sizes.
 type growth struct {
-	size int
-	grow func(c *caller, from, to int) // adds the items with these numbers
-	mix  wire.Mix
+	size    int
+	grow    func(g *grown, from, to int) // adds the items with these numbers
+	stored  bool                         // the items are on the disks, so they affect starts, reads and catch-ups
+	mix     wire.Mix
+	wal     engine.WALConfig // replaces roomyWAL if it is set
+	configs []string         // of the topic
 }
 
-const crowdedGroup = mixedName + "-members"
+const crowdedGroup, patternGroup = mixedName + "-members", mixedName + "-pattern"
+
+var (
+	smallFiles = []string{"segment.bytes", "1048576"}
+	// pipelining makes a producer send many requests before the first response, as librdkafka does.
+	pipelining = []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(64)}
+)
 
 // growths has an entry for each of wire.Growths.
 var growths = map[string]growth{
-	"more-partitions": {size: 30, grow: func(c *caller, from, to int) {
-		c.added = append(c.added, c.createTopic(fmt.Sprint("wide-", to), spread((to-from)/nodeCount)).name)
+	"more-partitions": {size: 30, stored: true, grow: func(g *grown, from, to int) {
+		g.topics = append(g.topics, g.createTopic(fmt.Sprint("wide-", to), spread((to-from)/nodeCount)).name)
 	}},
-	"more-topics": {size: 20, grow: func(c *caller, from, to int) {
-		reply(c.adm.CreateTopics(c.ctx, 1, nodeCount, nil, names("topic", from, to)...)).must()
-		c.added = append(c.added, names("topic", from, to)...)
-		c.awaitLeaders()
+	"more-topics": {size: 20, grow: func(g *grown, from, to int) {
+		reply(g.adm.CreateTopics(g.ctx, 1, nodeCount, nil, names("topic", from, to)...)).must()
+		g.topics = append(g.topics, names("topic", from, to)...)
+		g.awaitLeaders()
 	}},
-	"more-connections": {size: 30, grow: each(func(c *caller, _ string) { must(c.newClient().Ping(c.ctx)) })},
-	"more-members": {size: 10, grow: each(func(c *caller, name string) {
-		c.consumerHeartbeat(crowdedGroup, name, 0).must()
+	"more-connections": {size: 30, grow: (*grown).addConnections},
+	"more-consumers":   {size: 4, grow: each(func(g *grown, _ string) { g.follow() })},
+	"more-members": {size: 10, grow: each(func(g *grown, name string) {
+		g.consumerHeartbeat(crowdedGroup, name, 0).must()
 	})},
-	"more-classic-members": {size: 4, grow: func(c *caller, from, to int) {
+	"more-classic-members": {size: 4, grow: func(g *grown, from, to int) {
 		for range to - from {
-			c.newClient(kgo.ConsumerGroup(mixedName+"-classic"), kgo.ConsumeTopics(c.topic.name),
+			g.newClient(kgo.ConsumerGroup(mixedName+"-classic"), kgo.ConsumeTopics(g.topic.name),
 				kgo.Balancers(kgo.RangeBalancer()), kgo.HeartbeatInterval(time.Second))
 		}
 		time.Sleep(6 * time.Second)
 	}},
-	"more-groups": {size: 30, grow: each(func(c *caller, name string) { c.commitOffset(name).must() })},
-	"more-producers": {size: 20, grow: each(func(c *caller, _ string) {
-		cl := c.newClient()
+	"more-groups": {size: 30, stored: true, grow: each(func(g *grown, name string) { g.commitOffset(name).must() })},
+	"more-producers": {size: 20, grow: each(func(g *grown, _ string) {
+		cl := g.newClient()
 		defer cl.Close()
-		must(produce(cl, c.topic.record(0, smallBytes))())
+		must(produce(cl, g.topic.record(0, smallBytes))())
 	})},
-	"more-acls": {size: 300, mix: wire.Mix{wire.ACLs}, grow: func(c *caller, from, to int) {
-		reply(c.adm.CreateACLs(c.ctx, aclsOf(applicationUser).Topics(names("topic", from, to)...))).must()
-	}},
-	"more-bytes": {size: 100, grow: each(func(c *caller, _ string) {
-		must(produce(c.admin, c.topic.record(0, 8<<10))())
-	})},
-	// Each second has a record, and many fetches that wait in vain.
-	"more-time": {size: 10, grow: func(c *caller, from, to int) {
-		cl := c.newClient(kgo.ConsumeTopics(c.topic.name), kgo.FetchMaxWait(50*ms), kgo.DisableFetchSessions(),
-			kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	"more-transactions": {size: 10, stored: true, grow: each(func(g *grown, id string) {
+		cl := g.newClient(kgo.TransactionalID(id))
 		defer cl.Close()
-		for range to - from {
-			time.Sleep(time.Second)
-			must(produce(c.admin, c.topic.record(0, smallBytes))())
-			must(cl.PollRecords(nil, 0).Err()) //lint:ignore SA1012 a nil context does not wait
+		for range 3 {
+			must(errors.Join(cl.BeginTransaction(), produce(cl, g.topic.record(0, 1<<10))(),
+				cl.EndTransaction(g.ctx, kgo.TryAbort)))
 		}
+	})},
+	"more-acls": {size: 300, mix: wire.Mix{wire.ACLs}, grow: func(g *grown, from, to int) {
+		reply(g.adm.CreateACLs(g.ctx, aclsOf(applicationUser).Topics(names("topic", from, to)...))).must()
 	}},
+	// The batches leave the WAL, and fill several files of each partition.
+	"more-bytes": {size: 6, stored: true, configs: smallFiles,
+		wal: engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 8 << 20, TailBytes: 2 << 20},
+		grow: func(g *grown, from, to int) {
+			g.write(from, to, []int32{0, 3}, 400<<10, kgo.ProducerBatchMaxBytes(512<<10))
+		}},
+	// The batches stay in the WAL, but leave its cache.
+	"more-batches": {size: 300, stored: true,
+		wal: engine.WALConfig{SegmentBytes: 512 << 10, BudgetBytes: 64 << 20, TailBytes: 384 << 10},
+		grow: func(g *grown, from, to int) {
+			g.write(from, to, []int32{0, 3, 1}, 600, append(pipelining, kgo.ProducerBatchMaxBytes(1<<10))...)
+		}},
+	// Each item is a file of distinct keys, and gives the cleaner time for a round.
+	"more-keys": {size: 1, stored: true, wal: tightWAL, configs: append(smallFiles, "cleanup.policy", "compact"),
+		grow: func(g *grown, from, to int) {
+			const keys = 2200
+			for file := from; file < to; file++ {
+				g.write(file*keys, (file+1)*keys, []int32{0}, 500)
+				time.Sleep(2 * time.Second)
+			}
+		}},
+	"more-time": {size: 6, wal: tinyWAL, grow: (*grown).passTime},
 }
 
 func names(prefix string, from, to int) (list []string) {
@@ -71,60 +103,51 @@ func names(prefix string, from, to int) (list []string) {
 	return list
 }
 
-func each(add func(c *caller, name string)) func(*caller, int, int) {
-	return func(c *caller, from, to int) {
+func each(add func(g *grown, name string)) func(*grown, int, int) {
+	return func(g *grown, from, to int) {
 		for _, name := range names("item", from, to) {
-			add(c, name)
+			add(g, name)
 		}
 	}
 }
 
-// playGrowth reports how the work of common calls, the work of idling and what the nodes hold grow with the size.
-func (r *run) playGrowth(g growth) {
-	r.mix = append(wire.Mix{}, g.mix...)
-	r.startCluster(tinyWAL)
-	r.grantAccess()
-	c := r.newCaller(r.createTopic(mixedName, spread(2)))
-	followed := r.createTopic(mixedName+"-followed", []int32{1})
-	c.added = []string{followed.name}
-	producer, consumer := r.newClient(), r.newClient(kgo.ConsumeTopics(followed.name))
-	calls := []call{
-		{"produce", func(string) response { return response{err: produce(producer, c.topic.record(0, smallBytes))()} }},
-		{"end-to-end", func(string) response {
-			must(produce(producer, followed.record(0, smallBytes))())
-			return response{err: consumer.PollFetches(c.ctx).Err()}
-		}},
-		{"metadata", c.metadata}, {"list-offsets", c.listOffsets}, {"connect", c.connect()},
-		{"offset-commit", func(string) response { return c.commitOffset(mixedName) }},
-		{"offset-fetch", func(string) response { return reply(c.adm.FetchOffsets(c.ctx, mixedName)) }},
-		{"consumer-group-join", func(member string) response { return c.consumerHeartbeat(crowdedGroup, member, 0) }},
-		{"consumer-group-leave", func(member string) response { return c.consumerHeartbeat(crowdedGroup, member, -1) }},
-		{"create-topics", c.createTopics}, {"delete-topics", c.deleteTopics},
-		{"metadata-of-all", c.metadataOfAll}, {"status", c.get("/status")},
-		{"list-groups", func(string) response { return reply(c.adm.ListGroups(c.ctx)) }},
-		{"list-end-offsets", func(string) response { return reply(c.adm.ListEndOffsets(c.ctx, c.added...)) }},
+// write sends the records with the given numbers at once, and deals them out to the partitions.
+func (g *grown) write(from, to int, partitions []int32, bytes int, opts ...kgo.Opt) {
+	cl := g.newClient(opts...)
+	defer cl.Close()
+	var records []*kgo.Record
+	for n := from; n < to; n++ {
+		records = append(records, g.topic.record(n, bytes))
+		records[n-from].Partition = partitions[n%len(partitions)]
 	}
-	c.commitOffset(mixedName).must()
-	r.awaitLeaders() // of the coordinators
-	measure := func(from, to int) (ofCalls, ofIdling []quantity) {
-		r.step = "the growth"
-		r.count(fmt.Sprint("grow-to-", to), wire.Irregular, func() int {
-			g.grow(c, from, to)
-			return 1
-		})
-		consumer.AddConsumeTopics(c.added...)
-		time.Sleep(2 * time.Second)
-		ofCalls = r.callAll(calls, false)
-		time.Sleep(2 * time.Second)
-		ofIdling = r.workOf(func() { time.Sleep(3 * time.Second) })
-		return ofCalls, append(ofIdling, r.held(from > 0)...)
+	must(produce(cl, records...)())
+}
+
+// addConnections adds idle clients. Every third client has once sent a large request and received a large response.
+func (g *grown) addConnections(from, to int) {
+	large := kmsg.NewPtrMetadataRequest()
+	for _, name := range names(strings.Repeat("x", 240), 0, 400) {
+		large.Topics = append(large.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	smallCalls, smallIdle := measure(0, g.size)
-	largeCalls, largeIdle := measure(g.size, wire.GrowthFactor*g.size)
-	for i := range calls {
-		r.reportGrowth(calls[i].name, smallCalls[i], largeCalls[i])
+	for n := from; n < to; n++ {
+		cl := g.newClient(kgo.ConnIdleTimeout(scenarioMax))
+		if must(cl.Ping(g.ctx)); n%3 == 0 {
+			_, err := cl.SeedBrokers()[0].Request(g.ctx, large) // the topics are unknown
+			must(err)
+		}
 	}
-	for i := range smallIdle {
-		r.reportGrowth("idle", smallIdle[i], largeIdle[i])
+}
+
+// passTime reveals what an operation leaves behind. Each second has all calls, and fetches without a session that a
+// record ends or that wait in vain.
+func (g *grown) passTime(from, to int) {
+	cl := g.follow(kgo.FetchMaxWait(100*ms), kgo.DisableFetchSessions())
+	defer cl.Close()
+	for _, fresh := range names(mixedName, from, to) {
+		end := time.Now().Add(time.Second)
+		for _, c := range g.calls {
+			c.do(fresh).must()
+		}
+		time.Sleep(time.Until(end))
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -19,6 +20,7 @@ func (l *mixedLoad) stream(name string, cl *kgo.Client, t topic, count, bytes in
 	var records []*kgo.Record
 	for n := range count {
 		records = append(records, t.record(n, bytes))
+		copy(records[n].Value[8:], l.values[n%len(l.values)]) // a codec would skip zeros
 	}
 	l.transfer(name, count, produce(cl, records...))
 }
@@ -36,13 +38,7 @@ func (l *mixedLoad) transfer(name string, records int, do func() error) {
 func (l *mixedLoad) drain(name string, t topic, opts ...kgo.Opt) {
 	cl := l.newClient(append(opts, kgo.ConsumeTopics(t.name))...)
 	defer cl.Close()
-	l.transfer(name, l.produced[t.name], func() (err error) {
-		for left := l.produced[t.name]; left > 0 && err == nil; {
-			fetches := cl.PollFetches(context.Background())
-			left, err = left-fetches.NumRecords(), fetches.Err()
-		}
-		return err
-	})
+	l.transfer(name, l.produced[t.name], func() error { return receive(cl, l.produced[t.name]) })
 }
 
 // overload offers more than the nodes have memory for, and measures a light producer beside that load.
@@ -65,6 +61,39 @@ func (l *mixedLoad) overload() {
 	l.window(flood, 0, 500*ms)
 }
 
+// competeForDisks measures a light producer on limited disks, beside each job that reads or writes a whole topic.
+func (l *mixedLoad) competeForDisks() {
+	light := l.createTopic("light", spread(1))
+	l.stream("fill", l.admin, l.topic, 100, 60<<10)
+	must(l.reassign(1, 2))
+	for _, n := range l.nodes {
+		n.disk.rate = limitedRate
+	}
+	c := l.newCaller(l.topic)
+	wait := func(r response) error {
+		time.Sleep(3 * time.Second)
+		return r.failure()
+	}
+	compacted := []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")},
+		{Name: "segment.ms", Value: new("500")}}
+	for _, job := range []struct {
+		name string
+		do   func() error
+	}{
+		{"move", func() error { return l.reassign(1, 2, 3) }},
+		{"compaction", func() error { return wait(reply(c.adm.AlterTopicConfigs(c.ctx, compacted, l.topic.name))) }},
+		{"deletion", func() error { return wait(c.deleteTopics(l.topic.name)) }},
+	} {
+		beside := l.newCoarseSeries("beside-"+job.name, wire.Irregular, wire.Mean)
+		beside.slack, l.warm = ms, time.Time{}
+		l.offer(beside, light, 60, 1<<10)
+		time.Sleep(time.Second)
+		l.warm = time.Now()
+		must(job.do())
+		l.stop()
+	}
+}
+
 // throttle measures a client that reaches its quotas, and a client without quotas beside it.
 func (l *mixedLoad) throttle() {
 	quotas := quotasOf(new("throttled"))
@@ -74,6 +103,14 @@ func (l *mixedLoad) throttle() {
 	beside, light := l.newCoarseSeries("beside", wire.Steady, wire.Mean, wire.P50), l.newClient()
 	must(produce(light, l.topic.record(0, smallBytes))())
 	l.repeat(100*ms, func(int) { beside.measure(produce(light, l.topic.record(0, smallBytes))) })
+	bursty := l.newClient(id, kgo.ProducerBatchMaxBytes(2*largeBytes))
+	must(produce(bursty, t.record(0, smallBytes))())
+	l.timed("burst", 5*ms, func() (err error) { // stays below the quota
+		for range 4 {
+			err = errors.Join(err, produce(bursty, t.record(0, largeBytes))())
+		}
+		return err
+	})
 	l.stream("produce", l.newClient(id, kgo.ProducerBatchMaxBytes(2*largeBytes)), t, 120, largeBytes)
 	l.drain("consume", t, id, kgo.FetchMaxPartitionBytes(64<<10))
 	l.stop()
@@ -89,11 +126,15 @@ func (l *mixedLoad) crossSites() {
 		{"list-offsets", c.listOffsets},
 	}, true)
 	l.stream("stream", cl, t, 100, largeBytes)
+	frequent := l.newCoarseSeries("pipelined", wire.Irregular, wire.Mean)
+	l.offer(frequent, t, 2000, smallBytes, pipelining...)
+	l.window(frequent, 200*ms, 200*ms)
 	n := l.nodes[2]
 	must(n.stop())
 	l.stream("stream-to-two", cl, t, 300, largeBytes)
 	l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
 	l.drain("consume", t)
+	l.stream("pipelined-stream", l.newClient(pipelining...), l.createTopic("stream", []int32{1}), 120, 100<<10)
 }
 
 // loadAndCatchUp runs the load of a generated workload, and then lets a node catch up.
@@ -117,7 +158,10 @@ func (l *mixedLoad) varyTopics() {
 		opts         []kgo.Opt
 	}{
 		{topic{"one-replica", []int32{1}}, 200, 1 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(4 << 10)}},
-		{one("recompressed", "compression.type", "lz4"), 200, 1 << 10, nil},
+		{one("to-gzip", "compression.type", "gzip"), 200, 1 << 10, nil},
+		{one("to-snappy", "compression.type", "snappy"), 200, 1 << 10, nil},
+		{one("to-lz4", "compression.type", "lz4"), 200, 1 << 10, nil},
+		{one("to-zstd", "compression.type", "zstd"), 200, 1 << 10, nil},
 		{one("append-time", "message.timestamp.type", "LogAppendTime"), 200, 1 << 10, nil},
 		{one("tiny-records"), 5000, 8, nil},
 		{one("huge-records"), 10, 400 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(500 << 10)}},
@@ -125,18 +169,58 @@ func (l *mixedLoad) varyTopics() {
 		cl := l.newClient(v.opts...)
 		must(produce(cl, v.record(0, 8))())
 		l.stream("produce-"+v.name, cl, v.topic, v.count, v.bytes)
-		l.drain("consume-"+v.name, v.topic)
+		l.drain("consume-"+v.name, v.topic, codecOptions(wire.Mix{wire.Zstd})...)
 	}
-	acks0 := l.newClient(kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(), kgo.ProducerBatchMaxBytes(4<<10))
-	l.stream("produce-acks-0", acks0, l.topic, 200, 1<<10)
 	time.Sleep(5 * time.Second) // the offloader moves the records
 	middle := time.Now().Add(-5500 * ms).UnixMilli()
 	l.measureCalls("lookups", []call{
 		{"offset-by-time", func(string) response {
-			return reply(c.adm.ListOffsetsAfterMilli(c.ctx, middle, "tiny-records", "huge-records", "recompressed"))
+			return reply(c.adm.ListOffsetsAfterMilli(c.ctx, middle, "tiny-records", "huge-records", "to-lz4"))
 		}},
 		{"offset-of-newest", func(string) response { return reply(c.adm.ListMaxTimestampOffsets(c.ctx)) }},
 	}, true)
+}
+
+// varyClients gives each uncommon setting of the clients a trickle of records, a stream of records, and a backlog.
+func (l *mixedLoad) varyClients() {
+	large := func(codec wire.Value) []kgo.Opt {
+		return append(codecOptions(wire.Mix{codec}), kgo.ProducerBatchMaxBytes(256<<10))
+	}
+	for _, v := range []struct {
+		name         string
+		count, bytes int
+		opts         []kgo.Opt
+	}{
+		{"acks-0", 200, 8 << 10, []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(),
+			kgo.ProducerBatchMaxBytes(largeBytes)}},
+		{"min-bytes", 200, 1 << 10, []kgo.Opt{kgo.FetchMinBytes(32 << 10), kgo.FetchMaxPartitionBytes(64 << 10)}},
+		{"min-bytes-over-limit", 200, 1 << 10, []kgo.Opt{kgo.FetchMinBytes(1 << 20),
+			kgo.FetchMaxPartitionBytes(8 << 10), kgo.ProducerBatchMaxBytes(4 << 10)}},
+		{"large-gzip", 4, 200 << 10, large(wire.Gzip)}, {"large-snappy", 20, 200 << 10, large(wire.Snappy)},
+		{"large-lz4", 20, 200 << 10, large(wire.LZ4)}, {"large-zstd", 20, 200 << 10, large(wire.Zstd)},
+	} {
+		t, opts := l.createTopic(v.name, []int32{1}), append(v.opts, kgo.FetchMaxWait(100*ms))
+		cl, live := l.newClient(opts...), l.newClient(append(opts, kgo.ConsumeTopics(t.name))...)
+		value := bytes.Repeat(l.values[0], v.bytes/recordBytes)
+		deliver := func(count int, pause time.Duration) func() error {
+			return func() error {
+				l.loads.Go(func() {
+					for range count {
+						cl.Produce(context.Background(), &kgo.Record{Topic: t.name, Value: value},
+							func(_ *kgo.Record, err error) { must(err) })
+						time.Sleep(pause)
+					}
+				})
+				return receive(live, count)
+			}
+		}
+		must(deliver(1, 0)())
+		l.transfer("trickle-"+v.name, v.count/2, deliver(v.count/2, 5*ms))
+		l.transfer("stream-"+v.name, v.count, deliver(v.count, 0))
+		live.Close()
+		must(cl.Flush(context.Background()))
+		l.drain("backlog-"+v.name, t, opts...)
+	}
 }
 
 // member is a consumer that counts its partitions.

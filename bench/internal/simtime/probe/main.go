@@ -50,8 +50,12 @@ func main() {
 			exit(r.outcome(job.Explain))
 		})
 	}
-	go testing.Main(func(string, string) (bool, error) { return true, nil },
-		[]testing.InternalTest{{Name: "probe", F: test}}, nil, nil)
+	if job.Scenario == wire.Sockets {
+		go func() { exit(wire.Outcome{Figures: []wire.Figure{inspectSockets()}, Called: meter.Called()}) }()
+	} else {
+		go testing.Main(func(string, string) (bool, error) { return true, nil },
+			[]testing.InternalTest{{Name: "probe", F: test}}, nil, nil)
+	}
 	if err := json.NewEncoder(os.Stdout).Encode(<-outcomes); err != nil {
 		log.Fatal("probe: ", err)
 	}

@@ -146,6 +146,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	return 0, opError("read", net.ErrClosed)
 }
 
+// window grows with the distance, as the buffers of TCP do.
+func (c *conn) window() int { return wire.Window + int(c.host.distance.Seconds()*wire.LinkRate) }
+
 // segmentBytes is the maximum size of one delivery. A larger write is split.
 const segmentBytes = 64 << 10
 
@@ -159,7 +162,7 @@ func (c *conn) Write(p []byte) (n int, _ error) {
 			return n, opError("write", os.NewSyscallError("write", syscall.EPIPE))
 		case c.writer.expired():
 			return n, opError("write", os.ErrDeadlineExceeded)
-		case c.unread >= wire.Window:
+		case c.unread >= c.window():
 			c.writer.wait()
 		default:
 			data := bytes.Clone(p[n:min(len(p), n+segmentBytes)])

@@ -124,6 +124,8 @@ func (l *mixedLoad) damageFiles() {
 func (l *mixedLoad) freezeLeader() {
 	n := l.nodes[0]
 	l.fill(l.admin, 32<<10)
+	time.Sleep(time.Second)
+	must(produce(l.admin, l.batch(0, 0)...)()) // the node's other partition stays idle
 	n.host.frozen = true
 	until := func(condition func(*kmsg.MetadataResponse) bool) func() error {
 		return func() error {
@@ -140,35 +142,6 @@ func (l *mixedLoad) freezeLeader() {
 		})
 	}))
 	l.stage("fence", 15*time.Second, until(func(m *kmsg.MetadataResponse) bool { return len(m.Brokers) < nodeCount }))
-}
-
-// restartLargeNode stops and starts a node that has many partitions, producers and groups.
-func (l *mixedLoad) restartLargeNode() {
-	n, c, wide := l.nodes[0], l.newCaller(l.topic), l.createTopic("wide", spread(40))
-	for i, name := range names("group", 0, 40) {
-		cl := l.newClient()
-		must(produce(cl, wide.record(3*i, largeBytes), wide.record(3*i+1, smallBytes))())
-		cl.Close()
-		c.commitOffset(name).must()
-	}
-	l.stage("stop", 3*time.Second, n.stop)
-	l.stage("start", 3*time.Second, n.start)
-	l.awaitLeaders()
-	l.kill(n)
-	l.stage("failover", 3*time.Second, func() error {
-		var records []*kgo.Record
-		for p := range wide.leaders {
-			records = append(records, wide.record(p, smallBytes))
-		}
-		err := produce(l.admin, records...)()
-		await(func() bool { // an old client would keep asking the dead coordinator
-			cl := l.newClient()
-			defer cl.Close()
-			return reply(kadm.NewClient(cl).FetchOffsets(c.ctx, "group-00000")).failure() == nil
-		})
-		return err
-	})
-	l.stage("recover", 3*time.Second, n.start)
 }
 
 // fillDisks writes until the disks are full, and measures how soon the deletion of a topic makes room.

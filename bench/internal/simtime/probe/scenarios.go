@@ -95,18 +95,16 @@ func pastBudget(r *run) {
 // readBacklog measures how long a new consumer takes to read the whole topic.
 func (r *run) readBacklog(t topic, fetchBytes int32) {
 	r.warm = time.Now()
-	r.readAll(r.newSeries("read-backlog", 0, []string{wire.Mean}), t, fetchBytes)
+	s := r.newSeries("read-backlog", 0, []string{wire.Mean})
+	r.count(s.name, wire.Irregular, func() int {
+		r.readAll(s, t, fetchBytes)
+		return 1
+	})
 }
 
 func (r *run) readAll(s *series, t topic, fetchBytes int32) *kgo.Client {
 	cl := r.newClient(kgo.ConsumeTopics(t.name), kgo.FetchMaxPartitionBytes(fetchBytes))
-	s.measure(func() (err error) {
-		for left := r.produced[t.name]; left > 0 && err == nil; {
-			fetches := cl.PollFetches(context.Background())
-			left, err = left-fetches.NumRecords(), fetches.Err()
-		}
-		return err
-	})
+	s.measure(func() error { return receive(cl, r.produced[t.name]) })
 	return cl
 }
 

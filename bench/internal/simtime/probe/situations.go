@@ -21,7 +21,6 @@ var situations = map[string]situation{
 	"lost-majority": {play: (*mixedLoad).loseMajority},
 	"damaged-files": {play: (*mixedLoad).damageFiles, setUp: func(n *node, _ int) { n.cfg.Scrub.Every = scrubEvery }},
 	"frozen-leader": {play: (*mixedLoad).freezeLeader},
-	"large-restart": {play: (*mixedLoad).restartLargeNode},
 	"full-disk":     {play: (*mixedLoad).fillDisks},
 	"overload": {play: (*mixedLoad).overload, setUp: func(n *node, _ int) {
 		n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL
@@ -33,9 +32,11 @@ var situations = map[string]situation{
 	"grpc": {play: (*mixedLoad).loadAndCatchUp, setUp: func(n *node, _ int) {
 		n.cfg.PeerTransport = engine.TransportGRPC
 	}},
-	"topic-configs": {play: (*mixedLoad).varyTopics, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
-	"group-changes": {play: (*mixedLoad).changeGroups},
-	"monitoring":    {play: (*mixedLoad).monitor},
+	"topic-configs":  {play: (*mixedLoad).varyTopics, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"client-configs": {play: (*mixedLoad).varyClients, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
+	"background":     {play: (*mixedLoad).competeForDisks, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"group-changes":  {play: (*mixedLoad).changeGroups},
+	"monitoring":     {play: (*mixedLoad).monitor},
 }
 
 func (r *run) playSituation(name string) {

@@ -19,6 +19,7 @@ const (
 	SentBytes      = "sent-bytes"
 	DiskOperations = "disk-operations"
 	DiskBytes      = "disk-bytes"
+	ReadBytes      = "read-bytes" // a part of DiskBytes, which the writes would hide
 )
 
 // The statistics of what all nodes hold at one time.
@@ -27,6 +28,8 @@ const (
 	Goroutines = "goroutines"
 	OpenFiles  = "open-files"
 	DiskSpace  = "disk-space"
+	// SlowOptions counts socket options, once for each kind of connection.
+	SlowOptions = "slow-options"
 )
 
 // Growth is appended to a statistic of work. It stands for the difference between two sizes of a workload.
@@ -66,10 +69,19 @@ var tolerances = map[string]struct {
 	SentBytes:      {[...]float64{0.1, 0, 0.3, 0.3}, 64 << 10},
 	DiskOperations: {[...]float64{0.1, 0, 0.5, 0.5}, 100},
 	DiskBytes:      {[...]float64{0.1, 0, 0.5, 0.5}, 1 << 20},
-	Heap:           {[...]float64{0.15, 0, 0, 0.5}, 512 << 10},
+	ReadBytes:      {[...]float64{0.3, 0, 0.4, 0.5}, 1 << 20},
+	Heap:           {[...]float64{0.15, 0, 0, 0.3}, 512 << 10},
 	Goroutines:     {[...]float64{0.2, 0, 0, 0.3}, 30},
 	OpenFiles:      {[...]float64{0.3, 0, 0, 0.5}, 30},
 	DiskSpace:      {[...]float64{0.2, 0, 0, 0.3}, 1 << 20},
+	SlowOptions:    {[...]float64{0.1, 0, 0, 0}, 1},
+}
+
+// ScalingThreshold returns the threshold for the part of a call's work that grows with the size. Beyond the base's
+// growth, it allows 1.5 statements or 40 bytes for each added item, and for at least 200 items.
+func ScalingThreshold(statistic string, items int) Threshold {
+	perItem := map[string]float64{Statements: 5, AllocatedBytes: 80}[statistic]
+	return Threshold{tolerances[statistic].by[Grown], perItem * float64(max(items, 200))}
 }
 
 // ThresholdOf returns the threshold of a coarse figure whose value is divided by the given number of operations.

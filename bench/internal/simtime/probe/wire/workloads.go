@@ -15,15 +15,20 @@ var Scenarios = []string{
 
 // Growths lists the workloads that measure at two sizes, of which the second is GrowthFactor times the first.
 var Growths = []string{
-	"more-partitions", "more-topics", "more-connections", "more-members", "more-classic-members", "more-groups",
-	"more-producers", "more-acls", "more-bytes", "more-time",
+	"more-partitions", "more-topics", "more-connections", "more-consumers", "more-members", "more-classic-members",
+	"more-groups", "more-producers", "more-transactions", "more-acls", "more-bytes", "more-batches", "more-keys",
+	"more-time",
 }
 
 // Situations lists the workloads for procedures, faults and settings that are too rare to be values of Dimensions.
 var Situations = []string{
-	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "large-restart", "full-disk",
-	"overload", "throttled", "distant-sites", "grpc", "topic-configs", "group-changes", "backup", "monitoring",
+	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "full-disk", "overload",
+	"throttled", "background", "distant-sites", "grpc", "topic-configs", "client-configs", "group-changes", "backup",
+	"monitoring",
 }
+
+// Sockets is the only workload that runs in real time.
+const Sockets = "sockets"
 
 // GrowthFactor is the ratio of the two sizes of Growths.
 const GrowthFactor = 10
@@ -134,5 +139,5 @@ func Workloads() []string {
 	for _, m := range Mixes() {
 		names = append(names, m.Name())
 	}
-	return slices.Concat(names, Growths, Situations)
+	return slices.Concat(names, Growths, Situations, []string{Sockets})
 }

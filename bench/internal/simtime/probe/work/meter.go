@@ -13,7 +13,8 @@ import (
 type Meter struct {
 	functions [][]function
 	counters  []uint32
-	called    int // the number of functions that have run
+	called    int     // the number of functions that have run
+	watched   []int64 // the bytes of each site at the last call of Watch
 }
 
 // site is the seeded runtime's count of the allocations of one call stack.
@@ -42,7 +43,11 @@ func NewMeter() (*Meter, error) {
 // function follow three words: their number, the number of the package plus one, and the number of the function. The
 // words of other functions are zero.
 func (m *Meter) eachCalled(visit func(f *function, first int)) {
+	const stride = 8 // most functions never run
 	for i := 0; i < len(m.counters); i++ {
+		for c := m.counters[i:]; len(c) > stride && c[0]|c[1]|c[2]|c[3]|c[4]|c[5]|c[6]|c[7] == 0; c = c[stride:] {
+			i += stride
+		}
 		if blocks := int(m.counters[i]); blocks > 0 {
 			if pkg := int32(m.counters[i+1]); pkg > 0 && m.functions[pkg-1][m.counters[i+2]].statements != nil {
 				visit(&m.functions[pkg-1][m.counters[i+2]], i+3)
@@ -75,6 +80,28 @@ func (m *Meter) Allocations() (objects, bytes Amounts) {
 		objects[i], bytes[i] = amount{stack: &s.stack, n: s.objects}, amount{stack: &s.stack, n: s.bytes}
 	}
 	return objects, bytes
+}
+
+// Watch returns a function that reports the work since the call. It needs less memory than Allocations, but each call
+// ends the previous watch.
+func (m *Meter) Watch() func() (statements, bytes Amounts) {
+	before, sites := m.Statements(), allocationSites()
+	m.watched = m.watched[:0]
+	for i := range sites {
+		m.watched = append(m.watched, sites[i].bytes)
+	}
+	return func() (_, bytes Amounts) {
+		sites := allocationSites()
+		for i := range sites {
+			if i == len(m.watched) {
+				m.watched = append(m.watched, 0)
+			}
+			if n := sites[i].bytes - m.watched[i]; n > 0 {
+				bytes = append(bytes, amount{stack: &sites[i].stack, n: n})
+			}
+		}
+		return m.Statements().Since(before), bytes
+	}
 }
 
 // sampledBytes is the size below which the seeded runtime profiles only a sample of the objects.
