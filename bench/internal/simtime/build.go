@@ -82,7 +82,7 @@ func Build(ctx context.Context, tree *build.Tree, v Variant) (*Built, error) {
 	}
 	b.packages = strings.Fields(list)
 	// The main package starts the counting. Package cryptotest works only in what claims to be a test.
-	counted := append(slices.DeleteFunc(slices.Clone(b.packages), uncounted.MatchString), Package)
+	counted := append(slices.DeleteFunc(slices.Clone(b.packages), uncounted.MatchString), "runtime/debug", Package)
 	linker := "-ldflags=-w -buildid= -X " + strings.Join(append(v.Sets, "testing.testBinary=1"), " -X ")
 	if _, err := b.runGo(ctx, link, "build", flags, "-covermode=count", "-coverpkg="+strings.Join(counted, ","), linker,
 		"-o", b.exe, Package); err != nil {

@@ -34,7 +34,7 @@ func cached(probe Probe, exe string) Probe {
 	}
 	evict(root)
 	return func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
-		if job.Scenario == wire.Sockets { // depends on the kernel
+		if slices.Contains(wire.RealTime, job.Scenario) { // depends on the kernel
 			return probe(ctx, job)
 		}
 		file := filepath.Join(dir, fmt.Sprintf("%s-%d.json.gz", job.Scenario, job.Seed))

@@ -140,7 +140,7 @@ func TestBaseWithoutAFeatureIsComparedOnTheRest(t *testing.T) {
 func TestAccidentInRealTimeIsNoFail(t *testing.T) {
 	base := fake(2, wire.P99, 2, 0)
 	r := run(t, base, func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
-		if job.Scenario == wire.Sockets {
+		if job.Scenario == "sockets" {
 			return hanging(ctx, job)
 		}
 		return base(ctx, job)

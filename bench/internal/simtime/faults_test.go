@@ -38,6 +38,8 @@ var faults = []struct{ dir, function, code string }{
 		if c := socketOf(nc); c != nil && os2.Args[1] == "nagle" { defer c.SetNoDelay(false) }`},
 	{"engine/partition", "(p *Partition) Apply", `_ = time2.Second
 		if os2.Args[1] == "producers" { for range p.producers.slots { _ = p } }`},
+	{"wal", "readSpan", `_ = time2.Second
+		if os2.Args[1] == "uncached" { defer vfs.Advise(f, vfs.DontNeed, extents[0].Pos, totalBytes(extents)) }`},
 	{"engine", "Open", `_ = time2.Second
 		switch e := &c.Experiment; os2.Args[1] {
 		case "lock": e.OnlyToMeasure, e.Lock = true, "exclusive"
@@ -108,7 +110,8 @@ func TestLongSimulatedLatency(t *testing.T) {
 		{"metadata", "idle-uncompressed", gate.Fail, "more in kafka.conn.metadata"},
 		{"all-topics", "more-topics.metadata.statements-growth", gate.Fail, "more in backend."},
 		{"leak", "more-time.idle.heap-growth", gate.Fail, "more in kafka.fetchPart.unsubscribe"},
-		{"nagle", wire.Sockets, gate.Fail, "connections of peers, which have Nagle's algorithm"},
+		{"nagle", "sockets", gate.Fail, "connections of peers, which have Nagle's algorithm"},
+		{"uncached", "files", gate.Fail, "files.read-again.disk-bytes"},
 		{"producers", "more-producers", gate.Fail, "more in partition.Partition.Apply"},
 		{"harmless", "", gate.Pass, ""},
 	} {
@@ -136,7 +139,7 @@ func wantRepeatable(t *testing.T, probe Probe, workloads []string) {
 		}
 		for i, f := range p.base.Figures {
 			allowed := 0.0
-			if name == "monitoring" { // the metrics include the figures of the real process
+			if name == "monitoring" || name == "files" { // both include figures of the real process
 				allowed = (f.Value + f.Slack) * f.Tolerance / 4
 			} else if strings.HasPrefix(f.Statistic, "alloc") || strings.HasPrefix(f.Statistic, wire.Heap) {
 				allowed = (f.Value + f.Slack) / 100

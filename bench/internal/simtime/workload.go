@@ -30,7 +30,7 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		switch err := w.addSeeds(ctx, seeds); {
 		case err != nil:
 			return nil, err
-		case w.name == wire.Sockets && w.baseFailure+w.headFailure != "": // in real time, the machine may be at fault
+		case slices.Contains(wire.RealTime, w.name) && w.baseFailure+w.headFailure != "": // the machine may be at fault
 			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,
 				Note: "the workload was left out: " + cmp.Or(w.headFailure, w.baseFailure)}}, nil
 		case w.headFailure != "" && kindOf(w.headFailure) != kindOf(w.baseFailure):

@@ -43,7 +43,7 @@ type disk struct {
 	rate               float64
 	transfers, flushes server
 	lastFlush          time.Time // when the newest flush begins
-	done               traffic   // reads, writes and syncs
+	done               traffic   // reads, writes, syncs, and lookups of names
 	readBytes          int
 	open               int // files
 }
@@ -73,7 +73,25 @@ func (d *disk) sync() {
 func (d *disk) Create(name string) (vfs.File, error) { return d.wrap(d.FS.Create(name)) }
 func (d *disk) Open(name string) (vfs.File, error)   { return d.wrap(d.FS.Open(name)) }
 
+// The following calls count as operations, but take no time.
+
+func (d *disk) Stat(name string) (int64, error) {
+	d.done.add(0)
+	return d.FS.Stat(name)
+}
+
+func (d *disk) List(dir string) ([]string, error) {
+	d.done.add(0)
+	return d.FS.List(dir)
+}
+
+func (d *disk) Free(dir string) (int64, error) {
+	d.done.add(0)
+	return d.FS.Free(dir)
+}
+
 func (d *disk) wrap(f vfs.File, err error) (vfs.File, error) {
+	d.done.add(0)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func (l *mixedLoad) event() {
 	n, name := l.nodes[0], string(l.mix[0])
 	regularity := wire.Irregular
 	if l.mix.Has(wire.Idle) {
-		time.Sleep(25 * time.Second) // the erasure ends
+		time.Sleep(40 * time.Second) // the erasure ends, and the nodes return their free memory
 		regularity = wire.Steady
 	}
 	l.count(name, regularity, func() int {

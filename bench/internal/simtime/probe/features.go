@@ -36,6 +36,9 @@ func (r *run) configure(n *node, id ids.NodeID) {
 		c.Listeners, c.KafkaAddr = []engine.Listener{{Name: "clients", Addr: c.KafkaAddr}}, ""
 		setIfKnown(reflect.ValueOf(&c.WAL), "SortAfter", 3*time.Second)
 	}
+	if m.Has(wire.NoCleanup) {
+		c.Limits.RetentionEvery = 0 // the default
+	}
 	if m.Has(wire.Idle) {
 		setIfKnown(reflect.ValueOf(&c.Limits), "EraseWithin", 30*time.Second)
 	}

@@ -84,12 +84,17 @@ var growths = map[string]growth{
 		grow: func(g *grown, from, to int) {
 			g.write(from, to, []int32{0, 3, 1}, 600, append(pipelining, kgo.ProducerBatchMaxBytes(1<<10))...)
 		}},
-	// Each item is a file of distinct keys, and gives the cleaner time for a round.
+	// Each item is a file of new keys with a few updates of old keys, and gives the cleaner time for a round.
 	"more-keys": {size: 1, stored: true, wal: tightWAL, configs: append(smallFiles, "cleanup.policy", "compact"),
 		grow: func(g *grown, from, to int) {
 			const keys = 2200
 			for file := from; file < to; file++ {
 				g.write(file*keys, (file+1)*keys, []int32{0}, 500)
+				for n := file; n < file*keys; n += 50 * file {
+					update := g.topic.record(n, 500)
+					update.Partition = 0
+					must(produce(g.producer, update)())
+				}
 				time.Sleep(2 * time.Second)
 			}
 		}},

@@ -193,13 +193,13 @@ func (l *mixedLoad) varyClients() {
 	}{
 		{"acks-0", 200, 8 << 10, []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(),
 			kgo.ProducerBatchMaxBytes(largeBytes)}},
-		{"min-bytes", 200, 1 << 10, []kgo.Opt{kgo.FetchMinBytes(32 << 10), kgo.FetchMaxPartitionBytes(64 << 10)}},
+		{"min-bytes", 1000, 1 << 10, []kgo.Opt{kgo.FetchMinBytes(512 << 10), kgo.FetchMaxWait(3 * time.Second)}},
 		{"min-bytes-over-limit", 200, 1 << 10, []kgo.Opt{kgo.FetchMinBytes(1 << 20),
 			kgo.FetchMaxPartitionBytes(8 << 10), kgo.ProducerBatchMaxBytes(4 << 10)}},
 		{"large-gzip", 4, 200 << 10, large(wire.Gzip)}, {"large-snappy", 20, 200 << 10, large(wire.Snappy)},
 		{"large-lz4", 20, 200 << 10, large(wire.LZ4)}, {"large-zstd", 20, 200 << 10, large(wire.Zstd)},
 	} {
-		t, opts := l.createTopic(v.name, []int32{1}), append(v.opts, kgo.FetchMaxWait(100*ms))
+		t, opts := l.createTopic(v.name, []int32{1}), append([]kgo.Opt{kgo.FetchMaxWait(100 * ms)}, v.opts...)
 		cl, live := l.newClient(opts...), l.newClient(append(opts, kgo.ConsumeTopics(t.name))...)
 		value := bytes.Repeat(l.values[0], v.bytes/recordBytes)
 		deliver := func(count int, pause time.Duration) func() error {

@@ -28,6 +28,9 @@ import (
 // scenarioMax limits the simulated time of a scenario.
 const scenarioMax = 4 * time.Minute
 
+// realTime has a function for each of wire.RealTime.
+var realTime = map[string]func() []wire.Figure{"sockets": inspectSockets, "files": inspectFiles}
+
 func main() {
 	var job wire.Job
 	if err := json.Unmarshal([]byte(os.Getenv(wire.JobVariable)), &job); err != nil {
@@ -50,8 +53,8 @@ func main() {
 			exit(r.outcome(job.Explain))
 		})
 	}
-	if job.Scenario == wire.Sockets {
-		go func() { exit(wire.Outcome{Figures: []wire.Figure{inspectSockets()}, Called: meter.Called()}) }()
+	if inspect := realTime[job.Scenario]; inspect != nil {
+		go func() { exit(wire.Outcome{Figures: inspect(), Called: meter.Called()}) }()
 	} else {
 		go testing.Main(func(string, string) (bool, error) { return true, nil },
 			[]testing.InternalTest{{Name: "probe", F: test}}, nil, nil)

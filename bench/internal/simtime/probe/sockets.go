@@ -43,7 +43,7 @@ var slowOptions = []struct {
 }
 
 // inspectSockets replicates three records, and counts the slow options of each kind of connection.
-func inspectSockets() wire.Figure {
+func inspectSockets() []wire.Figure {
 	ports := map[int]string{}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(startRealNodes(ports)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(50*ms), kgo.UnknownTopicRetries(-1), kgo.DisableIdempotentWrite())
@@ -74,7 +74,8 @@ func inspectSockets() wire.Figure {
 	if !kinds[accepted+"clients"] || !kinds[accepted+"peers"] || !kinds[dialled+"peers"] {
 		must(errors.New("the connections of the nodes were not found"))
 	}
-	return workFigure("connections", wire.SlowOptions, found, 1, wire.ThresholdOf(wire.SlowOptions, wire.Steady, 1))
+	return []wire.Figure{
+		workFigure("connections", wire.SlowOptions, found, 1, wire.ThresholdOf(wire.SlowOptions, wire.Steady, 1))}
 }
 
 // startRealNodes returns the address of a broker, and notes in ports who connects to each port. The loopback address is

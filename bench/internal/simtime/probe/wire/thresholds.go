@@ -77,6 +77,9 @@ var tolerances = map[string]struct {
 	SlowOptions:    {[...]float64{0.1, 0, 0, 0}, 1},
 }
 
+// RealDiskThreshold allows for the pages of the program, and for the kernel's read-ahead.
+var RealDiskThreshold = Threshold{0.5, 16 << 20}
+
 // ScalingThreshold returns the threshold for the part of a call's work that grows with the size. Beyond the base's
 // growth, it allows 1.5 statements or 40 bytes for each added item, and for at least 200 items.
 func ScalingThreshold(statistic string, items int) Threshold {

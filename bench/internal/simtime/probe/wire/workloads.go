@@ -27,8 +27,8 @@ var Situations = []string{
 	"monitoring",
 }
 
-// Sockets is the only workload that runs in real time.
-const Sockets = "sockets"
+// RealTime lists the workloads that use the real kernel instead of the model.
+var RealTime = []string{"sockets", "files"}
 
 // GrowthFactor is the ratio of the two sizes of Growths.
 const GrowthFactor = 10
@@ -36,7 +36,7 @@ const GrowthFactor = 10
 // Value is a value of one of the Dimensions.
 type Value string
 
-// These are the values that switch something on.
+// These are the values that the probe asks for.
 const (
 	Idle, Restart, Crash, Move, CatchUp, Repair Value = "idle", "restart", "crash", "move", "catch-up", "repair"
 
@@ -48,6 +48,7 @@ const (
 	ClassicGroup, ConsumerGroup Value = "classic-group", "consumer-group"
 	Transactional, LeaderAck    Value = "transactional", "acks-1"
 	Retention, Compaction       Value = "retention", "compaction"
+	NoCleanup                   Value = "no-cleanup"
 	Racks, LimitedDisk          Value = "racks", "limited-disk"
 )
 
@@ -59,7 +60,7 @@ var Dimensions = [][]Value{
 	{TopicAPIs, GroupAPIs, TransactionAPIs, SecurityAPIs, ClusterAPIs},
 	{"no-group", ClassicGroup, ConsumerGroup},
 	{"idempotent", Transactional, LeaderAck},
-	{"no-cleanup", Retention, Compaction},
+	{NoCleanup, Retention, Compaction},
 	{"no-racks", Racks},
 	{"fast-disk", LimitedDisk},
 }
@@ -139,5 +140,5 @@ func Workloads() []string {
 	for _, m := range Mixes() {
 		names = append(names, m.Name())
 	}
-	return slices.Concat(names, Growths, Situations, []string{Sockets})
+	return slices.Concat(names, Growths, Situations, RealTime)
 }

@@ -75,6 +75,9 @@ func readPackage(blob []byte) []function {
 			}
 			functions[i].statements[block] = uint32(v.next())
 		}
+		if pkg == "runtime/debug" && name == "FreeOSMemory" { // the seeded runtime skips it
+			functions[i].statements[0] = pauseStatements
+		}
 	}
 	return functions
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"runtime"
+	"runtime/metrics"
 	"slices"
 	"strings"
 	"testing/synctest"
@@ -13,7 +14,8 @@ import (
 type Meter struct {
 	functions [][]function
 	counters  []uint32
-	called    int     // the number of functions that have run
+	called    int // the number of functions that have run
+	runtime   [2]metrics.Sample
 	watched   []int64 // the bytes of each site at the last call of Watch
 }
 
@@ -36,7 +38,8 @@ type amount struct {
 // NewMeter fails unless the program was built with coverage counters.
 func NewMeter() (*Meter, error) {
 	functions, err := readFunctions()
-	return &Meter{functions: functions, counters: coverageCounters()}, err
+	return &Meter{functions: functions, counters: coverageCounters(), runtime: [...]metrics.Sample{
+		{Name: "/gc/cycles/forced:gc-cycles"}, {Name: "/sched/pauses/total/other:seconds"}}}, err
 }
 
 // eachCalled visits the functions of the broker and its libraries that have been called. The counters of such a
@@ -57,9 +60,23 @@ func (m *Meter) eachCalled(visit func(f *function, first int)) {
 	}
 }
 
+// pauseStatements is the price of a garbage collection, or of any other call that stops all goroutines.
+const pauseStatements = 1e6
+
+var pause = function{display: "pauses of the runtime, as for runtime.GC"}
+
+func (m *Meter) pauses() int64 {
+	metrics.Read(m.runtime[:])
+	n := m.runtime[0].Value.Uint64()
+	for _, count := range m.runtime[1].Value.Float64Histogram().Counts {
+		n += count
+	}
+	return int64(n)
+}
+
 // Statements returns the statements that have run so far.
 func (m *Meter) Statements() Amounts {
-	a := make(Amounts, 0, m.called)
+	a := append(make(Amounts, 0, m.called), amount{function: &pause, n: pauseStatements * m.pauses()})
 	m.eachCalled(func(f *function, first int) {
 		var n int64
 		for block, statements := range f.statements {

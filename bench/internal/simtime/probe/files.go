@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/prometheus/procfs"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/engine"
+	"dyno/wal"
+	"dyno/wal/vfs"
+)
+
+// The model has no page cache, and its nodes have small budgets. One workload therefore runs a single node with the
+// default sizes on the real disk, and asks the kernel what it has read and written. It times nothing.
+
+// The records fit into the node's cache, but not into one segment of the WAL.
+const fileRecords, fileRecordBytes = 4500, 16 << 10
+
+// inspectFiles writes records, and reads them from the node's cache. After a restart, it reads them twice, and restarts
+// again. The page cache should serve what has been read before.
+func inspectFiles() (figures []wire.Figure) {
+	exe, err := os.Executable()
+	must(err)
+	dir, err := os.MkdirTemp(filepath.Dir(exe), "files") // if the workload fails, it is removed with the probe
+	must(err)
+	must(engine.Format(vfs.OS(), dir, "files", 1))
+	n := &node{cfg: engine.Config{DataDir: dir, KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", NodeID: 1,
+		Log: slog.New(slog.DiscardHandler), WAL: engine.WALConfig{Space: wal.SpaceAllocated}}} // zeros depend on time
+	must(n.start())
+	t := topic{"files", []int32{1}}
+	withClient := func(use func(*kgo.Client) error, opts ...kgo.Opt) func() {
+		return func() {
+			cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.process.KafkaAddr()), kgo.MetadataMinAge(50*ms),
+				kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1))...)
+			must(err)
+			defer cl.Close()
+			must(use(cl))
+		}
+	}
+	write := withClient(func(cl *kgo.Client) error {
+		reply(kadm.NewClient(cl).CreateTopic(context.Background(), 1, 1, nil, t.name)).must()
+		var records []*kgo.Record
+		for number := range fileRecords {
+			records = append(records, t.record(number, fileRecordBytes))
+		}
+		return produce(cl, records...)()
+	})
+	read := withClient(func(cl *kgo.Client) error { return receive(cl, fileRecords) }, kgo.ConsumeTopics(t.name))
+	restart := func() { must(errors.Join(n.process.Close(), n.start())) }
+	for _, step := range []struct {
+		name string
+		do   func()
+	}{
+		{"produce", write}, {"read-recent", read}, {"start", restart}, {"read-backlog", read}, {"read-again", read},
+		{"start-again", restart},
+	} {
+		before := diskTraffic()
+		step.do()
+		bytes := diskTraffic() - before
+		if figures == nil && bytes < fileRecords*fileRecordBytes {
+			must(errors.New("the kernel does not count the writes to the temporary directory"))
+		}
+		figures = append(figures, workFigure(step.name, wire.DiskBytes, map[string]float64{"node 1": bytes}, 1,
+			wire.RealDiskThreshold))
+	}
+	must(errors.Join(n.process.Close(), os.RemoveAll(dir)))
+	return figures
+}
+
+// diskTraffic returns the bytes that this process has caused the disks to read and write.
+func diskTraffic() float64 {
+	self, err := procfs.Self()
+	must(err)
+	io, err := self.IO()
+	must(err)
+	return float64(io.ReadBytes + io.WriteBytes)
+}
