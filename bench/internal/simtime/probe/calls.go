@@ -34,7 +34,17 @@ func (r *run) measureCalls(name string, calls []call, timed bool) {
 }
 
 // callWork holds the work of a call, by round.
-type callWork struct{ statements, allocatedBytes []work.Amounts }
+type callWork struct {
+	statements, allocatedBytes []work.Amounts
+	sentBytes                  []int
+}
+
+func (r *run) sentBytes() (sum int) {
+	for _, n := range r.nodes {
+		sum += n.host.sent.bytes
+	}
+	return sum
+}
 
 // callAll runs the calls in their order, several times. It returns the work of each call, and records the latencies if
 // timed is set.
@@ -52,13 +62,14 @@ func (r *run) callAll(calls []call, timed bool) []callWork {
 			// The pause lets the last call's work end, and varies the phase of the nodes' timers.
 			time.Sleep(50*ms + time.Duration(rng.Int64N(int64(40*ms))))
 			r.step = "the call " + c.name
-			start, since := time.Now(), r.meter.Watch()
+			start, sent, since := time.Now(), r.sentBytes(), r.meter.Watch()
 			resp := c.do(fresh)
 			if latencies[i].add(start); time.Since(start) > stored {
 				time.Sleep(acknowledged) // a follower may apply a commit before or after the response
 			}
 			statements, bytes := since()
-			samples[i] = callWork{append(samples[i].statements, statements), append(samples[i].allocatedBytes, bytes)}
+			samples[i] = callWork{append(samples[i].statements, statements), append(samples[i].allocatedBytes, bytes),
+				append(samples[i].sentBytes, r.sentBytes()-sent)}
 			if err := resp.failure(); err != nil {
 				must(fmt.Errorf("%s: %w", c.name, err))
 			}

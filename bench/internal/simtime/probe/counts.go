@@ -153,7 +153,10 @@ func (r *run) reportScaling(name string, items int, small, large callWork) {
 		return workFigure(name, statistic+wire.Growth, scaling, 1, wire.ScalingThreshold(statistic, items))
 	}
 	r.counts = append(r.counts, func() []wire.Figure {
+		more := max(0, slices.Min(large.sentBytes)-slices.Max(small.sentBytes))
+		sent := map[string]float64{"all nodes": float64(more)}
 		return []wire.Figure{figure(wire.Statements, small.statements, large.statements),
-			figure(wire.AllocatedBytes, small.allocatedBytes, large.allocatedBytes)}
+			figure(wire.AllocatedBytes, small.allocatedBytes, large.allocatedBytes),
+			workFigure(name, wire.SentBytes+wire.Growth, sent, 1, wire.ScalingThreshold(wire.SentBytes, items))}
 	})
 }

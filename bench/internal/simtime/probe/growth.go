@@ -13,7 +13,7 @@ import (
 	"dyno/engine"
 )
 
-// This file has the table of what can be many. growth_operations.go has what is measured for each row.
+// This file has the table of what can be many. growth_measure.go has what is measured for each row.
 
 // growth is a workload that measures the same operations at two sizes.
 type growth struct {
@@ -50,8 +50,7 @@ var growths = map[string]growth{
 	})},
 	"more-classic-members": {size: 4, grow: func(g *grown, from, to int) {
 		for range to - from {
-			g.newClient(kgo.ConsumerGroup(mixedName+"-classic"), kgo.ConsumeTopics(g.topic.name),
-				kgo.Balancers(kgo.RangeBalancer()), kgo.HeartbeatInterval(time.Second))
+			g.joinClassicGroup()
 		}
 		time.Sleep(6 * time.Second)
 	}},

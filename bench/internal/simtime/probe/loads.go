@@ -238,7 +238,9 @@ func (l *mixedLoad) join(group string, opts ...kgo.Opt) *member {
 	m.Client = l.newClient(append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(mixedName),
 		kgo.HeartbeatInterval(200*ms), kgo.SessionTimeout(6*time.Second), kgo.OnPartitionsAssigned(change(1)),
 		kgo.OnPartitionsRevoked(change(-1)), kgo.OnPartitionsLost(change(-1)))...)
-	await(func() bool { return m.partitions > 0 })
+	for m.partitions == 0 {
+		time.Sleep(ms)
+	}
 	return m
 }
 
@@ -260,8 +262,10 @@ func (l *mixedLoad) changeGroups() {
 		await(func() bool { return stays.partitions == len(l.topic.leaders) })
 	}
 	step("static-join", 2*time.Second, func() { m = l.join(mixedName, static) })
+	m.ForceRebalance() // the stored subscription then lists the member's partitions
+	time.Sleep(1100 * ms) // ends between two heartbeats
 	m.Close()
-	step("static-restart", time.Second, func() { m = l.join(mixedName, static) })
+	step("static-restart", 100*ms, func() { m = l.join(mixedName, static) }) // too short for a rebalance
 	step("expiry", 8*time.Second, alone)
 	step("upgrade", 3*time.Second, func() { m = l.join(mixedName, kgo.ServerSideBalancer()) })
 	step("downgrade", 3*time.Second, alone)

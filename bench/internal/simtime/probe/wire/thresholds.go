@@ -81,9 +81,9 @@ var tolerances = map[string]struct {
 var RealDiskThreshold = Threshold{0.5, 16 << 20}
 
 // ScalingThreshold returns the threshold for the part of a call's work that grows with the size. Beyond the base's
-// growth, it allows 1.5 statements or 40 bytes for each added item, and for at least 200 items.
+// growth, it allows 1.5 statements, 40 allocated bytes or 9 sent bytes for each added item, and for at least 200 items.
 func ScalingThreshold(statistic string, items int) Threshold {
-	perItem := map[string]float64{Statements: 5, AllocatedBytes: 80}[statistic]
+	perItem := map[string]float64{Statements: 5, AllocatedBytes: 80, SentBytes: 30}[statistic]
 	return Threshold{tolerances[statistic].by[Grown], perItem * float64(max(items, 200))}
 }
 

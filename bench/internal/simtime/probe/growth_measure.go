@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench/internal/simtime/probe/wire"
 	"dyno/engine"
@@ -22,6 +22,7 @@ type grown struct {
 	all                     kadm.TopicDetails // their partitions
 	calls                   []call
 	producer, transactional *kgo.Client
+	classicMember           *kgo.Client
 	delivered               chan struct{} // receives when the consumer has a record with the key awaited
 }
 
@@ -36,11 +37,11 @@ func (r *run) playGrowth(row growth) {
 	g := &grown{caller: r.newCaller(r.createTopic(mixedName, spread(2), row.configs...)), topics: []string{mixedName},
 		producer: r.newClient(), transactional: r.newClient(kgo.TransactionalID(mixedName)),
 		delivered: make(chan struct{}, 1)}
-	g.calls = g.allCalls()
+	g.calls, g.classicMember = slices.Concat(g.dataCalls(), g.memberCalls(), g.adminCalls()), g.joinClassicGroup()
 	g.listPartitions()
 	consumer, silent := g.startConsumer(), r.newClient(kgo.ConnIdleTimeout(scenarioMax)).SeedBrokers()[0]
 	ping := func() error { return reply(silent.RetriableRequest(g.ctx, newVersionsRequest())).failure() }
-	must(errors.Join(ping(), g.commitOffset(mixedName).failure(), g.transact("")))
+	must(errors.Join(ping(), g.commitOffset(mixedName).failure(), g.beginOnAll(""), g.commit("")))
 	r.awaitLeaders() // of the coordinators
 
 	measure := func(from, to int) (ofCalls []callWork, ofIdling []quantity) {
@@ -76,46 +77,8 @@ func (r *run) playGrowth(row growth) {
 	if row.stored {
 		consumer.Close()
 		g.transactional.Close()
+		g.classicMember.Close()
 		g.undergoEvents()
-	}
-}
-
-// allCalls returns a call of each kind that a client makes all the time. The calls whose names end in "-all" concern
-// every partition.
-func (g *grown) allCalls() []call {
-	heartbeat := func(group string, epoch func() int32) func(string) response {
-		return func(member string) response { return g.consumerHeartbeat(group, member, epoch()) }
-	}
-	join, stay, leave := func() int32 { return 0 }, func() int32 { return g.generation }, func() int32 { return -1 }
-	failing := func(do func(string) error) func(string) response {
-		return func(fresh string) response { return response{err: do(fresh)} }
-	}
-	return []call{
-		{"produce", failing(func(string) error { return produce(g.producer, g.topic.record(0, smallBytes))() })},
-		{"end-to-end", failing(g.deliver)},
-		{"produce-to-all", failing(func(key string) error { return g.produceToAll(g.producer, key) })},
-		{"transactions-on-all", failing(g.transact)},
-		{"fetch-all", g.fetchAll("")}, {"fetch-all-for-rack", g.fetchAll(rack(nodeCount))},
-		{"metadata", g.metadata}, {"metadata-of-all", g.metadataOfAll}, {"connect", g.connect()},
-		{"list-offsets", func(string) response {
-			return reply(g.adm.ListOffsetsAfterMilli(g.ctx, time.Now().Add(-time.Second).UnixMilli(), g.topic.name))
-		}},
-		{"list-ends-of-all", func(string) response { return reply(g.adm.ListEndOffsets(g.ctx, g.topics...)) }},
-		{"offset-commit", func(string) response { return g.commitOffset(mixedName) }},
-		{"offset-fetch", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName)) }},
-		{"offset-commit-of-all", g.commitAll},
-		{"consumer-group-join", heartbeat(crowdedGroup, join)},
-		{"consumer-group-reconcile", heartbeat(crowdedGroup, stay)},
-		{"consumer-group-heartbeat", heartbeat(crowdedGroup, stay)},
-		{"consumer-group-leave", heartbeat(crowdedGroup, leave)},
-		{"pattern-join", heartbeat(patternGroup, join)}, {"pattern-heartbeat", heartbeat(patternGroup, stay)},
-		{"pattern-leave", heartbeat(patternGroup, leave)},
-		{"list-groups", func(string) response { return reply(g.adm.ListGroups(g.ctx)) }},
-		{"create-topics", g.createTopics},
-		{"describe-configs", func(t string) response { return reply(g.adm.DescribeTopicConfigs(g.ctx, t)) }},
-		{"delete-topics", g.deleteTopics},
-		{"describe-log-dirs", func(string) response { return reply(g.adm.DescribeAllLogDirs(g.ctx, nil)) }},
-		{"status", g.get("/status")},
 	}
 }
 
@@ -148,60 +111,6 @@ func (g *grown) poll(receive func(*kgo.Record), opts ...kgo.Opt) *kgo.Client {
 		}
 	})
 	return cl
-}
-
-// deliver sends several records one by one, so that what a broker does only now and then counts little.
-func (g *grown) deliver(string) error {
-	for range 12 {
-		if err := produce(g.producer, &kgo.Record{Topic: g.topic.name, Key: []byte(awaited)})(); err != nil {
-			return err
-		}
-		<-g.delivered
-	}
-	return nil
-}
-
-func (g *grown) produceToAll(cl *kgo.Client, key string) error {
-	var records []*kgo.Record
-	g.all.EachPartition(func(p kadm.PartitionDetail) {
-		records = append(records,
-			&kgo.Record{Topic: p.Topic, Partition: p.Partition, Key: []byte(key), Value: []byte{}})
-	})
-	return produce(cl, records...)()
-}
-
-// transact commits a transaction on all partitions. The transaction that follows must wait for its markers.
-func (g *grown) transact(key string) error {
-	cl := g.transactional
-	return errors.Join(cl.BeginTransaction(), g.produceToAll(cl, key), cl.EndTransaction(g.ctx, kgo.TryCommit),
-		cl.BeginTransaction(), produce(cl, g.topic.record(0, smallBytes))(), cl.EndTransaction(g.ctx, kgo.TryCommit))
-}
-
-// fetchAll returns a call that asks the first node, without a session, for one batch of any partition that it leads.
-func (g *grown) fetchAll(rack string) func(string) response {
-	return func(string) response {
-		req := kmsg.NewPtrFetchRequest()
-		req.Rack, req.MaxBytes = rack, 1
-		for _, t := range g.all.Sorted() {
-			wanted := kmsg.FetchRequestTopic{Topic: t.Topic, TopicID: t.ID}
-			for _, p := range t.Partitions.Sorted() {
-				if part := kmsg.NewFetchRequestTopicPartition(); p.Leader == 1 {
-					part.Partition, part.PartitionMaxBytes = p.Partition, 1
-					wanted.Partitions = append(wanted.Partitions, part)
-				}
-			}
-			if wanted.Partitions != nil {
-				req.Topics = append(req.Topics, wanted)
-			}
-		}
-		return reply(g.admin.Broker(1).RetriableRequest(g.ctx, req))
-	}
-}
-
-func (g *grown) commitAll(string) response {
-	var offsets kadm.Offsets
-	g.all.EachPartition(func(p kadm.PartitionDetail) { offsets.AddOffset(p.Topic, p.Partition, 1, -1) })
-	return reply(g.adm.CommitOffsets(g.ctx, mixedName+"-all", offsets))
 }
 
 // undergoEvents restarts the first node, reads everything from its cold caches, kills it, and replaces its disk.

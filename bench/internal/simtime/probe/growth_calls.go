@@ -1,0 +1,143 @@
+package main
+
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// This file has the calls that each growth measures. Those whose names contain "-all" concern every partition.
+
+func (g *grown) dataCalls() []call {
+	failing := func(do func(string) error) func(string) response {
+		return func(fresh string) response { return response{err: do(fresh)} }
+	}
+	write := func(cl *kgo.Client) error { return produce(cl, g.topic.record(0, smallBytes))() }
+	return []call{
+		{"produce", failing(func(string) error { return write(g.producer) })},
+		{"first-produce", failing(func(string) error {
+			cl := g.newClient()
+			defer cl.Close()
+			return write(cl)
+		})},
+		{"end-to-end", failing(g.deliver)},
+		{"produce-to-all", failing(func(key string) error { return g.produceToAll(g.producer, key) })},
+		{"transaction-on-all", failing(g.beginOnAll)},
+		{"produce-in-transaction", failing(func(string) error { return write(g.transactional) })},
+		{"end-txn", failing(func(string) error {
+			defer time.Sleep(10 * ms) // the markers follow the response
+			return g.commit("")
+		})},
+		{"fetch-all", g.fetchAll("")}, {"fetch-all-for-rack", g.fetchAll(rack(nodeCount))},
+		{"metadata", g.metadata}, {"metadata-of-all", g.metadataOfAll}, {"connect", g.connect()},
+		{"list-offsets", func(string) response {
+			return reply(g.adm.ListOffsetsAfterMilli(g.ctx, time.Now().Add(-time.Second).UnixMilli(), g.topic.name))
+		}},
+		{"list-ends-of-all", func(string) response { return reply(g.adm.ListEndOffsets(g.ctx, g.topics...)) }},
+	}
+}
+
+func (g *grown) memberCalls() []call {
+	heartbeat := func(group string, epoch func() int32) func(string) response {
+		return func(member string) response { return g.consumerHeartbeat(group, member, epoch()) }
+	}
+	join, stay, leave := func() int32 { return 0 }, func() int32 { return g.generation }, func() int32 { return -1 }
+	return []call{
+		{"offset-commit", func(string) response { return g.commitOffset(mixedName) }},
+		{"offset-commit-of-member", g.commitAsMember},
+		{"offset-fetch", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName)) }},
+		{"offset-commit-of-all", g.commitAll},
+		{"offset-fetch-of-all", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName+"-all")) }},
+		{"consumer-group-join", heartbeat(crowdedGroup, join)},
+		{"consumer-group-reconcile", heartbeat(crowdedGroup, stay)},
+		{"consumer-group-heartbeat", heartbeat(crowdedGroup, stay)},
+		{"consumer-group-leave", heartbeat(crowdedGroup, leave)},
+		{"pattern-join", heartbeat(patternGroup, join)}, {"pattern-heartbeat", heartbeat(patternGroup, stay)},
+		{"pattern-leave", heartbeat(patternGroup, leave)},
+	}
+}
+
+func (g *grown) adminCalls() []call {
+	return []call{
+		{"list-groups", func(string) response { return reply(g.adm.ListGroups(g.ctx)) }},
+		{"list-transactions", func(string) response { return reply(g.adm.ListTransactions(g.ctx, nil, nil)) }},
+		{"create-topics", g.createTopics},
+		{"describe-configs", func(t string) response { return reply(g.adm.DescribeTopicConfigs(g.ctx, t)) }},
+		{"delete-topics", g.deleteTopics},
+		{"create-acls", func(t string) response { return reply(g.adm.CreateACLs(g.ctx, aclsOf(t).Topics(t))) }},
+		{"describe-log-dirs", func(string) response { return reply(g.adm.DescribeAllLogDirs(g.ctx, nil)) }},
+		{"status", g.get("/status")},
+	}
+}
+
+// deliver sends several records one by one, so that what a broker does only now and then counts little.
+func (g *grown) deliver(string) error {
+	for range 12 {
+		if err := produce(g.producer, &kgo.Record{Topic: g.topic.name, Key: []byte(awaited)})(); err != nil {
+			return err
+		}
+		<-g.delivered
+	}
+	return nil
+}
+
+func (g *grown) produceToAll(cl *kgo.Client, key string) error {
+	var records []*kgo.Record
+	g.all.EachPartition(func(p kadm.PartitionDetail) {
+		records = append(records,
+			&kgo.Record{Topic: p.Topic, Partition: p.Partition, Key: []byte(key), Value: []byte{}})
+	})
+	return produce(cl, records...)()
+}
+
+// beginOnAll commits a transaction on all partitions, and begins another, which must wait for the markers.
+func (g *grown) beginOnAll(key string) error {
+	cl := g.transactional
+	return errors.Join(cl.BeginTransaction(), g.produceToAll(cl, key), g.commit(""), cl.BeginTransaction(),
+		produce(cl, g.topic.record(0, smallBytes))())
+}
+
+func (g *grown) commit(string) error { return g.transactional.EndTransaction(g.ctx, kgo.TryCommit) }
+
+func (g *grown) joinClassicGroup() *kgo.Client {
+	return g.newClient(kgo.ConsumerGroup(mixedName+"-classic"), kgo.ConsumeTopics(g.topic.name),
+		kgo.Balancers(kgo.RangeBalancer()), kgo.HeartbeatInterval(time.Second), kgo.DisableAutoCommit())
+}
+
+func (g *grown) commitAsMember(string) (r response) {
+	g.classicMember.CommitOffsetsSync(g.ctx, map[string]map[int32]kgo.EpochOffset{g.topic.name: {0: {Epoch: -1}}},
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+			r = reply(resp, err)
+		})
+	return r
+}
+
+// fetchAll returns a call that asks the first node, without a session, for one batch of any partition that it leads.
+func (g *grown) fetchAll(rack string) func(string) response {
+	return func(string) response {
+		req := kmsg.NewPtrFetchRequest()
+		req.Rack, req.MaxBytes = rack, 1
+		for _, t := range g.all.Sorted() {
+			wanted := kmsg.FetchRequestTopic{Topic: t.Topic, TopicID: t.ID}
+			for _, p := range t.Partitions.Sorted() {
+				if part := kmsg.NewFetchRequestTopicPartition(); p.Leader == 1 {
+					part.Partition, part.PartitionMaxBytes = p.Partition, 1
+					wanted.Partitions = append(wanted.Partitions, part)
+				}
+			}
+			if wanted.Partitions != nil {
+				req.Topics = append(req.Topics, wanted)
+			}
+		}
+		return reply(g.admin.Broker(1).RetriableRequest(g.ctx, req))
+	}
+}
+
+func (g *grown) commitAll(string) response {
+	var offsets kadm.Offsets
+	g.all.EachPartition(func(p kadm.PartitionDetail) { offsets.AddOffset(p.Topic, p.Partition, 1, -1) })
+	return reply(g.adm.CommitOffsets(g.ctx, mixedName+"-all", offsets))
+}
