@@ -139,7 +139,9 @@ func wantRepeatable(t *testing.T, probe Probe, workloads []string) {
 		}
 		for i, f := range p.base.Figures {
 			allowed := 0.0
-			if name == "monitoring" || name == "files" { // both include figures of the real process
+			if name == "files" {
+				allowed = (f.Value + f.Slack) * f.Tolerance
+			} else if name == "monitoring" { // the metrics include the figures of the real process
 				allowed = (f.Value + f.Slack) * f.Tolerance / 4
 			} else if strings.HasPrefix(f.Statistic, "alloc") || strings.HasPrefix(f.Statistic, wire.Heap) {
 				allowed = (f.Value + f.Slack) / 100

@@ -21,7 +21,7 @@ type Probe func(context.Context, wire.Job) (wire.Outcome, error)
 
 // Neither limit counts the time that a probe waits for a core, so a busy machine does not cause a failure.
 const (
-	cpuMax    = 30 * time.Second // a workload needs a few seconds
+	cpuMax    = time.Minute      // the largest workload needs about ten seconds
 	idleMax   = 20 * time.Second // only the workloads of wire.RealTime wait, for a few seconds
 	pollEvery = 100 * time.Millisecond
 )

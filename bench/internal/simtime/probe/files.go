@@ -61,24 +61,27 @@ func inspectFiles() (figures []wire.Figure) {
 		{"produce", write}, {"read-recent", read}, {"start", restart}, {"read-backlog", read}, {"read-again", read},
 		{"start-again", restart},
 	} {
-		before := diskTraffic()
+		before := readTraffic()
 		step.do()
-		bytes := diskTraffic() - before
-		if figures == nil && bytes < fileRecords*fileRecordBytes {
+		after := readTraffic()
+		if figures == nil && after[wire.DiskBytes]-before[wire.DiskBytes] < fileRecords*fileRecordBytes {
 			must(errors.New("the kernel does not count the writes to the temporary directory"))
 		}
-		figures = append(figures, workFigure(step.name, wire.DiskBytes, map[string]float64{"node 1": bytes}, 1,
-			wire.RealDiskThreshold))
+		for _, s := range []string{wire.DiskBytes, wire.SystemCalls} {
+			figures = append(figures, workFigure(step.name, s, map[string]float64{"node 1": after[s] - before[s]}, 1,
+				wire.RealThresholds[s]))
+		}
 	}
 	must(errors.Join(n.process.Close(), os.RemoveAll(dir)))
 	return figures
 }
 
-// diskTraffic returns the bytes that this process has caused the disks to read and write.
-func diskTraffic() float64 {
+// readTraffic returns the reads and writes of this process so far, by statistic.
+func readTraffic() map[string]float64 {
 	self, err := procfs.Self()
 	must(err)
 	io, err := self.IO()
 	must(err)
-	return float64(io.ReadBytes + io.WriteBytes)
+	return map[string]float64{wire.DiskBytes: float64(io.ReadBytes + io.WriteBytes),
+		wire.SystemCalls: float64(io.SyscR + io.SyscW)}
 }

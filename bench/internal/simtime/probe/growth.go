@@ -25,7 +25,7 @@ type growth struct {
 	configs []string         // of the topic
 }
 
-const crowdedGroup, patternGroup = mixedName + "-members", mixedName + "-pattern"
+const crowdedGroup, patternGroup, classicGroup = mixedName + "-members", mixedName + "-pattern", mixedName + "-classic"
 
 var (
 	smallFiles = []string{"segment.bytes", "1048576"}

@@ -31,7 +31,8 @@ func (g *grown) dataCalls() []call {
 			defer time.Sleep(10 * ms) // the markers follow the response
 			return g.commit("")
 		})},
-		{"fetch-all", g.fetchAll("")}, {"fetch-all-for-rack", g.fetchAll(rack(nodeCount))},
+		{"fetch-all", g.fetchAll(-1, "")}, {"fetch-all-for-rack", g.fetchAll(-1, rack(nodeCount))},
+		{"fetch-all-with-old-epoch", func(string) response { return response{err: g.fetchAll(0, "")("").err} }},
 		{"metadata", g.metadata}, {"metadata-of-all", g.metadataOfAll}, {"connect", g.connect()},
 		{"list-offsets", func(string) response {
 			return reply(g.adm.ListOffsetsAfterMilli(g.ctx, time.Now().Add(-time.Second).UnixMilli(), g.topic.name))
@@ -48,6 +49,12 @@ func (g *grown) memberCalls() []call {
 	return []call{
 		{"offset-commit", func(string) response { return g.commitOffset(mixedName) }},
 		{"offset-commit-of-member", g.commitAsMember},
+		{"heartbeat", func(string) response {
+			return request(g.caller, kmsg.NewPtrHeartbeatRequest(), func(req *kmsg.HeartbeatRequest) {
+				req.Group = classicGroup
+				req.MemberID, req.Generation = g.classicMember.GroupMetadata()
+			})
+		}},
 		{"offset-fetch", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName)) }},
 		{"offset-commit-of-all", g.commitAll},
 		{"offset-fetch-of-all", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName+"-all")) }},
@@ -103,7 +110,7 @@ func (g *grown) beginOnAll(key string) error {
 func (g *grown) commit(string) error { return g.transactional.EndTransaction(g.ctx, kgo.TryCommit) }
 
 func (g *grown) joinClassicGroup() *kgo.Client {
-	return g.newClient(kgo.ConsumerGroup(mixedName+"-classic"), kgo.ConsumeTopics(g.topic.name),
+	return g.newClient(kgo.ConsumerGroup(classicGroup), kgo.ConsumeTopics(g.topic.name),
 		kgo.Balancers(kgo.RangeBalancer()), kgo.HeartbeatInterval(time.Second), kgo.DisableAutoCommit())
 }
 
@@ -116,7 +123,7 @@ func (g *grown) commitAsMember(string) (r response) {
 }
 
 // fetchAll returns a call that asks the first node, without a session, for one batch of any partition that it leads.
-func (g *grown) fetchAll(rack string) func(string) response {
+func (g *grown) fetchAll(epoch int32, rack string) func(string) response {
 	return func(string) response {
 		req := kmsg.NewPtrFetchRequest()
 		req.Rack, req.MaxBytes = rack, 1
@@ -124,7 +131,7 @@ func (g *grown) fetchAll(rack string) func(string) response {
 			wanted := kmsg.FetchRequestTopic{Topic: t.Topic, TopicID: t.ID}
 			for _, p := range t.Partitions.Sorted() {
 				if part := kmsg.NewFetchRequestTopicPartition(); p.Leader == 1 {
-					part.Partition, part.PartitionMaxBytes = p.Partition, 1
+					part.Partition, part.PartitionMaxBytes, part.CurrentLeaderEpoch = p.Partition, 1, epoch
 					wanted.Partitions = append(wanted.Partitions, part)
 				}
 			}

@@ -120,7 +120,7 @@ func (g *grown) undergoEvents() {
 	must(g.produceToAll(g.producer, last))
 	g.event("stop", n.stop)
 	g.event("start", n.start)
-	g.awaitLeaders()
+	g.timed("leaders-return", 3*time.Second, func() error { g.awaitLeaders(); return nil })
 	g.readUpTo("read-backlog", last)
 	g.readUpTo("read-backlog-in-pieces", last, kgo.FetchMaxPartitionBytes(8<<10))
 	g.kill(n)
@@ -149,8 +149,8 @@ func (g *grown) undergoEvents() {
 	g.report("end", wire.Steady, 1, g.held(true)...)
 }
 
-// event is a stage whose window is wide enough for any phase of the nodes' timers.
-func (g *grown) event(name string, do func() error) { g.stage(name, 7*time.Second, do) }
+// event is a stage whose slack is wide enough for any phase of the nodes' timers.
+func (g *grown) event(name string, do func() error) { g.stageWithSlack(name, 2500*ms, 700*ms, do) }
 
 // readUpTo measures how long a new consumer takes to read each partition up to the record with the given key.
 func (g *grown) readUpTo(name, key string, opts ...kgo.Opt) {

@@ -226,14 +226,16 @@ func (l *mixedLoad) varyClients() {
 // member is a consumer that counts its partitions.
 type member struct {
 	*kgo.Client
-	partitions int
+	partitions, lost int
 }
 
 // join returns when the new member has partitions.
 func (l *mixedLoad) join(group string, opts ...kgo.Opt) *member {
 	m := &member{}
 	change := func(sign int) func(context.Context, *kgo.Client, map[string][]int32) {
-		return func(_ context.Context, _ *kgo.Client, p map[string][]int32) { m.partitions += sign * len(p[mixedName]) }
+		return func(_ context.Context, _ *kgo.Client, p map[string][]int32) {
+			m.partitions, m.lost = m.partitions+sign*len(p[mixedName]), m.lost+max(0, -sign)*len(p[mixedName])
+		}
 	}
 	m.Client = l.newClient(append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(mixedName),
 		kgo.HeartbeatInterval(200*ms), kgo.SessionTimeout(6*time.Second), kgo.OnPartitionsAssigned(change(1)),
@@ -262,7 +264,7 @@ func (l *mixedLoad) changeGroups() {
 		await(func() bool { return stays.partitions == len(l.topic.leaders) })
 	}
 	step("static-join", 2*time.Second, func() { m = l.join(mixedName, static) })
-	m.ForceRebalance() // the stored subscription then lists the member's partitions
+	m.ForceRebalance()    // the stored subscription then lists the member's partitions
 	time.Sleep(1100 * ms) // ends between two heartbeats
 	m.Close()
 	step("static-restart", 100*ms, func() { m = l.join(mixedName, static) }) // too short for a rebalance
@@ -279,4 +281,20 @@ func (l *mixedLoad) changeGroups() {
 			return err == nil && ends[mixedName][0].Offset > 0
 		})
 	})
+	l.countMoves(c)
+}
+
+// countMoves counts the partitions that the broker's assignor takes from the members of a group while it grows.
+func (l *mixedLoad) countMoves(c *caller) {
+	reply(c.adm.UpdatePartitions(c.ctx, 24, mixedName)).must()
+	var members []*member
+	for range 8 {
+		members = append(members, l.join("growing", kgo.ServerSideBalancer()))
+		time.Sleep(time.Second)
+	}
+	moved := map[string]float64{}
+	for _, m := range members {
+		moved["the assignor"] += float64(m.lost)
+	}
+	l.report("scale-out", wire.Steady, 1, quantity{wire.MovedPartitions, func() map[string]float64 { return moved }})
 }

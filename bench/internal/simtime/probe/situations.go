@@ -55,10 +55,14 @@ func (r *run) playSituation(name string) {
 // stage measures the duration and the work of one step of a situation. The work is that of a window, which should be
 // longer than the step, so that all seeds idle for about the same time. The duration may vary by a tenth of the window.
 func (r *run) stage(name string, window time.Duration, do func() error) {
+	r.stageWithSlack(name, window, window/10, do)
+}
+
+func (r *run) stageWithSlack(name string, window, slack time.Duration, do func() error) {
 	r.step, r.warm = "the stage "+name, time.Now()
 	r.count(name, wire.Irregular, func() int {
 		end := time.Now().Add(window)
-		r.timed(name, window/10, do)
+		r.timed(name, slack, do)
 		time.Sleep(time.Until(end))
 		return 1
 	})

@@ -12,14 +12,16 @@ const (
 
 // The statistics of the work of all nodes, per operation.
 const (
-	Statements     = "statements"
-	Allocations    = "allocations"
-	AllocatedBytes = "allocated-bytes"
-	Messages       = "messages"
-	SentBytes      = "sent-bytes"
-	DiskOperations = "disk-operations"
-	DiskBytes      = "disk-bytes"
-	ReadBytes      = "read-bytes" // a part of DiskBytes, which the writes would hide
+	Statements      = "statements"
+	Allocations     = "allocations"
+	AllocatedBytes  = "allocated-bytes"
+	Messages        = "messages"
+	SentBytes       = "sent-bytes"
+	DiskOperations  = "disk-operations"
+	DiskBytes       = "disk-bytes"
+	ReadBytes       = "read-bytes"       // a part of DiskBytes, which the writes would hide
+	SystemCalls     = "system-calls"     // the reads and writes of a real process
+	MovedPartitions = "moved-partitions" // between the members of a group
 )
 
 // The statistics of what all nodes hold at one time.
@@ -59,26 +61,27 @@ var tolerances = map[string]struct {
 	by    [4]float64
 	slack float64
 }{
-	Mean:           {[...]float64{0.15, 0, 0.5, 0}, 0.5},
-	Min:            {[...]float64{0, 0.3, 0, 0}, 0.5},
-	P50:            {[...]float64{0.1, 0, 0.5, 0}, 0},
-	Statements:     {[...]float64{0.07, 0.25, 0.3, 0.3}, 200},
-	Allocations:    {[...]float64{0.15, 0, 0.4, 0.4}, 2000},
-	AllocatedBytes: {[...]float64{0.25, 0, 0.5, 0.5}, 4 << 20},
-	Messages:       {[...]float64{0.1, 0, 0.3, 0.3}, 50},
-	SentBytes:      {[...]float64{0.1, 0, 0.3, 0.3}, 64 << 10},
-	DiskOperations: {[...]float64{0.1, 0, 0.5, 0.5}, 100},
-	DiskBytes:      {[...]float64{0.1, 0, 0.5, 0.5}, 1 << 20},
-	ReadBytes:      {[...]float64{0.3, 0, 0.4, 0.5}, 1 << 20},
-	Heap:           {[...]float64{0.15, 0, 0, 0.3}, 512 << 10},
-	Goroutines:     {[...]float64{0.2, 0, 0, 0.3}, 30},
-	OpenFiles:      {[...]float64{0.3, 0, 0, 0.5}, 30},
-	DiskSpace:      {[...]float64{0.2, 0, 0, 0.3}, 1 << 20},
-	SlowOptions:    {[...]float64{0.1, 0, 0, 0}, 1},
+	Mean:            {[...]float64{0.15, 0, 0.5, 0}, 0.5},
+	Min:             {[...]float64{0, 0.3, 0, 0}, 0.5},
+	P50:             {[...]float64{0.1, 0, 0.5, 0}, 0},
+	Statements:      {[...]float64{0.07, 0.25, 0.3, 0.3}, 200},
+	Allocations:     {[...]float64{0.15, 0, 0.4, 0.4}, 2000},
+	AllocatedBytes:  {[...]float64{0.25, 0, 0.5, 0.5}, 4 << 20},
+	Messages:        {[...]float64{0.1, 0, 0.3, 0.3}, 50},
+	SentBytes:       {[...]float64{0.1, 0, 0.3, 0.3}, 64 << 10},
+	DiskOperations:  {[...]float64{0.1, 0, 0.5, 0.5}, 100},
+	DiskBytes:       {[...]float64{0.1, 0, 0.5, 0.5}, 1 << 20},
+	ReadBytes:       {[...]float64{0.3, 0, 0.4, 0.5}, 1 << 20},
+	Heap:            {[...]float64{0.15, 0, 0, 0.3}, 512 << 10},
+	Goroutines:      {[...]float64{0.2, 0, 0, 0.3}, 30},
+	OpenFiles:       {[...]float64{0.3, 0, 0, 0.5}, 30},
+	DiskSpace:       {[...]float64{0.2, 0, 0, 0.3}, 1 << 20},
+	MovedPartitions: {[...]float64{0.3, 0, 0, 0}, 3},
+	SlowOptions:     {[...]float64{0.1, 0, 0, 0}, 1},
 }
 
-// RealDiskThreshold allows for the pages of the program, and for the kernel's read-ahead.
-var RealDiskThreshold = Threshold{0.5, 16 << 20}
+// RealThresholds allow for the pages of the program, for the kernel's read-ahead, and for the timing of real sockets.
+var RealThresholds = map[string]Threshold{DiskBytes: {0.5, 16 << 20}, SystemCalls: {1, 5000}}
 
 // ScalingThreshold returns the threshold for the part of a call's work that grows with the size. Beyond the base's
 // growth, it allows 1.5 statements, 40 allocated bytes or 9 sent bytes for each added item, and for at least 200 items.
