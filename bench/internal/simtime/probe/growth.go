@@ -143,10 +143,11 @@ func (g *grown) addConnections(from, to int) {
 }
 
 // passTime reveals what an operation leaves behind. Each second has all calls, and fetches without a session that a
-// record ends or that wait in vain.
+// record ends or that wait in vain. The fetches include a topic that no record ever wakes.
 func (g *grown) passTime(from, to int) {
-	cl := g.follow(kgo.FetchMaxWait(100*ms), kgo.DisableFetchSessions())
+	cl := g.follow(kgo.FetchMaxWait(50*ms), kgo.DisableFetchSessions())
 	defer cl.Close()
+	cl.AddConsumeTopics(g.createTopic(fmt.Sprint("quiet-", to), spread(4)).name)
 	for _, fresh := range names(mixedName, from, to) {
 		end := time.Now().Add(time.Second)
 		for _, c := range g.calls {
