@@ -25,7 +25,7 @@ import (
 // in real time on loopback, and reads the options from the kernel. It times nothing.
 
 const (
-	soBufLock       = 72 // SO_BUF_LOCK of Linux 5.14 says which buffers no longer grow with the link's delay
+	soBufLock       = 72 // SO_BUF_LOCK of Linux 5.14 says which buffers have a fixed size
 	tcpNotsentLowat = 25
 )
 
