@@ -36,13 +36,14 @@ type otherNode struct {
 	admin.Node
 	level int    // 0 for a version that predates levels
 	asked func() // called during Hello; may be nil
+	fails error  // the result of Hello; may be nil
 }
 
 func (o otherNode) Hello(context.Context, admin.Hello) (admin.Welcome, error) {
 	if o.asked != nil {
 		o.asked()
 	}
-	return admin.Welcome{Node: 4, State: admin.Met, Level: o.level}, nil
+	return admin.Welcome{Node: 4, State: admin.Met, Level: o.level}, o.fails
 }
 
 // Change may be called on any node while the metadata group has no leader.
@@ -166,6 +167,33 @@ func TestUpgrade(t *testing.T) {
 	}
 	if err := setGroup(c.client(), "g", "consumer.session.timeout.ms", "60000"); err != nil {
 		t.Error(err)
+	}
+}
+
+// An upgrade succeeds if another one raises the level first, even though a node does not answer afterwards.
+func TestUpgradeOvertakenByAnother(t *testing.T) {
+	t.Parallel()
+	fourth := transporttest.FreeAddr(t)
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Peers = append(cfg.Peers, Peer{Node: 4, Raft: fourth}) })
+	n := c.nodes[0]
+	until(t, "three nodes have registered", func() bool { return len(n.meta.Image().Brokers()) == 3 })
+	overtake := sync.OnceFunc(func() {
+		raise := &metadata.RaiseLevel{Level: metadata.LevelNewest}
+		for _, b := range n.meta.Image().Brokers() {
+			raise.Nodes = append(raise.Nodes,
+				metadata.NodeLevel{Node: b.Node, Incarnation: b.Incarnation, Level: raise.Level})
+		}
+		if _, err := n.meta.Change(testCtx(t), raise); err != nil {
+			t.Error(err)
+		}
+	})
+	registration := &metadata.RegisterBroker{Node: 4, Kafka: "k:1", Raft: fourth, Admin: "a:1", Incarnation: 1}
+	if _, err := n.meta.Change(testCtx(t), registration); err != nil {
+		t.Fatal(err)
+	}
+	defer otherNode{asked: overtake, fails: errors.New("the node is stopping")}.serve(t, fourth)()
+	if level, err := n.Upgrade(testCtx(t)); err != nil || level != metadata.LevelNewest {
+		t.Errorf("upgraded to level %d: %v", level, err)
 	}
 }
 

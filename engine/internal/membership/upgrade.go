@@ -33,6 +33,9 @@ const (
 func (m *Manager) Upgrade(ctx context.Context) (level int, err error) {
 	for {
 		level, err = m.upgradeOnce(ctx)
+		if now := m.Meta.Image().Level(); now >= metadata.LevelNewest {
+			return now, nil // even if this attempt has failed, because a concurrent one may have succeeded
+		}
 		if !errors.Is(err, metadata.ErrStaleBroker) || !sleep.For(ctx, upgradeRetry) {
 			return level, err
 		}
