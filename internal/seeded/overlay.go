@@ -65,7 +65,10 @@ var changes = []change{
 	// Huge pages make the page faults of a short run cheaper.
 	before("runtime/mem_linux.go", "\tif debug.disablethp != 0 {", "sysHugePageOS(v, n)\n"),
 	after("runtime/mprof.go", "func mProf_Malloc(mp *m, p unsafe.Pointer, size uintptr) {",
-		"if !countAllocation(size) { return }"),
+		"if countAllocation(p, size) { return }"),
+	// Let a program start as many workers as on a larger machine.
+	after("runtime/debug.go", "func GOMAXPROCS(n int) int {",
+		"if n <= 0 && reportedProcs > 0 && getg().bubble != nil { return reportedProcs }"),
 
 	// The remaining changes trace waits; see waitHook in runtime.go.txt.
 	before("runtime/time.go", "\tisFake bool ", "wait int\n"),

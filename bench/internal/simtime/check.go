@@ -244,7 +244,7 @@ func Worst(rows []gate.Row) (worst *gate.Row) {
 // ranks orders the statistics by how much they tell about what clients see and about the cause. Only frequent
 // operations have percentiles and a rate, a maximum is a single request, and the counts of a node name no function.
 var ranks = map[string]int{wire.P50: 5, wire.P99: 5, wire.Rate: 5, wire.Mean: 4, wire.Min: 4, wire.Heap: 3,
-	wire.Goroutines: 3, wire.Statements: 3, wire.Allocations: 2, wire.AllocatedBytes: 2, wire.Max: 1}
+	wire.Objects: 3, wire.Goroutines: 3, wire.Statements: 3, wire.Allocations: 2, wire.AllocatedBytes: 2, wire.Max: 1}
 
 func rank(row *gate.Row) int {
 	return ranks[strings.TrimSuffix(row.Name[strings.LastIndexByte(row.Name, '.')+1:], wire.Growth)]

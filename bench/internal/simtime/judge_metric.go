@@ -1,6 +1,7 @@
 package simtime
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -26,7 +27,37 @@ const (
 type metric struct {
 	wire.Figure
 	workload   string
+	changed    []string // Check.Changed
 	base, head []float64
+	// For the functions of wire.Figure.Largest: the highest work in the base, and the lowest work in the head.
+	most, least map[string]float64
+}
+
+func (m *metric) add(base, head wire.Figure) {
+	if m.base, m.head = append(m.base, base.Value), append(m.head, head.Value); len(m.base) == 1 {
+		m.most, m.least = map[string]float64{}, maps.Clone(head.Largest)
+	}
+	for function, least := range m.least {
+		m.least[function] = min(least, head.Largest[function])
+		m.most[function] = max(m.most[function], base.Largest[function], wire.LargestShare*(base.Value+m.Slack))
+	}
+}
+
+// tolerance is narrow if the work of some functions has multiplied, and one of the changed functions is in their
+// package. Only the total is judged, so a function that is new but takes over the work of another causes no FAIL.
+func (m *metric) tolerance() float64 {
+	var multiplied float64
+	for _, function := range slices.Sorted(maps.Keys(m.least)) {
+		pkg, _, _ := strings.Cut(function, ".")
+		if m.least[function] >= wire.ConcentratedFactor*m.most[function] &&
+			slices.ContainsFunc(m.changed, func(name string) bool { return strings.HasPrefix(name, pkg+".") }) {
+			multiplied += m.least[function] - m.most[function]
+		}
+	}
+	if multiplied > wire.ConcentratedTolerance*(slices.Min(m.base)+m.Slack) {
+		return min(m.Tolerance, wire.ConcentratedTolerance)
+	}
+	return m.Tolerance
 }
 
 func (m *metric) name() string { return m.workload + "." + m.Operation + "." + m.Statistic }
@@ -43,7 +74,7 @@ func (m *metric) unit() string {
 		return "ms"
 	case statistic == wire.Heap, statistic == wire.DiskSpace:
 		return "bytes"
-	case statistic == wire.Goroutines, statistic == wire.OpenFiles, statistic == wire.SlowOptions:
+	case slices.Contains(wire.Held, statistic), statistic == wire.SlowOptions:
 		return "in total"
 	}
 	return "per operation"
@@ -73,7 +104,7 @@ func (m *metric) judge(inStep bool) gate.Row {
 		return stats.StudentQuantile(confidence, float64(2*n-2)) * math.Hypot(baseDeviation, headDeviation) /
 			math.Sqrt(float64(n))
 	}
-	allowed := math.Log1p(m.Tolerance)
+	allowed := math.Log1p(m.tolerance())
 	significant := math.Abs(worse) > allowed && math.Abs(worse) > margin(failConfidence)
 	if m.Coarse && !inStep && n < coarseSeedsMin {
 		significant = false

@@ -63,7 +63,7 @@ func waive(row *gate.Row, m *metric, waivers []gate.Waiver, grown map[string]flo
 	if row.Unit == RateUnit {
 		worse = -worse
 	}
-	if allowed > 0 && worse-allowed <= m.Tolerance*(*row.Base+m.Slack) {
+	if allowed > 0 && worse-allowed <= m.tolerance()*(*row.Base+m.Slack) {
 		row.Verdict, row.Note = gate.Waived, reason
 	}
 }

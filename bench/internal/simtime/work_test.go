@@ -64,6 +64,34 @@ func TestCountsOfWork(t *testing.T) {
 	}
 }
 
+// A count with a wide tolerance fails sooner if a function of a changed package has multiplied its work.
+func TestConcentratedWork(t *testing.T) {
+	irregular := func(functions map[string]float64) Probe {
+		return func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
+			o, err := counting(1, 0, functions)(ctx, job)
+			o.Figures[0].Tolerance, o.Figures[0].Largest = 0.5, functions
+			return o, err
+		}
+	}
+	base := irregular(map[string]float64{"a.f": 50, "a.g": 950})
+	for name, c := range map[string]struct {
+		head    map[string]float64
+		changed string
+		want    gate.Verdict
+	}{
+		"multiplied":      {map[string]float64{"a.f": 250, "a.g": 950}, "a.size", gate.Fail},
+		"new":             {map[string]float64{"a.f": 50, "a.g": 950, "a.h": 200}, "a.h", gate.Fail},
+		"another package": {map[string]float64{"a.f": 250, "a.g": 950}, "b.size", gate.Pass},
+		"spread":          {map[string]float64{"a.f": 60, "a.g": 1140}, "a.g", gate.Pass},
+		"split":           {map[string]float64{"a.f": 50, "a.g": 450, "a.h": 510}, "a.h", gate.Pass},
+	} {
+		r := runCheck(t, Check{Base: base, Head: irregular(c.head), Changed: []string{c.changed}})
+		if r.Verdict != c.want {
+			t.Errorf("%s: want %s, got:\n%s", name, c.want, r.Table(false))
+		}
+	}
+}
+
 // A count that varies by 2 % between seeds never fails an equal commit, and finds a regression of 15 %.
 func TestErrorRatesOfCounts(t *testing.T) {
 	const trials = 200

@@ -113,10 +113,9 @@ func (w *workload) addSeeds(ctx context.Context, seeds int) error {
 		}
 		for i, f := range p.base.Figures { // both probes have the same source, and so the same list of figures
 			if i == len(w.metrics) {
-				w.metrics = append(w.metrics, &metric{Figure: f, workload: w.name})
+				w.metrics = append(w.metrics, &metric{Figure: f, workload: w.name, changed: w.Changed})
 			}
-			m := w.metrics[i]
-			m.base, m.head = append(m.base, f.Value), append(m.head, p.head.Figures[i].Value)
+			w.metrics[i].add(f, p.head.Figures[i])
 		}
 	}
 	return nil

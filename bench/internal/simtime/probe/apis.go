@@ -19,6 +19,7 @@ import (
 type caller struct {
 	*run
 	ctx        context.Context
+	admin      *kgo.Client
 	adm        *kadm.Client
 	topic      topic
 	partitions kadm.TopicsSet
@@ -28,8 +29,13 @@ type caller struct {
 }
 
 func (r *run) newCaller(t topic) *caller {
-	c := &caller{run: r, ctx: context.Background(), adm: kadm.NewClient(r.admin), topic: t}
+	c := &caller{run: r, ctx: context.Background(), topic: t}
 	c.partitions.Add(t.name, 0, 1, 2)
+	return c.using(r.admin)
+}
+
+func (c *caller) using(cl *kgo.Client) *caller {
+	c.admin, c.adm = cl, kadm.NewClient(cl)
 	return c
 }
 
@@ -245,6 +251,11 @@ func (c *caller) connect(opts ...kgo.Opt) func(string) response {
 	}
 }
 
+func credentialOf(user string) kadm.UpsertSCRAM {
+	return kadm.UpsertSCRAM{User: user, Mechanism: kadm.ScramSha256, Iterations: 4096, Salt: make([]byte, 24),
+		SaltedPassword: make([]byte, 32)}
+}
+
 func (c *caller) securityCalls() []call {
 	acls := func(name string) *kadm.ACLBuilder { return aclsOf(name).Topics(name) }
 	calls := []call{
@@ -255,8 +266,7 @@ func (c *caller) securityCalls() []call {
 		{"alter-quotas", func(id string) response { return reply(c.adm.AlterClientQuotas(c.ctx, quotasOf(&id))) }},
 		{"describe-quotas", func(string) response { return reply(c.adm.DescribeClientQuotas(c.ctx, false, nil)) }},
 		{"alter-users", func(user string) response {
-			return reply(c.adm.AlterUserSCRAMs(c.ctx, nil, []kadm.UpsertSCRAM{{User: user, Mechanism: kadm.ScramSha256,
-				Iterations: 4096, Salt: make([]byte, 24), SaltedPassword: make([]byte, 32)}}))
+			return reply(c.adm.AlterUserSCRAMs(c.ctx, nil, []kadm.UpsertSCRAM{credentialOf(user)}))
 		}},
 		{"describe-users", func(user string) response { return reply(c.adm.DescribeUserSCRAMs(c.ctx, user)) }},
 		{"describe-tokens", func(string) response {

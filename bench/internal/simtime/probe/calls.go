@@ -26,7 +26,7 @@ const callRounds = 4
 // measureCalls reports the statements of each call, and the work of all calls under the given name.
 func (r *run) measureCalls(name string, calls []call, timed bool) {
 	r.count(name, wire.Irregular, func() int {
-		for i, w := range r.callAll(calls, timed) {
+		for i, w := range r.callAll(calls, callRounds, timed) {
 			r.report(calls[i].name, wire.Single, 1, cheapest(w.statements))
 		}
 		return callRounds
@@ -48,7 +48,7 @@ func (r *run) sentBytes() (sum int) {
 
 // callAll runs the calls in their order, several times. It returns the work of each call, and records the latencies if
 // timed is set.
-func (r *run) callAll(calls []call, timed bool) []callWork {
+func (r *run) callAll(calls []call, rounds int, timed bool) []callWork {
 	samples, latencies, rng := make([]callWork, len(calls)), make([]*series, len(calls)), r.newRand()
 	for i, c := range calls {
 		if latencies[i] = (&series{run: r, name: c.name}); timed {
@@ -56,7 +56,7 @@ func (r *run) callAll(calls []call, timed bool) []callWork {
 		}
 	}
 	r.warm = time.Now()
-	for round := range callRounds {
+	for round := range rounds {
 		fresh := fmt.Sprintf("%s-%03d-%d", mixedName, r.streams, round)
 		for i, c := range calls {
 			// The pause lets the last call's work end, and varies the phase of the nodes' timers.
@@ -67,9 +67,9 @@ func (r *run) callAll(calls []call, timed bool) []callWork {
 			if latencies[i].add(start); time.Since(start) > stored {
 				time.Sleep(acknowledged) // a follower may apply a commit before or after the response
 			}
-			statements, bytes := since()
-			samples[i] = callWork{append(samples[i].statements, statements), append(samples[i].allocatedBytes, bytes),
-				append(samples[i].sentBytes, r.sentBytes()-sent)}
+			done, w := since(), samples[i]
+			samples[i] = callWork{append(w.statements, done.Statements), append(w.allocatedBytes, done.Bytes),
+				append(w.sentBytes, r.sentBytes()-sent)}
 			if err := resp.failure(); err != nil {
 				must(fmt.Errorf("%s: %w", c.name, err))
 			}
@@ -121,11 +121,22 @@ func findError(v reflect.Value, field string) (first error) {
 			visit(element, "")
 		}
 	case kind == reflect.Struct:
-		for f, value := range v.Fields() {
-			if f.IsExported() {
-				visit(value, f.Name)
-			}
+		for _, f := range exportedFields(v.Type()) {
+			visit(v.Field(f.Index[0]), f.Name)
 		}
 	}
 	return first
+}
+
+var fieldsOf = map[reflect.Type][]reflect.StructField{}
+
+// exportedFields caches its results, because the statements of package reflect count as the broker's.
+func exportedFields(t reflect.Type) []reflect.StructField {
+	fields, ok := fieldsOf[t]
+	if !ok {
+		fields = slices.DeleteFunc(slices.Collect(t.Fields()),
+			func(f reflect.StructField) bool { return !f.IsExported() })
+		fieldsOf[t] = fields
+	}
+	return fields
 }

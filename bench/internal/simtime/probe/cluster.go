@@ -39,6 +39,7 @@ type run struct {
 	admin         *kgo.Client
 	step          string    // what the scenario is doing, for the report of a hang
 	warm          time.Time // the end of the warm-up
+	countsObjects bool      // held also counts the objects of the heap
 	stopped       bool      // the loads must end
 	loads         sync.WaitGroup
 	series        []*series
@@ -143,6 +144,7 @@ func (r *run) kill(n *node) {
 type topic struct {
 	name    string
 	leaders []int32 // by partition
+	id      [16]byte
 }
 
 // spread returns the leaders of a topic that has the given number of partitions for each node.
@@ -165,7 +167,7 @@ func (r *run) createTopic(name string, leaders []int32, configs ...string) topic
 	must(err)
 	must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
 	r.awaitLeaders()
-	return topic{name, leaders}
+	return topic{name, leaders, resp.Topics[0].TopicID}
 }
 
 // awaitLeaders waits until every partition is in sync and has its preferred leader.

@@ -43,14 +43,12 @@ func (r *run) workOf(part func()) (list []quantity) {
 		}
 	}
 	read()
-	before := r.meter.Statements()
-	objectsBefore, bytesBefore := r.meter.Allocations()
+	since := r.meter.Watch()
 	part()
 	read()
-	all := r.meter.Statements().Since(before)
-	objects, bytes := r.meter.Allocations()
-	list = []quantity{{wire.Statements, all.ByFunction}, {wire.Allocations, objects.Since(objectsBefore).ByFunction},
-		{wire.AllocatedBytes, bytes.Since(bytesBefore).ByFunction}}
+	done := since()
+	list = []quantity{{wire.Statements, done.Statements.ByFunction}, {wire.Allocations, done.Objects.ByFunction},
+		{wire.AllocatedBytes, done.Bytes.ByFunction}}
 	for i, s := range nodeStatistics {
 		list = append(list, byNode(s.name, counts[i]))
 	}
@@ -73,8 +71,14 @@ func (r *run) held(last bool) []quantity {
 	for id, n := range r.nodes {
 		files[id], space[id] = n.disk.open, n.usedSpace()
 	}
-	return []quantity{byNode(wire.OpenFiles, files), byNode(wire.DiskSpace, space),
-		{wire.Goroutines, work.Goroutines()}, {wire.Heap, r.meter.Live(last).ByFunction}}
+	goroutines := work.Goroutines()
+	objects, bytes := r.meter.Live(last)
+	list := []quantity{byNode(wire.OpenFiles, files), byNode(wire.DiskSpace, space), {wire.Goroutines, goroutines},
+		{wire.Heap, bytes.ByFunction}}
+	if r.countsObjects {
+		list = append(list, quantity{wire.Objects, objects.ByFunction})
+	}
+	return list
 }
 
 // count reports the work of a part of a workload, which returns its number of operations.
@@ -87,8 +91,12 @@ func (r *run) count(name string, regularity wire.Regularity, part func() int) {
 func (r *run) report(name string, regularity wire.Regularity, operations int, list ...quantity) {
 	r.counts = append(r.counts, func() (figures []wire.Figure) {
 		for _, q := range list {
-			figures = append(figures, workFigure(name, q.statistic, q.parts(), float64(operations),
-				wire.ThresholdOf(q.statistic, regularity, operations)))
+			t := wire.ThresholdOf(q.statistic, regularity, operations)
+			f := workFigure(name, q.statistic, q.parts(), float64(operations), t)
+			if regularity == wire.Irregular {
+				f = withLargest(f)
+			}
+			figures = append(figures, f)
 		}
 		return figures
 	})
@@ -100,6 +108,12 @@ func workFigure(name, statistic string, parts map[string]float64, divisor float6
 	for name := range parts {
 		parts[name] /= divisor
 	}
+	return f
+}
+
+func withLargest(f wire.Figure) wire.Figure {
+	f.Largest = maps.Clone(f.Parts)
+	maps.DeleteFunc(f.Largest, func(_ string, n float64) bool { return n < wire.LargestShare*(f.Value+f.Slack) })
 	return f
 }
 
@@ -125,38 +139,53 @@ func (r *run) reportGrowth(name string, small, large quantity) {
 		for name := range growth {
 			growth[name] = max(0, growth[name]-before[name])
 		}
-		if !slices.Contains([]string{wire.Heap, wire.Goroutines, wire.OpenFiles, wire.DiskSpace}, small.statistic) {
+		if !slices.Contains(wire.Held, small.statistic) {
 			t.Slack += total(before)
 		}
-		return []wire.Figure{workFigure(name, small.statistic+wire.Growth, growth, 1, t)}
+		return []wire.Figure{withLargest(workFigure(name, small.statistic+wire.Growth, growth, 1, t))}
 	})
 }
 
-// reportScaling reports the work of a call that grows with the size. For each function, that is its cheapest round at
-// the larger size less its dearest round at the smaller size. The constant work and the work of timers drop out, so
-// even a short scan shows.
+// reportScaling reports the statements of a call at the larger size, and the part of its work that grows with the size.
+// For each function, that part is its cheapest round at the larger size less its dearest round at the smaller size. Its
+// statements count only if it runs in every round. The constant work and the work of timers drop out, so even a short
+// scan shows.
 func (r *run) reportScaling(name string, items int, small, large callWork) {
 	figure := func(statistic string, small, large []work.Amounts) wire.Figure {
-		least := large[0].ByFunction()
-		for _, round := range large[1:] {
-			amounts := round.ByFunction()
-			for function := range least {
-				least[function] = min(least[function], amounts[function])
+		always, before := extremes(small)
+		scaling, _ := extremes(large)
+		for function, least := range scaling {
+			scaling[function] = max(0, least-before[function])
+			if always[function] == 0 && statistic == wire.Statements {
+				delete(scaling, function)
 			}
 		}
-		scaling := maps.Clone(least)
-		for _, round := range small {
-			for function, amount := range round.ByFunction() {
-				scaling[function] = min(scaling[function], max(0, least[function]-amount))
-			}
-		}
-		return workFigure(name, statistic+wire.Growth, scaling, 1, wire.ScalingThreshold(statistic, items))
+		t := wire.ScalingThreshold(statistic, items, total(always))
+		return workFigure(name, statistic+wire.Growth, scaling, 1, t)
 	}
 	r.counts = append(r.counts, func() []wire.Figure {
 		more := max(0, slices.Min(large.sentBytes)-slices.Max(small.sentBytes))
 		sent := map[string]float64{"all nodes": float64(more)}
-		return []wire.Figure{figure(wire.Statements, small.statements, large.statements),
+		least, _ := extremes(large.statements)
+		return []wire.Figure{workFigure(name, wire.Statements, least, 1, wire.GrownCallThreshold),
+			figure(wire.Statements, small.statements, large.statements),
 			figure(wire.AllocatedBytes, small.allocatedBytes, large.allocatedBytes),
-			workFigure(name, wire.SentBytes+wire.Growth, sent, 1, wire.ScalingThreshold(wire.SentBytes, items))}
+			workFigure(name, wire.SentBytes+wire.Growth, sent, 1, wire.ScalingThreshold(wire.SentBytes, items, 0))}
 	})
+}
+
+// extremes returns each function's work in its cheapest round and in its dearest round.
+func extremes(rounds []work.Amounts) (least, most map[string]float64) {
+	least = rounds[0].ByFunction()
+	most = maps.Clone(least)
+	for _, round := range rounds[1:] {
+		amounts := round.ByFunction()
+		for function, amount := range amounts {
+			most[function] = max(most[function], amount)
+		}
+		for function := range least {
+			least[function] = min(least[function], amounts[function])
+		}
+	}
+	return least, most
 }

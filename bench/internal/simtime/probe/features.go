@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"maps"
 	"net"
 	"reflect"
 	"time"
@@ -31,8 +32,10 @@ const (
 func (r *run) configure(n *node, id ids.NodeID) {
 	c, m := &n.cfg, r.mix
 	if m != nil {
-		c.Broker = map[string]string{"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3",
+		broker := map[string]string{"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3",
 			"group.consumer.heartbeat.interval.ms": "100"}
+		maps.Copy(broker, c.Broker)
+		c.Broker = broker
 		c.Listeners, c.KafkaAddr = []engine.Listener{{Name: "clients", Addr: c.KafkaAddr}}, ""
 		setIfKnown(reflect.ValueOf(&c.WAL), "SortAfter", 3*time.Second)
 	}

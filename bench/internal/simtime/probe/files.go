@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/procfs"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
 
 	"dyno/bench/internal/simtime/probe/wire"
 	"dyno/engine"
@@ -24,7 +26,7 @@ import (
 const fileRecords, fileRecordBytes = 4500, 16 << 10
 
 // inspectFiles writes records, and reads them from the node's cache. After a restart, it reads them twice, and restarts
-// again. The page cache should serve what has been read before.
+// again. The page cache should serve what has been read before. At last, it reads from the disk itself.
 func inspectFiles() (figures []wire.Figure) {
 	exe, err := os.Executable()
 	must(err)
@@ -34,7 +36,7 @@ func inspectFiles() (figures []wire.Figure) {
 	n := &node{cfg: engine.Config{DataDir: dir, KafkaAddr: "127.0.0.1:0", AdminAddr: "127.0.0.1:0", NodeID: 1,
 		Log: slog.New(slog.DiscardHandler), WAL: engine.WALConfig{Space: wal.SpaceAllocated}}} // zeros depend on time
 	must(n.start())
-	t := topic{"files", []int32{1}}
+	t := topic{name: "files", leaders: []int32{1}}
 	withClient := func(use func(*kgo.Client) error, opts ...kgo.Opt) func() {
 		return func() {
 			cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.process.KafkaAddr()), kgo.MetadataMinAge(50*ms),
@@ -53,13 +55,21 @@ func inspectFiles() (figures []wire.Figure) {
 		return produce(cl, records...)()
 	})
 	read := withClient(func(cl *kgo.Client) error { return receive(cl, fileRecords) }, kgo.ConsumeTopics(t.name))
+	writeInterleaved := withClient(interleave, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	readOne := withClient(func(cl *kgo.Client) error { return receive(cl, interleavedBatches) },
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{interleaved: {0: kgo.NewOffset().At(0)}}))
 	restart := func() { must(errors.Join(n.process.Close(), n.start())) }
+	coldStart := func() {
+		restart()
+		must(filepath.WalkDir(dir, evict))
+	}
 	for _, step := range []struct {
 		name string
 		do   func()
 	}{
 		{"produce", write}, {"read-recent", read}, {"start", restart}, {"read-backlog", read}, {"read-again", read},
-		{"start-again", restart},
+		{"start-again", restart}, {"produce-interleaved", writeInterleaved}, {"start-cold", coldStart},
+		{"read-one-of-many", readOne}, {"read-cold", read},
 	} {
 		before := readTraffic()
 		step.do()
@@ -74,6 +84,36 @@ func inspectFiles() (figures []wire.Figure) {
 	}
 	must(errors.Join(n.process.Close(), os.RemoveAll(dir)))
 	return figures
+}
+
+const interleaved, interleavedPartitions, interleavedBatches = "interleaved", 100, 80
+
+// interleave writes small batches to many partitions in turn.
+func interleave(cl *kgo.Client) error {
+	reply(kadm.NewClient(cl).CreateTopic(context.Background(), interleavedPartitions, 1, nil, interleaved)).must()
+	t := topic{name: interleaved, leaders: make([]int32, interleavedPartitions)}
+	for range interleavedBatches {
+		var records []*kgo.Record
+		for p := range interleavedPartitions {
+			records = append(records, t.record(p, 4<<10))
+		}
+		if err := produce(cl, records...)(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// evict removes a file from the page cache.
+func evict(name string, e fs.DirEntry, err error) error {
+	if err != nil || e.IsDir() {
+		return err
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil // the node has deleted the file meanwhile
+	}
+	return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
 
 // readTraffic returns the reads and writes of this process so far, by statistic.

@@ -3,26 +3,29 @@ package main
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench/internal/simtime/probe/wire"
 	"dyno/engine"
 )
 
-// This file has the table of what can be many. growth_measure.go has what is measured for each row.
+// This file has the table of what can be many. growth_items.go adds the items, and growth_measure.go has what is
+// measured for each row.
 
 // growth is a workload that measures the same operations at two sizes.
 type growth struct {
-	size    int
-	grow    func(g *grown, from, to int) // adds the items with these numbers
-	stored  bool                         // the items are on the disks, so they affect starts, reads and catch-ups
-	mix     wire.Mix
-	wal     engine.WALConfig // replaces roomyWAL if it is set
-	configs []string         // of the topic
+	size   int
+	grow   func(g *grown, from, to int) // adds the items with these numbers
+	stored bool                         // the items are on the disks, so they affect starts, reads and catch-ups
+	// unreplicated says that the items are only on the first node.
+	unreplicated bool
+	transient    bool // the items leave nothing behind, so the number of live objects is judged
+	rests        bool // the nodes idle for restTime after the events
+	mix          wire.Mix
+	wal          engine.WALConfig // replaces roomyWAL if it is set
+	configs      []string         // of the topic
 }
 
 const crowdedGroup, patternGroup, classicGroup = mixedName + "-members", mixedName + "-pattern", mixedName + "-classic"
@@ -38,41 +41,36 @@ var growths = map[string]growth{
 	"more-partitions": {size: 30, stored: true, grow: func(g *grown, from, to int) {
 		g.topics = append(g.topics, g.createTopic(fmt.Sprint("wide-", to), spread((to-from)/nodeCount)).name)
 	}},
-	"more-topics": {size: 20, grow: func(g *grown, from, to int) {
-		reply(g.adm.CreateTopics(g.ctx, 1, nodeCount, nil, names("topic", from, to)...)).must()
-		g.topics = append(g.topics, names("topic", from, to)...)
-		g.awaitLeaders()
-	}},
-	"more-connections": {size: 30, grow: (*grown).addConnections},
+	"more-topics":      {size: 110, stored: true, unreplicated: true, grow: (*grown).addTopics},
+	"more-connections": {size: 36, grow: (*grown).addConnections},
+	"more-tls-clients": {size: 9, mix: wire.Mix{wire.TLS}, grow: (*grown).addConnections},
 	"more-consumers":   {size: 4, grow: each(func(g *grown, _ string) { g.follow() })},
-	"more-members": {size: 10, grow: each(func(g *grown, name string) {
-		g.consumerHeartbeat(crowdedGroup, name, 0).must()
+	"more-members": {size: 110, grow: atOnce(func(c *caller, name string) {
+		c.consumerHeartbeat(crowdedGroup, name, 0).must()
 	})},
-	"more-classic-members": {size: 4, grow: func(g *grown, from, to int) {
+	"more-classic-members": {size: 7, grow: func(g *grown, from, to int) {
 		for range to - from {
 			g.joinClassicGroup()
 		}
 		time.Sleep(6 * time.Second)
 	}},
-	"more-groups": {size: 30, stored: true, grow: each(func(g *grown, name string) { g.commitOffset(name).must() })},
-	"more-producers": {size: 20, grow: each(func(g *grown, _ string) {
-		cl := g.newClient()
-		defer cl.Close()
-		must(produce(cl, g.topic.record(0, smallBytes))())
-	})},
-	"more-transactions": {size: 10, stored: true, grow: each(func(g *grown, id string) {
-		cl := g.newClient(kgo.TransactionalID(id))
+	"more-groups": {size: 300, stored: true, rests: true,
+		grow: atOnce(func(c *caller, id string) { c.commitOffset(id).must() })},
+	"more-producers": {size: 500, stored: true, rests: true, grow: atOnce((*caller).produceAsNewProducer)},
+	"more-transactions": {size: 10, stored: true, rests: true, grow: atOnce(func(c *caller, id string) {
+		cl := c.newClient(kgo.TransactionalID(id))
 		defer cl.Close()
 		for range 3 {
-			must(errors.Join(cl.BeginTransaction(), produce(cl, g.topic.record(0, 1<<10))(),
-				cl.EndTransaction(g.ctx, kgo.TryAbort)))
+			must(errors.Join(cl.BeginTransaction(), produce(cl, c.topic.record(0, 1<<10))(),
+				cl.EndTransaction(c.ctx, kgo.TryAbort)))
 		}
 	})},
-	"more-acls": {size: 300, mix: wire.Mix{wire.ACLs}, grow: func(g *grown, from, to int) {
+	"more-acls": {size: 300, mix: wire.Mix{wire.ACLs, wire.Quotas}, grow: func(g *grown, from, to int) {
+		g.addUsers(from/10, to/10)
 		reply(g.adm.CreateACLs(g.ctx, aclsOf(applicationUser).Topics(names("topic", from, to)...))).must()
 	}},
 	// The batches leave the WAL, and fill several files of each partition.
-	"more-bytes": {size: 6, stored: true, configs: smallFiles,
+	"more-bytes": {size: 6, stored: true, rests: true, configs: smallFiles,
 		wal: engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 8 << 20, TailBytes: 2 << 20},
 		grow: func(g *grown, from, to int) {
 			g.write(from, to, []int32{0, 3}, 400<<10, kgo.ProducerBatchMaxBytes(512<<10))
@@ -83,6 +81,13 @@ var growths = map[string]growth{
 		grow: func(g *grown, from, to int) {
 			g.write(from, to, []int32{0, 3, 1}, 600, append(pipelining, kgo.ProducerBatchMaxBytes(1<<10))...)
 		}},
+	"more-files": {size: 15, stored: true, wal: tinyWAL, configs: []string{"segment.ms", "20"},
+		grow: each(func(g *grown, _ string) {
+			for n := range 6 {
+				must(produce(g.producer, g.topic.record(0, 1<<10+n/5*largeBytes))())
+			}
+			time.Sleep(25 * ms)
+		})},
 	// Each item is a file of new keys with a few updates of old keys, and gives the cleaner time for a round.
 	"more-keys": {size: 1, stored: true, wal: tightWAL, configs: append(smallFiles, "cleanup.policy", "compact"),
 		grow: func(g *grown, from, to int) {
@@ -97,7 +102,8 @@ var growths = map[string]growth{
 				time.Sleep(2 * time.Second)
 			}
 		}},
-	"more-time": {size: 6, wal: tinyWAL, grow: (*grown).passTime},
+	"more-time":     {size: 4, wal: tinyWAL, grow: (*grown).passTime},
+	"more-requests": {size: 8, transient: true, wal: tinyWAL, grow: (*grown).repeatCalls},
 }
 
 func names(prefix string, from, to int) (list []string) {
@@ -115,44 +121,24 @@ func each(add func(g *grown, name string)) func(*grown, int, int) {
 	}
 }
 
-// write sends the records with the given numbers at once, and deals them out to the partitions.
-func (g *grown) write(from, to int, partitions []int32, bytes int, opts ...kgo.Opt) {
-	cl := g.newClient(opts...)
-	defer cl.Close()
-	var records []*kgo.Record
-	for n := from; n < to; n++ {
-		records = append(records, g.topic.record(n, bytes))
-		records[n-from].Partition = partitions[n%len(partitions)]
-	}
-	must(produce(cl, records...)())
-}
+// concurrentCallers is how many clients add items at once.
+const concurrentCallers = 16
 
-// addConnections adds idle clients. Every third client has once sent a large request and received a large response.
-func (g *grown) addConnections(from, to int) {
-	large := kmsg.NewPtrMetadataRequest()
-	for _, name := range names(strings.Repeat("x", 240), 0, 400) {
-		large.Topics = append(large.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	for n := from; n < to; n++ {
-		cl := g.newClient(kgo.ConnIdleTimeout(scenarioMax))
-		if must(cl.Ping(g.ctx)); n%3 == 0 {
-			_, err := cl.SeedBrokers()[0].Request(g.ctx, large) // the topics are unknown
-			must(err)
+// atOnce adds the items from several clients, so that the duration shows how well the nodes combine their work.
+func atOnce(add func(c *caller, name string)) func(*grown, int, int) {
+	return func(g *grown, from, to int) {
+		left := names("item", from, to)
+		for range concurrentCallers {
+			c := g.newCaller(g.topic).using(g.newClient())
+			g.loads.Go(func() {
+				for len(left) > 0 {
+					name := left[0]
+					left = left[1:]
+					add(c, name)
+				}
+				c.admin.Close()
+			})
 		}
-	}
-}
-
-// passTime reveals what an operation leaves behind. Each second has all calls, and fetches without a session that a
-// record ends or that wait in vain. The fetches include a topic that no record ever wakes.
-func (g *grown) passTime(from, to int) {
-	cl := g.follow(kgo.FetchMaxWait(50*ms), kgo.DisableFetchSessions())
-	defer cl.Close()
-	cl.AddConsumeTopics(g.createTopic(fmt.Sprint("quiet-", to), spread(4)).name)
-	for _, fresh := range names(mixedName, from, to) {
-		end := time.Now().Add(time.Second)
-		for _, c := range g.calls {
-			c.do(fresh).must()
-		}
-		time.Sleep(time.Until(end))
+		g.loads.Wait()
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// This file has the calls that each growth measures. Those whose names contain "-all" concern every partition.
+// This file has the calls that each growth measures besides those of apis.go. The calls whose names contain "-all"
+// concern every partition.
 
 func (g *grown) dataCalls() []call {
 	failing := func(do func(string) error) func(string) response {
@@ -18,7 +19,7 @@ func (g *grown) dataCalls() []call {
 	write := func(cl *kgo.Client) error { return produce(cl, g.topic.record(0, smallBytes))() }
 	return []call{
 		{"produce", failing(func(string) error { return write(g.producer) })},
-		{"first-produce", failing(func(string) error {
+		{"new-producer", failing(func(string) error {
 			cl := g.newClient()
 			defer cl.Close()
 			return write(cl)
@@ -27,14 +28,13 @@ func (g *grown) dataCalls() []call {
 		{"produce-to-all", failing(func(key string) error { return g.produceToAll(g.producer, key) })},
 		{"transaction-on-all", failing(g.beginOnAll)},
 		{"produce-in-transaction", failing(func(string) error { return write(g.transactional) })},
-		{"end-txn", failing(func(string) error {
+		{"commit-transaction", failing(func(string) error {
 			defer time.Sleep(10 * ms) // the markers follow the response
 			return g.commit("")
 		})},
 		{"fetch-all", g.fetchAll(-1, "")}, {"fetch-all-for-rack", g.fetchAll(-1, rack(nodeCount))},
 		{"fetch-all-with-old-epoch", func(string) response { return response{err: g.fetchAll(0, "")("").err} }},
-		{"metadata", g.metadata}, {"metadata-of-all", g.metadataOfAll}, {"connect", g.connect()},
-		{"list-offsets", func(string) response {
+		{"list-recent-offsets", func(string) response {
 			return reply(g.adm.ListOffsetsAfterMilli(g.ctx, time.Now().Add(-time.Second).UnixMilli(), g.topic.name))
 		}},
 		{"list-ends-of-all", func(string) response { return reply(g.adm.ListEndOffsets(g.ctx, g.topics...)) }},
@@ -47,36 +47,24 @@ func (g *grown) memberCalls() []call {
 	}
 	join, stay, leave := func() int32 { return 0 }, func() int32 { return g.generation }, func() int32 { return -1 }
 	return []call{
-		{"offset-commit", func(string) response { return g.commitOffset(mixedName) }},
+		{"offset-commit-again", func(string) response { return g.commitOffset(mixedName) }},
 		{"offset-commit-of-member", g.commitAsMember},
-		{"heartbeat", func(string) response {
+		{"heartbeat-of-member", func(string) response {
 			return request(g.caller, kmsg.NewPtrHeartbeatRequest(), func(req *kmsg.HeartbeatRequest) {
 				req.Group = classicGroup
 				req.MemberID, req.Generation = g.classicMember.GroupMetadata()
 			})
 		}},
-		{"offset-fetch", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName)) }},
+		{"offset-fetch-again", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName)) }},
 		{"offset-commit-of-all", g.commitAll},
 		{"offset-fetch-of-all", func(string) response { return reply(g.adm.FetchOffsets(g.ctx, mixedName+"-all")) }},
-		{"consumer-group-join", heartbeat(crowdedGroup, join)},
-		{"consumer-group-reconcile", heartbeat(crowdedGroup, stay)},
-		{"consumer-group-heartbeat", heartbeat(crowdedGroup, stay)},
-		{"consumer-group-leave", heartbeat(crowdedGroup, leave)},
+		{"crowd-join", heartbeat(crowdedGroup, join)},
+		{"crowd-reconcile", heartbeat(crowdedGroup, stay)},
+		{"crowd-heartbeat", heartbeat(crowdedGroup, stay)},
+		{"crowd-describe", func(string) response { return reply(g.adm.DescribeConsumerGroups(g.ctx, crowdedGroup)) }},
+		{"crowd-leave", heartbeat(crowdedGroup, leave)},
 		{"pattern-join", heartbeat(patternGroup, join)}, {"pattern-heartbeat", heartbeat(patternGroup, stay)},
 		{"pattern-leave", heartbeat(patternGroup, leave)},
-	}
-}
-
-func (g *grown) adminCalls() []call {
-	return []call{
-		{"list-groups", func(string) response { return reply(g.adm.ListGroups(g.ctx)) }},
-		{"list-transactions", func(string) response { return reply(g.adm.ListTransactions(g.ctx, nil, nil)) }},
-		{"create-topics", g.createTopics},
-		{"describe-configs", func(t string) response { return reply(g.adm.DescribeTopicConfigs(g.ctx, t)) }},
-		{"delete-topics", g.deleteTopics},
-		{"create-acls", func(t string) response { return reply(g.adm.CreateACLs(g.ctx, aclsOf(t).Topics(t))) }},
-		{"describe-log-dirs", func(string) response { return reply(g.adm.DescribeAllLogDirs(g.ctx, nil)) }},
-		{"status", g.get("/status")},
 	}
 }
 
@@ -147,4 +135,39 @@ func (g *grown) commitAll(string) response {
 	var offsets kadm.Offsets
 	g.all.EachPartition(func(p kadm.PartitionDetail) { offsets.AddOffset(p.Topic, p.Partition, 1, -1) })
 	return reply(g.adm.CommitOffsets(g.ctx, mixedName+"-all", offsets))
+}
+
+// awaitAssignments lets two members join the crowded group, and waits until each has the partition of its own topic.
+func (g *grown) awaitAssignments() error {
+	for _, name := range names(mixedName+"-own", 0, 2) {
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis = crowdedGroup, name, 10_000
+		req.SubscribedTopicNames, req.Topics = []string{name}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		reply(g.adm.CreateTopic(g.ctx, 1, nodeCount, nil, name)).must()
+		for {
+			resp, err := req.RequestWith(g.ctx, g.admin)
+			if err := reply(resp, err).failure(); err != nil {
+				return err
+			}
+			if resp.Assignment != nil && len(resp.Assignment.Topics) > 0 {
+				break
+			}
+			req.MemberEpoch = resp.MemberEpoch
+			time.Sleep(50 * ms)
+		}
+	}
+	return nil
+}
+
+// rebalance returns when the classic group has a new generation.
+func (g *grown) rebalance() error {
+	generation := func() int32 {
+		_, n := g.classicMember.GroupMetadata()
+		return n
+	}
+	before := generation()
+	g.classicMember.ForceRebalance()
+	await(func() bool { return generation() > before })
+	time.Sleep(time.Second)
+	return nil
 }

@@ -11,13 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/bench/internal/simtime/probe/wire"
-	"dyno/engine"
-	"dyno/wal/vfs"
 )
 
 // grown holds the state of a growth.
 type grown struct {
 	*caller
+	growth
 	topics                  []string          // the caller's topic, and the topics that the growth has added
 	all                     kadm.TopicDetails // their partitions
 	calls                   []call
@@ -28,16 +27,25 @@ type grown struct {
 
 const awaited = "awaited"
 
+// growthRounds is how often each call runs at each size.
+const growthRounds = 3
+
 // playGrowth reports how the work of all calls, the work of idling and what the nodes hold grow with the size. It
 // times the calls at the larger size.
 func (r *run) playGrowth(row growth) {
-	r.mix = append(wire.Mix{wire.Racks}, row.mix...)
+	r.mix, r.countsObjects = append(wire.Mix{wire.Racks}, row.mix...), row.transient
+	r.setUp = func(n *node, _ int) {
+		n.cfg.Broker = map[string]string{"group.initial.rebalance.delay.ms": "1",
+			"group.consumer.session.timeout.ms": fmt.Sprint(scenarioMax.Milliseconds())}
+	}
 	r.startCluster(cmp.Or(row.wal, roomyWAL))
 	r.grantAccess()
-	g := &grown{caller: r.newCaller(r.createTopic(mixedName, spread(2), row.configs...)), topics: []string{mixedName},
-		producer: r.newClient(), transactional: r.newClient(kgo.TransactionalID(mixedName)),
-		delivered: make(chan struct{}, 1)}
-	g.calls, g.classicMember = slices.Concat(g.dataCalls(), g.memberCalls(), g.adminCalls()), g.joinClassicGroup()
+	g := &grown{caller: r.newCaller(r.createTopic(mixedName, spread(2), row.configs...)), growth: row,
+		topics: []string{mixedName}, producer: r.newClient(),
+		transactional: r.newClient(kgo.TransactionalID(mixedName)), delivered: make(chan struct{}, 1)}
+	g.calls = slices.Concat(g.dataCalls(), g.memberCalls(), g.topicCalls(), g.groupCalls(), g.transactionCalls(),
+		g.securityCalls(), g.clusterCalls())
+	g.classicMember = g.joinClassicGroup()
 	g.listPartitions()
 	consumer, silent := g.startConsumer(), r.newClient(kgo.ConnIdleTimeout(scenarioMax)).SeedBrokers()[0]
 	ping := func() error { return reply(silent.RetriableRequest(g.ctx, newVersionsRequest())).failure() }
@@ -47,18 +55,20 @@ func (r *run) playGrowth(row growth) {
 	measure := func(from, to int) (ofCalls []callWork, ofIdling []quantity) {
 		name := fmt.Sprint("grow-to-", to)
 		r.step, r.warm = "the growth", time.Now()
-		r.count(name, wire.Irregular, func() int {
-			r.timed(name, 300*ms, func() error { row.grow(g, from, to); return nil })
-			return 1
-		})
+		growing := r.workOf(func() { r.timed(name, 300*ms, func() error { row.grow(g, from, to); return nil }) })
+		if from > 0 { // the timers would decide the work for the smaller size
+			r.report(name, wire.Irregular, 1, growing...)
+		}
 		g.listPartitions()
 		consumer.AddConsumeTopics(g.topics...)
 		time.Sleep(2 * time.Second)
-		ofCalls = r.callAll(g.calls, from > 0)
+		ofCalls = r.callAll(g.calls, growthRounds, from > 0)
 		time.Sleep(2 * time.Second)
 		ofIdling = r.workOf(func() { time.Sleep(5 * time.Second) }) // as long as a fetch waits
 		if from > 0 {
 			r.timed("after-silence", 0, ping)
+			r.timed("crowd-assignment", 500*ms, g.awaitAssignments)
+			r.timed("classic-rebalance", 2*time.Second, g.rebalance)
 		}
 		return ofCalls, append(ofIdling, r.held(from > 0 && !row.stored)...)
 	}
@@ -66,7 +76,6 @@ func (r *run) playGrowth(row growth) {
 	smallCalls, smallIdle := measure(0, row.size)
 	largeCalls, largeIdle := measure(row.size, large)
 	for i, c := range g.calls {
-		r.report(c.name, wire.Single, 1, cheapest(largeCalls[i].statements))
 		r.reportScaling(c.name, large-row.size, smallCalls[i], largeCalls[i])
 	}
 	for i := range smallIdle {
@@ -111,66 +120,4 @@ func (g *grown) poll(receive func(*kgo.Record), opts ...kgo.Opt) *kgo.Client {
 		}
 	})
 	return cl
-}
-
-// undergoEvents restarts the first node, reads everything from its cold caches, kills it, and replaces its disk.
-func (g *grown) undergoEvents() {
-	const last = "last"
-	n := g.nodes[0]
-	must(g.produceToAll(g.producer, last))
-	g.event("stop", n.stop)
-	g.event("start", n.start)
-	g.timed("leaders-return", 3*time.Second, func() error { g.awaitLeaders(); return nil })
-	g.readUpTo("read-backlog", last)
-	g.readUpTo("read-backlog-in-pieces", last, kgo.FetchMaxPartitionBytes(8<<10))
-	g.kill(n)
-	g.event("failover", func() error {
-		err := g.produceToAll(g.producer, "")
-		await(func() bool { // an old client would keep asking the dead coordinator
-			cl := g.newClient()
-			defer cl.Close()
-			return reply(kadm.NewClient(cl).FetchOffsets(g.ctx, mixedName)).failure() == nil
-		})
-		return err
-	})
-	g.event("recover", n.start)
-	g.awaitLeaders()
-	g.kill(n)
-	empty := vfs.NewMem(g.seed)
-	must(engine.Format(empty, n.cfg.DataDir, "simulated", 1, engine.Rejoin))
-	g.awaitPartitions("the removal of a dead replica", func(p kadm.PartitionDetail) bool { return !inSync(p) })
-	n.mem = empty
-	g.powerOn(n)
-	g.stage("catch-up", 5*time.Second, func() error {
-		must(n.start())
-		g.awaitPartitions("the catch-up", inSync)
-		return nil
-	})
-	g.report("end", wire.Steady, 1, g.held(true)...)
-}
-
-// event is a stage whose slack is wide enough for any phase of the nodes' timers.
-func (g *grown) event(name string, do func() error) { g.stageWithSlack(name, 2500*ms, 700*ms, do) }
-
-// readUpTo measures how long a new consumer takes to read each partition up to the record with the given key.
-func (g *grown) readUpTo(name, key string, opts ...kgo.Opt) {
-	left := 0
-	g.all.EachPartition(func(kadm.PartitionDetail) { left++ })
-	cl := g.newClient(append(opts, kgo.ConsumeTopics(g.topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
-	defer cl.Close()
-	g.count(name, wire.Irregular, func() int {
-		g.timed(name, 10*ms, func() (err error) {
-			for left > 0 && err == nil {
-				fetches := cl.PollFetches(g.ctx)
-				for rec := range fetches.RecordsAll() {
-					if string(rec.Key) == key {
-						left--
-					}
-				}
-				err = fetches.Err()
-			}
-			return err
-		})
-		return 1
-	})
 }

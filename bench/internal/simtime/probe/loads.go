@@ -61,6 +61,9 @@ func (l *mixedLoad) overload() {
 	l.window(flood, 0, 500*ms)
 }
 
+var compacted = []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")},
+	{Name: "segment.ms", Value: new("500")}}
+
 // competeForDisks measures a light producer on limited disks, beside each job that reads or writes a whole topic.
 func (l *mixedLoad) competeForDisks() {
 	light := l.createTopic("light", spread(1))
@@ -74,8 +77,6 @@ func (l *mixedLoad) competeForDisks() {
 		time.Sleep(3 * time.Second)
 		return r.failure()
 	}
-	compacted := []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")},
-		{Name: "segment.ms", Value: new("500")}}
 	for _, job := range []struct {
 		name string
 		do   func() error
@@ -157,7 +158,7 @@ func (l *mixedLoad) varyTopics() {
 		count, bytes int
 		opts         []kgo.Opt
 	}{
-		{topic{"one-replica", []int32{1}}, 200, 1 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(4 << 10)}},
+		{topic{name: "one-replica", leaders: []int32{1}}, 200, 1 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(4 << 10)}},
 		{one("to-gzip", "compression.type", "gzip"), 200, 1 << 10, nil},
 		{one("to-snappy", "compression.type", "snappy"), 200, 1 << 10, nil},
 		{one("to-lz4", "compression.type", "lz4"), 200, 1 << 10, nil},

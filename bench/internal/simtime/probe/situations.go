@@ -12,6 +12,7 @@ import (
 type situation struct {
 	play  func(*mixedLoad)
 	setUp func(n *node, id int) // may be nil
+	mix   wire.Mix
 }
 
 // situations has an entry for each of wire.Situations. backup.go adds its own entry, because old commits lack backups.
@@ -36,7 +37,14 @@ var situations = map[string]situation{
 	"client-configs": {play: (*mixedLoad).varyClients, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
 	"background":     {play: (*mixedLoad).competeForDisks, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
 	"group-changes":  {play: (*mixedLoad).changeGroups},
-	"monitoring":     {play: (*mixedLoad).monitor},
+	"under-load":     {play: (*mixedLoad).operateUnderLoad, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"stalled-peers": {play: (*mixedLoad).stallPeers, setUp: func(n *node, _ int) {
+		n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL
+	}},
+	"encrypted": {play: (*mixedLoad).transferInBulk, mix: wire.Mix{wire.TLS},
+		setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"wide-past-budget": {play: (*mixedLoad).spreadPastBudget, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"monitoring":       {play: (*mixedLoad).monitor},
 }
 
 func (r *run) playSituation(name string) {
@@ -44,7 +52,7 @@ func (r *run) playSituation(name string) {
 	if !ok {
 		must(errors.New("the commit lacks this feature"))
 	}
-	r.mix, r.setUp = wire.Mix{}, s.setUp
+	r.mix, r.setUp = append(wire.Mix{}, s.mix...), s.setUp
 	r.startCluster(tinyWAL)
 	l := r.newMixedLoad()
 	r.warm = time.Now()

@@ -48,7 +48,7 @@ func inspectSockets() []wire.Figure {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(startRealNodes(ports)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(50*ms), kgo.UnknownTopicRetries(-1), kgo.DisableIdempotentWrite())
 	must(err)
-	t := topic{"sockets", spread(1)}
+	t := topic{name: "sockets", leaders: spread(1)}
 	await(func() bool { // a busy machine can make any attempt time out
 		_, _ = kadm.NewClient(cl).CreateTopic(context.Background(), nodeCount, nodeCount, nil, t.name)
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)

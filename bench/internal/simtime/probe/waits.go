@@ -35,7 +35,7 @@ func newTracer(job wire.Job) *tracer {
 	if job.Explain {
 		t.waits, hook = make([]wait, 1), t.add
 	}
-	t.last = startRuntime(job.Seed+1, hook)
+	t.last = startRuntime(job.Seed+1, wire.Cores, hook)
 	return t
 }
 

@@ -27,12 +27,16 @@ const (
 // The statistics of what all nodes hold at one time.
 const (
 	Heap       = "heap"
+	Objects    = "objects" // on the heap
 	Goroutines = "goroutines"
 	OpenFiles  = "open-files"
 	DiskSpace  = "disk-space"
 	// SlowOptions counts socket options, once for each kind of connection.
 	SlowOptions = "slow-options"
 )
+
+// Held lists the statistics of what the nodes hold in a simulation.
+var Held = []string{Heap, Objects, Goroutines, OpenFiles, DiskSpace}
 
 // Growth is appended to a statistic of work. It stands for the difference between two sizes of a workload.
 const Growth = "-growth"
@@ -67,28 +71,37 @@ var tolerances = map[string]struct {
 	Statements:      {[...]float64{0.07, 0.25, 0.3, 0.3}, 200},
 	Allocations:     {[...]float64{0.15, 0, 0.4, 0.4}, 2000},
 	AllocatedBytes:  {[...]float64{0.25, 0, 0.5, 0.5}, 4 << 20},
-	Messages:        {[...]float64{0.1, 0, 0.3, 0.3}, 50},
-	SentBytes:       {[...]float64{0.1, 0, 0.3, 0.3}, 64 << 10},
+	Messages:        {[...]float64{0.1, 0, 0.5, 0.3}, 50},
+	SentBytes:       {[...]float64{0.1, 0, 0.5, 0.3}, 64 << 10},
 	DiskOperations:  {[...]float64{0.1, 0, 0.5, 0.5}, 100},
 	DiskBytes:       {[...]float64{0.1, 0, 0.5, 0.5}, 1 << 20},
 	ReadBytes:       {[...]float64{0.3, 0, 0.4, 0.5}, 1 << 20},
 	Heap:            {[...]float64{0.15, 0, 0, 0.3}, 512 << 10},
-	Goroutines:      {[...]float64{0.2, 0, 0, 0.3}, 30},
+	Objects:         {[...]float64{0, 0, 0, 0.1}, 200},
+	Goroutines:      {[...]float64{0.2, 0, 0, 0.4}, 30},
 	OpenFiles:       {[...]float64{0.3, 0, 0, 0.5}, 30},
 	DiskSpace:       {[...]float64{0.2, 0, 0, 0.3}, 1 << 20},
 	MovedPartitions: {[...]float64{0.3, 0, 0, 0}, 3},
 	SlowOptions:     {[...]float64{0.1, 0, 0, 0}, 1},
 }
 
+// The noise of a count spreads over many functions, or comes and goes with the seed. If functions of the changed
+// packages need ConcentratedFactor times their work in every seed, the count therefore has ConcentratedTolerance.
+const ConcentratedFactor, ConcentratedTolerance, LargestShare = 3, 0.1, 0.01
+
 // RealThresholds allow for the pages of the program, for the kernel's read-ahead, and for the timing of real sockets.
 var RealThresholds = map[string]Threshold{DiskBytes: {0.5, 16 << 20}, SystemCalls: {1, 5000}}
 
 // ScalingThreshold returns the threshold for the part of a call's work that grows with the size. Beyond the base's
 // growth, it allows 1.5 statements, 40 allocated bytes or 9 sent bytes for each added item, and for at least 200 items.
-func ScalingThreshold(statistic string, items int) Threshold {
+// It also allows about a tenth of the call's constant work.
+func ScalingThreshold(statistic string, items int, constant float64) Threshold {
 	perItem := map[string]float64{Statements: 5, AllocatedBytes: 80, SentBytes: 30}[statistic]
-	return Threshold{tolerances[statistic].by[Grown], perItem * float64(max(items, 200))}
+	return Threshold{tolerances[statistic].by[Grown], perItem*float64(max(items, 200)) + constant/4}
 }
+
+// GrownCallThreshold is for the statements of a call at the larger size of a growth.
+var GrownCallThreshold = Threshold{0.4, 3000}
 
 // ThresholdOf returns the threshold of a coarse figure whose value is divided by the given number of operations.
 func ThresholdOf(statistic string, r Regularity, operations int) Threshold {

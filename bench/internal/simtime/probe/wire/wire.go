@@ -16,10 +16,11 @@ const (
 	LinkRate  = 125e6     // bytes per second that a machine can send
 	Window    = 256 << 10 // unread bytes at which a connection blocks its writer
 	Jitter    = 0.1
+	Cores     = 8 // decides only how many workers a node starts, because code takes no time
 )
 
 // Version must change with the model and with the scenarios, so that the history begins new trends.
-const Version = "5"
+const Version = "6"
 
 // Model describes the model in a sentence.
 var Model = fmt.Sprintf("a sync takes %v, a disk access %v at %.0f MB/s, and a round trip %v at %.0f MB/s",
@@ -51,6 +52,8 @@ type Figure struct {
 	// tolerance.
 	Coarse bool
 	Bound  float64 // the lowest latency that the model allows; set only for the mean
+	// Largest holds the functions with at least LargestShare of a count that varies much between seeds.
+	Largest map[string]float64 `json:",omitempty"`
 	// Parts splits a count by function or by node. It splits a latency by the waits of the operations that determine
 	// the statistic.
 	Parts map[string]float64 `json:",omitempty"`

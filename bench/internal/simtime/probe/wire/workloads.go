@@ -17,14 +17,14 @@ var Scenarios = []string{
 var Growths = []string{
 	"more-partitions", "more-topics", "more-connections", "more-consumers", "more-members", "more-classic-members",
 	"more-groups", "more-producers", "more-transactions", "more-acls", "more-bytes", "more-batches", "more-keys",
-	"more-time",
+	"more-time", "more-requests", "more-tls-clients", "more-files",
 }
 
 // Situations lists the workloads for procedures, faults and settings that are too rare to be values of Dimensions.
 var Situations = []string{
 	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "full-disk", "overload",
 	"throttled", "background", "distant-sites", "grpc", "topic-configs", "client-configs", "group-changes", "backup",
-	"monitoring",
+	"monitoring", "under-load", "stalled-peers", "encrypted", "wide-past-budget",
 }
 
 // RealTime lists the workloads that use the real kernel instead of the model.

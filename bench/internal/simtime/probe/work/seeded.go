@@ -11,4 +11,7 @@ func coverageCounters() []uint32
 func unpin()
 
 //go:linkname allocationSites runtime.allocationSites
-func allocationSites() []site
+func allocationSites() ([][12]uintptr, []allocated)
+
+//go:linkname countLive runtime.countLive
+func countLive(bySite []allocated)

@@ -6,4 +6,6 @@ func coverageCounters() []uint32 { return nil }
 
 func unpin() {}
 
-func allocationSites() []site { return nil }
+func allocationSites() ([][12]uintptr, []allocated) { return nil, nil }
+
+func countLive([]allocated) {}

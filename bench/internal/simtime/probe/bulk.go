@@ -1,0 +1,79 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"dyno/bench/internal/simtime/probe/wire"
+)
+
+// This file has the situations that move several times the WAL's budget.
+
+// transferInBulk moves large batches from a producer, to a consumer, and to a node that catches up.
+func (l *mixedLoad) transferInBulk() {
+	t, n := l.createTopic("bulk", []int32{1}), l.nodes[2]
+	must(n.stop())
+	l.stream("stream", l.newClient(), t, 240, 100<<10)
+	l.drain("consume", t)
+	l.timeTransfer("catch-up-transfer", func() {
+		l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
+	})
+}
+
+// timeTransfer measures how long the nodes take to send the middle 80 % of what they send during an event. The
+// duration of the whole event depends too much on the phases of timers to show the rate.
+func (r *run) timeTransfer(name string, event func()) {
+	var sent []int
+	start, ended := time.Now(), false
+	r.loads.Go(func() {
+		for ; !ended; time.Sleep(5 * ms) {
+			sent = append(sent, r.sentBytes())
+		}
+	})
+	event()
+	ended = true
+	r.loads.Wait()
+	at := func(tenths int) int64 {
+		i, _ := slices.BinarySearch(sent, sent[0]+(sent[len(sent)-1]-sent[0])*tenths/10)
+		return start.Add(time.Duration(i) * 5 * ms).UnixNano()
+	}
+	s := r.newCoarseSeries(name, wire.Irregular, wire.Mean)
+	s.slack, s.samples = 50*ms, []sample{{at(1), at(9), *r.tracer.last}}
+}
+
+// spreadPastBudget writes small batches to many partitions until most have left the WAL. Several consumers then read
+// them at once, all partitions move, and the topic is compacted.
+func (l *mixedLoad) spreadPastBudget() {
+	const rounds, keys = 40, 5
+	l.topic = l.createTopic("wide", spread(24))
+	cl, c := l.newClient(), l.newCaller(l.topic)
+	must(l.reassign(1, 2))
+	l.transfer("stream", rounds, func() (err error) {
+		for round := 0; round < rounds && err == nil; round++ {
+			var records []*kgo.Record
+			for p := range l.topic.leaders {
+				records = append(records, l.topic.record(p+round%keys*len(l.topic.leaders), 3<<10))
+			}
+			err = produce(cl, records...)()
+		}
+		return err
+	})
+	l.stage("settle", 6*time.Second, func() error { return nil })
+	l.transfer("fan-out", rounds, func() error {
+		for range 3 {
+			reader := l.newClient(kgo.ConsumeTopics(l.topic.name), kgo.FetchMaxPartitionBytes(16<<10))
+			l.loads.Go(func() {
+				must(receive(reader, l.produced[l.topic.name]))
+				reader.Close()
+			})
+		}
+		l.loads.Wait()
+		return nil
+	})
+	l.stageWithSlack("move", 5*time.Second, time.Second, func() error { return l.reassign(1, 2, 3) })
+	l.stage("compact", 12*time.Second, func() error {
+		return reply(c.adm.AlterTopicConfigs(c.ctx, compacted, l.topic.name)).failure()
+	})
+}
