@@ -74,7 +74,7 @@ func (m *metric) unit() string {
 		return "ms"
 	case statistic == wire.Heap, statistic == wire.DiskSpace:
 		return "bytes"
-	case slices.Contains(wire.Held, statistic), statistic == wire.SlowOptions:
+	case slices.Contains(wire.Held, statistic), statistic == wire.SlowOptions, statistic == wire.Elections:
 		return "in total"
 	}
 	return "per operation"

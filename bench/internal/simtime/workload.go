@@ -39,11 +39,10 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,
 				Note: "the workload was left out, because base does not finish: " + w.baseFailure}}, nil
 		}
-		// A change that has not run and has not moved a single event needs no second seed.
+		// A change that has not moved a single event needs no second seed.
 		inStep := slices.ContainsFunc(w.metrics, (*metric).isTime) &&
 			!slices.ContainsFunc(w.metrics, func(m *metric) bool { return m.isTime() && !m.identical() })
-		if seeds == 1 && slices.Contains(wire.Scenarios, w.name) &&
-			(!inStep || w.Changed == nil || len(w.reached) > 0) {
+		if seeds == 1 && slices.Contains(wire.Scenarios, w.name) && (!inStep || w.Changed == nil) {
 			continue
 		}
 		var judged []*metric

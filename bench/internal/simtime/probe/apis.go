@@ -42,14 +42,16 @@ func (c *caller) using(cl *kgo.Client) *caller {
 // callAPIs measures the APIs of the mix.
 func (r *run) callAPIs(t topic) {
 	c := r.newCaller(t)
-	lists := map[wire.Value]func() []call{wire.TopicAPIs: c.topicCalls, wire.GroupAPIs: c.groupCalls,
-		wire.TransactionAPIs: c.transactionCalls, wire.SecurityAPIs: c.securityCalls, wire.ClusterAPIs: c.clusterCalls}
 	for _, v := range r.mix {
-		if lists[v] != nil {
-			r.measureCalls(string(v), lists[v](), true)
+		if apiCalls[v] != nil {
+			r.measureCalls(string(v), apiCalls[v](c), true)
 		}
 	}
 }
+
+var apiCalls = map[wire.Value]func(*caller) []call{wire.TopicAPIs: (*caller).topicCalls,
+	wire.GroupAPIs: (*caller).groupCalls, wire.TransactionAPIs: (*caller).transactionCalls,
+	wire.SecurityAPIs: (*caller).securityCalls, wire.ClusterAPIs: (*caller).clusterCalls}
 
 // request fills in a request that has its default values, and sends it.
 func request[T kmsg.Request](c *caller, req T, fill func(T)) response {
@@ -131,6 +133,8 @@ func (c *caller) consumerHeartbeat(group, member string, epoch int32) response {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		if group == patternGroup {
 			req.SubscribedTopicNames, req.SubscribedTopicRegex = []string{}, new("("+c.topic.name+")+")
+		} else if group == wideGroup {
+			req.SubscribedTopicNames, req.SubscribedTopicRegex = []string{}, new("(wide|topic)-.*")
 		}
 	}
 	resp, err := req.RequestWith(c.ctx, c.admin)

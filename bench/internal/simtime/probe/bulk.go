@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -72,8 +73,47 @@ func (l *mixedLoad) spreadPastBudget() {
 		l.loads.Wait()
 		return nil
 	})
+	l.awaitEachPartition()
 	l.stageWithSlack("move", 5*time.Second, time.Second, func() error { return l.reassign(1, 2, 3) })
-	l.stage("compact", 12*time.Second, func() error {
-		return reply(c.adm.AlterTopicConfigs(c.ctx, compacted, l.topic.name)).failure()
+	l.stageWithSlack("compact", 12*time.Second, 3*time.Second, func() error {
+		before := l.nodes[0].usedSpace()
+		reply(c.adm.AlterTopicConfigs(c.ctx, compacted, l.topic.name)).must()
+		for l.nodes[0].usedSpace() > before*3/4 {
+			time.Sleep(500 * ms)
+		}
+		return nil
+	})
+}
+
+// stallPeers streams records on a small memory budget, while consumers and then a follower accept no more bytes. What
+// the nodes hold at the end shows whether the queues to these peers are bounded.
+func (l *mixedLoad) stallPeers() {
+	t, cl := l.createTopic("stalled", []int32{1}, expiring...), l.newClient()
+	l.stream("stream", cl, t, 40, 100<<10)
+	for range 8 {
+		l.sendFetches(t, 20)
+	}
+	time.Sleep(200 * ms)
+	live := l.newClient(kgo.ConsumeTopics(t.name), kgo.ConsumeResetOffset(kgo.NewOffset().At(40)))
+	l.stream("stream-beside-consumers", cl, t, 10, 100<<10)
+	l.timed("consume-beside-consumers", 500*ms, func() error { return receive(live, 10) })
+	live.Close()
+	l.nodes[2].disk.syncTime = time.Minute
+	l.stream("stream-beside-follower", cl, t, 200, 100<<10)
+	time.Sleep(2 * time.Second)
+}
+
+// awaitEachPartition measures how long a consumer with small responses needs for a record of every partition.
+func (l *mixedLoad) awaitEachPartition() {
+	cl := l.newClient(kgo.ConsumeTopics(l.topic.name), kgo.FetchMaxBytes(16<<10))
+	defer cl.Close()
+	seen := make([]bool, len(l.topic.leaders))
+	l.timed("first-of-each-partition", 20*ms, func() (err error) {
+		for slices.Contains(seen, false) && err == nil {
+			fetches := cl.PollFetches(context.Background())
+			fetches.EachRecord(func(rec *kgo.Record) { seen[rec.Partition] = true })
+			err = fetches.Err()
+		}
+		return err
 	})
 }

@@ -1,83 +1,136 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"dyno/bench/internal/simtime/probe/wire"
 )
 
-// This file has the situations that measure what other clients notice of an event.
+// This file measures what light clients notice of a disturbance. disturbances.go has the table.
 
-// operateUnderLoad measures a producer, a consumer and offset commits beside each step of an operator. Their clients
-// wait before a retry, as default clients do.
-func (l *mixedLoad) operateUnderLoad() {
-	patient := []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 50 * ms }), kgo.MetadataMinAge(100 * ms)}
-	n, light, c := l.nodes[0], l.createTopic("light", spread(2)), l.newCaller(l.topic)
-	producer, committer := l.newClient(patient...), l.newCaller(light).using(l.newClient(patient...))
-	l.fill(l.admin, 2*pastWAL)
-	groups := names("group", 0, 6)
-	for _, group := range groups {
-		committer.commitOffset(group).must()
+// disturbance is a fault, a procedure or a heavy load.
+type disturbance struct {
+	prepare func(*disturbed) // runs before the measurement; may be nil
+	play    func(*disturbed)
+	setUp   func(n *node, id int) // may be nil
+	pace    time.Duration         // the mean pause between the records of the light producer; the default is 50 ms
+	slack   time.Duration         // by which a mean latency may vary between seeds
+	// secondLeader leads half of the light partitions, and node 1 leads the other half. The default is 2.
+	secondLeader int32
+}
+
+// disturbed holds the state of a disturbance. The topic of mixedLoad is not used by the light clients.
+type disturbed struct {
+	*mixedLoad
+	light topic
+	heavy []*kgo.Client
+}
+
+// patient makes a client wait before a retry, as default clients do.
+var patient = []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 100 * ms }), kgo.MetadataMinAge(250 * ms)}
+
+// playDisturbance reports the mean latency of each light client, the elections, and the work of the nodes.
+func (r *run) playDisturbance(row disturbance) {
+	r.mix, r.setUp = wire.Mix{}, row.setUp
+	r.startCluster(tightWAL)
+	second := cmp.Or(row.secondLeader, 2)
+	d := &disturbed{mixedLoad: r.newMixedLoad(), light: r.createTopic("light", []int32{1, second, 1, second})}
+	others, producer := d.lightCalls(), r.newClient(patient...)
+	for _, c := range others {
+		c.do("").must()
 	}
-	l.awaitLeaders()
-	delivered := &series{run: l.run}
-	l.consume(delivered, light, append(patient, kgo.FetchMaxWait(150*ms))...)
-	for _, step := range []struct {
-		name string
-		do   func() error
-	}{
-		{"create", func() error { return reply(c.adm.CreateTopic(c.ctx, 60, nodeCount, nil, "wide")).failure() }},
-		{"stop", n.stop},
-		{"start", func() error { return l.rejoin(n, n.mem) }},
-		{"delete", func() error { return c.deleteTopics("wide").failure() }},
-		{"add-node", func() error { return errors.Join(l.addNode(), l.awaitReplicas(4)) }},
-	} {
-		produced, committed := l.beside("produce", step.name), l.beside("offset-commit", step.name)
-		l.step, l.warm = "the step "+step.name, time.Now()
-		l.repeat(25*ms, func(n int) { l.loads.Go(func() { produced.measure(produce(producer, light.record(n, 8))) }) })
-		l.repeat(100*ms, func(n int) {
-			committed.measure(func() error { return committer.commitOffset(groups[n%len(groups)]).failure() })
-		})
-		must(step.do())
-		time.Sleep(2 * time.Second)
-		l.stop()
-		l.beside("end-to-end", step.name).samples, delivered.samples = delivered.samples, nil
+	r.awaitLeaders()
+	newSeries := func(name string) *series {
+		s := r.newCoarseSeries(name, wire.Irregular, wire.Mean)
+		s.slack = row.slack
+		return s
+	}
+	r.consume(newSeries("end-to-end"), d.light, append(slices.Clone(patient), kgo.FetchMaxWait(200*ms))...)
+	must(produce(producer, d.light.record(0, smallBytes), d.light.record(1, smallBytes))())
+	if row.prepare != nil {
+		row.prepare(d)
+	}
+	pace, produced, epochs := cmp.Or(row.pace, 50*ms), newSeries("produce"), d.leaderEpochs()
+	r.step, r.warm = "the disturbance", time.Now()
+	r.repeat(pace, func(n int) {
+		r.loads.Go(func() { produced.measure(produce(producer, d.light.record(n, smallBytes))) })
+	})
+	for _, c := range others {
+		s := newSeries(c.name)
+		s.slack *= 2 // few calls make a noisy mean
+		r.repeat(4*pace, func(int) { s.measure(func() error { return c.do("").failure() }) })
+	}
+	row.play(d)
+	r.stop()
+	elections := map[string]float64{"all partitions": float64(d.leaderEpochs() - epochs)}
+	r.report("end", wire.Steady, 1, quantity{wire.Elections, func() map[string]float64 { return elections }})
+}
+
+// lightCalls returns one call for each coordinator, for a leader, and for the controller. Each has its own client.
+func (d *disturbed) lightCalls() []call {
+	newCaller := func(opts ...kgo.Opt) *caller {
+		return d.newCaller(d.light).using(d.newClient(append(opts, patient...)...))
+	}
+	committer, lister, administrator := newCaller(), newCaller(), newCaller()
+	transactional := newCaller(kgo.TransactionalID("light")).admin
+	t, groups, turn := d.createTopic("transactional", []int32{1, 2}), names("group", 0, 3), 0
+	return []call{
+		{"offset-commit", func(string) response {
+			turn++
+			return committer.commitOffset(groups[turn%len(groups)])
+		}},
+		{"transaction", func(string) response { return response{err: transact(transactional, t)} }},
+		{"list-offsets", func(string) response { // a client retries after the errors of a change of the leader
+			for reply(lister.adm.ListEndOffsets(lister.ctx, d.light.name)).failure() != nil {
+				time.Sleep(100 * ms)
+			}
+			return response{}
+		}},
+		{"alter-quotas", func(string) response {
+			for reply(administrator.adm.AlterClientQuotas(lister.ctx, quotasOf(new("other")))).failure() != nil {
+				time.Sleep(100 * ms)
+			}
+			return response{}
+		}},
 	}
 }
 
-func (l *mixedLoad) beside(operation, event string) *series {
-	s := l.newCoarseSeries(operation+"-beside-"+event, wire.Irregular, wire.Mean)
-	s.slack = 10 * ms
-	return s
+// transact commits one record to each of the first two partitions.
+func transact(cl *kgo.Client, t topic) error {
+	return errors.Join(cl.BeginTransaction(), produce(cl, t.record(0, smallBytes), t.record(1, smallBytes))(),
+		cl.EndTransaction(context.Background(), kgo.TryCommit))
 }
 
-// stallPeers streams records on a small memory budget, while consumers and then a follower accept no more bytes. What
-// the nodes hold at the end shows whether the queues to these peers are bounded.
-func (l *mixedLoad) stallPeers() {
-	t, cl := l.createTopic("stalled", []int32{1}, expiring...), l.newClient()
-	l.stream("stream", cl, t, 40, 100<<10)
-	req, part := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	part.FetchOffset, part.PartitionMaxBytes = 20, 1<<20
-	req.Version, req.Topics = 11, []kmsg.FetchRequestTopic{{Topic: t.name,
-		Partitions: []kmsg.FetchRequestTopicPartition{part}}}
-	for range 8 {
-		conn, err := (&host{net: l.net, rng: l.newRand()}).Dial(context.Background(), address(1, 9092))
-		for id := int32(0); id < 4 && err == nil; id++ {
-			_, err = conn.Write(new(kmsg.RequestFormatter).AppendRequest(nil, req, id))
-		}
-		must(err)
+// leaderEpochs returns the sum for the partitions of the light clients.
+func (d *disturbed) leaderEpochs() (sum int32) {
+	m, err := kadm.NewClient(d.admin).Metadata(context.Background(), d.light.name)
+	must(err)
+	m.Topics.EachPartition(func(p kadm.PartitionDetail) { sum += p.LeaderEpoch })
+	return sum
+}
+
+// crowd runs an operation without pauses on each of the heavy clients, and reports its latency and work.
+func (d *disturbed) crowd(length time.Duration, each int, do func(cl *kgo.Client, number int) error) {
+	s := d.newCoarseSeries("heavy", wire.Irregular, wire.Mean)
+	for i := range each * len(d.heavy) {
+		d.repeat(0, func(int) { s.measure(func() error { return do(d.heavy[i/each], i) }) })
 	}
-	time.Sleep(200 * ms)
-	live := l.newClient(kgo.ConsumeTopics(t.name), kgo.ConsumeResetOffset(kgo.NewOffset().At(40)))
-	l.stream("stream-beside-consumers", cl, t, 10, 100<<10)
-	l.transfer("consume-beside-consumers", 10, func() error { return receive(live, 10) })
-	live.Close()
-	l.nodes[2].disk.syncTime = time.Minute
-	l.stream("stream-beside-follower", cl, t, 200, 100<<10)
-	time.Sleep(2 * time.Second)
+	d.count(s.name, wire.Irregular, func() int {
+		time.Sleep(length)
+		return len(s.samples)
+	})
+}
+
+// addHeavy adds clients that have their connections.
+func (d *disturbed) addHeavy(n int, opts ...kgo.Opt) {
+	for range n {
+		d.heavy = append(d.heavy, d.newConnectedClient(opts...))
+	}
 }

@@ -15,16 +15,20 @@ import (
 // newClient returns a client on its own machine. It does not linger, and retries quickly, because the timers of a
 // client with default settings would hide the waits of the nodes.
 func (r *run) newClient(opts ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(r.clientOptions(opts...)...)
+	must(err)
+	return cl
+}
+
+func (r *run) clientOptions(opts ...kgo.Opt) []kgo.Opt {
 	h := &host{net: r.net, rng: r.newRand()}
-	cl, err := kgo.NewClient(slices.Concat([]kgo.Opt{
+	return slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(address(2, 9092), address(3, 9092)), kgo.Dialer(r.dialer(h, r.mix.Has(wire.TLS, wire.ACLs))),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(128 << 10),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(10 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 2 * time.Millisecond }), kgo.RequestRetries(10_000),
 		kgo.DisableClientMetrics(), kgo.WithHooks(r),
-	}, opts, r.login(applicationUser))...) // the first login counts
-	must(err)
-	return cl
+	}, opts, r.login(applicationUser)) // the first login counts
 }
 
 // record returns the record with the given number. Its value begins with the current time.

@@ -110,7 +110,7 @@ func (r *run) newNode(wal engine.WALConfig, peers []engine.Peer) *node {
 }
 
 func (r *run) powerOn(n *node) {
-	n.host = &host{net: r.net, rng: r.newRand(), sent: n.host.sent, distance: n.host.distance}
+	n.host = &host{net: r.net, rng: r.newRand(), sent: n.host.sent, distance: n.host.distance, isNode: true}
 	n.disk = &disk{FS: n.mem, rng: r.newRand(), syncTime: wire.Sync, rate: cmp.Or(r.diskRate, wire.DiskRate),
 		done: n.disk.done, readBytes: n.disk.readBytes}
 	n.cfg.Network, n.cfg.FS = n.host, n.disk

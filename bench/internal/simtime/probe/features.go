@@ -28,6 +28,9 @@ const (
 	serverName      = "node"
 )
 
+// leases is a feature that no generated workload has.
+const leases wire.Value = "leases"
+
 // configure switches on the features of the mix, and formats the node's disk.
 func (r *run) configure(n *node, id ids.NodeID) {
 	c, m := &n.cfg, r.mix
@@ -61,6 +64,8 @@ func (r *run) configure(n *node, id ids.NodeID) {
 	if m.Has(wire.SASL, wire.ACLs) {
 		c.Listeners[0].Mechanisms = []string{"PLAIN", "SCRAM-SHA-256"}
 		must(engine.FormatWithUser(n.mem, c.DataDir, "simulated", id, adminUser, password))
+	} else if m.Has(leases) {
+		must(engine.Format(n.mem, c.DataDir, "simulated", id, engine.Leases))
 	} else {
 		must(engine.Format(n.mem, c.DataDir, "simulated", id))
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -25,10 +24,12 @@ type growth struct {
 	rests        bool // the nodes idle for restTime after the events
 	mix          wire.Mix
 	wal          engine.WALConfig // replaces roomyWAL if it is set
+	apis         wire.Mix         // the APIs that are called besides those of growth_calls.go
 	configs      []string         // of the topic
 }
 
 const crowdedGroup, patternGroup, classicGroup = mixedName + "-members", mixedName + "-pattern", mixedName + "-classic"
+const wideGroup = mixedName + "-wide"
 
 var (
 	smallFiles = []string{"segment.bytes", "1048576"}
@@ -36,41 +37,43 @@ var (
 	pipelining = []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(64)}
 )
 
+var (
+	allAPIs = wire.Mix{wire.TopicAPIs, wire.GroupAPIs, wire.TransactionAPIs, wire.SecurityAPIs, wire.ClusterAPIs}
+
+	topicAPIs, groupAPIs            = wire.Mix{wire.TopicAPIs, wire.ClusterAPIs}, wire.Mix{wire.GroupAPIs}
+	transactionAPIs, connectionAPIs = wire.Mix{wire.TransactionAPIs}, wire.Mix{wire.SecurityAPIs, wire.ClusterAPIs}
+)
+
 // growths has an entry for each of wire.Growths.
 var growths = map[string]growth{
-	"more-partitions": {size: 30, stored: true, grow: func(g *grown, from, to int) {
+	"more-partitions": {size: 30, apis: allAPIs, stored: true, grow: func(g *grown, from, to int) {
 		g.topics = append(g.topics, g.createTopic(fmt.Sprint("wide-", to), spread((to-from)/nodeCount)).name)
 	}},
-	"more-topics":      {size: 110, stored: true, unreplicated: true, grow: (*grown).addTopics},
-	"more-connections": {size: 36, grow: (*grown).addConnections},
+	"more-topics":      {size: 110, apis: allAPIs, stored: true, unreplicated: true, grow: (*grown).addTopics},
+	"more-connections": {size: 36, apis: connectionAPIs, grow: (*grown).addConnections},
 	"more-tls-clients": {size: 9, mix: wire.Mix{wire.TLS}, grow: (*grown).addConnections},
 	"more-consumers":   {size: 4, grow: each(func(g *grown, _ string) { g.follow() })},
-	"more-members": {size: 110, grow: atOnce(func(c *caller, name string) {
+	"more-members": {size: 110, apis: groupAPIs, grow: atOnce(func(c *caller, name string) {
 		c.consumerHeartbeat(crowdedGroup, name, 0).must()
 	})},
-	"more-classic-members": {size: 7, grow: func(g *grown, from, to int) {
+	"more-classic-members": {size: 7, apis: groupAPIs, grow: func(g *grown, from, to int) {
 		for range to - from {
 			g.joinClassicGroup()
 		}
 		time.Sleep(6 * time.Second)
 	}},
-	"more-groups": {size: 300, stored: true, rests: true,
+	"more-groups": {size: 300, apis: groupAPIs, stored: true, rests: true,
 		grow: atOnce(func(c *caller, id string) { c.commitOffset(id).must() })},
-	"more-producers": {size: 500, stored: true, rests: true, grow: atOnce((*caller).produceAsNewProducer)},
-	"more-transactions": {size: 10, stored: true, rests: true, grow: atOnce(func(c *caller, id string) {
-		cl := c.newClient(kgo.TransactionalID(id))
-		defer cl.Close()
-		for range 3 {
-			must(errors.Join(cl.BeginTransaction(), produce(cl, c.topic.record(0, 1<<10))(),
-				cl.EndTransaction(c.ctx, kgo.TryAbort)))
-		}
-	})},
-	"more-acls": {size: 300, mix: wire.Mix{wire.ACLs, wire.Quotas}, grow: func(g *grown, from, to int) {
+	"more-producers": {size: 500, apis: transactionAPIs, stored: true, rests: true,
+		grow: atOnce((*caller).produceAsNewProducer)},
+	"more-transactions": {size: 10, apis: transactionAPIs, stored: true, rests: true,
+		grow: atOnce((*caller).abortAsNewProducer)},
+	"more-acls": {size: 300, apis: allAPIs, mix: wire.Mix{wire.ACLs, wire.Quotas}, grow: func(g *grown, from, to int) {
 		g.addUsers(from/10, to/10)
 		reply(g.adm.CreateACLs(g.ctx, aclsOf(applicationUser).Topics(names("topic", from, to)...))).must()
 	}},
 	// The batches leave the WAL, and fill several files of each partition.
-	"more-bytes": {size: 6, stored: true, rests: true, configs: smallFiles,
+	"more-bytes": {size: 6, apis: topicAPIs, stored: true, rests: true, configs: smallFiles,
 		wal: engine.WALConfig{SegmentBytes: 2 << 20, BudgetBytes: 8 << 20, TailBytes: 2 << 20},
 		grow: func(g *grown, from, to int) {
 			g.write(from, to, []int32{0, 3}, 400<<10, kgo.ProducerBatchMaxBytes(512<<10))
@@ -81,7 +84,7 @@ var growths = map[string]growth{
 		grow: func(g *grown, from, to int) {
 			g.write(from, to, []int32{0, 3, 1}, 600, append(pipelining, kgo.ProducerBatchMaxBytes(1<<10))...)
 		}},
-	"more-files": {size: 15, stored: true, wal: tinyWAL, configs: []string{"segment.ms", "20"},
+	"more-files": {size: 15, apis: topicAPIs, stored: true, wal: tinyWAL, configs: []string{"segment.ms", "20"},
 		grow: each(func(g *grown, _ string) {
 			for n := range 6 {
 				must(produce(g.producer, g.topic.record(0, 1<<10+n/5*largeBytes))())
@@ -103,7 +106,7 @@ var growths = map[string]growth{
 			}
 		}},
 	"more-time":     {size: 4, wal: tinyWAL, grow: (*grown).passTime},
-	"more-requests": {size: 8, transient: true, wal: tinyWAL, grow: (*grown).repeatCalls},
+	"more-requests": {size: 8, apis: allAPIs, transient: true, wal: tinyWAL, grow: (*grown).repeatCalls},
 }
 
 func names(prefix string, from, to int) (list []string) {

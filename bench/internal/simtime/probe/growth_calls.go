@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// This file has the calls that each growth measures besides those of apis.go. The calls whose names contain "-all"
+// This file has the calls that each growth measures. The calls whose names contain "-all"
 // concern every partition.
 
 func (g *grown) dataCalls() []call {
@@ -34,6 +34,7 @@ func (g *grown) dataCalls() []call {
 		})},
 		{"fetch-all", g.fetchAll(-1, "")}, {"fetch-all-for-rack", g.fetchAll(-1, rack(nodeCount))},
 		{"fetch-all-with-old-epoch", func(string) response { return response{err: g.fetchAll(0, "")("").err} }},
+		{"metadata-of-one", g.metadata}, {"new-connection", g.connect()}, {"node-status", g.get("/status")},
 		{"list-recent-offsets", func(string) response {
 			return reply(g.adm.ListOffsetsAfterMilli(g.ctx, time.Now().Add(-time.Second).UnixMilli(), g.topic.name))
 		}},
@@ -65,6 +66,8 @@ func (g *grown) memberCalls() []call {
 		{"crowd-leave", heartbeat(crowdedGroup, leave)},
 		{"pattern-join", heartbeat(patternGroup, join)}, {"pattern-heartbeat", heartbeat(patternGroup, stay)},
 		{"pattern-leave", heartbeat(patternGroup, leave)},
+		{"join-all", heartbeat(wideGroup, join)}, {"heartbeat-all", heartbeat(wideGroup, stay)},
+		{"leave-all", heartbeat(wideGroup, leave)},
 	}
 }
 

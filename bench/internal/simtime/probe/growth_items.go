@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"regexp"
@@ -53,6 +54,15 @@ func (c *caller) produceAsNewProducer(string) {
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: c.topic.name, TopicID: c.topic.id,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
 	reply(c.admin.Broker(1).RetriableRequest(c.ctx, req)).must()
+}
+
+func (c *caller) abortAsNewProducer(id string) {
+	cl := c.newClient(kgo.TransactionalID(id))
+	defer cl.Close()
+	for range 3 {
+		must(errors.Join(cl.BeginTransaction(), produce(cl, c.topic.record(0, 1<<10))(),
+			cl.EndTransaction(c.ctx, kgo.TryAbort)))
+	}
 }
 
 // write sends the records with the given numbers at once, and deals them out to the partitions.

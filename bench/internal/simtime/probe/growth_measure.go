@@ -43,8 +43,10 @@ func (r *run) playGrowth(row growth) {
 	g := &grown{caller: r.newCaller(r.createTopic(mixedName, spread(2), row.configs...)), growth: row,
 		topics: []string{mixedName}, producer: r.newClient(),
 		transactional: r.newClient(kgo.TransactionalID(mixedName)), delivered: make(chan struct{}, 1)}
-	g.calls = slices.Concat(g.dataCalls(), g.memberCalls(), g.topicCalls(), g.groupCalls(), g.transactionCalls(),
-		g.securityCalls(), g.clusterCalls())
+	g.calls = slices.Concat(g.dataCalls(), g.memberCalls())
+	for _, v := range row.apis {
+		g.calls = append(g.calls, apiCalls[v](g.caller)...)
+	}
 	g.classicMember = g.joinClassicGroup()
 	g.listPartitions()
 	consumer, silent := g.startConsumer(), r.newClient(kgo.ConnIdleTimeout(scenarioMax)).SeedBrokers()[0]

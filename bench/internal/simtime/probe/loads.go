@@ -120,11 +120,12 @@ func (l *mixedLoad) throttle() {
 // crossSites measures what depends on the number of round trips between distant nodes.
 func (l *mixedLoad) crossSites() {
 	t, cl := l.createTopic("sites", []int32{1}, "min.insync.sites", "2"), l.newClient()
-	c := l.newCaller(t)
+	c, transactional := l.newCaller(t), l.newClient(kgo.TransactionalID(mixedName))
 	l.measureCalls("calls", []call{
 		{"produce", func(string) response { return response{err: produce(cl, t.record(0, smallBytes))()} }},
 		{"offset-commit", func(string) response { return c.commitOffset(mixedName) }},
 		{"list-offsets", c.listOffsets},
+		{"transaction", func(string) response { return response{err: transact(transactional, t)} }},
 	}, true)
 	l.stream("stream", cl, t, 100, largeBytes)
 	frequent := l.newCoarseSeries("pipelined", wire.Irregular, wire.Mean)
@@ -133,7 +134,9 @@ func (l *mixedLoad) crossSites() {
 	n := l.nodes[2]
 	must(n.stop())
 	l.stream("stream-to-two", cl, t, 300, largeBytes)
-	l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
+	l.timeTransfer("catch-up-transfer", func() {
+		l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
+	})
 	l.drain("consume", t)
 	l.stream("pipelined-stream", l.newClient(pipelining...), l.createTopic("stream", []int32{1}), 120, 100<<10)
 }
@@ -164,6 +167,7 @@ func (l *mixedLoad) varyTopics() {
 		{one("to-lz4", "compression.type", "lz4"), 200, 1 << 10, nil},
 		{one("to-zstd", "compression.type", "zstd"), 200, 1 << 10, nil},
 		{one("append-time", "message.timestamp.type", "LogAppendTime"), 200, 1 << 10, nil},
+		{one("three-copies", "min.insync.replicas", "3"), 200, 1 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(4 << 10)}},
 		{one("tiny-records"), 5000, 8, nil},
 		{one("huge-records"), 10, 400 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(500 << 10)}},
 	} {

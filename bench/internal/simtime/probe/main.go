@@ -70,6 +70,8 @@ func (r *run) play(workload string) {
 		r.playMix()
 	case growths[workload].grow != nil:
 		r.playGrowth(growths[workload])
+	case slices.Contains(wire.Disturbances, workload):
+		r.playDisturbance(disturbances[workload])
 	case slices.Contains(wire.Situations, workload):
 		r.playSituation(workload)
 	default:

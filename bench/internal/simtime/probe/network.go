@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"math/rand/v2"
@@ -30,6 +31,25 @@ type host struct {
 	distance time.Duration
 	// frozen keeps the host's connections open, but loses all that they send and receive.
 	frozen bool
+	rate   float64 // replaces wire.LinkRate if it is set
+	isNode bool
+	// isolatedUntil delays what the host exchanges with other nodes.
+	isolatedUntil time.Time
+}
+
+// isolate returns when the host can reach the other nodes again.
+func (h *host) isolate(d time.Duration) {
+	h.isolatedUntil = time.Now().Add(d)
+	time.Sleep(d)
+}
+
+// resetPeers closes the connections to other nodes.
+func (h *host) resetPeers() {
+	for _, open := range h.open {
+		if c, ok := open.(*conn); ok && c.peer.host.isNode {
+			_ = c.Close() // always nil
+		}
+	}
 }
 
 // backlog limits the connections that wait for Accept. A dial beyond the limit is refused.
@@ -176,9 +196,18 @@ func (c *conn) Write(p []byte) (n int, _ error) {
 	return n, nil
 }
 
-// send calls arrive when the given number of bytes has reached the peer. The calls keep their order.
+const packetBytes = 1500
+
+// send calls arrive when the given number of bytes has reached the peer. The calls keep their order. As with fair
+// queueing in Linux, a packet of a connection without a backlog does not wait for other connections.
 func (c *conn) send(bytes int, arrive func()) {
-	sent := c.host.link.reserve(transferTime(bytes, wire.LinkRate))
+	sent := c.host.link.reserve(transferTime(bytes, cmp.Or(c.host.rate, wire.LinkRate)))
+	if now := time.Now(); bytes <= packetBytes && !c.due.After(now.Add(c.host.distance+wire.RoundTrip)) {
+		sent = now.Add(transferTime(bytes, wire.LinkRate))
+	}
+	if c.host.isNode && c.peer.host.isNode { // TCP sends the bytes again
+		sent = later(sent, later(c.host.isolatedUntil, c.peer.host.isolatedUntil))
+	}
 	c.due = later(c.due.Add(1), sent.Add(c.host.distance+jitter(c.host.rng, wire.RoundTrip/2)))
 	if !c.host.frozen && !c.peer.host.frozen {
 		time.AfterFunc(time.Until(c.due), arrive)

@@ -37,7 +37,11 @@ var situations = map[string]situation{
 	"client-configs": {play: (*mixedLoad).varyClients, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
 	"background":     {play: (*mixedLoad).competeForDisks, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
 	"group-changes":  {play: (*mixedLoad).changeGroups},
-	"under-load":     {play: (*mixedLoad).operateUnderLoad, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"uncommon-clients": {play: (*mixedLoad).serveUncommonClients, setUp: func(n *node, _ int) {
+		// The size of a segment limits the size of a compacted piece.
+		n.cfg.WAL = engine.WALConfig{SegmentBytes: 4 << 20, BudgetBytes: 16 << 20, TailBytes: 256 << 10}
+	}},
+	"leases": {play: (*mixedLoad).readWithLeases, mix: wire.Mix{leases}},
 	"stalled-peers": {play: (*mixedLoad).stallPeers, setUp: func(n *node, _ int) {
 		n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL
 	}},

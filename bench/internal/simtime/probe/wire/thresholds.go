@@ -22,6 +22,7 @@ const (
 	ReadBytes       = "read-bytes"       // a part of DiskBytes, which the writes would hide
 	SystemCalls     = "system-calls"     // the reads and writes of a real process
 	MovedPartitions = "moved-partitions" // between the members of a group
+	Elections       = "elections"
 )
 
 // The statistics of what all nodes hold at one time.
@@ -82,6 +83,7 @@ var tolerances = map[string]struct {
 	OpenFiles:       {[...]float64{0.3, 0, 0, 0.5}, 30},
 	DiskSpace:       {[...]float64{0.2, 0, 0, 0.3}, 1 << 20},
 	MovedPartitions: {[...]float64{0.3, 0, 0, 0}, 3},
+	Elections:       {[...]float64{0.5, 0, 0, 0}, 4},
 	SlowOptions:     {[...]float64{0.1, 0, 0, 0}, 1},
 }
 

@@ -24,7 +24,14 @@ var Growths = []string{
 var Situations = []string{
 	"replace-node", "lost-disk", "lost-majority", "damaged-files", "frozen-leader", "full-disk", "overload",
 	"throttled", "background", "distant-sites", "grpc", "topic-configs", "client-configs", "group-changes", "backup",
-	"monitoring", "under-load", "stalled-peers", "encrypted", "wide-past-budget",
+	"monitoring", "stalled-peers", "encrypted", "wide-past-budget", "uncommon-clients", "leases",
+}
+
+// Disturbances lists the workloads that time light clients beside a procedure, a fault or a heavy load.
+var Disturbances = []string{
+	"beside-topics", "beside-restart", "beside-new-node", "beside-elections", "beside-crashes", "beside-hiccups",
+	"beside-isolation", "beside-slow-disk", "beside-full-disk", "beside-streams", "beside-commits",
+	"beside-transactions", "beside-flood", "beside-slow-readers", "beside-lagging-node", "beside-background",
 }
 
 // RealTime lists the workloads that use the real kernel instead of the model.
@@ -140,5 +147,5 @@ func Workloads() []string {
 	for _, m := range Mixes() {
 		names = append(names, m.Name())
 	}
-	return slices.Concat(names, Growths, Situations, RealTime)
+	return slices.Concat(names, Growths, Situations, Disturbances, RealTime)
 }

@@ -105,14 +105,22 @@ func (f *function) displayName() string {
 	return f.display
 }
 
-// decoration matches what the compiler adds to the name of a function: the marks of a pointer receiver, type
-// arguments, and the suffix of a closure.
-var decoration = regexp.MustCompile(`[(*)]|\[\.\.\.\]|(\.(func|gowrap|deferwrap)\d|-range\d|-fm).*`)
+// The compiler adds these to the name of a function. A regular expression would take a tenth of a short workload.
+var (
+	receiverMarks   = strings.NewReplacer("(", "", "*", "", ")", "", "[...]", "")
+	closureSuffixes = []string{".func", ".gowrap", ".deferwrap", "-range", "-fm"}
+)
 
 // displayName returns a name such as kafka.conn.metadata. A closure has the name of the function that contains it.
 func displayName(pkg, name string) string {
 	if strings.HasPrefix(name, "func.L") { // a closure in the declaration of a variable
 		name = "init"
 	}
-	return path.Base(pkg) + "." + decoration.ReplaceAllString(name, "")
+	name = receiverMarks.Replace(name)
+	for _, suffix := range closureSuffixes {
+		if before, after, ok := strings.Cut(name, suffix); ok && (after == "" || after[0] <= '9') { // a digit or a dot
+			name = before
+		}
+	}
+	return path.Base(pkg) + "." + name
 }
