@@ -144,11 +144,16 @@ func (c *caller) consumerHeartbeat(group, member string, epoch int32) response {
 	return reply(resp, err)
 }
 
-func (c *caller) joinGroup(group string) response {
+func (c *caller) newJoinRequest(group string) *kmsg.JoinGroupRequest {
 	req, subscription := kmsg.NewPtrJoinGroupRequest(), kmsg.ConsumerMemberMetadata{Topics: []string{c.topic.name}}
 	req.Group, req.ProtocolType = group, "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10_000, 10_000
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}}
+	return req
+}
+
+func (c *caller) joinGroup(group string) response {
+	req := c.newJoinRequest(group)
 	resp, err := req.RequestWith(c.ctx, c.admin)
 	if err == nil { // the first response only assigns the member's id
 		req.MemberID = resp.MemberID

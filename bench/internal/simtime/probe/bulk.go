@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -116,4 +117,32 @@ func (l *mixedLoad) awaitEachPartition() {
 		}
 		return err
 	})
+}
+
+// fillLongPipes streams over fast links to fast disks with slow syncs. The throughput then depends on each limit for
+// the bytes and the requests in flight.
+func (l *mixedLoad) fillLongPipes() {
+	for _, n := range l.nodes {
+		n.host.rate, n.disk.rate, n.disk.syncTime = 10*wire.LinkRate, 4*wire.DiskRate, 15*ms
+	}
+	acks := func(a kgo.Acks) []kgo.Opt { return append(slices.Clone(pipelining), kgo.RequiredAcks(a)) }
+	for _, v := range []struct {
+		name         string
+		count, bytes int
+		opts         []kgo.Opt
+	}{
+		{"acks-0", 60, 60 << 10, acks(kgo.NoAck())}, {"acks-1", 60, 60 << 10, acks(kgo.LeaderAck())},
+		{"acks-all", 80, 100 << 10, pipelining}, {"small", 1000, 600, acks(kgo.AllISRAcks())},
+	} {
+		t := l.createTopic(v.name, []int32{1})
+		cl := l.newClient(append(v.opts, kgo.ProducerBatchMaxBytes(int32(v.bytes*3/2)))...)
+		live := l.newClient(kgo.ConsumeTopics(t.name))
+		must(errors.Join(produce(cl, t.record(0, 8))(), receive(live, 1)))
+		l.transfer(v.name, v.count, func() error {
+			for n := range v.count {
+				cl.Produce(context.Background(), t.record(n, v.bytes), nil)
+			}
+			return receive(live, v.count)
+		})
+	}
 }

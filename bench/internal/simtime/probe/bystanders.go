@@ -73,33 +73,35 @@ func (r *run) playDisturbance(row disturbance) {
 	r.report("end", wire.Steady, 1, quantity{wire.Elections, func() map[string]float64 { return elections }})
 }
 
-// lightCalls returns one call for each coordinator, for a leader, and for the controller. Each has its own client.
+// lightCalls returns one call for each coordinator, for a leader, and for the controller.
 func (d *disturbed) lightCalls() []call {
-	newCaller := func(opts ...kgo.Opt) *caller {
-		return d.newCaller(d.light).using(d.newClient(append(opts, patient...)...))
-	}
-	committer, lister, administrator := newCaller(), newCaller(), newCaller()
-	transactional := newCaller(kgo.TransactionalID("light")).admin
 	t, groups, turn := d.createTopic("transactional", []int32{1, 2}), names("group", 0, 3), 0
 	return []call{
-		{"offset-commit", func(string) response {
+		d.retried("offset-commit", func(c *caller) response {
 			turn++
-			return committer.commitOffset(groups[turn%len(groups)])
-		}},
-		{"transaction", func(string) response { return response{err: transact(transactional, t)} }},
-		{"list-offsets", func(string) response { // a client retries after the errors of a change of the leader
-			for reply(lister.adm.ListEndOffsets(lister.ctx, d.light.name)).failure() != nil {
-				time.Sleep(100 * ms)
-			}
-			return response{}
-		}},
-		{"alter-quotas", func(string) response {
-			for reply(administrator.adm.AlterClientQuotas(lister.ctx, quotasOf(new("other")))).failure() != nil {
-				time.Sleep(100 * ms)
-			}
-			return response{}
-		}},
+			return c.commitOffset(groups[turn%len(groups)])
+		}),
+		d.retried("transaction", func(c *caller) response { return response{err: transact(c.admin, t)} },
+			kgo.TransactionalID("light")),
+		d.retried("list-offsets", func(c *caller) response { return reply(c.adm.ListEndOffsets(c.ctx, d.light.name)) }),
+		d.retried("alter-quotas", func(c *caller) response {
+			return reply(c.adm.AlterClientQuotas(c.ctx, quotasOf(new("other"))))
+		}),
 	}
+}
+
+// retried gives a call its own client. A client may give up during a fault, and is then replaced.
+func (d *disturbed) retried(name string, do func(*caller) response, opts ...kgo.Opt) call {
+	opts = append(opts, patient...)
+	c := d.newCaller(d.light).using(d.newClient(opts...))
+	return call{name, func(string) response {
+		for do(c).failure() != nil {
+			c.admin.Close()
+			time.Sleep(100 * ms)
+			c.using(d.newClient(opts...))
+		}
+		return response{}
+	}}
 }
 
 // transact commits one record to each of the first two partitions.
@@ -110,9 +112,11 @@ func transact(cl *kgo.Client, t topic) error {
 
 // leaderEpochs returns the sum for the partitions of the light clients.
 func (d *disturbed) leaderEpochs() (sum int32) {
-	m, err := kadm.NewClient(d.admin).Metadata(context.Background(), d.light.name)
-	must(err)
-	m.Topics.EachPartition(func(p kadm.PartitionDetail) { sum += p.LeaderEpoch })
+	await(func() bool {
+		m, err := kadm.NewClient(d.admin).Metadata(context.Background(), d.light.name)
+		m.Topics.EachPartition(func(p kadm.PartitionDetail) { sum += p.LeaderEpoch })
+		return err == nil
+	})
 	return sum
 }
 

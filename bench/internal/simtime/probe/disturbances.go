@@ -25,7 +25,7 @@ var disturbances = map[string]disturbance{
 	"beside-new-node": {prepare: (*disturbed).fillWAL, play: (*disturbed).replaceDeadNode, pace: 150 * ms,
 		slack: 10 * ms,
 		setUp: func(n *node, _ int) { n.cfg.Broker = map[string]string{"auto.rebalance.gone.ms": "3000"} }},
-	"beside-elections": {play: (*disturbed).moveLeaders, pace: 5 * ms, slack: 3 * ms},
+	"beside-elections": {play: (*disturbed).moveLeaders, pace: 5 * ms, slack: 4 * ms},
 	"beside-crashes":   {play: (*disturbed).crashAll, slack: 15 * ms},
 	"beside-hiccups":   {play: (*disturbed).hiccup, slack: 30 * ms},
 	"beside-isolation": {play: (*disturbed).isolate, slack: 40 * ms},
@@ -83,20 +83,28 @@ func (d *disturbed) replaceDeadNode() {
 	})
 }
 
-// moveLeaders elects other leaders for the light producer again and again.
+// moveLeaders elects other leaders again and again: for the light producer, and in each third turn for the
+// coordinators.
 func (d *disturbed) moveLeaders() {
 	c, elected := d.newCaller(d.light), d.newCoarseSeries("elect-leaders", wire.Irregular, wire.Mean)
 	elected.slack = 20 * ms
-	c.partitions.Add(d.light.name, 3)
 	for turn := range int32(12) {
 		var moves kadm.AlterPartitionAssignmentsReq
-		for p := range int32(len(d.light.leaders)) {
-			moves.Assign(d.light.name, p, []int32{(turn+2)%3 + 1, turn%3 + 1, (turn+1)%3 + 1})
+		var partitions kadm.TopicsSet
+		prefer := func(first int32, topic string, count int) {
+			for p := range int32(count) {
+				moves.Assign(topic, p, []int32{first%3 + 1, (first+1)%3 + 1, (first+2)%3 + 1})
+				partitions.Add(topic, p)
+			}
+		}
+		if prefer(turn+2, d.light.name, len(d.light.leaders)); turn%3 == 0 {
+			prefer(turn/3, "__consumer_offsets", coordinatorPartitions)
+			prefer(turn/3, "__transaction_state", coordinatorPartitions)
 		}
 		reply(c.adm.AlterPartitionAssignments(c.ctx, moves)).must()
 		time.Sleep(50 * ms)
 		elected.measure(func() error {
-			return reply(c.adm.ElectLeaders(c.ctx, kadm.ElectPreferredReplica, c.partitions)).err
+			return reply(c.adm.ElectLeaders(c.ctx, kadm.ElectPreferredReplica, partitions)).err
 		})
 		time.Sleep(150 * ms)
 	}

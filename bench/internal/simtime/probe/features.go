@@ -28,6 +28,8 @@ const (
 	serverName      = "node"
 )
 
+const coordinatorPartitions = 3
+
 // leases is a feature that no generated workload has.
 const leases wire.Value = "leases"
 
@@ -35,7 +37,8 @@ const leases wire.Value = "leases"
 func (r *run) configure(n *node, id ids.NodeID) {
 	c, m := &n.cfg, r.mix
 	if m != nil {
-		broker := map[string]string{"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3",
+		broker := map[string]string{"offsets.topic.num.partitions": fmt.Sprint(coordinatorPartitions),
+			"transaction.state.log.num.partitions": fmt.Sprint(coordinatorPartitions),
 			"group.consumer.heartbeat.interval.ms": "100"}
 		maps.Copy(broker, c.Broker)
 		c.Broker = broker

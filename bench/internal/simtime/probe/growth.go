@@ -56,11 +56,12 @@ var growths = map[string]growth{
 	"more-members": {size: 110, apis: groupAPIs, grow: atOnce(func(c *caller, name string) {
 		c.consumerHeartbeat(crowdedGroup, name, 0).must()
 	})},
-	"more-classic-members": {size: 7, apis: groupAPIs, grow: func(g *grown, from, to int) {
+	"more-classic-members": {size: 4, apis: groupAPIs, grow: func(g *grown, from, to int) {
 		for range to - from {
 			g.joinClassicGroup()
 		}
 		time.Sleep(6 * time.Second)
+		g.joinAtOnce(10 * to)
 	}},
 	"more-groups": {size: 300, apis: groupAPIs, stored: true, rests: true,
 		grow: atOnce(func(c *caller, id string) { c.commitOffset(id).must() })},

@@ -32,13 +32,18 @@ func (g *grown) dataCalls() []call {
 			defer time.Sleep(10 * ms) // the markers follow the response
 			return g.commit("")
 		})},
-		{"fetch-all", g.fetchAll(-1, "")}, {"fetch-all-for-rack", g.fetchAll(-1, rack(nodeCount))},
-		{"fetch-all-with-old-epoch", func(string) response { return response{err: g.fetchAll(0, "")("").err} }},
+		{"fetch-all", g.fetchAll(-1, "", false)}, {"fetch-all-for-rack", g.fetchAll(-1, rack(nodeCount), false)},
+		{"fetch-all-with-old-epoch", func(string) response { return response{err: g.fetchAll(0, "", false)("").err} }},
 		{"metadata-of-one", g.metadata}, {"new-connection", g.connect()}, {"node-status", g.get("/status")},
 		{"list-recent-offsets", func(string) response {
 			return reply(g.adm.ListOffsetsAfterMilli(g.ctx, time.Now().Add(-time.Second).UnixMilli(), g.topic.name))
 		}},
-		{"list-ends-of-all", func(string) response { return reply(g.adm.ListEndOffsets(g.ctx, g.topics...)) }},
+		{"list-ends-of-all", func(string) response {
+			var err error
+			g.ends, err = g.adm.ListEndOffsets(g.ctx, g.topics...)
+			return reply(g.ends, err)
+		}},
+		{"await-all", g.fetchAll(-1, "", true)},
 	}
 }
 
@@ -114,15 +119,21 @@ func (g *grown) commitAsMember(string) (r response) {
 }
 
 // fetchAll returns a call that asks the first node, without a session, for one batch of any partition that it leads.
-func (g *grown) fetchAll(epoch int32, rack string) func(string) response {
+// At the ends of the partitions, the call waits for a moment.
+func (g *grown) fetchAll(epoch int32, rack string, atEnds bool) func(string) response {
 	return func(string) response {
 		req := kmsg.NewPtrFetchRequest()
-		req.Rack, req.MaxBytes = rack, 1
+		if req.Rack, req.MaxBytes = rack, 1; atEnds {
+			req.MinBytes, req.MaxWaitMillis = 1, 1
+		}
 		for _, t := range g.all.Sorted() {
 			wanted := kmsg.FetchRequestTopic{Topic: t.Topic, TopicID: t.ID}
 			for _, p := range t.Partitions.Sorted() {
 				if part := kmsg.NewFetchRequestTopicPartition(); p.Leader == 1 {
 					part.Partition, part.PartitionMaxBytes, part.CurrentLeaderEpoch = p.Partition, 1, epoch
+					if atEnds {
+						part.FetchOffset = g.ends[t.Topic][p.Partition].Offset
+					}
 					wanted.Partitions = append(wanted.Partitions, part)
 				}
 			}

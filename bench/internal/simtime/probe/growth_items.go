@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"dyno/bench/internal/simtime/probe/wire"
 )
 
 // addTopics puts topics with one replica on the first node, which is the cheapest way to many partitions per node.
@@ -63,6 +65,26 @@ func (c *caller) abortAsNewProducer(id string) {
 		must(errors.Join(cl.BeginTransaction(), produce(cl, c.topic.record(0, 1<<10))(),
 			cl.EndTransaction(c.ctx, kgo.TryAbort)))
 	}
+}
+
+// joinAtOnce measures the first rebalance of a classic group whose members send nothing else.
+func (g *grown) joinAtOnce(members int) {
+	name, requests := fmt.Sprint("join-of-", members), make([]*kmsg.JoinGroupRequest, members)
+	clients := make([]*kgo.Client, members)
+	for i := range members { // the group waits for each member that has an id
+		requests[i], clients[i] = g.newJoinRequest(name), g.newClient()
+		defer clients[i].Close()
+		resp, err := requests[i].RequestWith(g.ctx, clients[i])
+		must(err)
+		requests[i].MemberID = resp.MemberID
+	}
+	g.count(name, wire.Irregular, func() int {
+		for i, cl := range clients {
+			g.loads.Go(func() { reply(requests[i].RequestWith(g.ctx, cl)).must() })
+		}
+		g.loads.Wait()
+		return 1
+	})
 }
 
 // write sends the records with the given numbers at once, and deals them out to the partitions.

@@ -17,8 +17,9 @@ import (
 type grown struct {
 	*caller
 	growth
-	topics                  []string          // the caller's topic, and the topics that the growth has added
-	all                     kadm.TopicDetails // their partitions
+	topics                  []string           // the caller's topic, and the topics that the growth has added
+	all                     kadm.TopicDetails  // their partitions
+	ends                    kadm.ListedOffsets // of all partitions, as last listed
 	calls                   []call
 	producer, transactional *kgo.Client
 	classicMember           *kgo.Client
@@ -35,6 +36,7 @@ const growthRounds = 3
 func (r *run) playGrowth(row growth) {
 	r.mix, r.countsObjects = append(wire.Mix{wire.Racks}, row.mix...), row.transient
 	r.setUp = func(n *node, _ int) {
+		n.cfg.Limits.CatchUpBytesPerSecond = 4 << 20 // the default would never delay a read
 		n.cfg.Broker = map[string]string{"group.initial.rebalance.delay.ms": "1",
 			"group.consumer.session.timeout.ms": fmt.Sprint(scenarioMax.Milliseconds())}
 	}

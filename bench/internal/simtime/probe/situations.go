@@ -48,6 +48,7 @@ var situations = map[string]situation{
 	"encrypted": {play: (*mixedLoad).transferInBulk, mix: wire.Mix{wire.TLS},
 		setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
 	"wide-past-budget": {play: (*mixedLoad).spreadPastBudget, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
+	"long-pipes":       {play: (*mixedLoad).fillLongPipes, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
 	"monitoring":       {play: (*mixedLoad).monitor},
 }
 
