@@ -143,7 +143,8 @@ func wantRepeatable(t *testing.T, probe Probe, workloads []string) {
 				allowed = (f.Value + f.Slack) * f.Tolerance
 			} else if name == "monitoring" { // the metrics include the figures of the real process
 				allowed = (f.Value + f.Slack) * f.Tolerance / 4
-			} else if strings.HasPrefix(f.Statistic, "alloc") || strings.HasPrefix(f.Statistic, wire.Heap) {
+			} else if strings.HasPrefix(f.Statistic, "alloc") || strings.HasPrefix(f.Statistic, wire.Heap) ||
+				strings.HasPrefix(f.Statistic, wire.Objects) {
 				allowed = (f.Value + f.Slack) / 100
 			}
 			if again := p.head.Figures[i].Value; math.Abs(again-f.Value) > allowed || f.Value < f.Bound {

@@ -29,35 +29,41 @@ type metric struct {
 	workload   string
 	changed    []string // Check.Changed
 	base, head []float64
-	// For the functions of wire.Figure.Largest: the highest work in the base, and the lowest work in the head.
-	most, least map[string]float64
+	// These hold wire.Figure.Largest, by seed.
+	baseLargest, headLargest []map[string]float64
 }
 
 func (m *metric) add(base, head wire.Figure) {
-	if m.base, m.head = append(m.base, base.Value), append(m.head, head.Value); len(m.base) == 1 {
-		m.most, m.least = map[string]float64{}, maps.Clone(head.Largest)
-	}
-	for function, least := range m.least {
-		m.least[function] = min(least, head.Largest[function])
-		m.most[function] = max(m.most[function], base.Largest[function], wire.LargestShare*(base.Value+m.Slack))
-	}
+	m.base, m.baseLargest = append(m.base, base.Value), append(m.baseLargest, base.Largest)
+	m.head, m.headLargest = append(m.head, head.Value), append(m.headLargest, head.Largest)
 }
 
-// tolerance is narrow if the work of some functions has multiplied, and one of the changed functions is in their
-// package. Only the total is judged, so a function that is new but takes over the work of another causes no FAIL.
+// tolerance is narrow if functions of the changed packages have multiplied their work. What other functions of these
+// packages have lost is deducted, so a function that was renamed or extracted does not count.
 func (m *metric) tolerance() float64 {
-	var multiplied float64
-	for _, function := range slices.Sorted(maps.Keys(m.least)) {
-		pkg, _, _ := strings.Cut(function, ".")
-		if m.least[function] >= wire.ConcentratedFactor*m.most[function] &&
-			slices.ContainsFunc(m.changed, func(name string) bool { return strings.HasPrefix(name, pkg+".") }) {
-			multiplied += m.least[function] - m.most[function]
-		}
-	}
-	if multiplied > wire.ConcentratedTolerance*(slices.Min(m.base)+m.Slack) {
+	size := slices.Min(m.base) + m.Slack
+	multiplied := m.gain(m.baseLargest, m.headLargest, wire.ConcentratedFactor, wire.LargestShare*size)
+	if multiplied-m.gain(m.headLargest, m.baseLargest, 1, 0) > wire.ConcentratedTolerance*size {
 		return min(m.Tolerance, wire.ConcentratedTolerance)
 	}
 	return m.Tolerance
+}
+
+// gain sums what functions of the changed packages need more in each seed of after than in any seed of before, if that
+// is at least the given factor. A function that before does not list has the work unlisted.
+func (m *metric) gain(before, after []map[string]float64, factor, unlisted float64) (sum float64) {
+	for _, function := range slices.Sorted(maps.Keys(after[0])) {
+		most, least := unlisted, math.Inf(1)
+		for seed := range after {
+			most, least = max(most, before[seed][function]), min(least, after[seed][function])
+		}
+		pkg, _, _ := strings.Cut(function, ".")
+		if least >= factor*most &&
+			slices.ContainsFunc(m.changed, func(name string) bool { return strings.HasPrefix(name, pkg+".") }) {
+			sum += least - most
+		}
+	}
+	return sum
 }
 
 func (m *metric) name() string { return m.workload + "." + m.Operation + "." + m.Statistic }

@@ -83,7 +83,7 @@ func TestConcentratedWork(t *testing.T) {
 		"new":             {map[string]float64{"a.f": 50, "a.g": 950, "a.h": 200}, "a.h", gate.Fail},
 		"another package": {map[string]float64{"a.f": 250, "a.g": 950}, "b.size", gate.Pass},
 		"spread":          {map[string]float64{"a.f": 60, "a.g": 1140}, "a.g", gate.Pass},
-		"split":           {map[string]float64{"a.f": 50, "a.g": 450, "a.h": 510}, "a.h", gate.Pass},
+		"split":           {map[string]float64{"a.f": 50, "a.g": 450, "a.h": 500, "b.f": 200}, "a.h", gate.Pass},
 	} {
 		r := runCheck(t, Check{Base: base, Head: irregular(c.head), Changed: []string{c.changed}})
 		if r.Verdict != c.want {

@@ -62,7 +62,7 @@ func (l *mixedLoad) spreadPastBudget() {
 		}
 		return err
 	})
-	l.stage("settle", 6*time.Second, func() error { return nil })
+	l.idle("settle", 6*time.Second)
 	l.transfer("fan-out", rounds, func() error {
 		for range 3 {
 			reader := l.newClient(kgo.ConsumeTopics(l.topic.name), kgo.FetchMaxPartitionBytes(16<<10))
@@ -79,10 +79,7 @@ func (l *mixedLoad) spreadPastBudget() {
 	l.stageWithSlack("compact", 12*time.Second, 3*time.Second, func() error {
 		before := l.nodes[0].usedSpace()
 		reply(c.adm.AlterTopicConfigs(c.ctx, compacted, l.topic.name)).must()
-		for l.nodes[0].usedSpace() > before*3/4 {
-			time.Sleep(500 * ms)
-		}
-		return nil
+		return l.nodes[0].awaitSpace(before * 3 / 4)
 	})
 }
 
@@ -140,7 +137,7 @@ func (l *mixedLoad) fillLongPipes() {
 		must(errors.Join(produce(cl, t.record(0, 8))(), receive(live, 1)))
 		l.transfer(v.name, v.count, func() error {
 			for n := range v.count {
-				cl.Produce(context.Background(), t.record(n, v.bytes), nil)
+				cl.Produce(context.Background(), t.record(n, v.bytes), mustDeliver)
 			}
 			return receive(live, v.count)
 		})

@@ -22,8 +22,9 @@ type disturbance struct {
 	setUp   func(n *node, id int) // may be nil
 	pace    time.Duration         // the mean pause between the records of the light producer; the default is 50 ms
 	slack   time.Duration         // by which a mean latency may vary between seeds
-	// secondLeader leads half of the light partitions, and node 1 leads the other half. The default is 2.
-	secondLeader int32
+	// bypassed puts all light partitions on node 1, and omits the calls. The load leaves out that node, so the
+	// latency of a call would depend on which node happens to serve it.
+	bypassed bool
 }
 
 // disturbed holds the state of a disturbance. The topic of mixedLoad is not used by the light clients.
@@ -36,13 +37,19 @@ type disturbed struct {
 // patient makes a client wait before a retry, as default clients do.
 var patient = []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 100 * ms }), kgo.MetadataMinAge(250 * ms)}
 
-// playDisturbance reports the mean latency of each light client, the elections, and the work of the nodes.
+// playDisturbance reports the mean latency of each light client, and the elections in the light partitions.
 func (r *run) playDisturbance(row disturbance) {
 	r.mix, r.setUp = wire.Mix{}, row.setUp
 	r.startCluster(tightWAL)
-	second := cmp.Or(row.secondLeader, 2)
-	d := &disturbed{mixedLoad: r.newMixedLoad(), light: r.createTopic("light", []int32{1, second, 1, second})}
+	leaders := []int32{1, 2, 1, 2}
+	if row.bypassed {
+		leaders = []int32{1, 1}
+	}
+	d := &disturbed{mixedLoad: r.newMixedLoad(), light: r.createTopic("light", leaders)}
 	others, producer := d.lightCalls(), r.newClient(patient...)
+	if row.bypassed {
+		others = nil
+	}
 	for _, c := range others {
 		c.do("").must()
 	}
@@ -69,7 +76,7 @@ func (r *run) playDisturbance(row disturbance) {
 	}
 	row.play(d)
 	r.stop()
-	elections := map[string]float64{"all partitions": float64(d.leaderEpochs() - epochs)}
+	elections := map[string]float64{"the light partitions": float64(d.leaderEpochs() - epochs)}
 	r.report("end", wire.Steady, 1, quantity{wire.Elections, func() map[string]float64 { return elections }})
 }
 
@@ -90,12 +97,17 @@ func (d *disturbed) lightCalls() []call {
 	}
 }
 
+const triesMax = 300
+
 // retried gives a call its own client. A client may give up during a fault, and is then replaced.
 func (d *disturbed) retried(name string, do func(*caller) response, opts ...kgo.Opt) call {
 	opts = append(opts, patient...)
 	c := d.newCaller(d.light).using(d.newClient(opts...))
 	return call{name, func(string) response {
-		for do(c).failure() != nil {
+		for err, tries := do(c).failure(), 1; err != nil; err, tries = do(c).failure(), tries+1 {
+			if tries == triesMax {
+				return response{err: err}
+			}
 			c.admin.Close()
 			time.Sleep(100 * ms)
 			c.using(d.newClient(opts...))

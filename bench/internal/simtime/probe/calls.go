@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,6 +19,11 @@ import (
 type call struct {
 	name string
 	do   func(fresh string) response
+}
+
+// failing adapts an operation that has no response.
+func failing(do func(fresh string) error) func(string) response {
+	return func(fresh string) response { return response{err: do(fresh)} }
 }
 
 // callRounds is how often each call runs.
@@ -72,6 +78,9 @@ func (r *run) callAll(calls []call, rounds int, timed bool) []callWork {
 				append(w.sentBytes, r.sentBytes()-sent)}
 			if err := resp.failure(); err != nil {
 				must(fmt.Errorf("%s: %w", c.name, err))
+			}
+			if strings.Contains(c.name, "-all") || strings.Contains(c.name, "-transaction") {
+				time.Sleep(300 * ms) // all Raft groups become quiet again
 			}
 		}
 	}

@@ -46,6 +46,8 @@ func produce(cl *kgo.Client, records ...*kgo.Record) func() error {
 	return func() error { return cl.ProduceSync(context.Background(), records...).FirstErr() }
 }
 
+func mustDeliver(_ *kgo.Record, err error) { must(err) }
+
 // receive polls until the client has the given number of records.
 func receive(cl *kgo.Client, records int) (err error) {
 	for records > 0 && err == nil {

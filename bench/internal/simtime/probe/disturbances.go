@@ -16,8 +16,6 @@ import (
 	"dyno/bench/internal/simtime/probe/wire"
 )
 
-func littleMemory(n *node, _ int) { n.cfg.Limits.MemoryBytes = 64 << 20 }
-
 // disturbances has an entry for each of wire.Disturbances.
 var disturbances = map[string]disturbance{
 	"beside-topics":  {play: (*disturbed).createAndDelete, pace: 20 * ms, slack: 3 * ms},
@@ -31,7 +29,7 @@ var disturbances = map[string]disturbance{
 	"beside-isolation": {play: (*disturbed).isolate, slack: 40 * ms},
 	"beside-slow-disk": {play: (*disturbed).slowDownDisk, pace: 100 * ms, slack: 30 * ms},
 	"beside-full-disk": {prepare: (*disturbed).fillWAL, play: (*disturbed).fillOneDisk, slack: 70 * ms},
-	"beside-streams": {pace: 10 * ms, slack: 5 * ms, play: (*disturbed).saturateLinks, secondLeader: 1,
+	"beside-streams": {pace: 10 * ms, slack: 5 * ms, play: (*disturbed).saturateLinks, bypassed: true,
 		prepare: func(d *disturbed) { d.addHeavy(8) }},
 	"beside-commits": {pace: 3 * ms, play: (*disturbed).commitInCrowds,
 		prepare: func(d *disturbed) { d.addHeavy(130) }},
@@ -186,7 +184,7 @@ func (d *disturbed) addTransactional() {
 	}
 }
 
-// prepareFlood makes the partitions of the heavy clients depend on a slow node, which the light clients do not need.
+// prepareFlood makes the partitions of the heavy clients depend on a slow node, which the light partitions do not need.
 func (d *disturbed) prepareFlood() {
 	must(d.reassign(1, 3))
 	d.awaitLeaders()
@@ -198,7 +196,7 @@ func (d *disturbed) flood() {
 	d.nodes[2].disk.rate = 2 * limitedRate
 	for _, cl := range d.heavy {
 		for n := range 24 {
-			cl.Produce(context.Background(), d.topic.record(n, 100<<10), nil)
+			cl.Produce(context.Background(), d.topic.record(n, 100<<10), mustDeliver)
 		}
 	}
 	d.timed("flood", 300*ms, func() (err error) {
@@ -255,8 +253,5 @@ func (d *disturbed) keepHouse() {
 	c, before := d.newCaller(d.topic), d.nodes[0].usedSpace()
 	expiry := []kadm.AlterConfig{{Name: "retention.ms", Value: new("1")}}
 	reply(c.adm.AlterTopicConfigs(c.ctx, expiry, d.topic.name)).must()
-	d.timed("free-space", 3*time.Second, func() error {
-		await(func() bool { return d.nodes[0].usedSpace() < before-pastWAL })
-		return nil
-	})
+	d.timed("free-space", 3*time.Second, func() error { return d.nodes[0].awaitSpace(before - pastWAL) })
 }

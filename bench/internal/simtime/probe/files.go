@@ -60,8 +60,7 @@ func inspectFiles() (figures []wire.Figure) {
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{interleaved: {0: kgo.NewOffset().At(0)}}))
 	restart := func() { must(errors.Join(n.process.Close(), n.start())) }
 	coldStart := func() {
-		restart()
-		must(filepath.WalkDir(dir, evict))
+		must(errors.Join(n.process.Close(), filepath.WalkDir(dir, evict), n.start(), filepath.WalkDir(dir, evict)))
 	}
 	for _, step := range []struct {
 		name string
@@ -113,7 +112,7 @@ func evict(name string, e fs.DirEntry, err error) error {
 	if err != nil {
 		return nil // the node has deleted the file meanwhile
 	}
-	return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
+	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
 
 // readTraffic returns the reads and writes of this process so far, by statistic.

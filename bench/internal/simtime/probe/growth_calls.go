@@ -10,12 +10,9 @@ import (
 )
 
 // This file has the calls that each growth measures. The calls whose names contain "-all"
-// concern every partition.
+// concern every partition, or every added topic.
 
 func (g *grown) dataCalls() []call {
-	failing := func(do func(string) error) func(string) response {
-		return func(fresh string) response { return response{err: do(fresh)} }
-	}
 	write := func(cl *kgo.Client) error { return produce(cl, g.topic.record(0, smallBytes))() }
 	return []call{
 		{"produce", failing(func(string) error { return write(g.producer) })},

@@ -30,10 +30,7 @@ func (g *grown) undergoEvents() {
 		g.replaceDisk(n)
 	}
 	if g.rests {
-		g.count("rest", wire.Irregular, func() int {
-			time.Sleep(restTime)
-			return 1
-		})
+		g.idle("rest", restTime)
 	}
 	if added := g.topics[1:]; len(added) > 0 {
 		g.timed("expire", 2*time.Second, func() error { return g.expire(added[max(0, len(added)-20):]) })

@@ -71,6 +71,8 @@ func (r *run) playGrowth(row growth) {
 		ofIdling = r.workOf(func() { time.Sleep(5 * time.Second) }) // as long as a fetch waits
 		if from > 0 {
 			r.timed("after-silence", 0, ping)
+		}
+		if from > 0 && !row.transient {
 			r.timed("crowd-assignment", 500*ms, g.awaitAssignments)
 			r.timed("classic-rebalance", 2*time.Second, g.rebalance)
 		}

@@ -27,7 +27,7 @@ func (l *mixedLoad) stream(name string, cl *kgo.Client, t topic, count, bytes in
 
 // transfer measures the duration and the work of an operation that moves many records.
 func (l *mixedLoad) transfer(name string, records int, do func() error) {
-	l.step, l.warm = "the transfer "+name, time.Now()
+	l.beginStep("the transfer " + name)
 	l.count(name, wire.Irregular, func() int {
 		l.newCoarseSeries(name, wire.Single, wire.Min).measure(do)
 		return records
@@ -211,8 +211,7 @@ func (l *mixedLoad) varyClients() {
 			return func() error {
 				l.loads.Go(func() {
 					for range count {
-						cl.Produce(context.Background(), &kgo.Record{Topic: t.name, Value: value},
-							func(_ *kgo.Record, err error) { must(err) })
+						cl.Produce(context.Background(), &kgo.Record{Topic: t.name, Value: value}, mustDeliver)
 						time.Sleep(pause)
 					}
 				})

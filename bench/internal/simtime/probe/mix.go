@@ -55,10 +55,7 @@ func (r *run) playMix() {
 	}
 	l := r.newMixedLoad(configs...)
 	l.produceAndConsume()
-	r.count("cleanup", wire.Irregular, func() int {
-		time.Sleep(7 * time.Second)
-		return 1
-	})
+	r.idle("cleanup", 7*time.Second)
 	l.readAll()
 	r.callAPIs(l.topic)
 	l.event()

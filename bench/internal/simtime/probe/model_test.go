@@ -48,3 +48,25 @@ func TestBackPressure(t *testing.T) {
 		}
 	})
 }
+
+// A packet passes the backlog of another connection, but not the backlog of its own connection.
+func TestFairQueueing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &host{net: network{}, rng: rand.New(rand.NewPCG(1, 1)), rate: 1e6}
+		l, _ := h.Listen(address(1, 1))
+		bulk, _ := h.Dial(t.Context(), address(1, 1))
+		sparse, _ := h.Dial(t.Context(), address(1, 1))
+		bulkPeer, _ := l.Accept()
+		sparsePeer, _ := l.Accept()
+		start := time.Now()
+		bulk.Write(make([]byte, 100e3))
+		bulk.Write([]byte{1})
+		sparse.Write([]byte{1})
+		if io.ReadFull(sparsePeer, make([]byte, 1)); time.Since(start) > wire.RoundTrip {
+			t.Errorf("the packet took %v", time.Since(start))
+		}
+		if io.ReadFull(bulkPeer, make([]byte, 100e3+1)); time.Since(start) < 100*ms {
+			t.Errorf("100 KB took %v at 1 MB/s", time.Since(start))
+		}
+	})
+}

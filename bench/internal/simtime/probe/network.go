@@ -120,7 +120,7 @@ type conn struct {
 	reader, writer waiter
 	arrived        net.Buffers
 	unread         int       // the bytes that this end has written and its peer has not read
-	due            time.Time // when the last write arrives
+	sent, due      time.Time // when the last write leaves the host, and when it arrives
 	closed, ended  bool      // this end is closed; the peer's close has arrived
 }
 
@@ -201,10 +201,12 @@ const packetBytes = 1500
 // send calls arrive when the given number of bytes has reached the peer. The calls keep their order. As with fair
 // queueing in Linux, a packet of a connection without a backlog does not wait for other connections.
 func (c *conn) send(bytes int, arrive func()) {
-	sent := c.host.link.reserve(transferTime(bytes, cmp.Or(c.host.rate, wire.LinkRate)))
-	if now := time.Now(); bytes <= packetBytes && !c.due.After(now.Add(c.host.distance+wire.RoundTrip)) {
-		sent = now.Add(transferTime(bytes, wire.LinkRate))
+	duration := transferTime(bytes, cmp.Or(c.host.rate, wire.LinkRate))
+	sent := c.host.link.reserve(duration)
+	if now := time.Now(); bytes <= packetBytes && !c.sent.After(now) {
+		sent = now.Add(duration)
 	}
+	c.sent = later(c.sent, sent)
 	if c.host.isNode && c.peer.host.isNode { // TCP sends the bytes again
 		sent = later(sent, later(c.host.isolatedUntil, c.peer.host.isolatedUntil))
 	}

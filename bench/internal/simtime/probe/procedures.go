@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"dyno/bench/internal/simtime/probe/wire"
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/wal/vfs"
@@ -157,10 +156,7 @@ func (l *mixedLoad) fillDisks() {
 	}
 	cl.Close()
 	time.Sleep(2 * time.Second)
-	l.count("full", wire.Irregular, func() int {
-		time.Sleep(3 * time.Second)
-		return 1
-	})
+	l.idle("full", 3*time.Second)
 	cl = l.newClient(kgo.RetryBackoffFn(func(int) time.Duration { return 100 * ms }))
 	l.timed("free", 2*time.Second, func() error { // the retries of the clients would decide the work
 		l.newCaller(l.topic).deleteTopics(l.topic.name).must()

@@ -15,6 +15,8 @@ type situation struct {
 	mix   wire.Mix
 }
 
+func littleMemory(n *node, _ int) { n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL }
+
 // situations has an entry for each of wire.Situations. backup.go adds its own entry, because old commits lack backups.
 var situations = map[string]situation{
 	"replace-node":  {play: (*mixedLoad).replaceNode},
@@ -23,10 +25,8 @@ var situations = map[string]situation{
 	"damaged-files": {play: (*mixedLoad).damageFiles, setUp: func(n *node, _ int) { n.cfg.Scrub.Every = scrubEvery }},
 	"frozen-leader": {play: (*mixedLoad).freezeLeader},
 	"full-disk":     {play: (*mixedLoad).fillDisks},
-	"overload": {play: (*mixedLoad).overload, setUp: func(n *node, _ int) {
-		n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL
-	}},
-	"throttled": {play: (*mixedLoad).throttle},
+	"overload":      {play: (*mixedLoad).overload, setUp: littleMemory},
+	"throttled":     {play: (*mixedLoad).throttle},
 	"distant-sites": {play: (*mixedLoad).crossSites, setUp: func(n *node, id int) {
 		n.cfg.Rack, n.cfg.Timeouts, n.cfg.WAL, n.host.distance = rack(id)+"/1", engine.TimeoutsWAN, tightWAL, 10*ms
 	}},
@@ -41,10 +41,8 @@ var situations = map[string]situation{
 		// The size of a segment limits the size of a compacted piece.
 		n.cfg.WAL = engine.WALConfig{SegmentBytes: 4 << 20, BudgetBytes: 16 << 20, TailBytes: 256 << 10}
 	}},
-	"leases": {play: (*mixedLoad).readWithLeases, mix: wire.Mix{leases}},
-	"stalled-peers": {play: (*mixedLoad).stallPeers, setUp: func(n *node, _ int) {
-		n.cfg.Limits.MemoryBytes, n.cfg.WAL = 64<<20, tightWAL
-	}},
+	"leases":        {play: (*mixedLoad).readWithLeases, mix: wire.Mix{leases}},
+	"stalled-peers": {play: (*mixedLoad).stallPeers, setUp: littleMemory},
 	"encrypted": {play: (*mixedLoad).transferInBulk, mix: wire.Mix{wire.TLS},
 		setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
 	"wide-past-budget": {play: (*mixedLoad).spreadPastBudget, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
@@ -72,11 +70,35 @@ func (r *run) stage(name string, window time.Duration, do func() error) {
 }
 
 func (r *run) stageWithSlack(name string, window, slack time.Duration, do func() error) {
-	r.step, r.warm = "the stage "+name, time.Now()
+	r.beginStep("the stage " + name)
 	r.count(name, wire.Irregular, func() int {
 		end := time.Now().Add(window)
 		r.timed(name, slack, do)
 		time.Sleep(time.Until(end))
+		return 1
+	})
+}
+
+// beginStep ends the warm-up, unless it has ended.
+func (r *run) beginStep(step string) {
+	if r.step = step; r.warm.IsZero() || r.warm.After(time.Now()) {
+		r.warm = time.Now()
+	}
+}
+
+// awaitSpace returns when a node occupies at most the given bytes. It gives up after a while, because a commit may
+// change what a node keeps.
+func (n *node) awaitSpace(bytes int) error {
+	for end := time.Now().Add(20 * time.Second); n.usedSpace() > bytes && time.Now().Before(end); {
+		time.Sleep(250 * ms)
+	}
+	return nil
+}
+
+// idle counts the work of a period without clients.
+func (r *run) idle(name string, d time.Duration) {
+	r.count(name, wire.Irregular, func() int {
+		time.Sleep(d)
 		return 1
 	})
 }

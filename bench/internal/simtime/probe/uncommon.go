@@ -21,14 +21,11 @@ func (l *mixedLoad) serveUncommonClients() {
 	producer, transactional := l.newClient(old), l.newClient(old, kgo.TransactionalID("old"))
 	consumer := l.newClient(old, kgo.ConsumeTopics(t.name), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	creator := l.newClient(append(slices.Clone(patient), kgo.AllowAutoTopicCreation())...)
-	failing := func(do func() error) func(string) response {
-		return func(string) response { return response{err: do()} }
-	}
 	l.measureCalls("calls", []call{
-		{"old-end-to-end", failing(func() error {
+		{"old-end-to-end", failing(func(string) error {
 			return errors.Join(produce(producer, t.record(0, smallBytes))(), receive(consumer, 1))
 		})},
-		{"old-transactions", failing(func() error {
+		{"old-transactions", failing(func(string) error {
 			return errors.Join(transact(transactional, t), transact(transactional, t), receive(consumer, 4))
 		})},
 	}, true)
@@ -98,7 +95,7 @@ func (l *mixedLoad) readCompacted() {
 		records = append(records, t.record(n%keys*(1+n/keys), 500))
 	}
 	must(produce(l.admin, records...)())
-	l.stage("compact", 10*time.Second, func() error { return nil })
+	l.idle("compact", 10*time.Second)
 	cl := l.newClient(kgo.ConsumeTopics(t.name), kgo.FetchMaxPartitionBytes(32<<10))
 	l.transfer("read-compacted", keys, func() error { return receive(cl, keys) })
 }

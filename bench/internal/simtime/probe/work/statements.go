@@ -13,9 +13,9 @@ type tally struct {
 
 // weight says what a word of the counters stands for.
 type weight struct {
-	known      bool
-	statements uint16 // 0 if the word is not counted
+	statements uint32 // 0 if the word is not counted
 	function   int32  // an index of tally.called
+	known      bool
 }
 
 func newTally(functions [][]function) *tally {
@@ -58,7 +58,7 @@ func (t *tally) addFunction(first int) {
 	}
 	f := &t.functions[pkg-1][t.counters[first+2]]
 	for block, statements := range f.statements {
-		weights[header+block] = weight{true, uint16(statements), int32(len(t.called))}
+		weights[header+block] = weight{statements, int32(len(t.called)), true}
 	}
 	t.called, t.statements = append(t.called, f), append(t.statements, 0)
 }
