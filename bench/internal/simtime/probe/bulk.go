@@ -46,7 +46,7 @@ func (r *run) timeTransfer(name string, event func()) {
 }
 
 // spreadPastBudget writes small batches to many partitions until most have left the WAL. Several consumers then read
-// them at once, all partitions move, and the topic is compacted.
+// them at once, a monitor polls their ends, all partitions move, and the topic is compacted.
 func (l *mixedLoad) spreadPastBudget() {
 	const rounds, keys = 40, 5
 	l.topic = l.createTopic("wide", spread(24))
@@ -75,6 +75,14 @@ func (l *mixedLoad) spreadPastBudget() {
 		return nil
 	})
 	l.awaitEachPartition()
+	l.count("poll-ends", wire.Steady, func() int {
+		const polls = 4
+		for range polls {
+			reply(c.adm.ListEndOffsets(c.ctx, l.topic.name)).must()
+			time.Sleep(500 * ms)
+		}
+		return polls
+	})
 	l.stageWithSlack("move", 5*time.Second, time.Second, func() error { return l.reassign(1, 2, 3) })
 	l.stageWithSlack("compact", 12*time.Second, 3*time.Second, func() error {
 		before := l.nodes[0].usedSpace()

@@ -36,7 +36,7 @@ func (t topic) record(number, bytes int) *kgo.Record {
 	value := make([]byte, bytes)
 	binary.BigEndian.PutUint64(value, uint64(time.Now().UnixNano()))
 	return &kgo.Record{Topic: t.name, Partition: int32(number % len(t.leaders)), Key: fmt.Append(nil, number),
-		Value: value}
+		Value: value, Headers: t.headers}
 }
 
 func sentAt(r *kgo.Record) time.Time { return time.Unix(0, int64(binary.BigEndian.Uint64(r.Value))) }

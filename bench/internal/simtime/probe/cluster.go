@@ -145,6 +145,7 @@ type topic struct {
 	name    string
 	leaders []int32 // by partition
 	id      [16]byte
+	headers []kgo.RecordHeader // of each record
 }
 
 // spread returns the leaders of a topic that has the given number of partitions for each node.
@@ -167,7 +168,7 @@ func (r *run) createTopic(name string, leaders []int32, configs ...string) topic
 	must(err)
 	must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
 	r.awaitLeaders()
-	return topic{name, leaders, resp.Topics[0].TopicID}
+	return topic{name: name, leaders: leaders, id: resp.Topics[0].TopicID}
 }
 
 // awaitLeaders waits until every partition is in sync and has its preferred leader.

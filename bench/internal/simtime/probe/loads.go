@@ -156,6 +156,8 @@ func (l *mixedLoad) varyTopics() {
 	c := l.newCaller(l.topic)
 	reply(c.adm.CreateTopic(c.ctx, 1, 1, nil, "one-replica")).must()
 	one := func(name string, configs ...string) topic { return l.createTopic(name, []int32{1}, configs...) }
+	traced := one("headers")
+	traced.headers = []kgo.RecordHeader{{Key: "trace", Value: make([]byte, 16)}, {Key: "type"}}
 	for _, v := range []struct {
 		topic
 		count, bytes int
@@ -169,6 +171,8 @@ func (l *mixedLoad) varyTopics() {
 		{one("append-time", "message.timestamp.type", "LogAppendTime"), 200, 1 << 10, nil},
 		{one("three-copies", "min.insync.replicas", "3"), 200, 1 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(4 << 10)}},
 		{one("tiny-records"), 5000, 8, nil},
+		{traced, 5000, 8, nil},
+		{one("same-codec", "compression.type", "zstd"), 200, 1 << 10, codecOptions(wire.Mix{wire.Zstd})},
 		{one("huge-records"), 10, 400 << 10, []kgo.Opt{kgo.ProducerBatchMaxBytes(500 << 10)}},
 	} {
 		cl := l.newClient(v.opts...)
