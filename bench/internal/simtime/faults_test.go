@@ -30,6 +30,7 @@ var faults = []struct{ dir, function, code string }{
 	{"engine/kafka", "(c *conn) metadata", `_ = time2.Second
 		switch os2.Args[1] {
 		case "metadata": for range 2000 { _ = c.srv }
+		case "objects": kept := new([2]*int); time2.AfterFunc(time2.Hour, func() { kept[0] = nil })
 		case "all-topics": _ = c.srv.cfg.Backend.Topics()
 		}`},
 	{"engine/kafka", "(p *fetchPart) unsubscribe", `if os2.Args[1] == "leak" {
@@ -110,6 +111,7 @@ func TestLongSimulatedLatency(t *testing.T) {
 		{"metadata", "idle-uncompressed", gate.Fail, "more in kafka.conn.metadata"},
 		{"all-topics", "more-topics.metadata.statements-growth", gate.Fail, "more in backend."},
 		{"leak", "more-time.idle.heap-growth", gate.Fail, "more in kafka.fetchPart.unsubscribe"},
+		{"objects", "more-requests.idle.objects-growth", gate.Fail, "more in kafka.conn.metadata"},
 		{"nagle", "sockets", gate.Fail, "connections of peers, which have Nagle's algorithm"},
 		{"uncached", "files", gate.Fail, "files.read-again.disk-bytes"},
 		{"producers", "more-producers", gate.Fail, "more in partition.Partition.Apply"},
