@@ -40,8 +40,7 @@ func (l *mixedLoad) serveUncommonClients() {
 // transform measures an application that consumes and produces in transactions, and its successor after a crash.
 func (l *mixedLoad) transform() {
 	ctx, in, cl := context.Background(), l.createTopic("input", []int32{1}), l.newClient()
-	opts := []kgo.Opt{kgo.TransactionalID("transform"), kgo.ConsumerGroup("transform"), kgo.ConsumeTopics(in.name),
-		kgo.RequireStableFetchOffsets()}
+	opts := []kgo.Opt{kgo.TransactionalID("transform"), kgo.ConsumerGroup("transform"), kgo.ConsumeTopics(in.name)}
 	session, err := kgo.NewGroupTransactSession(l.clientOptions(opts...)...)
 	must(err)
 	l.measureCalls("transform", []call{{"consume-transform-produce", func(string) response {
