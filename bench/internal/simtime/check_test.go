@@ -126,12 +126,7 @@ func TestBrokenProbes(t *testing.T) {
 
 func TestBaseWithoutAFeatureIsComparedOnTheRest(t *testing.T) {
 	head := fake(2, wire.P99, 2, 0)
-	r := run(t, func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
-		if job.Scenario == "backup" {
-			return crashing(ctx, job)
-		}
-		return head(ctx, job)
-	}, head, "")
+	r := run(t, failingIn(head, crashing, "backup", 1), head, "")
 	if r.Verdict != gate.Pass || !strings.Contains(r.Text, "cannot run them: backup;") {
 		t.Errorf("got %s: %s", r.Verdict, r.Text)
 	}
@@ -139,14 +134,42 @@ func TestBaseWithoutAFeatureIsComparedOnTheRest(t *testing.T) {
 
 func TestAccidentInRealTimeIsNoFail(t *testing.T) {
 	base := fake(2, wire.P99, 2, 0)
-	r := run(t, base, func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
-		if job.Scenario == "sockets" {
-			return hanging(ctx, job)
-		}
-		return base(ctx, job)
-	}, "")
+	r := run(t, base, failingIn(base, hanging, "sockets", 1), "")
 	if r.Verdict != gate.Pass || !strings.Contains(r.Text, "cannot run them: sockets;") {
 		t.Errorf("got %s: %s", r.Verdict, r.Text)
+	}
+}
+
+// failingIn returns a probe that runs failing for one job, and otherwise the given probe.
+func failingIn(probe, failing Probe, workload string, seed uint64) Probe {
+	return func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
+		if job.Scenario == workload && job.Seed == seed {
+			return failing(ctx, job)
+		}
+		return probe(ctx, job)
+	}
+}
+
+func TestFailureOfOneRunHidesNoRegression(t *testing.T) {
+	base, dearer := counting(1, 0.01, map[string]float64{"a.f": 1}), counting(2, 0.01, map[string]float64{"a.f": 3})
+	onlyInBackup := func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
+		if job.Scenario == "backup" {
+			return dearer(ctx, job)
+		}
+		return base(ctx, job)
+	}
+	for name, c := range map[string]struct {
+		base, head Probe
+		want       gate.Verdict
+	}{
+		"base hangs in a later seed": {failingIn(base, hanging, "backup", 5), onlyInBackup, gate.Inconclusive},
+		"head crashes in the next seed": {failingIn(base, hanging, "backup", 5),
+			failingIn(onlyInBackup, crashing, "backup", 6), gate.Fail},
+		"head crashes with the real kernel": {base, failingIn(base, crashing, "files", 1), gate.Fail},
+	} {
+		if r := run(t, c.base, c.head, ""); r.Verdict != c.want {
+			t.Errorf("%s: got %s: %s; want %s", name, r.Verdict, r.Text, c.want)
+		}
 	}
 }
 

@@ -26,6 +26,9 @@ const (
 	pollEvery = 100 * time.Millisecond
 )
 
+// These texts begin two kinds of failures.
+const crashes, spins = "it crashes", "it spins"
+
 // coverWarning is what Go prints at the start of a program with coverage counters.
 const coverWarning = "warning: GOCOVERDIR not set, no coverage data emitted\n"
 
@@ -57,7 +60,7 @@ func (p *program) run(ctx context.Context, job wire.Job) (o wire.Outcome, err er
 	case err != nil && !cmd.ProcessState.Exited():
 		return o, fmt.Errorf("the probe was killed, probably for lack of memory: %w", err)
 	case err != nil:
-		o.Failure = fmt.Sprintf("it crashes with %.200q%s", first, culprit(stderr.String()))
+		o.Failure = fmt.Sprintf("%s with %.200q%s", crashes, first, culprit(stderr.String()))
 	default: // the commit may have printed lines of its own
 		out := bytes.TrimSpace(stdout.Bytes())
 		if err := json.Unmarshal(out[bytes.LastIndexByte(out, '\n')+1:], &o); err != nil {
@@ -85,7 +88,7 @@ func (p *program) supervise(cmd *exec.Cmd) (stopped string, err error) {
 			idle += pollEvery
 		}
 		if cpu > p.cpuMax {
-			stopped = fmt.Sprintf("it spins for over %v of CPU time", p.cpuMax)
+			stopped = fmt.Sprintf("%s for over %v of CPU time", spins, p.cpuMax)
 		} else if idle > p.idleMax {
 			stopped = "it blocks outside of simulated time"
 		}

@@ -16,12 +16,13 @@ import (
 // workload holds the runs of one workload.
 type workload struct {
 	*Check
-	name                     string
-	first                    *wire.Outcome // the base's outcome for seed 1, if it is known
-	seeds                    int
-	metrics                  []*metric
-	reached                  map[string]bool // the changed functions that have run
-	baseFailure, headFailure string
+	name        string
+	first       *wire.Outcome // the base's outcome for seed 1, if it is known
+	seeds       int
+	metrics     []*metric
+	reached     map[string]bool // the changed functions that have run
+	headFailure string          // a failure for which the head is to blame
+	leftOut     string          // why the commits cannot be compared in some seed
 }
 
 // decide runs the workload with more and more seeds, until a metric fails or all metrics pass.
@@ -30,14 +31,14 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		switch err := w.addSeeds(ctx, seeds); {
 		case err != nil:
 			return nil, err
-		case slices.Contains(wire.RealTime, w.name) && w.baseFailure+w.headFailure != "": // the machine may be at fault
-			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,
-				Note: "the workload was left out: " + cmp.Or(w.headFailure, w.baseFailure)}}, nil
-		case w.headFailure != "" && kindOf(w.headFailure) != kindOf(w.baseFailure):
+		case w.headFailure != "":
 			return []gate.Row{{Name: w.name, Verdict: gate.Fail, Note: "head does not finish: " + w.headFailure}}, nil
-		case w.baseFailure != "":
+		case w.leftOut != "" && rows != nil: // the undecided metrics of the earlier seeds must not pass
+			return rows, nil
+		case w.leftOut != "":
+			clear(w.reached)
 			return []gate.Row{{Name: w.name, Verdict: gate.Unmeasurable,
-				Note: "the workload was left out, because base does not finish: " + w.baseFailure}}, nil
+				Note: "the workload was left out, because " + w.leftOut}}, nil
 		}
 		// A change that has not moved a single event needs no second seed.
 		inStep := slices.ContainsFunc(w.metrics, (*metric).isTime) &&
@@ -66,6 +67,21 @@ func (w *workload) decide(ctx context.Context) (rows []gate.Row, _ error) {
 		}
 	}
 	return rows, nil
+}
+
+// noteFailure decides who is to blame if a commit has not finished. With the real kernel, an error or a timeout may be
+// the machine's fault, but a crash or an endless loop is not.
+func (w *workload) noteFailure(p pair) {
+	base, head := p.base.Failure, p.head.Failure
+	switch {
+	case head != "" && kindOf(head) != kindOf(base) && (!slices.Contains(wire.RealTime, w.name) ||
+		strings.HasPrefix(head, crashes) || strings.HasPrefix(head, spins)):
+		w.headFailure = cmp.Or(w.headFailure, head)
+	case base != "":
+		w.leftOut = cmp.Or(w.leftOut, "base does not finish: "+base)
+	case head != "":
+		w.leftOut = cmp.Or(w.leftOut, "head does not finish on this machine: "+head)
+	}
 }
 
 // kindOf removes the function from a failure, because a probe that spins is stopped in any function.
@@ -104,8 +120,8 @@ func (w *workload) addSeeds(ctx context.Context, seeds int) error {
 		return err
 	}
 	for _, p := range pairs {
-		if w.baseFailure, w.headFailure = p.base.Failure, p.head.Failure; w.baseFailure+w.headFailure != "" {
-			break
+		if w.noteFailure(p); w.headFailure+w.leftOut != "" {
+			continue
 		}
 		for _, name := range w.changedAmong(p.head.Called) {
 			w.reached[name] = true
