@@ -11,7 +11,7 @@ import (
 	"dyno/bench/internal/simtime/probe/wire"
 )
 
-// This file has the situations that move several times the WAL's budget.
+// This file has the situations that move more than the WAL or its cache holds.
 
 // transferInBulk moves large batches from a producer, to a consumer, and to a node that catches up.
 func (l *mixedLoad) transferInBulk() {
@@ -22,6 +22,28 @@ func (l *mixedLoad) transferInBulk() {
 	l.timeTransfer("catch-up-transfer", func() {
 		l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
 	})
+}
+
+// catchUpInSmallBatches lets a node catch up with batches that have left the leader's cache, but not its WAL.
+func (l *mixedLoad) catchUpInSmallBatches() {
+	t, n := l.createTopic("small", []int32{1}), l.nodes[2]
+	must(n.stop())
+	cl := l.newClient(append(slices.Clone(pipelining), kgo.ProducerBatchMaxBytes(1500))...)
+	l.stream("stream", cl, t, 3000, 1<<10)
+	l.timeTransfer("catch-up-transfer", func() {
+		l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
+	})
+}
+
+// shareCache reads recent records of a quiet topic from its leader and from a follower, after a busy topic that
+// this follower leads has filled the caches.
+func (l *mixedLoad) shareCache() {
+	quiet := l.createTopic("quiet", slices.Repeat([]int32{1}, wire.Cores)) // each worker has a cache
+	busy := l.createTopic("busy", slices.Repeat([]int32{2}, wire.Cores))
+	l.stream("stream-quiet", l.admin, quiet, 80, 10<<10)
+	l.stream("stream-busy", l.admin, busy, 64, 100<<10)
+	l.drain("read-from-leader", quiet, kgo.FetchMaxPartitionBytes(64<<10))
+	l.drain("read-from-follower", quiet, kgo.FetchMaxPartitionBytes(64<<10), kgo.Rack(rack(2)))
 }
 
 // timeTransfer measures how long the nodes take to send the middle 80 % of what they send during an event. The
@@ -77,8 +99,9 @@ func (l *mixedLoad) spreadPastBudget() {
 	l.awaitEachPartition()
 	l.count("poll-ends", wire.Steady, func() int {
 		const polls = 4
+		s := l.newCoarseSeries("poll-ends", wire.Single, wire.Min)
 		for range polls {
-			reply(c.adm.ListEndOffsets(c.ctx, l.topic.name)).must()
+			s.measure(func() error { return reply(c.adm.ListEndOffsets(c.ctx, l.topic.name)).failure() })
 			time.Sleep(500 * ms)
 		}
 		return polls

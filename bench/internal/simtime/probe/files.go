@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/bench/internal/simtime/probe/work"
 	"dyno/engine"
 	"dyno/wal"
 	"dyno/wal/vfs"
@@ -27,7 +28,7 @@ const fileRecords, fileRecordBytes = 4500, 16 << 10
 
 // inspectFiles writes records, and reads them from the node's cache. After a restart, it reads them twice, and restarts
 // again. The page cache should serve what has been read before. At last, it reads from the disk itself.
-func inspectFiles() (figures []wire.Figure) {
+func inspectFiles(meter *work.Meter) (figures []wire.Figure) {
 	exe, err := os.Executable()
 	must(err)
 	dir, err := os.MkdirTemp(filepath.Dir(exe), "files") // if the workload fails, it is removed with the probe
@@ -70,18 +71,25 @@ func inspectFiles() (figures []wire.Figure) {
 		{"start-again", restart}, {"produce-interleaved", writeInterleaved}, {"start-cold", coldStart},
 		{"read-one-of-many", readOne}, {"read-cold", read},
 	} {
-		before := readTraffic()
-		step.do()
-		after := readTraffic()
-		if figures == nil && after[wire.DiskBytes]-before[wire.DiskBytes] < fileRecords*fileRecordBytes {
+		figures = append(figures, askKernel(meter, step.name, step.do)...)
+		if figures[0].Value < fileRecords*fileRecordBytes {
 			must(errors.New("the kernel does not count the writes to the temporary directory"))
-		}
-		for _, s := range []string{wire.DiskBytes, wire.SystemCalls} {
-			figures = append(figures, workFigure(step.name, s, map[string]float64{"node 1": after[s] - before[s]}, 1,
-				wire.RealThresholds[s]))
 		}
 	}
 	must(errors.Join(n.process.Close(), os.RemoveAll(dir)))
+	return figures
+}
+
+// askKernel returns what a step has cost the kernel, beginning with the bytes of the disk.
+func askKernel(meter *work.Meter, step string, do func()) (figures []wire.Figure) {
+	before, since := readTraffic(), meter.Watch()
+	do()
+	after, statements := readTraffic(), since().Statements.ByFunction()
+	after[wire.FullSyncs] = statements["unix.Fsync"] + statements["syscall.Fsync"]
+	for _, s := range []string{wire.DiskBytes, wire.SystemCalls, wire.FullSyncs} {
+		figures = append(figures, workFigure(step, s, map[string]float64{"node 1": after[s] - before[s]}, 1,
+			wire.RealThresholds[s]))
+	}
 	return figures
 }
 

@@ -92,17 +92,8 @@ func (g *grown) readUpTo(name, key string, opts ...kgo.Opt) {
 	cl := g.newClient(append(opts, kgo.ConsumeTopics(g.topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	defer cl.Close()
 	g.count(name, wire.Irregular, func() int {
-		g.timed(name, 10*ms, func() (err error) {
-			for left > 0 && err == nil {
-				fetches := cl.PollFetches(g.ctx)
-				for rec := range fetches.RecordsAll() {
-					if string(rec.Key) == key {
-						left--
-					}
-				}
-				err = fetches.Err()
-			}
-			return err
+		g.timed(name, 10*ms, func() error {
+			return receiveEnds(cl, left, func(rec *kgo.Record) bool { return string(rec.Key) == key })
 		})
 		return 1
 	})

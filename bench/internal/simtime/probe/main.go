@@ -29,7 +29,7 @@ import (
 const scenarioMax = 4 * time.Minute
 
 // realTime has a function for each of wire.RealTime.
-var realTime = map[string]func() []wire.Figure{"sockets": inspectSockets, "files": inspectFiles}
+var realTime = map[string]func(*work.Meter) []wire.Figure{"sockets": inspectSockets, "files": inspectFiles}
 
 func main() {
 	var job wire.Job
@@ -54,7 +54,7 @@ func main() {
 		})
 	}
 	if inspect := realTime[job.Scenario]; inspect != nil {
-		go func() { exit(wire.Outcome{Figures: inspect(), Called: meter.Called()}) }()
+		go func() { exit(wire.Outcome{Figures: inspect(meter), Called: meter.Called()}) }()
 	} else {
 		go testing.Main(func(string, string) (bool, error) { return true, nil },
 			[]testing.InternalTest{{Name: "probe", F: test}}, nil, nil)

@@ -215,18 +215,23 @@ func (l *mixedLoad) readAll() {
 	l.count(s.name, wire.Irregular, func() int {
 		cl := l.newClient(append(slices.Concat(l.options, l.readerOptions()), kgo.FetchMaxPartitionBytes(32<<10))...)
 		defer cl.Close()
-		s.measure(func() (err error) {
-			for left := len(ends); left > 0 && err == nil; {
-				fetches := cl.PollFetches(context.Background())
-				for rec := range fetches.RecordsAll() {
-					if len(rec.Value) == 0 {
-						left--
-					}
-				}
-				err = fetches.Err()
-			}
-			return err
+		s.measure(func() error {
+			return receiveEnds(cl, len(ends), func(rec *kgo.Record) bool { return len(rec.Value) == 0 })
 		})
 		return 1
 	})
+}
+
+// receiveEnds polls until the given number of partitions have delivered their last record.
+func receiveEnds(cl *kgo.Client, partitions int, isLast func(*kgo.Record) bool) (err error) {
+	for partitions > 0 && err == nil {
+		fetches := cl.PollFetches(context.Background())
+		for rec := range fetches.RecordsAll() {
+			if isLast(rec) {
+				partitions--
+			}
+		}
+		err = fetches.Err()
+	}
+	return err
 }

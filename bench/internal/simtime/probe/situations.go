@@ -48,6 +48,12 @@ var situations = map[string]situation{
 	"wide-past-budget": {play: (*mixedLoad).spreadPastBudget, setUp: func(n *node, _ int) { n.cfg.WAL = tightWAL }},
 	"long-pipes":       {play: (*mixedLoad).fillLongPipes, setUp: func(n *node, _ int) { n.cfg.WAL = roomyWAL }},
 	"monitoring":       {play: (*mixedLoad).monitor},
+	"small-backlog": {play: (*mixedLoad).catchUpInSmallBatches, setUp: func(n *node, _ int) {
+		n.cfg.WAL, n.cfg.WAL.TailBytes = roomyWAL, 256<<10
+	}},
+	"shared-cache": {play: (*mixedLoad).shareCache, mix: wire.Mix{wire.Racks}, setUp: func(n *node, _ int) {
+		n.cfg.WAL, n.cfg.WAL.TailBytes = roomyWAL, 4<<20
+	}},
 }
 
 func (r *run) playSituation(name string) {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"dyno/bench/internal/simtime/probe/wire"
+	"dyno/bench/internal/simtime/probe/work"
 	"dyno/engine"
 	"dyno/engine/ids"
 	"dyno/wal/vfs"
@@ -43,7 +44,7 @@ var slowOptions = []struct {
 }
 
 // inspectSockets replicates three records, and counts the slow options of each kind of connection.
-func inspectSockets() []wire.Figure {
+func inspectSockets(*work.Meter) []wire.Figure {
 	ports := map[int]string{}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(startRealNodes(ports)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(50*ms), kgo.UnknownTopicRetries(-1), kgo.DisableIdempotentWrite())

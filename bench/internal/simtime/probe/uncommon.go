@@ -64,9 +64,10 @@ func (l *mixedLoad) holdTransaction() {
 	}
 	time.Sleep(100 * ms)
 	const records = 200
-	l.count("produce-behind-transaction", wire.Steady, func() int {
+	s := l.newCoarseSeries("produce-behind-transaction", wire.Steady, wire.Mean)
+	l.count(s.name, wire.Steady, func() int {
 		for range records {
-			must(produce(cl, t.record(0, smallBytes))())
+			s.measure(produce(cl, t.record(0, smallBytes)))
 		}
 		return records
 	})

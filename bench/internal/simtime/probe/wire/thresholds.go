@@ -21,6 +21,7 @@ const (
 	DiskBytes       = "disk-bytes"
 	ReadBytes       = "read-bytes"       // a part of DiskBytes, which the writes would hide
 	SystemCalls     = "system-calls"     // the reads and writes of a real process
+	FullSyncs       = "full-syncs"       // its statements in fsync, which also commits the file system's journal
 	MovedPartitions = "moved-partitions" // between the members of a group
 	Elections       = "elections"
 )
@@ -92,13 +93,13 @@ var tolerances = map[string]struct {
 const ConcentratedFactor, ConcentratedTolerance, LargestShare = 3, 0.1, 0.01
 
 // RealThresholds allow for the pages of the program, for the kernel's read-ahead, and for the timing of real sockets.
-var RealThresholds = map[string]Threshold{DiskBytes: {0.5, 16 << 20}, SystemCalls: {1, 5000}}
+var RealThresholds = map[string]Threshold{DiskBytes: {0.5, 16 << 20}, SystemCalls: {1, 5000}, FullSyncs: {1, 100}}
 
 // ScalingThreshold returns the threshold for the part of a call's work that grows with the size. Beyond the base's
-// growth, it allows 1.5 statements, 40 allocated bytes or 9 sent bytes for each added item, and for at least 200 items.
-// It also allows about a tenth of the call's constant work.
+// growth, it allows 0.75 statements, 40 allocated bytes or 9 sent bytes for each added item, and for at least 200
+// items. It also allows about a tenth of the call's constant work.
 func ScalingThreshold(statistic string, items int, constant float64) Threshold {
-	perItem := map[string]float64{Statements: 5, AllocatedBytes: 80, SentBytes: 30}[statistic]
+	perItem := map[string]float64{Statements: 2.5, AllocatedBytes: 80, SentBytes: 30}[statistic]
 	return Threshold{tolerances[statistic].by[Grown], perItem*float64(max(items, 200)) + constant/4}
 }
 
