@@ -42,6 +42,8 @@ jobs:
           key: perf-${{ github.sha }}
           restore-keys: perf-
       - run: make build BASE=HEAD && bin/dyno gate --base HEAD --check latency
+      - name: each API and each control loop has a workload
+        run: make test-slow SLOW=./bench/internal/simtime LONG=WorkloadsCover
 
   gate:
     if: github.event_name != 'push'
