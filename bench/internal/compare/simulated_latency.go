@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -98,14 +99,37 @@ func leftOutIfUnsupported(err error) error {
 	return fmt.Errorf("%w: its workloads do not build with the base commit: %s", simtime.ErrLeftOut, m[1]+m[2])
 }
 
-// buildCheck builds the probes of both commits, and compares their sources.
+// buildCheck builds the probes of both commits, and compares their sources. If this program's workloads need a name
+// that the base lacks, both commits run the workloads of the base.
 func (c *Comparison) buildCheck(ctx context.Context, b *build.Builder, base, head build.Commit) (simtime.Check, error) {
+	check, err := c.buildCheckFrom(ctx, simtime.Source, b, base, head)
+	if !errors.Is(err, simtime.ErrLeftOut) {
+		return check, err
+	}
+	tree, checkoutErr := b.Checkout(ctx, base)
+	if checkoutErr != nil {
+		return check, checkoutErr
+	}
+	source := simtime.SourceIn(tree)
+	if source == nil {
+		return check, err
+	}
+	older, olderErr := c.buildCheckFrom(ctx, source, b, base, head)
+	if errors.Is(olderErr, build.ErrBuild) || errors.Is(olderErr, simtime.ErrLeftOut) {
+		return check, err
+	}
+	older.Caveat = "both commits ran the workloads of base, because the newer workloads do not build with it"
+	return older, olderErr
+}
+
+func (c *Comparison) buildCheckFrom(ctx context.Context, source fs.FS, b *build.Builder,
+	base, head build.Commit) (simtime.Check, error) {
 	check := simtime.Check{Metric: c.Metric}
-	old, err := c.buildProbe(ctx, b, base, paired.Base)
+	old, err := c.buildProbe(ctx, source, b, base, paired.Base)
 	if err != nil {
 		return check, err
 	}
-	changed, err := c.buildProbe(ctx, b, head, paired.Head)
+	changed, err := c.buildProbe(ctx, source, b, head, paired.Head)
 	if err != nil {
 		return check, err
 	}
@@ -119,13 +143,13 @@ func (c *Comparison) buildCheck(ctx context.Context, b *build.Builder, base, hea
 	return check, err
 }
 
-func (c *Comparison) buildProbe(ctx context.Context, b *build.Builder, commit build.Commit,
+func (c *Comparison) buildProbe(ctx context.Context, source fs.FS, b *build.Builder, commit build.Commit,
 	side paired.Side) (*simtime.Built, error) {
 	tree, err := b.Checkout(ctx, commit)
 	if err != nil {
 		return nil, err
 	}
-	probe, err := simtime.Build(ctx, tree, c.variant(side))
+	probe, err := simtime.Build(ctx, source, tree, c.variant(side))
 	switch {
 	case !errors.Is(err, build.ErrBuild):
 		return probe, err

@@ -1,14 +1,19 @@
 package compare_test
 
 import (
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/fstest"
 
 	"dyno/bench/gate"
 	"dyno/bench/internal/compare"
 	"dyno/bench/internal/conclusion"
+	"dyno/bench/internal/lab"
 	"dyno/bench/internal/labtest"
+	"dyno/bench/internal/simtime"
 )
 
 // A base commit that cannot run in simulated time is no error, and no PASS.
@@ -23,6 +28,20 @@ func TestLatencyIsLeftOut(t *testing.T) {
 	}
 	summary, _ := os.ReadFile(filepath.Join(opt.Results, compare.LatencyDir, conclusion.SummaryFile))
 	wantWords(t, "the summary", string(summary), "the latency check was left out")
+}
+
+func TestLongBaseRunsItsOwnWorkloads(t *testing.T) {
+	if os.Getenv("DYNO_LONG") == "" {
+		t.Skip("builds the engine with a patched runtime: run make test-slow")
+	}
+	defer func(source fs.FS) { simtime.Source = source }(simtime.Source)
+	simtime.Source = fstest.MapFS{"probe/main.go": {Data: []byte("package main\nfunc main() { newFeature() }\n")}}
+	l, err := compare.RunLatency(t.Context(), lab.Options{Out: io.Discard, Err: io.Discard},
+		compare.Request{Base: "HEAD", Head: "HEAD", Metric: "bulk"}, compare.ForGate)
+	if err != nil || l.Verdict != gate.Pass {
+		t.Fatalf("got %+v and %v, want PASS", l, err)
+	}
+	wantWords(t, "the verdict", l.Text, "both commits ran the workloads of base")
 }
 
 func TestVerdictFilesStateTheCaveat(t *testing.T) {

@@ -6,8 +6,10 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -45,14 +47,25 @@ type Variant struct {
 	Sets []string
 }
 
+// Source is the source of this program's probe.
+var Source fs.FS = source
+
+// SourceIn returns the source of the probe that a tree has, or nil if that probe is too old to count work.
+func SourceIn(tree *build.Tree) fs.FS {
+	if _, err := os.Stat(filepath.Join(tree.Dir(), Package, "work")); err != nil {
+		return nil
+	}
+	return os.DirFS(filepath.Join(tree.Dir(), home))
+}
+
 // uncounted matches the packages whose statements are not counted: the runtime, and what the clients and the model use
 // much more than the broker.
 var uncounted = regexp.MustCompile(`^(runtime|internal|testing|sync|time|unsafe|math/bits|math/rand|dyno/bench)(/|$)|` +
 	`/(kgo|kadm|hdrhistogram-go|minio)(/|$)`)
 
-// Build replaces the probe in a tree with the probe of this program, and builds it. Errors: ErrLeftOut, build.ErrBuild
-// and build.ErrTool.
-func Build(ctx context.Context, tree *build.Tree, v Variant) (*Built, error) {
+// Build replaces the probe in a tree with the given source, and builds it. Errors: ErrLeftOut, build.ErrBuild and
+// build.ErrTool.
+func Build(ctx context.Context, source fs.FS, tree *build.Tree, v Variant) (*Built, error) {
 	root, err := tree.GoRoot(ctx)
 	if err != nil {
 		return nil, err
@@ -64,7 +77,7 @@ func Build(ctx context.Context, tree *build.Tree, v Variant) (*Built, error) {
 		return nil, err
 	}
 	if _, err := os.Stat(filepath.Join(tree.Dir(), "engine", "backup")); err != nil { // the commit is too old
-		if err := os.Remove(filepath.Join(dir, "probe", "backup.go")); err != nil {
+		if err := os.RemoveAll(filepath.Join(dir, "probe", "backup.go")); err != nil {
 			return nil, err
 		}
 	}
@@ -82,7 +95,7 @@ func Build(ctx context.Context, tree *build.Tree, v Variant) (*Built, error) {
 	}
 	b.packages = strings.Fields(list)
 	// The main package starts the counting. Package cryptotest works only in what claims to be a test.
-	counted := append(slices.DeleteFunc(slices.Clone(b.packages), uncounted.MatchString), "runtime/debug", Package)
+	counted := append(countedPatterns(b.packages), "runtime/debug", Package)
 	linker := "-ldflags=-w -buildid= -X " + strings.Join(append(v.Sets, "testing.testBinary=1"), " -X ")
 	if _, err := b.runGo(ctx, link, "build", flags, "-covermode=count", "-coverpkg="+strings.Join(counted, ","), linker,
 		"-o", b.exe, Package); err != nil {
@@ -90,6 +103,30 @@ func Build(ctx context.Context, tree *build.Tree, v Variant) (*Built, error) {
 	}
 	b.Probe = cached((&program{argv: []string{b.exe}, cpuMax: cpuMax, idleMax: idleMax}).run, b.exe)
 	return b, nil
+}
+
+// countedPatterns returns few patterns that match exactly the counted packages. The go command compiles each pattern
+// once for each package, so a plain list would take longer than the link.
+func countedPatterns(packages []string) (patterns []string) {
+	mixed := map[string]bool{} // the directories that hold an uncounted package
+	for _, p := range packages {
+		if uncounted.MatchString(p) {
+			for dir := p; dir != "."; dir = path.Dir(dir) {
+				mixed[dir] = true
+			}
+		}
+	}
+	for _, p := range slices.DeleteFunc(slices.Clone(packages), uncounted.MatchString) {
+		pattern := p
+		for dir := p; dir != "." && !mixed[dir]; dir = path.Dir(dir) {
+			if pattern = dir + "/..."; path.Base(path.Dir(dir)) == "vendor" { // no wildcard matches that name
+				break
+			}
+		}
+		patterns = append(patterns, pattern)
+	}
+	slices.Sort(patterns)
+	return slices.Compact(patterns)
 }
 
 // runGo runs a command of the Go installation in root, and returns its output.

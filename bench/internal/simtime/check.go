@@ -51,6 +51,7 @@ type Check struct {
 	Metric     string   // if set, only this metric or the metrics of this workload are judged
 	Changed    []string // the result of ChangedFunctions, or nil if the changes are not known
 	Waivers    []gate.Waiver
+	Caveat     string // if set, it is added to any verdict but a FAIL
 	// ForHistory runs only the scenarios, and runs all of them even after failures.
 	ForHistory bool
 	Progress   io.Writer
@@ -80,14 +81,16 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 		return err
 	}, func(i int) bool {
 		done, r.Rows = done+1, append(r.Rows, rows[i]...)
-		maps.Copy(reached, list[i].reached)
+		if !slices.Contains(wire.RealTime, list[i].name) { // these workloads count no statements and time nothing
+			maps.Copy(reached, list[i].reached)
+		}
 		verdict, _ := conclude(rows[i])
 		fmt.Fprintf(c.Progress, "workload %d of %d: %s: %s after %d seeds\n", done, len(list), list[i].name, verdict,
 			list[i].seeds)
 		if verdict == gate.Fail && !c.ForHistory {
 			failed++
 		}
-		stuck := verdict == gate.Fail && list[i].headFailure != "" // each further workload could take cpuMax
+		stuck := list[i].headFailure != "" // each further workload could take cpuMax
 		return failed < failedWorkloadsMax && !stuck
 	})
 	if err != nil {
@@ -101,6 +104,9 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d workloads were skipped after the failures", len(list)-done))
 	} else if len(c.Changed) > 0 {
 		c.noteUnmeasured(r, reached)
+	}
+	if c.Caveat != "" && r.Verdict != gate.Fail {
+		r.Text += "; " + c.Caveat
 	}
 	r.Notes = append(r.Notes, Caveat)
 	return r, nil

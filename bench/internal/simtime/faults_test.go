@@ -84,7 +84,7 @@ func buildFaulty(t *testing.T) (*Built, func(fault string, env ...string) Probe)
 	for _, f := range faults {
 		inject(t, filepath.Join(tree.Dir(), f.dir), f.function, f.code)
 	}
-	b, err := Build(t.Context(), tree, Variant{})
+	b, err := Build(t.Context(), Source, tree, Variant{})
 	if err != nil {
 		t.Fatal(err)
 	}

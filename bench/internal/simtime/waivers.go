@@ -25,12 +25,17 @@ const functionPrefix = "func "
 func NewWaivers(base, head *Built) ([]gate.Waiver, error) {
 	old, _ := base.waivers() // the head is not to blame for this file
 	list, err := head.waivers()
+	return beyond(old, list), err
+}
+
+// beyond reduces each waiver of the list by the old waiver for the same metric.
+func beyond(old, list []gate.Waiver) []gate.Waiver {
 	for i := range list {
 		if at := slices.IndexFunc(old, func(o gate.Waiver) bool { return o.Metric == list[i].Metric }); at >= 0 {
 			list[i].Share, list[i].Value = max(0, list[i].Share-old[at].Share), max(0, list[i].Value-old[at].Value)
 		}
 	}
-	return list, err
+	return list
 }
 
 // waivers leaves it to the counter check to reject expired waivers and unknown names.

@@ -50,9 +50,13 @@ func TestCountsOfWork(t *testing.T) {
 			gate.Pass, "ran 2 of 2 changed functions"},
 		"unused feature": {map[string]float64{"a.f": 500, "a.g": 500}, []string{"a.f", "c.new"}, nil, gate.Pass,
 			"ran 1 of 2 changed functions of the broker (50 %); not measured: c.new"},
-		"waived metric":       {dearer, nil, waiver("*.produce.statements", 0.6), gate.Pass, "a checksum"},
-		"too small a waiver":  {dearer, nil, waiver("*.produce.statements", 0.5), gate.Fail, ""},
-		"another metric":      {dearer, nil, waiver("*.fetch.statements", 9), gate.Fail, ""},
+		"waived metric":      {dearer, nil, waiver("*.produce.statements", 0.6), gate.Pass, "a checksum"},
+		"too small a waiver": {dearer, nil, waiver("*.produce.statements", 0.5), gate.Fail, ""},
+		"another metric":     {dearer, nil, waiver("*.fetch.statements", 9), gate.Fail, ""},
+		"waived in the base": {dearer, nil, beyond(waiver("*.produce.statements", 0.6),
+			waiver("*.produce.statements", 0.6)), gate.Fail, ""},
+		"raised waiver": {dearer, nil, beyond(waiver("*.produce.statements", 0.6), waiver("*.produce.statements", 1.2)),
+			gate.Pass, "a checksum"},
 		"one waived function": {dearer, nil, waiver("func a.f", 9), gate.Fail, ""},
 		"waived functions": {dearer, nil, append(waiver("func a.f", 0.5), waiver("func a.g", 0.1)...), gate.Pass,
 			"a checksum"},
@@ -121,6 +125,19 @@ func TestWorkloadsThatReachTheChangeRunFirst(t *testing.T) {
 	if lines := strings.Split(progress.String(), "\n"); err != nil || !strings.Contains(lines[1], "more-acls") ||
 		!strings.HasSuffix(lines[2], "lone: PASS after 1 seeds") {
 		t.Errorf("got %v after:\n%s", err, &progress)
+	}
+}
+
+func TestOnlyJudgedWorkCountsAsMeasured(t *testing.T) {
+	probe := func(ctx context.Context, job wire.Job) (wire.Outcome, error) {
+		if job.Scenario == "files" {
+			return counting(1, 0, map[string]float64{"vfs.sync": 1})(ctx, job)
+		}
+		return counting(1, 0, map[string]float64{"a.f": 1})(ctx, job)
+	}
+	r := runCheck(t, Check{Base: probe, Head: probe, Changed: []string{"a.f", "vfs.sync"}})
+	if text := string(r.Table(false)); !strings.Contains(text, "not measured: vfs.sync") {
+		t.Errorf("got:\n%s", text)
 	}
 }
 
