@@ -60,8 +60,6 @@ type Check struct {
 const (
 	// probesMax limits the probes that run at a time, because each needs up to a gigabyte of memory.
 	probesMax = 6
-	// failedWorkloadsMax is the number of failed workloads after which the remaining workloads are skipped.
-	failedWorkloadsMax = 3
 	// unmeasuredMax limits the functions that a note lists.
 	unmeasuredMax = 40
 )
@@ -75,7 +73,7 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 		return nil, err
 	}
 	r, reached := &gate.Report{Schema: gate.ReportSchema, Lane: Lane}, map[string]bool{}
-	rows, done, failed := make([][]gate.Row, len(list)), 0, 0
+	rows, done := make([][]gate.Row, len(list)), 0
 	err = inOrder(ctx, len(list), cap(slots), func(ctx context.Context, i int) (err error) {
 		rows[i], err = list[i].decide(ctx)
 		return err
@@ -87,11 +85,8 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 		verdict, _ := conclude(rows[i])
 		fmt.Fprintf(c.Progress, "workload %d of %d: %s: %s after %d seeds\n", done, len(list), list[i].name, verdict,
 			list[i].seeds)
-		if verdict == gate.Fail && !c.ForHistory {
-			failed++
-		}
 		stuck := list[i].headFailure != "" // each further workload could take cpuMax
-		return failed < failedWorkloadsMax && !stuck
+		return verdict != gate.Fail || c.ForHistory && !stuck
 	})
 	if err != nil {
 		return nil, err
@@ -101,7 +96,7 @@ func (c Check) Run(ctx context.Context) (*gate.Report, error) {
 			workloadOf(c.Metric))
 	}
 	if r.Verdict, r.Text = conclude(r.Rows); done < len(list) {
-		r.Notes = append(r.Notes, fmt.Sprintf("%d workloads were skipped after the failures", len(list)-done))
+		r.Notes = append(r.Notes, fmt.Sprintf("%d workloads were skipped after the failure", len(list)-done))
 	} else if len(c.Changed) > 0 {
 		c.noteUnmeasured(r, reached)
 	}
