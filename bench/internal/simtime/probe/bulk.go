@@ -27,12 +27,17 @@ func (l *mixedLoad) transferInBulk() {
 // catchUpInSmallBatches lets a node catch up with batches that have left the leader's cache, but not its WAL.
 func (l *mixedLoad) catchUpInSmallBatches() {
 	t, n := l.createTopic("small", []int32{1}), l.nodes[2]
-	must(n.stop())
-	cl := l.newClient(append(slices.Clone(pipelining), kgo.ProducerBatchMaxBytes(1500))...)
-	l.stream("stream", cl, t, 3000, 1<<10)
-	l.timeTransfer("catch-up-transfer", func() {
-		l.stage("catch-up", 10*time.Second, func() error { return l.rejoin(n, n.mem) })
-	})
+	for _, v := range []struct {
+		name         string
+		count, bytes int
+	}{{"1-kib", 2000, 1 << 10}, {"17-kib", 1000, 17 << 10}} {
+		must(n.stop())
+		cl := l.newClient(append(slices.Clone(pipelining), kgo.ProducerBatchMaxBytes(int32(v.bytes*3/2)))...)
+		l.stream("stream-"+v.name, cl, t, v.count, v.bytes)
+		l.timeTransfer("transfer-"+v.name, func() {
+			l.stage("catch-up-"+v.name, 10*time.Second, func() error { return l.rejoin(n, n.mem) })
+		})
+	}
 }
 
 // shareCache reads recent records of a quiet topic from its leader and from a follower, after a busy topic that

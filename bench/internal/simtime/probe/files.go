@@ -67,12 +67,13 @@ func inspectFiles(meter *work.Meter) (figures []wire.Figure) {
 		name string
 		do   func()
 	}{
+		{"produce-interleaved", writeInterleaved}, // comes first, because the newest segment is read differently
 		{"produce", write}, {"read-recent", read}, {"start", restart}, {"read-backlog", read}, {"read-again", read},
-		{"start-again", restart}, {"produce-interleaved", writeInterleaved}, {"start-cold", coldStart},
+		{"start-again", restart}, {"start-cold", coldStart},
 		{"read-one-of-many", readOne}, {"read-cold", read},
 	} {
 		figures = append(figures, askKernel(meter, step.name, step.do)...)
-		if figures[0].Value < fileRecords*fileRecordBytes {
+		if figures[0].Value < interleavedPartitions*interleavedBatches*interleavedBytes {
 			must(errors.New("the kernel does not count the writes to the temporary directory"))
 		}
 	}
@@ -93,7 +94,7 @@ func askKernel(meter *work.Meter, step string, do func()) (figures []wire.Figure
 	return figures
 }
 
-const interleaved, interleavedPartitions, interleavedBatches = "interleaved", 100, 80
+const interleaved, interleavedPartitions, interleavedBatches, interleavedBytes = "interleaved", 100, 80, 4 << 10
 
 // interleave writes small batches to many partitions in turn.
 func interleave(cl *kgo.Client) error {
@@ -102,7 +103,7 @@ func interleave(cl *kgo.Client) error {
 	for range interleavedBatches {
 		var records []*kgo.Record
 		for p := range interleavedPartitions {
-			records = append(records, t.record(p, 4<<10))
+			records = append(records, t.record(p, interleavedBytes))
 		}
 		if err := produce(cl, records...)(); err != nil {
 			return err
